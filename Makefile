@@ -3,11 +3,13 @@
 GO := go
 GOFUMPT     := $(GO) run mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOLANGCI    := $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+APIDIFF     := $(GO) run golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # Without a package list go test shows what was printed: the tests that this
 # machine cannot run, and why. LOOKUPD_FAULTS=require makes those fail.
 # Packages of the root module with such tests, so they run without a list too.
-MAY_SKIP := cmd/lookupctl cluster/transport internal/supervisor/lab store/datadir
+MAY_SKIP := cmd/lookupctl cluster/transport store/datadir
 SPACE    := $(subst ,, )
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
@@ -19,7 +21,7 @@ TEST   := $(GO) test -vet=off -parallel 8 -timeout 30m
 DEPLOY := cd deploy && $(TEST)
 E2E    := cd test/e2e && $(TEST) -timeout 1h
 
-.PHONY: all build run dev test product test-all check format vet lint race arrows e2e proof proof-long bench seeded record fuzz generate image dist package-test up down clean help
+.PHONY: all build run dev test product test-all check apidiff format vet lint race arrows e2e proof proof-long bench seeded record fuzz generate image dist package-test up down clean help
 
 all: build
 
@@ -52,7 +54,7 @@ product:
 
 ## test-all: all tests, in about 20 minutes
 test-all: product
-	cd test && $(TEST) ./model ./overlay ./proof ./proof/check ./proof/ledger ./proof/round ./bench/... ./released/...
+	cd test && $(TEST) ./lab ./model ./overlay ./proof ./proof/check ./proof/ledger ./proof/round ./bench/... ./released/...
 	$(DEPLOY)
 	$(E2E)
 
@@ -73,7 +75,10 @@ bench:
 	$(if $(findstring -only,$(BENCH)),,cd test && $(GO) run ./discovery latency && $(GO) run ./discovery publish)
 
 ## check: what must be clean before a push
-check: format vet lint arrows race
+check: apidiff format vet lint arrows race
+
+apidiff:
+	APIDIFF='$(APIDIFF)' .ci/apidiff 9cabeae
 
 format:
 	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')); \
@@ -91,6 +96,7 @@ lint:
 	cd test && $(STATICCHECK) ./...
 	cd deploy && $(STATICCHECK) ./...
 	cd discovery && $(STATICCHECK) ./...
+	for module in . discovery test deploy; do (cd $$module && $(GOLANGCI) run) || exit; done
 
 ## arrows: imports go one way
 arrows:

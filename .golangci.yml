@@ -1,0 +1,17 @@
+# gofumpt, vet and staticcheck cover all code; see the Makefile. These linters cover
+# the lines that changed after the revision below, tests included.
+version: "2"
+run:
+  allow-parallel-runners: true
+issues:
+  new-from-rev: 9cabeae
+  max-issues-per-linter: 0
+  max-same-issues: 0
+linters:
+  default: none
+  enable: [errcheck, errorlint, lll, revive]
+  settings:
+    lll: {line-length: 120, tab-width: 4}
+  exclusions:
+    # Errors of Close, Flush, os.Remove and printing need no check.
+    presets: [std-error-handling]
