@@ -25,6 +25,7 @@ var arrows = map[string][]string{
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/v1"},
 	"internal/tcp":        {},
+	"internal/testutil":   {"internal/supervisor"},
 	"internal/v1":         {},
 	"internal/values":     {},
 	"store":               {"registry"},

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -91,7 +91,7 @@ func nameServer(t *testing.T) (down *atomic.Bool) {
 // that starts meanwhile finds the others.
 func TestNameServerDown(t *testing.T) {
 	down := nameServer(t)
-	ports, err := supervisor.FreePorts(3)
+	ports, err := testutil.FreePorts(3)
 	if err != nil {
 		t.Fatal(err)
 	}

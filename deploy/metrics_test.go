@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const (
@@ -216,7 +217,7 @@ func startCluster(ctx context.Context, t *testing.T) *supervisor.Cluster {
 	if out, err := run(t, "", filepath.Join(bin, "lookupctl"), "secrets", "init", dir+"/secrets"); err != nil {
 		t.Fatal(err, out)
 	}
-	ports, err := supervisor.FreePeerPorts(3)
+	ports, err := testutil.FreePeerPorts(3)
 	if err != nil {
 		t.Fatal(err)
 	}

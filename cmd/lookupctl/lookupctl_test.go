@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -352,7 +353,7 @@ func TestDevSize(t *testing.T) {
 // TestNSQDsThatCannotRun: who asks for nsqds is told that there is no nsqd.
 func TestNSQDsThatCannotRun(t *testing.T) {
 	path := t.TempDir()
-	if err := supervisor.WriteProgram(path+"/lookupd", []byte("#!/bin/sh\n")); err != nil {
+	if err := testutil.WriteProgram(path+"/lookupd", []byte("#!/bin/sh\n")); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", path)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/internal/build"
 	"github.com/lookupd/lookupd/httpapi"
-	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // bundle is a tar.gz with one file.
@@ -165,7 +165,7 @@ func TestDebugSavesABundle(t *testing.T) {
 func TestValidateAsksLookupd(t *testing.T) {
 	dir := t.TempDir()
 	script := "#!/bin/sh\necho \"lookupd: $*, expect=$LOOKUPD_BOOTSTRAP_EXPECT\" >&2\ncase \"$3\" in *bad*) exit 2;; esac\n"
-	if err := supervisor.WriteProgram(filepath.Join(dir, "lookupd"), []byte(script)); err != nil {
+	if err := testutil.WriteProgram(filepath.Join(dir, "lookupd"), []byte(script)); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))

@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestCertificatesAtAllPorts shows a whole peer each of these certificates at each
@@ -25,7 +26,7 @@ func TestCertificatesAtAllPorts(t *testing.T) {
 	authority, other := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
 	files := secretstest.Write(t, dir, authority.Issue(t), secretstest.PEM(authority))
 	server := secretstest.WriteServer(t, dir, authority.Issue(t, secretstest.Host("localhost")))
-	free, err := supervisor.FreePorts(2) // the node tells the ports that it advertises, not those that it got
+	free, err := testutil.FreePorts(2) // the node tells the ports that it advertises, not those that it got
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // newGroup returns a group that ends with the test, and checks that it can.
@@ -190,15 +191,12 @@ func TestCloseEndsAllChildren(t *testing.T) {
 	}
 }
 
-func TestFreePortsAreFree(t *testing.T) {
-	ports, err := supervisor.FreePorts(8)
+func TestPortsFreeDetectsListeners(t *testing.T) {
+	ports, err := testutil.FreePorts(8)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, port := range ports {
-		if port != ports[0]+i {
-			t.Fatalf("%v is no block", ports)
-		}
+	for _, port := range ports {
 		listener, err := net.Listen("tcp", supervisor.Address(port))
 		if err != nil {
 			t.Fatal(err)
@@ -296,7 +294,7 @@ func TestWatchJudgesAnswers(t *testing.T) {
 func TestPeerFlags(t *testing.T) {
 	dir := t.TempDir()
 	script := filepath.Join(dir, "lookupd")
-	if err := supervisor.WriteProgram(script, []byte("#!/bin/sh\necho \"$@\"\n")); err != nil {
+	if err := testutil.WriteProgram(script, []byte("#!/bin/sh\necho \"$@\"\n")); err != nil {
 		t.Fatal(err)
 	}
 	g := newGroup(t)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const help = `discovery latency  measures how soon consumers find a new nsqd, while peers are well, killed, or take turns to lead
@@ -76,7 +77,7 @@ func newWorld(ctx context.Context) (w *world, err error) {
 			return nil, fmt.Errorf("%v: %w\n%s", build.Args, err, out)
 		}
 	}
-	ports, err := supervisor.FreePeerPorts(3)
+	ports, err := testutil.FreePeerPorts(3)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ type nsqd struct {
 
 // startNSQD starts a new nsqd that is connected to all peers.
 func (w *world) startNSQD(ctx context.Context, name string) (*nsqd, error) {
-	ports, err := supervisor.FreePorts(2)
+	ports, err := testutil.FreePorts(2)
 	if err != nil {
 		return nil, err
 	}

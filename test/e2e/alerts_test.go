@@ -18,6 +18,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const alertRules = "../../deploy/prometheus/alerts.yml"
@@ -340,7 +341,7 @@ func lag(t *testing.T, w *world, all *incidents) {
 // restartNSQD has an nsqd come back with the addresses of its configuration, which are old.
 func restartNSQD(t *testing.T, w *world, all *incidents) {
 	c := w.cluster(1)
-	free, err := supervisor.FreePorts(2)
+	free, err := testutil.FreePorts(2)
 	must(t, err)
 	config := supervisor.NSQDConfig{Name: "nsqd", Ports: supervisor.NSQPorts{TCP: free[0], HTTP: free[1]}, Host: supervisor.Loopback, Lookupds: c.TCPAddresses()}
 	d := w.startNSQD(config)

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // nobody is a user and group without rights.
@@ -118,7 +118,7 @@ func copyProgram(t *testing.T, from, to string) {
 	t.Helper()
 	content, err := os.ReadFile(from)
 	must(t, err)
-	must(t, supervisor.WriteProgram(to, content))
+	must(t, testutil.WriteProgram(to, content))
 }
 
 // usedDirectory makes the data of a peer that was started and killed.

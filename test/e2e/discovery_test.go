@@ -20,6 +20,7 @@ import (
 
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // inbox is a consumer of a topic, and what has arrived.
@@ -151,7 +152,7 @@ func TestRefusedMessages(t *testing.T) {
 	w.start(lookupd)
 	var nsqds []*nsqd
 	for i := range 2 {
-		p, err := supervisor.FreePorts(2)
+		p, err := testutil.FreePorts(2)
 		must(t, err)
 		nsqds = append(nsqds, w.startNSQD(supervisor.NSQDConfig{
 			Name: fmt.Sprint("nsqd-", i), Ports: supervisor.NSQPorts{TCP: p[0], HTTP: p[1]}, Host: supervisor.Loopback, Lookupds: []string{lookupd.TCPAddress()},

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // composeFile is the one that users start; the test runs it as it stands.
@@ -48,7 +49,7 @@ func compose(t *testing.T) *composition {
 	if c.command == nil {
 		skipNeeds(t, "docker compose or docker-compose")
 	}
-	p, err := supervisor.FreePorts(11)
+	p, err := testutil.FreePorts(11)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/nsqio/nsq/nsqlookupd"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // patience bounds every wait of a test: far beyond what a loaded machine needs.
@@ -96,7 +97,7 @@ func eventually(t testing.TB, check func(context.Context) error) {
 // ports returns free ports for n peers.
 func ports(t testing.TB, n int) []supervisor.PeerPorts {
 	t.Helper()
-	p, err := supervisor.FreePeerPorts(n)
+	p, err := testutil.FreePeerPorts(n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +169,7 @@ type nsqd struct {
 // nsqd starts an nsqd that is given these V1 addresses.
 func (w *world) nsqd(name string, lookupds ...string) *nsqd {
 	w.t.Helper()
-	p, err := supervisor.FreePorts(2)
+	p, err := testutil.FreePorts(2)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -214,7 +215,7 @@ func (w *world) nsqadmin(lookupds ...string) string {
 // returns its base URL.
 func (w *world) startNSQAdmin(config supervisor.NSQAdminConfig) string {
 	w.t.Helper()
-	p, err := supervisor.FreePorts(1)
+	p, err := testutil.FreePorts(1)
 	if err != nil {
 		w.t.Fatal(err)
 	}

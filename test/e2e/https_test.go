@@ -19,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // securePeer starts a peer that is alone and speaks HTTPS; ca is the file with its
@@ -50,7 +51,7 @@ func TestNSQOverHTTPS(t *testing.T) {
 			t.Fatal(code, printed)
 		}
 	}
-	free, err := supervisor.FreePorts(2)
+	free, err := testutil.FreePorts(2)
 	must(t, err)
 	d := w.startNSQD(supervisor.NSQDConfig{
 		Name: "nsqd", Ports: supervisor.NSQPorts{TCP: free[0], HTTP: free[1]}, Host: supervisor.Loopback,

@@ -18,6 +18,7 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // shell runs commands in the world's directory. lookupctl asks nothing.
@@ -33,7 +34,7 @@ func (w *world) shell(ctx context.Context, commands string) (string, error) {
 // nsqlookupd starts an nsqlookupd 1.3.0 of its own process.
 func (w *world) nsqlookupd(name string) (p *supervisor.Process, tcp, http string) {
 	w.t.Helper()
-	ports, err := supervisor.FreePorts(2)
+	ports, err := testutil.FreePorts(2)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // TestHostsThatCallThemselvesLoopback: the README's command on three hosts of stock

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // clients are the nsqds of one peer in a partition.

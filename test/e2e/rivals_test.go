@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // strangerFrom is an address that no good client has.
@@ -104,7 +105,7 @@ func TestTwoNSQDsOfOneAddressCoexist(t *testing.T) {
 	c := w.cluster(3)
 	lookupds := []string{c.Peers[0].TCPAddress(), c.Peers[1].TCPAddress(), c.Peers[2].TCPAddress()}
 	one := w.nsqd("one", lookupds...)
-	ports, err := supervisor.FreePorts(2)
+	ports, err := testutil.FreePorts(2)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestScripts runs what an operator does, as testdata/scripts tells it, with real
@@ -211,7 +212,7 @@ func (s *script) log(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 func (s *script) startOneNSQD(ts *testscript.TestScript, _ bool, args []string) {
-	free, err := supervisor.FreePorts(2)
+	free, err := testutil.FreePorts(2)
 	ts.Check(err)
 	config := supervisor.NSQDConfig{
 		Name: args[0], Ports: supervisor.NSQPorts{TCP: free[0], HTTP: free[1]}, Host: supervisor.Loopback,

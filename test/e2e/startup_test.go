@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // refused runs lookupd, which must end by itself, and returns its exit code and
@@ -131,7 +132,7 @@ func TestComposeFlags(t *testing.T) {
 func TestNoFlags(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	p, err := supervisor.FreePorts(4)
+	p, err := testutil.FreePorts(4)
 	if err != nil {
 		t.Fatal(err)
 	}

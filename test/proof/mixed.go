@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
 	"github.com/lookupd/lookupd/test/proof/ledger"

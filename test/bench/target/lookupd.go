@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // LookupdLimits raises the limits that one machine full of clients meets and
@@ -32,7 +33,7 @@ func (f *Fleet) LookupdWith(ctx context.Context, name, path string, env []string
 	if err != nil {
 		return nil, err
 	}
-	ports, err := supervisor.FreePeerPorts(3)
+	ports, err := testutil.FreePeerPorts(3)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // NSQLookupd starts so many nsqlookupds that know nothing of each other. They
@@ -23,7 +24,7 @@ func (f *Fleet) NSQLookupd(ctx context.Context, name string, daemons int) (*Targ
 	if err != nil {
 		return nil, err
 	}
-	ports, err := supervisor.FreePorts(2 * daemons)
+	ports, err := testutil.FreePorts(2 * daemons)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,7 @@ func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*sup
 	if err != nil {
 		return nil, err
 	}
-	ports, err := supervisor.FreePorts(2)
+	ports, err := testutil.FreePorts(2)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +91,7 @@ func (f *Fleet) Etcd(ctx context.Context, name string) (*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	ports, err := supervisor.FreePorts(2 * members)
+	ports, err := testutil.FreePorts(2 * members)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const (
@@ -29,7 +30,7 @@ type fleet struct {
 // dir of its name, its output in logs. lookupd is the path of the executable.
 func newFleet(lookupd, logs string, dir func(name string) string) (*fleet, error) {
 	f := &fleet{group: supervisor.NewGroup(), web: newWeb(), cluster: &supervisor.Cluster{}}
-	ports, err := supervisor.FreePeerPorts(peersPerCluster)
+	ports, err := testutil.FreePeerPorts(peersPerCluster)
 	if err != nil {
 		return nil, errors.Join(err, f.end())
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // Done is a fault that took effect.
@@ -114,7 +115,7 @@ func (r *dockerRound) start(ctx context.Context, root string) error {
 	if _, err := docker(ctx, "network", "create", r.name); err != nil {
 		return err
 	}
-	ports, err := supervisor.FreePorts(3)
+	ports, err := testutil.FreePorts(3)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/fault"
 )
 

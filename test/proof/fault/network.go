@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // arrow is a direction between two peers in which nothing goes.

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // Plan says what a target is to be made of.
@@ -98,7 +99,7 @@ func (t *Target) configs(plan Plan) ([]supervisor.PeerConfig, error) {
 	ports := slices.Repeat([]supervisor.PeerPorts{{TCP: 4160, HTTP: 4161, Peer: 4162, Gossip: 4163}}, plan.Peers)
 	var err error
 	if plan.Network == nil {
-		if ports, err = supervisor.FreePeerPorts(plan.Peers); err != nil {
+		if ports, err = testutil.FreePeerPorts(plan.Peers); err != nil {
 			return nil, err
 		}
 	}

@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	v1 "github.com/lookupd/lookupd/internal/v1"
 )
 
@@ -143,7 +144,7 @@ func (r recorder) commands(ctx context.Context, path ...string) ([]string, error
 }
 
 func (r recorder) recordData(ctx context.Context, work string) error {
-	ports, err := supervisor.FreePeerPorts(3)
+	ports, err := testutil.FreePeerPorts(3)
 	if err != nil {
 		return err
 	}

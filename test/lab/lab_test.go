@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/supervisor/lab"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // inside runs the test's body in a process with a network of its own.

@@ -1,0 +1,38 @@
+// Package testutil holds the helpers that tests of several packages and modules share.
+// The shipped programs must not import it.
+package testutil
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/supervisor"
+)
+
+// Timeout limits how long a test waits for something that must happen. It only turns a
+// hang into a failure, so it is far longer than a loaded machine needs.
+const Timeout = time.Minute
+
+// Eventually polls check until it returns nil. After Timeout it fails the test with the
+// last error. Use it to wait for a state, not to retry an operation that should succeed.
+func Eventually(t testing.TB, check func() error) {
+	t.Helper()
+	// The context of t is already canceled when cleanup functions run.
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
+	if err := supervisor.Poll(ctx, func(context.Context) error { return check() }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// SkipMissing skips a test whose prerequisite, such as root or Docker, is missing.
+// With LOOKUPD_FAULTS=require, which CI sets, it fails the test instead.
+func SkipMissing(t testing.TB, prerequisite string) {
+	t.Helper()
+	if os.Getenv("LOOKUPD_FAULTS") == "require" {
+		t.Fatalf("missing prerequisite: %s", prerequisite)
+	}
+	t.Skipf("missing prerequisite: %s", prerequisite)
+}
