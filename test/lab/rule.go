@@ -52,6 +52,13 @@ func (n *Network) BlockDials(from, to *Host, port int) (*Rule, error) {
 	return n.filter(to, []string{"-i", string(Peers), "-s", from.Peer, "-p", "tcp", "--dport", strconv.Itoa(port), "-j", "DROP"})
 }
 
+// DropLarge drops the packets above size bytes that reach the host on the peers' switch, as a link with a wrong MTU
+// does. Heartbeats still pass.
+func (n *Network) DropLarge(h *Host, size int) (*Rule, error) {
+	lengths := fmt.Sprintf("%d:65535", size+1)
+	return n.filter(h, []string{"-i", string(Peers), "-m", "length", "--length", lengths, "-j", "DROP"})
+}
+
 // Loss loses that share, from 0 to 1, of what reaches the host on the peers'
 // switch.
 func (n *Network) Loss(h *Host, share float64) (*Rule, error) {
