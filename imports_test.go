@@ -18,6 +18,7 @@ const module = "github.com/lookupd/lookupd/"
 // store -> registry. Folders below cluster and internal have lines of their own.
 var arrows = map[string][]string{
 	"registry":            {},
+	"internal/api":        {"registry"},
 	"internal/files":      {},
 	"internal/logring":    {},
 	"internal/nsqapi":     {},
@@ -36,19 +37,19 @@ var arrows = map[string][]string{
 	"cluster/offline":     {"fsm", "store", "registry"},
 	"cluster/orphans":     {"store", "registry"},
 	"cluster": {
-		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm", "store", "registry", "internal/logring", "internal/nsqapi", "internal/secrets",
+		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm", "store", "registry", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets",
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
-	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/logring", "internal/nsqapi", "internal/values"},
+	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
-		"internal/files", "internal/supervisor", "internal/secrets", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",
+		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",
 	},
 }
 
 // standardOnly lists the folders that import the standard library alone.
-var standardOnly = []string{"registry", "internal/files", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/supervisor", "internal/tcp", "internal/v1", "internal/values"}
+var standardOnly = []string{"registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/supervisor", "internal/tcp", "internal/v1", "internal/values"}
 
 // forbidden lists imports from outside that a folder must not have.
 var forbidden = map[string][]string{

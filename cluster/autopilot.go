@@ -165,40 +165,6 @@ func (p promoter) FetchServerStats(ctx context.Context, servers map[raft.ServerI
 
 var _ autopilot.ApplicationIntegration = promoter{}
 
-// AutopilotState is what autopilot, on the leader, thinks of the cluster.
-type AutopilotState struct {
-	Sentence         string            `json:"sentence"`
-	Healthy          bool              `json:"healthy"`
-	FailureTolerance int               `json:"failure_tolerance"`
-	Leader           string            `json:"leader"`
-	Servers          []AutopilotServer `json:"servers"` // by name, then id
-	Settings         AutopilotSettings `json:"settings"`
-}
-
-// AutopilotServer is one peer in AutopilotState.
-type AutopilotServer struct {
-	Name          string          `json:"name"`
-	ID            registry.NodeID `json:"id"`
-	Status        string          `json:"status"` // alive or failed, as gossip sees it
-	Role          Role            `json:"role"`
-	NeverVotes    bool            `json:"never_votes"` // -non-voter
-	Healthy       bool            `json:"healthy"`
-	StableMS      int64           `json:"stable_ms"`       // since healthy has been what it is
-	LastContactMS int64           `json:"last_contact_ms"` // with the leader, -1 if never
-	LastTerm      uint64          `json:"last_term"`
-	LastIndex     uint64          `json:"last_index"`
-}
-
-// AutopilotSettings are fixed but for CleanupDeadServers and MinQuorum, the
-// leader's -cleanup-dead-peers and -bootstrap-expect.
-type AutopilotSettings struct {
-	CleanupDeadServers     bool   `json:"cleanup_dead_servers"`
-	LastContactThresholdMS int64  `json:"last_contact_threshold_ms"`
-	MaxTrailingLogs        uint64 `json:"max_trailing_logs"`
-	MinQuorum              int    `json:"min_quorum"`
-	ServerStabilizationMS  int64  `json:"server_stabilization_ms"`
-}
-
 // AutopilotState asks the leader. Errors: ErrNoQuorum when ctx ends,
 // ErrOldLeader.
 func (n *Node) AutopilotState(ctx context.Context) (state AutopilotState, err error) {

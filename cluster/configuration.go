@@ -15,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -235,9 +236,9 @@ func (c *configurer) remove(ctx context.Context, req *peerpb.RemoveRequest) *pee
 		answer.Code = peerpb.Code_CODE_UNKNOWN_PEER
 	case after.Voters == 0:
 		answer.Code = peerpb.Code_CODE_REFUSED
-	case req.DryRun && (after.haveQuorum() || req.Force):
+	case req.DryRun && (after.HaveQuorum() || req.Force):
 		answer.Code = peerpb.Code_CODE_OK
-	case !after.haveQuorum() && !req.Force:
+	case !after.HaveQuorum() && !req.Force:
 		answer.Code = peerpb.Code_CODE_WOULD_LOSE_QUORUM
 	case id == c.id:
 		answer.Code = peerpb.Code_CODE_LEADS
@@ -292,7 +293,7 @@ func (c *configurer) afterRemoval(ctx context.Context, id registry.NodeID) (befo
 			restUp++
 		}
 	}
-	return newVoters(len(voters), len(up)), newVoters(rest, restUp), c.servers()[id]
+	return api.NewVoters(len(voters), len(up)), api.NewVoters(rest, restUp), c.servers()[id]
 }
 
 // promote makes a non-voter a voter, unless it was removed meanwhile.

@@ -14,39 +14,14 @@ import (
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // askAgain is the pause before a request goes to a leader again.
 const askAgain = 50 * time.Millisecond
 
-// Voters counts those who vote, and what they can bear.
-type Voters struct {
-	Voters  int `json:"voters"`
-	Up      int `json:"up"`       // answer the leader
-	CanLose int `json:"can_lose"` // may still fail
-}
-
-func newVoters(all, up int) Voters {
-	return Voters{Voters: all, Up: up, CanLose: max(up-quorumOf(all), 0)}
-}
-
 func quorumOf(voters int) int { return voters/2 + 1 }
-
-func (v Voters) haveQuorum() bool { return v.Up >= quorumOf(v.Voters) }
-
-// Removal is what the removal of a peer did, or would do.
-type Removal struct {
-	Sentence     string          `json:"sentence"`
-	Name         string          `json:"name"`
-	ID           registry.NodeID `json:"id"`
-	Before       Voters          `json:"before"`
-	After        Voters          `json:"after"`
-	HasQuorum    bool            `json:"has_quorum"`               // the rest; false needs force
-	DryRun       bool            `json:"dry_run"`                  // nothing was changed
-	HandedOverTo string          `json:"handed_over_to,omitempty"` // it led: who leads now
-	Index        uint64          `json:"index,omitempty"`          // of the new configuration
-}
 
 // RemoveHow says how RemovePeer goes about it.
 type RemoveHow struct {
@@ -69,7 +44,7 @@ func (n *Node) RemovePeer(ctx context.Context, name string, how RemoveHow) (Remo
 	first, cancel := n.beforeChange(ctx)
 	defer cancel()
 	answer, err := askLeader(first, n.peer, request, n.configurer.remove)
-	r.take(answer)
+	fillRemoval(&r, answer)
 	if err != nil || how.DryRun {
 		return r, err
 	}
@@ -91,7 +66,7 @@ func (n *Node) RemovePeer(ctx context.Context, name string, how RemoveHow) (Remo
 	if err != nil {
 		return r, err
 	}
-	r.take(answer)
+	fillRemoval(&r, answer)
 	return r, nil
 }
 
@@ -101,15 +76,14 @@ func (p *peer) beforeChange(ctx context.Context) (context.Context, context.Cance
 	return context.WithTimeout(ctx, time.Duration(p.cfg.RaftTiming*float64(5*raftTimeout)))
 }
 
-// take notes what the leader counted. An answer that did not come to that
-// leaves what was known.
-func (r *Removal) take(answer *peerpb.RemoveResponse) {
+// fillRemoval copies the leader's voter counts into r. A response without counts leaves r unchanged.
+func fillRemoval(r *Removal, answer *peerpb.RemoveResponse) {
 	if answer.GetBefore() == nil {
 		return
 	}
-	voters := func(v *peerpb.Voters) Voters { return newVoters(int(v.GetAll()), int(v.GetUp())) }
+	voters := func(v *peerpb.Voters) Voters { return api.NewVoters(int(v.GetAll()), int(v.GetUp())) }
 	r.Before, r.After, r.Index = voters(answer.Before), voters(answer.After), answer.Index
-	r.HasQuorum = r.After.haveQuorum()
+	r.HasQuorum = r.After.HaveQuorum()
 	r.Sentence = fmt.Sprintf("voters %d -> %d, can lose %d -> %d", r.Before.Voters, r.After.Voters, r.Before.CanLose, r.After.CanLose)
 	if !r.HasQuorum {
 		r.Sentence = fmt.Sprintf("voters %d -> %d, of which %d up: no quorum", r.Before.Voters, r.After.Voters, r.After.Up)

@@ -12,15 +12,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Transfer is what a change of the leader on command did, or would do.
-type Transfer struct {
-	Sentence string `json:"sentence"`
-	Old      string `json:"old"`
-	New      string `json:"new"`
-	PauseMS  int64  `json:"pause_ms"` // from the request to the first answer under the new leader
-	DryRun   bool   `json:"dry_run"`  // nothing was changed
-}
-
 // TransferHow says how TransferLeadership goes about it.
 type TransferHow struct {
 	To     string // name or id of a voter, "" for any that is fit

@@ -1,10 +1,8 @@
 package httpapi
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,49 +13,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-// MostLookupTokens is how many tokens a file for lookups may hold.
-const MostLookupTokens = 8
-
-const (
-	shortestToken = 16 // bytes
-	longestToken  = 4096
-	tokensAge     = time.Second // after which the file for lookups is read again
-)
-
-// ErrBadToken: a token file holds no token that could keep anybody out.
-var ErrBadToken = errors.New("no usable token")
-
-// ReadTokens returns the tokens in a file, one a line; empty lines do not count.
-// There is at least one. It fails with ErrBadToken or the error of the file.
-func ReadTokens(path string, most int) (all [][]byte, err error) {
-	text, _, err := files.Read(path)
-	if err != nil {
-		return nil, err
-	}
-	if longest := most * longestToken; len(text) > longest {
-		return nil, fmt.Errorf("%w in %s: the file is longer than %d bytes", ErrBadToken, path, longest)
-	}
-	for line := range bytes.Lines(text) {
-		line = bytes.TrimSpace(line)
-		switch {
-		case len(line) == 0:
-			continue
-		case len(line) < shortestToken:
-			return nil, fmt.Errorf("%w in %s: each token must have at least %d characters", ErrBadToken, path, shortestToken)
-		case bytes.ContainsFunc(line, func(r rune) bool { return r <= ' ' || r > '~' }):
-			return nil, fmt.Errorf("%w in %s: a token may contain only ASCII letters, digits and punctuation, no spaces", ErrBadToken, path)
-		}
-		all = append(all, line)
-	}
-	if len(all) == 0 || len(all) > most {
-		return nil, fmt.Errorf("%w in %s: it has %d tokens, and must have at least one and at most %d, each on a line of its own", ErrBadToken, path, len(all), most)
-	}
-	return all, nil
-}
+const tokensAge = time.Second
 
 // isOneOf compares hashes, which have one length, and all of them: the time it
 // takes must not tell which was nearly right.

@@ -1,14 +1,11 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,55 +18,8 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// Level is how bad a finding is.
-type Level string
-
-// Levels of a finding.
-const (
-	LevelOK   Level = "ok"
-	LevelWarn Level = "warn"
-	LevelCrit Level = "crit"
-)
-
-// Check is the document of GET /v1/check.
-type Check struct {
-	Sentence string    `json:"sentence"`
-	Status   string    `json:"status"` // the sentence of /v1/status
-	Level    Level     `json:"level"`  // of the worst finding
-	SeenBy   string    `json:"seen_by"`
-	Findings []Finding `json:"findings"` // the worst first; a rule that is met has one that is ok
-}
-
-// Finding is what one rule of Check says, of the cluster or of one peer or
-// producer in it.
-type Finding struct {
-	Rule    string `json:"rule"`
-	Level   Level  `json:"level"`
-	Subject string `json:"subject,omitempty"` // name of the peer, or the producer's id
-	What    string `json:"what"`
-	SinceMS *int64 `json:"since_ms,omitempty"` // for how long, as the answering peer knows
-	Impact  string `json:"impact,omitempty"`
-	Next    string `json:"next,omitempty"`
-	Command string `json:"command,omitempty"` // of lookupctl, with which Next ends
-	Runbook string `json:"runbook,omitempty"` // URL
-}
-
-// Add adds a finding, and brings order, level and sentence up to date.
-func (c *Check) Add(f Finding) {
-	c.Findings = append(c.Findings, f)
-	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
-	bad := map[Level]int{}
-	for _, finding := range c.Findings {
-		bad[finding.Level]++
-	}
-	c.Level, c.Sentence = c.Findings[0].Level, c.Status
-	if bad[LevelCrit]+bad[LevelWarn] > 0 {
-		c.Sentence = fmt.Sprintf("%s %d critical, %d warnings.", c.Status, bad[LevelCrit], bad[LevelWarn])
-	}
-}
-
 // withoutNSQDs is for callers who may not know the nsqds.
-func (c Check) withoutNSQDs() Check {
+func withoutNSQDs(c Check) Check {
 	shown := Check{SeenBy: c.SeenBy, Status: c.Status}
 	hidden := map[string]bool{}
 	for _, f := range c.Findings {
@@ -84,8 +34,6 @@ func (c Check) withoutNSQDs() Check {
 	}
 	return shown
 }
-
-func (l Level) rank() int { return slices.Index([]Level{LevelOK, LevelWarn, LevelCrit}, l) }
 
 const (
 	pingWithin = 500 * time.Millisecond
@@ -111,7 +59,7 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, _ url.Values) err
 		return err
 	}
 	if !s.mayUse(&s.lookups, r) {
-		last.check = last.check.withoutNSQDs()
+		last.check = withoutNSQDs(last.check)
 	}
 	s.mark(w, last.at)
 	writeDocument(w, last.check)

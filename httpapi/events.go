@@ -15,22 +15,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-type (
-	// Changes is the data of a message of GET /v1/events: what one log entry changed.
-	Changes struct {
-		Index   uint64   `json:"index"`
-		Changes []Change `json:"changes"` // none in a bookmark
-	}
-	// Change is a change of a topic or an nsqd.
-	Change struct {
-		Kind    registry.EventKind  `json:"kind"`
-		Topic   string              `json:"topic,omitempty"`
-		Channel string              `json:"channel,omitempty"`
-		NSQD    registry.ProducerID `json:"nsqd,omitempty"`
-		Peer    string              `json:"peer,omitempty"` // through which it came
-	}
-)
-
 // events streams changes as they are applied, until the client goes. It begins after the index
 // that the client knows, or now.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values) error {

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 // Handler is what Open serves, for tests that need no socket.
@@ -26,7 +27,7 @@ const (
 func Documents() map[string]any {
 	return map[string]any{
 		"status": cluster.Status{}, "check": Check{}, "producers": ProducersPage{}, "producer": ProducerTopics{}, "topics": TopicsPage{}, "topic": TopicState{}, "nsqds": NSQDs{}, "event": Changes{}, "history": History{}, "addresses": Addresses{}, "autopilot": cluster.AutopilotState{},
-		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": importedJSON{},
-		"config": Settings{}, "log-level": LogLevel{}, "error": errorJSON{},
+		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
+		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
 	}
 }

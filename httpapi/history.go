@@ -9,28 +9,7 @@ import (
 	"slices"
 
 	"github.com/lookupd/lookupd/internal/values"
-	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
-)
-
-type (
-	// History is the document of GET /v1/history.
-	History struct {
-		Changes []PastChange `json:"changes"` // the newest first
-	}
-	// PastChange is a change, or several of one kind in a row.
-	PastChange struct {
-		Index   uint64              `json:"index"` // of the last log entry
-		Began   int64               `json:"began"` // of the first change, in Unix milliseconds
-		At      int64               `json:"at"`    // of the last one
-		Kind    registry.EventKind  `json:"kind"`
-		Count   int                 `json:"count"`
-		Topic   string              `json:"topic,omitempty"` // of the first
-		Channel string              `json:"channel,omitempty"`
-		NSQD    registry.ProducerID `json:"nsqd,omitempty"` // that changed, or that declared the names; none if there were several
-		By      string              `json:"by,omitempty"`   // address of who asked for it over HTTP
-		Peer    string              `json:"peer"`           // through which the first one came
-	}
 )
 
 // history tells who changed what lately.

@@ -95,29 +95,18 @@ func (s *Server) announced(r *http.Request, query url.Values, topic, node string
 	return node, err
 }
 
-// SeenAddress is an nsqd's address in a network.
-type SeenAddress struct {
-	Network string `json:"network"`
-	Address string `json:"address"`
-}
-
 func seenAddresses(v *store.View, announced registry.ProducerInfo) (all []SeenAddress) {
 	for name := range networksOf(v).names {
 		if seen := v.Network(name).Seen(announced); seen != announced {
-			all = append(all, SeenAddress{name, string(seen.ID())})
+			all = append(all, SeenAddress{Network: name, Address: string(seen.ID())})
 		}
 	}
 	slices.SortFunc(all, func(a, b SeenAddress) int { return cmp.Compare(a.Network, b.Network) })
 	return all
 }
 
-// Addresses is the document of GET /v1/addresses.
-type Addresses struct {
-	Addresses []registry.NetworkAddress `json:"addresses"`
-}
-
 func (s *Server) listAddresses(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) { return Addresses{v.Addresses()}, nil })
+	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) { return Addresses{Addresses: v.Addresses()}, nil })
 }
 
 // setAddress sets or removes where clients in a network reach an nsqd.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -24,47 +25,10 @@ const (
 	largestPage = 1000
 )
 
-// States of a session.
-const (
-	stateOpen      = "open"
-	stateSuspended = "suspended" // silent for longer than the inactive time
-	stateOrphan    = "orphan"    // its peer is gone, or was restarted
-)
-
-type (
-	// ProducersPage is the document of GET /v1/producers.
-	ProducersPage struct {
-		Producers []ProducerState `json:"producers"`
-		Next      string          `json:"next,omitempty"` // ?after= of the next page
-	}
-	// ProducerState is a producer with the sessions that keep it there.
-	ProducerState struct {
-		ID registry.ProducerID `json:"id"`
-		registry.ProducerInfo
-		Sessions []ProducerSession `json:"sessions"`
-	}
-	// ProducerSession is a session of a producer.
-	ProducerSession struct {
-		ID            string   `json:"id"`
-		Peer          string   `json:"peer"`
-		State         string   `json:"state"`
-		EndsInSeconds *float64 `json:"ends_in_seconds,omitempty"` // of an orphan, as the leader counts
-		LastPing      *float64 `json:"last_ping_seconds,omitempty"`
-		Pending       int      `json:"pending,omitempty"` // changes that are not committed yet
-	}
-	// ProducerTopics is the document of GET /v1/producers/{producer}.
-	ProducerTopics struct {
-		ProducerState
-		Topics []string `json:"topics"` // that it offers, tombstoned or not
-		// Addresses are where clients in some networks reach it.
-		Addresses []SeenAddress `json:"addresses,omitempty"`
-	}
-)
-
 // producers lists who offers anything, with the sessions that keep it there.
 func (s *Server) producers(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	state := query.Get("state")
-	if !slices.Contains([]string{"", stateOpen, stateSuspended, stateOrphan}, state) {
+	if !slices.Contains([]string{"", api.SessionOpen, api.SessionSuspended, api.SessionOrphan}, state) {
 		return errInvalidState
 	}
 	limit, err := pageLimit(query)
@@ -106,7 +70,10 @@ func (s *Server) showProducer(w http.ResponseWriter, r *http.Request, query url.
 			}
 		}
 		slices.Sort(topics)
-		return ProducerTopics{known.render(info, sessions), slices.Compact(topics), seenAddresses(v, info)}, nil
+		return ProducerTopics{
+			ProducerState: known.render(info, sessions), Topics: slices.Compact(topics),
+			Addresses: seenAddresses(v, info),
+		}, nil
 	})
 }
 
@@ -147,13 +114,13 @@ func (k sessionStates) render(info registry.ProducerInfo, sessions []registry.Se
 }
 
 func (k sessionStates) session(state registry.SessionState) ProducerSession {
-	s := ProducerSession{ID: state.ID.String(), Peer: state.ID.Node.Name(), State: stateOpen}
+	s := ProducerSession{ID: state.ID.String(), Peer: state.ID.Node.Name(), State: api.SessionOpen}
 	if state.Suspended {
-		s.State = stateSuspended
+		s.State = api.SessionSuspended
 	}
 	for _, g := range k.orphans {
 		if g.Has(state.ID) {
-			s.State, s.EndsInSeconds = stateOrphan, seconds(g.EndsIn)
+			s.State, s.EndsInSeconds = api.SessionOrphan, seconds(g.EndsIn)
 		}
 	}
 	if here, ok := k.here[state.ID]; ok {
@@ -165,13 +132,6 @@ func (k sessionStates) session(state registry.SessionState) ProducerSession {
 func seconds(d time.Duration) *float64 {
 	s := d.Round(time.Millisecond).Seconds()
 	return &s
-}
-
-// NSQDs is the document of GET /v1/nsqds.
-type NSQDs struct {
-	NSQDs []registry.NSQD `json:"nsqds"`
-	// Away are nsqds that were to be drained and are not connected. They keep their mark.
-	Away []registry.AwayNSQD `json:"away"`
 }
 
 // nsqds lists the nsqds to which messages can be published. Those of the zone come first.
@@ -208,13 +168,6 @@ func (s *Server) nsqds(w http.ResponseWriter, r *http.Request, query url.Values)
 
 // exporterPort is nsq_exporter's.
 const exporterPort = "9117"
-
-// Target is an element of GET /v1/prometheus/nsqds, in the format of Prometheus' HTTP service
-// discovery: https://prometheus.io/docs/prometheus/latest/http_sd/
-type Target struct {
-	Targets []string          `json:"targets"`
-	Labels  map[string]string `json:"labels"`
-}
 
 // targets lists the Prometheus exporters that run beside the nsqds, all at one port.
 func (s *Server) targets(w http.ResponseWriter, r *http.Request, query url.Values) error {

@@ -36,26 +36,6 @@ type process interface {
 // ErrUnknownLevel: there is no log level of that name.
 var ErrUnknownLevel = errors.New("unknown log level")
 
-// Setting is one of the process' settings.
-type Setting struct {
-	Name   string `json:"name"` // of the flag
-	Value  string `json:"value"`
-	Origin string `json:"origin"` // flag, environment NAME, file PATH, default, or PUT /v1/log-level
-}
-
-// Settings is the document of GET /v1/config.
-type Settings struct {
-	SeenBy   string    `json:"seen_by"` // name of the peer whose they are
-	Version  string    `json:"version"`
-	Settings []Setting `json:"settings"` // by name
-}
-
-// LogLevel is the document of PUT /v1/log-level.
-type LogLevel struct {
-	Level  string `json:"level"`
-	Before string `json:"before"`
-}
-
 const (
 	mostLogLines  = 10_000 // that a request can ask for
 	usualLogLines = 100

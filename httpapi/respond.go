@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -29,44 +30,44 @@ func (e apiError) Error() string { return e.message }
 
 // Answers that clients can get.
 var (
-	errInvalidRequest     = apiError{http.StatusBadRequest, "INVALID_REQUEST", "correct the request; docs/http-api.md has the rules"}
-	errInvalidLines       = apiError{http.StatusBadRequest, "INVALID_ARG_LINES", "ask for fewer lines; the full log is on the host"}
-	errMissingTopic       = apiError{http.StatusBadRequest, "MISSING_ARG_TOPIC", ""}
-	errMissingChannel     = apiError{http.StatusBadRequest, "MISSING_ARG_CHANNEL", ""}
-	errMissingNode        = apiError{http.StatusBadRequest, "MISSING_ARG_NODE", ""}
-	errInvalidTopic       = apiError{http.StatusBadRequest, "INVALID_ARG_TOPIC", "use up to 64 letters, digits, '.', '_' and '-'"}
-	errInvalidChannel     = apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL", "use up to 64 letters, digits, '.', '_' and '-'"}
-	errInvalidConsistency = apiError{http.StatusBadRequest, "INVALID_ARG_CONSISTENCY", "give ?consistency=linearizable or stale"}
-	errInvalidState       = apiError{http.StatusBadRequest, "INVALID_ARG_STATE", "GET /v1/producers takes open, suspended or orphan; GET /v1/topics none, one or tombstoned"}
-	errInvalidLimit       = apiError{http.StatusBadRequest, "INVALID_ARG_LIMIT", "give ?limit= from 1 to 1000"}
-	errInvalidWait        = apiError{http.StatusBadRequest, "INVALID_ARG_WAIT", "give a time of at most 60s, such as ?wait=30s"}
-	errInvalidIndex       = apiError{http.StatusBadRequest, "INVALID_ARG_INDEX", "give the X-Lookupd-Index of your last answer, or the id of your last event"}
-	errInvalidDrain       = apiError{http.StatusBadRequest, "INVALID_ARG_DRAIN", "use PUT /v1/nsqds/{host:port}?drain=true or ?drain=false"}
-	errInvalidPort        = apiError{http.StatusBadRequest, "INVALID_ARG_PORT", "give the port at which an exporter runs beside each nsqd: ?port=9117"}
-	errInvalidBody        = apiError{http.StatusBadRequest, "INVALID_BODY", "send {\"create\":[{\"topic\":\"t\",\"channels\":[\"c\"]}],\"delete\":[]}; docs/http-api.md has the rules"}
-	errTopicNotFound      = apiError{http.StatusNotFound, "TOPIC_NOT_FOUND", "GET /v1/topics lists the topics"}
-	errNotFound           = apiError{http.StatusNotFound, "NOT_FOUND", "docs/http-api.md lists the routes of this version"}
-	errMethodNotAllowed   = apiError{http.StatusMethodNotAllowed, "METHOD_NOT_ALLOWED", ""}
-	errForbidden          = apiError{http.StatusForbidden, "FORBIDDEN", "call 127.0.0.1 on the peer's own host, without a proxy, or call from a network in -admin-cidr, or send the admin token as Authorization: Bearer ..."}
-	errTLSRequired        = apiError{http.StatusForbidden, "TLS_REQUIRED", "use https://"}
-	errUnauthorized       = apiError{http.StatusUnauthorized, "UNAUTHORIZED", "send a token as Authorization: Bearer TOKEN. Tokens for reading are in -lookup-token-file, tokens for changes in -write-token-file. The admin token is always accepted"}
-	errWrongToken         = apiError{http.StatusForbidden, "WRONG_TOKEN", "the token is in the file that -admin-token-file names on each peer"}
-	errCrossSite          = apiError{http.StatusForbidden, "CROSS_SITE_REQUEST", "browsers may not send changes from other sites"}
-	errBodyTooBig         = apiError{http.StatusRequestEntityTooLarge, "BODY_TOO_BIG", "send less at once"}
-	errTooManyChanges     = apiError{http.StatusRequestEntityTooLarge, "TOO_MANY_CHANGES", "send less at once; docs/http-api.md says how they are counted"}
-	errURLTooLong         = apiError{http.StatusRequestURITooLong, "URL_TOO_LONG", ""}
-	errNSQDNotFound       = apiError{http.StatusNotFound, "NSQD_NOT_FOUND", "GET /v1/nsqds lists them; give the broadcast address and the TCP port"}
-	errUnknownNetwork     = apiError{http.StatusBadRequest, "UNKNOWN_NETWORK", "GET /v1/addresses lists the networks in which nsqds have addresses"}
-	errInvalidAddress     = apiError{http.StatusBadRequest, "INVALID_ADDRESS", "use PUT /v1/addresses/{host:port}?network=NAME&address=HOST:PORT"}
-	errNoAddress          = apiError{http.StatusNotFound, "NO_ADDRESS", "GET /v1/addresses lists all"}
-	errLimit              = apiError{http.StatusInsufficientStorage, "LIMIT_REACHED", "raise the limit (docs/configuration.md), or import less"}
-	errTooManyWaits       = apiError{http.StatusTooManyRequests, "TOO_MANY_WAITS", "ask another peer, or leave out ?wait"}
-	errOldPeers           = apiError{http.StatusConflict, "OLD_PEERS", "a peer runs a release that does not know this; upgrade it, or remove it if it is gone"}
-	errTooManyNames       = apiError{http.StatusTooManyRequests, "TOO_MANY_NAMES", "create topics and channels more slowly, or send the admin token"}
-	errInternal           = apiError{http.StatusInternalServerError, "INTERNAL_ERROR", ""}
-	errNoQuorum           = apiError{http.StatusServiceUnavailable, "NO_QUORUM", "GET /v1/status says which peers are missing; ask again when a majority of the voters is back"}
-	errOverloaded         = apiError{http.StatusServiceUnavailable, "OVERLOADED", "ask again"}
-	errDiskLow            = apiError{http.StatusServiceUnavailable, "DISK_LOW", "free disk space on this peer, or ask another one"}
+	errInvalidRequest     = apiError{http.StatusBadRequest, api.CodeInvalidRequest, "correct the request; docs/http-api.md has the rules"}
+	errInvalidLines       = apiError{http.StatusBadRequest, api.CodeInvalidArgLines, "ask for fewer lines; the full log is on the host"}
+	errMissingTopic       = apiError{http.StatusBadRequest, api.CodeMissingArgTopic, ""}
+	errMissingChannel     = apiError{http.StatusBadRequest, api.CodeMissingArgChannel, ""}
+	errMissingNode        = apiError{http.StatusBadRequest, api.CodeMissingArgNode, ""}
+	errInvalidTopic       = apiError{http.StatusBadRequest, api.CodeInvalidArgTopic, "use up to 64 letters, digits, '.', '_' and '-'"}
+	errInvalidChannel     = apiError{http.StatusBadRequest, api.CodeInvalidArgChannel, "use up to 64 letters, digits, '.', '_' and '-'"}
+	errInvalidConsistency = apiError{http.StatusBadRequest, api.CodeInvalidArgConsistency, "give ?consistency=linearizable or stale"}
+	errInvalidState       = apiError{http.StatusBadRequest, api.CodeInvalidArgState, "GET /v1/producers takes open, suspended or orphan; GET /v1/topics none, one or tombstoned"}
+	errInvalidLimit       = apiError{http.StatusBadRequest, api.CodeInvalidArgLimit, "give ?limit= from 1 to 1000"}
+	errInvalidWait        = apiError{http.StatusBadRequest, api.CodeInvalidArgWait, "give a time of at most 60s, such as ?wait=30s"}
+	errInvalidIndex       = apiError{http.StatusBadRequest, api.CodeInvalidArgIndex, "give the X-Lookupd-Index of your last answer, or the id of your last event"}
+	errInvalidDrain       = apiError{http.StatusBadRequest, api.CodeInvalidArgDrain, "use PUT /v1/nsqds/{host:port}?drain=true or ?drain=false"}
+	errInvalidPort        = apiError{http.StatusBadRequest, api.CodeInvalidArgPort, "give the port at which an exporter runs beside each nsqd: ?port=9117"}
+	errInvalidBody        = apiError{http.StatusBadRequest, api.CodeInvalidBody, "send {\"create\":[{\"topic\":\"t\",\"channels\":[\"c\"]}],\"delete\":[]}; docs/http-api.md has the rules"}
+	errTopicNotFound      = apiError{http.StatusNotFound, api.CodeTopicNotFound, "GET /v1/topics lists the topics"}
+	errNotFound           = apiError{http.StatusNotFound, api.CodeNotFound, "docs/http-api.md lists the routes of this version"}
+	errMethodNotAllowed   = apiError{http.StatusMethodNotAllowed, api.CodeMethodNotAllowed, ""}
+	errForbidden          = apiError{http.StatusForbidden, api.CodeForbidden, "call 127.0.0.1 on the peer's own host, without a proxy, or call from a network in -admin-cidr, or send the admin token as Authorization: Bearer ..."}
+	errTLSRequired        = apiError{http.StatusForbidden, api.CodeTLSRequired, "use https://"}
+	errUnauthorized       = apiError{http.StatusUnauthorized, api.CodeUnauthorized, "send a token as Authorization: Bearer TOKEN. Tokens for reading are in -lookup-token-file, tokens for changes in -write-token-file. The admin token is always accepted"}
+	errWrongToken         = apiError{http.StatusForbidden, api.CodeWrongToken, "the token is in the file that -admin-token-file names on each peer"}
+	errCrossSite          = apiError{http.StatusForbidden, api.CodeCrossSiteRequest, "browsers may not send changes from other sites"}
+	errBodyTooBig         = apiError{http.StatusRequestEntityTooLarge, api.CodeBodyTooBig, "send less at once"}
+	errTooManyChanges     = apiError{http.StatusRequestEntityTooLarge, api.CodeTooManyChanges, "send less at once; docs/http-api.md says how they are counted"}
+	errURLTooLong         = apiError{http.StatusRequestURITooLong, api.CodeURLTooLong, ""}
+	errNSQDNotFound       = apiError{http.StatusNotFound, api.CodeNSQDNotFound, "GET /v1/nsqds lists them; give the broadcast address and the TCP port"}
+	errUnknownNetwork     = apiError{http.StatusBadRequest, api.CodeUnknownNetwork, "GET /v1/addresses lists the networks in which nsqds have addresses"}
+	errInvalidAddress     = apiError{http.StatusBadRequest, api.CodeInvalidAddress, "use PUT /v1/addresses/{host:port}?network=NAME&address=HOST:PORT"}
+	errNoAddress          = apiError{http.StatusNotFound, api.CodeNoAddress, "GET /v1/addresses lists all"}
+	errLimit              = apiError{http.StatusInsufficientStorage, api.CodeLimitReached, "raise the limit (docs/configuration.md), or import less"}
+	errTooManyWaits       = apiError{http.StatusTooManyRequests, api.CodeTooManyWaits, "ask another peer, or leave out ?wait"}
+	errOldPeers           = apiError{http.StatusConflict, api.CodeOldPeers, "a peer runs a release that does not know this; upgrade it, or remove it if it is gone"}
+	errTooManyNames       = apiError{http.StatusTooManyRequests, api.CodeTooManyNames, "create topics and channels more slowly, or send the admin token"}
+	errInternal           = apiError{http.StatusInternalServerError, api.CodeInternalError, ""}
+	errNoQuorum           = apiError{http.StatusServiceUnavailable, api.CodeNoQuorum, "GET /v1/status says which peers are missing; ask again when a majority of the voters is back"}
+	errOverloaded         = apiError{http.StatusServiceUnavailable, api.CodeOverloaded, "ask again"}
+	errDiskLow            = apiError{http.StatusServiceUnavailable, api.CodeDiskLow, "free disk space on this peer, or ask another one"}
 )
 
 // answerTo is the table from errors to answers. A timeout counts as a lost
@@ -79,18 +80,18 @@ func answerTo(err error) (answer apiError, known bool) {
 		is     error
 		answer apiError
 	}{
-		{registry.ErrChannelNotFound, apiError{http.StatusNotFound, "CHANNEL_NOT_FOUND", ""}},
-		{ErrUnknownLevel, apiError{http.StatusBadRequest, "INVALID_ARG_LEVEL", "give ?level=debug, info, warn, error or fatal"}},
-		{cluster.ErrUnknownPeer, apiError{http.StatusNotFound, "PEER_NOT_FOUND", "GET /v1/status lists the peers"}},
-		{cluster.ErrAmbiguousName, apiError{http.StatusConflict, "AMBIGUOUS_NAME", "give the id in place of the name; GET /v1/status lists both"}},
-		{cluster.ErrWouldLoseQuorum, apiError{http.StatusConflict, "WOULD_LOSE_QUORUM", "start the peers that are down, or remove one of them first; ?force removes this peer anyway, and the cluster is then down until they return"}},
-		{cluster.ErrLastVoter, apiError{http.StatusConflict, "LAST_VOTER", "add another voter first. To give up the whole cluster, stop the peer and delete its data"}},
-		{cluster.ErrNotVoter, apiError{http.StatusConflict, "NOT_A_VOTER", "name a voter. A new peer becomes one soon after it joins, but never with -non-voter"}},
-		{cluster.ErrPeerDown, apiError{http.StatusConflict, "PEER_DOWN", "start it, or name another voter"}},
-		{cluster.ErrNoSuccessor, apiError{http.StatusConflict, "NO_SUCCESSOR", "start another voter first"}},
-		{cluster.ErrOldLeader, apiError{http.StatusNotImplemented, "OLD_LEADER", "upgrade the leader, or restart it so that a newer peer takes over"}},
-		{cluster.ErrNotReady, apiError{http.StatusServiceUnavailable, "NOT_READY", "this peer is starting: ask another one, or try again"}},
-		{cluster.ErrStopped, apiError{http.StatusServiceUnavailable, "STOPPING", "ask another peer"}},
+		{registry.ErrChannelNotFound, apiError{http.StatusNotFound, api.CodeChannelNotFound, ""}},
+		{ErrUnknownLevel, apiError{http.StatusBadRequest, api.CodeInvalidArgLevel, "give ?level=debug, info, warn, error or fatal"}},
+		{cluster.ErrUnknownPeer, apiError{http.StatusNotFound, api.CodePeerNotFound, "GET /v1/status lists the peers"}},
+		{cluster.ErrAmbiguousName, apiError{http.StatusConflict, api.CodeAmbiguousName, "give the id in place of the name; GET /v1/status lists both"}},
+		{cluster.ErrWouldLoseQuorum, apiError{http.StatusConflict, api.CodeWouldLoseQuorum, "start the peers that are down, or remove one of them first; ?force removes this peer anyway, and the cluster is then down until they return"}},
+		{cluster.ErrLastVoter, apiError{http.StatusConflict, api.CodeLastVoter, "add another voter first. To give up the whole cluster, stop the peer and delete its data"}},
+		{cluster.ErrNotVoter, apiError{http.StatusConflict, api.CodeNotAVoter, "name a voter. A new peer becomes one soon after it joins, but never with -non-voter"}},
+		{cluster.ErrPeerDown, apiError{http.StatusConflict, api.CodePeerDown, "start it, or name another voter"}},
+		{cluster.ErrNoSuccessor, apiError{http.StatusConflict, api.CodeNoSuccessor, "start another voter first"}},
+		{cluster.ErrOldLeader, apiError{http.StatusNotImplemented, api.CodeOldLeader, "upgrade the leader, or restart it so that a newer peer takes over"}},
+		{cluster.ErrNotReady, apiError{http.StatusServiceUnavailable, api.CodeNotReady, "this peer is starting: ask another one, or try again"}},
+		{cluster.ErrStopped, apiError{http.StatusServiceUnavailable, api.CodeStopping, "ask another peer"}},
 		{cluster.ErrOverloaded, errOverloaded},
 		{store.ErrDiskLow, errDiskLow},
 		{cluster.ErrNoQuorum, errNoQuorum},
@@ -134,18 +135,10 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		writeJSON(w, answer.status, map[string]string{"message": message})
 		return
 	}
-	writeJSON(w, answer.status, errorJSON{
+	writeJSON(w, answer.status, api.Error{
 		Code: answer.message, Message: strings.TrimPrefix(err.Error(), answer.message+": "), // the code is there anyway
 		Hint: cmp.Or(answer.hint, "ask another peer, or try again"), Leader: s.cfg.Cluster.Leader(),
 	})
-}
-
-// errorJSON is an error of the routes under /v1/.
-type errorJSON struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Hint    string `json:"hint"`
-	Leader  string `json:"leader"`
 }
 
 const (

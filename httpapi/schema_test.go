@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"os"
-	"path"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -42,7 +41,7 @@ func schemaOf(t *testing.T, of reflect.Type) *schema {
 	case reflect.String:
 		s := &schema{Type: "string"}
 		if of.PkgPath() != "" { // a type with its constants
-			s.Enum = words(t, "../"+path.Base(of.PkgPath()), `\w+\s+`+of.Name()+`\s+= "(.*?)"`)
+			s.Enum = words(t, "../"+strings.TrimPrefix(of.PkgPath(), "github.com/lookupd/lookupd/"), `\w+\s+`+of.Name()+`\s+= "(.*?)"`)
 		}
 		return s
 	case reflect.Bool:
@@ -110,9 +109,9 @@ func addFields(t *testing.T, s *schema, of reflect.Type) {
 		case "AutopilotServer.Status":
 			s.Properties[name].Enum = []string{string(autopilot.NodeAlive), string(autopilot.NodeFailed)}
 		case "ProducerSession.State":
-			s.Properties[name].Enum = words(t, ".", `state\w+\s+= "(.*?)"`)
-		case "errorJSON.Code":
-			s.Properties[name].Enum = words(t, ".", `.*apiError{http\.\w+, "(.*?)"`)
+			s.Properties[name].Enum = words(t, "../internal/api", `Session\w+\s+= "(.*?)"`)
+		case "Error.Code":
+			s.Properties[name].Enum = words(t, "../internal/api", `Code\w+\s+= "(.*?)"`)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -53,24 +54,6 @@ func (s *Server) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) e
 	return nil
 }
 
-type (
-	// Import is the body of POST /v1/import.
-	Import struct {
-		Create []ImportTopic `json:"create"` // topics, and channels of them
-		Delete []ImportTopic `json:"delete"` // these channels, or the topic if it names none
-	}
-	// ImportTopic is a topic, with channels of it.
-	ImportTopic struct {
-		Topic    string   `json:"topic"`
-		Channels []string `json:"channels"`
-	}
-	importedJSON struct {
-		Changed   int    `json:"changed"`
-		Unchanged int    `json:"unchanged"` // was so already
-		Index     uint64 `json:"index"`
-	}
-)
-
 // importNames creates and deletes topics and channels in one entry of the log:
 // all of it is done, or nothing.
 func (s *Server) importNames(w http.ResponseWriter, r *http.Request, _ url.Values) error {
@@ -84,7 +67,7 @@ func (s *Server) importNames(w http.ResponseWriter, r *http.Request, _ url.Value
 	if err != nil {
 		return err
 	}
-	done := importedJSON{Index: index}
+	done := api.Imported{Index: index}
 	for _, result := range results {
 		if result == registry.ResultChanged {
 			done.Changed++
@@ -137,8 +120,8 @@ func (s *Server) importCommands(r *http.Request) (commands []registry.Command, e
 	if len(commands) == 0 {
 		return nil, fmt.Errorf("%w: the body names no topic", errInvalidBody)
 	}
-	if len(commands) > cluster.MaxProposalCommands {
-		return nil, fmt.Errorf("%w: the request has %d changes, but may have at most %d", errTooManyChanges, len(commands), cluster.MaxProposalCommands)
+	if len(commands) > api.MaxImportChanges {
+		return nil, fmt.Errorf("%w: the request has %d changes, but may have at most %d", errTooManyChanges, len(commands), api.MaxImportChanges)
 	}
 	for i := range commands {
 		commands[i] = askedBy(r, commands[i])

@@ -14,61 +14,6 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-type (
-	// TopicsPage is the document of GET /v1/topics.
-	TopicsPage struct {
-		Topics []TopicCounts `json:"topics"`
-		Next   string        `json:"next,omitempty"` // ?after= of the next page
-		// Without says what ?without= is about, and what would follow.
-		Without *WithoutNSQDs `json:"without,omitempty"`
-	}
-	// WithoutNSQDs says what would be if some nsqds were gone.
-	WithoutNSQDs struct {
-		NSQDs  int `json:"nsqds"`
-		Topics int `json:"topics"` // of this page and later ones, that would have none any more
-	}
-	// TopicCounts is a topic in a list.
-	TopicCounts struct {
-		Name       string       `json:"name"`
-		Channels   int          `json:"channels"`
-		Producers  int          `json:"producers"` // that lookups return
-		Tombstoned int          `json:"tombstoned"`
-		Zones      []ZoneCounts `json:"zones"` // of the producers, by name
-	}
-	// ZoneCounts is how many of a topic's producers are in a zone.
-	ZoneCounts struct {
-		Zone      string `json:"zone"`
-		Producers int    `json:"producers"`
-	}
-	// TopicState is the document of GET /v1/topics/{topic}.
-	TopicState struct {
-		Name      string          `json:"name"`
-		Channels  []string        `json:"channels"`
-		Producers []TopicProducer `json:"producers"`
-		Hidden    []HiddenNSQD    `json:"hidden"` // that have the topic, but lookups leave them out
-		// Last is the topic's last nsqd, if it has none now.
-		Last *LastNSQD `json:"last,omitempty"`
-	}
-	// HiddenNSQD is an nsqd that lookups of a topic leave out.
-	HiddenNSQD struct {
-		ID registry.ProducerID `json:"id"`
-		registry.ProducerInfo
-		State registry.NSQDState `json:"state"`
-	}
-	// LastNSQD is an nsqd that has left.
-	LastNSQD struct {
-		ID   registry.ProducerID `json:"id"`
-		Left int64               `json:"left"` // when, in Unix milliseconds
-	}
-	// TopicProducer is a producer of a topic.
-	TopicProducer struct {
-		ID registry.ProducerID `json:"id"`
-		registry.ProducerInfo
-		Tombstoned bool `json:"tombstoned"` // lookups of the topic do not return it
-		Draining   bool `json:"draining"`   // publishers leave it
-	}
-)
-
 // Topics that GET /v1/topics can pick out.
 const (
 	topicsNone       = "none" // no producer
@@ -145,7 +90,7 @@ func countTopic(name string, topic registry.Topic, tombstoned int) TopicCounts {
 		inZone[p.TopologyZone]++
 	}
 	for _, zone := range slices.Sorted(maps.Keys(inZone)) {
-		counts.Zones = append(counts.Zones, ZoneCounts{zone, inZone[zone]})
+		counts.Zones = append(counts.Zones, ZoneCounts{Zone: zone, Producers: inZone[zone]})
 	}
 	return counts
 }

@@ -32,7 +32,7 @@ func (s *Server) createChannel(w http.ResponseWriter, r *http.Request, query url
 	if err != nil {
 		return err
 	}
-	if err := s.room(r, ImportTopic{topic, []string{channel}}); err != nil {
+	if err := s.room(r, ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
 		return err
 	}
 	return s.propose(w, r, registry.CreateChannel{Topic: topic, Channel: channel})

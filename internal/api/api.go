@@ -1,0 +1,58 @@
+// Package api defines lookupd's HTTP API: its paths, headers, error codes and JSON documents. The server and lookupctl
+// both use it, so a client does not have to import the server.
+//
+// Released programs depend on these definitions. Fields and constants may be added, but never renamed or removed.
+// Fields named Sentence, What, Impact and Next are for people to read, and programs must not parse them.
+package api
+
+// These paths are the routes that nsqlookupd also serves.
+const (
+	PathPing           = "/ping"
+	PathInfo           = "/info"
+	PathLookup         = "/lookup"
+	PathTopics         = "/topics"
+	PathChannels       = "/channels"
+	PathNodes          = "/nodes"
+	PathDebug          = "/debug"
+	PathPprof          = "/debug/pprof"
+	PathTopicCreate    = "/topic/create"
+	PathTopicDelete    = "/topic/delete"
+	PathTopicTombstone = "/topic/tombstone"
+	PathChannelCreate  = "/channel/create"
+	PathChannelDelete  = "/channel/delete"
+)
+
+// These paths are the routes that only lookupd serves. To address one item of a collection, append a slash and the
+// item's escaped name.
+const (
+	PathLivez          = "/livez"
+	PathReadyz         = "/readyz"
+	PathMetrics        = "/metrics"
+	PathStatus         = "/v1/status"
+	PathCheck          = "/v1/check"
+	PathAutopilot      = "/v1/autopilot"
+	PathProducers      = "/v1/producers"
+	PathV1Topics       = "/v1/topics"
+	PathNSQDs          = "/v1/nsqds"
+	PathTargets        = "/v1/prometheus/nsqds"
+	PathHistory        = "/v1/history"
+	PathEvents         = "/v1/events"
+	PathAddresses      = "/v1/addresses"
+	PathPeers          = "/v1/peers"
+	PathLeaderTransfer = "/v1/leader/transfer"
+	PathSnapshot       = "/v1/snapshot"
+	PathSnapshotSaved  = "/v1/snapshot/saved"
+	PathImport         = "/v1/import"
+	PathConfig         = "/v1/config"
+	PathLogLevel       = "/v1/log-level"
+	PathLogs           = "/v1/logs"
+	PathBundle         = "/v1/bundle"
+)
+
+// lookupd adds these headers to its responses.
+const (
+	HeaderError  = "X-Lookupd-Error"    // HeaderError holds the error code of a 503 response.
+	HeaderIndex  = "X-Lookupd-Index"    // HeaderIndex holds the Raft log index that the response reflects.
+	HeaderLeader = "X-Lookupd-Leader"   // HeaderLeader holds the leader's name, or "none".
+	HeaderStale  = "X-Lookupd-Stale-Ms" // HeaderStale marks a stale response and holds its maximum age.
+)

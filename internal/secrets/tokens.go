@@ -1,0 +1,48 @@
+package secrets
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/lookupd/lookupd/internal/files"
+)
+
+// MaxTokens is the maximum number of tokens in a token file.
+const MaxTokens = 8
+
+const minTokenLength, maxTokenLength = 16, 4096
+
+// ErrBadToken is returned for a token file whose content is invalid.
+var ErrBadToken = errors.New("no usable token")
+
+// ReadTokens reads a file of bearer tokens, one per line, and skips empty lines. It returns ErrBadToken unless the file
+// has between 1 and limit tokens, all of them valid.
+func ReadTokens(path string, limit int) (tokens [][]byte, err error) {
+	text, _, err := files.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	invalid := fmt.Errorf("%w in %s", ErrBadToken, path)
+	if maxSize := limit * maxTokenLength; len(text) > maxSize {
+		return nil, fmt.Errorf("%w: the file is longer than %d bytes", invalid, maxSize)
+	}
+	for line := range bytes.Lines(text) {
+		line = bytes.TrimSpace(line)
+		switch {
+		case len(line) == 0:
+			continue
+		case len(line) < minTokenLength:
+			return nil, fmt.Errorf("%w: each token must have at least %d characters", invalid, minTokenLength)
+		case bytes.ContainsFunc(line, func(r rune) bool { return r <= ' ' || r > '~' }):
+			return nil, fmt.Errorf("%w: a token may contain only ASCII letters, digits and punctuation, no spaces",
+				invalid)
+		}
+		tokens = append(tokens, line)
+	}
+	if len(tokens) == 0 || len(tokens) > limit {
+		return nil, fmt.Errorf("%w: it has %d tokens, and must have at least one and at most %d, "+
+			"each on a line of its own", invalid, len(tokens), limit)
+	}
+	return tokens, nil
+}
