@@ -111,6 +111,7 @@ func New(cfg Config) *Node {
 		cfg.Metrics = NewMetrics(prometheus.NewRegistry())
 	}
 	p := &peer{cfg: cfg, log: cfg.Logger, leader: newLeaderWatch(), opened: make(chan struct{})}
+	p.availability, p.timing = newAvailability(), timing(cfg.RaftTiming)
 	n := &Node{peer: p, notify: make(chan bool, 16)}
 	p.ctx, n.cancel = context.WithCancel(context.Background())
 	p.ownStatus = n.report

@@ -42,6 +42,8 @@ type peer struct {
 	raft    *raft.Raft
 	opened  chan struct{} // closed once all of these are there
 
+	*availability
+	timing    timing
 	leader    *leaderWatch
 	contacts  contacts
 	ownStatus func() *peerpb.StatusResponse // what this peer answers when others ask for its status

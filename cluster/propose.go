@@ -112,9 +112,11 @@ func (p *proposer) commitBatches(ctx context.Context) {
 		format, _ := p.fsm.Format()
 		b := fsm.Batch{Format: format, Origin: p.id, Epoch: p.epoch, Number: number, At: began.UnixMilli()}
 		var data []byte
+		settled := p.writes.setAfter(p.timing.extend(commitTimeout), errCommitTimeout)
 		for maybeLogged := false; ; {
 			if !maybeLogged {
 				if batch, data = p.encode(batch, &b); len(batch) == 0 {
+					settled()
 					break
 				}
 			}
@@ -134,10 +136,12 @@ func (p *proposer) commitBatches(ctx context.Context) {
 			p.attempts.Add(1)
 			cancel()
 			if err == nil && answer.Code == peerpb.Code_CODE_OK {
+				settled()
 				p.finish(batch, b.Commands, answer, time.Since(began))
 				break
 			}
 			if ctx.Err() != nil { // the callers see that, too
+				settled()
 				p.cfg.Metrics.batchStopped(b.Commands)
 				return
 			}

@@ -59,7 +59,9 @@ func (r *reader) Await(ctx context.Context, c Consistency) (ReadInfo, error) {
 	info := ReadInfo{Stale: c == Stale, Leader: r.Leader()}
 	var noQuorum error
 	if c == Linearizable {
-		_, noQuorum = r.ReadBarrier(ctx)
+		if noQuorum = r.failFast(); noQuorum == nil {
+			_, noQuorum = r.ReadBarrier(ctx)
+		}
 	}
 	began, ready := r.barrierBegan.get()
 	switch {
@@ -71,6 +73,19 @@ func (r *reader) Await(ctx context.Context, c Consistency) (ReadInfo, error) {
 	info.StaleFor, info.Leader = time.Since(began), r.Leader()
 	info.Index, _ = r.fsm.Applied()
 	return info, nil
+}
+
+// failFast returns an error if waiting for a barrier is pointless: barriers have failed for a
+// while, and no new leader has appeared lately.
+func (r *reader) failFast() error {
+	if r.reads.age() < r.timing.extend(failFastAfter) {
+		return nil
+	}
+	if leader, since := r.leader.current(); leader != "" && time.Since(since) < r.timing.extend(barrierTimeout) {
+		return nil
+	}
+	r.cfg.Metrics.barriersFailed.Inc()
+	return errBarrierTimeout
 }
 
 // ReadBarrier returns an index that covers every write answered before the call
@@ -89,6 +104,8 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 				r.readyAt.CompareAndSwap(0, applied)
 			}
 			r.barrierBegan.advance(began)
+			r.reads.clear()
+			r.starting.clear()
 			r.cfg.Metrics.barriersOK.Inc()
 			r.cfg.Metrics.barrierSeconds.Observe(time.Since(began).Seconds())
 			return index, nil
@@ -106,13 +123,17 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 func (r *reader) keepFresh(ctx context.Context) {
 	for ctx.Err() == nil {
 		began, ready := r.barrierBegan.get()
-		if rest := freshEvery - time.Since(began); ready && rest > 0 {
+		if rest := freshEvery - time.Since(began); ready && rest > 0 && r.reads.err() == nil {
 			r.leader.pause(ctx, rest)
 			continue
 		}
-		attempt, cancel := context.WithTimeout(ctx, freshEvery)
+		timeout := r.timing.extend(barrierTimeout)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		_, err := r.ReadBarrier(attempt)
 		cancel()
+		if latest, _ := r.barrierBegan.get(); err != nil && latest.Equal(began) {
+			r.reads.set(errBarrierTimeout, timeout)
+		}
 		if err == nil && !ready {
 			r.log.Info("ready: this peer is up to date", "leader", r.Leader())
 			if r.cfg.NonVoter && slices.Contains(r.voters(), r.id) {
@@ -120,23 +141,6 @@ func (r *reader) keepFresh(ctx context.Context) {
 			}
 		}
 	}
-}
-
-// NoQuorumSince returns for how long this peer has known no leader, or has completed no
-// read barrier although it knows one; 0 while all is well.
-func (r *reader) NoQuorumSince() time.Duration {
-	leader, since := r.leader.current()
-	began, ready := r.barrierBegan.get()
-	if leader == "" || !ready {
-		return r.leaderless()
-	}
-	if began.Before(since) {
-		began = since
-	}
-	if age := time.Since(began); age > stuckAfter*r.lookEvery() {
-		return age
-	}
-	return 0
 }
 
 // Save writes a snapshot of the registry, after a read barrier unless it is to be Stale.
@@ -150,15 +154,6 @@ func (r *reader) Save(ctx context.Context, c Consistency) (*os.File, ReadInfo, e
 	file, info, err := r.fsm.Save()
 	read.Index = info.Index
 	return file, read, err
-}
-
-// Ready returns nil once this peer has completed a read barrier since its
-// start, else ErrNotReady.
-func (r *reader) Ready() error {
-	if _, ok := r.barrierBegan.get(); !ok {
-		return ErrNotReady
-	}
-	return nil
 }
 
 // ReadyAt returns the index of this peer's state when it became ready, or false

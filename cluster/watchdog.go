@@ -129,10 +129,12 @@ func (w *watchdog) look() {
 	switch {
 	case worst.still < stuckAfter && before != nil:
 		w.stuck.Store(nil)
+		w.availability.stuck.clear()
 		w.net.Silence(false)
 		w.log.Info("this peer has recovered", "after", time.Since(before.since).Round(time.Second))
 	case worst.still >= stuckAfter && before == nil:
 		w.stuck.Store(&trouble{what: worst.what, since: time.Now().Add(-stuckAfter * w.lookEvery())})
+		w.availability.stuck.set(fmt.Errorf("%w: %s", ErrStuck, worst.what), stuckAfter*w.lookEvery())
 		w.net.Silence(true)
 		w.log.Error("this peer is stuck: it gives up leadership, and exits unless it recovers", "why", worst.what, "exits_in", (hungAfter-stuckAfter)*w.lookEvery())
 	}

@@ -27,7 +27,7 @@ func TestWatchdogJudges(t *testing.T) {
 			log := slog.New(slog.DiscardHandler)
 			look, end := 0, 0
 			w := &watchdog{
-				peer: &peer{log: log, net: transport.New(transport.Config{Logger: log}), cfg: Config{OnFatal: func(err error) {
+				peer: &peer{availability: newAvailability(), log: log, net: transport.New(transport.Config{Logger: log}), cfg: Config{OnFatal: func(err error) {
 					if end > 0 || !errors.Is(err, ErrStuck) {
 						t.Errorf("ended again: %v", err)
 					}

@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+// These timeouts grow with Config.RaftTiming.
+const (
+	// barrierTimeout is how long the periodic read barrier may take before the peer is unavailable.
+	barrierTimeout = time.Second
+	// commitTimeout is how long a batch may stay uncommitted before the peer is unavailable. It is
+	// longer than barrierTimeout because a commit waits for disks.
+	commitTimeout = 3 * time.Second
+	// failFastAfter is how long barriers must have failed before reads stop waiting for one.
+	failFastAfter = 2 * time.Second
+)
+
+var (
+	errBarrierTimeout = fmt.Errorf("%w: no leader confirms this peer's reads", ErrNoQuorum)
+	errCommitTimeout  = fmt.Errorf("%w: this peer's writes are not committed", ErrNoQuorum)
+)
+
+// availability decides whether this peer can serve. It judges by the outcome of barriers and
+// commits rather than by Raft's state, because a peer can know a leader that it cannot reach.
+// All methods are lock-free and safe for concurrent use.
+type availability struct {
+	starting condition // No barrier has completed since the start.
+	stuck    condition // The watchdog sees no progress.
+	reads    condition // A barrier timed out, and none has completed since.
+	writes   condition // The batch in flight has exceeded commitTimeout.
+}
+
+func newAvailability() *availability {
+	a := &availability{}
+	a.starting.set(ErrNotReady, 0)
+	return a
+}
+
+// Serving returns nil if this peer can serve linearizable reads and commit writes. Otherwise the
+// error says why not, and wraps ErrNotReady, ErrStuck or ErrNoQuorum.
+func (a *availability) Serving() error {
+	for _, c := range a.conditions() {
+		if err := c.err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// UnavailableFor returns how long this peer has been unable to serve, or 0 while it serves.
+func (a *availability) UnavailableFor() (longest time.Duration) {
+	for _, c := range a.conditions() {
+		longest = max(longest, c.age())
+	}
+	return longest
+}
+
+// NoQuorumSince is the same as UnavailableFor.
+func (a *availability) NoQuorumSince() time.Duration { return a.UnavailableFor() }
+
+// Ready returns ErrNotReady until this peer has completed its first read barrier.
+func (a *availability) Ready() error { return a.starting.err() }
+
+// conditions lists causes before their symptoms.
+func (a *availability) conditions() []*condition {
+	return []*condition{&a.stuck, &a.starting, &a.reads, &a.writes}
+}
+
+// condition is one reason why a peer cannot serve. The zero value does not hold.
+type condition struct{ current atomic.Pointer[outage] }
+
+type outage struct {
+	err   error
+	since time.Time
+}
+
+// set records that the condition has held for age. It does nothing if the condition holds already.
+func (c *condition) set(err error, age time.Duration) {
+	c.current.CompareAndSwap(nil, &outage{err: err, since: time.Now().Add(-age)})
+}
+
+func (c *condition) clear() {
+	// Every lookup gets here, so avoid writing to a shared cache line.
+	if c.current.Load() != nil {
+		c.current.Store(nil)
+	}
+}
+
+// setAfter sets the condition once timeout has passed. The returned function cancels that and
+// clears the condition.
+func (c *condition) setAfter(timeout time.Duration, err error) (done func()) {
+	fired := make(chan struct{})
+	timer := time.AfterFunc(timeout, func() {
+		c.set(err, timeout)
+		close(fired)
+	})
+	return func() {
+		if !timer.Stop() {
+			<-fired
+			c.clear()
+		}
+	}
+}
+
+func (c *condition) err() error {
+	if o := c.current.Load(); o != nil {
+		return o.err
+	}
+	return nil
+}
+
+// age returns how long the condition has held. It is positive if and only if the condition holds.
+func (c *condition) age() time.Duration {
+	if o := c.current.Load(); o != nil {
+		return max(time.Since(o.since), 1)
+	}
+	return 0
+}
+
+// timing is the factor Config.RaftTiming.
+type timing float64
+
+// scale multiplies d by the factor.
+func (t timing) scale(d time.Duration) time.Duration { return time.Duration(float64(t) * float64(d)) }
+
+// extend is like scale, but never shortens d.
+func (t timing) extend(d time.Duration) time.Duration { return max(t.scale(d), d) }
