@@ -4,7 +4,6 @@ GO := go
 GOFUMPT     := $(GO) run mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOLANGCI    := $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-APIDIFF     := $(GO) run golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # Without a package list go test shows what was printed: the tests that this
 # machine cannot run, and why. LOOKUPD_FAULTS=require makes those fail.
@@ -78,7 +77,7 @@ bench:
 check: apidiff format vet lint arrows race
 
 apidiff:
-	APIDIFF='$(APIDIFF)' .ci/apidiff 9cabeae
+	.ci/apidiff 9cabeae
 
 format:
 	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')); \
