@@ -28,10 +28,14 @@ type Change struct {
 	removed []indexed
 }
 
-// Entry begins the log entry at index; origin is the peer whose batch it holds, at its Unix time in ms.
-func (c *Change) Entry(index, term uint64, origin registry.NodeID, at int64) {
+// Entry begins the log entry at index. origin is the peer that proposed it, and at is that
+// peer's Unix time in milliseconds. at is optional because release c8ce488 did not have it.
+func (c *Change) Entry(index, term uint64, origin registry.NodeID, at ...int64) {
 	c.meta.Index, c.meta.Term = index, term
-	c.origin, c.at = origin, at
+	c.origin, c.at = origin, 0
+	if len(at) > 0 {
+		c.at = at[0]
+	}
 }
 
 // SetConfiguration notes that the entry is a raft configuration.
