@@ -39,7 +39,7 @@ func (d *duties) runAutopilot(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	p := promoter{duties: d, ctx: ctx, began: time.Now(), running: &running}
-	pilot := autopilot.New(pilotRaft{d.raft, d.configurer, ctx}, p,
+	pilot := autopilot.New(pilotRaft{d.raft.Raft, d.configurer, ctx}, p,
 		autopilot.WithLogger(raftLogger(d.log.With("component", "autopilot"))),
 		autopilot.WithPromoter(p))
 	pilot.Start(ctx)

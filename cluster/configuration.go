@@ -63,7 +63,7 @@ func (c *configurer) change(ctx context.Context, begin func(prev uint64) raft.In
 	ctx, cancel := context.WithTimeout(ctx, changeWithin)
 	defer cancel()
 	future := begin(c.fsm.ConfigurationIndex())
-	if err := answerOf(ctx, future); err != nil {
+	if err := awaitFuture(ctx, future); err != nil {
 		return 0, fmt.Errorf("cannot change the members of the cluster: %w", err)
 	}
 	return future.Index(), c.fsm.WaitApplied(ctx, future.Index())
@@ -270,7 +270,7 @@ func (c *configurer) removeServer(ctx context.Context, id registry.NodeID) (inde
 	if err == nil && !known {
 		var first []byte
 		if first, err = fsm.EncodeBatch(fsm.Batch{Origin: id, Commands: []registry.Command{registry.Noop{}}}); err == nil {
-			err = answerOf(ctx, c.raft.Apply(first, changeWithin))
+			err = awaitFuture(ctx, c.raft.Apply(first, changeWithin))
 		}
 	}
 	if err != nil {

@@ -75,7 +75,7 @@ func (d *duties) beginTerm(ctx context.Context) {
 			return
 		}
 		d.log.Debug("first command of the term", "err", err)
-		d.leader.pause(ctx, retryAfter)
+		d.leader.sleep(ctx, retryAfter)
 	}
 }
 
@@ -125,7 +125,7 @@ func isA316488(answer *peerpb.StatusResponse) bool {
 // raiseFormat raises the cluster format to the newest that every member of the
 // configuration knows. A leader that knows no newer one has nothing to do.
 func (d *duties) raiseFormat(ctx context.Context) {
-	for ; ctx.Err() == nil; d.leader.pause(ctx, raiseEvery) {
+	for ; ctx.Err() == nil; d.leader.sleep(ctx, raiseEvery) {
 		if format, _ := d.fsm.Format(); format >= fsm.NewestFormat {
 			return
 		}

@@ -64,7 +64,7 @@ func (j *joiner) join(ctx context.Context) {
 			}
 		}
 		j.waiting.Store(&waiting)
-		if j.leader.pause(ctx, joinEvery); ctx.Err() != nil {
+		if j.leader.sleep(ctx, joinEvery); ctx.Err() != nil {
 			return
 		}
 	}

@@ -31,6 +31,9 @@ func (h handler) Answer(ctx context.Context, request proto.Message) proto.Messag
 	case *peerpb.ConfirmRequest:
 		return h.answerConfirm(r)
 	case *peerpb.StatusRequest:
+		if r.PollTerm > 0 && h.isOpen() {
+			return h.failover.handlePoll(ctx, r.PollTerm)
+		}
 		return h.answerStatus(ctx)
 	case *peerpb.AgreeRequest:
 		return h.joiner.answerAgree(r)
@@ -59,6 +62,7 @@ func (n *Node) openNetwork() error {
 		Address: n.cfg.PeerAddress, Advertise: n.cfg.PeerAdvertise,
 		Resolve:   func(id registry.NodeID) (string, bool) { return n.gossip.Resolve(id) },
 		ResolveIP: book.ResolveIP,
+		Admit:     n.admit,
 		SentAgain: func() { n.saveWanted.Store(true) },
 		Handler:   handler{n}, Logger: n.log.With("component", "peer"), RaftLogger: raftLogger(n.log.With("component", "raft")),
 		Term: n.term, Refuse: n.isRemoved, Committed: n.configurationIsCommitted, Leader: n.raftLeader, Member: n.isMember, Applied: n.appliedIndex, Room: n.checkSpace,
@@ -94,6 +98,14 @@ func (n *Node) oldCopy(refusals map[registry.NodeID]error) error {
 		if transport.RefusedFor(err, transport.ErrOldCopy) {
 			return fmt.Errorf("%s: %w: %w", n.cfg.Dir.Path("raft", "raft.db"), ErrOldCopy, err)
 		}
+	}
+	return nil
+}
+
+// admit delays or rejects a request before Raft sees it.
+func (n *Node) admit(ctx context.Context, request any) error {
+	if entries, ok := request.(*raft.AppendEntriesRequest); ok && n.isOpen() {
+		n.failover.delayEntries(ctx, entries)
 	}
 	return nil
 }

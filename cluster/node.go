@@ -87,6 +87,7 @@ type Node struct {
 	joiner     *joiner
 	configurer *configurer
 	duties     *duties
+	failover   *failover
 	*watchdog  // whether this peer works
 
 	started      time.Time
@@ -140,9 +141,13 @@ func (n *Node) Open() error {
 			return errors.Join(err, n.Close())
 		}
 	}
+	n.failover = &failover{
+		id: n.id, log: n.log, timing: n.timing, raft: n.raft, net: n.net, leader: n.leader, availability: n.availability,
+	}
 	close(n.opened)
 	for _, loop := range []func(context.Context){
 		n.followLeader,
+		n.failover.run,
 		n.watchdog.run,
 		n.joiner.join,
 		n.commitBatches,
@@ -259,7 +264,7 @@ func (n *Node) stop() error {
 	if n.raft != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		if err := answerOf(ctx, n.raft.Shutdown()); err != nil {
+		if err := awaitFuture(ctx, n.raft.Shutdown()); err != nil {
 			// Raft panics if its stores close under it: they stay open, the
 			// process ends anyway.
 			return errors.Join(append(errs, err, n.net.Close())...)

@@ -3,8 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -39,7 +37,7 @@ type peer struct {
 	gossip  *membership.Gossip
 	fsm     *fsm.FSM
 	raftLog *raftlog.Log
-	raft    *raft.Raft
+	raft    *replica
 	opened  chan struct{} // closed once all of these are there
 
 	*availability
@@ -85,9 +83,9 @@ func (p *peer) Leader() string {
 // HasLeader reports whether this peer knows a leader now.
 func (p *peer) HasLeader() bool { return p.Leader() != "" }
 
-// leaderless returns for how long this peer has known no leader, 0 if it knows one.
-func (p *peer) leaderless() time.Duration {
-	if leader, since := p.leader.current(); leader == "" {
+// absentFor returns for how long this peer has known no leader, 0 if it knows one.
+func (l *leaderWatch) absentFor() time.Duration {
+	if leader, since := l.current(); leader == "" {
 		return time.Since(since)
 	}
 	return 0
@@ -113,15 +111,7 @@ func (p *peer) servers() map[registry.NodeID]bool {
 	return ids
 }
 
-// voters returns the voters of the latest configuration, committed or not.
-func (p *peer) voters() (ids []registry.NodeID) {
-	for _, s := range p.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			ids = append(ids, registry.NodeID(s.ID))
-		}
-	}
-	return ids
-}
+func (p *peer) voters() []registry.NodeID { return p.raft.voters() }
 
 // Joining reports whether this peer is to vote, and does not yet.
 func (p *peer) Joining() bool {
@@ -137,49 +127,48 @@ func (p *peer) askAll(ctx context.Context, ids []registry.NodeID) map[registry.N
 
 // ask is askAll, and returns why the others gave no answer.
 func (p *peer) ask(ctx context.Context, ids []registry.NodeID) (map[registry.NodeID]*peerpb.StatusResponse, map[registry.NodeID]error) {
-	answers, failures := map[registry.NodeID]*peerpb.StatusResponse{}, map[registry.NodeID]error{}
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
+	return fanOut(ids, func(id registry.NodeID) (*peerpb.StatusResponse, error) {
+		resp := &peerpb.StatusResponse{}
+		if id == p.id {
+			resp = p.ownStatus()
+		} else if err := p.net.Call(ctx, id, &peerpb.StatusRequest{}, resp); err != nil {
+			return nil, err
+		}
+		p.contacts.answered(id)
+		// The entry at LastLogIndex may not be on disk yet, so use the commit index.
+		p.net.Saw(id, transport.Progress{Term: resp.LastLogTerm, Index: resp.CommitIndex})
+		return resp, nil
+	})
+}
+
+type (
+	peerStatuses map[registry.NodeID]*peerpb.StatusResponse
+	peerErrors   map[registry.NodeID]error
+)
+
+// fanOut calls all peers concurrently. Each peer ends up in exactly one of the two results.
+func fanOut(
+	ids []registry.NodeID, call func(registry.NodeID) (*peerpb.StatusResponse, error),
+) (peerStatuses, peerErrors) {
+	statuses, errs := peerStatuses{}, peerErrors{}
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, id := range ids {
-		all.Go(func() {
-			answer, err := &peerpb.StatusResponse{}, error(nil)
-			if id == p.id {
-				answer = p.ownStatus()
-			} else {
-				err = p.net.Call(ctx, id, &peerpb.StatusRequest{}, answer)
-			}
+		wg.Go(func() {
+			resp, err := call(id)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				failures[id] = err
-				return
+				errs[id] = err
+			} else {
+				statuses[id] = resp
 			}
-			p.contacts.answered(id)
-			// Not LastLogIndex: that entry may be on its way to the disk.
-			p.net.Saw(id, transport.Progress{Term: answer.LastLogTerm, Index: answer.CommitIndex})
-			answers[id] = answer
 		})
 	}
-	all.Wait()
-	return answers, failures
-}
-
-// errUnanswered: raft had not answered when the caller's time was over.
-var errUnanswered = errors.New("raft has not answered yet")
-
-// answerOf waits for raft's answer. A future has no deadline, and raft leaves it
-// without an answer at shutdown, so the wait ends with ctx: errUnanswered.
-func answerOf(ctx context.Context, future raft.Future) error {
-	answer := make(chan error, 1)
-	go func() { answer <- future.Error() }() // ends with the process at the latest
-	select {
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", errUnanswered, ctx.Err())
-	case err := <-answer:
-		return err
-	}
+	wg.Wait()
+	return statuses, errs
 }
 
 // leaderWatch knows who leads, as raft on this peer sees it, and wakes those
@@ -241,8 +230,8 @@ func (l *leaderWatch) wait(ctx context.Context) bool {
 	}
 }
 
-// pause waits until the leader changes, d has passed or ctx ends.
-func (l *leaderWatch) pause(ctx context.Context, d time.Duration) {
+// sleep waits until the leader changes, d has passed or ctx ends.
+func (l *leaderWatch) sleep(ctx context.Context, d time.Duration) {
 	_, term := l.watch()
 	timer := time.NewTimer(d)
 	defer timer.Stop()

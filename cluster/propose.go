@@ -155,12 +155,12 @@ func (p *proposer) commitBatches(ctx context.Context) {
 				p.log.Warn("leader rejects changes from this peer, trying again: do both run the same version?", "leader", answer.LeaderId)
 				pause = refusedAfter
 			}
-			p.leader.pause(ctx, pause)
+			p.leader.sleep(ctx, pause)
 		}
 		if callers > 1 {
 			// Those who now have their answers are about to propose again. Without a
 			// pause they would always miss the batch of those who wait now.
-			p.leader.pause(ctx, min(time.Since(began)/4, 3*time.Millisecond))
+			p.leader.sleep(ctx, min(time.Since(began)/4, 3*time.Millisecond))
 		}
 	}
 }
@@ -304,7 +304,7 @@ func (p *proposer) appendBatch(ctx context.Context, req *peerpb.ForwardRequest) 
 		}
 	}
 	future := p.raft.Apply(req.Batch, time.Second)
-	err := answerOf(ctx, future)
+	err := awaitFuture(ctx, future)
 	transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
 	p.refused.Store(transferring)
 	if transferring || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) {

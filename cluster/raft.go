@@ -67,9 +67,11 @@ func (n *Node) openRaft() error {
 	if err != nil {
 		return err
 	}
-	if n.raft, err = raft.NewRaft(cfg, n.fsm, logs, n.raftLog, snapshots, n.net.Transport()); err != nil {
+	started, err := raft.NewRaft(cfg, n.fsm, logs, n.raftLog, snapshots, n.net.Transport())
+	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	n.raft = &replica{Raft: started, entries: n.raftLog, state: n.fsm}
 	return nil
 }
 
@@ -178,13 +180,13 @@ func (n *Node) saveLargeLogs(ctx context.Context) {
 		if !n.saveWanted.Swap(false) && !much && !quiet && format <= max(n.savedFormat, 1) {
 			return
 		}
-		switch err := answerOf(ctx, n.raft.Snapshot()); {
+		switch err := awaitFuture(ctx, n.raft.Snapshot()); {
 		case err == nil:
 			n.savedFormat = format
-		case errors.Is(err, errUnanswered), errors.Is(err, raft.ErrNothingNewToSnapshot):
+		case errors.Is(err, errFuturePending), errors.Is(err, raft.ErrNothingNewToSnapshot):
 		default:
 			n.log.Warn("snapshot failed, trying again: until one succeeds, the Raft log grows and restarts take longer", "err", err)
-			n.leader.pause(ctx, saveAgainAfter)
+			n.leader.sleep(ctx, saveAgainAfter)
 		}
 	})
 }

@@ -114,7 +114,7 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 			r.cfg.Metrics.barriersFailed.Inc()
 			return 0, fmt.Errorf("%w: %w", ErrNoQuorum, err)
 		}
-		r.leader.pause(ctx, 5*time.Millisecond)
+		r.leader.sleep(ctx, 5*time.Millisecond)
 	}
 }
 
@@ -124,7 +124,7 @@ func (r *reader) keepFresh(ctx context.Context) {
 	for ctx.Err() == nil {
 		began, ready := r.barrierBegan.get()
 		if rest := freshEvery - time.Since(began); ready && rest > 0 && r.reads.err() == nil {
-			r.leader.pause(ctx, rest)
+			r.leader.sleep(ctx, rest)
 			continue
 		}
 		timeout := r.timing.extend(barrierTimeout)
@@ -353,8 +353,12 @@ func (r *reader) confirm(ctx context.Context, term uint64) error {
 // raft is not there, nobody knows the term, and 0 would be a false yes.
 func (r *reader) answerConfirm(req *peerpb.ConfirmRequest) *peerpb.ConfirmResponse {
 	if !r.isOpen() {
-		return &peerpb.ConfirmResponse{}
+		return &peerpb.ConfirmResponse{NotLeader: true}
 	}
 	term := r.raft.CurrentTerm()
-	return &peerpb.ConfirmResponse{Ok: req.ClusterId == r.ClusterID() && term <= req.Term, Term: term}
+	return &peerpb.ConfirmResponse{
+		Ok:        req.ClusterId == r.ClusterID() && term <= req.Term,
+		Term:      term,
+		NotLeader: r.raft.State() != raft.Leader || r.net.Silenced(),
+	}
 }

@@ -149,7 +149,7 @@ func askLeader[Q proto.Message, T any, R answered[T]](ctx context.Context, p *pe
 				return answer, cmp.Or(refusals[code], fmt.Errorf("the leader answers %v", code))
 			}
 		}
-		p.leader.pause(ctx, askAgain)
+		p.leader.sleep(ctx, askAgain)
 		if ctx.Err() != nil || p.stopping() {
 			return answer, fmt.Errorf("%w: %w", ErrNoQuorum, err)
 		}
@@ -181,7 +181,7 @@ const (
 // if a majority of the other voters has a configuration without this peer: the new one has the
 // same voters but for this peer.
 func (n *Node) watchRemoval(ctx context.Context) {
-	if n.leaderless() < leaderlessBefore {
+	if n.leader.absentFor() < leaderlessBefore {
 		return
 	}
 	others := slices.DeleteFunc(n.voters(), func(id registry.NodeID) bool { return id == n.id })

@@ -83,7 +83,7 @@ func (n *Node) report() *peerpb.StatusResponse {
 	s := &peerpb.StatusResponse{
 		NodeId: string(n.id), Version: n.cfg.Version, Epoch: n.epoch, Format: fsm.NewestFormat,
 		LastLogIndex: lastIndex, LastLogTerm: lastTerm, CommitIndex: r.CommitIndex, AppliedIndex: r.AppliedIndex,
-		LastContactMs: max(r.LastContact.Milliseconds(), -1),
+		LastContactMs: max(r.LastContact.Milliseconds(), -1), Unavailable: n.Serving() != nil,
 	}
 	if groups := n.duties.orphans.Load(); groups != nil {
 		for _, g := range *groups {
@@ -124,7 +124,7 @@ func (n *Node) report() *peerpb.StatusResponse {
 // answerStatus answers another peer's question.
 func (n *Node) answerStatus(ctx context.Context) *peerpb.StatusResponse {
 	if !n.isOpen() {
-		return &peerpb.StatusResponse{NodeId: string(n.id), Epoch: n.epoch, LastContactMs: -1}
+		return &peerpb.StatusResponse{NodeId: string(n.id), Epoch: n.epoch, LastContactMs: -1, Unavailable: true}
 	}
 	s := n.report()
 	// Without a leader this peer cannot know that another one was removed.

@@ -60,7 +60,7 @@ func (n *Node) TransferLeadership(ctx context.Context, how TransferHow) (t Trans
 		if t.New = leader.Name(); t.New != "" && (leader != old || leader == registry.NodeID(answer.LeaderId)) {
 			break
 		}
-		n.leader.pause(ctx, askAgain)
+		n.leader.sleep(ctx, askAgain)
 	}
 	if t.New == t.Old {
 		t.Sentence = fmt.Sprintf("leader %s already, nothing paused", t.New)
@@ -112,7 +112,7 @@ func (c *configurer) transfer(ctx context.Context, req *peerpb.TransferRequest) 
 	// may last; proposer notices that.
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := answerOf(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to))); err != nil {
+	if err := awaitFuture(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to))); err != nil {
 		c.log.Warn("leadership not handed over: the others elect a leader when this peer stops", "to", to, "err", err)
 		answer.Code = peerpb.Code_CODE_UNAVAILABLE
 	}

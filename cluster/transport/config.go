@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -55,6 +56,9 @@ type Config struct {
 	// What follows lets guard.go see the state that raft's requests would
 	// change; a check whose function is nil is not made.
 
+	// Admit is called with each valid request before Raft receives it. Unlike the other
+	// functions it may block until ctx is done. If it returns an error, the sender gets that.
+	Admit func(ctx context.Context, request any) error
 	// Term returns raft's current term: terms far above it are refused.
 	Term func() uint64
 	// Leader returns the peer that raft takes for the leader, "" for none: only

@@ -49,8 +49,13 @@ func (t *transport) receive(c *conn) {
 
 // pass gives a request to raft or answers it. It returns false when c is done.
 func (t *transport) pass(c *conn, rpc raft.RPC) bool {
-	if err := t.check(c.node, rpc.Command); err != nil {
+	err := t.check(c.node, rpc.Command)
+	if err != nil {
 		t.network.cfg.Logger.Error("rejected a Raft message: this peer may fall behind until the error is fixed", "peer", c.node, "error", err)
+	} else if admit := t.network.cfg.Admit; admit != nil {
+		err = admit(c.ctx, rpc.Command)
+	}
+	if err != nil {
 		if rpc.Reader != nil { // the rest of a snapshot would be taken for the next request
 			err = errors.Join(err, drain(c, rpc.Reader, 0))
 		}

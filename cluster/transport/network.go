@@ -58,6 +58,7 @@ type Network struct {
 	refused  atomic.Uint64
 	refusals *logring.Throttle
 
+	raftClosed chan struct{} // Buffers one notification.
 	silent     atomic.Bool
 	installing atomic.Int32 // snapshots that raft has taken and not answered
 
@@ -89,6 +90,7 @@ func New(cfg Config) *Network {
 		cancel:     cancel,
 		arrivals:   &arrivals{turns: make(chan struct{}, maxHandshakes), of: map[netip.Addr]*arrivalsOf{}},
 		refusals:   logring.NewThrottle(cfg.Logger),
+		raftClosed: make(chan struct{}, 1),
 		clients:    map[registry.NodeID]*client{},
 		duplicates: map[registry.NodeID]bool{},
 	}
@@ -217,6 +219,28 @@ func (n *Network) CloseConnections(node registry.NodeID) {
 // heartbeats the others elect another one, and nobody votes for a peer that does not ask.
 func (n *Network) Silence(on bool) { n.silent.Store(on) }
 
+// Silenced reports whether Silence is in effect.
+func (n *Network) Silenced() bool { return n.silent.Load() }
+
+// RaftConnClosed notifies one receiver that an inbound Raft connection has closed. This is the
+// first sign of a leader that has crashed.
+func (n *Network) RaftConnClosed() <-chan struct{} { return n.raftClosed }
+
+// StartElection gives the local Raft the request with which a leader transfers leadership. Raft
+// then skips the pre-vote, and peers vote although they know a leader. Only a voting follower may
+// call it. It returns false if Raft is busy, because a queued request could become outdated.
+func (n *Network) StartElection() bool {
+	// Raft requests each vote only once, and a pooled connection to a restarted voter would fail.
+	n.transport.CloseStreams()
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	select {
+	case n.transport.checked <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
+		return true
+	default:
+		return false
+	}
+}
+
 // Installing reports whether raft is busy with a snapshot of another peer.
 func (n *Network) Installing() bool { return n.installing.Load() > 0 }
 
@@ -284,6 +308,10 @@ func (n *Network) welcome(c net.Conn, of *arrivalsOf) {
 		n.refuse(c, err)
 	case admitted.kind == peerpb.Kind_KIND_RAFT:
 		n.transport.receive(admitted)
+		select {
+		case n.raftClosed <- struct{}{}:
+		default:
+		}
 	default:
 		n.serve(admitted)
 	}

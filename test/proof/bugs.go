@@ -87,7 +87,7 @@ func bugList() []bug {
 			// Raft's counts what is queued for the state.
 			number: 6, what: "raft's applied index for the state's",
 			edits: []overlay.Edit{{File: "cluster/peer.go", Old: "return p.fsm.WaitApplied(ctx, index)", New: `for p.raft.AppliedIndex() < index && ctx.Err() == nil {
-				p.leader.pause(ctx, time.Millisecond)
+				p.leader.sleep(ctx, time.Millisecond)
 			}
 			return ctx.Err()`}},
 			tries: most, hunt: round(mixedPlan{each: 15 * time.Second}, none),
@@ -132,7 +132,7 @@ func bugList() []bug {
 		},
 		{
 			number: 10, what: "an unknown outcome sent again under a new number",
-			edits: []overlay.Edit{{File: "cluster/propose.go", Old: "p.leader.pause(ctx, pause)", New: `$0
+			edits: []overlay.Edit{{File: "cluster/propose.go", Old: "p.leader.sleep(ctx, pause)", New: `$0
 				if maybeLogged {
 					number++
 					b.Number, maybeLogged = number, false
