@@ -21,8 +21,9 @@ import (
 // duties is what the leader does on its own during its term. A new leader begins anew.
 type duties struct {
 	*peer
-	proposer   *proposer
-	configurer *configurer
+	proposer    *proposer
+	configurer  *configurer
+	withdrawals withdrawals
 
 	pilot   atomic.Pointer[autopilot.Autopilot] // while this peer leads
 	orphans atomic.Pointer[[]orphans.Group]     // while this peer leads
@@ -193,12 +194,13 @@ func (d *duties) endOrphans(ctx context.Context) {
 			answers := d.askAll(ctx, ids)
 			peers := map[registry.NodeID]orphans.Peer{d.id: {Alive: true, Epoch: d.epoch}}
 			for _, id := range ids {
-				peers[id] = orphans.Peer{Alive: answers[id] != nil, Epoch: answers[id].GetEpoch()}
+				peers[id] = orphans.Peer{Alive: answers[id] != nil, Epoch: answers[id].GetEpoch(), Unavailable: answers[id].GetUnavailable()}
 			}
 			return peers
 		},
-		Publish: func(groups []orphans.Group) { d.orphans.Store(&groups) },
-		View:    d.View,
+		Publish:        func(groups []orphans.Group) { d.orphans.Store(&groups) },
+		View:           d.View,
+		LastWithdrawal: d.withdrawals.last,
 		End: func(ctx context.Context, commands []registry.Command) bool {
 			for part := range slices.Chunk(commands, maxBatchCommands/sessionCommands) {
 				if _, _, err := d.proposer.Propose(ctx, part...); err != nil {

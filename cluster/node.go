@@ -224,6 +224,11 @@ func (n *Node) openState() (err error) {
 	}
 	n.fsm, err = fsm.New(fsm.Config{
 		Dir: dir, ClusterID: n.ClusterID, Logger: n.log.With("component", "fsm"), OnFatal: n.cfg.OnFatal,
+		OnChange: func(command registry.Command) {
+			if n.Ready() == nil { // Before that, old entries are being replayed.
+				n.duties.withdrawals.observe(command)
+			}
+		},
 		Room: func(bytes int64) error { return datadir.Room(dir, bytes) },
 		Took: func(took time.Duration) { n.cfg.Metrics.apply.Observe(took.Seconds()) },
 	})

@@ -64,7 +64,9 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 				break
 			}
 			commands += len(b.Commands)
-			responses = append(responses, applyEntry(c, log, b))
+			response := applyEntry(c, log, b)
+			responses = append(responses, response)
+			f.notifyChanges(log.Index, b, response)
 			// A skipped entry is not where the state is.
 			if at, _ := c.Applied(); at == log.Index && at%markEvery == 0 && len(c.DrainsOfUnknownIndex()) == 0 {
 				marked = append(marked, HashMark{Index: at, Hash: c.Hash()})
@@ -94,6 +96,19 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 	}
 	f.applied.publish(index, term)
 	return responses, nil
+}
+
+// notifyChanges calls Config.OnChange, unless the entry at index repeats an earlier batch.
+func (f *FSM) notifyChanges(index uint64, b Batch, response any) {
+	applied, ok := response.(BatchResult)
+	if !ok || applied.Index != index || f.config.OnChange == nil {
+		return
+	}
+	for i, result := range applied.Results {
+		if result == registry.ResultChanged {
+			f.config.OnChange(b.Commands[i])
+		}
+	}
 }
 
 func applyEntry(c *store.Change, log *raft.Log, b Batch) any {

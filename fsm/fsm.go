@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -32,6 +33,9 @@ type Config struct {
 	// Took, if set, is told how long each transaction took that applied entries. It is
 	// called before anybody is told of them, and holds up the next ones.
 	Took func(time.Duration)
+	// OnChange, if set, is called for each command that changes the registry, just before the
+	// change becomes visible. It must not block.
+	OnChange func(registry.Command)
 }
 
 // FSM is raft's state machine over a store.State. Package doc has who calls what.

@@ -31,7 +31,11 @@ const (
 type Peer struct {
 	Alive bool   // it answered
 	Epoch uint64 // that it named, 0 if none
+	// Unavailable is set if the peer responded that it cannot serve.
+	Unavailable bool
 }
+
+func (p Peer) serves() bool { return p.Alive && !p.Unavailable }
 
 // Group is the sessions of a peer from before Epoch.
 type Group struct {
@@ -58,15 +62,23 @@ type Duty struct {
 	View    func(func(*store.View) error) error
 	// End proposes commands and returns whether they are known to be committed.
 	End func(context.Context, []registry.Command) bool
+	// LastWithdrawal returns an nsqd's latest withdrawal, or the zero value. If it is nil,
+	// sessions are closed only after Timeout or Grace.
+	LastWithdrawal func(registry.ProducerID) Withdrawal
 }
 
 // Run checks again and again until ctx ends.
 func (d Duty) Run(ctx context.Context) {
 	every := min(max(d.Timeout/checksPerTimeout, 10*time.Millisecond), time.Second)
 	w, empty := newWatch(d.Timeout, d.Grace, 2*(every+answerWithin)), map[registry.NodeID]batch{}
+	early := &superseded{duty: d, suspects: map[registry.NodeID]*suspect{}}
 	for {
-		groups := w.observe(time.Now(), d.Ask(ctx))
+		peers := d.Ask(ctx)
+		groups := w.observe(time.Now(), peers)
 		d.Publish(groups)
+		if d.LastWithdrawal != nil {
+			early.check(ctx, peers)
+		}
 		if due := w.due(groups); len(due) > 0 && !d.endGroups(ctx, due, empty) {
 			w.ended = nil // try again at the next check
 		}

@@ -21,7 +21,7 @@ func TestOrphansEndAfterTheTimeout(t *testing.T) {
 	w, start := newWatch(300*time.Second, 45*time.Second, time.Hour), time.Now()
 	at := func(s int, lostAlive bool, epoch uint64) []Group {
 		return w.due(w.observe(start.Add(time.Duration(s)*time.Second), map[registry.NodeID]Peer{
-			lostPeer: {lostAlive, epoch}, goodPeer: {true, 0},
+			lostPeer: {Alive: lostAlive, Epoch: epoch}, goodPeer: {Alive: true, Epoch: 0},
 		}))
 	}
 	for _, step := range []struct {
@@ -84,7 +84,7 @@ func TestPauseOfTheLeaderDoesNotCount(t *testing.T) {
 	w, start := newWatch(10*time.Second, 10*time.Second, 2*time.Second), time.Now()
 	at := func(s int) []Group {
 		return w.due(w.observe(start.Add(time.Duration(s)*time.Second), map[registry.NodeID]Peer{
-			lostPeer: {}, goodPeer: {true, 2},
+			lostPeer: {}, goodPeer: {Alive: true, Epoch: 2},
 		}))
 	}
 	for _, second := range []int{0, 1, 61} {
@@ -146,7 +146,7 @@ func TestOneLookForAllGroups(t *testing.T) {
 				heard := map[registry.NodeID]Peer{}
 				for i := range peers { // each a little after the one before
 					if time.Since(began) >= time.Duration(i)*1500*time.Millisecond {
-						heard[registry.NodeID(rune('a'+i))] = Peer{true, 1}
+						heard[registry.NodeID(rune('a'+i))] = Peer{Alive: true, Epoch: 1}
 					}
 				}
 				return heard
@@ -166,8 +166,8 @@ func TestTheUnheardAreForgotten(t *testing.T) {
 	look := func(second int, heard map[registry.NodeID]Peer) []Group {
 		return w.due(w.observe(start.Add(time.Duration(second)*time.Second), heard))
 	}
-	look(0, map[registry.NodeID]Peer{lostPeer: {}, goodPeer: {true, 3}})
-	if got := look(11, map[registry.NodeID]Peer{lostPeer: {}, goodPeer: {true, 3}}); len(got) != 2 {
+	look(0, map[registry.NodeID]Peer{lostPeer: {}, goodPeer: {Alive: true, Epoch: 3}})
+	if got := look(11, map[registry.NodeID]Peer{lostPeer: {}, goodPeer: {Alive: true, Epoch: 3}}); len(got) != 2 {
 		t.Errorf("%+v", got)
 	}
 	look(12, map[registry.NodeID]Peer{})

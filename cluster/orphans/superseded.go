@@ -1,0 +1,139 @@
+package orphans
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+const (
+	// lookback is how long before the leader noticed a failure the peer may already have missed a
+	// withdrawal. It covers one check interval, or one election.
+	lookback = 3 * time.Second
+	// maxComparisons limits the orphans per peer whose names are compared in one check, so that a
+	// short outage in a large cluster does not close and reopen every session.
+	maxComparisons = 256
+)
+
+// Withdrawal is the latest evidence in the log that an nsqd has given something up.
+type Withdrawal struct {
+	At     time.Time // When this peer applied it.
+	Closed bool      // The nsqd closed a session. Otherwise it unregistered a name.
+}
+
+// suspect is a peer whose sessions no longer follow what their nsqds do.
+type suspect struct {
+	since     time.Time // When the leader first noticed.
+	lastBatch batch
+	loaded    bool
+	producers []registry.ProducerID // Those that may still have an orphan at the peer.
+}
+
+// superseded closes orphans before their timeout when other peers have newer information about the
+// nsqd. Left open, such an orphan would keep whatever its nsqd withdraws.
+type superseded struct {
+	duty     Duty
+	suspects map[registry.NodeID]*suspect
+}
+
+func (s *superseded) check(ctx context.Context, peers map[registry.NodeID]Peer) {
+	maps.DeleteFunc(s.suspects, func(id registry.NodeID, _ *suspect) bool {
+		_, known := peers[id]
+		return !known
+	})
+	var commands []registry.Command
+	err := s.duty.View(func(v *store.View) error {
+		// An older state may show a session that the previous leader has closed.
+		if _, term := v.Applied(); term != s.duty.Term {
+			return nil
+		}
+		for id, peer := range peers {
+			group := Group{Peer: id}
+			if peer.serves() {
+				group.Epoch = peer.Epoch
+			}
+			commands = append(commands, s.find(v, group, peers)...)
+		}
+		return nil
+	})
+	// After an error, the next check finds the same sessions again.
+	if err == nil && len(commands) > 0 && s.duty.End(ctx, commands) {
+		s.duty.Log.Info("closed sessions of a failed or restarted peer: other peers know these nsqds",
+			"sessions", len(commands))
+	}
+}
+
+// find returns the commands that close the superseded sessions of a group.
+func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]Peer) (commands []registry.Command) {
+	suspect := s.track(v, group)
+	var remaining, compared []registry.ProducerID
+	for _, producer := range suspect.producers {
+		_, sessions, _ := v.Producer(producer)
+		i := slices.IndexFunc(sessions, func(session registry.SessionState) bool { return group.Has(session.ID) })
+		if i < 0 {
+			continue
+		}
+		orphan, live := sessions[i].ID, liveSessions(sessions, peers)
+		withdrawal := s.duty.LastWithdrawal(producer)
+		outdated := withdrawal.At.After(suspect.since.Add(-lookback)) && (withdrawal.Closed || len(live) > 0)
+		compare := !outdated && len(live) > 0 && len(compared) < maxComparisons
+		if outdated || compare && isRedundant(v, producer, orphan.Node, live) {
+			commands = append(commands, registry.EndOrphan{Session: orphan, Producer: producer, Term: s.duty.Term})
+		}
+		if compare {
+			compared = append(compared, producer)
+		} else {
+			remaining = append(remaining, producer)
+		}
+	}
+	suspect.producers = append(remaining, compared...) // The others go first in the next check.
+	return commands
+}
+
+// track returns the suspect for a group. It has producers only if the group has committed nothing
+// since the previous check: a peer that still commits is slow, not lost. All sessions are scanned
+// once, when that first happens.
+func (s *superseded) track(v *store.View, group Group) *suspect {
+	last, known := lastBatch(v, group), s.suspects[group.Peer]
+	switch {
+	case known == nil || known.lastBatch != last:
+		since := time.Now()
+		if known != nil && group.Epoch > 0 && (known.lastBatch.epoch == 0 || known.lastBatch.epoch == group.Epoch) {
+			since = known.since // The peer is back, but its old sessions date from the same outage.
+		}
+		known = &suspect{since: since, lastBatch: last}
+		s.suspects[group.Peer] = known
+	case !known.loaded:
+		known.loaded = true
+		for _, session := range v.Sessions() {
+			if group.Has(session.ID) {
+				known.producers = append(known.producers, session.Producer)
+			}
+		}
+	}
+	return known
+}
+
+// liveSessions returns the serving peers at which the nsqd is connected and not silent.
+func liveSessions(sessions []registry.SessionState, peers map[registry.NodeID]Peer) (live []registry.NodeID) {
+	for _, session := range sessions {
+		if peer := peers[session.ID.Node]; peer.serves() && peer.Epoch == session.ID.Epoch && !session.Suspended {
+			live = append(live, session.ID.Node)
+		}
+	}
+	return live
+}
+
+// isRedundant reports whether a live peer holds every name that the lost peer holds for an nsqd.
+func isRedundant(v *store.View, producer registry.ProducerID, lost registry.NodeID, live []registry.NodeID) bool {
+	names := v.Held(lost, producer)
+	return slices.ContainsFunc(live, func(peer registry.NodeID) bool {
+		return !slices.ContainsFunc(names, func(name registry.Name) bool {
+			return !v.Holds(peer, producer, name.Topic, name.Channel)
+		})
+	})
+}
