@@ -27,6 +27,7 @@ var (
 // All methods are lock-free and safe for concurrent use.
 type availability struct {
 	starting condition // No barrier has completed since the start.
+	diskFull condition // A write is waiting for disk space.
 	stuck    condition // The watchdog sees no progress.
 	reads    condition // A barrier timed out, and none has completed since.
 	writes   condition // The batch in flight has exceeded commitTimeout.
@@ -65,7 +66,7 @@ func (a *availability) Ready() error { return a.starting.err() }
 
 // conditions lists causes before their symptoms.
 func (a *availability) conditions() []*condition {
-	return []*condition{&a.stuck, &a.starting, &a.reads, &a.writes}
+	return []*condition{&a.diskFull, &a.stuck, &a.starting, &a.reads, &a.writes}
 }
 
 // condition is one reason why a peer cannot serve. The zero value does not hold.

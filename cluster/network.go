@@ -107,7 +107,7 @@ func (n *Node) admit(ctx context.Context, request any) error {
 	if entries, ok := request.(*raft.AppendEntriesRequest); ok && n.isOpen() {
 		n.failover.delayEntries(ctx, entries)
 	}
-	return nil
+	return n.diskFull.err()
 }
 
 func (p *peer) term() uint64 {

@@ -62,6 +62,9 @@ type Config struct {
 	Metrics *Metrics
 	// DiskLow, if set, reports whether new names must be refused.
 	DiskLow func() bool
+	// WaitForDiskSpace makes a peer whose disk is full leave Raft until there is space again,
+	// instead of calling OnFatal. Its state remains readable in the meantime.
+	WaitForDiskSpace bool
 	// RaftTiming multiplies raft's time-outs, for slow disks and distant peers; 0 means 1.
 	RaftTiming float64
 	// Snapshots, if set, changes how often the state is saved and how much of
@@ -87,6 +90,7 @@ type Node struct {
 	joiner     *joiner
 	configurer *configurer
 	duties     *duties
+	disk       *diskWaiter
 	failover   *failover
 	*watchdog  // whether this peer works
 
@@ -115,6 +119,7 @@ func New(cfg Config) *Node {
 	p.availability, p.timing = newAvailability(), timing(cfg.RaftTiming)
 	n := &Node{peer: p, notify: make(chan bool, 16)}
 	p.ctx, n.cancel = context.WithCancel(context.Background())
+	n.disk = &diskWaiter{log: cfg.Logger, full: &p.diskFull}
 	p.ownStatus = n.report
 	n.joiner = &joiner{
 		peer: p,
@@ -188,7 +193,7 @@ func (n *Node) openIdentity() error {
 		n.cfg.Metrics.logSync.Observe(took.Seconds())
 		n.slowWrites.note(took)
 	}
-	if n.raftLog, err = dir.OpenLog(raftlog.Config{OnFatal: n.cfg.OnFatal, Stored: synced}); err != nil {
+	if n.raftLog, err = dir.OpenLog(raftlog.Config{OnFatal: n.cfg.OnFatal, Stored: synced, Retry: n.retryWrite}); err != nil {
 		return err
 	}
 	// Identity, log and snapshots must belong together. Raft itself would panic.
@@ -217,6 +222,15 @@ func (n *Node) openIdentity() error {
 	return nil
 }
 
+// retryWrite runs a transaction of the log or of the state. Open must not block, so a full disk
+// is an error until Open has finished.
+func (n *Node) retryWrite(transaction func() error) error {
+	if !n.cfg.WaitForDiskSpace || !n.isOpen() {
+		return transaction()
+	}
+	return n.disk.retry(n.ctx, transaction)
+}
+
 func (n *Node) openState() (err error) {
 	dir, err := n.cfg.Dir.MakeState()
 	if err != nil {
@@ -229,8 +243,9 @@ func (n *Node) openState() (err error) {
 				n.duties.withdrawals.observe(command)
 			}
 		},
-		Room: func(bytes int64) error { return datadir.Room(dir, bytes) },
-		Took: func(took time.Duration) { n.cfg.Metrics.apply.Observe(took.Seconds()) },
+		Retry: n.retryWrite,
+		Room:  func(bytes int64) error { return datadir.Room(dir, bytes) },
+		Took:  func(took time.Duration) { n.cfg.Metrics.apply.Observe(took.Seconds()) },
 	})
 	return err
 }

@@ -75,9 +75,12 @@ func (r *reader) Await(ctx context.Context, c Consistency) (ReadInfo, error) {
 	return info, nil
 }
 
-// failFast returns an error if waiting for a barrier is pointless: barriers have failed for a
-// while, and no new leader has appeared lately.
+// failFast returns an error if waiting for a barrier is pointless: the disk is full, or barriers
+// have failed for a while and no new leader has appeared lately.
 func (r *reader) failFast() error {
+	if err := r.diskFull.err(); err != nil {
+		return err
+	}
 	if r.reads.age() < r.timing.extend(failFastAfter) {
 		return nil
 	}

@@ -114,9 +114,11 @@ func (w *watchdog) ping() {
 }
 
 func (w *watchdog) look() {
+	// A peer that waits for disk space makes no progress, but a restart would not help it.
+	waiting := w.diskFull.err() != nil
 	worst := w.signs[0]
 	for _, s := range w.signs {
-		if at := s.at(); at > 0 && at == s.last {
+		if at := s.at(); at > 0 && at == s.last && !waiting {
 			s.still++
 		} else {
 			s.last, s.still = at, 0
@@ -130,14 +132,13 @@ func (w *watchdog) look() {
 	case worst.still < stuckAfter && before != nil:
 		w.stuck.Store(nil)
 		w.availability.stuck.clear()
-		w.net.Silence(false)
 		w.log.Info("this peer has recovered", "after", time.Since(before.since).Round(time.Second))
 	case worst.still >= stuckAfter && before == nil:
 		w.stuck.Store(&trouble{what: worst.what, since: time.Now().Add(-stuckAfter * w.lookEvery())})
 		w.availability.stuck.set(fmt.Errorf("%w: %s", ErrStuck, worst.what), stuckAfter*w.lookEvery())
-		w.net.Silence(true)
 		w.log.Error("this peer is stuck: it gives up leadership, and exits unless it recovers", "why", worst.what, "exits_in", (hungAfter-stuckAfter)*w.lookEvery())
 	}
+	w.net.Silence(waiting || worst.still >= stuckAfter)
 	ends := hungAfter
 	if worst.lasting {
 		ends = stuckAfter

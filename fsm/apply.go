@@ -30,7 +30,11 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 			responses = append(responses, f.failed)
 			continue
 		}
-		done, err := f.applyFirst(logs[len(responses):])
+		var done []any
+		err := f.config.Retry(func() (err error) {
+			done, err = f.applyFirst(logs[len(responses):])
+			return err
+		})
 		if err != nil {
 			f.failed = err
 			f.config.OnFatal(err)

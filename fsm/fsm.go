@@ -36,6 +36,9 @@ type Config struct {
 	// OnChange, if set, is called for each command that changes the registry, just before the
 	// change becomes visible. It must not block.
 	OnChange func(registry.Command)
+	// Retry, if set, runs each transaction that applies entries, and may repeat it after an
+	// error. The error that it returns is fatal.
+	Retry func(transaction func() error) error
 }
 
 // FSM is raft's state machine over a store.State. Package doc has who calls what.
@@ -59,6 +62,9 @@ var _ raft.BatchingFSM = (*FSM)(nil)
 
 // New returns an FSM with an empty state; raft fills it from its snapshot and log.
 func New(config Config) (*FSM, error) {
+	if config.Retry == nil {
+		config.Retry = func(transaction func() error) error { return transaction() }
+	}
 	f := &FSM{config: config, feed: Feed{more: make(chan struct{})}, applied: applied{waiters: map[chan struct{}]uint64{}}}
 	f.path = f.nextFile()
 	state, err := store.CreateState(f.path)

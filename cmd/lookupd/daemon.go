@@ -112,6 +112,7 @@ func (d *daemon) start() (err error) {
 	node := d.o.node
 	node.Dir, node.Version, node.Logger = d.dir, version, d.log.Logger
 	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.diskLow.Load
+	node.WaitForDiskSpace = d.o.onNoQuorum == "stale"
 	node.Metrics = cluster.NewMetrics(reg)
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {

@@ -49,6 +49,9 @@ type Config struct {
 	HungAfter time.Duration
 	// Stored, if set, is told how long StoreLogs took to have entries on disk.
 	Stored func(time.Duration)
+	// Retry, if set, runs each transaction, and may repeat it after an error that is known
+	// to be harmless. HungAfter applies to each attempt.
+	Retry func(transaction func() error) error
 }
 
 // backend is what Log needs of raft-boltdb, so that tests can put failures in between.
@@ -90,12 +93,16 @@ func Open(path string, found Contents, cfg Config) (*Log, error) {
 	if cfg.Stored == nil {
 		cfg.Stored = func(time.Duration) {}
 	}
+	if cfg.Retry == nil {
+		cfg.Retry = func(transaction func() error) error { return transaction() }
+	}
 	store, err := openBackend(path, false)
 	if err != nil {
 		return nil, err
 	}
+	guard := &diskGuard{path: path, onFatal: cfg.OnFatal, hungAfter: cfg.HungAfter, retry: cfg.Retry}
 	return &Log{
-		backend: store, guard: &diskGuard{path: path, onFatal: cfg.OnFatal, hungAfter: cfg.HungAfter}, stored: cfg.Stored,
+		backend: store, guard: guard, stored: cfg.Stored,
 		path: path, found: found, stable: found.Stable,
 	}, nil
 }
@@ -286,6 +293,7 @@ type diskGuard struct {
 	path      string // of the log, named by what is fatal
 	onFatal   func(error)
 	hungAfter time.Duration
+	retry     func(func() error) error
 
 	once    sync.Once
 	failure atomic.Pointer[error]
@@ -297,11 +305,13 @@ func (g *diskGuard) run(what string, op func() error) error {
 	if failure := g.failure.Load(); failure != nil {
 		return *failure
 	}
-	stop := startWatch(g.hungAfter, func() {
-		g.fatal(fmt.Errorf("%w: %s takes more than %s", ErrDiskHung, what, g.hungAfter))
+	err := g.retry(func() error {
+		stop := startWatch(g.hungAfter, func() {
+			g.fatal(fmt.Errorf("%w: %s takes more than %s", ErrDiskHung, what, g.hungAfter))
+		})
+		defer stop()
+		return guarded(op)
 	})
-	err := guarded(op)
-	stop()
 	switch {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, raftboltdb.ErrKeyNotFound), errors.Is(err, bbolterrors.ErrDatabaseNotOpen):
 	default:

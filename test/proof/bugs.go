@@ -192,7 +192,7 @@ func bugList() []bug {
 		},
 		{
 			number: 18, what: "a stuck leader that keeps its followers",
-			edits: []overlay.Edit{{File: "cluster/watchdog.go", Old: "w.net.Silence(true)", New: ""}},
+			edits: []overlay.Edit{{File: "cluster/watchdog.go", Old: "w.net.Silence(waiting || worst.still >= stuckAfter)", New: ""}},
 			tries: most, hunt: (*hunter).hangRegistry, needs: disk.MissingStrace,
 		},
 		{
