@@ -19,6 +19,8 @@ const module = "github.com/lookupd/lookupd/"
 var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
+	"internal/health":     {"internal/api", "internal/text", "registry"},
+	"internal/memo":       {},
 	"internal/files":      {},
 	"internal/logring":    {},
 	"internal/nsqapi":     {},
@@ -37,11 +39,11 @@ var arrows = map[string][]string{
 	"cluster/offline":     {"fsm", "store", "registry"},
 	"cluster/orphans":     {"store", "registry"},
 	"cluster": {
-		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm", "store", "registry", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets",
+		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets",
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
-	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
+	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
 		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",

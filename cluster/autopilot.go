@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -193,7 +193,6 @@ func (d *duties) autopilot(context.Context, *peerpb.AutopilotRequest) *peerpb.Au
 			MinQuorum: max(d.cfg.BootstrapExpect, 0), ServerStabilizationMS: stabilization.Milliseconds(),
 		},
 	}
-	var unhealthy, joining int
 	for id, from := range latest.Servers {
 		server := AutopilotServer{
 			Name: registry.NodeID(id).Name(), ID: registry.NodeID(id), Status: string(from.Server.NodeStatus), Role: RoleNonVoter,
@@ -206,24 +205,13 @@ func (d *duties) autopilot(context.Context, *peerpb.AutopilotRequest) *peerpb.Au
 			server.Role = RoleLeader
 		case from.HasVotingRights():
 			server.Role = RoleVoter
-		case !server.NeverVotes:
-			joining++
-		}
-		if !server.Healthy {
-			unhealthy++
 		}
 		s.Servers = append(s.Servers, server)
 	}
 	slices.SortFunc(s.Servers, func(a, b AutopilotServer) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
-	s.Sentence = fmt.Sprintf("All healthy; %s.", canLose(s.FailureTolerance))
-	if unhealthy > 0 {
-		s.Sentence = fmt.Sprintf("%d of %d peers unhealthy; %s.", unhealthy, len(s.Servers), canLose(s.FailureTolerance))
-	}
-	if joining > 0 {
-		s.Sentence += fmt.Sprintf(" %d to become a voter once stable for %s.", joining, stabilization)
-	}
+	s.Sentence = health.DescribeAutopilot(s)
 	state, err := json.Marshal(s)
 	if err != nil {
 		d.log.Error("cannot report the status of autopilot; lookups still work", "err", err)

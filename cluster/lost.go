@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"sync"
 	"time"
 
@@ -9,48 +8,41 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// lostTopics keeps which topics have lost their nsqds: to find out takes a walk through all topics, and
-// anybody may ask for the status.
-type lostTopics struct {
-	mu    sync.Mutex
-	index uint64    // of the state that was looked at
-	next  time.Time // when it may be looked at again
-	count int
-	lost  []registry.LostTopics
-}
-
 const (
-	lookForLostEvery = 500 * time.Millisecond
-	lostShare        = 50 // the walk takes at most this part of the time
-	mostLost         = 10
+	minLostScanInterval = 500 * time.Millisecond
+	lostScanBackoff     = 50 // The interval between scans is at least this many times the duration of one.
+	maxLostGroups       = 10
 )
 
-// look fills in the topics of s.
-func (l *lostTopics) look(view func(func(*store.View) error) error, s *Status) error {
+// lostTopics caches which topics have lost all their nsqds. Finding them scans every topic, which is too expensive to
+// do for each unauthenticated status request.
+type lostTopics struct {
+	mu       sync.Mutex
+	index    uint64 // index is the applied index at the last scan.
+	nextScan time.Time
+	count    int
+	groups   []registry.LostTopics
+}
+
+// fill sets s.LostTopics and s.Lost. It rescans if the registry has changed and the next scan is due.
+func (l *lostTopics) fill(view func(func(*store.View) error) error, s *Status) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if began := time.Now(); s.Index > l.index && began.After(l.next) || l.lost == nil {
+	if start := time.Now(); s.Index > l.index && start.After(l.nextScan) || l.groups == nil {
 		err := view(func(v *store.View) error {
 			l.index, _ = v.Applied()
-			l.lost, l.count = v.LostTopics(), 0
+			l.groups, l.count = v.LostTopics(), 0
 			return nil
 		})
 		if err != nil {
 			return err
 		}
-		for _, lost := range l.lost {
-			l.count += lost.Topics
+		for _, group := range l.groups {
+			l.count += group.Topics
 		}
-		l.lost = l.lost[:min(mostLost, len(l.lost))]
-		l.next = began.Add(max(lookForLostEvery, lostShare*time.Since(began)))
+		l.groups = l.groups[:min(maxLostGroups, len(l.groups))]
+		l.nextScan = start.Add(max(minLostScanInterval, lostScanBackoff*time.Since(start)))
 	}
-	s.LostTopics, s.Lost = l.count, l.lost
+	s.LostTopics, s.Lost = l.count, l.groups
 	return nil
-}
-
-func lostSentence(topics int) string {
-	if topics == 1 {
-		return "Consumers of 1 topic find no nsqd."
-	}
-	return fmt.Sprintf("Consumers of %d topics find no nsqd.", topics)
 }

@@ -162,7 +162,7 @@ func (n *Node) Open() error {
 		func(ctx context.Context) { n.gossip.Run(ctx, n.servers, n.net.CloseConnections) },
 		func(ctx context.Context) { every(ctx, compareEvery, n.compareHashes) },
 		func(ctx context.Context) { every(ctx, askWhetherRemovedEvery, n.watchRemoval) },
-		func(ctx context.Context) { every(ctx, lookAtStateEvery, n.logState) },
+		func(ctx context.Context) { every(ctx, statusPollInterval, n.logState) },
 		n.saveLargeLogs,
 	} {
 		n.loops.Go(func() { loop(n.ctx) })

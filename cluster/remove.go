@@ -15,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -84,10 +85,7 @@ func fillRemoval(r *Removal, answer *peerpb.RemoveResponse) {
 	voters := func(v *peerpb.Voters) Voters { return api.NewVoters(int(v.GetAll()), int(v.GetUp())) }
 	r.Before, r.After, r.Index = voters(answer.Before), voters(answer.After), answer.Index
 	r.HasQuorum = r.After.HaveQuorum()
-	r.Sentence = fmt.Sprintf("voters %d -> %d, can lose %d -> %d", r.Before.Voters, r.After.Voters, r.Before.CanLose, r.After.CanLose)
-	if !r.HasQuorum {
-		r.Sentence = fmt.Sprintf("voters %d -> %d, of which %d up: no quorum", r.Before.Voters, r.After.Voters, r.After.Up)
-	}
+	r.Sentence = health.DescribeRemoval(*r)
 }
 
 // peerNamed finds a peer of the configuration by its id or, if only one has it,

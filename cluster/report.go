@@ -18,15 +18,16 @@ import (
 // maxShared is the maximum number of shared addresses in a status.
 const maxShared = 10
 
-// RaftInfo is what raft says on this peer.
+// RaftInfo is the local Raft state. LastContact is the time since the last contact with the leader. It is 0 on the
+// leader, and -1 s if there has been none.
 type RaftInfo struct {
 	IsLeader, HasLeader       bool
 	Term                      uint64
 	CommitIndex, AppliedIndex uint64
-	LastContact               time.Duration // with the leader; 0 on it, -1 s if never
+	LastContact               time.Duration
 }
 
-// RaftInfo returns it without a question to other peers.
+// RaftInfo returns the local Raft state without contacting other peers.
 func (n *Node) RaftInfo() RaftInfo {
 	leader, _ := n.leader.current()
 	r := RaftInfo{
@@ -43,18 +44,17 @@ func (n *Node) RaftInfo() RaftInfo {
 	return r
 }
 
-// Sizes are how much this peer keeps, and what gossip sees.
+// Sizes holds storage, gossip and registry statistics for metrics.
 type Sizes struct {
 	LogBytes, StateBytes int64
-	LastSnapshot         time.Time // zero if there is none
-	GossipAlive          int       // peers in gossip, this one included
-	GossipAbsent         int       // peers of the configuration that gossip does not see
+	LastSnapshot         time.Time // LastSnapshot is zero if there is no snapshot.
+	GossipAlive          int       // GossipAlive counts the live gossip members, including this peer.
+	GossipAbsent         int       // GossipAbsent counts the Raft members that gossip does not see.
 
 	ActiveProducers, SuspendedProducers, Tombstones int
 }
 
-// Sizes returns them; what cannot be read stays 0. It reads the rows of all
-// producers.
+// Sizes collects the statistics, which scans all producers. Values that cannot be read are left at 0.
 func (n *Node) Sizes() (s Sizes) {
 	s.LogBytes, _ = n.raftLog.Size()
 	s.LastSnapshot, _ = n.cfg.Dir.LastSnapshot()
@@ -73,7 +73,7 @@ func (n *Node) Sizes() (s Sizes) {
 	return s
 }
 
-// report is what this peer answers when others ask for its status.
+// report builds this peer's response to a status request.
 func (n *Node) report() *peerpb.StatusResponse {
 	r := n.RaftInfo()
 	lastTerm, lastIndex, err := n.raftLog.LastTermIndex()
@@ -87,41 +87,50 @@ func (n *Node) report() *peerpb.StatusResponse {
 	}
 	if groups := n.duties.orphans.Load(); groups != nil {
 		for _, g := range *groups {
-			s.Orphans = append(s.Orphans, &peerpb.OrphanGroup{NodeId: string(g.Peer), Epoch: g.Epoch, EndsInMs: uint64(g.EndsIn.Milliseconds())})
+			s.Orphans = append(s.Orphans,
+				&peerpb.OrphanGroup{NodeId: string(g.Peer), Epoch: g.Epoch, EndsInMs: uint64(g.EndsIn.Milliseconds())})
 		}
 	}
 	for _, m := range n.fsm.HashMarks() {
 		s.HashMarks = append(s.HashMarks, &peerpb.HashMark{Index: m.Index, Hash: m.Hash})
 	}
-	about := PeerStatus{
-		Address: n.net.AdvertiseAddr(), NonVoter: n.cfg.NonVoter, Version: n.cfg.Version,
-		UptimeMS: time.Since(n.started).Milliseconds(), Contacts: n.contacts.list(n.id, n.servers()), Shared: []SharedAddress{}, Foreign: []ForeignPeer{}, Limits: []LimitUse{},
-		SlowWrites: n.slowWrites.count(),
-	}
-	if waiting := n.joiner.waiting.Load(); waiting != nil {
-		about.Error = *waiting
-	}
-	if t := n.stuck.Load(); t != nil {
-		about.StuckMS, about.Error = time.Since(t.since).Milliseconds(), t.what
-	} else if n.HasLeader() {
-		if about.StuckMS = n.NoQuorumSince().Milliseconds(); about.StuckMS > 0 {
-			about.Error = "its lookups get no answer from the leader"
-		}
-	}
-	for _, m := range n.gossip.Foreign() {
-		about.Foreign = append(about.Foreign, ForeignPeer{ID: m.ID, ClusterID: m.ClusterID, Address: m.Address, InJoin: m.InJoin})
-	}
-	if n.cfg.Describe != nil {
-		n.cfg.Describe(&about)
-	}
-	about.Shared = about.Shared[:min(len(about.Shared), maxShared)]
-	if s.About, err = json.Marshal(about); err != nil {
+	if s.About, err = json.Marshal(n.describe()); err != nil {
 		n.log.Error("cannot report the status of this peer; lookups still work", "err", err)
 	}
 	return s
 }
 
-// answerStatus answers another peer's question.
+// describe returns the details that only this peer knows about itself.
+func (n *Node) describe() PeerStatus {
+	p := emptyPeerStatus()
+	p.Address, p.NonVoter, p.Version = n.net.AdvertiseAddr(), n.cfg.NonVoter, n.cfg.Version
+	p.UptimeMS, p.SlowWrites = time.Since(n.started).Milliseconds(), n.slowWrites.count()
+	p.Contacts = n.contacts.list(n.id, n.servers())
+	err := n.Serving()
+	p.Serving = new(err == nil)
+	if err != nil {
+		p.UnavailableMS, p.Error = n.UnavailableFor().Milliseconds(), err.Error()
+	}
+	if waiting := n.joiner.waiting.Load(); waiting != nil {
+		p.Error = *waiting
+	}
+	if t := n.stuck.Load(); t != nil {
+		p.StuckMS, p.Error = time.Since(t.since).Milliseconds(), t.what
+	} else if n.HasLeader() && n.Ready() == nil {
+		p.StuckMS = p.UnavailableMS // Older releases ignore Serving and look only at StuckMS.
+	}
+	for _, m := range n.gossip.Foreign() {
+		p.Foreign = append(p.Foreign,
+			ForeignPeer{ID: m.ID, ClusterID: m.ClusterID, Address: m.Address, InJoin: m.InJoin})
+	}
+	if n.cfg.Describe != nil {
+		n.cfg.Describe(&p)
+	}
+	p.Shared = p.Shared[:min(len(p.Shared), maxShared)]
+	return p
+}
+
+// answerStatus handles a status request from another peer, and tells that peer if it has been removed.
 func (n *Node) answerStatus(ctx context.Context) *peerpb.StatusResponse {
 	if !n.isOpen() {
 		return &peerpb.StatusResponse{NodeId: string(n.id), Epoch: n.epoch, LastContactMs: -1, Unavailable: true}
@@ -153,7 +162,7 @@ func (s *slowWrites) note(took time.Duration) {
 	}
 }
 
-// count returns how many there were within slowWindow.
+// count returns the number of slow writes within slowWindow.
 func (s *slowWrites) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +170,7 @@ func (s *slowWrites) count() int {
 	return len(s.times)
 }
 
-// contacts remembers when each peer last answered this one.
+// contacts records when each peer last responded to a status request from this one.
 type contacts struct {
 	mu   sync.Mutex
 	last map[registry.NodeID]time.Time
@@ -185,8 +194,7 @@ func (c *contacts) age(id registry.NodeID) int64 {
 	return -1
 }
 
-// list returns when each of the members last answered this peer, which is its own
-// first contact.
+// list returns the last contact with each member. It always includes the local peer.
 func (c *contacts) list(own registry.NodeID, members map[registry.NodeID]bool) []PeerContact {
 	c.mu.Lock()
 	defer c.mu.Unlock()

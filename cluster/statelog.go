@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-const lookAtStateEvery = 2 * time.Second
+// statusPollInterval is how often each peer queries the others. Package health relies on it to detect broken links.
+const statusPollInterval = 2 * time.Second
 
-// stateLog writes a line when the cluster gets better or worse.
+// stateLog logs changes in the health of the cluster.
 type stateLog struct {
-	seen, said string // at the last look, and in the last line
+	observed, logged string
 }
 
-// look takes how the cluster is now. What is over by the next look, as elections are, gets no line.
-func (l *stateLog) look(log *slog.Logger, s Status) {
-	if s.State == StateStarting { // which has lines of its own
+// observe logs a new state once it has been seen twice in a row, so that a brief election is not logged.
+func (l *stateLog) observe(log *slog.Logger, s Status) {
+	if s.State == StateStarting { // The joiner logs the progress of a start.
 		return
 	}
-	now, before := string(s.State), l.seen
+	now, before := string(s.State), l.observed
 	for _, p := range s.Peers {
 		if p.Health != HealthOK {
 			now += " " + p.Name
@@ -27,11 +28,11 @@ func (l *stateLog) look(log *slog.Logger, s Status) {
 	if s.LostTopics > 0 {
 		now += " topics"
 	}
-	l.seen = now
-	if now != before || now == l.said {
+	l.observed = now
+	if now != before || now == l.logged {
 		return
 	}
-	l.said = now
+	l.logged = now
 	switch {
 	case s.State == StateNoQuorum:
 		log.Error(s.Sentence, "next", "run 'lookupctl check'")
@@ -44,6 +45,6 @@ func (l *stateLog) look(log *slog.Logger, s Status) {
 
 func (n *Node) logState(ctx context.Context) {
 	if s, err := n.Status(ctx); err == nil {
-		n.stateLog.look(n.log, s)
+		n.stateLog.observe(n.log, s)
 	}
 }

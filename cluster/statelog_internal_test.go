@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestStateLog: one line for each lasting change of how the cluster is, none for an election.
-func TestStateLog(t *testing.T) {
+func TestStateLogSkipsTransientStates(t *testing.T) {
 	status := func(state State, down string, lost int) Status {
 		s := Status{State: state, Sentence: string(state) + " " + down, LostTopics: lost, Peers: []PeerStatus{{Name: "a", Health: HealthOK}}}
 		if down != "" {
@@ -43,7 +42,7 @@ func TestStateLog(t *testing.T) {
 		{status(StateHealthy, "", 0), "INFO"},
 	} {
 		log.Reset()
-		l.look(to, step.now)
+		l.observe(to, step.now)
 		if (step.want == "") != (log.Len() == 0) || !strings.Contains(log.String(), step.want) {
 			t.Errorf("%s, %d topics lost: logged %q, want %q", step.now.Sentence, step.now.LostTopics, log.String(), step.want)
 		}

@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -46,10 +46,7 @@ func (n *Node) TransferLeadership(ctx context.Context, how TransferHow) (t Trans
 	}
 	if how.DryRun {
 		t.New = registry.NodeID(answer.LeaderId).Name()
-		t.Sentence = fmt.Sprintf("leader %s -> %s, writes would pause for a moment", t.Old, t.New)
-		if t.New == t.Old {
-			t.Sentence = fmt.Sprintf("leader %s already, nothing would change", t.New)
-		}
+		t.Sentence = health.DescribeTransfer(t)
 		return t, nil
 	}
 	for {
@@ -62,13 +59,10 @@ func (n *Node) TransferLeadership(ctx context.Context, how TransferHow) (t Trans
 		}
 		n.leader.sleep(ctx, askAgain)
 	}
-	if t.New == t.Old {
-		t.Sentence = fmt.Sprintf("leader %s already, nothing paused", t.New)
-		return t, nil
+	if t.New != t.Old {
+		t.PauseMS = time.Since(began).Milliseconds()
 	}
-	paused := time.Since(began)
-	t.PauseMS = paused.Milliseconds()
-	t.Sentence = fmt.Sprintf("leader %s -> %s, writes paused %s", t.Old, t.New, paused.Round(time.Millisecond))
+	t.Sentence = health.DescribeTransfer(t)
 	return t, nil
 }
 
@@ -82,7 +76,7 @@ func (n *Node) HandOver(ctx context.Context) {
 		return
 	}
 	if up := len(n.askAll(ctx, others)); up < quorumOf(len(voters)) {
-		n.log.Warn("the cluster needs this peer for its quorum: lookups answer 503 until enough voters are up again", "voters", len(voters), "up", up)
+		n.log.Warn("the cluster needs this peer for its quorum: linearizable lookups and changes fail until enough voters are up again", "voters", len(voters), "up", up)
 	}
 	if n.raft.State() == raft.Leader {
 		n.configurer.transfer(ctx, &peerpb.TransferRequest{})

@@ -13,27 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
-
-// withoutNSQDs is for callers who may not know the nsqds.
-func withoutNSQDs(c Check) Check {
-	shown := Check{SeenBy: c.SeenBy, Status: c.Status}
-	hidden := map[string]bool{}
-	for _, f := range c.Findings {
-		if what := ofNSQDs[f.Rule]; what != "" && f.Level != LevelOK {
-			if hidden[f.Rule] {
-				continue
-			}
-			hidden[f.Rule] = true
-			f = Finding{Rule: f.Rule, Level: f.Level, What: what, Impact: f.Impact, Next: "ask with a lookup token, which shows the nsqds", Runbook: f.Runbook}
-		}
-		shown.Add(f)
-	}
-	return shown
-}
 
 const (
 	pingWithin = 500 * time.Millisecond
@@ -53,13 +37,13 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, _ url.Values) err
 		if err != nil {
 			return checked{}, err
 		}
-		return checked{f.judge(), cluster.ReadInfo{Index: f.status.Index, Leader: f.status.Leader}}, nil
+		return checked{health.Check(f), cluster.ReadInfo{Index: f.Status.Index, Leader: f.Status.Leader}}, nil
 	})
 	if err != nil {
 		return err
 	}
 	if !s.mayUse(&s.lookups, r) {
-		last.check = withoutNSQDs(last.check)
+		last.check = health.RedactCheck(last.check)
 	}
 	s.mark(w, last.at)
 	writeDocument(w, last.check)
@@ -67,37 +51,28 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, _ url.Values) err
 }
 
 // facts looks at the cluster.
-func (s *Server) facts(ctx context.Context) (f facts, err error) {
-	f.now = s.cfg.Now()
-	if f.status, err = s.statuses.get(ctx, s.cfg.Now, checkEvery, s.cfg.Cluster.Status); err != nil {
+func (s *Server) facts(ctx context.Context) (f health.Facts, err error) {
+	f.Now = s.cfg.Now()
+	if f.Status, err = s.statuses.get(ctx, s.cfg.Now, checkEvery, s.cfg.Cluster.Status); err != nil {
 		return f, err
 	}
 	err = s.cfg.Cluster.View(func(v *store.View) error {
-		f.loopback = loopbackProducers(v)
+		f.Loopback = loopbackProducers(v)
 		for _, n := range v.NSQDs() {
 			if n.Drained {
-				f.drained = append(f.drained, n.ID())
+				f.Drained = append(f.Drained, n.ID())
 			}
 		}
 		return nil
 	})
 	var addresses []string
-	for _, p := range f.status.Peers {
+	for _, p := range f.Status.Peers {
 		if p.HTTPAddress != "" {
 			addresses = append(addresses, p.HTTPAddress)
 		}
 	}
-	f.deaf, _ = PingAll(ctx, addresses, pingWithin)
+	f.Unreachable, _ = PingAll(ctx, addresses, pingWithin)
 	return f, err
-}
-
-// facts is all that the rules look at.
-type facts struct {
-	status   cluster.Status
-	deaf     map[string]error      // HTTP addresses of peers that do not answer
-	loopback []registry.ProducerID // that announce loopback to consumers elsewhere
-	drained  []registry.ProducerID // that are connected
-	now      time.Time
 }
 
 // loopbackProducers are those whose consumers, unless all are on one host, dial

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/values"
 )
 
@@ -57,12 +57,7 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request, _ url.Values) er
 		return err
 	}
 	if !s.mayUse(&s.lookups, r) {
-		status.Lost = nil
-		status.Peers = slices.Clone(status.Peers)
-		for i := range status.Peers {
-			p := &status.Peers[i]
-			p.Shared, p.WithoutChannels, p.Missing = []cluster.SharedAddress{}, nil, nil // they name nsqds
-		}
+		status = health.RedactStatus(status)
 	}
 	s.mark(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
 	writeDocument(w, status)

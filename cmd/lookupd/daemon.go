@@ -18,6 +18,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -195,6 +196,10 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	p.HTTPAddress, _ = d.httpTold.Load().(string)
 	p.TCPAddress, _ = d.tcpTold.Load().(string)
 	p.FreeDisk, p.Security = d.pressure.disk.Load(), d.security()
+	if low := d.pressure.diskLow.Load(); low || p.FreeDisk > 0 { // Otherwise the disk could not be measured.
+		p.DiskLow = &low
+	}
+	p.OnNoQuorum = api.NoQuorumMode(d.o.onNoQuorum)
 	if sessions := d.sessions.Load(); sessions != nil {
 		stats := sessions.Stats()
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()

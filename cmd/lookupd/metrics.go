@@ -102,6 +102,8 @@ func (d *daemon) gauges(show show) {
 	for _, l := range *d.limits.Load() {
 		show("lookupd_limit_used_ratio", "Used share of a limit: 1 is full. Measured every 10 s.", l.Share(), "limit", l.Of)
 	}
+	show("lookupd_serving", "1 if this peer can serve linearizable lookups and commit changes.",
+		boolean(d.node.Serving() == nil))
 	raft := d.node.RaftInfo()
 	show("lookupd_raft_is_leader", "1 on the leader.", boolean(raft.IsLeader))
 	show("lookupd_raft_has_leader", "1 if this peer knows a leader.", boolean(raft.HasLeader))

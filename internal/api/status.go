@@ -34,6 +34,15 @@ const (
 	HealthDown  Health = "down"
 )
 
+// NoQuorumMode is a value of the -on-no-quorum flag.
+type NoQuorumMode string
+
+// Without a quorum, lookups either fail with status 503 or return local data that is marked as stale.
+const (
+	NoQuorumError NoQuorumMode = "error"
+	NoQuorumStale NoQuorumMode = "stale"
+)
+
 // Status is the response of GET /v1/status. It describes the cluster as the peer named in SeenBy sees it.
 type Status struct {
 	Sentence    string `json:"sentence"`
@@ -74,7 +83,14 @@ type PeerStatus struct {
 	// LastContactMS is the time since the peer last responded to the reporting peer, or -1 if it never has.
 	LastContactMS int64  `json:"last_contact_ms"`
 	Version       string `json:"version"`
+	// Serving reports whether the peer can serve linearizable reads and commit writes. It is nil if that is unknown.
+	// If it is false, UnavailableMS says for how long.
+	Serving       *bool        `json:"serving,omitempty"`
+	UnavailableMS int64        `json:"unavailable_ms,omitempty"`
+	OnNoQuorum    NoQuorumMode `json:"on_no_quorum,omitempty"`
 	PeerSessions
+	// DiskLow reports whether the peer rejects new topics and channels for lack of disk space. It is nil if unknown.
+	DiskLow  *bool  `json:"disk_low,omitempty"`
 	FreeDisk uint64 `json:"free_disk"` // FreeDisk is the free space in the data directory, in bytes.
 	// SlowWrites counts the Raft log writes of the last 10 minutes that took more than half a second.
 	SlowWrites int             `json:"slow_writes"`
@@ -87,7 +103,7 @@ type PeerStatus struct {
 	WithoutChannels []registry.ProducerID `json:"without_channels,omitempty"`
 	Foreign         []ForeignPeer         `json:"foreign"`
 	Limits          []LimitUse            `json:"limits"`
-	Error           string                `json:"error,omitempty"` // Error says why it is down, stuck or not joined.
+	Error           string                `json:"error,omitempty"` // Error says why the peer does not serve.
 }
 
 // ForeignPeer is a member of another cluster that has contacted this one.

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+)
+
+// DescribeRemoval says how removing a peer affects the quorum.
+func DescribeRemoval(r api.Removal) string {
+	voters := fmt.Sprintf("voters %d -> %d", r.Before.Voters, r.After.Voters)
+	if !r.HasQuorum {
+		return fmt.Sprintf("%s, of which %d up: no quorum", voters, r.After.Up)
+	}
+	return fmt.Sprintf("%s, can lose %d -> %d", voters, r.Before.CanLose, r.After.CanLose)
+}
+
+// DescribeTransfer says what a leadership transfer did, or what it would do in a dry run.
+func DescribeTransfer(t api.Transfer) string {
+	switch {
+	case t.DryRun && t.New == t.Old:
+		return fmt.Sprintf("leader %s already, nothing would change", t.New)
+	case t.DryRun:
+		return fmt.Sprintf("leader %s -> %s, writes would pause for a moment", t.Old, t.New)
+	case t.New == t.Old:
+		return fmt.Sprintf("leader %s already, nothing paused", t.New)
+	}
+	return fmt.Sprintf("leader %s -> %s, writes paused %s", t.Old, t.New, fromMillis(t.PauseMS))
+}
+
+// DescribeAutopilot summarizes autopilot's view of the cluster.
+func DescribeAutopilot(s api.AutopilotState) string {
+	var unhealthy, joining int
+	for _, server := range s.Servers {
+		if !server.Healthy {
+			unhealthy++
+		}
+		if server.Role == api.RoleNonVoter && !server.NeverVotes {
+			joining++
+		}
+	}
+	sentence := fmt.Sprintf("All healthy; %s.", canLose(s.FailureTolerance))
+	if unhealthy > 0 {
+		sentence = fmt.Sprintf("%d of %d peers unhealthy; %s.", unhealthy, len(s.Servers), canLose(s.FailureTolerance))
+	}
+	if joining > 0 {
+		sentence += fmt.Sprintf(" %d to become a voter once stable for %s.",
+			joining, fromMillis(s.Settings.ServerStabilizationMS))
+	}
+	return sentence
+}
+
+func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

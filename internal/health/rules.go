@@ -1,0 +1,485 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// These thresholds decide when a rule reports a finding. Some are repeated in deploy/prometheus/alerts.yml.
+const (
+	maxLag          = 256
+	diskWarnBytes   = 512 << 20
+	certificateWarn = 30 * 24 * time.Hour
+	certificateCrit = 7 * 24 * time.Hour
+	limitWarnShare  = 0.8
+	maxPendingAge   = 10 * time.Second
+	slowWritesWarn  = 3 // A single slow write may only mean that the whole host paused.
+)
+
+// maxLoopbackFindings is the number of nsqds that checkLoopback names individually.
+const maxLoopbackFindings = 10
+
+// rules lists the rules in the order of their output. Scripts depend on the names.
+var rules = []rule{
+	{name: "quorum", run: checkQuorum, runbook: "ToleranceZero", passed: "a majority of the voters reach each other"},
+	{name: "peers", run: eachPeer(checkPeerUp), runbook: "PeerDown", passed: "all peers are up and work"},
+	{
+		name: "clusters", run: checkForeignClusters, runbook: "SeparateClusters",
+		passed: "no peer of another cluster is in touch",
+	},
+	{name: "state", run: checkStateHashes, runbook: "StateDiffers", passed: "all peers have the same data"},
+	{
+		name: "lag", run: eachPeer(checkLag), runbook: "PeerLag",
+		passed: fmt.Sprintf("no peer is %d entries behind", maxLag),
+	},
+	{name: "hearing", run: checkLinks, passed: "all peers reach each other"},
+	{name: "versions", run: checkVersions, passed: "all peers run one version"},
+	{name: "addresses", run: eachPeer(checkHTTPAddress), passed: "every peer answers at its advertised address"},
+	{name: "security", run: eachPeer(checkSecurity), passed: "the ports between peers are protected"},
+	{
+		name: "certificates", run: eachPeer(checkCertificates), runbook: "CertificateEnds",
+		passed: "no certificate expires within 30 days",
+	},
+	{
+		name: "files", run: eachPeer(checkFiles), runbook: "FileUnusable",
+		passed: "certificates, keys and tokens can be loaded again",
+	},
+	{name: "orphans", run: eachPeer(checkOrphans), runbook: "OrphansHeld", passed: "no nsqd has lost its peer"},
+	{
+		name: "pending", run: eachPeer(checkPending), runbook: "DeclaredPending",
+		passed: fmt.Sprintf("no registration waits for more than %v", maxPendingAge),
+	},
+	{
+		name: "topics", run: checkLostTopics, runbook: "TopicWithoutNSQD",
+		passed: "every topic that had an nsqd has one", redacted: "topics have lost their last nsqd",
+	},
+	{
+		name: "shared", run: checkSharedAddresses, passed: "no two nsqds announce one address",
+		redacted: "two nsqds announce one address",
+	},
+	{
+		name: "producers", run: checkLoopback, passed: "no producer announces loopback to others",
+		redacted: "an nsqd announces loopback to others",
+	},
+	{
+		name: "channels", run: checkChannels, runbook: "NSQDWithoutChannels",
+		passed:   "every nsqd that created a topic got its channels",
+		redacted: "an nsqd creates topics without their channels",
+	},
+	{
+		name: "drained", run: checkDrained, passed: "no drained nsqd is still connected",
+		redacted: "a drained nsqd is still connected",
+	},
+	{
+		name: "missing", run: checkMissingNSQDs, runbook: "NSQDMissing",
+		passed: "no nsqd runs without being registered", redacted: "an nsqd runs, but is registered at no peer",
+	},
+	{name: "limits", run: checkLimits, runbook: "LimitNear", passed: "no limit is used to 80 %"},
+	{
+		name: "disk", run: eachPeer(checkDisk), runbook: "DiskLow",
+		passed: "every peer has disk space, and its disk is fast enough",
+	},
+}
+
+func checkQuorum(f Facts, report reportFunc) {
+	voters, local := countPeers(f.Status.Peers, isVoter), findPeer(&f.Status, f.Status.SeenBy)
+	stale := local.OnNoQuorum == api.NoQuorumStale
+	switch {
+	case !hasQuorum(&f.Status):
+		report(api.Finding{
+			Level: api.LevelCrit, What: f.Status.Sentence, Impact: lookupsWithoutQuorum(local) + ", registrations wait",
+			Next: "start the missing peers or fix the network between them; if they are lost for good, " +
+				"see docs/recovery.md",
+			Runbook: "NoQuorum",
+		})
+	case f.Status.Tolerance == 0 && voters > 1:
+		impact := "one more failure stops lookups and registrations"
+		if stale {
+			impact = "after one more failure, " + lookupsWithoutQuorum(local) + " and changes over HTTP fail"
+		}
+		report(api.Finding{
+			What: "the cluster cannot tolerate another failure", Impact: impact,
+			Next: "start the peers that are down, or add one with -join",
+		})
+	}
+	if voters > 0 && voters%2 == 0 {
+		next := "add one with -join, or remove one"
+		if voters == 2 && !stale {
+			next = "add a third with -join. If you have only two servers, set -on-no-quorum=stale on both, " +
+				"so that either one serves lookups alone"
+		} else if voters == 2 {
+			next = "add a third with -join. Until then, either one alone serves only stale lookups"
+		}
+		report(api.Finding{
+			What: fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1), Next: next,
+		})
+	}
+}
+
+func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
+	if p.Health == api.HealthStuck {
+		finding := api.Finding{
+			SinceMS: &p.StuckMS, What: p.Name + " is stuck: " + p.Error, Impact: "its " + lookupsWithoutQuorum(p),
+			Next: "look at its log, its disk and its network (firewalls, MTU); " +
+				"restart it if it does not restart by itself",
+		}
+		if p.Role == api.RoleLeader {
+			finding.Level, finding.Impact = api.LevelCrit, "no change is accepted until another peer leads"
+		}
+		report(finding)
+	} else if p.Health != api.HealthOK {
+		finding := api.Finding{
+			What:   p.Name + " is down: " + cmp.Or(p.Error, "it does not answer"),
+			Impact: "the cluster tolerates one failure fewer", Next: "restart it",
+		}
+		if f.Status.State != api.StateNoQuorum { // Removing a peer requires a quorum.
+			finding.Next, finding.Command = "restart it. If its host is gone for good", "lookupctl peer remove "+p.Name
+		}
+		if p.LastContactMS >= 0 {
+			finding.SinceMS = &p.LastContactMS
+		}
+		report(finding)
+	} else if p.Role == api.RoleJoining && f.Status.State != api.StateStarting {
+		report(api.Finding{
+			What: p.Name + " has not joined the cluster yet: " + cmp.Or(p.Error, "it has just started"),
+			Next: "see its log",
+		})
+	}
+}
+
+// checkForeignClusters reports peers of other clusters. Any host can contact the gossip port, so a foreign peer is
+// critical only if -join names it.
+func checkForeignClusters(f Facts, report reportFunc) {
+	found := map[registry.NodeID]bool{}
+	for _, level := range []api.Level{api.LevelCrit, api.LevelWarn} {
+		for _, p := range f.Status.Peers {
+			for _, other := range p.Foreign {
+				if found[other.ID] || level == api.LevelCrit && !other.InJoin {
+					continue
+				}
+				found[other.ID] = true
+				report(api.Finding{
+					Level: level, Subject: other.ID.Name(),
+					What: fmt.Sprintf("%s at %s belongs to another cluster, %.64q",
+						other.ID.Name(), other.Address, other.ClusterID),
+					Impact: "the two clusters return different results",
+					Next: "keep the largest cluster. Save the topics of each other one: " +
+						"'lookupctl snapshot save FILE'. Stop its peers, run 'lookupctl reset' on their " +
+						"data directories, and start them with -join. Then 'lookupctl snapshot restore FILE'. " +
+						"If you want both clusters, correct -join on both sides",
+				})
+			}
+		}
+	}
+}
+
+func checkStateHashes(f Facts, report reportFunc) {
+	if at := f.Status.StatesDifferAt; at > 0 {
+		report(api.Finding{
+			Level: api.LevelCrit, What: fmt.Sprintf("peers have different states at entry %d", at),
+			Impact: "lookups return different results on different peers",
+			Next: "compare state_hash at one index in /v1/status of each peer; stop the odd one, " +
+				"run 'lookupctl reset' on its data directory and start it with -join",
+		})
+	}
+}
+
+func checkLag(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.Health != api.HealthDown && p.Lag > maxLag {
+		report(api.Finding{
+			What: fmt.Sprintf("%s is %d entries behind", p.Name, p.Lag), Impact: "its lookups wait, and it cannot lead",
+			Next: "look at its disk (lookupd_log_sync_duration_seconds) and its network",
+		})
+	}
+}
+
+// checkLinks finds peers that cannot reach each other. A broken link between two followers has no other symptom until
+// one of them becomes the leader.
+func checkLinks(f Facts, report reportFunc) {
+	for _, link := range brokenLinks(f.Status.Peers) {
+		what := fmt.Sprintf("%s reaches %s, which does not reach it", link.to, link.from)
+		if link.bothWays {
+			what = fmt.Sprintf("%s and %s do not reach each other", link.from, link.to)
+		}
+		report(api.Finding{
+			Subject: link.from, What: what, Impact: "if one of them becomes leader, the other stops receiving changes",
+			Next: "look at firewalls, routes and -peer-advertise-address between the two",
+		})
+	}
+}
+
+func checkVersions(f Facts, report reportFunc) {
+	of := map[string][]string{}
+	for _, p := range f.Status.Peers {
+		if p.Version != "" {
+			of[p.Version] = append(of[p.Version], p.Name)
+		}
+	}
+	var parts []string
+	for _, version := range slices.Sorted(maps.Keys(of)) {
+		parts = append(parts, version+" on "+strings.Join(of[version], ", "))
+	}
+	if len(parts) > 1 {
+		report(api.Finding{
+			What:   "versions differ: " + strings.Join(parts, "; "),
+			Impact: "neighbouring releases work together, others may not",
+			Next:   "finish the upgrade; 'lookupctl status' names the next peer",
+		})
+	}
+}
+
+func checkHTTPAddress(f Facts, p api.PeerStatus, report reportFunc) {
+	if err := f.Unreachable[p.HTTPAddress]; err != nil {
+		report(api.Finding{
+			What: fmt.Sprintf("%s does not answer at %s: %v", p.Name, p.HTTPAddress, err),
+			Impact: "an nsqd that can reach no other peer creates new topics without the existing channels, " +
+				"which then miss messages",
+			Next: "give it a -broadcast-address that resolves and is reachable from the nsqds",
+		})
+	}
+}
+
+func checkSecurity(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.Security == nil || !p.Security.Exposed || p.Security.PeerTLS && p.Security.GossipKey {
+		return
+	}
+	var missing []string
+	if !p.Security.PeerTLS {
+		missing = append(missing, "no mutual TLS on the peer port")
+	}
+	if !p.Security.GossipKey {
+		missing = append(missing, "no gossip key")
+	}
+	report(api.Finding{
+		What:   p.Name + " has " + strings.Join(missing, " and ") + ", off loopback",
+		Impact: "anyone who reaches those ports can change the cluster",
+		Next:   "docs/security.md: give it certificates and a gossip key",
+	})
+}
+
+func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {
+	check := func(of, impact string, unix int64) {
+		expiry := time.Unix(unix, 0)
+		left := expiry.Sub(f.Now)
+		if unix == 0 || left > certificateWarn {
+			return
+		}
+		finding := api.Finding{
+			What:   fmt.Sprintf("%s expires on %s", of, expiry.UTC().Format(time.DateOnly)),
+			Impact: impact, Next: "replace the file; lookupd reloads it automatically",
+		}
+		if left < certificateCrit {
+			finding.Level = api.LevelCrit
+		}
+		report(finding)
+	}
+	if p.Security != nil {
+		check("the certificate of "+p.Name, "after that the other peers refuse it", p.Security.CertificateEnds)
+		check("the certificate of the HTTP port of "+p.Name, "after that consumers, nsqds and nsqadmin refuse it",
+			p.Security.HTTPCertificateEnds)
+	}
+}
+
+func checkFiles(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.Security == nil {
+		return
+	}
+	for _, e := range p.Security.FileErrors {
+		report(api.Finding{
+			Level: api.LevelCrit, What: fmt.Sprintf("%s cannot load -%s: %s", p.Name, e.Setting, e.Error),
+			Impact: "after a restart at the latest, whoever needs the file is refused",
+			Next:   "correct the file; lookupd loads it within a second",
+		})
+	}
+}
+
+func checkOrphans(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.Orphans > 0 {
+		expiry := fromMillis(p.OrphansEndMS).Round(time.Second)
+		next := "restart " + p.Name
+		if p.Health == api.HealthOK { // The peer has already restarted.
+			next = "wait for nsqds to reconnect, which takes up to 30 s"
+		}
+		report(api.Finding{
+			What:   fmt.Sprintf("%d sessions of %s have no connection; they end in %s", p.Orphans, p.Name, expiry),
+			Impact: "producers that have not reconnected by then disappear from lookups", Next: next,
+		})
+	}
+}
+
+func checkPending(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.Pending > 0 && p.PendingMS > maxPendingAge.Milliseconds() {
+		report(api.Finding{
+			SinceMS: &p.PendingMS,
+			What:    fmt.Sprintf("%d registrations that nsqds declared to %s are not committed", p.Pending, p.Name),
+			Impact:  "consumers do not find these nsqds for the topics in question",
+			Next:    "restore the quorum, or fix slow disks and lagging peers; " + p.Name + " retries by itself",
+		})
+	}
+}
+
+func checkLostTopics(f Facts, report reportFunc) {
+	named := 0
+	for _, lost := range f.Status.Lost {
+		named += lost.Topics
+		finding := api.Finding{Subject: string(lost.NSQD), Impact: "consumers find no nsqd, and get no messages"}
+		which := "topic " + lost.First[0]
+		if lost.Topics > 1 {
+			which = fmt.Sprintf("%d topics, such as %s,", lost.Topics, lost.First[0])
+		}
+		switch lost.State {
+		case registry.IsGone:
+			since := f.Now.UnixMilli() - lost.At
+			finding.SinceMS = &since
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which has left", which, lost.NSQD)
+			finding.Next = "start it again. Delete topics that nobody needs. For one topic, see"
+		case registry.IsDrained:
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is drained", which, lost.NSQD)
+			finding.Next = "publish to another nsqd, or use this one again: 'lookupctl nsqd undrain " +
+				string(lost.NSQD) + "'. For one topic, see"
+		case registry.IsTombstoned:
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is tombstoned", which, lost.NSQD)
+			finding.Next = "wait until the tombstone ends by itself. For one topic, see"
+		default:
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is silent", which, lost.NSQD)
+			finding.Next = "look at its host and its network. For one topic, see"
+		}
+		finding.Command = "lookupctl why " + lost.First[0]
+		report(finding)
+	}
+	if rest := f.Status.LostTopics - named; rest > 0 {
+		report(api.Finding{What: fmt.Sprintf("and %d more topics, of other nsqds", rest)})
+	}
+}
+
+func checkSharedAddresses(f Facts, report reportFunc) {
+	shared := map[registry.ProducerID]api.SharedAddress{} // Several peers may report the same nsqd.
+	for _, p := range f.Status.Peers {
+		for _, s := range p.Shared {
+			shared[s.Producer] = s
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(shared)) {
+		report(api.Finding{
+			Subject: string(id),
+			What:    fmt.Sprintf("address %s is used by two nsqds: %s and %s", id, shared[id].First, shared[id].Second),
+			Impact:  "consumers reach only one of them",
+			Next:    "give each nsqd a -broadcast-address, or a port, of its own",
+		})
+	}
+}
+
+func checkLoopback(f Facts, report reportFunc) {
+	for i, id := range f.Loopback {
+		if i == maxLoopbackFindings {
+			report(api.Finding{What: fmt.Sprintf("and %d more", len(f.Loopback)-i)})
+			return
+		}
+		report(api.Finding{
+			Subject: string(id), What: string(id) + " is a loopback address, but an nsqd on another host advertises it",
+			Impact: "consumers dial their own host", Next: "give that nsqd a -broadcast-address",
+		})
+	}
+}
+
+func checkChannels(f Facts, report reportFunc) {
+	missed := map[registry.ProducerID][]string{}
+	for _, p := range f.Status.Peers {
+		for _, id := range p.WithoutChannels {
+			missed[id] = append(missed[id], fmt.Sprintf("%s (%s)", p.Name, p.HTTPAddress))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(missed)) {
+		finding := api.Finding{
+			Subject: string(id),
+			What: fmt.Sprintf("%s created a topic, but did not ask %s for its channels",
+				id, strings.Join(missed[id], ", ")),
+			Impact: "if no other peer tells it the channels, they miss the topic's first messages",
+			Next:   "let it reach these addresses: look at firewalls, DNS and -broadcast-address",
+		}
+		if len(missed[id]) == len(f.Status.Peers) {
+			finding.Level, finding.Impact = api.LevelCrit, "existing channels miss the first messages of its new topics"
+		}
+		report(finding)
+	}
+}
+
+func checkDrained(f Facts, report reportFunc) {
+	for _, id := range f.Drained {
+		report(api.Finding{
+			Subject: string(id), What: string(id) + " is drained, but still connected",
+			Impact: "lookups leave it out: nobody new reads what is published to it",
+			Next:   "stop it, or use it again", Command: "lookupctl nsqd undrain " + string(id),
+		})
+	}
+}
+
+func checkMissingNSQDs(f Facts, report reportFunc) {
+	var missing []registry.ProducerID
+	for _, p := range f.Status.Peers {
+		missing = append(missing, p.Missing...)
+	}
+	slices.Sort(missing)
+	for _, id := range slices.Compact(missing) {
+		report(api.Finding{
+			Subject: string(id), What: string(id) + " runs, but is registered at no peer any more",
+			Impact: "consumers do not find it, and its messages wait",
+			Next: "put the addresses of the peers into its configuration, and restart it; " +
+				"'lookupctl nsqd set-lookupds' prints the line",
+		})
+	}
+}
+
+// checkLimits reports each limit once, with the highest usage that any peer has measured.
+func checkLimits(f Facts, report reportFunc) {
+	worst, peers := map[string]api.LimitUse{}, map[string][]string{}
+	for _, p := range f.Status.Peers {
+		for _, l := range p.Limits {
+			if l.Share() >= limitWarnShare {
+				peers[l.Of] = append(peers[l.Of], p.Name)
+				if l.Share() > worst[l.Of].Share() || worst[l.Of].Most == 0 {
+					worst[l.Of] = l
+				}
+			}
+		}
+	}
+	for _, of := range slices.Sorted(maps.Keys(peers)) {
+		report(api.Finding{
+			What: fmt.Sprintf("%d of at most %d %s are in use, as %s sees it",
+				worst[of].Used, worst[of].Most, of, strings.Join(peers[of], ", ")),
+			Impact: "at the limit, new ones are refused or wait until there is room",
+			Next:   "find out who uses them, or raise the limit; see docs/configuration.md",
+		})
+	}
+}
+
+func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.DiskLow != nil && *p.DiskLow {
+		report(api.Finding{
+			Level:  api.LevelCrit,
+			What:   fmt.Sprintf("%s has %d MiB of disk left, less than it needs", p.Name, p.FreeDisk>>20),
+			Impact: "it rejects new topics and channels", Next: "free disk space, or lower -min-free-disk",
+		})
+	} else if p.FreeDisk > 0 && p.FreeDisk < diskWarnBytes {
+		report(api.Finding{
+			What:   fmt.Sprintf("%s has %d MiB of disk left", p.Name, p.FreeDisk>>20),
+			Impact: "below -min-free-disk it rejects new topics and channels; if a write fails, the peer stops",
+			Next:   "make room",
+		})
+	}
+	if p.SlowWrites >= slowWritesWarn {
+		report(api.Finding{
+			What: fmt.Sprintf("the disk of %s took more than half a second for %d writes in the last 10 minutes",
+				p.Name, p.SlowWrites),
+			Impact: "registrations wait, and the leader may change",
+			Next:   "give it a faster disk, or set a higher -raft-timing on all peers", Runbook: "LogSyncSlow",
+		})
+	}
+}

@@ -1,0 +1,209 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+)
+
+// startupGrace is how long a new or restarted peer may take to catch up before that counts as a failure.
+const startupGrace = 10 * time.Second
+
+// LocalPeer describes the peer that reports a status.
+type LocalPeer struct {
+	Ready          bool          // Ready is true once the peer has caught up with a leader since it started.
+	UnavailableFor time.Duration // UnavailableFor is how long the peer has been unable to serve, or 0 if it serves.
+	WaitingFor     string        // WaitingFor says why the peer has not formed or joined a cluster yet.
+}
+
+// Summarize derives State, Tolerance and Sentence from the raw data in s. State is StateNoQuorum whenever the local
+// peer cannot serve, even if other peers can, so that the status matches what lookups at the same address return.
+func Summarize(s *api.Status, local LocalPeer) {
+	markStuck(s.Peers)
+	s.Tolerance = tolerance(s.Peers)
+	peers := peersUp(s.Peers)
+	foreign, splitBrain := foreignPeers(s.Peers)
+	joining, links := peerNames(s.Peers, isJoining), brokenLinks(s.Peers)
+	switch {
+	case s.ClusterID == "":
+		s.State = api.StateStarting
+		s.Sentence = fmt.Sprintf("Starting. Waiting for a cluster: %s.", cmp.Or(local.WaitingFor, "a cluster"))
+	case !local.Ready && local.UnavailableFor < startupGrace:
+		s.State, s.Sentence = api.StateStarting, fmt.Sprintf("Starting. Waiting for a leader; %s.", peers)
+	case local.UnavailableFor > 0, s.Leader == "" && !majorityResponds(s.Peers):
+		s.State, s.Tolerance = api.StateNoQuorum, 0
+		s.Sentence = fmt.Sprintf("No quorum for %s. %s; %s, nsqds stay connected.",
+			local.UnavailableFor.Round(time.Second), peers, lookupsWithoutQuorum(findPeer(s, s.SeenBy)))
+		if serving := peerNames(s.Peers, isServing); serving != "" && local.UnavailableFor > 0 {
+			s.Sentence += " Lookups still work at " + serving + "."
+		}
+	case slices.ContainsFunc(s.Peers, isFailing), s.Leader == "", splitBrain, len(links) > 0:
+		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, canLose(s.Tolerance))
+		if s.Leader == "" {
+			s.Sentence += " An election is in progress."
+		}
+	case joining != "": // Replacing another peer before this one votes could lose the quorum permanently.
+		s.State = api.StateDegraded
+		s.Sentence = fmt.Sprintf("Joining: %s. %s; %s. Wait for Healthy.", joining, peers, canLose(s.Tolerance))
+	default:
+		s.State, s.Sentence = api.StateHealthy, fmt.Sprintf("Healthy. %s; %s.", peers, canLose(s.Tolerance))
+	}
+	if findPeer(s, s.Leader).Health == api.HealthStuck {
+		s.Sentence += " No change is accepted until another peer leads."
+	}
+	if len(links) > 0 {
+		s.Sentence += fmt.Sprintf(" Peer %s cannot reach %s.", links[0].from, links[0].to)
+	}
+	if s.LostTopics == 1 && hasQuorum(s) {
+		s.Sentence += " Consumers of 1 topic find no nsqd."
+	} else if s.LostTopics > 0 && hasQuorum(s) {
+		s.Sentence += fmt.Sprintf(" Consumers of %d topics find no nsqd.", s.LostTopics)
+	}
+	if foreign != "" {
+		s.Sentence += " Another cluster is in touch: " + foreign + "."
+	}
+}
+
+// markStuck marks the members that cannot serve although another one can. If no peer serves, the cause is the missing
+// quorum, and the surviving peers are not at fault.
+func markStuck(peers []api.PeerStatus) {
+	if !slices.ContainsFunc(peers, isServing) {
+		return
+	}
+	for i, p := range peers {
+		catchingUp := p.Role == api.RoleJoining || isJoining(p) && p.UnavailableMS < startupGrace.Milliseconds()
+		if p.Health == api.HealthOK && isUnavailable(p) && !catchingUp {
+			peers[i].Health, peers[i].StuckMS = api.HealthStuck, p.UnavailableMS
+		}
+	}
+}
+
+// tolerance returns a lower bound on how many more voters can fail. It counts only voters that work and reach each
+// other in both directions, because any of them may have to become the leader.
+func tolerance(peers []api.PeerStatus) int {
+	var connected []api.PeerStatus
+	for _, p := range peers {
+		cutOff := func(q api.PeerStatus) bool { return cannotReach(p, q) || cannotReach(q, p) }
+		if isVoter(p) && !isFailing(p) && !slices.ContainsFunc(connected, cutOff) {
+			connected = append(connected, p)
+		}
+	}
+	return api.NewVoters(countPeers(peers, isVoter), len(connected)).CanLose
+}
+
+func majorityResponds(peers []api.PeerStatus) bool {
+	up := countPeers(peers, func(p api.PeerStatus) bool { return isVoter(p) && !isDown(p) })
+	return api.NewVoters(countPeers(peers, isVoter), up).HaveQuorum()
+}
+
+// brokenLink means that the peer named from gets no response from the peer named to.
+type brokenLink struct {
+	from, to string
+	bothWays bool
+}
+
+func brokenLinks(peers []api.PeerStatus) (links []brokenLink) {
+	for i, p := range peers {
+		for _, q := range peers[i+1:] {
+			if cannotReach(p, q) {
+				links = append(links, brokenLink{from: p.Name, to: q.Name, bothWays: cannotReach(q, p)})
+			} else if cannotReach(q, p) {
+				links = append(links, brokenLink{from: q.Name, to: p.Name})
+			}
+		}
+	}
+	return links
+}
+
+// cannotReach reports whether p's recent status requests to q have all failed, although both are running members.
+func cannotReach(p, q api.PeerStatus) bool {
+	timeout := 7 * time.Second // Peers poll each other every 2 s.
+	if p.Serving == nil {
+		timeout = 25 * time.Second // Older releases may poll only every 10 s.
+	}
+	established := func(p api.PeerStatus) bool {
+		return p.Role != api.RoleJoining && len(p.Contacts) > 0 && p.UptimeMS > timeout.Milliseconds()
+	}
+	return established(p) && established(q) && !slices.ContainsFunc(p.Contacts, func(c api.PeerContact) bool {
+		return c.ID == q.ID && c.AgeMS <= timeout.Milliseconds()
+	})
+}
+
+// foreignPeers lists the members of other clusters that contacted this one, and reports whether -join names any.
+func foreignPeers(peers []api.PeerStatus) (list string, inJoin bool) {
+	var all []string
+	for _, p := range peers {
+		for _, other := range p.Foreign {
+			all = append(all, other.ID.Name()+" at "+other.Address)
+			inJoin = inJoin || other.InJoin
+		}
+	}
+	slices.Sort(all)
+	return strings.Join(slices.Compact(all), ", "), inJoin
+}
+
+func peersUp(peers []api.PeerStatus) string {
+	var failing []string
+	for _, health := range []api.Health{api.HealthDown, api.HealthStuck} {
+		if names := peerNames(peers, func(p api.PeerStatus) bool { return p.Health == health }); names != "" {
+			failing = append(failing, fmt.Sprintf("%s: %s", health, names))
+		}
+	}
+	summary := fmt.Sprintf("%d of %d peers up", len(peers)-countPeers(peers, isDown), len(peers))
+	if len(failing) > 0 {
+		summary += " (" + strings.Join(failing, "; ") + ")"
+	}
+	return summary
+}
+
+// lookupsWithoutQuorum says what consumers get from p while it cannot serve linearizable reads.
+func lookupsWithoutQuorum(p api.PeerStatus) string {
+	if p.OnNoQuorum == api.NoQuorumStale {
+		return "lookups return possibly stale data"
+	}
+	return "lookups answer 503"
+}
+
+func canLose(tolerance int) string {
+	if tolerance == 0 {
+		return "one more failure stops the cluster"
+	}
+	return fmt.Sprintf("can lose %d", tolerance)
+}
+
+func hasQuorum(s *api.Status) bool {
+	return s.State == api.StateHealthy || s.State == api.StateDegraded
+}
+
+func isVoter(p api.PeerStatus) bool       { return p.Role == api.RoleVoter || p.Role == api.RoleLeader }
+func isDown(p api.PeerStatus) bool        { return p.Health == api.HealthDown }
+func isFailing(p api.PeerStatus) bool     { return p.Health != api.HealthOK }
+func isJoining(p api.PeerStatus) bool     { return !isVoter(p) && !p.NonVoter && !isFailing(p) }
+func isServing(p api.PeerStatus) bool     { return p.Serving != nil && *p.Serving }
+func isUnavailable(p api.PeerStatus) bool { return p.Serving != nil && !*p.Serving }
+
+// findPeer returns the running peer with the given name, or the zero value.
+func findPeer(s *api.Status, name string) api.PeerStatus {
+	if i := slices.IndexFunc(s.Peers, func(p api.PeerStatus) bool { return p.Name == name && !isDown(p) }); i >= 0 {
+		return s.Peers[i]
+	}
+	return api.PeerStatus{}
+}
+
+func countPeers(peers []api.PeerStatus, match func(api.PeerStatus) bool) int {
+	return len(peers) - len(slices.DeleteFunc(slices.Clone(peers), match))
+}
+
+func peerNames(peers []api.PeerStatus, match func(api.PeerStatus) bool) string {
+	var names []string
+	for _, p := range peers {
+		if match(p) {
+			names = append(names, p.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,89 @@
+package health_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// healthyStatus returns the status of the voters a, b and c as seen by a. The leader is b.
+func healthyStatus() *api.Status {
+	s := &api.Status{State: api.StateHealthy, ClusterID: "test", SeenBy: "a", Leader: "b", Tolerance: 1}
+	for _, name := range []string{"a", "b", "c"} {
+		s.Peers = append(s.Peers, api.PeerStatus{
+			Name: name, ID: registry.NodeID(name + "-1"), Role: api.RoleVoter, Health: api.HealthOK, Version: "0.1.0",
+			Serving: new(true), DiskLow: new(false), FreeDisk: 1 << 30, UptimeMS: 60_000,
+			Contacts: []api.PeerContact{{ID: "a-1"}, {ID: "b-1"}, {ID: "c-1"}},
+		})
+	}
+	s.Peers[1].Role = api.RoleLeader
+	return s
+}
+
+func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
+	const last = "one more failure stops the cluster."
+	stopServing := func(p *api.PeerStatus) { p.Serving, p.UnavailableMS = new(false), 30_000 }
+	kill := func(p *api.PeerStatus) { *p = api.PeerStatus{Name: p.Name, Role: p.Role, Health: api.HealthDown} }
+	loseQuorum := func(s *api.Status) {
+		s.Leader = ""
+		stopServing(&s.Peers[0])
+		kill(&s.Peers[1])
+		kill(&s.Peers[2])
+	}
+	for name, test := range map[string]struct {
+		change    func(*api.Status)
+		state     api.State
+		tolerance int
+		sentence  string
+	}{
+		"old peer does not say whether it serves": {
+			func(s *api.Status) { s.Peers[2].Serving = nil },
+			api.StateHealthy, 1, "Healthy. 3 of 3 peers up; can lose 1.",
+		},
+		"other peer responds but cannot serve": {
+			func(s *api.Status) { stopServing(&s.Peers[2]) },
+			api.StateDegraded, 0, "Degraded. 3 of 3 peers up (stuck: c); " + last,
+		},
+		"local peer cannot serve": {
+			func(s *api.Status) { stopServing(&s.Peers[0]) },
+			api.StateNoQuorum, 0, "No quorum for 30s. 3 of 3 peers up (stuck: a); lookups answer 503, " +
+				"nsqds stay connected. Lookups still work at b, c.",
+		},
+		"only the leader serves": {
+			func(s *api.Status) { s.Leader = "a"; stopServing(&s.Peers[1]); stopServing(&s.Peers[2]) },
+			api.StateDegraded, 0, "Degraded. 3 of 3 peers up (stuck: b, c); " + last,
+		},
+		"dials between followers are blocked one way": {
+			func(s *api.Status) { s.Peers[2].Contacts[0].AgeMS = 8000 },
+			api.StateDegraded, 0, "Degraded. 3 of 3 peers up; " + last + " Peer c cannot reach a.",
+		},
+		"election": {
+			func(s *api.Status) { s.Leader = ""; kill(&s.Peers[1]) },
+			api.StateDegraded, 0, "Degraded. 2 of 3 peers up (down: b); " + last + " An election is in progress.",
+		},
+		"new peer catches up": {
+			func(s *api.Status) { s.Peers[2].Role, s.Peers[2].Serving = api.RoleNonVoter, new(false) },
+			api.StateDegraded, 0, "Joining: c. 3 of 3 peers up; " + last + " Wait for Healthy.",
+		},
+		"no quorum": {
+			loseQuorum, api.StateNoQuorum, 0,
+			"No quorum for 30s. 1 of 3 peers up (down: b, c); lookups answer 503, nsqds stay connected.",
+		},
+		"no quorum in stale mode": {
+			func(s *api.Status) { loseQuorum(s); s.Peers[0].OnNoQuorum = api.NoQuorumStale },
+			api.StateNoQuorum, 0, "No quorum for 30s. 1 of 3 peers up (down: b, c); " +
+				"lookups return possibly stale data, nsqds stay connected.",
+		},
+	} {
+		s := healthyStatus()
+		test.change(s)
+		unavailableFor := time.Duration(s.Peers[0].UnavailableMS) * time.Millisecond
+		health.Summarize(s, health.LocalPeer{Ready: true, UnavailableFor: unavailableFor})
+		if s.State != test.state || s.Tolerance != test.tolerance || s.Sentence != test.sentence {
+			t.Errorf("%s: got %s, tolerance %d, %q", name, s.State, s.Tolerance, s.Sentence)
+		}
+	}
+}
