@@ -230,18 +230,13 @@ func TestKubernetesCommand(t *testing.T) {
 
 // kustomize builds the base and each overlay.
 func TestKustomize(t *testing.T) {
-	kubectl := tool(t, "kubectl")
 	built := 0
 	err := filepath.WalkDir("kubernetes", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Base(path) != "kustomization.yaml" {
 			return err
 		}
 		built++
-		out, err := run(t, "", kubectl, "kustomize", filepath.Dir(path))
-		if err != nil {
-			t.Errorf("%s: %v\n%s", path, err, out)
-			return nil
-		}
+		out := goRun(t, "", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1", "build", filepath.Dir(path))
 		var set appsv1.StatefulSet
 		for document := range strings.SplitSeq(out, "\n---\n") {
 			if strings.Contains(document, "\nkind: StatefulSet\n") {

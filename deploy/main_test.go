@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // bin holds lookupd and lookupctl, built before any test runs.
@@ -30,20 +32,9 @@ func TestMain(m *testing.M) {
 			fmt.Fprintf(os.Stderr, "%v\n%s", err, out)
 			return 1
 		}
-		defer func() {
-			if skipped > 0 {
-				fmt.Printf("%d tests SKIPPED, NOT TESTED; %s=require makes them fail\n", skipped, faultsEnv)
-			}
-		}()
 		return m.Run()
 	}())
 }
-
-// faultsEnv set to "require" makes a test fail that cannot run here.
-const faultsEnv = "LOOKUPD_FAULTS"
-
-// skipped counts the tests that lacked a tool; they run one after another.
-var skipped int
 
 // patience bounds every wait; it is long because machines may be slow.
 const patience = 5 * time.Minute
@@ -78,13 +69,7 @@ func tool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if errors.Is(err, exec.ErrNotFound) {
-		skipped++
-		if os.Getenv(faultsEnv) == "require" {
-			t.Fatalf("needs %s", name)
-		}
-		// Printed also where go test shows no skipped test.
-		fmt.Printf("SKIPPED %s, NOT TESTED: needs %s\n", t.Name(), name)
-		t.SkipNow()
+		testutil.SkipMissing(t, name)
 	}
 	if err != nil {
 		t.Fatal(err)

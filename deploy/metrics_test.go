@@ -3,7 +3,6 @@ package deploy_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -235,7 +234,7 @@ func startCluster(ctx context.Context, t *testing.T) *supervisor.Cluster {
 
 func fetch(ctx context.Context, t *testing.T, p *supervisor.Peer, path string) string {
 	t.Helper()
-	status, body, err := supervisor.Get(supervisor.Insist(ctx), p.URL(path))
+	status, body, err := supervisor.Get(ctx, p.URL(path))
 	if err != nil || status != http.StatusOK {
 		t.Fatalf("%s of %s: %d %v", path, p.Name(), status, err)
 	}
@@ -249,19 +248,9 @@ func liveMetrics(t *testing.T) map[string]map[string]bool {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	cluster := startCluster(ctx, t)
-	err := supervisor.Poll(ctx, func(context.Context) error { // a busy machine may have no leader for a moment
-		answer, err := http.Post(cluster.Peers[0].URL("/topic/create?topic=x"), "", nil)
-		if err != nil {
-			return err
-		}
-		answer.Body.Close()
-		if answer.StatusCode != http.StatusOK {
-			return errors.New(answer.Status)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
+	create := []string{"-a", cluster.Peers[0].HTTPAddress(), "topic", "create", "x"}
+	if out, err := run(t, "", filepath.Join(bin, "lookupctl"), create...); err != nil {
+		t.Fatal(err, out)
 	}
 	shown := map[string]map[string]bool{}
 	sample := regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{(.*)\})? `)

@@ -2,15 +2,12 @@ package deploy_test
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
 // daemonFlags are those that `lookupd -help-all` lists.
@@ -94,14 +91,8 @@ func TestBackupUnit(t *testing.T) {
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 	t.Setenv("LOOKUPD_ADDR", peer.HTTPAddress())
 	for range 2 {
-		if err := supervisor.Poll(ctx, func(context.Context) error { // a busy machine may have no leader for a moment
-			out, err := run(t, "", "sh", "-c", command)
-			if err != nil {
-				err = fmt.Errorf("%w: %s", err, out)
-			}
-			return err
-		}); err != nil {
-			t.Fatal(err)
+		if out, err := run(t, "", "sh", "-c", command); err != nil {
+			t.Fatal(err, out)
 		}
 	}
 	files, err := filepath.Glob(dir + "/day-[1-7]")

@@ -15,18 +15,11 @@ const (
 	maxAnswer     = 64 << 20
 )
 
-// insists marks the context of a question that nobody repeats.
-type insists struct{}
-
-// Insist has Get ask again while a peer does not answer, or has no leader, until ctx ends: both happen
-// where a machine stands still for a second. In a Poll, which asks again itself, it does nothing.
-func Insist(ctx context.Context) context.Context { return context.WithValue(ctx, insists{}, true) }
-
 // Poll calls check until it returns nil or ctx ends; then it returns an error
 // with the last one of check. The longer it takes the less often it looks, so that
 // waiting costs little.
 func Poll(ctx context.Context, check func(context.Context) error) error {
-	began, ctx := time.Now(), context.WithValue(ctx, insists{}, false)
+	began := time.Now()
 	var last error
 	for {
 		err := check(ctx)
@@ -46,15 +39,6 @@ func Poll(ctx context.Context, check func(context.Context) error) error {
 
 // Get fetches a URL and returns status and body.
 func Get(ctx context.Context, url string) (status int, body []byte, err error) {
-	if insist, _ := ctx.Value(insists{}).(bool); insist {
-		_ = Poll(ctx, func(ctx context.Context) error {
-			if status, body, err = Get(ctx, url); err == nil && status == http.StatusServiceUnavailable {
-				return fmt.Errorf("status %d", status)
-			}
-			return err
-		})
-		return status, body, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -2,6 +2,7 @@ package datadir_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -99,19 +101,6 @@ func (p *peer) stop(t *testing.T) {
 	must(t, p.dir.Close())
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline, tick := time.After(30*time.Second), time.NewTicker(5*time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s: not in time", what)
-		}
-	}
-}
-
 func TestRaftOnTheLog(t *testing.T) {
 	names := []raft.ServerID{"a", "b", "c"}
 	paths := map[raft.ServerID]string{}
@@ -132,13 +121,14 @@ func TestRaftOnTheLog(t *testing.T) {
 		return peers
 	}
 	leaderOf := func(peers []*peer) (leader *peer) {
-		eventually(t, "leader", func() bool {
+		testutil.Eventually(t, func() error {
 			for _, p := range peers {
 				if p.raft.State() == raft.Leader {
 					leader = p
+					return nil
 				}
 			}
-			return leader != nil
+			return errors.New("no leader")
 		})
 		return leader
 	}
@@ -151,7 +141,12 @@ func TestRaftOnTheLog(t *testing.T) {
 			want += word + ","
 		}
 		for _, p := range peers {
-			eventually(t, "apply", func() bool { return p.state.String() == want })
+			testutil.Eventually(t, func() error {
+				if got := p.state.String(); got != want {
+					return fmt.Errorf("state is %q, want %q", got, want)
+				}
+				return nil
+			})
 		}
 	}
 

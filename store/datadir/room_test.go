@@ -2,7 +2,6 @@ package datadir_test
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -22,12 +22,7 @@ func smallDisk(t *testing.T) string {
 	t.Helper()
 	path := t.TempDir()
 	if err := unix.Mount("none", path, "tmpfs", 0, "size=8m,mode=0700"); err != nil {
-		line := fmt.Sprintf("SKIPPED %s: needs to mount a tmpfs: %v", t.Name(), err)
-		if os.Getenv("LOOKUPD_FAULTS") == "require" {
-			t.Fatal(line)
-		}
-		fmt.Println(line) // go test hides what a skip says
-		t.Skip(line)
+		testutil.SkipMissing(t, "root, to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { must(t, unix.Unmount(path, unix.MNT_DETACH)) })
 	return path

@@ -1,7 +1,6 @@
 package datadir_test
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -27,12 +27,7 @@ func TestNamesAreSynced(t *testing.T) {
 	}
 	strace, err := exec.LookPath("strace")
 	if err != nil {
-		line := fmt.Sprintf("SKIPPED %s: needs strace", t.Name())
-		if os.Getenv("LOOKUPD_FAULTS") == "require" {
-			t.Fatal(line)
-		}
-		fmt.Println(line)
-		t.Skip(line)
+		testutil.SkipMissing(t, "strace")
 	}
 	path, calls := t.TempDir()+"/data", t.TempDir()+"/calls"
 	child := exec.CommandContext(t.Context(), strace, "-f", "-qq", "-y", "-s", "4096", "-e", "signal=none",

@@ -49,10 +49,9 @@ func (i *incidents) add(alert string, happened incident) {
 // metrics of that moment, Prometheus must raise the alert within the time in the table.
 func TestEachAlertFires(t *testing.T) {
 	t.Parallel()
-	skipShort(t, "makes each alert happen")
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		skipNeeds(t, "promtool")
+		testutil.SkipMissing(t, "promtool")
 	}
 	rules, err := os.ReadFile(alertRules)
 	must(t, err)

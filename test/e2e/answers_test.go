@@ -35,7 +35,7 @@ type lookup struct {
 // lookupTopic asks a peer for a topic; a topic that is not there is an error.
 func lookupTopic(ctx context.Context, p *supervisor.Peer, topic string) (lookup, error) {
 	var answer lookup
-	err := p.GetJSON(ctx, "/lookup?topic="+url.QueryEscape(topic), &answer)
+	err := getJSON(ctx, p, "/lookup?topic="+url.QueryEscape(topic), &answer)
 	return answer, err
 }
 
@@ -106,7 +106,7 @@ func sessionsOf(ctx context.Context, p *supervisor.Peer, id string) ([]sessionSt
 			Sessions []sessionState `json:"sessions"`
 		} `json:"producers"`
 	}
-	if err := p.GetJSON(ctx, "/v1/producers?prefix="+url.QueryEscape(id), &page); err != nil {
+	if err := getJSON(ctx, p, "/v1/producers?prefix="+url.QueryEscape(id), &page); err != nil {
 		return nil, err
 	}
 	for _, producer := range page.Producers {
@@ -145,7 +145,7 @@ func nodes(ctx context.Context, p *supervisor.Peer) ([]producer, error) {
 	var answer struct {
 		Producers []producer `json:"producers"`
 	}
-	err := p.GetJSON(ctx, "/nodes", &answer)
+	err := getJSON(ctx, p, "/nodes", &answer)
 	return answer.Producers, err
 }
 
@@ -154,7 +154,7 @@ func topics(ctx context.Context, p *supervisor.Peer) ([]string, error) {
 	var answer struct {
 		Topics []string `json:"topics"`
 	}
-	err := p.GetJSON(ctx, "/topics", &answer)
+	err := getJSON(ctx, p, "/topics", &answer)
 	return answer.Topics, err
 }
 
@@ -183,7 +183,7 @@ type clusterStatus struct {
 
 func status(ctx context.Context, p *supervisor.Peer) (clusterStatus, error) {
 	var s clusterStatus
-	err := p.GetJSON(ctx, "/v1/status", &s)
+	err := getJSON(ctx, p, "/v1/status", &s)
 	return s, err
 }
 

@@ -28,7 +28,7 @@ var alone = []string{
 func TestStartOnABadMachine(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		skipNeeds(t, "root")
+		testutil.SkipMissing(t, "root")
 	}
 	for name, test := range map[string]struct {
 		prepare func(t *testing.T, data string)
@@ -145,14 +145,14 @@ func give(t *testing.T, path string) {
 func needPrivilegedPorts(t *testing.T) {
 	t.Helper()
 	if first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start"); err != nil || len(first) < 2 || first[0] == '0' || first[0] == '1' && len(first) == 2 {
-		skipNeeds(t, "privileged ports")
+		testutil.SkipMissing(t, "privileged ports")
 	}
 }
 
 func makeImmutable(t *testing.T, path string) {
 	t.Helper()
 	if out, err := exec.Command("chattr", "+i", path).CombinedOutput(); err != nil {
-		skipNeeds(t, "chattr +i: "+string(out))
+		testutil.SkipMissing(t, "chattr +i: "+string(out))
 	}
 	t.Cleanup(func() { must(t, exec.Command("chattr", "-i", path).Run()) })
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/chromedp/cdproto/accessibility"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 var shots = flag.String("shots", "", "directory that takes pictures of the web page from its tests")
@@ -37,7 +39,7 @@ func inBrowser(t *testing.T, body func(*testing.T, *tab)) {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
 	if err != nil {
-		skipNeeds(t, "chromium")
+		testutil.SkipMissing(t, "chromium")
 	}
 	inOwnNetwork(t, func(t *testing.T, _ *network) { body(t, browser(t, path)) })
 }
@@ -141,8 +143,8 @@ func (b *tab) sees(text string) {
 func (b *tab) click(selector, text string) {
 	b.t.Helper()
 	find := `[...document.querySelectorAll(` + mustJSON(selector) + `)].find(e => e.textContent.includes(` + mustJSON(text) + `) && e.checkVisibility())`
-	b.waitFor(find)
-	js[bool](b, find+".click() ?? true")
+	// Find and click in one evaluation, because the page may redraw between two.
+	b.waitFor(`(e => e && !e.disabled && (e.click(), true))(` + find + `)`)
 }
 
 // theme is light or dark.

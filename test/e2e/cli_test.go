@@ -35,7 +35,7 @@ func lookupctl(t *testing.T, env []string, args ...string) (out string, code int
 func served(t *testing.T, env []string, args ...string) (out string, code int) {
 	t.Helper()
 	eventually(t, func(context.Context) error {
-		if out, code = lookupctl(t, env, append([]string{"--timeout=30s"}, args...)...); code == 4 {
+		if out, code = lookupctl(t, env, append([]string{"--timeout=30s"}, args...)...); code == exitNoQuorum {
 			return errors.New(out)
 		}
 		return nil

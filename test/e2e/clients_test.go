@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -110,28 +109,32 @@ func TestClients(t *testing.T) {
 	c := newWorld(t).cluster(3)
 	p := c.Peers[0]
 	fakeNSQD(t, p.TCPAddress(), "n1.example").mustCall(t, "REGISTER orders\n")
-	ask := func(t *testing.T, c library) ([]string, bool) {
+	ask := func(t *testing.T, c library) httpAnswer {
 		host, port, _ := strings.Cut(p.HTTPAddress(), ":")
 		answer, err := exchange(p.HTTPAddress(), strings.NewReplacer("HOST", host, "PORT", port).Replace(c.request)+"\r\n")
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.read(answer)
+		return answer
 	}
 	for _, c := range libraries {
 		t.Run(c.name, func(t *testing.T) {
-			eventually(t, func(context.Context) error { // a busy machine may have no leader for a moment
-				if nsqds, _ := ask(t, c); !slices.Equal(nsqds, []string{fakeID("n1.example")}) {
+			must(t, retryNoQuorum(within(t, patience), func() error {
+				response := ask(t, c)
+				if response.header.Get("X-Lookupd-Error") == "NO_QUORUM" {
+					return errNoQuorum
+				}
+				if nsqds, _ := c.read(response); !slices.Equal(nsqds, []string{fakeID("n1.example")}) {
 					return fmt.Errorf("it finds %v", nsqds)
 				}
 				return nil
-			})
+			}))
 		})
 	}
 	loseQuorum(t, c)
 	for _, c := range libraries {
 		t.Run(c.name+" without a quorum", func(t *testing.T) {
-			if nsqds, known := ask(t, c); known && !c.drops {
+			if nsqds, known := c.read(ask(t, c)); known && !c.drops {
 				t.Errorf("it keeps only its connections to %v", nsqds)
 			}
 		})

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,10 +13,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// settleTime is how long the end of a connection may take to show in answers.
-const settleTime = patience
+// disconnectBudget is how long a closed connection may take to show in responses.
+const disconnectBudget = 2 * time.Second
+
+// noExpiry keeps timeouts from bringing about a state that a test waits for.
+var noExpiry = []string{"-tombstone-lifetime=1h", "-inactive-producer-timeout=1h"}
 
 // recordedCase is an exchange that was recorded with a real nsqlookupd.
 type recordedCase struct {
@@ -86,32 +90,20 @@ func TestConformanceOfNSQLookupd(t *testing.T) {
 }
 
 func TestConformanceOfOnePeer(t *testing.T) {
-	t.Parallel()
-	c := newWorld(t).cluster(1)
+	c := newWorld(t).cluster(1, noExpiry...)
 	replayAll(t, &target{tcp: c.TCPAddresses(), http: c.HTTPAddresses()})
 }
 
 func TestConformanceOfThreePeersInTurn(t *testing.T) {
-	t.Parallel()
-	c := newWorld(t).cluster(3)
+	c := newWorld(t).cluster(3, noExpiry...)
 	replayAll(t, &target{tcp: c.TCPAddresses(), http: c.HTTPAddresses()})
 }
 
+// replayAll fails on any refused request, so tests of lookupd do not call it in parallel.
 func replayAll(t *testing.T, d *target) {
 	t.Helper()
-	watch := watchPauses(t)
 	for _, c := range readCases(t) {
-		t.Run(c.Case, func(t *testing.T) {
-			for attempt := 1; ; attempt++ { // each under names of its own
-				err := newReplay(d).run(t, c)
-				if err == nil {
-					return
-				}
-				if attempt == attempts || !watch.excuse(err.Error()) { // lookupd says that it has no majority in time
-					t.Fatal(err)
-				}
-			}
-		})
+		t.Run(c.Case, func(t *testing.T) { must(t, newReplay(d).run(t, c)) })
 	}
 }
 
@@ -136,7 +128,7 @@ func (r *replay) run(t *testing.T, c recordedCase) error {
 	t.Helper()
 	defer r.cleanUp(t)
 	for i, step := range c.Steps {
-		got, err := r.step(step)
+		got, err := r.step(t, step)
 		if err != nil {
 			return fmt.Errorf("step %d, %s: %w", i, describe(step), err)
 		}
@@ -149,21 +141,26 @@ func (r *replay) run(t *testing.T, c recordedCase) error {
 	return nil
 }
 
-// step does one step. A GET after the end of a connection is repeated for a
-// while if its answer is not the recorded one: that the end is known takes as
-// long as the daemon likes.
-func (r *replay) step(step recordedStep) (saw, error) {
+// step performs one step. Nothing acknowledges a disconnect, so a GET after one is polled
+// until it has the recorded response. A refused request is not repeated.
+func (r *replay) step(t *testing.T, step recordedStep) (got saw, err error) {
 	if step.HTTP == "" {
 		return r.tcpStep(step)
 	}
-	for {
-		got, err := r.httpStep(step)
-		want := step.Saw
-		want.Body = r.normal(want.Body, "")
-		if err != nil || time.Since(r.ended) > settleTime || !strings.HasPrefix(step.HTTP, "GET ") || reflect.DeepEqual(got, want) {
-			return got, err
-		}
+	if r.ended.IsZero() || !strings.HasPrefix(step.HTTP, "GET ") {
+		return r.httpStep(step)
 	}
+	want := step.Saw
+	want.Body = r.normal(want.Body, "")
+	testutil.Eventually(t, func() error {
+		got, err = r.httpStep(step)
+		if err != nil || got.Status >= 500 || reflect.DeepEqual(got, want) {
+			return nil
+		}
+		return fmt.Errorf("%s:\n got %s\nwant %s", describe(step), mustJSON(got), mustJSON(want))
+	})
+	checkLatency(t, "noticing the disconnect", time.Since(r.ended), disconnectBudget)
+	return got, err
 }
 
 func (r *replay) tcpStep(step recordedStep) (saw, error) {
@@ -302,13 +299,7 @@ func (r *replay) cleanUp(t *testing.T) {
 		_ = conn.Close() // may be closed already
 	}
 	for _, topic := range []string{"{t}", "{u}", "{t}#ephemeral"} {
-		eventually(t, func(context.Context) error {
-			answer, err := rawHTTP(r.target.next(r.target.http), "POST /topic/delete?topic="+url.QueryEscape(r.fill(topic)))
-			if err != nil || answer.status != 200 {
-				return fmt.Errorf("delete %s: %d %w", topic, answer.status, err)
-			}
-			return nil
-		})
+		mustPost(t, "http://"+r.target.next(r.target.http)+"/topic/delete?topic="+url.QueryEscape(r.fill(topic)))
 	}
 }
 

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -24,51 +22,27 @@ var (
 	stepsFlag = flag.Int("steps", 4000, "steps of the differential test")
 )
 
-const shortSteps = 500
-
 // TestDifferential sends one random stream of valid and invalid commands and
 // requests to nsqlookupd 1.3.0 and to lookupd, each command to the next of three
 // peers, and wants the same answers. The stream leaves out what docs/differences.md lists
 // as a difference; generator_test.go says where.
+// A refused request is a difference too, so the test does not run in parallel.
 func TestDifferential(t *testing.T) {
-	t.Parallel()
-	steps := *stepsFlag
-	if testing.Short() {
-		steps = min(steps, shortSteps)
-	}
-	watch := watchPauses(t)
-	for failed := 0; ; {
-		w := newWorld(t)
-		c := w.cluster(3, "-tombstone-lifetime", "1h", "-inactive-producer-timeout", "1h")
-		done, err := runDifferential(t, steps, &target{tcp: c.TCPAddresses(), http: c.HTTPAddresses(), noTopology: true})
-		if err == nil {
-			return
-		}
-		// A busy machine may have no pause that is short enough for all steps: go on with the rest.
-		if steps -= done; done < shortSteps/10 {
-			failed++
-		}
-		if failed == attempts || !errors.Is(err, errUnavailable) || !watch.excuse(err.Error()) {
-			t.Fatal(err)
-		}
-		must(t, w.KillAll())
-	}
+	c := newWorld(t).cluster(3, noExpiry...)
+	runDifferential(t, &target{tcp: c.TCPAddresses(), http: c.HTTPAddresses(), noTopology: true})
 }
 
 // TestDifferentialOfTwoNSQLookupds shows that the stream has one right answer.
 func TestDifferentialOfTwoNSQLookupds(t *testing.T) {
 	t.Parallel()
 	tcp, address := oracle(t)
-	_, err := runDifferential(t, *stepsFlag, &target{tcp: []string{tcp}, http: []string{address}, noTopology: true})
-	must(t, err)
+	runDifferential(t, &target{tcp: []string{tcp}, http: []string{address}, noTopology: true})
 }
 
-// errUnavailable is an answer that nsqlookupd does not have: no majority in time.
-var errUnavailable = errors.New("lookupd is not available")
-
-// runDifferential returns the first difference, and how many steps came before it.
-func runDifferential(t *testing.T, steps int, other *target) (int, error) {
+// runDifferential fails the test at the first difference.
+func runDifferential(t *testing.T, other *target) {
 	t.Helper()
+	steps := *stepsFlag
 	seed := *seedFlag
 	if seed == 0 {
 		seed = rand.Uint64()
@@ -82,11 +56,9 @@ func runDifferential(t *testing.T, steps int, other *target) (int, error) {
 	}
 	defer d.close()
 	for d.step = range steps {
-		if err := d.one(d.gen.next()); err != nil {
-			return d.step, err
-		}
+		must(t, d.one(d.gen.next()))
 	}
-	return steps, d.compareState("at the end")
+	must(t, d.compareState("at the end"))
 }
 
 // differential is one run.
@@ -138,9 +110,6 @@ func (d *differential) one(a action) error {
 	got, gotErr := d.got.do(a)
 	if wantErr != nil {
 		return d.differs("nsqlookupd: %w", wantErr)
-	}
-	if got.Status == http.StatusServiceUnavailable || slices.ContainsFunc(got.Frames, func(f string) bool { return strings.HasPrefix(f, "E_UNAVAILABLE") }) {
-		return d.differs("%w: %s", errUnavailable, mustJSON(got))
 	}
 	if gotErr != nil {
 		return d.differs("lookupd: %w; nsqlookupd: %s", gotErr, mustJSON(want))

@@ -136,8 +136,8 @@ func messages(t *testing.T, n *nsqd) (count int) {
 
 // TestRefusedMessages: whoever publishes what nsqd refuses hears the reason at once, and messages
 // of others that are under way are not sent again.
+// It does not run in parallel, because a publish that takes a second is sent again.
 func TestRefusedMessages(t *testing.T) {
-	t.Parallel()
 	const secret = "0123456789abcdef"
 	w := newWorld(t)
 	authorizes := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
@@ -159,7 +159,6 @@ func TestRefusedMessages(t *testing.T) {
 			Args: []string{"--auth-http-address=" + authorizes.Listener.Addr().String(), "--http-client-connect-timeout=30s", "--http-client-request-timeout=30s"},
 		}))
 	}
-	pauses := watchPauses(t)
 	config := nsq.NewConfig()
 	config.AuthSecret = secret
 	producer, err := discovery.NewProducer(config, lookupd.HTTPAddress())
@@ -188,9 +187,8 @@ func TestRefusedMessages(t *testing.T) {
 	}
 	others.Wait()
 	got := messages(t, nsqds[0]) + messages(t, nsqds[1])
-	if said := fmt.Sprintf("the nsqds got %d messages, %d were sent", got, 8*each+1); got < 8*each+1 ||
-		got > 8*each+1 && !pauses.excuse(said) { // what nsqd has not answered within a second is sent again
-		t.Error(said)
+	if want := 8*each + 1; got != want {
+		t.Errorf("the nsqds got %d messages, want %d", got, want)
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -224,13 +222,7 @@ func TestProducer(t *testing.T) {
 		t.Fatal(err)
 	}
 	drained := all[2]
-	eventually(t, func(ctx context.Context) error {
-		status, answer, err := try(ctx, "PUT", c.Peers[0].URL("/v1/nsqds/"+drained.id()+"?drain=true"), "", "")
-		if err == nil && status != 200 {
-			err = errors.New(answer) // the format is raised a moment after the start
-		}
-		return err
-	})
+	mustPut(t, c.Peers[0].URL("/v1/nsqds/"+drained.id()+"?drain=true"))
 	var sent []string
 	publish := func(n int) {
 		t.Helper()
@@ -356,13 +348,7 @@ func TestWatch(t *testing.T) {
 		t.Helper()
 		created++
 		url := c.Peers[2].URL(fmt.Sprintf("/topic/create?topic=t%d.", created))
-		eventually(t, func(ctx context.Context) error { // there may be no leader for a moment
-			status, answer, err := try(ctx, "POST", url, "", "")
-			if err == nil && status != 200 {
-				err = errors.New(answer)
-			}
-			return err
-		})
+		mustPost(t, url)
 	}
 	count := func(topic int) int {
 		t.Helper()

@@ -7,12 +7,6 @@
 // cluster. Waiting polls with a deadline that tells the last reason. Tests that
 // take the whole machine run first, one after another, all others side by side.
 //
-// Some need root and network namespaces, or a Docker engine. Where these are not
-// to be had they are skipped, and listed at the end of the output.
-//
-//	go test ./...                      all of it, a few minutes
-//	go test -short ./...               without the slow ones
-//	go test -run Differential -seed 7  the random stream of an earlier failure
-//	go test -race-daemon ./...         with lookupd under the race detector
-//	LOOKUPD_FAULTS=require go test .   a test that cannot run here fails
+// Some tests need root, Chromium or Docker, and are skipped without them.
+// docs/dev/testing.md lists the flags and the rules for retries and budgets.
 package e2e

@@ -38,7 +38,7 @@ func compose(t *testing.T) *composition {
 	t.Helper()
 	c := &composition{t: t, project: fmt.Sprintf("lookupd-e2e-%d", os.Getpid())}
 	if out, err := exec.CommandContext(within(t, patience), "docker", "info").CombinedOutput(); err != nil {
-		skipNeeds(t, fmt.Sprintf("a Docker engine (%v: %.300s)", err, out))
+		testutil.SkipMissing(t, fmt.Sprintf("a Docker engine (%v: %.300s)", err, out))
 	}
 	for _, command := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if exec.CommandContext(within(t, patience), command[0], append(command[1:], "version")...).Run() == nil {
@@ -47,7 +47,7 @@ func compose(t *testing.T) *composition {
 		}
 	}
 	if c.command == nil {
-		skipNeeds(t, "docker compose or docker-compose")
+		testutil.SkipMissing(t, "docker compose or docker-compose")
 	}
 	p, err := testutil.FreePorts(11)
 	if err != nil {
@@ -169,18 +169,13 @@ func (c *composition) others(t *testing.T, state string) {
 	})
 }
 
-// get returns the body of a path at an address, which must answer 200.
+// get returns the body of a 200 response. It retries NO_QUORUM.
 func get(ctx context.Context, address, path string) (string, error) {
-	status, body, err := supervisor.Get(ctx, "http://"+address+path)
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("GET %s%s: %d %s", address, path, status, body)
-	}
-	return string(body), err
+	return withQuorum(ctx, http.MethodGet, "http://"+address+path, "")
 }
 
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	skipShort(t, "builds images")
 	c := compose(t)
 	peers := []string{"lookupd-a", "lookupd-b", "lookupd-c"}
 	c.run("up", "-d")

@@ -178,7 +178,6 @@ func masked(text string) string {
 
 // TestDocuments runs the commands of the documents, page by page and in order.
 func TestDocuments(t *testing.T) {
-	skipShort(t, "runs the commands of all documents")
 	inOwnNetwork(t, func(t *testing.T, n *network) {
 		w := n.documentWorld(t)
 		w.start()
@@ -252,7 +251,6 @@ func (w *documentWorld) runPage(page string) {
 
 // TestREADME does what the README says first: build, run, kill the leader, look.
 func TestREADME(t *testing.T) {
-	skipShort(t, "builds a clone")
 	inOwnNetwork(t, func(t *testing.T, _ *network) {
 		root, err := filepath.Abs("../..")
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	daemon "github.com/nsqio/nsq/nsqd"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestExamples: the consumers in Go and Python print what the publisher sends, and hear of a new
@@ -24,7 +25,7 @@ func TestExamples(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		skipNeeds(t, "python3")
+		testutil.SkipMissing(t, "python3")
 	}
 	w := newWorld(t)
 	if err := goBuild("../../discovery", w.dir, "./examples/..."); err != nil {
@@ -129,7 +130,7 @@ func TestPythonBesideNSQLookupd(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		skipNeeds(t, "python3")
+		testutil.SkipMissing(t, "python3")
 	}
 	var plain atomic.Int64
 	nsqlookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -32,17 +31,13 @@ func TestLeaderKilledWhileTopicsAppear(t *testing.T) {
 	}
 	eventually(t, func(ctx context.Context) error { return allRegistered(ctx, survivors[0], n, before) })
 
-	watch, err := supervisor.NewWatch(t.Context(), survivors)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer watch.Stop()
+	watch := newWatch(t, survivors)
 	published := make(chan error, 1)
 	go func() { published <- publishTopics(t.Context(), n, watch, before, before+after) }()
 
 	// Kill in the middle of the stream: when the first new topics are in.
 	eventually(t, func(ctx context.Context) error { return allRegistered(ctx, survivors[0], n, before+after/4) })
-	pauses, term := watchPauses(t), mustStatus(t, survivors[0]).Term
+	term := mustStatus(t, survivors[0]).Term
 	killed := time.Now()
 	if err := victim.Kill(); err != nil {
 		t.Fatal(err)
@@ -50,11 +45,7 @@ func TestLeaderKilledWhileTopicsAppear(t *testing.T) {
 	next := leader(t, c)
 	// Two peers that stand for election at the same moment may both fail, and raft repeats it.
 	failed := mustStatus(t, next).Term - term - 1
-	if took := time.Since(killed); took > newLeaderWithin+time.Duration(failed)*againWithin && !pauses.excuse(fmt.Sprint("a new leader after ", took)) {
-		t.Errorf("new leader %s serves after %v and %d failed elections, want at most %v", next.Name(), took, failed, newLeaderWithin)
-	} else {
-		t.Logf("new leader %s serves after %v and %d failed elections", next.Name(), took, failed)
-	}
+	checkLatency(t, "the election", time.Since(killed), newLeaderWithin+time.Duration(failed)*againWithin)
 	if err := <-published; err != nil {
 		t.Fatal(err)
 	}
@@ -145,14 +136,8 @@ func answers(t *testing.T, p *supervisor.Peer, paths []string) map[string]string
 	t.Helper()
 	all := map[string]string{}
 	for _, path := range paths {
-		status, body, err := supervisor.Get(within(t, patience), p.URL(path))
-		if err != nil || status != http.StatusOK {
-			t.Fatalf("GET %s of %s: %d %s %v", path, p.Name(), status, body, err)
-		}
 		var decoded any
-		if err := json.Unmarshal(body, &decoded); err != nil {
-			t.Fatal(err)
-		}
+		must(t, getJSON(within(t, patience), p, path, &decoded))
 		all[path] = remoteAddress.ReplaceAllString(mustJSON(decoded), "")
 	}
 	return all
@@ -183,8 +168,6 @@ func loseQuorum(t *testing.T, c *supervisor.Cluster) {
 
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
-	const answerWithin = 1500 * time.Millisecond // 1 s promised, the rest for a loaded machine
-	watch := watchPauses(t)
 	c := newWorld(t).cluster(3)
 	last := c.Peers[0]
 	conn := fakeNSQD(t, last.TCPAddress(), "n1.example")
@@ -197,16 +180,11 @@ func TestNoQuorum(t *testing.T) {
 		"/channels?topic=orders":                 200, // nsqd asks it and cannot ask for stale
 	} {
 		answer, took, err := timedGet(last, path)
-		for attempt := 1; took > answerWithin && attempt < attempts && watch.excuse(fmt.Sprint("GET ", path, " took ", took)); attempt++ {
-			answer, took, err = timedGet(last, path)
-		}
 		if err != nil || answer.status != want {
 			t.Errorf("GET %s: %d %s %v, want %d", path, answer.status, answer.body, err, want)
 			continue
 		}
-		if took > answerWithin {
-			t.Errorf("GET %s answered after %v", path, took)
-		}
+		checkLatency(t, "GET "+path, took, time.Second)
 		if want == 503 && (answer.header.Get("X-Lookupd-Error") != "NO_QUORUM" || answer.header.Get("Retry-After") == "") {
 			t.Errorf("GET %s: %s, headers %v", path, answer.body, answer.header)
 		}
@@ -235,15 +213,13 @@ func TestNoQuorum(t *testing.T) {
 func TestGracefulStop(t *testing.T) {
 	t.Parallel()
 	const stopWithin = 5 * time.Second
-	c := newWorld(t).cluster(3)
-	old, watch := leader(t, c), watchPauses(t)
+	c := newWorld(t).cluster(3, "-stop-timeout", patience.String())
+	old := leader(t, c)
 	conn := fakeNSQD(t, without(c.Peers, old)[0].TCPAddress(), "n1.example")
 	conn.mustCall(t, "REGISTER orders\n")
 	began := time.Now()
 	must(t, old.Stop(patience))
-	if took := time.Since(began); took > stopWithin && !watch.excuse(fmt.Sprint("stopped after ", took)) {
-		t.Errorf("stopped after %v", took)
-	}
+	checkLatency(t, "the shutdown", time.Since(began), stopWithin)
 	if code := old.ExitCode(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"runtime"
 	"strconv"
@@ -118,11 +117,7 @@ func dialFrom(ctx context.Context, from net.IP, to string) (*v1Conn, error) {
 // metric returns the value of a metric without labels.
 func metric(t *testing.T, p *supervisor.Peer, name string) float64 {
 	t.Helper()
-	status, body, err := supervisor.Get(within(t, patience), p.URL("/metrics"))
-	if err != nil || status != http.StatusOK {
-		t.Fatalf("metrics of %s: %d %v", p.Name(), status, err)
-	}
-	for line := range strings.Lines(string(body)) {
+	for line := range strings.Lines(mustGet(t, p.URL("/metrics"))) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
 			v, err := strconv.ParseFloat(value, 64)
 			if err != nil {
@@ -192,9 +187,8 @@ func cpuTime(t *testing.T, p *supervisor.Peer) time.Duration {
 }
 
 func TestFleetReconnects(t *testing.T) {
-	skipShort(t, "registers 100,000 names")
 	w := newWorld(t)
-	c := w.cluster(3)
+	c := w.cluster(3, stableLeader)
 	lost := follower(t, c)
 	f := &fleet{address: lost.TCPAddress()}
 	t.Cleanup(f.close)
@@ -217,54 +211,40 @@ func TestFleetReconnects(t *testing.T) {
 		return nil
 	})
 
-	watch := watchPauses(t)
-	for attempt := 1; ; attempt++ {
-		if err := lost.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		before = count(t, without(c.Peers, lost))
-		w.start(lost)
-		complete(t) // as it was, without any nsqd
-		ready := count(t, c.Peers).since(before)
-		began = time.Now()
-		if err := f.connect(within(t, registerLimit)); err != nil {
-			t.Fatal(err)
-		}
-		took := time.Since(began)
-		complete(t)
-		got := count(t, c.Peers).since(before)
-		t.Logf("the peer's start, all else idle: %v", ready)
-		t.Logf("%d nsqds came back in %v; with the start: %v", fleetSize, took.Round(time.Millisecond), got)
-		t.Logf("%d REGISTERs answered late", f.late.Load())
-		if got.commands == fleetSize && got.entries <= fleetSize {
-			break
-		}
-		if attempt == attempts || !watch.excuse(got.String()) { // who is not back after 45 s is removed
-			t.Errorf("%v; want %d OpenSessions and nothing else", got, fleetSize)
-			break
-		}
+	if err := lost.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	before = count(t, without(c.Peers, lost))
+	w.start(lost)
+	complete(t) // as it was, without any nsqd
+	ready := count(t, c.Peers).since(before)
+	began = time.Now()
+	if err := f.connect(within(t, registerLimit)); err != nil {
+		t.Fatal(err)
+	}
+	took := time.Since(began)
+	complete(t)
+	got := count(t, c.Peers).since(before)
+	t.Logf("the peer's start, all else idle: %v", ready)
+	t.Logf("%d nsqds came back in %v; with the start: %v", fleetSize, took.Round(time.Millisecond), got)
+	t.Logf("%d REGISTERs answered late", f.late.Load())
+	if got.commands != fleetSize || got.entries > fleetSize {
+		t.Errorf("%v; want %d OpenSessions and nothing else", got, fleetSize)
 	}
 
 	t.Run("nothing written while nothing changes", func(t *testing.T) {
 		const idle = 12 * time.Second // with PINGs when a sweep is due, and after
-		watch := watchPauses(t)
-		for attempt := 1; ; attempt++ {
-			before, began := count(t, c.Peers), time.Now()
-			for i := range 4 {
-				if err := f.ping(within(t, patience)); err != nil {
-					t.Fatal(err)
-				}
-				stays(t, began.Add(idle*time.Duration(i+1)/4), func(context.Context) error { return nil }) // time is all that passes
+		before, began := count(t, c.Peers), time.Now()
+		for range 4 {
+			if err := f.ping(within(t, patience)); err != nil {
+				t.Fatal(err)
 			}
-			got := count(t, c.Peers).since(before)
-			t.Logf("%d sessions, 4 PINGs each in %v: %v", fleetSize, time.Since(began).Round(time.Millisecond), got)
-			if got.commands == 0 && got.entries == 0 {
-				break
-			}
-			if attempt == attempts || !watch.excuse(got.String()) {
-				t.Errorf("%v; want nothing written", got)
-				break
-			}
+			time.Sleep(idle / 4)
+		}
+		got := count(t, c.Peers).since(before)
+		t.Logf("%d sessions, 4 PINGs each in %v: %v", fleetSize, time.Since(began).Round(time.Millisecond), got)
+		if got.commands != 0 || got.entries != 0 {
+			t.Errorf("%v; want nothing written", got)
 		}
 		complete(t)
 	})
@@ -289,7 +269,7 @@ func fleetIsComplete(ctx context.Context, peers []*supervisor.Peer) error {
 		var s struct {
 			Counts struct{ Topics, Producers, Sessions int } `json:"counts"`
 		}
-		if err := p.GetJSON(ctx, "/v1/status", &s); err != nil {
+		if err := getJSON(ctx, p, "/v1/status", &s); err != nil {
 			return err
 		}
 		if s.Counts.Topics != topicsInAll || s.Counts.Producers != fleetSize || s.Counts.Sessions != fleetSize {

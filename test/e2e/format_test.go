@@ -19,7 +19,6 @@ import (
 // the format rises: the new release writes what it adds, and the present one refuses to take part.
 func TestFormatRises(t *testing.T) {
 	t.Parallel()
-	skipShort(t, "builds a later release")
 	next := nextRelease(t)
 	w := newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(binaries.lookupd), Dir: w.dir, Ports: ports(t, 3)})
@@ -91,7 +90,7 @@ func TestFormatRises(t *testing.T) {
 func channels(t *testing.T, p *supervisor.Peer, topic string) []string {
 	t.Helper()
 	var answer struct{ Channels []string }
-	if err := p.GetJSON(within(t, patience), "/channels?topic="+topic, &answer); err != nil {
+	if err := getJSON(within(t, patience), p, "/channels?topic="+topic, &answer); err != nil {
 		t.Fatal(err)
 	}
 	return answer.Channels

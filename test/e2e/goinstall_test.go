@@ -15,7 +15,6 @@ import (
 // a cluster that outlives its leader and has the metrics of all libraries.
 func TestGoInstall(t *testing.T) {
 	t.Parallel()
-	skipShort(t, "builds what go install builds")
 	w := newWorld(t)
 	dir, repository := t.TempDir(), t.TempDir()
 	run := func(in string, command ...string) string {

@@ -1,11 +1,9 @@
 package e2e_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -24,7 +22,10 @@ import (
 )
 
 // patience bounds every wait of a test: far beyond what a loaded machine needs.
-const patience = 60 * time.Second
+const patience = testutil.Timeout
+
+// stableLeader lengthens the timeouts between peers, for tests in which any election is a failure.
+const stableLeader = "-raft-timing=5"
 
 // world holds the processes of one test.
 type world struct {
@@ -77,21 +78,19 @@ func (w *world) checkLogs() {
 	}
 }
 
-// within returns a context that ends after d, or with the test. What is asked once with it is repeated
-// while a peer has no leader.
+// within returns a context that ends after d, or with the test.
 func within(t testing.TB, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
-	return supervisor.Insist(ctx)
+	return ctx
 }
 
-// eventually polls check until it passes.
+// eventually is testutil.Eventually for a check that needs a context.
 func eventually(t testing.TB, check func(context.Context) error) {
 	t.Helper()
-	if err := supervisor.Poll(within(t, patience), check); err != nil {
-		t.Fatal(err)
-	}
+	ctx := within(t, patience)
+	testutil.Eventually(t, func() error { return check(ctx) })
 }
 
 // ports returns free ports for n peers.
@@ -269,53 +268,19 @@ func post(t *testing.T, url, contentType, body string) (int, string) {
 	return do(t, http.MethodPost, url, contentType, body)
 }
 
-// mustPost is post that wants 200, and repeats what a peer without a leader refuses.
-func mustPost(t *testing.T, url string) {
-	t.Helper()
-	var status int
-	var answer string
-	eventually(t, func(context.Context) error {
-		if status, answer = post(t, url, "", ""); status == http.StatusServiceUnavailable {
-			return fmt.Errorf("POST %s: %d %s", url, status, answer)
-		}
-		return nil
-	})
-	if status != http.StatusOK {
-		t.Fatalf("POST %s: %d %s", url, status, answer)
-	}
-}
-
-// try sends one request on a connection of its own.
-func try(ctx context.Context, method, url, contentType, body string) (int, string, error) {
-	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewBufferString(body))
-	if err != nil {
-		return 0, "", err
-	}
-	request.Close = true
-	if contentType != "" {
-		request.Header.Set("Content-Type", contentType)
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, "", err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	return response.StatusCode, string(answer), err
-}
-
 // without returns the peers but for these.
 func without(peers []*supervisor.Peer, these ...*supervisor.Peer) []*supervisor.Peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p *supervisor.Peer) bool { return slices.Contains(these, p) })
 }
 
-// stays polls check until the time has come; it must pass all the while.
+// stays requires check to pass until a deadline. A check that returns after the deadline
+// may have seen a later state, so it does not count.
 func stays(t testing.TB, until time.Time, check func(context.Context) error) {
 	t.Helper()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for now := time.Now(); now.Before(until); now = <-ticker.C {
-		if err := check(within(t, patience)); err != nil {
+		if err := check(within(t, patience)); err != nil && time.Now().Before(until) {
 			t.Fatalf("%v too early: %v", time.Until(until), err)
 		}
 	}

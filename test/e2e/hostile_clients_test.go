@@ -19,7 +19,6 @@ import (
 // TestHostileClients: whatever one client, or many, do on any port, the lookups
 // of the others stay right and fast, and no producer is dropped.
 func TestHostileClients(t *testing.T) {
-	skipShort(t, "takes the whole machine for a minute")
 	w := newWorld(t)
 	// Small enough to be met in seconds by one machine.
 	c := w.cluster(3, "-max-connections=200", "-max-connections-per-address=40", "-max-registrations=20000")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // clusterOf starts three peers, each changed before its start.
@@ -38,7 +39,7 @@ func (w *world) clusterOf(change func(i int, p *supervisor.PeerConfig)) *supervi
 func TestHostileFiles(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("prlimit"); err != nil {
-		skipNeeds(t, "prlimit")
+		testutil.SkipMissing(t, "prlimit")
 	}
 	w := newWorld(t)
 	c := w.clusterOf(func(_ int, p *supervisor.PeerConfig) { p.Wrap = []string{"prlimit", "--nofile=256"} })
@@ -79,6 +80,13 @@ func TestHostileMemory(t *testing.T) {
 	half := "  V1IDENTIFY\n\x00\x01\x00\x00" + strings.Repeat("x", 64<<10-1)
 	hostilities(t, others, good, behaviour{
 		attack: func(ctx context.Context, a *attacker) {
+			// The load must go on until the peer is at its limit, however slowly it builds up.
+			a.crowd(ctx, 1, 5, func(ctx context.Context, _ int) {
+				_, metrics, err := loadOf(ctx, victim)
+				if err == nil && metrics[`lookupd_refused_total{listener="tcp",reason="memory"}`] > 0 {
+					a.count("refused for memory")
+				}
+			})
 			a.crowd(ctx, 4, 600, func(ctx context.Context, i int) {
 				conn, err := a.dial(ctx, sourceOf(i), victim.TCPAddress())
 				if err != nil {
@@ -90,18 +98,9 @@ func TestHostileMemory(t *testing.T) {
 				a.work.Go(func() { a.hold(ctx, conn) })
 			})
 		},
-		proof: []string{"bodies", "closed by the peer"},
+		proof: []string{"bodies", "closed by the peer", "refused for memory"},
 	})
 	eventually(t, victim.Ready) // a probe that was refused as well
-	_, all, err := loadOf(within(t, patience), victim)
-	if err != nil {
-		t.Fatal(err)
-	}
-	const refused = `lookupd_refused_total{listener="tcp",reason="memory"}`
-	t.Logf("refused for memory: %.0f; resident %.0f MiB", all[refused], all["process_resident_memory_bytes"]/(1<<20))
-	if all[refused] == 0 {
-		t.Error("nothing was refused: the attack did not reach the limit")
-	}
 	sameState(t, c)
 }
 
@@ -114,7 +113,7 @@ func TestHostileDisk(t *testing.T) {
 	disk := filepath.Join(w.dir, "a")
 	mount := "mkdir -p " + disk + " && mount -t tmpfs -o size=200m none " + disk
 	if out, err := exec.Command(wrap[0], append(wrap[1:], mount)...).CombinedOutput(); err != nil {
-		skipNeeds(t, fmt.Sprintf("root and mounts of its own: %v %s", err, out))
+		testutil.SkipMissing(t, fmt.Sprintf("root and mounts of its own: %v %s", err, out))
 	}
 	c := w.clusterOf(func(i int, p *supervisor.PeerConfig) {
 		if i == 0 {
@@ -180,7 +179,7 @@ func lookupShows(ctx context.Context, p *supervisor.Peer, topic, id string) erro
 			Port int    `json:"tcp_port"`
 		} `json:"producers"`
 	}
-	if err := p.GetJSON(ctx, "/lookup?topic="+topic, &answer); err != nil {
+	if err := getJSON(ctx, p, "/lookup?topic="+topic, &answer); err != nil {
 		return err
 	}
 	for _, producer := range answer.Producers {
@@ -195,7 +194,7 @@ func lookupShows(ctx context.Context, p *supervisor.Peer, topic, id string) erro
 // PING is answered, memory stays, and all is well soon after it is back.
 func TestHostileWithoutQuorum(t *testing.T) {
 	t.Parallel() // waits
-	w, watch := newWorld(t), watchPauses(t)
+	w := newWorld(t)
 	c := w.cluster(3)
 	good := newGoodFleet(t, c.Peers[:1])
 	alone := c.Peers[0]
@@ -249,10 +248,9 @@ func TestHostileWithoutQuorum(t *testing.T) {
 	}
 	const growth = 64 << 20
 	if most.resident > before.resident+growth {
-		t.Errorf("memory grew from %.0f to %.0f MiB", before.resident/(1<<20), most.resident/(1<<20))
+		overBudget(t, "memory grew from %.0f to %.0f MiB", before.resident/(1<<20), most.resident/(1<<20))
 	}
 	began := time.Now()
-	watch.excuse("what was before")
 	for _, p := range c.Peers[1:] {
 		if err := p.Start(); err != nil {
 			t.Fatal(err)
@@ -273,9 +271,7 @@ func TestHostileWithoutQuorum(t *testing.T) {
 		return err
 	})
 	t.Logf("a leader %v after the start of the others, all well %v later", led.Sub(began).Round(time.Millisecond), time.Since(led).Round(time.Millisecond))
-	if took := time.Since(led); took > 10*time.Second && !watch.excuse(fmt.Sprint("well after ", took)) {
-		t.Errorf("well only after %v", took)
-	}
+	checkLatency(t, "the recovery", time.Since(led), 10*time.Second)
 }
 
 // TestHostileReturn (X16): all peers restart at once and all nsqds return at
@@ -330,10 +326,7 @@ func TestHostileReturn(t *testing.T) {
 	}
 	first, late := comeBack()
 	t.Logf("%d nsqds came in %v, %d answered late", size, first.Round(time.Millisecond), late)
-	watch, err := supervisor.NewWatch(t.Context(), c.Peers)
-	if err != nil {
-		t.Fatal(err)
-	}
+	watch := newWatch(t, c.Peers)
 	for i := range 20 {
 		watch.Add(fmt.Sprint("many-", i))
 	}

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -146,15 +145,12 @@ type load struct{ goroutines, files, resident, leaderChanges float64 }
 
 // loadOf asks a peer's metrics.
 func loadOf(ctx context.Context, p *supervisor.Peer) (load, map[string]float64, error) {
-	status, body, err := supervisor.Get(ctx, p.URL("/metrics"))
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("status %d", status)
-	}
+	body, err := withQuorum(ctx, http.MethodGet, p.URL("/metrics"), "")
 	if err != nil {
 		return load{}, nil, err
 	}
 	all := map[string]float64{}
-	lines := bufio.NewScanner(bytes.NewReader(body))
+	lines := bufio.NewScanner(strings.NewReader(body))
 	for lines.Scan() {
 		name, text, _ := strings.Cut(lines.Text(), " ")
 		if value, err := strconv.ParseFloat(text, 64); err == nil {
@@ -249,26 +245,9 @@ func (a *attacker) seen(refused, before map[string]float64) map[string]int {
 // mostResident bounds the memory of a peer under any attack.
 const mostResident = 1 << 30
 
-// hostilities runs a behaviour beside good producers and lookups, says what they
-// noticed, and fails if it was too much. What was only slow must be so each time: a machine that
-// stands still for a second is as slow once.
+// hostilities runs a behaviour beside well-behaved nsqds and consumers. Wrong responses and
+// dropped connections fail the test; latency and memory are held to budgets.
 func hostilities(t *testing.T, c *supervisor.Cluster, good *goodFleet, b behaviour) {
-	t.Helper()
-	for attempt := 1; ; attempt++ {
-		slow := hostility(t, c, good, b)
-		if len(slow) == 0 {
-			return
-		}
-		if attempt == attempts {
-			t.Error(strings.Join(slow, "\n"))
-			return
-		}
-		t.Logf("once more, because of: %s", strings.Join(slow, "\n"))
-	}
-}
-
-// hostility is one run. It returns what was too slow.
-func hostility(t *testing.T, c *supervisor.Cluster, good *goodFleet, b behaviour) (slow []string) {
 	t.Helper()
 	probes := newProbes(t, good, c.Peers)
 	defer probes.stop()
@@ -319,22 +298,21 @@ func hostility(t *testing.T, c *supervisor.Cluster, good *goodFleet, b behaviour
 		l, _, err := loadOf(within(t, patience), p)
 		changed = changed || err != nil || l.leaderChanges != before[p].leaderChanges
 	}
-	slow = append(judgeLookups(t, calm, hostile, changed), judgeWrites(t, writes, changed)...)
+	judgeLookups(t, calm, hostile, changed)
+	judgeWrites(t, writes, changed)
 	if len(came.times) == 0 && !b.full {
 		t.Error("no new nsqd could come")
 	}
 	if all := came.failed + len(came.times); came.failed*100 > boundsNow().failedPercent*all && !b.full && !changed {
-		slow = append(slow, fmt.Sprintf("%d of %d new nsqds could not come: %v", came.failed, all, came.examples))
+		overBudget(t, "%d of %d new nsqds could not come: %v", came.failed, all, came.examples)
 	}
 	if most.resident > mostResident {
-		t.Errorf("a peer took %.0f MiB", most.resident/(1<<20))
+		overBudget(t, "a peer took %.0f MiB", most.resident/(1<<20))
 	}
-	return slow
 }
 
-// judgeLookups fails the test if lookups were wrong. It returns whether they were slow, or refused
-// without a change of leader.
-func judgeLookups(t *testing.T, calm, hostile lookups, changed bool) (slow []string) {
+// judgeLookups fails the test if lookups were wrong. Slow and refused ones count against a budget.
+func judgeLookups(t *testing.T, calm, hostile lookups, changed bool) {
 	t.Helper()
 	if hostile.wrong+calm.wrong > 0 {
 		t.Errorf("%d lookups lacked a producer: %v", hostile.wrong+calm.wrong, append(calm.lacks, hostile.lacks...))
@@ -342,20 +320,19 @@ func judgeLookups(t *testing.T, calm, hostile lookups, changed bool) (slow []str
 	bounds := boundsNow()
 	switch {
 	case hostile.refused*100 > bounds.refusedPercent*len(hostile.times) && !changed:
-		slow = append(slow, fmt.Sprintf("%d lookups refused without a change of leader: %v", hostile.refused, hostile.examples))
+		overBudget(t, "%d lookups refused without a change of leader: %v", hostile.refused, hostile.examples)
 	case hostile.lastRefused.Sub(hostile.firstRefused) > bounds.change:
-		slow = append(slow, fmt.Sprintf("lookups refused for %v: %v", hostile.lastRefused.Sub(hostile.firstRefused), hostile.examples))
+		overBudget(t, "lookups refused for %v: %v", hostile.lastRefused.Sub(hostile.firstRefused), hostile.examples)
 	}
 	if len(hostile.times) == 0 || len(calm.times) == 0 {
 		t.Fatal("no lookups were answered")
 	}
 	if p99, bound := quantilesOf(hostile.times).p99, bounds.p99+5*quantilesOf(calm.times).p99; p99 > bound && !changed {
-		slow = append(slow, fmt.Sprintf("the 99th percentile of lookups is %v, the bound %v", p99, bound))
+		overBudget(t, "the 99th percentile of lookups is %v, the bound %v", p99, bound)
 	}
-	return slow
 }
 
-func judgeWrites(t *testing.T, w writes, changed bool) (slow []string) {
+func judgeWrites(t *testing.T, w writes, changed bool) {
 	t.Helper()
 	if w.dropped > 0 {
 		t.Errorf("%d good connections were dropped: %v", w.dropped, w.examples)
@@ -367,9 +344,8 @@ func judgeWrites(t *testing.T, w writes, changed bool) (slow []string) {
 		t.Fatal("no commands were answered")
 	}
 	if w.late*100 > boundsNow().latePercent*len(w.times) && !changed { // the promise: below 800 ms, else E_UNAVAILABLE
-		slow = append(slow, fmt.Sprintf("%d of %d good commands were answered E_UNAVAILABLE", w.late, len(w.times)))
+		overBudget(t, "%d of %d good commands were answered E_UNAVAILABLE", w.late, len(w.times))
 	}
-	return slow
 }
 
 // restartLeader stops the leader after a while, as an operator would.

@@ -23,11 +23,7 @@ func whenGone(t *testing.T, peers []*supervisor.Peer, topic, id string, began ti
 	var wait sync.WaitGroup
 	for i, p := range peers {
 		wait.Go(func() {
-			ticker := time.NewTicker(time.Millisecond)
-			defer ticker.Stop()
-			for errs[i] = lacks(ctx, p, topic, id); errs[i] != nil && ctx.Err() == nil; <-ticker.C {
-				errs[i] = lacks(ctx, p, topic, id)
-			}
+			errs[i] = supervisor.Poll(ctx, func(ctx context.Context) error { return lacks(ctx, p, topic, id) })
 		})
 	}
 	wait.Wait()
@@ -65,30 +61,24 @@ func has(ctx context.Context, peers []*supervisor.Peer, topic, id string) error 
 	return nil
 }
 
-func TestEndedNSQDIsGoneWithinASecond(t *testing.T) {
+func TestDisconnectedNSQDIsRemoved(t *testing.T) {
 	t.Parallel()
 	const (
 		trials = 180 // with connections of the test, half of them reset
 		real   = 20  // nsqds that are killed
 		atMost = time.Second
 	)
-	pauses := watchPauses(t)
 	w := newWorld(t)
 	c := w.cluster(3, "-inactive-producer-timeout=1h") // the one that stays sends nothing
 	fakeNSQD(t, c.Peers[0].TCPAddress(), "stays.example").mustCall(t, "REGISTER t\n")
-	took, excused := map[string][]time.Duration{}, 0
+	took := map[string][]time.Duration{}
 	end := func(kind, id string, end func() error) {
 		eventually(t, func(ctx context.Context) error { return has(ctx, c.Peers, "t", id) })
-		pauses.forget()
 		began := time.Now()
 		if err := end(); err != nil {
 			t.Fatal(err)
 		}
 		gone := whenGone(t, c.Peers, "t", id, began)
-		if gone > atMost && pauses.excuse(fmt.Sprint(kind, " after ", gone)) {
-			excused++
-			return
-		}
 		took[kind] = append(took[kind], gone)
 	}
 	for i := range trials {
@@ -108,9 +98,6 @@ func TestEndedNSQDIsGoneWithinASecond(t *testing.T) {
 		n.publish(t, "t", "x")
 		end("SIGKILL", n.id(), n.Kill)
 	}
-	if excused > (trials+real)/2 {
-		skipNeeds(t, "a machine that does not stand still")
-	}
 	var all []time.Duration
 	for kind, times := range took {
 		t.Logf("%-7s n=%d: %v", kind, len(times), quantilesOf(times))
@@ -118,9 +105,7 @@ func TestEndedNSQDIsGoneWithinASecond(t *testing.T) {
 	}
 	q := quantilesOf(all)
 	t.Logf("all     n=%d: %v", len(all), q)
-	if q.p99 > atMost {
-		t.Errorf("p99 %v, want at most %v", q.p99, atMost)
-	}
+	checkLatency(t, "removal at the 99th percentile", q.p99, atMost)
 	if err := has(within(t, patience), c.Peers, "t", fakeID("stays.example")); err != nil {
 		t.Error(err)
 	}
@@ -130,7 +115,6 @@ func TestEndedNSQDIsGoneWithinASecond(t *testing.T) {
 // the connection by itself when that peer is paused for longer: here pauses meet
 // nsqds with more than one peer, and connections that are patient.
 func TestLiveNSQDStaysThroughLeaderChanges(t *testing.T) {
-	skipShort(t, "changes the leader 50 times")
 	t.Parallel()
 	// behindAll starts a cluster with an nsqd that knows all peers; producers tells
 	// who offers which topic.
@@ -159,7 +143,7 @@ func TestLiveNSQDStaysThroughLeaderChanges(t *testing.T) {
 		times  int
 		depose func(*supervisor.Peer) error
 	}{
-		"restarted": {20, func(p *supervisor.Peer) error { return p.Restart(10 * time.Second) }},
+		"restarted": {20, func(p *supervisor.Peer) error { return p.Restart(patience) }},
 		"killed":    {15, func(p *supervisor.Peer) error { return errors.Join(p.Kill(), p.Start()) }},
 	} {
 		t.Run(how, func(t *testing.T) {

@@ -36,9 +36,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		os.Exit(1)
 	}
-	code := m.Run()
-	printSkips(os.Stdout)
-	os.Exit(code)
+	os.Exit(m.Run())
 }
 
 // build makes all binaries in a directory that stays, so that the next run

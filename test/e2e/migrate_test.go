@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,9 +27,28 @@ func (w *world) shell(ctx context.Context, commands string) (string, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-euc", "lookupctl() { command lookupctl --yes \"$@\"; }\n"+commands)
 	cmd.Dir = w.dir
 	cmd.Env = append(os.Environ(), "PATH="+binaries.dir+string(os.PathListSeparator)+os.Getenv("PATH"))
-	cmd.WaitDelay = time.Second
+	// Kill the whole process group, or lookupctl would outlive an interrupted shell.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.CombinedOutput()
 	return string(out), err
+}
+
+// mustShell fails the test if the commands fail. It retries exit code 4, no quorum.
+func (w *world) mustShell(commands string) (out string) {
+	w.t.Helper()
+	ctx := within(w.t, 3*patience)
+	err := retryNoQuorum(ctx, func() (err error) {
+		out, err = w.shell(ctx, commands)
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitNoQuorum {
+			return errNoQuorum
+		}
+		return err
+	})
+	if err != nil {
+		w.t.Fatalf("%s: %v\n%s", commands, err, out)
+	}
+	return out
 }
 
 // nsqlookupd starts an nsqlookupd 1.3.0 of its own process.
@@ -139,6 +159,7 @@ func consumersOf(t *testing.T, n *nsqd) (lines []string) {
 
 // TestMigrate does what docs/migrate.md says, with traffic: to lookupd, back, and there for good.
 func TestMigrate(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		oldDies   bool   // one nsqlookupd is dead from the start of the migration
 		adminCIDR string // from which nsqadmin takes changes
@@ -214,11 +235,7 @@ func TestMigrate(t *testing.T) {
 							cancel()
 						}
 					}
-					eventually(t, func(ctx context.Context) error { // each step may be repeated, after an election too
-						out, err := w.shell(ctx, block)
-						t.Logf("%s%s", block, out)
-						return err
-					})
+					t.Logf("%s%s", block, w.mustShell(block))
 				}
 			}
 			known := func(p string, want bool) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -36,7 +37,7 @@ func inOwnNetwork(t *testing.T, body func(t *testing.T, n *network)) {
 		return
 	}
 	if err := lab.Missing(); err != nil {
-		skipNeeds(t, err.Error())
+		testutil.SkipMissing(t, err.Error())
 	}
 	self, err := os.Executable()
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 
 // topicFlags returns the topics of one producer in /nodes with their tombstones.
 func topicFlags(ctx context.Context, p *supervisor.Peer, host string) (map[string]bool, error) {
-	status, body, err := supervisor.Get(ctx, p.URL("/nodes"))
-	if err != nil || status != http.StatusOK {
-		return nil, fmt.Errorf("%d %w", status, err)
+	body, err := withQuorum(ctx, http.MethodGet, p.URL("/nodes"), "")
+	if err != nil {
+		return nil, err
 	}
 	// Pointers tell null from a value.
 	var answer struct {
@@ -31,7 +31,7 @@ func topicFlags(ctx context.Context, p *supervisor.Peer, host string) (map[strin
 			Tombstones       []*bool   `json:"tombstones"`
 		} `json:"producers"`
 	}
-	if err := json.Unmarshal(body, &answer); err != nil {
+	if err := json.Unmarshal([]byte(body), &answer); err != nil {
 		return nil, err
 	}
 	for _, producer := range answer.Producers {
@@ -70,6 +70,7 @@ func TestNodesListTopicsAndTombstones(t *testing.T) {
 	two := fakeNSQD(t, c.Peers[1].TCPAddress(), "n2.example")
 	idle := fakeNSQD(t, c.Peers[2].TCPAddress(), "n3.example")
 	idle.mustCall(t, "PING\n")
+	waitSession(t, c.Peers[2], fakeID("n3.example"), "open", c.Peers[2]) // IDENTIFY may return before its commit.
 
 	for _, topic := range []string{"b", "a", "c"} {
 		one.mustCall(t, "REGISTER "+topic+"\n")

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // adminAnswer is the part of nsqadmin's answers that the tests read.
@@ -58,15 +60,13 @@ func askAdmin(ctx context.Context, method, url string, body any) (adminAnswer, e
 func mustAskAdmin(t *testing.T, method, url string, body any) adminAnswer {
 	t.Helper()
 	var answer adminAnswer
-	ask := func(ctx context.Context) (err error) {
-		answer, err = askAdmin(ctx, method, url, body)
+	must(t, retryNoQuorum(within(t, patience), func() (err error) {
+		answer, err = askAdmin(within(t, patience), method, url, body)
+		if err != nil && method == http.MethodGet && strings.Contains(err.Error(), "503 Service Unavailable") {
+			return fmt.Errorf("%w: %w", errNoQuorum, err) // nsqadmin quotes the peer's response.
+		}
 		return err
-	}
-	if method == http.MethodGet { // nsqadmin warns of a peer that has no leader for a moment
-		eventually(t, ask)
-	} else if err := ask(within(t, 30*time.Second)); err != nil {
-		t.Fatal(err)
-	}
+	}))
 	return answer
 }
 
@@ -157,6 +157,13 @@ func TestNSQSeesThreePeersAsOne(t *testing.T) {
 	})
 	t.Run("create a channel on a topic with a producer", func(t *testing.T) {
 		mustAskAdmin(t, http.MethodPost, admin+"/api/topics", map[string]string{"topic": topic, "channel": "audit"})
+		// nsqd registers the channel asynchronously, which must not overtake the delete below.
+		testutil.Eventually(t, func() error {
+			if debug := mustGet(t, first.URL("/debug")); !strings.Contains(debug, `"channel:orders:audit":[{`) {
+				return fmt.Errorf("nsqd has not registered the channel: %s", debug)
+			}
+			return nil
+		})
 		for _, p := range c.Peers {
 			got, err := lookupTopic(within(t, patience), p, topic)
 			if err != nil || !slices.Equal(got.Channels, []string{"audit", channel}) {
@@ -166,14 +173,11 @@ func TestNSQSeesThreePeersAsOne(t *testing.T) {
 	})
 	t.Run("delete a channel", func(t *testing.T) {
 		mustAskAdmin(t, http.MethodDelete, admin+"/api/topics/"+topic+"/audit", nil)
-		for _, p := range c.Peers { // nsqd may still be registering what it has just created
-			eventually(t, func(ctx context.Context) error {
-				got, err := lookupTopic(ctx, p, topic)
-				if err == nil && !slices.Equal(got.Channels, []string{channel}) {
-					err = fmt.Errorf("%s: %v, want only channel %s", p.Name(), got, channel)
-				}
-				return err
-			})
+		for _, p := range c.Peers {
+			got, err := lookupTopic(within(t, patience), p, topic)
+			if err != nil || !slices.Equal(got.Channels, []string{channel}) {
+				t.Errorf("%s: %v %v, want only channel %s", p.Name(), got, err, channel)
+			}
 		}
 	})
 	t.Run("tombstone", func(t *testing.T) {
@@ -245,7 +249,7 @@ func sessionsOnAll(ctx context.Context, p *supervisor.Peer, n int) error {
 			Sessions int    `json:"sessions"`
 		} `json:"peers"`
 	}
-	if err := p.GetJSON(ctx, "/v1/status", &s); err != nil {
+	if err := getJSON(ctx, p, "/v1/status", &s); err != nil {
 		return err
 	}
 	if len(s.Peers) != n {

@@ -25,16 +25,16 @@ func TestDrain(t *testing.T) {
 	at := "-a " + strings.Join(c.HTTPAddresses(), ",")
 	ctl := func(command string) string {
 		t.Helper()
-		out, err := w.shell(within(t, 3*patience), "lookupctl "+at+" "+command) // a drain takes two looks of the leader
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", command, err, out)
-		}
-		return out
+		return w.mustShell("lookupctl " + at + " " + command)
 	}
-	eventually(t, func(ctx context.Context) error { // it can connect a moment later
-		_, err := w.shell(ctx, "lookupctl "+at+" channel create orders c --nsqd "+leaving.id()+" --nsqd "+staying.id())
+	eventually(t, func(ctx context.Context) error {
+		all, err := nodes(ctx, c.Peers[0])
+		if err == nil && len(all) != 2 {
+			err = fmt.Errorf("%d of 2 nsqds are connected", len(all))
+		}
 		return err
 	})
+	ctl("channel create orders c --nsqd " + leaving.id() + " --nsqd " + staying.id())
 	var sent []string
 	for i := range 300 {
 		sent = append(sent, fmt.Sprint("old-", i))

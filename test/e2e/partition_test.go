@@ -75,7 +75,6 @@ func connections(ctx context.Context, p *supervisor.Peer, topic string) (map[str
 // Of five peers the leader and a follower are cut off, each from all others, for
 // longer than sessions without a peer stay. Their nsqds are not cut off.
 func TestPartitionKeepsConnections(t *testing.T) {
-	skipShort(t, "waits for a time-out that is longer than nsqd's ticks")
 	t.Parallel() // waits
 	inOwnNetwork(t, testPartition)
 }
@@ -140,14 +139,11 @@ func testPartition(t *testing.T, n *network) {
 	showEverywhere(t, majority, "kept", safe.ids...)
 	took := time.Since(began)
 	t.Logf("producers behind the minority are gone from the majority after %v", took.Round(time.Millisecond))
-	if took > goneWithin {
-		t.Errorf("gone after %v, want within %v", took, goneWithin)
-	}
+	checkLatency(t, "removing the producers", took, goneWithin)
 
 	for _, clients := range cut {
 		link(t, (*lab.Host).Plug, hostOf(clients.peer), lab.Peers)
 	}
-	pauses, excused := watchPauses(t), false
 	healed := time.Now()
 	cutOff := slices.Concat(cut[0].ids[1:], cut[1].ids[1:])
 	for _, wanted := range []struct {
@@ -157,10 +153,7 @@ func testPartition(t *testing.T, n *network) {
 		showEverywhere(t, majority, wanted.topic, wanted.ids...)
 		took := time.Since(healed)
 		t.Logf("%s is right %v after healing", wanted.topic, took.Round(time.Millisecond))
-		excused = excused || took > backWithin && pauses.excuse(fmt.Sprint("how soon all is right: ", took))
-		if took > backWithin && !excused {
-			t.Errorf("%s is right %v after healing, want within %v", wanted.topic, took, backWithin)
-		}
+		checkLatency(t, "repairing "+wanted.topic, took, backWithin)
 	}
 
 	// All on the connections of before.
@@ -182,7 +175,6 @@ func testPartition(t *testing.T, n *network) {
 }
 
 func TestNSQDWhoseNetworkGoesSilentIsGoneWithinAMinute(t *testing.T) {
-	skipShort(t, "waits up to a minute")
 	t.Parallel() // waits
 	inOwnNetwork(t, testSilence)
 }
@@ -229,9 +221,7 @@ func testSilence(t *testing.T, n *network) {
 	for _, v := range victims {
 		took := whenGone(t, c.Peers, "t", v.nsqd.id(), began)
 		t.Logf("%s, %s: gone after at most %v", v.host.Name, v.how, took.Round(time.Millisecond))
-		if took > atMost {
-			t.Errorf("%s is gone after %v, want within %v", v.host.Name, took, atMost)
-		}
+		checkLatency(t, "removing "+v.host.Name, took, atMost)
 	}
 	showEverywhere(t, c.Peers, "t", control.id())
 }

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -14,10 +15,13 @@ import (
 func newWatch(t *testing.T, peers []*supervisor.Peer) *supervisor.Watch {
 	t.Helper()
 	var watch *supervisor.Watch
-	eventually(t, func(context.Context) (err error) {
+	must(t, retryNoQuorum(within(t, patience), func() (err error) {
 		watch, err = supervisor.NewWatch(t.Context(), peers)
+		if err != nil && strings.Contains(err.Error(), "status 503") {
+			return fmt.Errorf("%w: %w", errNoQuorum, err)
+		}
 		return err
-	})
+	}))
 	t.Cleanup(func() { watch.Stop() })
 	return watch
 }
@@ -36,7 +40,6 @@ func judge(t *testing.T, watch *supervisor.Watch, least int) {
 }
 
 func TestNSQDStaysWhileItsPeerIsAway(t *testing.T) {
-	skipShort(t, "waits for real nsqds, that look at their connections every 15 s")
 	t.Parallel() // waits
 	const away = 20 * time.Second
 	w := newWorld(t)
@@ -110,11 +113,10 @@ func TestNSQDStaysWhileItsPeerIsAway(t *testing.T) {
 }
 
 func TestNSQDGoesWithItsPeerInTime(t *testing.T) {
-	skipShort(t, "waits for a time-out, twice")
 	t.Parallel() // waits
 	const (
 		timeout = 8 * time.Second
-		slack   = patience / 3 // for a loaded machine
+		slack   = 5 * time.Second
 	)
 	w := newWorld(t)
 	c := w.cluster(5, "-inactive-producer-timeout", timeout.String()) // so that it can lose a peer and its leader
@@ -152,9 +154,7 @@ func TestNSQDGoesWithItsPeerInTime(t *testing.T) {
 	showEverywhere(t, rest, "orders")
 	took := time.Since(seen)
 	t.Logf("gone everywhere %v after the new leader, %v after its peer", took.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
-	if took > timeout+slack {
-		t.Errorf("gone %v after the new leader, want within %v", took, timeout+slack)
-	}
+	checkLatency(t, "removing the orphan", took, timeout+slack)
 	if err := old.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}

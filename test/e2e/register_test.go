@@ -39,9 +39,7 @@ func TestRegisterThroughFollower(t *testing.T) {
 		return best
 	}
 	t.Logf("p50 of REGISTER in the best block: leader %v, follower %v", of(lead), of(follow))
-	if of(follow) > atMost*of(lead) {
-		t.Errorf("follower's p50 %v is more than %d times the leader's %v", of(follow), atMost, of(lead))
-	}
+	checkLatency(t, "the median REGISTER through a follower", of(follow), atMost*of(lead))
 }
 
 // BenchmarkRegister sends new registrations one after another to an idle

@@ -43,10 +43,12 @@ import (
 //	publish NSQD TOPIC     which declares the topic
 //	watch TOPIC NSQD       from now to the script's end no peer may answer a lookup without it
 //	offers TOPIC NSQD PEER... wait until all these peers do
-//	ctl CODE ARG...        run lookupctl, which must end with that code; again if it fails for another reason, as in an election
+//	ctl CODE ARG...        run lookupctl, which must end with that code; retries code 4, no quorum
+//	await CODE ARG...      poll lookupctl status or check until it ends with that code
 //	until REGEXP ARG...    run lookupctl until it prints that
 //	leader VARIABLE        set it to the leader's name
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	scripts, err := filepath.Glob("testdata/scripts/*.txtar")
 	if err != nil || len(scripts) == 0 {
 		t.Fatal(scripts, err)
@@ -70,7 +72,7 @@ func TestScripts(t *testing.T) {
 					"start":  s.each(s.startPeer),
 					"wipe":   s.each(func(p *supervisor.Peer) error { return os.RemoveAll(p.DataPath()) }),
 					"exits":  s.exits, "log": s.log, "watch": s.watch, "offers": s.offers,
-					"ctl": s.ctl, "until": s.until, "leader": s.leader,
+					"ctl": s.ctl, "await": s.await, "until": s.until, "leader": s.leader,
 				},
 			})
 		})
@@ -178,13 +180,9 @@ func (s *script) topics(ts *testscript.TestScript, _ bool, args []string) {
 	n, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	for i := range n {
-		ts.Check(supervisor.Poll(within(s.t, patience), func(ctx context.Context) error {
-			status, answer, err := try(ctx, http.MethodPost, s.cluster.Peers[0].URL(fmt.Sprintf("/topic/create?topic=t%d", i)), "", "")
-			if err == nil && status != http.StatusOK {
-				err = fmt.Errorf("create topic: %d %s", status, answer)
-			}
-			return err
-		}))
+		create := s.cluster.Peers[0].URL(fmt.Sprint("/topic/create?topic=t", i))
+		_, err := withQuorum(within(s.t, patience), http.MethodPost, create, "")
+		ts.Check(err)
 	}
 }
 
@@ -347,20 +345,25 @@ func (s *script) run(ts *testscript.TestScript, args []string) int {
 	return -1
 }
 
+// exitsWith runs lookupctl once, and returns an error unless its exit code is want.
+func (s *script) exitsWith(ts *testscript.TestScript, want string, args []string) error {
+	switch code := s.run(ts, args); {
+	case strconv.Itoa(code) == want:
+		return nil
+	case code == exitNoQuorum:
+		return fmt.Errorf("%w: lookupctl %v", errNoQuorum, args)
+	default:
+		return fmt.Errorf("lookupctl %v: exit code %d, want %s", args, code, want)
+	}
+}
+
 func (s *script) ctl(ts *testscript.TestScript, _ bool, args []string) {
-	looks := args[1] == "status" || args[1] == "check"
-	ts.Check(supervisor.Poll(within(s.t, patience), func(context.Context) error {
-		code := strconv.Itoa(s.run(ts, args[1:]))
-		if code == args[0] {
-			return nil
-		}
-		err := fmt.Errorf("lookupctl %v: exit code %s, want %s", args[1:], code, args[0])
-		if code == "0" && !looks { // it has changed what it should not
-			ts.Check(err)
-		}
-		time.Sleep(100 * time.Millisecond) // each try fills the script's log
-		return err
-	}))
+	ts.Check(retryNoQuorum(within(s.t, patience), func() error { return s.exitsWith(ts, args[0], args[1:]) }))
+}
+
+func (s *script) await(ts *testscript.TestScript, _ bool, args []string) {
+	check := func(context.Context) error { return s.exitsWith(ts, args[0], args[1:]) }
+	ts.Check(supervisor.Poll(within(s.t, patience), check))
 }
 
 func (s *script) until(ts *testscript.TestScript, _ bool, args []string) {

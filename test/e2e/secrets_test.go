@@ -145,32 +145,11 @@ func (u *users) note(ctx context.Context, what string, status int, body string, 
 // TestRotationUnderTraffic replaces authority, certificates and gossip key of a
 // cluster that is used all the while, as docs/security.md says. No request
 // fails, no leader changes, and then the old secrets are worth nothing.
+// A single slow request fails the test, so it does not run in parallel.
 func TestRotationUnderTraffic(t *testing.T) {
-	t.Parallel()
-	watch := watchPauses(t)
-	for attempt := 1; ; attempt++ {
-		failures := rotateUnderTraffic(t)
-		if len(failures) == 0 {
-			return
-		}
-		if !watch.excuse(errors.Join(failures...).Error()) {
-			for _, err := range failures {
-				t.Error(err)
-			}
-			return
-		}
-		if attempt == attempts {
-			skipNeeds(t, "a machine that does not stand still")
-		}
-	}
-}
-
-// rotateUnderTraffic returns what failed for who used the cluster.
-func rotateUnderTraffic(t *testing.T) (failures []error) {
-	t.Helper()
 	w := newWorld(t)
 	before, flags := initSecrets(t)
-	c, dirs := w.secureCluster(before, flags)
+	c, dirs := w.secureCluster(before, flags+" "+stableLeader)
 	old := filepath.Join(w.dir, "old")
 	must(t, os.Mkdir(old, 0o700))
 	for file, content := range before {
@@ -225,13 +204,15 @@ func rotateUnderTraffic(t *testing.T) (failures []error) {
 		replace(t, filepath.Join(dir, "gossip.key"), after["gossip.key"])
 	})
 	u.stopped()
-	failures = u.failures
+	for _, err := range u.failures {
+		t.Error(err)
+	}
 	t.Logf("%d requests answered", u.answered.Load())
 	if u.answered.Load() < 100 {
 		t.Error("too few requests for a test")
 	}
 	if now := metric(t, c.Peers[0], "lookupd_raft_term"); now != term {
-		failures = append(failures, fmt.Errorf("term %v, was %v", now, term))
+		t.Errorf("term %v, was %v", now, term)
 	}
 	if now := metric(t, c.Peers[0], `lookupd_certificate_expiry_timestamp_seconds{listener="peer"}`); now == ends {
 		t.Error("the metric tells the old certificate's end")
@@ -271,8 +252,6 @@ func rotateUnderTraffic(t *testing.T) (failures []error) {
 		}
 	}
 	checkNoSecrets(t, w, before, after)
-	must(t, w.KillAll())
-	return failures
 }
 
 // checkNoSecrets: no log holds a key.

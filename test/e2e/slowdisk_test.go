@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // slowSyncs makes each write to the log of a running peer take 0.6 s until the test
@@ -20,7 +21,7 @@ func (w *world) slowSyncs(t *testing.T, p *supervisor.Peer) {
 	t.Helper()
 	strace, err := exec.LookPath("strace")
 	if err != nil {
-		skipNeeds(t, "strace")
+		testutil.SkipMissing(t, "strace")
 	}
 	w.start(w.NewProcess(supervisor.Spec{
 		Name: "strace-" + p.Name(), Path: strace, Log: p.LogPath() + ".strace",
@@ -39,9 +40,8 @@ func (w *world) slowSyncs(t *testing.T, p *supervisor.Peer) {
 }
 
 // Disks that take less than a second change no leader, and check names them.
+// It does not run in parallel, because other tests would use up the rest of that second.
 func TestSlowDisks(t *testing.T) {
-	t.Parallel()
-	watch := watchPauses(t)
 	w := newWorld(t)
 	c := w.cluster(3)
 	lead := leader(t, c)
@@ -57,7 +57,7 @@ func TestSlowDisks(t *testing.T) {
 			t.Fatalf("REGISTER: %q %v", answer, err)
 		}
 	}
-	if after := mustStatus(t, lead); after.Term != before.Term && !watch.excuse("another leader") {
+	if after := mustStatus(t, lead); after.Term != before.Term {
 		t.Errorf("term %d became %d", before.Term, after.Term)
 	}
 	eventually(t, func(ctx context.Context) error {
@@ -71,7 +71,7 @@ func TestSlowDisks(t *testing.T) {
 
 func mustStatus(t *testing.T, p *supervisor.Peer) (s cluster.Status) {
 	t.Helper()
-	if err := p.GetJSON(within(t, patience), "/v1/status", &s); err != nil {
+	if err := getJSON(within(t, patience), p, "/v1/status", &s); err != nil {
 		t.Fatal(err)
 	}
 	return s

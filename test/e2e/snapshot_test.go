@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/test/overlay"
 )
 
 // newestSnapshot returns the log index of the latest snapshot that a peer has
@@ -37,7 +35,7 @@ func writeEntries(t *testing.T, peers []*supervisor.Peer, entries int) {
 	for i, p := range peers {
 		conn := fakeNSQD(t, p.TCPAddress(), fmt.Sprintf("writer%d.example", i))
 		go func() {
-			errs <- errors.Join(toggle(conn, each), conn.Close())
+			errs <- errors.Join(toggle(within(t, 10*patience), conn, each), conn.Close())
 		}()
 	}
 	for range peers {
@@ -49,18 +47,14 @@ func writeEntries(t *testing.T, peers []*supervisor.Peer, entries int) {
 }
 
 // toggle registers and unregisters a channel, n changes in all.
-func toggle(conn *v1Conn, n int) error {
+func toggle(ctx context.Context, conn *v1Conn, n int) error {
 	for i := range n {
 		command := "REGISTER busy c\n"
 		if i%2 == 1 {
 			command = "UNREGISTER busy c\n"
 		}
-		answer, err := conn.call(command)
-		for deadline := time.Now().Add(patience); strings.HasPrefix(answer, "E_UNAVAILABLE") && time.Now().Before(deadline); {
-			answer, err = conn.call(command) // a slow machine: the change is under way, and waited for again
-		}
-		if err != nil || answer != "OK" {
-			return fmt.Errorf("change %d: %q %w", i, answer, err)
+		if err := conn.commit(ctx, command); err != nil {
+			return fmt.Errorf("change %d: %w", i, err)
 		}
 	}
 	return nil
@@ -68,32 +62,13 @@ func toggle(conn *v1Conn, n int) error {
 
 func TestSnapshots(t *testing.T) {
 	t.Parallel()
-	const (
-		// Else they were 8,192, 20,480 and 15 s, and this would take minutes.
-		threshold, trailingLogs = 500, 1000
-		settings                = "node.Snapshots = cluster.SnapshotConfig{Threshold: %d, TrailingLogs: %d, Interval: 1e9}\n$0"
-
-		forSnapshot = threshold + 100
-		forInstall  = trailingLogs + forSnapshot
-	)
-	path := filepath.Join(t.TempDir(), "lookupd")
-	often := overlay.Edit{File: "cmd/lookupd/daemon.go", Old: "d.node = cluster.New(node)", New: fmt.Sprintf(settings, threshold, trailingLogs)}
-	must(t, overlay.Go(t.Context(), "../..", ".", []overlay.Edit{often}, "build", "-o", path, "./cmd/lookupd"))
+	const trailingLogs = 20480 // The number of entries that lookupd keeps behind a snapshot.
 	w := newWorld(t)
-	c := w.NewCluster(supervisor.ClusterConfig{Path: path, Dir: w.dir, Ports: ports(t, 3)})
-	w.startCluster(c)
+	c := w.cluster(3)
 	for i := range 50 {
 		mustPost(t, c.Peers[i%3].URL("/channel/create?topic="+topicName(i)+"&channel=c"))
 	}
-	writeEntries(t, c.Peers, forSnapshot)
-	for _, p := range c.Peers {
-		eventually(t, func(context.Context) error {
-			if newestSnapshot(p) == 0 {
-				return fmt.Errorf("%s has no snapshot", p.Name())
-			}
-			return nil
-		})
-	}
+	saveStates(t, c)
 	mustPost(t, c.Peers[0].URL("/topic/create?topic=after-the-snapshot"))
 
 	t.Run("restart from snapshot and log", func(t *testing.T) {
@@ -116,17 +91,15 @@ func TestSnapshots(t *testing.T) {
 		if err := p.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		writeEntries(t, c.Running(), forInstall)
+		writeEntries(t, c.Running(), trailingLogs+100)
 		mustPost(t, c.Running()[0].URL("/topic/create?topic=while-away"))
 		// The entries that p needs are gone once the leader has a late enough snapshot.
-		eventually(t, func(context.Context) error {
-			for _, l := range c.Running() { // any may lead by then
-				if newest := newestSnapshot(l); newest <= stopped+trailingLogs {
-					return fmt.Errorf("newest snapshot of %s at %d, want a later one than %d", l.Name(), newest, stopped+trailingLogs)
-				}
+		saveStates(t, &supervisor.Cluster{Peers: c.Running()})
+		for _, other := range c.Running() {
+			if newest := newestSnapshot(other); newest <= stopped+trailingLogs {
+				t.Fatalf("%s has a snapshot at %d, want one after %d", other.Name(), newest, stopped+trailingLogs)
 			}
-			return nil
-		})
+		}
 		w.start(p)
 		if _, err := lookupTopic(within(t, patience), p, "while-away"); err != nil {
 			t.Error(err)

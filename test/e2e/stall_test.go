@@ -75,16 +75,10 @@ func pipedCluster(t *testing.T) (*supervisor.Cluster, map[*supervisor.Peer]*logP
 	return c, pipes
 }
 
-// change waits until the peer accepts a change.
+// change creates a topic through a peer.
 func change(t *testing.T, p *supervisor.Peer, topic string) {
 	t.Helper()
-	eventually(t, func(ctx context.Context) error {
-		status, answer, err := try(ctx, http.MethodPost, p.URL("/topic/create?topic="+topic), "", "")
-		if err == nil && status != http.StatusOK {
-			err = fmt.Errorf("%s: create %s: %d %s", p.Name(), topic, status, answer)
-		}
-		return err
-	})
+	mustPost(t, p.URL("/topic/create?topic="+topic))
 }
 
 // stops sends SIGTERM, which must end the peer in good order.

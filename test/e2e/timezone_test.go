@@ -7,13 +7,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestTimeZone: TZ works where no files describe time zones, as in the image.
 func TestTimeZone(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		skipNeeds(t, "root")
+		testutil.SkipMissing(t, "root")
 	}
 	const shell = `for zones in /usr/share/zoneinfo /usr/share/lib/zoneinfo /usr/lib/locale/TZ /etc/zoneinfo; do
 	[ ! -d $zones ] || mount -t tmpfs none $zones || exit 99

@@ -26,7 +26,6 @@ const watch = `
 
 // TestLargePage has 10,000 topics and 300 nsqds, and tells how fast the page is.
 func TestLargePage(t *testing.T) {
-	skipShort(t, "registers 10,000 topics")
 	inBrowser(t, testLargePage)
 }
 
@@ -50,13 +49,7 @@ func testLargePage(t *testing.T, b *tab) {
 		for i := first; i < first+batch; i++ {
 			names = append(names, fmt.Sprintf(`{"topic":"tenant_%05d_events"}`, i))
 		}
-		eventually(t, func(ctx context.Context) error { // a busy peer may answer 503
-			status, answer, err := try(ctx, "POST", c.Peers[0].URL("/v1/import"), "", `{"create":[`+strings.Join(names, ",")+`]}`)
-			if err == nil && status != 200 {
-				err = fmt.Errorf("%d %s", status, answer)
-			}
-			return err
-		})
+		mustRequest(t, "POST", c.Peers[0].URL("/v1/import"), `{"create":[`+strings.Join(names, ",")+`]}`)
 	}
 	if _, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: watch}); err != nil {
 		t.Fatal(err)

@@ -198,12 +198,12 @@ func (b *tab) oneStream(c *supervisor.Cluster) {
 	}
 	show("true")
 	wantStreams("0")
-	mustPost(b.t.(*testing.T), p.URL("/topic/create?topic=while_hidden"))
+	mustPost(b.t, p.URL("/topic/create?topic=while_hidden"))
 	show("false")
 	b.sees("topic while_hidden created")
 	other.sees("topic while_hidden created")
 	wantStreams("1")
-	mustPost(b.t.(*testing.T), p.URL("/topic/delete?topic=while_hidden"))
+	mustPost(b.t, p.URL("/topic/delete?topic=while_hidden"))
 	b.wantNoErrors()
 	other.wantNoErrors()
 }
@@ -236,14 +236,13 @@ func (b *tab) actions(c *supervisor.Cluster) {
 	b.sees("This removes 0 producers and 0 channels from lookups.")
 	confirm("made_here")
 	b.waitFor(`location.hash === "#/topics"`)
+	b.wantNoErrors("made_here") // A refresh that races with the delete gets 404.
 
 	b.open(p.URL("/ui/#/topics/order_created"))
 	b.click("button", "Tombstone")
 	confirm("")
 	b.sees("Consumers find 10 of 11 producers")
-	if status, body, err := try(within(b.t, patience), "PUT", p.URL("/v1/addresses/*?network=outside&address=*.example.com"), "", ""); err != nil || status != 200 {
-		b.t.Errorf("%d %s %v", status, body, err)
-	}
+	mustPut(b.t, p.URL("/v1/addresses/*?network=outside&address=*.example.com"))
 	b.open(p.URL("/ui/#/producers/nsqd-01.eu.acme.net:4150"))
 	b.sees("In outside nsqd-01.example.com:4150")
 	b.click("button", "Drain")
@@ -389,7 +388,7 @@ func testStranger(t *testing.T, b *tab) {
 	b.sees("There is no topic yet.")
 	b.click("button", "Sign out")
 	b.sees("Read-only. Sign in with the admin token to make changes.")
-	b.wantNoErrors()
+	b.wantNoErrors("404") // The page may refresh the topic before it learns that the delete succeeded.
 }
 
 // TestPageWithLookupTokens: who has none sees how the cluster is, and nothing of the registry.

@@ -8,29 +8,28 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// rollsFrom are the commits whose release can be replaced by the present one, and back, peer by
-// peer: the first of each cluster format that they can have.
-var rollsFrom = []string{
-	"c8ce488", "f508f60",
-}
+// releases are the commits that users run. Their peers can be upgraded one at a time, and their
+// lookupctl works with today's peers.
+var releases = []string{"c8ce488", "9cabeae"}
 
 // TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
 // look up. In each mixture of releases each peer leads. With the third peer the cluster format may
 // rise, after which there is no way back.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	skipShort(t, "restarts peers 27 times")
-	for _, commit := range rollsFrom {
+	for _, commit := range append([]string{"f508f60"}, releases...) { // f508f60 is the first recording of format 3.
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			upgradeAndBack(t, releaseOf(t, commit), binaries.newer) // which has a name, as published builds do
+			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), binaries.newer)
 		})
 	}
 }
@@ -78,14 +77,13 @@ func upgradeAndBack(t *testing.T, old, present string) {
 			}
 		}
 	}
-	_, before, err := supervisor.Get(within(t, patience), c.Peers[0].URL("/v1/status"))
-	must(t, err)
+	before := mustGet(t, c.Peers[0].URL("/v1/status"))
 	for i, name := range []string{"a", "b", "c"} {
 		install(name, present)
 		nsqds.work(t)
 		address := c.Peer(name).URL("/v1/addresses/n:4150?network=outside&address=n.example") // new in format 3
-		if i == 2 || strings.Contains(string(before), `"format":3`) {
-			eventually(t, wants(http.MethodPut, address))
+		if i == 2 || strings.Contains(before, `"format":3`) {
+			mustPut(t, address)
 		} else if status, body, err := try(within(t, patience), http.MethodPut, address, "", ""); err != nil || status != http.StatusConflict || !strings.Contains(body, "OLD_PEERS") {
 			t.Errorf("with a peer of the old release: %d %s %v", status, body, err)
 		}
@@ -102,7 +100,8 @@ func upgradeAndBack(t *testing.T, old, present string) {
 func TestDrainDuringOldUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(releaseOf(t, "a316488")), Dir: w.dir, Ports: ports(t, 3)})
+	old := releaseOf(t, "a316488", "lookupd")
+	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
 	w.startCluster(c)
 	n := w.nsqd("drained", c.TCPAddresses()...)
 	mustPost(t, n.url("/topic/create?topic=drained"))
@@ -115,7 +114,7 @@ func TestDrainDuringOldUpgrade(t *testing.T) {
 			continue
 		}
 		lead(t, p)
-		eventually(t, wants(http.MethodPut, p.URL("/v1/nsqds/"+n.id()+"?drain=true")))
+		mustPut(t, p.URL("/v1/nsqds/"+n.id()+"?drain=true"))
 		eventually(t, func(context.Context) error {
 			log, err := os.ReadFile(p.LogPath()) // all of it: the line comes once
 			if err == nil && !strings.Contains(string(log), "lookups return it until all peers have this release") {
@@ -136,21 +135,21 @@ func stopPeer(t *testing.T, p *supervisor.Peer) {
 	}
 }
 
-// releaseOf builds lookupd as it was at a commit of this repository's history.
-func releaseOf(t *testing.T, commit string) (path string) {
+// releaseOf builds a program as it was at a commit of this repository's history.
+func releaseOf(t *testing.T, commit, program string) (path string) {
 	t.Helper()
 	source, dir := t.TempDir(), filepath.Join(binaries.dir, commit)
 	archive := filepath.Join(source, "source.tar")
 	git := exec.Command("git", "archive", "--output", archive, commit)
 	git.Dir = "../.."
 	if out, err := git.CombinedOutput(); err != nil {
-		skipNeeds(t, fmt.Sprintf("commit %s in the repository's history: %v: %s", commit, err, out))
+		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v: %s", commit, err, out))
 	}
 	if out, err := exec.Command("tar", "-x", "-C", source, "-f", archive).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	must(t, goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", "hashicorpmetrics", "./cmd/lookupd"))
-	return filepath.Join(dir, "lookupd")
+	must(t, goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", "hashicorpmetrics", "./cmd/"+program))
+	return filepath.Join(dir, program)
 }
 
 // install puts a release where peers that have the path find it at their next start.
@@ -163,21 +162,30 @@ func (w *world) install(release string) (path string) {
 	return path
 }
 
-// lead makes a peer the leader.
+// lead makes a peer the leader. It retries PEER_DOWN: the leader may not have reconnected to a
+// peer that has just restarted.
 func lead(t *testing.T, p *supervisor.Peer) {
 	t.Helper()
-	eventually(t, wants(http.MethodPost, p.URL("/v1/leader/transfer?to="+p.Name())))
+	retryCodes(t, http.MethodPost, p.URL("/v1/leader/transfer?to="+p.Name()), "PEER_DOWN")
 }
 
-// wants returns a check that passes when the request is answered with 200.
-func wants(method, url string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		status, answer, err := try(ctx, method, url, "", "")
-		if err == nil && status != http.StatusOK {
-			err = fmt.Errorf("%s %s: %d %s", method, url, status, answer)
+// mustPut sends a change that needs the newest cluster format. It retries OLD_PEERS, because
+// the leader raises the format a moment after the last peer has started.
+func mustPut(t testing.TB, url string) {
+	t.Helper()
+	retryCodes(t, http.MethodPut, url, "OLD_PEERS")
+}
+
+// retryCodes is mustRequest that also retries responses with one of the error codes.
+func retryCodes(t testing.TB, method, url string, codes ...string) {
+	t.Helper()
+	eventually(t, func(ctx context.Context) error {
+		body, err := withQuorum(ctx, method, url, "")
+		if err != nil && !slices.ContainsFunc(codes, func(code string) bool { return strings.Contains(body, code) }) {
+			t.Fatal(err)
 		}
 		return err
-	}
+	})
 }
 
 // duties are what a leader does by itself for two nsqds.
@@ -206,10 +214,10 @@ func (d duties) done(t *testing.T, meanwhile func()) {
 	}
 	showEverywhere(t, d.c.Peers, "empty")
 	drain := d.c.Peers[1].URL("/v1/nsqds/" + d.drained.id() + "?drain=")
-	eventually(t, wants(http.MethodPut, drain+"false"))
+	mustPut(t, drain+"false")
 	showEverywhere(t, d.c.Peers, "drained", d.drained.id())
 	showEverywhere(t, d.c.Peers, "visible", d.visible.id())
-	eventually(t, wants(http.MethodPut, drain+"true"))
+	mustPut(t, drain+"true")
 	eventually(t, func(ctx context.Context) error { // again: it ends after tombstoneLifetime
 		mustPost(t, d.c.Peers[1].URL("/topic/tombstone?topic=visible&node="+producerID(d.visible.host, d.visible.ports.HTTP)))
 		for _, p := range d.c.Peers {

@@ -88,13 +88,20 @@ func (c *v1Conn) identify(host string, port int) error {
 // ok is call that wants OK.
 func (c *v1Conn) ok(command string) error {
 	answer, err := c.call(command)
-	if err == nil && answer != "OK" {
+	if strings.HasPrefix(answer, "E_UNAVAILABLE") {
+		err = fmt.Errorf("%w: %s", errNoQuorum, answer)
+	} else if err == nil && answer != "OK" {
 		err = fmt.Errorf("answer %q", answer)
 	}
 	if err != nil {
 		return fmt.Errorf("%q: %w, want OK", command, err)
 	}
 	return nil
+}
+
+// commit sends a command that must get OK. It retries E_UNAVAILABLE.
+func (c *v1Conn) commit(ctx context.Context, command string) error {
+	return retryNoQuorum(ctx, func() error { return c.ok(command) })
 }
 
 // pinging is a connection that PINGs, as an nsqd does, until the test ends.
@@ -141,19 +148,11 @@ func (p *pinging) mustCall(t testing.TB, command string) {
 	p.conn.mustCall(t, command)
 }
 
-// mustCall is call that wants OK, and repeats what is not committed in time.
+// mustCall fails the test if commit fails.
 func (c *v1Conn) mustCall(t testing.TB, command string) {
 	t.Helper()
-	var answer string
-	var err error
-	eventually(t, func(context.Context) error {
-		if answer, err = c.call(command); err == nil && strings.HasPrefix(answer, "E_UNAVAILABLE") {
-			return fmt.Errorf("%q: %s", command, answer)
-		}
-		return nil
-	})
-	if err != nil || answer != "OK" {
-		t.Fatalf("%q: %q %v, want OK", command, answer, err)
+	if err := c.commit(within(t, patience), command); err != nil {
+		t.Fatal(err)
 	}
 }
 

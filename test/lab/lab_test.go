@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -28,12 +29,7 @@ func inside(t *testing.T, body func(t *testing.T, n *lab.Network)) {
 		return
 	}
 	if err := lab.Missing(); err != nil {
-		if os.Getenv("LOOKUPD_FAULTS") == "require" {
-			t.Fatal(err)
-		}
-		line := fmt.Sprintf("SKIPPED %s: %v", t.Name(), err)
-		fmt.Println(line) // go test hides what a skip says
-		t.Skip(line)
+		testutil.SkipMissing(t, err.Error())
 	}
 	words := append(lab.Wrap(), os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
 	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
