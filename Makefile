@@ -1,26 +1,34 @@
-# Targets need Go and git alone, but for race: gcc; generate: protoc; image and up: Docker.
+# Targets need Go and git alone, unless their description says otherwise.
 
 GO := go
 GOFUMPT     := $(GO) run mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOLANGCI    := $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
-# Without a package list go test shows what was printed: the tests that this
-# machine cannot run, and why. LOOKUPD_FAULTS=require makes those fail.
-# Packages of the root module with such tests, so they run without a list too.
-MAY_SKIP := cmd/lookupctl cluster/transport store/datadir
-SPACE    := $(subst ,, )
+MODULES     := . discovery test test/apidiff deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
 export GOFLAGS += -trimpath
 # Tests wait more than they compute: more run at a time than there are cores.
 # check has vet.
 TEST   := $(GO) test -vet=off -parallel 8 -timeout 30m
-# The first run compiles Helm and other tools.
-DEPLOY := cd deploy && $(TEST)
-E2E    := cd test/e2e && $(TEST) -timeout 1h
+UNIT   := $(TEST) -p 4
+ifdef RACE
+# One package at a time, because the detector needs several times the CPU. By default it
+# also sleeps for a second at each exit, and some tests start many processes.
+UNIT   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) -race -p 1
+endif
+# These tests build the programs themselves, so Go's test cache would miss a change.
+E2E    := cd test && $(TEST) -count=1 ./e2e
+# The end-to-end tests of make test, and those with a latency or memory budget.
+SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
+BUDGETS := ^Test(Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough)
 
-.PHONY: all build run dev test product test-all check apidiff format vet lint race arrows e2e proof proof-long bench seeded record fuzz generate image dist package-test up down clean help
+# The test suites would disturb each other under make -j.
+.NOTPARALLEL:
+.PHONY: all build run dev test product test-all test-e2e test-deploy test-tools test-faults e2e race \
+	check apidiff format vet lint arrows proof proof-long bench budgets seeded record fuzz \
+	generate image dist package-test up down clean help
 
 all: build
 
@@ -39,23 +47,34 @@ run: build
 dev: build
 	./bin/lookupctl dev --load 4
 
-## test: the product, with real nsqd, nsqadmin and nsqlookupd, in about six minutes; it says what it leaves out
+## test: unit and integration tests, and a short suite with real NSQ programs; RACE=1 adds the race detector (gcc)
 test: product
-	$(E2E) -short
-	@echo "Left out: tests that take long, of packages and manifests, and of the tests' own tools. 'make test-all' has them."
+	$(E2E) -run '$(SMOKE)'
 
 product:
-	$(TEST) $$($(GO) list ./... | grep -vE '/($(subst $(SPACE),|,$(MAY_SKIP)))$$')
-	@skips=$$(mktemp); for dir in $(MAY_SKIP); do (cd $$dir && $(TEST)) >$$skips.out 2>&1; code=$$?; \
-	  cat $$skips.out; grep '^SKIPPED' $$skips.out >>$$skips; [ $$code -eq 0 ] || exit $$code; done; \
-	  echo "$$(wc -l <$$skips) tests of these SKIPPED"; rm -f $$skips $$skips.out
-	cd discovery && $(TEST) ./...
+	$(UNIT) ./...
+	cd discovery && $(UNIT) ./...
+	cd test && $(UNIT) ./model/... ./released/...
 
-## test-all: all tests, in about 20 minutes
-test-all: product
-	cd test && $(TEST) ./lab ./model ./overlay ./proof ./proof/check ./proof/ledger ./proof/round ./bench/... ./released/...
-	$(DEPLOY)
-	$(E2E)
+## test-all: every test, once; some need root, Docker and what .ci/install installs
+test-all: test test-tools test-deploy test-e2e test-faults
+
+## test-e2e: the end-to-end tests that make test leaves out
+test-e2e:
+	$(E2E) -skip '$(SMOKE)'
+
+## test-deploy: packages, manifests and documents; the first run compiles Helm and other tools
+test-deploy:
+	cd deploy && $(TEST) -count=1 ./...
+
+## test-tools: the code of the proof, the benchmarks and the API check
+test-tools:
+	cd test && $(TEST) -count=1 $$($(GO) list ./... | grep -vE '/test/(e2e|model|released|proof/fault|proof/disk)')
+	cd test/apidiff && $(TEST) .
+
+## test-faults: inject each fault and each disk damage of the proof once
+test-faults:
+	cd test && $(TEST) -count=1 -p 1 ./proof/fault ./proof/disk
 
 ## proof: try to break every promise, about 17 minutes; needs root, loop devices and strace for all of it
 proof:
@@ -72,42 +91,36 @@ bench:
 	cd test && $(GO) build -o ../bin/bench ./bench
 	bin/bench -json bin/bench.json $(BENCH)
 	$(if $(findstring -only,$(BENCH)),,cd test && $(GO) run ./discovery latency && $(GO) run ./discovery publish)
+	$(if $(findstring -only,$(BENCH)),,$(MAKE) budgets)
 
-## check: what must be clean before a push
-check: apidiff format vet lint arrows race
+## budgets: the part of bench that fails if latency or memory exceeds its budget
+budgets:
+	$(TEST) -p 1 -run '^$$' -bench . ./...
+	$(E2E) -parallel 1 -run '$(BUDGETS)' -budgets
+
+## check: API compatibility, formatting, vet, linters and import rules
+check: apidiff format vet lint arrows
 
 apidiff:
 	.ci/apidiff 9cabeae
 
 format:
-	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')); \
+	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')) || exit; \
 	if [ -n "$$files" ]; then echo "not gofumpt-ed:"; echo "$$files"; exit 1; fi
 
 vet:
-	$(GO) vet ./...
-	cd test && $(GO) vet ./...
-	cd deploy && $(GO) vet ./...
-	cd discovery && $(GO) vet ./...
+	for module in $(MODULES); do $(GO) vet -C $$module ./... || exit; done
 	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl
 
 lint:
-	$(STATICCHECK) ./...
-	cd test && $(STATICCHECK) ./...
-	cd deploy && $(STATICCHECK) ./...
-	cd discovery && $(STATICCHECK) ./...
-	for module in . discovery test deploy; do (cd $$module && $(GOLANGCI) run) || exit; done
+	for module in $(MODULES); do (cd $$module && $(STATICCHECK) ./... && $(GOLANGCI) run) || exit; done
 
 ## arrows: imports go one way
 arrows:
 	$(GO) test -count=1 -run TestImports .
 
-# One package at a time: several clusters with the race detector on two cores
-# make each other miss their deadlines.
-# The detector sleeps for a second at each exit, and some tests start many processes.
-race: export GORACE=atexit_sleep_ms=0
 race:
-	CGO_ENABLED=1 $(TEST) -race -p 1 ./...
-	cd test && CGO_ENABLED=1 $(TEST) -race ./model
+	$(MAKE) product RACE=1
 
 ## e2e: only the tests with real programs
 e2e:

@@ -12,7 +12,7 @@ import (
 
 func TestWorkflows(t *testing.T) {
 	files, err := filepath.Glob("../.github/workflows/*.yml")
-	if err != nil || len(files) != 2 {
+	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
 	goRun(t, "", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12", files...)
@@ -33,16 +33,19 @@ func TestReleaseNotes(t *testing.T) {
 	if at < 0 {
 		t.Fatal("release.yml has no such step")
 	}
-	dir := t.TempDir()
+	dir, temp := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "CHANGELOG.md"), []byte("# Changelog\n\n## 0.2.0 / 2027-01-01\nnew\n## 0.1.0\nfirst\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for tag, want := range map[string]string{"v0.2.0": "new\n", "v0.1.0": "first\n", "v0.3.0": ""} {
 		cmd := exec.Command("bash", "-ec", steps[at].Run)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GITHUB_REF_NAME="+tag)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GITHUB_REF_NAME="+tag, "RUNNER_TEMP="+temp)
 		err := cmd.Run()
-		if got := read(t, filepath.Join(dir, "notes.md")); got != want || (err == nil) != (want != "") {
+		if got := read(t, filepath.Join(temp, "notes.md")); got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q %v, want %q", tag, got, err, want)
 		}
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
+		t.Errorf("the step makes the checkout dirty: %v, %v", files, err)
 	}
 }

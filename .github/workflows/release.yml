@@ -2,22 +2,27 @@
 name: release
 on:
   push: {tags: ["v*"]}
-permissions: {contents: write, packages: write}
+permissions: {contents: read}
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
   release:
+    needs: test
+    permissions: {contents: write, packages: write}
     runs-on: ubuntu-24.04
     env: {GH_TOKEN: "${{ github.token }}"}
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
         with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
+      # An untracked file in the checkout would stamp the build as dirty.
       - name: Take the notes from the changelog
         run: |
           awk -v version="${GITHUB_REF_NAME#v}" '
             /^## / { on = $2 == version; found += on; next }
             on
-            END { exit !found }' CHANGELOG.md >notes.md
+            END { exit !found }' CHANGELOG.md >"$RUNNER_TEMP/notes.md"
       - run: deploy/dist.sh
       - name: Check that the programs have the version of the tag
         run: test -f "dist/lookupd-${GITHUB_REF_NAME#v}-linux-amd64.tar.gz"
@@ -31,6 +36,6 @@ jobs:
           done
           docker manifest create "$image" "$image-amd64" "$image-arm64"
           docker manifest push "$image"
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" dist/*
       # Go finds a version of the module in discovery/ by this tag.
       - run: git tag "discovery/$GITHUB_REF_NAME" && git push origin "discovery/$GITHUB_REF_NAME"

@@ -2,15 +2,31 @@ name: test
 on:
   push: {branches: [main]}
   pull_request:
+  workflow_call:
+    inputs:
+      targets:
+        description: JSON list of make targets to run instead of the usual ones
+        type: string
 permissions: {contents: read}
 
 jobs:
-  test:
+  make:
+    name: make ${{ matrix.target }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        target: >-
+          ${{ fromJSON(inputs.targets ||
+          '["check", "test RACE=1", "test-tools", "test-deploy", "test-e2e", "fuzz", "proof"]') }}
+    env: {LOOKUPD_FAULTS: require}
     steps:
+      # The upgrade tests, apidiff and the linter need the commits of earlier releases.
       - uses: actions/checkout@v6
+        with: {fetch-depth: 0}
       - uses: actions/setup-go@v6
         with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
+      - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
