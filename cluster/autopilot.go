@@ -154,7 +154,7 @@ func (p promoter) FetchServerStats(ctx context.Context, servers map[raft.ServerI
 		ids = append(ids, registry.NodeID(id))
 	}
 	stats := map[raft.ServerID]*autopilot.ServerStats{}
-	for id, answer := range p.askAll(ctx, ids) {
+	for id, answer := range p.askAll(ctx, ids).serving() {
 		stats[raft.ServerID(id)] = &autopilot.ServerStats{
 			LastContact: time.Duration(answer.LastContactMs) * time.Millisecond,
 			LastTerm:    answer.LastLogTerm, LastIndex: answer.LastLogIndex,

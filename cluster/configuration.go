@@ -282,7 +282,7 @@ func (c *configurer) removeServer(ctx context.Context, id registry.NodeID) (inde
 // afterRemoval counts the voters of now and of a configuration without id.
 func (c *configurer) afterRemoval(ctx context.Context, id registry.NodeID) (before, after Voters, known bool) {
 	voters := c.voters()
-	up := c.askAll(ctx, voters)
+	up := c.askAll(ctx, voters).serving()
 	rest, restUp := 0, 0
 	for _, v := range voters {
 		if v == id {

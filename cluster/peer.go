@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -120,7 +121,7 @@ func (p *peer) Joining() bool {
 
 // askAll asks peers, maybe this one, for their status, all at once, and returns the
 // answers of those that answer.
-func (p *peer) askAll(ctx context.Context, ids []registry.NodeID) map[registry.NodeID]*peerpb.StatusResponse {
+func (p *peer) askAll(ctx context.Context, ids []registry.NodeID) peerStatuses {
 	answers, _ := p.ask(ctx, ids)
 	return answers
 }
@@ -147,6 +148,13 @@ type (
 	peerStatuses map[registry.NodeID]*peerpb.StatusResponse
 	peerErrors   map[registry.NodeID]error
 )
+
+// serving returns the statuses without those of peers that report that they cannot serve.
+func (s peerStatuses) serving() peerStatuses {
+	s = maps.Clone(s)
+	maps.DeleteFunc(s, func(_ registry.NodeID, status *peerpb.StatusResponse) bool { return status.Unavailable })
+	return s
+}
 
 // fanOut calls all peers concurrently. Each peer ends up in exactly one of the two results.
 func fanOut(

@@ -75,7 +75,7 @@ func (n *Node) HandOver(ctx context.Context) {
 	if len(others) == len(voters) || len(others) == 0 {
 		return
 	}
-	if up := len(n.askAll(ctx, others)); up < quorumOf(len(voters)) {
+	if up := len(n.askAll(ctx, others).serving()); up < quorumOf(len(voters)) {
 		n.log.Warn("the cluster needs this peer for its quorum: linearizable lookups and changes fail until enough voters are up again", "voters", len(voters), "up", up)
 	}
 	if n.raft.State() == raft.Leader {
@@ -117,21 +117,25 @@ func (c *configurer) transfer(ctx context.Context, req *peerpb.TransferRequest) 
 // voter that is up with the longest log.
 func (c *configurer) successor(ctx context.Context, wanted registry.NodeID) (registry.NodeID, peerpb.Code) {
 	voters := c.voters()
-	up := c.askAll(ctx, voters)
+	up := c.askAll(ctx, without(voters, c.id))
 	switch {
 	case wanted == "":
 	case !c.servers()[wanted]:
 		return "", peerpb.Code_CODE_UNKNOWN_PEER
 	case !slices.Contains(voters, wanted):
 		return "", peerpb.Code_CODE_NOT_VOTER
-	case up[wanted] == nil:
+	case up.serving()[wanted] == nil:
 		return "", peerpb.Code_CODE_PEER_DOWN
 	default:
 		return wanted, peerpb.Code_CODE_OK
 	}
+	// If no follower serves, this leader may be the cause, and any of them is worth a try.
+	if serving := up.serving(); len(serving) > 0 {
+		up = serving
+	}
 	var best registry.NodeID
 	for id, answer := range up {
-		if id != c.id && (best == "" || answer.LastLogIndex > up[best].LastLogIndex) {
+		if best == "" || answer.LastLogIndex > up[best].LastLogIndex {
 			best = id
 		}
 	}
