@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -25,3 +26,13 @@ func (n *Node) Read(ctx context.Context, c Consistency, fn func(*store.View) err
 		return fn(v)
 	})
 }
+
+// DisableRaftTimeouts keeps Raft from starting an election by itself.
+func (n *Node) DisableRaftTimeouts() error {
+	cfg := n.raft.ReloadableConfig()
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout = time.Hour, time.Hour
+	return n.raft.ReloadConfig(cfg)
+}
+
+// FailFastAfter returns how long reads must have failed before they stop waiting.
+func (n *Node) FailFastAfter() time.Duration { return n.timing.extend(failFastAfter) }

@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPeerIsUnavailableWhileCommitIsOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAvailability()
+		if err := a.Serving(); !errors.Is(err, ErrNotReady) || a.UnavailableFor() == 0 {
+			t.Fatalf("at the start: %v for %v", err, a.UnavailableFor())
+		}
+		a.starting.clear()
+
+		done := a.writes.setAfter(commitTimeout, errCommitTimeout)
+		time.Sleep(commitTimeout / 2)
+		if err := a.Serving(); err != nil {
+			t.Fatalf("before the timeout: %v", err)
+		}
+		time.Sleep(commitTimeout)
+		if err := a.Serving(); !errors.Is(err, ErrNoQuorum) || a.UnavailableFor() != commitTimeout*3/2 {
+			t.Fatalf("after the timeout: %v for %v", err, a.UnavailableFor())
+		}
+		done()
+
+		a.writes.setAfter(commitTimeout, errCommitTimeout)()
+		time.Sleep(2 * commitTimeout)
+		if err := a.Serving(); err != nil || a.UnavailableFor() != 0 {
+			t.Fatalf("after both commits: %v for %v", err, a.UnavailableFor())
+		}
+	})
+}

@@ -1,0 +1,171 @@
+package cluster_test
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// firewall is a proxy in front of a peer port. It drops what chosen peers send to that port, and
+// leaves the connections in the opposite direction alone.
+type firewall struct {
+	target  string
+	blocked atomic.Pointer[[]*testPeer]
+}
+
+// startFirewalledCluster starts a cluster with a firewall for each peer, by name.
+func startFirewalledCluster(t *testing.T, size int) ([]*testPeer, map[string]*firewall) {
+	t.Helper()
+	firewalls := map[string]*firewall{}
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	peers := startCluster(t, size, func(c *cluster.Config) {
+		ports, err := testutil.FreePorts(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = listener.Close() })
+		f := &firewall{target: fmt.Sprintf("127.0.0.1:%d", ports[0])}
+		f.block()
+		firewalls[c.Name], c.PeerAddress, c.PeerAdvertise = f, f.target, listener.Addr().String()
+		wg.Go(func() {
+			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+				wg.Go(func() { f.forward(conn) })
+			}
+		})
+	})
+	return peers, firewalls
+}
+
+// block replaces the set of peers that cannot use the port.
+func (f *firewall) block(peers ...*testPeer) { f.blocked.Store(&peers) }
+
+func (f *firewall) forward(in net.Conn) {
+	defer in.Close()
+	var frame bytes.Buffer
+	const header = 6 // The handshake's magic number and length.
+	if _, err := io.CopyN(&frame, in, header); err != nil {
+		return
+	}
+	_, err := io.CopyN(&frame, in, int64(binary.BigEndian.Uint16(frame.Bytes()[4:])))
+	var hello peerpb.Hello
+	if err != nil || proto.Unmarshal(frame.Bytes()[header:], &hello) != nil {
+		return
+	}
+	out, err := net.Dial("tcp", f.target)
+	if err != nil {
+		return
+	}
+	defer out.Close()
+	go func() {
+		_, _ = io.Copy(in, out)
+		_ = in.Close()
+	}()
+	isSender := func(p *testPeer) bool { return string(p.ID()) == hello.From }
+	source, buf, dropped := io.MultiReader(&frame, in), make([]byte, 32<<10), false
+	for n, err := source.Read(buf); err == nil; n, err = source.Read(buf) {
+		switch {
+		case slices.ContainsFunc(*f.blocked.Load(), isSender):
+			dropped = true
+		case dropped:
+			return // The stream has a gap.
+		default:
+			_, _ = out.Write(buf[:n]) // After an error, the copy above closes the connection.
+		}
+	}
+}
+
+// With Raft's own timeouts out of the way, only the failover can start an election. This also pins
+// the library behaviour that it relies on: a local TimeoutNowRequest wins the votes of peers that
+// still know a leader.
+func TestFailoverNeedsNoRaftTimeout(t *testing.T) {
+	t.Parallel()
+	faults := map[string]func(leader *testPeer, followers []*testPeer, firewalls map[string]*firewall){
+		"leader stops": func(leader *testPeer, _ []*testPeer, _ map[string]*firewall) { leader.stop() },
+		"leader is silent": func(leader *testPeer, followers []*testPeer, firewalls map[string]*firewall) {
+			firewalls[leader.cfg.Name].block(followers...)
+			for _, follower := range followers {
+				firewalls[follower.cfg.Name].block(leader)
+			}
+		},
+		"leader only sends": func(leader *testPeer, followers []*testPeer, firewalls map[string]*firewall) {
+			firewalls[leader.cfg.Name].block(followers...)
+		},
+	}
+	for name, inject := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			peers, firewalls := startFirewalledCluster(t, 3)
+			leader, followers := leaderOf(t, peers)
+			leader.propose(registry.CreateTopic{Topic: "before"})
+			for _, follower := range followers {
+				if err := follower.DisableRaftTimeouts(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			inject(leader, followers, firewalls)
+
+			followers[0].propose(registry.CreateTopic{Topic: "during"})
+			leaderOf(t, followers)
+			if topics, _ := followers[1].topics(); !slices.Equal(topics, []string{"before", "during"}) {
+				t.Errorf("topics = %v", topics)
+			}
+		})
+	}
+}
+
+func TestFollowerThatCannotDialLeaderIsUnavailableAndStartsNoElection(t *testing.T) {
+	t.Parallel()
+	peers, firewalls := startFirewalledCluster(t, 3)
+	leader, followers := leaderOf(t, peers)
+	cut, term := followers[0], leader.RaftInfo().Term
+	firewalls[leader.cfg.Name].block(cut)
+
+	// The context has no deadline, so the read returns only if it fails fast.
+	testutil.Eventually(t, func() error {
+		if cut.UnavailableFor() < cut.FailFastAfter() {
+			return errors.New("the peer still waits for its leader")
+		}
+		return nil
+	})
+	if _, err := cut.Await(t.Context(), cluster.Linearizable); !errors.Is(err, cluster.ErrNoQuorum) {
+		t.Errorf("Await() = %v, want ErrNoQuorum", err)
+	}
+	if err := cut.Serving(); !errors.Is(err, cluster.ErrNoQuorum) || !cut.HasLeader() {
+		t.Errorf("Serving() = %v with leader %q, want ErrNoQuorum despite a leader", err, cut.Leader())
+	}
+	if now := leader.RaftInfo().Term; now != term {
+		t.Errorf("the term went from %d to %d", term, now)
+	}
+
+	// The peer responds to the leader, but nothing may depend on it.
+	_, err := leader.TransferLeadership(asked(t), cluster.TransferHow{To: cut.cfg.Name})
+	if !errors.Is(err, cluster.ErrPeerDown) {
+		t.Errorf("TransferLeadership() = %v, want ErrPeerDown", err)
+	}
+	_, err = leader.RemovePeer(asked(t), followers[1].cfg.Name, cluster.RemoveHow{})
+	if !errors.Is(err, cluster.ErrWouldLoseQuorum) {
+		t.Errorf("RemovePeer() = %v, want ErrWouldLoseQuorum", err)
+	}
+
+	firewalls[leader.cfg.Name].block()
+	testutil.Eventually(t, cut.Serving)
+}

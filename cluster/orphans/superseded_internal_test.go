@@ -1,0 +1,169 @@
+package orphans
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// fixture is a real registry in which every nsqd has a session with one topic at lostPeer.
+type fixture struct {
+	superseded
+	t          *testing.T
+	state      *store.State
+	index      uint64
+	withdrawal Withdrawal
+	closed     int
+}
+
+func sessionAt(peer registry.NodeID) registry.SessionID {
+	return registry.SessionID{Node: peer, Epoch: 1, Seq: 1}
+}
+
+func nsqd(i int) registry.ProducerInfo {
+	return registry.ProducerInfo{BroadcastAddress: fmt.Sprintf("nsqd%04d", i), TCPPort: 4150}
+}
+
+func newFixture(t *testing.T, nsqds int) *fixture {
+	t.Helper()
+	state, err := store.CreateState(t.TempDir() + "/state.db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = state.Close() })
+	f := &fixture{t: t, state: state}
+	f.suspects = map[registry.NodeID]*suspect{}
+	f.duty = Duty{
+		Term: 1, Log: slog.New(slog.DiscardHandler), View: state.View, End: f.end,
+		LastWithdrawal: func(registry.ProducerID) Withdrawal { return f.withdrawal },
+	}
+	f.commit(lostPeer, func(c *store.Change) {
+		for i := range nsqds {
+			c.OpenSession(sessionAt(lostPeer), nsqd(i))
+			c.Register(sessionAt(lostPeer), nsqd(i).ID(), "orders", "")
+		}
+	})
+	return f
+}
+
+func (f *fixture) commit(origin registry.NodeID, change func(*store.Change)) {
+	f.t.Helper()
+	f.index++
+	err := f.state.Update(func(c *store.Change) error {
+		c.Entry(f.index, 1, origin, 0)
+		change(c)
+		c.SetOrigin(origin, 1, f.index, nil)
+		return nil
+	})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) end(_ context.Context, commands []registry.Command) bool {
+	f.commit(goodPeer, func(c *store.Change) {
+		for _, command := range commands {
+			end, _ := command.(registry.EndOrphan)
+			if end.Session.Node != lostPeer {
+				f.t.Errorf("closed %v", end.Session)
+			}
+			c.CloseSession(end.Session, end.Producer)
+		}
+	})
+	f.closed += len(commands)
+	return true
+}
+
+// These describe an nsqd's session at goodPeer. A new session takes over the names of the others.
+func absent(*store.Change, int)        {}
+func sameNames(c *store.Change, i int) { c.OpenSession(sessionAt(goodPeer), nsqd(i)) }
+
+func fewerNames(c *store.Change, i int) {
+	sameNames(c, i)
+	c.Unregister(sessionAt(goodPeer), nsqd(i).ID(), "orders", "")
+}
+
+func suspended(c *store.Change, i int) {
+	sameNames(c, i)
+	c.SuspendSession(sessionAt(goodPeer), nsqd(i).ID())
+}
+
+var (
+	down        = Peer{}
+	serving     = Peer{Alive: true, Epoch: 1}
+	restarted   = Peer{Alive: true, Epoch: 2}
+	unavailable = Peer{Alive: true, Epoch: 1, Unavailable: true}
+)
+
+func TestOrphanIsClosedEarlyOnlyWithEvidence(t *testing.T) {
+	after, before := time.Now().Add(time.Hour), time.Now().Add(-2*lookback)
+	for name, tt := range map[string]struct {
+		lost, good Peer
+		session    func(*store.Change, int)
+		withdrawal Withdrawal
+		want       int
+	}{
+		"redundant, peer is down":         {down, serving, sameNames, Withdrawal{}, 1},
+		"redundant, peer has restarted":   {restarted, serving, sameNames, Withdrawal{}, 1},
+		"redundant, peer cannot serve":    {unavailable, serving, sameNames, Withdrawal{}, 1},
+		"nsqd has unregistered the name":  {down, serving, fewerNames, Withdrawal{At: after}, 1},
+		"nsqd has disconnected":           {down, serving, absent, Withdrawal{At: after, Closed: true}, 1},
+		"peer serves":                     {serving, serving, sameNames, Withdrawal{At: after, Closed: true}, 0},
+		"only peer of the nsqd":           {down, serving, absent, Withdrawal{At: after}, 0},
+		"only peer that knows the name":   {down, serving, fewerNames, Withdrawal{}, 0},
+		"nsqd had moved to the lost peer": {down, serving, absent, Withdrawal{At: before, Closed: true}, 0},
+		"other session is silent":         {down, serving, suspended, Withdrawal{}, 0},
+		"both peers have restarted":       {restarted, restarted, sameNames, Withdrawal{At: after}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 1)
+			f.withdrawal = tt.withdrawal
+			f.commit(goodPeer, func(c *store.Change) { tt.session(c, 0) })
+			for check, want := range []int{0, tt.want, tt.want} {
+				f.check(t.Context(), map[registry.NodeID]Peer{lostPeer: tt.lost, goodPeer: tt.good})
+				if f.closed != want {
+					t.Fatalf("%d sessions closed after check %d, want %d", f.closed, check, want)
+				}
+			}
+		})
+	}
+}
+
+func TestRedundantOrphanStaysWhileEvidenceIsDoubtful(t *testing.T) {
+	for name, between := range map[string]func(*fixture){
+		"the peer still commits":          func(f *fixture) { f.commit(lostPeer, func(*store.Change) {}) },
+		"the state is from an older term": func(f *fixture) { f.duty.Term = 2 },
+	} {
+		f := newFixture(t, 1)
+		f.commit(goodPeer, func(c *store.Change) { sameNames(c, 0) })
+		for range 3 {
+			between(f)
+			f.check(t.Context(), map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving})
+		}
+		if f.closed > 0 {
+			t.Errorf("closed a session although %s", name)
+		}
+	}
+}
+
+func TestOrphansThatStayDoNotStarveOthers(t *testing.T) {
+	f := newFixture(t, 3*maxComparisons)
+	f.commit(goodPeer, func(c *store.Change) {
+		for i := range maxComparisons {
+			fewerNames(c, i)
+			sameNames(c, maxComparisons+i)
+			sameNames(c, 2*maxComparisons+i)
+		}
+	})
+	for check, want := range []int{0, 0, maxComparisons, 2 * maxComparisons, 2 * maxComparisons} {
+		f.check(t.Context(), map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving})
+		if f.closed != want {
+			t.Fatalf("%d sessions closed after check %d, want %d", f.closed, check, want)
+		}
+	}
+}
