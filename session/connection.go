@@ -15,6 +15,7 @@ type Connection struct {
 	s       *session
 	info    registry.ProducerInfo
 	address netip.Addr // of info.RemoteAddress
+	opened  time.Duration
 
 	// Guarded by Manager.mu.
 	ended     bool
@@ -24,6 +25,16 @@ type Connection struct {
 	pinged    bool   // nsqd declares what it has before it sends the first PING: a topic that follows is new
 	created   string // the latest such topic, "" for none
 	createdAt time.Duration
+	evicted   bool // The socket is closed, but the names stay declared: see Evict.
+	startup
+}
+
+// startup tracks the initial registration of a connection.
+type startup struct {
+	registers    int  // This many REGISTERs have arrived.
+	misses       int  // This many of them needed a commit of their own.
+	fetched      bool // nsqd's list of names has been requested.
+	unregistered bool // An UNREGISTER has arrived.
 }
 
 // Register declares a topic, and a channel of it unless that is "". It returns nil
@@ -31,33 +42,63 @@ type Connection struct {
 func (c *Connection) Register(topic, channel string) error {
 	m, s, name := c.s.m, c.s, registry.Name{Topic: topic, Channel: channel}
 	m.mu.Lock()
+	err := c.declareLocked(name)
+	starting, shortcut := c.startingLocked(), c.mayShortcutLocked()
+	m.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	// The order matters. This session proposes no removal of the name now that it is declared, and
+	// if shortcut is true, the state that holds reads includes all its earlier removals.
+	starting = starting && m.availability.Serving() == nil
+	held := starting && s.holds(name)
+
+	m.mu.Lock()
+	if held && shortcut {
+		s.verifyLaterLocked(name)
+		m.mu.Unlock()
+		return nil
+	}
+	if starting && !held {
+		c.countMissLocked()
+	}
+	r := s.changeLocked(name, registry.Name{Topic: topic}) // the topic stays if the channel is withdrawn
+	m.mu.Unlock()
+	return c.wait(r, name)
+}
+
+// declareLocked adds a name to the connection. An error is the response to the REGISTER.
+func (c *Connection) declareLocked(name registry.Name) error {
+	m, s := c.s.m, c.s
 	c.heardLocked()
-	missing, limits := c.declared.missing(name), m.cfg.Limits
-	switch {
-	case c.ended:
-		m.mu.Unlock()
+	if c.ended {
 		return ErrUnavailable
-	case missing > 0 && (c.declared.names+missing > limits.Registrations || m.from[c.address]+missing > limits.FromAddress ||
-		m.declared+missing > 2*limits.InAll): // twice, since old connections may be half open
-		m.mu.Unlock()
+	}
+	c.registers++
+	c.matchPredictionLocked(name)
+	missing := c.declared.missing(name)
+	if missing > 0 && c.exceedsLimitsLocked(missing) {
 		return ErrLimit
 	}
-	if c.pinged && !c.declared.has(registry.Name{Topic: topic}) {
-		c.created, c.createdAt = topic, m.now()
+	if c.pinged && !c.declared.has(registry.Name{Topic: name.Topic}) {
+		c.created, c.createdAt = name.Topic, m.now()
 	}
-	returning := c.returnsLocked(name)
 	c.declared.add(name)
 	c.countLocked(missing)
 	s.lastDeclared = m.now()
 	if s.tooManyLocked() {
 		s.reopen = true // then all that is declared is registered
 		s.changeLocked()
-		m.mu.Unlock()
 		return ErrUnavailable
 	}
-	r := s.changeLocked(append(returning, name, registry.Name{Topic: topic})...) // the topic stays if the channel is withdrawn
-	m.mu.Unlock()
-	return c.wait(r, name)
+	return nil
+}
+
+// exceedsLimitsLocked reports whether the connection may not declare this many more names.
+func (c *Connection) exceedsLimitsLocked(more int) bool {
+	m, limits := c.s.m, c.s.m.cfg.Limits
+	return c.declared.names+more > limits.Registrations || m.from[c.address]+more > limits.FromAddress ||
+		m.declared+more > 2*limits.InAll // twice, since old connections may be half open
 }
 
 // Unregister withdraws a channel, or a topic with all its channels if channel is
@@ -71,8 +112,10 @@ func (c *Connection) Unregister(topic, channel string) error {
 		m.mu.Unlock()
 		return ErrUnavailable
 	}
+	c.unregistered = true
+	s.endEvictedLocked()
 	before := c.declared.names
-	gone := append(c.declared.remove(name), s.expected.remove(name)...)
+	gone := append(c.declared.remove(name), s.predicted.names.remove(name)...)
 	c.countLocked(c.declared.names - before)
 	if s.tooManyLocked() {
 		s.swept = false // the next sweep takes it out of the registry
@@ -89,7 +132,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 
 func (c *Connection) wait(r *changeSet, name registry.Name) error {
 	m := c.s.m
-	if !m.wait(r, mostDeclaring) {
+	if !m.wait(r, registerTimeout, mostDeclaring) {
 		return ErrUnavailable
 	}
 	return r.refused[name]
@@ -118,10 +161,10 @@ func (c *Connection) Ping() {
 
 // sweepLocked removes what the registry holds and nsqd has not declared.
 func (s *session) sweepLocked() {
-	s.expectLocked(declared{})
+	s.predictLocked(declared{})
 	s.swept = true
 	s.changeLocked()
-	s.next.sweep = true
+	s.next.sweep, s.next.needsBarrier = true, true
 }
 
 // heardLocked notes that nsqd is alive: every command shows it.
@@ -137,12 +180,17 @@ func (c *Connection) heardLocked() {
 // Close ends the connection. The session ends with its last connection. Close does
 // not wait for that. After Manager.Close it does nothing.
 func (c *Connection) Close() {
-	m, s := c.s.m, c.s
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if c.ended {
-		return
+	c.s.m.mu.Lock()
+	defer c.s.m.mu.Unlock()
+	if !c.ended && !c.evicted {
+		c.s.endEvictedLocked()
+		c.endLocked()
 	}
+}
+
+// endLocked removes the connection from its session.
+func (c *Connection) endLocked() {
+	m, s := c.s.m, c.s
 	c.ended = true
 	c.countLocked(-c.declared.names)
 	s.connections = slices.DeleteFunc(s.connections, func(other *Connection) bool { return other == c })
@@ -154,63 +202,4 @@ func (c *Connection) Close() {
 	s.rememberLocked(c)
 	s.changeLocked()
 	m.log.Info("nsqd disconnected from this peer", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
-}
-
-// declared is what one connection has registered. A declared channel's topic is
-// declared too.
-type declared struct {
-	topics map[string][]string // channels by topic, sorted
-	names  int                 // topics and channels
-}
-
-func (d *declared) has(name registry.Name) bool {
-	channels, found := d.topics[name.Topic]
-	if found && name.Channel != "" {
-		_, found = slices.BinarySearch(channels, name.Channel)
-	}
-	return found
-}
-
-// missing returns how many names add would add.
-func (d *declared) missing(name registry.Name) (n int) {
-	if !d.has(registry.Name{Topic: name.Topic}) {
-		n++
-	}
-	if name.Channel != "" && !d.has(name) {
-		n++
-	}
-	return n
-}
-
-func (d *declared) add(name registry.Name) {
-	d.names += d.missing(name)
-	if d.topics == nil {
-		d.topics = make(map[string][]string)
-	}
-	channels := d.topics[name.Topic]
-	if i, found := slices.BinarySearch(channels, name.Channel); name.Channel != "" && !found {
-		channels = slices.Insert(channels, i, name.Channel)
-	}
-	d.topics[name.Topic] = channels
-}
-
-// remove withdraws a channel, or a topic with its channels. It returns the name
-// and all others that went with it.
-func (d *declared) remove(name registry.Name) []registry.Name {
-	gone := []registry.Name{name}
-	channels := d.topics[name.Topic]
-	switch {
-	case !d.has(name):
-	case name.Channel == "":
-		for _, channel := range channels {
-			gone = append(gone, registry.Name{Topic: name.Topic, Channel: channel})
-		}
-		delete(d.topics, name.Topic)
-		d.names -= len(gone)
-	default:
-		i, _ := slices.BinarySearch(channels, name.Channel)
-		d.topics[name.Topic] = slices.Delete(channels, i, i+1)
-		d.names--
-	}
-	return gone
 }

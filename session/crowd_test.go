@@ -29,17 +29,18 @@ func TestACrowdDoesNotWaitTogether(t *testing.T) {
 			synctest.Wait() // the clock stands still
 		}
 		all.Wait()
-		if took[0] != 800*time.Millisecond || took[waiting-1] == 0 || took[waiting] != 0 || !slices.IsSortedFunc(took, func(a, b time.Duration) int { return int(b - a) }) {
+		descending := slices.IsSortedFunc(took, func(a, b time.Duration) int { return int(b - a) })
+		if took[0] != 200*time.Millisecond || took[waiting-1] == 0 || took[waiting] != 0 || !descending {
 			t.Errorf("the first waited %v, the last %v and %v", took[0], took[waiting-1], took[waiting])
 		}
 		due := map[time.Duration]int{}
 		for _, d := range took {
-			due[d.Truncate(100*time.Millisecond)]++
+			due[d.Truncate(25*time.Millisecond)]++
 		}
 		delete(due, 0) // these came one after another
 		for at, n := range due {
 			if n > waiting/5 {
-				t.Errorf("%d answers are due within 100 ms after %v", n, at)
+				t.Errorf("%d answers are due within 25 ms after %v", n, at)
 			}
 		}
 		f.be(func() { f.slow = false })

@@ -13,7 +13,8 @@
 //
 // Invariants:
 //   - A nil answer to Register or Unregister means that a quorum has committed
-//     the change, or that the registry needed none.
+//     the change, or that the registry needed none. shortcut.go says how recent
+//     that knowledge is during an nsqd's initial registration.
 //   - A session has one proposal in flight, and learns its outcome before it makes
 //     the next. Its changes therefore enter the log in order.
 //   - A change that was not committed in time stays declared. reconcile proposes it as
@@ -87,11 +88,16 @@ type Config struct {
 	Limits          Limits
 	Cluster         Cluster
 	Logger          *slog.Logger
+	// NSQDs, if set, lists the names of a connecting nsqd so that they can be committed in bulk.
+	NSQDs nameLister
 }
 
 const (
-	// answerWithin is how long an nsqd waits for a commit. It gives up after 1 s.
-	answerWithin = 800 * time.Millisecond
+	// registerTimeout is how long REGISTER and UNREGISTER wait for their commit. nsqd gives up after 1 s.
+	registerTimeout = 800 * time.Millisecond
+	// identifyTimeout is short because the response to IDENTIFY promises no commit, and nsqd connects
+	// to its peers one after the other.
+	identifyTimeout = 200 * time.Millisecond
 	// How many may wait at once: when many start together, all answers must be on their way
 	// by then. To know that IDENTIFY is committed matters least.
 	mostOpening, mostDeclaring = 100, 500
@@ -99,9 +105,10 @@ const (
 
 // Manager has the sessions of this peer. Any goroutine may call its methods.
 type Manager struct {
-	cfg   Config
-	log   *slog.Logger
-	began time.Time
+	cfg          Config
+	log          *slog.Logger
+	began        time.Time
+	availability availability
 
 	ctx       context.Context // ends when the peer stops
 	cancel    context.CancelFunc
@@ -119,6 +126,7 @@ type Manager struct {
 
 	departed   map[registry.ProducerID]departed
 	remembered int // names, over all departed
+	fetches    int // calls of Config.NSQDs in flight
 
 	asks      map[ask]bool
 	asksSince time.Duration // when all before were forgotten
@@ -132,7 +140,7 @@ const mostReopening = 16
 func NewManager(cfg Config) *Manager {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Manager{
-		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel,
+		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel, availability: availabilityOf(cfg.Cluster),
 		reopening: make(chan struct{}, mostReopening), sessions: make(map[registry.ProducerID]*session),
 		asks: make(map[ask]bool), departed: make(map[registry.ProducerID]departed), from: make(map[netip.Addr]int), created: rate.ForAddresses(newNamesPerSecond, cfg.Limits.NewNames),
 	}
@@ -167,8 +175,8 @@ func (m *Manager) Close() {
 }
 
 // Open begins a connection of an nsqd that has identified itself. It returns when
-// the session is committed, or after answerWithin, or at once if there is no
-// leader. The connection is good in each case. The only error is ErrStopped.
+// the session is committed, or after identifyTimeout, or at once if this peer cannot
+// serve. The connection is good in each case. The only error is ErrStopped.
 func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 	m.mu.Lock()
 	if m.ctx.Err() != nil {
@@ -181,30 +189,31 @@ func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 		s = &session{m: m, producer: info.ID(), waiting: map[registry.Name]bool{}}
 		m.sessions[s.producer] = s
 	}
-	c := &Connection{s: s, info: info, heard: now}
+	c := &Connection{s: s, info: info, opened: now, heard: now}
 	if remote, err := netip.ParseAddrPort(info.RemoteAddress); err == nil {
 		c.address = remote.Addr().Unmap()
 	}
 	s.connections = append(s.connections, c)
 	s.reopen, s.lastDeclared, s.swept, s.silent = true, now, false, false
-	s.expectLocked(m.recallLocked(info))
+	s.predictLocked(m.recallLocked(info))
 	r := s.changeLocked()
 	m.mu.Unlock()
 	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(s.producer), "hostname", logring.Clip(info.Hostname),
 		"version", logring.Clip(info.Version), "remote", info.RemoteAddress)
-	m.wait(r, mostOpening)
+	m.wait(r, identifyTimeout, mostOpening)
 	return c, nil
 }
 
-// wait reports whether r was done in time. The more wait, the less each does, and beside most
-// others none. Nor does it without a leader.
-func (m *Manager) wait(r *changeSet, most int64) bool {
-	if !m.cfg.Cluster.HasLeader() {
+// wait reports whether r was done in time. The timeout shrinks with the number of other waiters, to
+// zero if there are most. A peer that cannot serve does not wait: nsqd talks to all its peers in one
+// loop, so it would delay the registration with the others.
+func (m *Manager) wait(r *changeSet, timeout time.Duration, most int64) bool {
+	if m.availability.Serving() != nil {
 		return false
 	}
 	others := m.waiting.Add(1) - 1
 	defer m.waiting.Add(-1)
-	late := time.NewTimer(answerWithin * time.Duration(max(0, most-others)) / time.Duration(most))
+	late := time.NewTimer(timeout * time.Duration(max(0, most-others)) / time.Duration(most))
 	defer late.Stop()
 	select {
 	case <-r.done:

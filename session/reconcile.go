@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -42,8 +41,12 @@ type session struct {
 	next    *changeSet             // that it does after that, nil if none
 	waiting map[registry.Name]bool // declared names that there was no room for
 
-	expected declared // what nsqd had declared when it left
-	returned bool     // it has declared one of these: all count as declared
+	predicted prediction
+
+	// shortcutUntil is when the latest barrier becomes too old for the shortcut. It is 0 if the session
+	// has proposed anything but Register since, because the local state may not show that yet.
+	shortcutUntil time.Duration
+	unverified    []registry.Name // These names have taken the shortcut and await the trailing barrier.
 
 	shares   *cluster.SharedAddress // two nsqds announce the address, nil if not
 	sharedAt time.Duration          // when that was last seen
@@ -51,11 +54,12 @@ type session struct {
 
 // changeSet is a group of changes that are compared with the registry together.
 type changeSet struct {
-	names     map[registry.Name]bool // whose declaration has changed
-	withdrawn map[registry.Name]bool // of these, by an UNREGISTER
-	sweep     bool                   // compare what the registry holds, too
-	since     time.Duration
-	done      chan struct{}
+	names        map[registry.Name]bool // whose declaration has changed
+	withdrawn    map[registry.Name]bool // of these, by an UNREGISTER
+	sweep        bool                   // compare what the registry holds, too
+	needsBarrier bool                   // compare only after a read barrier
+	since        time.Duration
+	done         chan struct{}
 
 	created map[registry.Name]bool // new names that were counted for who declared them
 
@@ -95,7 +99,7 @@ func (s *session) pendingLocked() (names int, waited time.Duration) {
 			names, waited = names+len(r.names), s.m.now()-r.since
 		}
 	}
-	return names + len(s.waiting), waited
+	return names + len(s.waiting) + len(s.unverified), waited
 }
 
 // heardLocked returns when the last command came on any connection.
@@ -118,6 +122,7 @@ func (s *session) reconcileAll() {
 		if s.now != nil {
 			m.changed -= len(s.now.names)
 		}
+		s.queueBulkLocked()
 		r := s.next
 		s.now, s.next, s.working = r, nil, r != nil
 		if r == nil && len(s.connections) == 0 {
@@ -148,7 +153,7 @@ func (s *session) reconcileAll() {
 func (s *session) reconcile(ctx context.Context, r *changeSet) error {
 	m := s.m
 	names := maps.Clone(r.names)
-	lags, mayLag, reopened := true, !r.sweep, false
+	lags, mayLag, reopened := true, !r.needsBarrier, false
 	for {
 		// What is proposed without a leader would be outdated when there is one.
 		if lags && !mayLag || !m.cfg.Cluster.HasLeader() {
@@ -212,7 +217,7 @@ func (s *session) reconcile(ctx context.Context, r *changeSet) error {
 				defer func() { <-m.reopening }()
 				reopened = true
 			}
-			if err := s.adoptRest(); err != nil {
+			if err := s.predictFromPeers(); err != nil {
 				return err
 			}
 			s.addDeclared(names)
@@ -231,8 +236,14 @@ func (s *session) barrier(ctx context.Context) (needed bool, err error) {
 			return false, nil
 		}
 		attempt, cancel := context.WithTimeout(ctx, barrierWithin)
+		began := s.m.now()
 		_, err = s.m.cfg.Cluster.ReadBarrier(attempt)
 		cancel()
+		if err == nil {
+			s.m.mu.Lock()
+			s.shortcutUntil = began + shortcutWindow
+			s.m.mu.Unlock()
+		}
 		if err == nil || ctx.Err() != nil {
 			return true, err
 		}
@@ -271,6 +282,9 @@ func (s *session) presence() (commands []registry.Command, connected bool) {
 		commands = append(commands, registry.ResumeSession{Session: s.id, Producer: s.producer})
 	}
 	s.suspended, s.reannounce = s.silent, false
+	if len(commands) > 0 {
+		s.shortcutUntil = 0
+	}
 	return commands, true
 }
 
@@ -296,11 +310,6 @@ func (s *session) withdrawals(id registry.SessionID) (commands []registry.Comman
 func (s *session) addDeclared(names map[registry.Name]bool) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	if s.returned {
-		for name := range s.expected.all {
-			names[name] = true
-		}
-	}
 	for _, c := range slices.Clone(s.connections) {
 		for topic, channels := range c.declared.topics {
 			names[registry.Name{Topic: topic}] = true
@@ -327,9 +336,7 @@ func (s *session) compare(r *changeSet, names map[registry.Name]bool) (commands 
 				held[name] = true
 			}
 		}
-		sorted := slices.SortedFunc(maps.Keys(held), func(a, b registry.Name) int { // a topic before its channels
-			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
-		})
+		sorted := slices.SortedFunc(maps.Keys(held), compareNames)
 		room, topic := m.cfg.Limits.Room(v), standing{}
 		for _, name := range sorted {
 			n := standing{Name: name, held: held[name], exists: held[name] || v.Exists(name.Topic, name.Channel)}
@@ -356,9 +363,12 @@ func (s *session) compare(r *changeSet, names map[registry.Name]bool) (commands 
 	defer m.mu.Unlock()
 	for i, n := range all {
 		n.declared, n.withdrawn = s.declaresLocked(n.Name), r.withdrawn[n.Name] || r.sweep && s.swept
-		n.declared = n.declared || s.returned && n.exists && s.expected.has(n.Name) // unless it was deleted meanwhile
+		n.declared = n.declared || s.predicted.covers(n.Name, n.exists)
 		if !n.exists && n.refusal == nil && n.declared && !s.mayCreateLocked(r, n.Name) {
 			n.refusal = errFull
+		}
+		if n.withdrawn && !n.declared {
+			s.shortcutUntil = 0
 		}
 		delete(s.waiting, n.Name)
 		all[i] = n
@@ -376,7 +386,7 @@ func (s *session) compare(r *changeSet, names map[registry.Name]bool) (commands 
 func (s *session) mayCreateLocked(r *changeSet, name registry.Name) bool {
 	now := time.Now()
 	r.created[name] = r.created[name] || slices.ContainsFunc(s.connections, func(c *Connection) bool {
-		return c.declared.has(name) && s.m.created.Try(c.address, now)
+		return (c.declared.has(name) || c == s.predicted.fetchedBy) && s.m.created.Try(c.address, now)
 	})
 	return r.created[name]
 }

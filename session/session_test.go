@@ -125,7 +125,7 @@ func TestUnavailableThenCommitted(t *testing.T) {
 				f.set(leader, false)
 				m := newManager(t, f, session.Limits{})
 				var s conn
-				check(t, "open", func() error { s = openSession(t, m, "h"); return nil }, nil, wait)
+				check(t, "open", func() error { s = openSession(t, m, "h"); return nil }, nil, wait/4)
 				check(t, "register", func() error { return s.Register("t", "c") }, session.ErrUnavailable, wait)
 				check(t, "another", func() error { return s.Register("u", "") }, session.ErrUnavailable, wait)
 				check(t, "unregister", func() error { return s.Unregister("v", "") }, session.ErrUnavailable, wait)

@@ -87,6 +87,9 @@ func (m *Manager) check(now time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, s := range all {
+		if len(s.connections) > 0 {
+			s.expireEvictedLocked(now)
+		}
 		if len(s.connections) == 0 {
 			continue
 		}
@@ -95,7 +98,7 @@ func (m *Manager) check(now time.Duration) {
 			s.changeLocked()
 			m.log.Info("nsqd is silent: lookups leave it out until it returns", "producer", logring.Clip(s.producer), "silent", silence)
 		}
-		if s.returned && now-s.lastDeclared >= declaredAfter {
+		if s.predicted.active && now-s.lastDeclared >= quietPeriod {
 			s.sweepLocked()
 		}
 		retries := 1 + mostRetries/waiting

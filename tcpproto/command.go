@@ -35,6 +35,9 @@ func (c *conn) command() error {
 	case "PING":
 		if c.session != nil {
 			c.session.Ping()
+			if e, ok := c.session.(evicter); ok && e.Evict() {
+				return errEnd
+			}
 		} else {
 			c.identifyBy = c.greeted.Add(c.s.limits.IdentifyPing)
 		}

@@ -28,7 +28,14 @@ type Session interface {
 	Close()
 }
 
-var _ Session = (*session.Connection)(nil)
+// evicter is a Session that can send its nsqd away. If Evict returns true after a PING, the connection
+// is closed without a response.
+type evicter interface{ Evict() bool }
+
+var (
+	_ Session = (*session.Connection)(nil)
+	_ evicter = (*session.Connection)(nil)
+)
 
 // Config is what a Server needs.
 type Config struct {

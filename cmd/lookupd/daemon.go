@@ -122,7 +122,7 @@ func (d *daemon) start() (err error) {
 	}
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.o.node.InactiveTimeout,
-		Cluster: d.node, Logger: d.log.Logger,
+		Cluster: d.node, Logger: d.log.Logger, NSQDs: nameLister{},
 		Limits: session.LimitsFor(d.o.maxRegistrations),
 	})
 	sessions.Start()

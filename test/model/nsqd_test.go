@@ -15,8 +15,9 @@ type simNsqd struct {
 	w    *simWorld
 	info registry.ProducerInfo
 	// Guarded by the world's lock.
-	alive bool
-	all   []*simConn
+	alive  bool
+	all    []*simConn
+	listed []store.Name // what its HTTP port returns
 }
 
 func newNsqd(w *simWorld, i int) *simNsqd {
@@ -47,6 +48,9 @@ type simConn struct {
 	last      time.Time // the latest IDENTIFY or REGISTER
 	declared  map[store.Name]*declaration
 	dropped   map[store.Name]uint64 // when it was withdrawn
+	listed    []store.Name          // what its peer has fetched over HTTP
+	registers int
+	started   bool // it has sent a PING or an UNREGISTER
 }
 
 func (c *simConn) String() string {
@@ -140,7 +144,7 @@ func (c *simConn) ping(s *session.Connection) {
 	}
 	now, h := time.Now(), c.holder()
 	w.noteGapLocked(h)
-	c.heard = now
+	c.heard, c.started = now, true
 	if _, declared := w.heardLocked(h); now.Sub(declared) >= 5*time.Second {
 		w.releaseLocked(h)
 		if w.wellLocked(c.peer.simPeer) > simSettle && now.Sub(w.opened[h]) > simSettle && w.swept[h].IsZero() {
@@ -167,20 +171,27 @@ func (c *simConn) register(name store.Name) {
 	c.tell(func(s *session.Connection) {
 		c.say("REGISTER", name, func() {
 			c.last = time.Now()
+			c.registers++
+			c.w.after(simQuietPeriod, c.allowSweepLocked)
 			if time.Since(c.w.swept[c.holder()]) < time.Second {
 				delete(c.w.swept, c.holder()) // this may have kept the sweep from its end
 			}
 			c.declared[store.Name{Topic: name.Topic}] = &declaration{}
 			c.declared[name] = &declaration{}
 		})
-		c.answered(s.Register(name.Topic, name.Channel))
+		sent := time.Now()
+		err := s.Register(name.Topic, name.Channel)
+		if err == nil {
+			c.checkAcknowledged(name, sent)
+		}
+		c.answered(err)
 	})
 }
 
 func (c *simConn) unregister(name store.Name) {
 	c.tell(func(s *session.Connection) {
 		c.say("UNREGISTER", name, func() {
-			c.dropped[name] = c.w.turn
+			c.dropped[name], c.started = c.w.turn, true
 			for n := range c.declared {
 				if n == name || name.Channel == "" && n.Topic == name.Topic {
 					delete(c.declared, n)

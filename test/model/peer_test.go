@@ -36,7 +36,7 @@ func (p *simPeer) begin() {
 	s := &simStart{simPeer: p, epoch: p.epoch, wake: make(chan struct{}, 1), seen: w.index}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.manager = session.NewManager(session.Config{
-		Node: p.node, Epoch: p.epoch, InactiveTimeout: simInactive, Cluster: s,
+		Node: p.node, Epoch: p.epoch, InactiveTimeout: simInactive, Cluster: s, NSQDs: s,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	p.runs, p.started, p.heard = s, time.Now(), time.Now()

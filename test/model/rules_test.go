@@ -23,13 +23,14 @@ type rules struct {
 	must map[holder]map[store.Name]bool
 	// returned is when a name was registered because its nsqd had declared it before it left.
 	returned map[holder]map[store.Name]time.Time
+	lastHeld map[heldName]time.Time
 }
 
 func newRules() rules {
 	return rules{
 		connections: map[holder][]*simConn{}, acted: map[holder]time.Time{}, swept: map[holder]time.Time{},
 		opened: map[holder]time.Time{}, gap: map[holder]bool{}, must: map[holder]map[store.Name]bool{},
-		returned: map[holder]map[store.Name]time.Time{},
+		returned: map[holder]map[store.Name]time.Time{}, lastHeld: map[heldName]time.Time{},
 	}
 }
 
@@ -138,9 +139,10 @@ func (w *simWorld) registeredLocked(m registry.Register, b before, by *simPropos
 		if had || w.declaredLocked(h, name) || withdrawnSince {
 			continue
 		}
-		// When nsqd returns, its peer registers all that it had declared before.
+		// When nsqd returns, its peer registers all that it had declared before, or that it lists.
 		returns := slices.ContainsFunc(w.connections[h], func(c *simConn) bool {
-			return c.over && c.declared[name] != nil && slices.ContainsFunc(w.liveLocked(h), func(now *simConn) bool { return now.info == c.info })
+			predicted := c.over && c.declared[name] != nil || slices.Contains(c.listed, name)
+			return predicted && slices.ContainsFunc(w.liveLocked(h), func(now *simConn) bool { return now.info == c.info })
 		})
 		if !returns {
 			w.failLocked("%v did not declare %v", h, name)

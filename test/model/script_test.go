@@ -18,6 +18,8 @@ func (s script) step() {
 	switch dice := s.rng.IntN(100); {
 	case dice < 10:
 		n.connect(p, s.names()...)
+	case dice < 15:
+		s.startLarge(n, p)
 	case dice < 32:
 		s.onConn(func(c *simConn) {
 			for _, name := range s.names() {

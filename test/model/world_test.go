@@ -446,6 +446,7 @@ func (w *simWorld) observeEntryLocked(b fsm.Batch, result fsm.BatchResult, sent 
 		}
 		got := result.Results[i]
 		before := w.beforeLocked(c)
+		w.noteHeldLocked()
 		if want := w.model.Apply(w.index, w.term, c); got.Err() != want {
 			w.failLocked("entry %d, %+v: %v, want %v", w.index, c, got.Err(), want)
 		}

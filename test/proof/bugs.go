@@ -70,7 +70,7 @@ func bugList() []bug {
 		},
 		{
 			number: 3, what: "OK before the commit",
-			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, mostDeclaring) {", New: "if true {\nreturn nil\n}\n$0"}},
+			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {", New: "if true {\nreturn nil\n}\n$0"}},
 			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, none),
 		},
 		{
@@ -158,7 +158,7 @@ func bugList() []bug {
 		},
 		{
 			number: 13, what: "a change that was answered E_UNAVAILABLE forgotten",
-			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, mostDeclaring) {", New: `$0
+			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {", New: `$0
 				m.mu.Lock()
 				c.declared.remove(name)
 				m.mu.Unlock()`}},
@@ -197,12 +197,12 @@ func bugList() []bug {
 		},
 		{
 			number: 19, what: "an nsqd that inherits the topics of another one at its address",
-			edits: []overlay.Edit{{File: "session/returning.go", Old: "d.hostname != info.Hostname", New: "d.declared.names == 0"}},
+			edits: []overlay.Edit{{File: "session/bulk.go", Old: "d.hostname != info.Hostname", New: "d.declared.names == 0"}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 		{
 			number: 20, what: "topics that stay though the nsqd that returned has lost them",
-			edits: []overlay.Edit{{File: "session/watch.go", Old: "s.returned && now-s.lastDeclared >= declaredAfter", New: "s.returned && now-s.lastDeclared >= time.Hour"}},
+			edits: []overlay.Edit{{File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod", New: "now-s.lastDeclared >= time.Hour"}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 	}

@@ -1,7 +1,9 @@
 package session_test
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,4 +147,124 @@ func TestNotReturning(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lister is the HTTP port of all nsqds. Without topics it never responds.
+type lister struct {
+	topics map[string][]string
+	delay  time.Duration
+	calls  atomic.Int64
+}
+
+// listTopics returns a lister of the topics t<from> to t<to-1>, and of others.
+func listTopics(from, to int, others ...string) *lister {
+	l := &lister{topics: map[string][]string{}}
+	for i := from; i < to; i++ {
+		others = append(others, fmt.Sprint("t", i))
+	}
+	for _, topic := range others {
+		l.topics[topic] = nil
+	}
+	return l
+}
+
+func (l *lister) ListNames(ctx context.Context, _ registry.ProducerInfo) (map[string][]string, error) {
+	l.calls.Add(1)
+	time.Sleep(l.delay)
+	if l.topics == nil {
+		<-ctx.Done()
+	}
+	return l.topics, ctx.Err()
+}
+
+func wantHeldCount(t *testing.T, f *fake, c conn, want int) {
+	t.Helper()
+	synctest.Wait()
+	if got := len(f.held(self, c.Producer())); got != want {
+		t.Errorf("%d names are held, want %d", got, want)
+	}
+}
+
+func TestListedNamesAreCommittedInBulkAndSwept(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		limits := session.Limits{FromAddress: 1200, NewNames: 1200} // No name may count twice.
+		m := startManager(t, session.Config{Cluster: f, NSQDs: listTopics(0, 1200), Limits: limits})
+		c := openSession(t, m, "h")
+		registerTopics(t, c, 0, 8)
+		wantHeldCount(t, f, c, 1200)
+		registerTopics(t, c, 8, 1100)
+		if got := f.entries(); got > 14 {
+			t.Errorf("%d log entries", got)
+		}
+		time.Sleep(2500 * time.Millisecond)
+		wantHeldCount(t, f, c, 1100)
+		if _, counted := m.MostDeclared(); counted != 1100 {
+			t.Errorf("%d names count against the address", counted)
+		}
+	})
+}
+
+func TestListedNamesAreChecked(t *testing.T) {
+	for what, test := range map[string]struct {
+		nsqds  *lister
+		limits session.Limits
+		want   int
+	}{
+		"no response":      {&lister{}, session.Limits{}, 8},
+		"another nsqd":     {listTopics(1, 50), session.Limits{}, 8},
+		"invalid name":     {listTopics(0, 50, "a b"), session.Limits{}, 8},
+		"connection limit": {listTopics(0, 50), session.Limits{Registrations: 49}, 8},
+		"address limit":    {listTopics(0, 50), session.Limits{FromAddress: 49}, 8},
+		"rate limit":       {listTopics(0, 50), session.Limits{NewNames: 20}, 20},
+		"topic limit":      {listTopics(0, 50), session.Limits{Topics: 30}, 30},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				test.nsqds.delay = time.Millisecond
+				m := startManager(t, session.Config{Cluster: f, NSQDs: test.nsqds, Limits: test.limits})
+				c := openSession(t, m, "h")
+				registerTopics(t, c, 0, 8)
+				time.Sleep(time.Millisecond)
+				wantHeldCount(t, f, c, test.want)
+			})
+		})
+	}
+}
+
+func TestLateListDoesNotUndoRemovals(t *testing.T) {
+	for _, byNSQD := range []bool{true, false} {
+		run(t, func(t *testing.T, f *fake) {
+			nsqds := listTopics(0, 50)
+			nsqds.delay = time.Second
+			c := openSession(t, startManager(t, session.Config{Cluster: f, NSQDs: nsqds}), "h")
+			registerTopics(t, c, 0, 8)
+			want := 49
+			if byNSQD {
+				check(t, "unregister", func() error { return c.Unregister("t0", "") }, nil, 0)
+				want = 7
+			} else {
+				f.commit(registry.DeleteTopic{Topic: "t0"})
+			}
+			time.Sleep(time.Second)
+			wantHeldCount(t, f, c, want)
+		})
+	}
+}
+
+func TestConcurrentFetchesAreBounded(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		nsqds := &lister{}
+		m := startManager(t, session.Config{Cluster: f, NSQDs: nsqds})
+		var last conn
+		for i := range 17 {
+			last = openSession(t, m, fmt.Sprint("h", i))
+			registerTopics(t, last, 0, 9)
+		}
+		concurrent := nsqds.calls.Load()
+		time.Sleep(3 * time.Second)
+		registerTopics(t, last, 9, 12)
+		if total := nsqds.calls.Load(); concurrent != 16 || total != 17 {
+			t.Errorf("%d concurrent fetches and %d in all, want 16 and 17", concurrent, total)
+		}
+	})
 }

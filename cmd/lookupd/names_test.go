@@ -1,0 +1,22 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+func TestSourceHTTPAddressStaysOnTheClientsHost(t *testing.T) {
+	for _, test := range []struct{ remote, announced, want string }{
+		{"192.0.2.1:5000", "192.0.2.2", "192.0.2.1:4151"},
+		{"192.0.2.1:5000", "127.0.0.1", "192.0.2.1:4151"},
+		{"[2001:db8::1]:5000", "nsqd.example", "[2001:db8::1]:4151"},
+		{"127.0.0.1:5000", "192.0.2.2", "127.0.0.1:4151"},
+		{"127.0.0.1:5000", "127.0.0.2", "127.0.0.2:4151"},
+	} {
+		info := registry.ProducerInfo{RemoteAddress: test.remote, BroadcastAddress: test.announced, HTTPPort: 4151}
+		if got, err := sourceHTTPAddress(info); err != nil || got.String() != test.want {
+			t.Errorf("%+v: got %v, %v", test, got, err)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package nsqapi
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+)
+
+// maxNamesResponse holds the statistics of 50,000 channels.
+const maxNamesResponse = 24 << 20
+
+// namesResponse is the part of nsqd's /stats, or of its refusal, that ListNames reads.
+type namesResponse struct {
+	Topics []struct {
+		Name     string `json:"topic_name"`
+		Channels []struct {
+			Name string `json:"channel_name"`
+		} `json:"channels"`
+	} `json:"topics"`
+	HTTPSPort uint16 `json:"https_port"`
+}
+
+// ListNames returns the channels of each topic of an nsqd. Any client of a peer can cause this call, so
+// it uses no DNS and no proxy, follows no redirect and keeps no connection open.
+func ListNames(ctx context.Context, address netip.AddrPort) (map[string][]string, error) {
+	body, status, err := getNames(ctx, "http", address)
+	if err == nil && status == http.StatusForbidden && body.HTTPSPort != 0 { // nsqd runs with -tls-required.
+		body, status, err = getNames(ctx, "https", netip.AddrPortFrom(address.Addr(), body.HTTPSPort))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if status != http.StatusOK {
+		return nil, StatusError{Status: status}
+	}
+	topics := map[string][]string{}
+	for _, t := range body.Topics {
+		channels := make([]string, len(t.Channels))
+		for i, c := range t.Channels {
+			channels[i] = c.Name
+		}
+		topics[t.Name] = channels
+	}
+	return topics, nil
+}
+
+func getNames(ctx context.Context, scheme string, address netip.AddrPort) (body namesResponse, status int, err error) {
+	target := url.URL{
+		Scheme: scheme, Host: address.String(), Path: "/stats",
+		RawQuery: "format=json&include_clients=false&include_mem=false",
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	if err != nil {
+		return body, 0, err
+	}
+	transport := &http.Transport{
+		DisableKeepAlives: true, DisableCompression: true,
+		// The names are trusted no more than those that arrive over nsqd's plain TCP connection.
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return body, 0, err
+	}
+	defer response.Body.Close()
+	err = json.NewDecoder(http.MaxBytesReader(nil, response.Body, maxNamesResponse)).Decode(&body)
+	if err != nil && response.StatusCode == http.StatusOK {
+		return body, 0, fmt.Errorf("decode /stats: %w", err)
+	}
+	return body, response.StatusCode, nil
+}

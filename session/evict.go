@@ -1,0 +1,65 @@
+package session
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/store"
+)
+
+// An nsqd behind a load balancer has one connection. If its peer is cut off, the other peers expire
+// its session, so the peer evicts the nsqd to let it reach another one. The peer cannot tell whether
+// a quorum exists elsewhere, so eviction must be harmless if nsqd comes straight back: the names of
+// an evicted connection stay declared until nsqd has had time to reconnect.
+const (
+	// maxEvictionDelay is how long a peer is unavailable before it evicts, unless
+	// Config.InactiveTimeout calls for less.
+	maxEvictionDelay = 30 * time.Second
+	// reconnectTimeout covers two of nsqd's attempts to reconnect, which are 15 seconds apart.
+	reconnectTimeout = 35 * time.Second
+)
+
+// Evict reports whether the caller must close the connection instead of responding to a PING. nsqd
+// notices that at once and reconnects for its next command, so no REGISTER is lost or delayed.
+func (c *Connection) Evict() bool {
+	m, s := c.s.m, c.s
+	delay := min(maxEvictionDelay, m.cfg.InactiveTimeout/4)
+	if m.availability.UnavailableFor() < delay || m.now()-c.opened < delay {
+		return false
+	}
+	peers := 0
+	err := m.cfg.Cluster.View(func(v *store.View) error {
+		_, sessions, _ := v.Producer(s.producer)
+		peers = len(sessions)
+		return nil
+	})
+	if err != nil || peers > 1 {
+		return false // An nsqd that is connected to several peers does not depend on this one.
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c.evicted = true
+	m.log.Info("no quorum: closing the connection of an nsqd so that a load balancer can send it to another peer",
+		"producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
+	return true
+}
+
+// expireEvictedLocked ends evicted connections once nsqd has registered again, or has stayed away.
+func (s *session) expireEvictedLocked(now time.Duration) {
+	newest := s.connections[len(s.connections)-1]
+	if newest.evicted && now-newest.heard >= reconnectTimeout || !newest.evicted && now-s.lastDeclared >= quietPeriod {
+		s.endEvictedLocked()
+	}
+}
+
+// endEvictedLocked ends the session's evicted connections.
+func (s *session) endEvictedLocked() {
+	for {
+		i := slices.IndexFunc(s.connections, func(c *Connection) bool { return c.evicted })
+		if i < 0 {
+			return
+		}
+		s.connections[i].endLocked()
+	}
+}
