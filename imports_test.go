@@ -24,6 +24,7 @@ var arrows = map[string][]string{
 	"internal/files":      {},
 	"internal/logring":    {},
 	"internal/nsqapi":     {},
+	"internal/periodic":   {},
 	"internal/rate":       {},
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/v1"},
@@ -46,6 +47,7 @@ var arrows = map[string][]string{
 	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
+		"internal/memo", "internal/periodic",
 		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",
 	},
 }

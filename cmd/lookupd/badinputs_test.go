@@ -120,7 +120,7 @@ func markup(t *testing.T, d *daemon) {
 }
 
 func oddNames(t *testing.T, d *daemon) {
-	base := filepath.Dir(d.o.dataPath)
+	base := filepath.Dir(d.cfg.DataPath)
 	before := paths(t, base)
 	nsqd(t, d, "odd", "odd", "REGISTER .. ..", "REGISTER . .", "REGISTER - -", "REGISTER a#ephemeral")
 	for _, topic := range []string{"..", ".", "-", "a%23ephemeral"} {

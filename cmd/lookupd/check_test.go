@@ -38,8 +38,8 @@ func TestCheckOfAWholePeer(t *testing.T) {
 		"address that does not answer":     {[]string{"-broadcast-address=nowhere.invalid"}, "addresses", "solo does not answer at nowhere.invalid:", httpapi.LevelWarn, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := loopbackOptions(t, t.TempDir()+"/data", test.flags...)
-			d, err := startDaemon(t, o)
+			cfg := loopbackOptions(t, t.TempDir()+"/data", test.flags...)
+			d, err := startDaemon(t, cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -68,7 +68,7 @@ func TestCheckOfAWholePeer(t *testing.T) {
 func getAnyhow(d *daemon, path string) (*http.Response, error) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	scheme := "http"
-	if d.o.httpCertificate.Given() {
+	if d.cfg.HTTPCertificate.Given() {
 		scheme = "https"
 	}
 	return client.Get(scheme + "://" + d.http.Addr().String() + path)

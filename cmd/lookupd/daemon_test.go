@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -24,28 +24,28 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func loopbackOptions(t *testing.T, dataPath string, more ...string) *options {
+func loopbackOptions(t *testing.T, dataPath string, more ...string) *config.Config {
 	t.Helper()
-	o, _, err := parse(append([]string{
+	cfg, err := config.Parse(append([]string{
 		"-data-path", dataPath, "-node-name=solo", "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0",
 		"-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0", "-broadcast-address=127.0.0.1",
 	}, more...), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return o
+	return cfg
 }
 
-func startDaemon(t *testing.T, o *options) (*daemon, error) {
+func startDaemon(t *testing.T, cfg *config.Config) (*daemon, error) {
 	t.Helper()
-	d := newDaemon(o, newJournal(io.Discard, o), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newDaemon(cfg, logging.New(io.Discard, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 	return d, d.start()
 }
 
 func TestDaemonServesAndStops(t *testing.T) {
-	o := loopbackOptions(t, t.TempDir()+"/data", "-stop-timeout=30s")
+	cfg := loopbackOptions(t, t.TempDir()+"/data", "-stop-timeout=30s")
 	for range 2 { // the second start finds what the first left
-		d, err := startDaemon(t, o)
+		d, err := startDaemon(t, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +70,7 @@ func TestDaemonServesAndStops(t *testing.T) {
 		if err := d.stop(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > o.stopTimeout {
+		if took := time.Since(began); took > cfg.StopTimeout {
 			t.Errorf("stop took %s", took)
 		}
 		http.DefaultClient.CloseIdleConnections()
@@ -80,9 +80,9 @@ func TestDaemonServesAndStops(t *testing.T) {
 // TestListeningLines: programs that start nsqlookupd wait for its lines.
 func TestListeningLines(t *testing.T) {
 	for format, want := range map[string]string{"nsq": " INFO: TCP: listening on ADDRESS\n", "json": `"msg":"TCP: listening","address":{"IP":"127.0.0.1"`} {
-		o := loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format)
+		cfg := loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format)
 		var logged syncBuffer
-		d := newDaemon(o, newJournal(&logged, o), func(err error) { t.Errorf("fatal: %v", err) })
+		d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}
@@ -129,11 +129,11 @@ func TestRefusedStarts(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	for flag, set := range map[string]func(*options, string){
-		"tcp-address":    func(o *options, a string) { o.tcp.Address = a },
-		"http-address":   func(o *options, a string) { o.http.Address = a },
-		"peer-address":   func(o *options, a string) { o.node.PeerAddress = a },
-		"gossip-address": func(o *options, a string) { o.node.GossipAddress = a },
+	for flag, set := range map[string]func(*config.Config, string){
+		"tcp-address":    func(cfg *config.Config, a string) { cfg.TCP.Address = a },
+		"http-address":   func(cfg *config.Config, a string) { cfg.HTTP.Address = a },
+		"peer-address":   func(cfg *config.Config, a string) { cfg.Node.PeerAddress = a },
+		"gossip-address": func(cfg *config.Config, a string) { cfg.Node.GossipAddress = a },
 	} {
 		t.Run("C3 port in use: "+flag, func(t *testing.T) {
 			taken, err := net.Listen("tcp", "127.0.0.1:0")
@@ -141,7 +141,7 @@ func TestRefusedStarts(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer taken.Close()
-			refusedUntouched(t, "-"+flag, func(o *options) { set(o, taken.Addr().String()) })
+			refusedUntouched(t, "-"+flag, func(cfg *config.Config) { set(cfg, taken.Addr().String()) })
 		})
 	}
 	t.Run("C3 two listeners on one port", func(t *testing.T) {
@@ -155,12 +155,12 @@ func TestRefusedStarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		refusedUntouched(t, "-http-address", func(o *options) { o.tcp.Address, o.http.Address = address, "0.0.0.0:"+port })
+		refusedUntouched(t, "-http-address", func(cfg *config.Config) { cfg.TCP.Address, cfg.HTTP.Address = address, "0.0.0.0:"+port })
 	})
 	t.Run("C6 bad name", func(t *testing.T) {
-		o := loopbackOptions(t, t.TempDir()+"/data")
-		o.node.Name = "a/b"
-		if _, err := startDaemon(t, o); exitFor(err).code != exitConfig || !strings.Contains(err.Error(), `"a/b"`) {
+		cfg := loopbackOptions(t, t.TempDir()+"/data")
+		cfg.Node.Name = "a/b"
+		if _, err := startDaemon(t, cfg); exitFor(err).code != exitConfig || !strings.Contains(err.Error(), `"a/b"`) {
 			t.Fatalf("exit code %d: %v", exitFor(err).code, err)
 		}
 	})
@@ -223,25 +223,14 @@ func TestDataOfAnotherLayout(t *testing.T) {
 	}
 }
 
-func TestLogLine(t *testing.T) {
-	var out bytes.Buffer
-	log := newLogger(&out, "[lookupd] ", slog.LevelInfo)
-	log.With("component", "raft").WithGroup("g").Warn("odd", "text", "a \"b\"\n", "n", 3, "err", errors.New("x"), "bytes", "\xff")
-	log.Debug("not this")
-	line := regexp.MustCompile(`^\[lookupd\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} WARNING: odd component=raft g\.text="a \\"b\\"\\n" g\.n=3 g\.err=x g\.bytes="\\xff"\n$`)
-	if !line.Match(out.Bytes()) {
-		t.Error(out.String())
-	}
-}
-
 // refusedUntouched starts a peer once as it ought to be, then with a fault, which
 // must be told by its flag and leave the data as it was.
-func refusedUntouched(t *testing.T, flag string, fault func(*options)) {
+func refusedUntouched(t *testing.T, flag string, fault func(*config.Config)) {
 	t.Helper()
-	o := loopbackOptions(t, t.TempDir()+"/data")
+	cfg := loopbackOptions(t, t.TempDir()+"/data")
 	restart := func() {
 		t.Helper()
-		d, err := startDaemon(t, o)
+		d, err := startDaemon(t, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -250,13 +239,13 @@ func refusedUntouched(t *testing.T, flag string, fault func(*options)) {
 		}
 	}
 	restart()
-	before := dataFiles(t, o.dataPath)
-	bad := loopbackOptions(t, o.dataPath)
+	before := dataFiles(t, cfg.DataPath)
+	bad := loopbackOptions(t, cfg.DataPath)
 	fault(bad)
 	if _, err := startDaemon(t, bad); err == nil || !strings.Contains(err.Error(), flag+": ") || !strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("got %v", err)
 	}
-	if after := dataFiles(t, o.dataPath); after != before {
+	if after := dataFiles(t, cfg.DataPath); after != before {
 		t.Error("the data was touched")
 	}
 	restart()
@@ -279,9 +268,9 @@ func TestEvenNumbersOfVotersAreWarnedOf(t *testing.T) {
 	for name, voters := range map[string]int{"C6 2 voters": 2, "C6 4 voters": 4} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			o := loopbackOptions(t, t.TempDir()+"/data")
-			o.node.BootstrapExpect = voters
-			d := newDaemon(o, newJournal(&out, o), func(err error) { t.Errorf("fatal: %v", err) })
+			cfg := loopbackOptions(t, t.TempDir()+"/data")
+			cfg.Node.BootstrapExpect = voters
+			d := newDaemon(cfg, logging.New(&out, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 			if err := d.start(); err != nil {
 				t.Fatal(err)
 			}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -21,12 +22,8 @@ const (
 	exitConfig  = 78 // EX_CONFIG of sysexits.h
 )
 
-var (
-	// errSettings: a setting has a value that lookupd cannot take.
-	errSettings = errors.New("wrong settings")
-	// errFiles: all settings are right, but not the files that they name.
-	errFiles = errors.New("these files are missing or cannot be used")
-)
+// errSettings means that a setting has an invalid value.
+var errSettings = errors.New("wrong settings")
 
 // joinAnew is the way back of a peer whose data cannot be used.
 const joinAnew = "if this peer should be in the cluster, run 'lookupctl reset DIR' (it keeps a copy of the old data), then start lookupd with -join=<other peers>"
@@ -43,9 +40,9 @@ type exitReason struct {
 // the settings is exitFailed. So is all that is not listed: a port that is taken, an address
 // that the host does not have yet, a disk that is full, fails or hangs.
 var exits = []exitReason{
-	{errFiles, exitFailed, ""},    // written late, on a disk that is mounted late, or being replaced
-	{errSettings, exitConfig, ""}, // wrong until somebody changes them
-	{errFewFiles, exitConfig, ""}, // the unit or the shell sets the limit
+	{config.ErrFiles, exitFailed, ""},     // written late, on a disk that is mounted late, or being replaced
+	{errSettings, exitConfig, ""},         // wrong until somebody changes them
+	{config.ErrFileLimit, exitConfig, ""}, // the unit or the shell sets the limit
 	{datadir.ErrBadNodeName, exitConfig, ""},
 	// Until the other process ends: a peer that still stops, lookupctl raft.
 	{datadir.ErrLocked, exitFailed, "stop the other lookupd, or give this one a -data-path of its own"},

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -92,9 +93,9 @@ func TestCertificateOutOfDate(t *testing.T) {
 			if code := run(append(args, "-check-config"), nil, io.Discard, &talk); code != exitConfig || strings.Count(talk.String(), "not valid at this time") != 2 {
 				t.Errorf("-check-config: exit code %d: %s", code, talk.String())
 			}
-			o := loopbackOptions(t, dir+"/data", args...)
+			cfg := loopbackOptions(t, dir+"/data", args...)
 			var logged syncBuffer
-			d := newDaemon(o, newJournal(&logged, o), func(err error) { t.Errorf("fatal: %v", err) })
+			d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 			if err := d.start(); err != nil {
 				t.Fatal(err)
 			}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/metrics"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
@@ -58,7 +59,7 @@ func TestFilesThatCannotBeLoadedAgain(t *testing.T) {
 				return err
 			}
 			defer answer.Body.Close()
-			metrics, err := io.ReadAll(answer.Body)
+			scrape, err := io.ReadAll(answer.Body)
 			if err != nil {
 				return err
 			}
@@ -67,7 +68,7 @@ func TestFilesThatCannotBeLoadedAgain(t *testing.T) {
 				for _, f := range check.Findings {
 					found = found || f.Rule == "files" && f.Level == httpapi.LevelCrit && strings.Contains(f.What, "solo cannot load -"+setting+":") && strings.Contains(f.What, path)
 				}
-				if series := fmt.Sprintf("lookupd_file_errors{setting=%q} %g\n", setting, boolean(bad)); found != bad || !strings.Contains(string(metrics), series) {
+				if series := fmt.Sprintf("lookupd_file_errors{setting=%q} %g\n", setting, metrics.Bool(bad)); found != bad || !strings.Contains(string(scrape), series) {
 					return fmt.Errorf("%s: found %v, want %v and %s in %+v", setting, found, bad, series, check.Findings)
 				}
 			}

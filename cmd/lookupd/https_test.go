@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
@@ -45,9 +46,9 @@ func TestHTTPCertificateIsReadAgain(t *testing.T) {
 	dir := t.TempDir()
 	authority, next := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
 	files := secretstest.WriteServer(t, dir, authority.Issue(t, secretstest.Host("localhost")))
-	o := loopbackOptions(t, dir+"/data", "-http-tls-cert="+files.Certificate, "-http-tls-key="+files.Key)
+	cfg := loopbackOptions(t, dir+"/data", "-http-tls-cert="+files.Certificate, "-http-tls-key="+files.Key)
 	var logged syncBuffer
-	d := newDaemon(o, newJournal(&logged, o), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 	if err := d.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 // NSQ. It takes nsqd's V1 registrations and answers nsqlookupd's HTTP API.
 //
 // This file knows arguments and signals; daemon.go wires the parts together,
-// options.go has the settings, exits.go the exit codes.
+// internal/config has the settings, exits.go the exit codes.
 package main
 
 import (
@@ -23,6 +23,8 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/internal/build"
 	"github.com/lookupd/lookupd/cmd/internal/timezone"
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -44,42 +46,43 @@ const drainWithin = time.Second
 func run(args, environ []string, stdout, terminal io.Writer) int {
 	stderr := logring.NewOutput(terminal)
 	defer stderr.Close(drainWithin)
-	o, fs, err := parse(args, environ)
-	log := newJournal(stderr, o)
-	if !errors.Is(err, flag.ErrHelp) && !o.version && !o.helpAll {
-		for _, message := range slices.Sorted(maps.Keys(o.warnings)) {
-			log.Warn(message, o.warnings[message]...)
+	cfg, err := config.Parse(args, environ)
+	log := logging.New(stderr, cfg)
+	if !errors.Is(err, flag.ErrHelp) && !cfg.Version && !cfg.HelpAll {
+		for _, message := range slices.Sorted(maps.Keys(cfg.Warnings)) {
+			log.Warn(message, cfg.Warnings[message]...)
 		}
 	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		printHelp(stdout, fs, false)
+		cfg.PrintHelp(stdout, false)
 		return exitStopped
 	case err != nil:
 		for _, line := range strings.Split(err.Error(), "\n") {
 			fmt.Fprintf(stderr, "lookupd: %s\n", line)
 		}
 		return exitFor(fmt.Errorf("%w: %w", errSettings, err)).code
-	case o.version:
+	case cfg.Version:
 		fmt.Fprintf(stdout, "lookupd v%s (built w/%s)\n", version, runtime.Version())
 		return exitStopped
-	case o.helpAll:
-		printHelp(stdout, fs, true)
+	case cfg.HelpAll:
+		cfg.PrintHelp(stdout, true)
 		return exitStopped
 	}
-	for _, late := range o.lateFiles {
-		log.Error("starting without a file that cannot be used: whoever needs it is refused until you correct it", "setting", late.Setting, "err", late.Error)
+	for _, late := range cfg.FileErrors {
+		log.Error("starting without a file that cannot be used: whoever needs it is refused until you correct it",
+			"setting", late.Setting, "err", late.Error)
 	}
 	switch {
-	case o.printConfig:
-		if err := o.print(stdout, fs); err != nil {
+	case cfg.PrintConfig:
+		if err := cfg.Print(stdout); err != nil {
 			fmt.Fprintf(stderr, "lookupd: %v\n", err)
 			return exitFailed
 		}
 		return exitStopped
-	case o.checkConfig:
-		err := o.tryPorts()
-		if _, pathErr := os.Stat(o.dataPath + "/."); errors.Is(pathErr, syscall.ENOTDIR) {
+	case cfg.CheckConfig:
+		err := cfg.CheckPorts()
+		if _, pathErr := os.Stat(cfg.DataPath + "/."); errors.Is(pathErr, syscall.ENOTDIR) {
 			err = errors.Join(err, fmt.Errorf("-data-path: %w", pathErr))
 		}
 		if err != nil {
@@ -95,14 +98,14 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 	explain := func(message string, err error) {
 		log.Error(message, "err", err)
 		if next := exitFor(err).next; next != "" {
-			log.Error("next: " + strings.ReplaceAll(next, "DIR", o.dataPath))
+			log.Error("next: " + strings.ReplaceAll(next, "DIR", cfg.DataPath))
 		}
 	}
 	exit := func(code int) { // at once: the disk may hang, and nothing may be written to it any more
 		stderr.Close(drainWithin)
 		os.Exit(code)
 	}
-	d := newDaemon(o, log, func(err error) {
+	d := newDaemon(cfg, log, func(err error) {
 		explain("fatal error, stopping", err)
 		exit(exitFor(err).code)
 	})
@@ -129,12 +132,13 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 		select {
 		case caught = <-signals:
 		case <-hangups:
-			log.Info("SIGHUP: nothing to do. Certificates, keys and tokens are reloaded within a second after a change; other settings need a restart")
+			log.Info("SIGHUP: nothing to do. Certificates, " +
+				"keys and tokens are reloaded within a second after a change; other settings need a restart")
 		}
 	}
 	log.Info("stopping", "signal", caught)
-	overdue := time.AfterFunc(o.stopTimeout, func() {
-		log.Error("clean shutdown timed out, exiting", "stop-timeout", o.stopTimeout)
+	overdue := time.AfterFunc(cfg.StopTimeout, func() {
+		log.Error("clean shutdown timed out, exiting", "stop-timeout", cfg.StopTimeout)
 		exit(exitFailed)
 	})
 	defer overdue.Stop()

@@ -31,11 +31,11 @@ func TestCertificatesAtAllPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	peerPort, gossipPort := supervisor.Address(free[0]), supervisor.Address(free[1])
-	o := loopbackOptions(t, dir+"/data", "-peer-address="+peerPort, "-gossip-address="+gossipPort,
+	cfg := loopbackOptions(t, dir+"/data", "-peer-address="+peerPort, "-gossip-address="+gossipPort,
 		"-peer-tls-cert="+files.Certificate, "-peer-tls-key="+files.Key, "-peer-tls-root-ca-file="+files.Authorities,
 		"-gossip-key-file="+secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey()),
 		"-http-tls-cert="+server.Certificate, "-http-tls-key="+server.Key, "-admin-cidr=192.0.2.0/24")
-	d, err := startDaemon(t, o)
+	d, err := startDaemon(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,6 +68,7 @@ nsqds_missing
 orphans
 states_differ
 insecure
+serving
 `
 
 // A peer that has done a little of everything shows all of them.

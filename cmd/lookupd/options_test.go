@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,77 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 )
-
-func writeFile(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "lookupd.toml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-func TestPrecedence(t *testing.T) {
-	file := writeFile(t, `
-tcp_address = "127.0.0.1:1"
-http_address = "127.0.0.1:2"
-data_path = "/from/file"
-inactive_producer_timeout = 1500
-tombstone_lifetime = "2s"
-join = ["a", "b:1"]
-insecure = true
-`)
-	o, _, err := parse(
-		[]string{"-config", file, "--tcp-address=127.0.0.1:3", "-join=x,y", "-join", "z"},
-		[]string{"LOOKUPD_HTTP_ADDRESS=127.0.0.1:4", "LOOKUPD_TCP_ADDRESS=127.0.0.1:5", "LOOKUPD_PORT_4161_TCP=tcp://10.0.0.1:4161", "LOOKUPD_SERVICE_HOST=10.0.0.1"},
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o.tcp.Address != "127.0.0.1:3" || o.http.Address != "127.0.0.1:4" || o.dataPath != "/from/file" {
-		t.Errorf("tcp %s http %s data %s", o.tcp.Address, o.http.Address, o.dataPath)
-	}
-	if o.node.InactiveTimeout != 1500*time.Millisecond || o.node.TombstoneLifetime != 2*time.Second {
-		t.Errorf("durations %s %s", o.node.InactiveTimeout, o.node.TombstoneLifetime)
-	}
-	if !slices.Equal(o.node.Join, []string{"x", "y", "z"}) {
-		t.Errorf("join %v", o.node.Join)
-	}
-	if o.node.PeerAddress != "0.0.0.0:4162" || o.node.GossipAddress != "0.0.0.0:4163" {
-		t.Errorf("peer %s gossip %s", o.node.PeerAddress, o.node.GossipAddress)
-	}
-	for name, origin := range map[string]string{"tcp-address": "flag", "http-address": "environment LOOKUPD_HTTP_ADDRESS", "data-path": "file " + file} {
-		if o.origins[name] != origin {
-			t.Errorf("%s comes from %q", name, o.origins[name])
-		}
-	}
-}
-
-func TestAlonePeerListensOnLoopback(t *testing.T) {
-	o, _, err := parse(nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range []string{o.node.PeerAddress, o.node.PeerAdvertise} {
-		if a != "127.0.0.1:4162" {
-			t.Error(a)
-		}
-	}
-	if o.node.GossipAddress != "127.0.0.1:4163" {
-		t.Error(o.node.GossipAddress)
-	}
-}
-
-func TestAdvertiseDefaultsToTheBroadcastAddress(t *testing.T) {
-	o, _, err := parse([]string{"-bootstrap-expect=3", "-join=h1", "-insecure", "-broadcast-address=10.1.2.3", "-peer-address=:5000"}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o.node.PeerAdvertise != "10.1.2.3:5000" || o.node.GossipAdvertise != "10.1.2.3:4163" {
-		t.Errorf("%s %s", o.node.PeerAdvertise, o.node.GossipAdvertise)
-	}
-}
 
 // Each bad setting is refused before anything is opened, with the setting named.
 func TestBadSettings(t *testing.T) {
@@ -142,20 +73,6 @@ func TestBadSettings(t *testing.T) {
 	}
 }
 
-func TestDurationsOfTheFile(t *testing.T) {
-	for name, text := range map[string]string{
-		"C2 a bare number is milliseconds": "tombstone_lifetime = 1500",
-		"C2 a text has its unit":           "tombstone_lifetime = '1.5s'",
-	} {
-		t.Run(name, func(t *testing.T) {
-			o, _, err := parse([]string{"-config", writeFile(t, text)}, nil)
-			if err != nil || o.node.TombstoneLifetime != 1500*time.Millisecond {
-				t.Errorf("%s, %v", o.node.TombstoneLifetime, err)
-			}
-		})
-	}
-}
-
 func TestPrintConfigIsAConfigFile(t *testing.T) {
 	var first bytes.Buffer
 	if code := run([]string{"-print-config", "-join=a,b", "-insecure"}, nil, &first, os.Stderr); code != exitStopped {
@@ -185,9 +102,9 @@ func TestPrintConfigKeepsEveryText(t *testing.T) {
 	if code := run([]string{"-print-config", "-config", file}, nil, &out, os.Stderr); code != exitStopped {
 		t.Fatalf("exit code %d", code)
 	}
-	o, _, err := parse([]string{"-config", writeFile(t, out.String())}, nil)
-	if err != nil || o.logPrefix != "\x01\x1b\x7f\\ \" \n" {
-		t.Errorf("%q, %v, from\n%s", o.logPrefix, err, out.String())
+	cfg, err := config.Parse([]string{"-config", writeFile(t, out.String())}, nil)
+	if err != nil || cfg.LogPrefix != "\x01\x1b\x7f\\ \" \n" {
+		t.Errorf("%q, %v, from\n%s", cfg.LogPrefix, err, out.String())
 	}
 }
 
@@ -204,39 +121,19 @@ func TestHelp(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
-	var all []string
-	newFlags(new(options)).VisitAll(func(f *flag.Flag) {
-		all = append(all, f.Name)
-		if strings.HasPrefix(f.Name, "port") || strings.HasPrefix(f.Name, "service-") {
-			t.Errorf("-%s: Kubernetes sets such variables", f.Name)
+	all := []string{"check-config", "help-all", "print-config", "version"}
+	for _, s := range loopbackOptions(t, t.TempDir()).Settings() {
+		all = append(all, s.Name)
+		if strings.HasPrefix(s.Name, "port") || strings.HasPrefix(s.Name, "service-") {
+			t.Errorf("-%s: Kubernetes sets such variables", s.Name)
 		}
-	})
+	}
+	slices.Sort(all)
 	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 46 {
 		t.Errorf("-help-all shows %d flags of %d, at most 46: %v", len(got), len(all), got)
 	}
 	if common := listed("-help"); len(common) > 28 || !slices.Contains(common, "join") || slices.Contains(common, "min-free-disk") {
 		t.Errorf("-help shows %v", common)
-	}
-}
-
-func TestAdminTokenFileIsReadAtStart(t *testing.T) {
-	good := writeFile(t, "0123456789abcdef\n")
-	if o, _, err := parse([]string{"-admin-token-file", good}, nil); err != nil || o.http.AdminTokenFile != good {
-		t.Errorf("%v", err)
-	}
-	for _, bad := range []string{writeFile(t, "short"), good + ".nothing"} {
-		if _, _, err := parse([]string{"-admin-token-file", bad}, nil); err == nil || !strings.Contains(err.Error(), "-admin-token-file (flag): ") {
-			t.Errorf("%s: %v", bad, err)
-		}
-	}
-}
-
-func TestCleanupNeedsASize(t *testing.T) {
-	if _, _, err := parse([]string{"-cleanup-dead-peers", "-join=127.0.0.1"}, nil); err == nil || !strings.Contains(err.Error(), "-bootstrap-expect") {
-		t.Errorf("%v", err)
-	}
-	if _, _, err := parse([]string{"-cleanup-dead-peers", "-bootstrap-expect=3", "-join=127.0.0.1", "-insecure"}, nil); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -280,13 +177,13 @@ func TestStopTimeout(t *testing.T) {
 		{[]string{"-config", file}, nil, 7 * time.Second, 4200 * time.Millisecond, 1400 * time.Millisecond},
 		{[]string{"-config", file}, []string{"LOOKUPD_STOP_TIMEOUT=10m"}, 10 * time.Minute, 6 * time.Minute, 2 * time.Minute},
 	} {
-		o, _, err := parse(test.args, test.environ)
+		cfg, err := config.Parse(test.args, test.environ)
 		if err != nil {
 			t.Error(test.args, err)
 			continue
 		}
-		if handOver, requests := stopTimes(o.stopTimeout); o.stopTimeout != test.want || handOver != test.handOver || requests != test.requests {
-			t.Errorf("%v: %s, %s, %s", test.args, o.stopTimeout, handOver, requests)
+		if handOver, requests := stopTimes(cfg.StopTimeout); cfg.StopTimeout != test.want || handOver != test.handOver || requests != test.requests {
+			t.Errorf("%v: %s, %s, %s", test.args, cfg.StopTimeout, handOver, requests)
 		}
 	}
 	for _, value := range []string{"0", "-1s", "999ms", "10m1s", "5", "x"} {
@@ -343,18 +240,11 @@ func TestNothingIsHidden(t *testing.T) {
 	}
 }
 
-// TestListsAddUp: a flag that is given twice has both values, and not its default.
-func TestListsAddUp(t *testing.T) {
-	o, fs, err := parse([]string{"-tcp-allow-cidr=10.0.0.0/8", "-tcp-allow-cidr=192.168.1.1", "-admin-cidr=10.0.0.0/8", "-admin-cidr=::1/128,"}, nil)
-	if err != nil || len(o.tcp.Allow) != 2 || len(o.http.AdminCIDR) != 2 {
-		t.Errorf("%v, %s, %s", err, fs.Lookup("tcp-allow-cidr").Value, fs.Lookup("admin-cidr").Value)
+func writeFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "lookupd.toml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
 	}
-}
-
-// TestPageShowsNoPassword: everybody who sees the page gets the address of nsqadmin.
-func TestPageShowsNoPassword(t *testing.T) {
-	o, _, err := parse([]string{"-nsqadmin-url=http://admin:secret@host:4171"}, nil)
-	if err != nil || o.http.NSQAdminURL != "http://host:4171" || len(o.warnings) != 1 {
-		t.Errorf("%v %q %v", err, o.http.NSQAdminURL, o.warnings)
-	}
+	return path
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"strings"
 	"testing"
-
-	"github.com/lookupd/lookupd/session"
 )
 
 // TestOutdatedSettings: each sets what replaces it, unless a source that comes first or today's name does.
@@ -91,34 +89,5 @@ func TestOutdatedSettings(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// TestOutdatedLimitsAllowAsMuch: the new value leaves room for what the old one allowed.
-func TestOutdatedLimitsAllowAsMuch(t *testing.T) {
-	const n = 1_000_000
-	for name, allowed := range map[string]func(*options) int{
-		"tcp-max-connections":              func(o *options) int { return o.tcp.MaxConnections },
-		"http-max-connections":             (*options).maxHTTPConnections,
-		"tcp-max-connections-per-address":  func(o *options) int { return o.tcp.MaxConnectionsPerAddress },
-		"http-max-connections-per-address": func(o *options) int { return o.tcp.MaxConnectionsPerAddress },
-		"max-topics":                       func(o *options) int { return session.LimitsFor(o.maxRegistrations).Topics },
-		"max-channels-per-topic":           func(o *options) int { return session.LimitsFor(o.maxRegistrations).Channels },
-		"max-registrations-per-producer":   func(o *options) int { return session.LimitsFor(o.maxRegistrations).Registrations },
-	} {
-		if o, _, err := parse([]string{"-" + name + "=1000000"}, nil); err != nil || allowed(o) != n {
-			t.Errorf("-%s=%d allows %d, %v", name, n, allowed(o), err)
-		}
-	}
-}
-
-// TestSmallLimits: the lowest values leave something to work with.
-func TestSmallLimits(t *testing.T) {
-	o, _, err := parse([]string{"-max-connections=1", "-max-registrations=1"}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if l := session.LimitsFor(o.maxRegistrations); o.maxHTTPConnections() < 1 || l.Channels < 1 || l.Registrations < 1 || l.Topics < 1 {
-		t.Errorf("%d HTTP connections, %+v", o.maxHTTPConnections(), l)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -43,8 +44,8 @@ type pressure struct {
 	diskLow    atomic.Bool   // new topics and channels must be refused
 }
 
-func newPressure(o *options, log *slog.Logger) *pressure {
-	p := &pressure{log: log, dataPath: o.dataPath, minFreeDisk: o.minFreeDisk}
+func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
+	p := &pressure{log: log, dataPath: cfg.DataPath, minFreeDisk: cfg.MinFreeDisk}
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		p.mostMemory = uint64(limit) / 100 * maxMemoryPercent
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/httpapi"
 )
 
@@ -58,15 +59,15 @@ func put(t *testing.T, url string) (body string, status int) {
 func TestRunningProcess(t *testing.T) {
 	const token = "a-token-that-nobody-may-see"
 	dir := t.TempDir()
-	tokenFile, config := filepath.Join(dir, "token"), filepath.Join(dir, "lookupd.toml")
-	for path, text := range map[string]string{tokenFile: token, config: "tombstone_lifetime = 1500\n"} {
+	tokenFile, configFile := filepath.Join(dir, "token"), filepath.Join(dir, "lookupd.toml")
+	for path, text := range map[string]string{tokenFile: token, configFile: "tombstone_lifetime = 1500\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	o := loopbackOptions(t, dir+"/data", "-config="+config, "-admin-token-file="+tokenFile, "-log-level=WARN")
+	cfg := loopbackOptions(t, dir+"/data", "-config="+configFile, "-admin-token-file="+tokenFile, "-log-level=WARN")
 	var logged syncBuffer
-	d := newDaemon(o, newJournal(&logged, o), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 	if err := d.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +93,7 @@ func TestRunningProcess(t *testing.T) {
 	}
 	found := origins()
 	for name, want := range map[string]string{
-		"node-name": "solo, flag", "tombstone-lifetime": "1.5s, file " + config, "on-no-quorum": "error, default",
+		"node-name": "solo, flag", "tombstone-lifetime": "1.5s, file " + configFile, "on-no-quorum": "error, default",
 		"admin-token-file": tokenFile + ", flag", "log-level": "WARN, flag", "join": ", default", "max-registrations": "2000000, default",
 	} {
 		if found[name] != want {
@@ -137,12 +138,12 @@ func TestRunningProcess(t *testing.T) {
 // before obeys the level of now.
 func TestLibrariesFollowTheLevel(t *testing.T) {
 	var logged syncBuffer
-	o := loopbackOptions(t, t.TempDir()+"/data")
-	d := newDaemon(o, newJournal(&logged, o), func(err error) { t.Errorf("fatal: %v", err) })
-	if _, err := d.SetLogLevel("debug", "test"); err != nil {
+	cfg := loopbackOptions(t, t.TempDir()+"/data")
+	d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	if _, err := d.log.SetLogLevel("debug", "test"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.SetLogLevel("error", "test"); err != nil {
+	if _, err := d.log.SetLogLevel("error", "test"); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.start(); err != nil {
@@ -154,7 +155,7 @@ func TestLibrariesFollowTheLevel(t *testing.T) {
 		}
 	}()
 	quiet := logged.String()
-	if _, err := d.SetLogLevel("debug", "test"); err != nil {
+	if _, err := d.log.SetLogLevel("debug", "test"); err != nil {
 		t.Fatal(err)
 	}
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
@@ -177,16 +178,18 @@ func TestLogFormats(t *testing.T) {
 		"json": `"level":"INFO","msg":"nsqd connected to this peer","producer":"n1:4150"}` + "\n",
 	} {
 		var logged bytes.Buffer
-		j := newJournal(&logged, loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format, "-log-level=info"))
+		j := logging.New(&logged, loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format, "-log-level=info"))
 		j.Debug("not this")
 		j.Info("nsqd connected to this peer", "producer", "n1:4150")
 		if !strings.Contains(logged.String(), want) || strings.Count(logged.String(), "\n") != 1 {
 			t.Errorf("%s: %s", format, logged.String())
 		}
-		if lines, _ := j.ring.Last(9); len(lines) != 1 || lines[0] != logged.String() {
+		if lines, _ := j.Log().Last(9); len(lines) != 1 || lines[0] != logged.String() {
 			t.Errorf("%s: %q is kept", format, lines)
 		}
-		j.level.Set(levelFatal)
+		if _, err := j.SetLogLevel("fatal", "test"); err != nil {
+			t.Fatal(err)
+		}
 		j.Error("not seen")
 		if strings.Contains(logged.String(), "not seen") {
 			t.Errorf("%s: the level is not obeyed", format)

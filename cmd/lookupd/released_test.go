@@ -2,11 +2,15 @@ package main
 
 import (
 	"bytes"
+	"errors"
+	"flag"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 )
 
 // released are directories with what earlier versions wrote.
@@ -42,15 +46,14 @@ func accepted(t *testing.T, args []string, env ...string) string {
 
 // TestReleasedFlags: each flag of an earlier version is still one.
 func TestReleasedFlags(t *testing.T) {
-	all := withOutdated(newFlags(new(options)))
 	for path, help := range recorded(t, "flags.txt") {
 		flags := regexp.MustCompile(`(?m)^  -([a-z-]+)`).FindAllStringSubmatch(help, -1)
 		if len(flags) < 40 {
 			t.Errorf("%s: %d flags only", path, len(flags))
 		}
-		for _, flag := range flags {
-			if all.Lookup(flag[1]) == nil {
-				t.Errorf("%s: -%s is gone", path, flag[1])
+		for _, match := range flags {
+			if _, err := config.Parse([]string{"-" + match[1] + "=", "-help"}, nil); !errors.Is(err, flag.ErrHelp) {
+				t.Errorf("%s: -%s is gone", path, match[1])
 			}
 		}
 	}

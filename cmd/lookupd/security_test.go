@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
@@ -48,7 +49,7 @@ func TestOffLoopback(t *testing.T) {
 		"alone, -insecure without meaning": {args: []string{"-insecure"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, _, err := parse(c.args, nil)
+			cfg, err := config.Parse(c.args, nil)
 			if (err != nil) != (c.want != nil) {
 				t.Fatalf("got %v, want %q", err, c.want)
 			}
@@ -57,8 +58,8 @@ func TestOffLoopback(t *testing.T) {
 					t.Errorf("%q is not in: %v", want, err)
 				}
 			}
-			if err == nil && o.unprotected() != c.unprotects {
-				t.Errorf("warns of %q, want %q", o.unprotected(), c.unprotects)
+			if err == nil && cfg.MissingProtection() != c.unprotects {
+				t.Errorf("warns of %q, want %q", cfg.MissingProtection(), c.unprotects)
 			}
 		})
 	}
@@ -134,8 +135,8 @@ func chmod(t *testing.T, path string, mode os.FileMode) {
 
 func TestSecurityMetrics(t *testing.T) {
 	_, args := secretArgs(t)
-	o := loopbackOptions(t, t.TempDir()+"/data", args...)
-	d, err := startDaemon(t, o)
+	cfg := loopbackOptions(t, t.TempDir()+"/data", args...)
+	d, err := startDaemon(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

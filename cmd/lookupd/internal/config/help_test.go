@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"flag"
@@ -14,7 +14,7 @@ var update = flag.Bool("update", false, "write what the program knows into docs/
 // document holds the part of docs/configuration.md that this test makes to text.
 func document(t *testing.T, text string) {
 	t.Helper()
-	const path = "../../docs/configuration.md"
+	const path = "../../../../docs/configuration.md"
 	begin, end := "<!-- made by "+t.Name()+" -->\n", "<!-- end of "+t.Name()+" -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -29,7 +29,7 @@ func document(t *testing.T, text string) {
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o644)
 	} else if want != string(page) {
-		err = fmt.Errorf("%s is out of date: go test ./cmd/lookupd -run %s -update", path, t.Name())
+		err = fmt.Errorf("%s is out of date: go test ./cmd/lookupd/internal/config -run %s -update", path, t.Name())
 	}
 	if err != nil {
 		t.Error(err)
@@ -38,7 +38,7 @@ func document(t *testing.T, text string) {
 
 // TestFlagsAreDocumented: docs/configuration.md has all flags as -help-all shows them.
 func TestFlagsAreDocumented(t *testing.T) {
-	_, fs, err := parse(nil, nil)
+	cfg, err := Parse(nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestFlagsAreDocumented(t *testing.T) {
 	for _, s := range helpSections {
 		table += fmt.Sprintf("\n**%s**\n\n| flag | default | |\n|---|---|---|\n", s.heading)
 		for _, name := range strings.Fields(s.common + " " + s.rest) {
-			f := fs.Lookup(name)
+			f := cfg.flags.Lookup(name)
 			value := strings.TrimSpace(strings.Replace(f.DefValue, host, "host name", 1))
 			if value == "false" || value == "0" {
 				value = ""
@@ -64,13 +64,13 @@ func TestFlagsAreDocumented(t *testing.T) {
 // TestOutdatedSettingsAreDocumented: likewise those of earlier versions.
 func TestOutdatedSettingsAreDocumented(t *testing.T) {
 	table, fixed := "\n| outdated | use | |\n|---|---|---|\n", []string{}
-	for _, row := range outdated {
+	for _, row := range deprecated {
 		for _, name := range strings.Fields(row.names) {
-			use := "`-" + row.now + "`"
-			if row.times > 1 {
-				use += fmt.Sprintf(", %d times as high", row.times)
+			use := "`-" + row.successor + "`"
+			if row.factor > 1 {
+				use += fmt.Sprintf(", %d times as high", row.factor)
 			}
-			if row.now == "" {
+			if row.successor == "" {
 				fixed = append(fixed, "`"+name+"`")
 			} else {
 				table += fmt.Sprintf("| `%s` | %s | %s |\n", name, use, row.why)

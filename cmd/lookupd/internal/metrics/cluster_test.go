@@ -1,4 +1,4 @@
-package main
+package metrics
 
 import (
 	"context"
@@ -18,26 +18,36 @@ import (
 
 func TestMembersShowTheStatus(t *testing.T) {
 	asked := 0
-	m := &members{status: func(context.Context) (cluster.Status, error) {
+	m := &Cluster{Status: func(context.Context) (cluster.Status, error) {
 		asked++
 		return cluster.Status{
 			SeenBy: "a", Leader: "a", State: cluster.StateDegraded, Tolerance: 1, StatesDifferAt: 7,
 			Peers: []cluster.PeerStatus{
 				{
 					Name: "a", ID: "a-1", Role: cluster.RoleLeader, Health: cluster.HealthOK,
-					Foreign: []cluster.ForeignPeer{{ID: "x-1", InJoin: true}, {ID: "y-1", InJoin: true}, {ID: "z-1"}}, PeerSessions: cluster.PeerSessions{Missing: []registry.ProducerID{"n1:4150"}},
+					Foreign: []cluster.ForeignPeer{
+						{ID: "x-1", InJoin: true}, {ID: "y-1", InJoin: true}, {ID: "z-1"},
+					},
+					PeerSessions: cluster.PeerSessions{Missing: []registry.ProducerID{"n1:4150"}},
 				},
-				{Name: "b", ID: "b-1", Role: cluster.RoleVoter, Health: cluster.HealthDown, PeerSessions: cluster.PeerSessions{Orphans: 2}},
+				{
+					Name: "b", ID: "b-1", Role: cluster.RoleVoter, Health: cluster.HealthDown,
+					PeerSessions: cluster.PeerSessions{Orphans: 2},
+				},
 				{Name: "b", ID: "b-2", Role: cluster.RoleJoining, Health: cluster.HealthOK, Lag: 9},
-				{Name: "c", ID: "c-1", Role: cluster.RoleNonVoter, Health: cluster.HealthOK, PeerSessions: cluster.PeerSessions{Orphans: 1}, Foreign: []cluster.ForeignPeer{{ID: "x-1", InJoin: true}}},
+				{
+					Name: "c", ID: "c-1", Role: cluster.RoleNonVoter, Health: cluster.HealthOK,
+					PeerSessions: cluster.PeerSessions{Orphans: 1},
+					Foreign:      []cluster.ForeignPeer{{ID: "x-1", InJoin: true}},
+				},
 			},
 		}, nil
-	}, sizes: func() cluster.Sizes {
+	}, Sizes: func() cluster.Sizes {
 		return cluster.Sizes{
 			LogBytes: 10, StateBytes: 20, LastSnapshot: time.UnixMilli(1500), GossipAlive: 2, GossipAbsent: 1,
 			ActiveProducers: 5, SuspendedProducers: 6, Tombstones: 7,
 		}
-	}, sessions: func() session.Stats { return session.Stats{Sessions: 9, Suspended: 2} }}
+	}, Sessions: func() session.Stats { return session.Stats{Sessions: 9, Suspended: 2} }}
 	want := `lookupd_failure_tolerance 1
 lookupd_gossip_members{state="absent"} 1
 lookupd_gossip_members{state="alive"} 2
@@ -67,8 +77,8 @@ lookupd_states_differ 1
 lookupd_tombstones 7
 `
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(gauges(m.show))
-	for range 2 { // the second within statusEvery
+	reg.MustRegister(Collector(m.Collect))
+	for range 2 { // The second scrape uses the cache.
 		answer := httptest.NewRecorder()
 		promhttp.HandlerFor(reg, promhttp.HandlerOpts{}).ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
 		got := regexp.MustCompile("(?m)^#.*\n").ReplaceAllString(answer.Body.String(), "")
@@ -77,15 +87,17 @@ lookupd_tombstones 7
 		}
 	}
 	if asked != 1 {
-		t.Errorf("the peers were asked %d times within %s", asked, statusEvery)
+		t.Errorf("the peers were asked %d times within %s", asked, maxStatusAge)
 	}
 }
 
 // A scrape while the state cannot be read shows everything else.
 func TestMembersWithoutStatus(t *testing.T) {
-	m := &members{status: func(context.Context) (cluster.Status, error) { return cluster.Status{}, errors.New("closed") }}
+	m := &Cluster{
+		Status: func(context.Context) (cluster.Status, error) { return cluster.Status{}, errors.New("closed") },
+	}
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(gauges(m.show))
+	reg.MustRegister(Collector(m.Collect))
 	if families, err := reg.Gather(); err != nil || len(families) > 0 {
 		t.Error(families, err)
 	}

@@ -1,4 +1,4 @@
-package main
+package config
 
 import (
 	"errors"
@@ -7,22 +7,32 @@ import (
 	"io"
 	"strings"
 
+	"github.com/lookupd/lookupd/cmd/internal/build"
 	"github.com/lookupd/lookupd/cmd/internal/nearest"
 )
 
-// helpSections order the flags: -help shows the common ones, -help-all the rest, too.
+// helpSections groups the flags for the usage text. -help shows the common ones, and -help-all adds the rest.
 var helpSections = []struct{ heading, common, rest string }{
 	{"Network", "tcp-address http-address broadcast-address", "max-connections max-connections-per-address"},
 	{"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum", "max-registrations"},
 	{"Data", "data-path", "min-free-disk"},
-	{"Cluster", "node-name join bootstrap-expect", "cluster-name non-voter cleanup-dead-peers raft-timing peer-address peer-advertise-address gossip-address gossip-advertise-address"},
-	{"Security", "peer-tls-cert peer-tls-key peer-tls-root-ca-file gossip-key-file insecure http-tls-cert http-tls-key admin-token-file", "tcp-allow-cidr admin-cidr lookup-token-file write-token-file"},
+	{
+		"Cluster", "node-name join bootstrap-expect",
+		"cluster-name non-voter cleanup-dead-peers raft-timing peer-address peer-advertise-address gossip-address " +
+			"gossip-advertise-address",
+	},
+	{
+		"Security",
+		"peer-tls-cert peer-tls-key peer-tls-root-ca-file gossip-key-file insecure http-tls-cert http-tls-key " +
+			"admin-token-file", "tcp-allow-cidr admin-cidr lookup-token-file write-token-file",
+	},
 	{"Web page", "", "ui nsqadmin-url"},
 	{"Logging", "log-level log-format", "log-prefix verbose"},
 	{"Other", "config check-config print-config version help-all", "stop-timeout"},
 }
 
-func printHelp(w io.Writer, fs *flag.FlagSet, all bool) {
+// PrintHelp writes the usage text. It lists only the common flags unless all is true.
+func (cfg *Config) PrintHelp(w io.Writer, all bool) {
 	fmt.Fprintf(w, `lookupd %s: a replicated, persistent drop-in replacement for nsqlookupd.
 
 Without flags, lookupd runs as a single peer and keeps its data in ./lookupd-data.
@@ -35,7 +45,7 @@ To add a peer later, or to replace a disk, run the same command.
 
 You can also set each flag with an environment variable (LOOKUPD_DATA_PATH) or in
 the -config file (data_path). Flags override variables; variables override the file.
-`, version)
+`, build.Name())
 	for _, s := range helpSections {
 		names := strings.Fields(s.common)
 		if all {
@@ -46,7 +56,7 @@ the -config file (data_path). Flags override variables; variables override the f
 		}
 		fmt.Fprintf(w, "\n%s:\n", s.heading)
 		for _, name := range names {
-			f := fs.Lookup(name)
+			f := cfg.flags.Lookup(name)
 			usage := f.Usage
 			if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "0" {
 				usage += " (default " + f.DefValue + ")"
@@ -59,8 +69,8 @@ the -config file (data_path). Flags override variables; variables override the f
 	}
 }
 
-// instead are flags that lookupd calls otherwise than other daemons.
-var instead = map[string]string{
+// flagSynonyms maps flags that users know from other daemons to lookupd's equivalents, for suggestions.
+var flagSynonyms = map[string]string{
 	"data-dir":         "data-path",
 	"retry-join":       "join",
 	"peers":            "join",
@@ -73,7 +83,7 @@ var instead = map[string]string{
 	"lookupd-tcp-addr": "tcp-address",
 }
 
-// explainFlag names the flag that was meant, if it can be told.
+// explainFlag adds a suggestion to the error for an unknown flag.
 func explainFlag(err error, fs *flag.FlagSet) error {
 	if errors.Is(err, flag.ErrHelp) {
 		return err
@@ -84,10 +94,10 @@ func explainFlag(err error, fs *flag.FlagSet) error {
 	return err
 }
 
-// didYouMean returns what to write instead of an unknown flag, variable or key, as it is
-// written where origin says. It returns "" if nothing is similar.
+// didYouMean suggests the setting that is closest to an unknown name, in the syntax of origin. It returns "" if no
+// setting is similar.
 func didYouMean(name string, fs *flag.FlagSet, origin string) string {
-	best := instead[name]
+	best := flagSynonyms[name]
 	if best == "" {
 		typos := min(3, len(name)/2)
 		var names []string

@@ -1,4 +1,4 @@
-package main
+package monitor
 
 import (
 	"testing"
@@ -14,8 +14,10 @@ func TestWhereLeaversAreAsked(t *testing.T) {
 		"[2001:db8::5]:41000":     "[2001:db8::5]:4151",
 		"127.0.0.1:41000":         "victim.example:4151",
 	} {
-		p := registry.ProducerInfo{RemoteAddress: remote, BroadcastAddress: "victim.example", TCPPort: 4150, HTTPPort: 4151}
-		if got := askAt(p); got != want {
+		p := registry.ProducerInfo{
+			RemoteAddress: remote, BroadcastAddress: "victim.example", TCPPort: 4150, HTTPPort: 4151,
+		}
+		if got := probeAddress(p); got != want {
 			t.Errorf("one that came from %s is asked at %s, want %s", remote, got, want)
 		}
 	}

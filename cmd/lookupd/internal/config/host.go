@@ -1,0 +1,96 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"syscall"
+
+	"github.com/lookupd/lookupd/httpapi"
+)
+
+// The checks in this file run before the peer writes any data or contacts other peers, so a failure leaves no trace.
+
+// minFiles is the number of file descriptors needed for the data, the listeners, eight other peers and a few clients.
+const minFiles = 128
+
+// reservedFiles is the number of file descriptors set aside for the data, the listeners and other peers.
+const reservedFiles = 96
+
+// ErrFileLimit means that the process may not open enough files to run a peer.
+var ErrFileLimit = errors.New("limit on open files is too low")
+
+// ApplyFileLimit lowers the connection limits to fit RLIMIT_NOFILE, so that clients cannot use up the file descriptors
+// that Raft needs. The Go runtime has already raised the soft limit to the hard limit.
+func (cfg *Config) ApplyFileLimit(log *slog.Logger) error {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return fmt.Errorf("limit on open files: %w", err)
+	}
+	files := uint64(limit.Cur)
+	if files < minFiles {
+		return fmt.Errorf("%w: %d, at least %d are needed: raise it with ulimit -n or LimitNOFILE",
+			ErrFileLimit, files, minFiles)
+	}
+	level := slog.LevelWarn
+	if !cfg.IsSet("max-connections") { // Lowering a default does not deserve a warning.
+		level = slog.LevelInfo
+	}
+	if needed := cfg.filesNeeded(); cfg.fitFileLimit(int(min(files, 1<<30))) {
+		log.Log(context.Background(), level,
+			"-max-connections was reduced: raise the open-file limit with ulimit -n or LimitNOFILE",
+			"files", files, "needed", needed, "max-connections", cfg.TCP.MaxConnections)
+	}
+	return nil
+}
+
+// filesNeeded returns the number of file descriptors in use when all connection limits are reached.
+func (cfg *Config) filesNeeded() int {
+	http := cfg.TCP.MaxConnections / 2
+	return cfg.TCP.MaxConnections + http + httpapi.Reserve(http) + reservedFiles
+}
+
+// fitFileLimit lowers the connection limits to fit the given number of file descriptors, and reports whether that was
+// necessary. One IP address then gets at most half of the HTTP connections.
+func (cfg *Config) fitFileLimit(files int) bool {
+	if cfg.filesNeeded() <= files {
+		return false
+	}
+	clients := files - reservedFiles
+	room := (clients - min(httpapi.Reserve(clients), clients/10)) / 3 * 2
+	cfg.TCP.MaxConnections, cfg.TCP.MaxConnectionsPerAddress = room, min(cfg.TCP.MaxConnectionsPerAddress, room/4)
+	return true
+}
+
+// CheckPorts briefly binds all listen addresses to find those that are in use or not permitted. With -check-config it
+// binds port 0 on each address instead, because the real peer may be running.
+func (cfg *Config) CheckPorts() (err error) {
+	for _, l := range []struct{ name, network, address string }{
+		{"tcp-address", "tcp", cfg.TCP.Address},
+		{"http-address", "tcp", cfg.HTTP.Address},
+		{"peer-address", "tcp", cfg.Node.PeerAddress},
+		{"gossip-address", "tcp", cfg.Node.GossipAddress},
+		{"gossip-address", "udp", cfg.Node.GossipAddress},
+	} {
+		if cfg.CheckConfig {
+			host, _ := splitAddress(l.address)
+			l.address = net.JoinHostPort(host, "0")
+		}
+		bound, bindErr := bind(l.network, l.address)
+		if bindErr != nil {
+			return fmt.Errorf("-%s: %w", l.name, bindErr)
+		}
+		defer func() { err = errors.Join(err, bound.Close()) }()
+	}
+	return nil
+}
+
+func bind(network, address string) (io.Closer, error) {
+	if network == "udp" {
+		return net.ListenPacket(network, address)
+	}
+	return net.Listen(network, address)
+}

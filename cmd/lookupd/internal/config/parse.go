@@ -1,0 +1,252 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/lookupd/lookupd/internal/files"
+	"github.com/lookupd/lookupd/internal/values"
+)
+
+// ErrFiles means that the settings are valid, but a file that they name is missing or unusable.
+var ErrFiles = errors.New("these files are missing or cannot be used")
+
+// Parse reads the flags, the environment and the file, in order of precedence, and validates the result. It returns a
+// Config even with an error, so that the caller can log its warnings.
+func Parse(args []string, environ []string) (*Config, error) {
+	cfg := &Config{origins: map[string]string{}, Warnings: map[string][]any{}}
+	fs := newFlags(cfg)
+	cfg.flags = fs
+	all := withDeprecated(fs)
+	if err := cfg.parseFlags(all, args); err != nil {
+		return cfg, explainFlag(err, fs)
+	}
+	all.Visit(func(f *flag.Flag) { cfg.origins[f.Name] = "flag" })
+	errs := cfg.applyDeprecated(all)
+	for _, entry := range environ {
+		variable, value, _ := strings.Cut(entry, "=")
+		upper, ours := strings.CutPrefix(variable, "LOOKUPD_")
+		name := strings.ToLower(strings.ReplaceAll(upper, "_", "-"))
+		switch {
+		case !ours || foreignVariable.MatchString(entry):
+			continue
+		case all.Lookup(name) == nil || upper != strings.ToUpper(upper):
+			cfg.warn("unknown variables are ignored: correct or remove them", variable,
+				"no setting of lookupd"+didYouMean(name, fs, "environment"))
+			continue
+		case cfg.origins[name] != "":
+			continue
+		}
+		cfg.origins[name] = "environment " + variable
+		if err := all.Set(name, values.Unquote(value)); err != nil {
+			errs = append(errs, fmt.Errorf("%s=%q: %w", variable, value, err))
+		}
+	}
+	errs = append(errs, cfg.applyDeprecated(all)...)
+	if cfg.configFile != "" {
+		err := cfg.readFile(all)
+		if errors.As(err, new(*os.PathError)) { // Validating without the file would report misleading errors.
+			cfg.badFiles = append(cfg.badFiles, err)
+			return cfg, cfg.joinErrors(errs)
+		}
+		errs = append(errs, err)
+		errs = append(errs, cfg.applyDeprecated(all)...)
+	}
+	fs.VisitAll(func(f *flag.Flag) { // TOML requires UTF-8, so Print could not write any other value.
+		if text := f.Value.String(); !utf8.ValidString(text) {
+			errs = append(errs, fmt.Errorf("-%s (%s): %q is not UTF-8", f.Name, cfg.origin(f.Name), text))
+		}
+	})
+	if !cfg.Version && !cfg.HelpAll && !cfg.PrintConfig {
+		errs = append(errs, cfg.validate())
+	}
+	return cfg, cfg.joinErrors(errs)
+}
+
+// foreignVariable matches the LOOKUPD_ variables that are not meant for the daemon: those of lookupctl, and those that
+// Kubernetes sets for a Service named lookupd or lookupd-http.
+var foreignVariable = regexp.MustCompile(`^LOOKUPD_(ADDR|TOKEN_FILE|CA_FILE)=|` +
+	`^[A-Z0-9_]+_(SERVICE_(HOST|PORT)(_[A-Z0-9_]+)?=|PORT_\d+_[A-Z]+(_[A-Z]+)?=|PORT=[a-z]+://)`)
+
+// nsqlookupdFlags lists the flags that nsqlookupd has too.
+var nsqlookupdFlags = strings.Fields("broadcast-address config http-address inactive-producer-timeout log-level " +
+	"log-prefix tcp-address tombstone-lifetime verbose version")
+
+// parseFlags parses the command line. Like nsqlookupd, it tolerates positional arguments such as "run" or "2>&1". It
+// rejects them if any lookupd-only flag is used, because they may be part of its value, as in "-join host1 host2".
+func (cfg *Config) parseFlags(all *flag.FlagSet, args []string) error {
+	var words []any
+	for len(args) > 0 {
+		if err := all.Parse(args); err != nil {
+			return err
+		}
+		rest := all.Args()
+		if len(rest) == 0 || len(rest[0]) > 1 && rest[0][0] == '-' { // Flags may continue after "--".
+			args = rest
+			continue
+		}
+		var before *flag.Flag // A boolean flag may be followed by its value, as in "-verbose false".
+		if i := len(args) - len(rest) - 1; i >= 0 && strings.HasPrefix(args[i], "-") {
+			before = all.Lookup(strings.TrimLeft(args[i], "-"))
+		}
+		if on, err := values.Switch(rest[0]); err == nil && before != nil && typedValue(before) == true {
+			_ = before.Value.Set(strconv.FormatBool(on))
+		} else if rest[0] != "" {
+			words = append(words, rest[0])
+		}
+		args = rest[1:]
+	}
+	if len(words) == 0 {
+		return nil
+	}
+	var err error
+	all.Visit(func(f *flag.Flag) {
+		if !slices.Contains(nsqlookupdFlags, f.Name) && !isCommand(f.Name) {
+			err = fmt.Errorf("unexpected argument %q: lookupd takes flags only; write a list as a,b without blanks",
+				words[0])
+		}
+	})
+	if err == nil {
+		cfg.warn("arguments that are no flags are ignored: remove them, or write -flag=value without a blank",
+			"arguments", words)
+	}
+	return err
+}
+
+// joinErrors combines errs with the file errors. It wraps ErrFiles if only files prevent a start.
+func (cfg *Config) joinErrors(errs []error) error {
+	if errors.Join(errs...) == nil && len(cfg.badFiles) > 0 && !cfg.CheckConfig {
+		return fmt.Errorf("%w:\n%w", ErrFiles, errors.Join(cfg.badFiles...))
+	}
+	return errors.Join(append(errs, cfg.badFiles...)...)
+}
+
+// readFile applies the settings from the TOML file that no flag or variable has set.
+func (cfg *Config) readFile(all *flag.FlagSet) error {
+	text, _, err := files.Read(cfg.configFile)
+	if err == nil {
+		err = rejectDeepKeys(text)
+	}
+	var table map[string]any
+	if err == nil {
+		err = toml.Unmarshal(text, &table)
+	}
+	if err != nil {
+		return fmt.Errorf("-config %s: %w", cfg.configFile, err)
+	}
+	var errs []error
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		name := strings.ReplaceAll(key, "_", "-")
+		f := all.Lookup(name)
+		if f == nil || name == "config" || isCommand(name) {
+			errs = append(errs,
+				fmt.Errorf("%s: unknown key %q%s", cfg.configFile, key, didYouMean(name, cfg.flags, "file")))
+			continue
+		}
+		if cfg.origins[name] != "" {
+			continue
+		}
+		text, err := fileValue(f, table[key])
+		if err == nil {
+			err = all.Set(name, text)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %s = %v: %w", cfg.configFile, key, table[key], err))
+		} else if d, _ := typedValue(f).(time.Duration); 0 < d && d < time.Second && strings.HasSuffix(text, "ms") {
+			cfg.warn("a number without a unit is in milliseconds", key, d)
+		}
+		cfg.origins[name] = "file " + cfg.configFile
+	}
+	return errors.Join(errs...)
+}
+
+// rejectDeepKeys rejects very long dotted keys before parsing, because the TOML parser needs quadratic memory for them.
+func rejectDeepKeys(text []byte) error {
+	const maxDots = 100 // No valid key contains a dot.
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		if end := bytes.IndexAny(line, `="'#`); end >= 0 {
+			line = line[:end]
+		}
+		if bytes.Count(line, []byte(".")) > maxDots {
+			return fmt.Errorf("line %d is no setting: is this the right file?", number)
+		}
+	}
+	return nil
+}
+
+// fileValue converts a TOML value to flag syntax. A duration without a unit is in milliseconds, as in NSQ's files.
+func fileValue(f *flag.Flag, value any) (string, error) {
+	switch v := value.(type) {
+	case string, bool, int64, float64:
+		text := fmt.Sprint(v)
+		_, noUnit := strconv.Atoi(text)
+		if _, isDuration := typedValue(f).(time.Duration); isDuration && noUnit == nil {
+			text += "ms"
+		}
+		return text, nil
+	case []any:
+		var items []string
+		for _, item := range v {
+			text, ok := item.(string)
+			if !ok {
+				return "", errors.New("a list may contain only strings")
+			}
+			items = append(items, text)
+		}
+		return strings.Join(items, ","), nil
+	}
+	return "",
+		fmt.Errorf("a value of type %T is not allowed: use a string, a number, true, false or a list of strings", value)
+}
+
+// typedValue returns the parsed value of a flag. All of lookupd's flags implement flag.Getter.
+func typedValue(f *flag.Flag) any { return f.Value.(flag.Getter).Get() }
+
+// Print writes all settings as a valid configuration file, with each origin in a comment.
+func (cfg *Config) Print(w io.Writer) error {
+	cfg.fillAddresses()
+	var errs []error
+	cfg.flags.VisitAll(func(f *flag.Flag) {
+		if isCommand(f.Name) || f.Name == "config" {
+			return
+		}
+		value := typedValue(f)
+		switch v := value.(type) {
+		case bool, int:
+		case []string:
+			value = append([]string{}, v...) // The encoder would omit a nil slice.
+		default:
+			value = f.Value.String()
+		}
+		line, err := toml.Marshal(map[string]any{strings.ReplaceAll(f.Name, "-", "_"): value})
+		if err == nil {
+			_, err = fmt.Fprintf(w, "%s # %s\n", bytes.TrimSpace(line), strings.Map(printable, cfg.origin(f.Name)))
+		}
+		errs = append(errs, err)
+	})
+	return errors.Join(errs...)
+}
+
+// printable replaces control characters, so that a file name cannot break out of a TOML comment.
+func printable(r rune) rune {
+	if unicode.IsPrint(r) {
+		return r
+	}
+	return '?'
+}

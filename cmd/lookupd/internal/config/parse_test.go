@@ -1,0 +1,143 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/httpapi"
+)
+
+func TestPrecedence(t *testing.T) {
+	file := writeFile(t, `
+tcp_address = "127.0.0.1:1"
+http_address = "127.0.0.1:2"
+data_path = "/from/file"
+inactive_producer_timeout = 1500
+tombstone_lifetime = "2s"
+join = ["a", "b:1"]
+insecure = true
+`)
+	cfg, err := Parse(
+		[]string{"-config", file, "--tcp-address=127.0.0.1:3", "-join=x,y", "-join", "z"},
+		[]string{
+			"LOOKUPD_HTTP_ADDRESS=127.0.0.1:4", "LOOKUPD_TCP_ADDRESS=127.0.0.1:5",
+			"LOOKUPD_PORT_4161_TCP=tcp://10.0.0.1:4161", "LOOKUPD_SERVICE_HOST=10.0.0.1",
+		},
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cfg.TCP.Address != "127.0.0.1:3" || cfg.HTTP.Address != "127.0.0.1:4" || cfg.DataPath != "/from/file" {
+		t.Errorf("tcp %s http %s data %s", cfg.TCP.Address, cfg.HTTP.Address, cfg.DataPath)
+	}
+	if cfg.Node.InactiveTimeout != 1500*time.Millisecond || cfg.Node.TombstoneLifetime != 2*time.Second {
+		t.Errorf("durations %s %s", cfg.Node.InactiveTimeout, cfg.Node.TombstoneLifetime)
+	}
+	if !slices.Equal(cfg.Node.Join, []string{"x", "y", "z"}) {
+		t.Errorf("join %v", cfg.Node.Join)
+	}
+	if cfg.Node.PeerAddress != "0.0.0.0:4162" || cfg.Node.GossipAddress != "0.0.0.0:4163" {
+		t.Errorf("peer %s gossip %s", cfg.Node.PeerAddress, cfg.Node.GossipAddress)
+	}
+	for name, origin := range map[string]string{
+		"tcp-address": "flag", "http-address": "environment LOOKUPD_HTTP_ADDRESS", "data-path": "file " + file,
+	} {
+		if cfg.origins[name] != origin {
+			t.Errorf("%s comes from %q", name, cfg.origins[name])
+		}
+	}
+}
+
+func TestDurationsOfTheFile(t *testing.T) {
+	for name, text := range map[string]string{
+		"C2 a bare number is milliseconds": "tombstone_lifetime = 1500",
+		"C2 a text has its unit":           "tombstone_lifetime = '1.5s'",
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg, err := Parse([]string{"-config", writeFile(t, text)}, nil)
+			if err != nil || cfg.Node.TombstoneLifetime != 1500*time.Millisecond {
+				t.Errorf("%s, %v", cfg.Node.TombstoneLifetime, err)
+			}
+		})
+	}
+}
+
+// TestListsAddUp: a flag that is given twice has both values, and not its default.
+func TestListsAddUp(t *testing.T) {
+	cfg, err := Parse([]string{
+		"-tcp-allow-cidr=10.0.0.0/8", "-tcp-allow-cidr=192.168.1.1", "-admin-cidr=10.0.0.0/8", "-admin-cidr=::1/128,",
+	}, nil)
+	if err != nil || len(cfg.TCP.Allow) != 2 || len(cfg.HTTP.AdminCIDR) != 2 {
+		t.Errorf("%v, %s, %s", err, cfg.flags.Lookup("tcp-allow-cidr").Value, cfg.flags.Lookup("admin-cidr").Value)
+	}
+}
+
+func writeFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "lookupd.toml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// A configuration file means the same however an editor has saved it. What is no configuration
+// file is refused at once.
+func TestConfigFileAsPeopleSaveIt(t *testing.T) {
+	const good = "# host a\nnode_name = \"a\"\njoin = [\n  \"10.0.0.6\",\n  \"10.0.0.7\"\n]\ninsecure = true\n"
+	for name, test := range map[string]struct{ text, want string }{
+		"as it is":              {good, ""},
+		"byte order mark":       {"\ufeff" + good, ""},
+		"Windows line ends":     {strings.ReplaceAll(good, "\n", "\r\n"), ""},
+		"no last line end":      {strings.TrimSpace(good), ""},
+		"indented":              {strings.ReplaceAll(good, "\n", "\n\t"), ""},
+		"C12 UTF-16":            {"\xff\xfen\x00", "save it as UTF-8"},
+		"C12 a long dotted key": {good + strings.Repeat("a.", 20_000) + "a = 1", "line 8 is no setting"},
+		"C12 a long table":      {"[" + strings.Repeat("a.", 20_000) + "a]", "line 1 is no setting"},
+		"C12 a log":             {strings.Repeat("INFO: 200 GET /lookup\n", 1<<20), "longer than 16 MiB"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "lookupd.toml")
+			if err := os.WriteFile(path, []byte(test.text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			cfg, err := Parse([]string{"-config", path, "-print-config"}, nil)
+			switch {
+			case test.want != "" &&
+				(err == nil || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), path)):
+				t.Errorf("%v, want %q", err, test.want)
+			case test.want == "" &&
+				(err != nil || cfg.Node.Name != "a" || cfg.flags.Lookup("join").Value.String() != "10.0.0.6,10.0.0.7" ||
+					!cfg.insecure):
+				t.Errorf("%+v, %v", cfg, err)
+			}
+		})
+	}
+}
+
+func TestLimitsFromEverywhere(t *testing.T) {
+	file := writeFile(t, "max_connections = 70\nmax_connections_per_address = 6\nmin_free_disk = \"2GiB\"\n")
+	cfg, err := Parse([]string{"-config", file, "-max-registrations=5000"}, []string{"LOOKUPD_MAX_CONNECTIONS=80"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cfg.TCP.MaxConnections != 80 || cfg.TCP.MaxConnectionsPerAddress != 6 || cfg.MaxRegistrations != 5000 ||
+		cfg.MinFreeDisk != 2<<30 {
+		t.Errorf("%+v", cfg)
+	}
+}
+
+func TestLimitsAreTheDefaults(t *testing.T) {
+	cfg, err := Parse(nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c := httpapi.DefaultConfig(); c.MaxConnections != cfg.MaxHTTPConnections() ||
+		c.MaxConnectionsPerAddress != cfg.TCP.MaxConnectionsPerAddress {
+		t.Errorf("%d connections, %d per address", c.MaxConnections, c.MaxConnectionsPerAddress)
+	}
+}

@@ -1,0 +1,101 @@
+package monitor
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// These constants control how departed nsqds are probed.
+const (
+	NSQDPollInterval = 15 * time.Second // This is also the interval at which nsqd reconnects.
+	probeTimeout     = time.Second      // A shutdown may have to wait this long for a probe.
+	maxDeparted      = 32               // Only this many departed nsqds are remembered and probed.
+)
+
+// MissingNSQDs finds nsqds that have left the registry but are still running. This happens when an nsqd restarts with
+// outdated lookupd addresses in its configuration: it registers nowhere, so no consumer finds it.
+type MissingNSQDs struct {
+	mu         sync.Mutex
+	registered map[registry.ProducerID]registry.ProducerInfo
+	departed   []registry.ProducerInfo // departed is sorted with the oldest first.
+	missing    atomic.Pointer[[]registry.ProducerID]
+}
+
+// Track starts to watch an nsqd that has connected to this peer.
+func (m *MissingNSQDs) Track(p registry.ProducerInfo) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.registered == nil {
+		m.registered = map[registry.ProducerID]registry.ProducerInfo{}
+	}
+	m.registered[p.ID()] = p
+	m.departed = slices.DeleteFunc(m.departed, func(q registry.ProducerInfo) bool { return q.ID() == p.ID() })
+}
+
+// Poll probes the nsqds that have been absent from the registry for two polls in a row.
+func (m *MissingNSQDs) Poll(view func(func(*store.View) error) error) {
+	var gone []registry.ProducerInfo
+	_ = view(func(v *store.View) error { // The view fails only during shutdown.
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		for _, p := range m.departed {
+			if _, _, back := v.Producer(p.ID()); back {
+				m.registered[p.ID()] = p
+			} else {
+				gone = append(gone, p)
+			}
+		}
+		m.departed = slices.Clone(gone)
+		for id, p := range m.registered {
+			if _, _, stays := v.Producer(id); !stays {
+				delete(m.registered, id)
+				m.departed = append(m.departed, p)
+			}
+		}
+		m.departed = m.departed[max(0, len(m.departed)-maxDeparted):]
+		return nil
+	})
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	found, errs := nsqapi.AskAll(gone, func(p registry.ProducerInfo) (info registry.ProducerInfo, err error) {
+		// /info has the same fields as IDENTIFY.
+		err = nsqapi.Call(ctx, http.MethodGet, probeAddress(p), "/info", nil, &info)
+		return info, err
+	})
+	missing := []registry.ProducerID{}
+	for i, p := range gone {
+		if errs[i] == nil && found[i].ID() == p.ID() {
+			missing = append(missing, p.ID())
+		}
+	}
+	m.missing.Store(&missing)
+}
+
+// List returns the departed nsqds that responded to the last poll.
+func (m *MissingNSQDs) List() []registry.ProducerID {
+	if missing := m.missing.Load(); missing != nil {
+		return *missing
+	}
+	return nil
+}
+
+// probeAddress returns the HTTP port on the host that the nsqd connected from. The broadcast address is not trusted,
+// because a remote client could use it to make this peer send requests to any host.
+func probeAddress(p registry.ProducerInfo) string {
+	remote, err := netip.ParseAddrPort(p.RemoteAddress)
+	if host := remote.Addr().Unmap(); err == nil && !host.IsLoopback() {
+		return net.JoinHostPort(host.String(), strconv.Itoa(p.HTTPPort))
+	}
+	return p.HTTPAddress() // A local client could reach that address by itself anyway.
+}
