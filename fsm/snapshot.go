@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
@@ -29,12 +30,19 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 
 // Save writes a snapshot of all that is applied to a file without a name, which is gone
 // once the caller closes it. Whoever reads it slowly therefore holds no view of the state.
+//
+// The result is a backup, labelled with the oldest format whose readers can open it.
 func (f *FSM) Save() (file *os.File, info SnapshotInfo, err error) {
 	s, err := f.begin()
 	if err != nil {
 		return nil, info, err
 	}
 	defer s.Release()
+	// Format 3 only adds rows. A reader of format 2 includes them in the hash and otherwise skips
+	// them, and later readers find them whatever the label says.
+	if format, _ := s.state.Format(); format == store.PastFormat {
+		s.state.SetFormat(DrainFormat)
+	}
 	if file, err = os.CreateTemp(f.config.Dir, "snapshot-"); err != nil {
 		return nil, info, fmt.Errorf("snapshot: %w", err)
 	}
@@ -225,9 +233,9 @@ func removeFile(path string) error {
 //	s      rows of the state, as package store writes them
 //	32     SHA-256 of all before
 //
-// The checksum comes last because the file is written as it is read. All up to
-// the release stays as it is in all formats: it tells a release that is too old
-// which one it needs.
+// The checksum comes last because the file is written as it is read. The checksum and
+// the fields up to the release are the same in all formats, so that an older release
+// can verify the file and name the release that reads it.
 const (
 	snapshotMagic = "lookupd\n"
 	maxClusterID  = 256
@@ -266,8 +274,14 @@ func (i SnapshotInfo) header() []byte {
 
 // Inspect reads a whole snapshot and returns its header, ErrBadSnapshot, a
 // TooOldError or a store.OldLayoutError. It verifies the checksum but does not look into the state.
+//
+// It also verifies a snapshot of a newer format: a TooOldError that is not also ErrBadSnapshot means
+// that the checksum is right. Only Format and Release of the header are set then.
 func Inspect(r io.Reader) (SnapshotInfo, error) {
 	sr, err := newSnapshotReader(r)
+	if errors.Is(err, store.ErrNewerFormat) {
+		return sr.info, errors.Join(sr.verifyOpaque(), err)
+	}
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
@@ -338,6 +352,28 @@ func (sr *snapshotReader) read(fn func(rows io.Reader) error) error {
 	if rows.N > 0 {
 		return fmt.Errorf("%w: %d of %d bytes are missing", ErrBadSnapshot, rows.N, sr.info.Size)
 	}
+	return sr.verifyChecksum()
+}
+
+// verifyOpaque verifies the rest of a snapshot whose layout is unknown, except that it ends with the checksum.
+func (sr *snapshotReader) verifyOpaque() error {
+	rest := bufio.NewReader(sr.from)
+	sr.from = rest
+	for {
+		ahead, err := rest.Peek(rest.Size())
+		if err != nil && !errors.Is(err, io.EOF) {
+			return fmt.Errorf("%w: %w", ErrBadSnapshot, err)
+		}
+		if len(ahead) <= sha256.Size {
+			return sr.verifyChecksum()
+		}
+		n, _ := sr.sum.Write(ahead[:len(ahead)-sha256.Size]) // A hash never fails.
+		_, _ = rest.Discard(n)                               // These bytes are buffered.
+	}
+}
+
+// verifyChecksum reads the checksum, which must be the end of the input.
+func (sr *snapshotReader) verifyChecksum() error {
 	var trailer [sha256.Size]byte
 	if _, err := io.ReadFull(sr.from, trailer[:]); err != nil {
 		return fmt.Errorf("%w: checksum: %w", ErrBadSnapshot, err)

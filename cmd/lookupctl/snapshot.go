@@ -41,7 +41,13 @@ func (o *options) saveSnapshot(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(o.err, "Saved index %d of cluster %s to %s, %d bytes. Verified.\n", info.Index, info.ClusterID, path, info.Size)
+	if info.Format > fsm.NewestFormat {
+		fmt.Fprintf(o.err, "Saved %s and verified its checksum. To inspect or restore it, use lookupctl %s or newer.\n",
+			path, info.Release)
+	} else {
+		fmt.Fprintf(o.err, "Saved index %d of cluster %s to %s, %d bytes. Verified.\n",
+			info.Index, info.ClusterID, path, info.Size)
+	}
 	if file, err := os.Stat(path); err != nil || !file.Mode().IsRegular() {
 		return nil // what becomes of it behind a pipe is not known
 	}
@@ -57,6 +63,9 @@ func (o *options) saveSnapshot(ctx context.Context, args []string) error {
 func (o *options) fetchSnapshot(ctx context.Context, w io.Writer) (info fsm.SnapshotInfo, err error) {
 	_, err = o.download(ctx, "/v1/snapshot", w, func(snapshot io.Reader) (err error) {
 		info, err = fsm.Inspect(snapshot)
+		if errors.Is(err, store.ErrNewerFormat) && !errors.Is(err, fsm.ErrBadSnapshot) {
+			return nil
+		}
 		return err
 	})
 	return info, err

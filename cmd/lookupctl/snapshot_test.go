@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -30,7 +31,7 @@ func snapshotOf(t *testing.T, clusterID string, commands ...registry.Command) []
 		t.Fatal(err)
 	}
 	defer f.Close()
-	data, err := fsm.EncodeBatch(fsm.Batch{Format: fsm.DrainFormat, Origin: "a-00000001", Epoch: 1, Number: 1, Commands: commands})
+	data, err := fsm.EncodeBatch(fsm.Batch{Format: fsm.NewestFormat, Origin: "a-00000001", Epoch: 1, Number: 1, Commands: commands})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -307,4 +308,42 @@ func TestRestoreCutOff(t *testing.T) {
 			t.Errorf("again: exit code %d %s", code, out)
 		}
 	})
+}
+
+func TestSnapshotSaveVerifiesUnknownFormat(t *testing.T) {
+	t.Parallel()
+	body := []byte("lookupd\n\x00\x00\x00\x63\x059.0.0" + strings.Repeat("another layout", 1000))
+	sum := sha256.Sum256(body)
+	whole := slices.Concat(body, sum[:])
+	for name, content := range map[string][]byte{
+		"whole": whole, "truncated": whole[:len(whole)-1], "header only": whole[:18],
+		"changed": bytes.Replace(whole, []byte("layout"), []byte("Layout"), 1),
+	} {
+		p := newFakePeer(t, map[string]any{"GET /v1/snapshot": content})
+		path := filepath.Join(t.TempDir(), "backup")
+		code, _, stderr := call(t, nil, "snapshot", "save", path, "-a", p.address)
+		saved, err := os.ReadFile(path)
+		ok := code == exitFailed && os.IsNotExist(err) && strings.Contains(stderr, "bad snapshot")
+		if name == "whole" {
+			ok = code == exitOK && bytes.Equal(saved, whole) && strings.Contains(stderr, "lookupctl 9.0.0 or newer")
+		}
+		if !ok {
+			t.Errorf("%s: exit code %d, %d bytes saved: %s", name, code, len(saved), stderr)
+		}
+	}
+}
+
+// The oldest released lookupctl refuses any format above 2.
+func TestBackupHasFormat2AndKeepsAddresses(t *testing.T) {
+	t.Parallel()
+	content := snapshotOf(t, "one", registry.RaiseFormat{Format: fsm.NewestFormat, Release: "0.1.0"},
+		registry.SetAddress{NSQD: "n1:4150", Network: "outside", Host: "n1.example"})
+	if info, err := fsm.Inspect(bytes.NewReader(content)); err != nil || info.Format != 2 {
+		t.Errorf("format %d, %v", info.Format, err)
+	}
+	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one")})
+	_, out, stderr := call(t, nil, "snapshot", "restore", "--dry-run", saveFile(t, content), "-a", p.address)
+	if out != "+ address of n1:4150 in outside\n" {
+		t.Error(out, stderr)
+	}
 }
