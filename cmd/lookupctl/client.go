@@ -282,6 +282,10 @@ func (a answer) failure() error {
 		return fmt.Errorf("%s requires a token: pass one that it accepts, or the admin token, with --token-file", a.address())
 	case "FORBIDDEN":
 		return fmt.Errorf("FORBIDDEN: %s lets admins alone do that: run lookupctl on the peer's own host, or pass the admin token with --token-file", a.address())
+	case "NOT_FOUND":
+		if path := a.Request.URL.Path; document.Code != "" && !strings.HasSuffix(path, "/") {
+			return a.tooOld(path)
+		}
 	case "NOT_READY":
 		return fmt.Errorf("%s is still starting; try again, or choose another peer with -a", a.address())
 	case "DISK_LOW":
@@ -306,6 +310,11 @@ func (a answer) failure() error {
 		return fmt.Errorf("%s: %s", word, document.Hint)
 	}
 	return fmt.Errorf("%s: %s\n%s", word, text, document.Hint)
+}
+
+// tooOld returns the error for a feature that the peer's release lacks.
+func (a answer) tooOld(feature string) error {
+	return fmt.Errorf("peer %s is too old for %s: upgrade it, or choose another with -a", a.address(), feature)
 }
 
 // printAge tells how old a stale answer may be.

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -68,6 +71,34 @@ func TestReleasedMigrationFile(t *testing.T) {
 		}
 		if after, err := os.ReadFile(m.file); err != nil || string(after) != string(before) {
 			t.Errorf("%s is written as %s, and was %s: %v", path, after, before, err)
+		}
+	}
+}
+
+// A peer of c8ce488 lacks some routes, and silently ignores parameters that it does not know.
+func TestOldPeerIsReportedAsTooOld(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, ok := map[string]string{
+			"/lookup":      `{"channels":[],"producers":[]}`,
+			"/v1/nsqds":    `{"nsqds":[]}`,
+			"/v1/topics":   `{"topics":[{"name":"t","producers":2}]}`,
+			"/v1/topics/t": `{"name":"t","channels":[],"producers":[]}`,
+		}[r.URL.Path]
+		if !ok {
+			w.WriteHeader(http.StatusNotFound)
+			body = `{"code":"NOT_FOUND","message":"there is no such route"}`
+		}
+		_, _ = io.WriteString(w, body)
+	}))
+	defer server.Close()
+	for _, args := range []string{
+		"topics --without n1", "lookup t --network outside", "why t", "events",
+		"nsqd address", "nsqd address n1:4150 outside h",
+	} {
+		code, out, stderr := call(t, nil, append(strings.Fields(args), "-a", server.URL)...)
+		if code != exitFailed || out != "" || !strings.Contains(stderr, "is too old") {
+			t.Errorf("%s: exit code %d: %s%s", args, code, out, stderr)
 		}
 	}
 }

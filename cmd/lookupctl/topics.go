@@ -25,6 +25,11 @@ func (o *options) newLookup(use string) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if network != "" { // A peer without this route ignores the parameter.
+			if _, _, err := get[httpapi.Addresses](ctx, o, "/v1/addresses"); err != nil {
+				return err
+			}
+		}
 		o.printAge(a.Response)
 		line := fmt.Sprintf("%s: %s, %s", args[0], plural(len(d.Producers), "producer"), plural(len(d.Channels), "channel"))
 		if len(d.Channels) > 0 {
@@ -107,6 +112,9 @@ func (o *options) allTopics(ctx context.Context, state, without string) (all htt
 		a, page, err := get[httpapi.TopicsPage](ctx, o, query("/v1/topics", "limit", "1000", "state", state, "without", without, "after", after))
 		if err != nil {
 			return all, err
+		}
+		if without != "" && page.Without == nil {
+			return all, a.tooOld("--without")
 		}
 		if all.Topics == nil {
 			o.printAge(a.Response)

@@ -49,6 +49,9 @@ func (o *options) newWhy() *cobra.Command {
 // topicState returns what is known of a topic, and suggests another name if there is none.
 func (o *options) topicState(ctx context.Context, topic string) (state httpapi.TopicState, err error) {
 	a, state, err := get[httpapi.TopicState](ctx, o, "/v1/topics/"+url.PathEscape(topic))
+	if err == nil && state.Hidden == nil { // An old peer does not list drained and silent nsqds.
+		return state, a.tooOld("this diagnosis")
+	}
 	if a.Response == nil || a.StatusCode != http.StatusNotFound {
 		return state, err
 	}
