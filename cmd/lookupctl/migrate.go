@@ -195,6 +195,7 @@ func (m *migrator) plan(ctx context.Context, from, fromTCP, to, nsqadmins []stri
 	fmt.Fprintf(m.out, "add      connects %s to %s as well\n", m.toConnect(ctx, nsqds, peers), strings.Join(peers, ", "))
 	fmt.Fprintf(m.out, "verify   compares %s\n", plural(len(old.names), "topic"))
 	fmt.Fprintf(m.out, "cutover  disconnects the nsqds from %s\n", strings.Join(m.FromTCP, ", "))
+	fmt.Fprint(m.out, noQuorumChoice+"\n")
 	fmt.Fprintf(m.out, "Nothing is changed yet. %s has the plan. Next: lookupctl migrate import\n", m.file)
 	return nil
 }
@@ -267,6 +268,12 @@ func (m *migrator) verify(ctx context.Context) error {
 	fmt.Fprintln(m.out, "Now give your consumers the addresses of lookupd. Then: lookupctl migrate cutover")
 	return nil
 }
+
+const noQuorumChoice = `
+By default (-on-no-quorum=error), lookups fail while a majority of the peers is down: consumers keep their
+connections, but find no new nsqds. Start the peers with -on-no-quorum=stale if any surviving peer should keep
+serving lookups, as one nsqlookupd does, with responses that may be out of date.
+`
 
 const afterCutover = "The nsqds use lookupd alone. You can stop the nsqlookupds once no consumer asks them. To go back: lookupctl migrate rollback"
 
