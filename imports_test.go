@@ -29,6 +29,7 @@ var arrows = map[string][]string{
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/v1"},
 	"internal/tcp":        {},
+	"internal/text":       {},
 	"internal/testutil":   {"internal/supervisor"},
 	"internal/v1":         {},
 	"internal/values":     {},
