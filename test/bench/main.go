@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -11,12 +12,15 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/lookupd/lookupd/test/bench/load"
 	"github.com/lookupd/lookupd/test/bench/report"
+	"github.com/lookupd/lookupd/test/bench/scenario"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/bench/workload"
 )
@@ -35,8 +39,15 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	if len(args) > 0 && args[0] == "report" {
-		return writeReport(args[1:])
+	if len(args) > 0 {
+		switch args[0] {
+		case "report":
+			return writeReport(args[1:])
+		case "tables":
+			return writeTables(ctx, args[1:])
+		case scenario.Role:
+			return scenario.Main(ctx)
+		}
 	}
 	return measure(ctx, args)
 }
@@ -49,6 +60,10 @@ type options struct {
 	quick                         bool
 	consumers, nsqds              int
 	crowdFor, startWithin         time.Duration
+	baselineCommit                string
+	failovers, busyLoops          int
+	stabilityFor                  time.Duration
+	scenarios                     regexp.Regexp
 }
 
 func parse(args []string) (options, []string, error) {
@@ -66,9 +81,16 @@ func parse(args []string) (options, []string, error) {
 	fs.IntVar(&o.nsqds, "nsqds", 5000, "`number` of nsqds in the part crowd")
 	fs.DurationVar(&o.crowdFor, "crowd-for", 4*time.Minute, "`duration` of the part crowd")
 	fs.DurationVar(&o.startWithin, "start-within", 0, "`duration` in which the nsqds of the part crowd start; 0 is all at once")
+	fs.StringVar(&o.baselineCommit, "baseline-commit", "", "`commit` from which to build the baseline")
+	fs.IntVar(&o.failovers, "failovers", 50, "`number` of kills, and of freezes, in the part failover")
+	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")
+	fs.IntVar(&o.busyLoops, "busy-loops", 4*runtime.NumCPU(), "`number` of busy loops in the part stability")
+	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
+		"`regexp` that selects scenarios of the parts availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "bench measures; bench report FILE [FILE...] writes a run's figures into docs/dev/benchmarks.md.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench tables FILE... writes the tables of runs into docs/availability.md.")
 		fs.PrintDefaults()
 	}
 	if err := fs.Parse(args); err != nil {
@@ -80,6 +102,12 @@ func parse(args []string) (options, []string, error) {
 	if o.rounds < 1 || o.each <= 0 || o.warm < 0 || o.etcdClients < 1 {
 		return o, nil, errors.New("-rounds, -each and -etcd-clients must be above 0")
 	}
+	if o.failovers < 1 || o.stabilityFor <= 0 || o.busyLoops < 0 {
+		return o, nil, errors.New("-failovers and -stability-for must be above 0, and -busy-loops at least 0")
+	}
+	if o.baseline != "" && o.baselineCommit != "" {
+		return o, nil, errors.New("-baseline and -baseline-commit are mutually exclusive")
+	}
 	parts, err := workload.ParseParts(o.only)
 	return o, parts, err
 }
@@ -88,12 +116,14 @@ func sizes(o options) report.Sizes {
 	s := report.Sizes{
 		Rounds: o.rounds, Small: 10, Large: 10_000, Channels: 5, Holders: 3,
 		Few: 56, Many: 55_556, HugeProducers: 999, // 1,008 and 1,000,008 registrations
-		Declared: 2000, StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10, ReturnMany: 10_000, IdleSessions: 10_000, Kills: 50, IsolatedWrites: 300,
+		Declared: 2000, StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
+		ReturnMany: 10_000, IdleSessions: 10_000, Failovers: o.failovers, IsolatedWrites: 300,
 		Consumers: o.consumers, NSQDs: o.nsqds,
 	}
 	if o.quick {
 		s.Large, s.Many, s.HugeProducers = 50, 500, 99
-		s.Declared, s.StormProducers, s.StormTopics, s.IdleSessions, s.Kills, s.IsolatedWrites = 50, 50, 10, 200, 2, 10
+		s.Declared, s.StormProducers, s.StormTopics, s.IdleSessions, s.IsolatedWrites = 50, 50, 10, 200, 10
+		s.Failovers = min(s.Failovers, 2)
 		s.ReturnTopics, s.ReturnMany, s.Consumers, s.NSQDs = 20, 100, 200, 50
 	}
 	return s
@@ -113,6 +143,11 @@ func measure(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if o.baselineCommit != "" {
+		if o.baseline, err = target.BuildCommit(ctx, root, dir, o.baselineCommit); err != nil {
+			return err
+		}
+	}
 	binaries, err := target.Build(ctx, root, dir, target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}, workload.Alone(parts))
 	if err != nil {
 		return err
@@ -122,13 +157,15 @@ func measure(ctx context.Context, args []string) error {
 		Machine: report.ThisMachine(), Versions: versions(ctx, root, binaries, o), Sizes: sizes(o),
 	}
 	limits := strings.Join(target.LookupdLimits(), " ")
-	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, but not for crowd: "+limits)
+	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, "+
+		"but not for crowd, failover, stability and availability: "+limits)
 	if o.quick {
 		r.Notes = append(r.Notes, "QUICK: small sizes, the figures mean nothing")
 	}
 	b := &workload.Bench{
 		Window: load.Window{Warm: o.warm, For: o.each}, Dir: dir, Binaries: binaries, EtcdClients: o.etcdClients,
 		Run: r, Log: os.Stderr, Quick: o.quick, CrowdFor: o.crowdFor, StartWithin: o.startWithin,
+		Scenarios: &o.scenarios, StabilityFor: o.stabilityFor, BusyLoops: o.busyLoops,
 	}
 	began := time.Now()
 	err = b.Do(ctx, parts, func() error { return r.Write(o.json) })
@@ -152,7 +189,7 @@ func versions(ctx context.Context, root string, b target.Binaries, o options) ma
 		v["lookupd"] = strings.TrimSpace(string(out))
 	}
 	if o.baseline != "" {
-		v["baseline"] = o.baseline
+		v["baseline"] = cmp.Or(o.baselineCommit, o.baseline)
 	}
 	return v
 }
@@ -186,4 +223,25 @@ func writeReport(args []string) error {
 		return err
 	}
 	return errors.Join(report.WriteMarkdown(filepath.Join(root, "docs", "dev", "benchmarks.md"), r), report.WriteText(os.Stdout, r))
+}
+
+// writeTables puts the tables of runs into docs/availability.md.
+func writeTables(ctx context.Context, paths []string) error {
+	if len(paths) == 0 {
+		return errors.New("tables needs the JSON file of at least one run")
+	}
+	root, err := repository(ctx)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		r, err := report.Read(path)
+		if err != nil {
+			return err
+		}
+		if err := report.WriteTables(filepath.Join(root, "docs", "availability.md"), r); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import "fmt"
 // unless Leader or Follower is added. Lookups may be old if Stale is added.
 const (
 	Lookupd  = "lookupd 3"
+	Lookupd5 = "lookupd 5"
 	Baseline = "baseline 3"
 	NSQ      = "nsqlookupd"
 	NSQ3     = "nsqlookupd x 3"
@@ -41,6 +42,9 @@ func RegistrationsText(s Sizes, topics int) string {
 	return count(s.Registrations(topics), "registration")
 }
 
+// NSQDsText names an installation by its size.
+func NSQDsText(nsqds int) string { return count(nsqds, "nsqd") }
+
 // ReturnWorkload names the restart of an nsqd.
 func ReturnWorkload(topics, channels int) string {
 	return fmt.Sprintf("an nsqd with %s of %s restarts", count(topics, "topic"), count(channels, "channel"))
@@ -48,21 +52,19 @@ func ReturnWorkload(topics, channels int) string {
 
 // Workloads of one kind only.
 const (
-	Serial   = "channels declared to three peers in turn"
-	Storm    = "reconnect storm"
-	Idle     = "idle sessions that ping"
-	Mixed    = "lookups while registrations run"
-	Kill     = "leader killed"
-	Isolated = "lookup right after an isolated write"
-	Huge     = "huge registry"
-	Crowd    = "crowd"
-	Answers  = "all large answers at once"
-)
-
-// Systems of those workloads that are moments rather than programs.
-const (
-	FirstWrite  = "first committed write"
-	FirstLookup = "first lookup"
+	Serial     = "channels declared to three peers in turn"
+	Storm      = "reconnect storm"
+	Idle       = "idle sessions that ping"
+	Mixed      = "lookups while registrations run"
+	Kill       = "leader killed"
+	Freeze     = "leader frozen"
+	Stability  = "disturbances that must not change the leader"
+	Fallback   = "lookup without a quorum"
+	Regression = "lookup on all peers"
+	Isolated   = "lookup right after an isolated write"
+	Huge       = "huge registry"
+	Crowd      = "crowd"
+	Answers    = "all large answers at once"
 )
 
 // Who asks in a crowd.
@@ -230,10 +232,14 @@ func goals(s Sizes) []Goal {
 	idle := number(s.IdleSessions) + " " + Idle
 	value(idle+", processor, busiest peer", Idle, "busiest peer", Percent, "% of a core", atMost, 3, false)
 	value(idle+", log entries", Idle, Lookupd, Entries, "entries", atMost, 0, true)
-	value(fmt.Sprintf("%s, %s, p50 of %d", Kill, FirstWrite, s.Kills), Kill, FirstWrite, P50Sec, "s", reported, 0, false)
-	value(fmt.Sprintf("%s, %s, p99 of %d", Kill, FirstWrite, s.Kills), Kill, FirstWrite, P99Sec, "s", atMost, 3, false)
-	value(fmt.Sprintf("%s, %s, p50 of %d", Kill, FirstLookup, s.Kills), Kill, FirstLookup, P50Sec, "s", reported, 0, false)
-	value(fmt.Sprintf("%s, %s, p99 of %d", Kill, FirstLookup, s.Kills), Kill, FirstLookup, P99Sec, "s", reported, 0, false)
+	value(Kill+", median gap", Kill, Lookupd, Gap, "ms", atMost, 100, false)
+	ratio(Kill+", median gap", Kill, Gap, Lookupd, Etcd, atMost, 0.1)
+	value(Kill+", refused", Kill, Lookupd, Lost, "requests", atMost, 0, true)
+	value(Freeze+", median gap", Freeze, Lookupd, Gap, "ms", atMost, 700, false)
+	value(Freeze+", refused", Freeze, Lookupd, Lost, "requests", atMost, 0, true)
+	value(Stability, Stability, Lookupd, LeaderChanges, "elections", atMost, 0, true)
+	ratio(Regression, Regression, Rate, Lookupd, Baseline, atLeast, 0.98)
+	ratio(Fallback+", processor", Fallback, CPU, NSQDsText(s.NSQDs), NSQDsText(s.NSQDs/10), atMost, 1.2)
 	value(Isolated+", follower, p99", Isolated, Lookupd+Follower, P99, "us", atMost, 25_000, false)
 	value("idle cluster, processor of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
 

@@ -138,12 +138,13 @@ func TestRunSurvivesItsFile(t *testing.T) {
 
 func TestBetween(t *testing.T) {
 	page := "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n"
-	got, err := between(page, "new\n")
+	got, err := between(page, beginMark, endMark, "new\n")
 	if want := "before\n" + beginMark + "\nnew\n" + endMark + "\nafter\n"; err != nil || got != want {
 		t.Errorf("%q %v, want %q", got, err, want)
 	}
 	for _, bad := range []string{"", beginMark, endMark + beginMark} {
-		if _, err := between(bad, "new"); err == nil || !strings.Contains(err.Error(), "begin") {
+		_, err := between(bad, beginMark, endMark, "new")
+		if err == nil || !strings.Contains(err.Error(), "begin") {
 			t.Errorf("%q: %v, want an error that names the lines", bad, err)
 		}
 	}

@@ -17,8 +17,7 @@ const (
 	Seconds = "seconds"
 	// CPUSeconds is processor time of the measured processes.
 	CPUSeconds = "processor, seconds"
-	P50Sec     = "p50 s"   //
-	P99Sec     = "p99 s"   //
+	Gap        = "gap, ms" // see load.Outage
 	Percent    = "percent" // of one core
 	MB         = "MB"      // 1,000,000 bytes
 	Entries    = "entries" // of the raft log
@@ -39,6 +38,7 @@ type Run struct {
 	Sizes        Sizes
 	Notes        []string // what a reader must know, such as parts that did not run
 	Measurements []*Measurement
+	Tables       []Table
 }
 
 // Machine is where it ran.
@@ -63,7 +63,7 @@ type Sizes struct {
 	ReturnChannels    int // of each
 	ReturnMany        int // topics with a channel, of another one
 	IdleSessions      int
-	Kills             int
+	Failovers         int
 	IsolatedWrites    int
 	Consumers, NSQDs  int // of the crowd
 }
@@ -99,6 +99,14 @@ func (r *Run) Values(k Key) []float64 {
 		return m.Values
 	}
 	return nil
+}
+
+// Spread returns the median and the range of a measurement, or zeros if nothing was measured.
+func (r *Run) Spread(k Key) Spread {
+	if values := r.Values(k); len(values) > 0 {
+		return spreadOf(values)
+	}
+	return Spread{}
 }
 
 // failed reports whether operations behind a measurement failed.

@@ -86,7 +86,11 @@ func metricName(metric string) string {
 // WriteText writes the run as tables for a terminal.
 func WriteText(out io.Writer, r *Run) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	for _, rows := range [][][]string{figureRows(r), goalRows(r)} {
+	tables := [][][]string{figureRows(r), goalRows(r)}
+	for _, t := range r.Tables {
+		tables = append(tables, t.Rows)
+	}
+	for _, rows := range tables {
 		for _, row := range rows {
 			fmt.Fprintln(w, strings.Join(row, "\t"))
 		}
@@ -124,20 +128,20 @@ func WriteMarkdown(path string, r *Run) error {
 	if err != nil {
 		return err
 	}
-	text, err := between(string(old), markdown(r))
+	text, err := between(string(old), beginMark, endMark, markdown(r))
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return os.WriteFile(path, []byte(text), 0o644)
 }
 
-func between(text, section string) (string, error) {
-	before, rest, ok := strings.Cut(text, beginMark)
-	_, after, ok2 := strings.Cut(rest, endMark)
+func between(text, begin, end, section string) (string, error) {
+	before, rest, ok := strings.Cut(text, begin)
+	_, after, ok2 := strings.Cut(rest, end)
 	if !ok || !ok2 {
-		return "", fmt.Errorf("lacks the lines %q and %q", beginMark, endMark)
+		return "", fmt.Errorf("lacks the lines %q and %q", begin, end)
 	}
-	return before + beginMark + "\n" + section + endMark + after, nil
+	return before + begin + "\n" + section + end + after, nil
 }
 
 func markdown(r *Run) string {

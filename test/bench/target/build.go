@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/lookupd/lookupd/test/overlay"
 )
 
 // Binaries are the programs that are measured. Baseline is a second lookupd, or "".
@@ -41,6 +43,15 @@ func Build(ctx context.Context, root, dir string, b Binaries, alone bool) (Binar
 		}
 	}
 	return b, nil
+}
+
+// BuildCommit builds the lookupd of an earlier commit below dir and returns its path.
+func BuildCommit(ctx context.Context, root, dir, commit string) (string, error) {
+	source, path := filepath.Join(dir, "baseline-source"), filepath.Join(dir, "baseline")
+	if err := overlay.Checkout(ctx, root, commit, source); err != nil {
+		return "", err
+	}
+	return path, overlay.Go(ctx, source, ".", nil, "build", "-buildvcs=false", "-o", path, "./cmd/lookupd")
 }
 
 // ModuleVersion returns the version of a module that a binary was built with.

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -8,7 +9,8 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
+	"github.com/lookupd/lookupd/test/proof/fault"
 )
 
 // LookupdLimits raises the limits that one machine full of clients meets and
@@ -24,23 +26,51 @@ func LookupdLimits() []string {
 
 // Lookupd starts a cluster of three peers of the program at path, with LookupdLimits.
 func (f *Fleet) Lookupd(ctx context.Context, name, path string) (*Target, error) {
-	return f.LookupdWith(ctx, name, path, LookupdLimits())
+	return f.LookupdWith(ctx, name, LookupdConfig{Path: path, Env: LookupdLimits()})
 }
 
-// LookupdWith does so with other variables in the peers' environment.
-func (f *Fleet) LookupdWith(ctx context.Context, name, path string, env []string) (*Target, error) {
+// LookupdConfig describes a lookupd cluster.
+type LookupdConfig struct {
+	Path      string
+	Peers     int // 0 means 3.
+	Args, Env []string
+	TLS       bool         // Peers use mutual TLS and a gossip key.
+	Proxies   bool         // Peers reach each other through Node.Proxy.
+	Network   *lab.Network // If set, each peer runs on its own Node.Host.
+	// Configure, if set, adjusts each peer before it starts.
+	Configure func(*supervisor.PeerConfig)
+}
+
+// LookupdWith starts a cluster and waits until it serves.
+func (f *Fleet) LookupdWith(ctx context.Context, name string, cfg LookupdConfig) (*Target, error) {
 	dir, err := f.place(name)
 	if err != nil {
 		return nil, err
 	}
-	ports, err := testutil.FreePeerPorts(3)
+	faults, err := fault.NewTarget(f.group, fault.Plan{
+		Lookupd: cfg.Path, Dir: dir, Peers: cmp.Or(cfg.Peers, 3), Args: cfg.Args, Env: cfg.Env,
+		Secure: cfg.TLS, Proxies: cfg.Proxies, Network: cfg.Network,
+		Configure: func(c *supervisor.PeerConfig) {
+			c.Reader = nil // Log to a file, not through this process.
+			if cfg.Configure != nil {
+				cfg.Configure(c)
+			}
+		},
+	})
 	if err != nil {
 		return nil, err
 	}
-	cluster := f.group.NewCluster(supervisor.ClusterConfig{Path: path, Dir: dir, Ports: ports, Env: env})
-	t := &Target{Name: name}
+	f.closers = append(f.closers, faults)
+	cluster, t := faults.Cluster, &Target{Name: name}
 	for _, p := range cluster.Peers {
-		t.Nodes = append(t.Nodes, &Node{Process: p.Process, HTTP: p.HTTPAddress(), V1: p.TCPAddress(), Data: p.DataPath(), Peer: p})
+		n := &Node{
+			Process: p.Process, HTTP: p.HTTPAddress(), V1: p.TCPAddress(), Data: p.DataPath(),
+			Peer: p, Host: faults.Hosts[p.Name()],
+		}
+		if cfg.Proxies {
+			n.Proxy = faults.Proxies[p.Name()].Peer
+		}
+		t.Nodes = append(t.Nodes, n)
 	}
 	t.leader = func(ctx context.Context) (*Node, error) {
 		leader, err := cluster.Leader(ctx)
@@ -60,7 +90,7 @@ func (f *Fleet) LookupdWith(ctx context.Context, name, path string, env []string
 			return nil, err
 		}
 	}
-	return t, t.ready(ctx)
+	return t, t.WaitReady(ctx)
 }
 
 // Metric returns the sum of a lookupd metric over its labels.

@@ -57,6 +57,27 @@ func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*sup
 	if err != nil {
 		return nil, err
 	}
+	if err := WriteNSQDMetadata(filepath.Join(dir, "nsqd"), Topics("t", topics, channels)); err != nil {
+		return nil, err
+	}
+	return n, errors.Join(n.Start(), n.WaitReady(ctx))
+}
+
+// Topics returns the topics prefix0, prefix1 and so on, each with the channels c0, c1 and so on.
+func Topics(prefix string, topics, channels int) map[string][]string {
+	var names []string
+	for i := range channels {
+		names = append(names, fmt.Sprint("c", i))
+	}
+	all := map[string][]string{}
+	for i := range topics {
+		all[fmt.Sprint(prefix, i)] = names
+	}
+	return all
+}
+
+// WriteNSQDMetadata makes the nsqd with the data directory dir start with the given channels by topic.
+func WriteNSQDMetadata(dir string, topics map[string][]string) error {
 	type channel struct {
 		Name string `json:"name"`
 	}
@@ -68,20 +89,18 @@ func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*sup
 		Version string  `json:"version"`
 		Topics  []topic `json:"topics"`
 	}{Version: "1.3.0"}
-	for i := range topics {
-		stored.Topics = append(stored.Topics, topic{Name: fmt.Sprint("t", i)})
-		for c := range channels {
-			stored.Topics[i].Channels = append(stored.Topics[i].Channels, channel{Name: fmt.Sprint("c", c)})
+	for name, channels := range topics {
+		t := topic{Name: name}
+		for _, c := range channels {
+			t.Channels = append(t.Channels, channel{Name: c})
 		}
+		stored.Topics = append(stored.Topics, t)
 	}
 	metadata, err := json.Marshal(stored)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "nsqd", "nsqd.dat"), metadata, 0o600); err != nil {
-		return nil, err
-	}
-	return n, errors.Join(n.Start(), n.WaitReady(ctx))
+	return os.WriteFile(filepath.Join(dir, "nsqd.dat"), metadata, 0o600)
 }
 
 // Etcd starts an etcd cluster of three members, with etcd's defaults.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
+	"github.com/lookupd/lookupd/test/proof/fault"
 )
 
 const startTimeout = 60 * time.Second
@@ -26,11 +29,13 @@ type Target struct {
 // Node is one process of a target.
 type Node struct {
 	*supervisor.Process
-	HTTP string // address, "" if it has none; so the next two
-	V1   string
-	Etcd string
-	Data string           // directory
-	Peer *supervisor.Peer // of a lookupd
+	HTTP  string // address, "" if it has none; so the next two
+	V1    string
+	Etcd  string
+	Data  string           // directory
+	Peer  *supervisor.Peer // of a lookupd
+	Host  *lab.Host        // See LookupdConfig.Network.
+	Proxy *fault.Proxy     // See LookupdConfig.Proxies.
 }
 
 // Settle waits until the target has a leader and puts it first.
@@ -86,6 +91,7 @@ type Fleet struct {
 	group    *supervisor.Group
 	dir      string
 	binaries Binaries
+	closers  []io.Closer
 }
 
 // NewFleet returns an empty fleet with its data below dir.
@@ -99,7 +105,11 @@ func NewFleet(dir string, binaries Binaries) (*Fleet, error) {
 
 // Close kills all targets and removes their data.
 func (f *Fleet) Close() error {
-	return errors.Join(f.group.KillAll(), os.RemoveAll(f.dir))
+	err := f.group.KillAll()
+	for _, c := range f.closers {
+		err = errors.Join(err, c.Close())
+	}
+	return errors.Join(err, os.RemoveAll(f.dir))
 }
 
 // start starts the target's nodes and waits until they are ready.
@@ -109,15 +119,25 @@ func (t *Target) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.ready(ctx)
+	return t.WaitReady(ctx)
 }
 
-// ready waits until all nodes are ready and one leads.
-func (t *Target) ready(ctx context.Context) error {
+// WaitReady waits until all nodes are ready and one leads.
+func (t *Target) WaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for _, n := range t.Nodes {
 		if err := n.WaitReady(ctx); err != nil {
+			return err
+		}
+		if n.Peer == nil {
+			continue
+		}
+		// A leader that was frozen may be ready before it has learned of its successor.
+		err := supervisor.Poll(ctx, func(ctx context.Context) error {
+			return supervisor.WantOK(ctx, n.Peer.URL("/topics?consistency=linearizable"))
+		})
+		if err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +31,14 @@ type Bench struct {
 	Quick       bool        // waits are short too
 	// CrowdFor is how long the part crowd takes, StartWithin when all its nsqds have started.
 	CrowdFor, StartWithin time.Duration
-	only                  []string
+	// Scenarios selects the scenarios of the parts availability and stability by name.
+	Scenarios *regexp.Regexp
+	// StabilityFor is how long each disturbance of the part stability lasts.
+	StabilityFor time.Duration
+	// BusyLoops is how many processes cause its CPU starvation.
+	BusyLoops int
+
+	only []string
 }
 
 // group is parts that share targets and data.
@@ -50,7 +58,11 @@ func groups() []group {
 		{[]string{"return"}, (*Bench).returns, false},
 		{[]string{"isolated"}, (*Bench).isolated, true},
 		{[]string{"idle"}, (*Bench).idle, true},
-		{[]string{"kill"}, (*Bench).kills, true},
+		{[]string{"regression"}, (*Bench).regression, true},
+		{[]string{"fallback"}, (*Bench).fallback, true},
+		{[]string{"failover"}, (*Bench).failover, false},
+		{[]string{"stability"}, (*Bench).stability, true},
+		{[]string{"availability"}, (*Bench).availability, false},
 		{[]string{"huge"}, (*Bench).huge, true},
 		{[]string{"answers"}, (*Bench).answers, true},
 		{[]string{"crowd"}, (*Bench).crowd, true},

@@ -34,7 +34,7 @@ func (b *Bench) crowd(ctx context.Context) error {
 	herd := load.Herd{NSQDs: s.NSQDs / crowdProcesses, Topics: crowdTopics, Within: b.StartWithin, Every: pingEvery / speed, For: b.CrowdFor / speed}
 	poll := load.Poll{Consumers: s.Consumers / crowdProcesses, Topics: crowdTopics, Every: pollEvery / speed, For: b.CrowdFor / speed}
 	return b.withFleet(func(f *target.Fleet) error {
-		t, err := f.LookupdWith(ctx, report.Lookupd, b.Binaries.Lookupd, nil)
+		t, err := f.LookupdWith(ctx, report.Lookupd, target.LookupdConfig{Path: b.Binaries.Lookupd})
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -185,11 +186,11 @@ func (p *Proxy) pass(to, from net.Conn, d Direction) {
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		defer close(queue)
+		buffer := make([]byte, size)
 		for {
-			buffer := make([]byte, size)
 			n, err := from.Read(buffer)
 			if n > 0 {
-				queue <- chunk{buffer[:n], p.due(d)}
+				queue <- chunk{bytes.Clone(buffer[:n]), p.due(d)}
 			}
 			if err != nil {
 				return

@@ -1,0 +1,117 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lookupd/lookupd/test/bench/load"
+	"github.com/lookupd/lookupd/test/bench/report"
+	"github.com/lookupd/lookupd/test/bench/target"
+)
+
+// fallback measures lookups on the only surviving peer of a small and of a large installation. The responses have the
+// same size in both.
+func (b *Bench) fallback(ctx context.Context) error {
+	return b.withFleet(func(f *target.Fleet) error {
+		var c clients
+		defer c.close()
+		var all []contender
+		for _, nsqds := range []int{b.Run.Sizes.NSQDs / 10, b.Run.Sizes.NSQDs} {
+			survivor, err := b.survivor(ctx, f, &c, nsqds)
+			if err != nil {
+				return err
+			}
+			all = append(all, survivor)
+		}
+		systems := []string{all[0].system, all[1].system}
+		if err := b.contest(ctx, report.Fallback, all...); err != nil {
+			return err
+		}
+		b.addThroughputTable("fallback", report.Fallback, systems...)
+		return nil
+	})
+}
+
+// survivor connects nsqds with as many topics to one peer, and kills the other peers.
+func (b *Bench) survivor(ctx context.Context, f *target.Fleet, c *clients, nsqds int) (contender, error) {
+	const detectionTime = 4 * time.Second // After this time the peer no longer waits for a quorum.
+	t, err := f.LookupdWith(ctx, report.NSQDsText(nsqds), target.LookupdConfig{
+		Path: b.Binaries.Lookupd, Env: target.LookupdLimits(), Args: []string{"-on-no-quorum=stale"},
+	})
+	if err != nil {
+		return contender{}, err
+	}
+	alone := &target.Target{Name: t.Name, Nodes: t.Nodes[:1]}
+	d, err := b.overV1(ctx, c, alone, nsqds)
+	if err != nil {
+		return contender{}, err
+	}
+	client, err := c.start(ctx, load.Job{})
+	if err != nil {
+		return contender{}, err
+	}
+	if err := d.grow(ctx, client, nsqds); err != nil {
+		return contender{}, err
+	}
+	job := load.Job{Get: &load.Get{
+		Window: b.Window, Addresses: alone.HTTP(), Connections: 16, Path: lookupPath, Topics: nsqds,
+		Contains: perProducer, Want: b.Run.Sizes.Holders,
+	}}
+	sample := func(context.Context) (load.Result, error) { return client.Do(job) }
+	err = errors.Join(t.Nodes[1].Kill(), t.Nodes[2].Kill(), pause(ctx, detectionTime))
+	return contender{system: t.Name, target: alone, sample: sample}, err
+}
+
+// regression compares lookup throughput with the baseline alone. That is quick enough for the many rounds that it
+// takes to resolve a difference of two percent.
+func (b *Bench) regression(ctx context.Context) error {
+	if b.Binaries.Baseline == "" {
+		b.note("NOT RUN: the part regression needs -baseline or -baseline-commit")
+		return nil
+	}
+	return b.withFleet(func(f *target.Fleet) error {
+		r := &readers{Bench: b, topics: b.Run.Sizes.Small}
+		defer r.close()
+		targets, err := b.lookupds(ctx, f)
+		if err != nil {
+			return err
+		}
+		if r.asker, err = r.clients.start(ctx, load.Job{}); err != nil {
+			return err
+		}
+		var all []contender
+		for _, t := range targets {
+			d, err := b.overV1(ctx, &r.clients, t, b.Run.Sizes.Holders)
+			if err != nil {
+				return err
+			}
+			if err := d.grow(ctx, r.asker, r.topics); err != nil {
+				return err
+			}
+			all = append(all, r.getting(allOf(t), lookupPath, 128))
+		}
+		if err := b.contest(ctx, report.Regression, all...); err != nil {
+			return err
+		}
+		b.addThroughputTable("regression", report.Regression, report.Baseline, report.Lookupd)
+		return nil
+	})
+}
+
+// addThroughputTable compares the median throughput of each system with that of the first.
+func (b *Bench) addThroughputTable(name, workload string, systems ...string) {
+	median := func(system, metric string) float64 {
+		return b.Run.Spread(report.Key{Workload: workload, System: system, Metric: metric}).Median
+	}
+	rows := [][]string{{"system", "lookups per second", "ratio", "CPU time per lookup"}}
+	for _, system := range systems {
+		rate := median(system, report.Rate)
+		rows = append(rows, []string{
+			system, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.3f", rate/median(systems[0], report.Rate)),
+			fmt.Sprintf("%.1f µs", median(system, report.CPU)),
+		})
+	}
+	b.Run.Tables = append(b.Run.Tables, report.Table{Name: name, Rows: rows})
+}
