@@ -19,6 +19,7 @@ import (
 	"github.com/lookupd/lookupd/test/proof/fault"
 	"github.com/lookupd/lookupd/test/proof/ledger"
 	"github.com/lookupd/lookupd/test/proof/round"
+	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
 // verb is a subcommand.
@@ -36,6 +37,7 @@ func verbs() []verb {
 		{"disks", "make the disks of running peers fail", failingDisks},
 		{"paused", "stop leaders with lookups in their sockets and look for old answers", pausedLeader},
 		{"returns", "have nsqds leave and return, with all topics, with fewer, and as other ones", returningNSQDs},
+		{"orphans", "have nsqds withdraw names while a peer is dead, restarted or replaced", orphans},
 		{"docker", "pause, cut off, kill and move containers", docker},
 		{"bugs", "plant each known bug and see that the proof finds it", bugs},
 		{"ci", "all of it, in the sizes for every change", ci},
@@ -124,6 +126,19 @@ func (h *harness) close() {
 func (h *harness) build(name string, edits ...overlay.Edit) (string, error) {
 	path := filepath.Join(h.dir, name)
 	return path, fault.BuildWithClock(h.ctx, h.root, path, edits...)
+}
+
+// buildRelease builds the previous release with the witness. It returns "" if the repository lacks that commit.
+func (h *harness) buildRelease() (string, error) {
+	source, path := filepath.Join(h.dir, "release"), filepath.Join(h.dir, "lookupd-"+witness.Release)
+	if err := overlay.Checkout(h.ctx, h.root, witness.Release, source); err != nil {
+		return "", notRun("peers of the previous release", err)
+	}
+	edits, err := witness.ReleaseEdits(source)
+	if err != nil {
+		return "", err
+	}
+	return path, fault.BuildWithClock(h.ctx, source, path, edits...)
 }
 
 // buildLookupctl makes what operators use.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -43,9 +44,13 @@ func mixed(ctx context.Context, args []string) error {
 	kinds := fs.String("faults", "", "`names` of the faults, with semicolons; empty: all; none: none")
 	binary := fs.String("binary", "", "`path` of a lookupd with the witness; empty: build one with its clock")
 	operators := fs.String("lookupctl", "", "`path` of lookupctl; empty: build one")
+	parallel := fs.Int("parallel", 1, "`number` of rounds that run at once")
 	keep := fs.Bool("ledger", false, "add the run to the ledger")
 	if err := fs.Parse(args); err != nil {
 		return err
+	}
+	if *parallel < 1 {
+		return errors.New("-parallel must be at least 1")
 	}
 	h, err := newHarness(ctx, *seed)
 	if err != nil {
@@ -63,7 +68,15 @@ func mixed(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	line, err := h.mixed(mixedPlan{binary: path, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed})
+	old, err := h.buildRelease()
+	if err != nil {
+		return err
+	}
+	line, err := h.mixed(mixedPlan{
+		binary: path, oldBinary: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
+		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed,
+	})
+	fmt.Printf("%d rounds: %v, %s\n", line.Rounds, line.Counts, line.Verdict())
 	if *keep && line.Rounds > 0 {
 		err = errors.Join(err, ledger.Append(h.root, line))
 	}
@@ -74,7 +87,11 @@ type mixedPlan struct {
 	binary string
 	// lookupctl is as in round.Config.
 	lookupctl string
-	rounds    int
+	// oldBinary, staleMode and failFast are as in round.Config.
+	oldBinary           string
+	staleMode, failFast bool
+	parallel            int
+	rounds              int
 	// most is up to how many rounds are run, if fewer tested too little: the
 	// machine may be busy for some minutes.
 	most   int
@@ -90,7 +107,7 @@ type mixedPlan struct {
 	topics int
 }
 
-// mixed runs the rounds one after another and adds them up. The directory of
+// mixed runs the rounds and adds them up. The directory of
 // a round that found something is kept.
 func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 	line := h.line("mixed", plan.seed)
@@ -98,36 +115,75 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 	if err := lab.Missing(); err != nil {
 		line.NotRun["faults of the network"] = err.Error()
 	}
-	began := time.Now()
-	for n := 0; h.ctx.Err() == nil; n++ {
-		if plan.rounds > 0 && n >= plan.rounds && (n >= plan.most || len(tooThin(line)) == 0) || plan.rounds == 0 && time.Since(began) >= plan.length {
-			break
-		}
-		peers := cmp.Or(plan.peers, 3)
-		if plan.peers == 0 && n%fiveOf == fiveOf-1 {
-			peers = 5
-		}
-		result, dir, err := h.round(plan, plan.seed+uint64(n), peers)
-		if err != nil {
-			return line, err
-		}
-		add(&line, result)
-		fmt.Printf("%s  %v\n", time.Now().Format(time.TimeOnly), result)
-		for _, problem := range result.Problems {
-			fmt.Printf("    thin: %s\n", problem)
-		}
-		if found := result.Violations(); len(found) > 0 {
-			fmt.Printf("    VIOLATIONS, %s is kept:\n      %s\n", dir, strings.Join(found, "\n      "))
-			h.keep = true
-			continue
-		}
-		if err := os.RemoveAll(dir); err != nil {
-			return line, err
-		}
+	line.Counts = map[string]int{}
+	if !h.network {
+		plan.parallel = 1 // Rounds that share the loopback interface could take each other's ports.
 	}
+	began := time.Now()
+	var mu sync.Mutex // It guards line, started, failure and h.keep.
+	var started int
+	var failure error
+	next := func() (n int, ok bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		more := time.Since(began) < plan.length
+		if plan.rounds > 0 {
+			more = started < plan.rounds || started < plan.most && len(tooThin(line)) > 0
+		}
+		if !more || failure != nil || h.ctx.Err() != nil {
+			return 0, false
+		}
+		started++
+		return started - 1, true
+	}
+	var wg sync.WaitGroup
+	for range plan.parallel {
+		wg.Go(func() {
+			for n, ok := next(); ok; n, ok = next() {
+				result, dir, err := h.round(plan.variant(n))
+				mu.Lock()
+				if err == nil {
+					err = h.record(&line, result, dir)
+				}
+				failure, h.keep = errors.Join(failure, err), h.keep || err != nil && h.ctx.Err() == nil
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
 	line.Minutes = time.Since(began).Minutes()
 	line.Time = time.Now().UTC().Format(time.RFC3339)
-	return line, nil
+	return line, failure
+}
+
+// variant returns the plan, the seed and the cluster size of round n. The seed decides the mode and the releases, so
+// that it reproduces the round. The periods are coprime, so that all combinations occur.
+func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
+	seed, peers = p.seed+uint64(n), cmp.Or(p.peers, 3)
+	if p.peers == 0 && n%fiveOf == fiveOf-1 {
+		peers = 5
+	}
+	p.staleMode = seed%5 < 2
+	if seed%3 != 0 || peers == 1 {
+		p.oldBinary = ""
+	}
+	return p, seed, peers
+}
+
+// record adds a round to the line and prints it. It removes the round's directory unless there was a violation.
+func (h *harness) record(line *ledger.Line, result *round.Result, dir string) error {
+	add(line, result)
+	fmt.Printf("%s  %v\n", time.Now().Format(time.TimeOnly), result)
+	for _, problem := range result.Problems {
+		fmt.Printf("    thin: %s\n", problem)
+	}
+	found := result.Violations()
+	if len(found) == 0 {
+		return os.RemoveAll(dir)
+	}
+	fmt.Printf("    VIOLATIONS, %s is kept:\n      %s\n", dir, strings.Join(found, "\n      "))
+	h.keep = true
+	return nil
 }
 
 func add(line *ledger.Line, r *round.Result) {
@@ -135,6 +191,14 @@ func add(line *ledger.Line, r *round.Result) {
 	if r.Secure {
 		line.Secure++
 	}
+	if r.StaleMode {
+		line.Counts["rounds with -on-no-quorum=stale"]++
+	}
+	if len(r.OldPeers) > 0 {
+		line.Counts["rounds with peers of "+witness.Release]++
+	}
+	line.Counts["fallback responses checked"] += r.Witness.Fallbacks
+	line.Counts["REGISTERs that overtook a delete"] += r.Witness.ShortcutRaces
 	line.Seconds += r.Seconds
 	if len(r.Problems) > 0 {
 		line.Thin++
@@ -178,6 +242,8 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 		Args: []string{
 			"round", "-binary", plan.binary, "-lookupctl", plan.lookupctl, "-dir", dir, "-out", out, "-peers", strconv.Itoa(peers),
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
+			"-old-binary", plan.oldBinary, fmt.Sprint("-stale=", plan.staleMode),
+			fmt.Sprint("-fail-fast=", plan.failFast),
 			"-inactive", plan.inactive.String(), "-topics", strconv.Itoa(cmp.Or(plan.topics, load.DefaultConfig().Topics)),
 		},
 	}
@@ -215,6 +281,9 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.DurationVar(&cfg.Length, "length", 75*time.Second, "how `long` there are faults")
 	fs.DurationVar(&cfg.Inactive, "inactive", 0, "how `long` a peer's sessions outlive it; 0: longer than the round")
 	fs.IntVar(&cfg.Load.Topics, "topics", cfg.Load.Topics, "`number` of topics that clients share")
+	fs.StringVar(&cfg.OldBinary, "old-binary", "", "`path` of the previous release with the witness, for some peers")
+	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
+	fs.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first violation")
 	out := fs.String("out", "", "`path` of the file that takes the result")
 	kinds := fs.String("faults", "", "`names` of the faults, with semicolons; empty: all; none: none")
 	if err := fs.Parse(args); err != nil {
@@ -252,7 +321,7 @@ func judge(_ context.Context, args []string) error {
 	if fs.NArg() != 1 {
 		return errors.New("usage: proof judge [-ledger REPOSITORY] DIRECTORY")
 	}
-	witness, porcupine, entries, err := round.Judge(fs.Arg(0), false)
+	witness, porcupine, entries, err := round.Judge(fs.Arg(0), false, false)
 	if err != nil {
 		return err
 	}

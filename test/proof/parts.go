@@ -81,16 +81,23 @@ func notRun(kind string, why error) error {
 	return nil
 }
 
+// earlySnapshots makes peers take a snapshot after seconds of traffic instead of half a minute. The log keeps its
+// default number of trailing entries.
+const earlySnapshots = "1500,0,1s"
+
 // powerCuts cuts the power of peers' disks.
 func powerCuts(ctx context.Context, args []string) error {
 	if err := disk.Enter(); err != nil {
 		return notRun("power cuts", err)
 	}
-	p, err := newPart(ctx, "power cuts", 40, args)
+	p, err := newPart(ctx, "power cuts", 40, args, witness.Edits...)
 	if err != nil {
 		return err
 	}
 	defer p.close()
+	if err := os.Setenv(witness.EnvSnapshots, earlySnapshots); err != nil {
+		return err
+	}
 	cfg := disk.DefaultPowerCutConfig()
 	cfg.Lookupd, cfg.Dir, cfg.Seed, cfg.Cuts = p.binary, filepath.Join(p.dir, "cuts"), p.seed, p.n
 	cfg.StopAtFirst = p.first
@@ -111,11 +118,14 @@ func corruption(ctx context.Context, args []string) error {
 	if err := disk.Enter(); err != nil {
 		return notRun("corruption", err)
 	}
-	p, err := newPart(ctx, "corruption", 60, args)
+	p, err := newPart(ctx, "corruption", 60, args, witness.Edits...)
 	if err != nil {
 		return err
 	}
 	defer p.close()
+	if err := os.Setenv(witness.EnvSnapshots, earlySnapshots); err != nil {
+		return err
+	}
 	cfg := disk.DefaultCorruptionConfig()
 	cfg.Lookupd, cfg.Dir, cfg.Seed, cfg.Trials = p.binary, filepath.Join(p.dir, "corruption"), p.seed, p.n
 	cfg.StopAtFirst = p.first
@@ -181,7 +191,7 @@ func pausedLeader(ctx context.Context, args []string) error {
 }
 
 func (p *part) pauseTrials(n int, seed uint64) (r fault.Trials, err error) {
-	err = p.onCluster("paused", seed, true, func(t *fault.Target) error {
+	err = p.onCluster("paused", seed, fault.Plan{Proxies: true}, func(t *fault.Target) error {
 		r, err = fault.PauseTrials(p.ctx, t, n)
 		return err
 	})
@@ -204,19 +214,51 @@ func returningNSQDs(ctx context.Context, args []string) error {
 }
 
 func (p *part) returnTrials(n int, seed uint64) (r fault.Returns, err error) {
-	err = p.onCluster("returning", seed, false, func(t *fault.Target) error {
+	err = p.onCluster("returning", seed, fault.Plan{}, func(t *fault.Target) error {
 		r, err = fault.ReturnTrials(p.ctx, t, n)
 		return err
 	})
 	return r, err
 }
 
-// onCluster runs trials on a new cluster of three.
-func (p *part) onCluster(name string, seed uint64, proxies bool, trials func(*fault.Target) error) error {
-	t, err := fault.NewTarget(p.group, fault.Plan{
-		Lookupd: p.binary, Dir: filepath.Join(p.dir, name+"-"+strconv.FormatUint(seed, 10)), Peers: 3, Proxies: proxies,
-		Rand: rand.New(rand.NewPCG(seed, 1)), Log: func(string, ...any) {},
+// orphans has nsqds withdraw names while a peer is lost. A second cluster loses a peer of the previous release.
+func orphans(ctx context.Context, args []string) error {
+	p, err := newPart(ctx, "orphans", 12, args)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	old, err := p.buildRelease()
+	if err != nil {
+		return err
+	}
+	counts, violations, err := p.orphanTrials(p.n, p.seed, fault.Plan{})
+	if err != nil || len(violations) > 0 || old == "" {
+		return p.done(counts, violations, err)
+	}
+	oldCounts, violations, err := p.orphanTrials(p.n, p.seed+1, fault.Plan{OldLookupd: old, OldPeers: 1})
+	for kind, n := range oldCounts {
+		counts[kind+", peer of "+witness.Release] = n
+	}
+	return p.done(counts, violations, err)
+}
+
+func (p *part) orphanTrials(n int, seed uint64, plan fault.Plan) (counts map[string]int, found []string, err error) {
+	err = p.onCluster("orphans", seed, plan, func(t *fault.Target) error {
+		counts, err = fault.OrphanTrials(p.ctx, t, n)
+		return err
 	})
+	if errors.Is(err, fault.ErrViolation) {
+		return counts, []string{err.Error()}, nil
+	}
+	return counts, nil, err
+}
+
+// onCluster runs trials on a new cluster of three.
+func (p *part) onCluster(name string, seed uint64, plan fault.Plan, trials func(*fault.Target) error) error {
+	plan.Lookupd, plan.Dir, plan.Peers = p.binary, filepath.Join(p.dir, name+"-"+strconv.FormatUint(seed, 10)), 3
+	plan.Rand, plan.Log = rand.New(rand.NewPCG(seed, 1)), func(string, ...any) {}
+	t, err := fault.NewTarget(p.group, plan)
 	if err != nil {
 		return err
 	}
@@ -225,7 +267,7 @@ func (p *part) onCluster(name string, seed uint64, proxies bool, trials func(*fa
 	if err = t.Cluster.Start(starting); err == nil {
 		err = trials(t)
 	}
-	return errors.Join(err, t.Close())
+	return errors.Join(err, t.Cluster.Kill(), t.Close())
 }
 
 // docker breaks three containers.

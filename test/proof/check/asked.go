@@ -52,7 +52,7 @@ func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timel
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
 		case registry.EndOrphan: // the leader cannot tell a lost peer from one that is cut off
 			if !l.OrphansEnd {
-				v.ended(cs, m.Session, m.Producer, c)
+				v.judgeOrphan(l, d, c.Index, m)
 			}
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
 		}
@@ -94,6 +94,7 @@ type cause struct {
 	op     *history.Op // nil: the OpenSession itself
 	opened uint64      // index of the OpenSession before: a refused command is sent again after the next
 	place  place
+	lister *connection // If set, the cause is that this connection's /stats lists the name.
 }
 
 func newCauses(h *history.History, cs *connections, held *timeline) *causes {
@@ -113,8 +114,8 @@ func (d *causes) wrong(c Command, said declared) string {
 	}
 	may := false
 	for _, s := range list {
-		may = may || s.mayDeclare(said.name, c.Index, by)
-		if said.kind == history.Unregister && c.Refused == nil && s.declares(said.name, c.Index, by) {
+		may = may || s.mayDeclare(said.name, s.lists(said.name), c.Index, by)
+		if said.kind == history.Unregister && c.Refused == nil && d.cs.declares(s, said.name, c.Index, by) {
 			return "it was declared at that time by " + s.Hostname
 		}
 	}
@@ -125,6 +126,8 @@ func (d *causes) wrong(c Command, said declared) string {
 	case said.kind == history.Register && !may:
 		return "nobody had declared it at that time"
 	case sweeps && sweepDue(list, by), d.take(c.Index, by, at, list), said.kind == history.Unregister && d.takeOver(by, at):
+		return ""
+	case said.kind == history.Register && d.takeInitial(by, at, list):
 		return ""
 	case sweeps:
 		return "removed before nsqd had time to declare it"
@@ -142,13 +145,14 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 				continue
 			}
 			known = known || op.Kind == history.Register
-			if because := (cause{op, renewed.opened, at}); d.cs.settled[op] >= index && !d.used[because] {
+			because := cause{op: op, opened: renewed.opened, place: at}
+			if !mayShortcut(op) && d.cs.settled[op] >= index && !d.used[because] {
 				d.used[because] = true
 				return true
 			}
 		}
 		for _, op := range s.ops {
-			if op.Outcome == history.OK && op.Index > renewed.opened && op.Index < index {
+			if synchronizes(op) && op.Index > renewed.opened && op.Index < index {
 				renews = false
 			}
 		}
@@ -178,7 +182,7 @@ func (d *causes) takeOver(by int64, at place) bool {
 // was declared last must have been done, whatever the answer was. A deletion over HTTP
 // may have followed, but not an OpenSession, after which all is declared anew.
 func (v *Verdict) stayed(h *history.History, l *Log, cs *connections, d *causes) {
-	floors := h.Floors()
+	floors := h.Floors(0)
 	for _, s := range cs.byHost {
 		if !s.Alive {
 			continue

@@ -62,7 +62,7 @@ func newConnections(h *history.History, l *Log) *connections {
 	for _, c := range cs.byHost {
 		by := uint64(math.MaxUint64)
 		for _, op := range slices.Backward(c.ops) {
-			if op.Outcome == history.OK {
+			if synchronizes(op) {
 				by = op.Index
 			}
 			cs.settled[op] = by
@@ -159,8 +159,10 @@ func concerns(kind history.Kind, said, name registry.Name) bool {
 func nameOf(op *history.Op) registry.Name { return registry.Name{Topic: op.Topic, Channel: op.Channel} }
 
 // mayDeclare reports whether the peer may have taken the name for declared when it
-// proposed the entry at an index, which had taken effect at by.
-func (c *connection) mayDeclare(name registry.Name, index uint64, by int64) (may bool) {
+// proposed the entry at an index, which had taken effect at by. A predicted name
+// counts as declared from the start of the connection.
+func (c *connection) mayDeclare(name registry.Name, predicted bool, index uint64, by int64) bool {
+	may := predicted
 	for _, op := range c.topics[name.Topic] {
 		switch {
 		case op.Call > by:
@@ -176,7 +178,7 @@ func (c *connection) mayDeclare(name registry.Name, index uint64, by int64) (may
 }
 
 // declares reports whether the peer must have taken the name for declared then.
-func (c *connection) declares(name registry.Name, index uint64, by int64) (declares bool) {
+func (cs *connections) declares(c *connection, name registry.Name, index uint64, by int64) (declares bool) {
 	for _, op := range c.topics[name.Topic] {
 		switch {
 		case op.Call > by:
@@ -184,7 +186,7 @@ func (c *connection) declares(name registry.Name, index uint64, by int64) (decla
 		case !concerns(op.Kind, nameOf(op), name):
 		case op.Kind == history.Unregister:
 			declares = false
-		case op.Outcome == history.OK && op.Index < index:
+		case op.Outcome == history.OK && cs.settled[op] < index:
 			declares = true
 		}
 	}
@@ -196,7 +198,7 @@ func (c *connection) declares(name registry.Name, index uint64, by int64) (decla
 // leaves it then.
 func (cs *connections) shared(c *connection, name registry.Name, index uint64) bool {
 	return slices.ContainsFunc(cs.of(c.Producer, c.id, index), func(other *connection) bool {
-		return other.Number < c.Number && other.mayDeclare(name, index, history.Forever)
+		return other.Number < c.Number && other.mayDeclare(name, false, index, history.Forever)
 	})
 }
 
@@ -205,7 +207,11 @@ func (cs *connections) shared(c *connection, name registry.Name, index uint64) b
 func sweepDue(list []*connection, by int64) bool {
 	type declaring struct{ from, to int64 } // the peer heard it between
 	var all []declaring
+	delay := sweepAfter
 	for _, c := range list {
+		if c.Listed != nil {
+			delay = quietPeriod
+		}
 		identified := int64(history.Forever)
 		if len(c.ops) > 0 {
 			identified = c.ops[0].Call
@@ -227,7 +233,7 @@ func sweepDue(list []*connection, by int64) bool {
 		if i+1 < len(all) {
 			until = min(until, all[i+1].to)
 		}
-		if until-d.from >= sweepAfter {
+		if until-d.from >= delay {
 			return true
 		}
 	}

@@ -148,7 +148,7 @@ func (p *partition) channel(name string) int8 {
 // addAnswered adds what clients know.
 func (p *partition) addAnswered() {
 	for _, op := range p.history.Ops {
-		if !op.Answered() || op.Stale {
+		if !op.Answered() || op.Stale || mayShortcut(op) { // The log tells when a shortcut took effect.
 			continue
 		}
 		switch op.Kind {
@@ -263,7 +263,7 @@ func (p *partition) producer(info registry.ProducerInfo) uint32 {
 func (p *partition) addUnknown() {
 	answered := map[asked][]int64{} // when they were called
 	for _, op := range p.history.Ops {
-		if op.Answered() && !op.Kind.Reads() && op.Topic == p.topic.name {
+		if op.Answered() && !op.Kind.Reads() && !mayShortcut(op) && op.Topic == p.topic.name {
 			as := p.askedOf(op)
 			answered[as] = append(answered[as], op.Call)
 		}
@@ -323,6 +323,11 @@ func (p *partition) touched() map[int]bool {
 	for _, op := range p.history.Ops {
 		if op.Session != 0 && op.Topic == p.topic.name {
 			producers[p.connectionOf(op).Producer] = true
+		}
+	}
+	for _, c := range p.cs.byHost {
+		if c.lists(registry.Name{Topic: p.topic.name}) {
+			producers[c.Producer] = true
 		}
 	}
 	for i, holder := range p.numbers.holderOf {

@@ -15,6 +15,10 @@ import (
 type Verdict struct {
 	Checked    int // operations
 	Violations []string
+	// Fallbacks counts the fallback responses that were compared with the peer's connections.
+	Fallbacks int
+	// ShortcutRaces counts the REGISTERs that a peer acknowledged before it had applied an earlier delete.
+	ShortcutRaces int
 }
 
 // maxViolations bounds what is kept: after the first few nothing new is learnt.
@@ -43,6 +47,7 @@ func Witness(h *history.History, l *Log) Verdict {
 	cs, held := newConnections(h, l), newTimeline()
 	v.replay(h, l, cs, held)
 	v.realTime(h)
+	v.judgeShortcuts(h, cs, held)
 	v.asked(h, l, cs, held)
 	return v
 }
@@ -51,20 +56,31 @@ func Witness(h *history.History, l *Log) Verdict {
 func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *timeline) {
 	ops := slices.DeleteFunc(slices.Clone(h.Ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
-	r, floors := reference.New(), h.Floors()
+	r, floors, deleted := reference.New(), h.Floors(0), map[registry.Name]uint64{}
+	for op, floor := range h.Floors(shortcutWindow) {
+		if mayShortcut(op) {
+			floors[op] = floor
+		}
+	}
 	next := 0
 	apply := func(to uint64) {
 		for ; next < len(l.Commands) && l.Commands[next].Index <= to; next++ {
 			c := &l.Commands[next]
 			c.Refused, c.answers = r.Apply(c.Index, c.Term, c.Command), false
 			held.note(r, *c)
+			switch m := c.Command.(type) {
+			case registry.DeleteTopic:
+				deleted[registry.Name{Topic: m.Topic}] = c.Index
+			case registry.DeleteChannel:
+				deleted[registry.Name{Topic: m.Topic, Channel: m.Channel}] = c.Index
+			}
 		}
 	}
 	defer apply(l.Last)
 	for _, op := range ops {
 		v.Checked++
 		switch {
-		case op.Index == 0:
+		case op.Index == 0 && !isFallback(op):
 			v.violation("%s: the answer names no index", describe(op))
 			continue
 		case op.Index > l.Last:
@@ -72,11 +88,16 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 			continue
 		}
 		apply(op.Index)
-		if op.Kind.Reads() {
+		switch {
+		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
+			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
+		case isFallback(op) && !slices.Contains(h.OldPeers, op.Peer):
+			v.judgeFallback(fallback{read: op, state: r, cs: cs, deleted: deleted, floors: floors})
+		case op.Kind.Reads():
 			v.judgeRead(r, op)
-		} else if op.Session != 0 {
+		case op.Session != 0:
 			v.judgeChange(cs.byHost[h.Sessions[op.Session-1].Hostname], op, l, cs, held, floors[op])
-		} else {
+		default:
 			v.judgeWrite(op, l)
 		}
 	}
@@ -130,7 +151,7 @@ func nonNil(list []string) []string {
 // to change, the state to have been so at an index between what was answered before the
 // call and this one.
 func (v *Verdict) judgeChange(s *connection, op *history.Op, l *Log, cs *connections, held *timeline, floor uint64) {
-	if c := l.does(s, op); c != nil {
+	if c := l.does(s, op); c != nil && !mayShortcut(op) {
 		if c.Refused != nil {
 			v.violation("%s: its command is to be refused: %v", describe(op), c.Refused)
 		}
@@ -200,7 +221,7 @@ func (v *Verdict) realTime(h *history.History) {
 				before = byReturn[returned]
 			}
 		}
-		if before != nil && op.Index < before.Index {
+		if before != nil && op.Index < before.Index && !mayShortcut(op) {
 			v.violation("%s: rests on less than %s, which was answered %d us before", describe(op), describe(before), (op.Call-before.Return)/1000)
 		}
 		if before != nil && op.Session == 0 && !op.Kind.Reads() && op.Index == before.Index {

@@ -113,6 +113,9 @@ func (a *asker) receive() (code int, index uint64, err error) {
 	if _, err := bufio.NewReader(response.Body).WriteTo(&body); err != nil {
 		return 0, 0, err
 	}
+	if response.Header.Get("X-Lookupd-Stale-Ms") != "" {
+		return 0, 0, fmt.Errorf("GET %s: a fallback response", a.request.URL)
+	}
 	if response.StatusCode == http.StatusOK {
 		index, err = strconv.ParseUint(response.Header.Get("X-Lookupd-Index"), 10, 64)
 	}

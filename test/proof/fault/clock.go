@@ -38,7 +38,9 @@ var clockEdits = []overlay.Edit{
 // with a wall clock that a Clock can move, and with further edits. The monotonic
 // clock stays right.
 func BuildWithClock(ctx context.Context, root, out string, edits ...overlay.Edit) error {
-	return overlay.Go(ctx, root, ".", slices.Concat(clockEdits, edits), "build", "-o", out, "./cmd/lookupd")
+	// The proof links dozens of these programs, which is much quicker without debug information.
+	return overlay.Go(ctx, root, ".", slices.Concat(clockEdits, edits),
+		"build", "-buildvcs=false", "-ldflags=-s -w", "-o", out, "./cmd/lookupd")
 }
 
 // Clock is the wall clock of one peer that BuildWithClock built.

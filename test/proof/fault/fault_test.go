@@ -18,6 +18,7 @@ import (
 var needOthers = []string{
 	"isolate leader", "isolate follower", "leader hears nobody", "nobody hears leader", "follower hears nobody",
 	"nobody hears follower", "bridge", "ring", "majority and minority", "loss of 30 %", "slow link",
+	"block random dial directions", "firewall the leader's peer port", "drop large packets to a follower",
 }
 
 var pauseTrials = flag.Int("pause-trials", 5, "how often TestPauseTrials stops a leader")

@@ -131,7 +131,7 @@ func rollingRestart(ctx context.Context, t *Target) (string, error) {
 		if err = p.Start(); err != nil {
 			break
 		}
-		if err = p.WaitReady(ctx); err != nil {
+		if err = WaitServing(ctx, 1, p); err != nil {
 			break
 		}
 		if err = hold(ctx, t.between(0, time.Second)); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -36,6 +37,10 @@ type Target struct {
 	// TrailingLogs is how many entries peers keep behind a snapshot; 0: too many
 	// to let a peer fall behind them.
 	TrailingLogs uint64
+	// OldPeers are the names of the peers that run the previous release.
+	OldPeers []string
+	// StaleMode is set if the peers run with -on-no-quorum=stale.
+	StaleMode bool
 	// Secrets are what the peers trust each other by; nil: nothing.
 	Secrets *Secrets
 	// Lookupctl is the executable; "": operators do nothing.
@@ -65,11 +70,8 @@ type Kind struct {
 
 // All returns all kinds.
 func All() []Kind {
-	var all []Kind
-	for _, kinds := range [][]Kind{killKinds(), pauseKinds(), networkKinds(), proxyKinds(), memberKinds(), secretKinds(), backupKinds(), readerKinds(), otherKinds(), lagKinds()} {
-		all = append(all, kinds...)
-	}
-	return all
+	return slices.Concat(killKinds(), pauseKinds(), networkKinds(), partialKinds(), proxyKinds(), memberKinds(),
+		secretKinds(), backupKinds(), readerKinds(), otherKinds(), lagKinds())
 }
 
 // healTimeout bounds the wait for a whole cluster. It is far above what the
@@ -109,6 +111,9 @@ func (t *Target) whole(ctx context.Context) (string, error) {
 		}
 	}
 	if err := t.Cluster.WaitReady(ctx); err != nil {
+		return "", fmt.Errorf("%w: %w", ErrNotWhole, err)
+	}
+	if err := WaitServing(ctx, len(t.Cluster.Peers), t.Cluster.Peers...); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNotWhole, err)
 	}
 	lead, err := t.waitLead(ctx, nil)

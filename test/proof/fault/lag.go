@@ -75,7 +75,7 @@ func replaceLog(ctx context.Context, t *Target) (evidence string, err error) {
 		evidence += "; " + sent
 	}
 	if err == nil {
-		err = victim.WaitReady(ctx) // raft removes the entries before it takes others
+		err = WaitServing(ctx, 1, victim) // raft removes the entries before it takes others
 	}
 	if err == nil {
 		_, err = killAtOnce([]*supervisor.Peer{victim})

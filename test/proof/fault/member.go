@@ -158,13 +158,18 @@ func (t *Target) fill(ctx context.Context, victim *supervisor.Peer, id, evidence
 // joinFresh starts a peer without data and waits, also when ctx ends, until it
 // votes in the place of the old id: a cluster that lacks a voter is not whole.
 func (t *Target) joinFresh(ctx context.Context, p *supervisor.Peer, old string) (string, error) {
-	began := time.Now()
 	if err := removeContents(p.DataPath()); err != nil {
 		return "", err
 	}
 	if err := p.Start(); err != nil {
 		return "", err
 	}
+	return t.waitReplaced(ctx, p, old)
+}
+
+// waitReplaced waits until a peer votes under another id than old.
+func (t *Target) waitReplaced(ctx context.Context, p *supervisor.Peer, old string) (string, error) {
+	began := time.Now()
 	waiting, cancel := context.WithTimeout(context.WithoutCancel(ctx), rejoinTimeout)
 	defer cancel()
 	var now string

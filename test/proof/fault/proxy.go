@@ -97,6 +97,19 @@ func (p *Proxy) Release(d Direction) {
 	}
 }
 
+// Detach ends a Hold, except on the connections that have bytes waiting. Those continue when release is called.
+func (p *Proxy) Detach(d Direction) (release func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	held := p.paths[d].held
+	p.paths[d].held = nil
+	return sync.OnceFunc(func() {
+		if held != nil {
+			close(held)
+		}
+	})
+}
+
 // Reset resets all connections, on both sides; what the proxy holds is lost.
 // It returns their number.
 func (p *Proxy) Reset() int {

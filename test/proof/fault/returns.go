@@ -29,12 +29,14 @@ const (
 )
 
 // ReturnTrials has an nsqd leave and return n times. Each time it declares all topics again, has lost
-// some, or is another nsqd at the same address. Every third time the leader is killed meanwhile.
+// some, or is another nsqd at the same address. Every third time the leader is killed meanwhile. It
+// stops at the first violation.
 func ReturnTrials(ctx context.Context, t *Target, n int) (r Returns, err error) {
 	for i := range n {
 		switch err := t.returnTrial(ctx, i, &r); {
 		case errors.Is(err, ErrViolation):
 			r.Examples = append(r.Examples, err)
+			return r, nil
 		case err != nil:
 			return r, fmt.Errorf("trial %d: %w", i+1, err)
 		}

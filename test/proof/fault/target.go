@@ -24,6 +24,11 @@ type Plan struct {
 	Lookupd string // the executable
 	Dir     string // takes data directories and logs
 	Peers   int    // called a, b, c and so on
+	// The first OldPeers peers run OldLookupd, the executable of the previous release.
+	OldPeers   int
+	OldLookupd string
+	// StaleMode runs the peers with -on-no-quorum=stale.
+	StaleMode bool
 	// Network puts each peer on a host of its own; nil: all are on loopback.
 	Network *lab.Network
 	// Secure gives the peers certificates and a gossip key.
@@ -50,6 +55,7 @@ func NewTarget(g *supervisor.Group, plan Plan) (*Target, error) {
 		Group: g, Cluster: &supervisor.Cluster{}, Network: plan.Network,
 		Hosts: map[string]*lab.Host{}, Proxies: map[string]*Proxies{}, Clocks: map[string]Clock{}, Readers: map[string]*Reader{},
 		TrailingLogs: plan.TrailingLogs, Lookupctl: plan.Lookupctl, Dir: plan.Dir, Rand: plan.Rand, Log: plan.Log,
+		StaleMode: plan.StaleMode,
 	}
 	var err error
 	if plan.Secure {
@@ -109,6 +115,12 @@ func (t *Target) configs(plan Plan) ([]supervisor.PeerConfig, error) {
 		c := supervisor.PeerConfig{
 			Name: string(rune('a' + i)), Path: plan.Lookupd, Dir: plan.Dir, Ports: ports[i], Host: supervisor.Loopback, Expect: plan.Peers,
 			Args: slices.Clone(plan.Args), Env: slices.Clone(plan.Env),
+		}
+		if i < plan.OldPeers {
+			c.Path, t.OldPeers = plan.OldLookupd, append(t.OldPeers, c.Name)
+		}
+		if plan.StaleMode {
+			c.Args = append(c.Args, "-on-no-quorum=stale")
 		}
 		if plan.Network != nil {
 			h, err := plan.Network.AddHost(c.Name)

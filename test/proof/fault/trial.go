@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -27,11 +26,11 @@ func (r Trials) String() string {
 
 // PauseTrials stops the leader n times, each time until another peer leads and
 // has answered a lookup; only then lookups are sent into the stopped one's
-// socket, which goes on a little later. Their answers are counted; a stale one is
-// no error here, so that the trials can also be made with a bug planted. The
+// socket, which goes on a little later. Their answers are counted; a stale one ends
+// the trials without an error, so that they can also be made with a bug planted. The
 // cluster must be whole, and nothing else may break it meanwhile.
 func PauseTrials(ctx context.Context, t *Target, n int) (r Trials, err error) {
-	for r.Trials < n {
+	for r.Trials < n && r.Stale == 0 {
 		if err := t.pauseTrial(ctx, &r); err != nil {
 			return r, fmt.Errorf("trial %d: %w", r.Trials+1, err)
 		}
@@ -48,10 +47,10 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 	}
 	defer closeAll(asked)
 	var least uint64
-	release := t.holdReplies(without(t.Cluster.Peers, leader.peer))
-	defer release()
+	delay := t.delayOldResponses(leader.peer)
+	defer delay.release()
 	_, err = t.stopped(ctx, []*supervisor.Peer{leader.peer}, func() error {
-		release()
+		delay.leaderStopped()
 		if _, least, err = t.waitIndex(ctx, without(t.Cluster.Peers, leader.peer)); err != nil {
 			return err
 		}
@@ -60,8 +59,15 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 				return err
 			}
 		}
-		return hold(ctx, t.between(0, 300*time.Millisecond))
+		delay.hideNewTerm()
+		return nil
 	})
+	if err == nil {
+		err = hold(ctx, t.between(0, 100*time.Millisecond)) // The old leader starts to confirm its leadership.
+		delay.deliver()
+		err = errors.Join(err, hold(ctx, 100*time.Millisecond))
+	}
+	delay.release()
 	if err != nil {
 		_, err := t.ended(ctx, "", err)
 		return err
@@ -84,25 +90,56 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 	return err
 }
 
-// holdReplies keeps back what these peers say to others, for so short that nobody
-// notices, and returns what lets it go. A leader that is stopped before that finds
-// answers to questions from before its stop when it goes on: those are what must
-// not count for a lookup that came meanwhile. Without proxies it does nothing.
-func (t *Target) holdReplies(peers []*supervisor.Peer) (release func()) {
-	const shorterThanLease = 150 * time.Millisecond
-	var proxies []*Proxy
-	for _, p := range peers {
-		if before := t.Proxies[p.Name()]; before != nil {
-			before.Peer.Hold(Replies)
-			proxies = append(proxies, before.Peer)
+// oldResponses delays what the followers told a leader before it was stopped until the leader has resumed and received
+// new lookups. These responses must not count as a confirmation of its leadership. Without proxies it does nothing.
+type oldResponses struct {
+	leader, followers []*Proxy
+	pending           []func()
+}
+
+// delayOldResponses holds the followers' responses for long enough that each has one in flight.
+func (t *Target) delayOldResponses(leader *supervisor.Peer) *oldResponses {
+	o := &oldResponses{}
+	for name, proxies := range t.Proxies {
+		if name == leader.Name() {
+			o.leader = proxies.forPeers()
+			continue
 		}
+		proxies.Peer.Hold(Replies)
+		o.followers = append(o.followers, proxies.Peer)
 	}
-	if len(proxies) > 0 {
-		time.Sleep(shorterThanLease)
+	time.Sleep(150 * time.Millisecond)
+	return o
+}
+
+// leaderStopped lets the followers talk to each other again, and keeps their election from the leader.
+func (o *oldResponses) leaderStopped() {
+	for _, p := range o.leader {
+		p.Hold(Requests)
 	}
-	return sync.OnceFunc(func() {
-		for _, p := range proxies {
-			p.Release(Replies)
-		}
-	})
+	for _, p := range o.followers {
+		o.pending = append(o.pending, p.Detach(Replies))
+	}
+}
+
+// hideNewTerm holds the old leader's next requests, whose responses would make it step down.
+func (o *oldResponses) hideNewTerm() {
+	for _, p := range o.followers {
+		p.Hold(Requests)
+	}
+}
+
+func (o *oldResponses) deliver() {
+	for _, release := range o.pending {
+		release()
+	}
+}
+
+// release restores all traffic. It is idempotent.
+func (o *oldResponses) release() {
+	o.deliver()
+	for _, p := range append(o.leader, o.followers...) {
+		p.Release(Requests)
+		p.Release(Replies)
+	}
 }

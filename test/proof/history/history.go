@@ -79,8 +79,14 @@ type Op struct {
 	Index uint64
 	// Stale answers are marked so by the peer; they may be old.
 	Stale bool
+	// WantStale is set if the client requested consistency=stale.
+	WantStale bool `json:",omitempty"`
+	// Initial is set on a REGISTER that precedes the first PING and the first UNREGISTER of its connection.
+	Initial bool `json:",omitempty"`
 	// Unavailable: the change was answered E_UNAVAILABLE, so the peer still tries.
 	Unavailable bool
+	// RefusedAt is when that response arrived.
+	RefusedAt int64 `json:",omitempty"`
 
 	// What a read answered.
 	Shown  registry.Topic
@@ -99,6 +105,9 @@ type Saved struct {
 // Answered reports whether the client was told a definite outcome.
 func (o *Op) Answered() bool { return o.Outcome == OK || o.Outcome == NotFound }
 
+// RepliedBefore reports whether the client had a response, even E_UNAVAILABLE, before the given time.
+func (o *Op) RepliedBefore(t int64) bool { return o.Return < t || o.Unavailable && o.RefusedAt < t }
+
 // Session is one connection of a producer.
 type Session struct {
 	Number   int // from 1
@@ -114,6 +123,8 @@ type Session struct {
 	// Swept: the peer has removed what this connection does not declare, after the
 	// last REGISTER of the round.
 	Swept bool
+	// Listed are the channels in the nsqd's /stats, which the peer may register ahead of the nsqd.
+	Listed []registry.Name `json:",omitempty"`
 }
 
 // Recorder collects operations. All methods may be called by any goroutine.
@@ -155,6 +166,10 @@ func (r *Recorder) Open(s *Session) {
 type History struct {
 	Ops      []*Op // by call
 	Sessions []*Session
+	// StaleMode is set if the peers ran with -on-no-quorum=stale.
+	StaleMode bool
+	// OldPeers ran the previous release, whose fallback responses are the plain state.
+	OldPeers []string
 }
 
 // History returns what was recorded. Call it when all clients have stopped.
@@ -173,15 +188,15 @@ func (r *Recorder) Reads() int {
 	return r.reads
 }
 
-// Floors returns, for each operation, the highest index that was answered before
-// it was called.
-func (h *History) Floors() map[*Op]uint64 {
+// Floors returns, for each operation, the highest index that was answered more than margin
+// nanoseconds before it was called.
+func (h *History) Floors(margin int64) map[*Op]uint64 {
 	byReturn := slices.DeleteFunc(slices.Clone(h.Ops), func(op *Op) bool { return !op.Answered() || op.Stale })
 	slices.SortFunc(byReturn, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	floors := make(map[*Op]uint64, len(h.Ops))
 	highest, returned := uint64(0), 0
 	for _, op := range h.Ops {
-		for ; returned < len(byReturn) && byReturn[returned].Return < op.Call; returned++ {
+		for ; returned < len(byReturn) && byReturn[returned].Return < op.Call-margin; returned++ {
 			highest = max(highest, byReturn[returned].Index)
 		}
 		floors[op] = highest

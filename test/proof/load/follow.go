@@ -49,6 +49,9 @@ func (f *follower) follow(ctx context.Context) {
 			f.knows = op.Shown
 			f.mu.Unlock()
 		}
+		if op.Stale { // A fallback response is not the state at its index, so no long poll can resume from it.
+			index = 0
+		}
 	}
 }
 
@@ -65,7 +68,7 @@ func (l *Load) Told() (problems []string) {
 			f.mu.Lock()
 			knows := f.knows
 			f.mu.Unlock()
-			if op.Answered() && reflect.DeepEqual(listed(knows), listed(op.Shown)) {
+			if op.Answered() && !op.Stale && reflect.DeepEqual(listed(knows), listed(op.Shown)) {
 				break
 			}
 			if time.Now().After(until) {

@@ -23,6 +23,8 @@ type Peer struct{ Name, TCP, HTTP string }
 type Config struct {
 	// Peers returns where the peers are now.
 	Peers func() []Peer
+	// Host is the IP address from which the peers see the clients connect.
+	Host string
 	// Producers send V1 changes, Writers HTTP changes, Readers HTTP reads; each
 	// is one goroutine with one operation under way.
 	Producers, Writers, Readers int
@@ -46,6 +48,7 @@ type Load struct {
 	cfg   Config
 	rec   *history.Recorder
 	names names
+	stats map[int]*statsServer // The key is the producer's client number.
 
 	clients   sync.WaitGroup
 	followers []*follower
@@ -60,12 +63,19 @@ type Load struct {
 }
 
 // Start begins the load; it goes on until Stop.
-func Start(cfg Config, rec *history.Recorder) *Load {
-	l := &Load{cfg: cfg, rec: rec, names: newNames(cfg.Topics)}
+func Start(cfg Config, rec *history.Recorder) (*Load, error) {
+	l := &Load{cfg: cfg, rec: rec, names: newNames(cfg.Topics), stats: map[int]*statsServer{}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	l.frozen, l.freeze = context.WithCancel(context.Background())
 	l.hangUp, l.hang = context.WithCancel(context.Background())
+	for i := range cfg.Producers {
+		var err error
+		if l.stats[i+1], err = l.serveStats(); err != nil {
+			l.Stop()
+			return nil, err
+		}
+	}
 	number := 0
 	client := func() (int, *rand.Rand) {
 		number++
@@ -104,7 +114,7 @@ func Start(cfg Config, rec *history.Recorder) *Load {
 			f.follow(l.frozen)
 		})
 	}
-	return l
+	return l, nil
 }
 
 // Settle ends all operations and returns when none is under way, and peers have
@@ -153,15 +163,12 @@ func (l *Load) pick(r *rand.Rand) Peer {
 	return peers[r.IntN(len(peers))]
 }
 
-// Hosts and ports of the producers, which nobody dials.
-const (
-	producerTCP  = 4150
-	producerHTTP = 4151
-)
+// producerTCP is the TCP port that the producers announce. Nobody dials it.
+const producerTCP = 4150
 
 func producerHost(client int) string { return fmt.Sprintf("n%d.example", client) }
 
 // node is how /topic/tombstone names a producer.
-func node(client int) string {
-	return net.JoinHostPort(producerHost(client), strconv.Itoa(producerHTTP))
+func (l *Load) node(client int) string {
+	return net.JoinHostPort(producerHost(client), strconv.Itoa(l.stats[client].port))
 }

@@ -30,7 +30,8 @@ type producer struct {
 
 	conn     *v1.Conn
 	session  *history.Session
-	changes  int // on this session
+	changes  int  // on this session
+	initial  bool // The session has sent nothing but REGISTER.
 	lastPing time.Time
 	restful  time.Time // until then it declares nothing
 }
@@ -62,7 +63,9 @@ func (p *producer) step(ctx context.Context) {
 		if !p.connect() {
 			sleep(ctx, backOff)
 		}
-	case !p.loyal() && p.rand.IntN(150) == 0:
+	case p.client == startingClient && p.session.Listed == nil:
+		p.registerInitially(ctx)
+	case !p.loyal() && p.rand.IntN(150) == 0, p.client == startingClient && p.rand.IntN(30) == 0:
 		p.hangUp()
 	case time.Since(p.lastPing) > pingEvery:
 		p.ping()
@@ -83,6 +86,9 @@ func (p *producer) step(ctx context.Context) {
 // restingClient declares nothing for a while before it changes its peer, as a real nsqd
 // does most of the time. So its peer removes what it took over and nsqd did not declare.
 const restingClient = 3
+
+// soloClient is a loyal producer that no stranger claims to be, so only one peer knows it at a time.
+const soloClient = 2
 
 // loyal producers stay as long as their peer does: only who was there before an
 // outage and after it can tell whether what was refused in it was done later.
@@ -129,7 +135,7 @@ func (p *producer) lost() {
 // producers, and goes again.
 func (l *Load) claim(r *rand.Rand) {
 	p := &producer{load: l, client: 1 + r.IntN(l.cfg.Producers), rand: r}
-	if p.connect() {
+	if p.client != soloClient && p.connect() {
 		time.Sleep(time.Duration(r.Int64N(int64(time.Second))))
 		_ = p.conn.Close()
 	}
@@ -149,8 +155,8 @@ func (p *producer) connect() bool {
 	s.End = s.Identify
 	p.load.rec.Open(s)
 	s.Hostname = "s" + strconv.Itoa(s.Number)
-	p.conn, p.session, p.changes, p.lastPing = conn, s, 0, time.Now()
-	if err := conn.Identify(host, s.Hostname, "1.3.0", producerTCP, producerHTTP); err != nil {
+	p.conn, p.session, p.changes, p.initial, p.lastPing = conn, s, 0, true, time.Now()
+	if err := conn.Identify(host, s.Hostname, "1.3.0", producerTCP, p.load.stats[p.client].port); err != nil {
 		p.lost()
 		return false
 	}
@@ -158,7 +164,7 @@ func (p *producer) connect() bool {
 }
 
 func (p *producer) ping() {
-	p.lastPing = time.Now()
+	p.initial, p.lastPing = false, time.Now()
 	called := p.load.rec.Now()
 	if answer, err := p.conn.Call("PING\n"); err != nil || answer != "OK" {
 		p.lost()
@@ -167,21 +173,26 @@ func (p *producer) ping() {
 	p.session.End = called
 }
 
-// change sends a REGISTER or an UNREGISTER and records it.
+// change registers or unregisters a random name.
 func (p *producer) change(kind history.Kind) history.Outcome {
 	n := p.load.names
-	op := &history.Op{
-		Client: p.client, Kind: kind, Peer: p.session.Peer, Session: p.session.Number,
-		Topic: n.topic(p.rand), Channel: n.channelOrNone(p.rand),
+	name := registry.Name{Topic: n.topic(p.rand), Channel: n.channelOrNone(p.rand)}
+	if kind == history.Unregister && name.Channel == "" && p.rand.IntN(3) > 0 { // A whole topic is rarely withdrawn.
+		name.Channel = n.channel(p.rand)
 	}
+	return p.send(kind, name)
+}
+
+// send sends a REGISTER or an UNREGISTER and records it.
+func (p *producer) send(kind history.Kind, name registry.Name) history.Outcome {
 	p.changes++
-	op.N = p.changes
 	word := "REGISTER"
 	if kind == history.Unregister {
-		word = "UNREGISTER"
-		if op.Channel == "" && p.rand.IntN(3) > 0 { // a whole topic is withdrawn seldom
-			op.Channel = n.channel(p.rand)
-		}
+		word, p.initial = "UNREGISTER", false
+	}
+	op := &history.Op{
+		Client: p.client, Kind: kind, Peer: p.session.Peer, Session: p.session.Number, N: p.changes,
+		Topic: name.Topic, Channel: name.Channel, Initial: p.initial,
 	}
 	op.Call = p.load.rec.Now()
 	answer, err := p.conn.Call(strings.TrimSpace(word+" "+op.Topic+" "+op.Channel) + "\n")
@@ -191,6 +202,7 @@ func (p *producer) change(kind history.Kind) history.Outcome {
 		op.Outcome = history.OK
 		p.session.End = op.Call
 	case err == nil && strings.HasPrefix(answer, "E_UNAVAILABLE"):
+		op.RefusedAt = op.Return
 		op.Outcome, op.Return, op.Unavailable = history.Unknown, history.Forever, true
 		p.session.End = op.Call
 		time.Sleep(backOff) // as after any refusal: a minute of them tells no more than a few

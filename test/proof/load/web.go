@@ -58,7 +58,7 @@ func (w *web) write(context.Context) {
 		op.Kind, op.Channel = history.DeleteChannel, n.channel(w.rand)
 		peer = w.deleterOf(op.Topic, op.Channel)
 	default:
-		op.Kind, op.Node = history.Tombstone, node(1+w.rand.IntN(w.load.cfg.Producers))
+		op.Kind, op.Node = history.Tombstone, w.load.node(1+w.rand.IntN(w.load.cfg.Producers))
 	}
 	op.Peer = peer.Name
 	w.do(context.Background(), op, peer, http.MethodPost, changePath(op))
@@ -107,7 +107,7 @@ func (w *web) read(context.Context) {
 }
 
 func (w *web) ask(op *history.Op, peer Peer, stale bool) {
-	op.Peer = peer.Name
+	op.Peer, op.WantStale = peer.Name, stale
 	q := url.Values{}
 	if op.Topic != "" {
 		q.Set("topic", op.Topic)

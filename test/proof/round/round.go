@@ -38,6 +38,12 @@ type Config struct {
 	Kinds []fault.Kind
 	// Lookupctl is the executable; "": operators do nothing.
 	Lookupctl string
+	// OldBinary is the previous release with the witness. If it is set, some peers, but not all, run it.
+	OldBinary string
+	// StaleMode runs the peers with -on-no-quorum=stale.
+	StaleMode bool
+	// FailFast skips the remaining faults and checks after the first violation.
+	FailFast bool
 	// Clocked says that Binary's wall clock can be set.
 	Clocked bool
 	// Inactive is how long a peer's sessions outlive it; 0: longer than the round.
@@ -72,6 +78,8 @@ type Result struct {
 	Seed              uint64
 	Peers             int
 	Secure            bool // mutual TLS between peers, and a gossip key
+	StaleMode         bool
+	OldPeers          []string
 	Seconds           float64
 	Ops               map[string]map[string]int // by kind and outcome
 	Faults            map[string]int            // that took effect, by kind
@@ -110,9 +118,18 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		return r.result, err
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
-	r.startLoad()
+	r.result.StaleMode, r.result.OldPeers = cfg.StaleMode, r.target.OldPeers
+	if err := r.startLoad(); err != nil {
+		return r.result, err
+	}
 	began := time.Now()
 	r.injectFaults(ctx)
+	if cfg.FailFast && len(r.atEnd) > 0 {
+		r.result.Witness.Violations = r.atEnd
+		err := r.target.Cluster.Kill()
+		r.load.Stop()
+		return r.result, err
+	}
 	time.Sleep(settleFor)
 	r.result.Seconds = time.Since(began).Seconds()
 	if err := r.settle(ctx); err != nil {
@@ -129,10 +146,15 @@ func (r *run) startCluster(ctx context.Context) error {
 	if err := os.MkdirAll(r.witness, 0o700); err != nil {
 		return err
 	}
+	oldPeers := 0
+	if r.cfg.OldBinary != "" {
+		oldPeers = 1 + rand.New(rand.NewPCG(r.cfg.Seed, 3)).IntN(r.cfg.Peers-1)
+	}
 	var err error
 	r.target, err = fault.NewTarget(r.group, fault.Plan{
 		Lookupd: r.cfg.Binary, Dir: r.cfg.Dir, Peers: r.cfg.Peers, Network: r.cfg.Network, Proxies: true, Clocks: r.cfg.Clocked,
 		TrailingLogs: trailingLogs, Secure: r.result.Secure, Lookupctl: r.cfg.Lookupctl,
+		OldLookupd: r.cfg.OldBinary, OldPeers: oldPeers, StaleMode: r.cfg.StaleMode,
 		Args: []string{"-inactive-producer-timeout", cmp.Or(r.cfg.Inactive, never).String(), "-tombstone-lifetime", never.String()},
 		Env:  []string{witness.EnvDir + "=" + r.witness, fmt.Sprintf("%s=%d,%d,%s", witness.EnvSnapshots, threshold, trailingLogs, snapshotEvery)},
 		Rand: rand.New(rand.NewPCG(r.cfg.Seed, 1)), Log: r.cfg.Log,
@@ -149,9 +171,12 @@ func (r *run) startCluster(ctx context.Context) error {
 	return err
 }
 
-func (r *run) startLoad() {
+func (r *run) startLoad() (err error) {
 	cfg := r.cfg.Load
-	cfg.Seed = r.cfg.Seed
+	cfg.Seed, cfg.Host = r.cfg.Seed, supervisor.Loopback
+	if r.cfg.Network != nil {
+		cfg.Host = lab.Address
+	}
 	cfg.Peers = func() []load.Peer {
 		var peers []load.Peer
 		for _, p := range r.target.Cluster.Peers {
@@ -161,7 +186,8 @@ func (r *run) startLoad() {
 	}
 	r.rec = history.NewRecorder()
 	r.target.Recorder = r.rec
-	r.load = load.Start(cfg, r.rec)
+	r.load, err = load.Start(cfg, r.rec)
+	return err
 }
 
 // injectFaults injects faults, one after another, until the time is up.
@@ -187,7 +213,7 @@ func (r *run) injectFaults(ctx context.Context) {
 		r.cfg.Log("%6.1f s  %s: %s", float64(began)/1e9, kind.Name, evidence)
 		if errors.Is(err, fault.ErrViolation) {
 			r.atEnd = append(r.atEnd, fmt.Sprintf("%s: %v", kind.Name, err))
-			if errors.Is(err, fault.ErrNotWhole) {
+			if r.cfg.FailFast || errors.Is(err, fault.ErrNotWhole) {
 				return // every other fault would wait for it to be whole
 			}
 			continue
@@ -197,7 +223,7 @@ func (r *run) injectFaults(ctx context.Context) {
 			continue
 		}
 		r.result.Faults[kind.Name]++
-		time.Sleep(time.Duration(r.target.Rand.Int64N(int64(betweenFaults))))
+		time.Sleep(min(time.Until(until), time.Duration(r.target.Rand.Int64N(int64(betweenFaults)))))
 	}
 }
 
@@ -209,7 +235,11 @@ func (r *run) problem(format string, args ...any) {
 // peer, and the peers' states are compared.
 func (r *run) settle(ctx context.Context) error {
 	r.load.Settle()
-	if err := r.sameState(ctx); err != nil {
+	err := r.sameState(ctx)
+	if peers := r.target.Cluster.Peers; err == nil {
+		err = fault.WaitServing(ctx, len(peers), peers...)
+	}
+	if err != nil {
 		r.atEnd = append(r.atEnd, fmt.Sprintf("at the end, all healed: %v", err))
 	}
 	r.atEnd = append(r.atEnd, r.load.Told()...)
@@ -277,10 +307,11 @@ func (r *run) sameState(ctx context.Context) error {
 // judge hands the history to the judges.
 func (r *run) judge() (err error) {
 	h := r.rec.History()
+	h.StaleMode, h.OldPeers = r.result.StaleMode, r.result.OldPeers
 	if err := h.Write(filepath.Join(r.cfg.Dir, historyFile)); err != nil {
 		return err
 	}
-	r.result.Witness, r.result.Porcupine, r.result.Entries, err = Judge(r.cfg.Dir, r.cfg.Inactive > 0)
+	r.result.Witness, r.result.Porcupine, r.result.Entries, err = Judge(r.cfg.Dir, r.cfg.Inactive > 0, r.cfg.FailFast)
 	r.result.Witness.Violations = slices.Concat(r.atEnd, r.result.Witness.Violations)
 	r.addUp(h)
 	return err
@@ -293,8 +324,8 @@ const (
 )
 
 // Judge judges what a round left in its directory; none of its peers may run.
-// orphansEnd says that the round had an Inactive.
-func Judge(dir string, orphansEnd bool) (witness, porcupine check.Verdict, entries int, err error) {
+// orphansEnd says that the round had an Inactive; failFast is as in Config.
+func Judge(dir string, orphansEnd, failFast bool) (witness, porcupine check.Verdict, entries int, err error) {
 	logs, err := filepath.Glob(filepath.Join(dir, "*", "raft", "raft.db"))
 	if err != nil {
 		return witness, porcupine, 0, err
@@ -313,6 +344,9 @@ func Judge(dir string, orphansEnd bool) (witness, porcupine check.Verdict, entri
 	}
 	l.OrphansEnd = orphansEnd
 	witness = check.Witness(h, l)
+	if failFast && len(witness.Violations) > 0 {
+		return witness, porcupine, l.Entries, nil
+	}
 	porcupine, err = check.Porcupine(h, l, decideWithin, dir)
 	return witness, porcupine, l.Entries, err
 }
@@ -369,6 +403,12 @@ func (r *Result) String() string {
 	ports := "open ports between them"
 	if r.Secure {
 		ports = "mutual TLS"
+	}
+	if r.StaleMode {
+		ports += ", -on-no-quorum=stale"
+	}
+	if len(r.OldPeers) > 0 {
+		ports += fmt.Sprintf(", %v of %s", r.OldPeers, witness.Release)
 	}
 	total, unknown := count(r.Ops)
 	return fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",

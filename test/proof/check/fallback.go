@@ -1,0 +1,158 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/test/model/reference"
+	"github.com/lookupd/lookupd/test/proof/history"
+)
+
+// isFallback reports whether the peer marked a response as stale although the client had not requested that.
+func isFallback(op *history.Op) bool { return op.Stale && !op.WantStale }
+
+// fact is one statement of a response: that a name exists or, if producer is set, that this nsqd has the topic.
+type fact struct {
+	name     registry.Name
+	producer registry.ProducerID
+}
+
+// fallback checks one fallback response. It must be the state at its index, corrected by what the nsqds that are
+// connected to the peer have registered and withdrawn.
+type fallback struct {
+	read    *history.Op
+	state   *reference.Registry
+	cs      *connections
+	deleted map[registry.Name]uint64 // The index of each name's latest HTTP delete in state.
+	floors  map[*history.Op]uint64   // The oldest state that each REGISTER may have seen.
+}
+
+func (v *Verdict) judgeFallback(f fallback) {
+	v.Fallbacks++
+	got, stored := factsOf(f.read), factsOf(f.storedResponse())
+	required, allowed, withdrawn := map[fact]bool{}, map[fact]bool{}, map[fact]bool{}
+	local := map[registry.ProducerID]bool{}
+	for _, c := range f.cs.byHost {
+		if c.Peer != f.read.Peer || c.Identify > f.read.Return {
+			continue
+		}
+		local[c.Producer] = true
+		if c.ended == 0 || c.ended > f.read.Index || c.End >= f.read.Call {
+			f.addConnection(c, required, allowed, withdrawn)
+		}
+	}
+	for fact := range stored {
+		// Only an nsqd that has talked to this peer can have taken something out of the state.
+		ephemeral := registry.IsEphemeral(fact.name.Topic) || registry.IsEphemeral(fact.name.Channel)
+		if fact.producer == "" && !ephemeral || fact.producer != "" && !local[fact.producer] {
+			required[fact] = true
+		}
+	}
+	for fact := range required {
+		if !got[fact] {
+			v.violation("%s: the fallback response lacks %v", describe(f.read), fact)
+		}
+	}
+	for fact := range got {
+		switch {
+		case allowed[fact]:
+		case !stored[fact]:
+			v.violation("%s: the fallback response has %v, which is not registered", describe(f.read), fact)
+		case withdrawn[fact] && fact.producer != "":
+			v.violation("%s: the fallback response has %v, which was withdrawn", describe(f.read), fact)
+		}
+	}
+}
+
+// addConnection adds the facts that one connection had surely registered during the read, those that it may have
+// registered, and those that it had surely withdrawn.
+func (f fallback) addConnection(c *connection, required, allowed, withdrawn map[fact]bool) {
+	ops := c.ops
+	if f.read.Topic != "" {
+		ops = c.topics[f.read.Topic]
+	}
+	connected := c.End >= f.read.Return
+	for _, name := range namesOf(ops) {
+		var last *history.Op
+		may := false
+		for _, op := range c.topics[name.Topic] {
+			if op.Call <= f.read.Return && concerns(op.Kind, nameOf(op), name) {
+				last, may = op, op.Kind == history.Register || may && !op.RepliedBefore(f.read.Call)
+			}
+		}
+		fact, relevant := f.factOf(name, c.Producer)
+		if last == nil || !relevant {
+			continue
+		}
+		allowed[fact] = allowed[fact] || may
+		deleted := max(f.deleted[name], f.deleted[registry.Name{Topic: name.Topic}]) > f.floors[last]
+		switch {
+		case !connected || !last.RepliedBefore(f.read.Call):
+		case last.Kind == history.Unregister:
+			withdrawn[fact] = withdrawn[fact] || last.Unavailable && f.cs.settled[last] > f.read.Index
+		case !deleted:
+			required[fact] = true
+		}
+	}
+}
+
+// namesOf returns the distinct names of the operations, and their topics.
+func namesOf(ops []*history.Op) (names []registry.Name) {
+	for _, op := range ops {
+		for _, name := range []registry.Name{nameOf(op), {Topic: op.Topic}} {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+// factOf returns how a registration shows in the response, or false if it must not show.
+func (f fallback) factOf(name registry.Name, producer registry.ProducerID) (fact, bool) {
+	switch kind := f.read.Kind; {
+	case name.Channel != "":
+		return fact{name: name}, f.read.Topic != ""
+	case kind == history.Topics:
+		return fact{name: name}, true
+	case kind == history.Nodes:
+		return fact{name, producer}, true
+	default:
+		return fact{name, producer}, kind != history.Channels && f.state.Tombs[name.Topic][producer] == 0
+	}
+}
+
+// storedResponse returns the response that the state alone gives.
+func (f fallback) storedResponse() *history.Op {
+	op := &history.Op{Kind: f.read.Kind, Topic: f.read.Topic}
+	switch op.Kind {
+	case history.Topics:
+		op.Topics = f.state.Topics()
+	case history.Nodes:
+		op.Nodes = f.state.Nodes()
+	default:
+		op.Shown = f.state.Lookup(op.Topic)
+	}
+	return op
+}
+
+func factsOf(read *history.Op) map[fact]bool {
+	facts := map[fact]bool{}
+	for _, topic := range read.Topics {
+		facts[fact{name: registry.Name{Topic: topic}}] = true
+	}
+	for _, channel := range read.Shown.Channels {
+		facts[fact{name: registry.Name{Topic: read.Topic, Channel: channel}}] = true
+	}
+	for _, node := range read.Nodes {
+		for _, topic := range node.Topics {
+			facts[fact{registry.Name{Topic: topic}, node.ID()}] = true
+		}
+	}
+	if read.Kind == history.Lookup || read.Kind == history.Follow {
+		for _, p := range read.Shown.Producers {
+			facts[fact{registry.Name{Topic: read.Topic}, p.ID()}] = true
+		}
+	}
+	return facts
+}

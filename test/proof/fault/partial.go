@@ -1,0 +1,139 @@
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/bits"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
+)
+
+// majorityTimeout is three times the 10 s in which a connected majority must serve, since the machine is overloaded.
+const majorityTimeout = 30 * time.Second
+
+// partialKinds are the network failures that leave gossip and some Raft traffic intact.
+func partialKinds() []Kind {
+	dials := func(c cutting) func(context.Context, *Target) (string, error) {
+		return func(ctx context.Context, t *Target) (string, error) { return t.blockDials(ctx, c) }
+	}
+	kind := func(name string, run func(context.Context, *Target) (string, error)) Kind {
+		return Kind{Name: name, Exclusive: true, Needs: needsNetwork(3), Run: run}
+	}
+	return []Kind{
+		kind("block random dial directions", dials(randomArrows)),
+		kind("firewall the leader's peer port", dials(around(theLeader, true, false))),
+		kind("drop large packets to a follower", dropLargePackets),
+	}
+}
+
+// randomArrows picks one direction from or to the leader, which is sure to carry traffic, and a third of the others.
+func randomArrows(t *Target, leader *supervisor.Peer, followers []*supervisor.Peer) []arrow {
+	arrows := []arrow{apart(followers[:1], []*supervisor.Peer{leader})[t.Rand.IntN(2)]}
+	for _, from := range t.Cluster.Peers {
+		for _, to := range without(t.Cluster.Peers, from) {
+			if a := (arrow{from, to}); a != arrows[0] && t.Rand.IntN(3) == 0 {
+				arrows = append(arrows, a)
+			}
+		}
+	}
+	return arrows
+}
+
+// blockDials blocks the peer port in the given directions. Connections in the opposite direction keep working.
+func (t *Target) blockDials(ctx context.Context, c cutting) (string, error) {
+	leader, followers, err := t.roles(ctx)
+	if err != nil {
+		return "", err
+	}
+	arrows, evidence := c(t, leader.peer, followers), leader.String()+"; blocked"
+	var rules []*lab.Rule
+	for _, a := range arrows {
+		rule, err := t.Network.BlockDials(t.Hosts[a.from.Name()], t.Hosts[a.to.Name()], t.advertisedPort(a.to))
+		if err != nil {
+			return t.ended(ctx, evidence, errors.Join(err, remove(rules)))
+		}
+		rules = append(rules, rule)
+		evidence += fmt.Sprintf(" %s>%s", a.from.Name(), a.to.Name())
+	}
+	met, err := t.inForce(ctx, rules, 1)
+	// The previous release keeps a leader that its followers cannot dial.
+	if err == nil && len(t.OldPeers) == 0 && hasConnectedMajority(t.Cluster.Peers, arrows) {
+		err = t.wantMajorityServing(ctx)
+	}
+	return t.ended(ctx, evidence+": "+met, errors.Join(err, remove(rules)))
+}
+
+func (t *Target) advertisedPort(p *supervisor.Peer) int {
+	if proxies := t.Proxies[p.Name()]; proxies != nil {
+		return int(netip.MustParseAddrPort(proxies.Peer.Address()).Port())
+	}
+	return p.Ports().Peer
+}
+
+// hasConnectedMajority reports whether some majority of the peers can all dial each other.
+func hasConnectedMajority(peers []*supervisor.Peer, blocked []arrow) bool {
+	for set := range uint(1) << len(peers) {
+		has := func(p *supervisor.Peer) bool { return set&(1<<slices.Index(peers, p)) != 0 }
+		inside := func(a arrow) bool { return has(a.from) && has(a.to) }
+		if bits.OnesCount(set) > len(peers)/2 && !slices.ContainsFunc(blocked, inside) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropLargePackets leaves a follower that receives heartbeats but cannot catch up.
+func dropLargePackets(ctx context.Context, t *Target) (string, error) {
+	const maxSize = 400
+	leader, followers, err := t.roles(ctx)
+	if err != nil {
+		return "", err
+	}
+	rule, err := t.Network.DropLarge(t.Hosts[followers[0].Name()], maxSize)
+	if err != nil {
+		return "", err
+	}
+	met, err := t.inForce(ctx, []*lab.Rule{rule}, 1)
+	if err == nil {
+		err = t.wantMajorityServing(ctx)
+	}
+	return t.ended(ctx, fmt.Sprintf("%s; at %s: %s", leader, followers[0].Name(), met), errors.Join(err, rule.Remove()))
+}
+
+func (t *Target) wantMajorityServing(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, majorityTimeout)
+	defer cancel()
+	err := WaitServing(limited, len(t.Cluster.Peers)/2+1, t.Cluster.Peers...)
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: a majority is connected but does not serve: %w", ErrViolation, err)
+	}
+	return err
+}
+
+// WaitServing waits until at least n of the peers respond to a read without the stale header. A peer that is ready
+// may still serve fallback responses.
+func WaitServing(ctx context.Context, n int, peers ...*supervisor.Peer) error {
+	ctx, cancel := context.WithTimeout(ctx, healTimeout)
+	defer cancel()
+	return supervisor.Poll(ctx, func(ctx context.Context) error {
+		var errs []error
+		for _, p := range peers {
+			a, err := openAsker(ctx, p)
+			if err == nil {
+				err = a.Close()
+			}
+			if err != nil {
+				errs = append(errs, err)
+			}
+		}
+		if len(peers)-len(errs) < n {
+			return errors.Join(errs...)
+		}
+		return nil
+	})
+}
