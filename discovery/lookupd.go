@@ -99,7 +99,7 @@ func (l *lookupds) follow(ctx context.Context, path string, query url.Values, fo
 	for pause := firstPause; ctx.Err() == nil; {
 		query.Del("index") // the answer comes at once
 		r, answers := l.first(ctx, path, query), 0
-		for ; r.err == nil; r = l.get(ctx, r.from, path, query, holdFor) {
+		for ; r.err == nil && (answers == 0 || !r.fallback); r = l.get(ctx, r.from, path, query, holdFor) {
 			answers++
 			said = ""
 			query.Set("index", r.index)
@@ -108,6 +108,8 @@ func (l *lookupds) follow(ctx context.Context, path string, query url.Values, fo
 		switch {
 		case ctx.Err() != nil:
 			return
+		case r.err == nil: // A long poll got a fallback response: look for a peer that has a quorum.
+			pause = firstPause
 		case answers > 1: // it has worked until now
 			pause = firstPause
 			continue
@@ -129,7 +131,8 @@ func (l *lookupds) follow(ctx context.Context, path string, query url.Values, fo
 }
 
 // first asks one peer, and the next when that fails or does not answer soon. It returns the first
-// answer, or the last error. That is errPlain only if all are nsqlookupds.
+// answer, or the last error. That is errPlain only if all are nsqlookupds. A fallback response counts only
+// if no peer has a better one.
 func (l *lookupds) first(ctx context.Context, path string, query url.Values) (last result) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -148,10 +151,10 @@ func (l *lookupds) first(ctx context.Context, path string, query url.Values) (la
 	for failed := 0; failed < len(l.urls); {
 		select {
 		case r := <-results:
-			if r.err == nil {
+			if r.err == nil && !r.fallback {
 				return r
 			}
-			if failed++; last.err == nil || !errors.Is(r.err, errPlain) {
+			if failed++; failed == 1 || last.err != nil && !errors.Is(r.err, errPlain) {
 				last = r
 			}
 			ask()
@@ -166,8 +169,19 @@ func (l *lookupds) first(ctx context.Context, path string, query url.Values) (la
 type result struct {
 	answer
 	index string // what to ask with next time
-	from  *url.URL
-	err   error
+	// fallback is set if the peer has no quorum, so that another peer may know more.
+	fallback bool
+	from     *url.URL
+	err      error
+}
+
+// endpoint returns the URL of a route. As in go-nsq, an address with a path is the URL of /lookup. The other routes
+// are relative to it.
+func endpoint(address *url.URL, route string) url.URL {
+	if route == "/lookup" && address.Path != "" && address.Path != "/" {
+		return *address
+	}
+	return *address.ResolveReference(&url.URL{Path: "." + route})
 }
 
 // get asks one of them, which may wait for so long before it answers.
@@ -175,8 +189,8 @@ func (l *lookupds) get(ctx context.Context, from *url.URL, path string, query ur
 	r.from = from
 	ctx, cancel := context.WithTimeout(ctx, held+answerWithin)
 	defer cancel()
-	u := *from
-	u.Path, u.RawQuery = path, strings.Trim(u.RawQuery+"&"+query.Encode(), "&") // the address may name a network
+	u := endpoint(from, path)
+	u.RawQuery = strings.Trim(from.RawQuery+"&"+query.Encode(), "&") // the address may name a network
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		r.err = err
@@ -193,6 +207,7 @@ func (l *lookupds) get(ctx context.Context, from *url.URL, path string, query ur
 	}
 	defer response.Body.Close()
 	r.index = response.Header.Get("X-Lookupd-Index")
+	r.fallback = response.Header.Get("X-Lookupd-Stale-Ms") != "" && from.Query().Get("consistency") != "stale"
 	switch {
 	case response.StatusCode == http.StatusOK:
 		r.err = json.NewDecoder(response.Body).Decode(&r.answer)

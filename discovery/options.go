@@ -31,4 +31,6 @@ type Options struct {
 	// MaxMessageSize and MaxBodySize, in bytes, are nsqd's -max-msg-size and -max-body-size.
 	// 0 means nsqd's default. nsqd closes the connection when it gets more.
 	MaxMessageSize, MaxBodySize int
+	// MaxPending is how many messages PublishAsync holds in memory before it blocks. 0 means 1,024.
+	MaxPending int
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,8 @@ const (
 	avoidAfterHang = 5 * time.Second
 	retryPause     = 50 * time.Millisecond // when all nsqds have failed
 	longestDelay   = time.Hour             // that each nsqd takes, unless its -max-req-timeout is shorter
+
+	defaultMaxPending = 1024
 
 	// nsqd's defaults
 	maxMessageSize = 1 << 20
@@ -54,6 +57,7 @@ type Producer struct {
 	lookups *lookupds
 	stop    context.CancelFunc
 	running sync.WaitGroup // of the search for nsqds, and of the calls that publish
+	pending chan struct{}  // A semaphore with a slot for each message that PublishAsync holds.
 
 	mu       sync.Mutex
 	stopping <-chan struct{}    // closed by Stop
@@ -84,6 +88,9 @@ func NewProducer(config *nsq.Config, lookupds ...string) (*Producer, error) {
 
 // NewProducerWith is NewProducer with options.
 func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*Producer, error) {
+	if options.MaxPending < 0 {
+		return nil, fmt.Errorf("discovery: MaxPending is %d, want 0 or more", options.MaxPending)
+	}
 	secret := options.AuthSecret
 	if config.LookupdAuthorization && secret == "" {
 		secret = config.AuthSecret
@@ -93,6 +100,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 		return nil, err
 	}
 	p := &Producer{options: options, config: *config, lookups: l, targets: map[string]*target{}, changed: make(chan struct{}), taken: map[string]bool{}}
+	p.pending = make(chan struct{}, cmp.Or(options.MaxPending, defaultMaxPending))
 	if options.MaxMessageSize == 0 {
 		p.options.MaxMessageSize = maxMessageSize
 	}
@@ -212,15 +220,31 @@ func (p *Producer) DeferredPublishContext(ctx context.Context, topic string, del
 
 // PublishAsync is Publish in the background. The result comes through done, with args, unless that
 // is nil.
+//
+// A message is pending until its result has been sent to done. PublishAsync blocks while Options.MaxPending messages
+// are pending, and returns an error that wraps context.DeadlineExceeded if that lasts for PublishTimeout.
+//
+// Unlike go-nsq, it keeps no order: messages may reach nsqd, and results may reach done, in any order.
 func (p *Producer) PublishAsync(topic string, body []byte, done chan *nsq.ProducerTransaction, args ...any) error {
 	if err := p.validate(topic, [][]byte{body}); err != nil {
 		return err
 	}
+	timeout := time.NewTimer(PublishTimeout)
+	defer timeout.Stop()
+	select {
+	case p.pending <- struct{}{}:
+	case <-p.stopping:
+		return ErrStopped
+	case <-timeout.C:
+		return fmt.Errorf("discovery: %d messages are still pending: %w", cap(p.pending), context.DeadlineExceeded)
+	}
 	if err := p.begin(); err != nil {
+		<-p.pending
 		return err
 	}
 	body = slices.Clone(body)
 	go func() {
+		defer func() { <-p.pending }()
 		err := withTimeout(func(ctx context.Context) error {
 			return p.attempt(ctx, topic, !p.wasTaken(topic), func(to *nsq.Producer, done chan *nsq.ProducerTransaction) error {
 				return to.PublishAsync(topic, body, done)
@@ -310,7 +334,7 @@ func (p *Producer) deliver(ctx context.Context, topic string, apart bool, send s
 func (p *Producer) attempt(ctx context.Context, topic string, apart bool, send sender) error {
 	outcomes, over := make(chan outcome), make(chan struct{})
 	defer close(over)
-	failed, open := map[*target]bool{}, map[*target]bool{}
+	failed, open, authFailed := map[*target]bool{}, map[*target]bool{}, map[*target]bool{}
 	last, stopping, pause := error(nil), p.stopping, retryPause
 	for {
 		var t *target
@@ -336,11 +360,14 @@ func (p *Producer) attempt(ctx context.Context, topic string, apart bool, send s
 				p.note(topic, true)
 				return nil
 			}
-			if isRefusal(o.err) {
+			// E_AUTH_FAILED means a wrong secret, or that this nsqd cannot reach its auth server. Only the other
+			// nsqds can tell which.
+			authFailed[o.of] = strings.Contains(o.err.Error(), "E_AUTH_FAILED")
+			if isRefusal(o.err) && (!authFailed[o.of] || p.coversAllTargets(authFailed)) {
 				p.note(topic, false)
 				return fmt.Errorf("%w: %s says %w", ErrInvalid, o.of.producer, o.err)
 			}
-			if !apart { // else another refused message may have ended the connection
+			if !apart || authFailed[o.of] { // else another refused message may have ended the connection
 				o.of.avoidFor(avoidAfterFail)
 			}
 			delete(open, o.of)
@@ -365,10 +392,22 @@ func (p *Producer) attempt(ctx context.Context, topic string, apart bool, send s
 }
 
 // refusals are errors of nsqd after which it closes the connection, and of go-nsq when it connects.
-// Every nsqd would say the same. E_AUTH_FAILED means a wrong secret, or that nsqd cannot ask its auth server.
+// Every nsqd would say the same, except for E_AUTH_FAILED.
 var refusals = regexp.MustCompile(`\b(E_BAD_|E_INVALID|E_UNAUTHORIZED|E_AUTH_)|^Auth Required$`)
 
 func isRefusal(err error) bool { return refusals.MatchString(err.Error()) }
+
+// coversAllTargets reports whether every known nsqd is in the set.
+func (p *Producer) coversAllTargets(set map[*target]bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, t := range p.targets {
+		if !set[t] {
+			return false
+		}
+	}
+	return true
+}
 
 // wasTaken reports whether an nsqd has taken a message of the topic, so that others may, too. Only
 // nsqds with authorization refuse topics.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,6 +110,8 @@ type fakeNSQD struct {
 	address string
 	mu      sync.Mutex
 	bodies  []string
+	// authFails makes the nsqd refuse each PUB, as one does that cannot reach its auth server.
+	authFails atomic.Bool
 }
 
 func (n *fakeNSQD) received() []string {
@@ -161,6 +164,10 @@ func (n *fakeNSQD) serve(conn net.Conn, identify func()) {
 			return
 		}
 		if strings.HasPrefix(command, "PUB ") {
+			if n.authFails.Load() {
+				_, _ = conn.Write(frame(nsq.FrameTypeError, "E_AUTH_FAILED AUTH failed"))
+				continue
+			}
 			n.mu.Lock()
 			n.bodies = append(n.bodies, string(body))
 			n.mu.Unlock()
