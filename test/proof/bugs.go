@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/disk"
+	"github.com/lookupd/lookupd/test/proof/fault"
 	"github.com/lookupd/lookupd/test/proof/ledger"
 	"github.com/lookupd/lookupd/test/proof/witness"
 )
@@ -26,6 +28,8 @@ type bug struct {
 	edits  []overlay.Edit // plant it
 	tries  int
 	hunt   func(p *hunter, seed uint64) (found []string, err error)
+	// symptom is a regular expression. Only a violation that matches it counts as catching the bug.
+	symptom string
 	// needs returns why the hunt cannot be made on this machine, or nil; nil: it always can.
 	needs func() error
 }
@@ -38,10 +42,10 @@ type hunter struct {
 }
 
 func bugList() []bug {
-	const most = 5
+	const most = 10 // Runs are short, and the first one usually catches the bug.
 	round := func(plan mixedPlan, faults ...string) func(*hunter, uint64) ([]string, error) {
 		return func(p *hunter, seed uint64) ([]string, error) {
-			plan.binary, plan.kinds = p.binary, strings.Join(faults, ";")
+			plan.binary, plan.kinds, plan.failFast = p.binary, strings.Join(faults, ";"), true
 			result, _, err := p.round(plan, seed, 3)
 			if err != nil {
 				return nil, err
@@ -60,18 +64,18 @@ func bugList() []bug {
 				index, err = r.nextRound(ctx)
 			}
 			`}},
-			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, none),
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			// VerifyLeader counts answers to requests that were sent before the readers came.
 			number: 2, what: "VerifyLeader in place of the term check",
 			edits: []overlay.Edit{{File: "cluster/read.go", Old: "r.confirm(ctx, term)", New: "r.raft.VerifyLeader().Error()"}},
-			tries: 4 * most, hunt: (*hunter).stopLeaders, // it shows in one trial of a hundred or so
+			tries: most, hunt: (*hunter).stopLeaders,
 		},
 		{
 			number: 3, what: "OK before the commit",
 			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {", New: "if true {\nreturn nil\n}\n$0"}},
-			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, none),
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 4, what: "a raft log that is not synced",
@@ -81,7 +85,7 @@ func bugList() []bug {
 		{
 			number: 5, what: "a REGISTER for a session that is not open",
 			edits: []overlay.Edit{{File: "store/declare.go", Old: "if c.find(sessions, id) < 0 {", New: "if c.find(sessions, id) < 0 && false {"}},
-			tries: most, hunt: round(mixedPlan{each: 25 * time.Second, inactive: soon}, "isolate follower", "isolate leader"),
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, inactive: soon}, "isolate follower", "isolate leader"),
 		},
 		{
 			// Raft's counts what is queued for the state.
@@ -90,7 +94,7 @@ func bugList() []bug {
 				p.leader.sleep(ctx, time.Millisecond)
 			}
 			return ctx.Err()`}},
-			tries: most, hunt: round(mixedPlan{each: 15 * time.Second}, none),
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 7, what: "a snapshot that forgets channels without a producer",
@@ -112,7 +116,7 @@ func bugList() []bug {
 				return err
 			}
 			$0`}},
-			tries: most, hunt: round(mixedPlan{each: 20 * time.Second}, "kill follower", "kill all"),
+			tries: most, hunt: round(mixedPlan{each: 10 * time.Second}, "kill follower", "kill all"),
 		},
 		{
 			number: 8, what: "a failed sync that is ignored",
@@ -128,7 +132,7 @@ func bugList() []bug {
 				}
 				$0`},
 			},
-			tries: most, hunt: round(mixedPlan{each: 10 * time.Second}, none),
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 10, what: "an unknown outcome sent again under a new number",
@@ -137,7 +141,7 @@ func bugList() []bug {
 					number++
 					b.Number, maybeLogged = number, false
 				}`}},
-			tries: most, hunt: round(mixedPlan{each: 25 * time.Second}, "kill leader, start at once", "pause leader", "isolate leader"),
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, "kill leader, start at once", "pause leader", "isolate leader"),
 		},
 		{
 			// hashicorp/raft #661: a term beside the candidate of the vote before.
@@ -162,12 +166,12 @@ func bugList() []bug {
 				m.mu.Lock()
 				c.declared.remove(name)
 				m.mu.Unlock()`}},
-			tries: most, hunt: round(mixedPlan{each: 25 * time.Second, topics: 2000}, "kill leader", "isolate leader", "kill majority"),
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 2000}, "kill leader", "isolate leader", "kill majority"),
 		},
 		{
 			number: 14, what: "a change of which nobody who waits is told",
 			edits: []overlay.Edit{{File: "httpapi/wait.go", Old: "if one.wants(e) {", New: "if one.wants(e) && e.Index%2 == 0 {"}},
-			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, none),
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 15, what: "a log that keeps what an installed snapshot has replaced",
@@ -205,18 +209,27 @@ func bugList() []bug {
 			edits: []overlay.Edit{{File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod", New: "now-s.lastDeclared >= time.Hour"}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
+		{
+			number: 22, what: "an orphan that is closed although no other peer knows its nsqd",
+			edits: []overlay.Edit{{File: "cluster/orphans/superseded.go", Old: "if outdated || ", New: "$0len(live) == 0 || "}},
+			tries: 2, hunt: (*hunter).losePeers, symptom: "a live nsqd has vanished",
+		},
 	}
 }
 
-// bugs plants each bug in turn and hunts it.
+// bugs plants each bug and hunts it.
 func bugs(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("bugs", flag.ContinueOnError)
 	only := fs.String("only", "", "`numbers` of the bugs, with commas; empty: all")
 	seed := fs.Uint64("seed", rand.Uint64N(1<<32), "`number` that all that is random comes from")
 	into := fs.String("into", "", "`path` of a directory: takes a lookupd with each bug, and none is hunted")
+	parallel := fs.Int("parallel", 3, "`number` of bugs that are hunted at once")
 	keep := fs.Bool("ledger", false, "add the run to the ledger")
 	if err := fs.Parse(args); err != nil {
 		return err
+	}
+	if *parallel < 1 {
+		return errors.New("-parallel must be at least 1")
 	}
 	h, err := newHarness(ctx, *seed)
 	if err != nil {
@@ -230,6 +243,7 @@ func bugs(ctx context.Context, args []string) error {
 	line.Counts, line.NotRun = map[string]int{}, map[string]string{}
 	var missed, runs []int
 	var failures []error
+	var selected []bug
 	for _, b := range bugList() {
 		if *only != "" && !slices.Contains(strings.Split(*only, ","), strconv.Itoa(b.number)) {
 			continue
@@ -243,7 +257,12 @@ func bugs(ctx context.Context, args []string) error {
 				continue
 			}
 		}
-		tries, err := h.hunt(b)
+		selected = append(selected, b)
+	}
+	caughtAt, errs := make([]int, len(selected)), make([]error, len(selected))
+	forEach(len(selected), *parallel, func(i int) { caughtAt[i], errs[i] = h.hunt(selected[i]) })
+	for i, b := range selected {
+		tries, err := caughtAt[i], errs[i]
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", b.name(), err))
 		}
@@ -296,16 +315,20 @@ func (h *harness) hunt(b bug) (int, error) {
 	}
 	began := time.Now()
 	var errs []error // a bug may also break what looks for it
-	for try := 1; try <= b.tries; try++ {
+	for try := 1; try <= b.tries && h.ctx.Err() == nil; try++ {
 		p := &hunter{harness: h, bug: b, binary: binary}
 		found, err := b.hunt(p, h.seed+uint64(100*b.number+try))
 		if err != nil {
 			fmt.Printf("%s: run %d broke: %.300v\n", b.name(), try, err)
 			errs = append(errs, err)
 		}
-		if len(found) > 0 {
-			fmt.Printf("%s: caught in run %d after %v: %.300s\n", b.name(), try, time.Since(began).Round(time.Second), found[0])
+		if i := slices.IndexFunc(found, regexp.MustCompile(b.symptom).MatchString); i >= 0 {
+			fmt.Printf("%s: caught in run %d after %v: %.300s\n",
+				b.name(), try, time.Since(began).Round(time.Second), found[i])
 			return try, nil
+		}
+		if len(found) > 0 {
+			fmt.Printf("%s: run %d found something else: %.300s\n", b.name(), try, found[0])
 		}
 	}
 	fmt.Printf("%s: NOT CAUGHT in %d runs, %v\n", b.name(), b.tries, time.Since(began).Round(time.Second))
@@ -335,6 +358,13 @@ func (p *hunter) returnNSQDs(seed uint64) ([]string, error) {
 	return found, err
 }
 
+// losePeers has nsqds withdraw names while a peer is dead or restarted.
+func (p *hunter) losePeers(seed uint64) ([]string, error) {
+	part := &part{harness: p.harness, binary: p.binary}
+	_, found, err := part.orphanTrials(2, seed, fault.Plan{})
+	return found, err
+}
+
 func (p *hunter) cutPower(seed uint64) ([]string, error) {
 	args := []string{"powercuts", "-first", "-n", "12", "-binary", p.binary, "-seed", strconv.FormatUint(seed, 10)}
 	return p.expectFailure(args, "(power of") // a change lost, or a peer that does not come back
@@ -351,9 +381,9 @@ func (p *hunter) failSyncs(seed uint64) ([]string, error) {
 	return p.expectFailure(args, "promise broken")
 }
 
-// hangRegistry makes a write to the registry hang, the leader's each second time.
+// hangRegistry makes a write to the leader's registry hang.
 func (p *hunter) hangRegistry(seed uint64) ([]string, error) {
-	args := []string{"disks", "-first", "-n", "1", "-only", "registry", "-binary", p.binary, "-seed", strconv.FormatUint(seed, 10)}
+	args := []string{"disks", "-first", "-n", "1", "-only", "leader's write", "-binary", p.binary, "-seed", strconv.FormatUint(seed, 10)}
 	return p.expectFailure(args, "promise broken")
 }
 

@@ -9,22 +9,42 @@ import (
 	"io"
 	"math/rand/v2"
 	"os/exec"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
-// lane is a list of parts that run one after another.
-type lane []string
+// stage is a list of parts, longest first, of which several run at once.
+type stage struct {
+	parallel int
+	parts    []string
+}
 
-// stages are the parts of ci, in the sizes that fit into every change. The lanes
-// of a stage run side by side: that of the disks mostly waits for them and for
-// elections. Mixed rounds have the machine for themselves, because they fail if
-// they get too little done.
-var stages = [][]lane{
-	{{"mixed -rounds 10 -round 15s"}},
-	{{"bugs"}, {"powercuts -n 40", "corruption -n 60", "disks -only EIO", "paused -n 20", "returns -n 24"}},
+// stages are the parts of ci, in the sizes that fit into every change. Most parts spend their time waiting for
+// elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
+var stages = []stage{
+	{1, []string{"mixed -rounds 10 -round 15s -parallel 2"}},
+	{4, []string{
+		"bugs", "corruption -n 60", "powercuts -n 40", "orphans -n 3", "paused -n 20", "returns -n 24",
+		"disks -only EIO",
+	}},
+}
+
+// forEach calls do for 0 to n-1 in order, with at most parallel calls at once, and waits for them.
+func forEach(n, parallel int, do func(i int)) {
+	var wg sync.WaitGroup
+	semaphore := make(chan struct{}, parallel)
+	for i := range n {
+		semaphore <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-semaphore }()
+			do(i)
+		})
+	}
+	wg.Wait()
 }
 
 // ci runs every part, each in a process of its own. A part that fails does not
@@ -42,6 +62,10 @@ func ci(ctx context.Context, args []string) error {
 	}
 	defer h.close()
 	began := time.Now()
+	binary, err := h.build("lookupd", witness.Edits...)
+	if err != nil {
+		return err
+	}
 	type result struct {
 		part, out string
 		err       error
@@ -49,17 +73,15 @@ func ci(ctx context.Context, args []string) error {
 	results := make(chan result)
 	go func() {
 		defer close(results)
-		for _, lanes := range stages {
-			var running sync.WaitGroup
-			for _, parts := range lanes {
-				running.Go(func() {
-					for _, part := range parts {
-						out, err := h.runSelf(append(strings.Fields(part), "-seed", strconv.FormatUint(*seed, 10), fmt.Sprintf("-ledger=%t", *keep)))
-						results <- result{part, out, err}
-					}
-				})
-			}
-			running.Wait()
+		for _, s := range stages {
+			forEach(len(s.parts), s.parallel, func(i int) {
+				args := append(strings.Fields(s.parts[i]), fmt.Sprint("-seed=", *seed), fmt.Sprint("-ledger=", *keep))
+				if args[0] != "bugs" {
+					args = append(args, "-binary", binary)
+				}
+				out, err := h.runSelf(args)
+				results <- result{s.parts[i], out, err}
+			})
 		}
 	}()
 	var failures []error
@@ -92,11 +114,20 @@ func (h *harness) runSelf(words []string) (string, error) {
 	var out bytes.Buffer
 	whole := &wholeLines{verb: words[0]}
 	both := io.MultiWriter(whole, &out)
-	cmd := exec.CommandContext(h.ctx, h.self, words...)
+	args := append([]string{h.self}, words...)
+	// With its own loopback interface, a part cannot take the port of another part's killed peer. The verbs that
+	// compile may have to download modules, so they stay outside.
+	if h.network && !slices.Contains([]string{"mixed", "bugs", "orphans"}, words[0]) {
+		args = append([]string{"unshare", "--net", "sh", "-c", `ip link set lo up && exec "$0" "$@"`}, args...)
+	}
+	cmd := exec.CommandContext(h.ctx, args[0], args[1:]...)
 	cmd.Stdout, cmd.Stderr = both, both // the same one, so that one goroutine writes
 	err := cmd.Run()
 	whole.flush()
-	fmt.Printf("== proof %s took %v\n", words[0], time.Since(began).Round(time.Second))
+	if state := cmd.ProcessState; state != nil {
+		fmt.Printf("== proof %s took %v, and %v of CPU time\n",
+			words[0], time.Since(began).Round(time.Second), (state.UserTime() + state.SystemTime()).Round(time.Second))
+	}
 	return out.String(), err
 }
 

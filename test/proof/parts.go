@@ -191,7 +191,10 @@ func pausedLeader(ctx context.Context, args []string) error {
 }
 
 func (p *part) pauseTrials(n int, seed uint64) (r fault.Trials, err error) {
-	err = p.onCluster("paused", seed, fault.Plan{Proxies: true}, func(t *fault.Target) error {
+	// A stopped leader is replaced after half of its lease. Longer timeouts let it resume within the other half,
+	// even on a busy machine.
+	plan := fault.Plan{Proxies: true, Args: []string{"-raft-timing=2"}}
+	err = p.onCluster("paused", seed, plan, func(t *fault.Target) error {
 		r, err = fault.PauseTrials(p.ctx, t, n)
 		return err
 	})

@@ -105,7 +105,8 @@ func Failures(ctx context.Context, cfg FailureConfig) (r *FailureReport, err err
 // fail runs one fault under traffic and looks at every answer. It returns false
 // if the cluster is not whole any more.
 func (l *life) fail(ctx context.Context, cfg FailureConfig, target *fault.Target, r *FailureReport, k fault.Kind, n int) (whole bool, err error) {
-	t := startTraffic(l.cluster.Peers, cfg.Clients, fmt.Sprintf("f%d", n))
+	const interval = 30 * time.Millisecond // These faults last long and need steady traffic, not a busy CPU.
+	t := startTraffic(l.cluster.Peers, cfg.Clients, interval, fmt.Sprintf("f%d", n))
 	defer t.hangUp()
 	err = sleep(ctx, 500*time.Millisecond)
 	before := t.book.count(acknowledged)

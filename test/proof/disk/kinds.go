@@ -44,6 +44,7 @@ type failure struct {
 	image, strace   bool // what it needs
 	least, most     time.Duration
 	stops           bool // the peer must end by itself
+	leader          bool // The victim is always the leader.
 	begin           func(ctx context.Context, v *victim) (undo, error)
 	cut, mayLoseAll bool // power is lost at the end; the disk may then be unusable
 }
@@ -59,6 +60,10 @@ func failures() []failure {
 		{name: "fsync: hangs for 6 s", strace: true, least: 6 * second, most: 12 * second, begin: inject("delay_enter=6000000:when=1+")},
 		{name: "fsync: hangs for 15 s", strace: true, least: stopWithin, most: stopWithin + 1, stops: true, begin: inject("delay_enter=15000000:when=1+")},
 		{name: "registry: a write hangs", strace: true, least: endsWithin, most: endsWithin + 1, stops: true, begin: hangRegistry},
+		{
+			name: "registry: the leader's write hangs", strace: true, least: endsWithin, most: endsWithin + 1,
+			stops: true, leader: true, begin: hangRegistry,
+		},
 		{
 			name: "fsync: lies, then power cut", strace: true, image: true, least: second, most: 4 * second, cut: true, mayLoseAll: true,
 			begin: inject("retval=0:when=1+"),
@@ -115,7 +120,7 @@ func (f failure) run(ctx context.Context, t *fault.Target, disks *Disks) (eviden
 		return "", err
 	}
 	peer := leader
-	if t.Rand.IntN(2) == 0 {
+	if !f.leader && t.Rand.IntN(2) == 0 {
 		peer = t.Cluster.Peers[t.Rand.IntN(len(t.Cluster.Peers))]
 	}
 	others := slices.DeleteFunc(slices.Clone(t.Cluster.Peers), func(p *supervisor.Peer) bool { return p == peer })
@@ -199,7 +204,7 @@ func (f failure) heal(ctx context.Context, t *fault.Target, v *victim) (back str
 		back, err = f.startAgain(ctx, t, v)
 	}
 	if err == nil {
-		_, err = t.Cluster.WaitLeader(ctx)
+		err = fault.WaitServing(ctx, len(t.Cluster.Peers), t.Cluster.Peers...)
 	}
 	if err != nil {
 		return back, fmt.Errorf("%w: after %s: %w", fault.ErrNotWhole, f.name, err)

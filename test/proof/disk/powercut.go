@@ -192,7 +192,7 @@ func (c *cutter) cut(ctx context.Context, round int) (whole bool, err error) {
 		p.after = time.Duration(rng.Int64N(int64(2 * time.Second)))
 	}
 	began := time.Now()
-	t := startTraffic(c.life.cluster.Peers, c.cfg.Clients, fmt.Sprintf("r%d", number))
+	t := startTraffic(c.life.cluster.Peers, c.cfg.Clients, 0, fmt.Sprintf("r%d", number))
 	defer t.hangUp()
 	stopped := false
 	defer func() {

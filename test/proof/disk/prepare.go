@@ -79,7 +79,7 @@ func (f *fleet) fill(ctx context.Context, s *specimens, clients int, prefix stri
 	if err := f.waitWell(ctx, peers...); err != nil {
 		return err
 	}
-	t := startTraffic(peers, clients, prefix)
+	t := startTraffic(peers, clients, 10*time.Millisecond, prefix)
 	err := enough()
 	t.stop()
 	err = errors.Join(err, f.cluster.Kill())

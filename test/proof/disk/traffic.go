@@ -17,11 +17,13 @@ const (
 	retryAfter      = 20 * time.Millisecond
 )
 
-// traffic is clients that make unique changes as fast as they are answered, at
+// traffic is clients that make unique changes at
 // all peers, until stop. Their V1 connections stay open until hangUp.
 type traffic struct {
 	book *book
 	web  *web
+	// interval is how long a client waits after each acknowledged change.
+	interval time.Duration
 
 	stopping chan struct{}
 	wait     sync.WaitGroup
@@ -32,8 +34,8 @@ type traffic struct {
 
 // startTraffic starts clients per peer, of which one speaks HTTP and the others
 // V1; prefix makes their names unique.
-func startTraffic(peers []*supervisor.Peer, clients int, prefix string) *traffic {
-	t := &traffic{book: newBook(), web: newWeb(), stopping: make(chan struct{})}
+func startTraffic(peers []*supervisor.Peer, clients int, interval time.Duration, prefix string) *traffic {
+	t := &traffic{book: newBook(), web: newWeb(), interval: interval, stopping: make(chan struct{})}
 	for _, p := range peers {
 		t.wait.Go(func() { t.overHTTP(p.HTTPAddress(), prefix+"-"+p.Name()+"-h") })
 		for i := range clients - 1 {
@@ -77,6 +79,7 @@ func (t *traffic) each(name, producer string, next *int, change func(topic, chan
 		err := change(topic, channel)
 		if err == nil {
 			t.book.note(topic, channel, producer, acknowledged)
+			time.Sleep(t.interval)
 			continue
 		}
 		t.book.note(topic, channel, producer, unknown)

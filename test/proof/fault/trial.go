@@ -51,7 +51,7 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 	defer delay.release()
 	_, err = t.stopped(ctx, []*supervisor.Peer{leader.peer}, func() error {
 		delay.leaderStopped()
-		if _, least, err = t.waitIndex(ctx, without(t.Cluster.Peers, leader.peer)); err != nil {
+		if least, err = readIndex(ctx, without(t.Cluster.Peers, leader.peer)[0]); err != nil {
 			return err
 		}
 		for _, a := range asked {
@@ -88,6 +88,22 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 	}
 	_, err = t.whole(ctx)
 	return err
+}
+
+// readIndex returns the index of the first linearizable read that succeeds at a peer. Unlike waitIndex it does not
+// request the status, which waits for the stopped leader.
+func readIndex(ctx context.Context, p *supervisor.Peer) (index uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, healTimeout)
+	defer cancel()
+	err = supervisor.Poll(ctx, func(ctx context.Context) error {
+		a, err := openAsker(ctx, p)
+		if err != nil {
+			return err
+		}
+		index = a.index
+		return a.Close()
+	})
+	return index, err
 }
 
 // oldResponses delays what the followers told a leader before it was stopped until the leader has resumed and received
