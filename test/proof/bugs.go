@@ -210,8 +210,15 @@ func bugList() []bug {
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 		{
+			number: 21, what: "a registration shortcut without its trailing barrier",
+			edits: []overlay.Edit{{File: "session/shortcut.go", Old: "s.unverified = append(s.unverified, name)"}},
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, none), symptom: "lost to an earlier delete",
+		},
+		{
 			number: 22, what: "an orphan that is closed although no other peer knows its nsqd",
-			edits: []overlay.Edit{{File: "cluster/orphans/superseded.go", Old: "if outdated || ", New: "$0len(live) == 0 || "}},
+			edits: []overlay.Edit{
+				{File: "cluster/orphans/superseded.go", Old: "if outdated || ", New: "$0len(live) == 0 || "},
+			},
 			tries: 2, hunt: (*hunter).losePeers, symptom: "a live nsqd has vanished",
 		},
 	}

@@ -161,8 +161,8 @@ func disksFull(w *world) {
 	// These writes use up the space that the files have already allocated.
 	probes := load.NewProbes(w.ctx)
 	defer probes.Stop()
-	probes.Register(w.survivor.V1, 2*time.Millisecond)
-	w.sleep(2 * detectionTime)
+	probes.Register(w.survivor.V1, time.Millisecond)
+	w.sleep(20 * time.Second)
 	probes.Stop()
 	w.measureNewNSQD(c)
 	w.reportExits()

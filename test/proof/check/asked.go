@@ -18,6 +18,8 @@ func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timel
 	}
 	d := newCauses(h, cs, held)
 	open := map[reference.Holder]registry.SessionID{}
+	// A peer that announces its nsqd again may revive a session that the leader has closed. It then replaces it.
+	orphaned := map[registry.SessionID]bool{}
 	for _, c := range l.Commands {
 		if said, ok := declaration(c.Command); ok {
 			if why := d.wrong(c, said); why != "" {
@@ -40,6 +42,7 @@ func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timel
 			switch {
 			case s == nil || s.Identify > d.bounds.doneBy(c.Index):
 				v.violation("index %d: %v is opened for %s, of which no nsqd spoke", c.Index, m.Session, m.Producer.Hostname)
+			case orphaned[open[holder]]:
 			case s.id != m.Session && open[holder].Seq > 0 && s.in(open[holder]) && !cs.cameAndWent(s, c.Index, d.bounds.doneBy(c.Index)):
 				v.violation("index %d: %v is opened for %s, which has %v open", c.Index, m.Session, m.Producer.Hostname, open[holder])
 			}
@@ -51,6 +54,7 @@ func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timel
 			v.ended(cs, m.Session, m.Producer, c)
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
 		case registry.EndOrphan: // the leader cannot tell a lost peer from one that is cut off
+			orphaned[m.Session] = true
 			if !l.OrphansEnd {
 				v.judgeOrphan(l, d, c.Index, m)
 			}

@@ -219,19 +219,26 @@ func TestCausesOfCommands(t *testing.T) {
 		}, "no entry does it"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			story := &tale{l: Log{Hosts: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}, answers: map[string]int{}}
-			c.tell(story)
-			slices.SortStableFunc(story.h.Ops, func(a, b *history.Op) int { return int(a.Call - b.Call) })
-			said := strings.Join(Witness(&story.h, &story.l).Violations, "\n")
-			if (said == "") != (c.witness == "") || !strings.Contains(said, c.witness) {
-				t.Errorf("the witness says %q, want %q", said, c.witness)
-			}
-			if c.witness != "" {
-				return
-			}
-			if v, err := Porcupine(&story.h, &story.l, time.Minute, t.TempDir()); err != nil || len(v.Violations) > 0 {
-				t.Errorf("porcupine: %q %v", v.Violations, err)
-			}
+			judgeTale(t, c.tell, c.witness)
 		})
+	}
+}
+
+// judgeTale expects a violation that contains want or, if want is empty, none from either checker.
+func judgeTale(t *testing.T, tell func(*tale), want string) {
+	t.Helper()
+	story := &tale{answers: map[string]int{}}
+	story.l = Log{Hosts: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
+	tell(story)
+	slices.SortStableFunc(story.h.Ops, func(a, b *history.Op) int { return int(a.Call - b.Call) })
+	said := strings.Join(Witness(&story.h, &story.l).Violations, "\n")
+	if (said == "") != (want == "") || !strings.Contains(said, want) {
+		t.Errorf("the witness says %q, want %q", said, want)
+	}
+	if want != "" {
+		return
+	}
+	if v, err := Porcupine(&story.h, &story.l, time.Minute, t.TempDir()); err != nil || len(v.Violations) > 0 {
+		t.Errorf("porcupine: %q %v", v.Violations, err)
 	}
 }

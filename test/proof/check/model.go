@@ -183,10 +183,10 @@ func (s *state) isOpen(a *action) bool {
 	return a.session != 0 && s.open.has(a.holder) && (newest == a.session || a.op != nil && newest > a.session)
 }
 
-// identify opens a session; one that was ended, or replaced, before stays so. The
+// identify opens a session; one that was replaced before stays so. The
 // holder takes over what others hold for its producer.
 func (s *state) identify(a *action) {
-	if a.session <= s.newest[a.holder] {
+	if newest := s.newest[a.holder]; a.session < newest || a.session == newest && s.open.has(a.holder) {
 		return
 	}
 	s.newest[a.holder] = a.session
