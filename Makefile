@@ -76,7 +76,7 @@ test-tools:
 test-faults:
 	cd test && $(TEST) -count=1 -p 1 ./proof/fault ./proof/disk
 
-## proof: try to break every promise, about 17 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 10 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
@@ -84,7 +84,7 @@ proof:
 proof-long:
 	cd test && $(GO) build -o ../bin/proof ./proof && ../bin/proof mixed -for 95m -ledger && \
 	  ../bin/proof powercuts -n 200 -ledger && ../bin/proof corruption -n 300 -ledger && ../bin/proof disks -ledger && ../bin/proof paused -n 500 -ledger && \
-	  ../bin/proof docker -ledger && ../bin/proof bugs -ledger && ../bin/proof report
+	  ../bin/proof orphans -ledger && ../bin/proof docker -ledger && ../bin/proof bugs -ledger && ../bin/proof report
 
 ## bench: measure lookupd beside nsqlookupd and etcd, about half an hour on a machine that does nothing else
 bench:
@@ -96,6 +96,7 @@ bench:
 ## budgets: the part of bench that fails if latency or memory exceeds its budget
 budgets:
 	$(TEST) -p 1 -run '^$$' -bench . ./...
+	cd discovery && $(TEST) -run '^$$' -bench . .
 	$(E2E) -parallel 1 -run '$(BUDGETS)' -budgets
 
 ## check: API compatibility, formatting, vet, linters and import rules
