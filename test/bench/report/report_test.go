@@ -92,7 +92,10 @@ func TestFailedOperationsSpoilAGoal(t *testing.T) {
 
 func TestGoalsAreEachOnce(t *testing.T) {
 	seen := map[string]bool{}
-	for _, g := range goals(Sizes{Small: 10, Large: 10_000, Channels: 5, Holders: 3, Few: 56, Many: 55_556}) {
+	for _, g := range goals(Sizes{
+		NSQDs: 5000,
+		Small: 10, Large: 10_000, Channels: 5, Holders: 3, Few: 56, Many: 55_556,
+	}) {
 		if seen[g.Name] || g.Of == g.Over {
 			t.Errorf("goal %q: twice, or of itself", g.Name)
 		}

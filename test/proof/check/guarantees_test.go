@@ -42,7 +42,7 @@ func TestShortcutGuarantee(t *testing.T) {
 		{"repaired", shortcutThreshold, 0, 1, ""},
 		{"lost", shortcutThreshold, 0, 0, "lost to an earlier delete"},
 		{"repaired too often", shortcutThreshold, 0, 3, "not so often"},
-		{"state too old", shortcutThreshold, 300 * time.Millisecond, 1, "no entry does it"},
+		{"state too old", shortcutThreshold, 300 * time.Millisecond, 1, "too old"},
 		{"too early in the connection", shortcutThreshold - 1, 0, 1, "rests on less"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

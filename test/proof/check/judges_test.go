@@ -96,6 +96,7 @@ func TestJudges(t *testing.T) {
 		}, "rests on less than", true},
 		"a stale answer that says so": {func(h *history.History, _ *Log) {
 			op := h.Ops[2]
+			h.Ops[2].WantStale = true
 			op.Outcome, op.Index, op.Shown, op.Stale = history.NotFound, 2, registry.Topic{}, true
 		}, "", false},
 		"an answer that is not the state": {func(h *history.History, _ *Log) {

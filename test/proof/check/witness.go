@@ -158,6 +158,10 @@ func (v *Verdict) judgeChange(s *connection, op *history.Op, l *Log, cs *connect
 		return
 	}
 	registers, floor := op.Kind == history.Register, max(floor, s.opened)
+	if mayShortcut(op) && op.Index < floor {
+		v.violation("%s: acknowledged from a state that is too old: index %d was required", describe(op), floor)
+		return
+	}
 	if held.was(place{s.holder(), nameOf(op)}, registers, floor, op.Index) || !registers && cs.shared(s, nameOf(op), op.Index) {
 		return
 	}
