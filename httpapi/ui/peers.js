@@ -9,17 +9,28 @@ import { allowed, button, denied } from './dialogs.js';
 const isDown = p => p.health !== 'ok';
 const isVoter = p => p.role === 'voter' || p.role === 'leader';
 
+// servesStale reports whether the peer that serves this page runs with -on-no-quorum=stale.
+const servesStale = () => state.status.peers.some(p => p.name === state.status.seen_by && p.on_no_quorum === 'stale');
+const withoutQuorum = () => servesStale() ? 'answers that may be stale' : 'no answer';
+
 // answer says whether consumers find their producers, and whether they still would if one
 // more peer died: shape, sentence and colour of each line.
 function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
   if (state.lost) return [['s-wait', 'Nobody knows whether consumers find their producers.']];
   if (now === 'starting') return [['s-wait', 'This peer is starting.']];
-  if (now === 'no_quorum') return [['crit', 'Consumers get no answer.', 'crit'], ['ok', 'Consumers that are connected stay connected.']];
+  if (now === 'no_quorum') {
+    const serving = peers.filter(p => p.serving && p.name !== state.status.seen_by).map(p => p.name).join(', ');
+    return [
+      ['crit', `Consumers get ${withoutQuorum()}${serving && ' from this peer'}.`, 'crit'],
+      ['ok', serving ? `Lookups still work at ${serving}.` : 'Consumers that are connected stay connected.'],
+    ];
+  }
   if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=none' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
   if (!counts.producers) return [['s-wait', 'No producer has registered yet.']];
   const found = lost ? ['warn', el('a', { href: '#/topics?state=none' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their producers.'];
   const more = peers.some(isDown) ? ' more' : '';
   if (peers.filter(isVoter).length === 1) return [found, ['s-wait', `${lost ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];
+  if (tolerance === 0 && servesStale()) return [found, ['warn', `Answers could be stale if one${more} peer died.`, 'warn']];
   if (tolerance === 0) return [found, ['warn', `${lost ? 'All others do. They would not' : 'They would not'} if one${more} peer died.`, 'warn']];
   const failures = ['', 'one', 'two', 'three'][tolerance] || tolerance;
   return [found, ['ok', `${lost ? 'All others do, and' : 'They'} still would if ${failures}${more} peer${tolerance > 1 ? 's' : ''} died.`]];
@@ -32,7 +43,7 @@ export const overview = {
       el('div.hero', {},
         el('h1.answer', { 'aria-live': noQuorum() ? 'assertive' : 'polite' },
           answer(status).map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
-        el('p.sentence', {}, status.sentence.replace(/ Consumers of [^.]*\./, '')), // which the answer says
+        el('p.sentence', {}, status.sentence),
         status.counts.producers || status.lost_topics ? counts(status) : !noQuorum() && firstStep(status)),
       attention(status, check),
       el('div.split', {},
@@ -73,21 +84,22 @@ function attention(status, check) {
     el('h2.sr', { id: 'attention-title' }, 'Needs attention'), bySubject.map(findings => article(status, findings)));
 }
 
-// isName: the text begins with an address or with a peer's name, which has no capital.
-const isName = (text, peers) => !/^[a-z]+ /.test(text) || peers.some(p => text.startsWith(`${p.name} `));
+// headline returns the title of a finding and an optional explanation. Text from the server is never taken apart.
+function headline({ rule, level, subject, what }, peers) {
+  const down = peers.filter(p => p.health === 'down').map(p => p.name), failed = peers.find(p => p.name === subject && isDown(p));
+  if (rule === 'quorum' && level === 'crit') return [down.length ? `${down.join(' and ')} ${down.length > 1 ? 'are' : 'is'} down` : 'This peer has no quorum'];
+  if (rule === 'peers' && failed) return [`${subject} is ${failed.health}`, failed.error];
+  return [subject ? what : what[0].toUpperCase() + what.slice(1)]; // A name must keep its case.
+}
 
 function article({ peers }, [first, ...others]) {
-  const { subject, level, rule, impact, next = '', command, runbook } = first;
-  const down = peers.filter(isDown).map(p => p.name);
-  const what = rule === 'quorum' && down.length ? `${down.join(' and ')} ${down.length > 1 ? 'are' : 'is'} down` : first.what;
-  // "a is down: it does not answer" is a title and a sentence. The next step ends with the command.
-  const [, title, why = ''] = /^(.*?)(?:; they end in .*|: (.*))?$/s.exec(what);
-  const step = command ? next.slice(0, -command.length).trim() : next;
+  const { subject, level, impact, next, advice, command, runbook } = first;
+  const [title, why] = headline(first, peers), step = advice ? `${advice}:` : next;
   const peer = peers.find(p => p.name === subject), producer = state.producers.find(p => p.id === subject);
   const lost = peer ? state.producers.filter(p => isAlone(p) && p.sessions.some(s => isAt(s, peer))) : [];
   return el('article', { 'data-key': subject || first.what }, shape(level),
-    el('div', {}, el('h3', {}, isName(title, peers) ? title : title[0].toUpperCase() + title.slice(1)),
-      el('p', {}, sentence(why.replace(/^does /, 'it does ')), sentence(impact),
+    el('div', {}, el('h3', {}, title),
+      el('p', {}, sentence(why), sentence(impact),
         others.filter(f => f.rule !== 'orphans').map(f => sentence(f.what)), sentence(step)),
       (command || runbook || producer || lost.length > 0) && el('p.do', {}, command && copy(command), el('span', {},
         producer && el('a', { href: link('producers', subject) }, 'Show the producer'),
@@ -157,7 +169,7 @@ function role(p, gone) {
   if (p.health === 'stuck') return el('span.warn', {}, 'stuck for ', since(p.stuck_ms));
   if (isDown(p)) return el('span.warn', {}, p.last_contact_ms < 0 ? 'down' : ['down for ', since(p.last_contact_ms)]);
   const lag = p.lag > 256 ? `${number(p.lag)} entries behind` : 'up to date';
-  return el('span', {}, gone ? 'if it died' : noQuorum() ? 'no leader' : p.role === 'leader' || p.role === 'joining' ? p.role : `${p.role}, ${lag}`);
+  return el('span', {}, gone ? 'if it died' : noQuorum() && !p.serving ? 'no leader' : p.role === 'leader' || p.role === 'joining' ? p.role : `${p.role}, ${lag}`);
 }
 
 function tries(peers) {
@@ -179,7 +191,7 @@ function whatIf({ peers, tolerance, counts }) {
   const peer = !noQuorum() && peers.find(p => p.id === without && !isDown(p)), say = (...text) => el('p.whatif', { 'aria-live': 'polite' }, text);
   if (!peer) return say();
   if (isVoter(peer) && tolerance === 0) {
-    return say(`Without ${peer.name} there is no quorum. Consumers that ask would get no answer. Those that are connected would stay connected.`);
+    return say(`Without ${peer.name} there is no quorum. Consumers that ask would get ${withoutQuorum()}. Those that are connected would stay connected.`);
   }
   const only = state.producers.filter(p => p.sessions.every(s => isAt(s, peer) || s.state === 'orphan')).length;
   return say(`Without ${peer.name}, consumers would still find ${counts.producers === 1 ? 'the producer' : `all ${number(counts.producers)} producers`}. `,
