@@ -10,14 +10,15 @@ groups:
       - alert: NoQuorum
         # A peer that is cut off has no leader while the others have one. If none answers, "up"
         # tells which clusters there are: its targets that were lookupds in the last week.
+        # Older releases lack lookupd_serving.
         expr: |
-          max by (job) (lookupd_raft_has_leader) == 0
+          max by (job) (lookupd_serving or lookupd_raft_has_leader) == 0
           or max by (job) (up and on (job, instance) last_over_time(lookupd_raft_has_leader[1w])) == 0
           or absent(lookupd_raft_has_leader) unless on () (up and on (job, instance) last_over_time(lookupd_raft_has_leader[1w]))
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No lookupd has a leader, or none answers. Lookups answer 503, registrations wait.
+          summary: No lookupd has a quorum, or none answers. Lookups answer 503, or stale data with -on-no-quorum=stale. Registrations wait.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/NoQuorum.md
       - alert: PeerDown
         # Each says of the others whether they answer; one that is cut off is believed by nobody. While
@@ -30,7 +31,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Peer {{ $labels.peer }} has not answered any other for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
+          summary: Peer {{ $labels.peer }} has been down or unable to serve for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/PeerDown.md
       - alert: ToleranceZero
         # A peer that is cut off sees none of the others, hence max. One voter alone is meant to be alone.

@@ -57,18 +57,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
-              summary: No lookupd has a leader, or none answers. Lookups answer 503, registrations wait.
+              summary: No lookupd has a quorum, or none answers. Lookups answer 503, or stale data with -on-no-quorum=stale. Registrations wait.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/NoQuorum.md
       - alertname: PeerDown
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: warning, job: prod, peer: b}
             exp_annotations:
-              summary: Peer b has not answered any other for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
+              summary: Peer b has been down or unable to serve for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/PeerDown.md
           - exp_labels: {severity: warning, job: prod, peer: c}
             exp_annotations:
-              summary: Peer c has not answered any other for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
+              summary: Peer c has been down or unable to serve for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/PeerDown.md
 
   - name: no lookupd was ever seen
@@ -112,6 +112,14 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="NoQuorum", alertstate="firing", severity="critical", job="prod"}', value: 1}
       - {<<: *prodAlone, eval_time: 2h}
+
+  - name: the peers know a leader, but none of them serves
+    interval: 15s
+    input_series:
+      - {series: 'lookupd_raft_has_leader{job="prod", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="prod", instance="a"}', values: '0x40'}
+    promql_expr_test:
+      - {<<: *prodAlone}
 
   - name: the only cluster is gone
     interval: 15s

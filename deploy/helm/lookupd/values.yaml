@@ -12,8 +12,14 @@ image:
   tag:
 imagePullSecrets: []
 
-# Three, or five to survive the loss of two.
+# Three, or five to survive the loss of two. Two peers lose their quorum when either fails: if you
+# cannot run three, set onNoQuorum to stale.
 replicaCount: 3
+
+# With "error", the default, lookups fail with 503 without a quorum and are never out of date.
+# With "stale", any surviving peer keeps discovery working as nsqlookupd would, but may miss nsqds
+# that are not connected to it.
+onNoQuorum:
 
 # Secret with the peers' certificate and the gossip key. Create it before you install the chart:
 #   lookupctl secrets init DIR

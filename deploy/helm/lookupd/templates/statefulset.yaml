@@ -58,6 +58,9 @@ spec:
             - -peer-tls-key=/run/secrets/lookupd/peer-key.pem
             - -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem
             - -gossip-key-file=/run/secrets/lookupd/gossip.key
+            {{- with .Values.onNoQuorum }}
+            - -on-no-quorum={{ . }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
