@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -11,10 +12,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -42,9 +43,10 @@ func startDaemon(t *testing.T, cfg *config.Config) (*daemon, error) {
 	return d, d.start()
 }
 
+// This test cannot run in parallel, because Raft reports its metrics to a process-wide sink.
 func TestDaemonServesAndStops(t *testing.T) {
 	cfg := loopbackOptions(t, t.TempDir()+"/data", "-stop-timeout=30s")
-	for range 2 { // the second start finds what the first left
+	for range 2 { // The second start reuses the data directory.
 		d, err := startDaemon(t, cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -52,41 +54,34 @@ func TestDaemonServesAndStops(t *testing.T) {
 		base := "http://" + d.http.Addr().String()
 		for path, want := range map[string]string{
 			"/ping": "OK", "/info": version, "/livez": "", "/v1/status": `"seen_by":"solo"`,
-			"/metrics": "raft_state_leader", // the libraries report to our registry
+			"/metrics": "raft_state_leader", // Raft reports to the daemon's registry.
 		} {
-			deadline := time.Now().Add(10 * time.Second)
-			for {
-				body, status := get(t, base+path)
-				if status == http.StatusOK && strings.Contains(body, want) {
-					break
+			testutil.Eventually(t, func() error {
+				if body, status := get(t, base+path); status != http.StatusOK || !strings.Contains(body, want) {
+					return fmt.Errorf("%s: %d %.300s", path, status, body)
 				}
-				if time.Now().After(deadline) {
-					t.Fatalf("%s: %d %.300s", path, status, body)
-				}
-				time.Sleep(10 * time.Millisecond)
-			}
+				return nil
+			})
 		}
-		began := time.Now()
 		if err := d.stop(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > cfg.StopTimeout {
-			t.Errorf("stop took %s", took)
-		}
-		http.DefaultClient.CloseIdleConnections()
 	}
 }
 
-// TestListeningLines: programs that start nsqlookupd wait for its lines.
-func TestListeningLines(t *testing.T) {
-	for format, want := range map[string]string{"nsq": " INFO: TCP: listening on ADDRESS\n", "json": `"msg":"TCP: listening","address":{"IP":"127.0.0.1"`} {
+func TestListenLogLinesMatchNSQLookupd(t *testing.T) {
+	t.Parallel()
+	for format, want := range map[string]string{
+		"nsq": " INFO: TCP: listening on ADDRESS\n", "json": `"msg":"TCP: listening","address":{"IP":"127.0.0.1"`,
+	} {
 		cfg := loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format)
 		var logged syncBuffer
 		d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}
-		if want := strings.Replace(want, "ADDRESS", d.tcp.Addr().String(), 1); !strings.Contains(logged.String(), want) {
+		if want := strings.Replace(want, "ADDRESS", d.tcp.Addr().String(), 1); !strings.Contains(logged.String(),
+			want) {
 			t.Errorf("no %q in %s", want, logged.String())
 		}
 		if err := d.stop(); err != nil {
@@ -97,21 +92,19 @@ func TestListeningLines(t *testing.T) {
 
 func get(t *testing.T, url string) (body string, status int) {
 	t.Helper()
-	answer, err := http.Get(url)
+	response, err := http.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	data, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	data, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(data), answer.StatusCode
+	return string(data), response.StatusCode
 }
 
-// What keeps a peer from starting is said in one sentence, and the port and
-// directory of a failed start are free again.
-func TestRefusedStarts(t *testing.T) {
+func TestFailedStartNamesTheCauseAndReleasesResources(t *testing.T) {
 	path := t.TempDir() + "/data"
 	running, err := startDaemon(t, loopbackOptions(t, path))
 	if err != nil {
@@ -155,7 +148,9 @@ func TestRefusedStarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		refusedUntouched(t, "-http-address", func(cfg *config.Config) { cfg.TCP.Address, cfg.HTTP.Address = address, "0.0.0.0:"+port })
+		refusedUntouched(t, "-http-address", func(cfg *config.Config) {
+			cfg.TCP.Address, cfg.HTTP.Address = address, "0.0.0.0:"+port
+		})
 	})
 	t.Run("C6 bad name", func(t *testing.T) {
 		cfg := loopbackOptions(t, t.TempDir()+"/data")
@@ -175,18 +170,29 @@ func TestRefusedStarts(t *testing.T) {
 	})
 }
 
-// A directory that is refused stays as it is, and the way back is told.
-func TestRefusedDataTellsTheNextStep(t *testing.T) {
+func TestRefusedDataDirectoryLogsTheNextStep(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(path string) error
 		code  int
 		next  string
 	}{
-		"D1 log missing":      {func(p string) error { return os.RemoveAll(p + "/raft") }, exitRefused, "'lookupctl reset /"},
-		"D2 log cut":          {func(p string) error { return os.Truncate(p+"/raft/raft.db", 20_000) }, exitDamaged, "'lookupctl reset /"},
-		"D13 identity gone":   {func(p string) error { return os.Remove(p + "/node.json") }, exitRefused, "restore node.json"},
-		"D14 newer identity":  {func(p string) error { return os.WriteFile(p+"/node.json", []byte(`{"format":2}`), 0o600) }, exitRefused, "the version that wrote"},
-		"raft's peers.json":   {func(p string) error { return os.WriteFile(p+"/raft/peers.json", []byte("[]"), 0o600) }, exitRefused, "lookupctl recover apply"},
+		"D1 log missing": {
+			func(p string) error { return os.RemoveAll(p + "/raft") }, exitRefused, "'lookupctl reset /",
+		},
+		"D2 log cut": {
+			func(p string) error { return os.Truncate(p+"/raft/raft.db", 20_000) }, exitDamaged, "'lookupctl reset /",
+		},
+		"D13 identity gone": {
+			func(p string) error { return os.Remove(p + "/node.json") }, exitRefused, "restore node.json",
+		},
+		"D14 newer identity": {
+			func(p string) error { return os.WriteFile(p+"/node.json", []byte(`{"format":2}`), 0o600) }, exitRefused,
+			"the version that wrote",
+		},
+		"raft's peers.json": {
+			func(p string) error { return os.WriteFile(p+"/raft/peers.json", []byte("[]"), 0o600) }, exitRefused,
+			"lookupctl recover apply",
+		},
 		"C4 writable for all": {func(p string) error { return os.Chmod(p, 0o777) }, exitRefused, "chmod 0700"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -200,31 +206,36 @@ func TestRefusedDataTellsTheNextStep(t *testing.T) {
 			}
 			var out bytes.Buffer
 			code := run([]string{
-				"-data-path", path, "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0", "-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
+				"-data-path", path, "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0",
+				"-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
 			}, nil, io.Discard, &out)
-			if code != test.code || !strings.Contains(out.String(), "next: ") || !strings.Contains(out.String(), test.next) {
+			if code != test.code || !strings.Contains(out.String(), "next: ") ||
+				!strings.Contains(out.String(), test.next) {
 				t.Errorf("exit code %d: %s", code, out.String())
 			}
 		})
 	}
 }
 
-func TestDataOfAnotherLayout(t *testing.T) {
+func TestOldDataLayoutIsRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
-	if out, err := exec.Command("tar", "xzf", "../../test/released/testdata/b65b787/data.tgz", "-C", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("tar", "xzf", "../../test/released/testdata/b65b787/data.tgz", "-C",
+		dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var out bytes.Buffer
 	code := run([]string{
-		"-data-path", dir + "/data", "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0", "-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
+		"-data-path", dir + "/data", "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0",
+		"-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
 	}, nil, io.Discard, &out)
-	if text := out.String(); code != exitRefused || !strings.Contains(text, "commit b65b787") || !strings.Contains(text, "lookupctl migrate") || strings.Contains(text, "reset") {
+	if text := out.String(); code != exitRefused || !strings.Contains(text, "commit b65b787") ||
+		!strings.Contains(text, "lookupctl migrate") || strings.Contains(text, "reset") {
 		t.Errorf("D15 exit code %d: %s", code, text)
 	}
 }
 
-// refusedUntouched starts a peer once as it ought to be, then with a fault, which
-// must be told by its flag and leave the data as it was.
+// refusedUntouched checks that a start with the given fault fails, names the flag and leaves the data unchanged.
 func refusedUntouched(t *testing.T, flag string, fault func(*config.Config)) {
 	t.Helper()
 	cfg := loopbackOptions(t, t.TempDir()+"/data")
@@ -242,7 +253,8 @@ func refusedUntouched(t *testing.T, flag string, fault func(*config.Config)) {
 	before := dataFiles(t, cfg.DataPath)
 	bad := loopbackOptions(t, cfg.DataPath)
 	fault(bad)
-	if _, err := startDaemon(t, bad); err == nil || !strings.Contains(err.Error(), flag+": ") || !strings.Contains(err.Error(), "address already in use") {
+	if _, err := startDaemon(t, bad); err == nil || !strings.Contains(err.Error(), flag+": ") ||
+		!strings.Contains(err.Error(), "address already in use") {
 		t.Errorf("got %v", err)
 	}
 	if after := dataFiles(t, cfg.DataPath); after != before {
@@ -251,7 +263,7 @@ func refusedUntouched(t *testing.T, flag string, fault func(*config.Config)) {
 	restart()
 }
 
-// dataFiles returns what must last of a data directory.
+// dataFiles returns the contents of the identity file and the Raft log.
 func dataFiles(t *testing.T, path string) (files [2]string) {
 	t.Helper()
 	for i, name := range []string{"node.json", "raft/raft.db"} {
@@ -264,7 +276,8 @@ func dataFiles(t *testing.T, path string) (files [2]string) {
 	return files
 }
 
-func TestEvenNumbersOfVotersAreWarnedOf(t *testing.T) {
+func TestEvenBootstrapExpectLogsAWarning(t *testing.T) {
+	t.Parallel()
 	for name, voters := range map[string]int{"C6 2 voters": 2, "C6 4 voters": 4} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer

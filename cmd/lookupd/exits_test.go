@@ -13,12 +13,14 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
 // The unit of systemd names the codes after which a restart cannot help, and no others:
 // not 2, with which Go ends a program that has crashed.
 func TestUnitKnowsTheExitCodes(t *testing.T) {
+	t.Parallel()
 	unit, err := os.ReadFile("../../deploy/systemd/lookupd.service")
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +48,7 @@ func TestUnitKnowsTheExitCodes(t *testing.T) {
 // TestExitCodes: what may pass without a change of the settings ends with a code after
 // which init systems start lookupd again.
 func TestExitCodes(t *testing.T) {
+	t.Parallel()
 	taken := t.TempDir() + "/data"
 	dir, err := datadir.Open(taken)
 	if err != nil {
@@ -59,18 +62,21 @@ func TestExitCodes(t *testing.T) {
 		code int
 		want string
 	}{
-		"wrong setting":               {[]string{"-stop-timeout=0"}, exitConfig, "-stop-timeout"},
-		"C8 key file absent":          {[]string{absent}, exitFailed, "no such file"},
-		"C8 key file and setting":     {[]string{absent, "-stop-timeout=0"}, exitConfig, "no such file"},
-		"C8 key file, checked":        {[]string{absent, "-check-config"}, exitConfig, "no such file"},
-		"settings file absent":        {[]string{"-config=/absent", "-non-voter"}, exitFailed, "-config /absent"},
-		"settings file absent, wrong": {[]string{"-config=/absent", "-non-voter", "-check-config"}, exitConfig, "-config /absent"},
-		"C5 data in use":              {[]string{"-data-path=" + taken}, exitFailed, "in use by another process"},
+		"wrong setting":           {[]string{"-stop-timeout=0"}, exitConfig, "-stop-timeout"},
+		"C8 key file absent":      {[]string{absent}, exitFailed, "no such file"},
+		"C8 key file and setting": {[]string{absent, "-stop-timeout=0"}, exitConfig, "no such file"},
+		"C8 key file, checked":    {[]string{absent, "-check-config"}, exitConfig, "no such file"},
+		"settings file absent":    {[]string{"-config=/absent", "-non-voter"}, exitFailed, "-config /absent"},
+		"settings file absent, wrong": {
+			[]string{"-config=/absent", "-non-voter", "-check-config"}, exitConfig, "-config /absent",
+		},
+		"C5 data in use": {[]string{"-data-path=" + taken}, exitFailed, "in use by another process"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var talk bytes.Buffer
-			if code := run(test.args, nil, io.Discard, &talk); code != test.code || !strings.Contains(talk.String(), test.want) {
-				t.Errorf("exit code %d, want %d and %q: %s", code, test.code, test.want, talk.String())
+			var stderr bytes.Buffer
+			if code := run(test.args, nil, io.Discard, &stderr); code != test.code ||
+				!strings.Contains(stderr.String(), test.want) {
+				t.Errorf("exit code %d, want %d and %q: %s", code, test.code, test.want, stderr.String())
 			}
 		})
 	}
@@ -79,19 +85,25 @@ func TestExitCodes(t *testing.T) {
 // TestCertificateOutOfDate: a host boots with a slow clock, or nobody has renewed the
 // certificate. The peer serves nsqds nevertheless, and takes the next one.
 func TestCertificateOutOfDate(t *testing.T) {
+	t.Parallel()
 	authority := secretstest.NewAuthority(t)
-	for name, dates := range map[string][2]time.Duration{"C9 expired": {-2 * time.Hour, -time.Hour}, "C9 not yet valid": {time.Minute, time.Hour}} {
+	for name, dates := range map[string][2]time.Duration{
+		"C9 expired": {-2 * time.Hour, -time.Hour}, "C9 not yet valid": {time.Minute, time.Hour},
+	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			dir, valid := t.TempDir(), secretstest.Valid(dates[0], dates[1])
 			peer := secretstest.Write(t, dir, authority.Issue(t, valid), secretstest.PEM(authority))
 			server := secretstest.WriteServer(t, dir, authority.Issue(t, valid, secretstest.Host("localhost")))
 			args := []string{
-				"-peer-tls-cert=" + peer.Certificate, "-peer-tls-key=" + peer.Key, "-peer-tls-root-ca-file=" + peer.Authorities,
+				"-peer-tls-cert=" + peer.Certificate, "-peer-tls-key=" + peer.Key,
+				"-peer-tls-root-ca-file=" + peer.Authorities,
 				"-http-tls-cert=" + server.Certificate, "-http-tls-key=" + server.Key,
 			}
-			var talk bytes.Buffer
-			if code := run(append(args, "-check-config"), nil, io.Discard, &talk); code != exitConfig || strings.Count(talk.String(), "not valid at this time") != 2 {
-				t.Errorf("-check-config: exit code %d: %s", code, talk.String())
+			var stderr bytes.Buffer
+			if code := run(append(args, "-check-config"), nil, io.Discard, &stderr); code != exitConfig ||
+				strings.Count(stderr.String(), "not valid at this time") != 2 {
+				t.Errorf("-check-config: exit code %d: %s", code, stderr.String())
 			}
 			cfg := loopbackOptions(t, dir+"/data", args...)
 			var logged syncBuffer
@@ -113,12 +125,12 @@ func TestCertificateOutOfDate(t *testing.T) {
 					return nil
 				}
 			}
-			eventually(t, says("the certificate of this peer "))
-			eventually(t, says("clients refuse the HTTPS certificate"))
+			testutil.Eventually(t, says("the certificate of this peer "))
+			testutil.Eventually(t, says("clients refuse the HTTPS certificate"))
 			next := authority.Issue(t)
 			secretstest.Replace(t, peer.Key, next.Key)
 			secretstest.Replace(t, peer.Certificate, next.Certificate)
-			eventually(t, says("reloaded peer certificates"))
+			testutil.Eventually(t, says("reloaded peer certificates"))
 		})
 	}
 }

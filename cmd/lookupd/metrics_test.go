@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // promised are the metrics that operators may rely on, without "lookupd_", with
@@ -71,12 +72,13 @@ insecure
 serving
 `
 
-// A peer that has done a little of everything shows all of them.
-func TestMetricsThatArePromised(t *testing.T) {
+// This test cannot run in parallel, because Raft reports its metrics to a process-wide sink.
+func TestPromisedMetricsAreExported(t *testing.T) {
 	dir := t.TempDir()
 	authority := secretstest.NewAuthority(t)
 	files := secretstest.WriteServer(t, dir, authority.Issue(t, secretstest.Host("127.0.0.1")))
-	d, err := startDaemon(t, loopbackOptions(t, dir+"/data", "-http-tls-cert="+files.Certificate, "-http-tls-key="+files.Key))
+	d, err := startDaemon(t,
+		loopbackOptions(t, dir+"/data", "-http-tls-cert="+files.Certificate, "-http-tls-key="+files.Key))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,23 +90,25 @@ func TestMetricsThatArePromised(t *testing.T) {
 	nsqd(t, d, "n1", "host", "REGISTER t c")
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(secretstest.PEM(authority))
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	client := &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+	}
 	fetch := func(path string) string {
-		answer, err := client.Get("https://" + d.http.Addr().String() + path)
+		response, err := client.Get("https://" + d.http.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
-		body, err := io.ReadAll(answer.Body)
-		if err != nil || answer.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %d %v %s", path, answer.StatusCode, err, body)
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if err != nil || response.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %d %v %s", path, response.StatusCode, err, body)
 		}
 		return string(body)
 	}
-	eventually(t, d.node.Ready)
+	testutil.Eventually(t, d.node.Ready)
 	fetch("/lookup?topic=t")
 	fetch("/lookup?topic=t&consistency=stale")
-	shown := map[string]string{} // names, and the labels of the first of each
+	shown := map[string]string{} // This maps each metric to the labels of its samples.
 	sample := regexp.MustCompile(`(?m)^(lookupd_[a-z_]+?)(?:_count|_sum|_bucket)?(\{.*\})? `)
 	text := fetch("/metrics")
 	for _, m := range sample.FindAllStringSubmatch(text, -1) {
@@ -124,12 +128,36 @@ func TestMetricsThatArePromised(t *testing.T) {
 	}
 	for _, want := range []string{
 		`lookupd_commands_total{kind="register",result="committed"} 1`, `lookupd_producers{state="active"} 1`,
-		`lookupd_sessions{state="open"} 1`, `lookupd_tcp_request_duration_seconds_count{command="REGISTER"} `, `lookupd_gossip_members{state="alive"} 1`,
+		`lookupd_sessions{state="open"} 1`, `lookupd_tcp_request_duration_seconds_count{command="REGISTER"} `,
+		`lookupd_gossip_members{state="alive"} 1`,
 		`lookupd_connections{listener="peer"} 0`, `lookupd_connections{listener="tcp"} 1`,
 		"\nraft_", "\nmemberlist_",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in the metrics", want)
+		}
+	}
+}
+
+func TestMetricsReportCertificateExpiry(t *testing.T) {
+	t.Parallel()
+	_, args := secretArgs(t)
+	cfg := loopbackOptions(t, t.TempDir()+"/data", args...)
+	d, err := startDaemon(t, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := d.stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	body, _ := getPath(t, d, "/metrics")
+	for _, want := range []string{
+		"\nlookupd_certificate_expiry_timestamp_seconds{listener=\"peer\"} 1.", "\nlookupd_insecure 0\n",
+	} {
+		if !strings.Contains(body, want) {
+			t.Errorf("no %q in /metrics", want)
 		}
 	}
 }

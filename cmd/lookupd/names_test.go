@@ -7,6 +7,7 @@ import (
 )
 
 func TestSourceHTTPAddressStaysOnTheClientsHost(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ remote, announced, want string }{
 		{"192.0.2.1:5000", "192.0.2.2", "192.0.2.1:4151"},
 		{"192.0.2.1:5000", "127.0.0.1", "192.0.2.1:4151"},

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// systemd is told when the peer serves, that it goes on, and when it stops.
-func TestNotify(t *testing.T) {
+func TestSystemdIsNotifiedOfStartWatchdogAndStop(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -21,7 +20,7 @@ func TestNotify(t *testing.T) {
 	defer systemd.Close()
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "300000")
-	told := func() string {
+	receive := func() string {
 		t.Helper()
 		if err := systemd.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 			t.Fatal(err)
@@ -41,19 +40,19 @@ func TestNotify(t *testing.T) {
 			"-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
 		}, nil, io.Discard, io.Discard)
 	}()
-	if message := told(); !strings.HasPrefix(message, "READY=1\nSTATUS=Serves nsqds at 127.0.0.1:") {
+	if message := receive(); !strings.HasPrefix(message, "READY=1\nSTATUS=Serves nsqds at 127.0.0.1:") {
 		t.Errorf("at start: %q", message)
 	}
-	if message := told(); message != "WATCHDOG=1" {
+	if message := receive(); message != "WATCHDOG=1" {
 		t.Errorf("after the start: %q", message)
 	}
-	// This process has run's handler for it.
+	// The signal handler that run has installed catches this.
 	if err := syscall.Kill(syscall.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	message := told()
+	message := receive()
 	for message == "WATCHDOG=1" {
-		message = told()
+		message = receive()
 	}
 	if !strings.HasPrefix(message, "STOPPING=1\nSTATUS=") {
 		t.Errorf("at stop: %q", message)

@@ -6,8 +6,8 @@ import (
 	"github.com/lookupd/lookupd/session"
 )
 
-// TestOutdatedLimitsAllowAsMuch: the new value leaves room for what the old one allowed.
-func TestOutdatedLimitsAllowAsMuch(t *testing.T) {
+func TestDeprecatedLimitsKeepTheirCapacity(t *testing.T) {
+	t.Parallel()
 	const n = 1_000_000
 	for name, allowed := range map[string]func(*Config) int{
 		"tcp-max-connections":              func(cfg *Config) int { return cfg.TCP.MaxConnections },
@@ -30,8 +30,8 @@ func TestOutdatedLimitsAllowAsMuch(t *testing.T) {
 	}
 }
 
-// TestSmallLimits: the lowest values leave something to work with.
-func TestSmallLimits(t *testing.T) {
+func TestMinimumLimitsStayUsable(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse([]string{"-max-connections=1", "-max-registrations=1"}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -17,9 +17,8 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 )
 
-// FuzzConfig gives any config file, one flag and one variable. What is accepted
-// must be the same again after it was printed as a config file, and all of it
-// within what the daemon can work with.
+// FuzzConfig parses an arbitrary file, flag and variable. An accepted configuration must be usable and must survive a
+// round trip through Print.
 func FuzzConfig(f *testing.F) {
 	for _, file := range []string{
 		"", "tcp_address = '127.0.0.1:1'\njoin = ['a', 'b:1']\ninsecure = true", "tombstone_lifetime = 1500",
@@ -70,7 +69,7 @@ func FuzzConfig(f *testing.F) {
 			return
 		}
 		if cfg.Version || cfg.HelpAll || cfg.PrintConfig {
-			return // nothing is started
+			return // These modes skip validation.
 		}
 		checkSettings(t, cfg, file)
 		var text bytes.Buffer
@@ -84,7 +83,7 @@ func FuzzConfig(f *testing.F) {
 		}
 		for _, cfg := range []*Config{cfg, again} {
 			cfg.configFile, cfg.origins, cfg.Warnings, cfg.flags = "", nil, nil, nil
-			cfg.HTTP.Logger, cfg.HTTP.Now = nil, nil // no settings
+			cfg.HTTP.Logger, cfg.HTTP.Now = nil, nil // These are not settings.
 		}
 		if diff := cmp.Diff(*cfg, *again, cmp.AllowUnexported(Config{}), cmpopts.IgnoreUnexported(httpapi.Config{}),
 			cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(sameList)); diff != "" {
@@ -93,7 +92,7 @@ func FuzzConfig(f *testing.F) {
 	})
 }
 
-// sameList: no list and an empty one say the same.
+// sameList treats nil and empty slices as equal.
 func sameList(a, b []string) bool {
 	return strings.Join(a, "\x00") == strings.Join(b, "\x00") && len(a) == len(b)
 }

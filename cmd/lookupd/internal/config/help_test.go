@@ -11,7 +11,7 @@ import (
 
 var update = flag.Bool("update", false, "write what the program knows into docs/configuration.md")
 
-// document holds the part of docs/configuration.md that this test makes to text.
+// document compares text with the test's generated section of docs/configuration.md, or rewrites it with -update.
 func document(t *testing.T, text string) {
 	t.Helper()
 	const path = "../../../../docs/configuration.md"
@@ -36,7 +36,6 @@ func document(t *testing.T, text string) {
 	}
 }
 
-// TestFlagsAreDocumented: docs/configuration.md has all flags as -help-all shows them.
 func TestFlagsAreDocumented(t *testing.T) {
 	cfg, err := Parse(nil, nil)
 	if err != nil {
@@ -61,7 +60,6 @@ func TestFlagsAreDocumented(t *testing.T) {
 	document(t, table)
 }
 
-// TestOutdatedSettingsAreDocumented: likewise those of earlier versions.
 func TestOutdatedSettingsAreDocumented(t *testing.T) {
 	table, fixed := "\n| outdated | use | |\n|---|---|---|\n", []string{}
 	for _, row := range deprecated {

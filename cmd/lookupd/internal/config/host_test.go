@@ -4,8 +4,8 @@ import (
 	"testing"
 )
 
-// TestFewFiles: clients never get the files that raft and the log need.
-func TestFewFiles(t *testing.T) {
+func TestConnectionLimitsFitTheFileLimit(t *testing.T) {
+	t.Parallel()
 	for _, files := range []int{minFiles, 200, 256, 1024, 10_000, 30_159} {
 		cfg, err := Parse(nil, nil)
 		if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 )
 
-func TestPrecedence(t *testing.T) {
+func TestFlagsOverrideEnvironmentAndFile(t *testing.T) {
+	t.Parallel()
 	file := writeFile(t, `
 tcp_address = "127.0.0.1:1"
 http_address = "127.0.0.1:2"
@@ -52,7 +53,8 @@ insecure = true
 	}
 }
 
-func TestDurationsOfTheFile(t *testing.T) {
+func TestFileDurationsDefaultToMilliseconds(t *testing.T) {
+	t.Parallel()
 	for name, text := range map[string]string{
 		"C2 a bare number is milliseconds": "tombstone_lifetime = 1500",
 		"C2 a text has its unit":           "tombstone_lifetime = '1.5s'",
@@ -66,8 +68,8 @@ func TestDurationsOfTheFile(t *testing.T) {
 	}
 }
 
-// TestListsAddUp: a flag that is given twice has both values, and not its default.
-func TestListsAddUp(t *testing.T) {
+func TestRepeatedListFlagsAccumulate(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse([]string{
 		"-tcp-allow-cidr=10.0.0.0/8", "-tcp-allow-cidr=192.168.1.1", "-admin-cidr=10.0.0.0/8", "-admin-cidr=::1/128,",
 	}, nil)
@@ -85,9 +87,8 @@ func writeFile(t *testing.T, text string) string {
 	return path
 }
 
-// A configuration file means the same however an editor has saved it. What is no configuration
-// file is refused at once.
-func TestConfigFileAsPeopleSaveIt(t *testing.T) {
+func TestParseAcceptsEditorEncodingsAndRejectsOtherFiles(t *testing.T) {
+	t.Parallel()
 	const good = "# host a\nnode_name = \"a\"\njoin = [\n  \"10.0.0.6\",\n  \"10.0.0.7\"\n]\ninsecure = true\n"
 	for name, test := range map[string]struct{ text, want string }{
 		"as it is":              {good, ""},
@@ -119,7 +120,8 @@ func TestConfigFileAsPeopleSaveIt(t *testing.T) {
 	}
 }
 
-func TestLimitsFromEverywhere(t *testing.T) {
+func TestLimitsComeFromAllSources(t *testing.T) {
+	t.Parallel()
 	file := writeFile(t, "max_connections = 70\nmax_connections_per_address = 6\nmin_free_disk = \"2GiB\"\n")
 	cfg, err := Parse([]string{"-config", file, "-max-registrations=5000"}, []string{"LOOKUPD_MAX_CONNECTIONS=80"})
 	if err != nil {
@@ -131,7 +133,8 @@ func TestLimitsFromEverywhere(t *testing.T) {
 	}
 }
 
-func TestLimitsAreTheDefaults(t *testing.T) {
+func TestDefaultLimitsMatchHTTPAPI(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse(nil, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-func TestAlonePeerListensOnLoopback(t *testing.T) {
+func TestStandalonePeerListensOnLoopback(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse(nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -21,6 +22,7 @@ func TestAlonePeerListensOnLoopback(t *testing.T) {
 }
 
 func TestAdvertiseDefaultsToTheBroadcastAddress(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse([]string{
 		"-bootstrap-expect=3", "-join=h1", "-insecure", "-broadcast-address=10.1.2.3", "-peer-address=:5000",
 	}, nil)
@@ -33,6 +35,7 @@ func TestAdvertiseDefaultsToTheBroadcastAddress(t *testing.T) {
 }
 
 func TestAdminTokenFileIsReadAtStart(t *testing.T) {
+	t.Parallel()
 	good := writeFile(t, "0123456789abcdef\n")
 	if cfg, err := Parse([]string{"-admin-token-file", good}, nil); err != nil || cfg.HTTP.AdminTokenFile != good {
 		t.Errorf("%v", err)
@@ -45,7 +48,8 @@ func TestAdminTokenFileIsReadAtStart(t *testing.T) {
 	}
 }
 
-func TestCleanupNeedsASize(t *testing.T) {
+func TestCleanupDeadPeersRequiresBootstrapExpect(t *testing.T) {
+	t.Parallel()
 	if _, err := Parse([]string{"-cleanup-dead-peers", "-join=127.0.0.1"}, nil); err == nil ||
 		!strings.Contains(err.Error(), "-bootstrap-expect") {
 		t.Errorf("%v", err)
@@ -56,8 +60,8 @@ func TestCleanupNeedsASize(t *testing.T) {
 	}
 }
 
-// TestPageShowsNoPassword: everybody who sees the page gets the address of nsqadmin.
-func TestPageShowsNoPassword(t *testing.T) {
+func TestNSQAdminURLLosesItsPassword(t *testing.T) {
+	t.Parallel()
 	cfg, err := Parse([]string{"-nsqadmin-url=http://admin:secret@host:4171"}, nil)
 	if err != nil || cfg.HTTP.NSQAdminURL != "http://host:4171" || len(cfg.Warnings) != 1 {
 		t.Errorf("%v %q %v", err, cfg.HTTP.NSQAdminURL, cfg.Warnings)

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-func TestLogLine(t *testing.T) {
+func TestNSQFormatEscapesAttributes(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	log := newNSQLogger(&out, "[lookupd] ", slog.LevelInfo)
 	log.With("component", "raft").WithGroup("g").Warn("odd", "text", "a \"b\"\n", "n", 3, "err", errors.New("x"),

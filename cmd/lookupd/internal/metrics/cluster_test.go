@@ -16,7 +16,8 @@ import (
 	"github.com/lookupd/lookupd/session"
 )
 
-func TestMembersShowTheStatus(t *testing.T) {
+func TestClusterExportsCachedStatus(t *testing.T) {
+	t.Parallel()
 	asked := 0
 	m := &Cluster{Status: func(context.Context) (cluster.Status, error) {
 		asked++
@@ -91,8 +92,8 @@ lookupd_tombstones 7
 	}
 }
 
-// A scrape while the state cannot be read shows everything else.
-func TestMembersWithoutStatus(t *testing.T) {
+func TestClusterEmitsNothingWithoutStatus(t *testing.T) {
+	t.Parallel()
 	m := &Cluster{
 		Status: func(context.Context) (cluster.Status, error) { return cluster.Status{}, errors.New("closed") },
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// A stranger that registers an address has this peer ask nobody but itself.
-func TestWhereLeaversAreAsked(t *testing.T) {
+func TestProbeAddressIgnoresRemoteBroadcastAddress(t *testing.T) {
+	t.Parallel()
 	for remote, want := range map[string]string{
 		"10.0.0.5:41000":          "10.0.0.5:4151",
 		"[::ffff:10.0.0.5]:41000": "10.0.0.5:4151",

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	v1 "github.com/lookupd/lookupd/internal/v1"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const patience = 60 * time.Second
@@ -35,12 +37,13 @@ func (c v1Conn) declare(host, hostname string, lines ...string) error {
 		return err
 	}
 	for _, line := range lines {
-		answer, err := c.Call(line + "\n")
-		for deadline := time.Now().Add(patience); strings.HasPrefix(answer, "E_UNAVAILABLE") && time.Now().Before(deadline); {
-			answer, err = c.Call(line + "\n") // a slow machine: the change is under way, and waited for again
+		response, err := c.Call(line + "\n")
+		for deadline := time.Now().Add(patience); strings.HasPrefix(response, "E_UNAVAILABLE") &&
+			time.Now().Before(deadline); {
+			response, err = c.Call(line + "\n") // The commit is still in progress, so retry.
 		}
-		if err != nil || answer != "OK" {
-			return fmt.Errorf("%s: %q, %v", line, answer, err)
+		if err != nil || response != "OK" {
+			return fmt.Errorf("%s: %q, %v", line, response, err)
 		}
 	}
 	return nil
@@ -60,32 +63,18 @@ func nsqd(t *testing.T, d *daemon, host, hostname string, lines ...string) v1Con
 	return c
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
-// TestBadInputs has rows of docs/dev/bad-inputs.md that need all of a peer.
-func TestBadInputs(t *testing.T) {
+func TestDaemonSurvivesBadInput(t *testing.T) {
+	t.Parallel()
 	d, err := startDaemon(t, loopbackOptions(t, t.TempDir()+"/data"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		http.DefaultClient.CloseIdleConnections()
 		if err := d.stop(); err != nil {
 			t.Error(err)
 		}
 	})
-	eventually(t, func() error { return d.node.Ready() })
+	testutil.Eventually(t, func() error { return d.node.Ready() })
 	for name, test := range map[string]func(*testing.T, *daemon){
 		"T13 markup is escaped everywhere":          markup,
 		"T27 names are no file names":               oddNames,
@@ -97,7 +86,7 @@ func TestBadInputs(t *testing.T) {
 	}
 }
 
-func ask(t *testing.T, d *daemon, path string) (body string, status int) {
+func getPath(t *testing.T, d *daemon, path string) (body string, status int) {
 	t.Helper()
 	return get(t, "http://"+d.http.Addr().String()+path)
 }
@@ -106,10 +95,11 @@ func markup(t *testing.T, d *daemon) {
 	const script = "<script>alert(1)</script>"
 	nsqd(t, d, "<i>", script, "REGISTER marked")
 	for path, shown := range map[string]bool{
-		"/lookup?topic=marked": true, "/nodes": true, "/debug": true, "/v1/producers": false, "/v1/status": false, "/metrics": false, "/topics": false,
+		"/lookup?topic=marked": true, "/nodes": true, "/debug": true, "/v1/producers": false, "/v1/status": false,
+		"/metrics": false, "/topics": false,
 		"/lookup?topic=" + url.QueryEscape(script): false, "/" + url.PathEscape(script): false,
 	} {
-		body, _ := ask(t, d, path)
+		body, _ := getPath(t, d, path)
 		if strings.Contains(body, "<script") || strings.Contains(body, "<i>") {
 			t.Errorf("%s: %s", path, body)
 		}
@@ -124,7 +114,8 @@ func oddNames(t *testing.T, d *daemon) {
 	before := paths(t, base)
 	nsqd(t, d, "odd", "odd", "REGISTER .. ..", "REGISTER . .", "REGISTER - -", "REGISTER a#ephemeral")
 	for _, topic := range []string{"..", ".", "-", "a%23ephemeral"} {
-		if body, status := ask(t, d, "/lookup?topic="+topic); status != http.StatusOK || !strings.Contains(body, `"odd"`) {
+		if body, status := getPath(t, d, "/lookup?topic="+topic); status != http.StatusOK ||
+			!strings.Contains(body, `"odd"`) {
 			t.Errorf("%s: %d %s", topic, status, body)
 		}
 	}
@@ -146,20 +137,22 @@ func paths(t *testing.T, base string) (found []string) {
 }
 
 func unregisterUnknown(t *testing.T, d *daemon) {
-	nsqd(t, d, "unknown", "unknown", "UNREGISTER never", "UNREGISTER never c", "REGISTER known", "UNREGISTER known never", "PING")
-	if body, status := ask(t, d, "/lookup?topic=never"); status != http.StatusNotFound {
+	nsqd(t, d, "unknown", "unknown", "UNREGISTER never", "UNREGISTER never c", "REGISTER known",
+		"UNREGISTER known never", "PING")
+	if body, status := getPath(t, d, "/lookup?topic=never"); status != http.StatusNotFound {
 		t.Errorf("UNREGISTER made a topic: %d %s", status, body)
 	}
-	if body, status := ask(t, d, "/lookup?topic=known"); status != http.StatusOK || !strings.Contains(body, `"channels":[],"producers":[{`) {
+	if body, status := getPath(t, d, "/lookup?topic=known"); status != http.StatusOK ||
+		!strings.Contains(body, `"channels":[],"producers":[{`) {
 		t.Errorf("%d %s", status, body)
 	}
 }
 
-// manyConnections: all that identify as one nsqd are one producer.
+// manyConnections checks that all connections with the same identity form one producer.
 func manyConnections(t *testing.T, d *daemon) {
 	const clients, each = 10, 100
 	open := func() int { return d.tcp.Stats().Connections }
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if n := open(); n > 0 {
 			return fmt.Errorf("%d connections of earlier cases", n)
 		}
@@ -188,23 +181,23 @@ func manyConnections(t *testing.T, d *daemon) {
 			continue
 		}
 		defer c.Close()
-		if answer, err := c.Call("REGISTER same\n"); err != nil || answer != "OK" {
-			t.Fatalf("REGISTER: %q %v", answer, err)
+		if response, err := c.Call("REGISTER same\n"); err != nil || response != "OK" {
+			t.Fatalf("REGISTER: %q %v", response, err)
 		}
 	}
 	for _, path := range []string{"/lookup?topic=same", "/nodes"} {
-		if body, _ := ask(t, d, path); strings.Count(body, `"broadcast_address":"same"`) != 1 {
+		if body, _ := getPath(t, d, path); strings.Count(body, `"broadcast_address":"same"`) != 1 {
 			t.Errorf("%s: %s", path, body)
 		}
 	}
 }
 
-// samePort: an nsqd whose connection breaks comes back from the same port
-// before the end of the old session is committed.
+// samePort reconnects an nsqd from the same source port before the end of its old session is committed.
 func samePort(t *testing.T, d *daemon) {
 	const rounds = 20
 	shown := func() error {
-		if body, status := ask(t, d, "/lookup?topic=again"); status != http.StatusOK || !strings.Contains(body, `"broadcast_address":"again"`) {
+		if body, status := getPath(t, d, "/lookup?topic=again"); status != http.StatusOK ||
+			!strings.Contains(body, `"broadcast_address":"again"`) {
 			return fmt.Errorf("%d %s", status, body)
 		}
 		return nil
@@ -212,11 +205,12 @@ func samePort(t *testing.T, d *daemon) {
 	c := nsqd(t, d, "again", "again", "REGISTER again")
 	for round := 0; round < rounds; round++ {
 		local := c.LocalAddr()
-		if err := errors.Join(c.Conn.Conn.(*net.TCPConn).SetLinger(0), c.Close()); err != nil { // RST: the port is free at once
+		// A reset frees the port at once.
+		if err := errors.Join(c.Conn.Conn.(*net.TCPConn).SetLinger(0), c.Close()); err != nil {
 			t.Fatal(err)
 		}
 		var err error
-		if c, err = dialV1(d, local); errors.Is(err, syscall.EADDRINUSE) { // another process of this machine was faster
+		if c, err = dialV1(d, local); errors.Is(err, syscall.EADDRINUSE) { // Another process has taken the port.
 			c, round = nsqd(t, d, "again", "again"), round-1
 			continue
 		} else if err != nil {
