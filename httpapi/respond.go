@@ -38,7 +38,7 @@ var (
 	errInvalidTopic       = apiError{http.StatusBadRequest, api.CodeInvalidArgTopic, "use up to 64 letters, digits, '.', '_' and '-'"}
 	errInvalidChannel     = apiError{http.StatusBadRequest, api.CodeInvalidArgChannel, "use up to 64 letters, digits, '.', '_' and '-'"}
 	errInvalidConsistency = apiError{http.StatusBadRequest, api.CodeInvalidArgConsistency, "give ?consistency=linearizable or stale"}
-	errInvalidState       = apiError{http.StatusBadRequest, api.CodeInvalidArgState, "GET /v1/producers takes open, suspended or orphan; GET /v1/topics none, one or tombstoned"}
+	errInvalidState       = apiError{http.StatusBadRequest, api.CodeInvalidArgState, "GET /v1/producers takes open, suspended or orphan; GET /v1/topics none, lost, one or tombstoned"}
 	errInvalidLimit       = apiError{http.StatusBadRequest, api.CodeInvalidArgLimit, "give ?limit= from 1 to 1000"}
 	errInvalidWait        = apiError{http.StatusBadRequest, api.CodeInvalidArgWait, "give a time of at most 60s, such as ?wait=30s"}
 	errInvalidIndex       = apiError{http.StatusBadRequest, api.CodeInvalidArgIndex, "give the X-Lookupd-Index of your last answer, or the id of your last event"}

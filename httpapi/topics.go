@@ -14,21 +14,27 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// Topics that GET /v1/topics can pick out.
-const (
-	topicsNone       = "none" // no producer
-	topicsOne        = "one"
-	topicsTombstoned = "tombstoned"
-)
+// topicFilters maps each value of ?state= to the condition that a topic must meet.
+var topicFilters = map[string]func(*store.View, TopicCounts) bool{
+	"":           func(*store.View, TopicCounts) bool { return true },
+	"none":       func(_ *store.View, t TopicCounts) bool { return t.Producers == 0 },
+	"one":        func(_ *store.View, t TopicCounts) bool { return t.Producers == 1 },
+	"tombstoned": func(_ *store.View, t TopicCounts) bool { return t.Tombstoned > 0 },
+	// Unlike "none", "lost" omits the topics that have never had an nsqd.
+	"lost": func(v *store.View, t TopicCounts) bool {
+		_, departed := v.Departure(t.Name)
+		return t.Producers == 0 && (departed || len(v.NSQDsOf(t.Name)) > 0)
+	},
+}
 
 func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	limit, err := pageLimit(query)
 	if err != nil {
 		return err
 	}
-	prefix, after, state := query.Get("prefix"), query.Get("after"), query.Get("state")
+	prefix, after, matches := query.Get("prefix"), query.Get("after"), topicFilters[query.Get("state")]
 	part := strings.ToLower(query.Get("part"))
-	if !slices.Contains([]string{"", topicsNone, topicsOne, topicsTombstoned}, state) {
+	if matches == nil {
 		return errInvalidState
 	}
 	without := query.Get("without")
@@ -61,7 +67,7 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Va
 			}
 			topic, _ := v.Topic(name)
 			counts := countTopic(name, topic, tombstoned[name])
-			if state == topicsNone && counts.Producers != 0 || state == topicsOne && counts.Producers != 1 || state == topicsTombstoned && counts.Tombstoned == 0 {
+			if !matches(v, counts) {
 				continue
 			}
 			if page.Without != nil {

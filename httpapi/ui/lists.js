@@ -57,7 +57,7 @@ export const topics = {
       denied(),
       without ? el('p.sentence', {}, wouldLose(route.query.get('without'), without), ' ', el('a', { href: '#/topics' }, 'Show all topics.'))
         : tools('topics', route.query, 'Part of the name', 'Topics whose name has',
-          [['', 'All', all], ['none', 'No producer'], ['one', 'One producer'], ['tombstoned', 'Tombstoned']]),
+          [['', 'All', all], ['none', 'No producer'], ['lost', 'Lost', state.status.lost_topics], ['one', 'One producer'], ['tombstoned', 'Tombstoned']]),
       topics.length > 0 && el('table.list', {},
         el('caption.sr', {}, 'Topics with the producers that consumers find'),
         el('thead', {}, el('tr', {}, column('Topic'), column('Producers'), lanes.map(zone => column(zone, '.wide.lane')), column('Channels', '.wide'))),

@@ -25,9 +25,9 @@ function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
       ['ok', serving ? `Lookups still work at ${serving}.` : 'Consumers that are connected stay connected.'],
     ];
   }
-  if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=none' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
+  if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=lost' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
   if (!counts.producers) return [['s-wait', 'No producer has registered yet.']];
-  const found = lost ? ['warn', el('a', { href: '#/topics?state=none' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their producers.'];
+  const found = lost ? ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their producers.'];
   const more = peers.some(isDown) ? ' more' : '';
   if (peers.filter(isVoter).length === 1) return [found, ['s-wait', `${lost ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];
   if (tolerance === 0 && servesStale()) return [found, ['warn', `Answers could be stale if one${more} peer died.`, 'warn']];
@@ -78,7 +78,7 @@ function attention(status, check) {
   // The answer says already that one more failure is one too many. Without a quorum, one
   // article tells of all peers that are down.
   const isSaid = f => noQuorum() ? f.rule === 'peers' : f.rule === 'quorum' && f.impact;
-  const bad = check.findings.filter(f => f.level !== 'ok' && !isSaid(f));
+  const bad = check.findings.filter(f => ['warn', 'crit'].includes(f.level) && !isSaid(f));
   const bySubject = Object.values(Object.groupBy(bad, f => f.subject || f.what));
   return bad.length > 0 && el(`section.attention${bad[0].level === 'crit' ? '.crit' : ''}`, { 'aria-labelledby': 'attention-title' },
     el('h2.sr', { id: 'attention-title' }, 'Needs attention'), bySubject.map(findings => article(status, findings)));
@@ -111,8 +111,10 @@ function article({ peers }, [first, ...others]) {
 
 function passed({ findings }) {
   const ok = findings.filter(f => f.level === 'ok'), rules = new Set(findings.map(f => f.rule));
-  return el('details.checks', {}, el('summary', {}, shape('s-ok'), `${ok.length} of ${rules.size} checks passed`),
-    el('ul', {}, ok.map(f => el('li', {}, sentence(f.what)))));
+  const unknown = findings.filter(f => f.level === 'unknown');
+  return el('details.checks', {}, el('summary', {}, shape(ok.length === rules.size ? 's-ok' : 's-wait'),
+    `${ok.length} of ${rules.size} checks passed${unknown.length ? `, ${unknown.length} could not run` : ''}`),
+    el('ul', {}, ok.map(f => el('li', {}, sentence(f.what))), unknown.map(f => el('li', {}, sentence(`${f.rule} ${f.what}`)))));
 }
 
 // ---- The picture ----

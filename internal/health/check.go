@@ -28,6 +28,8 @@ type rule struct {
 	passed  string // passed is the message to show if the rule reports nothing.
 	// redacted replaces the rule's findings for callers without a lookup token. Set it if the findings name nsqds.
 	redacted string
+	// lacks, if set, says what evidence is missing. A rule without findings passes only if lacks returns "".
+	lacks func(*api.Status) string
 }
 
 // reportFunc records a finding. The level defaults to a warning, and the runbook to that of the rule.
@@ -61,10 +63,35 @@ func Check(f Facts) api.Check {
 			c.Add(finding)
 		})
 		if len(c.Findings) == before {
-			c.Add(api.Finding{Rule: r.name, Level: api.LevelOK, What: r.passed})
+			c.Add(r.withoutFindings(&f.Status))
 		}
 	}
 	return c
+}
+
+func (r rule) withoutFindings(s *api.Status) api.Finding {
+	if r.lacks != nil {
+		if reason := r.lacks(s); reason != "" {
+			return api.Finding{Rule: r.name, Level: api.LevelUnknown, What: "not checked: " + reason}
+		}
+	}
+	return api.Finding{Rule: r.name, Level: api.LevelOK, What: r.passed}
+}
+
+// lacksQuorum is for rules that need an up-to-date registry or information from the leader.
+func lacksQuorum(s *api.Status) string {
+	if !hasQuorum(s) {
+		return "no quorum"
+	}
+	return ""
+}
+
+// lacksPeers is for rules that need a report from every peer.
+func lacksPeers(s *api.Status) string {
+	if down := peerNames(s.Peers, isDown); down != "" {
+		return "no response from " + down
+	}
+	return ""
 }
 
 // RedactCheck returns a copy of c that names no nsqd or topic, for callers that may not read the registry.
@@ -73,7 +100,7 @@ func RedactCheck(c api.Check) api.Check {
 	replaced := map[string]bool{}
 	for _, f := range c.Findings {
 		i := slices.IndexFunc(rules, func(r rule) bool { return r.name == f.Rule && r.redacted != "" })
-		if i < 0 || f.Level == api.LevelOK {
+		if i < 0 || f.Level == api.LevelOK || f.Level == api.LevelUnknown {
 			redacted.Add(f)
 		} else if !replaced[f.Rule] {
 			replaced[f.Rule] = true

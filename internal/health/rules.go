@@ -31,59 +31,71 @@ var rules = []rule{
 	{name: "quorum", run: checkQuorum, runbook: "ToleranceZero", passed: "a majority of the voters reach each other"},
 	{name: "peers", run: eachPeer(checkPeerUp), runbook: "PeerDown", passed: "all peers are up and work"},
 	{
-		name: "clusters", run: checkForeignClusters, runbook: "SeparateClusters",
+		name: "clusters", run: checkForeignClusters, lacks: lacksQuorum, runbook: "SeparateClusters",
 		passed: "no peer of another cluster is in touch",
 	},
-	{name: "state", run: checkStateHashes, runbook: "StateDiffers", passed: "all peers have the same data"},
 	{
-		name: "lag", run: eachPeer(checkLag), runbook: "PeerLag",
+		name: "state", run: checkStateHashes, lacks: lacksQuorum, runbook: "StateDiffers",
+		passed: "all peers have the same data",
+	},
+	{
+		name: "lag", run: eachPeer(checkLag), lacks: lacksPeers, runbook: "PeerLag",
 		passed: fmt.Sprintf("no peer is %d entries behind", maxLag),
 	},
-	{name: "hearing", run: checkLinks, passed: "all peers reach each other"},
-	{name: "versions", run: checkVersions, passed: "all peers run one version"},
-	{name: "addresses", run: eachPeer(checkHTTPAddress), passed: "every peer answers at its advertised address"},
-	{name: "security", run: eachPeer(checkSecurity), passed: "the ports between peers are protected"},
+	{name: "hearing", run: checkLinks, lacks: lacksPeers, passed: "all peers reach each other"},
+	{name: "versions", run: checkVersions, lacks: lacksPeers, passed: "all peers run one version"},
 	{
-		name: "certificates", run: eachPeer(checkCertificates), runbook: "CertificateEnds",
+		name: "addresses", run: eachPeer(checkHTTPAddress), lacks: lacksPeers,
+		passed: "every peer answers at its advertised address",
+	},
+	{
+		name: "security", run: eachPeer(checkSecurity), lacks: lacksPeers,
+		passed: "the ports between peers are protected",
+	},
+	{
+		name: "certificates", run: eachPeer(checkCertificates), lacks: lacksPeers, runbook: "CertificateEnds",
 		passed: "no certificate expires within 30 days",
 	},
 	{
-		name: "files", run: eachPeer(checkFiles), runbook: "FileUnusable",
+		name: "files", run: eachPeer(checkFiles), lacks: lacksPeers, runbook: "FileUnusable",
 		passed: "certificates, keys and tokens can be loaded again",
 	},
-	{name: "orphans", run: eachPeer(checkOrphans), runbook: "OrphansHeld", passed: "no nsqd has lost its peer"},
 	{
-		name: "pending", run: eachPeer(checkPending), runbook: "DeclaredPending",
+		name: "orphans", run: eachPeer(checkOrphans), lacks: lacksQuorum, runbook: "OrphansHeld",
+		passed: "no nsqd has lost its peer",
+	},
+	{
+		name: "pending", run: eachPeer(checkPending), lacks: lacksPeers, runbook: "DeclaredPending",
 		passed: fmt.Sprintf("no registration waits for more than %v", maxPendingAge),
 	},
 	{
-		name: "topics", run: checkLostTopics, runbook: "TopicWithoutNSQD",
+		name: "topics", run: checkLostTopics, lacks: lacksQuorum, runbook: "TopicWithoutNSQD",
 		passed: "every topic that had an nsqd has one", redacted: "topics have lost their last nsqd",
 	},
 	{
-		name: "shared", run: checkSharedAddresses, passed: "no two nsqds announce one address",
-		redacted: "two nsqds announce one address",
+		name: "shared", run: checkSharedAddresses, lacks: lacksQuorum,
+		passed: "no two nsqds announce one address", redacted: "two nsqds announce one address",
 	},
 	{
-		name: "producers", run: checkLoopback, passed: "no producer announces loopback to others",
-		redacted: "an nsqd announces loopback to others",
+		name: "producers", run: checkLoopback, lacks: lacksQuorum,
+		passed: "no producer announces loopback to others", redacted: "an nsqd announces loopback to others",
 	},
 	{
-		name: "channels", run: checkChannels, runbook: "NSQDWithoutChannels",
+		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
 		passed:   "every nsqd that created a topic got its channels",
 		redacted: "an nsqd creates topics without their channels",
 	},
 	{
-		name: "drained", run: checkDrained, passed: "no drained nsqd is still connected",
-		redacted: "a drained nsqd is still connected",
+		name: "drained", run: checkDrained, lacks: lacksQuorum,
+		passed: "no drained nsqd is still connected", redacted: "a drained nsqd is still connected",
 	},
 	{
-		name: "missing", run: checkMissingNSQDs, runbook: "NSQDMissing",
+		name: "missing", run: checkMissingNSQDs, lacks: lacksQuorum, runbook: "NSQDMissing",
 		passed: "no nsqd runs without being registered", redacted: "an nsqd runs, but is registered at no peer",
 	},
-	{name: "limits", run: checkLimits, runbook: "LimitNear", passed: "no limit is used to 80 %"},
+	{name: "limits", run: checkLimits, lacks: lacksQuorum, runbook: "LimitNear", passed: "no limit is used to 80 %"},
 	{
-		name: "disk", run: eachPeer(checkDisk), runbook: "DiskLow",
+		name: "disk", run: eachPeer(checkDisk), lacks: lacksPeers, runbook: "DiskLow",
 		passed: "every peer has disk space, and its disk is fast enough",
 	},
 }

@@ -196,6 +196,10 @@ func (b *tab) wantAccessible(view string) {
 	}
 	b.do(chromedp.EmulateViewport(360, 740))
 	b.shot(view + " phone")
+	const zoneLabels = `[...document.querySelectorAll(".map tbody:not(.facts, .tries) th")]`
+	if js[bool](b, zoneLabels+".some(label => label.scrollWidth > label.clientWidth)") {
+		b.t.Errorf("%s: squares overlap the label of their row on a phone", view)
+	}
 	if width := js[int](b, "document.scrollingElement.scrollWidth"); width > 360 {
 		b.t.Errorf("%s: %d px wide on a phone of 360", view, width)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/v1"
+	v1 "github.com/lookupd/lookupd/internal/v1"
 )
 
 // uiCluster starts three peers with names as operators give them.
@@ -320,6 +320,7 @@ func (b *tab) losses(c *supervisor.Cluster) {
 	kill(c.Peers[2])
 	b.open(serving.URL("/ui/"))
 	b.sees("Consumers get no answer.")
+	b.sees("0 of 21 checks passed")
 	b.shot("noquorum")
 	b.wantAccessible("no quorum")
 	for _, view := range []string{"topics", "topics/order_created", "producers", "peers", "events"} {
@@ -429,6 +430,10 @@ func TestPageWithoutNSQDs(t *testing.T) {
 		b.sees("Consumers find their producers.")
 		must(t, nsqd.Close())
 		b.sees("Consumers find no nsqd: none is connected.")
+		mustPost(t, p.URL("/topic/create?topic=never_used"))
+		b.click(".answer a", "Consumers find no nsqd")
+		b.waitFor(`document.querySelectorAll("table.list tbody tr").length === 1`)
+		b.sees(topic)
 		for _, view := range []string{"topics", "topics/" + topic} {
 			b.open(p.URL("/ui/#/" + view))
 			b.sees(topic)

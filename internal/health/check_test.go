@@ -1,0 +1,33 @@
+package health_test
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+)
+
+func TestNoRulePassesOnALoneSurvivor(t *testing.T) {
+	s := healthyStatus()
+	s.State, s.Peers[1].Health, s.Peers[2].Health = api.StateNoQuorum, api.HealthDown, api.HealthDown
+	c := checkStatus(s)
+	if last := c.Findings[len(c.Findings)-1]; last.Level != api.LevelUnknown || c.Level != api.LevelCrit {
+		t.Errorf("level %s, least severe finding %+v", c.Level, last)
+	}
+	if redacted := health.RedactCheck(c); !reflect.DeepEqual(redacted, c) {
+		t.Errorf("redaction changed findings that name no nsqd: %+v", redacted)
+	}
+}
+
+func TestRegistryRulesStillPassWithOnePeerDown(t *testing.T) {
+	s := healthyStatus()
+	s.State, s.Peers[2].Health = api.StateDegraded, api.HealthDown
+	levels := map[string]api.Level{}
+	for _, f := range checkStatus(s).Findings {
+		levels[f.Rule] = f.Level
+	}
+	if levels["topics"] != api.LevelOK || levels["disk"] != api.LevelUnknown {
+		t.Error(levels)
+	}
+}
