@@ -41,7 +41,9 @@ var arrows = map[string][]string{
 	"cluster/offline":     {"fsm", "store", "registry"},
 	"cluster/orphans":     {"store", "registry"},
 	"cluster": {
-		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets",
+		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
+		"store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi",
+		"internal/periodic", "internal/secrets",
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},

@@ -6,113 +6,124 @@ import (
 	"encoding/json"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
+// Autopilot considers a peer healthy within these limits.
 const (
-	// stabilization is how long a new peer must have kept up before it votes.
-	stabilization        = 10 * time.Second
-	lastContactThreshold = time.Second // maximum time since a healthy peer heard from the leader
-	maxTrailingLogs      = 256         // maximum number of entries that a healthy peer lacks
+	lastContactThreshold = time.Second
+	maxTrailingLogs      = 256
 )
 
-// promoter is raft-autopilot's delegate. Unless Config.CleanupDeadPeers is on,
-// autopilot only promotes here: a configuration that shrinks by itself loses its
-// quorum in a rolling restart (hashicorp/consul #5922, #8118).
+// promoter runs raft-autopilot on the leader, which promotes new peers once they have caught up.
+// It removes dead peers only with Config.CleanupDeadPeers, because a configuration that shrinks by
+// itself can lose its quorum in a rolling restart (hashicorp/consul #5922, #8118).
 type promoter struct {
-	*autopilot.StablePromoter
-	*duties
-	ctx     context.Context // of the term
-	began   time.Time       // the term, here
-	running *sync.WaitGroup
+	id         registry.NodeID
+	cfg        Config
+	raft       *replica
+	peers      *peerClient
+	gossip     *membership.Gossip
+	configurer *configurer
+
+	pilot atomic.Pointer[autopilot.Autopilot] // Nil unless this peer is the leader.
 }
 
-// runAutopilot lets autopilot promote peers that have caught up, until ctx ends.
-func (d *duties) runAutopilot(ctx context.Context) {
-	var running sync.WaitGroup
-	defer running.Wait()
-	p := promoter{duties: d, ctx: ctx, began: time.Now(), running: &running}
-	pilot := autopilot.New(pilotRaft{d.raft.Raft, d.configurer, ctx}, p,
-		autopilot.WithLogger(raftLogger(d.log.With("component", "autopilot"))),
-		autopilot.WithPromoter(p))
+// pilotDelegate implements the callbacks of autopilot for one term.
+type pilotDelegate struct {
+	*autopilot.StablePromoter
+	*promoter
+	ctx       context.Context // Canceled when the term ends.
+	termStart time.Time
+	removals  *sync.WaitGroup
+}
+
+func (p *promoter) run(ctx context.Context) {
+	var removals sync.WaitGroup
+	defer removals.Wait()
+	delegate := pilotDelegate{promoter: p, ctx: ctx, termStart: time.Now(), removals: &removals}
+	pilot := autopilot.New(pilotRaft{p.raft.Raft, p.configurer, ctx}, delegate,
+		autopilot.WithLogger(raftLogger(p.cfg.Logger.With("component", "autopilot"))),
+		autopilot.WithPromoter(delegate),
+		autopilot.WithUpdateInterval(p.cfg.PromotionDelay/5), autopilot.WithReconcileInterval(p.cfg.PromotionDelay))
 	pilot.Start(ctx)
-	d.pilot.Store(pilot)
+	p.pilot.Store(pilot)
 	<-ctx.Done()
-	d.pilot.Store(nil)
+	p.pilot.Store(nil)
 	<-pilot.Stop()
 }
 
-// pilotRaft is raft for autopilot, whose changes have neither a time-out nor an
-// index of what they are meant for: it may promote whom an operator has just
-// removed.
+// pilotRaft routes promotions through the configurer. Autopilot's own call has no timeout, and would
+// add back a peer that an operator has just removed.
 type pilotRaft struct {
 	*raft.Raft
 	configurer *configurer
-	ctx        context.Context // of the term
+	ctx        context.Context // Canceled when the term ends.
 }
 
 // AddVoter implements autopilot.Raft. It returns when the change is committed.
 func (r pilotRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	var f changed
+	var f resolvedFuture
 	f.index, f.err = r.configurer.promote(r.ctx, id, address)
 	return f
 }
 
-// changed is the raft.IndexFuture of a change that has ended.
-type changed struct {
+// resolvedFuture is a raft.IndexFuture whose result is already known.
+type resolvedFuture struct {
 	index uint64
 	err   error
 }
 
-func (f changed) Error() error  { return f.err }
-func (f changed) Index() uint64 { return f.index }
+func (f resolvedFuture) Error() error  { return f.err }
+func (f resolvedFuture) Index() uint64 { return f.index }
 
 var _ autopilot.Raft = pilotRaft{}
 
-func (p promoter) AutopilotConfig() *autopilot.Config {
+func (p pilotDelegate) AutopilotConfig() *autopilot.Config {
 	return &autopilot.Config{
 		CleanupDeadServers:      p.cfg.CleanupDeadPeers,
 		LastContactThreshold:    lastContactThreshold,
 		MaxTrailingLogs:         maxTrailingLogs,
 		MinQuorum:               uint(max(p.cfg.BootstrapExpect, 0)),
-		ServerStabilizationTime: stabilization,
+		ServerStabilizationTime: p.cfg.PromotionDelay,
 	}
 }
 
-func (p promoter) NotifyState(*autopilot.State) {}
+func (p pilotDelegate) NotifyState(*autopilot.State) {}
 
-// RemoveFailedServer implements autopilot.ApplicationIntegration. Autopilot asks
-// for it again and again while gossip calls a server dead and more than MinQuorum
-// would stay. That is gossip's word: this leader must have missed it too, for as
-// long as sessions of a lost peer stay.
-func (p promoter) RemoveFailedServer(s *autopilot.Server) {
+// RemoveFailedServer is called repeatedly while gossip reports a peer as dead. It removes the peer
+// only after this leader has also had no response from it for InactiveTimeout.
+func (p pilotDelegate) RemoveFailedServer(s *autopilot.Server) {
 	id := registry.NodeID(s.ID)
-	silent := time.Since(p.began)
-	if age := p.contacts.age(id); age >= 0 {
+	silent := time.Since(p.termStart)
+	if age := p.peers.contacts.ageMS(id); age >= 0 {
 		silent = min(silent, time.Duration(age)*time.Millisecond)
 	}
 	if silent < p.cfg.InactiveTimeout {
 		return
 	}
-	p.running.Go(func() {
-		ctx, cancel := context.WithTimeout(p.ctx, changeWithin)
+	p.removals.Go(func() {
+		ctx, cancel := context.WithTimeout(p.ctx, changeTimeout)
 		defer cancel()
-		p.log.Warn("removing a peer that has been down too long (-cleanup-dead-peers)", "peer", id, "silent", silent)
-		p.configurer.remove(ctx, &peerpb.RemoveRequest{NodeId: string(id)})
+		p.cfg.Logger.Warn("removing a peer that has been down too long (-cleanup-dead-peers)",
+			"peer", id, "silent", silent)
+		p.configurer.handleRemove(ctx, &peerpb.RemoveRequest{NodeId: string(id)})
 	})
 }
 
-// KnownServers returns every server of the configuration. One that gossip does
-// not see is reported as failed, never left out: autopilot would call it stale.
-func (p promoter) KnownServers() map[raft.ServerID]*autopilot.Server {
-	leader, _ := p.leader.current()
+// KnownServers returns every member. One that gossip does not see is reported as failed, because
+// autopilot would remove a member that is missing from the result.
+func (p pilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
+	leader := p.raft.leaderID()
 	known := map[raft.ServerID]*autopilot.Server{}
 	for _, s := range p.raft.GetConfiguration().Configuration().Servers {
 		id := registry.NodeID(s.ID)
@@ -133,13 +144,15 @@ func (p promoter) KnownServers() map[raft.ServerID]*autopilot.Server {
 
 const neverPromote = "non-voter"
 
-// CalculatePromotionsAndDemotions leaves out who was started with -non-voter.
-func (p promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
+// CalculatePromotionsAndDemotions skips peers that were started with -non-voter.
+func (p pilotDelegate) CalculatePromotionsAndDemotions(
+	c *autopilot.Config, s *autopilot.State,
+) autopilot.RaftChanges {
 	changes := p.StablePromoter.CalculatePromotionsAndDemotions(c, s)
 	var promotions []raft.ServerID
 	for _, id := range changes.Promotions {
 		if server := s.Servers[id]; server != nil && server.Server.Meta[neverPromote] == "" {
-			p.log.Info("peer becomes a voter", "peer", id)
+			p.cfg.Logger.Info("peer becomes a voter", "peer", id)
 			promotions = append(promotions, id)
 		}
 	}
@@ -147,61 +160,56 @@ func (p promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopi
 	return changes
 }
 
-// FetchServerStats asks each server how far its log is.
-func (p promoter) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
+// FetchServerStats returns the log position of each peer that serves.
+func (p pilotDelegate) FetchServerStats(
+	ctx context.Context, servers map[raft.ServerID]*autopilot.Server,
+) map[raft.ServerID]*autopilot.ServerStats {
 	var ids []registry.NodeID
 	for id := range servers {
 		ids = append(ids, registry.NodeID(id))
 	}
 	stats := map[raft.ServerID]*autopilot.ServerStats{}
-	for id, answer := range p.askAll(ctx, ids).serving() {
+	for id, status := range p.peers.statuses(ctx, ids).serving() {
 		stats[raft.ServerID(id)] = &autopilot.ServerStats{
-			LastContact: time.Duration(answer.LastContactMs) * time.Millisecond,
-			LastTerm:    answer.LastLogTerm, LastIndex: answer.LastLogIndex,
+			LastContact: time.Duration(status.LastContactMs) * time.Millisecond,
+			LastTerm:    status.LastLogTerm, LastIndex: status.LastLogIndex,
 		}
 	}
 	return stats
 }
 
-var _ autopilot.ApplicationIntegration = promoter{}
+var _ autopilot.ApplicationIntegration = pilotDelegate{}
 
-// AutopilotState asks the leader. Errors: ErrNoQuorum when ctx ends,
-// ErrOldLeader.
-func (n *Node) AutopilotState(ctx context.Context) (state AutopilotState, err error) {
-	answer, err := askLeader(ctx, n.peer, &peerpb.AutopilotRequest{}, n.duties.autopilot)
-	if err == nil {
-		err = json.Unmarshal(answer.State, &state)
-	}
-	return state, err
-}
-
-// autopilot answers with autopilot's latest state, on the leader.
-func (d *duties) autopilot(context.Context, *peerpb.AutopilotRequest) *peerpb.AutopilotResponse {
-	pilot := d.pilot.Load()
+// handleState returns the latest state of autopilot if this peer is the leader.
+func (p *promoter) handleState(context.Context, *peerpb.AutopilotRequest) *peerpb.AutopilotResponse {
+	pilot := p.pilot.Load()
 	if pilot == nil {
 		return &peerpb.AutopilotResponse{Code: peerpb.Code_CODE_NOT_LEADER}
 	}
 	latest := pilot.GetState()
-	if latest == nil || len(latest.Servers) == 0 { // before its first check
+	if latest == nil || len(latest.Servers) == 0 { // Autopilot has not run its first check yet.
 		return &peerpb.AutopilotResponse{Code: peerpb.Code_CODE_NOT_READY}
 	}
 	s := AutopilotState{
-		Healthy: latest.Healthy, FailureTolerance: max(latest.FailureTolerance, 0), Leader: d.id.Name(), Servers: []AutopilotServer{},
+		Healthy: latest.Healthy, FailureTolerance: max(latest.FailureTolerance, 0), Leader: p.id.Name(),
+		Servers: []AutopilotServer{},
 		Settings: AutopilotSettings{
-			CleanupDeadServers:     d.cfg.CleanupDeadPeers,
+			CleanupDeadServers:     p.cfg.CleanupDeadPeers,
 			LastContactThresholdMS: lastContactThreshold.Milliseconds(), MaxTrailingLogs: maxTrailingLogs,
-			MinQuorum: max(d.cfg.BootstrapExpect, 0), ServerStabilizationMS: stabilization.Milliseconds(),
+			MinQuorum: max(p.cfg.BootstrapExpect, 0), ServerStabilizationMS: p.cfg.PromotionDelay.Milliseconds(),
 		},
 	}
 	for id, from := range latest.Servers {
 		server := AutopilotServer{
-			Name: registry.NodeID(id).Name(), ID: registry.NodeID(id), Status: string(from.Server.NodeStatus), Role: RoleNonVoter,
+			Name: registry.NodeID(id).Name(), ID: registry.NodeID(id), Status: string(from.Server.NodeStatus),
+			Role:       RoleNonVoter,
 			NeverVotes: from.Server.Meta[neverPromote] != "", Healthy: from.Health.Healthy,
-			StableMS: max(time.Since(from.Health.StableSince), 0).Milliseconds(), LastContactMS: max(from.Stats.LastContact.Milliseconds(), -1),
-			LastTerm: from.Stats.LastTerm, LastIndex: from.Stats.LastIndex,
+			StableMS:      max(time.Since(from.Health.StableSince), 0).Milliseconds(),
+			LastContactMS: max(from.Stats.LastContact.Milliseconds(), -1),
+			LastTerm:      from.Stats.LastTerm, LastIndex: from.Stats.LastIndex,
 		}
 		switch {
-		case server.ID == d.id:
+		case server.ID == p.id:
 			server.Role = RoleLeader
 		case from.HasVotingRights():
 			server.Role = RoleVoter
@@ -214,7 +222,7 @@ func (d *duties) autopilot(context.Context, *peerpb.AutopilotRequest) *peerpb.Au
 	s.Sentence = health.DescribeAutopilot(s)
 	state, err := json.Marshal(s)
 	if err != nil {
-		d.log.Error("cannot report the status of autopilot; lookups still work", "err", err)
+		p.cfg.Logger.Error("cannot report the status of autopilot; lookups still work", "err", err)
 	}
 	return &peerpb.AutopilotResponse{Code: peerpb.Code_CODE_OK, State: state}
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"sync/atomic"
 	"time"
 )
@@ -18,9 +17,20 @@ const (
 )
 
 var (
-	errBarrierTimeout = fmt.Errorf("%w: no leader confirms this peer's reads", ErrNoQuorum)
-	errCommitTimeout  = fmt.Errorf("%w: this peer's writes are not committed", ErrNoQuorum)
+	errBarrierTimeout = unavailableError{ErrNoQuorum, "no leader confirms its reads"}
+	errCommitTimeout  = unavailableError{ErrNoQuorum, "its writes are not committed"}
+	errDiskFull       = unavailableError{ErrNoQuorum, "its disk is full"}
 )
+
+// unavailableError says why a peer cannot serve. It wraps one of the exported errors without
+// repeating its text: the cluster may well have a quorum.
+type unavailableError struct {
+	kind   error
+	reason string
+}
+
+func (e unavailableError) Error() string { return e.reason }
+func (e unavailableError) Unwrap() error { return e.kind }
 
 // availability decides whether this peer can serve. It judges by the outcome of barriers and
 // commits rather than by Raft's state, because a peer can know a leader that it cannot reach.
@@ -57,9 +67,6 @@ func (a *availability) UnavailableFor() (longest time.Duration) {
 	}
 	return longest
 }
-
-// NoQuorumSince is the same as UnavailableFor.
-func (a *availability) NoQuorumSince() time.Duration { return a.UnavailableFor() }
 
 // Ready returns ErrNotReady until this peer has completed its first read barrier.
 func (a *availability) Ready() error { return a.starting.err() }
@@ -119,12 +126,3 @@ func (c *condition) age() time.Duration {
 	}
 	return 0
 }
-
-// timing is the factor Config.RaftTiming.
-type timing float64
-
-// scale multiplies d by the factor.
-func (t timing) scale(d time.Duration) time.Duration { return time.Duration(float64(t) * float64(d)) }
-
-// extend is like scale, but never shortens d.
-func (t timing) extend(d time.Duration) time.Duration { return max(t.scale(d), d) }

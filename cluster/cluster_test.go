@@ -10,10 +10,13 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 )
+
+const promotionDelay = 2 * time.Second
 
 // testPeer is one Node on loopback that can be stopped and started again on its
 // data directory.
@@ -41,7 +44,7 @@ func newTestPeer(t testing.TB, name, path string) *testPeer {
 		Name: name, Version: "0.0.0-test",
 		PeerAddress: "127.0.0.1:0", GossipAddress: "127.0.0.1:0",
 		TombstoneLifetime: time.Hour, InactiveTimeout: time.Hour, RaftTiming: raftTiming,
-		Logger: testLogger(t, name),
+		PromotionDelay: promotionDelay, Logger: testLogger(t, name),
 	}}
 	p.cfg.OnFatal = func(err error) { t.Errorf("%s: fatal: %v", name, err) }
 	t.Cleanup(p.stop)
@@ -102,30 +105,14 @@ func startCluster(t testing.TB, size int, change ...func(*cluster.Config)) []*te
 	return peers
 }
 
-// eventually polls until check returns nil, the less often the longer it takes.
-func eventually(t testing.TB, within time.Duration, what string, check func() error) {
-	t.Helper()
-	began := time.Now()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > within {
-			t.Fatalf("%s: not within %s: %v", what, within, err)
-		}
-		time.Sleep(max(5*time.Millisecond, time.Since(began)/50))
-	}
-}
-
 func (p *testPeer) waitReady() {
 	p.t.Helper()
-	eventually(p.t, 30*time.Second, p.cfg.Name+" is ready", p.Ready)
+	testutil.Eventually(p.t, p.Ready)
 }
 
 func leaderOf(t testing.TB, peers []*testPeer) (leader *testPeer, followers []*testPeer) {
 	t.Helper()
-	eventually(t, 30*time.Second, "all agree on a leader", func() error {
+	testutil.Eventually(t, func() error {
 		leader, followers = nil, nil
 		for _, p := range peers {
 			if name := p.Leader(); name == "" || name != peers[0].Leader() {

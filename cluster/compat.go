@@ -1,7 +1,17 @@
 package cluster
 
 import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 // These aliases export the documents of the HTTP API, which are defined and documented in internal/api.
@@ -42,3 +52,36 @@ const (
 	HealthStuck   = api.HealthStuck
 	HealthDown    = api.HealthDown
 )
+
+// NoQuorumSince is the same as UnavailableFor.
+func (a *availability) NoQuorumSince() time.Duration { return a.UnavailableFor() }
+
+// isA316488 reports whether a status comes from build a316488, which claims format 2 but lacks
+// FinishDrain and the log index of drain marks. It is the only build that omits tcp_address.
+func isA316488(status *peerpb.StatusResponse) bool {
+	return len(status.GetAbout()) > 0 && !bytes.Contains(status.GetAbout(), []byte(`"tcp_address":`))
+}
+
+// waitsForUpgrade reports whether a member runs build a316488, which would exit on a FinishDrain.
+func (d *duties) waitsForUpgrade(ctx context.Context) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(d.peers.statuses(ctx, d.raft.members()))), isA316488)
+}
+
+// renewUnindexedDrains sets the drain marks that build a316488 stored without a log index again, so
+// that they are identical on all peers.
+func renewUnindexedDrains(ctx context.Context, state *fsm.FSM, p *proposer) error {
+	var again []registry.Command
+	err := state.View(func(v *store.View) error {
+		for _, id := range v.DrainsOfUnknownIndex() {
+			again = append(again, registry.SetDrain{Producer: id}, registry.SetDrain{Producer: id, On: true})
+		}
+		return nil
+	})
+	if err != nil || len(again) == 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout) // A late retry could undo a cancellation of the drain.
+	defer cancel()
+	_, _, err = p.Propose(ctx, again[:min(len(again), MaxProposalCommands)]...)
+	return err
+}

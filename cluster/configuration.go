@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"syscall"
@@ -12,55 +13,63 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
-// changeWithin bounds one change of the configuration, from the queue to its
-// commit; raft itself bounds only the first.
-const changeWithin = 10 * time.Second
+const (
+	// changeTimeout limits a configuration change up to its commit. Raft only limits the queueing.
+	changeTimeout = 10 * time.Second
+	// transferTimeout limits a leadership transfer, which can hang (hashicorp/raft #696).
+	transferTimeout = 2 * time.Second
+)
 
-// configurer changes raft's configuration and hands over leadership while this peer
-// leads: peers join, become voters and are removed.
+// configurer runs on the leader. It adds, promotes and removes members, and transfers leadership.
 type configurer struct {
-	*peer
-	reader *reader
-	busy   chan struct{} // holds one while the configuration is being changed here
-	logged logring.Repeats
+	self            *identity
+	log             *slog.Logger
+	inactiveTimeout time.Duration
+	raft            *replica
+	fsm             *fsm.FSM
+	net             *transport.Network
+	peers           *peerClient
+	leader          *leaderWatch
+	findInGossip    func(registry.NodeID) (membership.Member, bool)
+
+	semaphore chan struct{} // Serializes configuration changes.
+	logged    logring.Repeats
 }
 
-// lock lets one change of the configuration at a time go on, on a
-// leader whose state has all earlier ones. Only a leader gets it.
+// lock acquires the semaphore and waits until all earlier configuration changes are applied. It
+// fails if this peer is not the leader.
 func (c *configurer) lock(ctx context.Context) (unlock func(), err error) {
-	if !c.isOpen() || c.raft.State() != raft.Leader {
+	if c.raft.State() != raft.Leader {
 		return nil, raft.ErrNotLeader
 	}
 	select {
-	case c.busy <- struct{}{}:
+	case c.semaphore <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	unlock = func() { <-c.busy }
-	wait, cancel := context.WithTimeout(ctx, changeWithin)
+	unlock = func() { <-c.semaphore }
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	if err := c.reader.termApplied(wait, c.raft.CurrentTerm()); err != nil {
+	if err := c.raft.awaitTermApplied(ctx, c.raft.CurrentTerm()); err != nil {
 		unlock()
 		return nil, err
 	}
 	return unlock, nil
 }
 
-// change makes one change of the configuration and waits until it is
-// committed and this peer's state has seen it, at most changeWithin. The caller
-// holds the lock: begin gets the index of the configuration that it
-// is meant for.
-func (c *configurer) change(ctx context.Context, begin func(prev uint64) raft.IndexFuture) (index uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+// changeLocked starts a configuration change and waits until it is applied. begin receives the index
+// of the current configuration, which Raft uses to reject the change if another one came first.
+func (c *configurer) changeLocked(ctx context.Context, begin func(prev uint64) raft.IndexFuture) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	future := begin(c.fsm.ConfigurationIndex())
 	if err := awaitFuture(ctx, future); err != nil {
@@ -69,68 +78,59 @@ func (c *configurer) change(ctx context.Context, begin func(prev uint64) raft.In
 	return future.Index(), c.fsm.WaitApplied(ctx, future.Index())
 }
 
-// join adds a peer to the configuration as a non-voter; autopilot makes it a voter
-// when it has caught up and stayed stable. Any member tells the cluster id to a peer
-// that is in the configuration already.
-func (c *configurer) join(ctx context.Context, req *peerpb.JoinRequest) *peerpb.JoinResponse {
+// handleJoin adds the caller as a non-voter, which autopilot promotes later. A caller that is
+// already a member only needs the cluster ID, which followers provide too.
+func (c *configurer) handleJoin(ctx context.Context, req *peerpb.JoinRequest) *peerpb.JoinResponse {
 	id := transport.From(ctx)
-	leader, _ := c.leader.current()
-	answer := &peerpb.JoinResponse{Code: peerpb.Code_CODE_OK, ClusterId: c.ClusterID(), LeaderId: string(leader)}
-	if c.ClusterID() == "" || !c.isOpen() {
-		answer.Code, answer.Reason = peerpb.Code_CODE_NOT_READY, "it is starting"
-		return answer
-	}
-	if c.servers()[id] && c.configurationIsCommitted() {
-		return answer
-	}
-	answer.ClusterId = ""
-	if c.servers()[id] { // a later leader may not know of it
-		answer.Code, answer.Reason = peerpb.Code_CODE_UNAVAILABLE, "its membership is not committed yet"
-		return answer
-	}
-	if format, release := c.fsm.Format(); int(req.Format) < format {
-		answer.Code, answer.Format, answer.Release = peerpb.Code_CODE_REFUSED, uint32(format), release
-		return answer
-	}
-	if c.raft.State() != raft.Leader {
-		answer.Code = peerpb.Code_CODE_NOT_LEADER
-		return answer
-	}
-	if err := c.add(ctx, id); err != nil {
-		if !c.logged.Seen(fmt.Sprint(id, err)) {
-			c.log.Warn("peer cannot join yet, it keeps trying", "peer", id, "address", req.PeerAddress, "err", err)
+	resp := &peerpb.JoinResponse{Code: peerpb.Code_CODE_OK, LeaderId: string(c.leader.current().id)}
+	switch format, release := c.fsm.Format(); {
+	case c.self.ClusterID() == "":
+		resp.Code, resp.Reason = peerpb.Code_CODE_NOT_READY, "it is starting"
+	case c.raft.isMember(id):
+		if !c.raft.configurationIsCommitted() { // The next leader could discard the entry.
+			resp.Code, resp.Reason = peerpb.Code_CODE_UNAVAILABLE, "its membership is not committed yet"
 		}
-		answer.Code, answer.Reason = peerpb.Code_CODE_UNAVAILABLE, err.Error()
-		return answer
+	case int(req.Format) < format:
+		resp.Code, resp.Format, resp.Release = peerpb.Code_CODE_REFUSED, uint32(format), release
+	case c.raft.State() != raft.Leader:
+		resp.Code = peerpb.Code_CODE_NOT_LEADER
+	default:
+		if err := c.add(ctx, id); err != nil {
+			if !c.logged.Seen(fmt.Sprint(id, err)) {
+				c.log.Warn("peer cannot join yet, it keeps trying", "peer", id, "address", req.PeerAddress, "err", err)
+			}
+			resp.Code, resp.Reason = peerpb.Code_CODE_UNAVAILABLE, err.Error()
+		}
 	}
-	answer.ClusterId = c.ClusterID()
-	return answer
+	if resp.Code == peerpb.Code_CODE_OK {
+		resp.ClusterId = c.self.ClusterID()
+	}
+	return resp
 }
 
-// add adds a non-voter. A peer that lost its disk comes back under its name
-// with a new id: the dead id of that name goes first, so that promoting the new
-// one does not raise the number of voters.
+// add adds a non-voter. A peer that has lost its disk returns with the same name and a new ID. Its
+// old ID is removed first, so that the number of voters does not grow.
 func (c *configurer) add(ctx context.Context, id registry.NodeID) error {
 	unlock, err := c.lock(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	for old := range c.servers() {
+	for _, old := range c.raft.members() {
 		if old.Name() != id.Name() {
 			continue
 		}
-		if err := c.isGone(ctx, old); err != nil {
+		if err := c.checkGone(ctx, old, c.recentlySeen); err != nil {
 			return err
 		}
 		c.log.Info("peer came back with a new id: removing its old one", "name", id.Name(), "old", old, "new", id)
-		if _, err := c.removeServer(ctx, old); err != nil {
+		if _, err := c.removeLocked(ctx, old); err != nil {
 			return fmt.Errorf("cannot remove peer %s: %w", old, err)
 		}
 		c.net.CloseConnections(old)
 	}
-	_, err = c.change(ctx, func(prev uint64) raft.IndexFuture {
-		return c.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), prev, changeWithin)
+	_, err = c.changeLocked(ctx, func(prev uint64) raft.IndexFuture {
+		return c.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), prev, changeTimeout)
 	})
 	if err != nil {
 		return fmt.Errorf("cannot add peer %s: %w", id, err)
@@ -139,68 +139,54 @@ func (c *configurer) add(ctx context.Context, id registry.NodeID) error {
 	return nil
 }
 
-var errSameName = errors.New("another peer has this name; start the new one with another -node-name and an empty data directory")
+var errSameName = errors.New(
+	"another peer has this name; start the new one with another -node-name and an empty data directory")
 
-// isGone returns nil if no process runs as id: another peer answers where it was, or nothing
-// listens there. If no connection comes about, the network may be broken: then no peer of the
-// cluster may have heard it for InactiveTimeout. This peer, which leads, need not be able to
-// dial itself.
-func (c *configurer) isGone(ctx context.Context, id registry.NodeID) error {
-	if id == c.id {
+// checkGone returns nil if no process runs as id: its address is closed or belongs to another peer.
+// An unreachable address may be a network failure, so it counts only if recentlySeen is false.
+func (c *configurer) checkGone(
+	ctx context.Context, id registry.NodeID, recentlySeen func(context.Context, registry.NodeID) bool,
+) error {
+	if id == c.self.id {
 		return fmt.Errorf("%w: %s leads the cluster", errSameName, id)
 	}
-	asking, cancel := context.WithTimeout(ctx, askWithin) // longer than an attempt to connect
+	attempt, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := c.net.Call(asking, id, &peerpb.StatusRequest{}, &peerpb.StatusResponse{})
-	switch {
+	err := c.net.Call(attempt, id, &peerpb.StatusRequest{}, &peerpb.StatusResponse{})
+	switch _, inGossip := c.findInGossip(id); {
 	case err == nil:
 		return fmt.Errorf("%w: %s is running", errSameName, id)
 	case errors.Is(err, transport.ErrWrongPeer):
 		return nil
-	case asking.Err() != nil, !errors.Is(err, transport.ErrUnreachable), refused(err), c.sees(id):
+	case attempt.Err() != nil, !errors.Is(err, transport.ErrUnreachable), failedHandshake(err), inGossip:
 		return fmt.Errorf("%w: %s may still be running: %w", errSameName, id, err)
-	case errors.Is(err, syscall.ECONNREFUSED), !c.heard(ctx, id, c.cfg.InactiveTimeout):
+	case errors.Is(err, syscall.ECONNREFUSED), !recentlySeen(ctx, id):
 		return nil
 	}
-	return fmt.Errorf("%s had this name, and may be running behind a broken network. It is replaced when no peer has heard it for %s. "+
-		"If it is gone for good, run 'lookupctl peer remove %s' now: %w", id, c.cfg.InactiveTimeout, id, err)
+	return fmt.Errorf("%s had this name, and may be running behind a broken network. "+
+		"It is replaced when no peer has heard it for %s. If it is gone for good, "+
+		"run 'lookupctl peer remove %s' now: %w", id, c.inactiveTimeout, id, err)
 }
 
-// sees reports whether gossip takes a peer for alive: other peers may reach it where this one
-// cannot.
-func (p *peer) sees(id registry.NodeID) bool {
-	if !p.isOpen() {
-		return false
-	}
-	_, alive := p.gossip.Find(id)
-	return alive
-}
-
-// heard reports whether a peer of the cluster may have heard id within that time. This one
-// knows only of its own term.
-func (p *peer) heard(ctx context.Context, id registry.NodeID, within time.Duration) bool {
-	if !p.isOpen() {
-		return false
-	}
-	if _, since := p.leader.current(); time.Since(since) < within {
+// recentlySeen reports whether id may have responded to any member within the inactive timeout. A
+// leader that was elected more recently than that assumes so.
+func (c *configurer) recentlySeen(ctx context.Context, id registry.NodeID) bool {
+	if time.Since(c.leader.current().since) < c.inactiveTimeout {
 		return true
 	}
-	if age := p.contacts.age(id); age >= 0 && time.Duration(age)*time.Millisecond < within {
-		return true
-	}
-	for _, answer := range p.askAll(ctx, slices.Collect(maps.Keys(p.servers()))) {
-		if age, heard := heardBy(answer, id); heard && age < within {
+	for _, status := range c.peers.statuses(ctx, c.raft.members()) {
+		if age, ok := contactAge(status, id); ok && age < c.inactiveTimeout {
 			return true
 		}
 	}
 	return false
 }
 
-// heardBy returns how long ago the peer that gave an answer heard id.
-func heardBy(answer *peerpb.StatusResponse, id registry.NodeID) (age time.Duration, heard bool) {
+// contactAge returns how long ago the peer that sent status last got a response from id.
+func contactAge(status *peerpb.StatusResponse, id registry.NodeID) (age time.Duration, ok bool) {
 	var about PeerStatus
-	if err := json.Unmarshal(answer.About, &about); err != nil {
-		return 0, false // it is about to start
+	if err := json.Unmarshal(status.About, &about); err != nil {
+		return 0, false // A peer that is still starting sends no details.
 	}
 	for _, contact := range about.Contacts {
 		if contact.ID == id {
@@ -210,103 +196,142 @@ func heardBy(answer *peerpb.StatusResponse, id registry.NodeID) (age time.Durati
 	return 0, false
 }
 
-// refused reports whether it was the peer itself that refused to be dialled.
-func refused(err error) bool {
+// failedHandshake reports whether a dial reached a running process, but the handshake failed.
+func failedHandshake(err error) bool {
 	return slices.ContainsFunc([]error{
-		transport.ErrHandshake, transport.ErrCertificate, transport.ErrForeignCluster, transport.ErrOldEpoch, transport.ErrOldCopy, transport.ErrDuplicateID, transport.ErrBusy,
-		transport.ErrRemoved, transport.ErrNoCluster, transport.ErrProtocolVersion, transport.ErrClosed,
-	}, func(refusal error) bool { return errors.Is(err, refusal) })
+		transport.ErrHandshake, transport.ErrCertificate, transport.ErrForeignCluster, transport.ErrOldEpoch,
+		transport.ErrOldCopy, transport.ErrDuplicateID, transport.ErrBusy, transport.ErrRemoved,
+		transport.ErrNoCluster, transport.ErrProtocolVersion, transport.ErrClosed,
+	}, func(target error) bool { return errors.Is(err, target) })
 }
 
-// remove takes a peer out of the configuration, on the leader.
-func (c *configurer) remove(ctx context.Context, req *peerpb.RemoveRequest) *peerpb.RemoveResponse {
-	id := registry.NodeID(req.NodeId)
-	answer := &peerpb.RemoveResponse{}
+// handleRemove removes a member, unless the voters that remain and serve would be no majority.
+func (c *configurer) handleRemove(ctx context.Context, req *peerpb.RemoveRequest) *peerpb.RemoveResponse {
 	unlock, err := c.lock(ctx)
 	if err != nil {
-		answer.Code = peerpb.Code_CODE_NOT_LEADER // or not yet
-		return answer
+		return &peerpb.RemoveResponse{Code: peerpb.Code_CODE_NOT_LEADER}
 	}
 	defer unlock()
-	before, after, known := c.afterRemoval(ctx, id)
-	answer.Before = &peerpb.Voters{All: uint32(before.Voters), Up: uint32(before.Up)}
-	answer.After = &peerpb.Voters{All: uint32(after.Voters), Up: uint32(after.Up)}
+	id, voters := registry.NodeID(req.NodeId), c.raft.voters()
+	up := slices.Collect(maps.Keys(c.peers.statuses(ctx, voters).serving()))
+	after := api.NewVoters(len(without(voters, id)), len(without(up, id)))
+	resp := &peerpb.RemoveResponse{
+		Code:   peerpb.Code_CODE_OK,
+		Before: &peerpb.Voters{All: uint32(len(voters)), Up: uint32(len(up))},
+		After:  &peerpb.Voters{All: uint32(after.Voters), Up: uint32(after.Up)},
+	}
 	switch {
-	case !known:
-		answer.Code = peerpb.Code_CODE_UNKNOWN_PEER
+	case !c.raft.isMember(id):
+		resp.Code = peerpb.Code_CODE_UNKNOWN_PEER
 	case after.Voters == 0:
-		answer.Code = peerpb.Code_CODE_REFUSED
-	case req.DryRun && (after.HaveQuorum() || req.Force):
-		answer.Code = peerpb.Code_CODE_OK
+		resp.Code = peerpb.Code_CODE_REFUSED
 	case !after.HaveQuorum() && !req.Force:
-		answer.Code = peerpb.Code_CODE_WOULD_LOSE_QUORUM
-	case id == c.id:
-		answer.Code = peerpb.Code_CODE_LEADS
+		resp.Code = peerpb.Code_CODE_WOULD_LOSE_QUORUM
+	case req.DryRun:
+	case id == c.self.id:
+		resp.Code = peerpb.Code_CODE_LEADS
 	default:
-		answer.Code = peerpb.Code_CODE_OK
-		if answer.Index, err = c.removeServer(ctx, id); err != nil {
-			c.log.Warn("removal of a peer is not confirmed: if 'lookupctl status' still lists it, remove it again", "peer", id, "err", err)
-			answer.Code = peerpb.Code_CODE_UNAVAILABLE
-			return answer
+		if resp.Index, err = c.removeLocked(ctx, id); err != nil {
+			c.log.Warn("removal of a peer is not confirmed: if 'lookupctl status' still lists it, remove it again",
+				"peer", id, "err", err)
+			resp.Code = peerpb.Code_CODE_UNAVAILABLE
+			return resp
 		}
-		c.log.Info("peer removed", "peer", id, "voters", after.Voters, "can_lose", after.CanLose, "asked", transport.From(ctx), "index", answer.Index)
-		if id != transport.From(ctx) { // who asked for its own removal is to have the answer
+		c.log.Info("peer removed", "peer", id, "voters", after.Voters, "can_lose", after.CanLose,
+			"asked", transport.From(ctx), "index", resp.Index)
+		if id != transport.From(ctx) { // A peer that requested its own removal still needs the response.
 			c.net.CloseConnections(id)
 		}
 	}
-	return answer
+	return resp
 }
 
-// removeServer removes a peer for good. The registry must have a batch of it: this is how the
-// others know it as removed, refuse it and tell it so (isRemoved).
-func (c *configurer) removeServer(ctx context.Context, id registry.NodeID) (index uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+// removeLocked removes a member. replica.isRemoved recognizes former members by their batches, so
+// this first commits a no-op in the name of a peer that has never proposed anything.
+func (c *configurer) removeLocked(ctx context.Context, id registry.NodeID) (index uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	known := false
-	err = c.View(func(v *store.View) error {
-		_, _, _, _, known = v.Origin(id)
-		return nil
+	if !c.raft.hasProposed(id) {
+		noop, err := fsm.EncodeBatch(fsm.Batch{Origin: id, Commands: []registry.Command{registry.Noop{}}})
+		if err == nil {
+			err = awaitFuture(ctx, c.raft.Apply(noop, changeTimeout))
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return c.changeLocked(ctx, func(prev uint64) raft.IndexFuture {
+		return c.raft.RemoveServer(raft.ServerID(id), prev, changeTimeout)
 	})
-	if err == nil && !known {
-		var first []byte
-		if first, err = fsm.EncodeBatch(fsm.Batch{Origin: id, Commands: []registry.Command{registry.Noop{}}}); err == nil {
-			err = awaitFuture(ctx, c.raft.Apply(first, changeWithin))
-		}
-	}
-	if err != nil {
-		return 0, err
-	}
-	return c.change(ctx, func(prev uint64) raft.IndexFuture { return c.raft.RemoveServer(raft.ServerID(id), prev, changeWithin) })
 }
 
-// afterRemoval counts the voters of now and of a configuration without id.
-func (c *configurer) afterRemoval(ctx context.Context, id registry.NodeID) (before, after Voters, known bool) {
-	voters := c.voters()
-	up := c.askAll(ctx, voters).serving()
-	rest, restUp := 0, 0
-	for _, v := range voters {
-		if v == id {
-			continue
-		}
-		rest++
-		if up[v] != nil {
-			restUp++
-		}
-	}
-	return api.NewVoters(len(voters), len(up)), api.NewVoters(rest, restUp), c.servers()[id]
-}
-
-// promote makes a non-voter a voter, unless it was removed meanwhile.
+// promote makes a non-voter a voter, unless it has been removed meanwhile.
 func (c *configurer) promote(ctx context.Context, id raft.ServerID, address raft.ServerAddress) (uint64, error) {
 	unlock, err := c.lock(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer unlock()
-	if !c.servers()[registry.NodeID(id)] {
+	if !c.raft.isMember(registry.NodeID(id)) {
 		return 0, fmt.Errorf("cannot make peer %s a voter: %w", id, ErrUnknownPeer)
 	}
-	return c.change(ctx, func(prev uint64) raft.IndexFuture {
-		return c.raft.AddVoter(id, address, prev, changeWithin)
+	return c.changeLocked(ctx, func(prev uint64) raft.IndexFuture {
+		return c.raft.AddVoter(id, address, prev, changeTimeout)
 	})
+}
+
+// handleTransfer transfers leadership if this peer is the leader.
+func (c *configurer) handleTransfer(ctx context.Context, req *peerpb.TransferRequest) *peerpb.TransferResponse {
+	if c.raft.State() != raft.Leader {
+		return &peerpb.TransferResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	}
+	if req.To == string(c.self.id) {
+		return &peerpb.TransferResponse{Code: peerpb.Code_CODE_OK, LeaderId: req.To}
+	}
+	to, code := c.successor(ctx, registry.NodeID(req.To))
+	resp := &peerpb.TransferResponse{Code: code, LeaderId: string(to)}
+	if code != peerpb.Code_CODE_OK || req.DryRun {
+		return resp
+	}
+	c.log.Info("handing over leadership", "to", to)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	err := awaitFuture(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)))
+	if err != nil {
+		c.log.Warn("leadership not handed over: the others elect a leader when this peer stops", "to", to, "err", err)
+		resp.Code = peerpb.Code_CODE_UNAVAILABLE
+	}
+	return resp
+}
+
+// successor validates the requested successor. If none was requested, it picks the reachable voter
+// with the longest log.
+func (c *configurer) successor(ctx context.Context, requested registry.NodeID) (registry.NodeID, peerpb.Code) {
+	voters := c.raft.voters()
+	up := c.peers.statuses(ctx, without(voters, c.self.id))
+	switch {
+	case requested == "":
+	case !c.raft.isMember(requested):
+		return "", peerpb.Code_CODE_UNKNOWN_PEER
+	case !slices.Contains(voters, requested):
+		return "", peerpb.Code_CODE_NOT_VOTER
+	case up.serving()[requested] == nil:
+		return "", peerpb.Code_CODE_PEER_DOWN
+	default:
+		return requested, peerpb.Code_CODE_OK
+	}
+	// If no follower serves, this leader may be the cause, and any of them is worth a try.
+	if serving := up.serving(); len(serving) > 0 {
+		up = serving
+	}
+	var best registry.NodeID
+	for id, status := range up {
+		if best == "" || status.LastLogIndex > up[best].LastLogIndex {
+			best = id
+		}
+	}
+	if best == "" {
+		return "", peerpb.Code_CODE_NO_SUCCESSOR
+	}
+	return best, peerpb.Code_CODE_OK
 }

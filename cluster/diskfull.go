@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"sync"
@@ -13,8 +12,6 @@ import (
 
 // diskRetryInterval is how often a write to a full disk is retried.
 const diskRetryInterval = time.Second
-
-var errDiskFull = fmt.Errorf("%w: this peer's disk is full", ErrNoQuorum)
 
 // diskWaiter blocks the writes of Raft and of the state machine while the disk is full. To Raft
 // this looks like a paused process, so nothing has to be rebuilt when space becomes available.

@@ -1,29 +1,30 @@
-// Package cluster is the node: it runs raft, has commands committed, lets readers wait
-// until this peer's state is recent enough, and does the leader's duties.
+// Package cluster implements consensus and membership. It runs Raft, commits commands, makes reads
+// linearizable, and performs the leader's background duties.
 //
-// A Node consists of parts, each with a type and a file of its own. They share a peer
-// (peer.go). Read propose.go for writes, read.go for reads, join.go and configuration.go for
-// members, duties.go for what the leader does on its own, status.go for what operators see.
+// A Node consists of parts, each with its own type and file. Node.wire shows what each depends on.
 //
-// The package does not know what a command means (package store) or what a connection
-// wants (package session). Its sub-packages can be read alone and do not know each other:
-// transport connects peers, membership finds them, orphans ends leftover sessions, and
-// offline works on the data of stopped peers.
+//   - proposer and reader are the write and read paths.
+//   - availability decides whether this peer can serve.
+//   - failover and watchdog detect a failed leader and a stuck local peer.
+//   - joiner, configurer and admin form the cluster and change its members.
+//   - duties runs while this peer is the leader.
+//   - reporter collects the raw status, which package health interprets.
+//
+// The package does not know what a command means (package store) or what an nsqd has registered
+// (package session). Its subpackages are independent of each other: transport connects peers,
+// membership discovers them, orphans closes the sessions of failed peers, and offline works on the
+// data of stopped peers.
 //
 // Invariants:
 //
-//   - One goroutine proposes, one batch at a time, and a batch keeps its number
-//     until it has a result (propose.go).
-//   - A read's index is asked for after the read began (read.go).
-//   - The cluster id is on disk before anybody sees it, and before the first
-//     raft byte (join.go).
-//   - A peer that has a cluster id never creates another cluster.
-//   - The configuration changes one step at a time, each for the one it was
-//     decided on (configuration.go).
+//   - Each peer has at most one batch in flight, and retries it under the same number.
+//   - A read index is always requested after the read has begun.
+//   - The cluster ID is on disk before it is visible to other peers or used by Raft.
+//   - A peer that has a cluster ID never creates another cluster.
+//   - Configuration changes are serialized, and fail if the configuration has changed meanwhile.
 //
-// Node.Open starts every loop, and Node.Close waits for it. Locks are leaves: no method
-// of this package calls another with one held.
+// Node.Open starts all background goroutines, and Node.Close waits for them. No part calls another
+// part while it holds a mutex.
 //
-// docs/dev/consensus.md says why reads are right, how a removed peer learns it, and where
-// raft's settings come from.
+// docs/dev/consensus.md has the correctness arguments and the reasons for the Raft settings.
 package cluster

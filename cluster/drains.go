@@ -2,13 +2,12 @@ package cluster
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -21,9 +20,9 @@ const askDrainedEvery = 5 * time.Second
 func (d *duties) finishDrains(ctx context.Context) {
 	seen := map[registry.FinishDrain]uint64{} // messages ever published to those that were empty
 	silent := logring.NewThrottle(d.log)
-	every(ctx, askDrainedEvery, func(ctx context.Context) {
+	periodic.Run(ctx, askDrainedEvery, func(ctx context.Context) {
 		addresses := map[registry.FinishDrain]string{}
-		err := d.View(func(v *store.View) error {
+		err := d.fsm.View(func(v *store.View) error {
 			for _, drain := range v.Drains() {
 				if info, _, found := v.Producer(drain.Producer); found {
 					addresses[drain] = info.HTTPAddress()
@@ -72,14 +71,4 @@ func (d *duties) finishDrains(ctx context.Context) {
 		}
 		running.Wait()
 	})
-}
-
-// waitsForUpgrade reports whether a peer may stop at a FinishDrain.
-func (d *duties) waitsForUpgrade(ctx context.Context) bool {
-	for _, answer := range d.askAll(ctx, slices.Collect(maps.Keys(d.servers()))) {
-		if isA316488(answer) {
-			return true
-		}
-	}
-	return false
 }

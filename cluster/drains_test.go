@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"time"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -40,11 +40,11 @@ func TestDrainsBesideNSQDsThatHang(t *testing.T) {
 		drains = append(drains, registry.SetDrain{Producer: add(fmt.Sprint("hangs", i), func(http.ResponseWriter, *http.Request) { <-over }), On: true})
 	}
 	t.Cleanup(func() { close(over) }) // before the servers close
-	eventually(t, 30*time.Second, "drains can be set", func() error {
+	testutil.Eventually(t, func() error {
 		_, _, err := p.Propose(t.Context(), drains...)
 		return err
 	})
-	eventually(t, 50*time.Second, "the empty nsqd is drained", func() error {
+	testutil.Eventually(t, func() error {
 		left := true
 		if err := p.View(func(v *store.View) error {
 			left = len(v.Drains()) == len(drains)

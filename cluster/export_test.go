@@ -12,7 +12,7 @@ import (
 func (n *Node) ConfigurationIndex() uint64 { return n.fsm.ConfigurationIndex() }
 
 // IsMember is what the transport asks before it tries to reach a peer again.
-func (n *Node) IsMember(id registry.NodeID) bool { return n.isMember(id) }
+func (n *Node) IsMember(id registry.NodeID) bool { return n.raft.isMember(id) }
 
 // Read runs fn on one state of the registry, when Await returns. fn must not keep
 // the View.
@@ -35,4 +35,4 @@ func (n *Node) DisableRaftTimeouts() error {
 }
 
 // FailFastAfter returns how long reads must have failed before they stop waiting.
-func (n *Node) FailFastAfter() time.Duration { return n.timing.extend(failFastAfter) }
+func (n *Node) FailFastAfter() time.Duration { return n.reader.timing.extend(failFastAfter) }

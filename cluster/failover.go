@@ -77,6 +77,9 @@ func (f *failover) lastContact() leaderContact {
 func (f *failover) run(ctx context.Context) {
 	for f.awaitSuspicion(ctx) {
 		leader := f.raft.leaderID()
+		if f.raft.State() == raft.Follower && slices.Equal(f.raft.voters(), []registry.NodeID{f.id}) {
+			f.net.StartElection() // The only voter need not wait for another leader after a start.
+		}
 		if leader == "" || leader == f.id {
 			continue
 		}

@@ -169,3 +169,12 @@ func TestFollowerThatCannotDialLeaderIsUnavailableAndStartsNoElection(t *testing
 	firewalls[leader.cfg.Name].block()
 	testutil.Eventually(t, cut.Serving)
 }
+
+func TestOnlyVoterLeadsWithoutRaftTimeout(t *testing.T) {
+	t.Parallel()
+	p := startPeer(t, "solo", nil)
+	if err := p.DisableRaftTimeouts(); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Eventually(t, p.Serving)
+}

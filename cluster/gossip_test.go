@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -195,7 +196,7 @@ func TestBadGossip(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, time.Minute, "refusals are noted", func() error {
+	testutil.Eventually(t, func() error {
 		// Again: the kernel may have dropped the first datagrams, and the limit on
 		// log lines the first refusals.
 		sendUDP(t, p, strangers...)
@@ -226,6 +227,7 @@ func heap() uint64 {
 
 // TestGossipOfManyMembers: however many are told of, few are believed.
 func TestGossipOfManyMembers(t *testing.T) {
+	t.Parallel()
 	t.Run("G6 10,000 members", func(t *testing.T) {
 		const expect = 9
 		p := startPeer(t, "a", func(c *cluster.Config) { c.BootstrapExpect = expect })
@@ -237,7 +239,7 @@ func TestGossipOfManyMembers(t *testing.T) {
 			}
 			sendUDP(t, p, messages...)
 		}
-		eventually(t, 20*time.Second, "members are seen", func() error {
+		testutil.Eventually(t, func() error {
 			if s := p.status(); !strings.Contains(s.Sentence, fmt.Sprintf("-bootstrap-expect=%d is no majority of 64 peers", expect)) {
 				return errors.New(s.Sentence)
 			}
@@ -248,10 +250,11 @@ func TestGossipOfManyMembers(t *testing.T) {
 
 // TestGossipCannotHurtRaft: whatever gossip says or costs, the cluster serves.
 func TestGossipCannotHurtRaft(t *testing.T) {
+	t.Parallel()
 	peers := startCluster(t, 3)
 	serves := func(t *testing.T, topic string) {
 		t.Helper()
-		eventually(t, time.Minute, "all serve", func() error {
+		testutil.Eventually(t, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			if _, _, err := peers[0].Propose(ctx, registry.CreateTopic{Topic: topic}); err != nil {

@@ -11,10 +11,10 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // sealed is a gossip packet as memberlist encrypts it: version, nonce, AES-GCM
@@ -69,7 +69,7 @@ func TestGossipNeedsTheKey(t *testing.T) {
 		"G2 the right one, sent 3 times": {good, good, good}, // seen by all rows: it is behind each
 	} {
 		t.Run(name, func(t *testing.T) {
-			eventually(t, time.Minute, "the one with the key is seen, after the others", func() error {
+			testutil.Eventually(t, func() error {
 				sendUDP(t, p, append(packets, sealed(t, key, "", stranger("good")))...)
 				if s := p.status(); !strings.Contains(s.Sentence, "found 2 of 9 expected peers: a, good") {
 					return errors.New(s.Sentence)
@@ -82,7 +82,7 @@ func TestGossipNeedsTheKey(t *testing.T) {
 		node := packMap("Name", "plain-00000001.1", "Addr", []byte{127, 0, 0, 1}, "Port", 9, "Meta", []byte(meta("plain-00000001", expect)),
 			"Incarnation", 1, "State", 0, "Vsn", version)
 		sendTCP(t, p, append(pack(pushPullMsg, "Nodes", 1, "UserStateLen", 0, "Join", true), node...))
-		eventually(t, time.Minute, "the one with the key alone is seen", func() error {
+		testutil.Eventually(t, func() error {
 			sendUDP(t, p, sealed(t, key, "", stranger("good")))
 			if s := p.status(); !strings.Contains(s.Sentence, "found 2 of 9 expected peers: a, good") {
 				return errors.New(s.Sentence)
@@ -90,7 +90,7 @@ func TestGossipNeedsTheKey(t *testing.T) {
 			return nil
 		})
 	})
-	eventually(t, time.Minute, "a refusal is in the log", func() error {
+	testutil.Eventually(t, func() error {
 		sendUDP(t, p, sealed(t, other, "", stranger("foreign"))) // again: the log leaves lines out when there are many
 		if !strings.Contains(log.String(), "Decrypt packet failed") {
 			return errors.New(log.String())
@@ -116,7 +116,7 @@ func TestGossipKeyRotation(t *testing.T) {
 	for step, keys := range [][]string{{before, after}, {after, before}, {after}} {
 		for i, dir := range dirs {
 			secretstest.WriteGossipKeys(t, dir, keys...)
-			eventually(t, time.Minute, "keys are read again", func() error {
+			testutil.Eventually(t, func() error {
 				if n := strings.Count(logs[i].String(), "reloaded gossip keys"); n != step+1 {
 					return fmt.Errorf("%d times", n)
 				}
@@ -128,7 +128,7 @@ func TestGossipKeyRotation(t *testing.T) {
 	if err := os.Chmod(peers[0].cfg.GossipKeyFile, 0o604); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, time.Minute, "a bad file is told", func() error {
+	testutil.Eventually(t, func() error {
 		if text := logs[0].String(); !strings.Contains(text, "keeping the current ones") || !strings.Contains(text, "mode 0604") {
 			return errors.New(text)
 		}

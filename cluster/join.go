@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -25,58 +26,69 @@ import (
 )
 
 const (
-	joinEvery  = 500 * time.Millisecond // pause between two attempts
-	askWithin  = 2 * time.Second
-	joinWithin = 10 * time.Second
+	joinInterval = 500 * time.Millisecond
+	joinTimeout  = 10 * time.Second
 )
 
-// joiner brings a new peer into a cluster, or creates one. Package membership decides
-// which.
+// joiner makes a new peer join a cluster or create one. Package membership decides which.
 //
-// There must never be two clusters. So a peer agrees to one other at a time, its
-// founder, and keeps that on disk. A founder creates a cluster once all of its peers have
-// agreed to it, and meanwhile agrees to nobody else itself. Only the founder can release
-// a peer, by saying that it neither creates nor has a cluster. While it does not answer
-// the peer waits: the founder may have created one that counts on this peer.
+// New peers must never create two clusters. Each peer therefore agrees to at most one founder at a
+// time, and stores that on disk. A founder creates the cluster once all its peers have agreed, and
+// agrees to nobody else meanwhile. Only the founder can release a peer from its agreement: an
+// unreachable founder may have created a cluster that counts on the peer.
 type joiner struct {
-	*peer
-	plan      func() membership.Plan // gossip's
+	self      *identity
+	log       *slog.Logger
+	onFatal   func(error)
+	dir       *datadir.Dir
+	address   string
+	nonVoter  bool
+	plan      func() membership.Plan
+	announce  func()
 	call      func(ctx context.Context, to registry.NodeID, req, resp proto.Message) error
 	bootstrap func(raft.Configuration) error
 
-	waiting atomic.Pointer[string] // what this peer waits for, nil at first
+	waiting atomic.Pointer[string]
 	logged  logring.Repeats
 
-	mu       sync.Mutex
-	identity datadir.Identity // what is on disk
-	founding bool             // others are asked to agree to this peer, or the cluster is being stored
-	asked    int              // how often this peer agreed
+	mu         sync.Mutex
+	stored     datadir.Identity // The identity as it is on disk.
+	founding   bool             // This peer is collecting agreements or storing the new cluster.
+	agreements int              // Counts the agreements given, to detect a renewed one.
 }
 
-// join tries until the peer has a cluster id on disk, or ctx ends.
-func (j *joiner) join(ctx context.Context) {
-	for j.ClusterID() == "" {
-		waiting := ""
+// run retries until this peer has a cluster ID on disk, or ctx is done.
+func (j *joiner) run(ctx context.Context) {
+	for j.self.ClusterID() == "" {
 		if err := j.tryJoin(ctx); err != nil {
-			waiting = strings.ReplaceAll(err.Error(), "\n", "; ")
+			waiting := strings.ReplaceAll(err.Error(), "\n", "; ")
 			if !j.logged.Seen(waiting) {
 				j.log.Info("waiting to join or create a cluster", "state", waiting)
 			}
-		}
-		j.waiting.Store(&waiting)
-		if j.leader.sleep(ctx, joinEvery); ctx.Err() != nil {
-			return
+			j.waiting.Store(&waiting)
+			if sleep(ctx, joinInterval); ctx.Err() != nil {
+				return
+			}
 		}
 	}
-	j.gossip.Announce()
+	j.waiting.Store(nil)
+	j.announce()
 }
 
-// tryJoin makes one attempt. It returns nil if that brought a cluster, or what this peer
-// waits for.
+// waitingFor says why the last attempt to join has failed. It returns "" once this peer has joined.
+func (j *joiner) waitingFor() string {
+	if reason := j.waiting.Load(); reason != nil {
+		return *reason
+	}
+	return ""
+}
+
+// tryJoin makes one attempt to join or create a cluster. The error says what this peer is waiting
+// for.
 func (j *joiner) tryJoin(ctx context.Context) error {
 	plan := j.plan()
 	if len(plan.Join) > 0 {
-		return j.joinOne(ctx, plan.Join)
+		return j.joinAny(ctx, plan.Join)
 	}
 	var founder registry.NodeID
 	if len(plan.Create) > 0 {
@@ -88,21 +100,22 @@ func (j *joiner) tryJoin(ctx context.Context) error {
 	switch founder {
 	case "":
 		return plan.Waiting
-	case j.id:
+	case j.self.id:
 		return j.found(ctx, plan.Create)
 	}
-	return fmt.Errorf("%s is creating the cluster of %s. If it takes long, see the log there", founder.Name(), membership.Names(plan.Create))
+	return fmt.Errorf("%s is creating the cluster of %s. If it takes long, see the log there",
+		founder.Name(), membership.Names(plan.Create))
 }
 
-// joinOne asks the members of a cluster in turn. Having seen it, this peer creates none,
-// whatever it sees later.
-func (j *joiner) joinOne(ctx context.Context, members []membership.Member) error {
+// joinAny sends a join request to each member in turn. It first records that a cluster exists, so
+// that this peer never creates another one.
+func (j *joiner) joinAny(ctx context.Context, members []membership.Member) error {
 	if err := j.agreeTo(members[0].ID); err != nil && !errors.Is(err, errAgreed) {
 		return err
 	}
 	var followers, refusals []error
 	for _, m := range members {
-		switch err := j.ask(ctx, m.ID); {
+		switch err := j.requestJoin(ctx, m.ID); {
 		case err == nil:
 			return nil
 		case errors.Is(err, errFollows):
@@ -112,7 +125,7 @@ func (j *joiner) joinOne(ctx context.Context, members []membership.Member) error
 		}
 	}
 	if len(refusals) == 0 {
-		refusals = followers // else the leader has said more
+		refusals = followers // The leader's reason is the more useful one, if there is any.
 	}
 	return errors.Join(refusals...)
 }
@@ -122,56 +135,57 @@ var (
 	errAgreed  = errors.New("it waits")
 )
 
-// agreeTo makes a peer the only one whose cluster this one waits for. errAgreed: it
-// waits for another.
+// agreeTo durably commits this peer to a founder. It returns errAgreed if the peer is committed to a
+// different one.
 func (j *joiner) agreeTo(founder registry.NodeID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	identity := j.identity
+	next := j.stored
 	switch {
-	case identity.ClusterID != "":
+	case next.ClusterID != "":
 		return errors.New("it belongs to a cluster already")
 	case j.founding:
 		return errors.New("it is creating a cluster itself")
-	case identity.Agreed != "" && identity.Agreed != founder:
-		return fmt.Errorf("%w for %s to create the cluster", errAgreed, identity.Agreed.Name())
+	case next.Agreed != "" && next.Agreed != founder:
+		return fmt.Errorf("%w for %s to create the cluster", errAgreed, next.Agreed.Name())
 	}
-	j.asked++
-	identity.Agreed = founder
-	return j.save(identity)
+	j.agreements++
+	next.Agreed = founder
+	return j.saveLocked(next)
 }
 
-// release makes this peer free for another founder, unless the one that it agreed to may
-// still count on it.
-func (j *joiner) release(ctx context.Context, next registry.NodeID) error {
+// release withdraws an agreement with a founder other than planned, if that founder confirms that it
+// neither has nor is creating a cluster.
+func (j *joiner) release(ctx context.Context, planned registry.NodeID) error {
 	j.mu.Lock()
-	founder, asked := j.identity.Agreed, j.asked
+	founder, agreements := j.stored.Agreed, j.agreements
 	j.mu.Unlock()
-	if founder == "" || founder == next {
+	if founder == "" || founder == planned {
 		return nil
 	}
-	answer, err := j.callAgree(ctx, founder, &peerpb.AgreeRequest{})
+	resp, err := j.callAgree(ctx, founder, &peerpb.AgreeRequest{})
 	if err != nil {
 		return fmt.Errorf("this peer agreed that %s creates the cluster, but %s does not answer. Start it. "+
-			"If its data are lost, start this peer with an empty -data-path: %w", founder.Name(), founder.Name(), err)
+			"If its data are lost, start this peer with an empty -data-path: %w",
+			founder.Name(), founder.Name(), err)
 	}
-	if answer.HasState {
+	if resp.HasState {
 		return fmt.Errorf("%s is creating a cluster with this peer", founder.Name())
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if asked != j.asked { // the founder has asked again since it gave this answer
+	if agreements != j.agreements { // The founder has renewed its request since it sent this response.
 		return fmt.Errorf("%s is about to create a cluster", founder.Name())
 	}
-	identity := j.identity
-	identity.Agreed = ""
-	return j.save(identity)
+	next := j.stored
+	next.Agreed = ""
+	return j.saveLocked(next)
 }
 
 // found creates a cluster if all of the founders agree.
 func (j *joiner) found(ctx context.Context, founders []registry.NodeID) error {
 	j.mu.Lock()
-	j.founding = j.identity.Agreed == ""
+	j.founding = j.stored.Agreed == ""
 	founding := j.founding
 	j.mu.Unlock()
 	if !founding {
@@ -180,9 +194,10 @@ func (j *joiner) found(ctx context.Context, founders []registry.NodeID) error {
 	err := j.agreeAndCreate(ctx, founders)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err != nil && j.identity.ClusterID == "" {
-		// The cluster may be on disk all the same. Until it surely is not, others must wait.
-		if saveErr := j.save(j.identity); saveErr != nil {
+	if err != nil && j.stored.ClusterID == "" {
+		// A failed write may still have reached the disk. Keep the agreements until it is
+		// overwritten.
+		if saveErr := j.saveLocked(j.stored); saveErr != nil {
 			return errors.Join(err, saveErr)
 		}
 	}
@@ -196,9 +211,9 @@ func (j *joiner) agreeAndCreate(ctx context.Context, founders []registry.NodeID)
 		req.Members = append(req.Members, string(founder))
 	}
 	for _, id := range founders[1:] {
-		answer, err := j.callAgree(ctx, id, req)
-		if err == nil && !answer.Agreed {
-			err = errors.New(cmp.Or(answer.Reason, "it runs another version: install the same one on all peers"))
+		resp, err := j.callAgree(ctx, id, req)
+		if err == nil && !resp.Agreed {
+			err = errors.New(cmp.Or(resp.Reason, "it runs another version: install the same one on all peers"))
 		}
 		if err != nil {
 			return fmt.Errorf("waiting for %s: %w", id.Name(), err)
@@ -210,42 +225,41 @@ func (j *joiner) agreeAndCreate(ctx context.Context, founders []registry.NodeID)
 	return j.create(founders)
 }
 
-func (j *joiner) callAgree(ctx context.Context, id registry.NodeID, req *peerpb.AgreeRequest) (*peerpb.AgreeResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (j *joiner) callAgree(
+	ctx context.Context, id registry.NodeID, req *peerpb.AgreeRequest,
+) (*peerpb.AgreeResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	answer := &peerpb.AgreeResponse{}
-	err := j.call(ctx, id, req, answer)
+	resp := &peerpb.AgreeResponse{}
+	err := j.call(ctx, id, req, resp)
 	switch {
 	case err != nil:
-	case answer.NodeId != string(id):
-		err = fmt.Errorf("another peer, %s, answers at its address", answer.NodeId)
-	case answer.Code != peerpb.Code_CODE_OK:
-		err = fmt.Errorf("%v", answer.Code)
+	case resp.NodeId != string(id):
+		err = fmt.Errorf("another peer, %s, answers at its address", resp.NodeId)
+	case resp.Code != peerpb.Code_CODE_OK:
+		err = fmt.Errorf("%v", resp.Code)
 	}
-	return answer, err
+	return resp, err
 }
 
-// answerAgree answers a peer that wants to create a cluster with this one, or whether this one
-// does.
-func (j *joiner) answerAgree(req *peerpb.AgreeRequest) *peerpb.AgreeResponse {
-	answer := &peerpb.AgreeResponse{Code: peerpb.Code_CODE_OK, NodeId: string(j.id)}
-	if !j.isOpen() {
-		answer.Code = peerpb.Code_CODE_NOT_READY
-		return answer
-	}
+// handleAgree handles a founder's request for an agreement. A request without members only asks
+// whether this peer has or is creating a cluster.
+func (j *joiner) handleAgree(req *peerpb.AgreeRequest) *peerpb.AgreeResponse {
+	resp := &peerpb.AgreeResponse{Code: peerpb.Code_CODE_OK, NodeId: string(j.self.id)}
 	if len(req.Members) > 0 {
 		err := j.mayAgree(req.Members)
-		if answer.Agreed = err == nil; err != nil {
-			answer.Reason = err.Error()
+		if resp.Agreed = err == nil; err != nil {
+			resp.Reason = err.Error()
 		}
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	answer.HasState = j.identity.ClusterID != "" || j.founding
-	return answer
+	resp.HasState = j.stored.ClusterID != "" || j.founding
+	return resp
 }
 
-// mayAgree agrees to the first of the members if this peer sees the same.
+// mayAgree agrees to the founder, which is the first member, if gossip shows this peer the same
+// members.
 func (j *joiner) mayAgree(members []string) error {
 	plan := j.plan()
 	switch {
@@ -259,17 +273,16 @@ func (j *joiner) mayAgree(members []string) error {
 	return j.agreeTo(plan.Create[0])
 }
 
-// create draws the cluster id and makes the first configuration. Identity and
-// founders are stored first, in one write, so that a crash in between is
-// repaired at the next start. The other founders learn the cluster id when they
-// ask to join; until then they take no raft byte.
+// create generates the cluster ID and bootstraps Raft. It stores the ID and the founders first, so
+// that the next start can finish after a crash. The other founders learn the ID through a join
+// request.
 func (j *joiner) create(founders []registry.NodeID) error {
 	var id [16]byte
-	rand.Read(id[:]) // never fails
+	_, _ = rand.Read(id[:]) // Read never returns an error.
 	if err := j.setCluster(hex.EncodeToString(id[:]), founders); err != nil {
 		return err
 	}
-	j.log.Info("creating a new cluster", "cluster", j.ClusterID(), "peers", membership.Names(founders))
+	j.log.Info("creating a new cluster", "cluster", j.self.ClusterID(), "peers", membership.Names(founders))
 	if err := j.bootstrap(firstConfiguration(founders)); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return fmt.Errorf("cannot create the cluster: %w", err)
 	}
@@ -283,69 +296,51 @@ func firstConfiguration(founders []registry.NodeID) (c raft.Configuration) {
 	return c
 }
 
-// finishBootstrap does, before raft starts, what the process may have ended in
-// the middle of: raft's own bootstrap stores the term and then the first entry,
-// and refuses to begin again once the term is there. Nobody else can hold an
-// entry of this cluster before its founder does.
-func (j *joiner) finishBootstrap() error {
-	_, index, err := j.raftLog.LastTermIndex()
-	if err != nil || index > 0 || len(j.identity.Founders) == 0 {
-		return err
-	}
-	if err := j.raftLog.SetUint64([]byte("CurrentTerm"), 1); err != nil {
-		return err
-	}
-	j.log.Info("finishing the creation of the cluster after a restart", "cluster", j.ClusterID(), "peers", membership.Names(j.identity.Founders))
-	return j.raftLog.StoreLog(&raft.Log{
-		Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(firstConfiguration(j.identity.Founders)),
-	})
-}
-
-// ask asks a member of a cluster to let this peer join. Only the leader does.
-func (j *joiner) ask(ctx context.Context, member registry.NodeID) error {
-	ctx, cancel := context.WithTimeout(ctx, joinWithin)
+// requestJoin asks one member to add this peer, and stores the cluster ID on success.
+func (j *joiner) requestJoin(ctx context.Context, member registry.NodeID) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	req := &peerpb.JoinRequest{
-		NodeId: string(j.id), PeerAddress: j.net.AdvertiseAddr(), NonVoter: j.cfg.NonVoter, Format: fsm.NewestFormat,
+		NodeId: string(j.self.id), PeerAddress: j.address, NonVoter: j.nonVoter, Format: fsm.NewestFormat,
 	}
-	answer := &peerpb.JoinResponse{}
-	err := j.call(ctx, member, req, answer)
+	resp := &peerpb.JoinResponse{}
+	err := j.call(ctx, member, req, resp)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot join the cluster: %w", err)
-	case answer.Format > fsm.NewestFormat:
-		err = fsm.TooOldError{Format: int(answer.Format), Release: answer.Release}
-		j.cfg.OnFatal(err)
+	case resp.Format > fsm.NewestFormat:
+		err = fsm.TooOldError{Format: int(resp.Format), Release: resp.Release}
+		j.onFatal(err)
 		return err
-	case answer.Code == peerpb.Code_CODE_NOT_LEADER:
-		return fmt.Errorf("%s %w (leader: %q)", member.Name(), errFollows, registry.NodeID(answer.LeaderId).Name())
-	case answer.Code != peerpb.Code_CODE_OK || answer.ClusterId == "":
-		return fmt.Errorf("%s: %s", member.Name(), cmp.Or(answer.Reason, answer.Code.String()))
+	case resp.Code == peerpb.Code_CODE_NOT_LEADER:
+		return fmt.Errorf("%s %w (leader: %q)", member.Name(), errFollows, registry.NodeID(resp.LeaderId).Name())
+	case resp.Code != peerpb.Code_CODE_OK || resp.ClusterId == "":
+		return fmt.Errorf("%s: %s", member.Name(), cmp.Or(resp.Reason, resp.Code.String()))
 	}
-	j.log.Info("joined the cluster", "cluster", answer.ClusterId, "through", member.Name())
-	return j.setCluster(answer.ClusterId, nil)
+	j.log.Info("joined the cluster", "cluster", resp.ClusterId, "through", member.Name())
+	return j.setCluster(resp.ClusterId, nil)
 }
 
-// setCluster stores the cluster id, and who created the cluster if this peer did,
-// before anybody can see it.
+// setCluster stores the cluster ID before it publishes it. founders is nil unless this peer is
+// creating the cluster.
 func (j *joiner) setCluster(id string, founders []registry.NodeID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	identity := j.identity
-	identity.ClusterID, identity.Founders, identity.Agreed = id, founders, ""
-	if err := j.save(identity); err != nil {
+	next := j.stored
+	next.ClusterID, next.Founders, next.Agreed = id, founders, ""
+	if err := j.saveLocked(next); err != nil {
 		return err
 	}
-	j.clusterID.Store(&id)
+	j.self.clusterID.Store(&id)
 	return nil
 }
 
-// save replaces the identity; the caller holds mu. After an error either may be on disk,
-// until the next save.
-func (j *joiner) save(identity datadir.Identity) error {
-	err := j.cfg.Dir.SaveIdentity(identity)
+// saveLocked replaces the identity on disk. After an error, the disk may hold the old or the new
+// one.
+func (j *joiner) saveLocked(next datadir.Identity) error {
+	err := j.dir.SaveIdentity(next)
 	if err == nil {
-		j.identity = identity
+		j.stored = next
 	}
 	return err
 }

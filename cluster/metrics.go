@@ -48,7 +48,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		commands:       prometheus.NewCounterVec(prometheus.CounterOpts{Name: "lookupd_commands_total", Help: "Changes submitted by this peer, by kind and result."}, []string{"kind", "result"}),
 		hashChecks:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: "lookupd_state_hash_checks_total", Help: "Comparisons of this peer's data with the other peers."}, []string{"result"}),
 	}
-	// Prometheus sees the first of these only if they were 0 before.
+	// Initialize the series, or Prometheus would miss their first increase.
 	for _, result := range []string{"equal", "different"} {
 		m.hashChecks.WithLabelValues(result)
 	}
@@ -79,7 +79,7 @@ func (m *Metrics) batchDone(commands []registry.Command, results []registry.Resu
 	}
 }
 
-// kindOf is a command's type as a label: open_session of registry.OpenSession.
+// kindOf returns the label for a command, such as "open_session" for registry.OpenSession.
 func kindOf(c registry.Command) string {
 	if asked, is := c.(registry.Asked); is {
 		c = asked.Command
@@ -89,7 +89,7 @@ func kindOf(c registry.Command) string {
 
 var nextWord = regexp.MustCompile(`([a-z])([A-Z])`)
 
-// batchStopped: this peer stops, and does not know whether the batch is committed.
+// batchStopped counts a batch whose outcome is unknown because this peer is shutting down.
 func (m *Metrics) batchStopped(commands []registry.Command) {
 	m.batches.WithLabelValues("stopped").Inc()
 	m.count(commands, "unavailable")

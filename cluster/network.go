@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
@@ -14,43 +15,71 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-// handler answers the calls of other peers. Each part of a Node answers its own.
-type handler struct{ *Node }
+// handler dispatches the requests of other peers to the parts of a Node.
+type handler struct{ node *Node }
 
+// Answer implements transport.Handler.
 func (h handler) Answer(ctx context.Context, request proto.Message) proto.Message {
-	switch r := request.(type) {
+	n := h.node
+	if !n.opened.Load() {
+		return startingResponse(n.identity, request)
+	}
+	switch req := request.(type) {
 	case *peerpb.ForwardRequest:
-		return h.appendBatch(ctx, r)
+		return n.appendBatch(ctx, req)
 	case *peerpb.ReadIndexRequest:
-		return h.readIndex(ctx)
+		return n.reader.index.handleReadIndex(ctx)
 	case *peerpb.ConfirmRequest:
-		return h.answerConfirm(r)
+		return n.reader.index.handleConfirm(req)
 	case *peerpb.StatusRequest:
-		if r.PollTerm > 0 && h.isOpen() {
-			return h.failover.handlePoll(ctx, r.PollTerm)
+		if req.PollTerm > 0 {
+			return n.failover.handlePoll(ctx, req.PollTerm)
 		}
-		return h.answerStatus(ctx)
+		return n.handleStatus(ctx)
 	case *peerpb.AgreeRequest:
-		return h.joiner.answerAgree(r)
+		return n.joiner.handleAgree(req)
 	case *peerpb.JoinRequest:
-		return h.configurer.join(ctx, r)
+		return n.configurer.handleJoin(ctx, req)
 	case *peerpb.RemoveRequest:
-		return h.configurer.remove(ctx, r)
+		return n.configurer.handleRemove(ctx, req)
 	case *peerpb.TransferRequest:
-		return h.configurer.transfer(ctx, r)
+		return n.configurer.handleTransfer(ctx, req)
 	case *peerpb.AutopilotRequest:
-		return h.duties.autopilot(ctx, r)
+		return n.promoter.handleState(ctx, req)
 	}
 	return nil
 }
 
-// openNetwork opens the peer port and gossip. Package transport asks about raft before
-// it lets a request through; calls come in before raft is there.
+// startingResponse declines a request that arrives before Raft has started.
+func startingResponse(self *identity, request proto.Message) proto.Message {
+	switch request.(type) {
+	case *peerpb.ForwardRequest:
+		return &peerpb.ForwardResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	case *peerpb.ReadIndexRequest:
+		return &peerpb.ReadIndexResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	case *peerpb.ConfirmRequest:
+		return &peerpb.ConfirmResponse{NotLeader: true}
+	case *peerpb.StatusRequest:
+		return &peerpb.StatusResponse{NodeId: string(self.id), Epoch: self.epoch, LastContactMs: -1, Unavailable: true}
+	case *peerpb.AgreeRequest:
+		return &peerpb.AgreeResponse{Code: peerpb.Code_CODE_NOT_READY, NodeId: string(self.id)}
+	case *peerpb.JoinRequest:
+		return &peerpb.JoinResponse{Code: peerpb.Code_CODE_NOT_READY, Reason: "it is starting"}
+	case *peerpb.RemoveRequest:
+		return &peerpb.RemoveResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	case *peerpb.TransferRequest:
+		return &peerpb.TransferResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	case *peerpb.AutopilotRequest:
+		return &peerpb.AutopilotResponse{Code: peerpb.Code_CODE_NOT_LEADER}
+	}
+	return nil
+}
+
+// openNetwork opens the peer port and starts gossip.
 func (n *Node) openNetwork() error {
 	book := membership.OpenAddressBook(n.cfg.Dir, n.log)
 	term, index, err := n.raftLog.Reached()
@@ -58,16 +87,20 @@ func (n *Node) openNetwork() error {
 		return err
 	}
 	n.net = transport.New(transport.Config{
-		Node: n.id, Epoch: n.epoch, Began: transport.Progress{Term: term, Index: index}, ClusterID: n.ClusterID,
-		Address: n.cfg.PeerAddress, Advertise: n.cfg.PeerAdvertise,
+		Node: n.ID(), Epoch: n.Epoch(), Began: transport.Progress{Term: term, Index: index}, ClusterID: n.ClusterID,
+		Address: n.cfg.PeerAddress, Advertise: n.cfg.PeerAdvertise, Certificates: n.cfg.Certificates,
+		Logger: n.log.With("component", "peer"), RaftLogger: raftLogger(n.log.With("component", "raft")),
+		Handler: handler{n}, Admit: n.admit, Applied: n.settledIndex, CheckEntry: raftlog.VerifyChecksum,
+		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, ResolveIP: book.ResolveIP, SentAgain: n.snapshots.request,
+
 		Resolve:   func(id registry.NodeID) (string, bool) { return n.gossip.Resolve(id) },
-		ResolveIP: book.ResolveIP,
-		Admit:     n.admit,
-		SentAgain: func() { n.saveWanted.Store(true) },
-		Handler:   handler{n}, Logger: n.log.With("component", "peer"), RaftLogger: raftLogger(n.log.With("component", "raft")),
-		Term: n.term, Refuse: n.isRemoved, Committed: n.configurationIsCommitted, Leader: n.raftLeader, Member: n.isMember, Applied: n.appliedIndex, Room: n.checkSpace,
-		CheckEntry: raftlog.VerifyChecksum, Epochs: book.Epochs(), SawEpoch: book.SawEpoch,
-		Certificates: n.cfg.Certificates,
+		Term:      queryRaft(n, (*replica).CurrentTerm),
+		Leader:    queryRaft(n, (*replica).leaderID),
+		Committed: queryRaft(n, (*replica).configurationIsCommitted),
+		Member:    func(id registry.NodeID) bool { return n.opened.Load() && n.raft.isMember(id) },
+		Refuse:    func(id registry.NodeID) bool { return n.opened.Load() && n.raft.isRemoved(id) },
+		// The state that is restored from a snapshot takes up to twice the snapshot's size.
+		Room: func(snapshot int64) error { return datadir.Room(n.cfg.Dir.Path(), 3*min(snapshot, math.MaxInt64/4)) },
 	})
 	if err := n.net.Open(); err != nil {
 		return fmt.Errorf("peer address %s: %w", n.cfg.PeerAddress, err)
@@ -77,7 +110,7 @@ func (n *Node) openNetwork() error {
 		Join: n.cfg.Join, Book: book,
 		Self: func() membership.Member {
 			return membership.Member{
-				ClusterID: n.ClusterID(), ID: n.id, Epoch: n.epoch,
+				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),
 				Address: n.net.AdvertiseAddr(), Expect: n.cfg.BootstrapExpect, NonVoter: n.cfg.NonVoter,
 			}
 		},
@@ -86,102 +119,56 @@ func (n *Node) openNetwork() error {
 	if err != nil {
 		return err
 	}
-	// Before raft can vote.
-	known := slices.Collect(maps.Keys(book.Epochs()))
-	_, refusals := n.ask(n.ctx, slices.DeleteFunc(known, func(id registry.NodeID) bool { return id == n.id }))
-	return n.oldCopy(refusals)
+	n.peers = &peerClient{id: n.ID(), net: n.net, local: func() *peerpb.StatusResponse { return n.report() }}
+	// An outdated copy of the data directory must be detected before Raft can vote with it.
+	_, errs := n.peers.query(n.ctx, without(slices.Collect(maps.Keys(book.Epochs())), n.ID()))
+	return checkOldCopy(n.cfg.Dir, errs)
 }
 
-// oldCopy returns ErrOldCopy if a peer refused this one because it knows more of this one's past.
-func (n *Node) oldCopy(refusals map[registry.NodeID]error) error {
-	for _, err := range refusals {
-		if transport.RefusedFor(err, transport.ErrOldCopy) {
-			return fmt.Errorf("%s: %w: %w", n.cfg.Dir.Path("raft", "raft.db"), ErrOldCopy, err)
+// queryRaft returns a function that runs query, or returns the zero value until Raft has started.
+func queryRaft[T any](n *Node, query func(*replica) T) func() T {
+	return func() (result T) {
+		if n.opened.Load() {
+			result = query(n.raft)
 		}
+		return result
 	}
-	return nil
 }
 
 // admit delays or rejects a request before Raft sees it.
 func (n *Node) admit(ctx context.Context, request any) error {
-	if entries, ok := request.(*raft.AppendEntriesRequest); ok && n.isOpen() {
+	if entries, ok := request.(*raft.AppendEntriesRequest); ok && n.opened.Load() {
 		n.failover.delayEntries(ctx, entries)
 	}
 	return n.diskFull.err()
 }
 
-func (p *peer) term() uint64 {
-	if !p.isOpen() {
-		return 0
-	}
-	return p.raft.CurrentTerm()
-}
-
-// raftLeader asks raft itself: peer.leader follows it.
-func (p *peer) raftLeader() registry.NodeID {
-	if !p.isOpen() {
-		return ""
-	}
-	_, id := p.raft.LeaderWithID()
-	return registry.NodeID(id)
-}
-
-// appliedIndex tells which snapshots come late. It counts what raft knows to be committed as
-// applied: it may be queued for the state machine, and a snapshot that arrives now comes
-// after it. A log that begins right behind a snapshot has entries that this peer confirmed:
-// if the snapshot came again, raft would remove them.
-func (p *peer) appliedIndex() uint64 {
-	index, _ := p.fsm.Applied()
-	if first, err := p.raftLog.FirstIndex(); err == nil {
+// settledIndex returns the index below which an incoming snapshot is outdated and must be ignored.
+// Besides the applied index, it considers committed entries, which may be queued for the state
+// machine, and the start of the log: installing the same snapshot twice would discard the entries
+// that this peer has acknowledged in between.
+func (n *Node) settledIndex() uint64 {
+	index, _ := n.fsm.Applied()
+	if first, err := n.raftLog.FirstIndex(); err == nil {
 		index = max(index, first)
 	}
-	if p.isOpen() {
-		index = max(index, p.raft.CommitIndex())
+	if n.opened.Load() {
+		index = max(index, n.raft.CommitIndex())
 	}
 	return index
 }
 
-// checkSpace returns an error unless a snapshot of another peer fits on the disk, with the
-// state that is made of it: the pages of that take up to twice as much.
-func (p *peer) checkSpace(snapshot int64) error {
-	return datadir.Room(p.cfg.Dir.Path(), 3*min(snapshot, math.MaxInt64/4))
-}
+// PeerAddr returns the advertised address of the peer port.
+func (n *Node) PeerAddr() string { return n.net.AdvertiseAddr() }
 
-// isMember reports whether a peer is in the latest configuration. One that never
-// proposed anything is not known as removed when it is not.
-func (p *peer) isMember(id registry.NodeID) bool { return p.isOpen() && p.servers()[id] }
+// GossipAddr returns the advertised address of the gossip port.
+func (n *Node) GossipAddr() string { return n.gossip.Addr() }
 
-// isRemoved reports whether a peer was in the configuration once and is not any
-// more. Ids never come back.
-func (p *peer) isRemoved(id registry.NodeID) bool {
-	if !p.isOpen() {
-		return false
-	}
-	servers := p.servers()
-	if len(servers) == 0 || servers[id] {
-		return false
-	}
-	proposed := false
-	err := p.View(func(v *store.View) error {
-		_, _, _, _, proposed = v.Origin(id)
-		return nil
-	})
-	return err == nil && proposed
-}
+// PeerConnections returns the number of open inbound connections on the peer port.
+func (n *Node) PeerConnections() int { return n.net.Inbound() }
 
-// configurationIsCommitted reports whether raft's latest configuration is committed: none is
-// in the log behind what this peer has applied. The founders' own, the first entry, is the same at all.
-func (p *peer) configurationIsCommitted() bool {
-	if !p.isOpen() {
-		return false
-	}
-	last, err := p.raftLog.LastIndex()
-	applied, _ := p.fsm.Applied()
-	for index := max(applied+1, 2); err == nil && index <= last; index++ {
-		var entry raft.Log
-		if err = p.raftLog.GetLog(index, &entry); err == nil && entry.Type == raft.LogConfiguration {
-			return false
-		}
-	}
-	return err == nil
-}
+// Refused returns how many connections to the peer port have been refused.
+func (n *Node) Refused() uint64 { return n.net.Refused() }
+
+// CertificateEnds returns when the peer certificate expires. ok is false without peer TLS.
+func (n *Node) CertificateEnds() (ends time.Time, ok bool) { return n.net.CertificateEnds() }

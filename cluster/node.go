@@ -1,207 +1,213 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-// Config says what a Node is. Dir, Version, Logger and OnFatal must be set.
-type Config struct {
-	Dir  *datadir.Dir // locked; the Node does not close it
-	Name string       // used when the node id is made
-	// ClusterName is what people call the cluster; it is shown only.
-	ClusterName string
-
-	PeerAddress, PeerAdvertise     string // advertise "" = the listener's
-	GossipAddress, GossipAdvertise string
-	// Certificates, if given, are for the peer port; GossipKeyFile, if not "",
-	// holds the keys for gossip. Both are read again when they change.
-	Certificates    secrets.Files
-	GossipKeyFile   string
-	Join            []string // gossip addresses or DNS names
-	BootstrapExpect int
-	NonVoter        bool
-	// CleanupDeadPeers makes this peer, while it leads, remove peers that are
-	// dead for longer than InactiveTimeout, as long as BootstrapExpect voters stay.
-	CleanupDeadPeers bool
-
-	TombstoneLifetime time.Duration
-	// InactiveTimeout is how long the sessions of a lost peer stay.
-	InactiveTimeout time.Duration
-	// ReturnGrace is how long sessions of a peer's earlier starts stay after its
-	// return; 0 means 45 s, since a quiet nsqd needs up to 30 s to reconnect.
-	ReturnGrace time.Duration
-	Version     string
-	Logger      *slog.Logger
-	// Describe, if set, adds to each status of this peer what a Node does not know:
-	// sessions, HTTP address, free disk and how the ports are protected.
-	Describe func(*PeerStatus)
-	// OnFatal ends the process. It gets the reason why this peer must not go on.
-	OnFatal func(error)
-	// Metrics are where this Node counts; nil means nowhere.
-	Metrics *Metrics
-	// DiskLow, if set, reports whether new names must be refused.
-	DiskLow func() bool
-	// WaitForDiskSpace makes a peer whose disk is full leave Raft until there is space again,
-	// instead of calling OnFatal. Its state remains readable in the meantime.
-	WaitForDiskSpace bool
-	// RaftTiming multiplies raft's time-outs, for slow disks and distant peers; 0 means 1.
-	RaftTiming float64
-	// Snapshots, if set, changes how often the state is saved and how much of
-	// the log stays; tests use it to see snapshots within seconds.
-	Snapshots SnapshotConfig
-}
-
-// SnapshotConfig are raft's settings of these names; those that are 0 keep
-// their default.
-type SnapshotConfig struct {
-	Threshold, TrailingLogs uint64
-	Interval                time.Duration
-	Commands                int // not raft's: see saveLargeLogs
-}
-
-// Node is one peer of the cluster. Its methods may be called from any
-// goroutine between Open and Close. Each part of it knows the parts below it.
+// Node is one peer of the cluster. Its methods are safe for concurrent use between Open and Close.
 type Node struct {
-	*peer     // what all parts share
-	*proposer // writes
-	*reader   // reads
+	// These parts provide the exported methods.
+	*identity
+	*availability
+	*leaderWatch
+	*proposer
+	*reader
+	*watchdog
+	*admin
+	*reporter
 
-	joiner     *joiner
-	configurer *configurer
-	duties     *duties
-	disk       *diskWaiter
-	failover   *failover
-	*watchdog  // whether this peer works
+	joiner      *joiner
+	configurer  *configurer
+	failover    *failover
+	disk        *diskWaiter
+	snapshots   *snapshotter
+	withdrawals *withdrawals
+	slowWrites  *slowWrites
 
-	started      time.Time
-	saveWanted   atomic.Bool // a peer needs a newer snapshot
-	savedFormat  int         // cluster format of the newest snapshot; saveLargeLogs' after the start
-	slowWrites   slowWrites
-	lost         lostTopics
-	stateLog     stateLog      // logState's
-	statesDiffer atomic.Uint64 // index at which the last comparison of hashes found it, 0 if equal
-	notify       chan bool     // raft.Config.NotifyCh
+	cfg     Config
+	log     *slog.Logger
+	raftLog *raftlog.Log
+	fsm     *fsm.FSM
+	net     *transport.Network
+	gossip  *membership.Gossip
+	peers   *peerClient
+	raft    *replica
 
-	cancel context.CancelFunc
-	loops  sync.WaitGroup
-	close  sync.Once
+	// opened is set once all fields are. The peer port accepts requests before that, because gossip
+	// needs its address and restoring a snapshot can take long.
+	opened    atomic.Bool
+	ctx       context.Context // Canceled when Close begins.
+	cancel    context.CancelFunc
+	loops     sync.WaitGroup
+	closeOnce sync.Once
 }
 
-// New returns a Node that has not touched anything yet.
+// New returns a Node. Call Open to start it.
 func New(cfg Config) *Node {
-	cfg.RaftTiming = cmp.Or(cfg.RaftTiming, 1)
-	cfg.ReturnGrace = cmp.Or(cfg.ReturnGrace, 45*time.Second)
-	if cfg.Metrics == nil {
-		cfg.Metrics = NewMetrics(prometheus.NewRegistry())
+	n := &Node{
+		identity: &identity{}, availability: newAvailability(), leaderWatch: newLeaderWatch(),
+		snapshots:   &snapshotter{cfg: cfg.Snapshots, log: cfg.Logger},
+		withdrawals: &withdrawals{}, slowWrites: &slowWrites{}, cfg: cfg.withDefaults(), log: cfg.Logger,
 	}
-	p := &peer{cfg: cfg, log: cfg.Logger, leader: newLeaderWatch(), opened: make(chan struct{})}
-	p.availability, p.timing = newAvailability(), timing(cfg.RaftTiming)
-	n := &Node{peer: p, notify: make(chan bool, 16)}
-	p.ctx, n.cancel = context.WithCancel(context.Background())
-	n.disk = &diskWaiter{log: cfg.Logger, full: &p.diskFull}
-	p.ownStatus = n.report
-	n.joiner = &joiner{
-		peer: p,
-		plan: func() membership.Plan { return p.gossip.Plan() },
-		call: func(ctx context.Context, to registry.NodeID, req, resp proto.Message) error {
-			return p.net.Call(ctx, to, req, resp)
-		},
-		bootstrap: func(first raft.Configuration) error { return p.raft.BootstrapCluster(first).Error() },
-	}
-	n.proposer = &proposer{peer: p, queue: make(chan *proposal)}
-	n.reader = &reader{peer: p, wake: make(chan struct{}, 1), next: newRound()}
-	n.configurer = &configurer{peer: p, reader: n.reader, busy: make(chan struct{}, 1)}
-	n.watchdog = newWatchdog(n.proposer)
-	n.duties = &duties{peer: p, proposer: n.proposer, configurer: n.configurer}
+	n.disk = &diskWaiter{log: cfg.Logger, full: &n.availability.diskFull}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
 
-// Open loads the peer's state, listens and starts to take part. It does not
-// wait for a leader. After an error the Node is closed.
-func (n *Node) Open() error {
-	n.started = time.Now()
-	for _, step := range []func() error{n.openIdentity, n.openState, n.openNetwork, n.openRaft} {
-		if err := step(); err != nil {
-			return errors.Join(err, n.Close())
+// Open loads the peer's state, starts listening and joins the cluster in the background. It does
+// not wait for a leader. If it fails, the Node is closed.
+func (n *Node) Open() (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, n.Close())
 		}
+	}()
+	stored, err := n.openLog()
+	if err != nil {
+		return err
 	}
-	n.failover = &failover{
-		id: n.id, log: n.log, timing: n.timing, raft: n.raft, net: n.net, leader: n.leader, availability: n.availability,
+	if err := n.openState(); err != nil {
+		return err
 	}
-	close(n.opened)
-	for _, loop := range []func(context.Context){
-		n.followLeader,
-		n.failover.run,
-		n.watchdog.run,
-		n.joiner.join,
-		n.commitBatches,
-		n.keepFresh,
-		n.runRounds,
-		func(ctx context.Context) { n.duties.run(ctx, n.notify) },
-		func(ctx context.Context) { n.gossip.Run(ctx, n.servers, n.net.CloseConnections) },
-		func(ctx context.Context) { every(ctx, compareEvery, n.compareHashes) },
-		func(ctx context.Context) { every(ctx, askWhetherRemovedEvery, n.watchRemoval) },
-		func(ctx context.Context) { every(ctx, statusPollInterval, n.logState) },
-		n.saveLargeLogs,
-	} {
+	if err := n.openNetwork(); err != nil {
+		return err
+	}
+	if err := n.openRaft(stored.Founders); err != nil {
+		return err
+	}
+	loops := n.wire(stored)
+	n.opened.Store(true)
+	for _, loop := range loops {
 		n.loops.Go(func() { loop(n.ctx) })
 	}
 	return nil
 }
 
-// openIdentity loads or makes the identity and raises the epoch. An identity
-// whose log is gone or older is refused: a voter that forgot its votes must not
-// come back under its old id.
-func (n *Node) openIdentity() error {
+// wire creates the parts that need Raft, and returns their background loops.
+func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
+	cfg, id, leader, timing := n.cfg, n.ID(), n.leaderWatch, timing(n.cfg.RaftTiming)
+	n.proposer = &proposer{
+		self: n.identity, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, diskLow: cfg.DiskLow, timing: timing,
+		raft: n.raft, fsm: n.fsm, net: n.net, leader: leader, overdue: &n.availability.writes,
+		stopping: n.ctx.Done(), queue: make(chan *proposal),
+	}
+	n.reader = &reader{
+		metrics: cfg.Metrics, timing: timing, fsm: n.fsm, leader: leader, availability: n.availability, lifetime: n.ctx,
+		index: &readIndex{
+			self: n.identity, metrics: cfg.Metrics, raft: n.raft, net: n.net, leader: leader,
+			wake: make(chan struct{}, 1), next: newRound(),
+		},
+	}
+	n.failover = &failover{
+		id: id, log: n.log, timing: timing, raft: n.raft, net: n.net, leader: leader, availability: n.availability,
+	}
+	n.watchdog = &watchdog{
+		log: n.log, onFatal: cfg.OnFatal, interval: timing.extend(raftTimeout), silence: n.net.Silence,
+		availability: n.availability, signals: progressSignals(n.ctx, n.raft, n.fsm, n.net, n.proposer),
+	}
+	n.joiner = &joiner{
+		self: n.identity, log: n.log, onFatal: cfg.OnFatal, dir: cfg.Dir, stored: stored,
+		address: n.net.AdvertiseAddr(), nonVoter: cfg.NonVoter,
+		plan: n.gossip.Plan, announce: n.gossip.Announce, call: n.net.Call,
+		bootstrap: func(first raft.Configuration) error { return n.raft.BootstrapCluster(first).Error() },
+	}
+	n.configurer = &configurer{
+		self: n.identity, log: n.log, inactiveTimeout: cfg.InactiveTimeout, raft: n.raft, fsm: n.fsm, net: n.net,
+		peers: n.peers, leader: leader, findInGossip: n.gossip.Find, semaphore: make(chan struct{}, 1),
+	}
+	promoter := &promoter{id: id, cfg: cfg, raft: n.raft, peers: n.peers, gossip: n.gossip, configurer: n.configurer}
+	duties := &duties{
+		cfg: cfg, log: n.log, raft: n.raft, fsm: n.fsm, peers: n.peers,
+		proposer: n.proposer, configurer: n.configurer, promoter: promoter, withdrawals: n.withdrawals,
+	}
+	n.admin = &admin{
+		id: id, log: n.log, timing: timing, raft: n.raft, net: n.net, peers: n.peers, leader: leader,
+		reader: n.reader, configurer: n.configurer, promoter: promoter, lifetime: n.ctx,
+	}
+	hashes := &hashChecker{
+		id: id, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, raft: n.raft, fsm: n.fsm, peers: n.peers,
+		proposer: n.proposer,
+	}
+	removal := &removalWatch{
+		self: n.identity, dir: cfg.Dir, onFatal: cfg.OnFatal, raft: n.raft, gossip: n.gossip, peers: n.peers,
+		leader: leader,
+	}
+	n.reporter = &reporter{
+		self: n.identity, cfg: cfg, started: time.Now(), address: n.net.AdvertiseAddr(), raft: n.raft, fsm: n.fsm,
+		gossip: n.gossip, peers: n.peers, leader: leader, availability: n.availability, slowWrites: n.slowWrites,
+		waitingFor: n.joiner.waitingFor, orphanGroups: duties.orphanGroups, divergedAt: hashes.divergedAt.Load,
+	}
+	return []func(context.Context){
+		n.proposer.run, n.reader.index.run, n.failover.run, n.watchdog.run, n.joiner.run, n.logState,
+		duties.run, hashes.run, removal.run,
+		func(ctx context.Context) { n.reader.run(ctx, n.logReady) },
+		func(ctx context.Context) { leader.follow(ctx, n.raft, n.log, cfg.Metrics) },
+		func(ctx context.Context) { n.gossip.Run(ctx, n.raft.memberSet, n.net.CloseConnections) },
+		func(ctx context.Context) { n.snapshots.run(ctx, n.raft, n.fsm) },
+	}
+}
+
+func (n *Node) logReady() {
+	n.log.Info("ready: this peer is up to date", "leader", n.Leader())
+	if n.cfg.NonVoter && slices.Contains(n.raft.voters(), n.ID()) {
+		n.log.Warn("-non-voter has no effect: this peer votes already; remove it with 'lookupctl peer remove', " +
+			"then empty its data with 'lookupctl reset' and start it again")
+	}
+}
+
+// openLog loads or creates the identity, opens the Raft log and increments the epoch. It rejects an
+// identity whose log is missing or outdated, because a voter must not forget its votes.
+func (n *Node) openLog() (id datadir.Identity, err error) {
 	dir := n.cfg.Dir
 	if err := offline.RefusePeersFile(dir.Path()); err != nil {
-		return err
+		return id, err
 	}
 	id, found, err := dir.LoadIdentity()
 	if err != nil {
-		return err
+		return id, err
 	}
 	if !found {
 		if id, err = datadir.NewIdentity(n.cfg.Name); err != nil {
-			return err
+			return id, err
 		}
 	} else if id.NodeID.Name() != n.cfg.Name && n.cfg.Name != "" {
-		n.log.Warn("ignoring -node-name: the data directory already has a node id", "id", id.NodeID, "node-name", n.cfg.Name)
+		n.log.Warn("ignoring -node-name: the data directory already has a node id",
+			"id", id.NodeID, "node-name", n.cfg.Name)
 	}
 	synced := func(took time.Duration) {
 		n.cfg.Metrics.logSync.Observe(took.Seconds())
 		n.slowWrites.note(took)
 	}
-	if n.raftLog, err = dir.OpenLog(raftlog.Config{OnFatal: n.cfg.OnFatal, Stored: synced, Retry: n.retryWrite}); err != nil {
-		return err
+	n.raftLog, err = dir.OpenLog(raftlog.Config{OnFatal: n.cfg.OnFatal, Stored: synced, Retry: n.retryWrite})
+	if err != nil {
+		return id, err
 	}
-	// Identity, log and snapshots must belong together. Raft itself would panic.
+	// Raft panics if the log and the snapshots do not belong together, so check that first.
 	setAside, err := dir.Verify(id, n.raftLog, raftLogger(n.log), func(r io.Reader) error {
 		info, err := fsm.Inspect(r)
-		n.savedFormat = info.Format
+		n.snapshots.savedFormat = info.Format
 		if err == nil && info.ClusterID != id.ClusterID {
-			err = fmt.Errorf("%w: %w: it belongs to %s, this peer to %s", store.ErrRefused, fsm.ErrForeignSnapshot, info.ClusterID, id.ClusterID)
+			err = fmt.Errorf("%w: %w: it belongs to %s, this peer to %s",
+				store.ErrRefused, fsm.ErrForeignSnapshot, info.ClusterID, id.ClusterID)
 		}
 		return err
 	})
@@ -209,29 +215,19 @@ func (n *Node) openIdentity() error {
 		n.log.Warn("damaged snapshot was moved aside: starting without it", "name", name)
 	}
 	if err != nil {
-		return err
+		return id, err
 	}
 	if id, err = dir.NextEpoch(id, n.raftLog); err != nil {
-		return err
+		return id, err
 	}
 	if id.ClusterID != "" && n.cfg.BootstrapExpect > 0 {
 		n.log.Info("-bootstrap-expect has no effect: this peer belongs to a cluster already", "cluster", id.ClusterID)
 	}
-	n.joiner.identity, n.id, n.epoch = id, id.NodeID, id.Epoch
-	n.clusterID.Store(&id.ClusterID)
-	return nil
+	n.identity = newIdentity(id)
+	return id, nil
 }
 
-// retryWrite runs a transaction of the log or of the state. Open must not block, so a full disk
-// is an error until Open has finished.
-func (n *Node) retryWrite(transaction func() error) error {
-	if !n.cfg.WaitForDiskSpace || !n.isOpen() {
-		return transaction()
-	}
-	return n.disk.retry(n.ctx, transaction)
-}
-
-func (n *Node) openState() (err error) {
+func (n *Node) openState() error {
 	dir, err := n.cfg.Dir.MakeState()
 	if err != nil {
 		return err
@@ -239,35 +235,30 @@ func (n *Node) openState() (err error) {
 	n.fsm, err = fsm.New(fsm.Config{
 		Dir: dir, ClusterID: n.ClusterID, Logger: n.log.With("component", "fsm"), OnFatal: n.cfg.OnFatal,
 		OnChange: func(command registry.Command) {
-			if n.Ready() == nil { // Before that, old entries are being replayed.
-				n.duties.withdrawals.observe(command)
+			if n.Ready() == nil { // Until the peer is ready, it replays old entries.
+				n.withdrawals.observe(command)
 			}
 		},
 		Retry: n.retryWrite,
-		Room:  func(bytes int64) error { return datadir.Room(dir, bytes) },
+		Room:  func(size int64) error { return datadir.Room(dir, size) },
 		Took:  func(took time.Duration) { n.cfg.Metrics.apply.Observe(took.Seconds()) },
 	})
 	return err
 }
 
-// every calls do again and again until ctx ends.
-func every(ctx context.Context, interval time.Duration, do func(context.Context)) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			do(ctx)
-		}
+// retryWrite runs a transaction of the log or of the state. Open must not block, so a full disk
+// is an error until Open has finished.
+func (n *Node) retryWrite(transaction func() error) error {
+	if !n.cfg.WaitForDiskSpace || !n.opened.Load() {
+		return transaction()
 	}
+	return n.disk.retry(n.ctx, transaction)
 }
 
-// Close stops in order, within 4 s or so; it closes no session. It is safe to
-// call twice and after a failed Open.
+// Close stops the Node within about 4 s, and leaves its sessions in the registry. It is idempotent,
+// and may be called after a failed Open.
 func (n *Node) Close() (err error) {
-	n.close.Do(func() { err = n.stop() })
+	n.closeOnce.Do(func() { err = n.stop() })
 	return err
 }
 
@@ -279,14 +270,13 @@ func (n *Node) stop() error {
 		errs = append(errs, n.gossip.Close())
 	}
 	if n.net != nil {
-		errs = append(errs, n.net.Disconnect()) // raft waits for its calls under way
+		errs = append(errs, n.net.Disconnect()) // Raft's shutdown would wait for requests in flight.
 	}
 	if n.raft != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := awaitFuture(ctx, n.raft.Shutdown()); err != nil {
-			// Raft panics if its stores close under it: they stay open, the
-			// process ends anyway.
+			// Raft is still running and would panic if its stores were closed. Leave them open.
 			return errors.Join(append(errs, err, n.net.Close())...)
 		}
 	}
@@ -302,18 +292,29 @@ func (n *Node) stop() error {
 	return errors.Join(errs...)
 }
 
-// PeerAddr and GossipAddr are the addresses that this peer advertises to the others.
-func (n *Node) PeerAddr() string { return n.net.AdvertiseAddr() }
+// identity identifies this peer. Only the cluster ID can change, once, when the peer joins.
+type identity struct {
+	id        registry.NodeID
+	epoch     uint64
+	clusterID atomic.Pointer[string]
+}
 
-// GossipAddr is PeerAddr for gossip.
-func (n *Node) GossipAddr() string { return n.gossip.Addr() }
+func newIdentity(stored datadir.Identity) *identity {
+	i := &identity{id: stored.NodeID, epoch: stored.Epoch}
+	i.clusterID.Store(&stored.ClusterID)
+	return i
+}
 
-// PeerConnections returns how many connections of other peers are open here.
-func (n *Node) PeerConnections() int { return n.net.Inbound() }
+// ID returns this peer's node ID.
+func (i *identity) ID() registry.NodeID { return i.id }
 
-// Refused returns how many connections to the peer port were refused.
-func (n *Node) Refused() uint64 { return n.net.Refused() }
+// Epoch returns how often this peer has started.
+func (i *identity) Epoch() uint64 { return i.epoch }
 
-// CertificateEnds returns when other peers cease to accept this one's
-// certificate; ok is false if it has none.
-func (n *Node) CertificateEnds() (ends time.Time, ok bool) { return n.net.CertificateEnds() }
+// ClusterID returns the cluster's ID, or "" until this peer has created or joined a cluster.
+func (i *identity) ClusterID() string {
+	if id := i.clusterID.Load(); id != nil {
+		return *id
+	}
+	return ""
+}

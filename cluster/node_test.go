@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -25,10 +26,10 @@ func TestMain(m *testing.M) {
 	// memberlist's Shutdown does not wait for a probe under way, which ends by
 	// its own time-out. raft may leave a future without an answer when it stops.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
-		goleak.IgnoreAnyFunction("github.com/lookupd/lookupd/cluster.answerOf.func1"))
+		goleak.IgnoreAnyFunction("github.com/lookupd/lookupd/cluster.awaitFuture.func1"))
 }
 
-func TestAlonePeerFoundsItsCluster(t *testing.T) {
+func TestSinglePeerCreatesItsCluster(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, "solo", nil)
 	p.waitReady()
@@ -99,7 +100,7 @@ func TestConcurrentWritesAreAppliedOnceInOrder(t *testing.T) {
 // sameHash waits until all peers have applied as much and compares their states.
 func sameHash(t *testing.T, peers []*testPeer) {
 	t.Helper()
-	eventually(t, 20*time.Second, "equal states", func() error {
+	testutil.Eventually(t, func() error {
 		var seen []string
 		for _, p := range peers {
 			s := p.status()
@@ -140,7 +141,7 @@ func TestHandOverKeepsServing(t *testing.T) {
 	peers := startCluster(t, 3)
 	leader, followers := leaderOf(t, peers)
 	leader.HandOver(t.Context())
-	eventually(t, 10*time.Second, "another leader", func() error {
+	testutil.Eventually(t, func() error {
 		if name := followers[0].Leader(); name == "" || name == leader.cfg.Name {
 			return fmt.Errorf("leader %q", name)
 		}
@@ -160,7 +161,7 @@ func TestNoQuorum(t *testing.T) {
 	left.topics()
 	peers[0].stop()
 	peers[1].stop()
-	eventually(t, 30*time.Second, "the leader is gone", func() error {
+	testutil.Eventually(t, func() error {
 		if left.HasLeader() {
 			return errors.New(left.Leader())
 		}
@@ -261,7 +262,7 @@ func TestWipedPeerReplacesItsOldID(t *testing.T) {
 			t.Errorf("%s is still in the configuration", old)
 		}
 	}
-	eventually(t, 60*time.Second, "the new id votes", func() error {
+	testutil.Eventually(t, func() error {
 		status := others[0].status()
 		votes := slices.ContainsFunc(status.Peers, func(p cluster.PeerStatus) bool { return p.ID == lost.ID() && p.Role != cluster.RoleNonVoter })
 		if status.State == cluster.StateHealthy {
@@ -327,7 +328,7 @@ func TestTombstonesEndByTheLeadersClock(t *testing.T) {
 	id := registry.SessionID{Node: p.ID(), Epoch: p.Epoch(), Seq: 1}
 	p.propose(registry.OpenSession{Session: id, Producer: info}, registry.Register{Session: id, Producer: info.ID(), Topic: "t"})
 	p.propose(registry.Tombstone{Topic: "t", Node: "h:4151"})
-	eventually(t, 10*time.Second, "the producer shows again", func() error {
+	testutil.Eventually(t, func() error {
 		return p.View(func(v *store.View) error {
 			if topic, _ := v.Topic("t"); len(topic.Producers) != 1 {
 				return fmt.Errorf("%d producers, tombstones %v", len(topic.Producers), v.Tombstones())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -46,7 +47,7 @@ func TestSessionsOfALostPeerEnd(t *testing.T) {
 	openSession(next, 1, "through-next", "t")
 	lost.stop()
 	began := time.Now()
-	eventually(t, 30*time.Second, "the leader counts", func() error {
+	testutil.Eventually(t, func() error {
 		for _, g := range leader.Orphans(t.Context()) {
 			if g.Peer == lost.ID() && g.Epoch == 0 && g.EndsIn < timeout-time.Second {
 				return nil
@@ -56,7 +57,7 @@ func TestSessionsOfALostPeerEnd(t *testing.T) {
 	})
 	moved := time.Now()
 	leader.HandOver(t.Context()) // the next one begins at the whole timeout again
-	eventually(t, 30*time.Second, "the session ended", func() error {
+	testutil.Eventually(t, func() error {
 		n := next.producers("t")
 		if n == 2 && time.Since(moved) > 0 {
 			return errors.New("both show")
@@ -89,7 +90,7 @@ func TestSessionsOfAnEarlierStartEnd(t *testing.T) {
 		t.Fatalf("%d producers right after the restart", n)
 	}
 	openSession(back, 1, "reconnects", "t")
-	eventually(t, 30*time.Second, "the old session ended", func() error {
+	testutil.Eventually(t, func() error {
 		if n := back.producers("t"); n != 1 {
 			return fmt.Errorf("%d producers", n)
 		}
@@ -120,7 +121,7 @@ func TestRemovedPeersAreForgotten(t *testing.T) {
 	}
 	forgotten := func(by *testPeer) {
 		t.Helper()
-		eventually(t, 30*time.Second, "the removed peer is forgotten", func() error {
+		testutil.Eventually(t, func() error {
 			groups := by.Orphans(t.Context())
 			if len(groups) == 0 {
 				return errors.New("the leader has not looked yet")

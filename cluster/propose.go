@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,41 +19,54 @@ import (
 )
 
 const (
-	// MaxProposalCommands is the maximum for one call of Propose.
+	// MaxProposalCommands is the maximum number of commands in one call of Propose.
 	MaxProposalCommands = 256
-	// maxBatchCommands keeps an entry below 1 MiB: a command rarely has more than
-	// 200 bytes. A batch may exceed it by one proposal.
+	// maxBatchCommands keeps a log entry below 1 MiB, since a command rarely exceeds 200 bytes. A
+	// batch may exceed it by one proposal.
 	maxBatchCommands = 2048
-	// sessionCommands is what the start or end of a session counts for in a batch at most:
-	// it may change thousands of registrations. Reads wait for an entry until it is applied.
-	sessionCommands = maxBatchCommands / 8
-	// namesPerCommand is how many of an nsqd's names change as fast as one command is applied.
-	namesPerCommand = 8
+	// Opening or closing a session can change thousands of registrations, and reads wait while an
+	// entry is applied. Such a command therefore counts as one more command per namesPerCommand
+	// registrations, up to maxSessionWeight.
+	maxSessionWeight = maxBatchCommands / 8
+	namesPerCommand  = 8
 
-	// forwardWithin bounds one attempt to have a batch committed.
-	forwardWithin = 5 * time.Second
-	// retryAfter is the pause between two attempts, unless the leader changes.
-	retryAfter = 20 * time.Millisecond
-	// refusedAfter is the pause after the leader has refused a batch.
-	refusedAfter = time.Second
+	// forwardTimeout limits one attempt to commit a batch.
+	forwardTimeout = 5 * time.Second
+	// retryBackoff is the delay between attempts. A change of leader cuts it short.
+	retryBackoff = 20 * time.Millisecond
+	// rejectedBackoff replaces retryBackoff when the leader cannot decode the batch.
+	rejectedBackoff = time.Second
 )
 
-// proposer has commands committed. On the leader it also appends the batches of the other
-// peers to raft's log.
+// proposer batches this peer's commands and commits them through the leader. On the leader, it
+// also appends the batches that followers forward.
 type proposer struct {
-	*peer
-	queue    chan *proposal // taken by commitBatches
-	attempts atomic.Uint64  // to have a batch committed, begun and ended: odd while one is under way
-	refused  atomic.Bool    // by raft because of a leadership transfer, since watchdog asked last
+	self     *identity
+	log      *slog.Logger
+	metrics  *Metrics
+	onFatal  func(error)
+	diskLow  func() bool
+	timing   timing
+	raft     *replica
+	fsm      *fsm.FSM
+	net      *transport.Network
+	leader   *leaderWatch
+	overdue  *condition // Set while the batch in flight exceeds commitTimeout.
+	stopping <-chan struct{}
+	queue    chan *proposal
+
+	// The watchdog reads these fields.
+	attempts     atomic.Uint64 // Incremented before and after each attempt, so it is odd during one.
+	transferring atomic.Bool   // Raft rejected the last batch because of a leadership transfer.
 }
 
-// proposal is a call of Propose. Its commands are in one log entry.
+// proposal is one call of Propose.
 type proposal struct {
-	ctx      context.Context // of the caller
+	ctx      context.Context
 	commands []registry.Command
 	done     chan struct{}
 
-	// Set before done is closed.
+	// These fields may be read once done is closed.
 	results []registry.Result
 	index   uint64
 	err     error
@@ -63,110 +77,118 @@ func (p *proposal) finish(results []registry.Result, index uint64, err error) {
 	close(p.done)
 }
 
-// Propose has commands committed in one log entry. It returns one result for each,
-// and the index of the entry. If ctx ends first the result is ErrNoQuorum, and the
-// commands may still be committed, once. Two calls at the same time have no order.
+// Propose commits the commands in a single log entry, and returns their results and the entry's
+// index. If ctx is done first, it returns ErrNoQuorum, and the commands may still be applied, at
+// most once. Concurrent calls are committed in any order.
 //
-// While the disk is low, it refuses to create a topic or channel: store.ErrDiskLow.
+// While disk space is low, creating a topic or channel fails with store.ErrDiskLow.
 func (p *proposer) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
 	if len(commands) == 0 || len(commands) > MaxProposalCommands {
 		return nil, 0, fmt.Errorf("a proposal has 1 to %d commands, not %d", MaxProposalCommands, len(commands))
 	}
+	// An invalid command must fail here, because it would fail the other proposals in its batch.
 	for _, c := range commands {
 		if err := fsm.Validate(c); err != nil {
-			return nil, 0, err // here, not in the batch that others share
+			return nil, 0, err
 		}
 	}
 	if p.DiskLow() && slices.ContainsFunc(commands, p.createsName) {
-		p.cfg.Metrics.count(commands, "refused")
+		p.metrics.count(commands, "refused")
 		return nil, 0, store.ErrDiskLow
 	}
-	mine := &proposal{ctx: ctx, commands: commands, done: make(chan struct{})}
+	pending := &proposal{ctx: ctx, commands: commands, done: make(chan struct{})}
 	for queue := p.queue; ; {
 		select {
-		case queue <- mine:
+		case queue <- pending:
 			queue = nil
-		case <-mine.done:
-			return mine.results, mine.index, mine.err
+		case <-pending.done:
+			return pending.results, pending.index, pending.err
 		case <-ctx.Done():
-			if queue != nil { // else commitBatches counts them
-				p.cfg.Metrics.count(commands, "unavailable")
+			if queue != nil { // Once a proposal is queued, it is counted with its batch.
+				p.metrics.count(commands, "unavailable")
 			}
 			return nil, 0, fmt.Errorf("%w: the change may still be committed", ErrNoQuorum)
-		case <-p.ctx.Done():
+		case <-p.stopping:
 			return nil, 0, ErrStopped
 		}
 	}
 }
 
-// commitBatches is the one goroutine that proposes. It has one batch in flight, and all
-// that comes meanwhile goes into the next. It tries until the batch has a result. The
-// batch keeps its number, so it is applied at most once.
-func (p *proposer) commitBatches(ctx context.Context) {
-	for number := uint64(1); ; number++ {
-		batch := p.collect(ctx)
-		callers, began := len(batch), time.Now()
-		if callers == 0 {
-			return
-		}
-		format, _ := p.fsm.Format()
-		b := fsm.Batch{Format: format, Origin: p.id, Epoch: p.epoch, Number: number, At: began.UnixMilli()}
-		var data []byte
-		settled := p.writes.setAfter(p.timing.extend(commitTimeout), errCommitTimeout)
-		for maybeLogged := false; ; {
-			if !maybeLogged {
-				if batch, data = p.encode(batch, &b); len(batch) == 0 {
-					settled()
-					break
-				}
-			}
-			request, answer, err := &peerpb.ForwardRequest{Batch: data}, &peerpb.ForwardResponse{}, error(nil)
-			attempt, cancel := context.WithTimeout(ctx, forwardWithin)
-			p.attempts.Add(1)
-			switch leader, term := p.leader.watch(); leader {
-			case "":
-				err = fmt.Errorf("%w: no leader", transport.ErrUnreachable)
-			case p.id:
-				answer = p.appendBatch(attempt, request)
-			default:
-				stop := context.AfterFunc(term, cancel)
-				err = p.net.Call(attempt, leader, request, answer)
-				stop()
-			}
-			p.attempts.Add(1)
-			cancel()
-			if err == nil && answer.Code == peerpb.Code_CODE_OK {
-				settled()
-				p.finish(batch, b.Commands, answer, time.Since(began))
-				break
-			}
-			if ctx.Err() != nil { // the callers see that, too
-				settled()
-				p.cfg.Metrics.batchStopped(b.Commands)
-				return
-			}
-			refused := err == nil && answer.Code == peerpb.Code_CODE_REFUSED // by an older version, or a bug
-			notLogged := refused || errors.Is(err, transport.ErrUnreachable) || err == nil && answer.Code == peerpb.Code_CODE_NOT_LEADER
-			maybeLogged = maybeLogged || !notLogged
-			p.cfg.Metrics.batchRetries.Inc()
-			p.log.Debug("batch not committed yet", "number", number, "commands", len(b.Commands), "code", answer.Code, "err", err)
-			pause := retryAfter
-			if refused {
-				p.log.Warn("leader rejects changes from this peer, trying again: do both run the same version?", "leader", answer.LeaderId)
-				pause = refusedAfter
-			}
-			p.leader.sleep(ctx, pause)
-		}
-		if callers > 1 {
-			// Those who now have their answers are about to propose again. Without a
-			// pause they would always miss the batch of those who wait now.
-			p.leader.sleep(ctx, min(time.Since(began)/4, 3*time.Millisecond))
+// run commits one batch at a time until ctx is done. Proposals that arrive meanwhile form the next
+// batch.
+func (p *proposer) run(ctx context.Context) {
+	b := fsm.Batch{Origin: p.self.id, Epoch: p.self.epoch}
+	for proposals := p.collect(ctx); len(proposals) > 0; proposals = p.collect(ctx) {
+		start := time.Now()
+		b.Format, _ = p.fsm.Format()
+		b.Number, b.At = b.Number+1, start.UnixMilli()
+		p.commit(ctx, proposals, &b)
+		if len(proposals) > 1 {
+			// These callers are likely to propose again. A short delay lets them join the next batch.
+			sleep(ctx, min(time.Since(start)/4, 3*time.Millisecond))
 		}
 	}
 }
 
-// collect waits for a leader and returns all proposals that wait then, at least one,
-// or none after ctx has ended.
+// commit retries a batch until it has a result. Retries are idempotent because the state machine
+// applies each batch number only once. For the same reason, the content must not change once an
+// attempt may have reached a log.
+func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Batch) {
+	defer p.overdue.setAfter(p.timing.extend(commitTimeout), errCommitTimeout)()
+	start := time.Now()
+	var data []byte
+	for maybeLogged := false; ; {
+		if !maybeLogged {
+			if proposals, data = p.encode(proposals, b); len(proposals) == 0 {
+				return
+			}
+		}
+		resp, err := p.forward(ctx, &peerpb.ForwardRequest{Batch: data})
+		backoff := retryBackoff
+		switch code := resp.GetCode(); {
+		case code == peerpb.Code_CODE_OK:
+			p.finish(proposals, b.Commands, resp, time.Since(start))
+			return
+		case ctx.Err() != nil:
+			p.metrics.batchStopped(b.Commands)
+			return
+		case code == peerpb.Code_CODE_REFUSED:
+			p.log.Warn("leader rejects changes from this peer, trying again: do both run the same version?",
+				"leader", resp.LeaderId)
+			backoff = rejectedBackoff
+		case code != peerpb.Code_CODE_NOT_LEADER && !errors.Is(err, transport.ErrUnreachable):
+			maybeLogged = true
+		}
+		p.metrics.batchRetries.Inc()
+		p.log.Debug("batch not committed yet",
+			"number", b.Number, "commands", len(b.Commands), "code", resp.GetCode(), "err", err)
+		p.leader.sleep(ctx, backoff)
+	}
+}
+
+// forward sends a batch to the current leader, which may be this peer.
+func (p *proposer) forward(ctx context.Context, req *peerpb.ForwardRequest) (*peerpb.ForwardResponse, error) {
+	p.attempts.Add(1)
+	defer p.attempts.Add(1)
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	leader := p.leader.current()
+	switch leader.id {
+	case "":
+		return nil, fmt.Errorf("%w: no leader", transport.ErrUnreachable)
+	case p.self.id:
+		return p.appendBatch(ctx, req), nil
+	}
+	defer context.AfterFunc(leader.ctx, cancel)()
+	resp := &peerpb.ForwardResponse{}
+	if err := p.net.Call(ctx, leader.id, req, resp); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// collect waits for a leader and a proposal, and returns as many waiting proposals as fit in a
+// batch. It returns nil if ctx is done.
 func (p *proposer) collect(ctx context.Context) (batch []*proposal) {
 	if !p.leader.wait(ctx) {
 		return nil
@@ -189,84 +211,86 @@ func (p *proposer) collect(ctx context.Context) (batch []*proposal) {
 	return batch
 }
 
-// weight returns how many commands of an ordinary size take as long to apply.
+// weight estimates the cost of commands. A simple command, such as a REGISTER, costs 1.
 func (p *proposer) weight(commands []registry.Command) (n int) {
-	const info = 3 // what an nsqd says of itself is as long as so many commands more
+	const identifyWeight = 3 // An nsqd's IDENTIFY data is about as large as three commands.
 	for _, c := range commands {
 		n++
 		switch c := c.(type) {
 		case registry.OpenSession:
-			n += info + p.namesOf(c.Producer.ID())/namesPerCommand
+			n += identifyWeight + p.sessionWeight(c.Producer.ID())
 		case registry.CloseSession:
-			n += p.namesOf(c.Producer) / namesPerCommand
+			n += p.sessionWeight(c.Producer)
 		case registry.EndOrphan:
-			n += p.namesOf(c.Producer) / namesPerCommand
+			n += p.sessionWeight(c.Producer)
 		}
 	}
 	return n
 }
 
-// namesOf returns how many names change with a session of the nsqd, as far as it matters.
-func (p *proposer) namesOf(nsqd registry.ProducerID) (n int) {
-	_ = p.View(func(v *store.View) error { // fails only while this peer stops
-		n = v.CountNames(nsqd, sessionCommands*namesPerCommand)
+// sessionWeight estimates the cost of updating all registrations of an nsqd.
+func (p *proposer) sessionWeight(nsqd registry.ProducerID) (n int) {
+	_ = p.fsm.View(func(v *store.View) error { // View fails only during shutdown.
+		n = v.CountNames(nsqd, maxSessionWeight*namesPerCommand) / namesPerCommand
 		return nil
 	})
 	return n
 }
 
-// encode drops the proposals whose callers have gone, puts the commands of the others
-// into b and encodes it. It returns none if nothing is left to propose.
-func (p *proposer) encode(batch []*proposal, b *fsm.Batch) ([]*proposal, []byte) {
+// encode drops canceled proposals, puts the commands of the others into b, and encodes it. It
+// returns the proposals that remain.
+func (p *proposer) encode(proposals []*proposal, b *fsm.Batch) ([]*proposal, []byte) {
 	b.Commands = nil
-	batch = slices.DeleteFunc(batch, func(one *proposal) bool {
+	proposals = slices.DeleteFunc(proposals, func(one *proposal) bool {
 		if one.ctx.Err() != nil {
-			p.cfg.Metrics.count(one.commands, "unavailable")
+			p.metrics.count(one.commands, "unavailable")
 			return true
 		}
 		b.Commands = append(b.Commands, one.commands...)
 		return false
 	})
-	if len(batch) == 0 {
+	if len(proposals) == 0 {
 		return nil, nil
 	}
 	data, err := fsm.EncodeBatch(*b)
 	if err != nil {
-		for _, one := range batch {
+		for _, one := range proposals {
 			one.finish(nil, 0, fmt.Errorf("encode commands: %w", err))
 		}
 		return nil, nil
 	}
-	return batch, data
+	return proposals, data
 }
 
-// finish gives each caller the results of its commands.
-func (p *proposer) finish(batch []*proposal, commands []registry.Command, answer *peerpb.ForwardResponse, took time.Duration) {
-	results := make([]registry.Result, len(answer.Results))
-	for i, r := range answer.Results {
+// finish hands each proposal the results of its commands.
+func (p *proposer) finish(
+	proposals []*proposal, commands []registry.Command, resp *peerpb.ForwardResponse, took time.Duration,
+) {
+	results := make([]registry.Result, len(resp.Results))
+	for i, r := range resp.Results {
 		results[i] = registry.Result(r)
 	}
-	p.cfg.Metrics.batchDone(commands, results, took)
-	if answer.Stale || len(results) != len(commands) {
-		// Only this process uses this node id and epoch, and it has one batch in
-		// flight: a later number cannot be in the log.
-		p.cfg.OnFatal(fmt.Errorf("another process runs with the identity %s of this peer: stop it, or run 'lookupctl reset' on the data directory of this one", p.id))
-		for _, one := range batch {
+	p.metrics.batchDone(commands, results, took)
+	if resp.Stale || len(results) != len(commands) {
+		// The log has a batch under this node ID and epoch that this process has not sent.
+		p.onFatal(fmt.Errorf("another process runs with the identity %s of this peer: "+
+			"stop it, or run 'lookupctl reset' on the data directory of this one", p.self.id))
+		for _, one := range proposals {
 			one.finish(nil, 0, ErrStopped)
 		}
 		return
 	}
-	for _, one := range batch {
-		one.finish(results[:len(one.commands):len(one.commands)], answer.Index, nil)
+	for _, one := range proposals {
+		one.finish(results[:len(one.commands):len(one.commands)], resp.Index, nil)
 		results = results[len(one.commands):]
 	}
 }
 
-// DiskLow reports whether new names must be refused.
-func (p *proposer) DiskLow() bool { return p.cfg.DiskLow != nil && p.cfg.DiskLow() }
+// DiskLow reports whether new topics and channels must be rejected.
+func (p *proposer) DiskLow() bool { return p.diskLow() }
 
-// createsName reports whether a client wants to create a name that does not exist.
-// Package session decides about the names that nsqds register.
+// createsName reports whether an HTTP client's command creates a new topic or channel. Package
+// session makes the same check for what nsqds register.
 func (p *proposer) createsName(c registry.Command) (creates bool) {
 	var name registry.Name
 	switch c := c.(type) {
@@ -279,63 +303,59 @@ func (p *proposer) createsName(c registry.Command) (creates bool) {
 	default:
 		return false
 	}
-	err := p.View(func(v *store.View) error { creates = !v.Exists(name.Topic, name.Channel); return nil })
+	err := p.fsm.View(func(v *store.View) error { creates = !v.Exists(name.Topic, name.Channel); return nil })
 	return creates && err == nil
 }
 
-// appendBatch appends a batch of another peer, or of this one, and returns its results once
-// it is committed. A follower refuses it and never sends it on. NOT_LEADER and REFUSED
-// mean that the batch is in no log.
+// appendBatch appends a batch to the leader's log and returns its results once it is applied. A
+// follower never forwards it again. NOT_LEADER and REFUSED guarantee that it was not appended.
 func (p *proposer) appendBatch(ctx context.Context, req *peerpb.ForwardRequest) *peerpb.ForwardResponse {
-	leader, _ := p.leader.current()
-	answer := &peerpb.ForwardResponse{Code: peerpb.Code_CODE_NOT_LEADER, LeaderId: string(leader)}
-	if !p.isOpen() {
-		return answer
-	}
-	if from := transport.From(ctx); from != "" { // else it is this peer's own
-		batch, err := fsm.DecodeBatch(req.Batch) // what cannot be decoded would stop every peer
+	resp := &peerpb.ForwardResponse{Code: peerpb.Code_CODE_NOT_LEADER, LeaderId: string(p.leader.current().id)}
+	// Validate the batches of other peers: an entry that cannot be decoded would stop every peer.
+	if from := transport.From(ctx); from != "" {
+		batch, err := fsm.DecodeBatch(req.Batch)
 		if err == nil && batch.Origin != from {
 			err = fmt.Errorf("origin %q is not the sender", batch.Origin)
 		}
 		if err != nil {
 			p.log.Warn("rejected changes from a peer: do both run the same version?", "from", from, "err", err)
-			answer.Code = peerpb.Code_CODE_REFUSED
-			return answer
+			resp.Code = peerpb.Code_CODE_REFUSED
+			return resp
 		}
 	}
 	future := p.raft.Apply(req.Batch, time.Second)
 	err := awaitFuture(ctx, future)
 	transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
-	p.refused.Store(transferring)
+	p.transferring.Store(transferring)
 	if transferring || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) {
-		return answer
+		return resp
 	}
-	answer.Code = peerpb.Code_CODE_UNAVAILABLE
+	resp.Code = peerpb.Code_CODE_UNAVAILABLE
 	if err != nil {
 		p.log.Debug("batch has no result", "from", transport.From(ctx).Name(), "err", err)
-		return answer
+		return resp
 	}
 	result, ok := future.Response().(fsm.BatchResult)
 	if !ok {
 		p.log.Error("result of a change is unknown, trying again", "type", fmt.Sprintf("%T", future.Response()))
-		return answer
+		return resp
 	}
-	answer.Code, answer.Index, answer.Stale = peerpb.Code_CODE_OK, result.Index, result.Stale
+	resp.Code, resp.Index, resp.Stale = peerpb.Code_CODE_OK, result.Index, result.Stale
 	for _, r := range result.Results {
-		answer.Results = append(answer.Results, byte(r))
+		resp.Results = append(resp.Results, byte(r))
 	}
-	return answer
+	return resp
 }
 
-// appendOwn appends a command of the leader itself, which needs no number: it does no
-// harm twice.
-func (p *proposer) appendOwn(ctx context.Context, c registry.Command) error {
+// appendIdempotent commits a command on the leader without a batch number, so a retry may apply
+// it twice.
+func (p *proposer) appendIdempotent(ctx context.Context, c registry.Command) error {
 	data, err := fsm.EncodeBatch(fsm.Batch{Commands: []registry.Command{c}})
 	if err != nil {
 		return err
 	}
-	if answer := p.appendBatch(ctx, &peerpb.ForwardRequest{Batch: data}); answer.Code != peerpb.Code_CODE_OK {
-		return fmt.Errorf("not committed: %v", answer.Code)
+	if resp := p.appendBatch(ctx, &peerpb.ForwardRequest{Batch: data}); resp.Code != peerpb.Code_CODE_OK {
+		return fmt.Errorf("not committed: %v", resp.Code)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 // When a peer has restarted, its nsqds come back to it at once. Thousands without names fit
 // into a few entries, and reads must not wait until all names of dozens of large ones are applied.
 func TestSessionsAreSpreadOverEntries(t *testing.T) {
-	const sessions, channels = 64, sessionCommands * namesPerCommand
+	const sessions, channels = 64, maxSessionWeight * namesPerCommand
 	state, err := fsm.New(fsm.Config{Dir: t.TempDir(), ClusterID: func() string { return "test" }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestSessionsAreSpreadOverEntries(t *testing.T) {
 		t.Fatalf("%+v", answer)
 	}
 	for size, most := range map[string]int{"large": sessions / 8, "small": 1} {
-		p := &proposer{peer: &peer{leader: newLeaderWatch(), fsm: state}, queue: make(chan *proposal, sessions)}
+		p := &proposer{leader: newLeaderWatch(), fsm: state, queue: make(chan *proposal, sessions)}
 		p.leader.set("a-00000001")
 		for i := range sessions {
 			p.queue <- &proposal{commands: []registry.Command{registry.OpenSession{Producer: nsqd(size, i)}}}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
@@ -18,6 +19,8 @@ type replica struct {
 	*raft.Raft
 	entries *raftlog.Log
 	state   *fsm.FSM
+	// leadership reports when this peer gains or loses leadership. Raft blocks unless it is drained.
+	leadership <-chan bool
 }
 
 // leaderID returns the leader that Raft knows right now, or "". A leaderWatch lags slightly behind.
@@ -34,6 +37,72 @@ func (r *replica) voters() (ids []registry.NodeID) {
 		}
 	}
 	return ids
+}
+
+func quorumOf(voters int) int { return voters/2 + 1 }
+
+// members is like voters, but includes the non-voters.
+func (r *replica) members() (ids []registry.NodeID) {
+	for _, server := range r.GetConfiguration().Configuration().Servers {
+		ids = append(ids, registry.NodeID(server.ID))
+	}
+	return ids
+}
+
+func (r *replica) memberSet() map[registry.NodeID]bool {
+	set := map[registry.NodeID]bool{}
+	for _, id := range r.members() {
+		set[id] = true
+	}
+	return set
+}
+
+func (r *replica) isMember(id registry.NodeID) bool { return slices.Contains(r.members(), id) }
+
+// isRemoved reports whether id is a former member. Node IDs are never reused.
+func (r *replica) isRemoved(id registry.NodeID) bool {
+	members := r.members()
+	return len(members) > 0 && !slices.Contains(members, id) && r.hasProposed(id)
+}
+
+// hasProposed reports whether this peer has applied a batch from id.
+func (r *replica) hasProposed(id registry.NodeID) (found bool) {
+	_ = r.state.View(func(v *store.View) error { // View fails only during shutdown.
+		_, _, _, _, found = v.Origin(id)
+		return nil
+	})
+	return found
+}
+
+// configurationIsCommitted reports whether every configuration in the log has been applied. The
+// bootstrap configuration at index 1 needs no commit, because all founders have agreed to it.
+func (r *replica) configurationIsCommitted() bool {
+	last, err := r.entries.LastIndex()
+	applied, _ := r.state.Applied()
+	for index := max(applied+1, 2); err == nil && index <= last; index++ {
+		var entry raft.Log
+		if err = r.entries.GetLog(index, &entry); err == nil && entry.Type == raft.LogConfiguration {
+			return false
+		}
+	}
+	return err == nil
+}
+
+// awaitTermApplied blocks until an entry of term has been applied. Until then, a new leader's commit
+// index may not cover what earlier leaders have committed (hashicorp/raft #621).
+func (r *replica) awaitTermApplied(ctx context.Context, term uint64) error {
+	for {
+		index, applied := r.state.Applied()
+		if applied == term {
+			return nil
+		}
+		if r.CurrentTerm() != term {
+			return fmt.Errorf("term %d ended", term)
+		}
+		if err := r.state.WaitApplied(ctx, index+1); err != nil {
+			return fmt.Errorf("no entry of term %d applied yet: %w", term, err)
+		}
+	}
 }
 
 // lastEntry returns the position of the last entry in the log, or in the snapshot that replaced it.

@@ -8,15 +8,40 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
 // maxShared is the maximum number of shared addresses in a status.
 const maxShared = 10
+
+// reporter collects the status of this peer and of the cluster. It changes nothing.
+type reporter struct {
+	self         *identity
+	cfg          Config
+	started      time.Time
+	address      string
+	raft         *replica
+	fsm          *fsm.FSM
+	gossip       *membership.Gossip
+	peers        *peerClient
+	leader       *leaderWatch
+	availability *availability
+	slowWrites   *slowWrites
+	waitingFor   func() string
+	orphanGroups func() []OrphanGroup
+	divergedAt   func() uint64
+
+	lost lostTopics
+}
+
+// Joining reports whether this peer is a member that is still waiting to become a voter.
+func (r *reporter) Joining() bool {
+	return !r.cfg.NonVoter && r.raft.isMember(r.self.id) && !slices.Contains(r.raft.voters(), r.self.id)
+}
 
 // RaftInfo is the local Raft state. LastContact is the time since the last contact with the leader. It is 0 on the
 // leader, and -1 s if there has been none.
@@ -28,20 +53,20 @@ type RaftInfo struct {
 }
 
 // RaftInfo returns the local Raft state without contacting other peers.
-func (n *Node) RaftInfo() RaftInfo {
-	leader, _ := n.leader.current()
-	r := RaftInfo{
-		IsLeader: leader == n.id, HasLeader: leader != "",
-		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), LastContact: -time.Second,
+func (r *reporter) RaftInfo() RaftInfo {
+	leader := r.leader.current().id
+	info := RaftInfo{
+		IsLeader: leader == r.self.id, HasLeader: leader != "",
+		Term: r.raft.CurrentTerm(), CommitIndex: r.raft.CommitIndex(), LastContact: -time.Second,
 	}
-	r.AppliedIndex, _ = n.fsm.Applied()
-	switch contact := n.raft.LastContact(); {
-	case r.IsLeader:
-		r.LastContact = 0
+	info.AppliedIndex, _ = r.fsm.Applied()
+	switch contact := r.raft.LastContact(); {
+	case info.IsLeader:
+		info.LastContact = 0
 	case !contact.IsZero():
-		r.LastContact = time.Since(contact)
+		info.LastContact = time.Since(contact)
 	}
-	return r
+	return info
 }
 
 // Sizes holds storage, gossip and registry statistics for metrics.
@@ -55,17 +80,17 @@ type Sizes struct {
 }
 
 // Sizes collects the statistics, which scans all producers. Values that cannot be read are left at 0.
-func (n *Node) Sizes() (s Sizes) {
-	s.LogBytes, _ = n.raftLog.Size()
-	s.LastSnapshot, _ = n.cfg.Dir.LastSnapshot()
-	_ = n.View(func(v *store.View) error {
+func (r *reporter) Sizes() (s Sizes) {
+	s.LogBytes, _ = r.raft.entries.Size()
+	s.LastSnapshot, _ = r.cfg.Dir.LastSnapshot()
+	_ = r.fsm.View(func(v *store.View) error {
 		s.StateBytes, s.Tombstones = v.FileSize(), len(v.Tombstones())
 		s.ActiveProducers = v.ActiveProducers()
 		s.SuspendedProducers = v.Counts().Producers - s.ActiveProducers
 		return nil
 	})
-	alive := n.gossip.Alive()
-	absent := n.servers()
+	alive := r.gossip.Alive()
+	absent := r.raft.memberSet()
 	for _, m := range alive {
 		delete(absent, m.ID)
 	}
@@ -74,72 +99,63 @@ func (n *Node) Sizes() (s Sizes) {
 }
 
 // report builds this peer's response to a status request.
-func (n *Node) report() *peerpb.StatusResponse {
-	r := n.RaftInfo()
-	lastTerm, lastIndex, err := n.raftLog.LastTermIndex()
-	if err != nil {
-		lastTerm, lastIndex = 0, n.raft.LastIndex()
-	}
+func (r *reporter) report() *peerpb.StatusResponse {
+	info := r.RaftInfo()
+	lastTerm, lastIndex := r.raft.lastEntry()
 	s := &peerpb.StatusResponse{
-		NodeId: string(n.id), Version: n.cfg.Version, Epoch: n.epoch, Format: fsm.NewestFormat,
-		LastLogIndex: lastIndex, LastLogTerm: lastTerm, CommitIndex: r.CommitIndex, AppliedIndex: r.AppliedIndex,
-		LastContactMs: max(r.LastContact.Milliseconds(), -1), Unavailable: n.Serving() != nil,
+		NodeId: string(r.self.id), Version: r.cfg.Version, Epoch: r.self.epoch, Format: fsm.NewestFormat,
+		LastLogIndex: lastIndex, LastLogTerm: lastTerm, CommitIndex: info.CommitIndex, AppliedIndex: info.AppliedIndex,
+		LastContactMs: max(info.LastContact.Milliseconds(), -1), Unavailable: r.availability.Serving() != nil,
 	}
-	if groups := n.duties.orphans.Load(); groups != nil {
-		for _, g := range *groups {
-			s.Orphans = append(s.Orphans,
-				&peerpb.OrphanGroup{NodeId: string(g.Peer), Epoch: g.Epoch, EndsInMs: uint64(g.EndsIn.Milliseconds())})
-		}
+	for _, g := range r.orphanGroups() {
+		s.Orphans = append(s.Orphans,
+			&peerpb.OrphanGroup{NodeId: string(g.Peer), Epoch: g.Epoch, EndsInMs: uint64(g.EndsIn.Milliseconds())})
 	}
-	for _, m := range n.fsm.HashMarks() {
+	for _, m := range r.fsm.HashMarks() {
 		s.HashMarks = append(s.HashMarks, &peerpb.HashMark{Index: m.Index, Hash: m.Hash})
 	}
-	if s.About, err = json.Marshal(n.describe()); err != nil {
-		n.log.Error("cannot report the status of this peer; lookups still work", "err", err)
+	var err error
+	if s.About, err = json.Marshal(r.describe()); err != nil {
+		r.cfg.Logger.Error("cannot report the status of this peer; lookups still work", "err", err)
 	}
 	return s
 }
 
 // describe returns the details that only this peer knows about itself.
-func (n *Node) describe() PeerStatus {
+func (r *reporter) describe() PeerStatus {
 	p := emptyPeerStatus()
-	p.Address, p.NonVoter, p.Version = n.net.AdvertiseAddr(), n.cfg.NonVoter, n.cfg.Version
-	p.UptimeMS, p.SlowWrites = time.Since(n.started).Milliseconds(), n.slowWrites.count()
-	p.Contacts = n.contacts.list(n.id, n.servers())
-	err := n.Serving()
+	p.Address, p.NonVoter, p.Version = r.address, r.cfg.NonVoter, r.cfg.Version
+	p.UptimeMS, p.SlowWrites = time.Since(r.started).Milliseconds(), r.slowWrites.count()
+	p.Contacts = r.peers.contacts.list(r.self.id, r.raft.memberSet())
+	err := r.availability.Serving()
 	p.Serving = new(err == nil)
 	if err != nil {
-		p.UnavailableMS, p.Error = n.UnavailableFor().Milliseconds(), err.Error()
+		p.UnavailableMS, p.Error = r.availability.UnavailableFor().Milliseconds(), err.Error()
 	}
-	if waiting := n.joiner.waiting.Load(); waiting != nil {
-		p.Error = *waiting
-	}
-	if t := n.stuck.Load(); t != nil {
-		p.StuckMS, p.Error = time.Since(t.since).Milliseconds(), t.what
-	} else if n.HasLeader() && n.Ready() == nil {
+	p.Error = cmp.Or(r.waitingFor(), p.Error)
+	if stuck := r.availability.stuck.age(); stuck > 0 {
+		p.StuckMS = stuck.Milliseconds()
+	} else if r.leader.HasLeader() && r.availability.Ready() == nil {
 		p.StuckMS = p.UnavailableMS // Older releases ignore Serving and look only at StuckMS.
 	}
-	for _, m := range n.gossip.Foreign() {
+	for _, m := range r.gossip.Foreign() {
 		p.Foreign = append(p.Foreign,
 			ForeignPeer{ID: m.ID, ClusterID: m.ClusterID, Address: m.Address, InJoin: m.InJoin})
 	}
-	if n.cfg.Describe != nil {
-		n.cfg.Describe(&p)
+	if r.cfg.Describe != nil {
+		r.cfg.Describe(&p)
 	}
 	p.Shared = p.Shared[:min(len(p.Shared), maxShared)]
 	return p
 }
 
-// answerStatus handles a status request from another peer, and tells that peer if it has been removed.
-func (n *Node) answerStatus(ctx context.Context) *peerpb.StatusResponse {
-	if !n.isOpen() {
-		return &peerpb.StatusResponse{NodeId: string(n.id), Epoch: n.epoch, LastContactMs: -1, Unavailable: true}
-	}
-	s := n.report()
+// handleStatus handles a status request from another peer, and tells that peer if it has been removed.
+func (r *reporter) handleStatus(ctx context.Context) *peerpb.StatusResponse {
+	s := r.report()
 	// Without a leader this peer cannot know that another one was removed.
-	from, servers := transport.From(ctx), n.servers()
-	s.Removed = from != "" && n.ClusterID() != "" && n.HasLeader() && len(servers) > 0 && !servers[from]
-	s.RemovalCommitted = s.Removed && n.configurationIsCommitted() && n.isRemoved(from)
+	from, servers := transport.From(ctx), r.raft.memberSet()
+	s.Removed = from != "" && r.self.ClusterID() != "" && r.leader.HasLeader() && len(servers) > 0 && !servers[from]
+	s.RemovalCommitted = s.Removed && r.raft.configurationIsCommitted() && r.raft.isRemoved(from)
 	return s
 }
 
@@ -168,42 +184,4 @@ func (s *slowWrites) count() int {
 	defer s.mu.Unlock()
 	s.times = slices.DeleteFunc(s.times, func(at time.Time) bool { return time.Since(at) > slowWindow })
 	return len(s.times)
-}
-
-// contacts records when each peer last responded to a status request from this one.
-type contacts struct {
-	mu   sync.Mutex
-	last map[registry.NodeID]time.Time
-}
-
-func (c *contacts) answered(id registry.NodeID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.last == nil {
-		c.last = map[registry.NodeID]time.Time{}
-	}
-	c.last[id] = time.Now()
-}
-
-func (c *contacts) age(id registry.NodeID) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if last, ok := c.last[id]; ok {
-		return time.Since(last).Milliseconds()
-	}
-	return -1
-}
-
-// list returns the last contact with each member. It always includes the local peer.
-func (c *contacts) list(own registry.NodeID, members map[registry.NodeID]bool) []PeerContact {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	all := []PeerContact{{ID: own}}
-	for id, last := range c.last {
-		if members[id] && id != own {
-			all = append(all, PeerContact{ID: id, AgeMS: time.Since(last).Milliseconds()})
-		}
-	}
-	slices.SortFunc(all, func(a, b PeerContact) int { return cmp.Compare(a.ID, b.ID) })
-	return all
 }

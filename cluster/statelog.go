@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
 // statusPollInterval is how often each peer queries the others. Package health relies on it to detect broken links.
@@ -43,8 +45,11 @@ func (l *stateLog) observe(log *slog.Logger, s Status) {
 	}
 }
 
-func (n *Node) logState(ctx context.Context) {
-	if s, err := n.Status(ctx); err == nil {
-		n.stateLog.observe(n.log, s)
-	}
+func (r *reporter) logState(ctx context.Context) {
+	var states stateLog
+	periodic.Run(ctx, statusPollInterval, func(ctx context.Context) {
+		if s, err := r.Status(ctx); err == nil {
+			states.observe(r.cfg.Logger, s)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -18,17 +19,17 @@ import (
 
 // Status queries all peers and returns this peer's view of the cluster. It returns within a second, even if other peers
 // do not respond.
-func (n *Node) Status(ctx context.Context) (Status, error) {
-	leader, _ := n.leader.current()
+func (r *reporter) Status(ctx context.Context) (Status, error) {
+	leader := r.leader.current().id
 	s := Status{
-		SeenBy: n.id.Name(), ClusterID: n.ClusterID(), ClusterName: n.cfg.ClusterName, Version: n.cfg.Version,
-		Term:           n.raft.CurrentTerm(),
-		StatesDifferAt: n.statesDiffer.Load(),
+		SeenBy: r.self.id.Name(), ClusterID: r.self.ClusterID(), ClusterName: r.cfg.ClusterName,
+		Version: r.cfg.Version, Term: r.raft.CurrentTerm(),
+		StatesDifferAt: r.divergedAt(),
 	}
 	if leader != "" {
 		s.Leader = leader.Name()
 	}
-	err := n.fsm.View(func(v *store.View) error {
+	err := r.fsm.View(func(v *store.View) error {
 		s.Index, _ = v.Applied()
 		s.Format, _ = v.Format()
 		s.StateHash = fmt.Sprintf("%016x", v.Hash())
@@ -38,24 +39,23 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return s, err
 	}
-	if err := n.lost.fill(n.fsm.View, &s); err != nil {
+	if err := r.lost.fill(r.fsm.View, &s); err != nil {
 		return s, err
 	}
-	s.Peers = n.peerStatuses(ctx, leader)
-	if err := n.countOrphans(ctx, s.Peers); err != nil {
+	s.Peers = r.collectPeers(ctx, leader)
+	if err := r.countOrphans(ctx, s.Peers); err != nil {
 		return s, err
 	}
-	local := health.LocalPeer{Ready: n.Ready() == nil, UnavailableFor: n.UnavailableFor()}
-	if waiting := n.joiner.waiting.Load(); waiting != nil {
-		local.WaitingFor = *waiting
-	}
-	health.Summarize(&s, local)
+	health.Summarize(&s, health.LocalPeer{
+		Ready: r.availability.Ready() == nil, UnavailableFor: r.availability.UnavailableFor(),
+		WaitingFor: r.waitingFor(),
+	})
 	return s, nil
 }
 
-func (n *Node) peerStatuses(ctx context.Context, leader registry.NodeID) []PeerStatus {
+func (r *reporter) collectPeers(ctx context.Context, leader registry.NodeID) []PeerStatus {
 	roles := map[registry.NodeID]Role{}
-	for _, server := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, server := range r.raft.GetConfiguration().Configuration().Servers {
 		id := registry.NodeID(server.ID)
 		switch {
 		case id == leader:
@@ -66,20 +66,20 @@ func (n *Node) peerStatuses(ctx context.Context, leader registry.NodeID) []PeerS
 			roles[id] = RoleNonVoter
 		}
 	}
-	for _, m := range n.gossip.Alive() {
+	for _, m := range r.gossip.Alive() {
 		// A peer that has the cluster ID but is not in the configuration was removed, so it is not joining.
 		if _, known := roles[m.ID]; !known && m.ClusterID == "" {
 			roles[m.ID] = RoleJoining
 		}
 	}
-	responses := n.askAll(ctx, slices.Collect(maps.Keys(roles)))
+	responses := r.peers.statuses(ctx, slices.Collect(maps.Keys(roles)))
 	var commitIndex uint64
 	for _, a := range responses {
 		commitIndex = max(commitIndex, a.GetCommitIndex())
 	}
 	var peers []PeerStatus
 	for id, role := range roles {
-		peers = append(peers, n.peerStatus(id, role, responses[id], commitIndex))
+		peers = append(peers, r.peerStatus(id, role, responses[id], commitIndex))
 	}
 	slices.SortFunc(peers, func(a, b PeerStatus) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
@@ -87,13 +87,28 @@ func (n *Node) peerStatuses(ctx context.Context, leader registry.NodeID) []PeerS
 	return peers
 }
 
+// Orphans asks the leader which groups of sessions it considers orphaned. A group may be empty. The
+// result is nil if no leader responds.
+func (r *reporter) Orphans(ctx context.Context) (groups []OrphanGroup) {
+	leader := r.leader.current().id
+	if leader == "" {
+		return nil
+	}
+	for _, g := range r.peers.statuses(ctx, []registry.NodeID{leader})[leader].GetOrphans() {
+		groups = append(groups, OrphanGroup{
+			Peer: registry.NodeID(g.NodeId), Epoch: g.Epoch, EndsIn: time.Duration(g.EndsInMs) * time.Millisecond,
+		})
+	}
+	return groups
+}
+
 // countOrphans fills in each peer's orphaned sessions. It matches by name to include the sessions of a replaced peer.
-func (n *Node) countOrphans(ctx context.Context, peers []PeerStatus) error {
-	groups := n.Orphans(ctx)
+func (r *reporter) countOrphans(ctx context.Context, peers []PeerStatus) error {
+	groups := r.Orphans(ctx)
 	if len(groups) == 0 {
 		return nil
 	}
-	return n.fsm.View(func(v *store.View) error {
+	return r.fsm.View(func(v *store.View) error {
 		for _, s := range v.Sessions() {
 			for _, g := range groups {
 				if !g.Has(s.ID) {
@@ -111,18 +126,19 @@ func (n *Node) countOrphans(ctx context.Context, peers []PeerStatus) error {
 	})
 }
 
-func (n *Node) peerStatus(
+func (r *reporter) peerStatus(
 	id registry.NodeID, role Role, response *peerpb.StatusResponse, commitIndex uint64,
 ) PeerStatus {
 	p := emptyPeerStatus()
-	p.LastContactMS = n.contacts.age(id)
+	p.LastContactMS = r.peers.contacts.ageMS(id)
 	if response == nil {
 		p.Health, p.Error = HealthDown, "does not answer on its peer port"
-		p.Address, _ = n.gossip.Resolve(id)
+		p.Address, _ = r.gossip.Resolve(id)
 	} else {
 		if len(response.About) > 0 { // A peer that is still starting sends no details.
 			if err := json.Unmarshal(response.About, &p); err != nil {
-				n.log.Warn("cannot read the status of a peer: do both run the same version?", "peer", id, "err", err)
+				r.cfg.Logger.Warn("cannot read the status of a peer: do both run the same version?",
+					"peer", id, "err", err)
 			}
 		}
 		p.Health, p.LastContactMS = HealthOK, 0

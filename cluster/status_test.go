@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestPeersTellWhomTheyReach: each peer, not only the leader, keeps in touch with
@@ -23,7 +24,7 @@ func TestPeersTellWhomTheyReach(t *testing.T) {
 		}
 	})
 	var s cluster.Status
-	eventually(t, time.Minute, "contacts of all", func() error {
+	testutil.Eventually(t, func() error {
 		s = peers[0].status()
 		for _, p := range s.Peers {
 			if len(p.Contacts) != len(peers) {

@@ -2,164 +2,149 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
 const (
-	// stuckAfter is how many looks in a row may find no progress. An attempt to commit a
-	// batch has forwardWithin, which is less.
-	stuckAfter = 6
-	// hungAfter is how many may before the process ends.
-	hungAfter = 30
+	// stuckChecks is the number of consecutive checks without progress after which a peer is stuck.
+	// Together they must take longer than forwardTimeout.
+	stuckChecks = 6
+	// fatalChecks is the number of such checks after which the process exits.
+	fatalChecks = 30
 )
 
-// ErrStuck: this peer does not do its work, although others may.
-var ErrStuck = errors.New("this peer is stuck")
-
-// watchdog judges whether this peer works, by what it gets done: heartbeats go on when
-// the disk, raft or the registry hangs. Leadership, the process' end, /livez, /readyz,
-// systemd and the status depend on its word.
+// watchdog detects that this peer has stopped making progress. Raft cannot, because it keeps
+// sending heartbeats while the disk, its main loop or the state machine hangs.
 //
-// A peer that is stuck sends no heartbeats and asks for no votes, so that another one
-// leads. If it stays so, the process ends, to be started again.
+// A stuck peer sends no heartbeats or vote requests, so that another peer becomes the leader. If it
+// does not recover, it exits, and its supervisor restarts it.
 type watchdog struct {
-	*peer
-	signs  []*sign
-	pings  atomic.Uint64 // of raft's main loop, sent and answered: odd while one is under way
-	looked atomicTime
-	stuck  atomic.Pointer[trouble] // nil while this peer works
+	log          *slog.Logger
+	onFatal      func(error)
+	interval     time.Duration
+	silence      func(bool)
+	availability *availability
+	signals      []*progressSignal
+
+	lastCheck atomicTime
 }
 
-// sign is something that goes on in a peer that works.
-type sign struct {
-	what string // is wrong if it does not
-	// at returns 0 if nothing is to be done, else a number that changes with progress.
-	at func() uint64
-	// lasting: only another process can mend it.
-	lasting bool
+// progressSignal is one activity that the watchdog monitors.
+type progressSignal struct {
+	problem string // What operators are told when the activity stalls.
+	// sample returns 0 if there is no work, and otherwise a value that changes with progress.
+	sample func() uint64
+	// needsRestart makes the process exit without waiting for a recovery.
+	needsRestart bool
 
-	last  uint64
-	still int // looks in a row without progress
+	last    uint64
+	stalled int // The number of consecutive checks without progress.
 }
 
-// trouble is a sign that has stood still for too long.
-type trouble struct {
-	what  string
-	since time.Time
-}
-
-func newWatchdog(p *proposer) *watchdog {
-	w := &watchdog{peer: p.peer}
-	leads := func() bool { return p.raft.State() == raft.Leader }
-	w.signs = []*sign{
-		{what: "raft does not answer", at: func() uint64 {
-			// It may have a snapshot to load, or a queue of entries that are applied meanwhile.
-			if ping := underWay(w.pings.Load()); ping > 0 && !p.net.Installing() {
-				applied, _ := p.fsm.Applied()
-				return ping + applied
-			}
-			return 0
-		}},
-		{what: "a change of its registry does not end", at: func() uint64 { return underWay(p.fsm.Transactions()) }},
-		{what: "an attempt to commit changes does not end", at: func() uint64 { return underWay(p.attempts.Load()) }},
-		{what: "the other peers do not take its changes", at: func() uint64 {
-			if commit := p.raft.CommitIndex(); leads() && p.raft.LastIndex() > commit {
-				return commit + 1
-			}
-			return 0
-		}},
-		{what: "raft refuses changes because of a leadership transfer that does not end (hashicorp/raft #696)", lasting: true, at: func() uint64 {
-			if p.refused.Swap(false) && leads() {
-				return 1
-			}
-			return 0
-		}},
+func progressSignals(
+	ctx context.Context, r *replica, state *fsm.FSM, network *transport.Network, p *proposer,
+) []*progressSignal {
+	var pings atomic.Uint64
+	mainLoop := func() uint64 {
+		if inFlight(pings.Load()) == 0 {
+			pings.Add(1)
+			go func() { // Exits with ctx at the latest.
+				_ = r.ping(ctx)
+				pings.Add(1)
+			}()
+		}
+		// A main loop that installs a snapshot, or waits while entries are applied, is only busy.
+		if ping := inFlight(pings.Load()); ping > 0 && !network.Installing() {
+			applied, _ := state.Applied()
+			return ping + applied
+		}
+		return 0
 	}
-	return w
+	replication := func() uint64 {
+		if commit := r.CommitIndex(); r.State() == raft.Leader && r.LastIndex() > commit {
+			return commit + 1
+		}
+		return 0
+	}
+	transfer := func() uint64 {
+		if p.transferring.Swap(false) && r.State() == raft.Leader {
+			return 1
+		}
+		return 0
+	}
+	return []*progressSignal{
+		{problem: "raft does not respond", sample: mainLoop},
+		{problem: "a write to its registry hangs", sample: func() uint64 { return inFlight(state.Transactions()) }},
+		{problem: "an attempt to commit changes hangs", sample: func() uint64 { return inFlight(p.attempts.Load()) }},
+		{problem: "the other peers do not acknowledge its log entries", sample: replication},
+		{problem: "a leadership transfer hangs (hashicorp/raft #696)", sample: transfer, needsRestart: true},
+	}
 }
 
-// underWay returns n if it is odd, else 0.
-func underWay(n uint64) uint64 { return n % 2 * n }
+// inFlight takes a counter that is incremented before and after each operation. It returns the
+// counter during an operation, and 0 between operations.
+func inFlight(counter uint64) uint64 { return counter % 2 * counter }
 
-// lookEvery is the time between two looks of the watchdog.
-func (p *peer) lookEvery() time.Duration {
-	return time.Duration(max(p.cfg.RaftTiming, 1) * float64(raftTimeout))
-}
-
-// run looks until ctx ends. It counts looks, not time: a process that was paused is not stuck.
+// run checks for progress until ctx is done. It counts checks instead of measuring time, so that a
+// process that was paused does not consider itself stuck.
 func (w *watchdog) run(ctx context.Context) {
-	w.looked.advance(time.Now())
-	every(ctx, w.lookEvery(), func(context.Context) {
-		w.ping()
-		w.look()
-		w.looked.advance(time.Now())
+	w.lastCheck.advance(time.Now())
+	periodic.Run(ctx, w.interval, func(context.Context) {
+		w.check()
+		w.lastCheck.advance(time.Now())
 	})
 }
 
-// ping asks raft's main loop for what it refuses in every state, and waits for no answer.
-func (w *watchdog) ping() {
-	if underWay(w.pings.Load()) > 0 {
-		return
-	}
-	w.pings.Add(1)
-	go func() { // ends with raft
-		_ = w.raft.BootstrapCluster(raft.Configuration{}).Error()
-		w.pings.Add(1)
-	}()
-}
-
-func (w *watchdog) look() {
+func (w *watchdog) check() {
 	// A peer that waits for disk space makes no progress, but a restart would not help it.
-	waiting := w.diskFull.err() != nil
-	worst := w.signs[0]
-	for _, s := range w.signs {
-		if at := s.at(); at > 0 && at == s.last && !waiting {
-			s.still++
+	diskFull := w.availability.diskFull.err() != nil
+	worst := w.signals[0]
+	for _, s := range w.signals {
+		if value := s.sample(); value > 0 && value == s.last && !diskFull {
+			s.stalled++
 		} else {
-			s.last, s.still = at, 0
+			s.last, s.stalled = value, 0
 		}
-		if s.still > worst.still {
+		if s.stalled > worst.stalled {
 			worst = s
 		}
 	}
-	before := w.stuck.Load()
+	stuck, stuckFor := worst.stalled >= stuckChecks, w.availability.stuck.age()
+	w.silence(stuck || diskFull)
 	switch {
-	case worst.still < stuckAfter && before != nil:
-		w.stuck.Store(nil)
+	case !stuck && stuckFor > 0:
 		w.availability.stuck.clear()
-		w.log.Info("this peer has recovered", "after", time.Since(before.since).Round(time.Second))
-	case worst.still >= stuckAfter && before == nil:
-		w.stuck.Store(&trouble{what: worst.what, since: time.Now().Add(-stuckAfter * w.lookEvery())})
-		w.availability.stuck.set(fmt.Errorf("%w: %s", ErrStuck, worst.what), stuckAfter*w.lookEvery())
-		w.log.Error("this peer is stuck: it gives up leadership, and exits unless it recovers", "why", worst.what, "exits_in", (hungAfter-stuckAfter)*w.lookEvery())
+		w.log.Info("this peer has recovered", "after", stuckFor.Round(time.Second))
+	case stuck && stuckFor == 0:
+		w.availability.stuck.set(unavailableError{ErrStuck, worst.problem}, stuckChecks*w.interval)
+		w.log.Error("this peer is stuck: it gives up leadership, and exits unless it recovers",
+			"why", worst.problem, "exits_in", (fatalChecks-stuckChecks)*w.interval)
 	}
-	w.net.Silence(waiting || worst.still >= stuckAfter)
-	ends := hungAfter
-	if worst.lasting {
-		ends = stuckAfter
+	limit := fatalChecks
+	if worst.needsRestart {
+		limit = stuckChecks
 	}
-	if worst.still == ends {
-		w.cfg.OnFatal(fmt.Errorf("%w: %s", ErrStuck, worst.what))
+	if worst.stalled == limit {
+		w.onFatal(fmt.Errorf("%w: %s", ErrStuck, worst.problem))
 	}
 }
 
-// Works returns nil, or ErrStuck with the reason.
-func (w *watchdog) Works() error {
-	if t := w.stuck.Load(); t != nil {
-		return fmt.Errorf("%w for %s: %s", ErrStuck, time.Since(t.since).Round(time.Second), t.what)
-	}
-	return nil
-}
+// Works returns an error that wraps ErrStuck while this peer makes no progress.
+func (w *watchdog) Works() error { return w.availability.stuck.err() }
 
-// Alive returns an error if not even the watchdog runs: the process must be ended from outside.
-// That others are down is no reason.
+// Alive is the liveness check. It fails only if the watchdog itself has stopped running, in which
+// case a supervisor must restart the process. It does not depend on other peers.
 func (w *watchdog) Alive() error {
-	if last, began := w.looked.get(); began && time.Since(last) > hungAfter*w.lookEvery() {
+	if last := w.lastCheck.load(); !last.IsZero() && time.Since(last) > fatalChecks*w.interval {
 		return fmt.Errorf("%w: its watchdog has not run for %s", ErrStuck, time.Since(last).Round(time.Second))
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -39,7 +40,6 @@ func (g gate) WithAttrs(attrs []slog.Attr) slog.Handler {
 // A leader whose raft hangs keeps its followers by its heartbeats. It must leave them to another peer.
 func TestStuckLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
-	const patience = time.Minute
 	locks := map[string]*sync.RWMutex{}
 	peers := startCluster(t, 3, func(c *cluster.Config) {
 		locks[c.Name] = &sync.RWMutex{}
@@ -58,7 +58,7 @@ func TestStuckLeaderIsReplaced(t *testing.T) {
 	defer release()
 	leader.HandOver(t.Context()) // makes raft say something
 
-	eventually(t, patience, "the leader knows that it is stuck", func() error {
+	testutil.Eventually(t, func() error {
 		if leader.Works() == nil {
 			return errors.New("it says that it works")
 		}
@@ -67,7 +67,7 @@ func TestStuckLeaderIsReplaced(t *testing.T) {
 	if s := followers[0].status(); s.State == cluster.StateHealthy {
 		t.Errorf("status says: %s", s.Sentence)
 	}
-	eventually(t, patience, "a change is accepted", func() error {
+	testutil.Eventually(t, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _, err := followers[0].Propose(ctx, registry.CreateTopic{Topic: "orders"})
@@ -78,7 +78,7 @@ func TestStuckLeaderIsReplaced(t *testing.T) {
 	}
 
 	release()
-	eventually(t, patience, "it works again", func() error {
+	testutil.Eventually(t, func() error {
 		if err := leader.Works(); err != nil {
 			return err
 		}

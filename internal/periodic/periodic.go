@@ -1,4 +1,4 @@
-// Package periodic runs a function at a fixed interval.
+// Package periodic runs background tasks at a fixed interval.
 package periodic
 
 import (
@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Run calls task once per interval until ctx is canceled. The first call happens after one interval.
+// Run calls task once per interval until ctx is done. The first call comes after one interval.
+// Calls never overlap: ticks are dropped while the task is running.
 func Run(ctx context.Context, interval time.Duration, task func(context.Context)) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()

@@ -57,11 +57,11 @@ func bugList() []bug {
 	return []bug{
 		{
 			number: 1, what: "a follower reads without a read index",
-			edits: []overlay.Edit{{File: "cluster/read.go", Old: "index, err := r.nextRound(ctx)\n", New: `index, err := uint64(0), error(nil)
-			if leader := r.Leader(); leader != "" && leader != r.id.Name() {
+			edits: []overlay.Edit{{File: "cluster/read.go", Old: "index, err := r.index.get(ctx)\n", New: `index, err := uint64(0), error(nil)
+			if leader := r.leader.Leader(); leader != "" && leader != r.index.self.id.Name() {
 				index, _ = r.fsm.Applied()
 			} else {
-				index, err = r.nextRound(ctx)
+				index, err = r.index.get(ctx)
 			}
 			`}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
@@ -69,7 +69,10 @@ func bugList() []bug {
 		{
 			// VerifyLeader counts answers to requests that were sent before the readers came.
 			number: 2, what: "VerifyLeader in place of the term check",
-			edits: []overlay.Edit{{File: "cluster/read.go", Old: "r.confirm(ctx, term)", New: "r.raft.VerifyLeader().Error()"}},
+			edits: []overlay.Edit{{
+				File: "cluster/readindex.go", Old: "r.confirm(ctx, term)",
+				New: "r.raft.VerifyLeader().Error()",
+			}},
 			tries: most, hunt: (*hunter).stopLeaders,
 		},
 		{
@@ -90,8 +93,9 @@ func bugList() []bug {
 		{
 			// Raft's counts what is queued for the state.
 			number: 6, what: "raft's applied index for the state's",
-			edits: []overlay.Edit{{File: "cluster/peer.go", Old: "return p.fsm.WaitApplied(ctx, index)", New: `for p.raft.AppliedIndex() < index && ctx.Err() == nil {
-				p.leader.sleep(ctx, time.Millisecond)
+			edits: []overlay.Edit{{File: "cluster/read.go", Old: "return r.fsm.WaitApplied(ctx, index)", New: `
+			for r.index.raft.AppliedIndex() < index && ctx.Err() == nil {
+				sleep(ctx, time.Millisecond)
 			}
 			return ctx.Err()`}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
@@ -136,10 +140,9 @@ func bugList() []bug {
 		},
 		{
 			number: 10, what: "an unknown outcome sent again under a new number",
-			edits: []overlay.Edit{{File: "cluster/propose.go", Old: "p.leader.sleep(ctx, pause)", New: `$0
+			edits: []overlay.Edit{{File: "cluster/propose.go", Old: "p.leader.sleep(ctx, backoff)", New: `$0
 				if maybeLogged {
-					number++
-					b.Number, maybeLogged = number, false
+					b.Number, maybeLogged = b.Number+1, false
 				}`}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, "kill leader, start at once", "pause leader", "isolate leader"),
 		},
@@ -196,7 +199,7 @@ func bugList() []bug {
 		},
 		{
 			number: 18, what: "a stuck leader that keeps its followers",
-			edits: []overlay.Edit{{File: "cluster/watchdog.go", Old: "w.net.Silence(waiting || worst.still >= stuckAfter)", New: ""}},
+			edits: []overlay.Edit{{File: "cluster/watchdog.go", Old: "w.silence(stuck || diskFull)", New: ""}},
 			tries: most, hunt: (*hunter).hangRegistry, needs: disk.MissingStrace,
 		},
 		{

@@ -6,11 +6,11 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // A peer without a leader has not seen a change yet: the next leader is the change. The first
@@ -28,7 +28,7 @@ func TestLeaderChangesAreCountedOnce(t *testing.T) {
 	})
 	leader, followers := leaderOf(t, peers)
 	leader.stop()
-	eventually(t, 30*time.Second, "the leader is gone", func() error {
+	testutil.Eventually(t, func() error {
 		if followers[0].HasLeader() {
 			return errors.New(followers[0].Leader())
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -258,7 +259,7 @@ func TestReadReplica(t *testing.T) {
 		}
 	}
 	// When its neighbour is a voter, autopilot had its chance with both.
-	eventually(t, time.Minute, "the other one is promoted", func() error {
+	testutil.Eventually(t, func() error {
 		if role := roles(first)["voter"]; role != cluster.RoleVoter {
 			return fmt.Errorf("it is %s", role)
 		}
@@ -284,14 +285,13 @@ func TestReadReplica(t *testing.T) {
 	}
 }
 
-// TestChangesWithoutAQuorum are given up once there would be a leader if there could be one.
-func TestChangesWithoutAQuorum(t *testing.T) {
+func TestMembershipChangesGiveUpWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	peers := startCluster(t, 3)
 	left := peers[0]
 	peers[1].stop()
 	peers[2].stop()
-	eventually(t, 30*time.Second, "nobody leads", func() error {
+	testutil.Eventually(t, func() error {
 		if leader := left.Leader(); leader != "" {
 			return errors.New(leader)
 		}
@@ -299,9 +299,13 @@ func TestChangesWithoutAQuorum(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	_, transferErr := left.TransferLeadership(ctx, cluster.TransferHow{})
+	transferErr := make(chan error)
+	go func() {
+		_, err := left.TransferLeadership(ctx, cluster.TransferHow{})
+		transferErr <- err
+	}()
 	_, removeErr := left.RemovePeer(ctx, "p2", cluster.RemoveHow{Force: true})
-	for _, err := range []error{transferErr, removeErr} {
+	for _, err := range []error{<-transferErr, removeErr} {
 		if !errors.Is(err, cluster.ErrNoQuorum) || ctx.Err() != nil {
 			t.Errorf("%v, %v", err, ctx.Err())
 		}
@@ -310,9 +314,9 @@ func TestChangesWithoutAQuorum(t *testing.T) {
 
 func TestAutopilotState(t *testing.T) {
 	t.Parallel()
-	peers := startCluster(t, 3)
+	peers := startCluster(t, 3, func(c *cluster.Config) { c.PromotionDelay = 0 })
 	_, followers := leaderOf(t, peers)
-	eventually(t, 30*time.Second, "autopilot has looked", func() error {
+	testutil.Eventually(t, func() error {
 		state, err := followers[0].AutopilotState(asked(t))
 		if err != nil {
 			return err
@@ -351,14 +355,14 @@ func TestCleanupDeadPeers(t *testing.T) {
 	}
 	fourth, third := followers[0], followers[1]
 	fourth.stop()
-	eventually(t, time.Minute, "the fourth is removed", func() error {
+	testutil.Eventually(t, func() error {
 		if role, there := roles(leader)[fourth.cfg.Name]; there {
 			return fmt.Errorf("it is %s", role)
 		}
 		return nil
 	})
 	third.stop()
-	until := time.Now().Add(15 * time.Second) // autopilot looks every 10 s
+	until := time.Now().Add(4 * promotionDelay) // Autopilot acts once per promotionDelay.
 	for time.Now().Before(until) {
 		if _, there := roles(leader)[third.cfg.Name]; !there {
 			t.Fatal("the third is removed, although three are expected")
@@ -381,7 +385,7 @@ func TestNewPeerWaitsUntilItIsAMember(t *testing.T) {
 		c.Join = []string{leader.GossipAddr()}
 		slow(c)
 	})
-	eventually(t, time.Minute, "the leader has noticed", func() error {
+	testutil.Eventually(t, func() error {
 		if leader.Leader() != "" {
 			return errors.New("it leads")
 		}

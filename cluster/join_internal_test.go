@@ -15,7 +15,6 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
-	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -38,6 +37,7 @@ const expected = 3
 
 type founder struct {
 	*joiner
+	*identity
 	world *founding
 	dir   *datadir.Dir
 	start int          // counts its starts
@@ -58,14 +58,12 @@ func (f *founder) restart() {
 	if err != nil {
 		f.world.t.Fatal(err)
 	}
-	p := &peer{
-		cfg: Config{Dir: f.dir, BootstrapExpect: expected}, log: slog.New(slog.DiscardHandler), id: id.NodeID, opened: make(chan struct{}),
-		net: transport.New(transport.Config{Node: id.NodeID, Logger: slog.New(slog.DiscardHandler), Advertise: "x:1"}),
-	}
-	close(p.opened)
-	p.clusterID.Store(&id.ClusterID)
 	f.start++
-	f.joiner = &joiner{peer: p, identity: id, plan: f.plans, call: f.calls, bootstrap: func(raft.Configuration) error { return nil }}
+	f.joiner = &joiner{
+		self: newIdentity(id), stored: id, dir: f.dir, log: slog.New(slog.DiscardHandler),
+		plan: f.plans, call: f.calls, bootstrap: func(raft.Configuration) error { return nil },
+	}
+	f.identity = f.self
 }
 
 // plans is what gossip makes of the peers in sight.
@@ -96,7 +94,7 @@ func (f *founder) calls(_ context.Context, id registry.NodeID, req, resp proto.M
 	to := w.peers[slices.IndexFunc(w.peers, func(p *founder) bool { return p.id == id })]
 	deliver := func() proto.Message {
 		if req, ok := req.(*peerpb.AgreeRequest); ok {
-			return to.answerAgree(req)
+			return to.handleAgree(req)
 		}
 		return to.admits(f.id)
 	}
@@ -136,8 +134,8 @@ func (f *founder) admits(id registry.NodeID) *peerpb.JoinResponse {
 	var founders []registry.NodeID
 	members := 0
 	for _, p := range f.world.peers {
-		if cluster != "" && p.ClusterID() == cluster && len(p.identity.Founders) > 0 {
-			founders = p.identity.Founders
+		if cluster != "" && p.ClusterID() == cluster && len(p.stored.Founders) > 0 {
+			founders = p.stored.Founders
 		}
 	}
 	for _, p := range f.world.peers {
@@ -276,7 +274,8 @@ func TestOneClusterOfOverlappingGroups(t *testing.T) {
 		}
 		for _, p := range w.peers {
 			if id := p.ClusterID(); id == "" || id != w.peers[0].ClusterID() {
-				t.Errorf("seed %d: %s is in %q, %s in %q; it agreed to %q", seed, p.id, id, w.peers[0].id, w.peers[0].ClusterID(), p.identity.Agreed)
+				t.Errorf("seed %d: %s is in %q, %s in %q; it agreed to %q",
+					seed, p.id, id, w.peers[0].id, w.peers[0].ClusterID(), p.stored.Agreed)
 			}
 		}
 		w.close()

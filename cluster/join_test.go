@@ -10,15 +10,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // wait polls until a peer's status says so; the peer must have no cluster.
 func (p *testPeer) waitsFor(say string) {
 	p.t.Helper()
-	eventually(p.t, 20*time.Second, p.cfg.Name+" waits", func() error {
+	testutil.Eventually(p.t, func() error {
 		if s := p.status(); p.ClusterID() != "" || !strings.Contains(s.Sentence, say) {
 			return errors.New(p.ClusterID() + s.Sentence)
 		}
@@ -26,9 +26,9 @@ func (p *testPeer) waitsFor(say string) {
 	})
 }
 
-// TestFreshPeersThatDoNotFit: no cluster comes into being, and what is wrong is
+// TestNewPeersWaitUnlessBootstrapExpectIsMet: no cluster comes into being, and what is wrong is
 // named, until it is put right.
-func TestFreshPeersThatDoNotFit(t *testing.T) {
+func TestNewPeersWaitUnlessBootstrapExpectIsMet(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		change func(*cluster.Config, *testPeer) // of the second peer
@@ -65,8 +65,8 @@ func TestFreshPeersThatDoNotFit(t *testing.T) {
 	}
 }
 
-// TestFreshPeersTakenForEachOther: two peers cannot found a cluster.
-func TestFreshPeersTakenForEachOther(t *testing.T) {
+// TestDuplicateNamesOrAddressesPreventBootstrap: two peers cannot found a cluster.
+func TestDuplicateNamesOrAddressesPreventBootstrap(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		name   string // of the second peer
@@ -185,7 +185,7 @@ func TestAnAgreementSurvivesARestart(t *testing.T) {
 	// Of the same name, and so refused: it has seen the cluster and is no member.
 	p := startPeer(t, "a", func(c *cluster.Config) { c.Join = []string{living.GossipAddr()} })
 	p.waitsFor("another peer has this name")
-	eventually(t, 30*time.Second, "the cluster says why it is no member", func() error {
+	testutil.Eventually(t, func() error {
 		peers := living.status().Peers
 		if !slices.ContainsFunc(peers, func(s cluster.PeerStatus) bool {
 			return s.ID == p.ID() && s.Role == cluster.RoleJoining && strings.Contains(s.Error, "another -node-name")
@@ -217,7 +217,7 @@ func TestPeersOfTwoClustersNoticeEachOther(t *testing.T) {
 		if p == b {
 			state = cluster.StateDegraded
 		}
-		eventually(t, 30*time.Second, p.cfg.Name+" notices the other cluster", func() error {
+		testutil.Eventually(t, func() error {
 			s := p.status()
 			foreign := s.Peers[0].Foreign
 			if len(foreign) != 1 || s.State != state || foreign[0].InJoin != (p == b) || !strings.HasSuffix(s.Sentence, "Another cluster is in touch: "+other.cfg.Name+" at "+other.GossipAddr()+".") || foreign[0].ID != other.ID() || foreign[0].ClusterID != other.ClusterID() || foreign[0].Address != other.GossipAddr() {
@@ -237,8 +237,8 @@ func TestGossipOnAName(t *testing.T) {
 	}
 }
 
-// TestStateIsStrongerThanSettings: a peer of a cluster founds no other one.
-func TestStateIsStrongerThanSettings(t *testing.T) {
+// TestBootstrapExpectIgnoredAfterJoin: a peer of a cluster founds no other one.
+func TestBootstrapExpectIgnoredAfterJoin(t *testing.T) {
 	t.Parallel()
 	t.Run("C7 bootstrap-expect with state", func(t *testing.T) {
 		var log lockedBuffer

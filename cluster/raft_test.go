@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -80,7 +81,7 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 			behind.start()
 			if restarts {
 				var end error
-				eventually(t, 30*time.Second, "it ends, or follows", func() error {
+				testutil.Eventually(t, func() error {
 					select {
 					case end = <-ended:
 						return nil
@@ -102,7 +103,7 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 				}
 			}
 			behind.waitReady()
-			eventually(t, 30*time.Second, "it follows", func() error {
+			testutil.Eventually(t, func() error {
 				if n := behind.status().Index; n < index {
 					return fmt.Errorf("it is at entry %d, the others at %d", n, index)
 				}

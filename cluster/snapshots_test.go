@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// TestLargeEntriesAreSaved: two hundred commands in a single entry are as much to
+// TestManyCommandsTriggerSnapshot: two hundred commands in a single entry are as much to
 // apply again as two hundred entries, of which raft would make a snapshot.
-func TestLargeEntriesAreSaved(t *testing.T) {
+func TestManyCommandsTriggerSnapshot(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, "a", func(c *cluster.Config) {
 		c.Snapshots = cluster.SnapshotConfig{Commands: 200, Interval: 20 * time.Millisecond}
@@ -30,7 +31,7 @@ func TestLargeEntriesAreSaved(t *testing.T) {
 	}
 	another := func(than string) {
 		t.Helper()
-		eventually(t, time.Minute, "a snapshot is taken", func() error {
+		testutil.Eventually(t, func() error {
 			if kept() == than {
 				return errors.New("there is none")
 			}

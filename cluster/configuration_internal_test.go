@@ -1,16 +1,20 @@
 package cluster
 
 import (
+	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"syscall"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
@@ -79,7 +83,7 @@ func refuseWith(t *testing.T, refusal peerpb.Refusal) func(net.Conn) {
 }
 
 // A newcomer takes the place of a dead id of its name, and of no other.
-func TestOnlyTheDeadAreGone(t *testing.T) {
+func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 	t.Parallel()
 	const self registry.NodeID = "a-00000001"
 	closed := closedPort(t)
@@ -116,10 +120,33 @@ func TestOnlyTheDeadAreGone(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer network.Close()
-			c := &configurer{peer: &peer{id: self, net: network}}
-			if err := c.isGone(t.Context(), test.id); (err == nil) != test.gone {
+			c := &configurer{
+				self: &identity{id: self}, net: network,
+				findInGossip: func(registry.NodeID) (membership.Member, bool) { return membership.Member{}, false },
+			}
+			neverSeen := func(context.Context, registry.NodeID) bool { return false }
+			if err := c.checkGone(t.Context(), test.id, neverSeen); (err == nil) != test.gone {
 				t.Errorf("gone: %v, want %v", err, test.gone)
 			}
 		})
+	}
+}
+
+// What other peers tell of their contacts keeps a peer in its place that only the leader cannot reach.
+func TestContactAgeReadsAnotherPeersStatus(t *testing.T) {
+	contacts := []PeerContact{{ID: "a-00000001"}, {ID: "b-00000002", AgeMS: 1500}}
+	about, err := json.Marshal(PeerStatus{Contacts: contacts})
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := &peerpb.StatusResponse{About: about}
+	if age, heard := contactAge(answer, "b-00000002"); !heard || age != 1500*time.Millisecond {
+		t.Errorf("%s, %v", age, heard)
+	}
+	if _, heard := contactAge(answer, "c-00000003"); heard {
+		t.Error("it has heard a stranger")
+	}
+	if _, heard := contactAge(&peerpb.StatusResponse{}, "a-00000001"); heard {
+		t.Error("a peer that starts has heard somebody")
 	}
 }

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/store/datadir"
+)
+
+// Config configures a Node. Dir, Version, Logger and OnFatal are required.
+type Config struct {
+	// Dir is the locked data directory. The caller closes it after the Node.
+	Dir *datadir.Dir
+	// Name becomes part of the node ID on the first start, and is ignored afterwards.
+	Name string
+	// ClusterName is a label for operators. It does not affect membership.
+	ClusterName string
+
+	// These are the addresses to listen on, and the ones that other peers dial. An empty
+	// advertised address means the listener's.
+	PeerAddress, PeerAdvertise     string
+	GossipAddress, GossipAdvertise string
+	// Certificates enables mutual TLS on the peer port. The files are reloaded when they change.
+	Certificates secrets.Files
+	// GossipKeyFile enables gossip encryption. It is reloaded when it changes.
+	GossipKeyFile string
+	// Join lists gossip addresses or DNS names of other peers.
+	Join []string
+	// BootstrapExpect is the number of new peers that create a cluster together.
+	BootstrapExpect int
+	// NonVoter keeps this peer from being promoted to a voter.
+	NonVoter bool
+	// CleanupDeadPeers lets the leader remove peers that have been down for InactiveTimeout, as
+	// long as BootstrapExpect voters remain.
+	CleanupDeadPeers bool
+	// PromotionDelay is how long a new peer must keep up before it votes. The default is 10 s.
+	PromotionDelay time.Duration
+
+	// TombstoneLifetime is how long a tombstone hides an nsqd from the lookups of a topic.
+	TombstoneLifetime time.Duration
+	// InactiveTimeout is how long the sessions of an unreachable peer are kept at most.
+	InactiveTimeout time.Duration
+	// ReturnGrace is how long a restarted peer's old sessions are kept at most. The default is
+	// 45 s, because an idle nsqd needs up to 30 s to reconnect.
+	ReturnGrace time.Duration
+
+	Version string
+	Logger  *slog.Logger
+	// Describe, if set, completes this peer's status with what only the daemon knows, such as its
+	// sessions, HTTP address and free disk space.
+	Describe func(*PeerStatus)
+	// OnFatal is called when this peer cannot safely continue. It must exit the process.
+	OnFatal func(error)
+	// Metrics receives the Node's measurements. It may be nil.
+	Metrics *Metrics
+	// DiskLow, if set, reports whether new topics and channels must be rejected.
+	DiskLow func() bool
+	// WaitForDiskSpace makes a peer whose disk is full leave Raft until there is space again,
+	// instead of calling OnFatal. Its state remains readable in the meantime.
+	WaitForDiskSpace bool
+	// RaftTiming multiplies the timeouts between peers, for slow disks or links. The default is 1.
+	RaftTiming float64
+	// Snapshots overrides how often snapshots are taken and how much of the log is kept.
+	Snapshots SnapshotConfig
+}
+
+// SnapshotConfig controls snapshots. Zero values select the defaults.
+type SnapshotConfig struct {
+	// These correspond to SnapshotThreshold, TrailingLogs and SnapshotInterval in raft.Config.
+	Threshold, TrailingLogs uint64
+	Interval                time.Duration
+	// Commands is the number of commands that triggers a snapshot, however few entries hold them.
+	Commands int
+}
+
+func (c Config) withDefaults() Config {
+	c.RaftTiming = cmp.Or(c.RaftTiming, 1)
+	c.ReturnGrace = cmp.Or(c.ReturnGrace, 45*time.Second)
+	c.PromotionDelay = cmp.Or(c.PromotionDelay, 10*time.Second)
+	if c.Metrics == nil {
+		c.Metrics = NewMetrics(prometheus.NewRegistry())
+	}
+	if c.DiskLow == nil {
+		c.DiskLow = func() bool { return false }
+	}
+	return c
+}
+
+// timing is the factor Config.RaftTiming.
+type timing float64
+
+// scale multiplies d by the factor.
+func (t timing) scale(d time.Duration) time.Duration { return time.Duration(float64(t) * float64(d)) }
+
+// extend is like scale, but never shortens d.
+func (t timing) extend(d time.Duration) time.Duration { return max(t.scale(d), d) }

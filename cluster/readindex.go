@@ -1,0 +1,185 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/cluster/transport"
+)
+
+// roundTimeout limits how long the leader waits for a majority to confirm its term.
+const roundTimeout = 500 * time.Millisecond
+
+// errUnconfirmed means that a round produced no index. Callers retry.
+var errUnconfirmed = errors.New("read index not confirmed")
+
+// readIndex implements Raft's read index protocol: it obtains a commit index from a leader that a
+// majority has just confirmed. docs/dev/consensus.md explains why this makes reads linearizable.
+type readIndex struct {
+	self    *identity
+	metrics *Metrics
+	raft    *replica
+	net     *transport.Network
+	leader  *leaderWatch
+	wake    chan struct{} // Tells run that the next round has a reader.
+
+	mu   sync.Mutex
+	next *round
+}
+
+// round is one request for an index, shared by all readers that arrived before it began. A later
+// reader must not join it, because the index may miss writes that were acknowledged in between.
+type round struct {
+	readers int // Guarded by readIndex.mu.
+	done    chan struct{}
+
+	// These fields may be read once done is closed.
+	index uint64
+	err   error
+}
+
+func newRound() *round { return &round{done: make(chan struct{})} }
+
+// get returns the result of a round that begins after the call.
+func (r *readIndex) get(ctx context.Context) (uint64, error) {
+	r.mu.Lock()
+	next := r.next
+	next.readers++
+	r.mu.Unlock()
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+	select {
+	case <-next.done:
+		return next.index, next.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+// run executes one round at a time until ctx is done.
+func (r *readIndex) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.wake:
+		}
+		r.mu.Lock()
+		current := r.next
+		if current.readers == 0 { // The signal came from a reader that the previous round has served.
+			r.mu.Unlock()
+			continue
+		}
+		r.next = newRound()
+		r.mu.Unlock()
+		start, role := time.Now(), "follower"
+		if leader := r.leader.current(); leader.id == r.self.id {
+			role = "leader"
+			current.index, current.err = r.leaderRound(ctx)
+		} else {
+			current.index, current.err = r.followerRound(ctx, leader)
+		}
+		r.metrics.roundRan(role, current.readers, time.Since(start), current.err)
+		close(current.done)
+	}
+}
+
+// followerRound requests an index from the leader. It gives up as soon as the leader changes.
+func (r *readIndex) followerRound(ctx context.Context, leader *leadership) (uint64, error) {
+	if leader.id == "" {
+		return 0, fmt.Errorf("%w: no leader", errUnconfirmed)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
+	defer cancel()
+	defer context.AfterFunc(leader.ctx, cancel)()
+	resp := &peerpb.ReadIndexResponse{}
+	if err := r.net.Call(ctx, leader.id, &peerpb.ReadIndexRequest{}, resp); err != nil {
+		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
+	}
+	if resp.Code != peerpb.Code_CODE_OK {
+		return 0, fmt.Errorf("%w: %s responded with %v", errUnconfirmed, leader.id.Name(), resp.Code)
+	}
+	return resp.Index, nil
+}
+
+// handleReadIndex serves a follower's request from the leader's next round.
+func (r *readIndex) handleReadIndex(ctx context.Context) *peerpb.ReadIndexResponse {
+	leader := r.leader.current().id
+	resp := &peerpb.ReadIndexResponse{Code: peerpb.Code_CODE_NOT_LEADER, LeaderId: string(leader)}
+	if leader != r.self.id {
+		return resp
+	}
+	if index, err := r.get(ctx); err == nil {
+		resp.Code, resp.Index = peerpb.Code_CODE_OK, index
+	}
+	return resp
+}
+
+// leaderRound returns the commit index after confirming that no newer leader existed when the
+// round began. Raft's VerifyLeader cannot confirm that: it also counts non-voters, and responses
+// to requests that were sent earlier.
+func (r *readIndex) leaderRound(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	term := r.raft.CurrentTerm()
+	if r.raft.State() != raft.Leader {
+		return 0, fmt.Errorf("%w: not the leader", errUnconfirmed)
+	}
+	if err := r.raft.awaitTermApplied(ctx, term); err != nil {
+		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
+	}
+	index := r.raft.CommitIndex()
+	if err := r.confirm(ctx, term); err != nil {
+		return 0, err
+	}
+	if r.raft.CurrentTerm() != term {
+		return 0, fmt.Errorf("%w: term %d ended", errUnconfirmed, term)
+	}
+	return index, nil
+}
+
+// confirm returns nil once a majority of the voters has reported a term of at most term.
+func (r *readIndex) confirm(ctx context.Context, term uint64) error {
+	voters := r.raft.voters()
+	results := make(chan bool, len(voters))
+	for _, id := range voters {
+		if id == r.self.id {
+			results <- true
+			continue
+		}
+		go func() {
+			resp := &peerpb.ConfirmResponse{}
+			err := r.net.Call(ctx, id, &peerpb.ConfirmRequest{Term: term, ClusterId: r.self.ClusterID()}, resp)
+			results <- err == nil && resp.Ok
+		}()
+	}
+	confirmed := 0
+	for range voters {
+		if <-results {
+			confirmed++
+		}
+		if confirmed >= quorumOf(len(voters)) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: no majority of voters confirmed term %d", errUnconfirmed, term)
+}
+
+// handleConfirm reports whether this peer's term is at most the caller's. Followers also use the
+// request to probe their leader.
+func (r *readIndex) handleConfirm(req *peerpb.ConfirmRequest) *peerpb.ConfirmResponse {
+	term := r.raft.CurrentTerm()
+	return &peerpb.ConfirmResponse{
+		Ok:        req.ClusterId == r.self.ClusterID() && term <= req.Term,
+		Term:      term,
+		NotLeader: r.raft.State() != raft.Leader || r.net.Silenced(),
+	}
+}
