@@ -47,7 +47,7 @@ var arrows = map[string][]string{
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
-	"httpapi":  {"session", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
+	"httpapi":  {"session", "internal/memo", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
 		"internal/memo", "internal/periodic",

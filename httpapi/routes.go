@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/julienschmidt/httprouter"
@@ -28,26 +27,6 @@ const (
 	statusPath   = "/v1/status"
 )
 
-// endpoint is a handler whose error becomes the answer.
-type endpoint func(w http.ResponseWriter, r *http.Request, query url.Values) error
-
-// anyQuery are the routes whose query nsqlookupd does not parse.
-var anyQuery = []string{"/info", "/topics", nodesPath, "/debug"}
-
-func (s *Server) endpoint(h endpoint) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		query, err := url.ParseQuery(r.URL.RawQuery)
-		if err != nil && !slices.Contains(anyQuery, r.URL.Path) {
-			err = errInvalidRequest
-		} else {
-			err = h(w, r, query)
-		}
-		if err != nil {
-			s.fail(w, r, err)
-		}
-	})
-}
-
 // handler puts the guards before the routes. From the outside: panics and the
 // log, TLS, places, other sites, the URL, the body.
 func (s *Server) handler() http.Handler {
@@ -64,7 +43,7 @@ func (s *Server) handler() http.Handler {
 	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.refuse(w, r, errCrossSite)
 	}))
-	return s.observe(known, s.requireTLS(s.keepReserve(known, crossOrigin.Handler(s.limitRequest(routes)))))
+	return s.guard.observe(known, s.guard.requireTLS(s.guard.keepReserve(known, crossOrigin.Handler(s.guard.limitRequest(routes)))))
 }
 
 // legacyRoutes are what nsqlookupd serves, through the router that nsqlookupd
@@ -77,8 +56,12 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 		known[path] = true
 		router.Handler(method, path, h)
 	}
-	read := func(path string, h endpoint) { route(http.MethodGet, path, s.withToken(&s.lookups, s.endpoint(h))) }
-	write := func(path string, h endpoint) { route(http.MethodPost, path, s.withToken(&s.changes, s.endpoint(h))) }
+	read := func(path string, h endpoint) {
+		route(http.MethodGet, path, s.guard.withToken(s.auth.MayRead, s.endpoint(h)))
+	}
+	write := func(path string, h endpoint) {
+		route(http.MethodPost, path, s.guard.withToken(s.auth.MayWrite, s.endpoint(h)))
+	}
 
 	route(http.MethodGet, "/ping", http.HandlerFunc(ping))
 	route(http.MethodGet, "/info", s.endpoint(s.info))
@@ -86,14 +69,14 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 	read(lookupPath, s.lookup)
 	read("/topics", s.topics)
 	read(nodesPath, s.nodes)
-	route(http.MethodGet, "/debug", s.withToken(&s.lookups, s.atMost(mostDebugs, s.endpoint(s.debug))))
+	route(http.MethodGet, "/debug", s.guard.withToken(s.auth.MayRead, s.atMost(mostDebugs, s.endpoint(s.debug))))
 	write("/topic/create", s.createTopic)
 	write("/topic/delete", s.deleteTopic)
 	write("/topic/tombstone", s.tombstone)
 	write("/channel/create", s.createChannel)
 	write("/channel/delete", s.deleteChannel)
 
-	profile := func(method, path string, h http.Handler) { router.Handler(method, pprofPrefix+path, s.admin(h)) }
+	profile := func(method, path string, h http.Handler) { router.Handler(method, pprofPrefix+path, s.guard.admin(h)) }
 	profile(http.MethodGet, "/cmdline", http.HandlerFunc(pprof.Cmdline))
 	profile(http.MethodGet, "/profile", http.HandlerFunc(pprof.Profile))
 	profile(http.MethodGet, "/symbol", http.HandlerFunc(pprof.Symbol))
@@ -131,38 +114,52 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 		})
 	}
 	get := func(path string, h endpoint) { route(http.MethodGet, path, s.endpoint(h)) }
-	admin := func(method, path string, h http.Handler) { route(method, path, s.admin(h)) }
+	read := func(path string, h endpoint) {
+		route(http.MethodGet, path, s.guard.withToken(s.auth.MayRead, s.endpoint(h)))
+	}
+	admin := func(method, path string, h http.Handler) { route(method, path, s.guard.admin(h)) }
 
+	diagnosis := &diagnosis{responder: s.responder, node: s.cfg.Cluster, auth: s.auth, now: s.cfg.Now}
+	members := &membership{responder: s.responder, node: s.cfg.Cluster}
 	route(http.MethodGet, livezPath, http.HandlerFunc(s.livez))
 	route(http.MethodGet, readyzPath, http.HandlerFunc(s.readyz))
 	route(http.MethodGet, metricsPath, s.cfg.Metrics)
-	get(statusPath, s.status)
-	get("/v1/check", s.check)
-	get("/v1/autopilot", s.autopilot)
-	route(http.MethodGet, "/v1/producers", s.withToken(&s.lookups, s.endpoint(s.producers)))
-	route(http.MethodGet, "/v1/producers/{producer}", s.withToken(&s.lookups, s.endpoint(s.showProducer)))
-	route(http.MethodGet, "/v1/topics", s.withToken(&s.lookups, s.endpoint(s.listTopics)))
-	route(http.MethodGet, "/v1/topics/{topic}", s.withToken(&s.lookups, s.endpoint(s.showTopic)))
-	route(http.MethodGet, nsqdsPath, s.withToken(&s.lookups, s.endpoint(s.nsqds)))
-	route(http.MethodGet, "/v1/prometheus/nsqds", s.withToken(&s.lookups, s.endpoint(s.targets)))
-	route(http.MethodGet, "/v1/history", s.withToken(&s.lookups, s.endpoint(s.history)))
-	route(http.MethodGet, "/v1/events", s.withToken(&s.lookups, s.endpoint(s.events)))
+	get(statusPath, diagnosis.status)
+	get("/v1/check", diagnosis.check)
+	get("/v1/autopilot", members.autopilot)
+	read("/v1/producers", s.producers)
+	read("/v1/producers/{producer}", s.showProducer)
+	read("/v1/topics", s.listTopics)
+	read("/v1/topics/{topic}", s.showTopic)
+	read(nsqdsPath, s.nsqds)
+	read("/v1/prometheus/nsqds", s.targets)
+	read("/v1/history", s.history)
+	read("/v1/events", s.events)
 	admin(http.MethodPut, nsqdsPath+"/{nsqd}", s.endpoint(s.setDrain))
-	route(http.MethodGet, addressesPath, s.withToken(&s.lookups, s.endpoint(s.listAddresses)))
+	read(addressesPath, s.listAddresses)
 	admin(http.MethodPut, addressesPath+"/{nsqd}", s.endpoint(s.setAddress))
-	admin(http.MethodDelete, "/v1/peers/{name}", s.endpoint(s.removePeer))
-	admin(http.MethodPost, "/v1/leader/transfer", s.endpoint(s.transferLeader))
+	admin(http.MethodDelete, "/v1/peers/{name}", s.endpoint(members.removePeer))
+	admin(http.MethodPost, "/v1/leader/transfer", s.endpoint(members.transferLeader))
 	admin(http.MethodGet, "/v1/snapshot", s.atMost(mostSaves, s.endpoint(s.saveSnapshot)))
 	admin(http.MethodPost, "/v1/snapshot/saved", s.endpoint(s.snapshotSaved))
 	admin(http.MethodPost, importPath, s.endpoint(s.importNames))
 	if s.cfg.Process != nil {
-		admin(http.MethodGet, "/v1/config", s.endpoint(s.showConfig))
-		admin(http.MethodPut, "/v1/log-level", s.endpoint(s.setLogLevel))
-		admin(http.MethodGet, "/v1/logs", s.logs())
-		admin(http.MethodGet, "/v1/bundle", s.atMost(1, s.endpoint(s.bundle))) // a heap profile stops the process for a moment
+		process := &processHandlers{
+			responder: s.responder, process: s.cfg.Process, auth: s.auth, version: s.cfg.Version, closing: s.ctx.Done(),
+			name: func() string { return s.cfg.Cluster.ID().Name() },
+		}
+		bundle := &bundle{diagnosis: diagnosis, membership: members, process: process, metrics: s.cfg.Metrics}
+		admin(http.MethodGet, "/v1/config", s.endpoint(process.showConfig))
+		admin(http.MethodPut, "/v1/log-level", s.endpoint(process.setLogLevel))
+		admin(http.MethodGet, "/v1/logs", process.logs())
+		admin(http.MethodGet, "/v1/bundle", s.atMost(1, s.endpoint(bundle.serve))) // a heap profile stops the process for a moment
 	}
 	if s.cfg.UI {
-		s.uiRoutes(mux)
+		page := &page{
+			responder: s.responder, auth: s.auth, https: s.guard.https,
+			takesToken: s.cfg.AdminTokenFile != "", nsqadminURL: s.cfg.NSQAdminURL,
+		}
+		page.register(mux)
 	}
 	mux.HandleFunc(v1Prefix, func(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, r, fmt.Errorf("%w: there is no route %s", errNotFound, logring.Clip(r.URL.Path)))

@@ -19,37 +19,61 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
 )
 
-// node is this peer's part of the cluster. Package cluster documents the methods,
-// which any goroutine may call.
+// node is the local cluster member. Each group of handlers depends only on the part that it uses. cluster.Node documents
+// the methods, all of which are safe for concurrent use.
 type node interface {
-	ID() registry.NodeID
-	Leader() string               // "" if this peer knows none
-	NoQuorumSince() time.Duration // 0 while it can read
-	Joining() bool                // whether this peer is still to become a voter
-	Works() error                 // an error if this peer is stuck, and restarts soon
-	Alive() error                 // an error if it must be restarted from outside
+	healthSource
+	statusSource
+	registryReader
+	registryWriter
+	changeSource
+	membershipManager
+}
+
+type healthSource interface {
+	NoQuorumSince() time.Duration
+	Joining() bool
+	Works() error
+	Alive() error
 	Ready() error
-	ReadyAt() (index uint64, ok bool)
-	// Await returns once what this peer has covers every write answered before
-	// the call or, for cluster.Stale, at once. View then shows it.
+}
+
+type statusSource interface {
+	Status(ctx context.Context) (cluster.Status, error)
+	View(fn func(*store.View) error) error
+}
+
+type registryReader interface {
+	Leader() string
+	// Await returns once View reflects every write that was acknowledged before the call. For cluster.Stale it returns at once.
 	Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error)
 	View(fn func(*store.View) error) error
-	// Propose returns when the commands are committed and applied by the
-	// leader. After an error they are done once or not at all.
+	Save(ctx context.Context, c cluster.Consistency) (*os.File, cluster.ReadInfo, error)
+	Orphans(ctx context.Context) []cluster.OrphanGroup
+}
+
+type registryWriter interface {
+	// Propose returns once the leader has applied the commands. After an error, they are applied at most once.
 	Propose(ctx context.Context, cmds ...registry.Command) ([]registry.Result, uint64, error)
 	WaitApplied(ctx context.Context, index uint64) error
-	Feed() *fsm.Feed
-	Save(ctx context.Context, c cluster.Consistency) (*os.File, cluster.ReadInfo, error) // the caller must close it
+	View(fn func(*store.View) error) error
+}
 
-	// These ask other peers.
-	Status(ctx context.Context) (cluster.Status, error)
-	Orphans(ctx context.Context) []cluster.OrphanGroup
+type changeSource interface {
+	ID() registry.NodeID
+	ReadyAt() (index uint64, ok bool)
+	Feed() *fsm.Feed
+}
+
+type membershipManager interface {
 	AutopilotState(ctx context.Context) (cluster.AutopilotState, error)
 	RemovePeer(ctx context.Context, name string, how cluster.RemoveHow) (cluster.Removal, error)
 	TransferLeadership(ctx context.Context, how cluster.TransferHow) (cluster.Transfer, error)
@@ -159,20 +183,18 @@ const mostSends = 8
 // Server serves HTTP on one listener. Its methods may be called from any
 // goroutine.
 type Server struct {
+	*responder
+	auth      *auth.Authorizer
+	guard     *middleware
+	limiter   *connlimit.Limiter
 	cfg       Config
 	deletions *deletions
-	bad       *logring.Throttle // log lines on bad clients
-	reads     chan struct{}     // holds one element per read that waits for the quorum
-	walks     chan struct{}     // holds an element while the whole registry is read
-	sends     chan struct{}     // holds one per large answer that is sent
+	reads     chan struct{} // holds one element per read that waits for the quorum
+	walks     chan struct{} // holds an element while the whole registry is read
+	sends     chan struct{} // holds one per large answer that is sent
 	answers   answers
 	waiters   waiters
 	held      chan struct{} // holds one element per request that waits for a change
-	statuses  latest[cluster.Status]
-	checks    latest[checked]
-	places    *places
-	lookups   tokens // of which routes that show the registry want one
-	changes   tokens // the same for those that change it
 	stopping  atomic.Bool
 
 	ctx     context.Context // ends with Close: what never ends by itself must end
@@ -195,18 +217,23 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg:       cfg,
 		deletions: &deletions{node: cfg.Cluster, now: cfg.Now, byName: map[registry.Name]time.Time{}},
-		bad:       logring.NewThrottle(cfg.Logger),
 		reads:     make(chan struct{}, cfg.limits.LinearizableReads),
 		held:      make(chan struct{}, cmp.Or(cfg.limits.Held, max(1, cfg.MaxConnections*4/5))),
 		walks:     make(chan struct{}, 1),
 		sends:     make(chan struct{}, mostSends),
-		places: &places{
-			perAddress: cfg.MaxConnectionsPerAddress, counters: cfg.Counters, of: map[netip.Addr]*group{},
-			all: group{most: cfg.MaxConnections}, reserve: group{most: Reserve(cfg.MaxConnections)},
-		},
-		waiters: waiters{node: cfg.Cluster, byTopic: map[string]map[*waiter]bool{}},
+		limiter:   newLimiter(cfg),
+		waiters:   waiters{node: cfg.Cluster, byTopic: map[string]map[*waiter]bool{}},
 	}
-	s.lookups.path, s.changes.path = cfg.LookupTokenFile, cmp.Or(cfg.WriteTokenFile, cfg.LookupTokenFile)
+	s.responder = &responder{
+		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters,
+		leader: func() string { return cfg.Cluster.Leader() },
+	}
+	s.auth = auth.New(auth.Config{
+		AdminCIDR: cfg.AdminCIDR, AdminHosts: cfg.AdminHosts, AdminTokenFile: cfg.AdminTokenFile,
+		LookupTokenFile: cfg.LookupTokenFile, WriteTokenFile: cfg.WriteTokenFile,
+		AcceptCookies: cfg.UI, Now: cfg.Now, Log: s.clientLog,
+	})
+	s.guard = &middleware{responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -224,7 +251,10 @@ func (s *Server) Open() error {
 	if err != nil {
 		return fmt.Errorf("listen for HTTP on %s: %w", s.cfg.Address, err)
 	}
-	listener := &limitedListener{Listener: inner, server: s}
+	listener := &limitedListener{
+		Listener: inner, responder: s.responder, limiter: s.limiter,
+		overloaded: s.cfg.Overloaded, writeTimeout: s.cfg.limits.WriteTimeout,
+	}
 	if s.cfg.Certificate != nil {
 		listener.tls = &tls.Config{
 			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, // no HTTP/2: the limits count connections
@@ -238,7 +268,7 @@ func (s *Server) Open() error {
 		ReadHeaderTimeout: limits.HeaderTimeout,
 		ReadTimeout:       limits.ReadTimeout,
 		IdleTimeout:       limits.IdleTimeout,
-		ConnState:         stateChanged,
+		ConnState:         func(c net.Conn, state http.ConnState) { c.(*limitedConn).SetState(state) },
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
@@ -260,6 +290,9 @@ func (s *Server) Addr() net.Addr {
 	}
 	return nil
 }
+
+// Connections returns the number of connections that are not idle, in total and for the busiest client address.
+func (s *Server) Connections() (inUse, fromOneAddress int) { return s.limiter.Active() }
 
 // SetStopping makes /readyz fail from now on.
 func (s *Server) SetStopping() { s.stopping.Store(true) }

@@ -13,7 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/memo"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -24,6 +27,43 @@ const (
 	checkEvery = time.Second
 )
 
+// diagnosis serves /v1/status and /v1/check. Both need no token and query every peer, so their results are cached.
+type diagnosis struct {
+	*responder
+	node statusSource
+	auth *auth.Authorizer
+	now  func() time.Time
+
+	statuses memo.Value[api.Status]
+	checks   memo.Value[checked]
+}
+
+func (d *diagnosis) cachedStatus(maxAge time.Duration) (api.Status, error) {
+	return d.statuses.Get(d.now, maxAge, func() (api.Status, error) {
+		// Other requests share the result, so it must not depend on the context of this one.
+		ctx, cancel := context.WithTimeout(context.Background(), statusWithin)
+		defer cancel()
+		return d.node.Status(ctx)
+	})
+}
+
+func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	age := checkEvery
+	if d.auth.AdminBy(r) != "" {
+		age = 0 // who has just changed something looks whether it is done
+	}
+	status, err := d.cachedStatus(age)
+	if err != nil {
+		return err
+	}
+	if !d.auth.MayRead(r) {
+		status = health.RedactStatus(status)
+	}
+	d.mark(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
+	writeDocument(w, status)
+	return nil
+}
+
 // checked is a check, and the state of the registry that it was made at.
 type checked struct {
 	check Check
@@ -31,9 +71,9 @@ type checked struct {
 }
 
 // check answers what the cluster's status means, rule by rule.
-func (s *Server) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	last, err := s.checks.get(r.Context(), s.cfg.Now, checkEvery, func(ctx context.Context) (checked, error) {
-		f, err := s.facts(ctx)
+func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	last, err := d.checks.Get(d.now, checkEvery, func() (checked, error) {
+		f, err := d.facts(context.WithoutCancel(r.Context()))
 		if err != nil {
 			return checked{}, err
 		}
@@ -42,21 +82,21 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, _ url.Values) err
 	if err != nil {
 		return err
 	}
-	if !s.mayUse(&s.lookups, r) {
+	if !d.auth.MayRead(r) {
 		last.check = health.RedactCheck(last.check)
 	}
-	s.mark(w, last.at)
+	d.mark(w, last.at)
 	writeDocument(w, last.check)
 	return nil
 }
 
 // facts looks at the cluster.
-func (s *Server) facts(ctx context.Context) (f health.Facts, err error) {
-	f.Now = s.cfg.Now()
-	if f.Status, err = s.statuses.get(ctx, s.cfg.Now, checkEvery, s.cfg.Cluster.Status); err != nil {
+func (d *diagnosis) facts(ctx context.Context) (f health.Facts, err error) {
+	f.Now = d.now()
+	if f.Status, err = d.cachedStatus(checkEvery); err != nil {
 		return f, err
 	}
-	err = s.cfg.Cluster.View(func(v *store.View) error {
+	err = d.node.View(func(v *store.View) error {
 		f.Loopback = loopbackProducers(v)
 		for _, n := range v.NSQDs() {
 			if n.Drained {

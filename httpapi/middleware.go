@@ -14,26 +14,35 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
+// middleware has the checks that wrap the route handlers.
+type middleware struct {
+	*responder
+	auth  *auth.Authorizer
+	now   func() time.Time
+	https bool
+}
+
 // observe logs and counts each request and answers for a handler that panics.
-func (s *Server) observe(known map[string]bool, next http.Handler) http.Handler {
+func (m *middleware) observe(known map[string]bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		began := s.cfg.Now()
+		began := m.now()
 		method, path, uri := r.Method, r.URL.Path, r.RequestURI // httprouter changes r when it redirects
 		sw := &statusWriter{ResponseWriter: w}
 		conversationOf(r).add(r)
 		defer func() {
 			if p := recover(); p != nil {
-				s.recovered(sw, r, p)
+				m.recovered(sw, r, p)
 			}
-			took := s.cfg.Now().Sub(began)
+			took := m.now().Sub(began)
 			if !sw.held {
-				s.cfg.Counters.requests.WithLabelValues(routeOf(path, known), strconv.Itoa(sw.code())).Observe(took.Seconds())
+				m.metrics.requests.WithLabelValues(routeOf(path, known), strconv.Itoa(sw.code())).Observe(took.Seconds())
 			}
-			if s.cfg.Logger.Enabled(r.Context(), slog.LevelDebug) {
-				s.cfg.Logger.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
+			if m.log.Enabled(r.Context(), slog.LevelDebug) {
+				m.log.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
 					"status", sw.code(), "remote", r.RemoteAddr, "took", took)
 			}
 		}()
@@ -43,11 +52,11 @@ func (s *Server) observe(known map[string]bool, next http.Handler) http.Handler 
 
 // recovered answers 500, or cuts the connection when an answer has begun: half
 // an answer must not look like one.
-func (s *Server) recovered(w *statusWriter, r *http.Request, p any) {
+func (m *middleware) recovered(w *statusWriter, r *http.Request, p any) {
 	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(http.ErrAbortHandler)
 	}
-	s.cfg.Logger.Error("HTTP request failed because of a bug in lookupd: please report it", "panic", fmt.Sprint(p), "uri", logring.Clip(r.RequestURI), "stack", string(debug.Stack()))
+	m.log.Error("HTTP request failed because of a bug in lookupd: please report it", "panic", fmt.Sprint(p), "uri", logring.Clip(r.RequestURI), "stack", string(debug.Stack()))
 	if w.status != 0 {
 		panic(http.ErrAbortHandler)
 	}
@@ -63,14 +72,14 @@ const (
 
 // limitRequest refuses long URLs and big bodies. Hardly a route reads a body, so
 // it is read here and dropped, as nsqlookupd does before it answers.
-func (s *Server) limitRequest(next http.Handler) http.Handler {
+func (m *middleware) limitRequest(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.RequestURI) > maxURL {
-			s.refuse(w, r, errURLTooLong)
+			m.refuse(w, r, errURLTooLong)
 			return
 		}
 		if r.ContentLength > maxBody {
-			s.refuse(w, r, errBodyTooBig)
+			m.refuse(w, r, errBodyTooBig)
 			return
 		}
 		if r.ContentLength == 0 { // -1: nobody knows
@@ -80,10 +89,10 @@ func (s *Server) limitRequest(next http.Handler) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		if !strings.HasPrefix(r.URL.Path, pprofPrefix) && r.URL.Path != importPath {
 			if _, err := io.Copy(io.Discard, r.Body); errors.As(err, new(*http.MaxBytesError)) {
-				s.refuse(w, r, errBodyTooBig)
+				m.refuse(w, r, errBodyTooBig)
 				return
 			} else if err != nil {
-				s.refuse(w, r, errInvalidRequest)
+				m.refuse(w, r, errInvalidRequest)
 				return
 			}
 		}
@@ -98,20 +107,20 @@ func (s *Server) limitRequest(next http.Handler) http.Handler {
 // checks and metrics, which tell nothing of the registry, need no TLS. Nor do the channels of a
 // topic: an nsqd that does not trust the certificate would create the topic without them, and
 // they would miss messages. nsqds declare them to port 4160 in the clear anyway.
-func (s *Server) requireTLS(next http.Handler) http.Handler {
-	if s.cfg.Certificate == nil {
+func (m *middleware) requireTLS(next http.Handler) http.Handler {
+	if !m.https {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, ok := r.Context().Value(connKey{}).(*limitedConn).Conn.(*tlsOrPlain)
+		c, ok := r.Context().Value(connKey{}).(*limitedConn).Conn.Conn.(*tlsOrPlain)
 		if ok && c.secure.Load() != nil || slices.Contains([]string{"/ping", livezPath, readyzPath, metricsPath, channelsPath}, r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		s.cfg.Counters.refusedOne("tls_required") // no line in the log: NSQ's programs do so each time
+		m.metrics.refusedOne("tls_required") // no line in the log: NSQ's programs do so each time
 		w.Header().Set("Connection", "close")
 		if strings.HasPrefix(r.URL.Path, v1Prefix) {
-			s.fail(w, r, fmt.Errorf("%w: this port speaks TLS", errTLSRequired))
+			m.fail(w, r, fmt.Errorf("%w: this port speaks TLS", errTLSRequired))
 			return
 		}
 		writeJSON(w, errTLSRequired.status, struct { // as nsqd answers
@@ -121,38 +130,11 @@ func (s *Server) requireTLS(next http.Handler) http.Handler {
 	})
 }
 
-// atMost refuses further requests while so many are under way.
-func (s *Server) atMost(most int, next http.Handler) http.Handler {
-	places := make(chan struct{}, most)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-			next.ServeHTTP(w, r)
-		default:
-			s.fail(w, r, fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, most))
-		}
-	})
-}
-
 // takeTime lets an answer take longer than limits.ReadTimeout: net/http reads on for the
 // client's hang-up, and would take that time-out for it. nginx passes it on as it comes.
 func takeTime(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // fails for tests' recorders only
 	w.Header().Set("X-Accel-Buffering", "no")
-}
-
-// refuse ends the connection with an error that a proper client never sees.
-func (s *Server) refuse(w http.ResponseWriter, r *http.Request, e apiError) {
-	w.Header().Set("Connection", "close")
-	s.noteRefused(r, e)
-	s.fail(w, r, fmt.Errorf("%w: %s", e, http.StatusText(e.status)))
-}
-
-func (s *Server) noteRefused(r *http.Request, e apiError) {
-	s.cfg.Counters.refusedOne(strings.ToLower(e.message))
-	s.bad.Warn("HTTP request refused",
-		"why", e.message, "method", logring.Clip(r.Method), "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
 }
 
 // statusWriter notes the status of an answer.
@@ -181,3 +163,73 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // code is 200, which net/http sends, for a handler that wrote nothing.
 func (w *statusWriter) code() int { return cmp.Or(w.status, http.StatusOK) }
+
+// admin serves only callers that may do what an operator does, and logs each
+// call once, when it is answered or cut off.
+func (m *middleware) admin(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		by := m.auth.AdminBy(r)
+		if by == "" {
+			m.refuse(w, r, errForbidden)
+			return
+		}
+		takeTime(w)
+		sw := &statusWriter{ResponseWriter: w}
+		method, uri, whole := r.Method, r.RequestURI, false
+		defer func() { // who cuts a snapshot off has most of it, and must not go unseen
+			attrs := []slog.Attr{
+				slog.String("method", method), slog.String("uri", logring.Clip(uri)), slog.String("allowed_by", by),
+				slog.String("remote", r.RemoteAddr), slog.Int("status", sw.code()),
+			}
+			if index := w.Header()[headerIndex]; len(index) > 0 {
+				attrs = append(attrs, slog.String("index", index[0]))
+			}
+			if !whole {
+				attrs = append(attrs, slog.Bool("cut_off", true))
+			}
+			m.log.LogAttrs(r.Context(), slog.LevelInfo, "admin request", attrs...)
+		}()
+		next.ServeHTTP(sw, r)
+		whole = true
+	})
+}
+
+// withToken serves only callers with one of the tokens, if one is wanted, and admins.
+func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if allowed(r) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("WWW-Authenticate", `Bearer realm="lookupd"`)
+		m.noteRefused(r, errUnauthorized)
+		reason := "this needs a token"
+		if _, brought := auth.BearerToken(r); brought {
+			reason = "this token is not accepted"
+		}
+		m.fail(w, r, fmt.Errorf("%w: %s", errUnauthorized, reason))
+	})
+}
+
+// brief are the routes that are also served in the reserve: what each takes has a bound.
+var brief = []string{
+	"/ping", livezPath, readyzPath, metricsPath, statusPath, "/v1/check", "/v1/autopilot",
+	"/v1/config", "/v1/log-level", "/v1/logs", "/v1/peers", "/v1/leader/transfer",
+}
+
+// keepReserve refuses all others there.
+func (m *middleware) keepReserve(known map[string]bool, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, ok := r.Context().Value(connKey{}).(*limitedConn)
+		if ok && !c.KeepAlive() {
+			w.Header().Set("Connection", "close")
+		}
+		if ok && c.Shortage != "" && !slices.Contains(brief, routeOf(r.URL.Path, known)) {
+			m.metrics.refusedOne(string(c.Shortage))
+			m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
+			m.fail(w, r, fmt.Errorf("%w: no room for more connections", errOverloaded))
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

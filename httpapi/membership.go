@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/values"
 )
 
@@ -22,56 +20,20 @@ const (
 	operateWithin = 20 * time.Second
 )
 
-// latest keeps the last answer to a question that goes to all peers, since anybody may ask it.
-type latest[T any] struct {
-	mu     sync.Mutex // held while it is asked, so that others wait for the answer
-	began  time.Time
-	answer T
+// membership serves the routes that show and change the peers and their leader.
+type membership struct {
+	*responder
+	node membershipManager
 }
 
-// get returns an answer that is at most so old.
-func (l *latest[T]) get(ctx context.Context, now func() time.Time, age time.Duration, ask func(context.Context) (T, error)) (T, error) {
-	notBefore := now().Add(-age)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.began.Before(notBefore) {
-		began := now()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusWithin) // others get it too
-		defer cancel()
-		answer, err := ask(ctx)
-		if err != nil {
-			return answer, err
-		}
-		l.began, l.answer = began, answer
-	}
-	return l.answer, nil
-}
-
-func (s *Server) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	age := checkEvery
-	if s.adminBy(r) != "" {
-		age = 0 // who has just changed something looks whether it is done
-	}
-	status, err := s.statuses.get(r.Context(), s.cfg.Now, age, s.cfg.Cluster.Status)
-	if err != nil {
-		return err
-	}
-	if !s.mayUse(&s.lookups, r) {
-		status = health.RedactStatus(status)
-	}
-	s.mark(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
-	writeDocument(w, status)
-	return nil
-}
-
-func (s *Server) autopilot(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	ctx, cancel := context.WithTimeout(r.Context(), statusWithin)
 	defer cancel()
-	state, err := s.cfg.Cluster.AutopilotState(ctx)
+	state, err := m.node.AutopilotState(ctx)
 	if err != nil {
 		return err
 	}
-	s.nameLeader(w, state.Leader)
+	m.nameLeader(w, state.Leader)
 	writeDocument(w, state)
 	return nil
 }
@@ -93,7 +55,7 @@ func operating(r *http.Request, query url.Values) (context.Context, context.Canc
 	return ctx, cancel, nil
 }
 
-func (s *Server) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
 	var how cluster.RemoveHow
 	if how.DryRun, err = asked(query, "dry_run"); err != nil {
 		return err
@@ -106,7 +68,7 @@ func (s *Server) removePeer(w http.ResponseWriter, r *http.Request, query url.Va
 		return err
 	}
 	defer cancel()
-	removal, err := s.cfg.Cluster.RemovePeer(ctx, r.PathValue("name"), how)
+	removal, err := m.node.RemovePeer(ctx, r.PathValue("name"), how)
 	if err != nil && removal.Sentence != "" {
 		return fmt.Errorf("%w (%s)", err, removal.Sentence)
 	}
@@ -114,13 +76,13 @@ func (s *Server) removePeer(w http.ResponseWriter, r *http.Request, query url.Va
 		return err
 	}
 	if removal.Index > 0 {
-		s.mark(w, cluster.ReadInfo{Index: removal.Index})
+		m.mark(w, cluster.ReadInfo{Index: removal.Index})
 	}
 	writeDocument(w, removal)
 	return nil
 }
 
-func (s *Server) transferLeader(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
 	how := cluster.TransferHow{To: query.Get("to")}
 	if how.DryRun, err = asked(query, "dry_run"); err != nil {
 		return err
@@ -130,7 +92,7 @@ func (s *Server) transferLeader(w http.ResponseWriter, r *http.Request, query ur
 		return err
 	}
 	defer cancel()
-	transfer, err := s.cfg.Cluster.TransferLeadership(ctx, how)
+	transfer, err := m.node.TransferLeadership(ctx, how)
 	if err != nil {
 		return err
 	}
@@ -138,7 +100,7 @@ func (s *Server) transferLeader(w http.ResponseWriter, r *http.Request, query ur
 	if transfer.DryRun {
 		leader = transfer.Old
 	}
-	s.nameLeader(w, leader)
+	m.nameLeader(w, leader)
 	writeDocument(w, transfer)
 	return nil
 }

@@ -1,0 +1,115 @@
+package httpapi
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"runtime/pprof"
+	"strconv"
+	"time"
+)
+
+// bundle builds a support bundle, which is a tar.gz archive of the output of other routes. It holds no secrets, because
+// the settings and the log only name the files that contain them.
+type bundle struct {
+	diagnosis  *diagnosis
+	membership *membership
+	process    *processHandlers
+	metrics    http.Handler
+}
+
+// bundle answers with a support bundle for troubleshooting this peer, a tar.gz. It
+// holds no secret: the settings name files, and nobody logs what is in them.
+func (b *bundle) serve(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	w.Header().Set("Content-Type", "application/gzip")
+	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="lookupd-%s.tar.gz"`, b.process.name()))
+	if r.Method == http.MethodHead {
+		return nil
+	}
+	if err := b.write(r.Context(), w); err != nil {
+		b.process.log.Warn("support bundle download was cut off: download it again", "err", err, "remote", r.RemoteAddr)
+		panic(http.ErrAbortHandler) // a part must not look like the whole
+	}
+	return nil
+}
+
+// writeBundle writes what other routes answer, one after the other. What cannot be
+// had is named in errors.txt: a bundle is asked for when something is wrong.
+func (b *bundle) write(ctx context.Context, w io.Writer) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "/", nil) // asks for no compression
+	if err != nil {
+		return err
+	}
+	profile := func(name string, debug int) endpoint {
+		return func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+			return pprof.Lookup(name).WriteTo(w, debug)
+		}
+	}
+	zipped := gzip.NewWriter(w)
+	archive := tar.NewWriter(zipped)
+	var failed bytes.Buffer
+	for _, part := range []struct {
+		name    string
+		handler endpoint
+	}{
+		{"status.json", b.diagnosis.status},
+		{"check.json", b.diagnosis.check},
+		{"autopilot.json", b.membership.autopilot},
+		{"config.json", b.process.showConfig},
+		{"metrics.txt", func(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+			b.metrics.ServeHTTP(w, r)
+			return nil
+		}},
+		{"goroutines.txt", profile("goroutine", 1)}, // 1: one entry per stack, however many have it
+		{"heap.pprof", profile("heap", 0)},
+		{"log.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+			_, err := b.process.latestLines(w, url.Values{"lines": {strconv.Itoa(mostLogLines)}})
+			return err
+		}},
+		{"errors.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+			_, err := failed.WriteTo(w)
+			return err
+		}},
+	} {
+		body := bodyOnly{new(bytes.Buffer), http.Header{}}
+		if err := part.handler(body, request, nil); err != nil {
+			fmt.Fprintf(&failed, "%s: %v\n", part.name, err)
+			continue
+		}
+		content := body.Bytes()
+		if path.Ext(part.name) == ".json" {
+			var indented bytes.Buffer
+			_ = json.Indent(&indented, content, "", "  ") // it was encoded just now
+			content = indented.Bytes()
+		}
+		if len(content) == 0 {
+			continue // no errors
+		}
+		header := &tar.Header{Name: "lookupd-" + b.process.name() + "/" + part.name, Mode: 0o600, Size: int64(len(content)), ModTime: time.Now()}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := archive.Write(content); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), zipped.Close())
+}
+
+// bodyOnly is an http.ResponseWriter of which only the body counts.
+type bodyOnly struct {
+	*bytes.Buffer
+	header http.Header
+}
+
+func (b bodyOnly) Header() http.Header { return b.header }
+
+func (bodyOnly) WriteHeader(int) {}
