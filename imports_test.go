@@ -19,11 +19,12 @@ const module = "github.com/lookupd/lookupd/"
 var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
-	"internal/health":     {"internal/api", "internal/text", "registry"},
+	"internal/health":     {"internal/api", "internal/nsqstats", "internal/text", "registry"},
 	"internal/memo":       {},
 	"internal/files":      {},
 	"internal/logring":    {},
-	"internal/nsqapi":     {},
+	"internal/nsqapi":     {"internal/nsqstats", "registry"},
+	"internal/nsqstats":   {},
 	"internal/periodic":   {},
 	"internal/rate":       {},
 	"internal/secrets":    {"internal/files"},
@@ -49,6 +50,7 @@ var arrows = map[string][]string{
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
 	"httpapi":  {"session", "internal/memo", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
+		"internal/health", "internal/nsqstats", "internal/text",
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
 		"internal/memo", "internal/periodic",
 		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",

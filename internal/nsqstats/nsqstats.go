@@ -1,0 +1,71 @@
+// Package nsqstats describes the response of nsqd's /stats. It does no I/O, so diagnosis can depend on it.
+package nsqstats
+
+import "slices"
+
+type (
+	// Stats lists the topics of one nsqd and the clients that have published to it.
+	Stats struct {
+		Topics    []Topic  `json:"topics"`
+		Producers []Client `json:"producers"`
+	}
+	// Topic is a topic on one nsqd.
+	Topic struct {
+		Name     string    `json:"topic_name"`
+		Paused   bool      `json:"paused"`
+		Depth    int64     `json:"depth"`         // messages not yet copied to the channels
+		Messages uint64    `json:"message_count"` // messages published since nsqd started
+		Channels []Channel `json:"channels"`
+	}
+	// Channel is a channel on one nsqd.
+	Channel struct {
+		Name     string   `json:"channel_name"`
+		Paused   bool     `json:"paused"`
+		Depth    int64    `json:"depth"`
+		InFlight int64    `json:"in_flight_count"`
+		Deferred int64    `json:"deferred_count"`
+		Clients  []Client `json:"clients"`
+	}
+	// Client is a TCP connection of a consumer or publisher.
+	Client struct {
+		RemoteAddress string      `json:"remote_address"`
+		UserAgent     string      `json:"user_agent"`
+		Published     []Published `json:"pub_counts"`
+	}
+	// Published names a topic to which a client has published.
+	Published struct {
+		Topic string `json:"topic"`
+	}
+)
+
+func (c Client) String() string { return c.RemoteAddress + " (" + c.UserAgent + ")" }
+
+// Unread returns the number of messages that are queued, in flight or deferred.
+func (c Channel) Unread() int64 { return c.Depth + c.InFlight + c.Deferred }
+
+// Unread returns the number of unfinished messages in all topics and channels.
+func (s Stats) Unread() (n int64) {
+	for _, t := range s.Topics {
+		n += t.Depth
+		for _, c := range t.Channels {
+			n += c.Unread()
+		}
+	}
+	return n
+}
+
+// Messages returns the number of messages published since nsqd started.
+func (s Stats) Messages() (n uint64) {
+	for _, t := range s.Topics {
+		n += t.Messages
+	}
+	return n
+}
+
+// Channels returns the channels with this name, or all channels if name is empty.
+func (s Stats) Channels(name string) (channels []Channel) {
+	for _, t := range s.Topics {
+		channels = append(channels, t.Channels...)
+	}
+	return slices.DeleteFunc(channels, func(c Channel) bool { return name != "" && c.Name != name })
+}
