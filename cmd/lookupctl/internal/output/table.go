@@ -1,0 +1,74 @@
+package output
+
+import (
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/lookupd/lookupd/internal/api"
+)
+
+// Table is a list of rows. The first column names each row.
+type Table struct {
+	columns []string
+	Rows    [][]any
+}
+
+// NewTable returns an empty table. A column whose title starts with "+" appears only in Wide and CSV.
+func NewTable(columns ...string) *Table { return &Table{columns: columns} }
+
+// Add appends a row.
+func (t *Table) Add(cells ...any) { t.Rows = append(t.Rows, cells) }
+
+// Table prints a table, or in JSON the document from which it was made.
+func (p *Printer) Table(document any, t *Table) error {
+	switch {
+	case p.Format == JSON:
+		return p.JSON(document)
+	case p.Format == Name:
+		for _, row := range t.Rows {
+			p.Linef("%v", row[0])
+		}
+	case p.Format == CSV:
+		p.write(p.layout(t).RenderCSV() + "\n")
+	case len(t.Rows) > 0:
+		p.write(p.layout(t).Render() + "\n")
+	}
+	return nil
+}
+
+// layout arranges a table without borders, so that tools like awk can read it.
+func (p *Printer) layout(t *Table) table.Writer {
+	w := table.NewWriter()
+	w.Style().Options = table.OptionsNoBordersAndSeparators
+	w.Style().Box.PaddingLeft, w.Style().Box.PaddingRight = "", "  "
+	w.SuppressTrailingSpaces()
+	var header table.Row
+	var configs []table.ColumnConfig
+	for i, title := range t.columns {
+		title, wide := strings.CutPrefix(title, "+")
+		header = append(header, title)
+		configs = append(configs, table.ColumnConfig{Number: i + 1, Hidden: wide && p.Format == Plain})
+	}
+	w.AppendHeader(header)
+	w.SetColumnConfigs(configs)
+	for _, row := range t.Rows {
+		w.AppendRow(row)
+	}
+	return w
+}
+
+const red, green, yellow, reset = "\x1b[31m", "\x1b[32m", "\x1b[33m", "\x1b[0m"
+
+var colors = map[string]string{
+	string(api.HealthOK): green, string(api.LevelWarn): yellow,
+	string(api.HealthDown): red, string(api.HealthStuck): red, string(api.LevelCrit): red,
+}
+
+// Colored returns a peer's health or a finding's level, in color if the output supports that.
+func (p *Printer) Colored(word string) string {
+	if colors[word] == "" || !p.OutTerminal || p.NoColor || p.Format != Plain && p.Format != Wide {
+		return word
+	}
+	return colors[word] + word + reset
+}
