@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
@@ -59,6 +61,11 @@ type Config struct {
 	Metrics *Metrics
 	// DiskLow, if set, reports whether new topics and channels must be rejected.
 	DiskLow func() bool
+	// EmptyProbe returns a function that reports whether a draining nsqd is empty. The leader calls that
+	// function once per DrainInterval. The default queries nsqd without a client certificate.
+	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
+	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
+	DrainInterval time.Duration
 	// WaitForDiskSpace makes a peer whose disk is full leave Raft until there is space again,
 	// instead of calling OnFatal. Its state remains readable in the meantime.
 	WaitForDiskSpace bool

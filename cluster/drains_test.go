@@ -1,60 +1,61 @@
 package cluster_test
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
-	"net/http/httptest"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// TestDrainsBesideNSQDsThatHang: lookups leave an empty nsqd out after two looks, although twelve
-// others give no answer for 5 s each: one after the other, they would take a minute.
-func TestDrainsBesideNSQDsThatHang(t *testing.T) {
+// Each probe blocks until all have started, so probing one nsqd after the other would never finish.
+func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 	t.Parallel()
-	p := startCluster(t, 1)[0]
-	over := make(chan struct{})
-	add := func(name string, answer http.HandlerFunc) registry.ProducerID {
-		server := httptest.NewServer(answer)
-		t.Cleanup(server.Close)
-		info := registry.ProducerInfo{BroadcastAddress: "127.0.0.1", Hostname: name, TCPPort: server.Listener.Addr().(*net.TCPAddr).Port}
-		info.HTTPPort = info.TCPPort
-		p.propose(registry.OpenSession{Session: registry.SessionID{Node: p.ID(), Epoch: p.Epoch(), Seq: uint64(info.TCPPort)}, Producer: info})
-		return info.ID()
-	}
-	empty := add("empty", func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/stats" {
-			_, _ = io.WriteString(w, "{}")
-		} else {
-			_, _ = io.WriteString(w, "/nsqd.(*NSQD).")
+	hosts := []string{"empty", "full", "unreachable"}
+	var started atomic.Int64
+	all := make(chan struct{})
+	p := startCluster(t, 1, func(c *cluster.Config) {
+		c.DrainInterval = 10 * time.Millisecond
+		c.EmptyProbe = func(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
+			calls := 0
+			return func(ctx context.Context) (bool, error) {
+				if calls++; started.Add(1) == int64(len(hosts)) {
+					close(all)
+				}
+				select {
+				case <-all:
+				case <-ctx.Done():
+				}
+				if nsqd.BroadcastAddress == "unreachable" {
+					return false, io.EOF
+				}
+				return nsqd.BroadcastAddress == "empty" && calls > 1, nil
+			}
 		}
-	})
-	drains := []registry.Command{registry.SetDrain{Producer: empty, On: true}}
-	for i := range 12 {
-		drains = append(drains, registry.SetDrain{Producer: add(fmt.Sprint("hangs", i), func(http.ResponseWriter, *http.Request) { <-over }), On: true})
+	})[0]
+	var drains []registry.Command
+	for i, host := range hosts {
+		info := registry.ProducerInfo{BroadcastAddress: host, TCPPort: 4150, HTTPPort: 4151}
+		session := registry.SessionID{Node: p.ID(), Epoch: p.Epoch(), Seq: uint64(i + 1)}
+		p.propose(registry.OpenSession{Session: session, Producer: info})
+		drains = append(drains, registry.SetDrain{Producer: info.ID(), On: true})
 	}
-	t.Cleanup(func() { close(over) }) // before the servers close
-	testutil.Eventually(t, func() error {
+	testutil.Eventually(t, func() error { // Drains are refused until the leader has raised the format.
 		_, _, err := p.Propose(t.Context(), drains...)
 		return err
 	})
 	testutil.Eventually(t, func() error {
-		left := true
-		if err := p.View(func(v *store.View) error {
-			left = len(v.Drains()) == len(drains)
+		return p.View(func(v *store.View) error {
+			if left := v.Drains(); len(left) != 2 || left[0].Producer != "full:4150" {
+				return fmt.Errorf("still draining: %v", left)
+			}
 			return nil
-		}); err != nil {
-			return err
-		}
-		if left {
-			return errors.New("it is not")
-		}
-		return nil
+		})
 	})
 }

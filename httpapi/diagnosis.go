@@ -7,10 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
@@ -132,26 +129,5 @@ func loopbackProducers(v *store.View) (found []registry.ProducerID) {
 // PingAll asks GET /ping of peers or nsqds, each at host:port, and returns what keeps
 // those that do not answer in time from it. Once ctx has ended the rest is skipped.
 func PingAll(ctx context.Context, addresses []string, within time.Duration) (deaf map[string]error, skipped int) {
-	const atOnce = 32
-	deaf = map[string]error{}
-	var mu sync.Mutex
-	var all errgroup.Group
-	all.SetLimit(atOnce)
-	for _, address := range addresses {
-		all.Go(func() error {
-			one, cancel := context.WithTimeout(ctx, within)
-			defer cancel()
-			err := nsqapi.Ping(one, address)
-			mu.Lock()
-			defer mu.Unlock()
-			if ctx.Err() != nil {
-				skipped++
-			} else if err != nil {
-				deaf[address] = err
-			}
-			return nil
-		})
-	}
-	_ = all.Wait() // no function fails
-	return deaf, skipped
+	return nsqapi.New(nil).PingAll(ctx, addresses, within)
 }

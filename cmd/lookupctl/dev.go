@@ -11,49 +11,54 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 )
 
-// dev is the command with its options.
+// dev holds the flags of the dev commands.
 type dev struct {
-	*options
+	out  *output.Printer
 	dir  string // "" for the default
 	keep bool
 	size devSize
 }
 
-func (o *options) newDev() *cobra.Command {
-	d := &dev{options: o}
+func newDev(e *env) *cobra.Command {
+	d := &dev{out: e.out}
 	up := func(use, short string) *cobra.Command {
-		cmd := o.command(use, short, nil)
+		cmd := e.command(use, short, nil)
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 			d.size.nsqdAsked = cmd.Flags().Changed("nsqd")
 			return d.up(cmd.Context())
 		}
 		cmd.Flags().BoolVar(&d.keep, "keep", false, "do not remove the data at the end")
 		cmd.Flags().IntVar(&d.size.peers, "peers", 3, fmt.Sprintf("number of peers, 1 to %d", maxDevPeers))
-		cmd.Flags().IntVar(&d.size.nsqds, "nsqd", 1, fmt.Sprintf("number of nsqds, 0 to %d, if nsqd is on PATH", maxDevNSQDs))
+		cmd.Flags().IntVar(&d.size.nsqds, "nsqd",
+			1, fmt.Sprintf("number of nsqds, 0 to %d, if nsqd is on PATH", maxDevNSQDs))
 		cmd.Flags().IntVar(&d.size.load, "load", 0, fmt.Sprintf("number of simulated producers, 0 to %d", maxDevLoad))
 		return cmd
 	}
-	control := func(verb, short string) *cobra.Command { // which the running dev carries out
-		return o.command(verb+" PROCESS", short, func(ctx context.Context, args []string) error {
+	control := func(verb, short string) *cobra.Command { // These commands call the running dev process.
+		return e.command(verb+" PROCESS", short, func(ctx context.Context, e *env, args []string) error {
 			message, err := callDev(ctx, d.socket(), verb, args[0])
 			if err == nil {
-				fmt.Fprintln(o.out, message)
+				e.out.Linef("%s", message)
 			}
 			return err
 		})
 	}
 	cmd := up("dev", "Run a test cluster on this machine")
-	cmd.Long = "Runs three real peers on loopback until you press Ctrl-C. Also starts nsqd and nsqadmin if they are on PATH.\n" +
-		"--load adds simulated producers: sessions as nsqds have them, without messages.\n" +
-		"From another terminal, the sub-commands kill, start and restart one of the processes."
-	cmd.PersistentFlags().StringVar(&d.dir, "dir", "", "directory for data and logs; existing data is reused (default: a temporary directory)")
+	cmd.Long = `Runs three real peers on loopback until you press Ctrl-C.
+Also starts nsqd and nsqadmin if they are on PATH. --load adds simulated producers: sessions as nsqds have them,
+without messages. From another terminal, the sub-commands kill, start and restart one of the processes.`
+	cmd.PersistentFlags().StringVar(&d.dir, "dir", "",
+		"directory for data and logs; existing data is reused (default: a temporary directory)")
 	cmd.AddCommand(up("up", "Same as dev alone"),
 		control("kill", "Kill a process without warning and measure the impact on clients"),
 		control("start", "Start a process that does not run"),
@@ -94,7 +99,7 @@ func (d *dev) up(ctx context.Context) (err error) {
 		}
 		defer func() {
 			if d.keep {
-				fmt.Fprintf(d.err, "  Data kept in %s. To continue with it: lookupctl dev --dir %s\n", data, data)
+				d.out.Notef("  Data kept in %s. To continue with it: lookupctl dev --dir %s", data, data)
 			} else {
 				err = errors.Join(err, os.RemoveAll(data))
 			}
@@ -111,10 +116,12 @@ func (d *dev) up(ctx context.Context) (err error) {
 		}
 		return err
 	}
-	fmt.Fprint(d.out, c.describe(ctx))
+	if err := d.out.Messagef("%s", strings.TrimSuffix(c.describe(ctx), "\n")); err != nil {
+		return err
+	}
 	serveDev(listener, c)
 	<-ctx.Done()
-	fmt.Fprintln(d.err, "  stopping")
+	d.out.Notef("  stopping")
 	return nil
 }
 
@@ -138,12 +145,13 @@ func makePrivate(dir string) error {
 	return nil
 }
 
-// listenDev binds the control socket; a socket that an ended dev left is replaced.
+// listenDev binds the control socket, and replaces a stale one.
 func listenDev(ctx context.Context, path string) (net.Listener, error) {
 	var dialer net.Dialer
 	if conn, err := dialer.DialContext(ctx, "unix", path); err == nil {
-		_ = conn.Close() // only asked whether somebody is there
-		return nil, fmt.Errorf("a dev cluster runs already, controlled by %s; stop it first, or use a different --dir", path)
+		_ = conn.Close()
+		return nil, fmt.Errorf("a dev cluster runs already, controlled by %s; stop it first, or use a different --dir",
+			path)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -155,34 +163,34 @@ func listenDev(ctx context.Context, path string) (net.Listener, error) {
 func serveDev(listener net.Listener, c *devCluster) {
 	server := rpc.NewServer()
 	_ = server.RegisterName("dev", &devControl{cluster: c}) // fails only for a type without such methods
-	go func() { _ = http.Serve(listener, server) }()        // which takes rpc's CONNECT
+	go func() { _ = http.Serve(listener, server) }()        // net/rpc runs over HTTP CONNECT.
 }
 
-// devControl is what the running dev does for sub-commands, one at a time.
+// devControl is the RPC service behind the subcommands. It runs one at a time.
 type devControl struct {
-	one     sync.Mutex
+	mu      sync.Mutex
 	cluster *devCluster
 }
 
 // Do carries out a verb on the process of that name.
 func (d *devControl) Do(verbAndName [2]string, message *string) (err error) {
-	const within = time.Minute // the slowest waits for an election
-	d.one.Lock()
-	defer d.one.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), within)
+	const timeout = time.Minute // The slowest subcommand waits for an election.
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	*message, err = d.cluster.do(ctx, verbAndName[0], verbAndName[1])
 	return err
 }
 
-// callDev has the running dev carry out a sub-command.
+// callDev sends a subcommand to the running dev process.
 func callDev(ctx context.Context, socket, verb, name string) (message string, err error) {
 	client, err := rpc.DialHTTP("unix", socket)
 	if err != nil {
 		return "", fmt.Errorf("no dev cluster answers: %w\nStart one with 'lookupctl dev'", err)
 	}
 	defer client.Close()
-	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // ends the call
+	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // Closing cancels the call.
 	err = client.Call("dev.Do", [2]string{verb, name}, &message)
 	return message, err
 }

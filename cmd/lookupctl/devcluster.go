@@ -12,44 +12,45 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
 const (
 	maxDevPeers  = 9
 	maxDevNSQDs  = 9
-	maxDevLoad   = 500  // a peer takes 512 connections from one address, and one peer may be left
+	maxDevLoad   = 500  // A peer accepts 512 connections per IP address.
 	devStep      = 100  // from a peer's ports to those of the next
 	devShift     = 1000 // ports move by this when one is taken
 	devMaxShifts = 20
 
-	// Time limits.
-	startWithin   = 3 * time.Minute  // for all; nine peers on two cores took 15 s
-	connectWithin = 35 * time.Second // for nsqd's first connections: after a failure it waits for 15 s
-	stopWithin    = 20 * time.Second
-	readyWithin   = 30 * time.Second // for one process
-	electWithin   = 30 * time.Second
+	startTimeout   = 3 * time.Minute  // for the whole cluster
+	connectTimeout = 35 * time.Second // nsqd retries a failed connection after 15 s.
+	stopTimeout    = 20 * time.Second
+	readyTimeout   = 30 * time.Second // for one process
+	electTimeout   = 30 * time.Second
 )
 
-// devSize says how much dev runs.
+// devSize is the number of peers, nsqds and simulated producers.
 type devSize struct {
 	peers, nsqds, load int
-	nsqdAsked          bool // nsqds is no default
+	nsqdAsked          bool // whether --nsqd was given
 }
 
 // programs are the executables that dev runs; those of NSQ may be "".
 type programs struct{ lookupd, nsqd, nsqadmin string }
 
-// findPrograms checks the size, and finds what it takes.
+// findPrograms validates the size and locates the executables.
 func (s devSize) findPrograms() (p programs, err error) {
 	for _, limit := range []struct {
-		name           string
-		n, least, most int
+		name                string
+		n, minimum, maximum int
 	}{{"peers", s.peers, 1, maxDevPeers}, {"nsqd", s.nsqds, 0, maxDevNSQDs}, {"load", s.load, 0, maxDevLoad}} {
-		if limit.n < limit.least || limit.n > limit.most {
-			return p, usageError{fmt.Errorf("--%s %d: want %d to %d", limit.name, limit.n, limit.least, limit.most)}
+		if limit.n < limit.minimum || limit.n > limit.maximum {
+			return p, usage.Errorf("--%s %d: want %d to %d", limit.name, limit.n, limit.minimum, limit.maximum)
 		}
 	}
 	if p.lookupd, err = findLookupd(); err != nil {
@@ -79,7 +80,8 @@ func layout(size devSize, shift int) devPorts {
 	}
 	for i := range size.peers {
 		first := shift + 4160 + devStep*i
-		ports.peers = append(ports.peers, supervisor.PeerPorts{TCP: first, HTTP: first + 1, Peer: first + 2, Gossip: first + 3})
+		ports.peers = append(ports.peers,
+			supervisor.PeerPorts{TCP: first, HTTP: first + 1, Peer: first + 2, Gossip: first + 3})
 	}
 	return ports
 }
@@ -112,8 +114,8 @@ type devCluster struct {
 	group *supervisor.Group
 	peers *supervisor.Cluster
 	nsqds []*supervisor.Process // none if the program is not there
-	admin *supervisor.Process   // nil likewise
-	nsq   []*supervisor.Process // both
+	admin *supervisor.Process   // nil if nsqadmin is not on PATH
+	nsq   []*supervisor.Process // the nsqds and nsqadmin
 	load  *supervisor.Load      // nil before start, and without --load
 	ports devPorts
 	size  devSize
@@ -128,14 +130,17 @@ func newDevCluster(p programs, dir string, size devSize) (*devCluster, error) {
 	c := &devCluster{group: supervisor.NewGroup(), ports: ports, size: size}
 	c.peers = c.group.NewCluster(supervisor.ClusterConfig{Path: p.lookupd, Dir: dir, Ports: ports.peers})
 	for i, ports := range ports.nsqds {
-		name := "nsqd" // the first keeps its name, and so its data, whatever their number
+		name := "nsqd" // The first has no suffix, so it keeps its data when --nsqd changes.
 		if i > 0 {
 			name += strconv.Itoa(i + 1)
 		}
 		if p.nsqd == "" {
 			break
 		}
-		nsqd, err := c.group.NewNSQD(supervisor.NSQDConfig{Name: name, Path: p.nsqd, Dir: dir, Ports: ports, Lookupds: c.peers.TCPAddresses()})
+		nsqd, err := c.group.NewNSQD(supervisor.NSQDConfig{
+			Name: name, Path: p.nsqd, Dir: dir, Ports: ports,
+			Lookupds: c.peers.TCPAddresses(),
+		})
 		if err != nil {
 			return nil, errors.Join(err, c.close())
 		}
@@ -160,7 +165,7 @@ func (c *devCluster) close() (err error) {
 
 // start starts everything and waits until it serves.
 func (c *devCluster) start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := c.peers.Start(ctx); err != nil {
 		return err
@@ -192,7 +197,7 @@ func (c *devCluster) describe(ctx context.Context) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "  "+format+"\n", args...) }
 	connected := c.waitSessions(ctx)
-	ctx, cancel := context.WithTimeout(ctx, electWithin)
+	ctx, cancel := context.WithTimeout(ctx, electTimeout)
 	defer cancel()
 	leader, err := c.peers.WaitLeader(ctx)
 	for _, p := range c.peers.Peers {
@@ -203,7 +208,8 @@ func (c *devCluster) describe(ctx context.Context) string {
 		line("ok %s  tcp %d  http %d  %s", p.Name(), p.Ports().TCP, p.Ports().HTTP, role)
 	}
 	for i, p := range c.nsqds {
-		line("ok %-8s  %d/%d  on %d of %d peers", p.Name(), c.ports.nsqds[i].TCP, c.ports.nsqds[i].HTTP, connected[i], len(c.peers.Peers))
+		line("ok %-8s  %d/%d  on %d of %d peers", p.Name(), c.ports.nsqds[i].TCP, c.ports.nsqds[i].HTTP, connected[i],
+			len(c.peers.Peers))
 	}
 	if c.admin != nil {
 		line("ok %-8s  http://%s", c.admin.Name(), supervisor.Address(c.ports.admin))
@@ -214,7 +220,7 @@ func (c *devCluster) describe(ctx context.Context) string {
 		if n := supervisor.LoadTopics(c.size.load); n > 1 {
 			topics = fmt.Sprintf("topics %s to %s", supervisor.LoadTopic(0), supervisor.LoadTopic(n-1))
 		}
-		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), plural(c.size.load, "producer"), topics)
+		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.size.load, "producer"), topics)
 	}
 	if len(c.nsqds) == 0 && c.size.nsqds > 0 {
 		line("-- nsqd is not on PATH, so it does not run")
@@ -241,20 +247,20 @@ func (c *devCluster) describe(ctx context.Context) string {
 // waitSessions returns, for each nsqd, the number of peers to which it is
 // connected, after it had time to connect to all.
 func (c *devCluster) waitSessions(ctx context.Context) []int {
-	ctx, cancel := context.WithTimeout(ctx, connectWithin)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	connected := make([]int, len(c.nsqds))
-	_ = supervisor.Poll(ctx, func(ctx context.Context) error { // what there is in the end is shown
+	_ = supervisor.Poll(ctx, func(ctx context.Context) error { // After a timeout, the partial counts are returned.
 		for i, nsqd := range c.nsqds {
 			id := supervisor.Address(c.ports.nsqds[i].TCP)
-			var found httpapi.ProducersPage
+			var found api.ProducersPage
 			if err := c.peers.Peers[0].GetJSON(ctx, "/v1/producers?prefix="+url.QueryEscape(id), &found); err != nil {
 				return err
 			}
 			connected[i] = 0
 			for _, p := range found.Producers {
 				for _, s := range p.Sessions {
-					if string(p.ID) == id && s.State == "open" {
+					if string(p.ID) == id && s.State == api.SessionOpen {
 						connected[i]++
 					}
 				}
@@ -295,7 +301,7 @@ func (c *devCluster) do(ctx context.Context, verb, name string) (string, error) 
 		}
 		return fmt.Sprintf("  %s killed.", name), p.Kill()
 	case "restart":
-		if err := p.Stop(stopWithin); err != nil {
+		if err := p.Stop(stopTimeout); err != nil {
 			return "", err
 		}
 		started = name + " stopped and started"
@@ -304,7 +310,7 @@ func (c *devCluster) do(ctx context.Context, verb, name string) (string, error) 
 	if err := start(); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	err := p.WaitReady(ctx)
 	switch {
@@ -321,13 +327,13 @@ func (c *devCluster) names() string {
 	return strings.Join(append(peers, mapped(c.nsq, (*supervisor.Process).Name)...), ", ")
 }
 
-// kill ends a peer with SIGKILL, and tells what users of the others saw while the
-// cluster got over it.
+// kill sends SIGKILL to a peer, and reports what clients of the other peers saw during the failover.
 func (c *devCluster) kill(ctx context.Context, peer *supervisor.Peer) (string, error) {
 	survivors := slices.DeleteFunc(c.peers.Running(), func(p *supervisor.Peer) bool { return p == peer })
 	switch {
 	case len(survivors) == 0:
-		return fmt.Sprintf("  %s killed. No peer is up; nsqds and consumers keep what they know.", peer.Name()), peer.Kill()
+		return fmt.Sprintf("  %s killed. No peer is up; nsqds and consumers keep what they know.", peer.Name()),
+			peer.Kill()
 	case len(survivors) <= len(c.peers.Peers)/2:
 		return fmt.Sprintf("  %s killed. No quorum: %d of %d peers up; lookups answer 503, nsqds stay connected.",
 			peer.Name(), len(survivors), len(c.peers.Peers)), peer.Kill()
@@ -349,11 +355,12 @@ func (c *devCluster) kill(ctx context.Context, peer *supervisor.Peer) (string, e
 	if err := peer.Kill(); err != nil {
 		return "", err
 	}
-	election, cancel := context.WithTimeout(ctx, electWithin)
+	election, cancel := context.WithTimeout(ctx, electTimeout)
 	defer cancel()
 	leader, err := c.peers.WaitLeader(election)
 	if err != nil {
-		return "", fmt.Errorf("%s was killed, but the others elected no new leader within %v: %w", peer.Name(), electWithin, err)
+		return "", fmt.Errorf("%s was killed, but the others elected no new leader within %v: %w",
+			peer.Name(), electTimeout, err)
 	}
 	said := fmt.Sprintf("New leader %s after %.1fs.", leader.Name(), time.Since(began).Seconds())
 	if old != peer {

@@ -3,9 +3,8 @@
 // (peer remove, leader transfer, topic and channel) and runs one on this
 // machine to play with (dev).
 //
-// It keeps no state and decides nothing about the health of a cluster: the
-// sentence, the state and the findings come from the peer that is asked. Only
-// check adds what it alone can know: who answers from where it runs.
+// The commands in this package parse flags, call the packages below internal/, and print the results.
+// newRoot has the command tree. The rules of check and why are in the module's internal/health.
 package main
 
 import (
@@ -17,25 +16,25 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/lookupd/lookupd/cmd/internal/timezone"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
 func main() {
 	raftlog.CheckIfAsked()
 	timezone.Use(os.Getenv("TZ"))
-	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // nohup; a lost terminal must not cut off a recovery
-		ends = append(ends, syscall.SIGHUP)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, a lost terminal must not interrupt a recovery.
+		signals = append(signals, syscall.SIGHUP)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), ends...)
-	code := run(ctx, os.Args[1:], streams{
-		out: os.Stdout, err: os.Stderr, in: os.Stdin,
-		interactive: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout), errTerminal: isTerminal(os.Stderr),
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	code := run(ctx, os.Args[1:], output.Streams{
+		Out: os.Stdout, Err: os.Stderr, In: os.Stdin,
+		InTerminal: isTerminal(os.Stdin), OutTerminal: isTerminal(os.Stdout), ErrTerminal: isTerminal(os.Stderr),
 	}, os.Getenv)
 	stop()
 	os.Exit(code)
 }
 
-// isTerminal asks the system: /dev/null is a character device too, and nobody
-// answers there.
+// isTerminal uses isatty rather than the file mode, because /dev/null is a character device too.
 func isTerminal(f *os.File) bool { return isatty.IsTerminal(f.Fd()) }

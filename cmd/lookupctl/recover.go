@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,21 +15,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
-func (o *options) newRecoverApply() *cobra.Command {
-	cmd := o.change("apply DIR", "Create a new single-peer cluster from a stopped peer's data", o.recoverApply)
-	cmd.Long = cmd.Short + ". Copies the directory first.\n" +
-		"All entries in its log are treated as committed, including any that never reached a majority. Start the other\n" +
-		"peers only after 'lookupctl reset': with their old data they are still the old cluster, and a majority of them takes\n" +
-		"changes beside the new one. A raft/peers.json in DIR must name that peer alone, and is removed."
+func newRecoverApply(e *env) *cobra.Command {
+	cmd := e.change("apply DIR", "Create a new single-peer cluster from a stopped peer's data", recoverApply)
+	cmd.Long = cmd.Short + `.
+Copies the directory first. All entries in its log are treated as committed, including any that never reached a
+majority. Start the other peers only after 'lookupctl reset': with their old data they are still the old
+cluster, and a majority of them takes changes beside the new one. A raft/peers.json in DIR must name that peer
+alone, and is removed.`
 	return cmd
 }
 
-func (o *options) recoverPlan(_ context.Context, dirs []string) error {
+func recoverPlan(_ context.Context, e *env, dirs []string) error {
 	var all, aside []offline.Peer
 	for _, dir := range dirs {
 		r, err := offline.Examine(dir)
@@ -44,8 +45,8 @@ func (o *options) recoverPlan(_ context.Context, dirs []string) error {
 		for _, dir := range kept {
 			if r, err := offline.Examine(dir); err == nil {
 				aside = append(aside, r)
-			} else { // perhaps the reason for the reset
-				fmt.Fprintf(o.err, "Left out: %v\n", err)
+			} else { // Damage may be why this copy was set aside.
+				e.out.Notef("Left out: %v", err)
 			}
 		}
 	}
@@ -53,35 +54,36 @@ func (o *options) recoverPlan(_ context.Context, dirs []string) error {
 	if len(found) == 0 {
 		return errors.New("none of these directories has data that can be used")
 	}
-	if o.output == formatJSON {
-		return o.printJSON(found)
+	if e.out.Format == output.JSON {
+		return e.out.JSON(found)
 	}
 	for _, r := range all {
 		if r.ClusterID != all[0].ClusterID {
-			return fmt.Errorf("%s belongs to cluster %s, but %s to cluster %s. Name only directories of one cluster", all[0].Path, all[0].ClusterID, r.Path, r.ClusterID)
+			return fmt.Errorf("%s belongs to cluster %s, but %s to cluster %s. Name only directories of one cluster",
+				all[0].Path, all[0].ClusterID, r.Path, r.ClusterID)
 		}
 	}
 	all = slices.DeleteFunc(found, func(r offline.Peer) bool {
 		other := r.ClusterID != found[0].ClusterID
 		if other {
-			fmt.Fprintf(o.err, "Left out: %s belongs to another cluster, %s\n", r.Path, r.ClusterID)
+			e.out.Notef("Left out: %s belongs to another cluster, %s", r.Path, r.ClusterID)
 		}
 		return other
 	})
 	best := slices.MaxFunc(all, offline.Peer.Compare)
-	o.sentence("%s is the most advanced: entry %d of term %d.", best.Path, best.LastIndex, best.LastTerm)
-	l := listing{columns: []string{"DIRECTORY", "PEER", "LAST INDEX", "LAST TERM", "SNAPSHOT", "BEHIND", "+VOTERS"}}
+	e.out.Captionf("%s is the most advanced: entry %d of term %d.", best.Path, best.LastIndex, best.LastTerm)
+	t := output.NewTable("DIRECTORY", "PEER", "LAST INDEX", "LAST TERM", "SNAPSHOT", "BEHIND", "+VOTERS")
 	for _, r := range all {
-		l.add(r.Path, r.ID, r.LastIndex, r.LastTerm, r.Snapshot, best.LastIndex-min(r.LastIndex, best.LastIndex), idNames(r.Voters))
+		t.Add(r.Path, r.ID, r.LastIndex, r.LastTerm, r.Snapshot, best.LastIndex-min(r.LastIndex, best.LastIndex),
+			idNames(r.Voters))
 	}
-	err := o.print(all, l)
-	o.sentence("%s", whatMayBeLost(best, all))
+	err := e.out.Table(all, t)
+	e.out.Captionf("%s", whatMayBeLost(best, all))
 	return err
 }
 
-// whatMayBeLost compares those that are left with a quorum, and says what to do:
-// what was acknowledged is on a majority of the voters, so on one of any set that
-// every majority meets.
+// whatMayBeLost says whether the surviving voters have every acknowledged change, and what to do.
+// Each such change is on a majority, so nothing is lost if the survivors intersect every majority.
 func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
 	left, startable := 0, 0
 	for _, voter := range best.Voters { // a directory and a copy of it are one voter
@@ -93,14 +95,18 @@ func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
 		}
 	}
 	voters, quorum := len(best.Voters), len(best.Voters)/2+1
-	next := fmt.Sprintf("Next: lookupctl recover apply %s, start that peer, then run 'lookupctl reset' on the others and start them with -join.", best.Path)
+	next := fmt.Sprintf("Next: lookupctl recover apply %s, start that peer, "+
+		"then run 'lookupctl reset' on the others and start them with -join.", best.Path)
 	switch {
 	case startable >= quorum:
-		return fmt.Sprintf("%d of %d voters are still available, which is a quorum. Start them; no recovery is needed.", left, voters)
+		return fmt.Sprintf("%d of %d voters are still available, which is a quorum. Start them; no recovery is needed.",
+			left, voters)
 	case left > voters-quorum:
-		return fmt.Sprintf("%d of %d voters are still available, and have every acknowledged change.\n%s", left, voters, next)
+		return fmt.Sprintf("%d of %d voters are still available, and have every acknowledged change.\n%s",
+			left, voters, next)
 	}
-	return fmt.Sprintf("%d of %d voters are still available: changes stored only on the missing peers will be lost.\n%s", left, voters, next)
+	return fmt.Sprintf("%d of %d voters are still available: "+
+		"changes stored only on the missing peers will be lost.\n%s", left, voters, next)
 }
 
 func idNames(ids []registry.NodeID) string {
@@ -118,7 +124,7 @@ func withAdvice(err error) error {
 	return err
 }
 
-func (o *options) recoverApply(ctx context.Context, args []string) error {
+func recoverApply(ctx context.Context, e *env, args []string) error {
 	dir := args[0]
 	r, err := offline.Examine(dir)
 	if err != nil {
@@ -127,7 +133,7 @@ func (o *options) recoverApply(ctx context.Context, args []string) error {
 	if err := offline.CheckPeersFile(dir, r.ID); err != nil {
 		return err
 	}
-	// If dir is a link, or ".", the copy lies beside the data.
+	// Resolve links and ".", so that the paths below refer to the real directory.
 	if dir, err = filepath.EvalSymlinks(dir); err == nil {
 		dir, err = filepath.Abs(dir)
 	}
@@ -137,36 +143,40 @@ func (o *options) recoverApply(ctx context.Context, args []string) error {
 	kept := dir
 	if datadir.IsSetAside(kept) {
 		dir = filepath.Dir(kept)
-		fmt.Fprintf(o.out, "The data move back to %s. What is there now is set aside.\n", dir)
+		e.out.Linef("The data move back to %s. What is there now is set aside.", dir)
 	}
-	// Inside, as for a reset: dir may be a volume, or the only place where its owner may write.
+	// The backup goes inside dir, which may be a volume, or the only place where its owner may write.
 	backup := filepath.Join(dir, "before-recovery-"+time.Now().UTC().Format("20060102T150405Z"))
-	fmt.Fprintf(o.out, "%s (%s) ends at entry %d of term %d; voters were %s.\n", r.ID.Name(), r.ID, r.LastIndex, r.LastTerm, idNames(r.Voters))
-	fmt.Fprintf(o.out, "It becomes the only voter of a new cluster. All entries in its log are treated as committed.\nIts data are copied to %s first.\n", backup)
-	if o.dryRun {
+	e.out.Linef("%s (%s) ends at entry %d of term %d; voters were %s.",
+		r.ID.Name(), r.ID, r.LastIndex, r.LastTerm, idNames(r.Voters))
+	e.out.Linef("It becomes the only voter of a new cluster. "+
+		"All entries in its log are treated as committed.\nIts data are copied to %s first.", backup)
+	if e.dryRun {
 		return nil
 	}
-	if err := o.confirmed(ctx, "Recover from "+dir+"?"); err != nil {
+	if err := e.out.Confirm(ctx, "Recover from "+dir+"?"); err != nil {
 		return err
 	}
 	if err := os.Mkdir(backup, 0o700); err != nil {
-		return err // another's, and perhaps the only copy
+		return err // Never reuse an existing backup: it may be the only copy.
 	}
 	if dir != kept {
 		if err := datadir.PutBack(kept); err != nil {
 			return errors.Join(withAdvice(err), os.Remove(backup))
 		}
 	}
-	defer syscall.Umask(syscall.Umask(0o077)) // for the copy's files
+	defer syscall.Umask(syscall.Umask(0o077)) // Only the owner may read the backup.
 	if err := errors.Join(copyData(backup, dir), keepOwners(backup, dir), ctx.Err()); err != nil {
-		return errors.Join(fmt.Errorf("the data in %s could not be copied, so nothing was recovered: %w. Next: lookupctl recover apply %s", dir, err, dir), os.RemoveAll(backup))
+		return errors.Join(fmt.Errorf("the data in %s could not be copied, so nothing was recovered: %w. Next: "+
+			"lookupctl recover apply %s", dir, err, dir), os.RemoveAll(backup))
 	}
-	syscall.Sync() // the copy must outlast a power cut
+	syscall.Sync() // The backup must survive a power failure.
 	done, err := offline.Recover(dir)
 	if err := errors.Join(err, keepOwners(dir, backup)); err != nil {
 		return fmt.Errorf("%w. The recovery failed. The data as they were are in %s", err, backup)
 	}
-	fmt.Fprintf(o.out, "Recovered: cluster %s. Start this peer with its usual flags. Then run 'lookupctl reset' on each of the others and start it with -join.\n", done.ClusterID)
+	e.out.Linef("Recovered: cluster %s. Start this peer with its usual flags. "+
+		"Then run 'lookupctl reset' on each of the others and start it with -join.", done.ClusterID)
 	return nil
 }
 
@@ -184,13 +194,13 @@ func copyData(to, from string) error {
 	return os.CopyFS(filepath.Join(to, "raft"), os.DirFS(filepath.Join(from, "raft")))
 }
 
-// keepOwners gives what root has written in a data directory to whom it belongs in
-// another copy of it, or to lookupd's user, so that lookupd can read it.
+// keepOwners restores file ownership after root has written to dir. Each file gets the owner of its
+// counterpart in before, or else lookupd's user.
 func keepOwners(dir, before string) error {
 	if os.Geteuid() != 0 {
-		return nil // who can read a data directory without being root is its owner
+		return nil // Any other user who can read the directory already owns it.
 	}
-	user, err := os.Stat(filepath.Join(before, "node.json")) // lookupd has written it
+	user, err := os.Stat(filepath.Join(before, "node.json")) // This file always belongs to lookupd's user.
 	if err != nil {
 		return err
 	}
@@ -214,121 +224,49 @@ func keepOwners(dir, before string) error {
 	})
 }
 
-func (o *options) newReset() *cobra.Command {
-	cmd := o.change("reset DIR", "Make a stopped peer start over, and keep a copy of its data", o.reset)
-	cmd.Long = cmd.Short + ".\n" +
-		"The copy is in a new directory inside DIR. Delete it when you no longer need it. The peer gets a new id when it starts,\n" +
-		"joins the cluster that -join leads to, and replaces the old entry of its name there.\n" +
-		"Reset one peer at a time: the others must have a quorum, and the changes that you want to keep."
-	cmd.Flags().BoolVar(&o.force, "force", false, "reset the peer even if the others cannot go on without it")
+func newReset(e *env) *cobra.Command {
+	var force bool
+	cmd := e.change("reset DIR", "Make a stopped peer start over, and keep a copy of its data",
+		func(ctx context.Context, e *env, args []string) error { return reset(ctx, e, args[0], force) })
+	cmd.Long = cmd.Short + `.
+The copy is in a new directory inside DIR. Delete it when you no longer need it. The peer gets a new id when it
+starts, joins the cluster that -join leads to, and replaces the old entry of its name there. Reset one peer at a
+time: the others must have a quorum, and the changes that you want to keep.`
+	cmd.Flags().BoolVar(&force, "force", false, "reset the peer even if the others cannot go on without it")
 	return cmd
 }
 
-func (o *options) reset(ctx context.Context, args []string) error {
-	dir := args[0]
+func reset(ctx context.Context, e *env, dir string, force bool) error {
 	switch r, err := offline.Examine(dir); {
 	case errors.Is(err, datadir.ErrLocked), errors.Is(err, fs.ErrNotExist):
 		return withAdvice(err)
 	case err != nil:
-		fmt.Fprintf(o.out, "The data cannot be used: %v.\n", err)
+		e.out.Linef("The data cannot be used: %v.", err)
 	default:
-		fmt.Fprintf(o.out, "%s (%s) belongs to cluster %s with the voters %s.\n", r.ID.Name(), r.ID, r.ClusterID, idNames(r.Voters))
+		e.out.Linef("%s (%s) belongs to cluster %s with the voters %s.",
+			r.ID.Name(), r.ID, r.ClusterID, idNames(r.Voters))
 		others := len(r.Voters) - 1 + len(r.NonVoters)
-		if slices.Contains(r.Voters, r.ID) && others > 0 && len(r.Voters)-1 <= len(r.Voters)/2 && !o.force {
+		if slices.Contains(r.Voters, r.ID) && others > 0 && len(r.Voters)-1 <= len(r.Voters)/2 && !force {
 			why, next := "the others have no majority without it", "Add a third peer first"
-			if len(r.NonVoters) > 0 { // peers that have just started over do not vote for their first seconds
-				why, next = idNames(r.NonVoters)+" did not vote yet when it stopped", "Start it again, and reset it when 'lookupctl status' says Healthy"
+			if len(r.NonVoters) > 0 { // A peer that was just reset does not vote at first.
+				why, next = idNames(r.NonVoters)+" did not vote yet when it stopped",
+					"Start it again, and reset it when 'lookupctl status' says Healthy"
 			}
-			return fmt.Errorf("the cluster needs %s: %s. %s. If the cluster is to go on without it, or was recovered, add --force", r.ID.Name(), why, next)
+			return fmt.Errorf("the cluster needs %s: %s. %s. If the cluster is to go on without it, "+
+				"or was recovered, add --force", r.ID.Name(), why, next)
 		}
 	}
-	if o.dryRun {
+	if e.dryRun {
 		return nil
 	}
-	if err := o.confirmed(ctx, "Make the peer of "+dir+" start over?"); err != nil {
+	if err := e.out.Confirm(ctx, "Make the peer of "+dir+" start over?"); err != nil {
 		return err
 	}
 	kept, err := datadir.Reset(dir)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(o.out, "Done. The old data are in %s.\nStart the peer with its usual flags. -join must name a peer of the cluster that it is to join.\n", kept)
+	e.out.Linef("Done. The old data are in %s.\nStart the peer with its usual flags. "+
+		"-join must name a peer of the cluster that it is to join.", kept)
 	return nil
-}
-
-func (o *options) raftInfo(_ context.Context, args []string) error {
-	r, err := offline.Examine(args[0])
-	if err != nil {
-		return withAdvice(err)
-	}
-	l := listing{columns: []string{"WHAT", "VALUE"}}
-	l.add("peer", r.ID)
-	l.add("cluster", r.ClusterID)
-	l.add("starts", r.Epoch)
-	l.add("term", r.Term)
-	l.add("log begins at", r.FirstLog)
-	l.add("last index", r.LastIndex)
-	l.add("last term", r.LastTerm)
-	l.add("snapshot", r.Snapshot)
-	l.add("voters", idNames(r.Voters))
-	l.add("non-voters", idNames(r.NonVoters))
-	return o.print(r, l)
-}
-
-func (o *options) newRaftLog() *cobra.Command {
-	var from uint64
-	var limit int
-	cmd := o.command("log DIR", "List the entries of the log", func(_ context.Context, args []string) error {
-		l := listing{columns: []string{"INDEX", "TERM", "KIND", "WHAT", "+BYTES"}}
-		var entries []offline.Entry
-		err := offline.ReadLog(args[0], from, func(e offline.Entry) bool {
-			entries = append(entries, e)
-			return len(entries) != limit
-		})
-		if err != nil {
-			return withAdvice(err)
-		}
-		const widest = 100 // of a command, in a table for people
-		for _, e := range entries {
-			if o.output == formatTable && len(e.What) > widest {
-				e.What = e.What[:widest] + "..."
-			}
-			l.add(e.Index, e.Term, e.Kind, strings.TrimSpace(e.What), e.Bytes)
-		}
-		return o.print(entries, l)
-	})
-	cmd.Flags().Uint64Var(&from, "from", 0, "first index")
-	cmd.Flags().IntVar(&limit, "limit", 100, "number of entries, 0 for all")
-	return cmd
-}
-
-func (o *options) newRaftState() *cobra.Command {
-	var save string
-	cmd := o.command("state DIR", "Show the registry stored in a data directory, including uncommitted entries", func(ctx context.Context, args []string) (err error) {
-		scratch, err := os.MkdirTemp("", "lookupctl-")
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
-		path := filepath.Join(scratch, "snapshot")
-		err = offline.Rebuild(args[0], scratch, func(snapshot io.Reader) error { return o.copyTo(ctx, path, snapshot) })
-		if err != nil {
-			return withAdvice(err)
-		}
-		if save != "" {
-			snapshot, err := os.Open(path)
-			if err != nil {
-				return err
-			}
-			if err := errors.Join(o.copyTo(ctx, save, snapshot), snapshot.Close()); err != nil {
-				return err
-			}
-			if o.isOut(save) {
-				o.out = o.err // the table must not get among it
-			}
-		}
-		return o.inspect(path, "")
-	})
-	cmd.Flags().StringVar(&save, "save", "", "also write it to this file, for snapshot restore (- for stdout)")
-	return cmd
 }

@@ -49,7 +49,8 @@ func TestWhatMayBeLost(t *testing.T) {
 		if got := of(test.voters, test.left); !strings.Contains(got, test.want) {
 			t.Errorf("voters %s, left %s: %s; want %q", test.voters, test.left, got, test.want)
 		} else if strings.Contains(got, "recover apply") == (test.want == "a quorum") {
-			t.Errorf("voters %s, left %s: %s: it must be recovered only where there is no quorum", test.voters, test.left, got)
+			t.Errorf("voters %s, left %s: %s: it must be recovered only where there is no quorum",
+				test.voters, test.left, got)
 		}
 	}
 }
@@ -64,12 +65,13 @@ func TestRecoverRefuses(t *testing.T) {
 		{"recover", "plan", "/nothing/there"},
 		{"reset", "--dry-run", "/nothing/there"},
 	} {
-		if code, out, talk := call(t, nil, args...); code != exitFailed || talk == "" {
-			t.Errorf("%v: exit code %d\n%s%s", args, code, out, talk)
+		if code, out, stderr := call(t, nil, args...); code != exitFailed || stderr == "" {
+			t.Errorf("%v: exit code %d\n%s%s", args, code, out, stderr)
 		}
 	}
-	if code, _, talk := call(t, nil, "recover", "plan"); code != exitUsage || !strings.Contains(talk, "plan DIR...") {
-		t.Errorf("no directory: exit code %d %s", code, talk)
+	if code, _, stderr := call(t, nil, "recover", "plan"); code != exitUsage ||
+		!strings.Contains(stderr, "plan DIR...") {
+		t.Errorf("no directory: exit code %d %s", code, stderr)
 	}
 }
 
@@ -81,7 +83,8 @@ func stoppedPeer(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	n := cluster.New(cluster.Config{
-		Name: "a", Version: "0.0.0-test", Dir: dir, PeerAddress: "127.0.0.1:0", GossipAddress: "127.0.0.1:0",
+		RaftTiming: 0.2, Name: "a", Version: "0.0.0-test", Dir: dir, PeerAddress: "127.0.0.1:0",
+		GossipAddress:     "127.0.0.1:0",
 		TombstoneLifetime: time.Hour, InactiveTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler),
 		OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
 	})
@@ -100,7 +103,7 @@ func stoppedPeer(t *testing.T, path string) {
 }
 
 // The data directory may be a link, and belongs to a user of its own.
-func TestRecoverALinkAndItsOwner(t *testing.T) {
+func TestRecoverFollowsLinkAndKeepsOwner(t *testing.T) {
 	const user = 12345
 	above := t.TempDir()
 	path, link := filepath.Join(above, "private"), filepath.Join(above, "lookupd")
@@ -128,9 +131,9 @@ func TestRecoverALinkAndItsOwner(t *testing.T) {
 	if root {
 		each(path, func(path string, _ *syscall.Stat_t) error { return os.Lchown(path, user, user+1) })
 	}
-	code, out, talk := call(t, nil, "recover", "apply", "-y", link)
+	code, out, stderr := call(t, nil, "recover", "apply", "-y", link)
 	if code != 0 || !strings.Contains(out, "Recovered: cluster ") {
-		t.Fatalf("exit code %d\n%s%s", code, out, talk)
+		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	if backups, err := filepath.Glob(filepath.Join(path, "before-recovery-*")); err != nil || len(backups) != 1 {
 		t.Errorf("copies: %v %v", backups, err)
@@ -166,8 +169,9 @@ func TestRecoverKeepsOtherBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if code, _, talk := call(t, nil, "recover", "apply", "-y", dir); code != exitFailed || !strings.Contains(talk, "exists") {
-		t.Errorf("exit code %d: %s", code, talk)
+	if code, _, stderr := call(t, nil, "recover", "apply", "-y", dir); code != exitFailed ||
+		!strings.Contains(stderr, "exists") {
+		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	for _, backup := range backups {
 		if _, err := os.Stat(filepath.Join(backup, "only copy")); err != nil {
@@ -183,14 +187,16 @@ func TestResetDamagedData(t *testing.T) {
 	if err := os.Truncate(filepath.Join(dir, "raft", "raft.db"), 20_000); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, talk := call(t, nil, "reset", dir); code == exitOK || !strings.Contains(talk, "--yes") {
-		t.Errorf("nobody confirmed: exit code %d %s", code, talk)
+	if code, _, stderr := call(t, nil, "reset", dir); code == exitOK || !strings.Contains(stderr, "--yes") {
+		t.Errorf("nobody confirmed: exit code %d %s", code, stderr)
 	}
-	if code, out, talk := call(t, nil, "reset", "-y", dir); code != exitOK || !strings.Contains(out, "The data cannot be used") {
-		t.Errorf("exit code %d\n%s%s", code, out, talk)
+	if code, out, stderr := call(t, nil, "reset", "-y", dir); code != exitOK ||
+		!strings.Contains(out, "The data cannot be used") {
+		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
-	if code, _, talk := call(t, nil, "reset", "-y", dir); code != exitFailed || !strings.Contains(talk, "no peer's data") {
-		t.Errorf("a second time: exit code %d %s", code, talk)
+	if code, _, stderr := call(t, nil, "reset", "-y", dir); code != exitFailed ||
+		!strings.Contains(stderr, "no peer's data") {
+		t.Errorf("a second time: exit code %d %s", code, stderr)
 	}
 	stoppedPeer(t, dir)
 }
@@ -198,39 +204,49 @@ func TestResetDamagedData(t *testing.T) {
 // TestDataOfAnotherLayout: every command says what the data are, and reset needs a yes.
 func TestDataOfAnotherLayout(t *testing.T) {
 	base := t.TempDir()
-	if out, err := exec.Command("tar", "xzf", "../../test/released/testdata/b65b787/data.tgz", "-C", base).CombinedOutput(); err != nil {
+	if out, err := exec.Command("tar", "xzf", "../../test/released/testdata/b65b787/data.tgz", "-C",
+		base).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	dir := filepath.Join(base, "data")
 	for _, args := range [][]string{
-		{"recover", "plan", dir}, {"recover", "apply", "-y", dir}, {"raft", "info", dir}, {"raft", "log", dir}, {"raft", "state", dir}, {"reset", dir},
+		{"recover", "plan", dir},
+		{"recover", "apply", "-y", dir},
+		{"raft", "info", dir},
+		{"raft", "log", dir},
+		{"raft", "state", dir},
+		{"reset", dir},
 	} {
-		code, out, talk := call(t, nil, args...)
-		if code == exitOK || !strings.Contains(out+talk, "commit b65b787") || strings.Contains(out+talk, "damaged") {
-			t.Errorf("D15 %v: exit code %d\n%s%s", args, code, out, talk)
+		code, out, stderr := call(t, nil, args...)
+		if code == exitOK || !strings.Contains(out+stderr, "commit b65b787") ||
+			strings.Contains(out+stderr, "damaged") {
+			t.Errorf("D15 %v: exit code %d\n%s%s", args, code, out, stderr)
 		}
 	}
 	before, err := os.ReadFile(filepath.Join(dir, "node.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	code, out, talk := call(t, nil, "reset", "-y", dir)
+	code, out, stderr := call(t, nil, "reset", "-y", dir)
 	kept, err := filepath.Glob(filepath.Join(dir, "before-reset-*"))
 	if code != exitOK || err != nil || len(kept) != 1 || !strings.Contains(out, kept[0]) {
-		t.Fatalf("exit code %d, %v %v\n%s%s", code, kept, err, out, talk)
+		t.Fatalf("exit code %d, %v %v\n%s%s", code, kept, err, out, stderr)
 	}
 	if after, err := os.ReadFile(filepath.Join(kept[0], "node.json")); err != nil || string(after) != string(before) {
 		t.Errorf("%s: %v", after, err)
 	}
 }
 
-// TestResetOfANeededPeer: a peer without which the others cannot go on starts over only by force.
-func TestResetOfANeededPeer(t *testing.T) {
+// TestResetRefusesToBreakQuorum: a peer without which the others cannot go on starts over only by force.
+func TestResetRefusesToBreakQuorum(t *testing.T) {
 	for name, test := range map[string]struct {
 		others []raft.ServerSuffrage
 		want   string
 	}{
-		"one of two":               {[]raft.ServerSuffrage{raft.Voter}, "the others have no majority without it. Add a third peer first"},
+		"one of two": {
+			[]raft.ServerSuffrage{raft.Voter},
+			"the others have no majority without it. Add a third peer first",
+		},
 		"the other one just joins": {[]raft.ServerSuffrage{raft.Nonvoter}, "b did not vote yet when it stopped"},
 		"one of three":             {[]raft.ServerSuffrage{raft.Voter, raft.Voter}, ""},
 	} {
@@ -241,10 +257,14 @@ func TestResetOfANeededPeer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			peers := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(of.ID), Address: raft.ServerAddress(of.ID)}}}
+			peers := raft.Configuration{Servers: []raft.Server{{
+				ID:      raft.ServerID(of.ID),
+				Address: raft.ServerAddress(of.ID),
+			}}}
 			for i, suffrage := range test.others {
 				id := fmt.Sprintf("%c-00000001", 'b'+i)
-				peers.Servers = append(peers.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+				peers.Servers = append(peers.Servers,
+					raft.Server{Suffrage: suffrage, ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 			}
 			dir, err := datadir.Open(path)
 			if err != nil {
@@ -254,16 +274,19 @@ func TestResetOfANeededPeer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = log.StoreLog(&raft.Log{Index: of.LastIndex + 1, Term: of.LastTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(peers)})
+			err = log.StoreLog(&raft.Log{
+				Index: of.LastIndex + 1, Term: of.LastTerm, Type: raft.LogConfiguration,
+				Data: raft.EncodeConfiguration(peers),
+			})
 			if err := errors.Join(err, log.Close(), dir.Close()); err != nil {
 				t.Fatal(err)
 			}
-			code, _, talk := call(t, nil, "reset", "-y", path)
-			if refused := code == exitFailed && strings.Contains(talk, test.want); refused != (test.want != "") {
-				t.Errorf("exit code %d, want %q: %s", code, test.want, talk)
+			code, _, stderr := call(t, nil, "reset", "-y", path)
+			if refused := code == exitFailed && strings.Contains(stderr, test.want); refused != (test.want != "") {
+				t.Errorf("exit code %d, want %q: %s", code, test.want, stderr)
 			}
-			if code, _, talk := call(t, nil, "reset", "-y", "--force", path); test.want != "" && code != exitOK {
-				t.Errorf("with --force: exit code %d: %s", code, talk)
+			if code, _, stderr := call(t, nil, "reset", "-y", "--force", path); test.want != "" && code != exitOK {
+				t.Errorf("with --force: exit code %d: %s", code, stderr)
 			}
 		})
 	}
@@ -275,16 +298,17 @@ func TestRecoverWhatWasReset(t *testing.T) {
 	stoppedPeer(t, dir)
 	must := func(wanted string, args ...string) {
 		t.Helper()
-		if code, out, talk := call(t, nil, args...); code != exitOK || !strings.Contains(out, wanted) {
-			t.Fatalf("%v: exit code %d, want %q\n%s%s", args, code, wanted, out, talk)
+		if code, out, stderr := call(t, nil, args...); code != exitOK || !strings.Contains(out, wanted) {
+			t.Fatalf("%v: exit code %d, want %q\n%s%s", args, code, wanted, out, stderr)
 		}
 	}
 	must("Done.", "reset", "-y", dir)
 	kept := datadir.SetAside(dir)[0]
 	must(kept+" is the most advanced", "recover", "plan", dir)
 	must("1 of 1 voters are still available, and have every acknowledged change", "recover", "plan", dir)
-	if code, _, talk := call(t, nil, "raft", "info", dir); code != exitFailed || !strings.Contains(talk, "moved the data to "+kept) {
-		t.Errorf("exit code %d %s", code, talk)
+	if code, _, stderr := call(t, nil, "raft", "info", dir); code != exitFailed ||
+		!strings.Contains(stderr, "moved the data to "+kept) {
+		t.Errorf("exit code %d %s", code, stderr)
 	}
 	must("a-", "raft", "info", kept)
 
@@ -293,9 +317,10 @@ func TestRecoverWhatWasReset(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "before-reset-0"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	code, out, talk := call(t, nil, "recover", "plan", dir)
-	if code != exitOK || !strings.Contains(out, dir+" is the most advanced") || !strings.Contains(talk, kept+" belongs to another cluster") || !strings.Contains(talk, "before-reset-0") {
-		t.Errorf("exit code %d\n%s%s", code, out, talk)
+	code, out, stderr := call(t, nil, "recover", "plan", dir)
+	if code != exitOK || !strings.Contains(out, dir+" is the most advanced") ||
+		!strings.Contains(stderr, kept+" belongs to another cluster") || !strings.Contains(stderr, "before-reset-0") {
+		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
 	old, err := offline.Examine(kept)
 	if err != nil {
@@ -309,9 +334,9 @@ func TestRecoverWhatWasReset(t *testing.T) {
 	stoppedPeer(t, dir) // it starts
 }
 
-// TestRecoverAgain: the first recovery was cut off after it had emptied the log, and before it stored the new
+// The first recovery was cut off after it had emptied the log, and before it stored the new
 // cluster's id.
-func TestRecoverAgain(t *testing.T) {
+func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")
 	stoppedPeer(t, dir)
 	identity, err := os.ReadFile(filepath.Join(dir, "node.json"))
@@ -320,8 +345,8 @@ func TestRecoverAgain(t *testing.T) {
 	}
 	recovered := func() string {
 		t.Helper()
-		if code, out, talk := call(t, nil, "recover", "apply", "-y", dir); code != exitOK {
-			t.Fatalf("exit code %d\n%s%s", code, out, talk)
+		if code, out, stderr := call(t, nil, "recover", "apply", "-y", dir); code != exitOK {
+			t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 		}
 		_, out, _ := call(t, nil, "raft", "state", dir)
 		return regexp.MustCompile(`(?m)^state hash .*`).FindString(out)
@@ -344,7 +369,8 @@ func TestRecoverAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if code, out, talk := call(t, nil, "raft", "state", dir); code == exitOK || !strings.Contains(talk, "cannot be restored") {
-		t.Errorf("with damaged snapshots: exit code %d\n%s%s", code, out, talk)
+	if code, out, stderr := call(t, nil, "raft", "state", dir); code == exitOK ||
+		!strings.Contains(stderr, "cannot be restored") {
+		t.Errorf("with damaged snapshots: exit code %d\n%s%s", code, out, stderr)
 	}
 }

@@ -1,14 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"net/http"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,11 +12,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lookupd/lookupd/cmd/internal/build"
-	"github.com/lookupd/lookupd/httpapi"
-	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
-// Exit codes.
+// These are the exit codes of all commands but check.
 const (
 	exitOK        = 0
 	exitFailed    = 1
@@ -29,40 +27,7 @@ const (
 	exitNoQuorum  = 4
 )
 
-// usualAddress is that of a peer on this host.
-const usualAddress = "127.0.0.1:4161"
-
-// streams are where lookupctl writes results (out) and messages (err), and reads
-// confirmations.
-type streams struct {
-	out, err    io.Writer
-	in          io.Reader
-	interactive bool // in is a terminal
-	outTerminal bool
-	errTerminal bool
-}
-
-// options are those that several commands share.
-type options struct {
-	streams
-	addresses    []string
-	output       string
-	timeout      time.Duration
-	timeoutGiven bool // by --timeout
-	stale        bool
-	yes          bool // do not ask
-	dryRun       bool
-	force        bool // do what a command refuses otherwise
-	local        bool // status and check: of one peer alone
-	quiet        bool
-	noColor      bool
-	caFile       string // "" for the system's authorities
-	tokenFile    string // "" for none
-	client       *http.Client
-	token        string
-}
-
-// exitError ends lookupctl with a code of its own. An empty message prints nothing.
+// exitError makes lookupctl exit with a specific code. An empty message prints nothing.
 type exitError struct {
 	code    int
 	message string
@@ -70,156 +35,112 @@ type exitError struct {
 
 func (e exitError) Error() string { return e.message }
 
-// usageError is an error of the command line itself.
-type usageError struct{ error }
-
-// run executes one command line and returns the exit code.
-func run(ctx context.Context, args []string, s streams, getenv func(string) string) int {
-	root := newRoot(s, getenv)
+// run executes a command line and returns the exit code.
+func run(ctx context.Context, args []string, streams output.Streams, getenv func(string) string) int {
+	out := &output.Printer{Streams: streams}
+	root := newRoot(out, getenv)
 	root.SetArgs(longOptions(args))
 	cmd, err := root.ExecuteContextC(ctx)
-	var exit exitError
-	switch {
-	case err == nil:
+	if err = cmp.Or(out.Flush(), err); err == nil {
 		return exitOK
-	case errors.As(err, &exit):
-		if exit.message != "" {
-			fmt.Fprintf(s.err, "lookupctl: %v\n", err) // with what was done before
-		}
+	}
+	if err.Error() != "" {
+		out.Notef("lookupctl: %v", err)
+	}
+	if usage.Is(err) {
+		out.Notef("See: %s --help", cmd.CommandPath())
+	}
+	switch exit, ok := errors.AsType[exitError](err); {
+	case ok:
 		return exit.code
-	case errors.As(err, new(usageError)):
-		fmt.Fprintf(s.err, "lookupctl: %v\nSee: %s --help\n", err, cmd.CommandPath())
-		if cmd.Name() == checkName { // 2 would be an alarm about the cluster
-			return checkUnknown
-		}
+	case cmd.Name() == "check": // Nagios would take 1 or 2 for a finding about the cluster.
+		return output.NagiosCodes[api.LevelUnknown]
+	case errors.Is(err, client.ErrNoQuorum):
+		return exitNoQuorum
+	case usage.Is(err):
 		return exitUsage
 	}
-	fmt.Fprintf(s.err, "lookupctl: %v\n", err)
 	return exitFailed
 }
 
-func newRoot(s streams, getenv func(string) string) *cobra.Command {
-	o := &options{streams: s}
+// newRoot returns the command tree.
+func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
+	e := &env{out: out, lookupd: &client.Client{Timeout: 5 * time.Second}}
 	root := group("lookupctl", "Inspect and operate lookupd clusters",
-		o.newStatus("status"), o.newCheck(), o.newPeers("peers"),
+		newStatus(e, "status"), newCheck(e), newWhy(e), newPeers(e, "peers"),
 		group("peer", "Show or remove a peer",
-			o.command("show NAME", "Show all that is known of a peer", o.showPeer), o.newPeerRemove("remove NAME")),
+			e.command("show NAME", "Show all that is known of a peer", showPeer), newPeerRemove(e, "remove NAME")),
 		group("leader", "Show or change the leader",
-			o.command("show", "Print the leader's name", o.showLeader), o.newTransfer("transfer [NAME]")),
-		group("autopilot", "Show which peers can vote, and by which rules", o.newAutopilotState(), o.newAutopilotConfig("config")),
-		o.newLookup("lookup TOPIC"), o.newWhy(), o.newTopics(), o.newChannels("channels TOPIC", "List the channels of a topic"),
-		group("topic", "Show or change a topic", o.newLookup("show TOPIC"),
-			o.newCreate("create TOPIC", "Create a topic, before any nsqd registers it"),
-			o.newDelete("delete TOPIC", "Delete a topic with its channels"),
-			o.change("tombstone TOPIC NODE", "Hide a producer (its broadcast address and a port) from a topic for a while", o.tombstone)),
+			e.command("show", "Print the leader's name", showLeader), newTransfer(e, "transfer [NAME]")),
+		group("autopilot", "Show which peers can vote, and by which rules",
+			newAutopilotState(e), newAutopilotConfig(e, "config")),
+		newLookup(e, "lookup TOPIC"), newTopics(e), newProducers(e),
+		e.view("channels TOPIC", "List the channels of a topic", listChannels),
+		group("topic", "Show or change a topic", newLookup(e, "show TOPIC"),
+			newCreate(e, "create TOPIC", "Create a topic, before any nsqd registers it"),
+			newDelete(e, "delete TOPIC", "Delete a topic with its channels"),
+			e.change("tombstone TOPIC NODE", "Hide a producer (HOST:PORT) from a topic for a while", tombstone)),
 		group("channel", "Create or delete a channel",
-			o.newCreate("create TOPIC CHANNEL", "Create a channel, and its topic"),
-			o.newDelete("delete TOPIC CHANNEL", "Delete a channel")),
-		o.newProducers(),
+			newCreate(e, "create TOPIC CHANNEL", "Create a channel, and its topic"),
+			newDelete(e, "delete TOPIC CHANNEL", "Delete a channel")),
 		group("producer", "Show a producer",
-			o.command("show ADDRESS", "Show a producer, by its broadcast address and TCP port, with its sessions", o.showProducer)),
+			e.command("show ADDRESS", "Show a producer (broadcast address and TCP port) and its sessions",
+				showProducer)),
 		group("nsqd", "Show nsqds, empty one before you stop it, or tell them the peers",
-			o.watchable(o.command("list", "List the nsqds with their unread messages and the lookupds that they know", o.listNSQDs)),
-			o.newAddress(), o.newDrain(), o.change("undrain NSQD", "Use a drained nsqd again", o.undrain),
-			o.change("set-lookupds [NSQD...]", "Tell all nsqds, or these, to connect to all peers of the cluster", o.setLookupds)),
-		o.newWatch(), o.newEvents(), o.newMigrate(),
+			e.view("list", "List the nsqds with their unread messages and the lookupds that they know", listNSQDs),
+			newAddress(e), newDrain(e), e.change("undrain NSQD", "Use a drained nsqd again", undrain),
+			e.change("set-lookupds [NSQD...]", "Connect all nsqds, or these, to all peers of the cluster",
+				setLookupds)),
+		newWatch(e), newEvents(e), newMigrate(e),
 		group("snapshot", "Save, inspect and restore the registry",
-			o.command("save FILE", "Save a backup of the registry to FILE (- for stdout)", o.saveSnapshot),
-			o.newInspect("inspect FILE"), o.newRestore(), o.newInspect("status FILE")),
-		group("recover", "Rebuild a cluster after a permanent loss of quorum",
-			o.command("plan DIR...", "Compare the surviving data directories and report what may be lost", o.recoverPlan), o.newRecoverApply()),
-		o.newReset(),
-		group("raft", "Inspect the data directory of a stopped peer",
-			o.command("info DIR", "Show who the peer is, how far its log goes and who votes", o.raftInfo), o.newRaftLog(), o.newRaftState()),
-		group("config", "Show the settings of a peer, or validate a configuration file",
-			o.command("show [SETTING...]", "Show a peer's settings and where each value comes from", o.showConfig), o.newValidate()),
-		o.newLogs("logs"), o.newLogLevel(), o.newDebug(), o.newVersion(), o.newManual(), o.newDev(),
-		group("secrets", "Create or renew the TLS certificates and gossip key for a cluster", o.newSecretsInit(), o.newSecretsRenew()),
+			e.command("save FILE", "Save a backup of the registry to FILE (- for stdout)", saveSnapshot),
+			newInspect(e, "inspect FILE"), newRestore(e), newInspect(e, "status FILE")),
+		group("recover", "Rebuild a cluster after a permanent loss of quorum", newRecoverApply(e),
+			e.command("plan DIR...", "Compare the surviving data directories and report what may be lost",
+				recoverPlan)),
+		group("raft", "Inspect the data directory of a stopped peer", newRaftLog(e), newRaftState(e),
+			e.command("info DIR", "Show who the peer is, how far its log goes and who votes", raftInfo)),
+		group("config", "Show the settings of a peer, or validate a configuration file", newValidate(e),
+			e.command("show [SETTING...]", "Show a peer's settings and where each value comes from", showConfig)),
+		newReset(e), newLogs(e, "logs"), newLogLevel(e), newDebug(e), newVersion(e), newManual(e), newDev(e),
+		group("secrets", "Create or renew the TLS certificates and gossip key for a cluster",
+			newSecretsInit(e), newSecretsRenew(e)),
 	)
-	root.AddCommand(o.familiar()...)
-	root.Version = build.Name() // of --version, which asks no peer
-	root.SilenceUsage, root.SilenceErrors = true, true
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		o.timeoutGiven = cmd.Flags().Changed("timeout")
-		return o.prepare()
-	}
-	root.SetOut(s.out)
-	root.SetErr(s.err)
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usageError{explainFlag(cmd, err)} })
+	root.AddCommand(aliases(e)...)
+	root.Version, root.SilenceUsage, root.SilenceErrors = build.Name(), true, true
+	root.PersistentPreRunE = e.setup
+	root.SetOut(out.Out)
+	root.SetErr(out.Err)
+	root.SetFlagErrorFunc(explainFlag)
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "lookupd-http-address" || name == "endpoints" { // as in NSQ's programs and etcdctl
+		if name == "lookupd-http-address" || name == "endpoints" { // NSQ's programs and etcdctl use these names.
 			name = "address"
 		}
 		return pflag.NormalizedName(name)
 	})
-
-	addresses := strings.Fields(getenv("LOOKUPD_ADDR")) // blanks may stand for commas, too
-	if len(addresses) == 0 {
-		addresses = []string{usualAddress}
-	}
-	flags := root.PersistentFlags()
-	flags.StringSliceVarP(&o.addresses, "address", "a", addresses, "HTTP address of a peer, repeatable; the next is tried when one fails (env LOOKUPD_ADDR)")
-	flags.StringVarP(&o.output, "output", "o", formatTable, "table, wide, csv, name, or json: the peer's document, unchanged")
-	o.timeout = 5 * time.Second
-	flags.Var(values.NewFlag(&o.timeout, values.Duration), "timeout", "total time limit for a command")
-	flags.BoolVar(&o.stale, "stale", false, "accept possibly outdated data from one peer; works without a quorum")
-	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask before a change")
-	flags.BoolVar(&o.noColor, "no-color", getenv("NO_COLOR") != "" || getenv("TERM") == "dumb", "disable colored output (env NO_COLOR, or TERM=dumb)")
-	flags.StringVar(&o.tokenFile, "token-file", getenv("LOOKUPD_TOKEN_FILE"), "file with an admin token or lookup token (env LOOKUPD_TOKEN_FILE)")
-	flags.StringVar(&o.caFile, "ca-file", getenv("LOOKUPD_CA_FILE"), "CA certificates for https:// addresses (env LOOKUPD_CA_FILE; default the system's)")
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp)) // fails for unknown flags only
+	e.addFlags(root.PersistentFlags(), getenv)
+	_ = root.RegisterFlagCompletionFunc("output", // This fails only for an unknown flag.
+		cobra.FixedCompletions(output.Formats, cobra.ShellCompDirectiveNoFileComp))
 	return root
 }
 
-// prepare checks the options and reads the files that they name.
-func (o *options) prepare() (err error) {
-	if !slices.Contains(formats, o.output) {
-		return usageError{fmt.Errorf("--output %q: want one of %s", o.output, strings.Join(formats, ", "))}
-	}
-	if o.timeout <= 0 {
-		return usageError{fmt.Errorf("--timeout %v: must be above 0", o.timeout)}
-	}
-	if o.addresses, err = values.List(strings.Join(o.addresses, ","), values.URL("4161")); err != nil {
-		return usageError{fmt.Errorf("--address or LOOKUPD_ADDR: %w", err)}
-	}
-	if len(o.addresses) == 0 { // -a ""
-		o.addresses = []string{usualAddress}
-	}
-	if o.tokenFile, err = values.Text(o.tokenFile); err != nil {
-		return usageError{fmt.Errorf("--token-file: %w", err)}
-	}
-	if o.caFile, err = values.Text(o.caFile); err != nil {
-		return usageError{fmt.Errorf("--ca-file: %w", err)}
-	}
-	if o.quiet {
-		o.out = io.Discard
-	}
-	if o.client, err = newClient(o.caFile); err != nil {
-		return usageError{fmt.Errorf("--ca-file: %w", err)}
-	}
-	if o.tokenFile != "" {
-		tokens, err := httpapi.ReadTokens(o.tokenFile, 1)
-		if err != nil {
-			return usageError{fmt.Errorf("--token-file: %w", err)}
-		}
-		o.token = string(tokens[0])
-	}
-	return nil
-}
-
-func (o *options) newManual() *cobra.Command {
-	cmd := o.command("man DIR", "Write a man page for each command into a directory", nil)
+func newManual(e *env) *cobra.Command {
+	cmd := e.command("man DIR", "Write a man page for each command into a directory", nil)
 	markdown := cmd.Flags().Bool("markdown", false, "write Markdown instead")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		root := cmd.Root()
-		root.DisableAutoGenTag = true // no dates: the same commands give the same pages
+		root.DisableAutoGenTag = true // Without a date, the pages are reproducible.
 		if err := os.MkdirAll(args[0], 0o755); err != nil {
 			return err
 		}
 		if *markdown {
 			return doc.GenMarkdownTree(root, args[0])
 		}
-		return doc.GenManTree(root, &doc.GenManHeader{Title: "LOOKUPCTL", Section: "1", Source: "lookupd " + build.Name(), Manual: "lookupd"}, args[0])
+		header := doc.GenManHeader{
+			Title: "LOOKUPCTL", Section: "1", Source: "lookupd " + build.Name(),
+			Manual: "lookupd",
+		}
+		return doc.GenManTree(root, &header, args[0])
 	}
 	return cmd
 }

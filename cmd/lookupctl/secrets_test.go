@@ -13,10 +13,11 @@ import (
 )
 
 func TestSecretsInit(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "s")
-	code, out, talk := call(t, nil, "secrets", "init", dir, "-cluster=prod")
-	if code != exitOK || !strings.Contains(talk, "without ca-key.pem") {
-		t.Fatalf("exit code %d: %s", code, talk)
+	code, out, stderr := call(t, nil, "secrets", "init", dir, "-cluster=prod")
+	if code != exitOK || !strings.Contains(stderr, "without ca-key.pem") {
+		t.Fatalf("exit code %d: %s", code, stderr)
 	}
 	files := map[string]string{}
 	for _, flag := range strings.Fields(out) {
@@ -32,13 +33,14 @@ func TestSecretsInit(t *testing.T) {
 	if _, err := secrets.LoadGossipKeys(files["-gossip-key-file"]); err != nil {
 		t.Error(err)
 	}
-	if code, out, talk := call(t, nil, "secrets", "renew", dir); code != exitOK || !strings.Contains(out, "Renewed peer.pem in "+dir) {
-		t.Errorf("renew: exit code %d: %s%s", code, out, talk)
+	if code, out, stderr := call(t, nil, "secrets", "renew", dir); code != exitOK ||
+		!strings.Contains(out, "Renewed peer.pem in "+dir) {
+		t.Errorf("renew: exit code %d: %s%s", code, out, stderr)
 	}
 	before := contentsOf(t, dir)
 	for _, text := range before {
 		for line := range strings.Lines(text) {
-			if line = strings.TrimSpace(line); len(line) > 30 && strings.Contains(out+talk, line) {
+			if line = strings.TrimSpace(line); len(line) > 30 && strings.Contains(out+stderr, line) {
 				t.Errorf("a secret is printed: %s", line)
 			}
 		}
@@ -51,12 +53,17 @@ func TestSecretsInit(t *testing.T) {
 		{[]string{"secrets", "init", dir}, exitFailed, "holds secrets already"},
 		{[]string{"secrets", "init", dir, "--if-absent"}, exitOK, "nothing was changed"},
 		{[]string{"secrets", "init", dir + "2", "--cluster=A"}, exitUsage, "--cluster"},
-		{[]string{"secrets", "init", dir + "2", "--http=host1,host2:4161"}, exitUsage, `--http: "host2:4161" is neither`},
+		{
+			[]string{"secrets", "init", dir + "2", "--http=host1,host2:4161"},
+			exitUsage,
+			`--http: "host2:4161" is neither`,
+		},
 		{[]string{"secrets", "init"}, exitUsage, "usage: lookupctl secrets init DIR"},
 		{[]string{"secrets", "ini", dir}, exitUsage, "did you mean init?"},
 	} {
-		if code, out, talk := call(t, nil, c.args...); code != c.code || out != "" || !strings.Contains(talk, c.want) {
-			t.Errorf("%v: exit code %d, %q, %q; want %d, %q", c.args, code, out, talk, c.code, c.want)
+		if code, out, stderr := call(t, nil, c.args...); code != c.code || out != "" ||
+			!strings.Contains(stderr, c.want) {
+			t.Errorf("%v: exit code %d, %q, %q; want %d, %q", c.args, code, out, stderr, c.code, c.want)
 		}
 	}
 	if after := contentsOf(t, dir); !slices.Equal(after, before) {
@@ -64,15 +71,16 @@ func TestSecretsInit(t *testing.T) {
 	}
 }
 
-// TestSecretsInitIfAbsentFindsAPart: after an init that was cut off, peers would
+// TestSecretsInitRejectsIncompleteDirectory: after an init that was cut off, peers would
 // fail for want of a file, again and again, if this one succeeded.
-func TestSecretsInitIfAbsentFindsAPart(t *testing.T) {
+func TestSecretsInitRejectsIncompleteDirectory(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "s")
 	ifAbsent := func(code int, want string, options ...string) {
 		t.Helper()
-		got, _, talk := call(t, nil, append([]string{"secrets", "init", dir, "--if-absent"}, options...)...)
-		if got != code || !strings.Contains(talk, want) {
-			t.Errorf("exit code %d, want %d: %s", got, code, talk)
+		got, _, stderr := call(t, nil, append([]string{"secrets", "init", dir, "--if-absent"}, options...)...)
+		if got != code || !strings.Contains(stderr, want) {
+			t.Errorf("exit code %d, want %d: %s", got, code, stderr)
 		}
 	}
 	ifAbsent(exitOK, "Made ")
@@ -92,11 +100,12 @@ func TestSecretsInitIfAbsentFindsAPart(t *testing.T) {
 }
 
 func TestSecretsInitForHTTP(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "s")
-	code, out, talk := call(t, nil, "secrets", "init", dir, "--http=host1,10.0.0.1", "--http", "host2,127.0.0.1")
+	code, out, stderr := call(t, nil, "secrets", "init", dir, "--http=host1,10.0.0.1", "--http", "host2,127.0.0.1")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
-	if code != exitOK || len(lines) != 2 || !strings.Contains(talk, "--ca-file") {
-		t.Fatalf("exit code %d: %q, %s", code, out, talk)
+	if code != exitOK || len(lines) != 2 || !strings.Contains(stderr, "--ca-file") {
+		t.Fatalf("exit code %d: %q, %s", code, out, stderr)
 	}
 	if want := "-http-tls-cert=" + dir + "/http.pem -http-tls-key=" + dir + "/http-key.pem"; lines[1] != want {
 		t.Errorf("%q, want %q", lines[1], want)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -31,7 +31,10 @@ func snapshotOf(t *testing.T, clusterID string, commands ...registry.Command) []
 		t.Fatal(err)
 	}
 	defer f.Close()
-	data, err := fsm.EncodeBatch(fsm.Batch{Format: fsm.NewestFormat, Origin: "a-00000001", Epoch: 1, Number: 1, Commands: commands})
+	data, err := fsm.EncodeBatch(fsm.Batch{
+		Format: fsm.NewestFormat, Origin: "a-00000001", Epoch: 1, Number: 1,
+		Commands: commands,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,13 +73,14 @@ func saveFile(t *testing.T, content []byte) string {
 }
 
 func TestSnapshotSave(t *testing.T) {
+	t.Parallel()
 	content := snapshotOf(t, "one", create("t/c")...)
 	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": content, "POST /v1/snapshot/saved": struct{}{}})
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
-	code, _, talk := call(t, nil, "snapshot", "save", path, "-a", nobody(t), "-a", p.address)
-	if code != 0 || !strings.Contains(talk, "Saved index 1 of cluster one") {
-		t.Fatalf("exit code %d: %s", code, talk)
+	code, _, stderr := call(t, nil, "snapshot", "save", path, "-a", closedAddress(t), "-a", p.address)
+	if code != 0 || !strings.Contains(stderr, "Saved index 1 of cluster one") {
+		t.Fatalf("exit code %d: %s", code, stderr)
 	}
 	got, err := os.ReadFile(path)
 	if err != nil || !bytes.Equal(got, content) {
@@ -85,8 +89,9 @@ func TestSnapshotSave(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v %v", info.Mode(), err)
 	}
-	if code, _, talk := call(t, nil, "snapshot", "save", path, "-a", p.address); code != exitUsage || !strings.Contains(talk, "--yes") {
-		t.Errorf("over a file: exit code %d: %s", code, talk)
+	if code, _, stderr := call(t, nil, "snapshot", "save", path, "-a", p.address); code != exitUsage ||
+		!strings.Contains(stderr, "--yes") {
+		t.Errorf("over a file: exit code %d: %s", code, stderr)
 	}
 	if code, out, _ := call(t, nil, "snapshot", "save", "-", "-a", p.address); code != 0 || out != string(content) {
 		t.Errorf("to stdout: exit code %d, %d bytes", code, len(out))
@@ -107,23 +112,27 @@ func TestSnapshotSave(t *testing.T) {
 		t.Errorf("told %v", told)
 	}
 	old := newFakePeer(t, map[string]any{"GET /v1/snapshot": content})
-	if code, _, talk := call(t, nil, "snapshot", "save", path, "-y", "-a", old.address); code != 0 || !strings.Contains(talk, "does not count this backup") {
-		t.Errorf("a peer that does not know the route: exit code %d: %s", code, talk)
+	if code, _, stderr := call(t, nil, "snapshot", "save", path, "-y", "-a", old.address); code != 0 ||
+		!strings.Contains(stderr, "does not count this backup") {
+		t.Errorf("a peer that does not know the route: exit code %d: %s", code, stderr)
 	}
 }
 
 func TestSnapshotInspect(t *testing.T) {
+	t.Parallel()
 	old := saveFile(t, snapshotOf(t, "one", create("t/c", "gone")...))
 	path := saveFile(t, snapshotOf(t, "one", create("t/c", "t/d", "new")...))
-	code, out, talk := call(t, nil, "snapshot", "inspect", path, "--diff", old)
+	code, out, stderr := call(t, nil, "snapshot", "inspect", path, "--diff", old)
 	if code != 0 || !strings.HasPrefix(out, "Sound.\n") || !strings.HasSuffix(out, "+ new\n+ t / d\n- gone\n") {
-		t.Errorf("exit code %d\n%s%s", code, out, talk)
+		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
-	if code, out, _ := call(t, nil, "snapshot", "inspect", path, "-o", "json"); code != 0 || !strings.Contains(out, `"channels":2`) || strings.Contains(out, "created") {
+	if code, out, _ := call(t, nil, "snapshot", "inspect", path, "-o", "json"); code != 0 ||
+		!strings.Contains(out, `"channels":2`) || strings.Contains(out, "created") {
 		t.Errorf("exit code %d\n%s", code, out)
 	}
 	code, out, _ = call(t, nil, "snapshot", "inspect", path, "--diff", old, "-o", "json")
-	if code != 0 || !strings.Contains(out, `"created":[{"topic":"new"},{"topic":"t","channel":"d"}]`) || !strings.Contains(out, `"deleted":[{"topic":"gone"}]`) {
+	if code != 0 || !strings.Contains(out, `"created":[{"topic":"new"},{"topic":"t","channel":"d"}]`) ||
+		!strings.Contains(out, `"deleted":[{"topic":"gone"}]`) {
 		t.Errorf("exit code %d\n%s", code, out)
 	}
 	code, out, _ = call(t, nil, "snapshot", "inspect", path, "--diff", path, "-o", "json")
@@ -134,6 +143,7 @@ func TestSnapshotInspect(t *testing.T) {
 
 // TestDamagedBackupChangesNothing: B1 and B2 of docs/dev/bad-inputs.md.
 func TestDamagedBackupChangesNothing(t *testing.T) {
+	t.Parallel()
 	good := snapshotOf(t, "one", create("t/c")...)
 	flipped := func(at int) []byte {
 		b := slices.Clone(good)
@@ -143,8 +153,10 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 	newer := slices.Clone(good)
 	newer[11] = 9
 	for name, content := range map[string][]byte{
-		"B1 empty": {}, "B1 cut in the header": good[:20], "B1 cut in the state": good[:len(good)/2], "B1 cut in the checksum": good[:len(good)-1],
-		"B1 a byte more": append(slices.Clone(good), 0), "B1 bit in the header": flipped(30), "B1 bit in the state": flipped(len(good) / 2),
+		"B1 empty": {}, "B1 cut in the header": good[:20], "B1 cut in the state": good[:len(good)/2],
+		"B1 cut in the checksum": good[:len(good)-1],
+		"B1 a byte more":         append(slices.Clone(good), 0), "B1 bit in the header": flipped(30),
+		"B1 bit in the state":    flipped(len(good) / 2),
 		"B1 bit in the checksum": flipped(len(good) - 1), "B1 newer format": newer,
 		"B2 a zip file": []byte("PK\x03\x04" + strings.Repeat("x", 1000)),
 	} {
@@ -155,9 +167,12 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 			if name == "B1 newer format" {
 				want = "the cluster uses format 9, and this release knows formats up to 3: install lookupd"
 			}
-			for _, args := range [][]string{{"snapshot", "inspect", path}, {"snapshot", "restore", path, "-y", "--replace", "-a", p.address}} {
-				if code, out, talk := call(t, nil, args...); code != exitFailed || !strings.Contains(talk, want) {
-					t.Errorf("%v: exit code %d\n%s%s", args[:2], code, out, talk)
+			for _, args := range [][]string{
+				{"snapshot", "inspect", path},
+				{"snapshot", "restore", path, "-y", "--replace", "-a", p.address},
+			} {
+				if code, out, stderr := call(t, nil, args...); code != exitFailed || !strings.Contains(stderr, want) {
+					t.Errorf("%v: exit code %d\n%s%s", args[:2], code, out, stderr)
 				}
 			}
 			if len(p.asked) > 0 {
@@ -168,6 +183,7 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 }
 
 func TestSnapshotRestore(t *testing.T) {
+	t.Parallel()
 	path := saveFile(t, snapshotOf(t, "one", create("a/x", "a/y", "b", "b/e#ephemeral", "temp#ephemeral", "c/z")...))
 	present := snapshotOf(t, "two", create("a/x", "a/other", "more/c", "live#ephemeral")...)
 	lack := "+ a / y\n+ b\n+ c\n+ c / z\n"
@@ -177,15 +193,25 @@ func TestSnapshotRestore(t *testing.T) {
 	}{
 		{"B3 another cluster's, first a look", "--dry-run", lack, ""},
 		{"a look at all", "--dry-run --replace", lack + "- a / other\n- more\n", ""},
-		{"B4 into a running cluster", "-y", "Restored: 4 changes made.\n", `{"create":[{"topic":"a","channels":["y"]},{"topic":"b","channels":null},{"topic":"c","channels":["z"]}],"delete":null}`},
-		{"in its place", "-y --replace", "Restored: 6 changes made.\n", `{"create":null,"delete":[{"topic":"a","channels":["other"]},{"topic":"more","channels":null}]}` +
-			`{"create":[{"topic":"a","channels":["y"]},{"topic":"b","channels":null},{"topic":"c","channels":["z"]}],"delete":null}`},
+		{
+			"B4 into a running cluster", "-y", "Restored: 4 changes made.\n",
+			`{"create":[{"topic":"a","channels":["y"]},{"topic":"b","channels":null},` +
+				`{"topic":"c","channels":["z"]}],"delete":null}`,
+		},
+		{
+			"in its place", "-y --replace", "Restored: 6 changes made.\n",
+			`{"create":null,"delete":[{"topic":"a","channels":["other"]},{"topic":"more","channels":null}]}` +
+				`{"create":[{"topic":"a","channels":["y"]},{"topic":"b","channels":null},` +
+				`{"topic":"c","channels":["z"]}],"delete":null}`,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := newFakePeer(t, map[string]any{"GET /v1/snapshot": present, "POST /v1/import": struct{}{}})
-			code, out, talk := call(t, nil, append([]string{"snapshot", "restore", path, "-a", p.address}, strings.Fields(test.args)...)...)
-			if code != 0 || out != test.out || !strings.Contains(talk, "the snapshot is from cluster one, this cluster is two") {
-				t.Errorf("exit code %d, want %q\n%s%s", code, test.out, out, talk)
+			code, out, stderr := call(t, nil,
+				append([]string{"snapshot", "restore", path, "-a", p.address}, strings.Fields(test.args)...)...)
+			if code != 0 || out != test.out ||
+				!strings.Contains(stderr, "the snapshot is from cluster one, this cluster is two") {
+				t.Errorf("exit code %d, want %q\n%s%s", code, test.out, out, stderr)
 			}
 			if got := strings.Join(p.bodies, ""); got != test.body {
 				t.Errorf("sent %s, want %s", got, test.body)
@@ -196,17 +222,26 @@ func TestSnapshotRestore(t *testing.T) {
 
 // TestRestoreNamesDrainedNSQDs: they are offered to publishers again.
 func TestRestoreNamesDrainedNSQDs(t *testing.T) {
-	drained := []registry.Command{registry.SetDrain{Producer: "n1:4150", On: true}, registry.SetDrain{Producer: "n2:4150", On: true}}
+	t.Parallel()
+	drained := []registry.Command{
+		registry.SetDrain{Producer: "n1:4150", On: true},
+		registry.SetDrain{Producer: "n2:4150", On: true},
+	}
 	path := saveFile(t, snapshotOf(t, "one", append(create("t"), drained...)...))
-	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "two", drained[:1]...), "POST /v1/import": struct{}{}})
-	code, out, talk := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address)
-	if code != 0 || !strings.Contains(talk, "Not restored: n2:4150 was drained.") || strings.Contains(talk, "n1:4150") {
-		t.Errorf("exit code %d\n%s%s", code, out, talk)
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/snapshot": snapshotOf(t, "two", drained[:1]...),
+		"POST /v1/import":  struct{}{},
+	})
+	code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address)
+	if code != 0 || !strings.Contains(stderr, "Not restored: n2:4150 was drained.") ||
+		strings.Contains(stderr, "n1:4150") {
+		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
 }
 
 // What a connected nsqd offers is deleted only if that is asked for.
 func TestRestoreSparesWhatIsOffered(t *testing.T) {
+	t.Parallel()
 	session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
 	nsqd := registry.ProducerInfo{BroadcastAddress: "n1", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"}
 	register := func(topic, channel string) registry.Command {
@@ -215,60 +250,73 @@ func TestRestoreSparesWhatIsOffered(t *testing.T) {
 	present := snapshotOf(t, "one", append(create("live/junk", "junk", "t/junk"),
 		registry.OpenSession{Session: session, Producer: nsqd}, register("live", ""), register("t", "live"))...)
 	path := saveFile(t, snapshotOf(t, "one", create("t")...))
-	for args, want := range map[string]struct{ talk, body string }{
-		"":         {"Kept: 2 names not in the file, because connected nsqds offer them. --force deletes them too.", `{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"t","channels":["junk"]}]}`},
-		" --force": {"", `{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":null},{"topic":"t","channels":["junk","live"]}]}`},
+	for args, want := range map[string]struct{ stderr, body string }{
+		"": {
+			"Kept: 2 names not in the file, because connected nsqds offer them. --force deletes them too.",
+			`{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"t","channels":["junk"]}]}`,
+		},
+		" --force": {"", `{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":null},` +
+			`{"topic":"t","channels":["junk","live"]}]}`},
 	} {
 		p := newFakePeer(t, map[string]any{"GET /v1/snapshot": present, "POST /v1/import": struct{}{}})
-		code, out, talk := call(t, nil, strings.Fields("snapshot restore "+path+" -y --replace -a "+p.address+args)...)
-		if code != 0 || !strings.Contains(talk, want.talk) || strings.Contains(talk, "Kept") != (want.talk != "") || strings.Join(p.bodies, "") != want.body {
-			t.Errorf("%q: exit code %d\n%s%s\nsent %s", args, code, out, talk, p.bodies)
+		code, out, stderr := call(t, nil,
+			strings.Fields("snapshot restore "+path+" -y --replace -a "+p.address+args)...)
+		if code != 0 || !strings.Contains(stderr, want.stderr) ||
+			strings.Contains(stderr, "Kept") != (want.stderr != "") || strings.Join(p.bodies, "") != want.body {
+			t.Errorf("%q: exit code %d\n%s%s\nsent %s", args, code, out, stderr, p.bodies)
 		}
 	}
-	if code, _, talk := call(t, nil, "snapshot", "restore", path, "--force"); code != exitUsage {
-		t.Errorf("--force alone: exit code %d %s", code, talk)
+	if code, _, stderr := call(t, nil, "snapshot", "restore", path, "--force"); code != exitUsage {
+		t.Errorf("--force alone: exit code %d %s", code, stderr)
 	}
 }
 
-func TestRestoreSendsWhatOneRequestHolds(t *testing.T) {
+func TestRestoreSplitsChangesIntoBatches(t *testing.T) {
+	t.Parallel()
 	var wanted []string
 	for i := range 3000 {
 		wanted = append(wanted, fmt.Sprintf("topic-%04d/channel-%s", i, strings.Repeat("x", 40)))
 	}
 	path := saveFile(t, snapshotOf(t, "one", create(wanted...)...))
 	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one"), "POST /v1/import": struct{}{}})
-	if code, out, talk := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address); code != 0 || out != "Restored: 6000 changes made.\n" {
-		t.Fatalf("exit code %d\n%s%s", code, out, talk)
+	if code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address); code != 0 ||
+		out != "Restored: 6000 changes made.\n" {
+		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	sent := 0
 	for _, body := range p.bodies {
 		n := commandsOf(t, body)
 		sent += n
-		if len(body) > 64<<10 || n > cluster.MaxProposalCommands {
+		if len(body) > 64<<10 || n > api.MaxImportChanges {
 			t.Errorf("a request of %d bytes, %d commands", len(body), n)
 		}
 	}
-	if sent < 6000 || len(p.bodies) > 6000/cluster.MaxProposalCommands+1 {
+	if sent < 6000 || len(p.bodies) > 6000/api.MaxImportChanges+1 {
 		t.Errorf("%d commands in %d requests", sent, len(p.bodies))
 	}
 }
 
 // A channel whose topic is there costs its topic's command too.
 func TestRestoreCountsAsThePeerDoes(t *testing.T) {
+	t.Parallel()
 	var wanted, present []string
 	for i := range 400 {
 		present = append(present, fmt.Sprintf("t%03d", i), fmt.Sprintf("t%03d/gone", i), fmt.Sprintf("u%03d", i))
 		wanted = append(wanted, fmt.Sprintf("t%03d/c", i))
 	}
 	path := saveFile(t, snapshotOf(t, "one", create(wanted...)...))
-	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one", create(present...)...), "POST /v1/import": struct{}{}})
-	if code, out, talk := call(t, nil, "snapshot", "restore", path, "-y", "--replace", "-a", p.address); code != 0 || out != "Restored: 1200 changes made.\n" {
-		t.Fatalf("exit code %d\n%s%s", code, out, talk)
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/snapshot": snapshotOf(t, "one", create(present...)...),
+		"POST /v1/import":  struct{}{},
+	})
+	if code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "--replace", "-a", p.address); code != 0 ||
+		out != "Restored: 1200 changes made.\n" {
+		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	sent := 0
 	for _, body := range p.bodies {
 		n := commandsOf(t, body)
-		if sent += n; n > cluster.MaxProposalCommands {
+		if sent += n; n > api.MaxImportChanges {
 			t.Errorf("a request of %d commands", n)
 		}
 	}
@@ -293,18 +341,21 @@ func commandsOf(t *testing.T, text string) (n int) {
 	return n
 }
 
-// TestRestoreCutOff: what is made is told, and the next run makes the rest.
-func TestRestoreCutOff(t *testing.T) {
+// TestInterruptedRestoreResumes: what is made is told, and the next run makes the rest.
+func TestInterruptedRestoreResumes(t *testing.T) {
+	t.Parallel()
 	t.Run("B6 the cluster goes away", func(t *testing.T) {
 		path := saveFile(t, snapshotOf(t, "one", create("a", "b/c")...))
 		p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one"), "POST /v1/import": 503})
-		code, _, talk := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address)
-		if code != exitFailed || !strings.Contains(talk, "applied 0 of 3 changes; run the command again to apply the rest") {
-			t.Errorf("exit code %d %s", code, talk)
+		code, _, stderr := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address)
+		if code != exitFailed ||
+			!strings.Contains(stderr, "applied 0 of 3 changes; run the command again to apply the rest") {
+			t.Errorf("exit code %d %s", code, stderr)
 		}
-		p.answers["GET /v1/snapshot"] = snapshotOf(t, "one", create("a")...) // as far as it came
-		p.answers["POST /v1/import"] = struct{}{}
-		if code, out, _ := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address); code != 0 || out != "Restored: 2 changes made.\n" {
+		p.responses["GET /v1/snapshot"] = snapshotOf(t, "one", create("a")...) // as far as it came
+		p.responses["POST /v1/import"] = struct{}{}
+		if code, out, _ := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address); code != 0 ||
+			out != "Restored: 2 changes made.\n" {
 			t.Errorf("again: exit code %d %s", code, out)
 		}
 	})

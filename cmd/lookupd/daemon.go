@@ -23,6 +23,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/monitor"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -106,6 +107,8 @@ func (d *daemon) start() (err error) {
 	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.diskLow.Load
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics = cluster.NewMetrics(reg)
+	nsq := nsqapi.New(nil)
+	node.EmptyProbe = nsq.EmptyProbe
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {
 		d.node = nil // A failed Open has already closed the node.
@@ -126,7 +129,7 @@ func (d *daemon) start() (err error) {
 	}
 	d.measureLimits()
 	d.every(limitsInterval, d.measureLimits)
-	d.every(monitor.NSQDPollInterval, func() { d.missing.Poll(d.node.View) })
+	d.every(monitor.NSQDPollInterval, func() { d.missing.Poll(nsq, d.node.View) })
 	members := &metrics.Cluster{Status: d.node.Status, Sizes: d.node.Sizes, Sessions: sessions.Stats}
 	reg.MustRegister(metrics.Collector(d.collectMetrics), metrics.Collector(members.Collect))
 	d.announce()

@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -44,7 +43,7 @@ func (m *MissingNSQDs) Track(p registry.ProducerInfo) {
 }
 
 // Poll probes the nsqds that have been absent from the registry for two polls in a row.
-func (m *MissingNSQDs) Poll(view func(func(*store.View) error) error) {
+func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) error) error) {
 	var gone []registry.ProducerInfo
 	_ = view(func(v *store.View) error { // The view fails only during shutdown.
 		m.mu.Lock()
@@ -68,10 +67,8 @@ func (m *MissingNSQDs) Poll(view func(func(*store.View) error) error) {
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	found, errs := nsqapi.AskAll(gone, func(p registry.ProducerInfo) (info registry.ProducerInfo, err error) {
-		// /info has the same fields as IDENTIFY.
-		err = nsqapi.Call(ctx, http.MethodGet, probeAddress(p), "/info", nil, &info)
-		return info, err
+	found, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (registry.ProducerInfo, error) {
+		return nsq.Info(ctx, probeAddress(p))
 	})
 	missing := []registry.ProducerID{}
 	for i, p := range gone {

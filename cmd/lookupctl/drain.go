@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/drain"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func newDrain(e *env) *cobra.Command {
+	var wait, moved bool
+	run := func(ctx context.Context, e *env, args []string) error {
+		nsqds, err := e.lookupd.FindNSQDs(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		id := nsqds[0].ID
+		result := fmt.Sprintf("Publishers leave %s. Lookups return it until it is empty.", id)
+		// The warning is optional: an old peer does not provide these counts.
+		page, _, _ := client.Get[api.TopicsPage](ctx, e.lookupd, api.PathV1Topics, "limit", 1, "without", id)
+		if page.Without != nil && page.Without.Topics > 0 {
+			result += fmt.Sprintf("\n%s: 'lookupctl topics --without %s' lists them. Publish to another nsqd first.",
+				describeWithout(string(id), *page.Without), id)
+		}
+		if err := setDrain(ctx, e, id, true, result); err != nil || !wait || e.dryRun {
+			return err
+		}
+		return waitDrained(ctx, e, &drain.Watcher{Lookupd: e.lookupd, NSQ: e.nsq, ID: id, PublishersMoved: moved})
+	}
+	cmd := e.change("drain NSQD", "Take an nsqd out of use without losing a message", run)
+	cmd.Long = cmd.Short + `.
+Publishers that use the discovery package leave it at once. Move other publishers yourself. Consumers read what
+is left. When the nsqd is empty and no publisher is connected, lookups leave it out, and you can stop it.
+nsqd does not tell a publisher that has not published yet from other programs that are connected. If you have
+moved all publishers, --publishers-moved does not wait for such connections.
+It stays drained, also after a restart, until 'lookupctl nsqd undrain'.`
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd is drained, and show what is left")
+	cmd.Flags().BoolVar(&moved, "publishers-moved", false, "with --wait: ignore connections that have not published")
+	return cmd
+}
+
+func undrain(ctx context.Context, e *env, args []string) error {
+	id := registry.ProducerID(args[0]) // An nsqd that is not connected can still have a drain mark.
+	if nsqds, err := e.lookupd.FindNSQDs(ctx, args[0]); err == nil {
+		id = nsqds[0].ID
+	}
+	return setDrain(ctx, e, id, false, fmt.Sprintf("Lookups return %s, and publishers use it.", id))
+}
+
+func setDrain(ctx context.Context, e *env, id registry.ProducerID, on bool, result string) error {
+	path := client.Path(api.PathNSQDs+"/"+url.PathEscape(string(id)), "drain", strconv.FormatBool(on))
+	if e.dryRun {
+		result = "After the change: " + result
+	} else if _, err := e.lookupd.Do(ctx, http.MethodPut, path, nil); err != nil {
+		return err
+	}
+	return e.out.Messagef("%s", result)
+}
+
+var drainResults = map[drain.State]string{
+	drain.Empty:   "is empty. You can stop it. Lookups return it until then.",
+	drain.Drained: "is drained. You can stop it.",
+	drain.Stopped: "is drained, and has stopped.",
+}
+
+// waitDrained prints each new reason to wait, until the nsqd is safe to stop.
+func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
+	if e.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, e.timeout)
+		defer cancel()
+	}
+	for last := ""; ctx.Err() == nil; client.Sleep(ctx, pollInterval) {
+		switch state, reason, err := w.Poll(ctx); {
+		case err != nil:
+			return err
+		case state != drain.Waiting:
+			e.out.Linef("%s %s", w.ID, drainResults[state])
+			return nil
+		case reason != last:
+			last = reason
+			e.out.Notef("%s", reason)
+		}
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("not drained after %v; the drain goes on", e.timeout)
+	}
+	return errors.New("interrupted; the nsqd is still being drained")
+}

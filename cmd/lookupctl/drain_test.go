@@ -1,0 +1,25 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// TestDrainWaitHonorsTimeout: the nsqd does not answer.
+func TestDrainWaitHonorsTimeout(t *testing.T) {
+	t.Parallel()
+	nsqd := registry.NSQD{
+		ProducerInfo: registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 1, HTTPPort: 1},
+		Draining:     true,
+	}
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/nsqds": api.NSQDs{NSQDs: []registry.NSQD{nsqd}}, "PUT /v1/nsqds/127.0.0.1:1?drain=true": struct{}{},
+	})
+	code, out, stderr := call(t, nil, "nsqd", "drain", "--wait", "--timeout=1s", "127.0.0.1:1", "-a", p.address)
+	if code != exitFailed || !strings.Contains(stderr, "not drained after 1s; the drain goes on") {
+		t.Errorf("exit code %d: %s%s", code, out, stderr)
+	}
+}

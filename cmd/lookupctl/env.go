@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/internal/values"
+)
+
+const defaultAddress = "127.0.0.1:4161"
+
+// env holds what the commands depend on. The global flags configure it, and setup completes it.
+type env struct {
+	out     *output.Printer
+	lookupd *client.Client
+	nsq     *nsqapi.Client
+
+	caFile, tokenFile string
+	dryRun, quiet     bool
+	timeout           time.Duration // the value of --timeout, or 0 if it was not given
+}
+
+func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
+	addresses := strings.Fields(getenv("LOOKUPD_ADDR"))
+	if len(addresses) == 0 {
+		addresses = []string{defaultAddress}
+	}
+	f.StringSliceVarP(&e.lookupd.Addresses, "address", "a", addresses,
+		"HTTP address of a peer, repeatable; the next is tried when one fails (env LOOKUPD_ADDR)")
+	f.StringVarP(&e.out.Format, "output", "o", output.Plain, "table, wide, csv, name, or json")
+	f.Var(values.NewFlag(&e.lookupd.Timeout, values.Duration), "timeout", "total time limit for a command")
+	f.BoolVar(&e.lookupd.Stale, "stale", false, "accept possibly outdated data from one peer; works without a quorum")
+	f.BoolVarP(&e.out.Yes, "yes", "y", false, "do not ask before a change")
+	f.BoolVar(&e.out.NoColor, "no-color", getenv("NO_COLOR") != "" || getenv("TERM") == "dumb",
+		"disable colored output (env NO_COLOR, or TERM=dumb)")
+	f.StringVar(&e.tokenFile, "token-file", getenv("LOOKUPD_TOKEN_FILE"),
+		"file with an admin token or lookup token (env LOOKUPD_TOKEN_FILE)")
+	f.StringVar(&e.caFile, "ca-file", getenv("LOOKUPD_CA_FILE"),
+		"CA certificates for https:// addresses (env LOOKUPD_CA_FILE; default the system's)")
+}
+
+// setup validates the global flags and reads the files that they name.
+func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
+	c := e.lookupd
+	if !slices.Contains(output.Formats, e.out.Format) {
+		return usage.Errorf("--output %q: want one of %s", e.out.Format, text.List(output.Formats))
+	}
+	if c.Timeout <= 0 {
+		return usage.Errorf("--timeout %v: must be above 0", c.Timeout)
+	}
+	if cmd.Flags().Changed("timeout") {
+		e.timeout = c.Timeout
+	}
+	if c.Addresses, err = values.List(strings.Join(c.Addresses, ","), values.URL("4161")); err != nil {
+		return usage.Errorf("--address or LOOKUPD_ADDR: %w", err)
+	}
+	if len(c.Addresses) == 0 {
+		c.Addresses = []string{defaultAddress}
+	}
+	if e.caFile, err = values.Text(e.caFile); err == nil {
+		c.Transport, err = client.NewTransport(e.caFile)
+	}
+	if err != nil {
+		return usage.Errorf("--ca-file: %w", err)
+	}
+	if e.tokenFile, err = values.Text(e.tokenFile); err == nil && e.tokenFile != "" {
+		var tokens [][]byte
+		if tokens, err = secrets.ReadTokens(e.tokenFile, 1); err == nil {
+			c.Token = string(tokens[0])
+		}
+	}
+	if err != nil {
+		return usage.Errorf("--token-file: %w", err)
+	}
+	if e.quiet {
+		e.out.Out = io.Discard
+	}
+	c.OnStale = func(ageMS string) { e.out.NoteOnce("stale", "Stale: at most "+ageMS+" ms old.") }
+	e.nsq = nsqapi.New(nil)
+	return nil
+}
+
+// confirm asks before a change of the cluster. The prompt starts with the cluster's name, if it has one.
+func (e *env) confirm(ctx context.Context, format string, args ...any) error {
+	var status api.Status
+	if e.out.InTerminal && !e.out.Yes {
+		status, _, _ = e.lookupd.Status(ctx) // The prompt works without the name.
+	}
+	return e.out.Confirm(ctx, clusterPrefix(status)+fmt.Sprintf(format, args...))
+}

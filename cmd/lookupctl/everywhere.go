@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// holder is an nsqd that has a given topic or channel.
+type holder struct {
+	nsqapi.NSQD
+	unread int64
+	users  []string // clients that would create the name again
+}
+
+// findHolders returns the nsqds that have a name. The error lists those that did not respond.
+func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, name registry.Name) ([]*holder, error) {
+	holders, errs := nsqapi.Map(nsqds, func(n nsqapi.NSQD) (*holder, error) {
+		stats, err := nsq.Stats(ctx, n, name.Topic)
+		if err != nil {
+			return nil, fmt.Errorf("nsqd %s did not answer, so it may still have %s: %w",
+				n.ID, health.Describe(name), err)
+		}
+		channels := stats.Channels(name.Channel)
+		if len(stats.Topics) == 0 || name.Channel != "" && len(channels) == 0 {
+			return nil, nil
+		}
+		h := &holder{NSQD: n}
+		for _, c := range channels {
+			h.unread += c.Unread()
+			for _, consumer := range c.Clients {
+				h.users = append(h.users, consumer.String()+" reads "+c.Name)
+			}
+		}
+		if name.Channel == "" {
+			h.unread = stats.Unread()
+			for _, publisher := range stats.Producers {
+				if slices.Contains(publisher.Published, nsqstats.Published{Topic: name.Topic}) {
+					h.users = append(h.users, publisher.String()+" publishes")
+				}
+			}
+		}
+		return h, nil
+	})
+	return slices.DeleteFunc(holders, func(h *holder) bool { return h == nil }), errors.Join(errs...)
+}
+
+// deleteEverywhere deletes a name in the registry, and then on each nsqd that has it. In the opposite
+// order, reconnecting consumers would create it again.
+func deleteEverywhere(ctx context.Context, e *env, name registry.Name) error {
+	nsqds, err := registeredNSQDs(ctx, e.lookupd)
+	if err != nil {
+		return err
+	}
+	holders, unreachable := findHolders(ctx, e.nsq, nsqds, name)
+	if _, _, err := e.lookupd.Lookup(ctx, name.Topic, ""); err != nil && len(holders) == 0 {
+		return errors.Join(err, unreachable)
+	}
+	what := health.Describe(name)
+	effect := fmt.Sprintf("%s is on %s.", what, text.Plural(len(holders), "nsqd"))
+	for _, h := range holders {
+		effect += fmt.Sprintf("\n  %s  %s unread", h.ID, text.Plural(h.unread, "message"))
+		for _, user := range h.users {
+			effect += "\n    " + user + ", and may create it again"
+		}
+	}
+	if unreachable != nil {
+		effect += "\n" + unreachable.Error()
+	}
+	if err := preview(ctx, e, effect, "delete "+what+", with its messages"); err != nil || e.dryRun {
+		return errors.Join(err, unreachable)
+	}
+	r, err := e.lookupd.Do(ctx, http.MethodPost, nsqapi.ChangePath("delete", name), nil)
+	if onlyOnNSQDs := r.Status == http.StatusNotFound && len(holders) > 0; err != nil && !onlyOnNSQDs {
+		return err
+	}
+	targets := mapped(holders, func(h *holder) nsqapi.NSQD { return h.NSQD })
+	err = errors.Join(e.out.Messagef("Deleted %s (index %s).", what, r.Index), unreachable,
+		onEachNSQD(e.out, targets, "deleted", func(n nsqapi.NSQD) error { return e.nsq.Delete(ctx, n, name) }))
+	if err != nil {
+		return err
+	}
+	client.Sleep(ctx, pollInterval) // Clients that still use the name need a moment to create it again.
+	if holders, err = findHolders(ctx, e.nsq, nsqds, name); err != nil || len(holders) == 0 {
+		return err
+	}
+	lines := mapped(holders, func(h *holder) string { return fmt.Sprintf("\n  %s  %s", h.ID, text.List(h.users)) })
+	return fmt.Errorf("%s is back. Stop these programs, then run the command again:%s", what, strings.Join(lines, ""))
+}
+
+// onEachNSQD applies a change to the nsqds concurrently, and prints the outcome for each.
+func onEachNSQD(out *output.Printer, nsqds []nsqapi.NSQD, done string, change func(nsqapi.NSQD) error) error {
+	results, errs := nsqapi.Map(nsqds, func(n nsqapi.NSQD) (string, error) { return done, change(n) })
+	failed, printf := 0, out.Linef
+	if out.Format == output.JSON {
+		printf = out.Notef
+	}
+	for i, n := range nsqds {
+		if errs[i] != nil {
+			failed, results[i] = failed+1, "failed: "+errs[i].Error()
+		}
+		printf("  %s  %s", n.ID, results[i])
+	}
+	if failed > 0 {
+		return fmt.Errorf("%s failed; run the command again when they answer", text.Plural(failed, "nsqd"))
+	}
+	return nil
+}

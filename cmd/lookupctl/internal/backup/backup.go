@@ -1,0 +1,107 @@
+// Package backup reads snapshots, and computes and applies the changes that restore one. It prints nothing.
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// Verify reads a whole snapshot and checks its checksum. It accepts formats that Read cannot parse:
+// readable is then false, and info has only Format and Release.
+func Verify(r io.Reader) (info fsm.SnapshotInfo, readable bool, err error) {
+	info, err = fsm.Inspect(r)
+	if errors.Is(err, store.ErrNewerFormat) && !errors.Is(err, fsm.ErrBadSnapshot) {
+		return info, false, nil
+	}
+	return info, err == nil, err
+}
+
+// Snapshot is the part of a snapshot that inspecting and restoring need.
+type Snapshot struct {
+	fsm.SnapshotInfo
+	Counts registry.Counts
+	Names  Names
+
+	registered map[registry.Name]bool // names that a connected nsqd had registered
+	addresses  []registry.NetworkAddress
+	drained    []registry.ProducerID
+}
+
+// Read parses and verifies a snapshot. It rejects invalid topic and channel names.
+func Read(r io.Reader) (s Snapshot, err error) {
+	dir, err := os.MkdirTemp("", "lookupctl-")
+	if err != nil {
+		return s, err
+	}
+	s.Names, s.registered = Names{}, map[registry.Name]bool{}
+	err = fsm.ReadSnapshot(r, dir, func(info fsm.SnapshotInfo, v *store.View) error {
+		s.SnapshotInfo, s.Counts, s.addresses, s.drained = info, v.Counts(), v.Addresses(), v.Drained()
+		for _, topic := range v.Topics() {
+			s.Names[topic] = v.Channels(topic)
+			for _, channel := range append([]string{""}, s.Names[topic]...) {
+				if name := cmp.Or(channel, topic); !registry.ValidName(name) {
+					return fmt.Errorf("%w: it contains the invalid name %.80q", fsm.ErrBadSnapshot, name)
+				}
+				s.registered[registry.Name{Topic: topic, Channel: channel}] = v.IsOffered(topic, channel)
+			}
+		}
+		return nil
+	})
+	return s, errors.Join(err, os.RemoveAll(dir))
+}
+
+// ReadFile is Read for a file.
+func ReadFile(path string) (Snapshot, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return Snapshot{}, err
+	}
+	defer file.Close()
+	s, err := Read(file)
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", path, err)
+	}
+	return s, nil
+}
+
+// Plan is what a restore would change, and what it would leave.
+type Plan struct {
+	Changes []Change
+	Kept    int                   // names that are not deleted because a connected nsqd has them
+	Drains  []registry.ProducerID // drain marks of the backup, which are never restored
+}
+
+// PlanRestore compares the cluster's current state with a saved one. With replace, the plan also
+// deletes names that the backup lacks; with force, even those that a connected nsqd has.
+func PlanRestore(current, saved Snapshot, replace, force bool) Plan {
+	plan := Plan{Changes: Creations(current.Names, saved.Names.Durable())}
+	if replace {
+		for _, c := range Deletions(current.Names, saved.Names) {
+			if current.registered[c.Name()] && !force {
+				plan.Kept++
+			} else {
+				plan.Changes = append(plan.Changes, c)
+			}
+		}
+	}
+	for _, a := range saved.addresses {
+		sameKey := func(b registry.NetworkAddress) bool { return a.NSQD == b.NSQD && a.Network == b.Network }
+		if !slices.ContainsFunc(current.addresses, sameKey) {
+			plan.Changes = append(plan.Changes, Change{kind: setAddress, address: &a})
+		}
+	}
+	for _, id := range saved.drained {
+		if !slices.Contains(current.drained, id) {
+			plan.Drains = append(plan.Drains, id)
+		}
+	}
+	return plan
+}

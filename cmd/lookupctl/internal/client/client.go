@@ -1,0 +1,255 @@
+// Package client is lookupctl's client for the HTTP API of lookupd. It handles failover between
+// peers, tokens, TLS and paging, and turns error codes into advice.
+package client
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/internal/tcp"
+)
+
+const maxResponseSize = 64 << 20 // far more than a list of 100,000 topics needs
+
+// Client sends requests to the first peer that can serve them. It is safe for concurrent use. To
+// change a setting for some requests, change a copy.
+type Client struct {
+	Addresses []string        // host, host:port or URL of each peer, in the order in which they are tried
+	Transport *http.Transport // see NewTransport
+	Token     string
+	Timeout   time.Duration      // limits each request, including failover
+	Stale     bool               // requests stale reads, which need no quorum
+	OnStale   func(ageMS string) // if set, is called for each stale response
+}
+
+// NewTransport returns a transport that trusts the CAs in caFile, or the system's if caFile is empty.
+// It uses the proxy variables like curl, because operators may work outside the cluster's network.
+func NewTransport(caFile string) (transport *http.Transport, err error) {
+	transport = http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConnsPerHost = transport.MaxIdleConns
+	if caFile != "" {
+		transport.TLSClientConfig = &tls.Config{}
+		transport.TLSClientConfig.RootCAs, err = secrets.LoadRoots(caFile)
+	}
+	return transport, err
+}
+
+// AllowStale returns a copy of c that works without a quorum, and does not report stale responses.
+func (c Client) AllowStale() *Client {
+	c.Stale, c.OnStale = true, nil
+	return &c
+}
+
+// Response is a response that has been read completely.
+type Response struct {
+	Peer   string // the address that responded
+	Status int
+	Index  string // the Raft index that the response reflects
+	Body   json.RawMessage
+}
+
+// Path appends query parameters, given as names and values. It omits those that are "" or false.
+func Path(path string, pairs ...any) string {
+	query := url.Values{}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" && pair[1] != false {
+			query.Set(fmt.Sprint(pair[0]), fmt.Sprint(pair[1]))
+		}
+	}
+	return strings.TrimSuffix(path+"?"+query.Encode(), "?")
+}
+
+// Get requests a JSON document. The pairs are query parameters, as for Path.
+func Get[T any](ctx context.Context, c *Client, path string, pairs ...any) (T, Response, error) {
+	return Send[T](ctx, c, http.MethodGet, path, pairs...)
+}
+
+// Send is like Get, for any method.
+func Send[T any](ctx context.Context, c *Client, method, path string, pairs ...any) (doc T, r Response, err error) {
+	if r, err = c.Do(ctx, method, Path(path, pairs...), nil); err != nil {
+		return doc, r, err
+	}
+	if err := json.Unmarshal(r.Body, &doc); err != nil {
+		return doc, r, fmt.Errorf("%s does not answer like lookupd. Check the address (-a): %w", r.Peer, err)
+	}
+	return doc, r, nil
+}
+
+// Do sends a request and reads the response. If the status is not 200, it returns both the response and an error.
+func (c *Client) Do(ctx context.Context, method, path string, body []byte) (Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	response, err := c.failover(ctx, method, path, body)
+	if err != nil {
+		return Response{}, err
+	}
+	return read(response)
+}
+
+// Stream starts a download. The timeout applies only until the headers arrive. The caller closes the body.
+func (c *Client) Stream(ctx context.Context, path string, pairs ...any) (*http.Response, error) {
+	response, err := c.failover(ctx, http.MethodGet, Path(path, pairs...), nil)
+	if err == nil && response.StatusCode != http.StatusOK {
+		_, err = read(response)
+	}
+	return response, err
+}
+
+func read(response *http.Response) (Response, error) {
+	defer response.Body.Close()
+	peer := response.Request.URL.Host
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
+	if err != nil {
+		return Response{}, fmt.Errorf("%s: %w", peer, err)
+	}
+	if response.StatusCode != http.StatusOK {
+		err = explain(response, body)
+	}
+	return Response{Peer: peer, Status: response.StatusCode, Index: response.Header.Get(api.HeaderIndex), Body: body},
+		err
+}
+
+// failover tries the addresses in order, and gives each an equal share of the remaining time. It
+// moves on after a 5xx status, because the next peer may have a quorum. It does not retry a write
+// whose response was lost, because that write may have been applied.
+func (c *Client) failover(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	deadline := time.Now().Add(c.Timeout)
+	var failed *http.Response
+	var errs []error
+	for i, address := range c.Addresses {
+		request, err := c.newRequest(ctx, method, address, path, body)
+		if err != nil {
+			return nil, err
+		}
+		share := time.Until(deadline) / time.Duration(len(c.Addresses)-i)
+		response, connected, err := c.attempt(request, share, !strings.Contains(address, "://"))
+		switch {
+		case err != nil && connected && method != http.MethodGet:
+			return nil, fmt.Errorf("%w. The change may have been applied: check before you repeat it", err)
+		case err != nil:
+			errs = append(errs, err)
+		case response.StatusCode >= http.StatusInternalServerError:
+			failed = response
+		default:
+			if age := response.Header.Get(api.HeaderStale); age != "" && c.OnStale != nil {
+				c.OnStale(age)
+			}
+			return response, nil
+		}
+	}
+	if failed != nil {
+		return failed, nil
+	}
+	return nil, fmt.Errorf("no peer answers: %w; is lookupd running there? -a names other addresses",
+		errors.Join(errs...))
+}
+
+func (c *Client) newRequest(ctx context.Context, method, address, path string, body []byte) (*http.Request, error) {
+	if address = strings.TrimSuffix(address, "/"); !strings.Contains(address, "://") {
+		address = "http://" + tcp.WithPort(address, "4161")
+	}
+	request, err := http.NewRequestWithContext(ctx, method, address+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, usage.Errorf("%w", err)
+	}
+	if c.Stale && method == http.MethodGet {
+		query := request.URL.Query()
+		query.Set("consistency", "stale")
+		request.URL.RawQuery = query.Encode()
+	}
+	if c.Token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	if len(body) > 0 {
+		request.Header.Set("Content-Type", "application/json")
+	}
+	return request, nil
+}
+
+// attempt sends a request to one peer, and reports whether it got a connection. For a write, the
+// timeout covers only connecting: after that, it is too late to try another peer.
+func (c *Client) attempt(request *http.Request, timeout time.Duration, mayUpgrade bool) (*http.Response, bool, error) {
+	ctx, cancel := context.WithCancelCause(request.Context())
+	timer := time.AfterFunc(timeout, func() { cancel(errors.New("no answer in time")) })
+	defer timer.Stop()
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+		connected.Store(true)
+		if request.Method != http.MethodGet {
+			timer.Stop()
+		}
+	}})
+	var refusal []byte
+	send := func(transport *http.Transport) (*http.Response, error) {
+		clone := request.Clone(ctx)
+		clone.Body, _ = request.GetBody() // This cannot fail for a bytes.Reader.
+		connected.Store(false)
+		response, err := (&http.Client{Transport: transport}).Do(clone)
+		if err == nil && response.StatusCode != http.StatusOK { // Buffer the error, which frees the connection.
+			defer response.Body.Close()
+			refusal, _ = io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
+			response.Body = io.NopCloser(bytes.NewReader(refusal))
+		}
+		return response, err
+	}
+	response, err := send(c.Transport)
+	// A request that was refused with 403 changed nothing, so it is safe to retry in another way.
+	forbidden := func() bool { return err == nil && response.StatusCode == http.StatusForbidden }
+	retry := func(transport *http.Transport) {
+		if next, nextErr := send(transport); connected.Load() {
+			response, err = next, nextErr
+		}
+	}
+	// With a token the user must write https://, or each command would first send the token in plain text.
+	if forbidden() && mayUpgrade && c.Token == "" && bytes.Contains(refusal, []byte(api.CodeTLSRequired)) {
+		request.URL.Scheme = "https"
+		retry(c.Transport)
+	}
+	if forbidden() {
+		retry(fromLoopback(c.Transport))
+	}
+	return response, connected.Load(), err
+}
+
+// fromLoopback returns a transport that dials from a loopback address, which proves to a peer that
+// the client runs on its host. The host's other addresses do not: in a rootless Podman container,
+// all clients appear to have the container's address.
+func fromLoopback(transport *http.Transport) *http.Transport {
+	transport = transport.Clone()
+	transport.Proxy, transport.DisableKeepAlives = nil, true
+	transport.DialContext = func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		for _, loopback := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback} {
+			dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: loopback}, Timeout: time.Second}
+			if conn, err = dialer.DialContext(ctx, network, address); err == nil {
+				break
+			}
+		}
+		return conn, err
+	}
+	return transport
+}
+
+// Sleep waits between two polls. It returns false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,50 @@
+package client
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+)
+
+// TestForbiddenRequestIsRetriedFromLoopback: a peer trusts only loopback, and lookupctl is on its host.
+func TestForbiddenRequestIsRetriedFromLoopback(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", ":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if from, _, _ := net.SplitHostPort(r.RemoteAddr); !net.ParseIP(from).IsLoopback() {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		_, _ = io.Copy(w, r.Body)
+	}))
+	server.Listener = listener
+	server.Start()
+	defer server.Close()
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tested := 0
+	for _, address := range addresses {
+		own := address.(*net.IPNet).IP
+		if !own.IsGlobalUnicast() {
+			continue
+		}
+		tested++
+		peer := net.JoinHostPort(own.String(), fmt.Sprint(listener.Addr().(*net.TCPAddr).Port))
+		c := &Client{Addresses: []string{peer}, Timeout: time.Minute, Transport: &http.Transport{}}
+		if a, err := c.Do(t.Context(), http.MethodPost, "/", []byte("body")); err != nil || string(a.Body) != "body" {
+			t.Errorf("%s: %v %+v", own, err, a)
+		}
+	}
+	if tested == 0 {
+		t.Error("this host has no address but loopback: the test needs one")
+	}
+}

@@ -1,0 +1,68 @@
+package client
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/lookupd/lookupd/internal/api"
+)
+
+// ErrNoQuorum means that the peer could not serve a request because it has no quorum.
+var ErrNoQuorum = errors.New("cannot reach a majority of the peers")
+
+// TooOld returns the error for a feature that a peer's release lacks.
+func TooOld(peer, feature string) error {
+	return fmt.Errorf("peer %s is too old for %s: upgrade it, or choose another with -a", peer, feature)
+}
+
+// advice maps error codes to messages in terms of lookupctl's flags. %s stands for the peer.
+var advice = map[string]string{
+	api.CodeTLSRequired:  "%s requires HTTPS: use -a https://..., and --ca-file if the system does not trust its CA",
+	api.CodeUnauthorized: "%s requires a token: pass one that it accepts, or the admin token, with --token-file",
+	api.CodeNotReady:     "%s is still starting; try again, or choose another peer with -a",
+	api.CodeDiskLow:      "%s has too little free disk space: make room there, or choose another peer with -a",
+	api.CodeTooManyNames: "%s takes no more new names from this address for now: retry later, or use the admin token",
+	api.CodeForbidden: "FORBIDDEN: %s requires admin access: " +
+		"run lookupctl on the peer's own host, or pass the admin token with --token-file",
+}
+
+// explain turns a response other than 200 into an error that says what to do.
+func explain(response *http.Response, body []byte) error {
+	request, peer := response.Request, response.Request.URL.Host
+	var e api.Error
+	_ = json.Unmarshal(body, &e) // If the body is not JSON, the status is reported.
+	// The routes of nsqlookupd have no code field. They put the code in the message or in a header.
+	switch code := cmp.Or(e.Code, e.Message, response.Header.Get(api.HeaderError)); {
+	case advice[code] != "":
+		return fmt.Errorf(advice[code], peer)
+	case code == api.CodeNoQuorum:
+		next := "The change may or may not have been applied; run the command again when they are back"
+		if request.Method == http.MethodGet {
+			next = "--stale shows the last known data"
+		}
+		return fmt.Errorf("%s %w. Run 'lookupctl status' to see which are down. %s", peer, ErrNoQuorum, next)
+	case e.Code == api.CodeNotFound && !strings.HasSuffix(request.URL.Path, "/"): // The slash means an empty name.
+		return TooOld(peer, request.URL.Path)
+	case code == api.CodeTopicNotFound:
+		return fmt.Errorf("topic %q is not known: no nsqd has registered it and nobody created it",
+			request.URL.Query().Get("topic"))
+	case code == api.CodeInvalidArgTopic, code == api.CodeInvalidArgChannel:
+		return errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
+	case code == "":
+		if proxy, _ := http.ProxyFromEnvironment(request); proxy != nil {
+			return fmt.Errorf("the proxy %s answered with HTTP status %d: "+
+				"if it does not lead to %s, add that host to NO_PROXY", proxy.Host, response.StatusCode, peer)
+		}
+		return fmt.Errorf("%s answered with HTTP status %d: check that it is the HTTP address of lookupd",
+			peer, response.StatusCode)
+	case e.Code == "" || e.Message == "":
+		return fmt.Errorf("%s answered %d %s", peer, response.StatusCode, code)
+	case e.Message == code:
+		return fmt.Errorf("%s: %s", code, e.Hint)
+	}
+	return fmt.Errorf("%s: %s\n%s", e.Code, e.Message, e.Hint)
+}

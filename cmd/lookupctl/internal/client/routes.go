@@ -1,0 +1,127 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// This file has the requests that several commands need, or that take more than one call of Get or Send.
+
+const pageSize = 1000
+
+// Status returns the cluster's status.
+func (c *Client) Status(ctx context.Context) (api.Status, Response, error) {
+	return Get[api.Status](ctx, c, api.PathStatus)
+}
+
+// Lookup returns a topic as consumers in a network see it. An empty network means this host's.
+func (c *Client) Lookup(ctx context.Context, name, network string) (registry.Topic, Response, error) {
+	topic, r, err := Get[registry.Topic](ctx, c, api.PathLookup, "topic", name, "network", network)
+	if err == nil && network != "" { // A peer that lacks this route has ignored the network.
+		_, err = c.Do(ctx, http.MethodGet, api.PathAddresses, nil)
+	}
+	return topic, r, err
+}
+
+// Topic returns a topic with all its nsqds, hidden ones included, under the addresses that they announce.
+func (c *Client) Topic(ctx context.Context, name string) (api.TopicState, Response, error) {
+	return Get[api.TopicState](ctx, c, api.PathV1Topics+"/"+url.PathEscape(name))
+}
+
+// Topics returns the names of all topics.
+func (c *Client) Topics(ctx context.Context) ([]string, Response, error) {
+	list, r, err := Get[struct{ Topics []string }](ctx, c, api.PathTopics)
+	return list.Topics, r, err
+}
+
+// Channels returns the names of a topic's channels.
+func (c *Client) Channels(ctx context.Context, topic string) ([]string, Response, error) {
+	list, r, err := Get[struct{ Channels []string }](ctx, c, api.PathChannels, "topic", topic)
+	return list.Channels, r, err
+}
+
+// TopicCounts returns all pages of /v1/topics as one. Both filters are optional.
+func (c *Client) TopicCounts(ctx context.Context, state, without string) (api.TopicsPage, error) {
+	all := api.TopicsPage{Topics: []api.TopicCounts{}}
+	for {
+		page, r, err := Get[api.TopicsPage](ctx, c, api.PathV1Topics,
+			"limit", pageSize, "state", state, "without", without, "after", all.Next)
+		if err == nil && without != "" && page.Without == nil {
+			err = TooOld(r.Peer, "--without")
+		}
+		all.Topics, all.Next = append(all.Topics, page.Topics...), page.Next
+		all.Without = cmp.Or(all.Without, page.Without) // Only the first page counts all topics.
+		if err != nil || all.Next == "" {
+			return all, err
+		}
+	}
+}
+
+// Producers returns all pages of /v1/producers, which has announced addresses. Both filters are optional.
+func (c *Client) Producers(ctx context.Context, prefix, state string) (all []api.ProducerState, _ error) {
+	for after := ""; ; {
+		page, _, err := Get[api.ProducersPage](ctx, c, api.PathProducers,
+			"limit", pageSize, "prefix", prefix, "state", state, "after", after)
+		if all, after = append(all, page.Producers...), page.Next; err != nil || after == "" {
+			return all, err
+		}
+	}
+}
+
+// NSQDs returns the nsqds, with their addresses in this host's network.
+func (c *Client) NSQDs(ctx context.Context) (api.NSQDs, error) {
+	list, _, err := Get[api.NSQDs](ctx, c, api.PathNSQDs)
+	return list, err
+}
+
+// Resolver returns where this host reaches the nsqds. If the request fails, the Resolver is empty.
+func (c *Client) Resolver(ctx context.Context) nsqapi.Resolver {
+	list, _ := c.NSQDs(ctx)
+	resolver := nsqapi.Resolver{}
+	for _, n := range list.NSQDs {
+		resolver[n.ID()] = n.HTTPAddress()
+	}
+	return resolver
+}
+
+// FindNSQDs returns the connected nsqds with these addresses or host names, or all if there are no names.
+func (c *Client) FindNSQDs(ctx context.Context, names ...string) (found []nsqapi.NSQD, _ error) {
+	list, err := c.NSQDs(ctx)
+	if err != nil || len(names) == 0 {
+		for _, n := range list.NSQDs {
+			found = append(found, nsqapi.Listed(n))
+		}
+		return found, err
+	}
+	for i, name := range names {
+		for _, n := range list.NSQDs {
+			if string(n.ID()) == name || n.IsCalled(name) {
+				found = append(found, nsqapi.Listed(n))
+			}
+		}
+		if matches := len(found) - i; matches == 0 {
+			return nil, fmt.Errorf("nsqd %q is not connected; lookupctl nsqd list shows all", name)
+		} else if matches > 1 {
+			return nil, fmt.Errorf("%d nsqds are called %q: give the address and the port, such as %s",
+				matches, name, found[i].ID)
+		}
+	}
+	return found, nil
+}
+
+// SetAddress sets an nsqd's address in a network, or removes it if address is empty.
+func (c *Client) SetAddress(ctx context.Context, id registry.ProducerID, network, address string, httpPort int) error {
+	pairs := []any{"network", network, "address", address, "remove", address == ""}
+	if httpPort != 0 {
+		pairs = append(pairs, "http_port", httpPort)
+	}
+	_, err := c.Do(ctx, http.MethodPut, Path(api.PathAddresses+"/"+url.PathEscape(string(id)), pairs...), nil)
+	return err
+}

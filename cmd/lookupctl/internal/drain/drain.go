@@ -1,0 +1,99 @@
+// Package drain follows the drain of an nsqd until it is safe to stop. It prints nothing. The
+// cluster's leader carries out the drain, whether or not lookupctl watches.
+package drain
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// State is how far a drain has come.
+type State int
+
+// In every state but Waiting, it is safe to stop the nsqd.
+const (
+	Waiting State = iota
+	Empty         // The nsqd is empty, and the operator has declared that no publisher is left.
+	Drained       // The leader has confirmed that it is empty, and lookups omit it.
+	Stopped       // It was drained, and is no longer connected.
+)
+
+// Watcher follows the drain of one nsqd.
+type Watcher struct {
+	Lookupd *client.Client
+	NSQ     *nsqapi.Client
+	ID      registry.ProducerID
+	// PublishersMoved ignores connections that nsqd lists neither as consumers nor as publishers.
+	PublishersMoved bool
+
+	last nsqapi.Sample
+}
+
+// Poll returns the state of the drain, and for Waiting the reason. Failures that may pass, such as an
+// election or a restart of the nsqd, are reasons to wait. An error means that the drain was cancelled.
+func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err error) {
+	previous := w.last
+	w.last = nsqapi.Sample{}
+	list, err := w.Lookupd.NSQDs(ctx)
+	i := slices.IndexFunc(list.NSQDs, func(n registry.NSQD) bool { return n.ID() == w.ID })
+	switch {
+	case err != nil:
+		return Waiting, err.Error(), nil
+	case slices.Contains(list.Away, registry.AwayNSQD{ID: w.ID, Drained: true}):
+		return Stopped, "", nil
+	case i < 0:
+		return Waiting, string(w.ID) + " is not connected", nil
+	case !list.NSQDs[i].Draining:
+		return Waiting, "", fmt.Errorf("%s is not being drained any more: somebody used 'lookupctl nsqd undrain'", w.ID)
+	}
+	switch w.last, err = w.NSQ.Sample(ctx, nsqapi.Listed(list.NSQDs[i])); {
+	case err != nil:
+		return Waiting, "The nsqd does not answer from here: " + err.Error(), nil
+	case list.NSQDs[i].Drained && w.last.Idle:
+		return Drained, "", nil
+	case w.PublishersMoved && w.last.Doubt != nil && w.last.IdleSince(previous):
+		return Empty, "", nil
+	}
+	return Waiting, obstacles(previous, w.last), nil
+}
+
+// obstacles describes what keeps an nsqd from becoming empty.
+func obstacles(previous, now nsqapi.Sample) string {
+	s := text.Plural(now.Unread(), "message") + " unread"
+	for _, t := range now.Topics {
+		switch {
+		case t.Depth > 0 && t.Paused:
+			s += fmt.Sprintf("; topic %s is paused", t.Name)
+		case t.Depth > 0 && len(t.Channels) == 0:
+			s += fmt.Sprintf("; nobody reads topic %s: it has no channel", t.Name)
+		}
+		for _, c := range t.Channels {
+			switch {
+			case c.Unread() > 0 && c.Paused:
+				s += fmt.Sprintf("; channel %s of topic %s is paused", c.Name, t.Name)
+			case c.Unread() > 0 && len(c.Clients) == 0:
+				s += fmt.Sprintf("; nobody reads channel %s of topic %s", c.Name, t.Name)
+			}
+		}
+	}
+	for _, publisher := range now.Producers {
+		s += "; a publisher is connected: " + publisher.String()
+	}
+	if now.Doubt != nil {
+		s += fmt.Sprintf("; a publisher may be connected (%v). If you have moved all, add --publishers-moved",
+			now.Doubt)
+	}
+	switch {
+	case len(now.Producers) == 0 && len(previous.Topics) > 0 && now.Messages() > previous.Messages():
+		s += "; a program publishes through nsqd's HTTP API"
+	case now.Idle && now.Doubt == nil:
+		s += "; the leader confirms it within 10 seconds, or its log says why not"
+	}
+	return s
+}

@@ -1,0 +1,189 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
+)
+
+const (
+	connectTimeout  = time.Minute // An nsqd retries a failed connection every 15 seconds.
+	disconnectDelay = time.Second // The lookupds notice a closed connection within this time.
+	minBackoff      = 20 * time.Millisecond
+	maxBackoff      = 2 * time.Second
+)
+
+// Target is an nsqd or nsqadmin whose list of lookupds is to change.
+type Target struct {
+	Address string   // its HTTP address
+	Setting string   // nsqapi.NSQDLookupds or nsqapi.NSQAdminLookupds
+	Want    []string // the new list
+	Err     error    // the first failure, after which the target is left alone
+
+	current []string
+}
+
+func (t *Target) isNSQD() bool { return t.Setting == nsqapi.NSQDLookupds }
+
+// Diff returns the addresses that are still to be added and removed. A failed target has none.
+func (t *Target) Diff() (add, remove []string) {
+	if t.Err != nil {
+		return nil, nil
+	}
+	return subtract(t.Want, t.current), subtract(t.current, t.Want)
+}
+
+// Switch is a planned change of the lookupd lists of several targets.
+type Switch struct {
+	Targets []*Target
+	nsq     *nsqapi.Client
+	links   links
+}
+
+// newSwitch reads the targets' current lists. With keep, no target loses an address that it has now.
+func newSwitch(ctx context.Context, nsq *nsqapi.Client, targets []*Target, keep bool, l links) *Switch {
+	nsqapi.Map(targets, func(t *Target) (any, error) {
+		if t.current, t.Err = nsq.Lookupds(ctx, t.Address, t.Setting); keep {
+			t.Want = union(t.Want, t.current)
+		}
+		return nil, t.Err
+	})
+	return &Switch{Targets: targets, nsq: nsq, links: l}
+}
+
+// ToAllPeers plans to give the named nsqds, or all nsqds, exactly the addresses of the cluster's peers.
+func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, names []string) (*Switch, error) {
+	peers, err := peerAddresses(ctx, lookupd)
+	if err != nil {
+		return nil, err
+	}
+	nsqds, err := lookupd.FindNSQDs(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	if len(nsqds) == 0 {
+		return nil, errors.New("no nsqd is connected: start them with -lookupd-tcp-address=" + peers[0])
+	}
+	var targets []*Target
+	for _, n := range nsqds {
+		targets = append(targets, &Target{Address: n.Address, Setting: nsqapi.NSQDLookupds, Want: peers})
+	}
+	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd}), nil
+}
+
+// IsRollback reports whether s moves the targets back to the nsqlookupds.
+func (s *Switch) IsRollback() bool {
+	_, ok := s.links.(oldLinks)
+	return ok
+}
+
+// Apply changes the lists. It removes old addresses only once the nsqds use the new ones, so that a
+// wrong address cannot hide an nsqd. The failure of one target is stored in its Err and stops no other.
+func (s *Switch) Apply(ctx context.Context) error {
+	if peers, ok := s.links.(peerLinks); ok {
+		if err := s.addOneByOne(ctx, peers); err != nil {
+			return err
+		}
+	}
+	s.set(ctx, s.Targets, func(t *Target) []string { return union(t.current, t.Want) })
+	var nsqds []string
+	both, removes := map[*Target][]string{}, false
+	for _, t := range s.Targets {
+		_, remove := t.Diff()
+		both[t], removes = t.current, removes || len(remove) > 0
+		if t.Err == nil && t.isNSQD() {
+			nsqds = append(nsqds, t.Address)
+		}
+	}
+	check := func(ctx context.Context) error { return s.links.check(ctx, nsqds) }
+	if err := retry(ctx, connectTimeout, check); err != nil {
+		return fmt.Errorf("the new addresses were added, but the old ones are not removed yet: %w", err)
+	}
+	if !removes {
+		return nil
+	}
+	s.set(ctx, s.Targets, func(t *Target) []string { return t.Want })
+	// A wanted address that was in the list already has not been tested, and may never have worked.
+	client.Sleep(ctx, disconnectDelay)
+	if err := check(ctx); err != nil {
+		s.set(context.WithoutCancel(ctx), s.Targets, func(t *Target) []string { return both[t] }) // even after Ctrl-C
+		return fmt.Errorf("an old address is still needed, so all of them are back: %w", err)
+	}
+	return nil
+}
+
+// set sends a new list to each target that needs one and has not failed.
+func (s *Switch) set(ctx context.Context, targets []*Target, listOf func(*Target) []string) {
+	nsqapi.Map(targets, func(t *Target) (any, error) {
+		if list := listOf(t); t.Err == nil && !sameSet(t.current, list) {
+			t.current, t.Err = list, s.nsq.SetLookupds(ctx, t.Address, t.Setting, list)
+		}
+		return nil, t.Err
+	})
+}
+
+// addOneByOne adds one peer address at a time, and waits for a new connection from each nsqd. An
+// existing session proves nothing, because an old address may lead to the same peer. An nsqd that does
+// not connect fails, and keeps its old addresses.
+func (s *Switch) addOneByOne(ctx context.Context, peers peerLinks) error {
+	byAddress := map[string][]*Target{}
+	for _, t := range s.Targets {
+		if add, _ := t.Diff(); t.isNSQD() {
+			for _, address := range add {
+				byAddress[address] = append(byAddress[address], t)
+			}
+		}
+	}
+	unreachable := map[*Target][]string{}
+	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
+		before, err := peers.producers(ctx)
+		if err != nil {
+			return err
+		}
+		waiting := byAddress[address]
+		s.set(ctx, waiting, func(t *Target) []string { return union(t.current, []string{address}) })
+		_ = retry(ctx, connectTimeout, func(ctx context.Context) error { // The failed targets remain in waiting.
+			now, err := peers.producers(ctx)
+			waiting = slices.DeleteFunc(waiting, func(t *Target) bool {
+				return t.Err != nil || err == nil && now[t.Address].RemoteAddress != before[t.Address].RemoteAddress
+			})
+			if len(waiting) > 0 {
+				return errors.New("not connected yet")
+			}
+			return nil
+		})
+		s.set(ctx, waiting, func(t *Target) []string { return subtract(t.current, []string{address}) })
+		for _, t := range waiting {
+			unreachable[t] = append(unreachable[t], address)
+		}
+	}
+	for t, addresses := range unreachable {
+		t.Want = t.current
+		t.Err = cmp.Or(t.Err, fmt.Errorf("it does not reach %s, so it keeps its old addresses. Check the "+
+			"-broadcast-address of that peer, and the name and the firewall from the nsqd's host",
+			text.List(addresses)))
+	}
+	return ctx.Err()
+}
+
+// retry calls fn with exponential backoff until it succeeds or the timeout expires. It returns the error
+// of the last complete attempt, which says more than that of an attempt that was cut off.
+func retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	last := fn(ctx)
+	for backoff := minBackoff; last != nil && client.Sleep(ctx, backoff); backoff = min(2*backoff, maxBackoff) {
+		if err := fn(ctx); err == nil || ctx.Err() == nil {
+			last = err
+		}
+	}
+	return last
+}

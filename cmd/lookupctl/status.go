@@ -1,0 +1,213 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"runtime"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/internal/build"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func newStatus(e *env, use string) *cobra.Command {
+	var local bool
+	run := func(ctx context.Context, e *env, _ []string) error {
+		if local {
+			return localStatus(ctx, e, exitUnhealthy, exitFailed)
+		}
+		return showStatus(ctx, e)
+	}
+	cmd := e.view(use, "Show cluster health and how many more peers may fail", run)
+	cmd.Long = cmd.Short + ".\nExit codes: 0 healthy, 3 not healthy, 4 no quorum, 1 no peer answers."
+	cmd.Flags().BoolVar(&local, "local", false,
+		"check only the local peer (exit code 0 or 3); for container health checks")
+	cmd.Flags().BoolVarP(&e.quiet, "quiet", "q", false, "print nothing; only set the exit code")
+	return cmd
+}
+
+// localStatus prints the readiness of one peer. The last two parameters are exit codes.
+func localStatus(ctx context.Context, e *env, notReady, unreachable int) error {
+	r, err := e.lookupd.Do(ctx, http.MethodGet, api.PathReadyz, nil)
+	if r.Status == 0 {
+		return exitError{unreachable, err.Error()}
+	}
+	if e.out.Linef("%s", bytes.TrimSpace(r.Body)); err != nil {
+		return exitError{code: notReady}
+	}
+	return nil
+}
+
+// clusterPrefix returns "NAME: " if the cluster has a name.
+func clusterPrefix(s api.Status) string {
+	if s.ClusterName == "" {
+		return ""
+	}
+	return s.ClusterName + ": "
+}
+
+func showStatus(ctx context.Context, e *env) error {
+	s, r, err := e.lookupd.Status(ctx)
+	if err != nil {
+		return err
+	}
+	line := clusterPrefix(s) + s.Sentence
+	if s.Leader != "" {
+		line += fmt.Sprintf("   leader %s (term %d)", s.Leader, s.Term)
+	}
+	e.out.Captionf("%s   index %d   %s, %s",
+		line, s.Index, text.Plural(s.Counts.Producers, "producer"), text.Plural(s.Counts.Topics, "topic"))
+	t := output.NewTable("NAME", "ROLE", "HEALTH", "LAG", "LAST CONTACT", "VERSION", "SESSIONS", "", "+HTTP", "+PEER",
+		"+ID")
+	for _, p := range s.Peers {
+		t.Add(peerName(p, s.Peers), p.Role, e.out.Colored(string(p.Health)), lag(p), lastContact(p, s), p.Version,
+			sessions(p), nextStep(p, s), p.HTTPAddress, p.Address, p.ID)
+	}
+	if err := e.out.Table(r.Body, t); err != nil {
+		return err
+	}
+	switch s.State {
+	case api.StateHealthy:
+		return nil
+	case api.StateNoQuorum:
+		return exitError{code: exitNoQuorum}
+	}
+	return exitError{code: exitUnhealthy}
+}
+
+// peerName is the name, or the full id where two peers have one name.
+func peerName(p api.PeerStatus, all []api.PeerStatus) string {
+	for _, other := range all {
+		if other.Name == p.Name && other.ID != p.ID {
+			return string(p.ID)
+		}
+	}
+	return p.Name
+}
+
+func peerNames(s api.Status) []string {
+	return mapped(s.Peers, func(p api.PeerStatus) string { return peerName(p, s.Peers) })
+}
+
+func lag(p api.PeerStatus) string {
+	if p.Health == api.HealthDown {
+		return "-"
+	}
+	return strconv.FormatUint(p.Lag, 10)
+}
+
+func lastContact(p api.PeerStatus, s api.Status) string {
+	if p.Name == s.SeenBy || p.LastContactMS < 0 {
+		return "-"
+	}
+	d := time.Duration(p.LastContactMS) * time.Millisecond
+	if d < time.Second {
+		return d.String()
+	}
+	return d.Truncate(time.Second).String() + " ago"
+}
+
+// sessions formats the number of a peer's sessions, including orphaned ones.
+func sessions(p api.PeerStatus) string {
+	count := strconv.Itoa(p.Sessions)
+	if p.Orphans > 0 {
+		end := (time.Duration(p.OrphansEndMS) * time.Millisecond).Truncate(time.Second)
+		orphans := fmt.Sprintf("%s, end in %s", text.Plural(p.Orphans, "orphan"), end)
+		if p.Sessions == 0 {
+			return orphans
+		}
+		count += " + " + orphans
+	}
+	return count
+}
+
+// upgradeNext returns the peer to restart next in an upgrade, the leader last, and the new
+// version. next is empty unless the cluster is healthy and can lose a peer. Versions may be commit
+// hashes, which have no order, so the one with the shortest uptime counts as new.
+func upgradeNext(s api.Status) (next registry.NodeID, version string) {
+	if s.State != api.StateHealthy || s.Tolerance == 0 {
+		return "", ""
+	}
+	since := map[string]int64{} // by version: the longest uptime of its peers
+	for _, p := range s.Peers {
+		if p.Version == "" { // The peer is still starting.
+			return "", ""
+		}
+		since[p.Version] = max(since[p.Version], p.UptimeMS)
+	}
+	for _, p := range s.Peers {
+		if version == "" || since[p.Version] < since[version] {
+			version = p.Version
+		}
+	}
+	for _, p := range s.Peers {
+		switch {
+		case p.Version == version:
+		case p.Role != api.RoleLeader:
+			return p.ID, version
+		default:
+			next = p.ID
+		}
+	}
+	return next, version
+}
+
+// nextStep says what to do about a peer that is down or stuck, or whose turn it is in an
+// upgrade.
+func nextStep(p api.PeerStatus, s api.Status) string {
+	if p.Health == api.HealthOK {
+		if next, version := upgradeNext(s); p.ID == next {
+			return "-> upgrade it next, to " + version
+		}
+		return ""
+	}
+	step := "-> restart it"
+	if p.Health == api.HealthDown && p.Role != api.RoleJoining && s.State != api.StateNoQuorum {
+		step += ", or: lookupctl peer remove " + peerName(p, s.Peers)
+	}
+	if p.Error != "" {
+		step += fmt.Sprintf(" (%s)", p.Error)
+	}
+	return step
+}
+
+func newVersion(e *env) *cobra.Command {
+	var clientOnly bool
+	run := func(ctx context.Context, e *env, _ []string) error {
+		type peerVersion struct {
+			Name    string `json:"name"`
+			Version string `json:"version"` // empty if the peer is down
+		}
+		peers := []peerVersion{}
+		t := output.NewTable("PEER", "VERSION")
+		var err error
+		if !clientOnly {
+			var s api.Status
+			s, _, err = e.lookupd.Status(ctx)
+			for _, p := range s.Peers {
+				peers = append(peers, peerVersion{peerName(p, s.Peers), p.Version})
+				t.Add(peerName(p, s.Peers), cmp.Or(p.Version, "unknown: it is down"))
+			}
+		}
+		document := struct {
+			Lookupctl string        `json:"lookupctl"`
+			Go        string        `json:"go"`
+			Peers     []peerVersion `json:"peers"`
+		}{build.Name(), runtime.Version(), peers}
+		e.out.Captionf("lookupctl %s (%s)", document.Lookupctl, document.Go)
+		return errors.Join(e.out.Table(document, t), err)
+	}
+	cmd := e.command("version", "Show the versions of lookupctl and of each peer", run)
+	cmd.Flags().BoolVar(&clientOnly, "client", false, "show only the version of lookupctl, without asking a peer")
+	return cmd
+}

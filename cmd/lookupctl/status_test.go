@@ -1,0 +1,145 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func degraded() api.Status {
+	return api.Status{
+		Sentence: "Degraded. 2 of 3 peers up; one more failure stops the cluster.", State: api.StateDegraded,
+		SeenBy: "c", Leader: "c", Term: 3, Index: 57,
+		Counts: registry.Counts{Topics: 214, Producers: 1},
+		Peers: []api.PeerStatus{
+			{
+				Name: "a", ID: "a-00000001", Role: api.RoleVoter, Health: api.HealthDown, LastContactMS: 12345,
+				Version: "0.1.0",
+			},
+			{
+				Name: "b", ID: "b-00000001", Role: api.RoleVoter, Health: api.HealthOK, Lag: 2, LastContactMS: 21,
+				Version: "0.1.0", PeerSessions: api.PeerSessions{Sessions: 41},
+			},
+			{
+				Name: "c", ID: "c-00000001", Role: api.RoleLeader, Health: api.HealthOK, LastContactMS: 0,
+				Version: "0.1.0",
+			},
+		},
+	}
+}
+
+func TestStatusTable(t *testing.T) {
+	t.Parallel()
+	address := peer(t, 200, map[string]any{"/v1/status": degraded()})
+	code, out, stderr := call(t, nil, "status", "-address", address)
+	if code != exitUnhealthy || stderr != "" {
+		t.Errorf("exit code %d, stderr %q; want %d and silence", code, stderr, exitUnhealthy)
+	}
+	lines := strings.Split(out, "\n")
+	want := []string{
+		"Degraded. 2 of 3 peers up; one more failure stops the cluster. " +
+			"  leader c (term 3)   index 57   1 producer, 214 topics",
+		"NAME ROLE HEALTH LAG LAST CONTACT VERSION SESSIONS",
+		"a voter down - 12s ago 0.1.0 0 -> restart it, or: lookupctl peer remove a",
+		"b voter ok 2 21ms 0.1.0 41",
+		"c leader ok 0 - 0.1.0 0",
+	}
+	for i, line := range want {
+		if i >= len(lines) {
+			t.Fatalf("only %d lines:\n%s", len(lines), out)
+		}
+		got := lines[i]
+		if i > 0 { // the sentence is as it stands, columns are padded
+			got = strings.Join(strings.Fields(got), " ")
+		}
+		if got != line {
+			t.Errorf("line %d: %q, want %q", i, got, line)
+		}
+	}
+}
+
+// TestStatusNamesWhoIsUpgradedNext: one after the other, the leader last, and
+// closedAddress while one is down or none may be missed.
+func TestStatusNamesWhoIsUpgradedNext(t *testing.T) {
+	t.Parallel()
+	const old, fresh = "0.1.0+c8ce488", "0.1.0+0a1b2c3"
+	for name, test := range map[string]struct {
+		versions  [3]string // of a, b and c, which leads
+		uptimes   [3]int64  // in minutes
+		tolerance int
+		state     api.State
+		want      string
+	}{
+		"one version": {[3]string{old, old, old}, [3]int64{9000, 1, 9000}, 1, api.StateHealthy, ""},
+		"b is done": {
+			[3]string{old, fresh, old},
+			[3]int64{9000, 1, 9000},
+			1, api.StateHealthy,
+			"a " + fresh,
+		},
+		"a and b are":          {[3]string{fresh, fresh, old}, [3]int64{1, 5, 9000}, 1, api.StateHealthy, "c " + fresh},
+		"a was only restarted": {[3]string{old, fresh, old}, [3]int64{1, 5, 9000}, 1, api.StateHealthy, "a " + fresh},
+		"back again":           {[3]string{fresh, old, fresh}, [3]int64{5, 1, 9}, 1, api.StateHealthy, "a " + old},
+		"b is about to start":  {[3]string{old, "", old}, [3]int64{9000, 0, 9000}, 1, api.StateHealthy, ""},
+		"none may go":          {[3]string{old, fresh, old}, [3]int64{9000, 1, 9000}, 0, api.StateHealthy, ""},
+		"another is down":      {[3]string{old, fresh, old}, [3]int64{9000, 1, 9000}, 1, api.StateDegraded, ""},
+	} {
+		s := degraded()
+		s.State, s.Tolerance = test.state, test.tolerance
+		for i := range s.Peers {
+			s.Peers[i].Version, s.Peers[i].Health, s.Peers[i].UptimeMS = test.versions[i], api.HealthOK,
+				test.uptimes[i]*60_000
+		}
+		_, out, _ := call(t, nil, "status", "-a", peer(t, 200, map[string]any{"/v1/status": s}))
+		var named string
+		for line := range strings.Lines(out) {
+			if _, to, found := strings.Cut(line, "-> upgrade it next, to "); found {
+				named += strings.Fields(line)[0] + " " + strings.TrimSpace(to)
+			}
+		}
+		if named != test.want {
+			t.Errorf("%s: %q is named, want %q:\n%s", name, named, test.want, out)
+		}
+	}
+}
+
+func TestStatusShowsIDsForDuplicateNames(t *testing.T) {
+	t.Parallel()
+	s := degraded()
+	s.Peers[1].Name = "a"
+	address := peer(t, 200, map[string]any{"/v1/status": s})
+	if _, out, _ := call(t, nil, "status", "-a", address); !strings.Contains(out, "a-00000001") ||
+		!strings.Contains(out, "b-00000001") {
+		t.Errorf("two peers called a are not told apart:\n%s", out)
+	}
+}
+
+// TestColorOnlyOnTerminal: only where a terminal shows them, and nobody has said otherwise.
+func TestColorOnlyOnTerminal(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{"GET /v1/status": degraded()})
+	terminal := output.Streams{OutTerminal: true}
+	for _, test := range []struct {
+		s      output.Streams
+		env    map[string]string
+		more   []string
+		colour bool
+	}{
+		{terminal, nil, nil, true},
+		{terminal, nil, []string{"-o", "wide"}, true},
+		{output.Streams{}, nil, nil, false},
+		{terminal, map[string]string{"NO_COLOR": "1"}, nil, false},
+		{terminal, nil, []string{"--no-color"}, false},
+		{terminal, nil, []string{"-o", "csv"}, false},
+		{terminal, nil, []string{"-o", "json"}, false},
+	} {
+		_, out, _ := callWith(t, test.s, test.env, append([]string{"status", "-a", p.address}, test.more...)...)
+		if strings.Contains(out, "\x1b[31mdown\x1b[0m") != test.colour ||
+			!test.colour && strings.Contains(out, "\x1b") {
+			t.Errorf("%+v: %q", test, out)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+// Package nsqapi is the client for the HTTP APIs of nsqd, nsqadmin and nsqlookupd. It also decides
+// at which address an nsqd is called, and whether an nsqd is empty.
+package nsqapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	requestTimeout  = 5 * time.Second
+	maxResponseSize = 64 << 20 // enough for the statistics of 10,000 topics
+	maxRedirects    = 10
+	maxConcurrency  = 32
+)
+
+// Client calls NSQ's daemons, and is safe for concurrent use. An address is host:port or a URL.
+//
+// Like NSQ's own programs it ignores proxy variables, which Docker may set in every container. It
+// follows redirects only within one host, so that an nsqd cannot send a peer elsewhere.
+type Client struct {
+	direct   *http.Client
+	upgraded *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
+}
+
+// New returns a Client. config may be nil.
+//
+// Unless config has RootCAs, the client accepts any certificate after an upgrade from HTTP. nsqds
+// often use a private CA, and the plain response that named the HTTPS port was unauthenticated too.
+func New(config *tls.Config) *Client {
+	upgraded := cmp.Or(config, &tls.Config{}).Clone()
+	upgraded.InsecureSkipVerify = upgraded.InsecureSkipVerify || upgraded.RootCAs == nil
+	return &Client{direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgraded)}
+}
+
+func newHTTPClient(config *tls.Config) *http.Client {
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.Proxy, transport.TLSClientConfig, transport.MaxIdleConnsPerHost = nil, config, maxConcurrency
+	return &http.Client{Transport: transport, CheckRedirect: func(to *http.Request, via []*http.Request) error {
+		if to.URL.Hostname() != via[0].URL.Hostname() || len(via) >= maxRedirects {
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}}
+}
+
+// StatusError is a response with a status other than 200.
+type StatusError struct {
+	Status    int    `json:"-"`
+	Message   string `json:"message"`    // an error code such as TOPIC_NOT_FOUND, if the response has one
+	HTTPSPort int    `json:"https_port"` // set by an nsqd that requires TLS
+}
+
+func (e StatusError) Error() string { return fmt.Sprintf("status %d %s", e.Status, e.Message) }
+
+// HasStatus reports whether err is a response with this HTTP status.
+func HasStatus(err error, status int) bool {
+	e, ok := errors.AsType[StatusError](err)
+	return ok && e.Status == status
+}
+
+// Map calls fn for all items concurrently, up to a limit, so that one hanging server does not delay
+// the others. It returns the results and errors in the order of the items.
+func Map[T, R any](items []T, fn func(T) (R, error)) ([]R, []error) {
+	results, errs := make([]R, len(items)), make([]error, len(items))
+	var wg sync.WaitGroup
+	semaphore := make(chan struct{}, maxConcurrency)
+	for i, item := range items {
+		semaphore <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-semaphore }()
+			results[i], errs[i] = fn(item)
+		})
+	}
+	wg.Wait()
+	return results, errs
+}
+
+// PingAll requests /ping from each address, and returns the errors of those that failed or exceeded
+// the timeout. skipped counts the addresses that had no result when ctx ended.
+func (c *Client) PingAll(
+	ctx context.Context, addresses []string, timeout time.Duration,
+) (unreachable map[string]error, skipped int) {
+	cancelled, errs := Map(addresses, func(address string) (bool, error) {
+		pingCtx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		_, err := c.do(pingCtx, http.MethodGet, address, "/ping", nil)
+		return ctx.Err() != nil, err
+	})
+	unreachable = map[string]error{}
+	for i, address := range addresses {
+		if cancelled[i] {
+			skipped++
+		} else if errs[i] != nil {
+			unreachable[address] = errs[i]
+		}
+	}
+	return unreachable, skipped
+}
+
+// get requests a JSON document and decodes it.
+func get[T any](ctx context.Context, c *Client, address, path string) (document T, err error) {
+	body, err := c.do(ctx, http.MethodGet, address, path, nil)
+	if err != nil {
+		return document, err
+	}
+	if err := json.Unmarshal(body, &document); err != nil {
+		return document, fmt.Errorf("GET %s%s: %w", address, path, err)
+	}
+	return document, nil
+}
+
+// do sends a request and returns the response body. Like nsqadmin, it retries over HTTPS if nsqd requires that.
+func (c *Client) do(ctx context.Context, method, address, path string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	target, err := url.Parse(address + path)
+	if err != nil {
+		return nil, err
+	}
+	response, err := roundTrip(ctx, c.direct, method, target, body)
+	if refusal, ok := errors.AsType[StatusError](err); ok && refusal.HTTPSPort != 0 {
+		target.Scheme, target.Host = "https", net.JoinHostPort(target.Hostname(), strconv.Itoa(refusal.HTTPSPort))
+		return roundTrip(ctx, c.upgraded, method, target, body)
+	}
+	return response, err
+}
+
+func roundTrip(ctx context.Context, hc *http.Client, method string, target *url.URL, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Close = target.Path == "/ping" // The next ping must show that new connections work.
+	response, err := hc.Do(request)
+	if err != nil {
+		return nil, errors.Unwrap(err) // Drop the URL from the *url.Error: callers name the server.
+	}
+	defer response.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseSize)); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", method, target, err)
+	}
+	if response.StatusCode != http.StatusOK {
+		refusal := StatusError{Status: response.StatusCode}
+		_ = json.Unmarshal(body, &refusal) // If the body is not JSON, the status is enough.
+		return nil, refusal
+	}
+	return body, nil
+}

@@ -1,0 +1,96 @@
+package nsqapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+
+	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// NSQD identifies an nsqd and says where this host reaches it.
+type NSQD struct {
+	ID       registry.ProducerID // the broadcast address and TCP port that it announces
+	Hostname string
+	Address  string // its HTTP address in this host's network
+}
+
+// Listed returns the NSQD for an entry of /v1/nsqds, which lookupd has translated for the caller's network.
+func Listed(n registry.NSQD) NSQD {
+	return NSQD{ID: n.ID(), Hostname: n.Hostname, Address: n.HTTPAddress()}
+}
+
+// Resolver holds the HTTP addresses of nsqds in this host's network.
+type Resolver map[registry.ProducerID]string
+
+// Resolve returns where to call an nsqd. One that r does not know is called at the address that it announces.
+func (r Resolver) Resolve(announced registry.ProducerInfo) NSQD {
+	id := announced.ID()
+	return NSQD{ID: id, Hostname: announced.Hostname, Address: cmp.Or(r[id], announced.HTTPAddress())}
+}
+
+// Info returns the identity of the nsqd at an address.
+func (c *Client) Info(ctx context.Context, address string) (registry.ProducerInfo, error) {
+	return get[registry.ProducerInfo](ctx, c, address, "/info")
+}
+
+// Stats returns an nsqd's statistics for one topic, or for all if topic is empty.
+func (c *Client) Stats(ctx context.Context, n NSQD, topic string) (nsqstats.Stats, error) {
+	return get[nsqstats.Stats](ctx, c, n.Address, "/stats?format=json&include_mem=false&topic="+url.QueryEscape(topic))
+}
+
+// Create creates a topic or channel on an nsqd.
+func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
+	// Unlike nsqlookupd, nsqd does not create a channel's topic along with it.
+	if err := c.change(ctx, n.Address, "create", registry.Name{Topic: name.Topic}); err != nil || name.Channel == "" {
+		return err
+	}
+	return c.change(ctx, n.Address, "create", name)
+}
+
+// Delete deletes a topic or channel on an nsqd, with its messages. It is idempotent.
+func (c *Client) Delete(ctx context.Context, n NSQD, name registry.Name) error {
+	if err := c.change(ctx, n.Address, "delete", name); !HasStatus(err, http.StatusNotFound) {
+		return err
+	}
+	return nil
+}
+
+func (c *Client) change(ctx context.Context, address, verb string, name registry.Name) error {
+	_, err := c.do(ctx, http.MethodPost, address, ChangePath(verb, name), nil)
+	return err
+}
+
+// ChangePath returns the path that applies "create" or "delete" to a name in nsqd, nsqlookupd and lookupd.
+func ChangePath(verb string, name registry.Name) string {
+	if name.Channel == "" {
+		return "/topic/" + verb + "?topic=" + url.QueryEscape(name.Topic)
+	}
+	return "/channel/" + verb + "?" + url.Values{"topic": {name.Topic}, "channel": {name.Channel}}.Encode()
+}
+
+// These settings hold the lookupd addresses of nsqd and nsqadmin.
+const (
+	NSQDLookupds     = "nsqlookupd_tcp_addresses"
+	NSQAdminLookupds = "nsqlookupd_http_addresses"
+)
+
+// Lookupds returns the lookupd addresses in a setting of an nsqd or nsqadmin.
+func (c *Client) Lookupds(ctx context.Context, address, setting string) ([]string, error) {
+	return get[[]string](ctx, c, address, "/config/"+setting)
+}
+
+// SetLookupds changes a setting of an nsqd or nsqadmin until it restarts. nsqd keeps its connections
+// to addresses that stay in the list. An empty list is refused, because no consumer would find the nsqd.
+func (c *Client) SetLookupds(ctx context.Context, address, setting string, list []string) error {
+	if len(list) == 0 {
+		return errors.New("the new list is empty")
+	}
+	body, _ := json.Marshal(list) // Strings always encode.
+	_, err := c.do(ctx, http.MethodPut, address, "/config/"+setting, body)
+	return err
+}
