@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -108,6 +109,17 @@ func startCluster(t testing.TB, size int, change ...func(*cluster.Config)) []*te
 func (p *testPeer) waitReady() {
 	p.t.Helper()
 	testutil.Eventually(p.t, p.Ready)
+}
+
+// waitFormat waits for the last write of a new cluster, which raises its format.
+func (p *testPeer) waitFormat() {
+	p.t.Helper()
+	testutil.Eventually(p.t, func() error {
+		if format := p.status().Format; format != fsm.NewestFormat {
+			return fmt.Errorf("the format is %d", format)
+		}
+		return nil
+	})
 }
 
 func leaderOf(t testing.TB, peers []*testPeer) (leader *testPeer, followers []*testPeer) {

@@ -63,7 +63,7 @@ func isA316488(status *peerpb.StatusResponse) bool {
 }
 
 // waitsForUpgrade reports whether a member runs build a316488, which would exit on a FinishDrain.
-func (d *duties) waitsForUpgrade(ctx context.Context) bool {
+func (d *drainer) waitsForUpgrade(ctx context.Context) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(d.peers.statuses(ctx, d.raft.members()))), isA316488)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -66,6 +67,8 @@ type Config struct {
 	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
 	DrainInterval time.Duration
+	// DrainRetention is how long the mark of a departed nsqd is kept. The default is 24 hours.
+	DrainRetention time.Duration
 	// WaitForDiskSpace makes a peer whose disk is full leave Raft until there is space again,
 	// instead of calling OnFatal. Its state remains readable in the meantime.
 	WaitForDiskSpace bool
@@ -88,6 +91,11 @@ func (c Config) withDefaults() Config {
 	c.RaftTiming = cmp.Or(c.RaftTiming, 1)
 	c.ReturnGrace = cmp.Or(c.ReturnGrace, 45*time.Second)
 	c.PromotionDelay = cmp.Or(c.PromotionDelay, 10*time.Second)
+	c.DrainInterval = cmp.Or(c.DrainInterval, 5*time.Second)
+	c.DrainRetention = cmp.Or(c.DrainRetention, 24*time.Hour)
+	if c.EmptyProbe == nil {
+		c.EmptyProbe = nsqapi.New(nil).EmptyProbe
+	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(prometheus.NewRegistry())
 	}

@@ -7,7 +7,7 @@
 //   - availability decides whether this peer can serve.
 //   - failover and watchdog detect a failed leader and a stuck local peer.
 //   - joiner, configurer and admin form the cluster and change its members.
-//   - duties runs while this peer is the leader.
+//   - duties and drainer act while this peer is the leader.
 //   - reporter collects the raw status, which package health interprets.
 //
 // The package does not know what a command means (package store) or what an nsqd has registered

@@ -3,69 +3,150 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/logring"
-	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-const defaultDrainInterval = 5 * time.Second
+// drainer maintains the marks of draining nsqds. Lookups omit such an nsqd only while the leader
+// finds it empty, so that a mark cannot hide messages.
+//
+// It runs on every peer, so that a new leader already knows whose each mark is and for how long its
+// nsqd has been gone. Only the leader probes nsqds and changes marks.
+type drainer struct {
+	cfg      Config
+	raft     *replica
+	fsm      *fsm.FSM
+	peers    *peerClient
+	proposer *proposer
+	serving  func() error
+	throttle *logring.Throttle
 
-// finishDrains probes the draining nsqds, and hides each from lookups once it is empty. The probes
-// are local to this term of leadership, so a new leader observes each nsqd afresh.
-func (d *duties) finishDrains(ctx context.Context) {
-	type target struct {
-		finish registry.FinishDrain
-		nsqd   registry.ProducerInfo
-	}
-	type probeSet map[target]func(context.Context) (bool, error)
-	newProbe := d.cfg.EmptyProbe
-	if newProbe == nil {
-		newProbe = nsqapi.New(nil).EmptyProbe
-	}
-	probes, throttle := probeSet{}, logring.NewThrottle(d.log)
-	periodic.Run(ctx, cmp.Or(d.cfg.DrainInterval, defaultDrainInterval), func(ctx context.Context) {
-		previous := probes
-		probes = probeSet{}
-		err := d.fsm.View(func(v *store.View) error {
-			for _, finish := range v.Drains() {
-				if info, _, found := v.Producer(finish.Producer); found {
-					t := target{finish, info}
-					if probes[t] = previous[t]; probes[t] == nil {
-						probes[t] = newProbe(info)
-					}
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			d.log.Error("cannot read which nsqds are being drained, trying again", "err", err)
+	marks map[registry.ProducerID]*drainMark
+}
+
+// drainMark is what this peer has observed of one mark.
+type drainMark struct {
+	id       registry.ProducerID
+	setAt    uint64 // The log index of the mark, or 0 if this peer has only seen it finished.
+	finished bool   // Lookups omit the nsqd.
+	hostname string // The host name of the first nsqd that was seen with this mark.
+
+	nsqd      registry.ProducerInfo // The zero value while no nsqd is connected at the address.
+	lastSeen  time.Time
+	probe     func(context.Context) (empty bool, err error)
+	confirmed bool // The previous probe found the nsqd empty.
+}
+
+func (d *drainer) run(ctx context.Context) {
+	periodic.Run(ctx, d.cfg.DrainInterval, func(ctx context.Context) {
+		if d.serving() != nil || d.fsm.View(d.observe) != nil {
 			return
 		}
+		leads := d.raft.State() == raft.Leader
 		var wg sync.WaitGroup // One hanging nsqd must not delay the others.
-		for t, probe := range probes {
-			wg.Go(func() {
-				id := t.finish.Producer
-				switch empty, err := probe(ctx); {
-				case err != nil:
-					throttle.WarnOnce(string(id), "cannot tell whether a draining nsqd is empty", "nsqd", id, "err",
-						err)
-				case empty && d.waitsForUpgrade(ctx):
-					throttle.WarnOnce("upgrade",
-						"an nsqd is empty, but lookups return it until all peers have this release", "nsqd", id)
-				case empty:
-					if _, _, err := d.proposer.Propose(ctx, t.finish); err != nil {
-						d.log.Warn("nsqd is drained, but lookups still return it: trying again", "nsqd", id, "err", err)
-						return
-					}
-					d.log.Info("nsqd is drained: lookups leave it out", "nsqd", id)
-				}
-			})
+		for _, mark := range d.marks {
+			if leads {
+				wg.Go(func() { d.check(ctx, mark) })
+			} else {
+				mark.probe = nil
+			}
 		}
 		wg.Wait()
 	})
+}
+
+// observe updates the marks from the registry.
+func (d *drainer) observe(v *store.View) error {
+	unfinished := map[registry.ProducerID]uint64{}
+	for _, drain := range v.Drains() {
+		unfinished[drain.Producer] = drain.SetAt
+	}
+	previous, unindexed := d.marks, v.DrainsOfUnknownIndex()
+	d.marks = map[registry.ProducerID]*drainMark{}
+	for _, id := range v.Drained() {
+		if slices.Contains(unindexed, id) {
+			continue
+		}
+		mark, setAt := previous[id], unfinished[id]
+		if mark == nil || setAt != 0 && setAt != mark.setAt {
+			mark = &drainMark{id: id, setAt: setAt, lastSeen: time.Now()}
+		}
+		nsqd, _, connected := v.Producer(id)
+		nsqd.RemoteAddress = "" // It changes with each connection.
+		if nsqd != mark.nsqd {
+			mark.nsqd, mark.probe = nsqd, nil
+		}
+		if connected {
+			mark.hostname, mark.lastSeen = cmp.Or(mark.hostname, nsqd.Hostname), time.Now()
+		}
+		mark.finished, d.marks[id] = setAt == 0, mark
+	}
+	return nil
+}
+
+// check removes a mark whose nsqd is gone or has been replaced, and probes the nsqd otherwise.
+func (d *drainer) check(ctx context.Context, mark *drainMark) {
+	switch remove := (registry.SetDrain{Producer: mark.id}); {
+	case mark.nsqd == registry.ProducerInfo{}:
+		if time.Since(mark.lastSeen) >= d.cfg.DrainRetention {
+			d.commit(ctx, mark, "forgetting the drain of an nsqd that has not returned", remove)
+		}
+	case mark.nsqd.Hostname != mark.hostname:
+		d.commit(ctx, mark, "another host has taken the address of a draining nsqd: ending the drain", remove)
+	default:
+		d.probe(ctx, mark)
+	}
+}
+
+// probe hides an nsqd from lookups once it is empty, and shows it again when that is no longer certain.
+func (d *drainer) probe(ctx context.Context, mark *drainMark) {
+	first := mark.probe == nil
+	if first {
+		mark.probe = d.cfg.EmptyProbe(mark.nsqd)
+	}
+	empty, err := mark.probe(ctx)
+	// A first probe cannot confirm anything yet, and a single error is expected while nsqd shuts down.
+	inconclusive := first || err != nil && mark.confirmed
+	mark.confirmed = empty
+	switch {
+	case mark.finished && !empty && !inconclusive:
+		d.commit(ctx, mark, "a drained nsqd may have messages: lookups return it until it is empty again",
+			registry.SetDrain{Producer: mark.id}, registry.SetDrain{Producer: mark.id, On: true})
+	case mark.finished:
+	case err != nil:
+		d.throttle.WarnOnce(string(mark.id), "cannot tell whether a draining nsqd is empty",
+			"nsqd", mark.id, "err", err)
+	case empty && d.waitsForUpgrade(ctx):
+		d.throttle.WarnOnce("upgrade", "an nsqd is empty, but lookups return it until all peers have this release",
+			"nsqd", mark.id)
+	case empty:
+		d.commit(ctx, mark, "nsqd is drained: lookups leave it out",
+			registry.FinishDrain{Producer: mark.id, SetAt: mark.setAt})
+	}
+}
+
+// commit changes a mark and logs why. After a failure, the next check decides again.
+func (d *drainer) commit(ctx context.Context, mark *drainMark, reason string, commands ...registry.Command) {
+	// An operator may have ended the drain during the probe.
+	var exists bool
+	err := d.fsm.View(func(v *store.View) error { exists = v.Draining(mark.id); return nil })
+	if err != nil || !exists {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, _, err := d.proposer.Propose(ctx, commands...); err != nil {
+		d.cfg.Logger.Warn("cannot update the drain of an nsqd yet", "nsqd", mark.id, "err", err)
+		return
+	}
+	d.cfg.Logger.Info(reason, "nsqd", mark.id)
 }

@@ -46,10 +46,8 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 		p.propose(registry.OpenSession{Session: session, Producer: info})
 		drains = append(drains, registry.SetDrain{Producer: info.ID(), On: true})
 	}
-	testutil.Eventually(t, func() error { // Drains are refused until the leader has raised the format.
-		_, _, err := p.Propose(t.Context(), drains...)
-		return err
-	})
+	p.waitFormat()
+	p.propose(drains...)
 	testutil.Eventually(t, func() error {
 		return p.View(func(v *store.View) error {
 			if left := v.Drains(); len(left) != 2 || left[0].Producer != "full:4150" {
@@ -58,4 +56,91 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 			return nil
 		})
 	})
+}
+
+// drainedNSQD is an nsqd that a single peer has drained, and whose probe a test controls.
+type drainedNSQD struct {
+	peer    *testPeer
+	info    registry.ProducerInfo
+	session registry.SessionID
+
+	hasMessages, unreachable atomic.Bool
+}
+
+func startDrainedNSQD(t *testing.T, retention time.Duration) *drainedNSQD {
+	t.Helper()
+	n := &drainedNSQD{}
+	n.peer = startCluster(t, 1, func(c *cluster.Config) {
+		c.DrainInterval, c.DrainRetention = 10*time.Millisecond, retention
+		c.EmptyProbe = func(registry.ProducerInfo) func(context.Context) (bool, error) {
+			return func(context.Context) (bool, error) {
+				if n.unreachable.Load() {
+					return false, io.EOF
+				}
+				return !n.hasMessages.Load(), nil
+			}
+		}
+	})[0]
+	n.peer.waitFormat()
+	n.connect("first")
+	n.peer.propose(registry.SetDrain{Producer: n.info.ID(), On: true})
+	n.await(true, 0)
+	return n
+}
+
+func (n *drainedNSQD) connect(hostname string) {
+	n.info = registry.ProducerInfo{BroadcastAddress: "nsqd", Hostname: hostname, TCPPort: 4150, HTTPPort: 4151}
+	n.session = registry.SessionID{Node: n.peer.ID(), Epoch: n.peer.Epoch(), Seq: n.session.Seq + 1}
+	n.peer.propose(registry.OpenSession{Session: n.session, Producer: n.info},
+		registry.Register{Session: n.session, Producer: n.info.ID(), Topic: "orders"})
+}
+
+func (n *drainedNSQD) disconnect() {
+	n.peer.propose(registry.CloseSession{Session: n.session, Producer: n.info.ID()})
+}
+
+// await waits until the address has a mark or not, and a lookup returns this many nsqds.
+func (n *drainedNSQD) await(marked bool, listed int) {
+	n.peer.t.Helper()
+	testutil.Eventually(n.peer.t, func() error {
+		return n.peer.View(func(v *store.View) error {
+			if topic, _ := v.Topic("orders"); v.Draining(n.info.ID()) != marked || len(topic.Producers) != listed {
+				return fmt.Errorf("marked = %v, listed = %d", v.Draining(n.info.ID()), len(topic.Producers))
+			}
+			return nil
+		})
+	})
+}
+
+func TestDrainedNSQDIsListedUnlessKnownToBeEmpty(t *testing.T) {
+	t.Parallel()
+	n := startDrainedNSQD(t, time.Hour)
+	for _, doubt := range []*atomic.Bool{&n.hasMessages, &n.unreachable} {
+		doubt.Store(true)
+		n.await(true, 1)
+		doubt.Store(false)
+		n.await(true, 0)
+	}
+}
+
+func TestDrainSurvivesRestartButNotAnotherHost(t *testing.T) {
+	t.Parallel()
+	n := startDrainedNSQD(t, time.Hour)
+	n.disconnect()
+	n.connect("first")
+	n.hasMessages.Store(true)
+	n.await(true, 1)
+	n.hasMessages.Store(false)
+	n.await(true, 0)
+
+	n.disconnect()
+	n.connect("second")
+	n.await(false, 1)
+}
+
+func TestDrainExpiresOnlyAfterNSQDHasLeft(t *testing.T) {
+	t.Parallel()
+	n := startDrainedNSQD(t, time.Nanosecond)
+	n.disconnect()
+	n.await(false, 0)
 }

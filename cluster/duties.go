@@ -55,7 +55,7 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, task := range []func(context.Context){
-		d.beginTerm, d.expireTombstones, d.finishDrains, d.closeOrphans, d.raiseFormat, d.promoter.run,
+		d.beginTerm, d.expireTombstones, d.closeOrphans, d.raiseFormat, d.promoter.run,
 	} {
 		wg.Go(func() { task(ctx) })
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -139,6 +140,10 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 		cfg: cfg, log: n.log, raft: n.raft, fsm: n.fsm, peers: n.peers,
 		proposer: n.proposer, configurer: n.configurer, promoter: promoter, withdrawals: n.withdrawals,
 	}
+	drains := &drainer{
+		cfg: cfg, raft: n.raft, fsm: n.fsm, peers: n.peers, proposer: n.proposer, serving: n.Serving,
+		throttle: logring.NewThrottle(n.log),
+	}
 	n.admin = &admin{
 		id: id, log: n.log, timing: timing, raft: n.raft, net: n.net, peers: n.peers, leader: leader,
 		reader: n.reader, configurer: n.configurer, promoter: promoter, lifetime: n.ctx,
@@ -158,7 +163,7 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	}
 	return []func(context.Context){
 		n.proposer.run, n.reader.index.run, n.failover.run, n.watchdog.run, n.joiner.run, n.logState,
-		duties.run, hashes.run, removal.run,
+		duties.run, drains.run, hashes.run, removal.run,
 		func(ctx context.Context) { n.reader.run(ctx, n.logReady) },
 		func(ctx context.Context) { leader.follow(ctx, n.raft, n.log, cfg.Metrics) },
 		func(ctx context.Context) { n.gossip.Run(ctx, n.raft.memberSet, n.net.CloseConnections) },

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -15,12 +13,7 @@ import (
 func TestFollowerReadsLastWriteWithoutNewEntries(t *testing.T) {
 	t.Parallel()
 	leader, followers := leaderOf(t, startCluster(t, 3))
-	testutil.Eventually(t, func() error { // Raising the format is the last write of a new cluster.
-		if format := leader.status().Format; format != fsm.NewestFormat {
-			return fmt.Errorf("the format is %d", format)
-		}
-		return nil
-	})
+	leader.waitFormat()
 	term := leader.RaftInfo().Term
 	for i := range 12 {
 		topic := fmt.Sprintf("topic-%d", i)
