@@ -21,7 +21,10 @@ func TestRepeatedSnapshotIsNotInstalled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, err := fsm.New(fsm.Config{Dir: t.TempDir(), ClusterID: func() string { return "" }, Logger: slog.New(slog.DiscardHandler), OnFatal: fatal})
+	state, err := fsm.New(fsm.Config{
+		Dir: t.TempDir(), ClusterID: func() string { return "" },
+		Logger: slog.New(slog.DiscardHandler), OnFatal: fatal,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
