@@ -26,6 +26,7 @@ var arrows = map[string][]string{
 	"internal/nsqapi":     {"internal/nsqstats", "registry"},
 	"internal/nsqstats":   {},
 	"internal/periodic":   {},
+	"internal/netmap":     {"internal/values", "registry"},
 	"internal/rate":       {},
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/v1"},
@@ -48,11 +49,11 @@ var arrows = map[string][]string{
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
-	"httpapi":  {"session", "internal/memo", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
+	"httpapi":  {"session", "internal/memo", "internal/netmap", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
 	"cmd": {
 		"internal/health", "internal/nsqstats", "internal/text",
 		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
-		"internal/memo", "internal/periodic",
+		"internal/memo", "internal/netmap", "internal/periodic",
 		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",
 	},
 }

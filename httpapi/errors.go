@@ -37,6 +37,7 @@ var (
 	errInvalidIndex       = apiError{http.StatusBadRequest, api.CodeInvalidArgIndex, "give the X-Lookupd-Index of your last answer, or the id of your last event"}
 	errInvalidDrain       = apiError{http.StatusBadRequest, api.CodeInvalidArgDrain, "use PUT /v1/nsqds/{host:port}?drain=true or ?drain=false"}
 	errInvalidPort        = apiError{http.StatusBadRequest, api.CodeInvalidArgPort, "give the port at which an exporter runs beside each nsqd: ?port=9117"}
+	errInvalidHTTPPort    = apiError{http.StatusBadRequest, api.CodeInvalidArgPort, "give an HTTP port from 1 to 65535"}
 	errInvalidBody        = apiError{http.StatusBadRequest, api.CodeInvalidBody, "send {\"create\":[{\"topic\":\"t\",\"channels\":[\"c\"]}],\"delete\":[]}; docs/http-api.md has the rules"}
 	errTopicNotFound      = apiError{http.StatusNotFound, api.CodeTopicNotFound, "GET /v1/topics lists the topics"}
 	errNotFound           = apiError{http.StatusNotFound, api.CodeNotFound, "docs/http-api.md lists the routes of this version"}

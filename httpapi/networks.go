@@ -3,15 +3,13 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
-	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -115,27 +113,18 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 	if err != nil {
 		return err
 	}
-	a := registry.NetworkAddress{NSQD: registry.ProducerID(r.PathValue("nsqd"))}
-	var clients netip.Prefix
-	if a.Network, clients, err = registry.ParseNetwork(query.Get("network")); err != nil {
+	var a registry.NetworkAddress
+	if remove {
+		a, err = netmap.ParseRemoval(r.PathValue("nsqd"), query.Get("network"))
+	} else {
+		a, err = netmap.Parse(r.PathValue("nsqd"), query.Get("network"), query.Get("address"))
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %w", errInvalidAddress, err)
 	}
-	if clients.Addr().Is4In6() {
-		return fmt.Errorf("%w: write the IPv4 addresses of %s as such, like 10.0.0.0/8", errInvalidAddress, a.Network)
-	}
-	if a.NSQD != registry.AllNSQDs {
-		if _, port, err := net.SplitHostPort(string(a.NSQD)); err != nil || port == "" {
-			return fmt.Errorf("%w: %.128q is no nsqd", errInvalidAddress, a.NSQD)
-		}
-	}
-	if !remove {
-		if a.Host, a.TCPPort, err = parseAddress(query.Get("address")); err != nil {
-			return fmt.Errorf("%w: %.128q: %w", errInvalidAddress, query.Get("address"), err)
-		}
-		if port := query.Get("http_port"); port != "" {
-			if a.HTTPPort, err = strconv.Atoi(port); err != nil || a.HTTPPort < 1 || a.HTTPPort > 65535 {
-				return errInvalidPort
-			}
+	if port := query.Get("http_port"); port != "" && !remove {
+		if a.HTTPPort, err = strconv.Atoi(port); err != nil || a.HTTPPort < 1 || a.HTTPPort > 65535 {
+			return errInvalidHTTPPort
 		}
 	}
 	if _, err := s.awaitQuorum(); err != nil {
@@ -154,18 +143,4 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 		return err
 	}
 	return s.propose(w, r, registry.SetAddress(a))
-}
-
-// parseAddress reads host or host:port. A * may stand for the first label of the nsqd's name.
-func parseAddress(text string) (host string, port int, err error) {
-	const label = "lookupd-label"
-	address, err := values.Address("1")(strings.Replace(text, "*", label, 1))
-	if err != nil {
-		return "", 0, err
-	}
-	host, _, _ = net.SplitHostPort(address)
-	if _, given, err := net.SplitHostPort(text); err == nil {
-		port, _ = strconv.Atoi(given)
-	}
-	return strings.Replace(host, label, "*", 1), port, nil
 }

@@ -284,6 +284,9 @@ func TestIgnoredInputLogsAWarning(t *testing.T) {
 			want: `LOOKUPD_DATA_DIR="no setting of lookupd: did you mean LOOKUPD_DATA_PATH?"`,
 		},
 		"letters that changed places": {env: []string{"LOOKUPD_JION=host1"}, want: "did you mean LOOKUPD_JOIN?"},
+		"all in lower case":           {env: []string{"lookupd_join=host1"}, want: "did you mean LOOKUPD_JOIN?"},
+		"a repeated flag":             {args: []string{"-node-name=a", "-node-name=b"}, want: "are ignored -node-name=a"},
+		"a repeated list":             {args: []string{"-admin-cidr=10.0.0.1", "-admin-cidr=10.0.0.2"}},
 		"a plural": {
 			env: []string{"LOOKUPD_TCP_ALLOW_CIDRS=10.0.0.0/8"}, want: "did you mean LOOKUPD_TCP_ALLOW_CIDR?",
 		},

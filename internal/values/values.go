@@ -183,11 +183,15 @@ func Network(text string) (netip.Prefix, error) {
 		return netip.Prefix{}, err
 	}
 	if one, err := netip.ParseAddr(text); err == nil {
-		return one.Prefix(one.BitLen())
+		return one.Unmap().Prefix(one.Unmap().BitLen())
 	}
 	network, err := netip.ParsePrefix(text)
 	if err != nil {
 		return network, errors.New("not a network such as 10.0.0.0/8, or an IP address")
+	}
+	// Client addresses are compared in their IPv4 form, so an IPv4-mapped prefix would match nobody.
+	if network.Masked().Addr().Is4In6() {
+		return network.Addr().Unmap().Prefix(network.Bits() - 96)
 	}
 	return network, nil
 }

@@ -72,6 +72,10 @@ func TestRead(t *testing.T) {
 			taken:   map[string]string{"10.0.0.0/8": "10.0.0.0/8", "10.1.2.3": "10.1.2.3/32", "::1": "::1/128", `"10.0.0.0/8"`: "10.0.0.0/8"},
 			refused: map[string]string{"10.0.0.0/33": "not a network", "host1": "not a network such as 10.0.0.0/8"},
 		},
+		"IPv4-mapped network": {
+			read:  reader(values.Network),
+			taken: map[string]string{"::ffff:10.9.0.0/120": "10.9.0.0/24", "::ffff:10.9.0.5": "10.9.0.5/32"},
+		},
 		"duration": {
 			read:    reader(values.Duration),
 			taken:   map[string]string{"5m": "5m0s", `"1.5s"`: "1.5s", "0": "0s", "-1s": "-1s"},

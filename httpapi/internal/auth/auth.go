@@ -100,7 +100,7 @@ func (a *Authorizer) adminTokens() [][]byte {
 	if a.cfg.AdminTokenFile == "" {
 		return nil
 	}
-	tokens, err := secrets.ReadTokens(a.cfg.AdminTokenFile, 1)
+	tokens, err := secrets.ReadTokens(a.cfg.AdminTokenFile, secrets.MaxTokens)
 	if err != nil {
 		a.cfg.Log.Warn("cannot read the admin token", "err", err)
 	}

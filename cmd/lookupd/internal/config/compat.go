@@ -43,6 +43,7 @@ var deprecated = []struct {
 func withDeprecated(fs *flag.FlagSet) *flag.FlagSet {
 	all := flag.NewFlagSet(fs.Name(), flag.ContinueOnError)
 	all.SetOutput(io.Discard) // Parse returns errors instead of printing them.
+	all.Usage = func() {}
 	fs.VisitAll(func(f *flag.Flag) { all.Var(f.Value, f.Name, f.Usage) })
 	for _, row := range deprecated {
 		for _, name := range strings.Fields(row.names) {

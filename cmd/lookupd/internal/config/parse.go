@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -39,12 +40,12 @@ func Parse(args []string, environ []string) (*Config, error) {
 	errs := cfg.applyDeprecated(all)
 	for _, entry := range environ {
 		variable, value, _ := strings.Cut(entry, "=")
-		upper, ours := strings.CutPrefix(variable, "LOOKUPD_")
+		upper, ours := strings.CutPrefix(strings.ToUpper(variable), "LOOKUPD_")
 		name := strings.ToLower(strings.ReplaceAll(upper, "_", "-"))
 		switch {
 		case !ours || foreignVariable.MatchString(entry):
 			continue
-		case all.Lookup(name) == nil || upper != strings.ToUpper(upper):
+		case all.Lookup(name) == nil || variable != strings.ToUpper(variable):
 			cfg.warn("unknown variables are ignored: correct or remove them", variable,
 				"no setting of lookupd"+didYouMean(name, fs, "environment"))
 			continue
@@ -89,6 +90,8 @@ var nsqlookupdFlags = strings.Fields("broadcast-address config http-address inac
 // parseFlags parses the command line. Like nsqlookupd, it tolerates positional arguments such as "run" or "2>&1". It
 // rejects them if any lookupd-only flag is used, because they may be part of its value, as in "-join host1 host2".
 func (cfg *Config) parseFlags(all *flag.FlagSet, args []string) error {
+	all.VisitAll(func(f *flag.Flag) { f.Value = &repeatWarner{Getter: f.Value.(flag.Getter), cfg: cfg, name: f.Name} })
+	defer all.VisitAll(func(f *flag.Flag) { f.Value = f.Value.(*repeatWarner).Getter })
 	var words []any
 	for len(args) > 0 {
 		if err := all.Parse(args); err != nil {
@@ -104,7 +107,7 @@ func (cfg *Config) parseFlags(all *flag.FlagSet, args []string) error {
 			before = all.Lookup(strings.TrimLeft(args[i], "-"))
 		}
 		if on, err := values.Switch(rest[0]); err == nil && before != nil && typedValue(before) == true {
-			_ = before.Value.Set(strconv.FormatBool(on))
+			_ = before.Value.(*repeatWarner).Getter.Set(strconv.FormatBool(on))
 		} else if rest[0] != "" {
 			words = append(words, rest[0])
 		}
@@ -126,6 +129,27 @@ func (cfg *Config) parseFlags(all *flag.FlagSet, args []string) error {
 	}
 	return err
 }
+
+// repeatWarner wraps a flag and warns when a repetition discards an earlier value. As in nsqlookupd, the last one wins.
+type repeatWarner struct {
+	flag.Getter
+	cfg  *Config
+	name string
+	set  bool
+}
+
+func (w *repeatWarner) Set(text string) error {
+	previous := w.String()
+	err := w.Getter.Set(text)
+	isList := reflect.TypeOf(w.Get()).Kind() == reflect.Slice
+	if w.set && !isList && w.String() != previous {
+		w.cfg.warn("a repeated flag keeps only its last value; these are ignored", "-"+w.name, previous)
+	}
+	w.set = true
+	return err
+}
+
+func (w *repeatWarner) IsBoolFlag() bool { return reflect.TypeOf(w.Get()).Kind() == reflect.Bool }
 
 // joinErrors combines errs with the file errors. It wraps ErrFiles if only files prevent a start.
 func (cfg *Config) joinErrors(errs []error) error {

@@ -39,13 +39,13 @@ func (s SecretFiles) Given() bool { return s.flagsAndPaths[1] != "" }
 // SecretFiles returns all groups of certificate, key and token files, including those that are not configured.
 func (cfg *Config) SecretFiles() []SecretFiles {
 	peer, server := cfg.Node.Certificates, cfg.HTTPCertificate
-	tokens := func(path string, limit int) func() error {
-		return func() error { _, err := secrets.ReadTokens(path, limit); return err }
+	tokens := func(path string) func() error {
+		return func() error { _, err := secrets.ReadTokens(path, secrets.MaxTokens); return err }
 	}
 	return []SecretFiles{
-		{[]string{"admin-token-file", cfg.HTTP.AdminTokenFile}, tokens(cfg.HTTP.AdminTokenFile, 1)},
-		{[]string{"lookup-token-file", cfg.HTTP.LookupTokenFile}, tokens(cfg.HTTP.LookupTokenFile, secrets.MaxTokens)},
-		{[]string{"write-token-file", cfg.HTTP.WriteTokenFile}, tokens(cfg.HTTP.WriteTokenFile, secrets.MaxTokens)},
+		{[]string{"admin-token-file", cfg.HTTP.AdminTokenFile}, tokens(cfg.HTTP.AdminTokenFile)},
+		{[]string{"lookup-token-file", cfg.HTTP.LookupTokenFile}, tokens(cfg.HTTP.LookupTokenFile)},
+		{[]string{"write-token-file", cfg.HTTP.WriteTokenFile}, tokens(cfg.HTTP.WriteTokenFile)},
 		{
 			[]string{"gossip-key-file", cfg.Node.GossipKeyFile}, func() error {
 				_, err := secrets.LoadGossipKeys(cfg.Node.GossipKeyFile)
