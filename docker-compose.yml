@@ -7,7 +7,7 @@
 #
 #   docker-compose --profile nsq up -d
 #
-# Consumers on this host then ask http://localhost:4161/?network=host.
+# Consumers on this host then ask localhost:4164 (or 4264, 4364).
 #
 # Where nsqio/nsq cannot be pulled: ./deploy/image.sh --nsq, and NSQ_IMAGE=lookupd-nsq:dev.
 #
@@ -34,7 +34,7 @@ x-peer: &peer
   image: ${LOOKUPD_IMAGE:-lookupd:dev}
   # The same line on each. The node name is the host name.
   command: >-
-    /lookupd -bootstrap-expect=3 -join=lookupd-a,lookupd-b,lookupd-c
+    /lookupd -bootstrap-expect=3 -join=lookupd-a,lookupd-b,lookupd-c -network-http-address=host=0.0.0.0:4164
     -peer-tls-cert=/run/secrets/lookupd/peer.pem -peer-tls-key=/run/secrets/lookupd/peer-key.pem
     -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem -gossip-key-file=/run/secrets/lookupd/gossip.key
   depends_on:
@@ -84,17 +84,26 @@ services:
     <<: *peer
     hostname: lookupd-a
     volumes: ["lookupd-a:/data", "secrets:/run/secrets:ro"]
-    ports: ["${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_TCP:-4160}:4160", "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_HTTP:-4161}:4161"]
+    ports:
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_TCP:-4160}:4160"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_HTTP:-4161}:4161"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_HOST:-4164}:4164"
   lookupd-b:
     <<: *peer
     hostname: lookupd-b
     volumes: ["lookupd-b:/data", "secrets:/run/secrets:ro"]
-    ports: ["${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_TCP:-4260}:4160", "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_HTTP:-4261}:4161"]
+    ports:
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_TCP:-4260}:4160"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_HTTP:-4261}:4161"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_HOST:-4264}:4164"
   lookupd-c:
     <<: *peer
     hostname: lookupd-c
     volumes: ["lookupd-c:/data", "secrets:/run/secrets:ro"]
-    ports: ["${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_TCP:-4360}:4160", "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_HTTP:-4361}:4161"]
+    ports:
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_TCP:-4360}:4160"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_HTTP:-4361}:4161"
+      - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_HOST:-4364}:4164"
 
   nsqd-1:
     <<: *nsqd

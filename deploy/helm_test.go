@@ -140,3 +140,13 @@ func TestHelmRefuses(t *testing.T) {
 		}
 	}
 }
+
+func TestHelmOpensNetworkPorts(t *testing.T) {
+	m := render(t, "networkPorts.outside=4164")
+	command := m.set.Spec.Template.Spec.Containers[0].Command
+	service, policy := m.services["lookupd"].Spec.Ports, m.network.Spec.Ingress[0].Ports
+	if !slices.Contains(command, "-network-http-address=outside=:4164") ||
+		service[len(service)-1].Port != 4164 || policy[len(policy)-1].Port.IntValue() != 4164 {
+		t.Errorf("command %v, Service %v, NetworkPolicy %v", command, service, policy)
+	}
+}

@@ -54,6 +54,7 @@ var (
 	errUnknownNetwork     = apiError{http.StatusBadRequest, api.CodeUnknownNetwork, "GET /v1/addresses lists the networks in which nsqds have addresses"}
 	errInvalidAddress     = apiError{http.StatusBadRequest, api.CodeInvalidAddress, "use PUT /v1/addresses/{host:port}?network=NAME&address=HOST:PORT"}
 	errNoAddress          = apiError{http.StatusNotFound, api.CodeNoAddress, "GET /v1/addresses lists all"}
+	errLastAddress        = apiError{http.StatusConflict, api.CodeLastAddress, "set another address first, or move the consumers and then add ?force (lookupctl: --force)"}
 	errLimit              = apiError{http.StatusInsufficientStorage, api.CodeLimitReached, "raise the limit (docs/configuration.md), or import less"}
 	errTooManyWaits       = apiError{http.StatusTooManyRequests, api.CodeTooManyWaits, "ask another peer, or leave out ?wait"}
 	errOldPeers           = apiError{http.StatusConflict, api.CodeOldPeers, "a peer runs a release that does not know this; upgrade it, or remove it if it is gone"}

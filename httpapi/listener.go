@@ -34,6 +34,7 @@ func newLimiter(cfg Config) *connlimit.Limiter {
 type limitedListener struct {
 	net.Listener
 	*responder
+	network      string
 	limiter      *connlimit.Limiter
 	overloaded   func() bool
 	writeTimeout time.Duration
@@ -52,7 +53,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		from, _ := remoteIP(conn.RemoteAddr().String())
 		c, ok := l.limiter.Admit(conn, from, l.overloaded != nil && l.overloaded())
 		if ok {
-			return &limitedConn{Conn: c, writeTimeout: l.writeTimeout}, nil
+			return &limitedConn{Conn: c, network: l.network, writeTimeout: l.writeTimeout}, nil
 		}
 		l.metrics.refusedOne(string(c.Shortage))
 		l.clientLog.Warn("HTTP connection refused", "why", c.Shortage, "remote", conn.RemoteAddr().String())
@@ -64,6 +65,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 // only one for the whole answer, which a long profile or a followed log may exceed.
 type limitedConn struct {
 	*connlimit.Conn
+	network      string // network is the network that the listener selects, if any.
 	writeTimeout time.Duration
 	used         conversation
 }

@@ -48,6 +48,9 @@ func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 		}
 		return "", fmt.Errorf("%w: no nsqd has an address in %.64q", errUnknownNetwork, name)
 	}
+	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok && c.network != "" {
+		return c.network, nil
+	}
 	if len(n.clients) == 0 {
 		return "", nil
 	}
@@ -113,6 +116,10 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 	if err != nil {
 		return err
 	}
+	force, err := asked(query, "force")
+	if err != nil {
+		return err
+	}
 	var a registry.NetworkAddress
 	if remove {
 		a, err = netmap.ParseRemoval(r.PathValue("nsqd"), query.Get("network"))
@@ -136,6 +143,9 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 		}
 		if _, there := v.Network(a.Network)[a.NSQD]; remove && !there {
 			return fmt.Errorf("%w: %s has no address in %s", errNoAddress, a.NSQD, a.Network)
+		}
+		if isName := registry.ValidName(a.Network); remove && !force && isName && len(v.Network(a.Network)) == 1 {
+			return fmt.Errorf("%w: without its last address, lookups with ?network=%s fail", errLastAddress, a.Network)
 		}
 		return nil
 	})

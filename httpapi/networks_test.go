@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -132,7 +134,8 @@ func TestAddressesWakeClients(t *testing.T) {
 	index := p.do("GET /lookup?topic=t&network=outside").header.Get("X-Lookupd-Index")
 	c.ask(target + index + "&network=outside")
 	eventually(t, waiting(1))
-	p.address("*", "network=outside&remove", "")
+	p.address("*", "network=outside&remove", "LAST_ADDRESS")
+	p.address("*", "network=outside&remove&force", "")
 	if status, body, _ := c.answer(); status != 400 || !strings.Contains(body, "UNKNOWN_NETWORK") {
 		t.Errorf("without the network: %d %s", status, body)
 	}
@@ -201,5 +204,39 @@ func TestAnswerIsOfOneIndex(t *testing.T) {
 	late.before.Store(&set)
 	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "3" || !strings.Contains(a.body, "there") {
 		t.Errorf("at index %s: %s", a.header.Get("X-Lookupd-Index"), a.body)
+	}
+}
+
+func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
+	ports, err := testutil.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	inside := serveFar(t, func(c *httpapi.Config) {
+		c.NetworkListeners = []httpapi.NetworkListener{{Network: "outside", Address: address}}
+		c.LookupTokenFile = tokenFile(t, goodToken)
+	})
+	outside := &peer{t: t, addr: address}
+	inside.producer(1, nsqd("announced"), [2]string{"t"})
+	inside.cluster.propose(inside.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
+	want := func(p *peer, query, host string) {
+		t.Helper()
+		for _, path := range []string{"/lookup?topic=t&", "/nodes?", "/v1/nsqds?"} {
+			a := p.do("GET "+path+query, "Authorization: Bearer "+goodToken)
+			if !strings.Contains(a.body, `"broadcast_address":"`+host+`"`) {
+				t.Errorf("%s: %d %s, want %s", path+query, a.status, a.body, host)
+			}
+		}
+	}
+	want(outside, "", "announced")
+	for network, host := range map[string]string{"outside": "public", "other": "third", "127.0.0.0/8": "local"} {
+		inside.cluster.propose(inside.id, registry.SetAddress{NSQD: registry.AllNSQDs, Network: network, Host: host})
+	}
+	want(inside, "", "local")
+	want(outside, "", "public")
+	want(outside, "network=other", "third")
+	if a := outside.do("GET /lookup?topic=t"); a.status != 401 {
+		t.Errorf("without a token: %d %s", a.status, a.body)
 	}
 }

@@ -105,6 +105,8 @@ type limits struct {
 type Config struct {
 	// Address is what to listen on, host:port.
 	Address string
+	// NetworkListeners are additional listeners. They share the routes, TLS, tokens and limits of the main one.
+	NetworkListeners []NetworkListener
 	// Version is this binary's, for /info.
 	Version  string
 	Cluster  node
@@ -155,6 +157,12 @@ type Config struct {
 	// Now is the monotonic clock.
 	Now func() time.Time
 }
+
+// NetworkListener is an HTTP listener whose clients get the nsqd addresses of Network without passing ?network=.
+type NetworkListener struct{ Network, Address string }
+
+// String returns the listener in the form NETWORK=ADDRESS.
+func (l NetworkListener) String() string { return l.Network + "=" + l.Address }
 
 // DefaultConfig returns a Config that lacks only what it has to serve.
 func DefaultConfig() Config {
@@ -245,23 +253,18 @@ func (s *Server) Open() error {
 	if s.server != nil {
 		return errors.New("httpapi: already open")
 	}
-	// A client whose host or network is silent is given up after 30 s.
-	lc := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
-	inner, err := lc.Listen(context.Background(), "tcp", s.cfg.Address)
-	if err != nil {
-		return fmt.Errorf("listen for HTTP on %s: %w", s.cfg.Address, err)
-	}
-	listener := &limitedListener{
-		Listener: inner, responder: s.responder, limiter: s.limiter,
-		overloaded: s.cfg.Overloaded, writeTimeout: s.cfg.limits.WriteTimeout,
-	}
-	if s.cfg.Certificate != nil {
-		listener.tls = &tls.Config{
-			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, // no HTTP/2: the limits count connections
-			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.cfg.Certificate(), nil },
+	var listeners []*limitedListener
+	for _, spec := range append([]NetworkListener{{Address: s.cfg.Address}}, s.cfg.NetworkListeners...) {
+		listener, err := s.listen(spec)
+		if err != nil {
+			for _, open := range listeners {
+				err = errors.Join(err, open.Close())
+			}
+			return err
 		}
+		listeners = append(listeners, listener)
 	}
-	s.listener.Store(listener)
+	s.listener.Store(listeners[0])
 	limits := s.cfg.limits
 	s.server = &http.Server{
 		Handler:           s.handler(),
@@ -275,12 +278,34 @@ func (s *Server) Open() error {
 	}
 	s.running.Go(func() { s.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.waiters.run(s.ctx) })
-	s.running.Go(func() {
-		if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			s.cfg.Logger.Error("HTTP listener failed: restart lookupd", "err", err)
-		}
-	})
+	for _, listener := range listeners {
+		s.running.Go(func() {
+			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+				s.cfg.Logger.Error("HTTP listener failed: restart lookupd", "err", err)
+			}
+		})
+	}
 	return nil
+}
+
+func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
+	// A client whose host or network is silent is given up after 30 s.
+	lc := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
+	inner, err := lc.Listen(context.Background(), "tcp", spec.Address)
+	if err != nil {
+		return nil, fmt.Errorf("listen for HTTP on %s: %w", spec.Address, err)
+	}
+	listener := &limitedListener{
+		Listener: inner, responder: s.responder, limiter: s.limiter, network: spec.Network,
+		overloaded: s.cfg.Overloaded, writeTimeout: s.cfg.limits.WriteTimeout,
+	}
+	if s.cfg.Certificate != nil {
+		listener.tls = &tls.Config{
+			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, // no HTTP/2: the limits count connections
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.cfg.Certificate(), nil },
+		}
+	}
+	return listener, nil
 }
 
 // Addr returns the address that Open bound, nil before.

@@ -104,6 +104,11 @@ func TestInvalidSettingsAreRejectedByName(t *testing.T) {
 			name: "C6 advertise 0.0.0.0", args: []string{"-peer-advertise-address=0.0.0.0:4162"},
 			want: []string{"-peer-advertise-address"},
 		},
+		{name: "listener without a network", args: []string{"-network-http-address=:4164"}, want: []string{"NETWORK="}},
+		{
+			name: "listener on a used port", args: []string{"-network-http-address=a=:4161"},
+			want: []string{"already used"},
+		},
 		{name: "level", args: []string{"-log-level=loud"}, want: []string{`invalid value "loud"`}},
 		{name: "no quorum", args: []string{"-on-no-quorum=guess"}, want: []string{"-on-no-quorum"}},
 		{name: "founder that never votes", args: []string{"-non-voter"}, want: []string{"-non-voter"}},
@@ -195,8 +200,8 @@ func TestHelpListsEachFlagOnce(t *testing.T) {
 		}
 	}
 	slices.Sort(all)
-	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 46 {
-		t.Errorf("-help-all shows %d flags of %d, at most 46: %v", len(got), len(all), got)
+	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 47 {
+		t.Errorf("-help-all shows %d flags of %d, at most 47: %v", len(got), len(all), got)
 	}
 	if common := listed("-help"); len(common) > 28 || !slices.Contains(common, "join") ||
 		slices.Contains(common, "min-free-disk") {
@@ -285,8 +290,10 @@ func TestIgnoredInputLogsAWarning(t *testing.T) {
 		},
 		"letters that changed places": {env: []string{"LOOKUPD_JION=host1"}, want: "did you mean LOOKUPD_JOIN?"},
 		"all in lower case":           {env: []string{"lookupd_join=host1"}, want: "did you mean LOOKUPD_JOIN?"},
-		"a repeated flag":             {args: []string{"-node-name=a", "-node-name=b"}, want: "are ignored -node-name=a"},
-		"a repeated list":             {args: []string{"-admin-cidr=10.0.0.1", "-admin-cidr=10.0.0.2"}},
+		"a repeated flag": {
+			args: []string{"-node-name=a", "-node-name=b"}, want: "are ignored -node-name=a",
+		},
+		"a repeated list": {args: []string{"-admin-cidr=10.0.0.1", "-admin-cidr=10.0.0.2"}},
 		"a plural": {
 			env: []string{"LOOKUPD_TCP_ALLOW_CIDRS=10.0.0.0/8"}, want: "did you mean LOOKUPD_TCP_ALLOW_CIDR?",
 		},

@@ -32,6 +32,7 @@ const (
 	CodeInvalidArgWait        = "INVALID_ARG_WAIT"
 	CodeInvalidBody           = "INVALID_BODY"
 	CodeInvalidRequest        = "INVALID_REQUEST"
+	CodeLastAddress           = "LAST_ADDRESS"
 	CodeLastVoter             = "LAST_VOTER"
 	CodeLimitReached          = "LIMIT_REACHED"
 	CodeMethodNotAllowed      = "METHOD_NOT_ALLOWED"

@@ -1,5 +1,5 @@
-// Package netmap validates the addresses that operators assign to nsqds in other networks. The server and lookupctl share
-// it, so that a dry run rejects the same input as the real request.
+// Package netmap validates the addresses that operators assign to nsqds in other networks. The server and lookupctl
+// share it, so that a dry run rejects the same input as the real request.
 package netmap
 
 import (
@@ -34,14 +34,16 @@ func ParseNetwork(text string) (string, error) {
 func ParseRemoval(nsqd, network string) (a registry.NetworkAddress, err error) {
 	a.NSQD = registry.ProducerID(nsqd)
 	host, port, err := net.SplitHostPort(nsqd)
-	if a.NSQD != registry.AllNSQDs && (err != nil || port == "" || len(port) > 5 || len(host) > registry.MaxFieldLength) {
+	if a.NSQD != registry.AllNSQDs &&
+		(err != nil || port == "" || len(port) > 5 || len(host) > registry.MaxFieldLength) {
 		return a, fmt.Errorf("%.128q is no nsqd", nsqd)
 	}
 	a.Network, _, err = registry.ParseNetwork(network)
 	return a, err
 }
 
-// Parse validates a new address, given as host or host:port. A * in the host stands for the first label of the name that the nsqd announces.
+// Parse validates a new address, given as host or host:port. A * in the host stands for the first label of the name
+// that the nsqd announces.
 func Parse(nsqd, network, address string) (a registry.NetworkAddress, err error) {
 	if a, err = ParseRemoval(nsqd, network); err != nil {
 		return a, err

@@ -49,7 +49,7 @@ func compose(t *testing.T) *composition {
 	if c.command == nil {
 		testutil.SkipMissing(t, "docker compose or docker-compose")
 	}
-	p, err := testutil.FreePorts(11)
+	p, err := testutil.FreePorts(14)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,6 +57,7 @@ func compose(t *testing.T) *composition {
 	c.env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+name, "LOOKUPD_IMAGE="+name+":lookupd", "NSQ_IMAGE="+name+":nsq")
 	for i, key := range []string{
 		"A_TCP", "A_HTTP", "B_TCP", "B_HTTP", "C_TCP", "C_HTTP", "NSQD_1_TCP", "NSQD_1_HTTP", "NSQD_2_TCP", "NSQD_2_HTTP", "NSQADMIN",
+		"A_HOST", "B_HOST", "C_HOST",
 	} {
 		c.env = append(c.env, fmt.Sprintf("PORT_%s=%d", key, p[i]))
 	}

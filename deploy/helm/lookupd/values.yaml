@@ -42,6 +42,10 @@ service:
   type:
   annotations: {}
 
+# Additional HTTP ports of that Service, by network, for instance {outside: 4164}. Consumers that use
+# one get the nsqd addresses of its network: see docs/networks.md.
+networkPorts: {}
+
 # For the Prometheus Operator. Many installations of it want a label: {release: prometheus}.
 metrics:
   serviceMonitor:

@@ -3,14 +3,17 @@
 package config
 
 import (
+	"errors"
 	"flag"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/session"
@@ -61,6 +64,8 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	cfg.TCP.Hostname, _ = os.Hostname() // An empty host name is reported by validate.
 	add(fs, &cfg.TCP.Address, values.Listener("4160"), "tcp-address", "0.0.0.0:4160", "address to listen on for nsqd")
 	add(fs, &cfg.HTTP.Address, values.Listener("4161"), "http-address", "0.0.0.0:4161", "address to listen on for HTTP")
+	fs.Var(values.NewListFlag(&cfg.HTTP.NetworkListeners, parseNetworkListener), "network-http-address",
+		"additional HTTP listeners, as NETWORK=host:port, whose clients get the nsqd addresses of that network")
 	add(fs, &cfg.TCP.BroadcastAddress, values.Host, "broadcast-address", cfg.TCP.Hostname,
 		"address at which nsqds and other peers reach this peer")
 	add(fs, &cfg.TCP.MaxConnections, values.Int, "max-connections", 20_000,
@@ -146,6 +151,33 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	add(fs, &cfg.Version, values.Switch, "version", false, "print the version, then exit")
 	add(fs, &cfg.HelpAll, values.Switch, "help-all", false, "show all flags, then exit")
 	return fs
+}
+
+func parseNetworkListener(text string) (l httpapi.NetworkListener, err error) {
+	network, address, _ := strings.Cut(text, "=")
+	if _, port := splitAddress(address); port == "" || port == "0" {
+		return l, errors.New("write NETWORK=host:port, such as outside=0.0.0.0:4164")
+	}
+	if l.Network, err = netmap.ParseNetwork(network); err == nil {
+		l.Address, err = values.Listener("")(address)
+	}
+	return l, err
+}
+
+// listenAddress is a TCP address to listen on, with the name of the flag that sets it.
+type listenAddress struct{ name, value string }
+
+func (cfg *Config) listenAddresses() []listenAddress {
+	all := []listenAddress{
+		{"tcp-address", cfg.TCP.Address},
+		{"http-address", cfg.HTTP.Address},
+		{"peer-address", cfg.Node.PeerAddress},
+		{"gossip-address", cfg.Node.GossipAddress},
+	}
+	for _, l := range cfg.HTTP.NetworkListeners {
+		all = append(all, listenAddress{"network-http-address", l.Address})
+	}
+	return all
 }
 
 // warn records a warning to log at startup.

@@ -43,7 +43,7 @@ func FuzzConfig(f *testing.F) {
 	}
 	for _, arg := range []string{
 		"-tcp-address=:1", "--", "-", "-=x", "serve", "-help", "-join=,", "-log-prefix=\xff\x00", "-verbose=perhaps",
-		"-data-dir=x", "-config=/dev/null",
+		"-data-dir=x", "-config=/dev/null", "-network-http-address=a=:4164,b=[::1]:4165",
 	} {
 		f.Add("", arg, "")
 	}

@@ -13,7 +13,10 @@ import (
 
 // helpSections groups the flags for the usage text. -help shows the common ones, and -help-all adds the rest.
 var helpSections = []struct{ heading, common, rest string }{
-	{"Network", "tcp-address http-address broadcast-address", "max-connections max-connections-per-address"},
+	{
+		"Network", "tcp-address http-address broadcast-address",
+		"network-http-address max-connections max-connections-per-address",
+	},
 	{"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum", "max-registrations"},
 	{"Data", "data-path", "min-free-disk"},
 	{

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"syscall"
@@ -67,30 +66,24 @@ func (cfg *Config) fitFileLimit(files int) bool {
 
 // CheckPorts briefly binds all listen addresses to find those that are in use or not permitted. With -check-config it
 // binds port 0 on each address instead, because the real peer may be running.
-func (cfg *Config) CheckPorts() (err error) {
-	for _, l := range []struct{ name, network, address string }{
-		{"tcp-address", "tcp", cfg.TCP.Address},
-		{"http-address", "tcp", cfg.HTTP.Address},
-		{"peer-address", "tcp", cfg.Node.PeerAddress},
-		{"gossip-address", "tcp", cfg.Node.GossipAddress},
-		{"gossip-address", "udp", cfg.Node.GossipAddress},
-	} {
+func (cfg *Config) CheckPorts() error {
+	for _, l := range cfg.listenAddresses() {
 		if cfg.CheckConfig {
-			host, _ := splitAddress(l.address)
-			l.address = net.JoinHostPort(host, "0")
+			host, _ := splitAddress(l.value)
+			l.value = net.JoinHostPort(host, "0")
 		}
-		bound, bindErr := bind(l.network, l.address)
-		if bindErr != nil {
-			return fmt.Errorf("-%s: %w", l.name, bindErr)
+		listener, err := net.Listen("tcp", l.value)
+		if err != nil {
+			return fmt.Errorf("-%s: %w", l.name, err)
 		}
-		defer func() { err = errors.Join(err, bound.Close()) }()
+		defer listener.Close()
+		if l.name == "gossip-address" {
+			udp, err := net.ListenPacket("udp", l.value)
+			if err != nil {
+				return fmt.Errorf("-%s: %w", l.name, err)
+			}
+			defer udp.Close()
+		}
 	}
 	return nil
-}
-
-func bind(network, address string) (io.Closer, error) {
-	if network == "udp" {
-		return net.ListenPacket(network, address)
-	}
-	return net.Listen(network, address)
 }

@@ -96,12 +96,7 @@ func (cfg *Config) validate() error {
 
 func (cfg *Config) checkAddresses(v *validator) {
 	cfg.fillAddresses()
-	listeners := []struct{ name, value string }{
-		{"tcp-address", cfg.TCP.Address},
-		{"http-address", cfg.HTTP.Address},
-		{"peer-address", cfg.Node.PeerAddress},
-		{"gossip-address", cfg.Node.GossipAddress},
-	}
+	listeners := cfg.listenAddresses()
 	for i, l := range listeners {
 		host, port := splitAddress(l.value)
 		for _, other := range listeners[:i] {

@@ -12,6 +12,9 @@ spec:
     - ports:
         - {port: tcp}
         - {port: http}
+        {{- range $network, $port := .Values.networkPorts }}
+        - {port: {{ $port }}}
+        {{- end }}
     - from:
         - podSelector:
             matchLabels: {{ include "labels" . }}

@@ -13,6 +13,9 @@ spec:
   ports:
     - {name: tcp, port: 4160, targetPort: tcp}
     - {name: http, port: 4161, targetPort: http}
+    {{- range $network, $port := .Values.networkPorts }}
+    - {name: http-{{ $port }}, port: {{ $port }}}
+    {{- end }}
 ---
 # Peers find each other through this Service. It also gives each peer a name for nsqd.
 apiVersion: v1
