@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -386,7 +387,9 @@ func (s *session) compare(r *changeSet, names map[registry.Name]bool) (commands 
 func (s *session) mayCreateLocked(r *changeSet, name registry.Name) bool {
 	now := time.Now()
 	r.created[name] = r.created[name] || slices.ContainsFunc(s.connections, func(c *Connection) bool {
-		return (c.declared.has(name) || c == s.predicted.fetchedBy) && s.m.created.Try(c.address, now)
+		// Ephemeral names disappear with their registration, so only those that are still declared count.
+		free := registry.IsEphemeral(cmp.Or(name.Channel, name.Topic)) && s.m.from[c.address] <= s.m.cfg.Limits.NewNames
+		return (c.declared.has(name) || c == s.predicted.fetchedBy) && (free || s.m.created.Try(c.address, now))
 	})
 	return r.created[name]
 }
