@@ -1,6 +1,6 @@
 // Changes, each with its consequence first, and the other dialogs: sign in, and find.
 
-import { $, $$, copy, el, link, many, quote, sentence, update } from './dom.js';
+import { $, $$, copy, el, link, many, operands, sentence, update } from './dom.js';
 import { read, request, state } from './live.js';
 
 // ---- Who may change anything ----
@@ -32,7 +32,7 @@ const changes = {
   'create-topic': () => ({
     title: 'Create a topic', verb: 'Create', field: 'Name of the topic',
     text: () => 'nsqds create topics on their own. Create one here if it must have channels before the first message.',
-    command: name => `lookupctl topic create ${quote(name)}`,
+    command: name => `lookupctl topic create ${operands(name)}`,
     request: name => ['POST', `/topic/create?${parameters({ topic: name })}`],
     then: name => link('topics', name),
   }),
@@ -42,26 +42,26 @@ const changes = {
       const { producers, channels } = await read(`/v1/topics/${part(topic)}`);
       return `This removes ${many(producers.length, 'producer')} and ${many(channels.length, 'channel')} from lookups. ${again('topic')}`;
     },
-    command: () => `lookupctl topic delete ${quote(topic)}`,
+    command: () => `lookupctl topic delete ${operands(topic)}`,
     request: () => ['POST', `/topic/delete?${parameters({ topic })}`],
     then: () => link('topics'),
   }),
   'create-channel': topic => ({
     title: 'Create a channel', verb: 'Create', field: 'Name of the channel',
     text: () => `An nsqd that creates ${topic} from now on also creates the channel.`,
-    command: name => `lookupctl channel create ${quote(topic)} ${quote(name)}`,
+    command: name => `lookupctl channel create ${operands(topic, name)}`,
     request: name => ['POST', `/channel/create?${parameters({ topic, channel: name })}`],
   }),
   'delete-channel': (topic, channel) => ({
     title: `Delete channel ${channel}?`, verb: 'Delete', danger: channel,
     text: () => `New nsqds of ${topic} do not create it any more. ${again('channel')}`,
-    command: () => `lookupctl channel delete ${quote(topic)} ${quote(channel)}`,
+    command: () => `lookupctl channel delete ${operands(topic, channel)}`,
     request: () => ['POST', `/channel/delete?${parameters({ topic, channel })}`],
   }),
   tombstone: (topic, node) => ({
     title: `Tombstone ${node}?`, verb: 'Tombstone',
     text: () => `For a while (-tombstone-lifetime), consumers of ${topic} do not find it. Consumers that are connected stay connected.`,
-    command: () => `lookupctl topic tombstone ${quote(topic)} ${quote(node)}`,
+    command: () => `lookupctl topic tombstone ${operands(topic, node)}`,
     request: () => ['POST', `/topic/tombstone?${parameters({ topic, node })}`],
   }),
   drain: id => draining(id, true, `Drain ${id}?`, 'Drain', async () => {
@@ -73,13 +73,13 @@ const changes = {
   lead: peer => ({
     title: `Make ${peer} the leader?`, verb: 'Make leader',
     text: () => sentenceOf('POST', `/v1/leader/transfer?${parameters({ to: peer, dry_run: true })}`),
-    command: () => `lookupctl leader transfer ${quote(peer)}`,
+    command: () => `lookupctl leader transfer ${operands(peer)}`,
     request: () => ['POST', `/v1/leader/transfer?${parameters({ to: peer })}`],
   }),
   'remove-peer': peer => ({
     title: `Remove ${peer}?`, verb: 'Remove', danger: peer,
     text: () => sentenceOf('DELETE', `/v1/peers/${part(peer)}?dry_run=true`),
-    command: () => `lookupctl peer remove ${quote(peer)}`,
+    command: () => `lookupctl peer remove ${operands(peer)}`,
     request: () => ['DELETE', `/v1/peers/${part(peer)}`],
   }),
 };
@@ -87,7 +87,7 @@ const changes = {
 function draining(id, on, title, verb, text) {
   return {
     title, verb, text,
-    command: () => `lookupctl nsqd ${on ? 'drain' : 'undrain'} ${quote(id)}`,
+    command: () => `lookupctl nsqd ${on ? 'drain' : 'undrain'} ${operands(id)}`,
     request: () => ['PUT', `/v1/nsqds/${part(id)}?drain=${on}`],
   };
 }

@@ -126,3 +126,6 @@ export const quote = text => /^\w[\w.:@%+=#/-]*$/.test(text) ? text : `'${text.r
 
 export const link = (view, name, query = '') => `#/${view}${name ? '/' + encodeURIComponent(name) : ''}${query && '?' + query}`;
 export const producerLink = id => el('a', { href: link('producers', id) }, address(id));
+
+// operands quotes the arguments of a lookupctl command. It adds "--" if one of them would be taken for a flag.
+export const operands = (...args) => (args.some(arg => arg.startsWith('-')) ? '-- ' : '') + args.map(quote).join(' ');

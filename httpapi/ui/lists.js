@@ -1,6 +1,6 @@
 // Topics and producers: the lists, and one topic or producer in full.
 
-import { commonPart, copy, el, link, many, number, producerLink, quote, shape, since, style, until } from './dom.js';
+import { commonPart, copy, el, link, many, number, operands, producerLink, quote, shape, since, style, until } from './dom.js';
 import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
 import { button, denied } from './dialogs.js';
 
@@ -98,7 +98,7 @@ export const topic = {
       el('p.up', {}, el('a', { href: '#/topics' }, 'Topics')),
       el('div.title', {},
         el('div', {}, el('h1', {}, name),
-          el('p.sentence', {}, foundOf(found, hidden, last)), copy(`lookupctl why ${quote(name)}`)),
+          el('p.sentence', {}, foundOf(found, hidden, last)), copy(`lookupctl why ${operands(name)}`)),
         el('p.actions', {}, inNSQAdmin(`topics/${encodeURIComponent(name)}`),
           button('create-channel', 'Create channel', name), button('delete-topic', 'Delete', name))),
       denied(),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -152,7 +153,8 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 			Impact: "the cluster tolerates one failure fewer", Next: "restart it",
 		}
 		if f.Status.State != api.StateNoQuorum { // Removing a peer requires a quorum.
-			finding.Next, finding.Command = "restart it. If its host is gone for good", "lookupctl peer remove "+p.Name
+			finding.Next = "restart it. If its host is gone for good"
+			finding.Command = text.Command("peer remove", p.Name)
 		}
 		if p.LastContactMS >= 0 {
 			finding.SinceMS = &p.LastContactMS
@@ -354,8 +356,8 @@ func checkLostTopics(f Facts, report reportFunc) {
 			finding.Next = "start it again. Delete topics that nobody needs. For one topic, see"
 		case registry.IsDrained:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is drained", which, lost.NSQD)
-			finding.Next = "publish to another nsqd, or use this one again: 'lookupctl nsqd undrain " +
-				string(lost.NSQD) + "'. For one topic, see"
+			finding.Next = "publish to another nsqd, or use this one again (" +
+				text.Command("nsqd undrain", lost.NSQD) + "). For one topic, see"
 		case registry.IsTombstoned:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is tombstoned", which, lost.NSQD)
 			finding.Next = "wait until the tombstone ends by itself. For one topic, see"
@@ -363,7 +365,7 @@ func checkLostTopics(f Facts, report reportFunc) {
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is silent", which, lost.NSQD)
 			finding.Next = "look at its host and its network. For one topic, see"
 		}
-		finding.Command = "lookupctl why " + lost.First[0]
+		finding.Command = text.Command("why", lost.First[0])
 		report(finding)
 	}
 	if rest := f.Status.LostTopics - named; rest > 0 {
@@ -428,7 +430,7 @@ func checkDrained(f Facts, report reportFunc) {
 		report(api.Finding{
 			Subject: string(id), What: string(id) + " is drained, but still connected",
 			Impact: "lookups leave it out: nobody new reads what is published to it",
-			Next:   "stop it, or use it again", Command: "lookupctl nsqd undrain " + string(id),
+			Next:   "stop it, or use it again", Command: text.Command("nsqd undrain", id),
 		})
 	}
 }

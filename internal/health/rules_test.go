@@ -259,3 +259,14 @@ func TestQuorumFindingsFollowTheNoQuorumMode(t *testing.T) {
 		}
 	}
 }
+
+func TestSuggestedCommandsQuoteNames(t *testing.T) {
+	s := healthyStatus()
+	s.Lost = []registry.LostTopics{{NSQD: "a;b:1", State: registry.IsDrained, Topics: 1, First: []string{"-t"}}}
+	found := health.Check(health.Facts{Status: *s, Drained: []registry.ProducerID{"a;b:1"}}).Findings
+	const undrain = "lookupctl nsqd undrain 'a;b:1'"
+	if found[0].Command != "lookupctl why -- -t" || !strings.Contains(found[0].Next, undrain) ||
+		found[1].Command != undrain {
+		t.Errorf("%+v", found[:2])
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // startupGrace is how long a new or restarted peer may take to catch up before that counts as a failure.
@@ -58,10 +59,8 @@ func Summarize(s *api.Status, local LocalPeer) {
 	if len(links) > 0 {
 		s.Sentence += fmt.Sprintf(" Peer %s cannot reach %s.", links[0].from, links[0].to)
 	}
-	if s.LostTopics == 1 && hasQuorum(s) {
-		s.Sentence += " Consumers of 1 topic find no nsqd."
-	} else if s.LostTopics > 0 && hasQuorum(s) {
-		s.Sentence += fmt.Sprintf(" Consumers of %d topics find no nsqd.", s.LostTopics)
+	if s.LostTopics > 0 && hasQuorum(s) {
+		s.Sentence += " Consumers of " + text.Plural(s.LostTopics, "topic") + " find no nsqd."
 	}
 	if foreign != "" {
 		s.Sentence += " Another cluster is in touch: " + foreign + "."
