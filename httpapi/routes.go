@@ -75,6 +75,12 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 	write("/topic/tombstone", s.tombstone)
 	write("/channel/create", s.createChannel)
 	write("/channel/delete", s.deleteChannel)
+	// nsqadmin 0.3.8 uses these older paths, because lookupd's version number is lower than NSQ's 0.2.29.
+	write("/create_topic", s.createTopic)
+	write("/delete_topic", s.deleteTopic)
+	write("/tombstone_topic_producer", s.tombstone)
+	write("/create_channel", s.createChannel)
+	write("/delete_channel", s.deleteChannel)
 
 	profile := func(method, path string, h http.Handler) { router.Handler(method, pprofPrefix+path, s.guard.admin(h)) }
 	profile(http.MethodGet, "/cmdline", http.HandlerFunc(pprof.Cmdline))

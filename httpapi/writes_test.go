@@ -271,3 +271,20 @@ func TestDeletionBeforeTheDiskWasLost(t *testing.T) {
 		t.Errorf("%d %s", a.status, a.body)
 	}
 }
+
+func TestPathsOfOldNSQAdminChangeTheRegistry(t *testing.T) {
+	p := serveOne(t)
+	p.producer(1, nsqd("n1"), [2]string{"live"})
+	for _, step := range []struct{ request, topic, want string }{
+		{"/create_topic?", "t", `"channels":[]`},
+		{"/create_channel?channel=c&", "t", `"channels":["c"]`},
+		{"/delete_channel?channel=c&", "t", `"channels":[]`},
+		{"/delete_topic?", "t", "TOPIC_NOT_FOUND"},
+		{"/tombstone_topic_producer?node=n1:4151&", "live", `"producers":[]`},
+	} {
+		status := p.do("POST " + step.request + "topic=" + step.topic).status
+		if got := p.do("GET /lookup?topic=" + step.topic).body; status != 200 || !contains(got, step.want) {
+			t.Errorf("%s: %d, then %s", step.request, status, got)
+		}
+	}
+}
