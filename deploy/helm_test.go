@@ -2,7 +2,11 @@ package deploy_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -148,5 +152,69 @@ func TestHelmOpensNetworkPorts(t *testing.T) {
 	if !slices.Contains(command, "-network-http-address=outside=:4164") ||
 		service[len(service)-1].Port != 4164 || policy[len(policy)-1].Port.IntValue() != 4164 {
 		t.Errorf("command %v, Service %v, NetworkPolicy %v", command, service, policy)
+	}
+}
+
+// kubeconfigWithReadyPeers starts a fake API server whose StatefulSet has five replicas, and returns its kubeconfig.
+func kubeconfigWithReadyPeers(t *testing.T, ready int) string {
+	t.Helper()
+	responses := map[string]string{
+		"/version": `{"major":"1","minor":"33","gitVersion":"v1.33.0"}`,
+		"/api":     `{"versions":["v1"]}`,
+		"/apis/apps/v1/namespaces/nsq/statefulsets/lookupd": fmt.Sprintf(`{"apiVersion":"apps/v1",
+			"kind":"StatefulSet","spec":{"replicas":5},"status":{"readyReplicas":%d}}`, ready),
+	}
+	var groups []string
+	for version, kind := range map[string]string{
+		"v1": "Service", "apps/v1": "StatefulSet", "policy/v1": "PodDisruptionBudget",
+		"networking.k8s.io/v1": "NetworkPolicy",
+	} {
+		path := "/api/v1"
+		if group, ok := strings.CutSuffix(version, "/v1"); ok {
+			path = "/apis/" + version
+			groups = append(groups,
+				fmt.Sprintf(`{"name":%q,"versions":[{"groupVersion":%q,"version":"v1"}]}`, group, version))
+		}
+		responses[path] = fmt.Sprintf(`{"groupVersion":%q,"resources":[{"name":"%ss","kind":%q,"namespaced":true}]}`,
+			version, strings.ToLower(kind), kind)
+	}
+	responses["/apis"] = `{"groups":[` + strings.Join(groups, ",") + `]}`
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if responses[r.URL.Path] == "" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		fmt.Fprint(w, responses[r.URL.Path])
+	}))
+	t.Cleanup(server.Close)
+	path := filepath.Join(t.TempDir(), "kubeconfig")
+	config := fmt.Appendf(nil, `{"current-context":"test","contexts":[{"name":"test","context":{"cluster":"test"}}],
+		"clusters":[{"name":"test","cluster":{"server":%q}}]}`, server.URL)
+	if err := os.WriteFile(path, config, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestHelmUpgradeRequiresReadyPeers(t *testing.T) {
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	for _, test := range []struct {
+		ready   int
+		values  string
+		refused bool
+	}{
+		{5, "replicaCount=5", false},
+		{4, "replicaCount=5", true},
+		{4, "replicaCount=5,skipUpgradeCheck=true", false},
+		{5, "replicaCount=7", false},
+		{3, "replicaCount=3", false},
+		{2, "replicaCount=3", true},
+	} {
+		out, err := run(t, "", "go", "run", helm, "template", chart, "--namespace=nsq", "--set", test.values,
+			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
+			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))
+		if (err != nil) != test.refused || strings.Contains(out, "lookupd peers are ready") != test.refused {
+			t.Errorf("%+v: %v\n%.500s", test, err, out)
+		}
 	}
 }

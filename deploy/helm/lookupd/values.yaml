@@ -21,6 +21,10 @@ replicaCount: 3
 # that are not connected to it.
 onNoQuorum:
 
+# "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum.
+# Set this to true for an upgrade that is the repair, and back to false afterwards.
+skipUpgradeCheck: false
+
 # Secret with the peers' certificate and the gossip key. Create it before you install the chart:
 #   lookupctl secrets init DIR
 #   kubectl create secret generic lookupd \
