@@ -52,7 +52,7 @@ func TestBadRequests(t *testing.T) {
 		{"H8 unknown path", "GET /nope", 404, message("NOT_FOUND")},
 		{"H8 root", "GET /", 404, message("NOT_FOUND")},
 		{"H8 POST to the root", "POST /", 404, message("NOT_FOUND")},
-		{"H8 path of old releases", "POST /create_topic?topic=t", 404, message("NOT_FOUND")},
+		{"H8 path of nsqd", "POST /empty_topic?topic=t", 404, message("NOT_FOUND")},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			a := p.do(test.request)

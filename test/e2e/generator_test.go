@@ -259,7 +259,7 @@ func (g *generator) http() action {
 // oddRequest is one that a proper client does not send.
 func (g *generator) oddRequest(t string) string {
 	return g.pick(
-		"GET /ping", "GET /info", "GET /", "POST /", "GET /nothing", "POST /create_topic?topic=x",
+		"GET /ping", "GET /info", "GET /", "POST /", "GET /nothing", "POST /empty_topic?topic=x",
 		"HEAD /ping", "HEAD /lookup?topic="+t, "PATCH /topics", "DELETE /nodes", "GET /topic/create?topic="+t,
 		"POST /lookup?topic="+t, "OPTIONS /lookup", "OPTIONS /topic/create", "OPTIONS /nothing",
 		"GET /topics/", "GET /Topics", "GET //topics", "POST /topic/create/?topic="+t, "POST /Topic/Create?topic="+t,
