@@ -4,8 +4,12 @@ package lookupd_test
 import (
 	"encoding/json"
 	"errors"
+	"go/build"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +19,7 @@ const module = "github.com/lookupd/lookupd/"
 
 // arrows lists, for each folder, the folders of this module that it may import.
 // Imports go one way: cmd -> tcpproto, httpapi -> session -> cluster -> fsm ->
-// store -> registry. Folders below cluster and internal have lines of their own.
+// store -> registry. Folders below cluster, cmd and internal have lines of their own.
 var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
@@ -49,17 +53,30 @@ var arrows = map[string][]string{
 	},
 	"session":  {"cluster", "fsm", "store", "registry", "internal/logring", "internal/rate"},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
-	"httpapi":  {"session", "internal/memo", "internal/netmap", "cluster", "fsm", "store", "registry", "internal/files", "internal/api", "internal/health", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/values"},
-	"cmd": {
-		"internal/health", "internal/nsqstats", "internal/text",
-		"tcpproto", "httpapi", "session", "cluster", "cluster/transport", "cluster/offline", "fsm", "store", "registry",
-		"internal/memo", "internal/netmap", "internal/periodic",
-		"internal/files", "internal/supervisor", "internal/secrets", "internal/api", "internal/logring", "internal/nsqapi", "internal/tcp", "internal/values",
+	"httpapi": {
+		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
+		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/values",
+	},
+	"cmd/internal": {},
+	"cmd/lookupd": {
+		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
+		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
+		"internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp", "internal/values",
+	},
+	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
+	// backups and the data directories of stopped peers.
+	"cmd/lookupctl": {
+		"cmd/internal", "cluster/offline", "fsm", "store", "registry", "internal/api", "internal/files",
+		"internal/health", "internal/netmap", "internal/nsqapi", "internal/nsqstats", "internal/secrets",
+		"internal/supervisor", "internal/tcp", "internal/text", "internal/values",
 	},
 }
 
 // standardOnly lists the folders that import the standard library alone.
-var standardOnly = []string{"registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/supervisor", "internal/tcp", "internal/v1", "internal/values"}
+var standardOnly = []string{
+	"registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets",
+	"internal/supervisor", "internal/tcp", "internal/v1", "internal/values",
+}
 
 // forbidden lists imports from outside that a folder must not have.
 var forbidden = map[string][]string{
@@ -105,10 +122,35 @@ func TestImports(t *testing.T) {
 	}
 }
 
+func TestHealthDoesNoIO(t *testing.T) {
+	pure := strings.Fields("cmp errors fmt iter maps math net/netip regexp slices strconv strings time unicode")
+	impure := regexp.MustCompile(`\b(time\.(Now|Since|Until|Sleep|After|Tick|New)|fmt\.(Print|Fprint|Scan))\w*`)
+	for _, dir := range []string{"internal/health", "internal/api", "internal/nsqstats", "internal/text"} {
+		pkg, err := build.ImportDir(dir, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, imported := range pkg.Imports {
+			if !strings.HasPrefix(imported, module) && !slices.Contains(pure, imported) {
+				t.Errorf("%s imports %s, which is not known to be free of I/O", dir, imported)
+			}
+		}
+		for _, name := range pkg.GoFiles {
+			source, err := os.ReadFile(filepath.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if call := impure.Find(source); call != nil {
+				t.Errorf("%s/%s uses %s", dir, name, call)
+			}
+		}
+	}
+}
+
 // folderOf returns the folder in arrows that a package belongs to.
 func folderOf(path string) string {
 	parts := strings.SplitN(path, "/", 3)
-	if len(parts) > 1 && (parts[0] == "cluster" || parts[0] == "internal") {
+	if len(parts) > 1 && slices.Contains([]string{"cluster", "cmd", "internal"}, parts[0]) {
 		return parts[0] + "/" + parts[1]
 	}
 	return parts[0]
