@@ -28,7 +28,7 @@ var arrows = map[string][]string{
 	"internal/files":      {},
 	"internal/logring":    {},
 	"internal/nsqapi":     {"internal/nsqstats", "registry"},
-	"internal/nsqstats":   {},
+	"internal/nsqstats":   {"registry"},
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},
 	"internal/rate":       {},

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -22,6 +23,7 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 			HTTPPort: int(at.Port()),
 		},
 	}}}
+	p.responses["GET /info"] = registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 4150}
 	create := []string{"channel", "create", "orders", "c1", "--everywhere", "-a", p.address}
 	code, out, stderr := call(t, nil, create...)
 	const topic, channel = "POST /topic/create?topic=orders", "POST /channel/create?channel=c1&topic=orders"
@@ -32,5 +34,29 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 	if code, out, _ := call(t, nil, create...); code != exitFailed ||
 		!strings.Contains(out, "127.0.0.1:4150  failed: status 404") {
 		t.Errorf("refused by nsqd: exit code %d: %s", code, out)
+	}
+}
+
+func TestDeleteEverywhereUsesAddressInOwnNetwork(t *testing.T) {
+	t.Parallel()
+	const remove = "POST /topic/delete?topic=orders"
+	announced := registry.ProducerInfo{BroadcastAddress: "127.0.0.9", TCPPort: 4150, HTTPPort: 1}
+	nsqd := newFakePeer(t, map[string]any{
+		"GET /info": announced, remove: struct{}{},
+		"GET /stats?format=json&include_mem=false&topic=orders": nsqstats.Stats{
+			Topics: []nsqstats.Topic{{Name: "orders"}},
+		},
+	})
+	port := int(netip.MustParseAddrPort(nsqd.address).Port())
+	p := newClusterPeer(t)
+	p.responses["GET /v1/producers?limit=1000"] = api.ProducersPage{
+		Producers: []api.ProducerState{{ProducerInfo: announced}},
+	}
+	p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{
+		Announced: announced.ID(), ProducerInfo: registry.ProducerInfo{BroadcastAddress: "127.0.0.1", HTTPPort: port},
+	}}}
+	_, out, stderr := call(t, nil, "topic", "delete", "orders", "--everywhere", "-y", "-a", p.address)
+	if !slices.Equal(nsqd.changes(), []string{remove}) {
+		t.Errorf("nsqd received %v: %s%s", nsqd.changes(), out, stderr)
 	}
 }

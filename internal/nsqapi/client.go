@@ -18,6 +18,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/nsqstats"
 )
 
 const (
@@ -25,6 +27,9 @@ const (
 	maxResponseSize = 64 << 20 // enough for the statistics of 10,000 topics
 	maxRedirects    = 10
 	maxConcurrency  = 32
+
+	// Without this Accept header, NSQ before 1.0 wraps each response in an envelope.
+	acceptV1 = "application/vnd.nsq; version=1.0"
 )
 
 // Client calls NSQ's daemons, and is safe for concurrent use. An address is host:port or a URL.
@@ -111,13 +116,13 @@ func (c *Client) PingAll(
 	return unreachable, skipped
 }
 
-// get requests a JSON document and decodes it.
-func get[T any](ctx context.Context, c *Client, address, path string) (document T, err error) {
+// get requests a JSON document and decodes it. A response without the required keys is an error.
+func get[T any](ctx context.Context, c *Client, address, path string, required ...string) (document T, err error) {
 	body, err := c.do(ctx, http.MethodGet, address, path, nil)
 	if err != nil {
 		return document, err
 	}
-	if err := json.Unmarshal(body, &document); err != nil {
+	if err := nsqstats.Decode(body, &document, required...); err != nil {
 		return document, fmt.Errorf("GET %s%s: %w", address, path, err)
 	}
 	return document, nil
@@ -147,13 +152,20 @@ func roundTrip(ctx context.Context, hc *http.Client, method string, target *url.
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Accept", acceptV1)
 	request.Close = target.Path == "/ping" // The next ping must show that new connections work.
 	response, err := hc.Do(request)
 	if err != nil {
 		return nil, errors.Unwrap(err) // Drop the URL from the *url.Error: callers name the server.
 	}
 	defer response.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseSize)); err != nil {
+	if response.ContentLength <= maxResponseSize {
+		body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseSize+1))
+	}
+	if response.ContentLength > maxResponseSize || len(body) > maxResponseSize {
+		err = fmt.Errorf("the response exceeds %d MiB", maxResponseSize>>20)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", method, target, err)
 	}
 	if response.StatusCode != http.StatusOK {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -115,5 +116,18 @@ func TestMapRunsConcurrently(t *testing.T) {
 	if !slices.Equal(answers, []string{"", "n1 answers", "n2 answers"}) ||
 		fmt.Sprint(errs) != "[it hangs <nil> <nil>]" {
 		t.Errorf("%q, %v", answers, errs)
+	}
+}
+
+func TestOversizedResponseIsRefusedBeforeItIsRead(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", strconv.Itoa(1<<30))
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}))
+	defer server.Close()
+	if _, err := nsqapi.New(nil).Topics(t.Context(), server.URL); !strings.Contains(fmt.Sprint(err), "exceeds 64 MiB") {
+		t.Error(err)
 	}
 }

@@ -25,7 +25,7 @@ type Sample struct {
 // IdleSince reports whether the nsqd was idle in both samples and received no message between them.
 // It takes two samples to notice publishers that use HTTP, because nsqd does not list those.
 func (s Sample) IdleSince(previous Sample) bool {
-	return s.Idle && previous.Idle && s.Messages() == previous.Messages()
+	return s.Idle && previous.Idle && s.StartTime == previous.StartTime && s.Messages() == previous.Messages()
 }
 
 // Sample observes an nsqd.
@@ -82,6 +82,9 @@ func (c *Client) checkConnections(ctx context.Context, n NSQD, stats nsqstats.St
 		for _, channel := range topic.Channels {
 			unlisted -= len(channel.Clients)
 		}
+	}
+	if unlisted < 0 { // A consumer has just left, or this version of nsqd has renamed the function.
+		return errors.New("nsqd's profile shows fewer connections than its statistics")
 	}
 	if unlisted > 0 {
 		return fmt.Errorf("connected programs that neither read nor have published yet: %d", unlisted)

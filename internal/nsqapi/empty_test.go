@@ -56,6 +56,9 @@ func TestEmptyProbeNeedsTwoIdleSamples(t *testing.T) {
 		"HTTP publisher":      {stats(8, 0), consumers, ""},
 		"TCP publisher":       {`{"producers":[{}],` + idle[1:], consumers, ""},
 		"unlisted connection": {idle, profile(2, 1), "published yet: 1"},
+		"renamed function":    {idle, profile(), "fewer connections"},
+		"restart":             {strings.Replace(idle, "1", "2", 1), consumers, ""},
+		"empty object":        {"{}", consumers, `has no "topics"`},
 		"no profile":          {idle, "<html>", "does not tell"},
 		"no statistics":       {"<html>", consumers, "invalid character"},
 	} {

@@ -57,6 +57,7 @@ func getNames(ctx context.Context, scheme string, address netip.AddrPort) (body 
 	if err != nil {
 		return body, 0, err
 	}
+	request.Header.Set("Accept", acceptV1)
 	transport := &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true,
 		// The names are trusted no more than those that arrive over nsqd's plain TCP connection.

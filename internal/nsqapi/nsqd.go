@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 
@@ -12,7 +13,8 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// NSQD identifies an nsqd and says where this host reaches it.
+// NSQD identifies an nsqd and says where this host reaches it. Each method that takes an NSQD first
+// calls CheckIdentity.
 type NSQD struct {
 	ID       registry.ProducerID // the broadcast address and TCP port that it announces
 	Hostname string
@@ -35,16 +37,49 @@ func (r Resolver) Resolve(announced registry.ProducerInfo) NSQD {
 
 // Info returns the identity of the nsqd at an address.
 func (c *Client) Info(ctx context.Context, address string) (registry.ProducerInfo, error) {
-	return get[registry.ProducerInfo](ctx, c, address, "/info")
+	return get[registry.ProducerInfo](ctx, c, address, "/info", "broadcast_address", "hostname", "tcp_port")
+}
+
+// CheckIdentity returns an error unless the nsqd at n.Address is n. It can be another one if a port mapping
+// is wrong, or if private address ranges overlap.
+func (c *Client) CheckIdentity(ctx context.Context, n NSQD) error {
+	info, err := c.Info(ctx, n.Address)
+	if err != nil {
+		return err
+	}
+	// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
+	// versions reject the request for that setting.
+	if port, err := get[int](ctx, c, n.Address, "/config/broadcast_tcp_port"); err == nil && port != 0 {
+		info.TCPPort = port
+	}
+	if info.ID() != n.ID || info.Hostname != n.Hostname {
+		return fmt.Errorf("%s leads to nsqd %.300q on host %.300q, not to %q on host %q",
+			n.Address, info.ID(), info.Hostname, n.ID, n.Hostname)
+	}
+	return nil
 }
 
 // Stats returns an nsqd's statistics for one topic, or for all if topic is empty.
-func (c *Client) Stats(ctx context.Context, n NSQD, topic string) (nsqstats.Stats, error) {
-	return get[nsqstats.Stats](ctx, c, n.Address, "/stats?format=json&include_mem=false&topic="+url.QueryEscape(topic))
+func (c *Client) Stats(ctx context.Context, n NSQD, topic string) (stats nsqstats.Stats, _ error) {
+	if err := c.CheckIdentity(ctx, n); err != nil {
+		return stats, err
+	}
+	path := "/stats?format=json&include_mem=false&topic=" + url.QueryEscape(topic)
+	body, err := c.do(ctx, http.MethodGet, n.Address, path, nil)
+	if err != nil {
+		return stats, err
+	}
+	if stats, err = nsqstats.Parse(body, topic); err != nil {
+		return stats, fmt.Errorf("GET %s/stats: %w", n.Address, err)
+	}
+	return stats, nil
 }
 
 // Create creates a topic or channel on an nsqd.
 func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
+	if err := c.CheckIdentity(ctx, n); err != nil {
+		return err
+	}
 	// Unlike nsqlookupd, nsqd does not create a channel's topic along with it.
 	if err := c.change(ctx, n.Address, "create", registry.Name{Topic: name.Topic}); err != nil || name.Channel == "" {
 		return err
@@ -54,6 +89,9 @@ func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
 
 // Delete deletes a topic or channel on an nsqd, with its messages. It is idempotent.
 func (c *Client) Delete(ctx context.Context, n NSQD, name registry.Name) error {
+	if err := c.CheckIdentity(ctx, n); err != nil {
+		return err
+	}
 	if err := c.change(ctx, n.Address, "delete", name); !HasStatus(err, http.StatusNotFound) {
 		return err
 	}

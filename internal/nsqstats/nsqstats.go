@@ -6,6 +6,7 @@ import "slices"
 type (
 	// Stats lists the topics of one nsqd and the clients that have published to it.
 	Stats struct {
+		StartTime int64    `json:"start_time"`
 		Topics    []Topic  `json:"topics"`
 		Producers []Client `json:"producers"`
 	}
