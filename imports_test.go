@@ -27,7 +27,7 @@ var arrows = map[string][]string{
 	"internal/memo":       {},
 	"internal/files":      {},
 	"internal/logring":    {},
-	"internal/nsqapi":     {"internal/nsqstats", "registry"},
+	"internal/nsqapi":     {"internal/secrets", "internal/nsqstats", "registry"},
 	"internal/nsqstats":   {"registry"},
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},

@@ -29,6 +29,7 @@ type env struct {
 	lookupd *client.Client
 	nsq     *nsqapi.Client
 
+	nsqTLS            nsqapi.TLS
 	caFile, tokenFile string
 	dryRun, quiet     bool
 	timeout           time.Duration // the value of --timeout, or 0 if it was not given
@@ -51,6 +52,11 @@ func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 		"file with an admin token or lookup token (env LOOKUPD_TOKEN_FILE)")
 	f.StringVar(&e.caFile, "ca-file", getenv("LOOKUPD_CA_FILE"),
 		"CA certificates for https:// addresses (env LOOKUPD_CA_FILE; default the system's)")
+	f.StringVar(&e.nsqTLS.Cert, "http-client-tls-cert", "", "client certificate for nsqds that require one")
+	f.StringVar(&e.nsqTLS.Key, "http-client-tls-key", "", "private key of --http-client-tls-cert")
+	f.StringVar(&e.nsqTLS.RootCAFile, "http-client-tls-root-ca-file", "", "CA certificates with which to verify nsqds")
+	f.BoolVar(&e.nsqTLS.SkipVerify, "http-client-tls-insecure-skip-verify", false,
+		"accept any certificate from NSQ's daemons")
 }
 
 // setup validates the global flags and reads the files that they name.
@@ -90,7 +96,10 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 		e.out.Out = io.Discard
 	}
 	c.OnStale = func(ageMS string) { e.out.NoteOnce("stale", "Stale: at most "+ageMS+" ms old.") }
-	e.nsq = nsqapi.New(nil)
+	if err := e.nsqTLS.Check(); err != nil {
+		return usage.Errorf("--http-client-tls-*: %w", err)
+	}
+	e.nsq = nsqapi.New(e.nsqTLS.Config())
 	return nil
 }
 

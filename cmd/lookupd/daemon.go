@@ -107,7 +107,7 @@ func (d *daemon) start() (err error) {
 	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.diskLow.Load
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics = cluster.NewMetrics(reg)
-	nsq := nsqapi.New(nil)
+	nsq := nsqapi.New(d.cfg.NSQDTLS.Config())
 	node.EmptyProbe = nsq.EmptyProbe
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {

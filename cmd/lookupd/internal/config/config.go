@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/netmap"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/session"
@@ -32,6 +33,7 @@ type Config struct {
 	DataPath                       string
 	MinFreeDisk                    values.Bytes
 	HTTPCertificate                secrets.ServerFiles
+	NSQDTLS                        nsqapi.TLS
 	LogLevel, LogPrefix, LogFormat string
 	StopTimeout                    time.Duration
 
@@ -119,6 +121,9 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	add(fs, &cfg.HTTPCertificate.Certificate, values.Text, "http-tls-cert", "",
 		"certificate for the HTTP port; enables HTTPS and rejects plain HTTP")
 	add(fs, &cfg.HTTPCertificate.Key, values.Text, "http-tls-key", "", "private key of -http-tls-cert")
+	add(fs, &cfg.NSQDTLS.Cert, values.Text, "http-client-tls-cert", "",
+		"client certificate for the HTTPS port of nsqds that require one; drains need it")
+	add(fs, &cfg.NSQDTLS.Key, values.Text, "http-client-tls-key", "", "private key of -http-client-tls-cert")
 	fs.Var(values.NewListFlag(&cfg.HTTP.AdminCIDR, values.Network), "admin-cidr",
 		"networks that may call admin endpoints; comma-separated or repeated")
 	add(fs, &cfg.HTTP.AdminTokenFile, values.Text, "admin-token-file", "",

@@ -27,7 +27,8 @@ var helpSections = []struct{ heading, common, rest string }{
 	{
 		"Security",
 		"peer-tls-cert peer-tls-key peer-tls-root-ca-file gossip-key-file insecure http-tls-cert http-tls-key " +
-			"admin-token-file", "tcp-allow-cidr admin-cidr lookup-token-file write-token-file",
+			"admin-token-file",
+		"tcp-allow-cidr admin-cidr lookup-token-file write-token-file http-client-tls-cert http-client-tls-key",
 	},
 	{"Web page", "", "ui nsqadmin-url"},
 	{"Logging", "log-level log-format", "log-prefix verbose"},

@@ -62,6 +62,7 @@ func (cfg *Config) SecretFiles() []SecretFiles {
 			[]string{"http-tls-cert", server.Certificate, "http-tls-key", server.Key},
 			func() error { _, err := server.Load(time.Now()); return err },
 		},
+		{[]string{"http-client-tls-cert", cfg.NSQDTLS.Cert, "http-client-tls-key", cfg.NSQDTLS.Key}, cfg.NSQDTLS.Check},
 	}
 }
 
