@@ -31,6 +31,7 @@ type env struct {
 
 	nsqTLS            nsqapi.TLS
 	caFile, tokenFile string
+	addressGiven      bool
 	dryRun, quiet     bool
 	timeout           time.Duration // the value of --timeout, or 0 if it was not given
 }
@@ -43,7 +44,8 @@ func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	f.StringSliceVarP(&e.lookupd.Addresses, "address", "a", addresses,
 		"HTTP address of a peer, repeatable; the next is tried when one fails (env LOOKUPD_ADDR)")
 	f.StringVarP(&e.out.Format, "output", "o", output.Plain, "table, wide, csv, name, or json")
-	f.Var(values.NewFlag(&e.lookupd.Timeout, values.Duration), "timeout", "total time limit for a command")
+	f.Var(values.NewFlag(&e.lookupd.Timeout, values.Duration), "timeout",
+		"time limit for each request to lookupd; if given, also for all of 'nsqd drain --wait' and 'migrate verify'")
 	f.BoolVar(&e.lookupd.Stale, "stale", false, "accept possibly outdated data from one peer; works without a quorum")
 	f.BoolVarP(&e.out.Yes, "yes", "y", false, "do not ask before a change")
 	f.BoolVar(&e.out.NoColor, "no-color", getenv("NO_COLOR") != "" || getenv("TERM") == "dumb",
@@ -68,6 +70,7 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 	if c.Timeout <= 0 {
 		return usage.Errorf("--timeout %v: must be above 0", c.Timeout)
 	}
+	e.addressGiven = cmd.Flags().Changed("address")
 	if cmd.Flags().Changed("timeout") {
 		e.timeout = c.Timeout
 	}

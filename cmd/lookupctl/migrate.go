@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
@@ -80,7 +79,7 @@ rollback. plan writes a file for the other steps: keep it until you have stopped
 	return cmd
 }
 
-// load reads the plan, and points the client at the plan's peers.
+// load reads the plan, and points the client at the plan's peers unless --address was given.
 func (c *migrateCommand) load() (err error) {
 	m := &c.migration
 	if m.Plan, err = migrate.Load(m.File); len(c.to) > 0 {
@@ -88,13 +87,25 @@ func (c *migrateCommand) load() (err error) {
 	} else if len(m.To) == 0 {
 		m.To = c.lookupd.Addresses
 	}
-	c.lookupd.Addresses = m.To
+	if !c.addressGiven || len(c.to) > 0 {
+		c.lookupd.Addresses = m.To
+	}
+	m.Progress = func(done, total int) {
+		if done == total {
+			c.out.Progressf("")
+		} else if done%100 == 0 {
+			c.out.Progressf("Compared %d of %d topics", done, total)
+		}
+	}
 	m.Lookupd, m.NSQ = c.lookupd, c.nsq
 	m.Warn = func(err error) { c.out.NoteOnce(err.Error(), err.Error()) }
 	return err
 }
 
 func (c *migrateCommand) save(ctx context.Context) error {
+	if c.dryRun {
+		return nil
+	}
 	return c.out.ReplaceFile(ctx, c.migration.File, c.migration.Encode)
 }
 
@@ -124,14 +135,14 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 }
 
 func (c *migrateCommand) importNames(ctx context.Context) error {
-	changes, _, err := c.migration.Missing(ctx)
+	diff, err := c.migration.Diff(ctx)
 	if err != nil {
 		return err
 	}
-	if printChanges(c.out, changes); c.dryRun {
+	if printChanges(c.out, diff.Import); c.dryRun {
 		return nil
 	}
-	if err := applyChanges(ctx, c.env, changes); err != nil {
+	if err := applyChanges(ctx, c.env, diff.Import); err != nil {
 		return err
 	}
 	return c.out.Messagef("lookupd has all topics and channels. Next: lookupctl migrate add")
@@ -147,7 +158,7 @@ func (c *migrateCommand) add(ctx context.Context) error {
 }
 
 func (c *migrateCommand) verify(ctx context.Context) error {
-	topics, err := c.migration.Verify(ctx)
+	topics, err := c.migration.Verify(ctx, c.timeout)
 	if err != nil {
 		return err
 	}
@@ -160,7 +171,7 @@ Now give your consumers the addresses of lookupd. Then: lookupctl migrate cutove
 
 func (c *migrateCommand) cutover(ctx context.Context) error {
 	if !c.force {
-		if _, err := c.migration.Verify(ctx); err != nil {
+		if _, err := c.migration.Verify(ctx, c.timeout); err != nil {
 			return err
 		}
 	}
@@ -172,15 +183,19 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 }
 
 func (c *migrateCommand) rollback(ctx context.Context) error {
-	var changes []backup.Change
+	var diff migrate.Difference
 	s, err := c.migration.Rollback(ctx, c.finish)
 	if err == nil {
-		_, changes, err = c.migration.Missing(ctx)
+		diff, err = c.migration.Diff(ctx)
 	}
-	for _, change := range changes {
-		if c.out.Linef("%s", change); !c.dryRun {
-			c.migration.Export(ctx, change.Name())
+	for _, change := range diff.Export {
+		if !c.dryRun {
+			if failed := c.migration.Export(ctx, change.Name()); failed != nil {
+				err = errors.Join(err, failed)
+				break // Reconnecting the nsqds matters more than waiting for further timeouts.
+			}
 		}
+		c.out.Linef("%s", change)
 	}
 	if err != nil {
 		c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)

@@ -1,9 +1,17 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"os"
+	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // TestMigrateFlagsAddDefaultPorts: a blank or a port that is left out loses no nsqlookupd.
@@ -23,5 +31,74 @@ func TestMigrateFlagsAddDefaultPorts(t *testing.T) {
 		if err := plan.Flags().Set(flag, "old3:x"); err == nil {
 			t.Errorf("--%s takes old3:x", flag)
 		}
+	}
+}
+
+// newMigration returns a fake nsqlookupd with the topic "old", a fake peer with a channel of the topic
+// "new", and a plan file that lists the given peers before that one.
+func newMigration(t *testing.T, peers ...string) (old, current *fakePeer, file string) {
+	t.Helper()
+	old = newFakePeer(t, map[string]any{
+		"GET /topics": []byte(`{"topics":["old"]}`), "GET /nodes": []byte(`{"producers":[]}`),
+		"GET /lookup?topic=old": registry.Topic{}, "GET /lookup?topic=new": registry.Topic{},
+	})
+	current = newFakePeer(t, map[string]any{
+		"GET /topics": []byte(`{"topics":["new"]}`), "GET /v1/topics/old": http.StatusNotFound,
+		"GET /v1/topics/new": api.TopicState{Channels: []string{"c"}}, "POST /v1/import": api.Imported{},
+		"GET /v1/status": api.Status{}, "GET /v1/nsqds": api.NSQDs{},
+		"GET /v1/producers?limit=1000": api.ProducersPage{},
+	})
+	plan, err := json.Marshal(migrate.Plan{From: []string{old.address}, To: append(peers, current.address)})
+	must(t, err)
+	return old, current, saveFile(t, plan)
+}
+
+func TestMigrateRunsOnHostOfAnyPeer(t *testing.T) {
+	t.Parallel()
+	_, remote, _ := newMigration(t)
+	remote.responses["POST /v1/import"] = http.StatusForbidden
+	_, local, file := newMigration(t, remote.address)
+	code, _, stderr := call(t, nil, "migrate", "import", "--file", file)
+	if code != exitOK || len(local.changes()) != 1 {
+		t.Errorf("exit code %d after %v: %s", code, local.changes(), stderr)
+	}
+	refused := len(remote.changes())
+	code, _, stderr = call(t, nil, "migrate", "import", "--file", file, "-a", local.address)
+	if code != exitOK || len(remote.changes()) != refused {
+		t.Errorf("--address did not override the plan: exit code %d: %s", code, stderr)
+	}
+}
+
+func TestMigrateDryRunChangesNothing(t *testing.T) {
+	t.Parallel()
+	old, current, file := newMigration(t)
+	before, err := os.ReadFile(file)
+	must(t, err)
+	for _, step := range []string{"import", "add", "cutover --force", "rollback", "rollback --finish"} {
+		code, _, stderr := call(t, nil, append(strings.Fields("migrate "+step), "--dry-run", "--file", file)...)
+		after, err := os.ReadFile(file)
+		must(t, err)
+		changes := append(old.changes(), current.changes()...)
+		if code != exitOK || len(changes) > 0 || !bytes.Equal(before, after) {
+			t.Errorf("%s: exit code %d, requests %v, plan %s: %s", step, code, changes, after, stderr)
+		}
+	}
+}
+
+func TestRollbackReportsNameThatItCannotCreate(t *testing.T) {
+	t.Parallel()
+	_, _, file := newMigration(t)
+	_, out, stderr := call(t, nil, "migrate", "rollback", "--file", file)
+	if strings.Contains(out, "+ new") || !strings.Contains(stderr, "cannot create channel c of topic new") {
+		t.Error(out, stderr)
+	}
+}
+
+func TestMigratePlanPresentsNoQuorumChoice(t *testing.T) {
+	t.Parallel()
+	old, _, file := newMigration(t)
+	_, out, stderr := call(t, nil, "migrate", "plan", "--file", file, "--from", old.address, "--from-tcp", "old1")
+	if !strings.Contains(out, "-on-no-quorum=error") || !strings.Contains(out, "-on-no-quorum=stale") {
+		t.Error(out, stderr)
 	}
 }

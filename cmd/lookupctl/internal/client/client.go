@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -146,6 +147,8 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 			errs = append(errs, err)
 		case response.StatusCode >= http.StatusInternalServerError:
 			failed = response
+		case response.StatusCode == http.StatusForbidden && c.Token == "":
+			failed = cmp.Or(failed, response) // A later peer may run on this host, and so need no token.
 		default:
 			if age := response.Header.Get(api.HeaderStale); age != "" && c.OnStale != nil {
 				c.OnStale(age)

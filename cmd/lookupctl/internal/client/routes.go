@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -32,7 +33,8 @@ func (c *Client) Lookup(ctx context.Context, name, network string) (registry.Top
 
 // Topic returns a topic with all its nsqds, hidden ones included, under the addresses that they announce.
 func (c *Client) Topic(ctx context.Context, name string) (api.TopicState, Response, error) {
-	return Get[api.TopicState](ctx, c, api.PathV1Topics+"/"+url.PathEscape(name))
+	segment := strings.ReplaceAll(url.PathEscape(name), ".", "%2E") // "." and ".." are valid topic names.
+	return Get[api.TopicState](ctx, c, api.PathV1Topics+"/"+segment)
 }
 
 // Topics returns the names of all topics.

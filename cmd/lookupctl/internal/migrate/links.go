@@ -1,18 +1,20 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
 // links observes the connections from nsqds to the lookupds to which a Switch moves them.
 type links interface {
-	// check returns an error unless the nsqds with these HTTP addresses are all connected.
+	// check returns an error unless the nsqds with these announced HTTP addresses are all connected.
 	check(ctx context.Context, nsqds []string) error
 }
 
@@ -51,14 +53,41 @@ func (l peerLinks) check(ctx context.Context, nsqds []string) error {
 	return nil
 }
 
-// producers returns the cluster's producers by HTTP address.
+// producers returns the producers that have an open session, by announced HTTP address.
 func (l peerLinks) producers(ctx context.Context) (map[string]api.ProducerState, error) {
-	list, err := l.lookupd.Producers(ctx, "", "")
-	producers, resolver := map[string]api.ProducerState{}, l.lookupd.Resolver(ctx)
+	list, err := l.lookupd.Producers(ctx, "", api.SessionOpen)
+	producers := map[string]api.ProducerState{}
 	for _, p := range list {
-		producers[resolver.Resolve(p.ProducerInfo).Address] = p
+		producers[p.HTTPAddress()] = p
 	}
 	return producers, err
+}
+
+// directory holds the nsqds that lookupd lists, by announced HTTP address. Only that address is the same
+// in lookupd and in the nsqlookupds, and from every network.
+type directory map[string]nsqapi.NSQD
+
+func locate(ctx context.Context, lookupd *client.Client) (directory, error) {
+	producers, err := lookupd.Producers(ctx, "", "")
+	if err != nil {
+		return nil, err
+	}
+	listed, err := lookupd.FindNSQDs(ctx)
+	d := directory{}
+	for _, p := range producers {
+		if i := slices.IndexFunc(listed, func(n nsqapi.NSQD) bool { return n.ID == p.ID }); i >= 0 {
+			d[p.HTTPAddress()] = listed[i]
+		}
+	}
+	return d, err
+}
+
+// target returns the Target for an nsqd. One that lookupd does not list is called at its announced address.
+func (d directory) target(announced string, want []string) *Target {
+	n := d[announced]
+	return &Target{
+		Address: cmp.Or(n.Address, announced), Setting: nsqapi.NSQDLookupds, Want: want, announced: announced, nsqd: n,
+	}
 }
 
 // peerAddresses returns the TCP addresses at which nsqds reach the members of the cluster.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -20,10 +19,13 @@ import (
 // Migration carries out the steps of a Plan, and adds to it the nsqds that it discovers.
 type Migration struct {
 	Plan
-	File    string // where the plan is stored; used in messages
-	Lookupd *client.Client
-	NSQ     *nsqapi.Client
-	Warn    func(error) // receives failures that do not stop a step, possibly more than once
+	File     string // where the plan is stored; used in messages
+	Lookupd  *client.Client
+	NSQ      *nsqapi.Client
+	Warn     func(error)           // receives failures that do not stop a step, possibly more than once
+	Progress func(done, total int) // receives the number of topics compared so far
+
+	sources []string // the nsqlookupds that responded to oldTopics
 }
 
 // Summary is what the steps after Prepare will do.
@@ -41,11 +43,11 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 			"Delete the file, or choose another with --file", m.File, strings.Join(m.From, ", "))
 	}
 	m.From, m.FromTCP = from, union(m.FromTCP, fromTCP)
-	old, current, err := m.views(ctx)
+	diff, err := m.Diff(ctx)
 	if err != nil {
 		return Summary{}, err
 	}
-	s := Summary{Names: len(backup.Creations(current.names, old.names.Durable())), Topics: len(old.names)}
+	s := Summary{Names: len(diff.Import), Topics: diff.Topics}
 	if s.Peers, err = peerAddresses(ctx, m.Lookupd); err != nil {
 		return s, err
 	}
@@ -61,9 +63,13 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 	if err != nil {
 		return s, err
 	}
+	known, err := locate(ctx, m.Lookupd)
+	if err != nil {
+		return s, err
+	}
 	for _, address := range nsqds {
 		if len(m.NSQDs[address]) == 0 {
-			list, err := m.NSQ.Lookupds(ctx, address, nsqapi.NSQDLookupds)
+			list, err := m.NSQ.Lookupds(ctx, known.target(address, nil).Address, nsqapi.NSQDLookupds)
 			if err != nil {
 				return s, fmt.Errorf("nsqd %s does not answer. "+
 					"Run this command on a host that can reach its HTTP port: %w", address, err)
@@ -82,29 +88,12 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 	for _, t := range add.Targets[:len(m.NSQDs)] {
 		if t.Err != nil {
 			m.Warn(fmt.Errorf("nsqd %s does not answer. If it is gone for good, delete it from %s: %w",
-				t.Address, m.File, t.Err))
+				t.announced, m.File, t.Err))
 		} else if len(subtract(s.Peers, t.current)) > 0 {
 			s.NSQDs = append(s.NSQDs, t.Address)
 		}
 	}
 	return s, nil
-}
-
-// Missing returns the durable names that only one side has, as the changes that the other side needs.
-func (m *Migration) Missing(ctx context.Context) (inLookupd, inOld []backup.Change, err error) {
-	old, current, err := m.views(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	return backup.Creations(current.names, old.names.Durable()), backup.Creations(old.names, current.names.Durable()),
-		nil
-}
-
-// Export creates a name in the nsqlookupds.
-func (m *Migration) Export(ctx context.Context, name registry.Name) {
-	for _, address := range m.From {
-		_ = m.NSQ.Register(ctx, address, name) // Missing has warned about those that are down.
-	}
 }
 
 // Add plans to connect the nsqds and nsqadmins to lookupd as well as to the nsqlookupds.
@@ -156,15 +145,18 @@ func (m *Migration) IsCutOver(ctx context.Context) bool {
 // nsqadmins, each with its original list. It does so even if lookupd fails.
 func (m *Migration) discover(ctx context.Context) (targets []*Target, err error) {
 	found, _ := m.oldNSQDs(ctx) // After the cutover, the nsqlookupds may be gone.
-	connected, err := m.Lookupd.FindNSQDs(ctx)
-	for _, n := range connected {
-		found = append(found, n.Address)
+	known, err := locate(ctx, m.Lookupd)
+	found = slices.AppendSeq(found, maps.Keys(known))
+	for _, n := range known {
+		if !slices.Contains(found, n.Address) { // An earlier release also recorded translated addresses.
+			delete(m.NSQDs, n.Address)
+		}
 	}
 	for _, address := range union(found, slices.Collect(maps.Keys(m.NSQDs))) {
 		if len(m.NSQDs[address]) == 0 {
 			m.NSQDs[address] = m.FromTCP
 		}
-		targets = append(targets, &Target{Address: address, Setting: nsqapi.NSQDLookupds, Want: m.NSQDs[address]})
+		targets = append(targets, known.target(address, m.NSQDs[address]))
 	}
 	for _, admin := range slices.Sorted(maps.Keys(m.NSQAdmins)) {
 		targets = append(targets, &Target{Address: admin, Setting: nsqapi.NSQAdminLookupds, Want: m.NSQAdmins[admin]})

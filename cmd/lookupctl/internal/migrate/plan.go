@@ -17,7 +17,7 @@ type Plan struct {
 	From      []string            `json:"from"`      // HTTP addresses of the nsqlookupds
 	FromTCP   []string            `json:"from_tcp"`  // TCP addresses of the nsqlookupds
 	To        []string            `json:"to"`        // HTTP addresses of the peers
-	NSQDs     map[string][]string `json:"nsqds"`     // original lists, by the nsqd's HTTP address
+	NSQDs     map[string][]string `json:"nsqds"`     // original lists, by the nsqd's announced HTTP address
 	NSQAdmins map[string][]string `json:"nsqadmins"` // original lists, by the nsqadmin's HTTP address
 }
 

@@ -23,12 +23,14 @@ const (
 
 // Target is an nsqd or nsqadmin whose list of lookupds is to change.
 type Target struct {
-	Address string   // its HTTP address
+	Address string   // its HTTP address in this host's network
 	Setting string   // nsqapi.NSQDLookupds or nsqapi.NSQAdminLookupds
 	Want    []string // the new list
 	Err     error    // the first failure, after which the target is left alone
 
-	current []string
+	current   []string
+	announced string      // the HTTP address that an nsqd announces
+	nsqd      nsqapi.NSQD // set if lookupd lists the nsqd
 }
 
 func (t *Target) isNSQD() bool { return t.Setting == nsqapi.NSQDLookupds }
@@ -54,6 +56,9 @@ func newSwitch(ctx context.Context, nsq *nsqapi.Client, targets []*Target, keep 
 		if t.current, t.Err = nsq.Lookupds(ctx, t.Address, t.Setting); keep {
 			t.Want = union(t.Want, t.current)
 		}
+		if t.Err == nil && t.nsqd.ID != "" {
+			t.Err = nsq.CheckIdentity(ctx, t.nsqd)
+		}
 		return nil, t.Err
 	})
 	return &Switch{Targets: targets, nsq: nsq, links: l}
@@ -72,9 +77,15 @@ func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client,
 	if len(nsqds) == 0 {
 		return nil, errors.New("no nsqd is connected: start them with -lookupd-tcp-address=" + peers[0])
 	}
+	known, err := locate(ctx, lookupd)
+	if err != nil {
+		return nil, err
+	}
 	var targets []*Target
-	for _, n := range nsqds {
-		targets = append(targets, &Target{Address: n.Address, Setting: nsqapi.NSQDLookupds, Want: peers})
+	for _, announced := range slices.Sorted(maps.Keys(known)) {
+		if slices.Contains(nsqds, known[announced]) {
+			targets = append(targets, known.target(announced, peers))
+		}
 	}
 	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd}), nil
 }
@@ -100,7 +111,7 @@ func (s *Switch) Apply(ctx context.Context) error {
 		_, remove := t.Diff()
 		both[t], removes = t.current, removes || len(remove) > 0
 		if t.Err == nil && t.isNSQD() {
-			nsqds = append(nsqds, t.Address)
+			nsqds = append(nsqds, t.announced)
 		}
 	}
 	check := func(ctx context.Context) error { return s.links.check(ctx, nsqds) }
@@ -151,9 +162,10 @@ func (s *Switch) addOneByOne(ctx context.Context, peers peerLinks) error {
 		waiting := byAddress[address]
 		s.set(ctx, waiting, func(t *Target) []string { return union(t.current, []string{address}) })
 		_ = retry(ctx, connectTimeout, func(ctx context.Context) error { // The failed targets remain in waiting.
-			now, err := peers.producers(ctx)
+			now, _ := peers.producers(ctx) // After an error, no nsqd counts as connected.
 			waiting = slices.DeleteFunc(waiting, func(t *Target) bool {
-				return t.Err != nil || err == nil && now[t.Address].RemoteAddress != before[t.Address].RemoteAddress
+				p, connected := now[t.announced]
+				return t.Err != nil || connected && p.RemoteAddress != before[t.announced].RemoteAddress
 			})
 			if len(waiting) > 0 {
 				return errors.New("not connected yet")

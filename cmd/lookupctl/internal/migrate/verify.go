@@ -4,90 +4,105 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"net/http"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
-	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// view is what one side returns for all topics.
-type view struct {
-	names backup.Names
-	nsqds map[string][]string // IDs by topic
-}
-
-func newView() view { return view{names: backup.Names{}, nsqds: map[string][]string{}} }
-
-// add looks up the topics and merges them into v, unless a lookup fails.
-func (v view) add(names []string, lookup func(string) (registry.Topic, error)) error {
-	topics, errs := nsqapi.Map(names, lookup)
-	if err := cmp.Or(errs...); err != nil {
-		return err
-	}
-	for i, name := range names {
-		v.names[name] = union(v.names[name], topics[i].Channels)
-		for _, p := range topics[i].Producers {
-			v.nsqds[name] = append(v.nsqds[name], string(p.ID()))
-		}
-	}
-	return nil
-}
-
-// views returns the merged view of the nsqlookupds, and the view of lookupd.
-func (m *Migration) views(ctx context.Context) (old, current view, err error) {
-	old, current = newView(), newView()
-	var errs []error
-	for _, address := range m.From {
-		names, err := m.NSQ.Topics(ctx, address)
-		err = cmp.Or(err, old.add(names, func(name string) (registry.Topic, error) {
-			topic, _, err := m.NSQ.Lookup(ctx, address, name)
-			return topic, err
-		}))
-		if errs = append(errs, err); err != nil {
-			m.Warn(fmt.Errorf("%s is left out: %w", address, err))
-		}
-	}
-	names, _, err := m.Lookupd.Topics(ctx)
-	if err := cmp.Or(requireOne(errs), err); err != nil {
-		return old, current, err
-	}
-	return old, current, current.add(names, func(name string) (registry.Topic, error) {
-		topic, r, err := m.Lookupd.Lookup(ctx, name, "")
-		if r.Status == http.StatusNotFound { // The topic was deleted after it was listed.
-			err = nil
-		}
-		return topic, err
-	})
-}
-
 // Verify waits until lookupd returns all that the nsqlookupds return, and reports the number of topics.
-func (m *Migration) Verify(ctx context.Context) (topics int, err error) {
-	err = retry(ctx, connectTimeout, func(ctx context.Context) error {
-		old, current, err := m.views(ctx)
-		if err != nil {
-			return err
+// It compares each topic once, and then rechecks only those that differed. A timeout limits all of that.
+// If it is zero, the first pass takes as long as it needs, and the rechecks get connectTimeout.
+func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics int, _ error) {
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	if _, _, err := m.Lookupd.Status(ctx); err != nil { // Even without topics, the other side must be a lookupd.
+		return 0, err
+	}
+	pending, err := m.oldTopics(ctx)
+	if err != nil {
+		return 0, err
+	}
+	topics = len(pending)
+	var differing []string // the topics that the current pass has found to differ
+	var gaps []gap
+	var result error // the outcome of the last complete pass
+	lastProgress := time.Now()
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		pairs, err := m.scan(ctx, pending)
+		if firstPass := result == nil; firstPass && len(pairs) > 0 {
+			lastProgress = time.Now()
 		}
-		var missing []string
-		for _, c := range backup.Creations(current.names, old.names.Durable()) {
-			missing = append(missing, strings.TrimPrefix(c.String(), "+ "))
-		}
-		for _, topic := range slices.Sorted(maps.Keys(old.nsqds)) {
-			for _, id := range subtract(union(old.nsqds[topic], nil), current.nsqds[topic]) {
-				missing = append(missing, fmt.Sprintf("nsqd %s of topic %s", id, topic))
+		for _, p := range pairs {
+			if found := p.gaps(); len(found) > 0 {
+				differing, gaps = append(differing, p.name), append(gaps, found...)
 			}
 		}
-		if topics = len(old.names); len(missing) == 0 {
-			return nil
+		switch pending = pending[len(pairs):]; {
+		case err != nil: // The pass resumes at the topic that failed.
+			err = fmt.Errorf("%d of %d topics are not compared yet: %w", len(pending), topics, err)
+		case len(gaps) == 0:
+			return topics, nil
+		default:
+			result, pending = describeGaps(gaps), differing
+			differing, gaps = nil, nil
 		}
-		return fmt.Errorf("lookupd lacks %s that the nsqlookupds have. Run 'lookupctl migrate import' and "+
-			"'lookupctl migrate add' again. If you deleted them in lookupd, "+
-			"run 'lookupctl migrate cutover --force':\n%s",
-			text.Plural(len(missing), "item"), strings.Join(missing[:min(len(missing), 20)], "\n"))
-	})
-	return topics, err
+		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !client.Sleep(ctx, backoff) {
+			return topics, cmp.Or(result, err)
+		}
+	}
+}
+
+// gap is a name or an nsqd that the nsqlookupds return and lookupd does not.
+type gap struct{ what, advice string }
+
+const absentAdvice = "Run 'lookupctl migrate import' and 'lookupctl migrate add' again."
+
+var hiddenAdvice = map[registry.NSQDState]string{
+	registry.IsDrained:    "Stop a drained nsqd, or use it again with 'lookupctl nsqd undrain'.",
+	registry.IsTombstoned: "A tombstone expires after -tombstone-lifetime: retry then.",
+	registry.IsSilent:     "A silent nsqd sends no pings: check its host and its network.",
+}
+
+func (p topicPair) gaps() (gaps []gap) {
+	// Ephemeral names are skipped, because nsqlookupd keeps some that no nsqd has any more.
+	for _, c := range backup.Creations(p.current, p.old.Durable()) {
+		gaps = append(gaps, gap{health.Describe(c.Name()), absentAdvice})
+	}
+	states := map[string]registry.NSQDState{}
+	for _, n := range p.state.Producers {
+		if !n.Tombstoned {
+			states[string(n.ID)] = registry.IsFound
+		}
+	}
+	for _, n := range p.state.Hidden {
+		states[string(n.ID)] = n.State
+	}
+	for _, id := range union(p.oldNSQDs, nil) {
+		what := fmt.Sprintf("nsqd %s of topic %s", id, p.name)
+		if state, registered := states[id]; !registered {
+			gaps = append(gaps, gap{what, absentAdvice})
+		} else if state != registry.IsFound {
+			gaps = append(gaps, gap{what + " is " + string(state), hiddenAdvice[state]})
+		}
+	}
+	return gaps
+}
+
+func describeGaps(gaps []gap) error {
+	const maxLines = 20
+	var lines, advice []string
+	for _, g := range gaps {
+		lines, advice = append(lines, g.what), append(advice, g.advice)
+	}
+	return fmt.Errorf("lookupd lacks %s that the nsqlookupds have:\n  %s\n%s\n"+
+		"If the difference is intended, run 'lookupctl migrate cutover --force'", text.Plural(len(gaps), "item"),
+		strings.Join(lines[:min(len(lines), maxLines)], "\n  "), strings.Join(union(advice, nil), "\n"))
 }
