@@ -64,7 +64,13 @@ func validateConfig(e *env, cmd *cobra.Command, args []string) error {
 	if slices.ContainsFunc(args, func(arg string) bool { return arg == "-h" || arg == "--help" }) {
 		return cmd.Help()
 	}
-	if strings.HasPrefix(args[0], "-") {
+	// Flag parsing is disabled, so -o json has to be picked out here.
+	for _, flag := range [][]string{{"-o", "json"}, {"--output", "json"}, {"-o=json"}, {"--output=json"}} {
+		if i := slices.Index(args, flag[0]); i >= 0 && slices.Equal(args[i:min(i+len(flag), len(args))], flag) {
+			args, e.out.Format = slices.Delete(args, i, i+len(flag)), output.JSON
+		}
+	}
+	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
 		return usage.Errorf("name FILE first, then flags of lookupd: %s FILE [-FLAG...]", cmd.CommandPath())
 	}
 	lookupd, err := findLookupd()

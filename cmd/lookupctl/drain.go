@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/drain"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -28,8 +30,12 @@ func newDrain(e *env) *cobra.Command {
 		// The warning is optional: an old peer does not provide these counts.
 		page, _, _ := client.Get[api.TopicsPage](ctx, e.lookupd, api.PathV1Topics, "limit", 1, "without", id)
 		if page.Without != nil && page.Without.Topics > 0 {
-			result += fmt.Sprintf("\n%s: 'lookupctl topics --without %s' lists them. Publish to another nsqd first.",
-				describeWithout(string(id), *page.Without), id)
+			list := "lookupctl topics --without " + text.Quote(string(id))
+			if !strings.Contains(list, "'") { // Nested quotes would cancel each other when pasted.
+				list = "'" + list + "'"
+			}
+			result += fmt.Sprintf("\n%s: %s lists them. Publish to another nsqd first.",
+				describeWithout(string(id), *page.Without), list)
 		}
 		if err := setDrain(ctx, e, id, true, result); err != nil || !wait || e.dryRun {
 			return err
@@ -42,7 +48,8 @@ Publishers that use the discovery package leave it at once. Move other publisher
 is left. When the nsqd is empty and no publisher is connected, lookups leave it out, and you can stop it.
 nsqd does not tell a publisher that has not published yet from other programs that are connected. If you have
 moved all publishers, --publishers-moved does not wait for such connections.
-It stays drained, also after a restart, until 'lookupctl nsqd undrain'.`
+It stays drained, also after a restart, until 'lookupctl nsqd undrain'. The drain also ends if an nsqd with
+another host name takes its address, or after it has been away for 24 hours.`
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd is drained, and show what is left")
 	cmd.Flags().BoolVar(&moved, "publishers-moved", false, "with --wait: ignore connections that have not published")
 	return cmd

@@ -23,3 +23,15 @@ func TestDrainWaitHonorsTimeout(t *testing.T) {
 		t.Errorf("exit code %d: %s%s", code, out, stderr)
 	}
 }
+
+func TestDrainQuotesSuggestedCommand(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/nsqds": api.NSQDs{NSQDs: []registry.NSQD{{Announced: "$IP:1"}}},
+		"GET /v1/topics?limit=1&without=%24IP%3A1": api.TopicsPage{Without: &api.WithoutNSQDs{Topics: 1}},
+	})
+	_, out, stderr := call(t, nil, "nsqd", "drain", "--dry-run", "$IP:1", "-a", p.address)
+	if !strings.Contains(out, " lookupctl topics --without '$IP:1' ") {
+		t.Error(out, stderr)
+	}
+}

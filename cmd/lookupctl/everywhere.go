@@ -102,15 +102,12 @@ func deleteEverywhere(ctx context.Context, e *env, name registry.Name) error {
 // onEachNSQD applies a change to the nsqds concurrently, and prints the outcome for each.
 func onEachNSQD(out *output.Printer, nsqds []nsqapi.NSQD, done string, change func(nsqapi.NSQD) error) error {
 	results, errs := nsqapi.Map(nsqds, func(n nsqapi.NSQD) (string, error) { return done, change(n) })
-	failed, printf := 0, out.Linef
-	if out.Format == output.JSON {
-		printf = out.Notef
-	}
+	failed := 0
 	for i, n := range nsqds {
 		if errs[i] != nil {
 			failed, results[i] = failed+1, "failed: "+errs[i].Error()
 		}
-		printf("  %s  %s", n.ID, results[i])
+		out.Linef("  %s  %s", n.ID, results[i])
 	}
 	if failed > 0 {
 		return fmt.Errorf("%s failed; run the command again when they answer", text.Plural(failed, "nsqd"))

@@ -26,7 +26,7 @@ func newLogs(e *env, use string) *cobra.Command {
 			return err
 		}
 		defer response.Body.Close()
-		_, err = io.Copy(e.out.Out, response.Body)
+		err = e.out.Log(response.Body)
 		switch {
 		case ctx.Err() != nil:
 			return nil // An interrupt is the normal way to stop following.
@@ -64,7 +64,7 @@ func newDebug(e *env) *cobra.Command {
 			})
 		})
 		if err == nil {
-			e.out.Notef("Saved %s, %d bytes. Review it before you share it.", path, size)
+			e.out.Savedf(path, "Saved %s, %d bytes. Review it before you share it.", path, size)
 		}
 		return err
 	}

@@ -240,8 +240,8 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch) error {
 		}
 	}
 	var err error
-	if len(t.Rows) > 0 {
-		if err = e.out.Table(t.Rows, t); err == nil && !e.dryRun {
+	if len(t.Rows) > 0 || e.out.Format == output.JSON {
+		if err = e.out.Table(t.Rows, t); err == nil && len(t.Rows) > 0 && !e.dryRun {
 			err = e.confirm(ctx, "Change %s?", text.Plural(len(t.Rows), "list"))
 		}
 	}

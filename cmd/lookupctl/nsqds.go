@@ -37,6 +37,7 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		Unread   int64    `json:"unread"`
 		Lookupds []string `json:"lookupds"`
 		Error    string   `json:"error,omitempty"`
+		Away     bool     `json:"away,omitempty"` // It has a drain mark and is not connected.
 	}
 	rows, errs := nsqapi.Map(list.NSQDs, func(n registry.NSQD) (row, error) {
 		stats, statsErr := e.nsq.Stats(ctx, nsqapi.Listed(n), "")
@@ -61,6 +62,8 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		if !n.Drained {
 			state = "not connected, and may hold messages"
 		}
+		mark := registry.NSQD{Announced: n.ID, Draining: true, Drained: n.Drained}
+		rows = append(rows, row{NSQD: mark, Error: state, Away: true})
 		t.Add(n.ID, state, "", "", "", "", "")
 	}
 	return e.out.Table(rows, t)

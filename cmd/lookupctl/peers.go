@@ -39,7 +39,7 @@ func newPeers(e *env, use string) *cobra.Command {
 		t := output.NewTable("NAME", "ROLE", "HEALTH", "LAG", "VERSION", "SESSIONS", "HTTP", "+PEER", "+ID",
 			"+FREE DISK")
 		for _, p := range s.Peers {
-			t.Add(peerName(p, s.Peers), p.Role, e.out.Colored(string(p.Health)), lag(p), p.Version, sessions(p),
+			t.Add(peerName(p, s.Peers), p.Role, p.Health, lag(p), p.Version, sessions(p),
 				p.HTTPAddress, p.Address, p.ID, mebibytes(p.FreeDisk))
 		}
 		return e.out.Table(r.Body, t)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -96,7 +97,7 @@ func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
 	}
 	voters, quorum := len(best.Voters), len(best.Voters)/2+1
 	next := fmt.Sprintf("Next: lookupctl recover apply %s, start that peer, "+
-		"then run 'lookupctl reset' on the others and start them with -join.", best.Path)
+		"then run 'lookupctl reset' on the others and start them with -join.", text.Quote(best.Path))
 	switch {
 	case startable >= quorum:
 		return fmt.Sprintf("%d of %d voters are still available, which is a quorum. Start them; no recovery is needed.",
@@ -168,7 +169,7 @@ func recoverApply(ctx context.Context, e *env, args []string) error {
 	defer syscall.Umask(syscall.Umask(0o077)) // Only the owner may read the backup.
 	if err := errors.Join(copyData(backup, dir), keepOwners(backup, dir), ctx.Err()); err != nil {
 		return errors.Join(fmt.Errorf("the data in %s could not be copied, so nothing was recovered: %w. Next: "+
-			"lookupctl recover apply %s", dir, err, dir), os.RemoveAll(backup))
+			"lookupctl recover apply %s", dir, err, text.Quote(dir)), os.RemoveAll(backup))
 	}
 	syscall.Sync() // The backup must survive a power failure.
 	done, err := offline.Recover(dir)

@@ -133,14 +133,18 @@ func newManual(e *env) *cobra.Command {
 		if err := os.MkdirAll(args[0], 0o755); err != nil {
 			return err
 		}
-		if *markdown {
-			return doc.GenMarkdownTree(root, args[0])
-		}
 		header := doc.GenManHeader{
 			Title: "LOOKUPCTL", Section: "1", Source: "lookupd " + build.Name(),
 			Manual: "lookupd",
 		}
-		return doc.GenManTree(root, &header, args[0])
+		generate := func(root *cobra.Command, dir string) error { return doc.GenManTree(root, &header, dir) }
+		if *markdown {
+			generate = doc.GenMarkdownTree
+		}
+		if err := generate(root, args[0]); err != nil || e.out.Format != output.JSON {
+			return err
+		}
+		return e.out.Messagef("Wrote the pages to %s.", args[0])
 	}
 	return cmd
 }

@@ -77,7 +77,7 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 			dir, strings.Join(missing, " and "))
 	}
 	if there && ifAbsent {
-		e.out.Notef("%s holds secrets already; nothing was changed.", dir)
+		e.out.Savedf(dir, "%s holds secrets already; nothing was changed.", dir)
 		return nil
 	}
 	if err := secrets.Create(dir, cluster, hosts, time.Now()); err != nil {

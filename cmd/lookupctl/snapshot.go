@@ -47,7 +47,7 @@ func saveSnapshot(ctx context.Context, e *env, args []string) error {
 	if err != nil || path == "-" {
 		return err
 	}
-	e.out.Notef("%s", result)
+	e.out.Savedf(path, "%s", result)
 	if file, err := os.Stat(path); err != nil || !file.Mode().IsRegular() {
 		return nil // A snapshot that went into a pipe may not have been stored.
 	}
@@ -86,7 +86,7 @@ func inspect(out *output.Printer, path, olderPath string) error {
 		return err
 	}
 	result := inspection{
-		ClusterID: s.ClusterID, Counts: s.Counts, Format: 1, Index: s.Index, Size: s.Size, Valid: true,
+		ClusterID: s.ClusterID, Counts: s.Counts, Format: s.Format, Index: s.Index, Size: s.Size, Valid: true,
 		StateHash: fmt.Sprintf("%016x", s.Hash), Term: s.Term,
 	}
 	if olderPath != "" {
@@ -96,7 +96,7 @@ func inspect(out *output.Printer, path, olderPath string) error {
 		}
 		result.Created, result.Deleted = backup.Creations(older.Names, s.Names), backup.Deletions(older.Names, s.Names)
 	}
-	out.Captionf("Sound.")
+	out.Captionf("Snapshot is valid.")
 	t := output.NewTable("WHAT", "VALUE")
 	t.Add("cluster", s.ClusterID)
 	t.Add("index", s.Index)

@@ -123,7 +123,8 @@ func TestSnapshotInspect(t *testing.T) {
 	old := saveFile(t, snapshotOf(t, "one", create("t/c", "gone")...))
 	path := saveFile(t, snapshotOf(t, "one", create("t/c", "t/d", "new")...))
 	code, out, stderr := call(t, nil, "snapshot", "inspect", path, "--diff", old)
-	if code != 0 || !strings.HasPrefix(out, "Sound.\n") || !strings.HasSuffix(out, "+ new\n+ t / d\n- gone\n") {
+	if code != 0 || !strings.HasPrefix(out, "Snapshot is valid.\n") ||
+		!strings.HasSuffix(out, "+ new\n+ t / d\n- gone\n") {
 		t.Errorf("exit code %d\n%s%s", code, out, stderr)
 	}
 	if code, out, _ := call(t, nil, "snapshot", "inspect", path, "-o", "json"); code != 0 ||
@@ -391,6 +392,10 @@ func TestBackupHasFormat2AndKeepsAddresses(t *testing.T) {
 		registry.SetAddress{NSQD: "n1:4150", Network: "outside", Host: "n1.example"})
 	if info, err := fsm.Inspect(bytes.NewReader(content)); err != nil || info.Format != 2 {
 		t.Errorf("format %d, %v", info.Format, err)
+	}
+	_, inspected, _ := call(t, nil, "snapshot", "inspect", "-o", "json", saveFile(t, content))
+	if !strings.Contains(inspected, `"format":2`) {
+		t.Error(inspected)
 	}
 	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one")})
 	_, out, stderr := call(t, nil, "snapshot", "restore", "--dry-run", saveFile(t, content), "-a", p.address)

@@ -70,7 +70,7 @@ func showStatus(ctx context.Context, e *env) error {
 	t := output.NewTable("NAME", "ROLE", "HEALTH", "LAG", "LAST CONTACT", "VERSION", "SESSIONS", "", "+HTTP", "+PEER",
 		"+ID")
 	for _, p := range s.Peers {
-		t.Add(peerName(p, s.Peers), p.Role, e.out.Colored(string(p.Health)), lag(p), lastContact(p, s), p.Version,
+		t.Add(peerName(p, s.Peers), p.Role, p.Health, lag(p), lastContact(p, s), p.Version,
 			sessions(p), nextStep(p, s), p.HTTPAddress, p.Address, p.ID)
 	}
 	if err := e.out.Table(r.Body, t); err != nil {
@@ -173,7 +173,7 @@ func nextStep(p api.PeerStatus, s api.Status) string {
 	}
 	step := "-> restart it"
 	if p.Health == api.HealthDown && p.Role != api.RoleJoining && s.State != api.StateNoQuorum {
-		step += ", or: lookupctl peer remove " + peerName(p, s.Peers)
+		step += ", or: " + text.Command("peer remove", peerName(p, s.Peers))
 	}
 	if p.Error != "" {
 		step += fmt.Sprintf(" (%s)", p.Error)

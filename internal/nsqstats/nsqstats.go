@@ -1,7 +1,10 @@
 // Package nsqstats describes the response of nsqd's /stats. It does no I/O, so diagnosis can depend on it.
 package nsqstats
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 type (
 	// Stats lists the topics of one nsqd and the clients that have published to it.
@@ -39,7 +42,10 @@ type (
 	}
 )
 
-func (c Client) String() string { return c.RemoteAddress + " (" + c.UserAgent + ")" }
+// String describes the client on one line, whatever user agent it has chosen.
+func (c Client) String() string {
+	return strings.ReplaceAll(c.RemoteAddress+" ("+c.UserAgent+")", "\n", " ")
+}
 
 // Unread returns the number of messages that are queued, in flight or deferred.
 func (c Channel) Unread() int64 { return c.Depth + c.InFlight + c.Deferred }

@@ -34,18 +34,19 @@ func (p *Printer) Check(check api.Check, format string) {
 				line += "; " + f.What
 			}
 		}
-		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(line, "|", "/")) // A bar would start performance data.
+		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(escape(line), "|", "/")) // A bar would start performance data.
 	default:
-		fmt.Fprintln(&b, check.Sentence)
+		fmt.Fprintln(&b, escape(check.Sentence))
 		width := len(api.LevelCrit)
 		for _, f := range check.Findings {
 			width = max(width, len(f.Level))
 		}
 		for _, f := range check.Findings {
-			fmt.Fprintf(&b, "%s%*s  %-12s  %s\n", p.Colored(string(f.Level)), width-len(f.Level), "", f.Rule, f.What)
+			fmt.Fprintf(&b, "%s%*s  %-12s  %s\n", p.colored(string(f.Level)), width-len(f.Level), "",
+				escape(f.Rule), escape(f.What))
 			for _, detail := range []string{f.Impact, f.Next} {
 				if detail != "" {
-					fmt.Fprintf(&b, "%*s-> %s\n", width+16, "", detail)
+					fmt.Fprintf(&b, "%*s-> %s\n", width+16, "", escape(detail))
 				}
 			}
 		}

@@ -1,5 +1,8 @@
 // Package output writes all that lookupctl prints or saves: tables, CSV, JSON, prompts, progress and
 // files. Results go to standard output, and everything else to standard error.
+//
+// Names and messages can come from any nsqd or its clients, so the Printer escapes all text. With the
+// format JSON, standard output carries only JSON, one document per line.
 package output
 
 import (
@@ -45,9 +48,11 @@ type Printer struct {
 	NoColor bool
 	Yes     bool // skips confirmations, and allows replacing files
 
-	mu    sync.Mutex // serializes writes, and guards the fields below
-	err   error
-	noted map[string]bool
+	mu          sync.Mutex // serializes writes, and guards the fields below
+	err         error
+	noted       map[string]bool
+	pending     []string // result lines that wait to become a JSON message
+	hasDocument bool     // whether the command has printed JSON
 }
 
 // write writes to standard output.
@@ -67,9 +72,12 @@ func (p *Printer) writeErr(s string) {
 
 // Flush completes the output of a command, or of one refresh of --watch, and returns the first write error.
 func (p *Printer) Flush() (err error) {
+	if lines := p.takePending(); len(lines) > 0 {
+		_ = p.JSON(message{strings.Join(lines, "\n")}) // A string always encodes.
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	err, p.err, p.noted = p.err, nil, nil
+	err, p.err, p.noted, p.hasDocument = p.err, nil, nil, false
 	return err
 }
 
@@ -79,12 +87,59 @@ func (p *Printer) JSON(document any) error {
 	encoder := json.NewEncoder(&line)
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(document)
-	p.write(line.String())
+	p.notePending()
+	p.write(escapeLines(line.String()))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hasDocument = true
 	return err
 }
 
-// Linef prints a line of the command's result.
-func (p *Printer) Linef(format string, args ...any) { p.write(fmt.Sprintf(format, args...) + "\n") }
+// Linef prints a line of the command's result. In JSON, the lines become one {"message": ...} when the
+// command ends, or go to standard error if it prints a document of its own.
+func (p *Printer) Linef(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	if p.Format != JSON {
+		p.write(escapeLines(line) + "\n")
+		return
+	}
+	p.mu.Lock()
+	p.pending = append(p.pending, line)
+	hasDocument := p.hasDocument
+	p.mu.Unlock()
+	if hasDocument {
+		p.notePending()
+	}
+}
+
+func (p *Printer) takePending() (lines []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	lines, p.pending = p.pending, nil
+	return lines
+}
+
+func (p *Printer) notePending() {
+	for _, line := range p.takePending() {
+		p.Notef("%s", line)
+	}
+}
+
+// Log prints the lines of a log as they arrive. In JSON, it wraps those that are not JSON already.
+func (p *Printer) Log(r io.Reader) error {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, 16<<20)
+	for lines.Scan() {
+		var document any = message{lines.Text()}
+		if json.Valid(lines.Bytes()) {
+			document = json.RawMessage(lines.Bytes())
+		}
+		if err := cmp.Or(p.Resultf(document, "%s", lines.Text()), p.Flush()); err != nil {
+			return err
+		}
+	}
+	return lines.Err()
+}
 
 // Captionf prints a line above or below a table. Machine-readable formats omit it.
 func (p *Printer) Captionf(format string, args ...any) {
@@ -108,11 +163,23 @@ type message struct {
 
 // Messagef prints a result that has no document of its own. In JSON it becomes {"message": ...}.
 func (p *Printer) Messagef(format string, args ...any) error {
-	return p.Resultf(message{fmt.Sprintf(format, args...)}, format, args...)
+	lines := strings.Join(append(p.takePending(), fmt.Sprintf(format, args...)), "\n")
+	return p.Resultf(message{lines}, "%s", lines)
+}
+
+// Savedf reports that the command has written to path. This is a note, except in JSON, where it is the result.
+func (p *Printer) Savedf(path, format string, args ...any) {
+	if p.Format == JSON && !p.IsStdout(path) {
+		p.Linef(format, args...)
+	} else {
+		p.Notef(format, args...)
+	}
 }
 
 // Notef prints a line to standard error.
-func (p *Printer) Notef(format string, args ...any) { p.writeErr(fmt.Sprintf(format, args...) + "\n") }
+func (p *Printer) Notef(format string, args ...any) {
+	p.writeErr(escapeLines(fmt.Sprintf(format, args...)) + "\n")
+}
 
 // NoteOnce prints a line to standard error, unless this command has printed one with the same key.
 func (p *Printer) NoteOnce(key, line string) {
@@ -131,7 +198,7 @@ func (p *Printer) NoteOnce(key, line string) {
 // Progressf replaces the progress line on a terminal. An empty format erases it.
 func (p *Printer) Progressf(format string, args ...any) {
 	if p.ErrTerminal {
-		p.writeErr("\r\x1b[K" + fmt.Sprintf(format, args...))
+		p.writeErr("\r\x1b[K" + escape(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -144,7 +211,8 @@ func (p *Printer) Confirm(ctx context.Context, question string) error {
 		return usage.Errorf("%s Cannot ask for confirmation without a terminal: "+
 			"use --yes to proceed, or --dry-run to preview", question)
 	}
-	p.writeErr(question + " [y/N] ")
+	p.notePending() // The user must see what the question is about.
+	p.writeErr(escapeLines(question) + " [y/N] ")
 	agreed := make(chan bool, 1)
 	go func() { // A terminal read cannot be cancelled, so this goroutine may last until the process exits.
 		line, err := bufio.NewReader(p.In).ReadString('\n')
@@ -170,7 +238,9 @@ func (p *Printer) Refresh(ctx context.Context, interval time.Duration, show func
 	}
 	streams := p.Streams
 	defer func() { p.Streams = streams }()
-	p.Out, p.Err = &screen, &screen
+	if p.Out = &screen; p.Format != JSON {
+		p.Err = &screen
+	}
 	err := show()
 	_ = p.Flush() // Writing to the buffer cannot fail.
 	switch {

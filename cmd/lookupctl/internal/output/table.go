@@ -15,7 +15,7 @@ type Table struct {
 }
 
 // NewTable returns an empty table. A column whose title starts with "+" appears only in Wide and CSV.
-func NewTable(columns ...string) *Table { return &Table{columns: columns} }
+func NewTable(columns ...string) *Table { return &Table{columns: columns, Rows: [][]any{}} }
 
 // Add appends a row.
 func (t *Table) Add(cells ...any) { t.Rows = append(t.Rows, cells) }
@@ -27,7 +27,7 @@ func (p *Printer) Table(document any, t *Table) error {
 		return p.JSON(document)
 	case p.Format == Name:
 		for _, row := range t.Rows {
-			p.Linef("%v", row[0])
+			p.Linef("%v", p.cell(row[0]))
 		}
 	case p.Format == CSV:
 		p.write(p.layout(t).RenderCSV() + "\n")
@@ -53,7 +53,11 @@ func (p *Printer) layout(t *Table) table.Writer {
 	w.AppendHeader(header)
 	w.SetColumnConfigs(configs)
 	for _, row := range t.Rows {
-		w.AppendRow(row)
+		cells := make(table.Row, len(row))
+		for i, value := range row {
+			cells[i] = p.cell(value)
+		}
+		w.AppendRow(cells)
 	}
 	return w
 }
@@ -65,10 +69,10 @@ var colors = map[string]string{
 	string(api.HealthDown): red, string(api.HealthStuck): red, string(api.LevelCrit): red,
 }
 
-// Colored returns a peer's health or a finding's level, in color if the output supports that.
-func (p *Printer) Colored(word string) string {
+// colored returns a peer's health or a finding's level, in color if the output supports that.
+func (p *Printer) colored(word string) string {
 	if colors[word] == "" || !p.OutTerminal || p.NoColor || p.Format != Plain && p.Format != Wide {
-		return word
+		return escape(word)
 	}
 	return colors[word] + word + reset
 }
