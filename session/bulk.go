@@ -144,7 +144,7 @@ func (m *Manager) forgetLocked(producer registry.ProducerID) {
 // forgetOldLocked forgets nsqds that have not returned in time.
 func (m *Manager) forgetOldLocked(now time.Duration) {
 	for producer, d := range m.departed {
-		if now-d.at > departedTTL {
+		if now-d.at > departedTTL && !m.leftDuringOutage(d) { // Fallback responses still need those.
 			m.forgetLocked(producer)
 		}
 	}

@@ -83,6 +83,9 @@ func (c *Connection) declareLocked(name registry.Name) error {
 	if c.pinged && !c.declared.has(registry.Name{Topic: name.Topic}) {
 		c.created, c.createdAt = name.Topic, m.now()
 	}
+	if !c.declared.has(registry.Name{Topic: name.Topic}) {
+		m.byTopic[name.Topic] = append(m.byTopic[name.Topic], c)
+	}
 	c.declared.add(name)
 	c.countLocked(missing)
 	s.lastDeclared = m.now()
@@ -114,6 +117,9 @@ func (c *Connection) Unregister(topic, channel string) error {
 	}
 	c.unregistered = true
 	s.endEvictedLocked()
+	if channel == "" {
+		c.unindexLocked(topic)
+	}
 	before := c.declared.names
 	gone := append(c.declared.remove(name), s.predicted.names.remove(name)...)
 	c.countLocked(c.declared.names - before)
@@ -192,6 +198,9 @@ func (c *Connection) Close() {
 func (c *Connection) endLocked() {
 	m, s := c.s.m, c.s
 	c.ended = true
+	for topic := range c.declared.topics {
+		c.unindexLocked(topic)
+	}
 	c.countLocked(-c.declared.names)
 	s.connections = slices.DeleteFunc(s.connections, func(other *Connection) bool { return other == c })
 	if len(s.connections) > 0 {

@@ -56,6 +56,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.SuspendSession(m.Session, m.Producer)
 	case registry.ResumeSession:
 		return c.ResumeSession(m.Session, m.Producer)
+	case registry.Tombstone:
+		return c.Tombstone(m.Topic, m.Node)
 	case registry.Register:
 		return c.Register(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Unregister:

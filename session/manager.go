@@ -123,6 +123,7 @@ type Manager struct {
 	created  *rate.Addresses    // names, by the address of who declared them
 	changed  int                // names, over all changeSets
 	sessions map[registry.ProducerID]*session
+	byTopic  map[string][]*Connection // The connections that declare each topic.
 
 	departed   map[registry.ProducerID]departed
 	remembered int // names, over all departed
@@ -140,7 +141,8 @@ const mostReopening = 16
 func NewManager(cfg Config) *Manager {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Manager{
-		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel, availability: availabilityOf(cfg.Cluster),
+		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel,
+		availability: availabilityOf(cfg.Cluster), byTopic: map[string][]*Connection{},
 		reopening: make(chan struct{}, mostReopening), sessions: make(map[registry.ProducerID]*session),
 		asks: make(map[ask]bool), departed: make(map[registry.ProducerID]departed), from: make(map[netip.Addr]int), created: rate.ForAddresses(newNamesPerSecond, cfg.Limits.NewNames),
 	}

@@ -53,6 +53,9 @@ func (v *View) decodeDrain(p registry.ProducerID, row []byte) drain {
 // Draining reports whether publishers are to leave p, which may be gone.
 func (v *View) Draining(p registry.ProducerID) bool { return v.drain(p).setAt != 0 }
 
+// IsDrained reports whether the drain of p has finished, so that lookups omit it.
+func (v *View) IsDrained(p registry.ProducerID) bool { return v.drain(p).finished }
+
 // Drains returns the commands that finish all drains that are not finished, by producer,
 // but for those that DrainsOfUnknownIndex returns.
 func (v *View) Drains() (all []registry.FinishDrain) {

@@ -1,0 +1,175 @@
+// Package fallback computes what a peer serves without a quorum: its last applied state, corrected
+// by what its own nsqds have registered and withdrawn. Such a peer knows at least what an nsqlookupd
+// in its place would know. The state itself is never changed.
+package fallback
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// NSQD is what this peer's own connections say about an nsqd, whether committed or not.
+type NSQD struct {
+	Info registry.ProducerInfo
+	// Gone is set if the nsqd has disconnected or fallen silent. It then has no topics.
+	Gone bool
+	// Complete is set once the nsqd has finished its initial registration, or is gone. Only then
+	// does a name that is missing from Topics count as withdrawn.
+	Complete bool
+	Topics   map[string][]string // The channels of each topic.
+}
+
+// Source gives access to this peer's connections. It is safe for concurrent use, and returns copies.
+type Source interface {
+	// All returns every nsqd about which this peer has first-hand information.
+	All() map[registry.ProducerID]NSQD
+	// Topic is like All, but limited to one topic, and to the nsqds that have it or are in also. Its
+	// cost does not depend on other topics or nsqds.
+	Topic(topic string, also []registry.ProducerID) map[registry.ProducerID]NSQD
+	// WaitingChannels returns the channels of a topic that wait for disk space to be registered.
+	WaitingChannels(topic string) []string
+}
+
+// View has the queries of store.View that lookups need. It is valid for one request.
+type View struct {
+	State *store.View
+	Local Source
+	// TombstonesExpired is set if the outage has outlasted any tombstone, which only a leader can remove.
+	TombstonesExpired bool
+}
+
+// Topic returns the channels and nsqds of a topic, and whether it exists.
+func (v View) Topic(name string) (registry.Topic, bool) {
+	topic, exists := v.State.Topic(name)
+	if !registry.ValidName(name) {
+		return topic, false
+	}
+	tombstoned := map[registry.ProducerID]bool{}
+	for _, nsqd := range v.State.NSQDsOf(name) {
+		tombstoned[nsqd.ID()] = nsqd.State == registry.IsTombstoned
+	}
+	stored := slices.Collect(maps.Keys(tombstoned))
+	local := v.Local.Topic(name, stored)
+
+	// An ephemeral name goes with its last nsqd. If this peer has complete information about all of
+	// the topic's nsqds, their connections alone decide which of those names exist.
+	uncertain := func(id registry.ProducerID) bool { return !local[id].Complete }
+	if len(stored) > 0 && !slices.ContainsFunc(stored, uncertain) {
+		exists = !registry.IsEphemeral(name)
+		topic.Channels = slices.DeleteFunc(topic.Channels, registry.IsEphemeral)
+	}
+	producers := byID(topic.Producers)
+	for id, nsqd := range local {
+		channels, declared := nsqd.Topics[name]
+		topic.Channels, exists = append(topic.Channels, channels...), exists || declared
+		if declared && !v.hides(id, tombstoned[id]) {
+			producers[id] = nsqd.Info
+		} else if nsqd.Complete {
+			delete(producers, id)
+		}
+	}
+	return registry.Topic{Channels: sortedSet(topic.Channels), Producers: sortedValues(producers)}, exists
+}
+
+func (v View) hides(id registry.ProducerID, tombstoned bool) bool {
+	return tombstoned && !v.TombstonesExpired || v.State.IsDrained(id)
+}
+
+// Channels returns the channels of a topic.
+func (v View) Channels(name string) []string {
+	topic, _ := v.Topic(name)
+	return topic.Channels
+}
+
+// Topics returns the names of all topics.
+func (v View) Topics() []string {
+	topics := slices.DeleteFunc(v.State.Topics(), func(name string) bool {
+		if !registry.IsEphemeral(name) {
+			return false
+		}
+		_, exists := v.Topic(name)
+		return !exists
+	})
+	for _, nsqd := range v.Local.All() {
+		topics = slices.AppendSeq(topics, maps.Keys(nsqd.Topics))
+	}
+	return sortedSet(topics)
+}
+
+// Nodes returns all nsqds with their topics.
+func (v View) Nodes() []registry.Node {
+	nodes := byID(v.State.Nodes())
+	for id, nsqd := range v.Local.All() {
+		stored := nodes[id]
+		delete(nodes, id)
+		if nsqd.Gone {
+			continue
+		}
+		topics := slices.AppendSeq([]string{}, maps.Keys(nsqd.Topics))
+		if !nsqd.Complete {
+			topics = append(topics, stored.Topics...)
+		}
+		node := registry.Node{ProducerInfo: nsqd.Info, Topics: sortedSet(topics), Tombstones: []bool{}}
+		for _, topic := range node.Topics {
+			i, found := slices.BinarySearch(stored.Topics, topic)
+			node.Tombstones = append(node.Tombstones, v.hides(id, found && stored.Tombstones[i]))
+		}
+		nodes[id] = node
+	}
+	return sortedValues(nodes)
+}
+
+// NSQDs returns all nsqds with their drain state.
+func (v View) NSQDs() []registry.NSQD {
+	nsqds := byID(v.State.NSQDs())
+	for id, nsqd := range v.Local.All() {
+		if nsqd.Gone {
+			delete(nsqds, id)
+			continue
+		}
+		nsqds[id] = registry.NSQD{
+			ProducerInfo: nsqd.Info, Announced: id, Draining: v.State.Draining(id), Drained: v.State.IsDrained(id),
+		}
+	}
+	return sortedValues(nsqds)
+}
+
+// DrainsAway returns the draining nsqds that are not connected.
+func (v View) DrainsAway() []registry.AwayNSQD {
+	away, marked := []registry.AwayNSQD{}, v.State.Drained()
+	if len(marked) == 0 {
+		return away
+	}
+	present := byID(v.NSQDs())
+	for _, id := range marked {
+		if _, ok := present[id]; !ok {
+			away = append(away, registry.AwayNSQD{ID: id, Drained: v.State.IsDrained(id)})
+		}
+	}
+	return away
+}
+
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func byID[T interface{ ID() registry.ProducerID }](list []T) map[registry.ProducerID]T {
+	m := make(map[registry.ProducerID]T, len(list))
+	for _, item := range list {
+		m[item.ID()] = item
+	}
+	return m
+}
+
+// sortedValues returns the values in the order of their keys. It never returns nil.
+func sortedValues[T any](m map[registry.ProducerID]T) []T {
+	list := make([]T, 0, len(m))
+	for _, id := range slices.Sorted(maps.Keys(m)) {
+		list = append(list, m[id])
+	}
+	return list
+}

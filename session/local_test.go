@@ -1,0 +1,89 @@
+package session_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
+)
+
+// outage is a peer that has one nsqd "h" with the topic "t", which another peer holds too.
+type outage struct {
+	*partitioned
+	m                 *session.Manager
+	c                 conn
+	tombstonesExpired bool
+}
+
+func TestFallbackViewCorrectsTheState(t *testing.T) {
+	tombstone := registry.Tombstone{Topic: "t", Node: producer("h").HTTPAddress()}
+	for name, tt := range map[string]struct {
+		events func(*testing.T, *outage)
+		want   string
+	}{
+		"nothing changes": {func(_ *testing.T, o *outage) { o.cut() }, "1 [c e#ephemeral]"},
+		"channels are withdrawn": {func(_ *testing.T, o *outage) {
+			o.cut()
+			_, _ = o.c.Unregister("t", "c"), o.c.Unregister("t", "e#ephemeral")
+		}, "1 [c]"},
+		"nsqd stays away for long": {func(_ *testing.T, o *outage) {
+			o.cut()
+			o.c.Close()
+			time.Sleep(time.Hour)
+		}, "0 [c]"},
+		"nsqd had moved to the other peer": {func(_ *testing.T, o *outage) {
+			o.c.Close()
+			time.Sleep(time.Second)
+			o.cut()
+		}, "1 [c e#ephemeral]"},
+		"nsqd is about to register again": {func(t *testing.T, o *outage) {
+			o.cut()
+			o.c.Close()
+			openSession(t, o.m, "h")
+		}, "1 [c e#ephemeral]"},
+		"nsqd has returned without the topic": {func(t *testing.T, o *outage) {
+			o.cut()
+			o.c.Close()
+			openSession(t, o.m, "h").Ping()
+		}, "0 [c]"},
+		"tombstone": {func(_ *testing.T, o *outage) { o.commit(tombstone); o.cut() }, "0 [c e#ephemeral]"},
+		"expired tombstone": {func(_ *testing.T, o *outage) {
+			o.commit(tombstone)
+			o.cut()
+			o.tombstonesExpired = true
+		}, "1 [c e#ephemeral]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				o := &outage{partitioned: &partitioned{fake: f}}
+				o.m = startManager(t, session.Config{Cluster: o.partitioned})
+				o.c = openSession(t, o.m, "h")
+				for _, channel := range []string{"c", "e#ephemeral"} {
+					check(t, channel, func() error { return o.c.Register("t", channel) }, nil, 0)
+				}
+				elsewhere := registry.SessionID{Node: "z-00000009", Epoch: 1, Seq: 1}
+				f.commit(registry.OpenSession{Session: elsewhere, Producer: producer("h")})
+				tt.events(t, o)
+				synctest.Wait()
+
+				f.look(func(state *store.View) {
+					v := fallback.View{State: state, Local: o.m.Local(), TombstonesExpired: o.tombstonesExpired}
+					topic, _ := v.Topic("t")
+					if got := fmt.Sprint(len(topic.Producers), topic.Channels); got != tt.want {
+						t.Errorf("nsqds and channels: %s, want %s", got, tt.want)
+					}
+					nodes := v.Nodes()
+					listed := len(nodes) == 1 && len(nodes[0].Topics) == 1 && !nodes[0].Tombstones[0]
+					if listed != (len(topic.Producers) == 1) {
+						t.Errorf("Nodes() = %+v, which contradicts the lookup", nodes)
+					}
+				})
+			})
+		})
+	}
+}
