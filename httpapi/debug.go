@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -26,8 +27,19 @@ func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values)
 		return err
 	}
 	d := dump{s: s, out: []byte("{"), shown: map[shownAs][]byte{}}
+	var corrected *fallback.Dump
+	if s.fallbacks.applies(info, query) {
+		err := s.fallbacks.read(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
+		if err != nil {
+			return err
+		}
+	}
 	for isFirst, done := true, false; !done; isFirst = false {
 		err := s.walk(func(v *store.View) error {
+			if corrected != nil {
+				done = d.fill(corrected)
+				return nil
+			}
 			if isFirst {
 				info.Index, _ = v.Applied()
 			}
@@ -50,6 +62,13 @@ func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values)
 		d.out = d.out[:0]
 	}
 	return nil
+}
+
+// dumpSource is implemented by store.View and fallback.Dump.
+type dumpSource interface {
+	OffersAfter(last store.Offer, fn func(store.Offer) bool)
+	ProducersAfter(string, registry.ProducerID, func(registry.ProducerInfo, []registry.SessionState) bool)
+	Producer(registry.ProducerID) (registry.ProducerInfo, []registry.SessionState, bool)
 }
 
 // dump is an answer to /debug that is being made.
@@ -78,7 +97,7 @@ const (
 )
 
 // fill adds the next part. It returns true if that was the last.
-func (d *dump) fill(v *store.View) (done bool) {
+func (d *dump) fill(v dumpSource) (done bool) {
 	for ; d.stage != complete; d.stage++ {
 		if d.stage == ofProducers {
 			v.ProducersAfter("", d.producer, func(p registry.ProducerInfo, _ []registry.SessionState) bool {
@@ -110,7 +129,7 @@ func (d *dump) fill(v *store.View) (done bool) {
 }
 
 // add adds a producer to the list of a key, which needs no escapes.
-func (d *dump) add(key string, p shownAs, v *store.View) {
+func (d *dump) add(key string, p shownAs, v dumpSource) {
 	switch d.key {
 	case key:
 		d.out = append(d.out, ',')

@@ -25,9 +25,9 @@ func (s *Server) livez(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "ok\n")
 }
 
-// readyz says whether this peer may get requests. A lost quorum does not count,
-// unless ?quorum is given: without a peer behind the service no nsqd could
-// connect and no stale read be served.
+// readyz reports whether lookups work on this peer. Fallback responses count unless the request has
+// ?quorum. A peer that has not caught up since its start is never ready, because rolling restarts
+// rely on that.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusOK
 	body := "[+]state ok\n" // it is loaded before this server opens
@@ -44,7 +44,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 		fail("voter failed: joins the quorum once it has been stable for 10 seconds")
 	}
 	if err := s.cfg.Cluster.Works(); err != nil {
-		fail(err.Error())
+		fail(fmt.Sprintf("%v: %v", cluster.ErrStuck, err))
 	}
 	if s.stopping.Load() {
 		fail("stopping")
@@ -55,6 +55,10 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	strict, lost := r.URL.Query().Has("quorum"), ""
 	if since := s.cfg.Cluster.NoQuorumSince(); since > 0 {
 		lost = fmt.Sprintf("no quorum for %v", since.Round(time.Second))
+		if !strict && !s.cfg.OnNoQuorumStale && status == http.StatusOK {
+			_, err := s.awaitQuorum() // Lookups still work if only writes are stalled.
+			strict = err != nil
+		}
 	} else if strict {
 		if _, err := s.awaitQuorum(); err != nil && !errors.Is(err, cluster.ErrNotReady) { // which has a line of its own
 			lost = err.Error()

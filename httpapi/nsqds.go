@@ -152,7 +152,7 @@ func (s *Server) nsqds(w http.ResponseWriter, r *http.Request, query url.Values)
 		}
 		return 1
 	}
-	list := func(v *store.View, network registry.Network) (any, error) {
+	list := func(v discoveryView, network registry.Network) (any, error) {
 		all := v.NSQDs()
 		for i := range all {
 			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)
@@ -160,10 +160,7 @@ func (s *Server) nsqds(w http.ResponseWriter, r *http.Request, query url.Values)
 		slices.SortStableFunc(all, func(a, b registry.NSQD) int { return isFar(a) - isFar(b) })
 		return NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil
 	}
-	if zone != "" { // not kept: there may be any number of zones
-		return s.show(w, r, query, s.walk, seen(r, query, list))
-	}
-	return s.answer(w, r, query, nsqdsPath, list)
+	return s.answer(w, r, query, nsqdsPath+"?zone="+zone, list)
 }
 
 // exporterPort is nsq_exporter's.

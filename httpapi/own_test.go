@@ -46,7 +46,10 @@ func TestReadyz(t *testing.T) {
 		{"well", func(*peer) {}, "GET /readyz", 200, "[+]state ok\n[+]caught up ok\n[+]quorum ok\n"},
 		{"well, strict", func(*peer) {}, "GET /readyz?quorum", 200, "[+]state ok\n[+]caught up ok\n[+]quorum ok\n"},
 		{"HEAD", func(*peer) {}, "HEAD /readyz", 200, ""},
-		{"no quorum", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz", 200, "[+]state ok\n[+]caught up ok\n[!]no quorum for 41s\n"},
+		{
+			"no quorum", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz", 503,
+			"[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n",
+		},
 		{"no quorum, strict", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz?quorum", 503, "[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n"},
 		{
 			"starting", func(p *peer) { p.notReady.Store(true) }, "GET /readyz", 503,
@@ -56,7 +59,10 @@ func TestReadyz(t *testing.T) {
 			"to become a voter", func(p *peer) { p.joining = true }, "GET /readyz", 503,
 			"[+]state ok\n[+]caught up ok\n[-]voter failed: joins the quorum once it has been stable for 10 seconds\n[+]quorum ok\n",
 		},
-		{"stuck", func(p *peer) { p.stuck = cluster.ErrStuck }, "GET /readyz", 503, "[+]state ok\n[+]caught up ok\n[-]this peer is stuck\n[+]quorum ok\n"},
+		{
+			"stuck", func(p *peer) { p.stuck = errors.New("raft hangs") }, "GET /readyz", 503,
+			"[+]state ok\n[+]caught up ok\n[-]this peer is stuck: raft hangs\n[+]quorum ok\n",
+		},
 		{"stopping", func(p *peer) { p.server.SetStopping() }, "HEAD /readyz", 503, ""},
 		{"stopping, body", func(p *peer) { p.server.SetStopping() }, "GET /readyz", 503, "[+]state ok\n[+]caught up ok\n[-]stopping\n[+]quorum ok\n"},
 	} {

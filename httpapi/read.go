@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -28,10 +30,13 @@ func consistencyOf(query url.Values) (cluster.Consistency, error) {
 
 // answer sends the JSON of what read returns for the client's network, and keeps it. The key is a
 // topic's name or a path.
-func (s *Server) answer(w http.ResponseWriter, r *http.Request, query url.Values, key string, read func(*store.View, registry.Network) (any, error)) error {
+func (s *Server) answer(w http.ResponseWriter, r *http.Request, query url.Values, key string, read discoveryRead) error {
 	info, err := s.await(r, query)
 	if err != nil {
 		return err
+	}
+	if s.fallbacks.applies(info, query) {
+		return s.serveFallback(w, r, query, info, read)
 	}
 	question := question{key, func(n *networks) (string, error) { return n.of(r, query) }}
 	body, index := s.answers.get(question, info.Index)
@@ -40,6 +45,29 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, query url.Values
 	}
 	info.Index = max(info.Index, index)
 	s.mark(w, info)
+	if err != nil {
+		return err
+	}
+	return s.send(w, body)
+}
+
+// serveFallback sends the response of a discovery route without a quorum.
+func (s *Server) serveFallback(
+	w http.ResponseWriter, r *http.Request, query url.Values, info cluster.ReadInfo, read discoveryRead,
+) error {
+	body, err := func() ([]byte, error) {
+		if r.URL.Path != api.PathLookup { // The other routes scan the whole registry.
+			release, err := s.turn(s.walks)
+			if err != nil {
+				return nil, err
+			}
+			defer release()
+		}
+		return s.fallbacks.render(r, query, &info, read)
+	}()
+	if !errors.Is(err, cluster.ErrNotReady) {
+		s.mark(w, info)
+	}
 	if err != nil {
 		return err
 	}
@@ -100,6 +128,11 @@ func (s *Server) await(r *http.Request, query url.Values) (cluster.ReadInfo, err
 	if answer, _ := answerTo(err); fallsBack && err != nil && answer == errNoQuorum {
 		return s.awaitStale(r.Context(), "no_quorum")
 	}
+	if fallsBack && errors.Is(err, cluster.ErrNotReady) && s.fallbacks.appliesBeforeReady(r, info.Leader) {
+		s.cfg.Counters.staleReads.WithLabelValues("no_quorum").Inc()
+		info.Stale, info.StaleFor = true, unknownAge
+		err = s.cfg.Cluster.View(func(v *store.View) error { info.Index, _ = v.Applied(); return nil })
+	}
 	return info, err
 }
 
@@ -128,7 +161,7 @@ func (s *Server) awaitStale(ctx context.Context, reason string) (cluster.ReadInf
 }
 
 // render reads the state and keeps the answer.
-func (s *Server) render(q question, atLeast uint64, read func(*store.View, registry.Network) (any, error)) (body []byte, index uint64, err error) {
+func (s *Server) render(q question, atLeast uint64, read discoveryRead) (body []byte, index uint64, err error) {
 	if q.about[0] == '/' { // a list of the whole registry
 		done, err := s.turn(s.walks)
 		if err != nil {
@@ -258,7 +291,7 @@ func (s *Server) lookup(w http.ResponseWriter, r *http.Request, query url.Values
 	case query.Has("wait"):
 		return s.lookupAndWait(w, r, query, topic)
 	}
-	return s.answer(w, r, query, topic, func(v *store.View, network registry.Network) (any, error) {
+	return s.answer(w, r, query, topic, func(v discoveryView, network registry.Network) (any, error) {
 		found, ok := v.Topic(topic)
 		if !ok {
 			return nil, errTopicNotFound
@@ -282,19 +315,26 @@ func (s *Server) channels(w http.ResponseWriter, r *http.Request, query url.Valu
 	if from, ok := remoteIP(r.RemoteAddr); ok && registry.ValidName(topic) {
 		s.cfg.Sessions.ChannelsAsked(topic, from)
 	}
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
-		return map[string][]string{"channels": v.Channels(topic)}, nil
-	})
+	info, err := s.await(r, query)
+	if err != nil {
+		return err
+	}
+	channels, err := s.fallbacks.channels(r, query, &info)
+	if err == nil {
+		s.mark(w, info)
+		writeJSON(w, http.StatusOK, map[string][]string{"channels": channels})
+	}
+	return err
 }
 
 func (s *Server) topics(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.answer(w, r, query, "/topics", func(v *store.View, _ registry.Network) (any, error) {
+	return s.answer(w, r, query, "/topics", func(v discoveryView, _ registry.Network) (any, error) {
 		return map[string][]string{"topics": v.Topics()}, nil
 	})
 }
 
 func (s *Server) nodes(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.answer(w, r, query, nodesPath, func(v *store.View, network registry.Network) (any, error) {
+	return s.answer(w, r, query, nodesPath, func(v discoveryView, network registry.Network) (any, error) {
 		all := v.Nodes()
 		for i := range all {
 			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)

@@ -83,7 +83,7 @@ func TestReadsWithoutAQuorum(t *testing.T) {
 			t.Errorf("stale %s: %d %v", path, a.status, a.header)
 		}
 	}
-	for _, request := range []string{"GET /ping", "GET /info", "GET /livez", "GET /readyz"} {
+	for _, request := range []string{"GET /ping", "GET /info", "GET /livez"} {
 		if a := p.do(request); a.status != 200 {
 			t.Errorf("%s without a quorum: %d", request, a.status)
 		}

@@ -21,7 +21,9 @@ import (
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
+	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -136,6 +138,10 @@ type Config struct {
 	// OnNoQuorumStale makes reads that did not ask for a consistency fall back
 	// to marked stale answers.
 	OnNoQuorumStale bool
+	// Local, if set, corrects fallback responses with what this peer's nsqds have registered and withdrawn.
+	Local fallback.Source
+	// TombstoneLifetime is how long fallback responses honor a tombstone after the quorum was lost.
+	TombstoneLifetime time.Duration
 	// UI serves the operator's page; NSQAdminURL is the nsqadmin that it links to, "" for none.
 	UI          bool
 	NSQAdminURL string
@@ -197,6 +203,7 @@ type Server struct {
 	limiter   *connlimit.Limiter
 	cfg       Config
 	deletions *deletions
+	fallbacks *fallbacks
 	reads     chan struct{} // holds one element per read that waits for the quorum
 	walks     chan struct{} // holds an element while the whole registry is read
 	sends     chan struct{} // holds one per large answer that is sent
@@ -236,6 +243,7 @@ func New(cfg Config) *Server {
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters,
 		leader: func() string { return cfg.Cluster.Leader() },
 	}
+	s.fallbacks = &fallbacks{node: cfg.Cluster, local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime}
 	s.auth = auth.New(auth.Config{
 		AdminCIDR: cfg.AdminCIDR, AdminHosts: cfg.AdminHosts, AdminTokenFile: cfg.AdminTokenFile,
 		LookupTokenFile: cfg.LookupTokenFile, WriteTokenFile: cfg.WriteTokenFile,
@@ -278,6 +286,7 @@ func (s *Server) Open() error {
 	}
 	s.running.Go(func() { s.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.waiters.run(s.ctx) })
+	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.waiters.wakeIfUnavailable) })
 	for _, listener := range listeners {
 		s.running.Go(func() {
 			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

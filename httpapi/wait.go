@@ -65,6 +65,14 @@ func (w *waiters) run(ctx context.Context) {
 	}
 }
 
+// wakeIfUnavailable ends all long polls while this peer cannot serve. It applies no changes then, so
+// clients must get an error, or a fallback response that may differ at the same index.
+func (w *waiters) wakeIfUnavailable(context.Context) {
+	if w.node.NoQuorumSince() > 0 {
+		w.wake(nil, true)
+	}
+}
+
 func (w *waiters) wake(events []registry.Event, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -133,7 +141,7 @@ func waitingOf(query url.Values) (w waiting, err error) {
 // or when its time is over. An index that this cluster has not reached is another cluster's.
 func (s *Server) awaitChange(w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waiting) error {
 	info, err := s.await(r, query)
-	if err == nil {
+	if err == nil && !s.fallbacks.applies(info, query) {
 		err = s.cfg.Cluster.View(func(v *store.View) error {
 			_, err := networksOf(v).of(r, query)
 			return err
@@ -194,7 +202,7 @@ func (s *Server) lookupAndWait(w http.ResponseWriter, r *http.Request, query url
 		_ = s.hold(w, r, kindWait, most, func(ctx context.Context) { s.waiters.wait(ctx, news) }) // too many: at once
 	}
 	used.seen = 0
-	err = s.answer(w, r, query, "wait "+topic, func(v *store.View, network registry.Network) (any, error) {
+	err = s.answer(w, r, query, "wait "+topic, func(v discoveryView, network registry.Network) (any, error) {
 		found, _ := v.Topic(topic)
 		return seenTopic(found, network), nil
 	})

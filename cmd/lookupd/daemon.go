@@ -151,6 +151,7 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 	}
 	cfg.Registry, cfg.Overloaded = session.LimitsFor(d.cfg.MaxRegistrations), d.pressure.memoryHigh.Load
 	cfg.MaxConnections, cfg.MaxConnectionsPerAddress = d.cfg.MaxHTTPConnections(), d.cfg.TCP.MaxConnectionsPerAddress
+	cfg.Local, cfg.TombstoneLifetime = sessions.Local(), d.cfg.Node.TombstoneLifetime
 	cfg.OnNoQuorumStale, cfg.Closed = d.cfg.OnNoQuorum == "stale", d.files.BlocksClients
 	d.http = httpapi.New(cfg)
 	if err = d.http.Open(); err != nil {
