@@ -27,6 +27,7 @@ import (
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/tcpproto"
 )
@@ -114,6 +115,12 @@ func (d *daemon) start() (err error) {
 		d.node = nil // A failed Open has already closed the node.
 		return err
 	}
+	d.every(diskCheckInterval, func() {
+		var size int64
+		if err := d.node.View(func(v *store.View) error { size = v.FileSize(); return nil }); err == nil {
+			d.pressure.measureDisk(size)
+		}
+	})
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.cfg.Node.InactiveTimeout,
 		Cluster: d.node, Logger: d.log.Logger, NSQDs: nameLister{},

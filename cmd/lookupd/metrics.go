@@ -111,7 +111,7 @@ func (d *daemon) measureLimits() {
 	open, fromOne := d.http.Connections()
 	add("HTTP connections", open, d.cfg.MaxHTTPConnections())
 	add("HTTP connections from one address", fromOne, d.cfg.TCP.MaxConnectionsPerAddress)
-	if limit := d.pressure.mostMemory; limit > 0 {
+	if limit := d.pressure.maxMemory; limit > 0 {
 		add("bytes of memory", int(memoryUse().inUse), int(limit))
 	}
 	d.limits.Store(&uses)

@@ -15,66 +15,62 @@ import (
 )
 
 const (
-	measureMemoryEvery = 100 * time.Millisecond
-	measureDiskEvery   = time.Second
-	tuneEvery          = time.Second
+	memoryCheckInterval = 100 * time.Millisecond
+	diskCheckInterval   = time.Second
+	gcTuneInterval      = time.Second
 
-	// maxMemoryPercent of GOMEMLIMIT in live use is when new connections are refused.
+	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections are refused.
 	maxMemoryPercent = 90
 
-	// garbageAtLeast is how much garbage may gather before it is collected. Go's
-	// default is as much as is in use, which for most registries is so little that
-	// a busy peer would spend a quarter of its time on collecting.
-	garbageAtLeast = 32 << 20
-	// leastGOGC is for a large registry, where as much garbage as is in use is
-	// much memory, and there is enough of it to be seldom collected with half.
-	leastGOGC = 50
+	// minGCHeadroom is how much the heap may always grow between collections. With Go's default and
+	// a small registry, a busy peer spends a quarter of its time in the collector.
+	minGCHeadroom = 32 << 20
+	// minGOGC applies to large heaps, where the default of 100 would waste memory.
+	minGOGC = 50
 )
 
-// pressure measures what this peer shares with others, memory and disk, so that
-// it can refuse work before the operating system refuses it.
+// pressure monitors memory and disk space, so that the peer can refuse work before it runs out of
+// either.
 type pressure struct {
 	log         *slog.Logger
 	dataPath    string
-	mostMemory  uint64 // in live use; 0 means no limit
-	minFreeDisk values.Bytes
+	maxMemory   uint64 // Zero means no limit.
+	minFreeDisk config.DiskThreshold
 
-	disk       atomic.Uint64 // bytes free
-	memoryHigh atomic.Bool   // new connections must be refused
-	diskLow    atomic.Bool   // new topics and channels must be refused
+	disk       atomic.Uint64 // The free disk space in bytes.
+	memoryHigh atomic.Bool   // New connections must be refused.
+	diskLow    atomic.Bool   // New topics and channels must be refused.
 }
 
 func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 	p := &pressure{log: log, dataPath: cfg.DataPath, minFreeDisk: cfg.MinFreeDisk}
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
-		p.mostMemory = uint64(limit) / 100 * maxMemoryPercent
+		p.maxMemory = uint64(limit) / 100 * maxMemoryPercent
 	}
 	return p
 }
 
-// start measures once and then again and again. A disk that hangs stops the
-// measuring of it alone.
+// start takes the first measurements and monitors memory. The daemon schedules further disk
+// measurements once the state is open.
 func (p *pressure) start(every func(time.Duration, func())) {
 	p.measureMemory()
-	p.measureDisk()
-	if os.Getenv("GOGC") == "" { // else the operator has told the collector
+	p.measureDisk(0)
+	if os.Getenv("GOGC") == "" { // An explicit GOGC takes precedence.
 		tuneCollector()
-		every(tuneEvery, tuneCollector)
+		every(gcTuneInterval, tuneCollector)
 	}
-	if p.mostMemory > 0 {
-		every(measureMemoryEvery, p.measureMemory)
+	if p.maxMemory > 0 {
+		every(memoryCheckInterval, p.measureMemory)
 	}
-	every(measureDiskEvery, p.measureDisk)
 }
 
-// use is what memory is used for, in bytes.
+// use is the memory usage of the process, in bytes.
 type use struct {
-	live  uint64 // kept by the last garbage collection
-	inUse uint64 // that, and all that is not collected
+	live  uint64 // The heap that survived the last garbage collection.
+	inUse uint64 // The live heap plus stacks and runtime metadata.
 }
 
-// memoryUse does not count garbage: near GOMEMLIMIT the collector lets it grow to
-// the limit and no further.
+// memoryUse excludes garbage, because the collector lets that grow up to GOMEMLIMIT anyway.
 func memoryUse() use {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
@@ -95,40 +91,42 @@ func memoryUse() use {
 
 func (p *pressure) measureMemory() {
 	used := memoryUse().inUse
-	high := p.mostMemory > 0 && used > p.mostMemory
+	high := p.maxMemory > 0 && used > p.maxMemory
 	if p.memoryHigh.Swap(high) == high {
 		return
 	}
 	if high {
-		p.log.Warn("memory limit almost reached: rejecting new connections until memory use falls", "in_use", used, "most", p.mostMemory)
+		p.log.Warn("memory limit almost reached: rejecting new connections until memory use falls",
+			"in_use", used, "most", p.maxMemory)
 	} else {
 		p.log.Info("memory use is back to normal: accepting new connections", "in_use", used)
 	}
 }
 
-// tuneCollector lets garbageAtLeast gather. GOMEMLIMIT goes before it.
+// tuneCollector adjusts GOGC to the size of the live heap. GOMEMLIMIT still applies.
 func tuneCollector() { debug.SetGCPercent(gogcFor(memoryUse().live)) }
 
-// gogcFor returns how much garbage may gather, in percent of what is in use.
+// gogcFor returns the GOGC value that leaves at least minGCHeadroom above the live heap.
 func gogcFor(live uint64) int {
-	const least = 4 << 20 // before the first collection nothing is known
-	return max(leastGOGC, int(garbageAtLeast*100/max(live, least)))
+	const least = 4 << 20 // The live heap is reported as 0 until the first collection.
+	return max(minGOGC, int(minGCHeadroom*100/max(live, least)))
 }
 
-func (p *pressure) measureDisk() {
+func (p *pressure) measureDisk(stateSize int64) {
 	free, err := datadir.FreeDisk(p.dataPath)
 	if err != nil {
 		p.log.Debug("free disk space is not known", "path", p.dataPath, "err", err)
 		return
 	}
 	p.disk.Store(free)
-	low := free < uint64(p.minFreeDisk)
+	threshold := p.minFreeDisk.For(stateSize)
+	low := free < uint64(threshold)
 	if p.diskLow.Swap(low) == low {
 		return
 	}
 	if low {
 		p.log.Warn("low disk space: rejecting new topics and channels; free some space, or lower -min-free-disk",
-			"path", p.dataPath, "free", values.Bytes(free).String(), "min-free-disk", p.minFreeDisk.String())
+			"path", p.dataPath, "free", values.Bytes(free).String(), "min-free-disk", threshold.String())
 	} else {
 		p.log.Info("enough free disk space again: accepting new topics and channels", "free", values.Bytes(free).String())
 	}

@@ -11,16 +11,16 @@ import (
 
 func TestPressure(t *testing.T) {
 	var logged bytes.Buffer
-	p := newPressure(&config.Config{DataPath: t.TempDir(), MinFreeDisk: 1 << 60},
+	p := newPressure(&config.Config{DataPath: t.TempDir(), MinFreeDisk: config.DiskThreshold{Size: 1 << 60}},
 		slog.New(slog.NewTextHandler(&logged, nil)))
-	p.mostMemory = 1
-	p.measureDisk()
+	p.maxMemory = 1
+	p.measureDisk(0)
 	p.measureMemory()
 	if !p.diskLow.Load() || !p.memoryHigh.Load() {
 		t.Errorf("disk low: %t, memory high: %t", p.diskLow.Load(), p.memoryHigh.Load())
 	}
-	p.minFreeDisk, p.mostMemory = 0, 1<<60
-	p.measureDisk()
+	p.minFreeDisk.Size, p.maxMemory = 0, 1<<60
+	p.measureDisk(0)
 	p.measureMemory()
 	if p.diskLow.Load() || p.memoryHigh.Load() {
 		t.Errorf("later disk low: %t, memory high: %t", p.diskLow.Load(), p.memoryHigh.Load())
@@ -52,5 +52,16 @@ func TestGOGCFor(t *testing.T) {
 		if got := gogcFor(row.live); got != row.want {
 			t.Errorf("%d MiB in use: %d, want %d", row.live/mb, got, row.want)
 		}
+	}
+}
+
+func TestDefaultDiskThresholdGrowsWithTheState(t *testing.T) {
+	cfg := loopbackOptions(t, t.TempDir())
+	if threshold := cfg.MinFreeDisk.For(1 << 20); threshold > 64<<20 {
+		t.Errorf("a tiny registry needs %v", threshold)
+	}
+	p := newPressure(cfg, slog.New(slog.DiscardHandler))
+	if p.measureDisk(1 << 60); !p.diskLow.Load() {
+		t.Error("the disk is not low although a snapshot does not fit")
 	}
 }

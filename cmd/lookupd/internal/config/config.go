@@ -31,7 +31,7 @@ type Config struct {
 	OnNoQuorum                     string
 	MaxRegistrations               int
 	DataPath                       string
-	MinFreeDisk                    values.Bytes
+	MinFreeDisk                    DiskThreshold
 	HTTPCertificate                secrets.ServerFiles
 	NSQDTLS                        nsqapi.TLS
 	LogLevel, LogPrefix, LogFormat string
@@ -86,8 +86,8 @@ func newFlags(cfg *Config) *flag.FlagSet {
 
 	add(fs, &cfg.DataPath, values.Text, "data-path", "./lookupd-data",
 		"directory for this peer's data; created if it does not exist")
-	add(fs, &cfg.MinFreeDisk, values.Size, "min-free-disk", 128<<20,
-		"reject new topics and channels when -data-path has less free space")
+	add(fs, &cfg.MinFreeDisk, parseDiskThreshold, "min-free-disk", DiskThreshold{Auto: true},
+		"reject new topics and channels when -data-path has less free space; auto leaves room for a snapshot")
 
 	add(fs, &cfg.Node.Name, values.Text, "node-name", cfg.TCP.Hostname, "name of this peer; used on first start only")
 	fs.Var(values.NewListFlag(&cfg.Node.Join, values.Address("")), "join",
@@ -217,4 +217,35 @@ func (cfg *Config) Settings() (settings []api.Setting) {
 		}
 	})
 	return settings
+}
+
+// DiskThreshold is the value of -min-free-disk: "auto" or a size.
+type DiskThreshold struct {
+	Auto bool
+	Size values.Bytes
+}
+
+func parseDiskThreshold(text string) (DiskThreshold, error) {
+	if word, _ := values.Text(text); word == "auto" {
+		return DiskThreshold{Auto: true}, nil
+	}
+	size, err := values.Size(text)
+	return DiskThreshold{Size: size}, err
+}
+
+func (t DiskThreshold) String() string {
+	if t.Auto {
+		return "auto"
+	}
+	return t.Size.String()
+}
+
+// For returns the threshold for a state file of the given size. A snapshot is no larger than that
+// file, and the Raft log needs room to grow while it is written.
+func (t DiskThreshold) For(stateSize int64) values.Bytes {
+	const logHeadroom = 32 << 20
+	if t.Auto {
+		return values.Bytes(stateSize + logHeadroom)
+	}
+	return t.Size
 }

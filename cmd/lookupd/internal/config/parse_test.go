@@ -128,7 +128,7 @@ func TestLimitsComeFromAllSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	if cfg.TCP.MaxConnections != 80 || cfg.TCP.MaxConnectionsPerAddress != 6 || cfg.MaxRegistrations != 5000 ||
-		cfg.MinFreeDisk != 2<<30 {
+		cfg.MinFreeDisk.For(1<<40) != 2<<30 {
 		t.Errorf("%+v", cfg)
 	}
 }
