@@ -1,10 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -13,20 +13,23 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
 )
 
 func newAddress(e *env) *cobra.Command {
 	var httpPort int
-	var remove bool
+	var remove, force bool
 	run := func(ctx context.Context, e *env, args []string) error {
 		switch {
+		case force && !remove:
+			return usage.Errorf("--force is of use only with --remove")
 		case len(args) == 0 && !remove && httpPort == 0:
 			return listAddresses(ctx, e)
 		case len(args) == 2 && remove && httpPort == 0:
-			return setAddress(ctx, e, args[0], args[1], "", 0)
+			return setAddress(ctx, e, args[0], args[1], "", 0, force)
 		case len(args) == 3 && args[2] != "" && !remove:
-			return setAddress(ctx, e, args[0], args[1], args[2], httpPort)
+			return setAddress(ctx, e, args[0], args[1], args[2], httpPort, false)
 		}
 		return usage.Errorf("give an nsqd, a network and an address, " +
 			"or an nsqd and a network with --remove, or nothing to list all")
@@ -42,6 +45,7 @@ first label of what each announces. Without a port, it is the one that nsqd anno
   lookupctl nsqd address nsqd-1:4150 outside --remove`
 	cmd.Flags().IntVar(&httpPort, "http-port", 0, "nsqd's HTTP port in that network (default: the announced one)")
 	cmd.Flags().BoolVar(&remove, "remove", false, "remove the address")
+	cmd.Flags().BoolVar(&force, "force", false, "with --remove: also remove the last address of a named network")
 	return cmd
 }
 
@@ -67,29 +71,56 @@ func listAddresses(ctx context.Context, e *env) error {
 }
 
 // setAddress sets an nsqd's address in a network, or removes it if address is empty.
-func setAddress(ctx context.Context, e *env, name, network, address string, httpPort int) error {
+func setAddress(ctx context.Context, e *env, name, network, address string, httpPort int, force bool) error {
 	id := registry.ProducerID(name)
 	nsqds, _ := e.lookupd.FindNSQDs(ctx, name) // The nsqd need not be connected.
 	if len(nsqds) == 1 && id != registry.AllNSQDs {
 		id = nsqds[0].ID
 	}
+	a, err := netmap.Parse(string(id), network, address)
 	result := fmt.Sprintf("Clients in %s get %s for %s.", network, address, id)
 	if address == "" {
+		a, err = netmap.ParseRemoval(string(id), network)
 		result = fmt.Sprintf("Clients in %s get what %s announces.", network, id)
 	}
-	if e.dryRun {
-		result = "After the change: " + result
-	} else if err := e.lookupd.SetAddress(ctx, id, network, address, httpPort); err != nil {
+	switch a.HTTPPort = httpPort; {
+	case err != nil:
+	case httpPort < 0 || httpPort > 65535:
+		err = fmt.Errorf("--http-port %d: want 1 to 65535", httpPort)
+	case e.dryRun:
+		result, err = "After the change: "+result, checkAddressChange(ctx, e.lookupd, a, force)
+	default:
+		err = e.lookupd.SetAddress(ctx, a, force)
+	}
+	if err != nil {
 		return err
 	}
 	e.out.Linef("%s", result)
-	host, _, _ := net.SplitHostPort(address)
-	switch host = cmp.Or(host, address); {
-	case host == "localhost" || net.ParseIP(host).IsLoopback():
+	switch {
+	case a.Host == "localhost" || net.ParseIP(a.Host).IsLoopback():
 		e.out.Notef("This address leads each client to its own host: " +
 			"it works only where the nsqd's ports are published.")
 	case len(nsqds) == 0 && id != registry.AllNSQDs && address != "":
 		e.out.Notef("%s is not connected now: this counts once it is.", name)
+	}
+	return nil
+}
+
+// checkAddressChange predicts whether the peer would refuse a valid change because of the addresses that it has.
+func checkAddressChange(ctx context.Context, lookupd *client.Client, a registry.NetworkAddress, force bool) error {
+	list, _, err := client.Get[api.Addresses](ctx, lookupd, api.PathAddresses)
+	if err != nil || a.Host != "" {
+		return err
+	}
+	inNetwork := slices.DeleteFunc(list.Addresses, func(b registry.NetworkAddress) bool {
+		return b.Network != a.Network
+	})
+	switch {
+	case !slices.ContainsFunc(inNetwork, func(b registry.NetworkAddress) bool { return b.NSQD == a.NSQD }):
+		return fmt.Errorf("%s has no address in %s", a.NSQD, a.Network)
+	case len(inNetwork) == 1 && registry.ValidName(a.Network) && !force:
+		return fmt.Errorf("this is the last address in %s, so lookups with ?network= would fail. --force removes it",
+			a.Network)
 	}
 	return nil
 }

@@ -192,3 +192,30 @@ func instead(use, advice string) *cobra.Command {
 		},
 	}
 }
+
+// singleValue is a flag that refuses a second, different value.
+type singleValue struct {
+	pflag.Value
+	isSet bool
+}
+
+func (v *singleValue) Set(s string) error {
+	if v.isSet && s != v.String() {
+		return fmt.Errorf("it takes one value, and already has %q", v.String())
+	}
+	v.isSet = true
+	return v.Value.Set(s)
+}
+
+// refuseRepeats applies singleValue to the string flags of all subcommands. Users who repeat a filter
+// such as --without expect both values to count. A global flag may be repeated, to override a shell alias.
+func refuseRepeats(parent *cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "string" {
+				f.Value = &singleValue{Value: f.Value}
+			}
+		})
+		refuseRepeats(cmd)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 func TestLongOptions(t *testing.T) {
@@ -69,6 +70,23 @@ func TestWatchRefreshesAfterErrors(t *testing.T) {
 		if code, out, _ := call(t, nil, command, "--help"); code != exitOK ||
 			!strings.Contains(out, "--watch duration[=2s]") {
 			t.Errorf("%s cannot be watched: %s", command, out)
+		}
+	}
+}
+
+func TestInvalidInputIsRefusedBeforeAnyChange(t *testing.T) {
+	t.Parallel()
+	p := newClusterPeer(t)
+	p.responses["GET /v1/nsqds"] = api.NSQDs{}
+	for args, want := range map[string]string{
+		"topics --without a --without b": `already has "a"`,
+		"channel delete -y orders ":      "invalid name",
+		"topic create a/b --dry-run":     "invalid name",
+		"nsqd undrain n9:1 --dry-run":    "not connected",
+	} {
+		code, _, stderr := call(t, nil, append(strings.Split(args, " "), "-a", p.address)...)
+		if code == exitOK || !strings.Contains(stderr, want) || len(p.changes()) > 0 {
+			t.Errorf("%s: exit code %d after %v: %s", args, code, p.changes(), stderr)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,9 @@ func newDrain(e *env) *cobra.Command {
 		nsqds, err := e.lookupd.FindNSQDs(ctx, args[0])
 		if err != nil {
 			return err
+		}
+		if moved && !wait {
+			e.out.Notef("--publishers-moved has no effect without --wait.")
 		}
 		id := nsqds[0].ID
 		result := fmt.Sprintf("Publishers leave %s. Lookups return it until it is empty.", id)
@@ -59,6 +63,11 @@ func undrain(ctx context.Context, e *env, args []string) error {
 	id := registry.ProducerID(args[0]) // An nsqd that is not connected can still have a drain mark.
 	if nsqds, err := e.lookupd.FindNSQDs(ctx, args[0]); err == nil {
 		id = nsqds[0].ID
+	} else if e.dryRun {
+		list, _ := e.lookupd.NSQDs(ctx)
+		if !slices.ContainsFunc(list.Away, func(n registry.AwayNSQD) bool { return n.ID == id }) {
+			return err
+		}
 	}
 	return setDrain(ctx, e, id, false, fmt.Sprintf("Lookups return %s, and publishers use it.", id))
 }

@@ -88,7 +88,7 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 	}
 	if e.tokenFile, err = values.Text(e.tokenFile); err == nil && e.tokenFile != "" {
 		var tokens [][]byte
-		if tokens, err = secrets.ReadTokens(e.tokenFile, 1); err == nil {
+		if tokens, err = secrets.ReadTokens(e.tokenFile, secrets.MaxTokens); err == nil {
 			c.Token = string(tokens[0])
 		}
 	}

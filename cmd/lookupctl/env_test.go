@@ -114,10 +114,10 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(text []byte) (int, error) { return f(text) }
 
-func TestTokenIsSent(t *testing.T) {
+func TestFirstTokenOfFileIsSent(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(path, []byte("0123456789abcdef\n"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("0123456789abcdef\nthe-token-that-replaces-it\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p := newClusterPeer(t)

@@ -107,6 +107,7 @@ func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
 			newSecretsInit(e), newSecretsRenew(e)),
 	)
 	root.AddCommand(aliases(e)...)
+	refuseRepeats(root)
 	root.Version, root.SilenceUsage, root.SilenceErrors = build.Name(), true, true
 	root.PersistentPreRunE = e.setup
 	root.SetOut(out.Out)

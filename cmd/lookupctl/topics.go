@@ -111,6 +111,9 @@ func newCreate(e *env, use, short string) *cobra.Command {
 	var everywhere bool
 	var selected []string
 	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) (err error) {
+		if slices.Contains(mapped(args, registry.ValidName), false) {
+			return client.ErrInvalidName
+		}
 		name := nameOf(args)
 		var nsqds []nsqapi.NSQD
 		if everywhere || len(selected) > 0 {
@@ -134,6 +137,10 @@ func newCreate(e *env, use, short string) *cobra.Command {
 func newDelete(e *env, use, short string) *cobra.Command {
 	var everywhere bool
 	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) error {
+		// An empty channel must not select the whole topic.
+		if slices.Contains(mapped(args, registry.ValidName), false) {
+			return client.ErrInvalidName
+		}
 		name := nameOf(args)
 		if everywhere {
 			return deleteEverywhere(ctx, e, name)

@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
@@ -105,12 +103,8 @@ func Apply(ctx context.Context, c *client.Client, changes []Change, progress fun
 // not mix deletions and creations, because a peer checks its limits before it applies a request.
 func applyBatch(ctx context.Context, c *client.Client, changes []Change) (n int, err error) {
 	kind := changes[0].kind
-	if a := changes[0].address; kind == setAddress {
-		address := a.Host
-		if a.TCPPort != 0 {
-			address = net.JoinHostPort(a.Host, strconv.Itoa(a.TCPPort))
-		}
-		return 1, c.SetAddress(ctx, a.NSQD, a.Network, address, a.HTTPPort)
+	if kind == setAddress {
+		return 1, c.SetAddress(ctx, *changes[0].address, false)
 	}
 	var topics []api.ImportTopic
 	// One change can count twice against the limit: creating a channel also creates its topic.

@@ -14,6 +14,9 @@ import (
 // ErrNoQuorum means that the peer could not serve a request because it has no quorum.
 var ErrNoQuorum = errors.New("cannot reach a majority of the peers")
 
+// ErrInvalidName means that NSQ does not allow the name of a topic or channel.
+var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
+
 // TooOld returns the error for a feature that a peer's release lacks.
 func TooOld(peer, feature string) error {
 	return fmt.Errorf("peer %s is too old for %s: upgrade it, or choose another with -a", peer, feature)
@@ -51,7 +54,7 @@ func explain(response *http.Response, body []byte) error {
 		return fmt.Errorf("topic %q is not known: no nsqd has registered it and nobody created it",
 			request.URL.Query().Get("topic"))
 	case code == api.CodeInvalidArgTopic, code == api.CodeInvalidArgChannel:
-		return errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
+		return ErrInvalidName
 	case code == "":
 		if proxy, _ := http.ProxyFromEnvironment(request); proxy != nil {
 			return fmt.Errorf("the proxy %s answered with HTTP status %d: "+

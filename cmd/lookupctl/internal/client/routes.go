@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -118,12 +120,17 @@ func (c *Client) FindNSQDs(ctx context.Context, names ...string) (found []nsqapi
 	return found, nil
 }
 
-// SetAddress sets an nsqd's address in a network, or removes it if address is empty.
-func (c *Client) SetAddress(ctx context.Context, id registry.ProducerID, network, address string, httpPort int) error {
-	pairs := []any{"network", network, "address", address, "remove", address == ""}
-	if httpPort != 0 {
-		pairs = append(pairs, "http_port", httpPort)
+// SetAddress sets an nsqd's address in a network, or removes it if a has no host. Removing the last address
+// of a named network requires force.
+func (c *Client) SetAddress(ctx context.Context, a registry.NetworkAddress, force bool) error {
+	address := a.Host
+	if a.TCPPort != 0 {
+		address = net.JoinHostPort(a.Host, strconv.Itoa(a.TCPPort))
 	}
-	_, err := c.Do(ctx, http.MethodPut, Path(api.PathAddresses+"/"+url.PathEscape(string(id)), pairs...), nil)
+	pairs := []any{"network", a.Network, "address", address, "remove", a.Host == "", "force", force}
+	if a.HTTPPort != 0 {
+		pairs = append(pairs, "http_port", a.HTTPPort)
+	}
+	_, err := c.Do(ctx, http.MethodPut, Path(api.PathAddresses+"/"+url.PathEscape(string(a.NSQD)), pairs...), nil)
 	return err
 }
