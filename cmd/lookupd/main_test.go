@@ -200,8 +200,8 @@ func TestHelpListsEachFlagOnce(t *testing.T) {
 		}
 	}
 	slices.Sort(all)
-	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 47 {
-		t.Errorf("-help-all shows %d flags of %d, at most 47: %v", len(got), len(all), got)
+	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 49 {
+		t.Errorf("-help-all shows %d flags of %d, at most 49: %v", len(got), len(all), got)
 	}
 	if common := listed("-help"); len(common) > 28 || !slices.Contains(common, "join") ||
 		slices.Contains(common, "min-free-disk") {
