@@ -63,7 +63,8 @@ func BenchmarkLookupBySize(b *testing.B) {
 				for topic := range topics {
 					for channel := range 5 {
 						commands = append(commands, registry.Register{
-							Session: id, Producer: info.ID(), Topic: fmt.Sprint("t", topic), Channel: fmt.Sprint("c", channel),
+							Session: id, Producer: info.ID(), Topic: fmt.Sprint("t", topic),
+							Channel: fmt.Sprint("c", channel),
 						})
 					}
 				}
@@ -79,7 +80,8 @@ func BenchmarkLookupBySize(b *testing.B) {
 			answers := bufio.NewReader(conn)
 			random := rand.New(rand.NewPCG(1, 2))
 			for b.Loop() {
-				if _, err := fmt.Fprintf(conn, "GET /lookup?topic=t%d HTTP/1.1\r\nHost: a\r\n\r\n", random.IntN(topics)); err != nil {
+				if _, err := fmt.Fprintf(conn, "GET /lookup?topic=t%d HTTP/1.1\r\nHost: a\r\n\r\n",
+					random.IntN(topics)); err != nil {
 					b.Fatal(err)
 				}
 				resp, err := http.ReadResponse(answers, nil)

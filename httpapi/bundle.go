@@ -26,8 +26,6 @@ type bundle struct {
 	metrics    http.Handler
 }
 
-// bundle answers with a support bundle for troubleshooting this peer, a tar.gz. It
-// holds no secret: the settings name files, and nobody logs what is in them.
 func (b *bundle) serve(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	w.Header().Set("Content-Type", "application/gzip")
 	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="lookupd-%s.tar.gz"`, b.process.name()))
@@ -36,15 +34,15 @@ func (b *bundle) serve(w http.ResponseWriter, r *http.Request, _ url.Values) err
 	}
 	if err := b.write(r.Context(), w); err != nil {
 		b.process.log.Warn("support bundle download was cut off: download it again", "err", err, "remote", r.RemoteAddr)
-		panic(http.ErrAbortHandler) // a part must not look like the whole
+		panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 	}
 	return nil
 }
 
-// writeBundle writes what other routes answer, one after the other. What cannot be
-// had is named in errors.txt: a bundle is asked for when something is wrong.
+// write builds the archive. A part that fails is listed in errors.txt instead of failing the whole bundle, because
+// bundles are needed most when something is broken.
 func (b *bundle) write(ctx context.Context, w io.Writer) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "/", nil) // asks for no compression
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
 	if err != nil {
 		return err
 	}
@@ -68,10 +66,10 @@ func (b *bundle) write(ctx context.Context, w io.Writer) error {
 			b.metrics.ServeHTTP(w, r)
 			return nil
 		}},
-		{"goroutines.txt", profile("goroutine", 1)}, // 1: one entry per stack, however many have it
+		{"goroutines.txt", profile("goroutine", 1)}, // Debug level 1 groups identical stacks.
 		{"heap.pprof", profile("heap", 0)},
 		{"log.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
-			_, err := b.process.latestLines(w, url.Values{"lines": {strconv.Itoa(mostLogLines)}})
+			_, err := b.process.latestLines(w, url.Values{"lines": {strconv.Itoa(maxLogLines)}})
 			return err
 		}},
 		{"errors.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
@@ -87,13 +85,16 @@ func (b *bundle) write(ctx context.Context, w io.Writer) error {
 		content := body.Bytes()
 		if path.Ext(part.name) == ".json" {
 			var indented bytes.Buffer
-			_ = json.Indent(&indented, content, "", "  ") // it was encoded just now
+			_ = json.Indent(&indented, content, "", "  ") // The handler has just produced valid JSON.
 			content = indented.Bytes()
 		}
 		if len(content) == 0 {
-			continue // no errors
+			continue // This omits an empty errors.txt.
 		}
-		header := &tar.Header{Name: "lookupd-" + b.process.name() + "/" + part.name, Mode: 0o600, Size: int64(len(content)), ModTime: time.Now()}
+		header := &tar.Header{
+			Name: "lookupd-" + b.process.name() + "/" + part.name, Mode: 0o600, Size: int64(len(content)),
+			ModTime: time.Now(),
+		}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func (b *bundle) write(ctx context.Context, w io.Writer) error {
 	return errors.Join(archive.Close(), zipped.Close())
 }
 
-// bodyOnly is an http.ResponseWriter of which only the body counts.
+// bodyOnly is an http.ResponseWriter that keeps only the body.
 type bodyOnly struct {
 	*bytes.Buffer
 	header http.Header

@@ -13,20 +13,20 @@ import (
 const (
 	// neverTombstoned is Go's zero time in Unix nanoseconds, as nsqlookupd shows it.
 	neverTombstoned = -6795364578871345152
-	// mostDebugs is how many answers of /debug are under way at once.
-	mostDebugs = 2
-	// partBytes is how much of an answer is read from the state at once.
-	partBytes = 256 << 10
+	// maxDebugRequests limits concurrent /debug requests.
+	maxDebugRequests = 2
+	// chunkBytes is how much of the response is built in one read transaction.
+	chunkBytes = 256 << 10
 )
 
-// debug sends all of the registry, which may be gigabytes: part by part, each as the state is
-// by then.
+// debug streams the whole registry, which can be gigabytes. Each chunk is read in its own transaction, so the response
+// is not a consistent snapshot.
 func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	info, err := s.await(r, query)
 	if err != nil {
 		return err
 	}
-	d := dump{s: s, out: []byte("{"), shown: map[shownAs][]byte{}}
+	d := dump{s: s, out: []byte("{"), shown: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
 	if s.fallbacks.applies(info, query) {
 		err := s.fallbacks.read(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
@@ -50,14 +50,14 @@ func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values)
 			return err
 		}
 		if err != nil {
-			panic(http.ErrAbortHandler) // a part must not look like the whole
+			panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 		}
 		if isFirst {
 			s.mark(w, info)
 			w.Header()[headerType], w.Header()[headerNSQ] = typeJSON, nsqOne
 		}
 		if _, err := w.Write(d.out); err != nil {
-			return nil // the client is gone
+			return nil // A write fails only if the client has disconnected.
 		}
 		d.out = d.out[:0]
 	}
@@ -71,53 +71,53 @@ type dumpSource interface {
 	Producer(registry.ProducerID) (registry.ProducerInfo, []registry.SessionState, bool)
 }
 
-// dump is an answer to /debug that is being made.
+// dump builds a /debug response incrementally.
 type dump struct {
 	s     *Server
-	out   []byte             // not sent yet
-	shown map[shownAs][]byte // JSON of producers
-	key   string             // whose list has begun
+	out   []byte                 // out holds the bytes that have not been sent yet.
+	shown map[producerKey][]byte // This caches the JSON of each producer.
+	key   string                 // key is the JSON key whose array is still open.
 
 	stage    int
-	producer registry.ProducerID // the last in out
-	offer    store.Offer         // likewise
+	producer registry.ProducerID // The next chunk resumes after this producer or offer.
+	offer    store.Offer
 }
 
-type shownAs struct {
+type producerKey struct {
 	producer   registry.ProducerID
 	tombstoned bool
 }
 
-// Stages of a dump: nsqlookupd sorts its keys.
+// The stages follow the order of nsqlookupd's sorted keys: channel, client, topic.
 const (
-	ofChannels = iota
-	ofProducers
-	ofTopics
+	stageChannels = iota
+	stageProducers
+	stageTopics
 	complete
 )
 
-// fill adds the next part. It returns true if that was the last.
+// fill appends the next chunk, and reports whether it was the last.
 func (d *dump) fill(v dumpSource) (done bool) {
 	for ; d.stage != complete; d.stage++ {
-		if d.stage == ofProducers {
+		if d.stage == stageProducers {
 			v.ProducersAfter("", d.producer, func(p registry.ProducerInfo, _ []registry.SessionState) bool {
 				d.producer = p.ID()
-				d.add("client::", shownAs{d.producer, false}, v)
-				return len(d.out) < partBytes
+				d.add("client::", producerKey{d.producer, false}, v)
+				return len(d.out) < chunkBytes
 			})
 		} else {
 			v.OffersAfter(d.offer, func(o store.Offer) bool {
 				d.offer = o
-				if d.stage == ofTopics && o.Channel == "" {
-					d.add("topic:"+o.Topic+":", shownAs{o.Producer, o.Tombstoned}, v)
-				} else if d.stage == ofChannels && o.Channel != "" {
-					d.add("channel:"+o.Topic+":"+o.Channel, shownAs{o.Producer, o.Tombstoned}, v)
+				if d.stage == stageTopics && o.Channel == "" {
+					d.add("topic:"+o.Topic+":", producerKey{o.Producer, o.Tombstoned}, v)
+				} else if d.stage == stageChannels && o.Channel != "" {
+					d.add("channel:"+o.Topic+":"+o.Channel, producerKey{o.Producer, o.Tombstoned}, v)
 				}
-				return len(d.out) < partBytes
+				return len(d.out) < chunkBytes
 			})
 		}
-		if len(d.out) >= partBytes {
-			return false // there may be more of this stage
+		if len(d.out) >= chunkBytes {
+			return false // The next chunk continues this stage.
 		}
 		d.offer = store.Offer{}
 	}
@@ -128,8 +128,8 @@ func (d *dump) fill(v dumpSource) (done bool) {
 	return true
 }
 
-// add adds a producer to the list of a key, which needs no escapes.
-func (d *dump) add(key string, p shownAs, v dumpSource) {
+// add appends a producer to the array under key. Valid names need no JSON escaping.
+func (d *dump) add(key string, p producerKey, v dumpSource) {
 	switch d.key {
 	case key:
 		d.out = append(d.out, ',')
@@ -143,7 +143,8 @@ func (d *dump) add(key string, p shownAs, v dumpSource) {
 	if shown == nil {
 		info, _, _ := v.Producer(p.producer)
 		var err error
-		if shown, err = json.Marshal(d.s.debugOf(info, p.tombstoned)); err != nil { // as in writeJSON
+		// Only a programming error can cause this.
+		if shown, err = json.Marshal(d.s.debugOf(info, p.tombstoned)); err != nil {
 			panic(err)
 		}
 		d.shown[p] = shown
@@ -151,9 +152,8 @@ func (d *dump) add(key string, p shownAs, v dumpSource) {
 	d.out = append(d.out, shown...)
 }
 
-// debugOf is a producer as /debug shows it. Pings are known only to the peers
-// that the producer is connected to, and no peer knows when a tombstone was
-// set, only at which log index: 0 stands for both.
+// debugOf returns a producer in the format of /debug. The time of its last ping is 0 unless it is connected to this
+// peer. The time of a tombstone is always 0, because the registry stores only its log index.
 func (s *Server) debugOf(p registry.ProducerInfo, tombstoned bool) map[string]any {
 	shown := map[string]any{
 		"broadcast_address": p.BroadcastAddress, "hostname": p.Hostname, "http_port": p.HTTPPort, "id": p.RemoteAddress,

@@ -14,23 +14,21 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// TestLargeDebug: the answer is read in parts, none of which is long, and changes go on
-// between them.
-func TestLargeDebug(t *testing.T) {
-	const nsqds, topics = 50, 200 // with a channel each: 5 MB
+func TestLargeDebugResponseIsReadInChunks(t *testing.T) {
+	const nsqds, topics = 50, 200 // With one channel per topic, the response has 5 MB.
 	n := &countedViews{fakeNode: newFakeCluster(t, "a").peers[0]}
 	p := serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
 	want := map[string]int{"client::": nsqds}
 	var names [][2]string
 	for i := range topics {
-		// ':' sorts after '-' and before 'a', the byte between names in the state before both.
+		// These names sort differently as JSON keys and as database keys.
 		names = append(names, [2]string{fmt.Sprintf("t%s%d", []string{"", "-", "a"}[i%3], i), "c"})
 		want["topic:"+names[i][0]+":"], want["channel:"+names[i][0]+":c"] = nsqds, nsqds
 	}
 	for i := range nsqds {
 		p.producer(uint64(i+1), nsqd(fmt.Sprintf("n%04d", i)), names...)
 	}
-	n.atView = func(count int) { // between two parts
+	n.atView = func(count int) { // This runs between two chunks.
 		if count%3 == 0 {
 			p.cluster.propose(p.id, registry.Tombstone{Topic: names[count][0], Node: "n0001:4151"})
 		}

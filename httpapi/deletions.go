@@ -10,67 +10,62 @@ import (
 )
 
 const (
-	// rememberFor is how long a channel deleted through another peer may be
-	// deleted here once more.
-	rememberFor = 60 * time.Second
-	// maxRemembered bounds the memory; beyond it all are forgotten and a repeated
-	// delete is a 404, which nsqadmin shows as a warning.
+	// deletionTTL is how long a channel deletion at another peer is remembered.
+	deletionTTL = 60 * time.Second
+	// maxRemembered limits memory use. Beyond it all entries are dropped, so a repeated delete gets a 404.
 	maxRemembered = 10_000
 )
 
-// deletions remembers which channels other peers deleted since this one is ready.
-// nsqadmin sends each delete to every lookupd it knows; each nsqlookupd has a copy
-// of its own to delete, lookupd's peers have one together. So the delete that finds
-// nothing, because another peer was first, is a success, once per peer.
+// deletions remembers the channels that were recently deleted through other peers. nsqadmin sends each delete to every
+// lookupd address and expects all to succeed, but the peers share one registry, so only the first finds the channel.
+// Each other peer therefore reports success once.
 type deletions struct {
 	node changeSource
 	now  func() time.Time
 
 	mu     sync.Mutex
-	seen   uint64                      // log index up to which the feed was read
-	byName map[registry.Name]time.Time // when this peer heard of the deletion
+	seen   uint64                      // seen is the last log index that was read from the feed.
+	byName map[registry.Name]time.Time // byName holds the time at which this peer saw each deletion.
 }
 
-// follow reads the feed until ctx ends, so that deletions get their times.
+// follow reads the change feed until ctx is done, so that deletions are timestamped when they happen.
 func (d *deletions) follow(ctx context.Context) {
 	for d.node.Feed().Wait(ctx, d.catchUp()) == nil {
 	}
 }
 
-// take reports whether another peer deleted the channel lately, and forgets it:
-// a repeat here finds nothing. This peer's state must have applied what
-// the leader had when it refused.
+// take reports whether another peer recently deleted the channel, and removes the entry. The caller must first wait
+// until this peer has applied its own rejected delete.
 func (d *deletions) take(name registry.Name) bool {
 	d.catchUp()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	at, found := d.byName[name]
 	delete(d.byName, name)
-	return found && d.now().Sub(at) < rememberFor
+	return found && d.now().Sub(at) < deletionTTL
 }
 
-// catchUp reads what the feed has and returns the index up to which it was read. After a
-// restored snapshot, or if this peer was too slow, some deletions stay unknown: a repeated
-// delete of theirs is a 404.
+// catchUp processes new events and returns the last index that it read. It can miss deletions after a snapshot restore
+// or a feed overflow. Repeating such a delete gets a 404.
 func (d *deletions) catchUp() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	events, last, _ := d.node.Feed().Since(d.seen)
 	d.seen = last
-	// A peer that starts applies again what was deleted long ago.
+	// Skip the old deletions that a starting peer replays from its log.
 	readyAt, ready := d.node.ReadyAt()
 	for _, e := range events {
 		if !ready || e.Index <= readyAt || e.Kind != registry.ChannelDeleted || e.Producer != "" {
 			continue
 		}
 		name := registry.Name{Topic: e.Topic, Channel: e.Channel}
-		if e.Origin.Name() == d.node.ID().Name() { // under an older id too, from before its disk was lost
+		if e.Origin.Name() == d.node.ID().Name() { // Compare names, because a peer that lost its disk has a new ID.
 			delete(d.byName, name)
 			continue
 		}
 		now := d.now()
 		if len(d.byName) >= maxRemembered {
-			maps.DeleteFunc(d.byName, func(_ registry.Name, at time.Time) bool { return now.Sub(at) >= rememberFor })
+			maps.DeleteFunc(d.byName, func(_ registry.Name, at time.Time) bool { return now.Sub(at) >= deletionTTL })
 		}
 		if len(d.byName) >= maxRemembered {
 			clear(d.byName)

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	pingWithin = 500 * time.Millisecond
-	checkEvery = time.Second
+	pingTimeout  = 500 * time.Millisecond
+	maxStatusAge = time.Second
 )
 
 // diagnosis serves /v1/status and /v1/check. Both need no token and query every peer, so their results are cached.
@@ -32,22 +32,22 @@ type diagnosis struct {
 	now  func() time.Time
 
 	statuses memo.Value[api.Status]
-	checks   memo.Value[checked]
+	checks   memo.Value[checkResult]
 }
 
 func (d *diagnosis) cachedStatus(maxAge time.Duration) (api.Status, error) {
 	return d.statuses.Get(d.now, maxAge, func() (api.Status, error) {
 		// Other requests share the result, so it must not depend on the context of this one.
-		ctx, cancel := context.WithTimeout(context.Background(), statusWithin)
+		ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 		defer cancel()
 		return d.node.Status(ctx)
 	})
 }
 
 func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	age := checkEvery
+	age := maxStatusAge
 	if d.auth.AdminBy(r) != "" {
-		age = 0 // who has just changed something looks whether it is done
+		age = 0 // Admins bypass the cache, so that they see the effect of their own changes.
 	}
 	status, err := d.cachedStatus(age)
 	if err != nil {
@@ -61,20 +61,20 @@ func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values)
 	return nil
 }
 
-// checked is a check, and the state of the registry that it was made at.
-type checked struct {
-	check Check
+// checkResult is a cached check, with the log index and the leader at the time that it ran.
+type checkResult struct {
+	check api.Check
 	at    cluster.ReadInfo
 }
 
-// check answers what the cluster's status means, rule by rule.
+// check serves the findings of all health rules.
 func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	last, err := d.checks.Get(d.now, checkEvery, func() (checked, error) {
+	last, err := d.checks.Get(d.now, maxStatusAge, func() (checkResult, error) {
 		f, err := d.facts(context.WithoutCancel(r.Context()))
 		if err != nil {
-			return checked{}, err
+			return checkResult{}, err
 		}
-		return checked{health.Check(f), cluster.ReadInfo{Index: f.Status.Index, Leader: f.Status.Leader}}, nil
+		return checkResult{health.Check(f), cluster.ReadInfo{Index: f.Status.Index, Leader: f.Status.Leader}}, nil
 	})
 	if err != nil {
 		return err
@@ -87,10 +87,10 @@ func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) 
 	return nil
 }
 
-// facts looks at the cluster.
+// facts collects the input of health.Check.
 func (d *diagnosis) facts(ctx context.Context) (f health.Facts, err error) {
 	f.Now = d.now()
-	if f.Status, err = d.cachedStatus(checkEvery); err != nil {
+	if f.Status, err = d.cachedStatus(maxStatusAge); err != nil {
 		return f, err
 	}
 	err = d.node.View(func(v *store.View) error {
@@ -108,17 +108,17 @@ func (d *diagnosis) facts(ctx context.Context) (f health.Facts, err error) {
 			addresses = append(addresses, p.HTTPAddress)
 		}
 	}
-	f.Unreachable, _ = PingAll(ctx, addresses, pingWithin)
+	f.Unreachable, _ = PingAll(ctx, addresses, pingTimeout)
 	return f, err
 }
 
-// loopbackProducers are those whose consumers, unless all are on one host, dial
-// themselves.
+// loopbackProducers returns the nsqds that connect from another host but announce a loopback address.
 func loopbackProducers(v *store.View) (found []registry.ProducerID) {
 	v.ProducersAfter("", "", func(p registry.ProducerInfo, _ []registry.SessionState) bool {
 		remote, err := netip.ParseAddrPort(p.RemoteAddress)
 		announced := net.ParseIP(p.BroadcastAddress)
-		if (strings.EqualFold(p.BroadcastAddress, "localhost") || announced.IsLoopback()) && err == nil && !remote.Addr().IsLoopback() {
+		if (strings.EqualFold(p.BroadcastAddress, "localhost") || announced.IsLoopback()) && err == nil &&
+			!remote.Addr().IsLoopback() {
 			found = append(found, p.ID())
 		}
 		return true
@@ -128,6 +128,6 @@ func loopbackProducers(v *store.View) (found []registry.ProducerID) {
 
 // PingAll asks GET /ping of peers or nsqds, each at host:port, and returns what keeps
 // those that do not answer in time from it. Once ctx has ended the rest is skipped.
-func PingAll(ctx context.Context, addresses []string, within time.Duration) (deaf map[string]error, skipped int) {
-	return nsqapi.New(nil).PingAll(ctx, addresses, within)
+func PingAll(ctx context.Context, addresses []string, timeout time.Duration) (deaf map[string]error, skipped int) {
+	return nsqapi.New(nil).PingAll(ctx, addresses, timeout)
 }

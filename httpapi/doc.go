@@ -1,17 +1,16 @@
-// Package httpapi serves HTTP: nsqlookupd's API with its bytes, status codes,
-// headers and redirects, and the cluster's own routes (health, status, metrics).
+// Package httpapi serves nsqlookupd's HTTP API, with the same bodies, status codes, headers and redirects, and
+// lookupd's own routes for health, status and administration.
 //
-// It does not know how the cluster agrees or where the state lies. It calls the
-// few methods of interface node and reads through the view that they hand out;
-// it never sees raft or bbolt.
+// The package does not use Raft or bbolt directly. Server owns the listeners, and routes.go connects each path to its
+// access check and its handler.
 //
 // Invariants:
-//   - A 200 of a registry route was read behind a read barrier, or carries
-//     X-Lookupd-Stale-Ms. What cannot be read so is a 503, never a short list.
-//   - A 200 of a write means that the cluster committed it.
+//   - A successful registry read is linearizable unless it has the X-Lookupd-Stale-Ms header. A read that cannot be
+//     served gets status 503, never an incomplete list.
+//   - A successful write has been committed by the cluster.
 //   - Lists are sorted and never null.
-//   - No name that registry.ValidName refuses reaches the state.
-//   - Every byte from a client counts against a limit before it is kept.
+//   - Names that registry.ValidName rejects never reach the registry.
+//   - All client input is checked against a size limit before it is buffered.
 //
-// Locks: checks.mu is held while all peers are asked, and Server.mu during Open and Close. The other locks are never held while a request waits for the cluster.
+// Only the status and check caches hold a lock while they wait for other peers.
 package httpapi

@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// events streams changes as they are applied, until the client goes. It begins after the index
-// that the client knows, or now.
+// events streams changes as they are applied, starting after the client's last index or at the current one.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	info, err := s.await(r, query)
 	if err != nil {
@@ -33,24 +33,24 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 		w.Header().Set(headerType, "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		out := eventStream{w: w, topics: query["topic"]}
-		if since > info.Index { // it is another cluster's
+		if since > info.Index { // An index from the future must come from another cluster.
 			since = info.Index
-			out.send("reset", Changes{Index: since})
+			out.send("reset", api.Changes{Index: since})
 		} else {
-			out.send("", Changes{Index: since})
+			out.send("", api.Changes{Index: since})
 		}
-		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // HEAD wants the headers alone
+		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
 			events, last, ok := s.cfg.Cluster.Feed().Since(since)
 			since = last
 			if ok {
 				out.sendAll(events)
 			} else {
-				out.send("reset", Changes{Index: since})
+				out.send("reset", api.Changes{Index: since})
 			}
-			if time.Since(out.sent) >= s.cfg.limits.BookmarkEvery {
-				out.send("", Changes{Index: since})
+			if time.Since(out.sent) >= s.cfg.limits.BookmarkInterval {
+				out.send("", api.Changes{Index: since})
 			}
-			idle, cancel := context.WithDeadline(ctx, out.sent.Add(s.cfg.limits.BookmarkEvery))
+			idle, cancel := context.WithDeadline(ctx, out.sent.Add(s.cfg.limits.BookmarkInterval))
 			_ = s.cfg.Cluster.Feed().Wait(idle, since)
 			cancel()
 		}
@@ -60,19 +60,20 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 // eventStream writes server-sent events. After an error it writes nothing more.
 type eventStream struct {
 	w      http.ResponseWriter
-	topics []string  // none means all, and the nsqds
-	sent   time.Time // the last message
+	topics []string  // topics filters the events. If it is empty, all events are sent.
+	sent   time.Time // sent is the time of the last message.
 	err    error
 }
 
-// sendAll sends a message for each index.
+// sendAll sends one message for each log index that has matching events.
 func (e *eventStream) sendAll(events []registry.Event) {
-	var m Changes
+	var m api.Changes
 	for i, event := range events {
 		m.Index = event.Index
 		if len(e.topics) == 0 || slices.Contains(e.topics, event.Topic) {
-			m.Changes = append(m.Changes, Change{
-				Kind: event.Kind, Topic: event.Topic, Channel: event.Channel, NSQD: event.Producer, Peer: event.Origin.Name(),
+			m.Changes = append(m.Changes, api.Change{
+				Kind: event.Kind, Topic: event.Topic, Channel: event.Channel, NSQD: event.Producer,
+				Peer: event.Origin.Name(),
 			})
 		}
 		if len(m.Changes) > 0 && (i+1 == len(events) || events[i+1].Index > event.Index) {
@@ -82,16 +83,16 @@ func (e *eventStream) sendAll(events []registry.Event) {
 	}
 }
 
-func (e *eventStream) send(kind string, m Changes) {
+func (e *eventStream) send(kind string, m api.Changes) {
 	if e.err != nil {
 		return
 	}
 	if m.Changes == nil {
-		m.Changes = []Change{}
+		m.Changes = []api.Change{}
 	}
 	e.sent = time.Now()
 	data, err := json.Marshal(m)
-	if err != nil { // as in writeJSON
+	if err != nil { // Only a programming error can cause this.
 		panic(err)
 	}
 	if kind != "" {

@@ -38,7 +38,8 @@ func (c *client) wantNext(want string) {
 	}
 }
 
-func TestEvents(t *testing.T) {
+func TestEventsAreFilteredAndResumable(t *testing.T) {
+	t.Parallel()
 	c := newFakeCluster(t, "a", "b")
 	a, b := serve(t, c.peers[0]), serve(t, c.peers[1])
 	a.producer(1, nsqd("one"), [2]string{"t"})
@@ -50,14 +51,17 @@ func TestEvents(t *testing.T) {
 	}
 	c.propose(b.id, registry.CreateChannel{Topic: "u", Channel: "c"}, registry.DeleteTopic{Topic: "t"})
 	c.propose(b.id, registry.DeleteTopic{Topic: "u"})
-	const deleted = "id: 3\ndata: {\"index\":3,\"changes\":[{\"kind\":\"topic_deleted\",\"topic\":\"u\",\"peer\":\"b\"}]}"
-	const created = `{"kind":"topic_created","topic":"u","peer":"b"},{"kind":"channel_created","topic":"u","channel":"c","peer":"b"}`
-	all.wantNext(`id: 2` + "\n" + `data: {"index":2,"changes":[` + created + `,{"kind":"topic_deleted","topic":"t","peer":"b"}]}`)
+	const deleted = "id: 3\ndata: " +
+		"{\"index\":3,\"changes\":[{\"kind\":\"topic_deleted\",\"topic\":\"u\",\"peer\":\"b\"}]}"
+	const created = `{"kind":"topic_created","topic":"u","peer":"b"},` +
+		`{"kind":"channel_created","topic":"u","channel":"c","peer":"b"}`
+	all.wantNext(`id: 2` + "\n" + `data: {"index":2,"changes":[` + created +
+		`,{"kind":"topic_deleted","topic":"t","peer":"b"}]}`)
 	all.wantNext(deleted)
 	some.wantNext("id: 2\ndata: {\"index\":2,\"changes\":[" + created + "]}")
 	some.wantNext(deleted)
 
-	again := b.client(t) // resumes on another peer
+	again := b.client(t) // This client resumes at another peer.
 	again.ask("/v1/events", "Last-Event-ID: 2")
 	again.wantNext("id: 2\ndata: {\"index\":2,\"changes\":[]}")
 	again.wantNext(deleted)
@@ -69,9 +73,9 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// TestBookmarks come although other topics change: else the client's index would grow old.
-func TestBookmarks(t *testing.T) {
-	p := serveOne(t, func(c *httpapi.Config) { c.Limits().BookmarkEvery = 50 * time.Millisecond })
+func TestFilteredEventStreamSendsBookmarks(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Limits().BookmarkInterval = 50 * time.Millisecond })
 	stream := p.client(t)
 	stream.ask("/v1/events?topic=quiet")
 	stream.wantNext(`id: 0` + "\n" + `data: {"index":0,"changes":[]}`)
@@ -95,15 +99,15 @@ func TestBookmarks(t *testing.T) {
 	others.Wait()
 }
 
-// TestHeadOfEvents ends: nobody would notice that such a client is gone.
-func TestHeadOfEvents(t *testing.T) {
+func TestHeadOfEventsDoesNotStream(t *testing.T) {
+	t.Parallel()
 	if a := serveOne(t).do("HEAD /v1/events"); a.status != 200 || a.header.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("%d %v", a.status, a.header)
 	}
 }
 
-// nginx would keep a change or a log line until it has a buffer full of them.
-func TestProxiesDoNotBuffer(t *testing.T) {
+func TestStreamsDisableProxyBuffering(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, withProcess(newFakeProcess()))
 	for _, call := range []string{"HEAD /v1/events", "GET /lookup?topic=t&wait=1ms&index=0", "GET /v1/logs"} {
 		if a := p.do(call); a.header.Get("X-Accel-Buffering") != "no" {

@@ -39,20 +39,20 @@ type fakeNode struct {
 	cluster *fakeCluster
 	id      registry.NodeID
 	fsm     *fsm.FSM
-	applied int  // entries of the log, guarded by cluster.mu
-	paused  bool // does not apply, guarded by cluster.mu
+	applied int  // applied counts log entries and is guarded by cluster.mu.
+	paused  bool // paused stops applying and is guarded by cluster.mu.
 
 	leader      atomic.Pointer[string]
-	lost        atomic.Int64 // nanoseconds without a quorum, 0 if there is one
+	lost        atomic.Int64 // lost is the time without a quorum, in nanoseconds.
 	notReady    atomic.Bool
 	stuck, dead error
 	joining     bool
-	readyAt     atomic.Uint64         // what ReadyAt returns
-	slow        chan struct{}         // reads wait until it is closed; nil means they do not
-	reading     atomic.Int64          // reads that wait so
-	fail        error                 // set before requests are made
-	status      *cluster.Status       // likewise: what Status returns, nil for a healthy one
-	orphans     []cluster.OrphanGroup // likewise
+	readyAt     atomic.Uint64
+	slow        chan struct{}   // If slow is set, reads block until it is closed.
+	reading     atomic.Int64    // reading counts the reads that are blocked on slow.
+	fail        error           // Set fail, status and orphans before the first request.
+	status      *cluster.Status // A nil status means a healthy cluster.
+	orphans     []cluster.OrphanGroup
 }
 
 func newFakeCluster(t testing.TB, names ...string) *fakeCluster {
@@ -80,14 +80,16 @@ func newFakeCluster(t testing.TB, names ...string) *fakeCluster {
 	return c
 }
 
-// propose appends one batch and applies the log wherever it may be.
+// propose appends one batch and applies it on every peer that is not paused.
 func (c *fakeCluster) propose(origin registry.NodeID, commands ...registry.Command) ([]registry.Result, uint64) {
 	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.number++
 	format, _ := c.peers[0].fsm.Format()
-	data, err := fsm.EncodeBatch(fsm.Batch{Format: format, Origin: origin, Epoch: 1, Number: c.number, Commands: commands})
+	data, err := fsm.EncodeBatch(fsm.Batch{
+		Format: format, Origin: origin, Epoch: 1, Number: c.number, Commands: commands,
+	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -224,12 +226,16 @@ func (n *fakeNode) Status(context.Context) (cluster.Status, error) {
 		return *n.status, nil
 	}
 	index, _ := n.fsm.Applied()
-	return cluster.Status{Sentence: "Healthy.", State: cluster.StateHealthy, Leader: n.Leader(), Index: index, Peers: []cluster.PeerStatus{}}, nil
+	return cluster.Status{
+		Sentence: "Healthy.", State: cluster.StateHealthy, Leader: n.Leader(), Index: index,
+		Peers: []cluster.PeerStatus{},
+	}, nil
 }
 
 func (n *fakeNode) RemovePeer(ctx context.Context, name string, how cluster.RemoveHow) (cluster.Removal, error) {
 	r := cluster.Removal{
-		Sentence: "voters 3 -> 2, can lose 1 -> 0", Name: name, ID: registry.NodeID(name + "-00000000"), HasQuorum: true, DryRun: how.DryRun,
+		Sentence: "voters 3 -> 2, can lose 1 -> 0", Name: name, ID: registry.NodeID(name + "-00000000"),
+		HasQuorum: true, DryRun: how.DryRun,
 		Before: cluster.Voters{Voters: 3, Up: 3, CanLose: 1}, After: cluster.Voters{Voters: 2, Up: 2},
 	}
 	switch {
@@ -252,9 +258,14 @@ func (n *fakeNode) TransferLeadership(_ context.Context, how cluster.TransferHow
 		return cluster.Transfer{}, n.fail
 	}
 	if how.DryRun {
-		return cluster.Transfer{Sentence: "leader a -> c, writes would pause for a moment", Old: "a", New: cmp.Or(how.To, "c"), DryRun: true}, nil
+		return cluster.Transfer{
+			Sentence: "leader a -> c, writes would pause for a moment", Old: "a", New: cmp.Or(how.To, "c"),
+			DryRun: true,
+		}, nil
 	}
-	return cluster.Transfer{Sentence: "leader a -> c, writes paused 180ms", Old: "a", New: cmp.Or(how.To, "c"), PauseMS: 180}, nil
+	return cluster.Transfer{
+		Sentence: "leader a -> c, writes paused 180ms", Old: "a", New: cmp.Or(how.To, "c"), PauseMS: 180,
+	}, nil
 }
 
 func (n *fakeNode) AutopilotState(context.Context) (cluster.AutopilotState, error) {
@@ -264,9 +275,12 @@ func (n *fakeNode) AutopilotState(context.Context) (cluster.AutopilotState, erro
 	return cluster.AutopilotState{
 		Sentence: "All healthy; one more failure stops the cluster.", Healthy: true, Leader: "a",
 		Servers: []cluster.AutopilotServer{{
-			Name: "a", ID: "a-00000000", Status: "alive", Role: cluster.RoleLeader, Healthy: true, StableMS: 12_000, LastTerm: 3, LastIndex: 57,
+			Name: "a", ID: "a-00000000", Status: "alive", Role: cluster.RoleLeader, Healthy: true, StableMS: 12_000,
+			LastTerm: 3, LastIndex: 57,
 		}},
-		Settings: cluster.AutopilotSettings{LastContactThresholdMS: 1000, MaxTrailingLogs: 256, MinQuorum: 3, ServerStabilizationMS: 10_000},
+		Settings: cluster.AutopilotSettings{
+			LastContactThresholdMS: 1000, MaxTrailingLogs: 256, MinQuorum: 3, ServerStabilizationMS: 10_000,
+		},
 	}, nil
 }
 
@@ -288,7 +302,8 @@ func (n *fakeNode) producer(seq uint64, info registry.ProducerInfo, topics ...[2
 	id := registry.SessionID{Node: n.id, Epoch: 1, Seq: seq}
 	commands := []registry.Command{registry.OpenSession{Session: id, Producer: info}}
 	for _, name := range topics {
-		commands = append(commands, registry.Register{Session: id, Producer: info.ID(), Topic: name[0], Channel: name[1]})
+		commands = append(commands,
+			registry.Register{Session: id, Producer: info.ID(), Topic: name[0], Channel: name[1]})
 	}
 	results, _ := n.cluster.propose(n.id, commands...)
 	for i, r := range results {
@@ -306,7 +321,7 @@ func nsqd(host string) registry.ProducerInfo {
 	}
 }
 
-// pings knows when producers were heard.
+// pings is a fake session manager that holds the time of each producer's last ping.
 type pings map[registry.ProducerID]time.Time
 
 func (p pings) LastPing(id registry.ProducerID) (time.Time, bool) {
@@ -324,7 +339,8 @@ func (p pings) Sessions() []session.Status {
 	var all []session.Status
 	for id := range p {
 		all = append(all, session.Status{
-			Producer: id, ID: registry.SessionID{Node: "a-00000000", Epoch: 1, Seq: 1}, PingAge: 1500 * time.Millisecond, Pending: 2,
+			Producer: id, ID: registry.SessionID{Node: "a-00000000", Epoch: 1, Seq: 1},
+			PingAge: 1500 * time.Millisecond, Pending: 2,
 		})
 	}
 	return all

@@ -68,16 +68,25 @@ var codes = map[int][]string{
 func FuzzRequest(f *testing.F) {
 	for _, line := range []string{
 		"GET /lookup?topic=t", "GET /lookup", "GET /lookup?topic=", "GET /lookup?topic=%zz", "GET /lookup?topic=a;b",
-		"GET /lookup?topic=t&topic=b", "GET /lookup?topic=*", "GET /lookup?topic=absent", "GET /lookup?topic=t&consistency=stale",
-		"GET /lookup?topic=t&consistency=x", "GET /channels?topic=t", "GET /channels?topic=*", "GET /channels", "GET /topics", "GET /topics?consistency=stale",
+		"GET /lookup?topic=t&topic=b", "GET /lookup?topic=*", "GET /lookup?topic=absent",
+		"GET /lookup?topic=t&consistency=stale",
+		"GET /lookup?topic=t&consistency=x", "GET /channels?topic=t", "GET /channels?topic=*", "GET /channels",
+		"GET /topics", "GET /topics?consistency=stale",
 		"GET /nodes", "GET /debug", "GET /info", "GET /ping", "GET /debug/pprof", "GET /debug/pprof/cmdline",
-		"POST /topic/create?topic=n", "POST /topic/create?topic=a/b", "POST /topic/delete?topic=*", "POST /topic/delete?topic=t",
-		"POST /topic/tombstone?topic=t&node=h1:4151", "POST /topic/tombstone?topic=t", "POST /topic/tombstone?topic=%ff&node=%00",
-		"POST /channel/create?topic=t&channel=n", "POST /channel/create?topic=t", "POST /channel/delete?topic=t&channel=c",
-		"POST /channel/delete?topic=t&channel=absent", "GET /topic/create?topic=t", "HEAD /lookup?topic=t", "OPTIONS /lookup", "PATCH /topics",
-		"GET /lookup/?topic=t", "GET //lookup?topic=t", "GET /LOOKUP?topic=t", "GET http://x/lookup?topic=t", "OPTIONS *", "CONNECT x:1",
-		"GET /livez", "GET /readyz?quorum", "GET /metrics", "GET /v1/status", "GET /v1/producers?limit=1&after=h1:4150&prefix=h&state=open",
-		"GET /v1/producers?limit=0", "GET /v1/producers?state=x", "DELETE /v1/status", "GET /v1/x", "GET /v1//status", "GET /v1/../lookup?topic=t",
+		"POST /topic/create?topic=n", "POST /topic/create?topic=a/b", "POST /topic/delete?topic=*",
+		"POST /topic/delete?topic=t",
+		"POST /topic/tombstone?topic=t&node=h1:4151", "POST /topic/tombstone?topic=t",
+		"POST /topic/tombstone?topic=%ff&node=%00",
+		"POST /channel/create?topic=t&channel=n", "POST /channel/create?topic=t",
+		"POST /channel/delete?topic=t&channel=c",
+		"POST /channel/delete?topic=t&channel=absent", "GET /topic/create?topic=t", "HEAD /lookup?topic=t",
+		"OPTIONS /lookup", "PATCH /topics",
+		"GET /lookup/?topic=t", "GET //lookup?topic=t", "GET /LOOKUP?topic=t", "GET http://x/lookup?topic=t",
+		"OPTIONS *", "CONNECT x:1",
+		"GET /livez", "GET /readyz?quorum", "GET /metrics", "GET /v1/status",
+		"GET /v1/producers?limit=1&after=h1:4150&prefix=h&state=open",
+		"GET /v1/producers?limit=0", "GET /v1/producers?state=x", "DELETE /v1/status", "GET /v1/x", "GET /v1//status",
+		"GET /v1/../lookup?topic=t",
 		"GET /lookup?topic=" + strings.Repeat("a", 8<<10),
 	} {
 		f.Add([]byte(line+" HTTP/1.1\r\nHost: x\r\n\r\n"), byte(0))
@@ -103,14 +112,16 @@ func FuzzRequest(f *testing.F) {
 	cfg.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "metrics") })
 	server := httpapi.New(cfg)
 	handler := server.Handler()
-	troubles := []error{nil, cluster.ErrNoQuorum, cluster.ErrNotReady, cluster.ErrOverloaded, store.ErrDiskLow, cluster.ErrStopped}
+	troubles := []error{
+		nil, cluster.ErrNoQuorum, cluster.ErrNotReady, cluster.ErrOverloaded, store.ErrDiskLow, cluster.ErrStopped,
+	}
 
 	f.Fuzz(func(t *testing.T, sent []byte, trouble byte) {
 		r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(sent)))
 		if err != nil {
-			return // net/http answers 400 itself
+			return // net/http rejects this before any handler runs.
 		}
-		r.RemoteAddr = "192.0.2.1:1234" // no admin: profiles take their time
+		r.RemoteAddr = "192.0.2.1:1234" // Deny admin access, because profiles are slow.
 		path, query := r.URL.Path, r.URL.RawQuery
 		node.t, node.proposed, node.fail = t, nil, troubles[int(trouble)%len(troubles)]
 		w := httptest.NewRecorder()
@@ -131,7 +142,8 @@ type fuzzedAnswer struct {
 
 func (a fuzzedAnswer) wrong(format string, args ...any) {
 	a.t.Helper()
-	a.t.Errorf("%s %q ? %q: status %d, header %v, body %.200q", a.method, a.path, a.query, a.w.Code, a.w.Header(), a.body)
+	a.t.Errorf("%s %q ? %q: status %d, header %v, body %.200q",
+		a.method, a.path, a.query, a.w.Code, a.w.Header(), a.body)
 	a.t.Fatalf(format, args...)
 }
 
@@ -140,7 +152,7 @@ func (a fuzzedAnswer) isNSQ() bool { return a.w.Header().Get("X-Nsq-Content-Type
 func (a fuzzedAnswer) check(trouble bool) {
 	a.t.Helper()
 	for name := range a.w.Header() {
-		if name != http.CanonicalHeaderKey(name) { // as nsqlookupd sends them all
+		if name != http.CanonicalHeaderKey(name) { // nsqlookupd always sends this header.
 			a.wrong("header %q would be sent in this spelling", name)
 		}
 	}
@@ -150,7 +162,8 @@ func (a fuzzedAnswer) check(trouble bool) {
 	switch code := a.w.Code; {
 	case code == http.StatusOK:
 		a.checkGood()
-	case code == http.StatusMovedPermanently, code == http.StatusTemporaryRedirect, code == http.StatusPermanentRedirect:
+	case code == http.StatusMovedPermanently, code == http.StatusTemporaryRedirect,
+		code == http.StatusPermanentRedirect:
 		a.checkRedirect()
 	case a.path == "/readyz" && code == http.StatusServiceUnavailable && trouble:
 	case code == http.StatusServiceUnavailable && !trouble:
@@ -192,7 +205,7 @@ func (a fuzzedAnswer) checkGood() {
 	}
 }
 
-// checkRedirect: only to a route of ours, never to another host.
+// checkRedirect checks that a redirect leads to a known route on the same host.
 func (a fuzzedAnswer) checkRedirect() {
 	a.t.Helper()
 	to, err := url.Parse(a.w.Header().Get("Location"))
@@ -200,7 +213,7 @@ func (a fuzzedAnswer) checkRedirect() {
 		a.wrong("redirect to %v, %v", to, err)
 	}
 	path := to.Path
-	if strings.HasPrefix(a.path, "/v1/") { // http.ServeMux has it, and escapes what is escaped
+	if strings.HasPrefix(a.path, "/v1/") { // http.ServeMux handles this path and escapes it a second time.
 		if path, err = url.PathUnescape(path); err != nil {
 			a.wrong("redirect to %q: %v", to.Path, err)
 		}
@@ -210,7 +223,7 @@ func (a fuzzedAnswer) checkRedirect() {
 	}
 }
 
-// cleaned is path without what is no element of it.
+// cleaned returns the canonical form of a path.
 func cleaned(path string) string {
 	to, err := url.JoinPath("/", (&url.URL{Path: path}).EscapedPath())
 	if err != nil {
@@ -228,9 +241,10 @@ func (a fuzzedAnswer) checkError() {
 	if err := json.Unmarshal(a.body, &said); err != nil || !a.isNSQ() {
 		a.wrong("no JSON or no NSQ header: %v", err)
 	}
-	if said.Code == "" { // nsqlookupd's form
+	if said.Code == "" { // This is nsqlookupd's error format.
 		said.Code = said.Message
-	} else if !strings.HasPrefix(a.path, "/v1/") && !slices.Contains([]string{"/livez", "/readyz", "/metrics"}, a.path) {
+	} else if !strings.HasPrefix(a.path, "/v1/") &&
+		!slices.Contains([]string{"/livez", "/readyz", "/metrics"}, a.path) {
 		a.wrong("an error in the form of /v1/")
 	}
 	if !slices.Contains(codes[a.w.Code], said.Code) {

@@ -8,11 +8,12 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/store"
 )
 
-// history tells who changed what lately.
+// history lists recent changes and who made them.
 func (s *Server) history(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	people, err := asked(query, "people")
 	if err != nil {
@@ -30,17 +31,19 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, query url.Value
 		earliest = s.cfg.Now().Add(-since).UnixMilli()
 	}
 	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
-		shown := History{Changes: []PastChange{}}
+		response := api.History{Changes: []api.PastChange{}}
 		for _, p := range v.Past() {
 			if p.Ended < earliest || people && p.By == "" {
 				continue
 			}
-			shown.Changes = append(shown.Changes, PastChange{
-				Index: p.Last, Began: p.Began, At: p.Ended, Kind: p.Kind, Count: p.Count, Topic: p.Topic, Channel: p.Channel,
-				NSQD: p.Producer, By: p.By, Peer: p.Origin.Name(),
+			response.Changes = append(response.Changes, api.PastChange{
+				Index: p.Last, Began: p.Began, At: p.Ended, Kind: p.Kind, Count: p.Count, Topic: p.Topic,
+				Channel: p.Channel,
+				NSQD:    p.Producer, By: p.By, Peer: p.Origin.Name(),
 			})
 		}
-		slices.SortStableFunc(shown.Changes, func(a, b PastChange) int { return cmp.Compare(b.Index, a.Index) }) // a row may have gained a later change
-		return shown, nil
+		// Sort by the last change, because a row can be extended after newer rows were added.
+		slices.SortStableFunc(response.Changes, func(a, b api.PastChange) int { return cmp.Compare(b.Index, a.Index) })
+		return response, nil
 	})
 }

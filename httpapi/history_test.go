@@ -9,18 +9,21 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// TestHistoryIsInOrder: what is created before and after a deletion is one row, and stands where it ended.
-func TestHistoryIsInOrder(t *testing.T) {
+func TestHistoryIsSortedByLastChange(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.PastFormat, Release: "test"})
-	for _, command := range []registry.Command{registry.CreateTopic{Topic: "a"}, registry.DeleteTopic{Topic: "a"}, registry.CreateTopic{Topic: "b"}} {
+	for _, command := range []registry.Command{
+		registry.CreateTopic{Topic: "a"}, registry.DeleteTopic{Topic: "a"}, registry.CreateTopic{Topic: "b"},
+	} {
 		p.cluster.propose(p.id, command)
 	}
 	var got httpapi.History
 	if err := json.Unmarshal([]byte(p.do("GET /v1/history").body), &got); err != nil {
 		t.Fatal(err)
 	}
-	if c := got.Changes; len(c) != 2 || c[0].Kind != registry.TopicCreated || c[0].Count != 2 || c[1].Kind != registry.TopicDeleted {
+	if c := got.Changes; len(c) != 2 || c[0].Kind != registry.TopicCreated || c[0].Count != 2 ||
+		c[1].Kind != registry.TopicDeleted {
 		t.Errorf("%+v", c)
 	}
 	if a := p.do("GET /v1/history?since=-5m"); a.status != 400 {

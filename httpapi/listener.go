@@ -24,7 +24,7 @@ func newLimiter(cfg Config) *connlimit.Limiter {
 			if c.Shortage == "" {
 				cfg.Counters.closedIdle.Inc()
 			} else {
-				cfg.Counters.refusedOne(string(c.Shortage))
+				cfg.Counters.countRefusal(string(c.Shortage))
 			}
 		},
 	})
@@ -55,14 +55,14 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if ok {
 			return &limitedConn{Conn: c, network: l.network, writeTimeout: l.writeTimeout}, nil
 		}
-		l.metrics.refusedOne(string(c.Shortage))
+		l.metrics.countRefusal(string(c.Shortage))
 		l.clientLog.Warn("HTTP connection refused", "why", c.Shortage, "remote", conn.RemoteAddr().String())
 		_ = conn.Close()
 	}
 }
 
-// limitedConn is a connection with a place. Each write has its own deadline: http.Server has
-// only one for the whole answer, which a long profile or a followed log may exceed.
+// limitedConn is an admitted connection. It sets a deadline for each write, because http.Server's WriteTimeout covers
+// the whole response and would cut off profiles and streams.
 type limitedConn struct {
 	*connlimit.Conn
 	network      string // network is the network that the listener selects, if any.
@@ -77,20 +77,20 @@ func (c *limitedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// connKey finds a request's connection in its context.
+// connKey is the context key for a request's *limitedConn.
 type connKey struct{}
 
-// tlsOrPlain speaks TLS if its client's first byte says so. The server reads
-// before it writes, under its deadline for headers, so that handshakes end by it.
+// tlsOrPlain detects from the client's first byte whether it uses TLS. The handshake happens during the first Read, so
+// the server's header timeout also limits it.
 type tlsOrPlain struct {
 	net.Conn
 	plain  peekable
 	config *tls.Config
-	once   sync.Once                // the first Read looks
-	secure atomic.Pointer[tls.Conn] // nil for plain
+	once   sync.Once
+	secure atomic.Pointer[tls.Conn] // secure is nil for a plain connection.
 }
 
-func (c *tlsOrPlain) spoken() net.Conn {
+func (c *tlsOrPlain) active() net.Conn {
 	if secure := c.secure.Load(); secure != nil {
 		return secure
 	}
@@ -99,24 +99,24 @@ func (c *tlsOrPlain) spoken() net.Conn {
 
 func (c *tlsOrPlain) Read(p []byte) (int, error) {
 	c.once.Do(func() {
-		const hello = 0x16 // begins TLS, and no HTTP request
+		const hello = 0x16 // A TLS handshake starts with this byte, and no HTTP request does.
 		if first, err := c.plain.in.Peek(1); err == nil && first[0] == hello {
 			c.secure.Store(tls.Server(c.plain, c.config))
 		}
 	})
-	return c.spoken().Read(p)
+	return c.active().Read(p)
 }
 
-func (c *tlsOrPlain) Write(p []byte) (int, error) { return c.spoken().Write(p) }
+func (c *tlsOrPlain) Write(p []byte) (int, error) { return c.active().Write(p) }
 
-// Close has TLS say goodbye, but waits for no client that does not read.
+// Close sends the TLS close_notify alert, but waits only briefly for a client that is not reading.
 func (c *tlsOrPlain) Close() error {
-	const goodbyeWithin = 100 * time.Millisecond
-	_ = c.SetWriteDeadline(time.Now().Add(goodbyeWithin)) // fails if it is closed already
-	return c.spoken().Close()
+	const closeTimeout = 100 * time.Millisecond
+	_ = c.SetWriteDeadline(time.Now().Add(closeTimeout)) // This fails only if it is already closed.
+	return c.active().Close()
 }
 
-// peekable is a connection whose first byte can be looked at.
+// peekable is a connection that is read through a buffer, so that its first byte can be inspected.
 type peekable struct {
 	net.Conn
 	in *bufio.Reader
@@ -124,7 +124,7 @@ type peekable struct {
 
 func (c peekable) Read(p []byte) (int, error) { return c.in.Read(p) }
 
-// SetWriteDeadline does nothing: tls.Conn would take its own time to say goodbye.
+// SetWriteDeadline does nothing, so that tls.Conn.Close cannot extend the deadline that tlsOrPlain.Close has set.
 func (peekable) SetWriteDeadline(time.Time) error { return nil }
 
 func remoteIP(hostPort string) (netip.Addr, bool) { return auth.RemoteIP(hostPort) }

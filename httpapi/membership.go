@@ -13,11 +13,10 @@ import (
 )
 
 const (
-	// statusWithin bounds what asks the other peers.
-	statusWithin = 2 * time.Second
-	// operateWithin bounds a change of the cluster: a hand-over and a commit, each
-	// asked again of a new leader if need be.
-	operateWithin = 20 * time.Second
+	// statusTimeout limits requests that query other peers.
+	statusTimeout = 2 * time.Second
+	// membershipTimeout limits a membership change, including a leadership transfer and retries.
+	membershipTimeout = 20 * time.Second
 )
 
 // membership serves the routes that show and change the peers and their leader.
@@ -27,20 +26,20 @@ type membership struct {
 }
 
 func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	ctx, cancel := context.WithTimeout(r.Context(), statusWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), statusTimeout)
 	defer cancel()
 	state, err := m.node.AutopilotState(ctx)
 	if err != nil {
 		return err
 	}
-	m.nameLeader(w, state.Leader)
+	m.setLeaderHeader(w, state.Leader)
 	writeDocument(w, state)
 	return nil
 }
 
-// operating bounds a change of the cluster. A caller that has less time says so with timeout.
-func operating(r *http.Request, query url.Values) (context.Context, context.CancelFunc, error) {
-	within := operateWithin
+// membershipContext returns the context for a membership change. The client can shorten its timeout with ?timeout=.
+func membershipContext(r *http.Request, query url.Values) (context.Context, context.CancelFunc, error) {
+	timeout := membershipTimeout
 	if text := query.Get("timeout"); text != "" {
 		own, err := values.Duration(text)
 		if err == nil && own <= 0 {
@@ -49,9 +48,9 @@ func operating(r *http.Request, query url.Values) (context.Context, context.Canc
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: timeout=%.80q: %w", errInvalidRequest, text, err)
 		}
-		within = min(within, own)
+		timeout = min(timeout, own)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), within)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	return ctx, cancel, nil
 }
 
@@ -63,7 +62,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 	if how.Force, err = asked(query, "force"); err != nil {
 		return err
 	}
-	ctx, cancel, err := operating(r, query)
+	ctx, cancel, err := membershipContext(r, query)
 	if err != nil {
 		return err
 	}
@@ -87,7 +86,7 @@ func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, quer
 	if how.DryRun, err = asked(query, "dry_run"); err != nil {
 		return err
 	}
-	ctx, cancel, err := operating(r, query)
+	ctx, cancel, err := membershipContext(r, query)
 	if err != nil {
 		return err
 	}
@@ -100,7 +99,7 @@ func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, quer
 	if transfer.DryRun {
 		leader = transfer.Old
 	}
-	m.nameLeader(w, leader)
+	m.setLeaderHeader(w, leader)
 	writeDocument(w, transfer)
 	return nil
 }

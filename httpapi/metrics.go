@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// Metrics are what a Server counts.
+// Metrics holds the Prometheus metrics of a Server.
 type Metrics struct {
 	requests    *prometheus.HistogramVec
 	staleReads  *prometheus.CounterVec
@@ -16,15 +16,14 @@ type Metrics struct {
 	backup      prometheus.Gauge
 }
 
-// NewMetrics makes a Server's metrics and registers them. Those with the label
-// listener are shared by name with the other listeners, so their help texts
-// must stay alike.
+// NewMetrics creates and registers the metrics. Those with a "listener" label share their name with the metrics of
+// other listeners, so their help texts must match.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	listener, registered := prometheus.Labels{"listener": "http"}, promauto.With(reg)
 	m := &Metrics{
 		requests: registered.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "lookupd_http_request_duration_seconds", Help: "HTTP requests by route and code.",
-			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16), // 0.1 ms to 3 s
+			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16), // The buckets range from 0.1 ms to 3 s.
 		}, []string{"route", "code"}),
 		staleReads: registered.NewCounterVec(prometheus.CounterOpts{
 			Name: "lookupd_stale_reads_total", Help: "Stale answers by reason.",
@@ -33,7 +32,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "lookupd_connections", Help: "Open connections.", ConstLabels: listener,
 		}),
 		closedIdle: registered.NewCounter(prometheus.CounterOpts{
-			Name: "lookupd_idle_connections_closed_total", Help: "Idle HTTP connections that were closed to make room for others.",
+			Name: "lookupd_idle_connections_closed_total",
+			Help: "Idle HTTP connections that were closed to make room for others.",
 		}),
 		refused: registered.NewCounterVec(prometheus.CounterOpts{
 			Name: "lookupd_refused_total", Help: "Refused connections and requests.", ConstLabels: listener,
@@ -42,13 +42,14 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "lookupd_waiting_requests", Help: "HTTP requests that wait for a change, by kind.",
 		}, []string{"kind"}),
 		backup: registered.NewGauge(prometheus.GaugeOpts{
-			Name: "lookupd_backup_timestamp_seconds", Help: "When a client last told this peer that it has saved a backup, 0 if none did since the start.",
+			Name: "lookupd_backup_timestamp_seconds",
+			Help: "When a client last told this peer that it has saved a backup, 0 if none did since the start.",
 		}),
 	}
 	for _, kind := range []string{kindWait, kindEvents} {
-		m.waiting.WithLabelValues(kind) // shows 0
+		m.waiting.WithLabelValues(kind) // Create the series, so that it is exported as 0.
 	}
 	return m
 }
 
-func (m *Metrics) refusedOne(reason string) { m.refused.WithLabelValues(reason).Inc() }
+func (m *Metrics) countRefusal(reason string) { m.refused.WithLabelValues(reason).Inc() }

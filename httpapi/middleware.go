@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
@@ -26,20 +27,21 @@ type middleware struct {
 	https bool
 }
 
-// observe logs and counts each request and answers for a handler that panics.
+// observe logs and measures each request, and recovers from panics in handlers.
 func (m *middleware) observe(known map[string]bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		began := m.now()
-		method, path, uri := r.Method, r.URL.Path, r.RequestURI // httprouter changes r when it redirects
+		start := m.now()
+		method, path, uri := r.Method, r.URL.Path, r.RequestURI // httprouter modifies r when it redirects.
 		sw := &statusWriter{ResponseWriter: w}
 		conversationOf(r).add(r)
 		defer func() {
 			if p := recover(); p != nil {
 				m.recovered(sw, r, p)
 			}
-			took := m.now().Sub(began)
+			took := m.now().Sub(start)
 			if !sw.held {
-				m.metrics.requests.WithLabelValues(routeOf(path, known), strconv.Itoa(sw.code())).Observe(took.Seconds())
+				m.metrics.requests.WithLabelValues(routeOf(path, known),
+					strconv.Itoa(sw.code())).Observe(took.Seconds())
 			}
 			if m.log.Enabled(r.Context(), slog.LevelDebug) {
 				m.log.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
@@ -50,28 +52,29 @@ func (m *middleware) observe(known map[string]bool, next http.Handler) http.Hand
 	})
 }
 
-// recovered answers 500, or cuts the connection when an answer has begun: half
-// an answer must not look like one.
+// recovered responds with 500 after a panic. If the response has already begun, it aborts the connection, so that the
+// client does not take a partial response for a complete one.
 func (m *middleware) recovered(w *statusWriter, r *http.Request, p any) {
 	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(http.ErrAbortHandler)
 	}
-	m.log.Error("HTTP request failed because of a bug in lookupd: please report it", "panic", fmt.Sprint(p), "uri", logring.Clip(r.RequestURI), "stack", string(debug.Stack()))
+	m.log.Error("HTTP request failed because of a bug in lookupd: please report it", "panic", fmt.Sprint(p), "uri",
+		logring.Clip(r.RequestURI), "stack", string(debug.Stack()))
 	if w.status != 0 {
 		panic(http.ErrAbortHandler)
 	}
 	writeJSON(w, errInternal.status, map[string]string{"message": errInternal.message})
 }
 
-// Limits on requests. Only POST /v1/import needs a body.
+// These are the size limits of a request, in bytes.
 const (
-	maxHeader = 16 << 10 // line and headers
+	maxHeader = 16 << 10 // This includes the request line.
 	maxURL    = 8 << 10
 	maxBody   = 64 << 10
 )
 
-// limitRequest refuses long URLs and big bodies. Hardly a route reads a body, so
-// it is read here and dropped, as nsqlookupd does before it answers.
+// limitRequest rejects oversized URLs and bodies. For routes that take no body, it reads and discards the body first,
+// as nsqlookupd does.
 func (m *middleware) limitRequest(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.RequestURI) > maxURL {
@@ -82,7 +85,7 @@ func (m *middleware) limitRequest(next http.Handler) http.Handler {
 			m.refuse(w, r, errBodyTooBig)
 			return
 		}
-		if r.ContentLength == 0 { // -1: nobody knows
+		if r.ContentLength == 0 { // An unknown length is -1.
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -100,48 +103,45 @@ func (m *middleware) limitRequest(next http.Handler) http.Handler {
 	})
 }
 
-// requireTLS refuses plain requests once there is a certificate.
-//
-// With a certificate the port speaks TLS. Plain HTTP is answered there as nsqd
-// answers where it wants TLS: NSQ's own programs then come back by HTTPS. Health
-// checks and metrics, which tell nothing of the registry, need no TLS. Nor do the channels of a
-// topic: an nsqd that does not trust the certificate would create the topic without them, and
-// they would miss messages. nsqds declare them to port 4160 in the clear anyway.
+// requireTLS rejects plain HTTP if a certificate is configured. It responds like nsqd, which makes NSQ's programs retry
+// over HTTPS. Health checks and metrics are exempt. So is /channels, because an nsqd that does not trust the
+// certificate would otherwise create topics without their channels and lose messages.
 func (m *middleware) requireTLS(next http.Handler) http.Handler {
 	if !m.https {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := r.Context().Value(connKey{}).(*limitedConn).Conn.Conn.(*tlsOrPlain)
-		if ok && c.secure.Load() != nil || slices.Contains([]string{"/ping", livezPath, readyzPath, metricsPath, channelsPath}, r.URL.Path) {
+		if ok && c.secure.Load() != nil ||
+			slices.Contains([]string{api.PathPing, livezPath, readyzPath, metricsPath, channelsPath}, r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		m.metrics.refusedOne("tls_required") // no line in the log: NSQ's programs do so each time
+		m.metrics.countRefusal("tls_required") // This is not logged, because NSQ's programs always try HTTP first.
 		w.Header().Set("Connection", "close")
 		if strings.HasPrefix(r.URL.Path, v1Prefix) {
 			m.fail(w, r, fmt.Errorf("%w: this port speaks TLS", errTLSRequired))
 			return
 		}
-		writeJSON(w, errTLSRequired.status, struct { // as nsqd answers
+		writeJSON(w, errTLSRequired.status, struct { // This is nsqd's format.
 			Message   string `json:"message"`
 			HTTPSPort int    `json:"https_port"`
 		}{errTLSRequired.message, r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).Port})
 	})
 }
 
-// takeTime lets an answer take longer than limits.ReadTimeout: net/http reads on for the
-// client's hang-up, and would take that time-out for it. nginx passes it on as it comes.
+// allowLongResponse prepares a streamed or delayed response. It clears the read deadline, whose expiry net/http would
+// mistake for a disconnect, and turns off buffering in nginx.
 func takeTime(w http.ResponseWriter) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // fails for tests' recorders only
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // This fails only for a test's recorder.
 	w.Header().Set("X-Accel-Buffering", "no")
 }
 
-// statusWriter notes the status of an answer.
+// statusWriter records the status code of a response.
 type statusWriter struct {
 	http.ResponseWriter
-	status int  // 0 until the answer begins
-	held   bool // the request waited for a change
+	status int  // status is 0 until the response begins.
+	held   bool // held marks a long poll, which is left out of the latency histogram.
 }
 
 func (w *statusWriter) WriteHeader(status int) {
@@ -161,11 +161,10 @@ func (w *statusWriter) Write(b []byte) (int, error) {
 // Unwrap lets http.ResponseController reach the connection.
 func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// code is 200, which net/http sends, for a handler that wrote nothing.
+// code returns the status code. Like net/http, it defaults to 200 if the handler wrote nothing.
 func (w *statusWriter) code() int { return cmp.Or(w.status, http.StatusOK) }
 
-// admin serves only callers that may do what an operator does, and logs each
-// call once, when it is answered or cut off.
+// admin requires admin access, and writes one audit log line for each request that has it.
 func (m *middleware) admin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		by := m.auth.AdminBy(r)
@@ -175,8 +174,8 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 		}
 		takeTime(w)
 		sw := &statusWriter{ResponseWriter: w}
-		method, uri, whole := r.Method, r.RequestURI, false
-		defer func() { // who cuts a snapshot off has most of it, and must not go unseen
+		method, uri, completed := r.Method, r.RequestURI, false
+		defer func() { // An aborted download must be logged too, because it has still exposed data.
 			attrs := []slog.Attr{
 				slog.String("method", method), slog.String("uri", logring.Clip(uri)), slog.String("allowed_by", by),
 				slog.String("remote", r.RemoteAddr), slog.Int("status", sw.code()),
@@ -184,17 +183,17 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 			if index := w.Header()[headerIndex]; len(index) > 0 {
 				attrs = append(attrs, slog.String("index", index[0]))
 			}
-			if !whole {
+			if !completed {
 				attrs = append(attrs, slog.Bool("cut_off", true))
 			}
 			m.log.LogAttrs(r.Context(), slog.LevelInfo, "admin request", attrs...)
 		}()
 		next.ServeHTTP(sw, r)
-		whole = true
+		completed = true
 	})
 }
 
-// withToken serves only callers with one of the tokens, if one is wanted, and admins.
+// withToken responds with 401 unless allowed accepts the request.
 func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if allowed(r) {
@@ -202,31 +201,32 @@ func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handl
 			return
 		}
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lookupd"`)
-		m.noteRefused(r, errUnauthorized)
+		m.logRefusal(r, errUnauthorized)
 		reason := "this needs a token"
-		if _, brought := auth.BearerToken(r); brought {
+		if _, hasToken := auth.BearerToken(r); hasToken {
 			reason = "this token is not accepted"
 		}
 		m.fail(w, r, fmt.Errorf("%w: %s", errUnauthorized, reason))
 	})
 }
 
-// brief are the routes that are also served in the reserve: what each takes has a bound.
-var brief = []string{
-	"/ping", livezPath, readyzPath, metricsPath, statusPath, "/v1/check", "/v1/autopilot",
-	"/v1/config", "/v1/log-level", "/v1/logs", "/v1/peers", "/v1/leader/transfer",
+// reserveRoutes lists the health and operator routes, which stay available when the connection limit is reached.
+var reserveRoutes = []string{
+	api.PathPing, livezPath, readyzPath, metricsPath, statusPath, api.PathCheck, api.PathAutopilot,
+	api.PathConfig, api.PathLogLevel, api.PathLogs, api.PathPeers, api.PathLeaderTransfer,
 }
 
-// keepReserve refuses all others there.
+// keepReserve restricts a connection that was admitted beyond the limit to one request for one of reserveRoutes.
 func (m *middleware) keepReserve(known map[string]bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := r.Context().Value(connKey{}).(*limitedConn)
 		if ok && !c.KeepAlive() {
 			w.Header().Set("Connection", "close")
 		}
-		if ok && c.Shortage != "" && !slices.Contains(brief, routeOf(r.URL.Path, known)) {
-			m.metrics.refusedOne(string(c.Shortage))
-			m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
+		if ok && c.Shortage != "" && !slices.Contains(reserveRoutes, routeOf(r.URL.Path, known)) {
+			m.metrics.countRefusal(string(c.Shortage))
+			m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote",
+				r.RemoteAddr)
 			m.fail(w, r, fmt.Errorf("%w: no room for more connections", errOverloaded))
 			return
 		}

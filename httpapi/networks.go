@@ -9,20 +9,18 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// Clients get the addresses at which they reach the nsqds from their own network. That is the one in
-// ?network=, else the smallest whose addresses have the client's, else none.
+const addressesPath = api.PathAddresses
 
-const addressesPath = "/v1/addresses"
-
-// networks are those in which nsqds have addresses.
+// networks indexes the networks in which nsqds have been given addresses.
 type networks struct {
 	names   map[string]bool
-	clients []netip.Prefix // the smallest first
+	clients []netip.Prefix // clients holds the address ranges, with the most specific first.
 }
 
 func networksOf(v *store.View) *networks {
@@ -40,7 +38,8 @@ func networksOf(v *store.View) *networks {
 	return n
 }
 
-// of returns the network of a request, "" if it is in none.
+// of returns the client's network, or "" if it has none. ?network= takes precedence over the listener's network, and
+// that over the most specific range that contains the client's address.
 func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 	if name := query.Get("network"); name != "" {
 		if network, _, err := registry.ParseNetwork(name); err == nil && n.names[network] {
@@ -63,8 +62,10 @@ func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 	return "", nil
 }
 
-// seen is a read for Server.show that gets the addresses of the request's network.
-func seen(r *http.Request, query url.Values, read func(*store.View, registry.Network) (any, error)) func(*store.View) (any, error) {
+// seen wraps a read function, and passes it the nsqd addresses for the client's network.
+func seen(
+	r *http.Request, query url.Values, read func(*store.View, registry.Network) (any, error),
+) func(*store.View) (any, error) {
 	return func(v *store.View) (any, error) {
 		network, err := networksOf(v).of(r, query)
 		if err != nil {
@@ -74,7 +75,7 @@ func seen(r *http.Request, query url.Values, read func(*store.View, registry.Net
 	}
 }
 
-// announced returns the node that a client names by the address that it was shown.
+// announced translates an nsqd's HTTP address in the client's network back to the address that the nsqd announces.
 func (s *Server) announced(r *http.Request, query url.Values, topic, node string) (string, error) {
 	if _, err := s.awaitQuorum(); err != nil {
 		return "", err
@@ -96,18 +97,20 @@ func (s *Server) announced(r *http.Request, query url.Values, topic, node string
 	return node, err
 }
 
-func seenAddresses(v *store.View, announced registry.ProducerInfo) (all []SeenAddress) {
+func seenAddresses(v *store.View, announced registry.ProducerInfo) (all []api.SeenAddress) {
 	for name := range networksOf(v).names {
 		if seen := v.Network(name).Seen(announced); seen != announced {
-			all = append(all, SeenAddress{Network: name, Address: string(seen.ID())})
+			all = append(all, api.SeenAddress{Network: name, Address: string(seen.ID())})
 		}
 	}
-	slices.SortFunc(all, func(a, b SeenAddress) int { return cmp.Compare(a.Network, b.Network) })
+	slices.SortFunc(all, func(a, b api.SeenAddress) int { return cmp.Compare(a.Network, b.Network) })
 	return all
 }
 
 func (s *Server) listAddresses(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) { return Addresses{Addresses: v.Addresses()}, nil })
+	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
+		return api.Addresses{Addresses: v.Addresses()}, nil
+	})
 }
 
 // setAddress sets or removes where clients in a network reach an nsqd.

@@ -14,7 +14,7 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// address sets where clients in a network reach an nsqd, and wants the answer.
+// address sends PUT /v1/addresses and checks that the response contains want.
 func (p *peer) address(nsqd, query, want string) {
 	p.t.Helper()
 	a := p.do("PUT /v1/addresses/" + url.PathEscape(nsqd) + "?" + query)
@@ -23,8 +23,8 @@ func (p *peer) address(nsqd, query, want string) {
 	}
 }
 
-// TestNetworks: each client gets the addresses of its own network.
-func TestNetworks(t *testing.T) {
+func TestClientsGetTheAddressesOfTheirNetwork(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	one := nsqd("one.inside")
 	p.producer(1, one, [2]string{"t"})
@@ -34,36 +34,42 @@ func TestNetworks(t *testing.T) {
 
 	wants := func(path, want string) {
 		t.Helper()
-		for _, path := range []string{path, strings.Replace(path, "/lookup?topic=t", "/nodes?", 1), strings.Replace(path, "/lookup?topic=t", "/v1/nsqds?zone=z", 1), strings.Replace(path, "/lookup?topic=t", "/v1/prometheus/nsqds?", 1)} {
+		for _, path := range []string{
+			path, strings.Replace(path, "/lookup?topic=t", "/nodes?", 1),
+			strings.Replace(path, "/lookup?topic=t", "/v1/nsqds?zone=z", 1),
+			strings.Replace(path, "/lookup?topic=t", "/v1/prometheus/nsqds?", 1),
+		} {
 			if a := p.do("GET " + path); !strings.Contains(a.body, `"`+want) {
 				t.Errorf("%s: %d %s, want %s", path, a.status, a.body, want)
 			}
 		}
 	}
 	wants("/lookup?topic=t", "one.inside")
-	if a := p.do("GET /lookup?topic=t&network=outside"); a.status != 400 || !strings.Contains(a.body, `UNKNOWN_NETWORK: no nsqd has an address in \"outside\"`) {
+	if a := p.do("GET /lookup?topic=t&network=outside"); a.status != 400 ||
+		!strings.Contains(a.body, `UNKNOWN_NETWORK: no nsqd has an address in \"outside\"`) {
 		t.Errorf("an unknown network: %d %s", a.status, a.body)
 	}
 	p.address(id, "network=outside&address=one.example.com:14150&http_port=14151", "")
 	wants("/lookup?topic=t&network=outside", "one.example.com")
 	wants("/lookup?topic=t", "one.inside")
-	if a := p.do("GET /lookup?topic=t&network=outside"); !strings.Contains(a.body, `"tcp_port":14150,"http_port":14151`) {
+	if a := p.do("GET /lookup?topic=t&network=outside"); !strings.Contains(a.body,
+		`"tcp_port":14150,"http_port":14151`) {
 		t.Error(a.body)
 	}
 	if a := p.do("GET /v1/nsqds?network=outside"); !strings.Contains(a.body, `"id":"`+id+`"`) {
 		t.Errorf("the identity changes: %s", a.body)
 	}
 
-	// The smallest of two that overlap counts, whatever comes first.
+	// The more specific of two overlapping ranges wins.
 	p.address("*", "network=127.0.0.1&address=near", "")
 	p.address("*", "network=127.0.0.0/8&address=far", "")
 	wants("/lookup?topic=t", "near")
-	wants("/lookup?topic=t&network=127.1.2.3/8", "far") // as the operator may write it
+	wants("/lookup?topic=t&network=127.1.2.3/8", "far") // The range need not be canonical.
 	wants("/lookup?topic=t&network=outside", "one.example.com")
 	p.address("*", "network=127.0.0.1&remove", "")
 	wants("/lookup?topic=t", "far")
 
-	// A star is the first label of what each announces. Without a name there is nothing that it could stand for.
+	// A * stands for the first label of the announced name. An nsqd without a name keeps its IP address.
 	p.address("*", "network=127.0.0.0/8&address=*.example.com", "")
 	wants("/lookup?topic=t", "one.example.com")
 	nameless := nsqd("10.0.0.9")
@@ -83,7 +89,8 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-func TestBadAddresses(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	for _, c := range [][3]string{
@@ -111,8 +118,8 @@ func TestBadAddresses(t *testing.T) {
 	}
 }
 
-// TestAddressesWakeClients: who waits for a topic hears of another address at once, and of its end.
-func TestAddressesWakeClients(t *testing.T) {
+func TestAddressChangeWakesLongPolls(t *testing.T) {
+	t.Parallel()
 	p, waiting := waitingPeer(t)
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	c := p.client(t)
@@ -120,7 +127,7 @@ func TestAddressesWakeClients(t *testing.T) {
 	next := func(query, want string) {
 		t.Helper()
 		c.ask(target + p.do("GET /lookup?topic=t").header.Get("X-Lookupd-Index"))
-		eventually(t, waiting(1))
+		testutil.Eventually(t, waiting(1))
 		p.address("*", query, "")
 		if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, want) {
 			t.Errorf("%s: %d %s", query, status, body)
@@ -129,11 +136,11 @@ func TestAddressesWakeClients(t *testing.T) {
 	next("network=127.0.0.1&address=there", `"there"`)
 	next("network=127.0.0.1&remove", `"one"`)
 
-	// Whoever names a network hears that it is gone.
+	// A long poll that names a network fails when the network is removed.
 	p.address("*", "network=outside&address=there", "")
 	index := p.do("GET /lookup?topic=t&network=outside").header.Get("X-Lookupd-Index")
 	c.ask(target + index + "&network=outside")
-	eventually(t, waiting(1))
+	testutil.Eventually(t, waiting(1))
 	p.address("*", "network=outside&remove", "LAST_ADDRESS")
 	p.address("*", "network=outside&remove&force", "")
 	if status, body, _ := c.answer(); status != 400 || !strings.Contains(body, "UNKNOWN_NETWORK") {
@@ -141,9 +148,8 @@ func TestAddressesWakeClients(t *testing.T) {
 	}
 }
 
-// TestAnotherHostNameWakesClients: a container gets the address of one whose connection is still open.
-// A * stands for its host name.
-func TestAnotherHostNameWakesClients(t *testing.T) {
+func TestHostnameChangeWakesLongPolls(t *testing.T) {
+	t.Parallel()
 	p, waiting := waitingPeer(t)
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	p.address("*", "network=127.0.0.1&address=*.example.com", "")
@@ -152,17 +158,17 @@ func TestAnotherHostNameWakesClients(t *testing.T) {
 	p.producer(2, container, [2]string{"u"})
 	c := p.client(t)
 	c.ask("/lookup?topic=u&wait=60s&index=" + p.do("GET /lookup?topic=u").header.Get("X-Lookupd-Index"))
-	eventually(t, waiting(1))
+	testutil.Eventually(t, waiting(1))
 	container.Hostname = "new"
 	p.producer(3, container)
-	eventually(t, waiting(0))
+	testutil.Eventually(t, waiting(0))
 	if _, body, _ := c.answer(); !strings.Contains(body, "new.example.com") {
 		t.Error(body)
 	}
 }
 
-// TestTombstoneAtPeerThatLagsBehind: it knows the nsqd by the address that the client was shown.
-func TestTombstoneAtPeerThatLagsBehind(t *testing.T) {
+func TestLaggingPeerTranslatesTombstoneAddress(t *testing.T) {
+	t.Parallel()
 	c := newFakeCluster(t, "a", "b")
 	a, b := serve(t, c.peers[0]), serve(t, c.peers[1])
 	a.cluster.propose(a.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
@@ -192,9 +198,8 @@ func (l *lateNode) View(fn func(*store.View) error) error {
 	return l.fakeNode.View(fn)
 }
 
-// TestAnswerIsOfOneIndex: the client's network is the one of the index that the answer shows, else the client
-// would wait for a change that has been.
-func TestAnswerIsOfOneIndex(t *testing.T) {
+func TestNetworkAndResponseComeFromOneIndex(t *testing.T) {
+	t.Parallel()
 	late := &lateNode{}
 	p, _ := waitingPeer(t, func(c *httpapi.Config) { late.fakeNode, c.Cluster = c.Cluster.(*fakeNode), late })
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
@@ -208,12 +213,13 @@ func TestAnswerIsOfOneIndex(t *testing.T) {
 }
 
 func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
+	t.Parallel()
 	ports, err := testutil.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := fmt.Sprint("127.0.0.1:", ports[0])
-	inside := serveFar(t, func(c *httpapi.Config) {
+	inside := serveRemote(t, func(c *httpapi.Config) {
 		c.NetworkListeners = []httpapi.NetworkListener{{Network: "outside", Address: address}}
 		c.LookupTokenFile = tokenFile(t, goodToken)
 	})

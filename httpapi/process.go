@@ -9,30 +9,28 @@ import (
 	"strconv"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-// process is the running program, as this package shows it to operators. All
-// methods may be called from any goroutine.
+// process gives access to the daemon's settings and log. Its methods must be safe for concurrent use.
 type process interface {
-	// Settings returns every setting with where its value comes from. Secrets
-	// are not among them: they are in files, and these are named.
-	Settings() []Setting
-	// SetLogLevel makes another level the lowest that is logged, by name, and
-	// returns the one before. It logs that, with who did it: the line on each admin
-	// request may be below the new level. Its error is ErrUnknownLevel.
+	// Settings returns every setting with its origin. The values must not contain secrets.
+	Settings() []api.Setting
+	// SetLogLevel changes the log level and returns the previous one, or ErrUnknownLevel. It must log who made the
+	// change, because the new level may suppress the audit log line.
 	SetLogLevel(name, who string) (before string, err error)
-	// Log returns where the latest log lines are.
+	// Log returns the buffer of recent log lines.
 	Log() *logring.Ring
 }
 
-// ErrUnknownLevel: there is no log level of that name.
+// ErrUnknownLevel is returned for an invalid log level name.
 var ErrUnknownLevel = errors.New("unknown log level")
 
 const (
-	mostLogLines  = 10_000 // that a request can ask for
-	usualLogLines = 100
-	mostFollowers = 8 // at once
+	maxLogLines     = 10_000
+	defaultLogLines = 100
+	maxFollowers    = 8
 )
 
 // processHandlers serves the settings and the log of the running process.
@@ -46,7 +44,7 @@ type processHandlers struct {
 }
 
 func (p *processHandlers) showConfig(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
-	writeDocument(w, Settings{SeenBy: p.name(), Version: p.version, Settings: p.process.Settings()})
+	writeDocument(w, api.Settings{SeenBy: p.name(), Version: p.version, Settings: p.process.Settings()})
 	return nil
 }
 
@@ -54,21 +52,21 @@ func (p *processHandlers) setLogLevel(w http.ResponseWriter, r *http.Request, qu
 	level := query.Get("level")
 	before, err := p.process.SetLogLevel(level, p.auth.AdminBy(r)+" "+r.RemoteAddr)
 	if err == nil {
-		writeDocument(w, LogLevel{Level: level, Before: before})
+		writeDocument(w, api.LogLevel{Level: level, Before: before})
 	}
 	return err
 }
 
-// logs returns a handler that answers the latest lines of the log and, with
-// follow, goes on until the client or this server ends.
+// logs returns the handler for recent log lines. With ?follow, it streams until the client or the server closes.
 func (p *processHandlers) logs() http.Handler {
-	following := p.atMost(mostFollowers, p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
-		next, err := p.latestLines(w, query)
-		if err == nil && r.Method != http.MethodHead {
-			p.follow(w, r, next)
-		}
-		return err
-	}))
+	following := p.limitConcurrency(maxFollowers,
+		p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+			next, err := p.latestLines(w, query)
+			if err == nil && r.Method != http.MethodHead {
+				p.follow(w, r, next)
+			}
+			return err
+		}))
 	return p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
 		follow, err := asked(query, "follow")
 		if err != nil {
@@ -84,30 +82,31 @@ func (p *processHandlers) logs() http.Handler {
 }
 
 func (p *processHandlers) latestLines(w http.ResponseWriter, query url.Values) (next uint64, err error) {
-	count := usualLogLines
+	count := defaultLogLines
 	if text := query.Get("lines"); query.Has("lines") {
-		if count, err = strconv.Atoi(text); err != nil || count < 0 || count > mostLogLines {
-			return 0, fmt.Errorf("%w: %.80q is not from 0 to %d", errInvalidLines, text, mostLogLines)
+		if count, err = strconv.Atoi(text); err != nil || count < 0 || count > maxLogLines {
+			return 0, fmt.Errorf("%w: %.80q is not from 0 to %d", errInvalidLines, text, maxLogLines)
 		}
 	}
 	lines, next := p.process.Log().Last(count)
 	writeText(w, http.StatusOK, "")
-	_ = writeLines(w, lines) // the client is gone
+	_ = writeLines(w, lines) // A write fails only if the client has disconnected.
 	return next, nil
 }
 
-// follow sends the lines from number next on as they come. Nobody waits for a
-// client that reads too slowly: it misses lines, and is told how many.
+// follow streams log lines, starting at line number next. A slow client never blocks the logger: it misses lines, and
+// is told how many.
 func (p *processHandlers) follow(w http.ResponseWriter, r *http.Request, next uint64) {
 	for {
 		lines, first, more := p.process.Log().From(next)
 		if lost := first - next; lost > 0 {
-			lines = append([]string{fmt.Sprintf("... %d lines are lost: they came faster than they were read\n", lost)}, lines...)
+			lines = append([]string{fmt.Sprintf("... %d lines are lost: they came faster than they were read\n", lost)},
+				lines...)
 			first--
 		}
 		next = first + uint64(len(lines))
 		if err := writeLines(w, lines); err != nil {
-			return // the client is gone
+			return // A write fails only if the client has disconnected.
 		}
 		select {
 		case <-more:
@@ -119,7 +118,7 @@ func (p *processHandlers) follow(w http.ResponseWriter, r *http.Request, next ui
 	}
 }
 
-// writeLines sends lines at once.
+// writeLines writes and flushes the lines.
 func writeLines(w http.ResponseWriter, lines []string) error {
 	for _, line := range lines {
 		if _, err := io.WriteString(w, line); err != nil {

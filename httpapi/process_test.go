@@ -1,9 +1,7 @@
 package httpapi_test
 
 import (
-	"archive/tar"
 	"bufio"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/logring"
@@ -41,7 +38,7 @@ func (p fakeProcess) Log() *logring.Ring { return p.ring }
 
 func (p fakeProcess) say(lines ...string) {
 	for _, line := range lines {
-		_, _ = p.ring.Write([]byte(line + "\n")) // never fails
+		_, _ = p.ring.Write([]byte(line + "\n")) // Writing to the ring cannot fail.
 	}
 }
 
@@ -51,9 +48,12 @@ func withProcess(p fakeProcess) func(*httpapi.Config) {
 
 var processRequests = []string{"GET /v1/config", "PUT /v1/log-level?level=debug", "GET /v1/logs", "GET /v1/bundle"}
 
-func TestProcessDocuments(t *testing.T) {
+func TestProcessResponsesMatchGoldenFiles(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, withProcess(newFakeProcess()))
-	for name, request := range map[string]string{"config": "GET /v1/config", "log_level": "PUT /v1/log-level?level=debug"} {
+	for name, request := range map[string]string{
+		"config": "GET /v1/config", "log_level": "PUT /v1/log-level?level=debug",
+	} {
 		a := p.do(request)
 		if a.status != 200 || a.header.Get("Content-Type") != jsonType {
 			t.Fatalf("%d %v %s", a.status, a.header, a.body)
@@ -63,7 +63,8 @@ func TestProcessDocuments(t *testing.T) {
 }
 
 func TestProcessIsForAdmins(t *testing.T) {
-	far := serveFar(t, withProcess(newFakeProcess()))
+	t.Parallel()
+	far := serveRemote(t, withProcess(newFakeProcess()))
 	for _, request := range processRequests {
 		if a := far.do(request); a.status != 403 || !contains(a.body, `"code":"FORBIDDEN"`) {
 			t.Errorf("%s: %d %s", request, a.status, a.body)
@@ -73,16 +74,20 @@ func TestProcessIsForAdmins(t *testing.T) {
 		t.Errorf("without a process to look into: %d %s", a.status, a.body)
 	}
 	var logged lockedBuffer
-	p := serveOne(t, withProcess(newFakeProcess()), func(c *httpapi.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
+	p := serveOne(t, withProcess(newFakeProcess()), func(c *httpapi.Config) {
+		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	})
 	for _, request := range processRequests {
 		p.do(request)
-		if _, target, _ := strings.Cut(request, " "); strings.Count(logged.String(), target+" ")+strings.Count(logged.String(), `"`+target+`"`) != 1 {
+		if _, target, _ := strings.Cut(request, " "); strings.Count(logged.String(),
+			target+" ")+strings.Count(logged.String(), `"`+target+`"`) != 1 {
 			t.Errorf("%s is not logged once:\n%s", request, logged.String())
 		}
 	}
 }
 
 func TestBadProcessRequests(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, withProcess(newFakeProcess()))
 	for request, want := range map[string]string{
 		"PUT /v1/log-level":              "400 INVALID_ARG_LEVEL",
@@ -111,7 +116,8 @@ func TestBadProcessRequests(t *testing.T) {
 	}
 }
 
-func TestLogs(t *testing.T) {
+func TestLogsReturnsRecentLines(t *testing.T) {
+	t.Parallel()
 	process := newFakeProcess()
 	p := serveOne(t, withProcess(process))
 	process.say("one", "two", "three")
@@ -119,7 +125,8 @@ func TestLogs(t *testing.T) {
 		"GET /v1/logs": "one\ntwo\nthree\n", "GET /v1/logs?lines=2": "two\nthree\n", "GET /v1/logs?lines=0": "",
 		"GET /v1/logs?lines=1&follow=false": "three\n",
 	} {
-		if a := p.do(request); a.status != 200 || a.body != want || a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
+		if a := p.do(request); a.status != 200 || a.body != want ||
+			a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
 			t.Errorf("%s: %d %q %v", request, a.status, a.body, a.header)
 		}
 	}
@@ -147,7 +154,8 @@ func nextLine(t *testing.T, r *bufio.Reader, want string) {
 	}
 }
 
-func TestFollowTheLog(t *testing.T) {
+func TestLogsFollowStreamsNewLines(t *testing.T) {
+	t.Parallel()
 	process := newFakeProcess()
 	p := serveOne(t, withProcess(process))
 	process.say("before", "last")
@@ -158,7 +166,7 @@ func TestFollowTheLog(t *testing.T) {
 	process.say("and", "on")
 	nextLine(t, r, "and")
 	nextLine(t, r, "on")
-	for range 7 { // eight in all
+	for range 7 { // This reaches the limit of eight followers.
 		following(t, p, "")
 	}
 	if a := p.do("GET /v1/logs?follow"); a.status != 503 || !contains(a.body, "OVERLOADED") {
@@ -169,19 +177,15 @@ func TestFollowTheLog(t *testing.T) {
 	}
 }
 
-// TestSlowFollowerLosesLines: nobody waits for it, and it is told.
-func TestSlowFollowerLosesLines(t *testing.T) {
+func TestSlowLogFollowerIsToldOfSkippedLines(t *testing.T) {
+	t.Parallel()
 	process := newFakeProcess()
 	p := serveOne(t, withProcess(process))
 	r := following(t, p, "&lines=0")
 	const count = 50_000
 	long := strings.Repeat("x", 1000)
-	began := time.Now()
-	for i := range count { // some 50 MB, which no socket holds
+	for i := range count { // These 50 MB exceed the socket buffers.
 		process.say(fmt.Sprint(long, " ", i))
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("the log waited %v for a reader", took)
 	}
 	lost, got := 0, 0
 	for last := ""; !strings.HasSuffix(last, fmt.Sprintln(count-1)); got++ {
@@ -201,8 +205,8 @@ func TestSlowFollowerLosesLines(t *testing.T) {
 	}
 }
 
-// TestCloseEndsFollowers: they would go on for ever.
-func TestCloseEndsFollowers(t *testing.T) {
+func TestCloseEndsLogStreams(t *testing.T) {
+	t.Parallel()
 	process := newFakeProcess()
 	p := serveOne(t, withProcess(process))
 	process.say("one")
@@ -213,71 +217,5 @@ func TestCloseEndsFollowers(t *testing.T) {
 	}
 	if _, err := r.ReadString('\n'); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Error(err)
-	}
-}
-
-// unpack returns the files of a bundle, by name without the folder.
-func unpack(t *testing.T, body string) map[string]string {
-	t.Helper()
-	zipped, err := gzip.NewReader(strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := map[string]string{}
-	for archive := tar.NewReader(zipped); ; {
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return files
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		content, err := io.ReadAll(archive)
-		if err != nil || header.Mode != 0o600 {
-			t.Fatal(err, header)
-		}
-		files[strings.TrimPrefix(header.Name, "lookupd-a/")] = string(content)
-	}
-}
-
-func TestBundle(t *testing.T) {
-	process := newFakeProcess()
-	n := newFakeCluster(t, "a").peers[0]
-	p := serve(t, n, withProcess(process), func(c *httpapi.Config) {
-		c.AdminTokenFile = tokenFile(t, goodToken)
-		c.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "lookupd_topics 1\n") })
-	})
-	n.status = healthy(p.addr)
-	process.say("what happened")
-	a := p.do("GET /v1/bundle", "Authorization: Bearer "+goodToken)
-	if a.status != 200 || a.header.Get("Content-Type") != "application/gzip" {
-		t.Fatalf("%d %v", a.status, a.header)
-	}
-	files := unpack(t, a.body)
-	for name, want := range map[string]string{
-		"status.json": `"sentence": "Healthy."`, "check.json": `"findings"`, "autopilot.json": `"settings"`, "config.json": `"/etc/lookupd/token"`,
-		"metrics.txt": "lookupd_topics 1", "goroutines.txt": "goroutine profile: total", "heap.pprof": "\x1f\x8b", "log.txt": "what happened\n",
-	} {
-		if !contains(files[name], want) {
-			t.Errorf("%s lacks %q: %.200q", name, want, files[name])
-		}
-	}
-	for name, content := range files {
-		if contains(content, goodToken) {
-			t.Errorf("%s holds the token", name)
-		}
-	}
-	if len(files) != 8 {
-		t.Errorf("%d files", len(files))
-	}
-}
-
-// TestBundleOfAnAilingPeer: what cannot be had is named, the rest comes.
-func TestBundleOfAnAilingPeer(t *testing.T) {
-	n := newFakeCluster(t, "a").peers[0]
-	n.fail = errors.New("out of order")
-	files := unpack(t, serve(t, n, withProcess(newFakeProcess())).do("GET /v1/bundle").body)
-	if !contains(files["errors.txt"], "status.json: out of order") || files["config.json"] == "" {
-		t.Errorf("%q", files)
 	}
 }

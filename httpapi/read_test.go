@@ -13,6 +13,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -170,7 +171,7 @@ func TestLinearizableReadsAreLimited(t *testing.T) {
 		t.Errorf("answers: %v", codes)
 	}
 	close(n.slow)
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if a := p.do("GET /topics"); a.status != http.StatusOK {
 			return errors.New("the place was not given back: " + a.body)
 		}

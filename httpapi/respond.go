@@ -26,87 +26,87 @@ type responder struct {
 	leader    func() string
 }
 
-// fail answers with err, in nsqlookupd's form or, on the routes of this package, with more words.
+// fail writes an error response. nsqlookupd's routes get its format, and lookupd's own routes get an api.Error.
 func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
-	answer, known := answerTo(err)
+	apiErr, known := answerTo(err)
 	if !known {
 		rs.log.Error("HTTP request failed", "uri", logring.Clip(r.RequestURI), "err", err)
 	}
-	if answer == errDiskLow {
-		rs.metrics.refusedOne("disk")
-		rs.clientLog.Warn("HTTP request refused: too little free disk space", "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
+	if apiErr == errDiskLow {
+		rs.metrics.countRefusal("disk")
+		rs.clientLog.Warn("HTTP request refused: too little free disk space", "uri", logring.Clip(r.RequestURI),
+			"remote", r.RemoteAddr)
 	}
-	if answer.status == http.StatusServiceUnavailable {
-		// The client dials anew, and behind one name for all peers it meets another.
+	if apiErr.status == http.StatusServiceUnavailable {
+		// Closing the connection lets a client behind a load balancer retry at another peer.
 		w.Header().Set("Retry-After", "1")
 		w.Header().Set("Connection", "close")
-		w.Header().Set(headerError, answer.message)
-		rs.nameLeader(w, "")
+		w.Header().Set(headerError, apiErr.message)
+		rs.setLeaderHeader(w, "")
 		if r.URL.Path == lookupPath || r.URL.Path == nodesPath {
-			// Clients in Ruby and PHP take any JSON object for "there are no nsqds".
-			w.WriteHeader(answer.status)
+			// Send no body, because the Ruby and PHP clients treat any JSON object as an empty list of nsqds.
+			w.WriteHeader(apiErr.status)
 			return
 		}
 	}
 	if !isOwn(r.URL.Path) {
-		message := answer.message
-		if answer == errUnknownNetwork { // NSQ's clients show nothing else
+		message := apiErr.message
+		if apiErr == errUnknownNetwork { // Add the details, because NSQ clients log only this field.
 			message = err.Error()
 		}
-		writeJSON(w, answer.status, map[string]string{"message": message})
+		writeJSON(w, apiErr.status, map[string]string{"message": message})
 		return
 	}
-	writeJSON(w, answer.status, api.Error{
-		Code: answer.message, Message: strings.TrimPrefix(err.Error(), answer.message+": "), // the code is there anyway
-		Hint: cmp.Or(answer.hint, "ask another peer, or try again"), Leader: rs.leader(),
+	writeJSON(w, apiErr.status, api.Error{
+		Code: apiErr.message, Message: strings.TrimPrefix(err.Error(), apiErr.message+": "),
+		Hint: cmp.Or(apiErr.hint, "ask another peer, or try again"), Leader: rs.leader(),
 	})
 }
 
 const (
 	headerType   = "Content-Type"
-	headerNSQ    = "X-Nsq-Content-Type" // spelt as nsqlookupd sends it: elixir_nsq knows no other case
+	headerNSQ    = "X-Nsq-Content-Type" // The elixir_nsq client requires exactly this capitalization.
 	headerError  = "X-Lookupd-Error"
 	headerIndex  = "X-Lookupd-Index"
 	headerLeader = "X-Lookupd-Leader"
 	headerStale  = "X-Lookupd-Stale-Ms"
 )
 
-// Values of headers, shared by all answers: net/http does not change them.
+// All responses share these header values to avoid allocations. net/http does not modify them.
 var (
 	typeJSON = []string{"application/json; charset=utf-8"}
 	nsqOne   = []string{"nsq; version=1.0"}
 )
 
-func (rs *responder) nameLeader(w http.ResponseWriter, name string) {
+func (rs *responder) setLeaderHeader(w http.ResponseWriter, name string) {
 	w.Header()[headerLeader] = []string{cmp.Or(name, rs.leader(), "none")}
 }
 
-// mark says which state an answer shows, and how old it may be if it is stale.
+// setReadHeaders sets the headers for the log index, the leader and, for a stale response, its maximum age.
 func (rs *responder) mark(w http.ResponseWriter, info cluster.ReadInfo) {
 	w.Header()[headerIndex] = []string{strconv.FormatUint(info.Index, 10)}
-	rs.nameLeader(w, info.Leader)
+	rs.setLeaderHeader(w, info.Leader)
 	if info.Stale {
-		const least = 1 // ms; rounded up, for the header is an upper bound
-		ms := max(least, (info.StaleFor+time.Millisecond-1)/time.Millisecond)
+		const minAge = 1 // The header is an upper bound, so round up.
+		ms := max(minAge, (info.StaleFor+time.Millisecond-1)/time.Millisecond)
 		w.Header()[headerStale] = []string{strconv.FormatInt(int64(ms), 10)}
 	}
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
 	b, err := json.Marshal(body)
-	if err != nil { // only a type that cannot be encoded: a bug
+	if err != nil { // Only a programming error can cause this.
 		panic(err)
 	}
 	writeBytes(w, status, b)
 }
 
-// writeDocument is writeJSON for a 200 under /v1/: people read these, so < and >
-// stay as they are.
+// writeDocument writes a successful /v1/ response. Unlike writeJSON it does not escape < and >, since people read it.
 func writeDocument(w http.ResponseWriter, body any) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(body); err != nil { // as in writeJSON
+	if err := encoder.Encode(body); err != nil { // Only a programming error can cause this.
 		panic(err)
 	}
 	writeBytes(w, http.StatusOK, b.Bytes())
@@ -116,52 +116,52 @@ func writeBytes(w http.ResponseWriter, status int, body []byte) {
 	w.Header()[headerType] = typeJSON
 	w.Header()[headerNSQ] = nsqOne
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // the client is gone
+	_, _ = w.Write(body) // A write fails only if the client has disconnected.
 }
 
-// writeDone is the answer to a write.
+// writeDone writes the empty response to a successful write.
 func writeDone(w http.ResponseWriter) {
 	w.Header()[headerNSQ] = nsqOne
 	w.WriteHeader(http.StatusOK)
 }
 
-// refuse ends the connection with an error that a proper client never sees.
+// refuse rejects a request from a misbehaving or unauthorized client, and closes its connection.
 func (rs *responder) refuse(w http.ResponseWriter, r *http.Request, e apiError) {
 	w.Header().Set("Connection", "close")
-	rs.noteRefused(r, e)
+	rs.logRefusal(r, e)
 	rs.fail(w, r, fmt.Errorf("%w: %s", e, http.StatusText(e.status)))
 }
 
-func (rs *responder) noteRefused(r *http.Request, e apiError) {
-	rs.metrics.refusedOne(strings.ToLower(e.message))
+func (rs *responder) logRefusal(r *http.Request, e apiError) {
+	rs.metrics.countRefusal(strings.ToLower(e.message))
 	rs.clientLog.Warn("HTTP request refused",
 		"why", e.message, "method", logring.Clip(r.Method), "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
 }
 
-// atMost refuses further requests while so many are under way.
-func (rs *responder) atMost(most int, next http.Handler) http.Handler {
-	places := make(chan struct{}, most)
+// limitConcurrency responds with 503 while limit requests are already in progress.
+func (rs *responder) limitConcurrency(limit int, next http.Handler) http.Handler {
+	places := make(chan struct{}, limit)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case places <- struct{}{}:
 			defer func() { <-places }()
 			next.ServeHTTP(w, r)
 		default:
-			rs.fail(w, r, fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, most))
+			rs.fail(w, r, fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, limit))
 		}
 	})
 }
 
-// endpoint is a handler whose error becomes the answer.
+// endpoint is a handler that receives the parsed query and returns an error instead of writing it.
 type endpoint func(w http.ResponseWriter, r *http.Request, query url.Values) error
 
-// anyQuery are the routes whose query nsqlookupd does not parse.
-var anyQuery = []string{"/info", "/topics", nodesPath, "/debug"}
+// ignoresQuery lists the routes on which nsqlookupd accepts a malformed query string.
+var ignoresQuery = []string{api.PathInfo, api.PathTopics, nodesPath, api.PathDebug}
 
 func (rs *responder) endpoint(h endpoint) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)
-		if err != nil && !slices.Contains(anyQuery, r.URL.Path) {
+		if err != nil && !slices.Contains(ignoresQuery, r.URL.Path) {
 			err = errInvalidRequest
 		} else {
 			err = h(w, r, query)

@@ -9,49 +9,51 @@ import (
 
 	"github.com/julienschmidt/httprouter"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-// Paths that more than one place knows.
 const (
-	pprofPrefix  = "/debug/pprof"
+	pprofPrefix  = api.PathPprof
 	v1Prefix     = "/v1/"
-	livezPath    = "/livez"
-	readyzPath   = "/readyz"
-	metricsPath  = "/metrics"
-	lookupPath   = "/lookup"
-	channelsPath = "/channels"
-	nodesPath    = "/nodes"
-	importPath   = "/v1/import"
-	nsqdsPath    = "/v1/nsqds"
-	statusPath   = "/v1/status"
+	livezPath    = api.PathLivez
+	readyzPath   = api.PathReadyz
+	metricsPath  = api.PathMetrics
+	lookupPath   = api.PathLookup
+	channelsPath = api.PathChannels
+	nodesPath    = api.PathNodes
+	importPath   = api.PathImport
+	nsqdsPath    = api.PathNSQDs
+	statusPath   = api.PathStatus
 )
 
-// handler puts the guards before the routes. From the outside: panics and the
-// log, TLS, places, other sites, the URL, the body.
+// handler returns the routes wrapped in the middleware that applies to every request.
 func (s *Server) handler() http.Handler {
-	known := map[string]bool{} // paths
+	known := map[string]bool{} // known collects the registered paths, for metric labels.
 	own, legacy := s.ownRoutes(known), s.legacyRoutes(known)
 	routes := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isOwn(r.URL.Path) {
 			own.ServeHTTP(w, r)
 		} else {
-			legacy.ServeHTTP(w, r) // any other path, as it came
+			legacy.ServeHTTP(w, r)
 		}
 	})
 	crossOrigin := http.NewCrossOriginProtection()
 	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.refuse(w, r, errCrossSite)
 	}))
-	return s.guard.observe(known, s.guard.requireTLS(s.guard.keepReserve(known, crossOrigin.Handler(s.guard.limitRequest(routes)))))
+	return s.guard.observe(known,
+		s.guard.requireTLS(s.guard.keepReserve(known, crossOrigin.Handler(s.guard.limitRequest(routes)))))
 }
 
-// legacyRoutes are what nsqlookupd serves, through the router that nsqlookupd
-// uses: redirects, Allow headers and 405s are that router's.
+// legacyRoutes returns nsqlookupd's routes. It uses the same router as nsqlookupd, so that redirects, Allow headers and
+// 405 responses are identical.
 func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 	router := httprouter.New()
 	router.NotFound = s.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error { return errNotFound })
-	router.MethodNotAllowed = s.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error { return errMethodNotAllowed })
+	router.MethodNotAllowed = s.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error {
+		return errMethodNotAllowed
+	})
 	route := func(method, path string, h http.Handler) {
 		known[path] = true
 		router.Handler(method, path, h)
@@ -63,18 +65,19 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 		route(http.MethodPost, path, s.guard.withToken(s.auth.MayWrite, s.endpoint(h)))
 	}
 
-	route(http.MethodGet, "/ping", http.HandlerFunc(ping))
-	route(http.MethodGet, "/info", s.endpoint(s.info))
-	route(http.MethodGet, channelsPath, s.endpoint(s.channels)) // nsqd asks it before it makes a topic, and has no token
+	route(http.MethodGet, api.PathPing, http.HandlerFunc(ping))
+	route(http.MethodGet, api.PathInfo, s.endpoint(s.info))
+	route(http.MethodGet, channelsPath, s.endpoint(s.channels)) // nsqd calls this route and cannot send a token.
 	read(lookupPath, s.lookup)
-	read("/topics", s.topics)
+	read(api.PathTopics, s.topics)
 	read(nodesPath, s.nodes)
-	route(http.MethodGet, "/debug", s.guard.withToken(s.auth.MayRead, s.atMost(mostDebugs, s.endpoint(s.debug))))
-	write("/topic/create", s.createTopic)
-	write("/topic/delete", s.deleteTopic)
-	write("/topic/tombstone", s.tombstone)
-	write("/channel/create", s.createChannel)
-	write("/channel/delete", s.deleteChannel)
+	route(http.MethodGet, api.PathDebug,
+		s.guard.withToken(s.auth.MayRead, s.limitConcurrency(maxDebugRequests, s.endpoint(s.debug))))
+	write(api.PathTopicCreate, s.createTopic)
+	write(api.PathTopicDelete, s.deleteTopic)
+	write(api.PathTopicTombstone, s.tombstone)
+	write(api.PathChannelCreate, s.createChannel)
+	write(api.PathChannelDelete, s.deleteChannel)
 	// nsqadmin 0.3.8 uses these older paths, because lookupd's version number is lower than NSQ's 0.2.29.
 	write("/create_topic", s.createTopic)
 	write("/delete_topic", s.deleteTopic)
@@ -94,15 +97,13 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 }
 
 func isOwn(path string) bool {
-	return strings.HasPrefix(path, uiPrefix) || path == livezPath || path == readyzPath || path == metricsPath || strings.HasPrefix(path, v1Prefix)
+	return strings.HasPrefix(path, uiPrefix) || path == livezPath || path == readyzPath || path == metricsPath ||
+		strings.HasPrefix(path, v1Prefix)
 }
 
-// ownRoutes are those that nsqlookupd lacks. To add one, choose its guard: none,
-// withToken for what shows the registry, admin for operators. Read the registry
-// through Server.answer. A path outside /v1/ also belongs in isOwn, one with a
-// {parameter} in routeOf. Then describe the route in docs/http-api.md; for a new JSON
-// document add its type to Documents in export_test.go, and run
-// go test -run TestSchemas -update.
+// ownRoutes returns the routes that nsqlookupd does not have. A new path outside /v1/ must also be added to isOwn, and
+// one with a {parameter} to routeOf. For a new JSON document, add its type to Documents in export_test.go and run "go
+// test -run TestSchemas -update".
 func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 	mux := http.NewServeMux()
 	route := func(method, path string, h http.Handler) {
@@ -131,23 +132,23 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 	route(http.MethodGet, readyzPath, http.HandlerFunc(s.readyz))
 	route(http.MethodGet, metricsPath, s.cfg.Metrics)
 	get(statusPath, diagnosis.status)
-	get("/v1/check", diagnosis.check)
-	get("/v1/autopilot", members.autopilot)
-	read("/v1/producers", s.producers)
-	read("/v1/producers/{producer}", s.showProducer)
-	read("/v1/topics", s.listTopics)
-	read("/v1/topics/{topic}", s.showTopic)
+	get(api.PathCheck, diagnosis.check)
+	get(api.PathAutopilot, members.autopilot)
+	read(api.PathProducers, s.producers)
+	read(api.PathProducers+"/{producer}", s.showProducer)
+	read(api.PathV1Topics, s.listTopics)
+	read(api.PathV1Topics+"/{topic}", s.showTopic)
 	read(nsqdsPath, s.nsqds)
-	read("/v1/prometheus/nsqds", s.targets)
-	read("/v1/history", s.history)
-	read("/v1/events", s.events)
+	read(api.PathTargets, s.targets)
+	read(api.PathHistory, s.history)
+	read(api.PathEvents, s.events)
 	admin(http.MethodPut, nsqdsPath+"/{nsqd}", s.endpoint(s.setDrain))
 	read(addressesPath, s.listAddresses)
 	admin(http.MethodPut, addressesPath+"/{nsqd}", s.endpoint(s.setAddress))
-	admin(http.MethodDelete, "/v1/peers/{name}", s.endpoint(members.removePeer))
-	admin(http.MethodPost, "/v1/leader/transfer", s.endpoint(members.transferLeader))
-	admin(http.MethodGet, "/v1/snapshot", s.atMost(mostSaves, s.endpoint(s.saveSnapshot)))
-	admin(http.MethodPost, "/v1/snapshot/saved", s.endpoint(s.snapshotSaved))
+	admin(http.MethodDelete, api.PathPeers+"/{name}", s.endpoint(members.removePeer))
+	admin(http.MethodPost, api.PathLeaderTransfer, s.endpoint(members.transferLeader))
+	admin(http.MethodGet, api.PathSnapshot, s.limitConcurrency(maxSnapshotDownloads, s.endpoint(s.saveSnapshot)))
+	admin(http.MethodPost, api.PathSnapshotSaved, s.endpoint(s.snapshotSaved))
 	admin(http.MethodPost, importPath, s.endpoint(s.importNames))
 	if s.cfg.Process != nil {
 		process := &processHandlers{
@@ -155,10 +156,11 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 			name: func() string { return s.cfg.Cluster.ID().Name() },
 		}
 		bundle := &bundle{diagnosis: diagnosis, membership: members, process: process, metrics: s.cfg.Metrics}
-		admin(http.MethodGet, "/v1/config", s.endpoint(process.showConfig))
-		admin(http.MethodPut, "/v1/log-level", s.endpoint(process.setLogLevel))
-		admin(http.MethodGet, "/v1/logs", process.logs())
-		admin(http.MethodGet, "/v1/bundle", s.atMost(1, s.endpoint(bundle.serve))) // a heap profile stops the process for a moment
+		admin(http.MethodGet, api.PathConfig, s.endpoint(process.showConfig))
+		admin(http.MethodPut, api.PathLogLevel, s.endpoint(process.setLogLevel))
+		admin(http.MethodGet, api.PathLogs, process.logs())
+		// Only one bundle is built at a time, because its heap profile briefly pauses the process.
+		admin(http.MethodGet, api.PathBundle, s.limitConcurrency(1, s.endpoint(bundle.serve)))
 	}
 	if s.cfg.UI {
 		page := &page{
@@ -173,17 +175,17 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 	return mux
 }
 
-// routeOf names the route of a path for metrics: one of a fixed set.
+// routeOf maps a path to one of a fixed set of route names, which keeps the number of metric labels bounded.
 func routeOf(path string, known map[string]bool) string {
 	if known[path] {
 		return path
 	}
 	for _, all := range []struct{ prefix, route string }{
-		{"/v1/peers/", "/v1/peers"},
+		{api.PathPeers + "/", api.PathPeers},
 		{nsqdsPath + "/", nsqdsPath},
 		{addressesPath + "/", addressesPath},
-		{"/v1/producers/", "/v1/producers"},
-		{"/v1/topics/", "/v1/topics"},
+		{api.PathProducers + "/", api.PathProducers},
+		{api.PathV1Topics + "/", api.PathV1Topics},
 		{uiPrefix, uiPrefix},
 		{pprofPrefix, pprofPrefix},
 	} {

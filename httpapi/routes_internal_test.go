@@ -8,6 +8,7 @@ import (
 )
 
 func TestRoutesAreDocumented(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../docs/http-api.md")
 	if err != nil {
 		t.Fatal(err)

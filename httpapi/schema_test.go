@@ -20,14 +20,14 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 )
 
-// schemas are what programs that read the documents may rely on.
+// schemas is the directory of the published JSON schemas.
 const schemas = "../docs/schema"
 
 // schema is the part of JSON Schema that the documents need.
 type schema struct {
 	Schema     string             `json:"$schema,omitempty"`
 	Title      string             `json:"title,omitempty"`
-	Type       any                `json:"type"` // a word, or two
+	Type       any                `json:"type"` // Type is a type name or a list of them.
 	Enum       []string           `json:"enum,omitempty"`
 	Properties map[string]*schema `json:"properties,omitempty"`
 	Required   []string           `json:"required,omitempty"`
@@ -40,8 +40,9 @@ func schemaOf(t *testing.T, of reflect.Type) *schema {
 	switch of.Kind() {
 	case reflect.String:
 		s := &schema{Type: "string"}
-		if of.PkgPath() != "" { // a type with its constants
-			s.Enum = words(t, "../"+strings.TrimPrefix(of.PkgPath(), "github.com/lookupd/lookupd/"), `\w+\s+`+of.Name()+`\s+= "(.*?)"`)
+		if of.PkgPath() != "" { // The constants of a named type form an enum.
+			s.Enum = words(t, "../"+strings.TrimPrefix(of.PkgPath(), "github.com/lookupd/lookupd/"),
+				`\w+\s+`+of.Name()+`\s+= "(.*?)"`)
 		}
 		return s
 	case reflect.Bool:
@@ -100,12 +101,12 @@ func addFields(t *testing.T, s *schema, of reflect.Type) {
 		}
 		member := field.Type
 		if options == "omitempty" && member.Kind() == reflect.Pointer {
-			member = member.Elem() // it is never null
+			member = member.Elem() // A nil pointer is omitted, so the value is never null.
 		} else if options != "omitempty" {
 			s.Required = append(s.Required, name)
 		}
 		s.Properties[name] = schemaOf(t, member)
-		switch of.Name() + "." + field.Name { // those of type string that have fixed values, too
+		switch of.Name() + "." + field.Name { // These plain strings also have a fixed set of values.
 		case "AutopilotServer.Status":
 			s.Properties[name].Enum = []string{string(autopilot.NodeAlive), string(autopilot.NodeFailed)}
 		case "ProducerSession.State":
@@ -203,24 +204,32 @@ func (s *schema) wrongType(at, is string) string {
 	return fmt.Sprintf("%s is of type %s, want %v", at, is, s.Type)
 }
 
-// TestAnswersFitTheirSchemas asks every route under /v1/ that answers a document.
-func TestAnswersFitTheirSchemas(t *testing.T) {
+func TestResponsesMatchTheirSchemas(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
-	p := serve(t, n, withProcess(newFakeProcess()), func(c *httpapi.Config) { c.Sessions = pings{nsqd("n1").ID(): time.Now()} })
+	p := serve(t, n, withProcess(newFakeProcess()), func(c *httpapi.Config) {
+		c.Sessions = pings{nsqd("n1").ID(): time.Now()}
+	})
 	n.status = healthy(p.addr)
 	for request, name := range map[string]string{
-		"GET /v1/status": "status", "GET /v1/check": "check", "GET /v1/producers": "producers", "GET /v1/producers?limit=x": "error",
-		"GET /v1/producers/n1:4150": "producer", "GET /v1/topics": "topics", "GET /v1/topics/t": "topic", "GET /v1/topics/nothing": "error",
-		"GET /v1/autopilot": "autopilot", "DELETE /v1/peers/b": "removal", "DELETE /v1/peers/b?dry_run": "removal", "DELETE /v1/peers/needed": "error",
-		"POST /v1/leader/transfer": "transfer", "POST /v1/leader/transfer?dry_run": "transfer", "GET /v1/config": "config", "PUT /v1/log-level?level=debug": "log-level",
-		"PUT /v1/log-level?level=x": "error", "GET /v1/nowhere": "error", "POST /v1/status": "error", "POST /v1/import": "error",
+		"GET /v1/status": "status", "GET /v1/check": "check", "GET /v1/producers": "producers",
+		"GET /v1/producers?limit=x": "error",
+		"GET /v1/producers/n1:4150": "producer", "GET /v1/topics": "topics", "GET /v1/topics/t": "topic",
+		"GET /v1/topics/nothing": "error",
+		"GET /v1/autopilot":      "autopilot", "DELETE /v1/peers/b": "removal", "DELETE /v1/peers/b?dry_run": "removal",
+		"DELETE /v1/peers/needed":  "error",
+		"POST /v1/leader/transfer": "transfer", "POST /v1/leader/transfer?dry_run": "transfer",
+		"GET /v1/config": "config", "PUT /v1/log-level?level=debug": "log-level",
+		"PUT /v1/log-level?level=x": "error", "GET /v1/nowhere": "error", "POST /v1/status": "error",
+		"POST /v1/import": "error",
 	} {
 		fits(t, name, p.do(request).body)
 	}
 	body := `{"create":[{"topic":"x","channels":["y"]}],"delete":[]}`
 	fits(t, "import", body)
-	fits(t, "imported", p.raw(fmt.Sprintf("POST /v1/import HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n%s", p.addr, len(body), body), "POST").body)
+	fits(t, "imported", p.raw(fmt.Sprintf("POST /v1/import HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n%s",
+		p.addr, len(body), body), "POST").body)
 }
 
 func fits(t *testing.T, name, body string) {

@@ -29,8 +29,8 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// node is the local cluster member. Each group of handlers depends only on the part that it uses. cluster.Node documents
-// the methods, all of which are safe for concurrent use.
+// node is the local cluster member. Each group of handlers depends only on the part that it uses. cluster.Node
+// documents the methods, all of which are safe for concurrent use.
 type node interface {
 	healthSource
 	statusSource
@@ -55,7 +55,8 @@ type statusSource interface {
 
 type registryReader interface {
 	Leader() string
-	// Await returns once View reflects every write that was acknowledged before the call. For cluster.Stale it returns at once.
+	// Await returns once View reflects every write that was acknowledged before the call. For cluster.Stale it returns
+	// at once.
 	Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error)
 	View(fn func(*store.View) error) error
 	Save(ctx context.Context, c cluster.Consistency) (*os.File, cluster.ReadInfo, error)
@@ -81,7 +82,7 @@ type membershipManager interface {
 	TransferLeadership(ctx context.Context, how cluster.TransferHow) (cluster.Transfer, error)
 }
 
-// sessions are those of the nsqds that are connected to this peer.
+// sessions gives access to the sessions of the nsqds that are connected to this peer.
 type sessions interface {
 	LastPing(registry.ProducerID) (time.Time, bool)
 	MayCreate(netip.Addr) bool
@@ -89,78 +90,71 @@ type sessions interface {
 	ChannelsAsked(topic string, from netip.Addr)
 }
 
-// limits bound what clients may take. No proper client meets them. They are fields
-// so that tests can lower them.
+// limits holds timeouts and capacities that users cannot configure. They are fields so that tests can lower them.
 type limits struct {
-	HeaderTimeout     time.Duration // for a request's line and headers
-	ReadTimeout       time.Duration // for the whole request
-	WriteTimeout      time.Duration // for each write
-	IdleTimeout       time.Duration // between two requests
-	AnswerWithin      time.Duration // for reads and writes, below the promised second
-	TurnWithin        time.Duration // for the places of large answers
-	LinearizableReads int           // that wait for the quorum at once
-	Held              int           // requests that wait for a change at once; 0 for four fifths of the connections
-	BookmarkEvery     time.Duration // how often an idle event stream says how far it is
+	HeaderTimeout     time.Duration
+	ReadTimeout       time.Duration
+	WriteTimeout      time.Duration // WriteTimeout applies to each write, not to the whole response.
+	IdleTimeout       time.Duration
+	AnswerWithin      time.Duration // QuorumTimeout is how long a read or write waits for the cluster.
+	TurnWithin        time.Duration // QueueTimeout is how long a large response waits for a slot.
+	LinearizableReads int           // LinearizableReads limits the reads that wait for a quorum at once.
+	Held              int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
+	BookmarkInterval  time.Duration // BookmarkInterval is how often an idle event stream sends its index.
 }
 
-// Config says what a Server serves. Start from DefaultConfig.
+// Config configures a Server. Start from DefaultConfig.
 type Config struct {
-	// Address is what to listen on, host:port.
+	// Address is the host and port to listen on.
 	Address string
 	// NetworkListeners are additional listeners. They share the routes, TLS, tokens and limits of the main one.
 	NetworkListeners []NetworkListener
-	// Version is this binary's, for /info.
+	// Version is the version that /info reports.
 	Version  string
 	Cluster  node
 	Sessions sessions
-	// Process is what operators may look into; nil means there are no routes for
-	// that.
+	// Process provides the settings and the log. If it is nil, the routes for them are not served.
 	Process process
-	// Metrics answers /metrics; nil means that it is not found.
+	// Metrics handles /metrics. If it is nil, that route returns 404.
 	Metrics http.Handler
 	// AdminCIDR are the addresses from which admin routes may be called.
 	AdminCIDR []netip.Prefix
 	// AdminHosts are this peer's own names, which admin routes accept as Host
 	// besides localhost and any IP address.
 	AdminHosts []string
-	// AdminTokenFile holds the token that opens admin routes to callers from
-	// anywhere; "" means there is none. It is read again at each use.
+	// AdminTokenFile, if set, lists bearer tokens that grant admin access from any address. It is read on each use.
 	AdminTokenFile string
-	// Certificate returns what to show to clients now; nil means plain HTTP.
+	// Certificate returns the current server certificate. If it is nil, the server uses plain HTTP.
 	Certificate func() *tls.Certificate
-	// LookupTokenFile holds the tokens, one a line, of which routes that show or
-	// change the registry want one, except from admins; "" means they want none. It
-	// is read again when it changes.
+	// LookupTokenFile lists bearer tokens, one per line. If it is set, registry routes require one of them or admin
+	// access. Changes to the file take effect within a second.
 	LookupTokenFile string
-	// WriteTokenFile holds those for routes that change the registry, if these are to want
-	// others, or are to want one alone.
+	// WriteTokenFile overrides LookupTokenFile for the routes that change the registry.
 	WriteTokenFile string
-	// OnNoQuorumStale makes reads that did not ask for a consistency fall back
-	// to marked stale answers.
+	// OnNoQuorumStale lets reads fall back to stale data without a quorum, unless they specify a consistency.
 	OnNoQuorumStale bool
 	// Local, if set, corrects fallback responses with what this peer's nsqds have registered and withdrawn.
 	Local fallback.Source
 	// TombstoneLifetime is how long fallback responses honor a tombstone after the quorum was lost.
 	TombstoneLifetime time.Duration
-	// UI serves the operator's page; NSQAdminURL is the nsqadmin that it links to, "" for none.
+	// UI enables the web page. NSQAdminURL is the optional nsqadmin that the page links to.
 	UI          bool
 	NSQAdminURL string
-	// Counters are where this Server counts; nil means nowhere.
+	// Counters receives the server's metrics. If it is nil, they are discarded.
 	Counters *Metrics
-	// Overloaded, if set, reports whether memory is nearly used up, so that a new connection
-	// needs the place of an idle one. It is called for each one and must not block.
+	// Overloaded, if set, reports whether memory is low. A new connection must then replace an idle one. It is called
+	// for each connection and must not block.
 	Overloaded func() bool
 	Logger     *slog.Logger
-	// Closed, if set, reports whether clients are refused until somebody corrects a file, so that
-	// the peer is not ready.
+	// Closed, if set, reports whether an unusable certificate, key or token file locks clients out. /readyz then fails.
 	Closed func() bool
-	// Registry bounds what can be created.
+	// Registry limits the number of topics and channels that clients can create.
 	Registry session.Limits
-	// MaxConnections bounds open connections, MaxConnectionsPerAddress those of one IP address.
-	// An idle one is closed before a new one is refused. Reserve says how many there are beside.
+	// MaxConnections and MaxConnectionsPerAddress limit open connections, in total and per IP address. An idle
+	// connection is closed before a new one is refused. See also Reserve.
 	MaxConnections, MaxConnectionsPerAddress int
 	limits                                   limits
-	// Now is the monotonic clock.
+	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 }
 
@@ -170,7 +164,7 @@ type NetworkListener struct{ Network, Address string }
 // String returns the listener in the form NETWORK=ADDRESS.
 func (l NetworkListener) String() string { return l.Network + "=" + l.Address }
 
-// DefaultConfig returns a Config that lacks only what it has to serve.
+// DefaultConfig returns the default settings. The caller must still set Cluster and Sessions.
 func DefaultConfig() Config {
 	return Config{
 		Address:   "0.0.0.0:4161",
@@ -186,7 +180,7 @@ func DefaultConfig() Config {
 			AnswerWithin:      900 * time.Millisecond,
 			TurnWithin:        10 * time.Second,
 			LinearizableReads: 1024,
-			BookmarkEvery:     15 * time.Second,
+			BookmarkInterval:  15 * time.Second,
 		},
 		MaxConnections: 10_000, MaxConnectionsPerAddress: 512,
 	}
@@ -194,8 +188,7 @@ func DefaultConfig() Config {
 
 const mostSends = 8
 
-// Server serves HTTP on one listener. Its methods may be called from any
-// goroutine.
+// Server is lookupd's HTTP server. It is safe for concurrent use.
 type Server struct {
 	*responder
 	auth      *auth.Authorizer
@@ -212,16 +205,16 @@ type Server struct {
 	held      chan struct{} // holds one element per request that waits for a change
 	stopping  atomic.Bool
 
-	ctx     context.Context // ends with Close: what never ends by itself must end
+	ctx     context.Context // ctx is canceled by Close, which ends streams and long polls.
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	listener atomic.Pointer[limitedListener] // nil before Open
-	mu       sync.Mutex                      // held during Open and Close; guards server
+	listener atomic.Pointer[limitedListener] // listener is the main listener, or nil before Open.
+	mu       sync.Mutex                      // mu serializes Open and Close, and guards server.
 	server   *http.Server
 }
 
-// New touches nothing.
+// New returns a Server. Call Open to start listening.
 func New(cfg Config) *Server {
 	if cfg.Metrics == nil {
 		cfg.Metrics = http.NotFoundHandler()
@@ -254,7 +247,7 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Open binds the address and begins to serve.
+// Open binds all listen addresses and starts serving.
 func (s *Server) Open() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,9 +273,11 @@ func (s *Server) Open() error {
 		ReadTimeout:       limits.ReadTimeout,
 		IdleTimeout:       limits.IdleTimeout,
 		ConnState:         func(c net.Conn, state http.ConnState) { c.(*limitedConn).SetState(state) },
-		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		MaxHeaderBytes:    maxHeader,
-		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, c)
+		},
+		MaxHeaderBytes: maxHeader,
+		ErrorLog:       slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
 	s.running.Go(func() { s.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.waiters.run(s.ctx) })
@@ -298,8 +293,10 @@ func (s *Server) Open() error {
 }
 
 func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
-	// A client whose host or network is silent is given up after 30 s.
-	lc := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
+	// TCP keepalive detects a dead client after 30 s.
+	lc := net.ListenConfig{
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3},
+	}
 	inner, err := lc.Listen(context.Background(), "tcp", spec.Address)
 	if err != nil {
 		return nil, fmt.Errorf("listen for HTTP on %s: %w", spec.Address, err)
@@ -310,14 +307,15 @@ func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
 	}
 	if s.cfg.Certificate != nil {
 		listener.tls = &tls.Config{
-			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, // no HTTP/2: the limits count connections
+			// HTTP/2 would bypass the connection limits.
+			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.cfg.Certificate(), nil },
 		}
 	}
 	return listener, nil
 }
 
-// Addr returns the address that Open bound, nil before.
+// Addr returns the address of the main listener, or nil before Open.
 func (s *Server) Addr() net.Addr {
 	if listener := s.listener.Load(); listener != nil {
 		return listener.Addr()
@@ -331,7 +329,7 @@ func (s *Server) Connections() (inUse, fromOneAddress int) { return s.limiter.Ac
 // SetStopping makes /readyz fail from now on.
 func (s *Server) SetStopping() { s.stopping.Store(true) }
 
-// Close lets open requests end until ctx does, then cuts them off.
+// Close waits for requests in flight until ctx is done, and then closes their connections.
 func (s *Server) Close(ctx context.Context) error {
 	s.SetStopping()
 	s.stop()

@@ -15,7 +15,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const mostSaves = 2 // under way at once: each takes disk space
+const maxSnapshotDownloads = 2 // under way at once: each takes disk space
 
 // saveSnapshot streams the state as package fsm writes it.
 func (s *Server) saveSnapshot(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -81,7 +81,7 @@ func (s *Server) importNames(w http.ResponseWriter, r *http.Request, _ url.Value
 
 // importCommands checks the body; nothing is proposed unless all of it is good.
 func (s *Server) importCommands(r *http.Request) (commands []registry.Command, err error) {
-	var names Import
+	var names api.Import
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&names); err != nil {
@@ -99,7 +99,8 @@ func (s *Server) importCommands(r *http.Request) (commands []registry.Command, e
 		}
 		for _, channel := range t.Channels {
 			if !registry.ValidName(channel) {
-				return nil, fmt.Errorf("%w: %.80q is not a valid channel name (topic %s)", errInvalidChannel, channel, t.Topic)
+				return nil,
+					fmt.Errorf("%w: %.80q is not a valid channel name (topic %s)", errInvalidChannel, channel, t.Topic)
 			}
 		}
 	}
@@ -121,10 +122,12 @@ func (s *Server) importCommands(r *http.Request) (commands []registry.Command, e
 		return nil, fmt.Errorf("%w: the body names no topic", errInvalidBody)
 	}
 	if len(commands) > api.MaxImportChanges {
-		return nil, fmt.Errorf("%w: the request has %d changes, but may have at most %d", errTooManyChanges, len(commands), api.MaxImportChanges)
+		return nil,
+			fmt.Errorf("%w: the request has %d changes, but may have at most %d",
+				errTooManyChanges, len(commands), api.MaxImportChanges)
 	}
 	for i := range commands {
-		commands[i] = askedBy(r, commands[i])
+		commands[i] = withClientAddress(r, commands[i])
 	}
-	return commands, s.room(r, names.Create...)
+	return commands, s.checkLimits(r, names.Create...)
 }

@@ -35,6 +35,7 @@ func (p *peer) names() (topics, channels []string) {
 }
 
 func TestSnapshotIsTheState(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	topics, _ := p.names()
 	a := p.do("GET /v1/snapshot")
@@ -53,13 +54,14 @@ func TestSnapshotIsTheState(t *testing.T) {
 	if a := p.do("HEAD /v1/snapshot"); a.status != 200 || a.body != "" {
 		t.Errorf("HEAD: %d, %d bytes", a.status, len(a.body))
 	}
-	if a := serveFar(t).do("GET /v1/snapshot"); a.status != 403 {
+	if a := serveRemote(t).do("GET /v1/snapshot"); a.status != 403 {
 		t.Errorf("from elsewhere: %d", a.status)
 	}
 }
 
 // A download alone is no backup: the client's disk may be full.
 func TestSavedSnapshotIsCounted(t *testing.T) {
+	t.Parallel()
 	reg := prometheus.NewRegistry()
 	p := serveSeeded(t, func(c *httpapi.Config) {
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
@@ -68,7 +70,7 @@ func TestSavedSnapshotIsCounted(t *testing.T) {
 	if text := p.do("GET /metrics").body; !contains(text, "\nlookupd_backup_timestamp_seconds 0\n") {
 		t.Errorf("before:\n%s", text)
 	}
-	if a := serveFar(t).do("POST /v1/snapshot/saved"); a.status != 403 {
+	if a := serveRemote(t).do("POST /v1/snapshot/saved"); a.status != 403 {
 		t.Errorf("from elsewhere: %d", a.status)
 	}
 	if a := p.do("POST /v1/snapshot/saved"); a.status != 200 {
@@ -80,6 +82,7 @@ func TestSavedSnapshotIsCounted(t *testing.T) {
 }
 
 func TestSnapshotWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, quick)
 	p.loseQuorum(time.Minute)
 	if a := p.do("GET /v1/snapshot"); a.status != 503 || !contains(a.body, `"code":"NO_QUORUM"`) {
@@ -101,6 +104,7 @@ func (p *peer) post(target, body string) answer {
 }
 
 func TestImport(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	p.cluster.propose(p.id, registry.CreateChannel{Topic: "old", Channel: "c"}, registry.CreateChannel{Topic: "kept", Channel: "gone"})
 	a := p.post("/v1/import", `{"create":[{"topic":"new","channels":["a","b#ephemeral"]},{"topic":"kept"}],"delete":[{"topic":"old"},{"topic":"kept","channels":["gone","never"]}]}`)
@@ -124,6 +128,7 @@ func importOf(topics int) string {
 }
 
 func TestImportHoldsOneProposal(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	if a := p.post("/v1/import", importOf(cluster.MaxProposalCommands/2)); a.status != 200 || !contains(a.body, `"changed":256`) {
 		t.Errorf("%d %s", a.status, a.body)
@@ -131,6 +136,7 @@ func TestImportHoldsOneProposal(t *testing.T) {
 }
 
 func TestImportIsRefusedWhole(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, func(c *httpapi.Config) { c.Registry.Topics = 2 })
 	for name, test := range map[string]struct {
 		body, code string
@@ -163,7 +169,7 @@ func TestImportIsRefusedWhole(t *testing.T) {
 	if a := p.post("/v1/import", `{"create":[{"topic":"v"}]}`); a.status != 507 {
 		t.Errorf("above the limit: %d %s", a.status, a.body)
 	}
-	if a := serveFar(t).post("/v1/import", `{"create":[{"topic":"t"}]}`); a.status != 403 {
+	if a := serveRemote(t).post("/v1/import", `{"create":[{"topic":"t"}]}`); a.status != 403 {
 		t.Errorf("from elsewhere: %d %s", a.status, a.body)
 	}
 }

@@ -9,19 +9,20 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
 // topicFilters maps each value of ?state= to the condition that a topic must meet.
-var topicFilters = map[string]func(*store.View, TopicCounts) bool{
-	"":           func(*store.View, TopicCounts) bool { return true },
-	"none":       func(_ *store.View, t TopicCounts) bool { return t.Producers == 0 },
-	"one":        func(_ *store.View, t TopicCounts) bool { return t.Producers == 1 },
-	"tombstoned": func(_ *store.View, t TopicCounts) bool { return t.Tombstoned > 0 },
+var topicFilters = map[string]func(*store.View, api.TopicCounts) bool{
+	"":           func(*store.View, api.TopicCounts) bool { return true },
+	"none":       func(_ *store.View, t api.TopicCounts) bool { return t.Producers == 0 },
+	"one":        func(_ *store.View, t api.TopicCounts) bool { return t.Producers == 1 },
+	"tombstoned": func(_ *store.View, t api.TopicCounts) bool { return t.Tombstoned > 0 },
 	// Unlike "none", "lost" omits the topics that have never had an nsqd.
-	"lost": func(v *store.View, t TopicCounts) bool {
+	"lost": func(v *store.View, t api.TopicCounts) bool {
 		_, departed := v.Departure(t.Name)
 		return t.Producers == 0 && (departed || len(v.NSQDsOf(t.Name)) > 0)
 	},
@@ -40,9 +41,9 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Va
 	without := query.Get("without")
 	stays := func(p registry.ProducerInfo) bool { return !p.IsCalled(without) && p.TopologyZone != without }
 	return s.show(w, r, query, s.walk, func(v *store.View) (any, error) {
-		page := TopicsPage{Topics: []TopicCounts{}}
+		page := api.TopicsPage{Topics: []api.TopicCounts{}}
 		if without != "" {
-			page.Without = &WithoutNSQDs{}
+			page.Without = &api.WithoutNSQDs{}
 			for _, p := range v.Producers() {
 				if !stays(p) {
 					page.Without.NSQDs++
@@ -79,7 +80,7 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Va
 			if len(page.Topics) == limit {
 				page.Next = page.Topics[limit-1].Name
 				if page.Without != nil {
-					continue // to count the others
+					continue // The page is full, but the remaining topics still have to be counted.
 				}
 				break
 			}
@@ -89,14 +90,17 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Va
 	})
 }
 
-func countTopic(name string, topic registry.Topic, tombstoned int) TopicCounts {
-	counts := TopicCounts{Name: name, Channels: len(topic.Channels), Producers: len(topic.Producers), Tombstoned: tombstoned, Zones: []ZoneCounts{}}
+func countTopic(name string, topic registry.Topic, tombstoned int) api.TopicCounts {
+	counts := api.TopicCounts{
+		Name: name, Channels: len(topic.Channels), Producers: len(topic.Producers), Tombstoned: tombstoned,
+		Zones: []api.ZoneCounts{},
+	}
 	inZone := map[string]int{}
 	for _, p := range topic.Producers {
 		inZone[p.TopologyZone]++
 	}
 	for _, zone := range slices.Sorted(maps.Keys(inZone)) {
-		counts.Zones = append(counts.Zones, ZoneCounts{Zone: zone, Producers: inZone[zone]})
+		counts.Zones = append(counts.Zones, api.ZoneCounts{Zone: zone, Producers: inZone[zone]})
 	}
 	return counts
 }
@@ -108,21 +112,25 @@ func (s *Server) showTopic(w http.ResponseWriter, r *http.Request, query url.Val
 		if !found {
 			return nil, fmt.Errorf("%w: there is no topic %s", errTopicNotFound, logring.Clip(name))
 		}
-		shown := TopicState{Name: name, Channels: topic.Channels, Producers: []TopicProducer{}, Hidden: []HiddenNSQD{}}
+		response := api.TopicState{
+			Name: name, Channels: topic.Channels, Producers: []api.TopicProducer{}, Hidden: []api.HiddenNSQD{},
+		}
 		for _, n := range v.NSQDsOf(name) {
 			if n.State == registry.IsFound || n.State == registry.IsTombstoned {
-				shown.Producers = append(shown.Producers, TopicProducer{
-					ID: n.ID(), ProducerInfo: n.ProducerInfo, Tombstoned: n.State == registry.IsTombstoned, Draining: n.Draining,
+				response.Producers = append(response.Producers, api.TopicProducer{
+					ID: n.ID(), ProducerInfo: n.ProducerInfo, Tombstoned: n.State == registry.IsTombstoned,
+					Draining: n.Draining,
 				})
 			}
 			if n.State != registry.IsFound {
-				shown.Hidden = append(shown.Hidden, HiddenNSQD{ID: n.ID(), ProducerInfo: n.ProducerInfo, State: n.State})
+				response.Hidden = append(response.Hidden,
+					api.HiddenNSQD{ID: n.ID(), ProducerInfo: n.ProducerInfo, State: n.State})
 			}
 		}
 		if last, known := v.Departure(name); known {
-			shown.Last = &LastNSQD{ID: last.Producer, Left: last.At}
+			response.Last = &api.LastNSQD{ID: last.Producer, Left: last.At}
 		}
-		slices.SortFunc(shown.Producers, func(a, b TopicProducer) int { return cmp.Compare(a.ID, b.ID) })
-		return shown, nil
+		slices.SortFunc(response.Producers, func(a, b api.TopicProducer) int { return cmp.Compare(a.ID, b.ID) })
+		return response, nil
 	})
 }

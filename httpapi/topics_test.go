@@ -21,6 +21,7 @@ func (p *peer) get(t *testing.T, path string, into any) {
 }
 
 func TestTopicsAreCounted(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	near, far := nsqd("n1"), nsqd("n2")
 	near.TopologyZone, far.TopologyZone = "a", "b"
@@ -30,8 +31,10 @@ func TestTopicsAreCounted(t *testing.T) {
 	p.do("POST /topic/tombstone?topic=users&node=n2:4151")
 
 	for query, want := range map[string][]string{
-		"": {"empty", "order.items", "orders", "users"}, "?prefix=order": {"order.items", "orders"}, "?after=orders": {"users"}, "?after=a": {"empty", "order.items", "orders", "users"},
-		"?state=none": {"empty", "users"}, "?state=one": {"order.items"}, "?state=tombstoned": {"users"}, "?prefix=nobody": nil,
+		"": {"empty", "order.items", "orders", "users"}, "?prefix=order": {"order.items", "orders"},
+		"?after=orders": {"users"}, "?after=a": {"empty", "order.items", "orders", "users"},
+		"?state=none": {"empty", "users"}, "?state=one": {"order.items"}, "?state=tombstoned": {"users"},
+		"?prefix=nobody": nil,
 	} {
 		var page httpapi.TopicsPage
 		p.get(t, "/v1/topics"+query, &page)
@@ -50,7 +53,8 @@ func TestTopicsAreCounted(t *testing.T) {
 	}
 	p.get(t, "/v1/topics?limit=1&prefix=orders", &page)
 	topic := page.Topics[0]
-	if topic.Channels != 2 || topic.Producers != 2 || topic.Tombstoned != 0 || !slices.Equal(topic.Zones, []httpapi.ZoneCounts{{Zone: "a", Producers: 1}, {Zone: "b", Producers: 1}}) {
+	if topic.Channels != 2 || topic.Producers != 2 || topic.Tombstoned != 0 ||
+		!slices.Equal(topic.Zones, []httpapi.ZoneCounts{{Zone: "a", Producers: 1}, {Zone: "b", Producers: 1}}) {
 		t.Errorf("%+v", topic)
 	}
 	p.get(t, "/v1/topics?limit=1", &page)
@@ -58,7 +62,8 @@ func TestTopicsAreCounted(t *testing.T) {
 		t.Errorf("the first page is followed by %q", page.Next)
 	}
 	for path, code := range map[string]string{
-		"/v1/topics?state=odd": "INVALID_ARG_STATE", "/v1/topics?limit=0": "INVALID_ARG_LIMIT", "/v1/topics/nothing": "TOPIC_NOT_FOUND", "/v1/producers/nothing:1": "NSQD_NOT_FOUND",
+		"/v1/topics?state=odd": "INVALID_ARG_STATE", "/v1/topics?limit=0": "INVALID_ARG_LIMIT",
+		"/v1/topics/nothing": "TOPIC_NOT_FOUND", "/v1/producers/nothing:1": "NSQD_NOT_FOUND",
 	} {
 		if a := p.do("GET " + path); !contains(a.body, code) {
 			t.Errorf("%s: %s", path, a.body)
@@ -66,19 +71,22 @@ func TestTopicsAreCounted(t *testing.T) {
 	}
 }
 
-func TestATopicAndAProducerInFull(t *testing.T) {
+func TestTopicAndProducerDetailsAreComplete(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	p.producer(1, nsqd("n1"), [2]string{"orders", "mail"}, [2]string{"users"})
 	p.producer(2, nsqd("n2"), [2]string{"orders"})
 	p.do("POST /topic/tombstone?topic=orders&node=n1:4151")
 	var topic httpapi.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
-	if !slices.Equal(topic.Channels, []string{"mail"}) || len(topic.Producers) != 2 || !topic.Producers[0].Tombstoned || topic.Producers[1].Tombstoned {
+	if !slices.Equal(topic.Channels, []string{"mail"}) || len(topic.Producers) != 2 || !topic.Producers[0].Tombstoned ||
+		topic.Producers[1].Tombstoned {
 		t.Errorf("%+v", topic)
 	}
 	var producer httpapi.ProducerTopics
 	p.get(t, "/v1/producers/n1:4150", &producer)
-	if !slices.Equal(producer.Topics, []string{"orders", "users"}) || len(producer.Sessions) != 1 || producer.ID != "n1:4150" {
+	if !slices.Equal(producer.Topics, []string{"orders", "users"}) || len(producer.Sessions) != 1 ||
+		producer.ID != "n1:4150" {
 		t.Errorf("%+v", producer)
 	}
 }

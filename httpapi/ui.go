@@ -13,11 +13,8 @@ import (
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 )
 
-// The operator's page: the files in ui/ and the session of whoever looks at it.
-// Everything that it shows, it reads from the routes that lookupctl reads, too.
-
 const (
-	uiPrefix = "/ui/" // also the folder of the files
+	uiPrefix = "/ui/" // The prefix must match the name of the embedded directory.
 	uiPolicy = "default-src 'self'; frame-ancestors 'none'"
 )
 
@@ -34,16 +31,16 @@ type page struct {
 
 func (p *page) register(mux *http.ServeMux) {
 	hash := sha256.New()
-	names, _ := fs.Glob(uiFiles, "ui/*") // fails for a bad pattern only
+	names, _ := fs.Glob(uiFiles, "ui/*") // The pattern is valid.
 	for _, name := range names {
-		text, _ := uiFiles.ReadFile(name) // it is part of the program
+		text, _ := uiFiles.ReadFile(name) // Reading an embedded file cannot fail.
 		hash.Write(text)
 	}
 	tag, server := fmt.Sprintf("%q", hex.EncodeToString(hash.Sum(nil)[:8])), http.FileServerFS(uiFiles)
 	mux.HandleFunc("GET "+uiPrefix, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", uiPolicy)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		w.Header().Set("Cache-Control", "no-cache") // ask each time: the next release has other files
+		w.Header().Set("Cache-Control", "no-cache") // Browsers must revalidate, because an upgrade changes the files.
 		w.Header().Set("ETag", tag)
 		server.ServeHTTP(w, r)
 	})
@@ -56,18 +53,18 @@ func (p *page) register(mux *http.ServeMux) {
 func (p *page) showSession(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	w.Header().Set("Cache-Control", "no-store")
 	writeDocument(w, struct {
-		AdminBy     string `json:"admin_by"` // as adminBy says
+		AdminBy     string `json:"admin_by"`
 		TakesToken  bool   `json:"takes_token"`
 		NSQAdminURL string `json:"nsqadmin_url"`
 	}{p.auth.AdminBy(r), p.takesToken, p.nsqadminURL})
 	return nil
 }
 
-// signIn turns the admin token, which comes as with any other request, into a cookie.
+// signIn exchanges the admin token in the Authorization header for a session cookie.
 func (p *page) signIn(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	cookie, ok := p.auth.SignIn(r)
 	if !ok {
-		p.noteRefused(r, errWrongToken)
+		p.logRefusal(r, errWrongToken)
 		return fmt.Errorf("%w: this is not the admin token", errWrongToken)
 	}
 	p.log.Info("admin signed in to the web page", "remote", r.RemoteAddr)

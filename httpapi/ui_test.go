@@ -14,10 +14,15 @@ import (
 func withUI(c *httpapi.Config) { c.UI = true }
 
 func TestPageIsServed(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, withUI)
-	for path, kind := range map[string]string{"/ui/": "text/html", "/ui/app.js": "text/javascript", "/ui/style.css": "text/css", "/ui/icon.svg": "image/svg+xml"} {
+	for path, kind := range map[string]string{
+		"/ui/": "text/html", "/ui/app.js": "text/javascript", "/ui/style.css": "text/css",
+		"/ui/icon.svg": "image/svg+xml",
+	} {
 		a := p.do("GET " + path)
-		if a.status != 200 || !strings.HasPrefix(a.header.Get("Content-Type"), kind) || !strings.HasPrefix(a.header.Get("Content-Security-Policy"), "default-src 'self';") {
+		if a.status != 200 || !strings.HasPrefix(a.header.Get("Content-Type"), kind) ||
+			!strings.HasPrefix(a.header.Get("Content-Security-Policy"), "default-src 'self';") {
 			t.Errorf("%s: %d %v", path, a.status, a.header)
 		}
 		if a := p.do("GET "+path, "If-None-Match: "+a.header.Get("ETag")); a.status != 304 {
@@ -34,8 +39,8 @@ func TestPageIsServed(t *testing.T) {
 	}
 }
 
-// TestPageIsSmall: it is part of every peer, and loads over slow links.
-func TestPageIsSmall(t *testing.T) {
+func TestPageStaysWithinItsSizeBudget(t *testing.T) {
+	t.Parallel()
 	const most = 150 << 10
 	size := int64(0)
 	err := filepath.WalkDir("ui", func(_ string, d fs.DirEntry, err error) error {
@@ -51,13 +56,15 @@ func TestPageIsSmall(t *testing.T) {
 	}
 }
 
-func TestSignIn(t *testing.T) {
+func TestSignInExchangesTheTokenForACookie(t *testing.T) {
+	t.Parallel()
 	path := tokenFile(t, goodToken)
-	p := serveFar(t, withUI, func(c *httpapi.Config) { c.AdminTokenFile = path })
+	p := serveRemote(t, withUI, func(c *httpapi.Config) { c.AdminTokenFile = path })
 	signIn := func(token string) (status int, cookie string) {
 		a := p.do("POST /ui/session", "Authorization: Bearer "+token)
 		cookie, rest, _ := strings.Cut(a.header.Get("Set-Cookie"), ";")
-		if cookie != "" && (!contains(rest, "HttpOnly") || !contains(rest, "SameSite=Strict") || !contains(rest, "Max-Age=43200")) {
+		if cookie != "" &&
+			(!contains(rest, "HttpOnly") || !contains(rest, "SameSite=Strict") || !contains(rest, "Max-Age=43200")) {
 			t.Errorf("cookie with %s", rest)
 		}
 		return a.status, "Cookie: " + cookie

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -109,7 +110,7 @@ func TestWaitWithIndex(t *testing.T) {
 	} {
 		index, _ := p.fsm.Applied()
 		c.ask(fmt.Sprint("/lookup?topic=t&wait=30s&index=", index))
-		eventually(t, waiting(1))
+		testutil.Eventually(t, waiting(1))
 		p.cluster.propose(p.id, registry.CreateTopic{Topic: fmt.Sprint("other-", index)})
 		if err := waiting(1)(); err != nil {
 			t.Errorf("another topic ends the wait for %s: %v", change.what, err)
@@ -202,7 +203,7 @@ func TestWaitWithoutIndexTellsOfNewNSQDs(t *testing.T) {
 	for attempt := 1; ; attempt++ { // on a slow machine the time may be over
 		began := time.Now()
 		c.ask(target)
-		eventually(t, waiting(1))
+		testutil.Eventually(t, waiting(1))
 		p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: fmt.Sprint("c", attempt)})
 		session := registry.SessionID{Node: p.id, Epoch: 1, Seq: uint64(attempt)} // an nsqd that goes is none that is new
 		p.cluster.propose(p.id, registry.CloseSession{Session: session, Producer: nsqd("one").ID()})
@@ -248,9 +249,9 @@ func TestHeldRequestsEnd(t *testing.T) {
 	for _, c := range []*client{leaves, stays} {
 		c.ask("/lookup?topic=t&wait=60s&index=1")
 	}
-	eventually(t, waiting(2))
+	testutil.Eventually(t, waiting(2))
 	_ = leaves.conn.Close()
-	eventually(t, waiting(1))
+	testutil.Eventually(t, waiting(1))
 	ended := make(chan error, 1)
 	go func() { ended <- p.server.Close(t.Context()) }()
 	if status, body, _ := stays.answer(); status != 200 || !strings.Contains(body, `"one"`) {
@@ -265,7 +266,7 @@ func TestHeldRequestsAreLimited(t *testing.T) {
 	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().Held = 1 })
 	c := p.client(t)
 	c.ask("/lookup?topic=t&wait=60s&index=1")
-	eventually(t, waiting(1))
+	testutil.Eventually(t, waiting(1))
 	if a := p.do("GET /lookup?topic=t&wait=60s&index=1"); a.status != 429 || a.body != message("TOO_MANY_WAITS") {
 		t.Errorf("%d %s", a.status, a.body)
 	}
@@ -308,7 +309,7 @@ func TestNSQDs(t *testing.T) {
 	c := p.client(t)
 	index, _ := p.fsm.Applied()
 	c.ask(fmt.Sprint("/v1/nsqds?wait=60s&index=", index))
-	eventually(t, waiting(1))
+	testutil.Eventually(t, waiting(1))
 	if a := p.do("PUT /v1/nsqds/one:4150?drain=true"); a.status != 200 {
 		t.Fatalf("%d %s", a.status, a.body)
 	}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -18,7 +19,7 @@ func (s *Server) createTopic(w http.ResponseWriter, r *http.Request, query url.V
 	if err != nil {
 		return err
 	}
-	if err := s.room(r, ImportTopic{Topic: topic}); err != nil {
+	if err := s.checkLimits(r, api.ImportTopic{Topic: topic}); err != nil {
 		return err
 	}
 	return s.propose(w, r, registry.CreateTopic{Topic: topic})
@@ -29,14 +30,14 @@ func (s *Server) createChannel(w http.ResponseWriter, r *http.Request, query url
 	if err != nil {
 		return err
 	}
-	if err := s.room(r, ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
+	if err := s.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
 		return err
 	}
 	return s.propose(w, r, registry.CreateChannel{Topic: topic, Channel: channel})
 }
 
 func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.hide(w, r, query, registry.DeleteTopic{Topic: query.Get("topic")})
+	return s.proposeRemoval(w, r, query, registry.DeleteTopic{Topic: query.Get("topic")})
 }
 
 func (s *Server) tombstone(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -47,7 +48,7 @@ func (s *Server) tombstone(w http.ResponseWriter, r *http.Request, query url.Val
 	if err != nil {
 		return err
 	}
-	return s.hide(w, r, query, registry.Tombstone{Topic: query.Get("topic"), Node: node})
+	return s.proposeRemoval(w, r, query, registry.Tombstone{Topic: query.Get("topic"), Node: node})
 }
 
 func (s *Server) deleteChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -63,10 +64,11 @@ func (s *Server) deleteChannel(w http.ResponseWriter, r *http.Request, query url
 	return err
 }
 
-// hide does a write that may name what does not exist, and then succeeds: any
-// topic but "*", which means all topics to nsqlookupd, and nothing here. A name
-// that cannot exist is not proposed; the barrier still proves a quorum.
-func (s *Server) hide(w http.ResponseWriter, r *http.Request, query url.Values, command registry.Command) error {
+// proposeRemoval handles a topic deletion or a tombstone, which succeed even if the topic does not exist. It rejects
+// "*", which is a wildcard in nsqlookupd. An invalid name needs no proposal, but still requires a quorum.
+func (s *Server) proposeRemoval(
+	w http.ResponseWriter, r *http.Request, query url.Values, command registry.Command,
+) error {
 	topic := query.Get("topic")
 	switch {
 	case !query.Has("topic"):
@@ -85,28 +87,28 @@ func (s *Server) hide(w http.ResponseWriter, r *http.Request, query url.Values, 
 	return nil
 }
 
-// propose has a command committed, logs who changed what and answers, unless it
-// returns an error: a refusal by the state or one of node.Propose.
+// propose commits a command, logs who made the change and writes the response. It returns an error if the commit fails
+// or the state machine rejects the command.
 func (s *Server) propose(w http.ResponseWriter, r *http.Request, c registry.Command) error {
 	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.limits.AnswerWithin)
 	defer cancel()
-	results, index, err := s.cfg.Cluster.Propose(ctx, askedBy(r, c))
+	results, index, err := s.cfg.Cluster.Propose(ctx, withClientAddress(r, c))
 	if err != nil {
 		return err
 	}
 	s.mark(w, cluster.ReadInfo{Index: index})
-	var about []slog.Attr
+	var attrs []slog.Attr
 	values := r.URL.Query()
 	for _, name := range []string{"topic", "channel", "node"} {
 		if value := values.Get(name); value != "" {
-			about = append(about, slog.String(name, logring.Clip(value)))
+			attrs = append(attrs, slog.String(name, logring.Clip(value)))
 		}
 	}
-	about = append(about, slog.Uint64("index", index), slog.Bool("changed", results[0] == registry.ResultChanged),
+	attrs = append(attrs, slog.Uint64("index", index), slog.Bool("changed", results[0] == registry.ResultChanged),
 		slog.String("remote", r.RemoteAddr))
-	s.cfg.Logger.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, about...)
+	s.cfg.Logger.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
 	if refusal := results[0].Err(); refusal != nil {
-		// What led to it may be new to this peer, such as a deletion by another one.
+		// Catch up first, so that the caller can see what caused the rejection, such as a deletion at another peer.
 		if err := s.cfg.Cluster.WaitApplied(ctx, index); err != nil {
 			return err
 		}
@@ -116,8 +118,8 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request, c registry.Comm
 	return nil
 }
 
-// askedBy has the registry remember who wants the change.
-func askedBy(r *http.Request, c registry.Command) registry.Command {
+// withClientAddress adds the client's IP address to a command, for the change history.
+func withClientAddress(r *http.Request, c registry.Command) registry.Command {
 	address, known := remoteIP(r.RemoteAddr)
 	if !known {
 		return c
@@ -125,11 +127,11 @@ func askedBy(r *http.Request, c registry.Command) registry.Command {
 	return registry.Asked{Command: c, By: address.String()}
 }
 
-// room refuses to create what would exceed a limit on the registry, or on what an address
-// that is no admin's may create.
-func (s *Server) room(r *http.Request, names ...ImportTopic) error {
+// checkLimits returns an error if creating the names would exceed a registry limit or the client's rate limit. Admins
+// have no rate limit.
+func (s *Server) checkLimits(r *http.Request, names ...ImportTopic) error {
 	created := 0
-	look := func(v *store.View) error {
+	check := func(v *store.View) error {
 		room := s.cfg.Registry.Room(v)
 		for _, t := range names {
 			for _, channel := range append([]string{""}, t.Channels...) {
@@ -141,12 +143,12 @@ func (s *Server) room(r *http.Request, names ...ImportTopic) error {
 		created = room.Created
 		return nil
 	}
-	err := s.cfg.Cluster.View(look)
-	if errors.Is(err, errLimit) { // this peer's state may lag behind a deletion that has made room
+	err := s.cfg.Cluster.View(check)
+	if errors.Is(err, errLimit) { // This peer may not have applied a recent deletion yet, so catch up and retry.
 		if _, err := s.awaitQuorum(); err != nil {
 			return err
 		}
-		err = s.cfg.Cluster.View(look)
+		err = s.cfg.Cluster.View(check)
 	}
 	if err != nil || created == 0 || s.auth.AdminBy(r) != "" {
 		return err
@@ -160,7 +162,7 @@ func (s *Server) room(r *http.Request, names ...ImportTopic) error {
 	return nil
 }
 
-// validName returns the name in a parameter.
+// validName returns the topic or channel name in a query parameter, or one of the two given errors.
 func validName(query url.Values, parameter string, missing, invalid apiError) (string, error) {
 	name := query.Get(parameter)
 	switch {

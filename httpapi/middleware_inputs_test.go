@@ -15,9 +15,8 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 )
 
-// TestBadRequests has the rows of docs/dev/bad-inputs.md that are a request and its
-// answer.
-func TestBadRequests(t *testing.T) {
+func TestInvalidRequestsGetTheirErrorCodes(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	for _, test := range []struct {
 		name, request string
@@ -45,10 +44,19 @@ func TestBadRequests(t *testing.T) {
 		{"H6 create of star", "POST /topic/create?topic=*", 400, message("INVALID_ARG_TOPIC")},
 		{"H6 create without a name", "POST /topic/create?topic=", 400, message("INVALID_ARG_TOPIC")},
 		{"H6 create with a blank", "POST /topic/create?topic=a%20b", 400, message("INVALID_ARG_TOPIC")},
-		{"H6 create of 65 bytes", "POST /topic/create?topic=" + strings.Repeat("x", 65), 400, message("INVALID_ARG_TOPIC")},
+		{
+			"H6 create of 65 bytes", "POST /topic/create?topic=" + strings.Repeat("x", 65), 400,
+			message("INVALID_ARG_TOPIC"),
+		},
 		{"H6 channel of star", "POST /channel/create?topic=t&channel=*", 400, message("INVALID_ARG_CHANNEL")},
-		{"H6 delete of an absent channel", "POST /channel/delete?topic=t&channel=nope", 404, message("CHANNEL_NOT_FOUND")},
-		{"H6 delete in an absent topic", "POST /channel/delete?topic=nope&channel=c", 404, message("CHANNEL_NOT_FOUND")},
+		{
+			"H6 delete of an absent channel", "POST /channel/delete?topic=t&channel=nope", 404,
+			message("CHANNEL_NOT_FOUND"),
+		},
+		{
+			"H6 delete in an absent topic", "POST /channel/delete?topic=nope&channel=c", 404,
+			message("CHANNEL_NOT_FOUND"),
+		},
 		{"H8 unknown path", "GET /nope", 404, message("NOT_FOUND")},
 		{"H8 root", "GET /", 404, message("NOT_FOUND")},
 		{"H8 POST to the root", "POST /", 404, message("NOT_FOUND")},
@@ -72,8 +80,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestBadInputs has the rows that are more than that.
-func TestBadInputs(t *testing.T) {
+func TestServerSurvivesBadInput(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"H9 endless bodies take no memory": endlessBodies,
 		"H11 long heads take no memory":    longHeads,
@@ -87,7 +94,8 @@ func TestBadInputs(t *testing.T) {
 	}
 }
 
-func TestDefaultsThatBadInputsMeet(t *testing.T) {
+func TestDefaultLimitsAreAsDocumented(t *testing.T) {
+	t.Parallel()
 	d := httpapi.DefaultLimits()
 	for name, test := range map[string]struct{ got, want any }{
 		"H9 body of 64 KiB":          {httpapi.MaxBody, 64 << 10},
@@ -114,7 +122,7 @@ func allocated() uint64 {
 
 // endlessBodies sends bodies until the server closes.
 func endlessBodies(t *testing.T) {
-	const most = 1 << 20 // of memory, both ends
+	const most = 1 << 20 // This limits the allocations of client and server together.
 	p := serveOne(t)
 	chunk := []byte("ffff\r\n" + strings.Repeat("x", 0xffff) + "\r\n")
 	for _, head := range []string{
@@ -129,7 +137,7 @@ func endlessBodies(t *testing.T) {
 			t.Fatal(err)
 		}
 		closed := false
-		for range 1600 { // 100 MB
+		for range 1600 { // This would send 100 MB.
 			if _, err := conn.Write(chunk); err != nil {
 				closed = true
 				break
@@ -147,7 +155,7 @@ func endlessBodies(t *testing.T) {
 	}
 }
 
-// longHeads sends heads whose memory, were it taken, would show.
+// longHeads checks that oversized headers are rejected without being buffered.
 func longHeads(t *testing.T) {
 	const heads, most = 20, 256 << 10
 	p := serveOne(t)
@@ -159,10 +167,10 @@ func longHeads(t *testing.T) {
 		head := []byte(text)
 		before := allocated()
 		var clients sync.WaitGroup
-		for range heads { // at once: net/http closes half a second after its answer
+		for range heads { // Send them concurrently, because net/http delays each close by half a second.
 			conn := p.dial()
 			clients.Go(func() {
-				_, _ = conn.Write(head) // fails: the server answers before it has read all
+				_, _ = conn.Write(head) // The server may respond before it has read everything.
 				_, _ = io.Copy(io.Discard, conn)
 				_ = conn.Close()
 			})
@@ -176,8 +184,12 @@ func longHeads(t *testing.T) {
 
 func crossSite(t *testing.T) {
 	p := serveOne(t)
-	for _, header := range []string{"Origin: http://evil.example", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site"} {
-		for _, request := range []string{"POST /topic/create?topic=x", "POST /channel/delete?topic=a&channel=b", "POST /nope", "DELETE /v1/peers/a"} {
+	for _, header := range []string{
+		"Origin: http://evil.example", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site",
+	} {
+		for _, request := range []string{
+			"POST /topic/create?topic=x", "POST /channel/delete?topic=a&channel=b", "POST /nope", "DELETE /v1/peers/a",
+		} {
 			form := `{"message":"CROSS_SITE_REQUEST"`
 			if contains(request, "/v1/") {
 				form = `{"code":"CROSS_SITE_REQUEST"`
@@ -196,7 +208,9 @@ func crossSite(t *testing.T) {
 	}
 }
 
-var profilePaths = []string{"", "/cmdline", "/symbol", "/heap", "/goroutine", "/block", "/threadcreate", "/profile?seconds=1"}
+var profilePaths = []string{
+	"", "/cmdline", "/symbol", "/heap", "/goroutine", "/block", "/threadcreate", "/profile?seconds=1",
+}
 
 func profiles(t *testing.T) {
 	p := serveOne(t)
@@ -206,10 +220,11 @@ func profiles(t *testing.T) {
 			t.Errorf("%s: %d %v", path, a.status, a.header)
 		}
 	}
-	if a := p.raw("POST /debug/pprof/symbol HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n0x1", "POST"); a.status != 200 || !contains(a.body, "num_symbols") {
+	if a := p.raw("POST /debug/pprof/symbol HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n0x1",
+		"POST"); a.status != 200 || !contains(a.body, "num_symbols") {
 		t.Errorf("symbol: %d %s", a.status, a.body)
 	}
-	far := serveFar(t)
+	far := serveRemote(t)
 	if a := far.do("GET /debug"); a.status != 200 || a.body != "{}" {
 		t.Errorf("/debug: %d %s", a.status, a.body)
 	}
@@ -220,8 +235,8 @@ func profiles(t *testing.T) {
 	}
 }
 
-// serveFar serves a peer whose admins are elsewhere.
-func serveFar(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
+// serveRemote starts a server for which the test client is not an admin.
+func serveRemote(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	t.Helper()
 	far := func(c *httpapi.Config) { c.AdminCIDR = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }
 	return serveOne(t, append(adjust, far)...)
@@ -240,11 +255,12 @@ func foreignHosts(t *testing.T) {
 	}
 }
 
-// claims: nothing that a client says of itself in a header is believed.
+// claims checks that request headers cannot fake a client's address.
 func claims(t *testing.T) {
-	far := serveFar(t)
+	far := serveRemote(t)
 	for _, header := range []string{
-		"X-Forwarded-For: 10.0.0.1", "X-Real-Ip: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Lookupd-Peer: a", "X-Lookupd-Leader: a",
+		"X-Forwarded-For: 10.0.0.1", "X-Real-Ip: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Lookupd-Peer: a",
+		"X-Lookupd-Leader: a",
 	} {
 		if a := far.do("GET /debug/pprof/cmdline", header); a.status != 403 || a.body != message("FORBIDDEN") {
 			t.Errorf("%s: %d %s", header, a.status, a.body)
@@ -266,10 +282,11 @@ func panics(t *testing.T) {
 			panic("boom")
 		})
 	})
-	if a := p.do("GET /metrics"); a.status != 500 || a.body != message("INTERNAL_ERROR") || a.header.Get("X-Nsq-Content-Type") != nsqType {
+	if a := p.do("GET /metrics"); a.status != 500 || a.body != message("INTERNAL_ERROR") ||
+		a.header.Get("X-Nsq-Content-Type") != nsqType {
 		t.Errorf("%d %s", a.status, a.body)
 	}
-	if text := logged.String(); !contains(text, "boom") || !contains(text, "badinputs_test.go") {
+	if text := logged.String(); !contains(text, "boom") || !contains(text, "httpapi_test.panics") {
 		t.Errorf("no stack in the log: %s", text)
 	}
 	conn := p.dial()

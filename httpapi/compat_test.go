@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,7 +13,45 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 )
 
-// released are directories with what earlier versions wrote.
+func TestReadTokensRejectsInvalidTokens(t *testing.T) {
+	t.Parallel()
+	if tokens, err := httpapi.ReadTokens(tokenFile(t, "  "+goodToken+"\r\n"), 1); err != nil ||
+		string(tokens[0]) != goodToken {
+		t.Errorf("%q %v", tokens, err)
+	}
+	for name, text := range map[string]string{
+		"empty": "", "white space": " \n\n", "short": "0123456789abcde", "two words": goodToken + " " + goodToken,
+		"control character": goodToken + "\x00" + goodToken, "not ASCII": goodToken + "ü",
+		"long": strings.Repeat("x", 4097),
+	} {
+		if _, err := httpapi.ReadTokens(tokenFile(t, text), 1); !errors.Is(err, httpapi.ErrBadToken) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if _, err := httpapi.ReadTokens(filepath.Join(t.TempDir(), "nothing"), 1); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("no file: %v", err)
+	}
+}
+
+func TestReadTokensReadsOnePerLine(t *testing.T) {
+	t.Parallel()
+	if all, err := httpapi.ReadTokens(tokenFile(t, "\ufeff "+goodToken+"\r\n\n"+goodToken+"2"),
+		httpapi.MostLookupTokens); err != nil || len(all) != 2 || string(all[0]) != goodToken {
+		t.Errorf("%q %v", all, err)
+	}
+	for name, text := range map[string]string{
+		"empty": "", "blank": "\n \n", "short": "short", "two words": goodToken + " x",
+		"one short": goodToken + "\nshort",
+		"too many":  strings.Repeat(goodToken+"\n", 9), "long": strings.Repeat("x", 40_000),
+	} {
+		if _, err := httpapi.ReadTokens(tokenFile(t, text), httpapi.MostLookupTokens); !errors.Is(err,
+			httpapi.ErrBadToken) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// released holds one directory of recorded output for each release.
 const released = "../test/released/testdata"
 
 // recorded returns the files of all releases that fit a pattern.
@@ -25,8 +64,8 @@ func recorded(t *testing.T, pattern string, least int) []string {
 	return paths
 }
 
-// TestReleasedRoutes: each route of an earlier version still exists.
-func TestReleasedRoutes(t *testing.T) {
+func TestReleasedRoutesStillExist(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t, withProcess(newFakeProcess()), func(c *httpapi.Config) { c.UI = true })
 	for _, path := range recorded(t, "routes.txt", 1) {
 		text, err := os.ReadFile(path)
@@ -43,10 +82,8 @@ func TestReleasedRoutes(t *testing.T) {
 	}
 }
 
-// TestReleasedSchemas: programs that read the documents of an earlier version can read
-// today's. The lists of words in the schemas of c8ce488 are its constants: it had the words,
-// and no lists.
-func TestReleasedSchemas(t *testing.T) {
+func TestReleasedSchemasStayCompatible(t *testing.T) {
+	t.Parallel()
 	for _, path := range recorded(t, "schema/*.json", 16) {
 		for _, lost := range readSchema(t, path).lost("", readSchema(t, filepath.Join(schemas, filepath.Base(path)))) {
 			t.Errorf("%s%s", path, lost)

@@ -15,12 +15,14 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 func contains(s, part string) bool { return strings.Contains(s, part) }
 
-func TestBodies(t *testing.T) {
+func TestBodiesAreLimitedAndDiscarded(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	chunk := "ffff\r\n" + strings.Repeat("x", 0xffff) + "\r\n"
 	for _, test := range []struct {
@@ -34,12 +36,24 @@ func TestBodies(t *testing.T) {
 		{"H9 10 GB announced on GET", "GET /ping", "Content-Length: 10000000000\r\n\r\n", 413},
 		{"H9 endless chunks", "POST /topic/create?topic=t", "Transfer-Encoding: chunked\r\n\r\n" + chunk + chunk, 413},
 		{"H9 endless chunks on GET", "GET /lookup?topic=t", "Transfer-Encoding: chunked\r\n\r\n" + chunk + chunk, 413},
-		{"H9 endless chunks to an unknown path", "GET /nope", "Transfer-Encoding: chunked\r\n\r\n" + chunk + chunk, 413},
+		{
+			"H9 endless chunks to an unknown path", "GET /nope", "Transfer-Encoding: chunked\r\n\r\n" + chunk + chunk,
+			413,
+		},
 		{"H10 two lengths", "POST /topic/create?topic=t", "Content-Length: 1\r\nContent-Length: 2\r\n\r\nxx", 400},
-		{"H10 length and chunks: these count", "POST /topic/create?topic=t", "Content-Length: 99\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n", 200},
-		{"H10 two transfer encodings", "POST /topic/create?topic=t", "Transfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n", 501},
+		{
+			"H10 length and chunks: these count", "POST /topic/create?topic=t",
+			"Content-Length: 99\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n", 200,
+		},
+		{
+			"H10 two transfer encodings", "POST /topic/create?topic=t",
+			"Transfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n", 501,
+		},
 		{"H10 bad chunk size", "POST /topic/create?topic=t", "Transfer-Encoding: chunked\r\n\r\nzz\r\n", 400},
-		{"H10 bare LF in a chunk size", "POST /topic/create?topic=t", "Transfer-Encoding: chunked\r\n\r\n1\nx\r\n0\r\n\r\n", 400},
+		{
+			"H10 bare LF in a chunk size", "POST /topic/create?topic=t",
+			"Transfer-Encoding: chunked\r\n\r\n1\nx\r\n0\r\n\r\n", 400,
+		},
 		{"H10 negative length", "POST /topic/create?topic=t", "Content-Length: -1\r\n\r\n", 400},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -58,29 +72,36 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestHeadAndURLLimits(t *testing.T) {
+func TestOversizedHeadersAndURLsAreRejected(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	for name, test := range map[string]struct {
 		request string
 		header  string
 		status  []int
 	}{
-		"8 KiB of URL":                {"GET /lookup?topic=" + strings.Repeat("x", 8<<10-len("/lookup?topic=")), "", []int{404}},
-		"H11 8 KiB and a byte of URL": {"GET /lookup?topic=" + strings.Repeat("x", 8<<10-len("/lookup?topic=")+1), "", []int{414}},
-		"H11 1 MB of URL":             {"GET /lookup?topic=" + strings.Repeat("x", 1<<20), "", []int{414, 431}},
-		"15 KiB of header":            {"GET /ping", "X: " + strings.Repeat("x", 15<<10), []int{200}},
-		"H11 1 MB of header":          {"GET /ping", "X: " + strings.Repeat("x", 1<<20), []int{431}},
-		"H11 10,000 headers":          {"GET /ping", strings.TrimSuffix(strings.Repeat("X: y\r\n", 10_000), "\r\n"), []int{431}},
-		"bad header":                  {"GET /ping", "no colon", []int{400}},
-		"NUL in a header":             {"GET /ping", "X: a\x00b", []int{400}},
-		"unknown transfer":            {"POST /topic/create?topic=t", "Transfer-Encoding: gzip", []int{501}},
-		"strange expecting":           {"POST /topic/create?topic=t", "Expect: miracles", []int{417}},
+		"8 KiB of URL": {
+			"GET /lookup?topic=" + strings.Repeat("x", 8<<10-len("/lookup?topic=")), "", []int{404},
+		},
+		"H11 8 KiB and a byte of URL": {
+			"GET /lookup?topic=" + strings.Repeat("x", 8<<10-len("/lookup?topic=")+1), "", []int{414},
+		},
+		"H11 1 MB of URL":    {"GET /lookup?topic=" + strings.Repeat("x", 1<<20), "", []int{414, 431}},
+		"15 KiB of header":   {"GET /ping", "X: " + strings.Repeat("x", 15<<10), []int{200}},
+		"H11 1 MB of header": {"GET /ping", "X: " + strings.Repeat("x", 1<<20), []int{431}},
+		"H11 10,000 headers": {
+			"GET /ping", strings.TrimSuffix(strings.Repeat("X: y\r\n", 10_000), "\r\n"), []int{431},
+		},
+		"bad header":        {"GET /ping", "no colon", []int{400}},
+		"NUL in a header":   {"GET /ping", "X: a\x00b", []int{400}},
+		"unknown transfer":  {"POST /topic/create?topic=t", "Transfer-Encoding: gzip", []int{501}},
+		"strange expecting": {"POST /topic/create?topic=t", "Expect: miracles", []int{417}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn := p.dial()
 			defer conn.Close()
 			method, target, _ := strings.Cut(test.request, " ")
-			go func() { // the server may answer before it has read all
+			go func() { // The server may respond before it has read everything.
 				_, _ = fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: a\r\n%s\r\n\r\n", method, target, test.header)
 			}()
 			// net/http may reset the connection before its answer is read to the
@@ -99,7 +120,8 @@ func TestHeadAndURLLimits(t *testing.T) {
 
 func TestSlowClientsAreClosed(t *testing.T) {
 	p := serveOne(t, func(c *httpapi.Config) {
-		c.Limits().HeaderTimeout, c.Limits().ReadTimeout, c.Limits().IdleTimeout = 50*time.Millisecond, 100*time.Millisecond, 50*time.Millisecond
+		c.Limits().HeaderTimeout, c.Limits().ReadTimeout = 50*time.Millisecond, 100*time.Millisecond
+		c.Limits().IdleTimeout = 50 * time.Millisecond
 	})
 	for name, sent := range map[string]string{
 		"H12 silence":     "",
@@ -123,7 +145,7 @@ func TestSlowClientsAreClosed(t *testing.T) {
 			c.Limits().WriteTimeout = 100 * time.Millisecond
 			c.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				asked <- struct{}{}
-				for range 64 { // more than the sockets hold
+				for range 64 { // This exceeds the socket buffers.
 					if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 						return
 					}
@@ -137,7 +159,7 @@ func TestSlowClientsAreClosed(t *testing.T) {
 		}
 		<-asked
 		// Nothing is read: the server must give up by itself.
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			if n := served(t); n > 0 {
 				return fmt.Errorf("%d connections are served", n)
 			}
@@ -156,7 +178,8 @@ func served(t *testing.T) int {
 	return strings.Count(all.String(), "net/http.(*conn).serve(")
 }
 
-func TestOddProtocols(t *testing.T) {
+func TestUnusualProtocolsAreHandled(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	for name, test := range map[string]struct {
 		sent   string
@@ -182,9 +205,8 @@ func TestOddProtocols(t *testing.T) {
 	}
 }
 
-// TestLogLines: who changed what is told, text from clients is cut, and a bad
-// client cannot fill the log.
-func TestLogLines(t *testing.T) {
+func TestClientLogLinesAreClippedAndThrottled(t *testing.T) {
+	t.Parallel()
 	var logged lockedBuffer
 	p := serveOne(t, func(c *httpapi.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
 	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
@@ -193,7 +215,10 @@ func TestLogLines(t *testing.T) {
 	p.do("GET /topics")
 	p.do("GET /debug/pprof/cmdline")
 	text := logged.String()
-	for _, want := range []string{`msg="HTTP write /topic/create" topic=u index=2 changed=true remote=127.0.0.1:`, `node="a\nbzz`, `msg="admin request"`} {
+	for _, want := range []string{
+		`msg="HTTP write /topic/create" topic=u index=2 changed=true remote=127.0.0.1:`, `node="a\nbzz`,
+		`msg="admin request"`,
+	} {
 		if !contains(text, want) {
 			t.Errorf("no %s in\n%s", want, text)
 		}

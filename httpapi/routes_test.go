@@ -15,6 +15,7 @@ import (
 )
 
 func TestLivez(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	p.loseQuorum(time.Hour)
 	p.notReady.Store(true)
@@ -36,6 +37,7 @@ func TestLivez(t *testing.T) {
 }
 
 func TestReadyz(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name    string
 		set     func(*peer)
@@ -50,27 +52,35 @@ func TestReadyz(t *testing.T) {
 			"no quorum", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz", 503,
 			"[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n",
 		},
-		{"no quorum, strict", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz?quorum", 503, "[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n"},
+		{
+			"no quorum, strict", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz?quorum", 503,
+			"[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n",
+		},
 		{
 			"starting", func(p *peer) { p.notReady.Store(true) }, "GET /readyz", 503,
 			"[+]state ok\n[-]caught up failed: not yet in sync with a leader since the start\n[+]quorum ok\n",
 		},
 		{
 			"to become a voter", func(p *peer) { p.joining = true }, "GET /readyz", 503,
-			"[+]state ok\n[+]caught up ok\n[-]voter failed: joins the quorum once it has been stable for 10 seconds\n[+]quorum ok\n",
+			"[+]state ok\n[+]caught up ok\n[-]voter failed: " +
+				"joins the quorum once it has been stable for 10 seconds\n[+]quorum ok\n",
 		},
 		{
 			"stuck", func(p *peer) { p.stuck = errors.New("raft hangs") }, "GET /readyz", 503,
 			"[+]state ok\n[+]caught up ok\n[-]this peer is stuck: raft hangs\n[+]quorum ok\n",
 		},
 		{"stopping", func(p *peer) { p.server.SetStopping() }, "HEAD /readyz", 503, ""},
-		{"stopping, body", func(p *peer) { p.server.SetStopping() }, "GET /readyz", 503, "[+]state ok\n[+]caught up ok\n[-]stopping\n[+]quorum ok\n"},
+		{
+			"stopping, body", func(p *peer) { p.server.SetStopping() }, "GET /readyz", 503,
+			"[+]state ok\n[+]caught up ok\n[-]stopping\n[+]quorum ok\n",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := serveOne(t, quick)
 			test.set(p)
 			a := p.do(test.request)
-			if a.status != test.status || a.body != test.body || a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
+			if a.status != test.status || a.body != test.body ||
+				a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
 				t.Errorf("%d %q %v", a.status, a.body, a.header)
 			}
 		})
@@ -79,6 +89,7 @@ func TestReadyz(t *testing.T) {
 
 // TestStrictReadyzAsksForAQuorum: a peer that still believes in its leader.
 func TestStrictReadyzAsksForAQuorum(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	n.slow = make(chan struct{})
 	p := serve(t, n, quick)
@@ -91,13 +102,16 @@ func TestStrictReadyzAsksForAQuorum(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	a := p.do("GET /v1/status")
-	if a.status != 200 || a.header.Get("Content-Type") != jsonType || a.header.Get("X-Lookupd-Index") != "4" || a.header.Get("X-Lookupd-Leader") != "a" {
+	if a.status != 200 || a.header.Get("Content-Type") != jsonType || a.header.Get("X-Lookupd-Index") != "4" ||
+		a.header.Get("X-Lookupd-Leader") != "a" {
 		t.Fatalf("%d %v", a.status, a.header)
 	}
 	var status cluster.Status
-	if err := json.Unmarshal([]byte(a.body), &status); err != nil || status.Index != 4 || status.Sentence != "Healthy." {
+	if err := json.Unmarshal([]byte(a.body), &status); err != nil || status.Index != 4 ||
+		status.Sentence != "Healthy." {
 		t.Errorf("%v in %s", err, a.body)
 	}
 }
@@ -105,6 +119,7 @@ func TestStatus(t *testing.T) {
 type v1Error struct{ Code, Message, Hint, Leader string }
 
 func TestOwnRoutesErrors(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	n.fail = errors.New("disk on fire")
 	p := serve(t, n)
@@ -122,13 +137,15 @@ func TestOwnRoutesErrors(t *testing.T) {
 		if err := json.Unmarshal([]byte(a.body), &e); err != nil {
 			t.Errorf("%s: %v in %s", test.request, err, a.body)
 		}
-		if a.status != test.status || e.Code != test.code || e.Leader != "a" || e.Message == "" || e.Hint == "" || a.header.Get("Allow") != test.allow {
+		if a.status != test.status || e.Code != test.code || e.Leader != "a" || e.Message == "" || e.Hint == "" ||
+			a.header.Get("Allow") != test.allow {
 			t.Errorf("%s: %d %+v %v", test.request, a.status, e, a.header)
 		}
 	}
 }
 
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	if a := serveOne(t).do("GET /metrics"); a.status != 404 {
 		t.Errorf("without a handler: %d", a.status)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -36,6 +37,7 @@ func serveHeld(t *testing.T, adjust ...func(*httpapi.Config)) (*peer, *heldViews
 // Readers that find nothing rendered share one rendering, but never one whose
 // view is older than their barrier.
 func TestReadersShareARendering(t *testing.T) {
+	t.Parallel()
 	const readers = 8
 	p, held := serveHeld(t)
 	old, answers := make(chan answer, 1), make(chan answer, readers)
@@ -61,10 +63,12 @@ func TestReadersShareARendering(t *testing.T) {
 
 // An error is not kept.
 func TestErrorsAreNotKept(t *testing.T) {
+	t.Parallel()
 	p, held := serveHeld(t)
 	close(held.letGo)
 	for range 3 {
-		if a := p.do("GET /lookup?topic=t"); a.status != 404 || a.body != message("TOPIC_NOT_FOUND") || a.header.Get("X-Lookupd-Index") != "0" {
+		if a := p.do("GET /lookup?topic=t"); a.status != 404 || a.body != message("TOPIC_NOT_FOUND") ||
+			a.header.Get("X-Lookupd-Index") != "0" {
 			t.Errorf("%d %s %v", a.status, a.body, a.header)
 		}
 	}
@@ -76,6 +80,7 @@ func TestErrorsAreNotKept(t *testing.T) {
 
 // /debug is all of the registry, which one reader at a time walks through.
 func TestDebugIsLimited(t *testing.T) {
+	t.Parallel()
 	p, held := serveHeld(t)
 	answers := make(chan answer, 3)
 	for range 3 {
@@ -94,7 +99,7 @@ func TestDebugIsLimited(t *testing.T) {
 			t.Errorf("%d %s", a.status, a.body)
 		}
 	}
-	eventually(t, func() error { // a place is given back when all is written
+	testutil.Eventually(t, func() error { // a place is given back when all is written
 		if a := p.do("GET /debug"); a.status != 200 {
 			return fmt.Errorf("%d %s", a.status, a.body)
 		}

@@ -16,12 +16,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 const few = 32
 
-// crowded is a peer with few places, whose reads wait until its slow is closed.
+// crowded starts a server with a low connection limit. Its reads block until slow is closed.
 func crowded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	t.Helper()
 	n := newFakeCluster(t, "a").peers[0]
@@ -29,6 +30,7 @@ func crowded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	reg := prometheus.NewRegistry()
 	return serve(t, n, append([]func(*httpapi.Config){func(c *httpapi.Config) {
 		c.MaxConnections, c.MaxConnectionsPerAddress = few, few
+		c.Limits().AnswerWithin = testutil.Timeout // A blocked read must keep its slot on a slow machine too.
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
 	}}, adjust...)...)
 }
@@ -41,14 +43,14 @@ func ask(t *testing.T, conn net.Conn, path string) {
 	}
 }
 
-// occupy takes places with requests that are not answered.
+// occupy fills connection slots with blocked requests.
 func occupy(t *testing.T, p *peer, places int) {
 	t.Helper()
 	for i := range places {
 		conn := p.dial()
 		t.Cleanup(func() { _ = conn.Close() })
 		ask(t, conn, "/topics")
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			if n := p.reading.Load(); n <= int64(i) {
 				return fmt.Errorf("%d are served", n)
 			}
@@ -57,8 +59,8 @@ func occupy(t *testing.T, p *peer, places int) {
 	}
 }
 
-// TestIdleConnectionsMakeRoom: the one that has been idle longest goes, no other.
-func TestIdleConnectionsMakeRoom(t *testing.T) {
+func TestListenerEvictsLongestIdleConnection(t *testing.T) {
+	t.Parallel()
 	for name, adjust := range map[string]func(*httpapi.Config){
 		"per address": func(c *httpapi.Config) { c.MaxConnectionsPerAddress = 3 },
 		"in all":      func(c *httpapi.Config) { c.MaxConnections = 3 },
@@ -69,18 +71,18 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 			busy := p.dial()
 			defer busy.Close()
 			ask(t, busy, "/topics")
-			eventually(t, p.isReading)
+			testutil.Eventually(t, p.isReading)
 			var idle [2]net.Conn
-			for _, i := range []int{0, 1, 0} { // then the second is idle longest
+			for _, i := range []int{0, 1, 0} { // Now the second connection has been idle longest.
 				if idle[i] == nil {
 					idle[i] = p.dial()
 					defer idle[i].Close()
 				}
 				ask(t, idle[i], "/ping")
-				if a := readAnswer(t, idle[i], "GET"); a.status != 200 {
+				if a := readResponse(t, idle[i], "GET"); a.status != 200 {
 					t.Fatal(a)
 				}
-				eventually(t, func() error {
+				testutil.Eventually(t, func() error {
 					if n, _ := p.server.Connections(); n != 1 {
 						return fmt.Errorf("%d are in use", n)
 					}
@@ -92,7 +94,7 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 			}
 			waitClosed(t, idle[1], 5*time.Second)
 			ask(t, idle[0], "/ping")
-			if a := readAnswer(t, idle[0], "GET"); a.status != 200 {
+			if a := readResponse(t, idle[0], "GET"); a.status != 200 {
 				t.Errorf("the other idle one: %+v", a)
 			}
 			if a := p.do("GET /metrics"); contains(a.body, "lookupd_idle_connections_closed_total 0\n") {
@@ -102,8 +104,8 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 	}
 }
 
-// TestPipelinedRequestIsNotIdle: it is served, although nothing was read for it.
-func TestPipelinedRequestIsNotIdle(t *testing.T) {
+func TestPipelinedRequestIsNotEvicted(t *testing.T) {
+	t.Parallel()
 	p := crowded(t, func(c *httpapi.Config) { c.MaxConnections = 1 })
 	conn := p.dial()
 	defer conn.Close()
@@ -111,7 +113,7 @@ func TestPipelinedRequestIsNotIdle(t *testing.T) {
 	if _, err := fmt.Fprintf(conn, get+get, "/ping", "/topics"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, p.isReading)
+	testutil.Eventually(t, p.isReading)
 	if a := p.do("GET /info"); a.status != 503 {
 		t.Errorf("another client: %+v", a)
 	}
@@ -129,9 +131,7 @@ func TestPipelinedRequestIsNotIdle(t *testing.T) {
 	}
 }
 
-// TestNoPollIsLost: consumers poll as go-nsq does, each on a connection that it keeps, and
-// there are places for few of them.
-func TestNoPollIsLost(t *testing.T) {
+func TestEvictionLosesNoPoll(t *testing.T) {
 	const consumers, atOnce, polls = 600, 4, 4000
 	for name, test := range map[string]struct {
 		places int
@@ -191,9 +191,8 @@ func poll(client *http.Client, url string) error {
 	return nil
 }
 
-// TestHealthChecksAreAlwaysAnswered, and operators: also when no connection is idle, memory is
-// used up, and silent clients wait in front.
-func TestHealthChecksAreAlwaysAnswered(t *testing.T) {
+func TestHealthChecksWorkAtTheConnectionLimit(t *testing.T) {
+	t.Parallel()
 	for name, fill := range map[string]func(*testing.T) *peer{
 		"no places": func(t *testing.T) *peer {
 			p := crowded(t)
@@ -216,12 +215,16 @@ func TestHealthChecksAreAlwaysAnswered(t *testing.T) {
 				conn := p.dial()
 				defer conn.Close()
 			}
-			for _, path := range []string{"/livez", "/readyz", "/ping", "/metrics", "/v1/status", "/v1/check", "/v1/autopilot"} {
+			for _, path := range []string{
+				"/livez", "/readyz", "/ping", "/metrics", "/v1/status", "/v1/check", "/v1/autopilot",
+			} {
 				if a := p.do("GET " + path); a.status != 200 || !a.closed {
 					t.Errorf("%s: %+v", path, a)
 				}
 			}
-			for _, request := range []string{"GET /lookup?topic=t", "GET /nodes", "POST /topic/create?topic=t", "GET /v1/topics", "GET /v1/events"} {
+			for _, request := range []string{
+				"GET /lookup?topic=t", "GET /nodes", "POST /topic/create?topic=t", "GET /v1/topics", "GET /v1/events",
+			} {
 				a := p.do(request)
 				if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
 					t.Errorf("%s: %+v", request, a)
@@ -231,15 +234,16 @@ func TestHealthChecksAreAlwaysAnswered(t *testing.T) {
 			if reason != "memory" {
 				reason = "connections"
 			}
-			if a := p.do("GET /metrics"); !contains(a.body, `lookupd_refused_total{listener="http",reason="`+reason+`"}`) {
+			if a := p.do("GET /metrics"); !contains(a.body,
+				`lookupd_refused_total{listener="http",reason="`+reason+`"}`) {
 				t.Error(a.body)
 			}
 		})
 	}
 }
 
-// TestPlacesAreGivenBack: whatever became of the connections.
-func TestPlacesAreGivenBack(t *testing.T) {
+func TestConnLimiterReleasesSlots(t *testing.T) {
+	t.Parallel()
 	p := crowded(t)
 	close(p.slow)
 	for i := range 200 {
@@ -249,13 +253,13 @@ func TestPlacesAreGivenBack(t *testing.T) {
 			ask(t, conn, "/ping")
 		case 1:
 			ask(t, conn, "/ping")
-			_ = readAnswer(t, conn, "GET")
+			_ = readResponse(t, conn, "GET")
 		case 2:
 			_, _ = io.WriteString(conn, "GET /pi")
 		}
 		_ = conn.Close()
 	}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if a := p.do("GET /metrics"); !contains(a.body, `lookupd_connections{listener="http"} 1`+"\n") {
 			return fmt.Errorf("%s", a.body)
 		}

@@ -41,6 +41,7 @@ func (p *peer) producersPage(query string) (page producersPage, ids []string) {
 }
 
 func TestProducersTellTheirSessions(t *testing.T) {
+	t.Parallel()
 	c := newFakeCluster(t, "a", "b")
 	p := serve(t, c.peers[0], func(c *httpapi.Config) { c.Sessions = pings{nsqd("n1").ID(): time.Now()} })
 	other := c.peers[1]
@@ -72,6 +73,7 @@ func TestProducersTellTheirSessions(t *testing.T) {
 }
 
 func TestProducersPages(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	var want []string
 	for i := range 25 {

@@ -17,8 +17,10 @@ import (
 const (
 	jsonType = "application/json; charset=utf-8"
 	nsqType  = "nsq; version=1.0"
-	n1       = `"remote_address":"10.0.0.1:5000","hostname":"n1.local","broadcast_address":"n1","tcp_port":4150,"http_port":4151,"version":"1.3.0","topology_zone":"","topology_region":""`
-	n2       = `"remote_address":"10.0.0.1:5000","hostname":"n2.local","broadcast_address":"n2","tcp_port":4150,"http_port":4151,"version":"1.3.0","topology_zone":"z","topology_region":"r\u003c"`
+	n1       = `"remote_address":"10.0.0.1:5000","hostname":"n1.local","broadcast_address":"n1","tcp_port":4150,` +
+		`"http_port":4151,"version":"1.3.0","topology_zone":"","topology_region":""`
+	n2 = `"remote_address":"10.0.0.1:5000","hostname":"n2.local","broadcast_address":"n2","tcp_port":4150,` +
+		`"http_port":4151,"version":"1.3.0","topology_zone":"z","topology_region":"r\u003c"`
 )
 
 // serveSeeded serves one peer with topics bare, empty (no channel), t (channels
@@ -37,7 +39,8 @@ func serveSeeded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 
 func message(code string) string { return `{"message":"` + code + `"}` }
 
-func TestLegacyReads(t *testing.T) {
+func TestReadsMatchNSQLookupd(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	for _, test := range []struct {
 		request string
@@ -49,7 +52,10 @@ func TestLegacyReads(t *testing.T) {
 		{"GET /topics?topic=%zz;", 200, `{"topics":["bare","e#ephemeral","empty","t"]}`},
 		{"GET /info?%zz", 200, `{"version":"9.8.7"}`},
 		{"GET /lookup?topic=t", 200, `{"channels":["c","d"],"producers":[{` + n1 + `},{` + n2 + `}]}`},
-		{"GET /lookup?topic=t&channel=c&format=json", 200, `{"channels":["c","d"],"producers":[{` + n1 + `},{` + n2 + `}]}`},
+		{
+			"GET /lookup?topic=t&channel=c&format=json", 200,
+			`{"channels":["c","d"],"producers":[{` + n1 + `},{` + n2 + `}]}`,
+		},
 		{"GET /lookup?topic=empty", 200, `{"channels":[],"producers":[{` + n1 + `}]}`},
 		{"GET /lookup?topic=bare", 200, `{"channels":[],"producers":[]}`},
 		{"GET /lookup?topic=e%23ephemeral", 200, `{"channels":[],"producers":[{` + n2 + `}]}`},
@@ -81,6 +87,7 @@ func TestLegacyReads(t *testing.T) {
 }
 
 func TestPing(t *testing.T) {
+	t.Parallel()
 	a := serveOne(t).do("GET /ping?%zz")
 	want := answer{status: 200, body: "OK", header: http.Header{
 		"Content-Type": {"text/plain; charset=utf-8"}, "Content-Length": {"2"}, "Date": a.header["Date"],
@@ -91,12 +98,15 @@ func TestPing(t *testing.T) {
 }
 
 func TestLegacyHeadersAreSentAsNsqlookupdWritesThem(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	conn := p.dial()
 	defer conn.Close()
 	fmt.Fprintf(conn, "GET /topics HTTP/1.0\r\n\r\n")
 	raw := readAll(t, conn)
-	for _, line := range []string{"\r\nX-Nsq-Content-Type: nsq; version=1.0\r\n", "\r\nX-Lookupd-Index: 4\r\n", "\r\nX-Lookupd-Leader: a\r\n"} {
+	for _, line := range []string{
+		"\r\nX-Nsq-Content-Type: nsq; version=1.0\r\n", "\r\nX-Lookupd-Index: 4\r\n", "\r\nX-Lookupd-Leader: a\r\n",
+	} {
 		if !strings.Contains(raw, line) {
 			t.Errorf("no %q in:\n%s", line, raw)
 		}
@@ -104,6 +114,7 @@ func TestLegacyHeadersAreSentAsNsqlookupdWritesThem(t *testing.T) {
 }
 
 func TestRoutesMethodsAndRedirects(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	const get, post = "GET, OPTIONS", "OPTIONS, POST"
 	type row struct {
@@ -137,7 +148,9 @@ func TestRoutesMethodsAndRedirects(t *testing.T) {
 			row{"POST " + path, 405, get, "", message("METHOD_NOT_ALLOWED")},
 			row{"OPTIONS " + path, 200, get, "", ""})
 	}
-	for _, path := range []string{"/topic/create", "/topic/delete", "/topic/tombstone", "/channel/create", "/channel/delete"} {
+	for _, path := range []string{
+		"/topic/create", "/topic/delete", "/topic/tombstone", "/channel/create", "/channel/delete",
+	} {
 		rows = append(rows,
 			row{"GET " + path + "?topic=t", 405, post, "", message("METHOD_NOT_ALLOWED")},
 			row{"OPTIONS " + path, 200, post, "", ""})
@@ -158,6 +171,7 @@ func TestRoutesMethodsAndRedirects(t *testing.T) {
 }
 
 func TestNodesListsAreOfEqualLengthAndNeverNull(t *testing.T) {
+	t.Parallel()
 	p := serveSeeded(t)
 	p.cluster.propose(p.id, registry.Tombstone{Topic: "t", Node: "n1:4151"})
 	a := p.do("GET /nodes")
@@ -194,6 +208,7 @@ func TestNodesListsAreOfEqualLengthAndNeverNull(t *testing.T) {
 }
 
 func TestListsAreNeverNullWhenNothingIsThere(t *testing.T) {
+	t.Parallel()
 	p := serveOne(t)
 	for request, body := range map[string]string{
 		"GET /topics":           `{"topics":[]}`,
@@ -208,6 +223,7 @@ func TestListsAreNeverNullWhenNothingIsThere(t *testing.T) {
 }
 
 func TestDebug(t *testing.T) {
+	t.Parallel()
 	heard := time.Unix(0, 1234567890123456789)
 	p := serveOne(t, func(c *httpapi.Config) { c.Sessions = pings{nsqd("n1").ID(): heard} })
 	p.cluster.propose(p.id, registry.CreateChannel{Topic: "bare", Channel: "c"})
@@ -215,12 +231,15 @@ func TestDebug(t *testing.T) {
 	p.producer(2, nsqd("n2"))
 	p.cluster.propose(p.id, registry.Tombstone{Topic: "t", Node: "n1:4151"})
 	entry := func(host string, update, tombstoned, at string) string {
-		return `{"broadcast_address":"` + host + `","hostname":"` + host + `.local","http_port":4151,"id":"10.0.0.1:5000",` +
-			`"last_update":` + update + `,"tcp_port":4150,"tombstoned":` + tombstoned + `,"tombstoned_at":` + at + `,"version":"1.3.0"}`
+		return `{"broadcast_address":"` + host + `","hostname":"` + host +
+			`.local","http_port":4151,"id":"10.0.0.1:5000",` +
+			`"last_update":` + update + `,"tcp_port":4150,"tombstoned":` + tombstoned + `,"tombstoned_at":` + at +
+			`,"version":"1.3.0"}`
 	}
 	const never = "-6795364578871345152"
 	want := `{"channel:t:c":[` + entry("n1", "1234567890123456789", "false", never) + `],` +
-		`"client::":[` + entry("n1", "1234567890123456789", "false", never) + `,` + entry("n2", "0", "false", never) + `],` +
+		`"client::":[` + entry("n1", "1234567890123456789", "false", never) + `,` + entry("n2", "0", "false", never) +
+		`],` +
 		`"topic:t:":[` + entry("n1", "1234567890123456789", "true", "0") + `]}`
 	if a := p.do("GET /debug?%zz"); a.body != want {
 		t.Errorf("got  %s\nwant %s", a.body, want)

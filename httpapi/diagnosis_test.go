@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -49,27 +48,35 @@ func golden(t *testing.T, name, body string, replace ...string) {
 // threePeers is a status in which a is down and c lags.
 func threePeers(address string) *cluster.Status {
 	return &cluster.Status{
-		Sentence: "Degraded. 2 of 3 peers up (down: a); one more failure stops the cluster.", State: cluster.StateDegraded, SeenBy: "c", ClusterID: "0123", Version: "0.1.0",
-		Leader: "b", Term: 3, Index: 57, StateHash: "00000000000000aa", Counts: registry.Counts{Topics: 2, Channels: 3, Producers: 1, Sessions: 1, Registrations: 4},
+		Sentence: "Degraded. 2 of 3 peers up (down: a); one more failure stops the cluster.",
+		State:    cluster.StateDegraded, SeenBy: "c", ClusterID: "0123", Version: "0.1.0",
+		Leader: "b", Term: 3, Index: 57, StateHash: "00000000000000aa",
+		Counts: registry.Counts{Topics: 2, Channels: 3, Producers: 1, Sessions: 1, Registrations: 4},
 		Peers: []cluster.PeerStatus{
 			{
-				Name: "a", ID: "a-00000001", Role: cluster.RoleVoter, Health: cluster.HealthDown, Address: "10.0.0.1:4162", LastContactMS: 12_000,
-				PeerSessions: cluster.PeerSessions{Orphans: 14, OrphansEndMS: 288_000}, Error: "does not answer on its peer port",
+				Name: "a", ID: "a-00000001", Role: cluster.RoleVoter, Health: cluster.HealthDown,
+				Address: "10.0.0.1:4162", LastContactMS: 12_000,
+				PeerSessions: cluster.PeerSessions{Orphans: 14, OrphansEndMS: 288_000},
+				Error:        "does not answer on its peer port",
 			},
 			{
-				Name: "b", ID: "b-00000002", Role: cluster.RoleLeader, Health: cluster.HealthOK, Address: "10.0.0.2:4162", HTTPAddress: address,
-				Version: "0.1.0", PeerSessions: cluster.PeerSessions{Sessions: 1}, FreeDisk: 9 << 30, Security: &cluster.Security{Exposed: true, PeerTLS: true, CertificateEnds: 4_000_000_000},
+				Name: "b", ID: "b-00000002", Role: cluster.RoleLeader, Health: cluster.HealthOK,
+				Address: "10.0.0.2:4162", HTTPAddress: address,
+				Version: "0.1.0", PeerSessions: cluster.PeerSessions{Sessions: 1}, FreeDisk: 9 << 30,
+				Security: &cluster.Security{Exposed: true, PeerTLS: true, CertificateEnds: 4_000_000_000},
 			},
 			{
-				Name: "c", ID: "c-00000003", Role: cluster.RoleVoter, Health: cluster.HealthOK, Address: "10.0.0.3:4162", HTTPAddress: address,
-				Version: "0.2.0", Lag: 900, FreeDisk: 100 << 20, Security: &cluster.Security{PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000},
+				Name: "c", ID: "c-00000003", Role: cluster.RoleVoter, Health: cluster.HealthOK,
+				Address: "10.0.0.3:4162", HTTPAddress: address,
+				Version: "0.2.0", Lag: 900, FreeDisk: 100 << 20,
+				Security: &cluster.Security{PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000},
 			},
 		},
 	}
 }
 
 // nobodyAt returns an address at which nothing listens.
-func nobodyAt(t *testing.T) string {
+func unusedAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -79,11 +86,12 @@ func nobodyAt(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestDocuments(t *testing.T) {
+func TestOperatorResponsesMatchGoldenFiles(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n)
 	n.status = threePeers(p.addr)
-	n.status.Peers[1].HTTPAddress = nobodyAt(t)
+	n.status.Peers[1].HTTPAddress = unusedAddress(t)
 	for _, test := range []struct{ name, request string }{
 		{"status", "GET /v1/status"},
 		{"check", "GET /v1/check"},
@@ -103,77 +111,16 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
-func TestOperationsAreForAdmins(t *testing.T) {
-	far := serveFar(t)
-	for _, request := range []string{"DELETE /v1/peers/b", "DELETE /v1/peers/b?dry_run", "POST /v1/leader/transfer", "POST /v1/leader/transfer?dry_run"} {
-		if a := far.do(request); a.status != 403 || !contains(a.body, `"code":"FORBIDDEN"`) || !contains(a.body, "admin token") {
-			t.Errorf("%s: %d %s", request, a.status, a.body)
-		}
-	}
-	p := serveOne(t)
-	for _, test := range []struct {
-		request, code, allow string
-		status               int
-	}{
-		{"GET /v1/peers/b", "METHOD_NOT_ALLOWED", "DELETE", 405},
-		{"GET /v1/leader/transfer", "METHOD_NOT_ALLOWED", "POST", 405},
-		{"POST /v1/autopilot", "METHOD_NOT_ALLOWED", "GET, HEAD", 405},
-		{"DELETE /v1/peers/needed", "WOULD_LOSE_QUORUM", "", 409},
-		{"DELETE /v1/peers/b?dry_run=%zz", "INVALID_REQUEST", "", 400},
-		{"DELETE /v1/peers/needed?force=false", "WOULD_LOSE_QUORUM", "", 409},
-		{"DELETE /v1/peers/needed?force=no", "INVALID_REQUEST", "", 400},
-		{"DELETE /v1/peers/b?dry_run=maybe", "INVALID_REQUEST", "", 400},
-		{"POST /v1/leader/transfer?dry_run=maybe", "INVALID_REQUEST", "", 400},
-		{"POST /v1/leader/transfer?timeout=5", "INVALID_REQUEST", "", 400},
-		{"DELETE /v1/peers/b?timeout=-1s", "INVALID_REQUEST", "", 400},
-		{"DELETE /v1/peers/slow?timeout=50ms", "NO_QUORUM", "", 503},
-	} {
-		a := p.do(test.request)
-		if a.status != test.status || !contains(a.body, `"code":"`+test.code+`"`) || a.header.Get("Allow") != test.allow {
-			t.Errorf("%s: %d %s %v", test.request, a.status, a.body, a.header)
-		}
-	}
-	if a := p.do("DELETE /v1/peers/needed"); !contains(a.body, "of which 1 up: no quorum") {
-		t.Errorf("the refusal does not say what would be: %s", a.body)
-	}
-	if a := p.do("DELETE /v1/peers/needed?force"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "17" {
-		t.Errorf("forced: %d %s %v", a.status, a.body, a.header)
-	}
-}
-
-func TestOperationsRefusedByTheCluster(t *testing.T) {
-	for err, code := range map[error]string{
-		cluster.ErrUnknownPeer:   "404 PEER_NOT_FOUND",
-		cluster.ErrAmbiguousName: "409 AMBIGUOUS_NAME",
-		cluster.ErrLastVoter:     "409 LAST_VOTER",
-		cluster.ErrNotVoter:      "409 NOT_A_VOTER",
-		cluster.ErrPeerDown:      "409 PEER_DOWN",
-		cluster.ErrNoSuccessor:   "409 NO_SUCCESSOR",
-		cluster.ErrOldLeader:     "501 OLD_LEADER",
-		cluster.ErrNoQuorum:      "503 NO_QUORUM",
-	} {
-		n := newFakeCluster(t, "a").peers[0]
-		n.fail = fmt.Errorf("asked the leader: %w", err)
-		p := serve(t, n)
-		for _, request := range []string{"DELETE /v1/peers/b", "POST /v1/leader/transfer?to=b", "GET /v1/autopilot"} {
-			a := p.do(request)
-			var e v1Error
-			if err := json.Unmarshal([]byte(a.body), &e); err != nil {
-				t.Fatalf("%v in %s", err, a.body)
-			}
-			if got := fmt.Sprint(a.status, " ", e.Code); got != code || e.Hint == "" || e.Message == "" {
-				t.Errorf("%s: %s %+v, want %s", request, got, e, code)
-			}
-		}
-	}
-}
-
 func healthy(address string) *cluster.Status {
 	s := &cluster.Status{Sentence: "Healthy.", State: cluster.StateHealthy, SeenBy: "a", Leader: "b", Tolerance: 1}
 	for _, name := range []string{"a", "b", "c"} {
 		s.Peers = append(s.Peers, cluster.PeerStatus{
-			Name: name, ID: registry.NodeID(name + "-00000001"), Role: cluster.RoleVoter, Health: cluster.HealthOK, Version: "0.1.0", HTTPAddress: address,
-			UptimeMS: 60_000, Contacts: []cluster.PeerContact{{ID: "a-00000001", AgeMS: 9000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 25_000}},
+			Name: name, ID: registry.NodeID(name + "-00000001"), Role: cluster.RoleVoter, Health: cluster.HealthOK,
+			Version: "0.1.0", HTTPAddress: address,
+			UptimeMS: 60_000,
+			Contacts: []cluster.PeerContact{
+				{ID: "a-00000001", AgeMS: 9000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 25_000},
+			},
 			Shared: []cluster.SharedAddress{}, Foreign: []cluster.ForeignPeer{}, Limits: []cluster.LimitUse{},
 		})
 	}
@@ -198,6 +145,7 @@ func checkOf(t *testing.T, p *peer) (c httpapi.Check) {
 }
 
 func TestCheckOfAHealthyCluster(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n)
 	n.status = healthy(p.addr)
@@ -213,10 +161,11 @@ func TestCheckOfAHealthyCluster(t *testing.T) {
 }
 
 func TestCheckFindsProducersThatAnnounceLoopback(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n)
 	n.status = healthy(p.addr)
-	n.producer(1, nsqd("127.0.0.1")) // from 10.0.0.1
+	n.producer(1, nsqd("127.0.0.1")) // It connects from 10.0.0.1.
 	local := nsqd("localhost")
 	local.RemoteAddress = "127.0.0.1:5000"
 	n.producer(2, local)
@@ -232,8 +181,8 @@ func TestCheckFindsProducersThatAnnounceLoopback(t *testing.T) {
 	}
 }
 
-// TestChecksAreShared: whoever asks often asks the other peers no more often.
-func TestChecksAreShared(t *testing.T) {
+func TestCheckIsCached(t *testing.T) {
+	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n)
 	n.status = healthy(p.addr)
@@ -248,15 +197,15 @@ func TestChecksAreShared(t *testing.T) {
 	}
 }
 
-// TestStrangersLearnNoNSQDs: /v1/status and /v1/check are open, the registry is not.
-func TestStrangersLearnNoNSQDs(t *testing.T) {
+func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
+	t.Parallel()
 	const token = "lookup-token-number-1"
-	p := serveFar(t, func(c *httpapi.Config) { c.LookupTokenFile = tokenFile(t, token) })
+	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = tokenFile(t, token) })
 	p.status = healthy(p.addr)
 	p.status.Peers[0].Shared = []cluster.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
 	for i := range 12 {
-		info := nsqd("127.0.0.2") // from 10.0.0.1
+		info := nsqd("127.0.0.2") // It connects from 10.0.0.1.
 		info.TCPPort, info.Hostname = 4150+i, "secret4"
 		p.producer(uint64(i+1), info)
 	}
@@ -297,8 +246,8 @@ func (n *countedStatus) Status(ctx context.Context) (cluster.Status, error) {
 	return n.fakeNode.Status(ctx)
 }
 
-// TestStrangersShareAStatus; operators always get a new one.
-func TestStrangersShareAStatus(t *testing.T) {
+func TestStatusIsCachedExceptForAdmins(t *testing.T) {
+	t.Parallel()
 	n := &countedStatus{fakeNode: newFakeCluster(t, "a").peers[0]}
 	use := func(c *httpapi.Config) { c.Cluster, c.AdminTokenFile = n, tokenFile(t, goodToken) }
 	far := serve(t, n.fakeNode, use, func(c *httpapi.Config) { c.AdminCIDR = nil })

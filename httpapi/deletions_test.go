@@ -1,0 +1,125 @@
+package httpapi_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func TestChannelDeleteSucceedsOncePerPeer(t *testing.T) {
+	t.Parallel()
+	c := newFakeCluster(t, "a", "b", "c")
+	var peers []*peer
+	for _, n := range c.peers {
+		peers = append(peers, serve(t, n))
+	}
+	for round := range 2 {
+		wantDone(t, peers[round], "POST /channel/create?topic=t&channel=c")
+		for i := range peers {
+			wantDone(t, peers[(round+i)%3], "POST /channel/delete?topic=t&channel=c")
+		}
+		for i, p := range peers {
+			if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 404 ||
+				a.body != message("CHANNEL_NOT_FOUND") {
+				t.Errorf("a repeat on peer %d: %d %s", i, a.status, a.body)
+			}
+		}
+	}
+}
+
+func TestChannelDeletedElsewhereIsForgotten(t *testing.T) {
+	t.Parallel()
+	const request = "POST /channel/delete?topic=t&channel=c"
+	c := newFakeCluster(t, "a", "b")
+	a, b := c.peers[0], serve(t, c.peers[1])
+	notFound := func(what string) {
+		t.Helper()
+		if got := b.do(request); got.status != 404 {
+			t.Errorf("%s: %d %s", what, got.status, got.body)
+		}
+	}
+	deleteOn := func(n *fakeNode) {
+		t.Helper()
+		c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+		if results, _ := c.propose(n.id,
+			registry.DeleteChannel{Topic: "t", Channel: "c"}); results[0] != registry.ResultChanged {
+			t.Fatalf("delete: %v", results)
+		}
+	}
+	notFound("never deleted")
+
+	deleteOn(a)
+	wantDone(t, b, request)
+	notFound("a second time")
+
+	deleteOn(a)
+	b.do("POST /channel/delete?topic=x&channel=y") // This makes b read the feed now.
+	b.clock.advance(59 * time.Second)
+	wantDone(t, b, request)
+
+	deleteOn(a)
+	b.do("POST /channel/delete?topic=x&channel=y")
+	b.clock.advance(60 * time.Second)
+	notFound("after a minute")
+
+	deleteOn(a)
+	deleteOn(b.fakeNode)
+	notFound("deleted here last")
+
+	deleteOn(a)
+	c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+	wantDone(t, b, request) // This request actually deletes the channel.
+	notFound("deleted here, after another's delete")
+}
+
+func TestRepeatedChannelDeleteWaitsForLocalApply(t *testing.T) {
+	t.Parallel()
+	c := newFakeCluster(t, "a", "b")
+	b := serve(t, c.peers[1])
+	c.propose(c.peers[0].id, registry.CreateChannel{Topic: "t", Channel: "c"})
+	c.setPaused(c.peers[1], true)
+	c.propose(c.peers[0].id, registry.DeleteChannel{Topic: "t", Channel: "c"})
+	got := make(chan answer, 1)
+	go func() { got <- b.do("POST /channel/delete?topic=t&channel=c") }()
+	testutil.Eventually(t, func() error { return c.logIsAtLeast(3) })
+	c.setPaused(c.peers[1], false)
+	if a := <-got; a.status != 200 || a.header.Get("X-Lookupd-Index") != "3" {
+		t.Errorf("%d %s %v", a.status, a.body, a.header)
+	}
+}
+
+func TestReplayedDeletionsAreIgnored(t *testing.T) {
+	t.Parallel()
+	const request = "POST /channel/delete?topic=t&channel=c"
+	c := newFakeCluster(t, "a", "b")
+	a, b := c.peers[0], serve(t, c.peers[1])
+	remove := func() (index uint64) {
+		c.propose(a.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+		_, index = c.propose(a.id, registry.DeleteChannel{Topic: "t", Channel: "c"})
+		return index
+	}
+	b.notReady.Store(true)
+	remove()
+	if got := b.do(request); got.status != 404 {
+		t.Errorf("while it is not ready: %d %s", got.status, got.body)
+	}
+	b.readyAt.Store(remove())
+	b.notReady.Store(false)
+	if got := b.do(request); got.status != 404 {
+		t.Errorf("from before it was ready: %d %s", got.status, got.body)
+	}
+	remove()
+	wantDone(t, b, request)
+}
+
+func TestDeletionUnderAnOlderIDCountsAsLocal(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+	p.cluster.propose("a-0000beef", registry.DeleteChannel{Topic: "t", Channel: "c"})
+	if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 404 {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+}

@@ -1,0 +1,258 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/httpapi"
+)
+
+const goodToken = "0123456789abcdef-token"
+
+func tokenFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestAdminTokenGrantsAccessUntilRevoked(t *testing.T) {
+	t.Parallel()
+	path := tokenFile(t, goodToken+"\n")
+	p := serveRemote(t, func(c *httpapi.Config) { c.AdminTokenFile = path })
+	for name, test := range map[string]struct {
+		headers []string
+		status  int
+	}{
+		"none":                   {nil, 403},
+		"right":                  {[]string{"Authorization: Bearer " + goodToken}, 200},
+		"other case of the word": {[]string{"Authorization: bearer " + goodToken}, 200},
+		"right, by a name":       {[]string{"Authorization: Bearer " + goodToken, "Host: anything.example"}, 200},
+		"wrong":                  {[]string{"Authorization: Bearer " + goodToken[1:]}, 403},
+		"empty":                  {[]string{"Authorization: Bearer "}, 403},
+		"another scheme":         {[]string{"Authorization: Basic " + goodToken}, 403},
+		// Cross-origin GET requests are allowed.
+		"right, from a page":      {[]string{"Authorization: Bearer " + goodToken, "Origin: http://evil.example"}, 200},
+		"in the wrong header":     {[]string{"X-Token: " + goodToken}, 403},
+		"a header of two schemes": {[]string{"Authorization: Bearer Bearer " + goodToken}, 403},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if a := p.do("GET /debug/pprof/cmdline", test.headers...); a.status != test.status {
+				t.Errorf("%d %s, want %d", a.status, a.body, test.status)
+			}
+		})
+	}
+	if err := os.WriteFile(path, []byte("another-0123456789abcdef"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer "+goodToken); a.status != 403 {
+		t.Errorf("the old token after a change: %d", a.status)
+	}
+	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer another-0123456789abcdef"); a.status != 200 {
+		t.Errorf("the new token: %d", a.status)
+	}
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer another-0123456789abcdef"); a.status != 403 {
+		t.Errorf("without the file: %d", a.status)
+	}
+}
+
+func TestProxiedRequestsGetNoAdminAccess(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.AdminTokenFile = tokenFile(t, goodToken) })
+	for _, header := range []string{
+		"X-Forwarded-For: 192.0.2.1", "x-real-ip: 192.0.2.1", "Forwarded: for=192.0.2.1", "Via: 1.1 proxy",
+		"X-Forwarded-For:",
+	} {
+		for _, request := range []string{"GET /debug/pprof/cmdline", "DELETE /v1/peers/a", "POST /v1/import"} {
+			if a := p.do(request, header); a.status != 403 || !contains(a.body, "FORBIDDEN") {
+				t.Errorf("%s %s: %d %s", header, request, a.status, a.body)
+			}
+		}
+		if a := p.do("GET /debug/pprof/cmdline", header, "Authorization: Bearer "+goodToken); a.status != 200 {
+			t.Errorf("%s, with the token: %d %s", header, a.status, a.body)
+		}
+		if a := p.do("GET /topics", header); a.status != 200 {
+			t.Errorf("%s, no admin route: %d %s", header, a.status, a.body)
+		}
+	}
+}
+
+func TestAdminRequestsAreLoggedOnceWithoutTheToken(t *testing.T) {
+	t.Parallel()
+	var logged lockedBuffer
+	p := serveOne(t, func(c *httpapi.Config) {
+		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		c.AdminTokenFile = tokenFile(t, goodToken)
+	})
+	p.do("GET /debug/pprof/cmdline")
+	p.do("GET /debug/pprof/cmdline", "Authorization: Bearer "+goodToken)
+	text := logged.String()
+	for _, want := range []string{
+		"allowed_by=network remote=127.0.0.1:", "allowed_by=token remote=127.0.0.1:", "uri=/debug/pprof/cmdline",
+		"status=200",
+	} {
+		if !contains(text, want) {
+			t.Errorf("no %s in\n%s", want, text)
+		}
+	}
+	if n := strings.Count(text, "admin request"); n != 2 {
+		t.Errorf("%d lines on 2 calls:\n%s", n, text)
+	}
+	if contains(text, goodToken) {
+		t.Errorf("the token is in the log:\n%s", text)
+	}
+}
+
+func TestAbortedAdminRequestsAreLogged(t *testing.T) {
+	t.Parallel()
+	var logged lockedBuffer
+	p := serveOne(t, withProcess(newFakeProcess()), func(c *httpapi.Config) {
+		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		c.Metrics = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	})
+	conn := p.dial()
+	defer conn.Close()
+	fmt.Fprintf(conn, "GET /v1/bundle HTTP/1.1\r\nHost: %s\r\n\r\n", p.addr)
+	readAll(t, conn)
+	if text := logged.String(); strings.Count(text, `msg="admin request"`) != 1 || !contains(text, "cut_off=true") {
+		t.Errorf("no line on a call that was cut off:\n%s", text)
+	}
+}
+
+func TestProfileOutlastsTheReadTimeout(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Limits().ReadTimeout = 200 * time.Millisecond })
+	began := time.Now()
+	if a := p.do("GET /debug/pprof/profile?seconds=1"); a.status != 200 || time.Since(began) < time.Second {
+		t.Errorf("%d after %v", a.status, time.Since(began))
+	}
+}
+
+func TestLookupTokensGuardRegistryRoutes(t *testing.T) {
+	t.Parallel()
+	const one, two = "lookup-token-number-1", "lookup-token-number-2"
+	path := tokenFile(t, one+"\n\n"+two+"\n")
+	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile, c.AdminTokenFile = path, tokenFile(t, goodToken) })
+	with := func(token string) string { return "Authorization: Bearer " + token }
+	for _, request := range []string{
+		"GET /lookup?topic=t", "GET /topics", "GET /nodes", "GET /debug", "GET /v1/producers",
+		"POST /topic/create?topic=t", "POST /channel/create?topic=t&channel=c",
+		"POST /topic/tombstone?topic=t&node=n:1",
+		"POST /channel/delete?topic=t&channel=c", "POST /topic/delete?topic=t",
+	} {
+		a := p.do(request)
+		if a.status != 401 || a.header.Get("WWW-Authenticate") != `Bearer realm="lookupd"` ||
+			!contains(a.body, "UNAUTHORIZED") {
+			t.Errorf("%s without a token: %d %s", request, a.status, a.body)
+		}
+		for _, bad := range []string{
+			with(one[1:]), with(""), with(one + two), "Authorization: Basic " + one, "X-Token: " + one,
+		} {
+			if a := p.do(request, bad); a.status != 401 {
+				t.Errorf("%s with %q: %d", request, bad, a.status)
+			}
+		}
+		for _, good := range []string{one, two, goodToken} {
+			if a := p.do(request, with(good)); a.status != 200 && a.status != 404 {
+				t.Errorf("%s with %q: %d %s", request, good, a.status, a.body)
+			}
+		}
+	}
+	for request, status := range map[string]int{
+		"GET /ping": 200, "GET /info": 200, "GET /channels?topic=t": 200, "GET /livez": 200, "GET /readyz": 200,
+		"GET /v1/status": 200, "GET /v1/check": 200,
+	} {
+		if a := p.do(request); a.status != status {
+			t.Errorf("%s needs no token: %d %s", request, a.status, a.body)
+		}
+	}
+	if a := p.do("GET /debug/pprof/cmdline", with(one)); a.status != 403 {
+		t.Errorf("a token for lookups makes an admin: %d", a.status)
+	}
+	if a := serveOne(t, func(c *httpapi.Config) { c.LookupTokenFile = path }).do("GET /topics"); a.status != 200 {
+		t.Errorf("an admin needs no token: %d", a.status)
+	}
+}
+
+func TestWriteTokensLeaveLookupsOpen(t *testing.T) {
+	t.Parallel()
+	const one, two = "token-number-1-for-writes", "token-number-2-for-lookups"
+	writes, lookups := tokenFile(t, one), tokenFile(t, two)
+	for name, test := range map[string]struct {
+		lookups    string
+		read, with int // These are the statuses of a lookup without a token and of a write with a lookup token.
+	}{
+		"alone":                    {"", 200, 401},
+		"beside those for lookups": {lookups, 401, 401},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := serveRemote(t, func(c *httpapi.Config) { c.WriteTokenFile, c.LookupTokenFile = writes, test.lookups })
+			for _, request := range []string{
+				"POST /topic/create?topic=t", "POST /channel/create?topic=t&channel=c",
+				"POST /topic/tombstone?topic=t&node=n:1", "POST /topic/delete?topic=t",
+			} {
+				if a := p.do(request); a.status != 401 {
+					t.Errorf("%s without a token: %d", request, a.status)
+				}
+				if a := p.do(request, "Authorization: Bearer "+two); a.status != test.with {
+					t.Errorf("%s with a token for lookups: %d", request, a.status)
+				}
+				if a := p.do(request, "Authorization: Bearer "+one); a.status != 200 {
+					t.Errorf("%s: %d %s", request, a.status, a.body)
+				}
+			}
+			for _, request := range []string{"GET /topics", "GET /nodes", "GET /v1/producers"} {
+				if a := p.do(request); a.status != test.read {
+					t.Errorf("%s: %d", request, a.status)
+				}
+			}
+		})
+	}
+}
+
+func TestLookupTokensAreReloaded(t *testing.T) {
+	t.Parallel()
+	const one, two = "lookup-token-number-1", "lookup-token-number-2"
+	path := tokenFile(t, one)
+	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = path })
+	status := func(token string) int { return p.do("GET /topics", "Authorization: Bearer "+token).status }
+	if status(one) != 200 || status(two) != 401 {
+		t.Error("at first")
+	}
+	rewrite := func(text string) {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.clock.advance(2 * time.Second)
+	}
+	rewrite(one + "\n" + two)
+	if status(one) != 200 || status(two) != 200 {
+		t.Error("with both")
+	}
+	rewrite(two)
+	if status(one) != 401 || status(two) != 200 {
+		t.Error("with the new one")
+	}
+	rewrite("short")
+	if status(two) != 200 || status("short") != 401 {
+		t.Error("with a bad file")
+	}
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	p.clock.advance(2 * time.Second)
+	if status(two) != 200 || status("") != 401 {
+		t.Error("without the file")
+	}
+}
