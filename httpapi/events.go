@@ -16,8 +16,16 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
+// servingCheckInterval is how often an idle event stream checks that this peer can still serve.
+const servingCheckInterval = time.Second
+
 // events streams changes as they are applied, starting after the client's last index or at the current one.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	// A peer that is cut off applies no changes, so its stream would wrongly suggest that there are none. Unless the
+	// client asked for stale data, refuse or end the stream, so that the client resumes at another peer.
+	if !query.Has("consistency") {
+		query.Set("consistency", "linearizable")
+	}
 	info, err := s.await(r, query)
 	if err != nil {
 		return err
@@ -40,6 +48,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 			out.send("", api.Changes{Index: since})
 		}
 		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
+			if !info.Stale && s.cfg.Cluster.NoQuorumSince() > 0 {
+				return
+			}
 			events, last, ok := s.cfg.Cluster.Feed().Since(since)
 			since = last
 			if ok {
@@ -50,7 +61,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 			if time.Since(out.sent) >= s.cfg.limits.BookmarkInterval {
 				out.send("", api.Changes{Index: since})
 			}
-			idle, cancel := context.WithDeadline(ctx, out.sent.Add(s.cfg.limits.BookmarkInterval))
+			idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, s.cfg.limits.BookmarkInterval))
 			_ = s.cfg.Cluster.Feed().Wait(idle, since)
 			cancel()
 		}

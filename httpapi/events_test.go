@@ -1,8 +1,11 @@
 package httpapi_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -113,5 +116,31 @@ func TestStreamsDisableProxyBuffering(t *testing.T) {
 		if a := p.do(call); a.header.Get("X-Accel-Buffering") != "no" {
 			t.Errorf("%s: %d %v", call, a.status, a.header)
 		}
+	}
+}
+
+func TestOnlyStaleEventStreamsSurviveTheLossOfTheQuorum(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.OnNoQuorumStale = true })
+	stale := p.client(t)
+	stale.ask("/v1/events?consistency=stale")
+	stale.next()
+	conn := p.dial()
+	defer conn.Close()
+	fmt.Fprint(conn, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n")
+	stream, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil || stream.StatusCode != http.StatusOK {
+		t.Fatal(stream, err)
+	}
+	p.loseQuorum(time.Minute)
+	if _, err := io.Copy(io.Discard, stream.Body); err != nil {
+		t.Errorf("the stream did not end: %v", err)
+	}
+	if a := p.do("GET /v1/events"); a.status != http.StatusServiceUnavailable {
+		t.Errorf("a new stream got status %d", a.status)
+	}
+	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+	if message := stale.next(); !strings.Contains(message, "topic_created") {
+		t.Errorf("the stale stream got %s", message)
 	}
 }
