@@ -76,20 +76,25 @@ func (w *waiters) wakeIfUnavailable(context.Context) {
 func (w *waiters) wake(events []registry.Event, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	var addressed uint64 // This is the index of the last address change, which can affect any topic.
 	for _, e := range events {
-		all = all || e.Kind == registry.NSQDAddressed
+		if e.Kind == registry.NSQDAddressed {
+			addressed = e.Index
+		}
 		for one := range w.byTopic[e.Topic] {
 			if one.wants(e) {
 				one.wake()
 			}
 		}
 	}
-	if !all {
+	if !all && addressed == 0 {
 		return
 	}
 	for _, some := range w.byTopic {
 		for one := range some {
-			one.wake()
+			if all || addressed > one.after {
+				one.wake()
+			}
 		}
 	}
 }
