@@ -21,21 +21,21 @@ const (
 
 // debug streams the whole registry, which can be gigabytes. Each chunk is read in its own transaction, so the response
 // is not a consistent snapshot.
-func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	info, err := s.await(r, query)
+func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	info, err := q.await(r, query)
 	if err != nil {
 		return err
 	}
-	d := dump{s: s, out: []byte("{"), shown: map[producerKey][]byte{}}
+	d := dump{sessions: q.sessions, out: []byte("{"), encoded: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
-	if s.fallbacks.applies(info, query) {
-		err := s.fallbacks.read(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
+	if q.fallbacks.applies(info, query) {
+		err := q.fallbacks.read(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
 		if err != nil {
 			return err
 		}
 	}
 	for isFirst, done := true, false; !done; isFirst = false {
-		err := s.walk(func(v *store.View) error {
+		err := q.scan(func(v *store.View) error {
 			if corrected != nil {
 				done = d.fill(corrected)
 				return nil
@@ -53,7 +53,7 @@ func (s *Server) debug(w http.ResponseWriter, r *http.Request, query url.Values)
 			panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 		}
 		if isFirst {
-			s.mark(w, info)
+			q.setReadHeaders(w, info)
 			w.Header()[headerType], w.Header()[headerNSQ] = typeJSON, nsqOne
 		}
 		if _, err := w.Write(d.out); err != nil {
@@ -73,10 +73,10 @@ type dumpSource interface {
 
 // dump builds a /debug response incrementally.
 type dump struct {
-	s     *Server
-	out   []byte                 // out holds the bytes that have not been sent yet.
-	shown map[producerKey][]byte // This caches the JSON of each producer.
-	key   string                 // key is the JSON key whose array is still open.
+	sessions sessions
+	out      []byte                 // out holds the bytes that have not been sent yet.
+	encoded  map[producerKey][]byte // This caches the JSON of each producer.
+	key      string                 // key is the JSON key whose array is still open.
 
 	stage    int
 	producer registry.ProducerID // The next chunk resumes after this producer or offer.
@@ -139,31 +139,31 @@ func (d *dump) add(key string, p producerKey, v dumpSource) {
 		d.out = append(append(append(d.out, `],"`...), key...), `":[`...)
 	}
 	d.key = key
-	shown := d.shown[p]
-	if shown == nil {
+	encoded := d.encoded[p]
+	if encoded == nil {
 		info, _, _ := v.Producer(p.producer)
 		var err error
 		// Only a programming error can cause this.
-		if shown, err = json.Marshal(d.s.debugOf(info, p.tombstoned)); err != nil {
+		if encoded, err = json.Marshal(d.debugOf(info, p.tombstoned)); err != nil {
 			panic(err)
 		}
-		d.shown[p] = shown
+		d.encoded[p] = encoded
 	}
-	d.out = append(d.out, shown...)
+	d.out = append(d.out, encoded...)
 }
 
 // debugOf returns a producer in the format of /debug. The time of its last ping is 0 unless it is connected to this
 // peer. The time of a tombstone is always 0, because the registry stores only its log index.
-func (s *Server) debugOf(p registry.ProducerInfo, tombstoned bool) map[string]any {
-	shown := map[string]any{
+func (d *dump) debugOf(p registry.ProducerInfo, tombstoned bool) map[string]any {
+	encoded := map[string]any{
 		"broadcast_address": p.BroadcastAddress, "hostname": p.Hostname, "http_port": p.HTTPPort, "id": p.RemoteAddress,
 		"last_update": 0, "tcp_port": p.TCPPort, "tombstoned": tombstoned, "tombstoned_at": 0, "version": p.Version,
 	}
 	if !tombstoned {
-		shown["tombstoned_at"] = neverTombstoned
+		encoded["tombstoned_at"] = neverTombstoned
 	}
-	if at, ok := s.cfg.Sessions.LastPing(p.ID()); ok {
-		shown["last_update"] = at.UnixNano()
+	if at, ok := d.sessions.LastPing(p.ID()); ok {
+		encoded["last_update"] = at.UnixNano()
 	}
-	return shown
+	return encoded
 }

@@ -56,7 +56,7 @@ func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values)
 	if !d.auth.MayRead(r) {
 		status = health.RedactStatus(status)
 	}
-	d.mark(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
+	d.setReadHeaders(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
 	writeDocument(w, status)
 	return nil
 }
@@ -82,7 +82,7 @@ func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) 
 	if !d.auth.MayRead(r) {
 		last.check = health.RedactCheck(last.check)
 	}
-	d.mark(w, last.at)
+	d.setReadHeaders(w, last.at)
 	writeDocument(w, last.check)
 	return nil
 }

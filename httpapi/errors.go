@@ -136,7 +136,7 @@ var (
 
 // toAPIError maps an error to its response. A timeout is reported as a lost quorum, because handlers wait for nothing
 // else that long.
-func answerTo(err error) (apiErr apiError, known bool) {
+func toAPIError(err error) (apiErr apiError, known bool) {
 	if errors.As(err, &apiErr) {
 		return apiErr, true
 	}

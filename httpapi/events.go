@@ -20,13 +20,13 @@ import (
 const servingCheckInterval = time.Second
 
 // events streams changes as they are applied, starting after the client's last index or at the current one.
-func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	// A peer that is cut off applies no changes, so its stream would wrongly suggest that there are none. Unless the
 	// client asked for stale data, refuse or end the stream, so that the client resumes at another peer.
 	if !query.Has("consistency") {
 		query.Set("consistency", "linearizable")
 	}
-	info, err := s.await(r, query)
+	info, err := lp.await(r, query)
 	if err != nil {
 		return err
 	}
@@ -36,8 +36,8 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 			return errInvalidIndex
 		}
 	}
-	return s.hold(w, r, kindEvents, math.MaxInt64, func(ctx context.Context) {
-		s.mark(w, info)
+	return lp.hold(w, r, kindEvents, math.MaxInt64, func(ctx context.Context) {
+		lp.setReadHeaders(w, info)
 		w.Header().Set(headerType, "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		out := eventStream{w: w, topics: query["topic"]}
@@ -48,21 +48,21 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, query url.Values
 			out.send("", api.Changes{Index: since})
 		}
 		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
-			if !info.Stale && s.cfg.Cluster.NoQuorumSince() > 0 {
+			if !info.Stale && lp.changes.NoQuorumSince() > 0 {
 				return
 			}
-			events, last, ok := s.cfg.Cluster.Feed().Since(since)
+			events, last, ok := lp.changes.Feed().Since(since)
 			since = last
 			if ok {
 				out.sendAll(events)
 			} else {
 				out.send("reset", api.Changes{Index: since})
 			}
-			if time.Since(out.sent) >= s.cfg.limits.BookmarkInterval {
+			if time.Since(out.sent) >= lp.limits.BookmarkInterval {
 				out.send("", api.Changes{Index: since})
 			}
-			idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, s.cfg.limits.BookmarkInterval))
-			_ = s.cfg.Cluster.Feed().Wait(idle, since)
+			idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, lp.limits.BookmarkInterval))
+			_ = lp.changes.Feed().Wait(idle, since)
 			cancel()
 		}
 	})

@@ -14,8 +14,8 @@ import (
 )
 
 // history lists recent changes and who made them.
-func (s *Server) history(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	people, err := asked(query, "people")
+func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	people, err := boolParam(query, "people")
 	if err != nil {
 		return err
 	}
@@ -28,9 +28,9 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, query url.Value
 		if err != nil {
 			return fmt.Errorf("%w: since=%.80q: %w", errInvalidRequest, query.Get("since"), err)
 		}
-		earliest = s.cfg.Now().Add(-since).UnixMilli()
+		earliest = q.now().Add(-since).UnixMilli()
 	}
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
+	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		response := api.History{Changes: []api.PastChange{}}
 		for _, p := range v.Past() {
 			if p.Ended < earliest || people && p.By == "" {

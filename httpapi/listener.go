@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"crypto/tls"
 	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,7 +49,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if l.tls != nil {
 			conn = &tlsOrPlain{Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls}
 		}
-		from, _ := remoteIP(conn.RemoteAddr().String())
+		from, _ := auth.RemoteIP(conn.RemoteAddr().String())
 		c, ok := l.limiter.Admit(conn, from, l.overloaded != nil && l.overloaded())
 		if ok {
 			return &limitedConn{Conn: c, network: l.network, writeTimeout: l.writeTimeout}, nil
@@ -67,7 +66,7 @@ type limitedConn struct {
 	*connlimit.Conn
 	network      string // network is the network that the listener selects, if any.
 	writeTimeout time.Duration
-	used         conversation
+	history      connHistory
 }
 
 func (c *limitedConn) Write(b []byte) (int, error) {
@@ -126,5 +125,3 @@ func (c peekable) Read(p []byte) (int, error) { return c.in.Read(p) }
 
 // SetWriteDeadline does nothing, so that tls.Conn.Close cannot extend the deadline that tlsOrPlain.Close has set.
 func (peekable) SetWriteDeadline(time.Time) error { return nil }
-
-func remoteIP(hostPort string) (netip.Addr, bool) { return auth.RemoteIP(hostPort) }

@@ -30,7 +30,7 @@ func crowded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	reg := prometheus.NewRegistry()
 	return serve(t, n, append([]func(*httpapi.Config){func(c *httpapi.Config) {
 		c.MaxConnections, c.MaxConnectionsPerAddress = few, few
-		c.Limits().AnswerWithin = testutil.Timeout // A blocked read must keep its slot on a slow machine too.
+		c.Limits().QuorumTimeout = testutil.Timeout // A blocked read must keep its slot on a slow machine too.
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
 	}}, adjust...)...)
 }

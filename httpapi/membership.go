@@ -56,10 +56,10 @@ func membershipContext(r *http.Request, query url.Values) (context.Context, cont
 
 func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
 	var how cluster.RemoveHow
-	if how.DryRun, err = asked(query, "dry_run"); err != nil {
+	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}
-	if how.Force, err = asked(query, "force"); err != nil {
+	if how.Force, err = boolParam(query, "force"); err != nil {
 		return err
 	}
 	ctx, cancel, err := membershipContext(r, query)
@@ -75,7 +75,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 		return err
 	}
 	if removal.Index > 0 {
-		m.mark(w, cluster.ReadInfo{Index: removal.Index})
+		m.setReadHeaders(w, cluster.ReadInfo{Index: removal.Index})
 	}
 	writeDocument(w, removal)
 	return nil
@@ -83,7 +83,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 
 func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
 	how := cluster.TransferHow{To: query.Get("to")}
-	if how.DryRun, err = asked(query, "dry_run"); err != nil {
+	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}
 	ctx, cancel, err := membershipContext(r, query)

@@ -33,13 +33,13 @@ func (m *middleware) observe(known map[string]bool, next http.Handler) http.Hand
 		start := m.now()
 		method, path, uri := r.Method, r.URL.Path, r.RequestURI // httprouter modifies r when it redirects.
 		sw := &statusWriter{ResponseWriter: w}
-		conversationOf(r).add(r)
+		connHistoryOf(r).add(r)
 		defer func() {
 			if p := recover(); p != nil {
 				m.recovered(sw, r, p)
 			}
 			took := m.now().Sub(start)
-			if !sw.held {
+			if !sw.longPoll {
 				m.metrics.requests.WithLabelValues(routeOf(path, known),
 					strconv.Itoa(sw.code())).Observe(took.Seconds())
 			}
@@ -90,7 +90,7 @@ func (m *middleware) limitRequest(next http.Handler) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		if !strings.HasPrefix(r.URL.Path, pprofPrefix) && r.URL.Path != importPath {
+		if !strings.HasPrefix(r.URL.Path, api.PathPprof) && r.URL.Path != api.PathImport {
 			if _, err := io.Copy(io.Discard, r.Body); errors.As(err, new(*http.MaxBytesError)) {
 				m.refuse(w, r, errBodyTooBig)
 				return
@@ -113,7 +113,8 @@ func (m *middleware) requireTLS(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := r.Context().Value(connKey{}).(*limitedConn).Conn.Conn.(*tlsOrPlain)
 		if ok && c.secure.Load() != nil ||
-			slices.Contains([]string{api.PathPing, livezPath, readyzPath, metricsPath, channelsPath}, r.URL.Path) {
+			slices.Contains([]string{api.PathPing, api.PathLivez, api.PathReadyz, api.PathMetrics, api.PathChannels},
+				r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -132,7 +133,7 @@ func (m *middleware) requireTLS(next http.Handler) http.Handler {
 
 // allowLongResponse prepares a streamed or delayed response. It clears the read deadline, whose expiry net/http would
 // mistake for a disconnect, and turns off buffering in nginx.
-func takeTime(w http.ResponseWriter) {
+func allowLongResponse(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // This fails only for a test's recorder.
 	w.Header().Set("X-Accel-Buffering", "no")
 }
@@ -140,8 +141,8 @@ func takeTime(w http.ResponseWriter) {
 // statusWriter records the status code of a response.
 type statusWriter struct {
 	http.ResponseWriter
-	status int  // status is 0 until the response begins.
-	held   bool // held marks a long poll, which is left out of the latency histogram.
+	status   int  // status is 0 until the response begins.
+	longPoll bool // longPoll marks a long poll, which is left out of the latency histogram.
 }
 
 func (w *statusWriter) WriteHeader(status int) {
@@ -172,7 +173,7 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 			m.refuse(w, r, errForbidden)
 			return
 		}
-		takeTime(w)
+		allowLongResponse(w)
 		sw := &statusWriter{ResponseWriter: w}
 		method, uri, completed := r.Method, r.RequestURI, false
 		defer func() { // An aborted download must be logged too, because it has still exposed data.
@@ -180,7 +181,7 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 				slog.String("method", method), slog.String("uri", logring.Clip(uri)), slog.String("allowed_by", by),
 				slog.String("remote", r.RemoteAddr), slog.Int("status", sw.code()),
 			}
-			if index := w.Header()[headerIndex]; len(index) > 0 {
+			if index := w.Header()[api.HeaderIndex]; len(index) > 0 {
 				attrs = append(attrs, slog.String("index", index[0]))
 			}
 			if !completed {
@@ -212,7 +213,7 @@ func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handl
 
 // reserveRoutes lists the health and operator routes, which stay available when the connection limit is reached.
 var reserveRoutes = []string{
-	api.PathPing, livezPath, readyzPath, metricsPath, statusPath, api.PathCheck, api.PathAutopilot,
+	api.PathPing, api.PathLivez, api.PathReadyz, api.PathMetrics, api.PathStatus, api.PathCheck, api.PathAutopilot,
 	api.PathConfig, api.PathLogLevel, api.PathLogs, api.PathPeers, api.PathLeaderTransfer,
 }
 

@@ -9,13 +9,12 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
-
-const addressesPath = api.PathAddresses
 
 // networks indexes the networks in which nsqds have been given addresses.
 type networks struct {
@@ -53,7 +52,7 @@ func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 	if len(n.clients) == 0 {
 		return "", nil
 	}
-	client, _ := remoteIP(r.RemoteAddr)
+	client, _ := auth.RemoteIP(r.RemoteAddr)
 	for _, clients := range n.clients {
 		if clients.Contains(client) {
 			return clients.String(), nil
@@ -76,11 +75,11 @@ func seen(
 }
 
 // announced translates an nsqd's HTTP address in the client's network back to the address that the nsqd announces.
-func (s *Server) announced(r *http.Request, query url.Values, topic, node string) (string, error) {
-	if _, err := s.awaitQuorum(); err != nil {
+func (wr *writer) announced(r *http.Request, query url.Values, topic, node string) (string, error) {
+	if _, err := wr.awaitQuorum(); err != nil {
 		return "", err
 	}
-	err := s.cfg.Cluster.View(func(v *store.View) error {
+	err := wr.node.View(func(v *store.View) error {
 		network, err := networksOf(v).of(r, query)
 		if err != nil || network == "" {
 			return err
@@ -107,19 +106,19 @@ func seenAddresses(v *store.View, announced registry.ProducerInfo) (all []api.Se
 	return all
 }
 
-func (s *Server) listAddresses(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
+func (q *queries) listAddresses(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		return api.Addresses{Addresses: v.Addresses()}, nil
 	})
 }
 
 // setAddress sets or removes where clients in a network reach an nsqd.
-func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	remove, err := asked(query, "remove")
+func (wr *writer) setAddress(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	remove, err := boolParam(query, "remove")
 	if err != nil {
 		return err
 	}
-	force, err := asked(query, "force")
+	force, err := boolParam(query, "force")
 	if err != nil {
 		return err
 	}
@@ -137,10 +136,10 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 			return errInvalidHTTPPort
 		}
 	}
-	if _, err := s.awaitQuorum(); err != nil {
+	if _, err := wr.awaitQuorum(); err != nil {
 		return err
 	}
-	err = s.cfg.Cluster.View(func(v *store.View) error {
+	err = wr.node.View(func(v *store.View) error {
 		if format, _ := v.Format(); format < store.AddressFormat {
 			return errOldPeers
 		}
@@ -155,5 +154,5 @@ func (s *Server) setAddress(w http.ResponseWriter, r *http.Request, query url.Va
 	if err != nil {
 		return err
 	}
-	return s.propose(w, r, registry.SetAddress(a))
+	return wr.propose(w, r, registry.SetAddress(a))
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// Page sizes of the lists under /v1/.
+// These page sizes apply to all lists under /v1/.
 const (
-	defaultPage = 200
-	largestPage = 1000
+	defaultPageSize = 200
+	maxPageSize     = 1000
 )
 
-// producers lists who offers anything, with the sessions that keep it there.
-func (s *Server) producers(w http.ResponseWriter, r *http.Request, query url.Values) error {
+// producers lists the registered nsqds with their sessions, one page at a time.
+func (q *queries) producers(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	state := query.Get("state")
 	if !slices.Contains([]string{"", api.SessionOpen, api.SessionSuspended, api.SessionOrphan}, state) {
 		return errInvalidState
@@ -35,28 +35,31 @@ func (s *Server) producers(w http.ResponseWriter, r *http.Request, query url.Val
 	if err != nil {
 		return err
 	}
-	known := s.sessionStates(r.Context())
-	return s.show(w, r, query, s.walk, func(v *store.View) (any, error) {
-		page := ProducersPage{Producers: []ProducerState{}}
-		v.ProducersAfter(query.Get("prefix"), registry.ProducerID(query.Get("after")), func(info registry.ProducerInfo, sessions []registry.SessionState) bool {
-			shown := known.render(info, sessions)
-			if state != "" && !slices.ContainsFunc(shown.Sessions, func(s ProducerSession) bool { return s.State == state }) {
+	known := q.sessionStates(r.Context())
+	return q.serveUncached(w, r, query, q.scan, func(v *store.View) (any, error) {
+		page := api.ProducersPage{Producers: []api.ProducerState{}}
+		v.ProducersAfter(query.Get("prefix"), registry.ProducerID(query.Get("after")),
+			func(info registry.ProducerInfo, sessions []registry.SessionState) bool {
+				shown := known.render(info, sessions)
+				if state != "" && !slices.ContainsFunc(shown.Sessions, func(s api.ProducerSession) bool {
+					return s.State == state
+				}) {
+					return true
+				}
+				if len(page.Producers) == limit {
+					page.Next = string(page.Producers[limit-1].ID)
+					return false
+				}
+				page.Producers = append(page.Producers, shown)
 				return true
-			}
-			if len(page.Producers) == limit {
-				page.Next = string(page.Producers[limit-1].ID)
-				return false
-			}
-			page.Producers = append(page.Producers, shown)
-			return true
-		})
+			})
 		return page, nil
 	})
 }
 
-func (s *Server) showProducer(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	id, known := registry.ProducerID(r.PathValue("producer")), s.sessionStates(r.Context())
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
+func (q *queries) showProducer(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	id, known := registry.ProducerID(r.PathValue("producer")), q.sessionStates(r.Context())
+	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		info, sessions, found := v.Producer(id)
 		if !found {
 			return nil, fmt.Errorf("%w: no nsqd is registered as %s", errNSQDNotFound, logring.Clip(string(id)))
@@ -70,7 +73,7 @@ func (s *Server) showProducer(w http.ResponseWriter, r *http.Request, query url.
 			}
 		}
 		slices.Sort(topics)
-		return ProducerTopics{
+		return api.ProducerTopics{
 			ProducerState: known.render(info, sessions), Topics: slices.Compact(topics),
 			Addresses: seenAddresses(v, info),
 		}, nil
@@ -79,42 +82,42 @@ func (s *Server) showProducer(w http.ResponseWriter, r *http.Request, query url.
 
 func pageLimit(query url.Values) (int, error) {
 	if !query.Has("limit") {
-		return defaultPage, nil
+		return defaultPageSize, nil
 	}
 	limit, err := strconv.Atoi(query.Get("limit"))
-	if err != nil || limit < 1 || limit > largestPage {
+	if err != nil || limit < 1 || limit > maxPageSize {
 		return 0, errInvalidLimit
 	}
 	return limit, nil
 }
 
-// sessionStates is what is known of sessions beside the state: which are
-// orphans, by the leader's word, and what this peer hears on its own.
+// sessionStates holds the session details that are not in the registry: the leader's list of orphans, and the status of
+// this peer's own connections.
 type sessionStates struct {
 	orphans []cluster.OrphanGroup
 	here    map[registry.SessionID]session.Status
 }
 
-func (s *Server) sessionStates(ctx context.Context) sessionStates {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.limits.AnswerWithin)
+func (q *queries) sessionStates(ctx context.Context) sessionStates {
+	ctx, cancel := context.WithTimeout(ctx, q.limits.QuorumTimeout)
 	defer cancel()
-	known := sessionStates{orphans: s.cfg.Cluster.Orphans(ctx), here: map[registry.SessionID]session.Status{}}
-	for _, status := range s.cfg.Sessions.Sessions() {
+	known := sessionStates{orphans: q.node.Orphans(ctx), here: map[registry.SessionID]session.Status{}}
+	for _, status := range q.sessions.Sessions() {
 		known.here[status.ID] = status
 	}
 	return known
 }
 
-func (k sessionStates) render(info registry.ProducerInfo, sessions []registry.SessionState) ProducerState {
-	p := ProducerState{ID: info.ID(), ProducerInfo: info, Sessions: []ProducerSession{}}
+func (k sessionStates) render(info registry.ProducerInfo, sessions []registry.SessionState) api.ProducerState {
+	p := api.ProducerState{ID: info.ID(), ProducerInfo: info, Sessions: []api.ProducerSession{}}
 	for _, session := range sessions {
 		p.Sessions = append(p.Sessions, k.session(session))
 	}
 	return p
 }
 
-func (k sessionStates) session(state registry.SessionState) ProducerSession {
-	s := ProducerSession{ID: state.ID.String(), Peer: state.ID.Node.Name(), State: api.SessionOpen}
+func (k sessionStates) session(state registry.SessionState) api.ProducerSession {
+	s := api.ProducerSession{ID: state.ID.String(), Peer: state.ID.Node.Name(), State: api.SessionOpen}
 	if state.Suspended {
 		s.State = api.SessionSuspended
 	}
@@ -134,12 +137,12 @@ func seconds(d time.Duration) *float64 {
 	return &s
 }
 
-// nsqds lists the nsqds to which messages can be published. Those of the zone come first.
-func (s *Server) nsqds(w http.ResponseWriter, r *http.Request, query url.Values) error {
+// nsqds lists the nsqds that publishers can use. Those in the zone given by ?zone= come first.
+func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if query.Has("wait") {
-		client, err := waitingOf(query)
-		if err == nil && client.known {
-			err = s.awaitChange(w, r, query, noTopic, client)
+		client, err := parseWaitParams(query)
+		if err == nil && client.hasIndex {
+			err = q.polls.awaitChange(w, r, query, "", client)
 		}
 		if err != nil {
 			return err
@@ -158,16 +161,16 @@ func (s *Server) nsqds(w http.ResponseWriter, r *http.Request, query url.Values)
 			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)
 		}
 		slices.SortStableFunc(all, func(a, b registry.NSQD) int { return isFar(a) - isFar(b) })
-		return NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil
+		return api.NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil
 	}
-	return s.answer(w, r, query, nsqdsPath+"?zone="+zone, list)
+	return q.serveCached(w, r, query, api.PathNSQDs+"?zone="+zone, list)
 }
 
-// exporterPort is nsq_exporter's.
+// exporterPort is the default port of nsq_exporter.
 const exporterPort = "9117"
 
 // targets lists the Prometheus exporters that run beside the nsqds, all at one port.
-func (s *Server) targets(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) targets(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	port := exporterPort
 	if query.Has("port") {
 		port = query.Get("port")
@@ -175,32 +178,34 @@ func (s *Server) targets(w http.ResponseWriter, r *http.Request, query url.Value
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
 		return errInvalidPort
 	}
-	return s.show(w, r, query, s.walk, seen(r, query, func(v *store.View, network registry.Network) (any, error) {
-		list := []Target{}
-		for _, n := range v.NSQDs() {
-			n.ProducerInfo = network.Seen(n.ProducerInfo)
-			list = append(list, Target{
-				Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
-				Labels: map[string]string{
-					"nsqd": string(n.ID()), "__meta_nsqd_http_address": n.HTTPAddress(), "__meta_nsqd_zone": n.TopologyZone,
-				},
-			})
-		}
-		return list, nil
-	}))
+	return q.serveUncached(w, r, query, q.scan,
+		seen(r, query, func(v *store.View, network registry.Network) (any, error) {
+			list := []api.Target{}
+			for _, n := range v.NSQDs() {
+				n.ProducerInfo = network.Seen(n.ProducerInfo)
+				list = append(list, api.Target{
+					Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
+					Labels: map[string]string{
+						"nsqd": string(n.ID()), "__meta_nsqd_http_address": n.HTTPAddress(),
+						"__meta_nsqd_zone": n.TopologyZone,
+					},
+				})
+			}
+			return list, nil
+		}))
 }
 
-// setDrain has publishers leave an nsqd, or return to it.
-func (s *Server) setDrain(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	on, err := asked(query, "drain")
+// setDrain starts or cancels the drain of an nsqd.
+func (wr *writer) setDrain(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	on, err := boolParam(query, "drain")
 	if err != nil || !query.Has("drain") {
 		return errInvalidDrain
 	}
 	p := registry.ProducerID(r.PathValue("nsqd"))
-	if _, err := s.awaitQuorum(); err != nil {
+	if _, err := wr.awaitQuorum(); err != nil {
 		return err
 	}
-	err = s.cfg.Cluster.View(func(v *store.View) error {
+	err = wr.node.View(func(v *store.View) error {
 		format, _ := v.Format()
 		_, _, found := v.Producer(p)
 		switch {
@@ -214,5 +219,5 @@ func (s *Server) setDrain(w http.ResponseWriter, r *http.Request, query url.Valu
 	if err != nil {
 		return err
 	}
-	return s.propose(w, r, registry.SetDrain{Producer: p, On: on})
+	return wr.propose(w, r, registry.SetDrain{Producer: p, On: on})
 }

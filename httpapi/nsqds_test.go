@@ -40,7 +40,7 @@ func (p *peer) producersPage(query string) (page producersPage, ids []string) {
 	return page, ids
 }
 
-func TestProducersTellTheirSessions(t *testing.T) {
+func TestProducersListTheirSessions(t *testing.T) {
 	t.Parallel()
 	c := newFakeCluster(t, "a", "b")
 	p := serve(t, c.peers[0], func(c *httpapi.Config) { c.Sessions = pings{nsqd("n1").ID(): time.Now()} })
@@ -49,17 +49,20 @@ func TestProducersTellTheirSessions(t *testing.T) {
 	p.producer(1, nsqd("n1"), [2]string{"t", ""})
 	other.producer(1, nsqd("n1"), [2]string{"t", ""})
 	p.producer(2, nsqd("n2"))
-	p.cluster.propose(p.id, registry.SuspendSession{Session: registry.SessionID{Node: p.id, Epoch: 1, Seq: 2}, Producer: nsqd("n2").ID()})
+	p.cluster.propose(p.id,
+		registry.SuspendSession{Session: registry.SessionID{Node: p.id, Epoch: 1, Seq: 2}, Producer: nsqd("n2").ID()})
 
 	page, ids := p.producersPage("")
 	if !slices.Equal(ids, []string{"n1:4150", "n2:4150"}) {
 		t.Fatal(ids)
 	}
 	here, orphan, silent := page.Producers[0].Sessions[0], page.Producers[0].Sessions[1], page.Producers[1].Sessions[0]
-	if here.Peer != "a" || here.State != "open" || here.LastPing == nil || *here.LastPing != 1.5 || here.Pending != 2 || here.EndsInSeconds != nil {
+	if here.Peer != "a" || here.State != "open" || here.LastPing == nil || *here.LastPing != 1.5 || here.Pending != 2 ||
+		here.EndsInSeconds != nil {
 		t.Errorf("%+v", here)
 	}
-	if orphan.Peer != "b" || orphan.State != "orphan" || orphan.EndsInSeconds == nil || *orphan.EndsInSeconds != 288 || orphan.LastPing != nil {
+	if orphan.Peer != "b" || orphan.State != "orphan" || orphan.EndsInSeconds == nil || *orphan.EndsInSeconds != 288 ||
+		orphan.LastPing != nil {
 		t.Errorf("%+v", orphan)
 	}
 	if silent.State != "suspended" {
@@ -101,7 +104,8 @@ func TestProducersPages(t *testing.T) {
 		"?state=odd": "INVALID_ARG_STATE", "?consistency=odd": "INVALID_ARG_CONSISTENCY", "?a;b": "INVALID_REQUEST",
 	} {
 		var body struct{ Code, Hint string }
-		if a := p.do("GET /v1/producers" + query); a.status != 400 || json.Unmarshal([]byte(a.body), &body) != nil || body.Code != code || body.Hint == "" {
+		if a := p.do("GET /v1/producers" + query); a.status != 400 || json.Unmarshal([]byte(a.body), &body) != nil ||
+			body.Code != code || body.Hint == "" {
 			t.Errorf("%s: %d %s", query, a.status, a.body)
 		}
 	}

@@ -68,7 +68,7 @@ func (p *processHandlers) logs() http.Handler {
 			return err
 		}))
 	return p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
-		follow, err := asked(query, "follow")
+		follow, err := boolParam(query, "follow")
 		if err != nil {
 			return err
 		}

@@ -61,8 +61,7 @@ func TestReadersShareARendering(t *testing.T) {
 	}
 }
 
-// An error is not kept.
-func TestErrorsAreNotKept(t *testing.T) {
+func TestErrorsAreNotCached(t *testing.T) {
 	t.Parallel()
 	p, held := serveHeld(t)
 	close(held.letGo)

@@ -28,7 +28,7 @@ type responder struct {
 
 // fail writes an error response. nsqlookupd's routes get its format, and lookupd's own routes get an api.Error.
 func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
-	apiErr, known := answerTo(err)
+	apiErr, known := toAPIError(err)
 	if !known {
 		rs.log.Error("HTTP request failed", "uri", logring.Clip(r.RequestURI), "err", err)
 	}
@@ -41,9 +41,9 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 		// Closing the connection lets a client behind a load balancer retry at another peer.
 		w.Header().Set("Retry-After", "1")
 		w.Header().Set("Connection", "close")
-		w.Header().Set(headerError, apiErr.message)
+		w.Header().Set(api.HeaderError, apiErr.message)
 		rs.setLeaderHeader(w, "")
-		if r.URL.Path == lookupPath || r.URL.Path == nodesPath {
+		if r.URL.Path == api.PathLookup || r.URL.Path == api.PathNodes {
 			// Send no body, because the Ruby and PHP clients treat any JSON object as an empty list of nsqds.
 			w.WriteHeader(apiErr.status)
 			return
@@ -64,12 +64,8 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 const (
-	headerType   = "Content-Type"
-	headerNSQ    = "X-Nsq-Content-Type" // The elixir_nsq client requires exactly this capitalization.
-	headerError  = "X-Lookupd-Error"
-	headerIndex  = "X-Lookupd-Index"
-	headerLeader = "X-Lookupd-Leader"
-	headerStale  = "X-Lookupd-Stale-Ms"
+	headerType = "Content-Type"
+	headerNSQ  = "X-Nsq-Content-Type" // The elixir_nsq client requires exactly this capitalization.
 )
 
 // All responses share these header values to avoid allocations. net/http does not modify them.
@@ -79,17 +75,17 @@ var (
 )
 
 func (rs *responder) setLeaderHeader(w http.ResponseWriter, name string) {
-	w.Header()[headerLeader] = []string{cmp.Or(name, rs.leader(), "none")}
+	w.Header()[api.HeaderLeader] = []string{cmp.Or(name, rs.leader(), "none")}
 }
 
 // setReadHeaders sets the headers for the log index, the leader and, for a stale response, its maximum age.
-func (rs *responder) mark(w http.ResponseWriter, info cluster.ReadInfo) {
-	w.Header()[headerIndex] = []string{strconv.FormatUint(info.Index, 10)}
+func (rs *responder) setReadHeaders(w http.ResponseWriter, info cluster.ReadInfo) {
+	w.Header()[api.HeaderIndex] = []string{strconv.FormatUint(info.Index, 10)}
 	rs.setLeaderHeader(w, info.Leader)
 	if info.Stale {
 		const minAge = 1 // The header is an upper bound, so round up.
 		ms := max(minAge, (info.StaleFor+time.Millisecond-1)/time.Millisecond)
-		w.Header()[headerStale] = []string{strconv.FormatInt(int64(ms), 10)}
+		w.Header()[api.HeaderStale] = []string{strconv.FormatInt(int64(ms), 10)}
 	}
 }
 
@@ -156,7 +152,7 @@ func (rs *responder) limitConcurrency(limit int, next http.Handler) http.Handler
 type endpoint func(w http.ResponseWriter, r *http.Request, query url.Values) error
 
 // ignoresQuery lists the routes on which nsqlookupd accepts a malformed query string.
-var ignoresQuery = []string{api.PathInfo, api.PathTopics, nodesPath, api.PathDebug}
+var ignoresQuery = []string{api.PathInfo, api.PathTopics, api.PathNodes, api.PathDebug}
 
 func (rs *responder) endpoint(h endpoint) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -13,19 +13,7 @@ import (
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-const (
-	pprofPrefix  = api.PathPprof
-	v1Prefix     = "/v1/"
-	livezPath    = api.PathLivez
-	readyzPath   = api.PathReadyz
-	metricsPath  = api.PathMetrics
-	lookupPath   = api.PathLookup
-	channelsPath = api.PathChannels
-	nodesPath    = api.PathNodes
-	importPath   = api.PathImport
-	nsqdsPath    = api.PathNSQDs
-	statusPath   = api.PathStatus
-)
+const v1Prefix = "/v1/"
 
 // handler returns the routes wrapped in the middleware that applies to every request.
 func (s *Server) handler() http.Handler {
@@ -66,26 +54,29 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 	}
 
 	route(http.MethodGet, api.PathPing, http.HandlerFunc(ping))
-	route(http.MethodGet, api.PathInfo, s.endpoint(s.info))
-	route(http.MethodGet, channelsPath, s.endpoint(s.channels)) // nsqd calls this route and cannot send a token.
-	read(lookupPath, s.lookup)
-	read(api.PathTopics, s.topics)
-	read(nodesPath, s.nodes)
+	route(http.MethodGet, api.PathInfo, s.endpoint(s.queries.info))
+	// nsqd calls this route and cannot send a token.
+	route(http.MethodGet, api.PathChannels, s.endpoint(s.queries.channels))
+	read(api.PathLookup, s.queries.lookup)
+	read(api.PathTopics, s.queries.topics)
+	read(api.PathNodes, s.queries.nodes)
 	route(http.MethodGet, api.PathDebug,
-		s.guard.withToken(s.auth.MayRead, s.limitConcurrency(maxDebugRequests, s.endpoint(s.debug))))
-	write(api.PathTopicCreate, s.createTopic)
-	write(api.PathTopicDelete, s.deleteTopic)
-	write(api.PathTopicTombstone, s.tombstone)
-	write(api.PathChannelCreate, s.createChannel)
-	write(api.PathChannelDelete, s.deleteChannel)
+		s.guard.withToken(s.auth.MayRead, s.limitConcurrency(maxDebugRequests, s.endpoint(s.queries.debug))))
+	write(api.PathTopicCreate, s.writer.createTopic)
+	write(api.PathTopicDelete, s.writer.deleteTopic)
+	write(api.PathTopicTombstone, s.writer.tombstone)
+	write(api.PathChannelCreate, s.writer.createChannel)
+	write(api.PathChannelDelete, s.writer.deleteChannel)
 	// nsqadmin 0.3.8 uses these older paths, because lookupd's version number is lower than NSQ's 0.2.29.
-	write("/create_topic", s.createTopic)
-	write("/delete_topic", s.deleteTopic)
-	write("/tombstone_topic_producer", s.tombstone)
-	write("/create_channel", s.createChannel)
-	write("/delete_channel", s.deleteChannel)
+	write("/create_topic", s.writer.createTopic)
+	write("/delete_topic", s.writer.deleteTopic)
+	write("/tombstone_topic_producer", s.writer.tombstone)
+	write("/create_channel", s.writer.createChannel)
+	write("/delete_channel", s.writer.deleteChannel)
 
-	profile := func(method, path string, h http.Handler) { router.Handler(method, pprofPrefix+path, s.guard.admin(h)) }
+	profile := func(method, path string, h http.Handler) {
+		router.Handler(method, api.PathPprof+path, s.guard.admin(h))
+	}
 	profile(http.MethodGet, "/cmdline", http.HandlerFunc(pprof.Cmdline))
 	profile(http.MethodGet, "/profile", http.HandlerFunc(pprof.Profile))
 	profile(http.MethodGet, "/symbol", http.HandlerFunc(pprof.Symbol))
@@ -97,7 +88,8 @@ func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
 }
 
 func isOwn(path string) bool {
-	return strings.HasPrefix(path, uiPrefix) || path == livezPath || path == readyzPath || path == metricsPath ||
+	return strings.HasPrefix(path, uiPrefix) || path == api.PathLivez || path == api.PathReadyz ||
+		path == api.PathMetrics ||
 		strings.HasPrefix(path, v1Prefix)
 }
 
@@ -128,28 +120,29 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 
 	diagnosis := &diagnosis{responder: s.responder, node: s.cfg.Cluster, auth: s.auth, now: s.cfg.Now}
 	members := &membership{responder: s.responder, node: s.cfg.Cluster}
-	route(http.MethodGet, livezPath, http.HandlerFunc(s.livez))
-	route(http.MethodGet, readyzPath, http.HandlerFunc(s.readyz))
-	route(http.MethodGet, metricsPath, s.cfg.Metrics)
-	get(statusPath, diagnosis.status)
+	route(http.MethodGet, api.PathLivez, http.HandlerFunc(s.probes.livez))
+	route(http.MethodGet, api.PathReadyz, http.HandlerFunc(s.probes.readyz))
+	route(http.MethodGet, api.PathMetrics, s.cfg.Metrics)
+	get(api.PathStatus, diagnosis.status)
 	get(api.PathCheck, diagnosis.check)
 	get(api.PathAutopilot, members.autopilot)
-	read(api.PathProducers, s.producers)
-	read(api.PathProducers+"/{producer}", s.showProducer)
-	read(api.PathV1Topics, s.listTopics)
-	read(api.PathV1Topics+"/{topic}", s.showTopic)
-	read(nsqdsPath, s.nsqds)
-	read(api.PathTargets, s.targets)
-	read(api.PathHistory, s.history)
-	read(api.PathEvents, s.events)
-	admin(http.MethodPut, nsqdsPath+"/{nsqd}", s.endpoint(s.setDrain))
-	read(addressesPath, s.listAddresses)
-	admin(http.MethodPut, addressesPath+"/{nsqd}", s.endpoint(s.setAddress))
+	read(api.PathProducers, s.queries.producers)
+	read(api.PathProducers+"/{producer}", s.queries.showProducer)
+	read(api.PathV1Topics, s.queries.listTopics)
+	read(api.PathV1Topics+"/{topic}", s.queries.showTopic)
+	read(api.PathNSQDs, s.queries.nsqds)
+	read(api.PathTargets, s.queries.targets)
+	read(api.PathHistory, s.queries.history)
+	read(api.PathEvents, s.polls.events)
+	admin(http.MethodPut, api.PathNSQDs+"/{nsqd}", s.endpoint(s.writer.setDrain))
+	read(api.PathAddresses, s.queries.listAddresses)
+	admin(http.MethodPut, api.PathAddresses+"/{nsqd}", s.endpoint(s.writer.setAddress))
 	admin(http.MethodDelete, api.PathPeers+"/{name}", s.endpoint(members.removePeer))
 	admin(http.MethodPost, api.PathLeaderTransfer, s.endpoint(members.transferLeader))
-	admin(http.MethodGet, api.PathSnapshot, s.limitConcurrency(maxSnapshotDownloads, s.endpoint(s.saveSnapshot)))
-	admin(http.MethodPost, api.PathSnapshotSaved, s.endpoint(s.snapshotSaved))
-	admin(http.MethodPost, importPath, s.endpoint(s.importNames))
+	admin(http.MethodGet, api.PathSnapshot,
+		s.limitConcurrency(maxSnapshotDownloads, s.endpoint(s.queries.saveSnapshot)))
+	admin(http.MethodPost, api.PathSnapshotSaved, s.endpoint(s.queries.snapshotSaved))
+	admin(http.MethodPost, api.PathImport, s.endpoint(s.writer.importNames))
 	if s.cfg.Process != nil {
 		process := &processHandlers{
 			responder: s.responder, process: s.cfg.Process, auth: s.auth, version: s.cfg.Version, closing: s.ctx.Done(),
@@ -182,12 +175,12 @@ func routeOf(path string, known map[string]bool) string {
 	}
 	for _, all := range []struct{ prefix, route string }{
 		{api.PathPeers + "/", api.PathPeers},
-		{nsqdsPath + "/", nsqdsPath},
-		{addressesPath + "/", addressesPath},
+		{api.PathNSQDs + "/", api.PathNSQDs},
+		{api.PathAddresses + "/", api.PathAddresses},
 		{api.PathProducers + "/", api.PathProducers},
 		{api.PathV1Topics + "/", api.PathV1Topics},
 		{uiPrefix, uiPrefix},
-		{pprofPrefix, pprofPrefix},
+		{api.PathPprof, api.PathPprof},
 	} {
 		if strings.HasPrefix(path, all.prefix) {
 			return all.route

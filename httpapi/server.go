@@ -74,6 +74,7 @@ type changeSource interface {
 	ID() registry.NodeID
 	ReadyAt() (index uint64, ok bool)
 	Feed() *fsm.Feed
+	NoQuorumSince() time.Duration
 }
 
 type membershipManager interface {
@@ -96,11 +97,13 @@ type limits struct {
 	ReadTimeout       time.Duration
 	WriteTimeout      time.Duration // WriteTimeout applies to each write, not to the whole response.
 	IdleTimeout       time.Duration
-	AnswerWithin      time.Duration // QuorumTimeout is how long a read or write waits for the cluster.
-	TurnWithin        time.Duration // QueueTimeout is how long a large response waits for a slot.
+	QuorumTimeout     time.Duration // QuorumTimeout is how long a read or write waits for the cluster.
+	QueueTimeout      time.Duration // QueueTimeout is how long a large response waits for a slot.
 	LinearizableReads int           // LinearizableReads limits the reads that wait for a quorum at once.
-	Held              int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
+	LongPolls         int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
 	BookmarkInterval  time.Duration // BookmarkInterval is how often an idle event stream sends its index.
+	// MaxWaitWithoutIndex is short, because a go-nsq consumer cannot stop while its lookup is in progress.
+	MaxWaitWithoutIndex time.Duration
 }
 
 // Config configures a Server. Start from DefaultConfig.
@@ -173,37 +176,33 @@ func DefaultConfig() Config {
 		Now:       time.Now,
 		Registry:  session.LimitsFor(session.DefaultRegistrations),
 		limits: limits{
-			HeaderTimeout:     5 * time.Second,
-			ReadTimeout:       10 * time.Second,
-			WriteTimeout:      30 * time.Second,
-			IdleTimeout:       120 * time.Second,
-			AnswerWithin:      900 * time.Millisecond,
-			TurnWithin:        10 * time.Second,
-			LinearizableReads: 1024,
-			BookmarkInterval:  15 * time.Second,
+			HeaderTimeout:       5 * time.Second,
+			ReadTimeout:         10 * time.Second,
+			WriteTimeout:        30 * time.Second,
+			IdleTimeout:         120 * time.Second,
+			QuorumTimeout:       900 * time.Millisecond,
+			QueueTimeout:        10 * time.Second,
+			LinearizableReads:   1024,
+			BookmarkInterval:    15 * time.Second,
+			MaxWaitWithoutIndex: time.Second,
 		},
 		MaxConnections: 10_000, MaxConnectionsPerAddress: 512,
 	}
 }
 
-const mostSends = 8
+const maxLargeResponses = 8
 
 // Server is lookupd's HTTP server. It is safe for concurrent use.
 type Server struct {
 	*responder
-	auth      *auth.Authorizer
-	guard     *middleware
-	limiter   *connlimit.Limiter
-	cfg       Config
-	deletions *deletions
-	fallbacks *fallbacks
-	reads     chan struct{} // holds one element per read that waits for the quorum
-	walks     chan struct{} // holds an element while the whole registry is read
-	sends     chan struct{} // holds one per large answer that is sent
-	answers   answers
-	waiters   waiters
-	held      chan struct{} // holds one element per request that waits for a change
-	stopping  atomic.Bool
+	auth    *auth.Authorizer
+	guard   *middleware
+	limiter *connlimit.Limiter
+	cfg     Config
+	queries *queries
+	polls   *longPolls
+	writer  *writer
+	probes  *probes
 
 	ctx     context.Context // ctx is canceled by Close, which ends streams and long polls.
 	stop    context.CancelFunc
@@ -222,21 +221,11 @@ func New(cfg Config) *Server {
 	if cfg.Counters == nil {
 		cfg.Counters = NewMetrics(prometheus.NewRegistry())
 	}
-	s := &Server{
-		cfg:       cfg,
-		deletions: &deletions{node: cfg.Cluster, now: cfg.Now, byName: map[registry.Name]time.Time{}},
-		reads:     make(chan struct{}, cfg.limits.LinearizableReads),
-		held:      make(chan struct{}, cmp.Or(cfg.limits.Held, max(1, cfg.MaxConnections*4/5))),
-		walks:     make(chan struct{}, 1),
-		sends:     make(chan struct{}, mostSends),
-		limiter:   newLimiter(cfg),
-		waiters:   waiters{node: cfg.Cluster, byTopic: map[string]map[*waiter]bool{}},
-	}
+	s := &Server{cfg: cfg, limiter: newLimiter(cfg)}
 	s.responder = &responder{
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters,
 		leader: func() string { return cfg.Cluster.Leader() },
 	}
-	s.fallbacks = &fallbacks{node: cfg.Cluster, local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime}
 	s.auth = auth.New(auth.Config{
 		AdminCIDR: cfg.AdminCIDR, AdminHosts: cfg.AdminHosts, AdminTokenFile: cfg.AdminTokenFile,
 		LookupTokenFile: cfg.LookupTokenFile, WriteTokenFile: cfg.WriteTokenFile,
@@ -244,6 +233,27 @@ func New(cfg Config) *Server {
 	})
 	s.guard = &middleware{responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	reads := &reader{
+		responder: s.responder, node: cfg.Cluster, limits: cfg.limits, staleWithoutQuorum: cfg.OnNoQuorumStale,
+		fallbacks: &fallbacks{node: cfg.Cluster, local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime},
+		reads:     make(chan struct{}, cfg.limits.LinearizableReads),
+		scans:     make(chan struct{}, 1),
+		sends:     make(chan struct{}, maxLargeResponses),
+	}
+	s.polls = &longPolls{
+		reader: reads, changes: cfg.Cluster, closing: s.ctx,
+		slots: make(chan struct{}, cmp.Or(cfg.limits.LongPolls, max(1, cfg.MaxConnections*4/5))),
+	}
+	s.queries = &queries{reader: reads, polls: s.polls, sessions: cfg.Sessions, now: cfg.Now, version: cfg.Version}
+	s.writer = &writer{
+		responder: s.responder, node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, auth: s.auth,
+		sessions: cfg.Sessions, limits: cfg.Registry, timeout: cfg.limits.QuorumTimeout,
+		deletions: &deletions{node: cfg.Cluster, now: cfg.Now, byName: map[registry.Name]time.Time{}},
+	}
+	s.probes = &probes{
+		node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, filesUnusable: cfg.Closed,
+		staleWithoutQuorum: cfg.OnNoQuorumStale,
+	}
 	return s
 }
 
@@ -279,9 +289,9 @@ func (s *Server) Open() error {
 		MaxHeaderBytes: maxHeader,
 		ErrorLog:       slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	s.running.Go(func() { s.deletions.follow(s.ctx) })
-	s.running.Go(func() { s.waiters.run(s.ctx) })
-	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.waiters.wakeIfUnavailable) })
+	s.running.Go(func() { s.writer.deletions.follow(s.ctx) })
+	s.running.Go(func() { s.polls.notifier.Run(s.ctx, s.cfg.Cluster.Feed()) })
+	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.polls.wakeIfUnavailable) })
 	for _, listener := range listeners {
 		s.running.Go(func() {
 			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -327,7 +337,7 @@ func (s *Server) Addr() net.Addr {
 func (s *Server) Connections() (inUse, fromOneAddress int) { return s.limiter.Active() }
 
 // SetStopping makes /readyz fail from now on.
-func (s *Server) SetStopping() { s.stopping.Store(true) }
+func (s *Server) SetStopping() { s.probes.stopping.Store(true) }
 
 // Close waits for requests in flight until ctx is done, and then closes their connections.
 func (s *Server) Close(ctx context.Context) error {

@@ -15,17 +15,17 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const maxSnapshotDownloads = 2 // under way at once: each takes disk space
+const maxSnapshotDownloads = 2 // Each download needs a temporary file.
 
 // saveSnapshot streams the state as package fsm writes it.
-func (s *Server) saveSnapshot(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	consistency, err := consistencyOf(query)
+func (q *queries) saveSnapshot(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	consistency, err := parseConsistency(query)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.limits.AnswerWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), q.limits.QuorumTimeout)
 	defer cancel()
-	saved, info, err := s.cfg.Cluster.Save(ctx, consistency)
+	saved, info, err := q.node.Save(ctx, consistency)
 	if err != nil {
 		return err
 	}
@@ -34,36 +34,34 @@ func (s *Server) saveSnapshot(w http.ResponseWriter, r *http.Request, query url.
 	if err != nil {
 		return err
 	}
-	s.mark(w, info)
+	q.setReadHeaders(w, info)
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.FormatInt(size.Size(), 10))
 	if r.Method == http.MethodHead {
 		return nil
 	}
 	if _, err := io.Copy(w, saved); err != nil {
-		s.cfg.Logger.Warn("snapshot download was cut off: download it again", "err", err, "remote", r.RemoteAddr)
-		panic(http.ErrAbortHandler) // a part must not look like the whole
+		q.log.Warn("snapshot download was cut off: download it again", "err", err, "remote", r.RemoteAddr)
+		panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 	}
 	return nil
 }
 
-// snapshotSaved notes that a client has a whole snapshot on its disk, which the end of a download
-// does not tell.
-func (s *Server) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) error {
-	s.cfg.Counters.backup.SetToCurrentTime()
+// snapshotSaved records that a client has stored a backup. A finished download alone does not prove that.
+func (q *queries) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) error {
+	q.metrics.backup.SetToCurrentTime()
 	return nil
 }
 
-// importNames creates and deletes topics and channels in one entry of the log:
-// all of it is done, or nothing.
-func (s *Server) importNames(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	commands, err := s.importCommands(r)
+// importNames creates and deletes topics and channels atomically, in one log entry.
+func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	commands, err := wr.importCommands(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.limits.AnswerWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
 	defer cancel()
-	results, index, err := s.cfg.Cluster.Propose(ctx, commands...)
+	results, index, err := wr.node.Propose(ctx, commands...)
 	if err != nil {
 		return err
 	}
@@ -74,13 +72,13 @@ func (s *Server) importNames(w http.ResponseWriter, r *http.Request, _ url.Value
 		}
 	}
 	done.Unchanged = len(results) - done.Changed
-	s.mark(w, cluster.ReadInfo{Index: index})
+	wr.setReadHeaders(w, cluster.ReadInfo{Index: index})
 	writeDocument(w, done)
 	return nil
 }
 
-// importCommands checks the body; nothing is proposed unless all of it is good.
-func (s *Server) importCommands(r *http.Request) (commands []registry.Command, err error) {
+// importCommands validates the whole request body and converts it to commands.
+func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, err error) {
 	var names api.Import
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
@@ -129,5 +127,5 @@ func (s *Server) importCommands(r *http.Request) (commands []registry.Command, e
 	for i := range commands {
 		commands[i] = withClientAddress(r, commands[i])
 	}
-	return commands, s.checkLimits(r, names.Create...)
+	return commands, wr.checkLimits(r, names.Create...)
 }

@@ -28,7 +28,7 @@ var topicFilters = map[string]func(*store.View, api.TopicCounts) bool{
 	},
 }
 
-func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) listTopics(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	limit, err := pageLimit(query)
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request, query url.Va
 	}
 	without := query.Get("without")
 	stays := func(p registry.ProducerInfo) bool { return !p.IsCalled(without) && p.TopologyZone != without }
-	return s.show(w, r, query, s.walk, func(v *store.View) (any, error) {
+	return q.serveUncached(w, r, query, q.scan, func(v *store.View) (any, error) {
 		page := api.TopicsPage{Topics: []api.TopicCounts{}}
 		if without != "" {
 			page.Without = &api.WithoutNSQDs{}
@@ -105,9 +105,9 @@ func countTopic(name string, topic registry.Topic, tombstoned int) api.TopicCoun
 	return counts
 }
 
-func (s *Server) showTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) showTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	name := r.PathValue("topic")
-	return s.show(w, r, query, s.cfg.Cluster.View, func(v *store.View) (any, error) {
+	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		topic, found := v.Topic(name)
 		if !found {
 			return nil, fmt.Errorf("%w: there is no topic %s", errTopicNotFound, logring.Clip(name))

@@ -8,133 +8,50 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/longpoll"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// A client may wait for a change instead of asking again and again: with the index of its
-// last answer, or, on /lookup, by asking the same on a connection of its own. docs/discovery.md
-// has both, ADR 14 the reasons.
-const (
-	longestWait = time.Minute
-	// longestWaitWithoutIndex: to stop, go-nsq waits for its lookup to end.
-	longestWaitWithoutIndex = time.Second
-	// wakeEvery is how long changes are gathered after some that woke clients: an nsqd that
-	// starts declares its topics and channels one by one.
-	wakeEvery = 25 * time.Millisecond
-)
+// A client starts a long poll by passing the index of its last response, or by repeating a lookup on a connection of
+// its own. docs/discovery.md describes both ways.
 
-// waiters wakes requests that wait for a change of a topic or, under noTopic, of the nsqds.
-type waiters struct {
-	node node
+// maxWait is the upper limit for ?wait=.
+const maxWait = time.Minute
 
-	mu      sync.Mutex
-	byTopic map[string]map[*waiter]bool
-}
-
-const noTopic = "" // of events of an nsqd
-
-type waiter struct {
-	topic string
-	after uint64 // log index that the client knows
-	nsqds bool   // it waits for nsqds alone
-	wake  context.CancelFunc
-}
-
-func (w *waiter) wants(e registry.Event) bool {
-	if e.Kind == registry.NSQDAddressed { // it may be any topic's
-		return e.Index > w.after
-	}
-	return e.Topic == w.topic && e.Index > w.after && (!w.nsqds || e.Kind == registry.ProducerAdded)
-}
-
-// run wakes those who wait, until ctx ends.
-func (w *waiters) run(ctx context.Context) {
-	for seen := uint64(0); w.node.Feed().Wait(ctx, seen) == nil; {
-		events, last, ok := w.node.Feed().Since(seen)
-		seen = last
-		w.wake(events, !ok)
-		select {
-		case <-ctx.Done():
-		case <-time.After(wakeEvery):
-		}
-	}
+// longPolls serves the requests that wait for changes, including event streams.
+type longPolls struct {
+	*reader
+	changes  changeSource
+	notifier longpoll.Notifier
+	slots    chan struct{} // slots is a semaphore that limits the number of waiting requests.
+	closing  context.Context
 }
 
 // wakeIfUnavailable ends all long polls while this peer cannot serve. It applies no changes then, so
 // clients must get an error, or a fallback response that may differ at the same index.
-func (w *waiters) wakeIfUnavailable(context.Context) {
-	if w.node.NoQuorumSince() > 0 {
-		w.wake(nil, true)
+func (lp *longPolls) wakeIfUnavailable(context.Context) {
+	if lp.changes.NoQuorumSince() > 0 {
+		lp.notifier.WakeAll()
 	}
 }
 
-func (w *waiters) wake(events []registry.Event, all bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var addressed uint64 // This is the index of the last address change, which can affect any topic.
-	for _, e := range events {
-		if e.Kind == registry.NSQDAddressed {
-			addressed = e.Index
-		}
-		for one := range w.byTopic[e.Topic] {
-			if one.wants(e) {
-				one.wake()
-			}
-		}
-	}
-	if !all && addressed == 0 {
-		return
-	}
-	for _, some := range w.byTopic {
-		for one := range some {
-			if all || addressed > one.after {
-				one.wake()
-			}
-		}
-	}
+// waitParams holds the ?wait= and ?index= parameters of a long poll.
+type waitParams struct {
+	timeout  time.Duration
+	index    uint64
+	hasIndex bool
 }
 
-// wait returns once there is an event that one wants, or may have been, or when ctx ends.
-func (w *waiters) wait(ctx context.Context, one *waiter) {
-	ctx, one.wake = context.WithCancel(ctx)
-	defer one.wake()
-	w.mu.Lock()
-	if w.byTopic[one.topic] == nil {
-		w.byTopic[one.topic] = map[*waiter]bool{}
-	}
-	w.byTopic[one.topic][one] = true
-	w.mu.Unlock()
-	defer func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.byTopic[one.topic], one)
-		if len(w.byTopic[one.topic]) == 0 {
-			delete(w.byTopic, one.topic)
-		}
-	}()
-	// What came before it was in the map woke nobody.
-	if events, _, ok := w.node.Feed().Since(one.after); ok && !slices.ContainsFunc(events, one.wants) {
-		<-ctx.Done()
-	}
-}
-
-// waiting is what a request says of how long it wants to wait.
-type waiting struct {
-	most  time.Duration
-	index uint64
-	known bool // index was given
-}
-
-func waitingOf(query url.Values) (w waiting, err error) {
-	if w.most, err = values.Duration(query.Get("wait")); err != nil || w.most < 0 {
+func parseWaitParams(query url.Values) (w waitParams, err error) {
+	if w.timeout, err = values.Duration(query.Get("wait")); err != nil || w.timeout < 0 {
 		return w, errInvalidWait
 	}
-	if w.known = query.Has("index"); w.known {
+	if w.hasIndex = query.Has("index"); w.hasIndex {
 		if w.index, err = strconv.ParseUint(query.Get("index"), 10, 64); err != nil {
 			return w, errInvalidIndex
 		}
@@ -142,12 +59,14 @@ func waitingOf(query url.Values) (w waiting, err error) {
 	return w, nil
 }
 
-// awaitChange returns when the topic may have changed after the index that the client knows,
-// or when its time is over. An index that this cluster has not reached is another cluster's.
-func (s *Server) awaitChange(w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waiting) error {
-	info, err := s.await(r, query)
-	if err == nil && !s.fallbacks.applies(info, query) {
-		err = s.cfg.Cluster.View(func(v *store.View) error {
+// awaitChange blocks until the topic may have changed after the client's index, or until the wait expires. It returns
+// at once for an index from the future, which must come from another cluster.
+func (lp *longPolls) awaitChange(
+	w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waitParams,
+) error {
+	info, err := lp.await(r, query)
+	if err == nil && !lp.fallbacks.applies(info, query) {
+		err = lp.node.View(func(v *store.View) error {
 			_, err := networksOf(v).of(r, query)
 			return err
 		})
@@ -155,105 +74,113 @@ func (s *Server) awaitChange(w http.ResponseWriter, r *http.Request, query url.V
 	if err != nil || client.index > info.Index {
 		return err
 	}
-	most := min(client.most, longestWait)
-	most -= rand.N(most/10 + 1) // so that clients do not come back together
-	return s.hold(w, r, kindWait, most, func(ctx context.Context) { s.waiters.wait(ctx, &waiter{topic: topic, after: client.index}) })
+	timeout := min(client.timeout, maxWait)
+	timeout -= rand.N(timeout/10 + 1) // Jitter keeps clients from all returning at the same time.
+	return lp.hold(w, r, kindWait, timeout, func(ctx context.Context) {
+		lp.notifier.Wait(ctx, lp.changes.Feed(), longpoll.Filter{Topic: topic, After: client.index})
+	})
 }
 
-// hold lets wait take up to most. It ends when the client goes or the server stops, too.
-func (s *Server) hold(w http.ResponseWriter, r *http.Request, kind string, most time.Duration, wait func(context.Context)) error {
+// hold runs wait in a long-poll slot. Its context ends at the timeout, on disconnect, or when the server closes.
+func (lp *longPolls) hold(
+	w http.ResponseWriter, r *http.Request, kind string, timeout time.Duration, wait func(context.Context),
+) error {
 	select {
-	case s.held <- struct{}{}:
-		defer func() { <-s.held }()
+	case lp.slots <- struct{}{}:
+		defer func() { <-lp.slots }()
 	default:
 		return errTooManyWaits
 	}
-	open := s.cfg.Counters.waiting.WithLabelValues(kind)
+	open := lp.metrics.waiting.WithLabelValues(kind)
 	open.Inc()
 	defer open.Dec()
 	if sw, ok := w.(*statusWriter); ok {
-		sw.held = true
+		sw.longPoll = true
 	}
-	takeTime(w)
-	ctx, cancel := context.WithTimeout(r.Context(), most)
+	allowLongResponse(w)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	defer context.AfterFunc(lp.closing, cancel)()
 	wait(ctx)
 	return nil
 }
 
-// Kinds of requests that are held.
+// These are the values of the "kind" label of lookupd_waiting_requests.
 const (
 	kindWait   = "wait"
 	kindEvents = "events"
 )
 
-// lookupAndWait is a lookup with wait. An unknown topic has no nsqds yet: after a 404 go-nsq
-// asks thrice in a row.
-func (s *Server) lookupAndWait(w http.ResponseWriter, r *http.Request, query url.Values, topic string) error {
-	client, err := waitingOf(query)
+// lookupAndWait serves /lookup with ?wait=. An unknown topic gets an empty list instead of a 404, after which go-nsq
+// would retry immediately.
+func (lp *longPolls) lookupAndWait(w http.ResponseWriter, r *http.Request, query url.Values, topic string) error {
+	client, err := parseWaitParams(query)
 	if err != nil {
 		return err
 	}
-	used := conversationOf(r)
-	if client.known {
-		if err := s.awaitChange(w, r, query, topic, client); err != nil {
+	history := connHistoryOf(r)
+	if client.hasIndex {
+		if err := lp.awaitChange(w, r, query, topic, client); err != nil {
 			return err
 		}
-	} else if used.repeats(r) {
-		// New channels are no reason to answer: they matter to no consumer.
-		news := &waiter{topic: topic, after: used.seen, nsqds: true}
-		most := min(client.most, longestWaitWithoutIndex)
-		_ = s.hold(w, r, kindWait, most, func(ctx context.Context) { s.waiters.wait(ctx, news) }) // too many: at once
+	} else if history.repeats(r) {
+		// Consumers care only about new nsqds, so other changes do not end the wait.
+		filter := longpoll.Filter{Topic: topic, After: history.lastIndex, OnlyNewProducers: true}
+		timeout := min(client.timeout, lp.limits.MaxWaitWithoutIndex)
+		// If no slot is free, respond without waiting.
+		_ = lp.hold(w, r, kindWait, timeout, func(ctx context.Context) {
+			lp.notifier.Wait(ctx, lp.changes.Feed(), filter)
+		})
 	}
-	used.seen = 0
-	err = s.answer(w, r, query, "wait "+topic, func(v discoveryView, network registry.Network) (any, error) {
+	history.lastIndex = 0
+	err = lp.serveCached(w, r, query, "wait "+topic, func(v discoveryView, network registry.Network) (any, error) {
 		found, _ := v.Topic(topic)
 		return seenTopic(found, network), nil
 	})
 	if err == nil {
-		used.seen, _ = strconv.ParseUint(w.Header().Get(headerIndex), 10, 64) // mark has written it
+		// serveCached has just set this header.
+		history.lastIndex, _ = strconv.ParseUint(w.Header().Get(api.HeaderIndex), 10, 64)
 	}
 	return err
 }
 
-// conversation is what a connection was used for. It belongs to the goroutine that serves it.
-type conversation struct {
-	uri    string // of all requests, unless mixed
-	sender string // likewise, once one asked to wait
-	mixed  bool   // there may be more than one client behind the connection
-	seen   uint64 // index of the last answer; 0 before, and after an error
+// connHistory records the earlier requests on a connection. Only the goroutine that serves it may access it.
+type connHistory struct {
+	uri         string
+	fingerprint string // fingerprint holds the method and headers of the last long poll.
+	shared      bool   // shared is true if several clients may be using the connection.
+	lastIndex   uint64 // lastIndex is the log index of the last response, or 0 if that failed.
 }
 
-// conversationOf returns that of the request's connection.
-func conversationOf(r *http.Request) *conversation {
+// connHistoryOf returns the history of the request's connection.
+func connHistoryOf(r *http.Request) *connHistory {
 	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
-		return &c.used
+		return &c.history
 	}
-	return &conversation{mixed: true}
+	return &connHistory{shared: true}
 }
 
-// add notes a request.
-func (c *conversation) add(r *http.Request) {
-	c.mixed = c.mixed || c.uri != "" && c.uri != r.RequestURI
+// add records a request. A connection that is used for different URIs counts as shared.
+func (c *connHistory) add(r *http.Request) {
+	c.shared = c.shared || c.uri != "" && c.uri != r.RequestURI
 	c.uri = r.RequestURI
 }
 
-// repeats reports whether the client has the answer to this request already: nothing else was
-// asked on this connection, and nothing speaks for a proxy, which may serve several clients.
-func (c *conversation) repeats(r *http.Request) bool {
-	sender := []string{r.Method}
+// repeats reports whether the client has already received a response to this same request. It returns false if any
+// header suggests a proxy, which could be forwarding the request for a different client.
+func (c *connHistory) repeats(r *http.Request) bool {
+	fingerprint := []string{r.Method}
 	for name, values := range r.Header {
 		switch name {
 		case "User-Agent", "Accept", "Accept-Encoding", "Authorization":
-			sender = append(sender, name+": "+strings.Join(values, ","))
+			fingerprint = append(fingerprint, name+": "+strings.Join(values, ","))
 		default:
-			c.mixed = true
+			c.shared = true
 		}
 	}
-	slices.Sort(sender)
-	now := strings.Join(sender, "\n")
-	c.mixed = c.mixed || !r.ProtoAtLeast(1, 1) || c.sender != "" && c.sender != now
-	c.sender = now
-	return !c.mixed && c.seen > 0
+	slices.Sort(fingerprint)
+	now := strings.Join(fingerprint, "\n")
+	c.shared = c.shared || !r.ProtoAtLeast(1, 1) || c.fingerprint != "" && c.fingerprint != now
+	c.fingerprint = now
+	return !c.shared && c.lastIndex > 0
 }

@@ -32,7 +32,8 @@ func (p *peer) client(t *testing.T) *client {
 // ask sends a GET with the headers.
 func (c *client) ask(target string, headers ...string) {
 	c.t.Helper()
-	if _, err := fmt.Fprintf(c.conn, "GET %s HTTP/1.1\r\nHost: lookupd\r\n%s\r\n", target, strings.Join(append(headers, ""), "\r\n")); err != nil {
+	if _, err := fmt.Fprintf(c.conn, "GET %s HTTP/1.1\r\nHost: lookupd\r\n%s\r\n",
+		target, strings.Join(append(headers, ""), "\r\n")); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -85,16 +86,18 @@ func sum(t *testing.T, metrics *prometheus.Registry, name string) (total int) {
 	return total
 }
 
-func TestWaitWithIndex(t *testing.T) {
+func TestLongPollEndsWhenItsTopicChanges(t *testing.T) {
+	t.Parallel()
 	p, waiting := waitingPeer(t)
 	c := p.client(t)
 	for _, target := range []string{
 		"/lookup?topic=t&wait=30s&index=0", "/lookup?topic=t&wait=30s", "/lookup?topic=t&index=1",
-		"/lookup?topic=t&wait=30s&index=99", // of another cluster
+		"/lookup?topic=t&wait=30s&index=99", // This index must come from another cluster.
 		"/lookup?topic=t&wait=0s&index=1",
 	} {
 		c.ask(target)
-		if status, body, header := c.answer(); status != 200 || !strings.Contains(body, `"one"`) || header.Get("X-Lookupd-Index") != "1" {
+		if status, body, header := c.answer(); status != 200 || !strings.Contains(body, `"one"`) ||
+			header.Get("X-Lookupd-Index") != "1" {
 			t.Errorf("%s: %d %s %v", target, status, body, header)
 		}
 	}
@@ -104,9 +107,18 @@ func TestWaitWithIndex(t *testing.T) {
 		want string
 	}{
 		{"an nsqd", func() { p.producer(2, nsqd("two"), [2]string{"t"}) }, `"two"`},
-		{"a channel", func() { p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"}) }, `"channels":["c"]`},
-		{"the topic's end", func() { p.cluster.propose(p.id, registry.DeleteTopic{Topic: "t"}) }, `{"channels":[],"producers":[]}`},
-		{"the topic again", func() { p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "d"}) }, `"channels":["d"]`},
+		{
+			"a channel", func() { p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"}) },
+			`"channels":["c"]`,
+		},
+		{
+			"the topic's end", func() { p.cluster.propose(p.id, registry.DeleteTopic{Topic: "t"}) },
+			`{"channels":[],"producers":[]}`,
+		},
+		{
+			"the topic again", func() { p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "d"}) },
+			`"channels":["d"]`,
+		},
 	} {
 		index, _ := p.fsm.Applied()
 		c.ask(fmt.Sprint("/lookup?topic=t&wait=30s&index=", index))
@@ -121,7 +133,8 @@ func TestWaitWithIndex(t *testing.T) {
 		}
 	}
 	for target, code := range map[string]string{
-		"/lookup?topic=t&wait=soon": "INVALID_ARG_WAIT", "/lookup?topic=t&wait=-1s": "INVALID_ARG_WAIT", "/lookup?topic=t&wait=1s&index=x": "INVALID_ARG_INDEX",
+		"/lookup?topic=t&wait=soon": "INVALID_ARG_WAIT", "/lookup?topic=t&wait=-1s": "INVALID_ARG_WAIT",
+		"/lookup?topic=t&wait=1s&index=x": "INVALID_ARG_INDEX",
 	} {
 		if a := p.do("GET " + target); a.status != 400 || a.body != message(code) {
 			t.Errorf("%s: %d %s", target, a.status, a.body)
@@ -129,25 +142,44 @@ func TestWaitWithIndex(t *testing.T) {
 	}
 }
 
-// TestWaitWithoutIndex: the server holds back only what a client surely knows already.
-func TestWaitWithoutIndex(t *testing.T) {
+func TestLongPollWithoutIndexRequiresADedicatedConnection(t *testing.T) {
+	t.Parallel()
 	const same = "/lookup?topic=t&wait=20ms"
 	for name, test := range map[string]struct {
-		before  func(*client) // the last request
-		headers []string      // of the last request
+		before  func(*client) // before sends the earlier requests on the connection.
+		headers []string      // headers are sent with the request under test.
 		held    bool
 	}{
-		"first request":                     {func(*client) {}, nil, false},
-		"second request":                    {func(c *client) { c.ask(same); c.answer() }, nil, true},
-		"with an ordinary client's headers": {func(c *client) { c.ask(same, "User-Agent: go-nsq"); c.answer() }, []string{"User-Agent: go-nsq"}, true},
-		"a proxy's header":                  {func(c *client) { c.ask(same, "Via: 1.1 x"); c.answer() }, []string{"Via: 1.1 x"}, false},
-		"a proxy's header before":           {func(c *client) { c.ask(same, "X-Forwarded-For: 1.2.3.4"); c.answer(); c.ask(same); c.answer() }, nil, false},
-		"Connection":                        {func(c *client) { c.ask(same); c.answer() }, []string{"Connection: keep-alive"}, false},
-		"another program on the connection": {func(c *client) { c.ask(same, "User-Agent: a"); c.answer() }, []string{"User-Agent: b"}, false},
-		"another token":                     {func(c *client) { c.ask(same, "Authorization: a"); c.answer() }, []string{"Authorization: b"}, false},
-		"another topic on the connection":   {func(c *client) { c.ask(same); c.answer(); c.ask("/lookup?topic=u&wait=20ms"); c.answer() }, nil, false},
-		"another route on the connection":   {func(c *client) { c.ask("/ping"); c.answer(); c.ask(same); c.answer() }, nil, false},
-		"the same without waiting":          {func(c *client) { c.ask("/lookup?topic=t"); c.answer(); c.ask(same); c.answer() }, nil, false},
+		"first request":  {func(*client) {}, nil, false},
+		"second request": {func(c *client) { c.ask(same); c.answer() }, nil, true},
+		"with an ordinary client's headers": {
+			func(c *client) { c.ask(same, "User-Agent: go-nsq"); c.answer() }, []string{"User-Agent: go-nsq"}, true,
+		},
+		"a proxy's header": {
+			func(c *client) { c.ask(same, "Via: 1.1 x"); c.answer() }, []string{"Via: 1.1 x"}, false,
+		},
+		"a proxy's header before": {
+			func(c *client) { c.ask(same, "X-Forwarded-For: 1.2.3.4"); c.answer(); c.ask(same); c.answer() }, nil,
+			false,
+		},
+		"Connection": {
+			func(c *client) { c.ask(same); c.answer() }, []string{"Connection: keep-alive"}, false,
+		},
+		"another program on the connection": {
+			func(c *client) { c.ask(same, "User-Agent: a"); c.answer() }, []string{"User-Agent: b"}, false,
+		},
+		"another token": {
+			func(c *client) { c.ask(same, "Authorization: a"); c.answer() }, []string{"Authorization: b"}, false,
+		},
+		"another topic on the connection": {
+			func(c *client) { c.ask(same); c.answer(); c.ask("/lookup?topic=u&wait=20ms"); c.answer() }, nil, false,
+		},
+		"another route on the connection": {
+			func(c *client) { c.ask("/ping"); c.answer(); c.ask(same); c.answer() }, nil, false,
+		},
+		"the same without waiting": {
+			func(c *client) { c.ask("/lookup?topic=t"); c.answer(); c.ask(same); c.answer() }, nil, false,
+		},
 		"the second again, after another came": {func(c *client) {
 			c.ask(same)
 			c.answer()
@@ -163,7 +195,7 @@ func TestWaitWithoutIndex(t *testing.T) {
 			counters := httpapi.NewMetrics(metrics)
 			p := serveOne(t, func(c *httpapi.Config) { c.Counters = counters })
 			p.producer(1, nsqd("one"), [2]string{"t"})
-			counted := func() (n uint64) { // requests that were not held
+			counted := func() (n uint64) { // The histogram counts only requests that did not wait.
 				families, err := metrics.Gather()
 				if err != nil {
 					t.Fatal(err)
@@ -184,7 +216,7 @@ func TestWaitWithoutIndex(t *testing.T) {
 			if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"one"`) {
 				t.Errorf("%d %s", status, body)
 			}
-			c.ask("/info") // the one before is counted by then
+			c.ask("/info") // Once this returns, the previous request has been counted.
 			c.answer()
 			if held := counted() == before; held != test.held {
 				t.Errorf("held: %v", held)
@@ -193,57 +225,47 @@ func TestWaitWithoutIndex(t *testing.T) {
 	}
 }
 
-// TestWaitWithoutIndexTellsOfNewNSQDs: nothing else is worth an answer before its time.
-func TestWaitWithoutIndexTellsOfNewNSQDs(t *testing.T) {
-	p, waiting := waitingPeer(t)
-	c := p.client(t)
-	const target = "/lookup?topic=t&wait=1s"
+func TestLongPollWithoutIndexEndsOnlyForANewNSQD(t *testing.T) {
+	t.Parallel()
+	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().MaxWaitWithoutIndex = time.Hour })
+	c, witness := p.client(t), p.client(t)
+	const target = "/lookup?topic=t&wait=1h"
 	c.ask(target)
 	c.answer()
-	for attempt := 1; ; attempt++ { // on a slow machine the time may be over
-		began := time.Now()
-		c.ask(target)
-		testutil.Eventually(t, waiting(1))
-		p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: fmt.Sprint("c", attempt)})
-		session := registry.SessionID{Node: p.id, Epoch: 1, Seq: uint64(attempt)} // an nsqd that goes is none that is new
-		p.cluster.propose(p.id, registry.CloseSession{Session: session, Producer: nsqd("one").ID()})
-		time.Sleep(100 * time.Millisecond) // longer than changes are gathered
-		stillWaits := waiting(1)()
-		inTime := time.Since(began) < 900*time.Millisecond
-		p.producer(uint64(1+attempt), nsqd("one"), [2]string{"t"}) // it is new when it comes back
-		_, body, _ := c.answer()
-		if !inTime || time.Since(began) > 900*time.Millisecond {
-			if attempt == 20 {
-				t.Fatal("no answer comes before its time")
-			}
-			continue
-		}
-		if stillWaits != nil || !strings.Contains(body, `"one"`) {
-			t.Errorf("%v; %s", stillWaits, body)
-		}
-		return
+	c.ask(target)
+	witness.ask(target + "&index=1")
+	testutil.Eventually(t, waiting(2))
+	session := registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}
+	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"},
+		registry.CloseSession{Session: session, Producer: nsqd("one").ID()})
+	witness.answer() // This proves that both changes have been dispatched.
+	if err := waiting(1)(); err != nil {
+		t.Fatal(err)
+	}
+	p.producer(2, nsqd("one"), [2]string{"t"})
+	if _, body, _ := c.answer(); !strings.Contains(body, `"one"`) {
+		t.Error(body)
 	}
 }
 
-// TestHeldAnswerIsRecent: it shows what other peers acknowledged before it was sent, though
-// this one has not applied it when the wait ends.
-func TestHeldAnswerIsRecent(t *testing.T) {
+func TestLongPollResponseIsLinearizable(t *testing.T) {
+	t.Parallel()
 	cluster := newFakeCluster(t, "a", "b")
-	b := serve(t, cluster.peers[1])
+	b := serve(t, cluster.peers[1], func(c *httpapi.Config) { c.Limits().QuorumTimeout = testutil.Timeout })
 	cluster.peers[0].producer(1, nsqd("one"), [2]string{"t"})
 	c := b.client(t)
 	cluster.setPaused(b.fakeNode, true)
 	c.ask("/lookup?topic=t&wait=50ms&index=1")
 	cluster.peers[0].producer(2, nsqd("two"), [2]string{"t"})
-	time.Sleep(100 * time.Millisecond) // the wait is over, the answer waits for b's state
+	time.Sleep(100 * time.Millisecond) // Let the wait expire while b still lags behind.
 	cluster.setPaused(b.fakeNode, false)
 	if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"two"`) {
 		t.Errorf("%d %s", status, body)
 	}
 }
 
-// TestHeldRequestsEnd with their client and with the server.
-func TestHeldRequestsEnd(t *testing.T) {
+func TestLongPollsEndWithClientOrServer(t *testing.T) {
+	t.Parallel()
 	p, waiting := waitingPeer(t)
 	leaves, stays := p.client(t), p.client(t)
 	for _, c := range []*client{leaves, stays} {
@@ -262,8 +284,9 @@ func TestHeldRequestsEnd(t *testing.T) {
 	}
 }
 
-func TestHeldRequestsAreLimited(t *testing.T) {
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().Held = 1 })
+func TestLongPollsAreLimited(t *testing.T) {
+	t.Parallel()
+	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().LongPolls = 1 })
 	c := p.client(t)
 	c.ask("/lookup?topic=t&wait=60s&index=1")
 	testutil.Eventually(t, waiting(1))
@@ -280,6 +303,7 @@ func TestHeldRequestsAreLimited(t *testing.T) {
 }
 
 func TestNSQDs(t *testing.T) {
+	t.Parallel()
 	p, waiting := waitingPeer(t)
 	p.cluster.propose("", registry.RaiseFormat{Format: 2, Release: "0.2.0"})
 	zed := nsqd("zed")
@@ -301,7 +325,9 @@ func TestNSQDs(t *testing.T) {
 		}
 		return strings.Join(names, " ")
 	}
-	for target, want := range map[string]string{"/v1/nsqds": "one zed", "/v1/nsqds?zone=z": "zed one", "/v1/nsqds?zone=y": "one zed"} {
+	for target, want := range map[string]string{
+		"/v1/nsqds": "one zed", "/v1/nsqds?zone=z": "zed one", "/v1/nsqds?zone=y": "one zed",
+	} {
 		if a := p.do("GET " + target); a.status != 200 || hosts(a.body) != want {
 			t.Errorf("%s: %d %s", target, a.status, a.body)
 		}
@@ -324,13 +350,15 @@ func TestNSQDs(t *testing.T) {
 			t.Errorf("%s: %d %s", request, a.status, a.body)
 		}
 	}
-	p.cluster.propose(p.id, registry.CloseSession{Session: registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}, Producer: nsqd("one").ID()})
+	p.cluster.propose(p.id,
+		registry.CloseSession{Session: registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}, Producer: nsqd("one").ID()})
 	if a := p.do("PUT /v1/nsqds/one:4150?drain=false"); a.status != 200 {
 		t.Errorf("of one that is gone: %d %s", a.status, a.body)
 	}
 }
 
 func TestDrainNeedsNewPeers(t *testing.T) {
+	t.Parallel()
 	p, _ := waitingPeer(t)
 	if a := p.do("PUT /v1/nsqds/one:4150?drain=true"); a.status != 409 || !strings.Contains(a.body, "OLD_PEERS") {
 		t.Errorf("%d %s", a.status, a.body)

@@ -6,58 +6,73 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
 )
 
-func (s *Server) createTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
+// writer serves the routes that change the registry.
+type writer struct {
+	*responder
+	node        registryWriter
+	awaitQuorum func() (cluster.ReadInfo, error)
+	auth        *auth.Authorizer
+	sessions    sessions
+	limits      session.Limits
+	deletions   *deletions
+	timeout     time.Duration
+}
+
+func (wr *writer) createTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	topic, err := validName(query, "topic", errMissingTopic, errInvalidTopic)
 	if err != nil {
 		return err
 	}
-	if err := s.checkLimits(r, api.ImportTopic{Topic: topic}); err != nil {
+	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic}); err != nil {
 		return err
 	}
-	return s.propose(w, r, registry.CreateTopic{Topic: topic})
+	return wr.propose(w, r, registry.CreateTopic{Topic: topic})
 }
 
-func (s *Server) createChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	topic, channel, err := topicAndChannel(query)
 	if err != nil {
 		return err
 	}
-	if err := s.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
+	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
 		return err
 	}
-	return s.propose(w, r, registry.CreateChannel{Topic: topic, Channel: channel})
+	return wr.propose(w, r, registry.CreateChannel{Topic: topic, Channel: channel})
 }
 
-func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return s.proposeRemoval(w, r, query, registry.DeleteTopic{Topic: query.Get("topic")})
+func (wr *writer) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	return wr.proposeRemoval(w, r, query, registry.DeleteTopic{Topic: query.Get("topic")})
 }
 
-func (s *Server) tombstone(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) tombstone(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	if topic := query.Get("topic"); query.Has("topic") && topic != "*" && !query.Has("node") {
 		return errMissingNode
 	}
-	node, err := s.announced(r, query, query.Get("topic"), query.Get("node"))
+	node, err := wr.announced(r, query, query.Get("topic"), query.Get("node"))
 	if err != nil {
 		return err
 	}
-	return s.proposeRemoval(w, r, query, registry.Tombstone{Topic: query.Get("topic"), Node: node})
+	return wr.proposeRemoval(w, r, query, registry.Tombstone{Topic: query.Get("topic"), Node: node})
 }
 
-func (s *Server) deleteChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) deleteChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	topic, channel, err := topicAndChannel(query)
 	if err != nil {
 		return err
 	}
-	err = s.propose(w, r, registry.DeleteChannel{Topic: topic, Channel: channel})
-	if errors.Is(err, registry.ErrChannelNotFound) && s.deletions.take(registry.Name{Topic: topic, Channel: channel}) {
+	err = wr.propose(w, r, registry.DeleteChannel{Topic: topic, Channel: channel})
+	if errors.Is(err, registry.ErrChannelNotFound) && wr.deletions.take(registry.Name{Topic: topic, Channel: channel}) {
 		writeDone(w)
 		return nil
 	}
@@ -66,7 +81,7 @@ func (s *Server) deleteChannel(w http.ResponseWriter, r *http.Request, query url
 
 // proposeRemoval handles a topic deletion or a tombstone, which succeed even if the topic does not exist. It rejects
 // "*", which is a wildcard in nsqlookupd. An invalid name needs no proposal, but still requires a quorum.
-func (s *Server) proposeRemoval(
+func (wr *writer) proposeRemoval(
 	w http.ResponseWriter, r *http.Request, query url.Values, command registry.Command,
 ) error {
 	topic := query.Get("topic")
@@ -76,27 +91,27 @@ func (s *Server) proposeRemoval(
 	case topic == "*":
 		return errInvalidTopic
 	case registry.ValidName(topic):
-		return s.propose(w, r, command)
+		return wr.propose(w, r, command)
 	}
-	info, err := s.awaitQuorum()
+	info, err := wr.awaitQuorum()
 	if err != nil {
 		return err
 	}
-	s.mark(w, info)
+	wr.setReadHeaders(w, info)
 	writeDone(w)
 	return nil
 }
 
 // propose commits a command, logs who made the change and writes the response. It returns an error if the commit fails
 // or the state machine rejects the command.
-func (s *Server) propose(w http.ResponseWriter, r *http.Request, c registry.Command) error {
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.limits.AnswerWithin)
+func (wr *writer) propose(w http.ResponseWriter, r *http.Request, c registry.Command) error {
+	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
 	defer cancel()
-	results, index, err := s.cfg.Cluster.Propose(ctx, withClientAddress(r, c))
+	results, index, err := wr.node.Propose(ctx, withClientAddress(r, c))
 	if err != nil {
 		return err
 	}
-	s.mark(w, cluster.ReadInfo{Index: index})
+	wr.setReadHeaders(w, cluster.ReadInfo{Index: index})
 	var attrs []slog.Attr
 	values := r.URL.Query()
 	for _, name := range []string{"topic", "channel", "node"} {
@@ -106,10 +121,10 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request, c registry.Comm
 	}
 	attrs = append(attrs, slog.Uint64("index", index), slog.Bool("changed", results[0] == registry.ResultChanged),
 		slog.String("remote", r.RemoteAddr))
-	s.cfg.Logger.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
+	wr.log.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
 	if refusal := results[0].Err(); refusal != nil {
 		// Catch up first, so that the caller can see what caused the rejection, such as a deletion at another peer.
-		if err := s.cfg.Cluster.WaitApplied(ctx, index); err != nil {
+		if err := wr.node.WaitApplied(ctx, index); err != nil {
 			return err
 		}
 		return refusal
@@ -120,7 +135,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request, c registry.Comm
 
 // withClientAddress adds the client's IP address to a command, for the change history.
 func withClientAddress(r *http.Request, c registry.Command) registry.Command {
-	address, known := remoteIP(r.RemoteAddr)
+	address, known := auth.RemoteIP(r.RemoteAddr)
 	if !known {
 		return c
 	}
@@ -129,10 +144,10 @@ func withClientAddress(r *http.Request, c registry.Command) registry.Command {
 
 // checkLimits returns an error if creating the names would exceed a registry limit or the client's rate limit. Admins
 // have no rate limit.
-func (s *Server) checkLimits(r *http.Request, names ...ImportTopic) error {
+func (wr *writer) checkLimits(r *http.Request, names ...ImportTopic) error {
 	created := 0
 	check := func(v *store.View) error {
-		room := s.cfg.Registry.Room(v)
+		room := wr.limits.Room(v)
 		for _, t := range names {
 			for _, channel := range append([]string{""}, t.Channels...) {
 				if !room.Allow(t.Topic, channel) {
@@ -143,19 +158,19 @@ func (s *Server) checkLimits(r *http.Request, names ...ImportTopic) error {
 		created = room.Created
 		return nil
 	}
-	err := s.cfg.Cluster.View(check)
+	err := wr.node.View(check)
 	if errors.Is(err, errLimit) { // This peer may not have applied a recent deletion yet, so catch up and retry.
-		if _, err := s.awaitQuorum(); err != nil {
+		if _, err := wr.awaitQuorum(); err != nil {
 			return err
 		}
-		err = s.cfg.Cluster.View(check)
+		err = wr.node.View(check)
 	}
-	if err != nil || created == 0 || s.auth.AdminBy(r) != "" {
+	if err != nil || created == 0 || wr.auth.AdminBy(r) != "" {
 		return err
 	}
-	from, _ := remoteIP(r.RemoteAddr)
+	from, _ := auth.RemoteIP(r.RemoteAddr)
 	for range created {
-		if !s.cfg.Sessions.MayCreate(from) {
+		if !wr.sessions.MayCreate(from) {
 			return errTooManyNames
 		}
 	}

@@ -173,7 +173,10 @@ func bugList() []bug {
 		},
 		{
 			number: 14, what: "a change of which nobody who waits is told",
-			edits: []overlay.Edit{{File: "httpapi/wait.go", Old: "if one.wants(e) {", New: "if one.wants(e) && e.Index%2 == 0 {"}},
+			edits: []overlay.Edit{{
+				File: "httpapi/internal/longpoll/notifier.go",
+				Old:  "if filter.matches(e) {", New: "if filter.matches(e) && e.Index%2 == 0 {",
+			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
