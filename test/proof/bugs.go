@@ -227,6 +227,13 @@ func bugList() []bug {
 			},
 			tries: 2, hunt: (*hunter).losePeers, symptom: "a live nsqd has vanished",
 		},
+		{
+			number: 23, what: "a fallback response without the stale header",
+			edits: []overlay.Edit{
+				{File: "httpapi/fallback.go", Old: "info.Index, _ = state.Applied()", New: "$0\ninfo.Stale = false"},
+			},
+			tries: most, hunt: round(mixedPlan{each: 10 * time.Second, staleMode: true}, "kill majority"),
+		},
 	}
 }
 
