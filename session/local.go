@@ -71,12 +71,10 @@ func (l localSource) describe(id registry.ProducerID, topic string) (nsqd fallba
 		d, departed := m.departed[id]
 		return fallback.NSQD{Gone: true, Complete: true}, s != nil || departed && m.leftDuringOutage(d)
 	}
-	newest := s.connections[len(s.connections)-1]
-	nsqd = fallback.NSQD{
-		Info: newest.info, Topics: map[string][]string{},
-		Complete: newest.pinged || newest.unregistered || m.now()-s.lastDeclared >= quietPeriod,
-	}
+	nsqd = fallback.NSQD{Topics: map[string][]string{}, Complete: m.now()-s.lastDeclared >= quietPeriod}
 	for _, c := range s.connections {
+		// nsqd sends neither PING nor UNREGISTER during its initial registration.
+		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.pinged || c.unregistered
 		if topic == "" {
 			for name, channels := range c.declared.topics {
 				nsqd.Topics[name] = append(nsqd.Topics[name], channels...)

@@ -51,6 +51,11 @@ func TestFallbackViewCorrectsTheState(t *testing.T) {
 			o.c.Close()
 			openSession(t, o.m, "h").Ping()
 		}, "0 [c]"},
+		"topic is withdrawn beside a new connection": {func(t *testing.T, o *outage) {
+			o.cut()
+			_ = o.c.Unregister("t", "")
+			openSession(t, o.m, "h")
+		}, "0 [c]"},
 		"tombstone": {func(_ *testing.T, o *outage) { o.commit(tombstone); o.cut() }, "0 [c e#ephemeral]"},
 		"expired tombstone": {func(_ *testing.T, o *outage) {
 			o.commit(tombstone)
