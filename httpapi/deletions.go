@@ -30,7 +30,8 @@ type deletions struct {
 
 // follow reads the change feed until ctx is done, so that deletions are timestamped when they happen.
 func (d *deletions) follow(ctx context.Context) {
-	for d.node.Feed().Wait(ctx, d.catchUp()) == nil {
+	for seen := d.catchUp(); d.node.Feed().Wait(ctx, seen) == nil; {
+		seen = d.catchUp()
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/memo"
-	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -124,10 +123,4 @@ func loopbackProducers(v *store.View) (found []registry.ProducerID) {
 		return true
 	})
 	return found
-}
-
-// PingAll asks GET /ping of peers or nsqds, each at host:port, and returns what keeps
-// those that do not answer in time from it. Once ctx has ended the rest is skipped.
-func PingAll(ctx context.Context, addresses []string, timeout time.Duration) (deaf map[string]error, skipped int) {
-	return nsqapi.New(nil).PingAll(ctx, addresses, timeout)
 }

@@ -43,7 +43,7 @@ func (c v1Conn) declare(host, hostname string, lines ...string) error {
 			response, err = c.Call(line + "\n") // The commit is still in progress, so retry.
 		}
 		if err != nil || response != "OK" {
-			return fmt.Errorf("%s: %q, %v", line, response, err)
+			return fmt.Errorf("%s: %q, %w", line, response, err)
 		}
 	}
 	return nil

@@ -74,6 +74,9 @@ func TestOnlyPeerCertificatesOpenThePeerPort(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.peer {
+				t.Parallel() // An accepted connection stays open until the handshake timeout.
+			}
 			c.config.InsecureSkipVerify = true // Only the client certificate is under test.
 			if err := handshakeAndWrite(t, peerPort, c.config); (err == nil) != c.peer {
 				t.Errorf("peer port: %v", err)

@@ -10,13 +10,11 @@ import (
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
-// Exit codes. docs/troubleshooting.md explains them. systemd leaves a peer down after
-// those that RestartPreventExitStatus lists in deploy/systemd/lookupd.service.
-//
-// 2 must mean nothing else: Go ends a program with it that has crashed.
+// docs/troubleshooting.md explains these exit codes, and RestartPreventExitStatus in deploy/systemd/lookupd.service
+// must match them. Code 2 is not used, because the Go runtime exits with it after a panic.
 const (
 	exitStopped = 0
-	exitFailed  = 1 // the only one after which a restart may help
+	exitFailed  = 1 // This is the only failure that a restart may fix.
 	exitRefused = 3
 	exitDamaged = 4
 	exitConfig  = 78 // EX_CONFIG of sysexits.h
@@ -25,48 +23,62 @@ const (
 // errSettings means that a setting has an invalid value.
 var errSettings = errors.New("wrong settings")
 
-// joinAnew is the way back of a peer whose data cannot be used.
-const joinAnew = "if this peer should be in the cluster, run 'lookupctl reset DIR' (it keeps a copy of the old data), then start lookupd with -join=<other peers>"
+// rejoinAdvice tells the operator how to bring back a peer whose data is unusable.
+const rejoinAdvice = "if this peer should be in the cluster, run 'lookupctl reset DIR' (it keeps a copy of the old " +
+	"data), then start lookupd with -join=<other peers>"
 
-// exitReason is how lookupd ends for a reason, and what an operator can do then, "" if the error
-// speaks for itself.
+// exitReason maps an error to an exit code and to optional advice for the operator.
 type exitReason struct {
 	err  error
 	code int
 	next string
 }
 
-// exits has the reasons to end; the first that fits counts. What may pass without a change of
-// the settings is exitFailed. So is all that is not listed: a port that is taken, an address
-// that the host does not have yet, a disk that is full, fails or hangs.
+// exits is searched in order. An error that may be temporary gets exitFailed, so that the init system restarts lookupd.
+// So does any error that is not listed, such as a port in use or a full disk.
 var exits = []exitReason{
-	{config.ErrFiles, exitFailed, ""},     // written late, on a disk that is mounted late, or being replaced
-	{errSettings, exitConfig, ""},         // wrong until somebody changes them
-	{config.ErrFileLimit, exitConfig, ""}, // the unit or the shell sets the limit
+	{config.ErrFiles, exitFailed, ""}, // The file may appear later, for example once its disk is mounted.
+	{errSettings, exitConfig, ""},
+	{config.ErrFileLimit, exitConfig, ""},
 	{datadir.ErrBadNodeName, exitConfig, ""},
-	// Until the other process ends: a peer that still stops, lookupctl raft.
+	// The lock may belong to a peer that is still shutting down, or to lookupctl.
 	{datadir.ErrLocked, exitFailed, "stop the other lookupd, or give this one a -data-path of its own"},
-	// Until it is mounted for writing again.
-	{datadir.ErrReadOnly, exitFailed, "mount the file system for writing. If systemd runs lookupd, all but /var/lib/lookupd is read-only: create the directory for lookupd's user, then add ReadWritePaths=DIR under [Service] with 'systemctl edit lookupd'"},
-	// The same data are refused again.
+	// The file system may be remounted read-write.
+	{
+		datadir.ErrReadOnly, exitFailed,
+		"mount the file system for writing. If systemd runs lookupd, all but /var/lib/lookupd is read-only: create " +
+			"the directory for lookupd's user, " +
+			"then add ReadWritePaths=DIR under [Service] with 'systemctl edit lookupd'",
+	},
+	// A restart cannot fix the remaining errors, because the data would be the same.
 	{store.OldLayoutError{}, exitRefused, ""},
-	{offline.ErrPeersFile, exitRefused, "to recover from a lost quorum, run 'lookupctl recover apply' on this directory; otherwise delete raft/peers.json"},
+	{
+		offline.ErrPeersFile, exitRefused,
+		"to recover from a lost quorum, run 'lookupctl recover apply' on this directory; " +
+			"otherwise delete raft/peers.json",
+	},
 	{store.ErrNewerFormat, exitRefused, "start the version that wrote the directory, or a newer one"},
 	{datadir.ErrOpenToOthers, exitRefused, "chmod 0700 the directory"},
-	{datadir.ErrNotWritable, exitRefused, "change the owner of the directory and its files to the user that runs lookupd"},
+	{
+		datadir.ErrNotWritable, exitRefused,
+		"change the owner of the directory and its files to the user that runs lookupd",
+	},
 	{datadir.ErrNotDirectory, exitRefused, "choose another -data-path"},
 	{datadir.ErrSymlink, exitRefused, "replace the links by files and directories"},
-	{datadir.ErrIdentityMissing, exitRefused, "restore node.json if you have it. Otherwise, " + joinAnew},
-	{datadir.ErrIdentityOlder, exitRefused, "restore the latest node.json if you have it. Otherwise, " + joinAnew},
-	{datadir.ErrLogForeign, exitRefused, "check -data-path. If it is right, " + joinAnew},
-	{fsm.ErrForeignSnapshot, exitRefused, "if 'lookupctl recover apply DIR' was interrupted, run it again. Otherwise, " + joinAnew},
-	{store.ErrRefused, exitRefused, joinAnew},
+	{datadir.ErrIdentityMissing, exitRefused, "restore node.json if you have it. Otherwise, " + rejoinAdvice},
+	{datadir.ErrIdentityOlder, exitRefused, "restore the latest node.json if you have it. Otherwise, " + rejoinAdvice},
+	{datadir.ErrLogForeign, exitRefused, "check -data-path. If it is right, " + rejoinAdvice},
+	{
+		fsm.ErrForeignSnapshot, exitRefused,
+		"if 'lookupctl recover apply DIR' was interrupted, run it again. Otherwise, " + rejoinAdvice,
+	},
+	{store.ErrRefused, exitRefused, rejoinAdvice},
 	{fsm.ErrUnknownCommand, exitRefused, "install the release that the other peers run"},
-	{store.ErrDamaged, exitDamaged, joinAnew},
+	{store.ErrDamaged, exitDamaged, rejoinAdvice},
 }
 
 func exitFor(err error) exitReason {
-	if errors.As(err, new(fsm.TooOldError)) { // it says which release to install
+	if errors.As(err, new(fsm.TooOldError)) { // This error already says which release to install.
 		return exitReason{code: exitRefused}
 	}
 	for _, e := range exits {

@@ -29,23 +29,23 @@ import (
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-// version never changes.
+// version is the release and commit of this binary.
 var version = build.Name()
 
 func main() {
 	raftlog.CheckIfAsked()
 	timezone.Use(os.Getenv("TZ"))
-	// Whatever lookupd creates is for its owner alone.
+	// Only the owner may access the files that lookupd creates.
 	syscall.Umask(0o077)
 	os.Exit(run(os.Args[1:], os.Environ(), os.Stdout, os.Stderr))
 }
 
-// drainWithin is how long the end waits for whoever reads the log.
-const drainWithin = time.Second
+// logFlushTimeout limits how long the process waits at exit for its log to be written.
+const logFlushTimeout = time.Second
 
 func run(args, environ []string, stdout, terminal io.Writer) int {
 	stderr := logring.NewOutput(terminal)
-	defer stderr.Close(drainWithin)
+	defer stderr.Close(logFlushTimeout)
 	cfg, err := config.Parse(args, environ)
 	log := logging.New(stderr, cfg)
 	if !errors.Is(err, flag.ErrHelp) && !cfg.Version && !cfg.HelpAll {
@@ -91,7 +91,7 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 		fmt.Fprintln(stdout, "The settings are good.")
 		return exitStopped
 	}
-	signal.Ignore(syscall.SIGPIPE) // it would end the process when the reader of the log ends
+	signal.Ignore(syscall.SIGPIPE) // Otherwise the process would exit when the reader of its log does.
 	stderr.TellDropped(func(lines uint64) {
 		log.Warn(fmt.Sprintf("%d log lines were dropped because nobody read the log", lines))
 	})
@@ -101,8 +101,8 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 			log.Error("next: " + strings.ReplaceAll(next, "DIR", cfg.DataPath))
 		}
 	}
-	exit := func(code int) { // at once: the disk may hang, and nothing may be written to it any more
-		stderr.Close(drainWithin)
+	exit := func(code int) { // This skips the clean shutdown, because the disk may be hanging or unsafe to write.
+		stderr.Close(logFlushTimeout)
 		os.Exit(code)
 	}
 	d := newDaemon(cfg, log, func(err error) {
@@ -122,7 +122,7 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 			explain("start failed", err)
 			return exitFor(err).code
 		}
-	case caught := <-signals: // as after a crash, the next start finds all that it needs
+	case caught := <-signals: // Exiting during startup is as safe as a crash.
 		log.Info("stopped before the start was complete", "signal", caught)
 		return exitStopped
 	}
