@@ -59,8 +59,7 @@ var ErrBadToken = secrets.ErrBadToken
 // ReadTokens reads a file of between 1 and limit bearer tokens, one per line.
 func ReadTokens(path string, limit int) ([][]byte, error) { return secrets.ReadTokens(path, limit) }
 
-// PingAll asks GET /ping of peers or nsqds, each at host:port, and returns what keeps
-// those that do not answer in time from it. Once ctx has ended the rest is skipped.
-func PingAll(ctx context.Context, addresses []string, timeout time.Duration) (deaf map[string]error, skipped int) {
+// PingAll sends GET /ping to each host:port and returns the errors by address. Once ctx is done, it skips the rest.
+func PingAll(ctx context.Context, addresses []string, timeout time.Duration) (failed map[string]error, skipped int) {
 	return nsqapi.New(nil).PingAll(ctx, addresses, timeout)
 }

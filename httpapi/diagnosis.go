@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/memo"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -107,7 +108,7 @@ func (d *diagnosis) facts(ctx context.Context) (f health.Facts, err error) {
 			addresses = append(addresses, p.HTTPAddress)
 		}
 	}
-	f.Unreachable, _ = PingAll(ctx, addresses, pingTimeout)
+	f.Unreachable, _ = nsqapi.New(nil).PingAll(ctx, addresses, pingTimeout)
 	return f, err
 }
 

@@ -220,7 +220,8 @@ func losePeers(t *testing.T, w *world, all *incidents) {
 	if answer, err := conn.call("REGISTER t\n"); err != nil || !strings.HasPrefix(answer, "E_UNAVAILABLE") {
 		t.Fatalf("%q %v", answer, err)
 	}
-	two := incident{before: before, after: all.scrape(t, c.Peers, "lookupd_raft_has_leader 0", "lookupd_declared_pending [1-9]")}
+	two := incident{before: before, after: all.scrape(t, c.Peers,
+		"lookupd_raft_has_leader 0", "lookupd_serving 0", "lookupd_declared_pending [1-9]")}
 	all.add("NoQuorum", two)
 	all.add("DeclaredPending", two)
 }
