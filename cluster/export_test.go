@@ -36,3 +36,6 @@ func (n *Node) DisableRaftTimeouts() error {
 
 // FailFastAfter returns how long reads must have failed before they stop waiting.
 func (n *Node) FailFastAfter() time.Duration { return n.reader.timing.extend(failFastAfter) }
+
+// FirstLogIndex returns the oldest entry that has not been compacted.
+func (n *Node) FirstLogIndex() (uint64, error) { return n.raftLog.FirstIndex() }

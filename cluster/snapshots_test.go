@@ -64,3 +64,31 @@ func TestManyCommandsTriggerSnapshot(t *testing.T) {
 		t.Errorf("%d topics after a restart", len(topics))
 	}
 }
+
+func TestLaggingPeerCatchesUpFromSnapshot(t *testing.T) {
+	t.Parallel()
+	leader, followers := leaderOf(t, startCluster(t, 3, func(c *cluster.Config) {
+		c.Snapshots = cluster.SnapshotConfig{Threshold: 10, TrailingLogs: 10, Interval: 20 * time.Millisecond}
+	}))
+	lagging := followers[0]
+	lagging.stop()
+	_, missed := leader.propose(registry.CreateTopic{Topic: "while-away"})
+	testutil.Eventually(t, func() error {
+		leader.propose(registry.Noop{})
+		for _, p := range []*testPeer{leader, followers[1]} {
+			if first, err := p.FirstLogIndex(); err != nil || first <= missed {
+				return errors.Join(err, fmt.Errorf("%s still has entry %d", p.cfg.Name, missed))
+			}
+		}
+		return nil
+	})
+
+	lagging.cfg.Join = []string{leader.GossipAddr()}
+	lagging.start()
+	testutil.Eventually(t, func() error {
+		if got, want := lagging.status(), leader.status(); got.Index != want.Index || got.StateHash != want.StateHash {
+			return fmt.Errorf("hash %s at %d, want %s at %d", got.StateHash, got.Index, want.StateHash, want.Index)
+		}
+		return nil
+	})
+}
