@@ -123,7 +123,7 @@ func (d *daemon) start() (err error) {
 	})
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.cfg.Node.InactiveTimeout,
-		Cluster: d.node, Logger: d.log.Logger, NSQDs: nameLister{},
+		Cluster: d.node, Logger: d.log.Logger, NSQDs: nameLister{nsq},
 		Limits: session.LimitsFor(d.cfg.MaxRegistrations),
 	})
 	sessions.Start()

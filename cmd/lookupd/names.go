@@ -9,14 +9,14 @@ import (
 )
 
 // nameLister reads the topics and channels of a connecting nsqd from its HTTP port.
-type nameLister struct{}
+type nameLister struct{ client *nsqapi.Client }
 
-func (nameLister) ListNames(ctx context.Context, nsqd registry.ProducerInfo) (map[string][]string, error) {
+func (l nameLister) ListNames(ctx context.Context, nsqd registry.ProducerInfo) (map[string][]string, error) {
 	address, err := sourceHTTPAddress(nsqd)
 	if err != nil {
 		return nil, err
 	}
-	return nsqapi.ListNames(ctx, address)
+	return l.client.ListNames(ctx, address)
 }
 
 // sourceHTTPAddress returns nsqd's HTTP port on the host that it has connected from. Any client can

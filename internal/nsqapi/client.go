@@ -37,8 +37,9 @@ const (
 // Like NSQ's own programs it ignores proxy variables, which Docker may set in every container. It
 // follows redirects only within one host, so that an nsqd cannot send a peer elsewhere.
 type Client struct {
-	direct   *http.Client
-	upgraded *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
+	direct     *http.Client
+	upgraded   *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
+	upgradeTLS *tls.Config
 }
 
 // New returns a Client. config may be nil.
@@ -48,7 +49,9 @@ type Client struct {
 func New(config *tls.Config) *Client {
 	upgraded := cmp.Or(config, &tls.Config{}).Clone()
 	upgraded.InsecureSkipVerify = upgraded.InsecureSkipVerify || upgraded.RootCAs == nil
-	return &Client{direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgraded)}
+	return &Client{
+		direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgraded.Clone()), upgradeTLS: upgraded,
+	}
 }
 
 func newHTTPClient(config *tls.Config) *http.Client {

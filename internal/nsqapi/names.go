@@ -2,7 +2,6 @@ package nsqapi
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -26,10 +25,10 @@ type namesResponse struct {
 
 // ListNames returns the channels of each topic of an nsqd. Any client of a peer can cause this call, so
 // it uses no DNS and no proxy, follows no redirect and keeps no connection open.
-func ListNames(ctx context.Context, address netip.AddrPort) (map[string][]string, error) {
-	body, status, err := getNames(ctx, "http", address)
+func (c *Client) ListNames(ctx context.Context, address netip.AddrPort) (map[string][]string, error) {
+	body, status, err := c.getNames(ctx, "http", address)
 	if err == nil && status == http.StatusForbidden && body.HTTPSPort != 0 { // nsqd runs with -tls-required.
-		body, status, err = getNames(ctx, "https", netip.AddrPortFrom(address.Addr(), body.HTTPSPort))
+		body, status, err = c.getNames(ctx, "https", netip.AddrPortFrom(address.Addr(), body.HTTPSPort))
 	}
 	if err != nil {
 		return nil, err
@@ -48,7 +47,9 @@ func ListNames(ctx context.Context, address netip.AddrPort) (map[string][]string
 	return topics, nil
 }
 
-func getNames(ctx context.Context, scheme string, address netip.AddrPort) (body namesResponse, status int, err error) {
+func (c *Client) getNames(
+	ctx context.Context, scheme string, address netip.AddrPort,
+) (body namesResponse, status int, err error) {
 	target := url.URL{
 		Scheme: scheme, Host: address.String(), Path: "/stats",
 		RawQuery: "format=json&include_clients=false&include_mem=false",
@@ -60,8 +61,7 @@ func getNames(ctx context.Context, scheme string, address netip.AddrPort) (body 
 	request.Header.Set("Accept", acceptV1)
 	transport := &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true,
-		// The names are trusted no more than those that arrive over nsqd's plain TCP connection.
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
+		TLSClientConfig: c.upgradeTLS,
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {

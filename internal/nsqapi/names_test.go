@@ -39,7 +39,7 @@ func TestListNames(t *testing.T) {
 		"not JSON":     {respond(200, "OK"), nil},
 		"too large":    {respond(200, strings.Repeat(" ", 24<<20)+stats), nil},
 	} {
-		got, err := nsqapi.ListNames(t.Context(), address(httptest.NewServer(test.handler)))
+		got, err := nsqapi.New(nil).ListNames(t.Context(), address(httptest.NewServer(test.handler)))
 		if !reflect.DeepEqual(got, test.want) || (err != nil) != (test.want == nil) {
 			t.Errorf("%s: got %v, %v; want %v", name, got, err, test.want)
 		}
