@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/tcpproto"
 )
@@ -221,11 +222,10 @@ func identified(t testing.TB, server *tcpproto.Server) *client {
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for !is() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
+	testutil.Eventually(t, func() error {
+		if !is() {
+			return errors.New(what)
 		}
-		time.Sleep(time.Millisecond)
-	}
+		return nil
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestBadInputs has the rows of docs/dev/bad-inputs.md that are more than bytes and
@@ -49,7 +50,7 @@ func longSnapshot(t *testing.T) {
 	}
 	rpc.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
 	<-installed
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if open := g.b.Connections(); len(open) != 0 {
 			return fmt.Errorf("%d connections are open", len(open))
 		}
@@ -106,7 +107,7 @@ func TestRaftStreamOfNonsense(t *testing.T) {
 			if used := allocated() - before; used > most {
 				t.Errorf("%d bytes allocated for %d received", used, len(sent))
 			}
-			eventually(t, func() error {
+			testutil.Eventually(t, func() error {
 				if open := n.Connections(); len(open) != 0 {
 					return fmt.Errorf("%d connections are open", len(open))
 				}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -203,7 +204,7 @@ func redialAtNewAddress(t *testing.T) {
 	a := known.open(t, "a-00000001", &handler{})
 	for epoch := range uint64(3) {
 		b := known.open(t, "b-00000002", &handler{}, atEpoch(epoch+1))
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			_, err := forward(within(t, soon), a, "b-00000002", "x")
 			return err
 		})
@@ -315,7 +316,7 @@ func TestGivenUpCallIsFreedByItsAnswer(t *testing.T) {
 	cancel()
 	callers.Wait()
 	close(answers)
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		runtime.GC()
 		if n := freed.Load(); n < calls*9/10 {
 			return fmt.Errorf("%d of %d calls were freed", n, calls)

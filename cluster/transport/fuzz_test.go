@@ -18,6 +18,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -162,7 +163,7 @@ func openInside(f *testing.F, change func(*transport.Config)) *transport.Network
 // settled waits until the network has let go of all connections.
 func settled(t *testing.T, n *transport.Network) {
 	t.Helper()
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if open := len(n.Connections()); open > 0 {
 			return fmt.Errorf("%d connections are open", open)
 		}

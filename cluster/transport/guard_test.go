@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -95,7 +96,7 @@ func TestInstalling(t *testing.T) {
 	if err := <-installed; err != nil {
 		t.Error(err)
 	}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if g.b.Installing() {
 			return errors.New("raft has answered, and is said to be busy")
 		}
@@ -177,7 +178,7 @@ func TestSnapshotThatStops(t *testing.T) {
 				}
 				rpc.Respond(nil, errors.New("short"))
 			}
-			eventually(t, func() error {
+			testutil.Eventually(t, func() error {
 				if open := g.b.Connections(); len(open) != 0 {
 					return fmt.Errorf("%d connections are open", len(open))
 				}
@@ -299,7 +300,7 @@ func TestDisconnectBeforeShutdown(t *testing.T) {
 		}
 	})
 	var leader *raftPeer
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		leader = leaderOf(t, peers)
 		return leader.Apply([]byte("x"), time.Second).Error()
 	})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -263,7 +264,7 @@ func TestDialerChecksTheAnswer(t *testing.T) {
 			if !errors.Is(err, transport.ErrUnreachable) || !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
-			eventually(t, func() error { // counted after the refusal was sent
+			testutil.Eventually(t, func() error { // counted after the refusal was sent
 				if refused := b.Refused(); refused != 1 {
 					return fmt.Errorf("%d refused connections were counted", refused)
 				}
@@ -287,7 +288,7 @@ func TestDialerRefusesRemovedAndOlderPeer(t *testing.T) {
 		t.Fatal(err)
 	}
 	known.open(t, "b-00000002", &handler{}, atEpoch(1)) // a restored copy
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		_, err := forward(within(t, soon), a, "b-00000002", "x")
 		if !errors.Is(err, transport.ErrOldEpoch) || !errors.Is(err, transport.ErrUnreachable) {
 			return fmt.Errorf("got %w", err)
@@ -361,7 +362,7 @@ func silentConnections(t *testing.T) {
 	for range 1000 {
 		dialRaw(t, n.Addr())
 	}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		_, err := forward(within(t, soon), b, "a-00000001", "x")
 		return err
 	})

@@ -3,11 +3,9 @@ package transport_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -149,37 +147,6 @@ func roomFor(most int64) func(int64) error {
 			return errors.New("too little free disk space")
 		}
 		return nil
-	}
-}
-
-// skipNeeds skips a test that needs what this machine does not give, and says so.
-func skipNeeds(t *testing.T, what string) {
-	t.Helper()
-	line := fmt.Sprintf("SKIPPED %s: needs %s", t.Name(), what)
-	if os.Getenv("LOOKUPD_FAULTS") == "require" {
-		t.Fatal(line)
-	}
-	fmt.Println(line) // go test hides what a skip says
-	t.Skip(line)
-}
-
-// eventually polls until f returns nil.
-func eventually(t *testing.T, f func() error) {
-	t.Helper()
-	deadline := time.Now().Add(soon)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("still: %v", err)
-		}
-		select {
-		case <-time.After(5 * time.Millisecond):
-		case <-t.Context().Done():
-			t.Fatal(err)
-		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -42,7 +43,7 @@ func TestConnectionsPerNode(t *testing.T) {
 	if err := last.Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if w := greet(t, n, from("b-00000002")); w.GetRefusal() != peerpb.Refusal_REFUSAL_NONE {
 			return fmt.Errorf("after one ended: %v", w)
 		}
@@ -91,14 +92,14 @@ func handshakesUnderWay(t *testing.T) {
 	for i := range transport.MaxHandshakes {
 		dialFrom(t, []string{"127.0.0.2", "127.0.0.3"}[i%2], n.Addr())
 	}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if under := n.HandshakesUnderWay(); under < transport.MaxHandshakes {
 			return fmt.Errorf("%d handshakes are under way", under)
 		}
 		return nil
 	})
 	begin := time.Now()
-	eventually(t, func() error { // whoever waits as long as a handshake may take is closed: the machine may be slow
+	testutil.Eventually(t, func() error { // whoever waits as long as a handshake may take is closed: the machine may be slow
 		conn := dialRaw(t, n.Addr())
 		if err := transport.WriteHello(conn, hello(from("b-00000002"))); err != nil {
 			return err
@@ -123,7 +124,7 @@ func TestHandshakesOfOneAddress(t *testing.T) {
 		dialFrom(t, "127.0.0.2", n.Addr())
 	}
 	ends(t, dialFrom(t, "127.0.0.2", n.Addr())) // one too many
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if under := n.HandshakesUnderWay(); under != handshakes/2 {
 			return fmt.Errorf("%d handshakes are under way", under)
 		}
@@ -169,7 +170,7 @@ func TestNineRafts(t *testing.T) {
 	}
 	for range 3 {
 		leader := leaderOf(t, peers)
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			if err := leader.Apply([]byte("x"), time.Second).Error(); err != nil {
 				leader = leaderOf(t, peers)
 				return err
@@ -181,7 +182,7 @@ func TestNineRafts(t *testing.T) {
 				p.network.CloseConnections(id)
 			}
 		}
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			leader = leaderOf(t, peers)
 			return leader.VerifyLeader().Error()
 		})
@@ -189,7 +190,7 @@ func TestNineRafts(t *testing.T) {
 			t.Log("no transfer:", err)
 		}
 	}
-	eventually(t, func() error { return leaderOf(t, peers).Apply([]byte("y"), time.Second).Error() })
+	testutil.Eventually(t, func() error { return leaderOf(t, peers).Apply([]byte("y"), time.Second).Error() })
 	if strings.Contains(lines.String(), "too many handshakes") {
 		t.Errorf("connections were refused:\n%s", lines.String())
 	}
@@ -210,7 +211,7 @@ func TestDialOfABlackHole(t *testing.T) {
 	}
 	known.open(t, "b-00000002", &handler{}) // healed
 	begin = time.Now()
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		_, err := forward(within(t, soon), a, "b-00000002", "x")
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestDeadConnectionsEnd: keep-alive and user timeout are set at both ends of
@@ -94,6 +95,6 @@ func blackHole(t *testing.T) string {
 		}
 		t.Cleanup(func() { _ = c.Close() })
 	}
-	skipNeeds(t, "a listener that drops what its queue does not take")
+	testutil.SkipMissing(t, "a listener that drops what its queue does not take")
 	return ""
 }

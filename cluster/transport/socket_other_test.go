@@ -6,6 +6,6 @@ import "testing"
 
 func blackHole(t *testing.T) string {
 	t.Helper()
-	skipNeeds(t, "Linux, whose listeners drop what their queue does not take")
+	testutil.SkipMissing(t, "Linux, whose listeners drop what their queue does not take")
 	return ""
 }

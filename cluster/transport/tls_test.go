@@ -21,6 +21,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -90,7 +91,7 @@ func TestCertificateMatrix(t *testing.T) {
 		t.Fatal("the former authority's certificate was no good before")
 	}
 	secretstest.Replace(t, files.Authorities, secretstest.PEM(authority))
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if open := n.Connections(); len(open) > 0 {
 			return errors.New("who has shown a former authority's certificate is still connected")
 		}
@@ -134,7 +135,7 @@ func TestCertificateMatrix(t *testing.T) {
 					if err := conn.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 						t.Fatal(err)
 					}
-					eventually(t, func() error { return countIs(len(n.Connections()), 0) })
+					testutil.Eventually(t, func() error { return countIs(len(n.Connections()), 0) })
 					return
 				}
 				if c.afterward && welcome.GetRefusal() != peerpb.Refusal_REFUSAL_WRONG_PEER || !c.afterward && welcome != nil {
@@ -144,7 +145,7 @@ func TestCertificateMatrix(t *testing.T) {
 				if open := n.Connections(); len(open) > 0 {
 					t.Error("it is connected")
 				}
-				eventually(t, func() error { return countIs(int(n.Refused()-before), 1) })
+				testutil.Eventually(t, func() error { return countIs(int(n.Refused()-before), 1) })
 			})
 		}
 		t.Run(name+", is dialled", func(t *testing.T) {
@@ -312,7 +313,7 @@ func TestSilenceAndBytesWithoutTLS(t *testing.T) {
 		conn := dialRaw(t, n.Addr())
 		_ = transport.WriteHello(conn, hello(func(*peerpb.Hello) {}))
 		ends(t, conn)
-		eventually(t, func() error {
+		testutil.Eventually(t, func() error {
 			if !strings.Contains(log.String(), "start it with -peer-tls-cert") {
 				return errors.New(log.String())
 			}
@@ -331,7 +332,7 @@ type rounds struct {
 func (r *rounds) pass(t *testing.T) {
 	t.Helper()
 	before := r.n.Load()
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		if n := r.n.Load(); n < before+2 && !t.Failed() {
 			return fmt.Errorf("%d rounds, %d before", n, before)
 		}
@@ -387,7 +388,7 @@ func TestRotation(t *testing.T) {
 		// the certificate that the next step makes worthless.
 		defer calls.pass(t)
 		for i := range logs {
-			eventually(t, func() error {
+			testutil.Eventually(t, func() error {
 				return countIs(strings.Count(logs[i].String(), "reloaded peer certificates"), times)
 			})
 		}
@@ -402,12 +403,12 @@ func TestRotation(t *testing.T) {
 		secretstest.Replace(t, files[i].Key, pair.Key)
 	}
 	readAgain(2)
-	eventually(t, func() error { return shownBy(b, to) }) // a shows its new one alone
+	testutil.Eventually(t, func() error { return shownBy(b, to) }) // a shows its new one alone
 	for i := range files {
 		secretstest.Replace(t, files[i].Authorities, secretstest.PEM(to))
 	}
 	readAgain(3)
-	eventually(t, func() error { return errors.Join(shownBy(a, to), shownBy(b, to)) })
+	testutil.Eventually(t, func() error { return errors.Join(shownBy(a, to), shownBy(b, to)) })
 	calls.stop()
 }
 
@@ -439,7 +440,7 @@ func TestAge(t *testing.T) {
 	respond(t, b)
 	calls := traffic(t, a)
 	seen := map[string]bool{}
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		for _, c := range a.Connections() {
 			seen[c.LocalAddr().String()] = true
 		}
@@ -491,8 +492,8 @@ func TestCallsOutliveRetirement(t *testing.T) {
 	pair := authority.Issue(t)
 	secretstest.Replace(t, files.Certificate, pair.Certificate)
 	secretstest.Replace(t, files.Key, pair.Key)
-	eventually(t, func() error { return countIs(strings.Count(log.String(), "reloaded peer certificates"), 1) })
-	eventually(t, func() error { // a second connection carries what is new
+	testutil.Eventually(t, func() error { return countIs(strings.Count(log.String(), "reloaded peer certificates"), 1) })
+	testutil.Eventually(t, func() error { // a second connection carries what is new
 		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil {
 			return err
 		}
@@ -502,7 +503,7 @@ func TestCallsOutliveRetirement(t *testing.T) {
 	if err := <-answer; err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error { return countIs(len(a.Connections()), 1) })
+	testutil.Eventually(t, func() error { return countIs(len(a.Connections()), 1) })
 }
 
 // TestBadCertificatesAreNotTakenIn: what was read before stays in use, and the
@@ -544,7 +545,7 @@ func TestBadCertificatesAreNotTakenIn(t *testing.T) {
 			a := known.openSecure(t, nodeA, &handler{}, files, eager, &log)
 			b := known.openSecure(t, nodeB, &handler{}, secretstest.Write(t, t.TempDir(), good, secretstest.PEM(authority)), steady, nil)
 			c.spoil(t, files)
-			eventually(t, func() error {
+			testutil.Eventually(t, func() error {
 				if !strings.Contains(log.String(), "keeping the current ones") || !strings.Contains(log.String(), c.want) {
 					return fmt.Errorf("log: %s", log.String())
 				}
@@ -584,5 +585,5 @@ func TestOpenWithBadCertificates(t *testing.T) {
 		}
 	}
 	secretstest.Replace(t, bad.Authorities, secretstest.PEM(authority))
-	eventually(t, func() error { return errors.Join(both()...) })
+	testutil.Eventually(t, func() error { return errors.Join(both()...) })
 }

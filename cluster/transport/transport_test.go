@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -73,7 +74,7 @@ func members(ids ...registry.NodeID) (c raft.Configuration) {
 
 func leaderOf(t *testing.T, peers []*raftPeer) (leader *raftPeer) {
 	t.Helper()
-	eventually(t, func() error {
+	testutil.Eventually(t, func() error {
 		for _, p := range peers {
 			if p.State() == raft.Leader {
 				leader = p
@@ -98,7 +99,7 @@ func TestThreeRaftsOverTheNetwork(t *testing.T) {
 		t.Fatalf("leader %s has the address %s", id, addr)
 	}
 	apply := func(entry string) { // again if a busy machine has changed the leader: raft may have it twice then
-		eventually(t, func() error { return leaderOf(t, peers).Apply([]byte(entry), time.Second).Error() })
+		testutil.Eventually(t, func() error { return leaderOf(t, peers).Apply([]byte(entry), time.Second).Error() })
 	}
 	for i := range 100 {
 		apply(fmt.Sprint("entry ", i))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
@@ -139,12 +140,7 @@ func TestRecoverFollowsLinkAndKeepsOwner(t *testing.T) {
 		t.Errorf("copies: %v %v", backups, err)
 	}
 	if !root {
-		line := "SKIPPED the end of " + t.Name() + ": needs root, whose the files are was not tested"
-		if os.Getenv("LOOKUPD_FAULTS") == "require" {
-			t.Fatal(line)
-		}
-		fmt.Println(line) // go test hides what a skip says
-		t.Skip(line)
+		testutil.SkipMissing(t, "root, to check who owns the files")
 	}
 	each(above, func(path string, owner *syscall.Stat_t) error {
 		if path != link && (owner.Uid != user || owner.Gid != user+1) {

@@ -2,13 +2,13 @@ package disk_test
 
 import (
 	"flag"
-	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/proof/disk"
 )
 
@@ -44,12 +44,7 @@ func logger() *slog.Logger {
 func lookupd(t *testing.T) string {
 	t.Helper()
 	if entered != nil {
-		line := fmt.Sprintf("NOT RUN %s: %v", t.Name(), entered)
-		if os.Getenv("LOOKUPD_FAULTS") == "require" {
-			t.Fatal(line)
-		}
-		fmt.Println(line) // go test hides what a skip says
-		t.Skip(line)
+		testutil.SkipMissing(t, entered.Error())
 	}
 	if *lookupdFlag != "" {
 		return *lookupdFlag

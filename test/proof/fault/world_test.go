@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/fault"
 	"github.com/lookupd/lookupd/test/proof/history"
@@ -60,12 +61,7 @@ func TestMain(m *testing.M) {
 // notRun ends a test that this machine cannot run, and says so.
 func notRun(t *testing.T, why string) {
 	t.Helper()
-	line := fmt.Sprintf("NOT RUN %s: needs %s", t.Name(), why)
-	if os.Getenv("LOOKUPD_FAULTS") == "require" {
-		t.Fatal(line)
-	}
-	fmt.Println(line)
-	t.Skip(line)
+	testutil.SkipMissing(t, why)
 }
 
 // inside runs body in a process with a network of its own.
