@@ -35,8 +35,8 @@ func (p *probes) livez(w http.ResponseWriter, _ *http.Request) {
 }
 
 // readyz reports whether lookups work on this peer. Fallback responses count unless the request has
-// ?quorum. A peer that has not caught up since its start is never ready, because rolling restarts
-// rely on that.
+// ?quorum, and ?exclude=quorum ignores a lost quorum altogether. A peer that has not caught up since
+// its start is never ready, because rolling restarts rely on that.
 func (p *probes) readyz(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusOK
 	body := "[+]state ok\n" // The state is always loaded before the server opens.
@@ -64,7 +64,7 @@ func (p *probes) readyz(w http.ResponseWriter, r *http.Request) {
 	strict, lost := r.URL.Query().Has("quorum"), ""
 	if since := p.node.NoQuorumSince(); since > 0 {
 		lost = fmt.Sprintf("no quorum for %v", since.Round(time.Second))
-		if !strict && !p.staleWithoutQuorum && status == http.StatusOK {
+		if !strict && !p.staleWithoutQuorum && r.URL.Query().Get("exclude") != "quorum" && status == http.StatusOK {
 			_, err := p.awaitQuorum() // Lookups still work if only writes are stalled.
 			strict = err != nil
 		}

@@ -53,6 +53,10 @@ func TestReadyz(t *testing.T) {
 			"[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n",
 		},
 		{
+			"quorum excluded", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz?exclude=quorum", 200,
+			"[+]state ok\n[+]caught up ok\n[!]no quorum for 41s\n",
+		},
+		{
 			"no quorum, strict", func(p *peer) { p.loseQuorum(41 * time.Second) }, "GET /readyz?quorum", 503,
 			"[+]state ok\n[+]caught up ok\n[-]no quorum for 41s\n",
 		},
