@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -48,7 +49,7 @@ func (r *reporter) Status(ctx context.Context) (Status, error) {
 	}
 	health.Summarize(&s, health.LocalPeer{
 		Ready: r.availability.Ready() == nil, UnavailableFor: r.availability.UnavailableFor(),
-		WaitingFor: r.waitingFor(),
+		WaitingFor: r.waitingFor(), OnlyWritesFail: errors.Is(r.availability.Serving(), errCommitTimeout),
 	})
 	return s, nil
 }

@@ -18,11 +18,12 @@ const startupGrace = 10 * time.Second
 type LocalPeer struct {
 	Ready          bool          // Ready is true once the peer has caught up with a leader since it started.
 	UnavailableFor time.Duration // UnavailableFor is how long the peer has been unable to serve, or 0 if it serves.
+	OnlyWritesFail bool          // OnlyWritesFail is true if the peer cannot commit, but its reads still work.
 	WaitingFor     string        // WaitingFor says why the peer has not formed or joined a cluster yet.
 }
 
 // Summarize derives State, Tolerance and Sentence from the raw data in s. State is StateNoQuorum whenever the local
-// peer cannot serve, even if other peers can, so that the status matches what lookups at the same address return.
+// peer cannot read, even if other peers can, so that the status matches what lookups at the same address return.
 func Summarize(s *api.Status, local LocalPeer) {
 	markStuck(s.Peers)
 	s.Tolerance = tolerance(s.Peers)
@@ -35,6 +36,10 @@ func Summarize(s *api.Status, local LocalPeer) {
 		s.Sentence = fmt.Sprintf("Starting. Waiting for a cluster: %s.", cmp.Or(local.WaitingFor, "a cluster"))
 	case !local.Ready && local.UnavailableFor < startupGrace:
 		s.State, s.Sentence = api.StateStarting, fmt.Sprintf("Starting. Waiting for a leader; %s.", peers)
+	case local.OnlyWritesFail:
+		s.State, s.Tolerance = api.StateDegraded, 0
+		s.Sentence = fmt.Sprintf("Degraded. %s; lookups work, but no change has been committed for %s.",
+			peers, local.UnavailableFor.Round(time.Second))
 	case local.UnavailableFor > 0, s.Leader == "" && !majorityResponds(s.Peers):
 		s.State, s.Tolerance = api.StateNoQuorum, 0
 		s.Sentence = fmt.Sprintf("No quorum for %s. %s; %s, nsqds stay connected.",

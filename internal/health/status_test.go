@@ -87,3 +87,12 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledWritesAreNotReportedAsFailingLookups(t *testing.T) {
+	s := api.Status{ClusterID: "c", Leader: "a", Peers: []api.PeerStatus{{Name: "a", Health: api.HealthOK}}}
+	health.Summarize(&s, health.LocalPeer{Ready: true, UnavailableFor: 4 * time.Second, OnlyWritesFail: true})
+	want := "Degraded. 1 of 1 peers up; lookups work, but no change has been committed for 4s."
+	if s.State != api.StateDegraded || s.Sentence != want {
+		t.Errorf("%s: %s", s.State, s.Sentence)
+	}
+}
