@@ -99,7 +99,8 @@ func handshakesUnderWay(t *testing.T) {
 		return nil
 	})
 	begin := time.Now()
-	testutil.Eventually(t, func() error { // whoever waits as long as a handshake may take is closed: the machine may be slow
+	// On a slow machine, a queued connection may exceed the handshake timeout.
+	testutil.Eventually(t, func() error {
 		conn := dialRaw(t, n.Addr())
 		if err := transport.WriteHello(conn, hello(from("b-00000002"))); err != nil {
 			return err

@@ -492,7 +492,9 @@ func TestCallsOutliveRetirement(t *testing.T) {
 	pair := authority.Issue(t)
 	secretstest.Replace(t, files.Certificate, pair.Certificate)
 	secretstest.Replace(t, files.Key, pair.Key)
-	testutil.Eventually(t, func() error { return countIs(strings.Count(log.String(), "reloaded peer certificates"), 1) })
+	testutil.Eventually(t, func() error {
+		return countIs(strings.Count(log.String(), "reloaded peer certificates"), 1)
+	})
 	testutil.Eventually(t, func() error { // a second connection carries what is new
 		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil {
 			return err

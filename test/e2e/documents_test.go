@@ -25,10 +25,7 @@ var notRun = map[string]map[string]string{
 		"lookupd -data-path": "needs three hosts; the containers of TestCompose run the same line",
 		"make test":          "this is such a run",
 	},
-	"docs/networks.md": {
-		"docker network inspect": "needs Docker: TestCompose runs it",
-		"lookupd -network-http":  "runs until it is stopped: TestCompose uses the flag",
-	},
+	"docs/networks.md": {"docker network inspect": "needs Docker: TestCompose runs it"},
 	"docs/install.md": {
 		"make build dist":     "builds all that a release has",
 		"install bin/lookupd": "needs the tar.gz: deploy.TestInstallFromTheArchive runs it",
