@@ -129,7 +129,7 @@ func (f TopicFacts) unlisted() string {
 		n := slices.MinFunc(f.NSQDs, func(a, b TopicNSQD) int { return registry.SoonestBack(a.State, b.State) })
 		return fmt.Sprintf("%s: %s is %s. %s.", none, n.ID(), n.State, map[registry.NSQDState]string{
 			registry.IsDrained:    "Publish to another one, or use it again: " + text.Command("nsqd undrain", n.ID()),
-			registry.IsTombstoned: "The tombstone ends by itself, within a minute",
+			registry.IsTombstoned: "The tombstone ends by itself after -tombstone-lifetime",
 			registry.IsSilent:     "It is connected, but sends nothing: look at its host and its network",
 		}[n.State])
 	case last != nil:
@@ -195,8 +195,12 @@ func (f TopicFacts) unconsumed() string {
 	case n == 0:
 		return ""
 	case n > 1:
-		where = "any nsqd"
+		where = fmt.Sprintf("%d of %d nsqds", n, len(f.NSQDs))
 	}
-	return fmt.Sprintf("Nobody reads channel %s on %s, where %s wait. Start a consumer, "+
-		"or check its lookupd addresses and its log.", worst, where, text.Plural(backlog[worst], "message"))
+	waiting := fmt.Sprintf("%d messages wait", backlog[worst])
+	if backlog[worst] == 1 {
+		waiting = "1 message waits"
+	}
+	return fmt.Sprintf("Nobody reads channel %s on %s, where %s. Start a consumer, "+
+		"or check its lookupd addresses and its log.", worst, where, waiting)
 }

@@ -31,7 +31,10 @@ func TestWhyNamesFirstBrokenStep(t *testing.T) {
 		nsqds         nsqds
 	}{
 		{"No nsqd has had topic orders yet", "", nil},
-		{"t:1 is tombstoned. The tombstone ends by itself", "", nsqds{drained, nsqd("t", registry.IsTombstoned)}},
+		{
+			"t:1 is tombstoned. The tombstone ends by itself after -tombstone-lifetime", "",
+			nsqds{drained, nsqd("t", registry.IsTombstoned)},
+		},
 		{"s:1 is silent", "", nsqds{drained, nsqd("s", registry.IsSilent)}},
 		{"lookupctl nsqd undrain d:1", "", nsqds{drained}},
 		{"lookupctl nsqd undrain '$(IP):1'", "", nsqds{nsqd("$(IP)", registry.IsDrained)}},
@@ -39,7 +42,8 @@ func TestWhyNamesFirstBrokenStep(t *testing.T) {
 		{"channel c is paused on p:1", "", nsqds{nsqd("p", found, nsqstats.Channel{Name: "c", Paused: true})}},
 		{"r:1 has no channel sms", "sms", nsqds{read}},
 		{"Topic orders has no channel yet", "", nsqds{nsqd("n", found)}},
-		{"mail on any nsqd, where 10 messages wait", "", nsqds{unread, unread}},
+		{"mail on 2 of 3 nsqds, where 10 messages wait", "", nsqds{unread, unread, read}},
+		{"where 1 message waits.", "", nsqds{nsqd("n", found, channel("mail", 1, 0))}},
 		{"mail on u:1, where 5 messages wait", "", nsqds{unread, read}},
 		{"archive on n:1, where 0 messages", "", nsqds{nsqd("n", found, channel("archive", 0, 0), channel("m", 9, 1))}},
 		{"All is well: 1 connection of channel mail of topic orders, and 3 messages", "mail", nsqds{read}},
