@@ -12,9 +12,9 @@ import (
 )
 
 var (
-	// ErrMissing: this machine lacks something that a network needs.
+	// ErrMissing means that this machine lacks something that a network needs.
 	ErrMissing = errors.New("no network of its own")
-	// ErrOutside: the process has no network of its own.
+	// ErrOutside means that the process has no network of its own.
 	ErrOutside = errors.New("this process has no network of its own")
 )
 
@@ -34,9 +34,11 @@ func Missing() error {
 			return fmt.Errorf("%w: the program %s is not there", ErrMissing, program)
 		}
 	}
-	const try = `mount -t tmpfs none /run && ip link add name sw0 type bridge && ip link add name v0 type veth peer name v1 &&
+	const try = `mount -t tmpfs none /run && ip link add name sw0 type bridge &&
+		ip link add name v0 type veth peer name v1 &&
 		iptables -w -I INPUT -m statistic --mode random --probability 0.3 -m comment --comment x -j DROP &&
-		iptables -w -I INPUT -p tcp -j REJECT --reject-with tcp-reset && tc qdisc add dev v0 root tbf rate 1mbit burst 16kbit latency 400ms`
+		iptables -w -I INPUT -p tcp -j REJECT --reject-with tcp-reset &&
+		tc qdisc add dev v0 root tbf rate 1mbit burst 16kbit latency 400ms`
 	wrap := Wrap()
 	if err := run(wrap[0], append(wrap[1:], "sh", "-c", try)...); err != nil {
 		return fmt.Errorf("%w: needs root, and namespaces with bridges, veth, iptables and tbf: %w", ErrMissing, err)
@@ -93,7 +95,8 @@ func output(name string, args ...string) (string, error) {
 	const shown = 300
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w: %.*s", name, strings.Join(args, " "), err, shown, strings.TrimSpace(string(out)))
+		return "", fmt.Errorf("%s %s: %w: %.*s",
+			name, strings.Join(args, " "), err, shown, strings.TrimSpace(string(out)))
 	}
 	return string(out), nil
 }

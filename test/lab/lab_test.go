@@ -101,7 +101,8 @@ func testRules(t *testing.T, n *lab.Network) {
 	checkReach(t, a, b, reached)
 	for _, h := range n.Hosts() {
 		words := append(h.Wrap(), "iptables", "-S", "INPUT")
-		if out, err := exec.Command(words[0], words[1:]...).Output(); err != nil || strings.TrimSpace(string(out)) != "-P INPUT ACCEPT" {
+		out, err := exec.Command(words[0], words[1:]...).Output()
+		if err != nil || strings.TrimSpace(string(out)) != "-P INPUT ACCEPT" {
 			t.Errorf("%s after Heal: %s %v", h.Name, out, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 // How a rule treats what it meets.
 type How int
 
+// These are the ways to block packets.
 const (
 	Drop   How = iota // lost without a word, as by a broken switch
 	Reject            // TCP is reset, the rest is lost, as by a firewall
@@ -43,13 +44,16 @@ func (n *Network) Block(from, to *Host, how How) (*Rule, error) {
 	if how == Drop {
 		return n.filter(to, drop)
 	}
-	return n.filter(to, slices.Concat(source, []string{"-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset"}), drop)
+	reset := slices.Concat(source, []string{"-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset"})
+	return n.filter(to, reset, drop)
 }
 
 // BlockDials keeps one host from using a TCP port of another on the peers' switch,
 // as a firewall would; the other can still use its ports.
 func (n *Network) BlockDials(from, to *Host, port int) (*Rule, error) {
-	return n.filter(to, []string{"-i", string(Peers), "-s", from.Peer, "-p", "tcp", "--dport", strconv.Itoa(port), "-j", "DROP"})
+	return n.filter(to, []string{
+		"-i", string(Peers), "-s", from.Peer, "-p", "tcp", "--dport", strconv.Itoa(port), "-j", "DROP",
+	})
 }
 
 // DropLarge drops the packets above size bytes that reach the host on the peers' switch, as a link with a wrong MTU
@@ -86,7 +90,9 @@ func (n *Network) filter(h *Host, filters ...[]string) (*Rule, error) {
 // second; what waits longer than latency is lost. Both as tc writes them: "1mbit",
 // "400ms". A host has one such rule at most.
 func (n *Network) Slow(h *Host, rate, latency string) (*Rule, error) {
-	if err := run("tc", "-n", h.Name, "qdisc", "add", "dev", string(Peers), "root", "tbf", "rate", rate, "burst", "16kbit", "latency", latency); err != nil {
+	err := run("tc", "-n", h.Name, "qdisc", "add", "dev", string(Peers), "root",
+		"tbf", "rate", rate, "burst", "16kbit", "latency", latency)
+	if err != nil {
 		return nil, err
 	}
 	r := n.newRule(h)

@@ -142,7 +142,8 @@ func (w *simWorld) registeredLocked(m registry.Register, b before, by *simPropos
 		// When nsqd returns, its peer registers all that it had declared before, or that it lists.
 		returns := slices.ContainsFunc(w.connections[h], func(c *simConn) bool {
 			predicted := c.over && c.declared[name] != nil || slices.Contains(c.listed, name)
-			return predicted && slices.ContainsFunc(w.liveLocked(h), func(now *simConn) bool { return now.info == c.info })
+			return predicted &&
+				slices.ContainsFunc(w.liveLocked(h), func(now *simConn) bool { return now.info == c.info })
 		})
 		if !returns {
 			w.failLocked("%v did not declare %v", h, name)
