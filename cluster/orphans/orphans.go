@@ -1,9 +1,8 @@
-// Package orphans ends the sessions whose connections are gone, because their peer is
-// lost or has restarted. The leader runs it during its term.
+// Package orphans closes the sessions that a failed or restarted peer has left in the registry. It
+// runs on the leader.
 //
-// It does not know how peers are reached or how a command is committed: Duty has a
-// function for each. A new leader counts from zero, which can only lengthen the time
-// that a session stays.
+// An orphan is closed after a timeout, or sooner if other peers have newer information about its
+// nsqd. A new leader restarts the timeouts, which can only keep a session longer.
 package orphans
 
 import (
@@ -18,29 +17,29 @@ import (
 )
 
 const (
-	// checksPerTimeout is how often, within the inactive time, the leader asks each
-	// peer whether it is there.
+	// checksPerTimeout is how often the leader queries each peer within Duty.Timeout, at least.
 	checksPerTimeout = 20
-	// checkAgain is how often a group that was ended is looked at again.
-	checkAgain = 10 * time.Second
-	// answerWithin is how long Duty.Ask takes at most.
-	answerWithin = 500 * time.Millisecond
+	// recheckInterval is how often an expired group is checked for sessions that were committed
+	// late.
+	recheckInterval = 10 * time.Second
+	// askTimeout is the longest that Duty.Ask takes.
+	askTimeout = 500 * time.Millisecond
 )
 
 // Peer is what the leader knows about a peer that may have sessions.
 type Peer struct {
-	Alive bool   // it answered
-	Epoch uint64 // that it named, 0 if none
+	Alive bool   // Alive is set if the peer responded.
+	Epoch uint64 // Epoch is the number of its current start, or 0 if unknown.
 	// Unavailable is set if the peer responded that it cannot serve.
 	Unavailable bool
 }
 
 func (p Peer) serves() bool { return p.Alive && !p.Unavailable }
 
-// Group is the sessions of a peer from before Epoch.
+// Group identifies the sessions that a peer opened before Epoch, or all its sessions if Epoch is 0.
 type Group struct {
 	Peer   registry.NodeID
-	Epoch  uint64 // sessions of this start and later are no orphans; all are if 0
+	Epoch  uint64
 	EndsIn time.Duration
 }
 
@@ -49,16 +48,16 @@ func (g Group) Has(id registry.SessionID) bool {
 	return id.Node == g.Peer && (g.Epoch == 0 || id.Epoch < g.Epoch)
 }
 
-// Duty is what the leader does about orphans during one term.
+// Duty closes orphans during one term of leadership.
 type Duty struct {
 	Term uint64
-	// Timeout is how long the sessions of a lost peer stay, Grace how long those of a
-	// peer's earlier starts do after its return.
+	// Timeout is how long the sessions of an unreachable peer are kept. Grace is how long a
+	// restarted peer's old sessions are kept.
 	Timeout, Grace time.Duration
 	Log            *slog.Logger
 
-	Ask     func(context.Context) map[registry.NodeID]Peer // within answerWithin
-	Publish func([]Group)                                  // those that are orphans, or would be if there were any
+	Ask     func(context.Context) map[registry.NodeID]Peer // Ask queries all peers that may have sessions.
+	Publish func([]Group)                                  // Publish receives the result of each check.
 	View    func(func(*store.View) error) error
 	// End proposes commands and returns whether they are known to be committed.
 	End func(context.Context, []registry.Command) bool
@@ -67,10 +66,10 @@ type Duty struct {
 	LastWithdrawal func(registry.ProducerID) Withdrawal
 }
 
-// Run checks again and again until ctx ends.
+// Run checks for orphans periodically until ctx is done.
 func (d Duty) Run(ctx context.Context) {
-	every := min(max(d.Timeout/checksPerTimeout, 10*time.Millisecond), time.Second)
-	w, empty := newWatch(d.Timeout, d.Grace, 2*(every+answerWithin)), map[registry.NodeID]batch{}
+	interval := min(max(d.Timeout/checksPerTimeout, 10*time.Millisecond), time.Second)
+	w, empty := newWatch(d.Timeout, d.Grace, 2*(interval+askTimeout)), map[registry.NodeID]batch{}
 	early := &superseded{duty: d, suspects: map[registry.NodeID]*suspect{}}
 	for {
 		peers := d.Ask(ctx)
@@ -80,30 +79,30 @@ func (d Duty) Run(ctx context.Context) {
 			early.check(ctx, peers)
 		}
 		if due := w.due(groups); len(due) > 0 && !d.endGroups(ctx, due, empty) {
-			w.ended = nil // try again at the next check
+			w.ended = nil // Retry at the next check.
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(every):
+		case <-time.After(interval):
 		}
 	}
 }
 
-// batch is the last one of a peer that may have opened a session of a group.
+// batch identifies the latest batch that may have opened a session of a group.
 type batch struct{ epoch, index uint64 }
 
 func lastBatch(v *store.View, g Group) batch {
 	epoch, _, _, index, _ := v.Origin(g.Peer)
-	if g.Epoch > 0 && epoch >= g.Epoch { // those of earlier starts are ignored from then on
+	if g.Epoch > 0 && epoch >= g.Epoch { // From now on, batches of earlier epochs are ignored.
 		index = 0
 	}
 	return batch{g.Epoch, index}
 }
 
-// endGroups ends the sessions of groups and reports whether that is known to be done.
-// empty holds the last batch of each group that had none. The sessions are read only if
-// another group is due, or a batch has come since.
+// endGroups closes the sessions of groups, and reports whether that is committed. empty caches the
+// groups that had no sessions, so that they are not scanned again until their peer commits another
+// batch.
 func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.NodeID]batch) (done bool) {
 	ends, last := map[registry.NodeID][]registry.Command{}, map[registry.NodeID]batch{}
 	err := d.View(func(v *store.View) error {
@@ -138,60 +137,59 @@ func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.
 	return done
 }
 
-// watch measures for how long peers are gone. Time counts only as far as the leader
-// checked: after a pause of the leader, in which nobody could have come back, not more
-// than longestStep has passed.
+// watch measures how long peers have been unreachable. At most maxStep counts between two checks,
+// because no peer could have responded while the leader itself was paused.
 type watch struct {
 	timeout, grace time.Duration
-	longestStep    time.Duration
-	last, now      time.Time // of the latest check: on the clock, and as counted
-	peers          map[registry.NodeID]heard
-	ended          []Group // that were due at endedAt
+	maxStep        time.Duration
+	last, now      time.Time // The time of the latest check, with and without pauses.
+	peers          map[registry.NodeID]peerRecord
+	ended          []Group // The result of due at endedAt.
 	endedAt        time.Time
 }
 
-// heard is what the leader heard of a peer.
-type heard struct {
-	missed   time.Time     // since when it does not answer, zero if it does
-	epoch    uint64        // of its latest start that was seen
-	answered time.Duration // since that start was first seen
+// peerRecord is what the leader has observed of one peer.
+type peerRecord struct {
+	downSince time.Time     // Zero while the peer responds.
+	epoch     uint64        // The highest epoch seen.
+	uptime    time.Duration // How long it has been reachable in that epoch.
 }
 
-func newWatch(timeout, grace, longestStep time.Duration) *watch {
-	return &watch{timeout: timeout, grace: grace, longestStep: longestStep, peers: map[registry.NodeID]heard{}}
+func newWatch(timeout, grace, maxStep time.Duration) *watch {
+	return &watch{timeout: timeout, grace: grace, maxStep: maxStep, peers: map[registry.NodeID]peerRecord{}}
 }
 
-// observe takes in which peers answered and returns the groups of sessions that are, or
-// would be, orphans. Those with EndsIn 0 are due.
+// observe records the result of a check and returns the groups of orphans, which may be empty. A
+// group has expired if its EndsIn is 0.
 func (w *watch) observe(clock time.Time, peers map[registry.NodeID]Peer) []Group {
 	if w.last.IsZero() {
 		w.last, w.now = clock, clock
 	}
-	step := min(clock.Sub(w.last), w.longestStep)
+	step := min(clock.Sub(w.last), w.maxStep)
 	w.now = w.now.Add(step)
 	w.last = clock
 	before := w.peers
-	w.peers = map[registry.NodeID]heard{} // peers that nobody asks any more are forgotten
+	w.peers = map[registry.NodeID]peerRecord{} // This forgets peers that are no longer queried.
 	var groups []Group
 	for node, p := range peers {
 		h := before[node]
 		switch {
 		case !p.Alive:
-			if h.missed.IsZero() {
-				h.missed = w.now
+			if h.downSince.IsZero() {
+				h.downSince = w.now
 			}
-			groups = append(groups, Group{Peer: node, EndsIn: max(w.timeout-w.now.Sub(h.missed), 0)})
+			groups = append(groups, Group{Peer: node, EndsIn: max(w.timeout-w.now.Sub(h.downSince), 0)})
 		case p.Epoch > h.epoch:
-			h = heard{epoch: p.Epoch}
-		case h.missed.IsZero():
-			// Time counts only between two checks that the peer answered: what its
-			// nsqds declare again is not committed before.
-			h.answered += step
+			h = peerRecord{epoch: p.Epoch}
+		case h.downSince.IsZero():
+			// The grace period runs only while the peer is reachable, because only then can it
+			// commit what its nsqds register.
+			h.uptime += step
 		default:
-			h.missed = time.Time{}
+			h.downSince = time.Time{}
 		}
 		if p.Alive && h.epoch > 0 {
-			groups = append(groups, Group{Peer: node, Epoch: h.epoch, EndsIn: max(w.grace-h.answered, 0)})
+			groups = append(groups, Group{Peer: node, Epoch: h.epoch, EndsIn: max(w.grace-h.uptime, 0)})
 		}
 		w.peers[node] = h
 	}
@@ -199,16 +197,14 @@ func (w *watch) observe(clock time.Time, peers map[registry.NodeID]Peer) []Group
 	return groups
 }
 
-// due returns the groups that are due, unless it returned the same ones lately. Once is
-// not enough: a batch of the lost peer may be committed late and bring a session that is
-// an orphan from the start.
+// due returns the expired groups, but repeats the same result only once per recheckInterval.
 func (w *watch) due(groups []Group) (due []Group) {
 	for _, g := range groups {
 		if g.EndsIn == 0 {
 			due = append(due, g)
 		}
 	}
-	if slices.Equal(due, w.ended) && w.now.Sub(w.endedAt) < checkAgain {
+	if slices.Equal(due, w.ended) && w.now.Sub(w.endedAt) < recheckInterval {
 		return nil
 	}
 	w.ended, w.endedAt = due, w.now

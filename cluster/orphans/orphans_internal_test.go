@@ -117,7 +117,7 @@ func TestGraceCountsWhileThePeerIsHeard(t *testing.T) {
 	}
 }
 
-// With a short timeout a peer may be lost twice within checkAgain: the second
+// With a short timeout a peer may be lost twice within recheckInterval: the second
 // loss is not taken for the first.
 func TestSecondLossIsLookedThroughAtOnce(t *testing.T) {
 	w, start := newWatch(2*time.Second, time.Hour, time.Hour), time.Now()
@@ -133,12 +133,12 @@ func TestSecondLossIsLookedThroughAtOnce(t *testing.T) {
 }
 
 // The groups of living peers are due for ever once their grace is over. However
-// many there are, the sessions are read once in checkAgain.
+// many there are, the sessions are read once in recheckInterval.
 func TestOneLookForAllGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const peers = 5
 		looks, began := 0, time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), 10*checkAgain)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*recheckInterval)
 		defer cancel()
 		Duty{
 			Timeout: time.Minute, Grace: time.Second, Log: slog.New(slog.DiscardHandler),
@@ -155,7 +155,7 @@ func TestOneLookForAllGroups(t *testing.T) {
 			View:    func(func(*store.View) error) error { looks++; return nil },
 		}.Run(ctx)
 		if looks < 10 || looks > 10+peers+1 {
-			t.Errorf("%d looks in %s", looks, 10*checkAgain)
+			t.Errorf("%d looks in %s", looks, 10*recheckInterval)
 		}
 	})
 }
