@@ -38,7 +38,7 @@ var notRun = map[string]map[string]string{
 	},
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "helm": "needs Helm"},
 	"docs/security.md":   {"nft -f": "changes a firewall"},
-	"docs/operations.md": {"dpkg -i": "needs a released package", "lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
+	"docs/operations.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 	"docs/migrate.md":    {"lookupctl": "TestMigrate runs them all"},
 }
 

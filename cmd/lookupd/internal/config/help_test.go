@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write what the program knows into docs/configuration.md")
+var update = flag.Bool("update", false, "rewrite the generated sections in docs/")
 
-// document compares text with the test's generated section of docs/configuration.md, or rewrites it with -update.
-func document(t *testing.T, text string) {
+// document compares text with the test's generated section of a page in docs/, or rewrites it with -update.
+func document(t *testing.T, name, text string) {
 	t.Helper()
-	const path = "../../../../docs/configuration.md"
+	path := "../../../../docs/" + name
 	begin, end := "<!-- made by "+t.Name()+" -->\n", "<!-- end of "+t.Name()+" -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -47,7 +47,7 @@ func TestFlagsAreDocumented(t *testing.T) {
 	}
 	table := ""
 	for _, s := range helpSections {
-		table += fmt.Sprintf("\n**%s**\n\n| flag | default | |\n|---|---|---|\n", s.heading)
+		table += fmt.Sprintf("\n**%s**\n\n| flag | default | description |\n|---|---|---|\n", s.heading)
 		for _, name := range strings.Fields(s.common + " " + s.rest) {
 			f := cfg.flags.Lookup(name)
 			value := strings.TrimSpace(strings.Replace(f.DefValue, host, "host name", 1))
@@ -57,11 +57,11 @@ func TestFlagsAreDocumented(t *testing.T) {
 			table += fmt.Sprintf("| `-%s` | %s | %s |\n", name, value, strings.ReplaceAll(f.Usage, "|", "\\|"))
 		}
 	}
-	document(t, table)
+	document(t, "configuration.md", table)
 }
 
 func TestOutdatedSettingsAreDocumented(t *testing.T) {
-	table, fixed := "\n| outdated | use | |\n|---|---|---|\n", []string{}
+	table, fixed := "\n| outdated | use | note |\n|---|---|---|\n", []string{}
 	for _, row := range deprecated {
 		for _, name := range strings.Fields(row.names) {
 			use := "`-" + row.successor + "`"
@@ -76,5 +76,5 @@ func TestOutdatedSettingsAreDocumented(t *testing.T) {
 		}
 	}
 	slices.Sort(fixed)
-	document(t, table+"\nThese limits are fixed now, so remove them: "+strings.Join(fixed, ", ")+".\n")
+	document(t, "upgrade.md", table+"\nThese limits are fixed now, so remove them: "+strings.Join(fixed, ", ")+".\n")
 }
