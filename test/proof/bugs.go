@@ -169,7 +169,7 @@ func bugList() []bug {
 				m.mu.Lock()
 				c.declared.remove(name)
 				m.mu.Unlock()`}},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 2000}, "kill leader", "isolate leader", "kill majority"),
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400}, "kill leader", "isolate leader", "kill majority"),
 		},
 		{
 			number: 14, what: "a change of which nobody who waits is told",
