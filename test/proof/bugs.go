@@ -57,13 +57,16 @@ func bugList() []bug {
 	return []bug{
 		{
 			number: 1, what: "a follower reads without a read index",
-			edits: []overlay.Edit{{File: "cluster/read.go", Old: "index, err := r.index.get(ctx)\n", New: `index, err := uint64(0), error(nil)
+			edits: []overlay.Edit{{
+				File: "cluster/read.go", Old: "index, err := r.index.get(ctx)\n",
+				New: `index, err := uint64(0), error(nil)
 			if leader := r.leader.Leader(); leader != "" && leader != r.index.self.id.Name() {
 				index, _ = r.fsm.Applied()
 			} else {
 				index, err = r.index.get(ctx)
 			}
-			`}},
+			`,
+			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
@@ -77,7 +80,10 @@ func bugList() []bug {
 		},
 		{
 			number: 3, what: "OK before the commit",
-			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {", New: "if true {\nreturn nil\n}\n$0"}},
+			edits: []overlay.Edit{{
+				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {",
+				New: "if true {\nreturn nil\n}\n$0",
+			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
@@ -87,8 +93,12 @@ func bugList() []bug {
 		},
 		{
 			number: 5, what: "a REGISTER for a session that is not open",
-			edits: []overlay.Edit{{File: "store/declare.go", Old: "if c.find(sessions, id) < 0 {", New: "if c.find(sessions, id) < 0 && false {"}},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, inactive: soon}, "isolate follower", "isolate leader"),
+			edits: []overlay.Edit{{
+				File: "store/declare.go", Old: "if c.find(sessions, id) < 0 {",
+				New: "if c.find(sessions, id) < 0 && false {",
+			}},
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, inactive: soon},
+				"isolate follower", "isolate leader"),
 		},
 		{
 			// Raft's counts what is queued for the state.
@@ -102,7 +112,9 @@ func bugList() []bug {
 		},
 		{
 			number: 7, what: "a snapshot that forgets channels without a producer",
-			edits: []overlay.Edit{{File: "fsm/snapshot.go", Old: "old, oldPath := f.state.Swap(state), f.path", New: `err = state.Update(func(c *store.Change) error {
+			edits: []overlay.Edit{{
+				File: "fsm/snapshot.go", Old: "old, oldPath := f.state.Swap(state), f.path",
+				New: `err = state.Update(func(c *store.Change) error {
 				held := map[store.Name]bool{}
 				for _, r := range c.Registrations() {
 					held[store.Name{Topic: r.Topic, Channel: r.Channel}] = true
@@ -119,12 +131,16 @@ func bugList() []bug {
 			if err != nil {
 				return err
 			}
-			$0`}},
+			$0`,
+			}},
 			tries: most, hunt: round(mixedPlan{each: 10 * time.Second}, "kill follower", "kill all"),
 		},
 		{
 			number: 8, what: "a failed sync that is ignored",
-			edits: []overlay.Edit{{File: "store/raftlog/log.go", Old: `g.fatal(fmt.Errorf("%s: %w", what, err))`, New: "err = nil"}},
+			edits: []overlay.Edit{{
+				File: "store/raftlog/log.go", Old: `g.fatal(fmt.Errorf("%s: %w", what, err))`,
+				New: "err = nil",
+			}},
 			tries: 2, hunt: (*hunter).failSyncs, needs: disk.MissingStrace,
 		},
 		{
@@ -144,7 +160,8 @@ func bugList() []bug {
 				if maybeLogged {
 					b.Number, maybeLogged = b.Number+1, false
 				}`}},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, "kill leader, start at once", "pause leader", "isolate leader"),
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second},
+				"kill leader, start at once", "pause leader", "isolate leader"),
 		},
 		{
 			// hashicorp/raft #661: a term beside the candidate of the vote before.
@@ -165,11 +182,15 @@ func bugList() []bug {
 		},
 		{
 			number: 13, what: "a change that was answered E_UNAVAILABLE forgotten",
-			edits: []overlay.Edit{{File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {", New: `$0
+			edits: []overlay.Edit{{
+				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {",
+				New: `$0
 				m.mu.Lock()
 				c.declared.remove(name)
-				m.mu.Unlock()`}},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400}, "kill leader", "isolate leader", "kill majority"),
+				m.mu.Unlock()`,
+			}},
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400},
+				"kill leader", "isolate leader", "kill majority"),
 		},
 		{
 			number: 14, what: "a change of which nobody who waits is told",
@@ -185,19 +206,26 @@ func bugList() []bug {
 				{File: "store/raftlog/log.go", Old: "IsMonotonic() bool { return true }", New: "IsMonotonic() bool { return false }"},
 				{File: "store/datadir/verify.go", Old: "return damaged, log.RemoveReplaced(newest)", New: "return damaged, nil"},
 			},
-			tries: most, hunt: round(mixedPlan{each: 10 * time.Second}, "snapshot over entries that were never committed"),
+			tries: most, hunt: round(mixedPlan{each: 10 * time.Second},
+				"snapshot over entries that were never committed"),
 		},
 		{
 			number: 16, what: "a log that waits for its reader",
-			edits: []overlay.Edit{{File: "internal/logring/output.go", Old: "size := int64(len(line))", New: `if _, err := o.to.Write(line); err == nil {
+			edits: []overlay.Edit{{
+				File: "internal/logring/output.go", Old: "size := int64(len(line))",
+				New: `if _, err := o.to.Write(line); err == nil {
 				return len(line), nil
 			}
-			$0`}},
+			$0`,
+			}},
 			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log stalls"),
 		},
 		{
 			number: 17, what: "a process that ends with the reader of its log",
-			edits: []overlay.Edit{{File: "cmd/lookupd/main.go", Old: "signal.Ignore(syscall.SIGPIPE)", New: "_ = syscall.SIGPIPE"}},
+			edits: []overlay.Edit{{
+				File: "cmd/lookupd/main.go", Old: "signal.Ignore(syscall.SIGPIPE)",
+				New: "_ = syscall.SIGPIPE",
+			}},
 			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log ends"),
 		},
 		{
@@ -207,18 +235,25 @@ func bugList() []bug {
 		},
 		{
 			number: 19, what: "an nsqd that inherits the topics of another one at its address",
-			edits: []overlay.Edit{{File: "session/bulk.go", Old: "d.hostname != info.Hostname", New: "d.declared.names == 0"}},
+			edits: []overlay.Edit{{
+				File: "session/bulk.go", Old: "d.hostname != info.Hostname",
+				New: "d.declared.names == 0",
+			}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 		{
 			number: 20, what: "topics that stay though the nsqd that returned has lost them",
-			edits: []overlay.Edit{{File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod", New: "now-s.lastDeclared >= time.Hour"}},
+			edits: []overlay.Edit{{
+				File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod",
+				New: "now-s.lastDeclared >= time.Hour",
+			}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 		{
 			number: 21, what: "a registration shortcut without its trailing barrier",
 			edits: []overlay.Edit{{File: "session/shortcut.go", Old: "s.unverified = append(s.unverified, name)"}},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, none), symptom: "lost to an earlier delete",
+			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, none),
+			symptom: "lost to an earlier delete|it was never done",
 		},
 		{
 			number: 22, what: "an orphan that is closed although no other peer knows its nsqd",
@@ -397,13 +432,19 @@ func (p *hunter) damageFiles(seed uint64) ([]string, error) {
 
 // failSyncs makes syncs fail: the peer must stop, and be whole when it is started.
 func (p *hunter) failSyncs(seed uint64) ([]string, error) {
-	args := []string{"disks", "-first", "-n", "1", "-only", "fsync: EIO", "-binary", p.binary, "-seed", strconv.FormatUint(seed, 10)}
+	args := []string{
+		"disks", "-first", "-n", "1", "-only", "fsync: EIO",
+		"-binary", p.binary, "-seed", strconv.FormatUint(seed, 10),
+	}
 	return p.expectFailure(args, "promise broken")
 }
 
 // hangRegistry makes a write to the leader's registry hang.
 func (p *hunter) hangRegistry(seed uint64) ([]string, error) {
-	args := []string{"disks", "-first", "-n", "1", "-only", "leader's write", "-binary", p.binary, "-seed", strconv.FormatUint(seed, 10)}
+	args := []string{
+		"disks", "-first", "-n", "1", "-only", "leader's write",
+		"-binary", p.binary, "-seed", strconv.FormatUint(seed, 10),
+	}
 	return p.expectFailure(args, "promise broken")
 }
 

@@ -20,11 +20,9 @@ type fact struct {
 // fallback checks one fallback response. It must be the state at its index, corrected by what the nsqds that are
 // connected to the peer have registered and withdrawn.
 type fallback struct {
-	read    *history.Op
-	state   *reference.Registry
-	cs      *connections
-	deleted map[registry.Name]uint64 // The index of each name's latest HTTP delete in state.
-	floors  map[*history.Op]uint64   // The oldest state that each REGISTER may have seen.
+	read  *history.Op
+	state *reference.Registry
+	cs    *connections
 }
 
 func (v *Verdict) judgeFallback(f fallback) {
@@ -85,12 +83,11 @@ func (f fallback) addConnection(c *connection, required, allowed, withdrawn map[
 			continue
 		}
 		allowed[fact] = allowed[fact] || may
-		deleted := max(f.deleted[name], f.deleted[registry.Name{Topic: name.Topic}]) > f.floors[last]
 		switch {
 		case !connected || !last.RepliedBefore(f.read.Call):
 		case last.Kind == history.Unregister:
 			withdrawn[fact] = withdrawn[fact] || last.Unavailable && f.cs.settled[last] > f.read.Index
-		case !deleted:
+		default:
 			required[fact] = true
 		}
 	}

@@ -56,7 +56,7 @@ func Witness(h *history.History, l *Log) Verdict {
 func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *timeline) {
 	ops := slices.DeleteFunc(slices.Clone(h.Ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
-	r, floors, deleted := reference.New(), h.Floors(0), map[registry.Name]uint64{}
+	r, floors := reference.New(), h.Floors(0)
 	for op, floor := range h.Floors(shortcutWindow) {
 		if mayShortcut(op) {
 			floors[op] = floor
@@ -68,12 +68,6 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 			c := &l.Commands[next]
 			c.Refused, c.answers = r.Apply(c.Index, c.Term, c.Command), false
 			held.note(r, *c)
-			switch m := c.Command.(type) {
-			case registry.DeleteTopic:
-				deleted[registry.Name{Topic: m.Topic}] = c.Index
-			case registry.DeleteChannel:
-				deleted[registry.Name{Topic: m.Topic, Channel: m.Channel}] = c.Index
-			}
 		}
 	}
 	defer apply(l.Last)
@@ -92,7 +86,7 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
 			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
 		case isFallback(op) && !slices.Contains(h.OldPeers, op.Peer):
-			v.judgeFallback(fallback{read: op, state: r, cs: cs, deleted: deleted, floors: floors})
+			v.judgeFallback(fallback{read: op, state: r, cs: cs})
 		case op.Kind.Reads():
 			v.judgeRead(r, op)
 		case op.Session != 0:
