@@ -123,12 +123,13 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 	var mu sync.Mutex // It guards line, started, failure and h.keep.
 	var started int
 	var failure error
-	next := func() (n int, ok bool) {
+	next := func(worker int) (n int, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		more := time.Since(began) < plan.length
 		if plan.rounds > 0 {
-			more = started < plan.rounds || started < plan.most && len(tooThin(line)) > 0
+			// Extra rounds make up for a lack of CPU time, so they run one at a time.
+			more = started < plan.rounds || worker == 0 && started < plan.most && len(tooThin(line)) > 0
 		}
 		if !more || failure != nil || h.ctx.Err() != nil {
 			return 0, false
@@ -137,9 +138,9 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 		return started - 1, true
 	}
 	var wg sync.WaitGroup
-	for range plan.parallel {
+	for worker := range plan.parallel {
 		wg.Go(func() {
-			for n, ok := next(); ok; n, ok = next() {
+			for n, ok := next(worker); ok; n, ok = next(worker) {
 				result, dir, err := h.round(plan.variant(n))
 				mu.Lock()
 				if err == nil {
