@@ -118,6 +118,7 @@ func TestHostileDisk(t *testing.T) {
 	c := w.clusterOf(func(i int, p *supervisor.PeerConfig) {
 		if i == 0 {
 			p.Wrap = append(wrap, mount+` && chmod 700 `+disk+` && exec "$0" "$@"`)
+			p.Args = append(p.Args, "-min-free-disk=128MiB")
 		}
 	})
 	victim := c.Peers[0]

@@ -96,6 +96,8 @@ func TestNSQDStaysWhileItsPeerIsAway(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	// The twin has superseded the orphan at its address, so "kept" returns when changer reconnects.
+	showEverywhere(t, c.Peers, "kept", changer.id())
 	showEverywhere(t, c.Peers, "doomed")
 	t.Logf("what nsqd did not declare again is gone %v after its peer's return", time.Since(back).Round(time.Millisecond))
 	for _, p := range c.Peers {
