@@ -52,3 +52,18 @@ func TestManyUnknownChangesAreDecided(t *testing.T) {
 		t.Errorf("%q %v", verdict.Violations, err)
 	}
 }
+
+func TestEndOrphanCountsOnlyInItsTerm(t *testing.T) {
+	// The story's last response lists the nsqd, which is wrong if its session has ended.
+	for term, violations := range map[uint64]int{1: 1, 2: 0} {
+		h, l := story()
+		open := l.Commands[0].Command.(registry.OpenSession)
+		end := registry.EndOrphan{Session: open.Session, Producer: open.Producer.ID(), Term: 1}
+		l.Commands = append(l.Commands, Command{Index: l.Last, Term: term, Origin: peerA, Command: end})
+		Witness(h, l)
+		verdict, err := Porcupine(h, l, 20*time.Second, t.TempDir())
+		if err != nil || len(verdict.Violations) != violations {
+			t.Errorf("committed in term %d: got %q, %v; want %d violations", term, verdict.Violations, err, violations)
+		}
+	}
+}

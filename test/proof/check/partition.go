@@ -372,7 +372,9 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 	case registry.CloseSession:
 		return session(doEnd, m.Session)
 	case registry.EndOrphan:
-		return session(doEnd, m.Session)
+		if m.Term == c.Term { // The decision of a deposed leader has no effect.
+			return session(doEnd, m.Session)
+		}
 	case registry.CreateTopic:
 		return write(doCreateTopic, m.Topic, "", "")
 	case registry.DeleteTopic:
