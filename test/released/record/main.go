@@ -300,11 +300,11 @@ func serveAsNSQ(lookupds string) (*net.TCPAddr, error) {
 			case "/debug/pprof/goroutine": // no program is connected
 				fmt.Fprint(w, "1 @ 0x1\n#\t0x1\tgithub.com/nsqio/nsq/nsqd.(*NSQD).Main\n")
 			case "/info": // The leader verifies that it has reached the nsqd that it drains.
-				_, _ = fmt.Fprint(w, `{"broadcast_address":"127.0.0.1","hostname":"one","tcp_port":4150}`)
+				_, _ = fmt.Fprint(w, `{"broadcast_address":"127.0.0.1","hostname":"three","tcp_port":4154}`)
 			case "/nodes":
 				fmt.Fprintf(w, `{"producers":[{"broadcast_address":"127.0.0.1","tcp_port":4152,"http_port":%d,"version":"1.3.0","topics":["live"],"tombstones":[false]}]}`, address.Port)
 			default:
-				fmt.Fprint(w, `{"version":"1.3.0","health":"OK","topics":[],"producers":[],"channels":[]}`)
+				_, _ = fmt.Fprint(w, `{"version":"1.3.0","start_time":1,"topics":[],"producers":[],"channels":[]}`)
 			}
 		})))
 	}()
