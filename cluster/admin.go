@@ -141,7 +141,8 @@ func (a *admin) TransferLeadership(ctx context.Context, how TransferHow) (Transf
 	return t, nil
 }
 
-// awaitLeader returns the leader once it serves reads and is either the chosen one or a new one.
+// awaitLeader waits for a leadership transfer to finish, and returns the leader once it serves reads.
+// It accepts the old leader only if that is the chosen one.
 func (a *admin) awaitLeader(ctx context.Context, old, chosen registry.NodeID) (registry.NodeID, error) {
 	for {
 		if _, err := a.reader.ReadBarrier(ctx); err != nil {

@@ -168,6 +168,7 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 		func(ctx context.Context) { leader.follow(ctx, n.raft, n.log, cfg.Metrics) },
 		func(ctx context.Context) { n.gossip.Run(ctx, n.raft.memberSet, n.net.CloseConnections) },
 		func(ctx context.Context) { n.snapshots.run(ctx, n.raft, n.fsm) },
+		func(ctx context.Context) { n.snapshots.saveDuringOutages(ctx, n.raft, n.fsm, n.availability) },
 	}
 }
 

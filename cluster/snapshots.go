@@ -26,13 +26,16 @@ const (
 	maxUnsavedWhenIdle = 10_000
 	// snapshotBackoff is long because even a failed attempt scans the whole registry.
 	snapshotBackoff = time.Minute
+	// outageCheckInterval is short because an operator may restart the peer at any moment.
+	outageCheckInterval = time.Second
 )
 
 // snapshotter takes the snapshots that Raft's own threshold, a number of entries, would miss:
 //
 //   - when the log holds many commands, since one entry can contain thousands;
 //   - when the cluster format has been raised, so that an older release refuses to start;
-//   - when a follower ignores the latest snapshot because it has newer data.
+//   - when a follower ignores the latest snapshot because it has newer data;
+//   - when the quorum is lost.
 type snapshotter struct {
 	cfg SnapshotConfig
 	log *slog.Logger
@@ -58,14 +61,31 @@ func (s *snapshotter) run(ctx context.Context, r *replica, state *fsm.FSM) {
 		if !s.requested.Swap(false) && !due && format <= max(s.savedFormat, 1) {
 			return
 		}
-		switch err := awaitFuture(ctx, r.Snapshot()); {
-		case err == nil:
+		if s.take(ctx, r) {
 			s.savedFormat = format
-		case errors.Is(err, errFuturePending), errors.Is(err, raft.ErrNothingNewToSnapshot):
-		default:
-			s.log.Warn("snapshot failed, trying again: until one succeeds, the Raft log grows and restarts take longer",
-				"err", err)
-			sleep(ctx, snapshotBackoff)
 		}
 	})
+}
+
+// saveDuringOutages takes a snapshot when this peer has lost its quorum. If it restarts before the
+// quorum returns, it cannot tell which log entries are committed, so its fallback responses rest on
+// the snapshot alone. A channel that they lack would miss the messages of new nsqds.
+func (s *snapshotter) saveDuringOutages(ctx context.Context, r *replica, state *fsm.FSM, a *availability) {
+	periodic.Run(ctx, outageCheckInterval, func(ctx context.Context) {
+		_, leader := r.LeaderWithID()
+		if leader == "" && a.reads.age() >= failFastAfter && a.diskFull.err() == nil && state.Unsaved() > 0 {
+			s.take(ctx, r)
+		}
+	})
+}
+
+// take takes a snapshot and reports whether it succeeded. After a failure, it waits for the backoff.
+func (s *snapshotter) take(ctx context.Context, r *replica) bool {
+	err := awaitFuture(ctx, r.Snapshot())
+	if err != nil && !errors.Is(err, errFuturePending) && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		s.log.Warn("snapshot failed, trying again: until one succeeds, the Raft log grows and restarts take longer",
+			"err", err)
+		sleep(ctx, snapshotBackoff)
+	}
+	return err == nil
 }

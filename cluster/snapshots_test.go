@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 // TestManyCommandsTriggerSnapshot: two hundred commands in a single entry are as much to
@@ -91,4 +93,29 @@ func TestLaggingPeerCatchesUpFromSnapshot(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestSurvivorKeepsItsStateAcrossARestart(t *testing.T) {
+	t.Parallel()
+	// The long interval rules out all other reasons for a snapshot.
+	peers := startCluster(t, 3, func(c *cluster.Config) { c.Snapshots.Interval = time.Hour })
+	survivor := peers[0]
+	survivor.propose(registry.CreateChannel{Topic: "orders", Channel: "late"})
+	survivor.topics() // This waits until the survivor has applied the command.
+	peers[1].stop()
+	peers[2].stop()
+	testutil.Eventually(t, func() error {
+		paths, err := filepath.Glob(filepath.Join(survivor.path, "raft", "snapshots", "*[0-9]", "state.bin"))
+		if err == nil && len(paths) == 0 {
+			return errors.New("the survivor has taken no snapshot")
+		}
+		return err
+	})
+	survivor.stop()
+	survivor.start()
+	var channels []string
+	err := survivor.View(func(v *store.View) error { channels = v.Channels("orders"); return nil })
+	if err != nil || !slices.Equal(channels, []string{"late"}) {
+		t.Errorf("after the restart, the channels are %q, %v", channels, err)
+	}
 }
