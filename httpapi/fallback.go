@@ -16,9 +16,6 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// unknownAge is the age that a peer reports if it has not been up to date since it started.
-const unknownAge = 365 * 24 * time.Hour
-
 // discoveryView has the queries of the discovery routes. store.View and fallback.View implement it.
 type discoveryView interface {
 	Topic(name string) (registry.Topic, bool)
@@ -70,7 +67,7 @@ func (f *fallbacks) read(
 		info.Index, _ = state.Applied()
 		expired := f.node.NoQuorumSince() > f.tombstoneLifetime
 		v := fallback.View{State: state, Local: f.local, TombstonesExpired: expired}
-		if info.StaleFor == unknownAge && !hasEvidence(v, r.URL.Path, query.Get("topic")) {
+		if info.StaleFor == api.UnknownAge && !hasEvidence(v, r.URL.Path, query.Get("topic")) {
 			return cluster.ErrNotReady
 		}
 		return fn(v)
@@ -99,7 +96,7 @@ func (f *fallbacks) render(
 	var response any
 	err := f.read(r, query, info, func(v fallback.View) error {
 		network, err := f.network(v.State, r, query)
-		if errors.Is(err, errUnknownNetwork) && info.StaleFor == unknownAge {
+		if errors.Is(err, errUnknownNetwork) && info.StaleFor == api.UnknownAge {
 			return cluster.ErrNotReady // The network may be newer than the snapshot.
 		}
 		if err == nil {

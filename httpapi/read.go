@@ -141,7 +141,7 @@ func (rd *reader) await(r *http.Request, query url.Values) (cluster.ReadInfo, er
 	}
 	if fallsBack && errors.Is(err, cluster.ErrNotReady) && rd.fallbacks.appliesBeforeReady(r, info.Leader) {
 		rd.metrics.staleReads.WithLabelValues("no_quorum").Inc()
-		info.Stale, info.StaleFor = true, unknownAge
+		info.Stale, info.StaleFor = true, api.UnknownAge
 		err = rd.node.View(func(v *store.View) error { info.Index, _ = v.Applied(); return nil })
 	}
 	return info, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -98,7 +99,7 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 	if e.quiet {
 		e.out.Out = io.Discard
 	}
-	c.OnStale = func(ageMS string) { e.out.NoteOnce("stale", "Stale: at most "+ageMS+" ms old.") }
+	c.OnStale = func(ageMS string) { e.out.NoteOnce("stale", staleNote(ageMS)) }
 	if err := e.nsqTLS.Check(); err != nil {
 		return usage.Errorf("--http-client-tls-*: %w", err)
 	}
@@ -113,4 +114,11 @@ func (e *env) confirm(ctx context.Context, format string, args ...any) error {
 		status, _, _ = e.lookupd.Status(ctx) // The prompt works without the name.
 	}
 	return e.out.Confirm(ctx, clusterPrefix(status)+fmt.Sprintf(format, args...))
+}
+
+func staleNote(ageMS string) string {
+	if ageMS == strconv.FormatInt(api.UnknownAge.Milliseconds(), 10) {
+		return "Stale, of unknown age: this peer has not been up to date since it started."
+	}
+	return "Stale: at most " + ageMS + " ms old."
 }

@@ -5,6 +5,11 @@
 // Fields named Sentence, What, Impact and Next are for people to read, and programs must not parse them.
 package api
 
+import "time"
+
+// UnknownAge is the age that a stale response reports if the peer has not been up to date since it started.
+const UnknownAge = 365 * 24 * time.Hour
+
 // These paths are the routes that nsqlookupd also serves.
 const (
 	PathPing           = "/ping"

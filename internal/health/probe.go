@@ -103,6 +103,10 @@ func (p Probe) StrayLookupds() map[string][]string {
 // lookupdFindings reports nsqds that depend on one peer, or still use a lookupd that is gone.
 func (p Probe) lookupdFindings() (found []api.Finding) {
 	const rule, next = "lookupds", "lookupctl nsqd set-lookupds connects all nsqds to all peers"
+	isDown := func(peer api.PeerStatus) bool { return peer.Health == api.HealthDown }
+	if !p.KnowsAllPeers() && slices.ContainsFunc(p.Peers, isDown) {
+		return []api.Finding{{Rule: rule, Level: api.LevelUnknown, What: "not checked: a peer is down"}}
+	}
 	if len(p.Lookupds) == 0 || !p.KnowsAllPeers() {
 		return nil
 	}

@@ -38,3 +38,11 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestLookupdsRuleIsUnknownWhileAPeerIsDown(t *testing.T) {
+	t.Parallel()
+	findings := health.Probe{Peers: []api.PeerStatus{{Name: "a", Health: api.HealthDown}}}.Findings()
+	if last := findings[len(findings)-1]; last.Rule != "lookupds" || last.Level != api.LevelUnknown {
+		t.Errorf("got %+v", findings)
+	}
+}

@@ -83,7 +83,7 @@ var rules = []rule{
 	},
 	{
 		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
-		passed:   "every nsqd that created a topic got its channels",
+		passed:   "no nsqd was seen to create a topic without its channels",
 		redacted: "an nsqd creates topics without their channels",
 	},
 	{
@@ -333,7 +333,7 @@ func checkPending(_ Facts, p api.PeerStatus, report reportFunc) {
 		report(api.Finding{
 			SinceMS: &p.PendingMS,
 			What:    fmt.Sprintf("%d registrations that nsqds declared to %s are not committed", p.Pending, p.Name),
-			Impact:  "consumers do not find these nsqds for the topics in question",
+			Impact:  "only fallback responses list these nsqds for the topics in question",
 			Next:    "restore the quorum, or fix slow disks and lagging peers; " + p.Name + " retries by itself",
 		})
 	}

@@ -68,7 +68,7 @@ func (c *Client) TopicCounts(ctx context.Context, state, without string) (api.To
 	}
 }
 
-// Producers returns all pages of /v1/producers, which has announced addresses. Both filters are optional.
+// Producers returns all pages of /v1/producers, without network translation. Both filters are optional.
 func (c *Client) Producers(ctx context.Context, prefix, state string) (all []api.ProducerState, _ error) {
 	for after := ""; ; {
 		page, _, err := Get[api.ProducersPage](ctx, c, api.PathProducers,

@@ -82,7 +82,7 @@ func locate(ctx context.Context, lookupd *client.Client) (directory, error) {
 	return d, err
 }
 
-// target returns the Target for an nsqd. One that lookupd does not list is called at its announced address.
+// target returns the Target for an nsqd. It uses the announced address if lookupd does not list the nsqd.
 func (d directory) target(announced string, want []string) *Target {
 	n := d[announced]
 	return &Target{
