@@ -24,6 +24,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 	unreachable := closedAddress(t)
 	status := func(address string) api.Status {
 		s := degraded()
+		s.Peers[0].Health = api.HealthOK // With a peer down, the rule "lookupds" could not run.
 		s.Peers[1].HTTPAddress = address
 		return s
 	}

@@ -23,6 +23,7 @@ func TestExitCodes(t *testing.T) {
 	status := func(state api.State) string {
 		return peer(t, 200, map[string]any{"/v1/status": api.Status{State: state}})
 	}
+	readyz := func(status int) string { return peer(t, status, map[string]any{"/readyz?exclude=quorum": ""}) }
 	found := map[string]any{"channels": []string{}, "producers": []string{}}
 	for _, test := range []struct {
 		name string
@@ -34,12 +35,8 @@ func TestExitCodes(t *testing.T) {
 		{"no quorum", []string{"status", "-a", status(api.StateNoQuorum)}, exitNoQuorum},
 		{"no quorum, JSON", []string{"status", "-o", "json", "-a", status(api.StateNoQuorum)}, exitNoQuorum},
 		{"nobody answers", []string{"status", "-a", closedAddress(t)}, exitFailed},
-		{"ready", []string{"status", "--local", "-q", "-a", peer(t, 200, map[string]any{"/readyz": "ok"})}, exitOK},
-		{
-			"not ready",
-			[]string{"status", "--local", "-q", "-a", peer(t, 503, map[string]any{"/readyz": "no"})},
-			exitUnhealthy,
-		},
+		{"ready", []string{"status", "--local", "-q", "-a", readyz(200)}, exitOK},
+		{"not ready", []string{"status", "--local", "-q", "-a", readyz(503)}, exitUnhealthy},
 		{"found", []string{"lookup", "t", "-a", peer(t, 200, map[string]any{"/lookup?topic=t": found})}, exitOK},
 		{"unknown topic", []string{"lookup", "t", "-a", peer(t, 404,
 			map[string]any{"/lookup?topic=t": map[string]string{"message": "TOPIC_NOT_FOUND"}})}, exitFailed},
