@@ -15,6 +15,8 @@ const (
 	IsDrained    NSQDState = "drained"
 	IsSilent     NSQDState = "silent"
 	IsGone       NSQDState = "gone"
+	// IsDeleted means that the nsqd gave up the topic while it stayed connected.
+	IsDeleted NSQDState = "deleted"
 )
 
 // SoonestBack sorts hidden nsqds by how soon lookups return them again, if nobody does anything.
@@ -28,6 +30,19 @@ type Departure struct {
 	Producer ProducerID
 	Index    uint64
 	At       int64 // as Past.Ended
+}
+
+// Absence explains why lookups return no nsqd for a topic that has had one.
+type Absence struct {
+	NSQD  ProducerID `json:"nsqd"`  // NSQD is the last nsqd that served the topic.
+	State NSQDState  `json:"state"` // State says what became of it. It is never IsFound.
+	// At is the start of the absence in Unix milliseconds, or 0 if that is unknown.
+	At int64 `json:"at"`
+	// Connected reports whether the nsqd is connected now. With IsGone, it has come back without the topic.
+	Connected    bool `json:"connected"`
+	Acknowledged bool `json:"acknowledged"`
+	// Lost reports whether the absence is an incident, because it was neither planned nor acknowledged.
+	Lost bool `json:"lost"`
 }
 
 // LostTopics are topics that had nsqds, and of which lookups return none now. This one was the last.

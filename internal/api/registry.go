@@ -83,6 +83,8 @@ type TopicCounts struct {
 	Producers  int          `json:"producers"` // Producers counts the nsqds that a lookup returns.
 	Tombstoned int          `json:"tombstoned"`
 	Zones      []ZoneCounts `json:"zones"`
+	// Absence is set if the topic has had an nsqd and lookups return none now.
+	Absence *registry.Absence `json:"absence,omitempty"`
 }
 
 // ZoneCounts is the number of a topic's nsqds in one topology zone.
@@ -98,6 +100,8 @@ type TopicState struct {
 	Producers []TopicProducer `json:"producers"`
 	Hidden    []HiddenNSQD    `json:"hidden"`
 	Last      *LastNSQD       `json:"last,omitempty"` // Last is set only if the topic has lost all of its nsqds.
+	// Absence is set if the topic has had an nsqd and lookups return none now.
+	Absence *registry.Absence `json:"absence,omitempty"`
 }
 
 // TopicProducer is an nsqd that has registered a topic.
@@ -140,6 +144,14 @@ type Change struct {
 // History is the response of GET /v1/history. It lists the newest change first.
 type History struct {
 	Changes []PastChange `json:"changes"`
+	// ReachesBack is the time, in Unix milliseconds, since which no change is missing. PeopleReachBack is the same
+	// for the changes that were requested over HTTP, which are kept longer. Both are 0 if nothing is recorded.
+	ReachesBack     int64 `json:"reaches_back"`
+	PeopleReachBack int64 `json:"people_reach_back"`
+	// Topic repeats ?topic=. Summarized then counts the omitted runs of changes that may include the topic,
+	// because a run names only its first topic.
+	Topic      string `json:"topic,omitempty"`
+	Summarized int    `json:"summarized,omitempty"`
 }
 
 // PastChange is one change, or a run of Count consecutive changes of the same kind. Began, Topic, Channel and Peer
