@@ -7,34 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-var update = flag.Bool("update", false, "rewrite the generated sections in docs/")
+const docs = "../../../../docs/"
 
-// document compares text with the test's generated section of a page in docs/, or rewrites it with -update.
-func document(t *testing.T, name, text string) {
-	t.Helper()
-	path := "../../../../docs/" + name
-	begin, end := "<!-- made by "+t.Name()+" -->\n", "<!-- end of "+t.Name()+" -->"
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, _ := strings.Cut(string(page), begin)
-	_, after, found := strings.Cut(rest, end)
-	if !found {
-		t.Fatalf("%s has no place for %s", path, t.Name())
-	}
-	want := before + begin + text + "\n" + end + after
-	if *update {
-		err = os.WriteFile(path, []byte(want), 0o644)
-	} else if want != string(page) {
-		err = fmt.Errorf("%s is out of date: go test ./cmd/lookupd/internal/config -run %s -update", path, t.Name())
-	}
-	if err != nil {
-		t.Error(err)
-	}
-}
+var update = flag.Bool("update", false, "rewrite the generated sections in docs/")
 
 func TestFlagsAreDocumented(t *testing.T) {
 	cfg, err := Parse(nil, nil)
@@ -57,7 +36,7 @@ func TestFlagsAreDocumented(t *testing.T) {
 			table += fmt.Sprintf("| `-%s` | %s | %s |\n", name, value, strings.ReplaceAll(f.Usage, "|", "\\|"))
 		}
 	}
-	document(t, "configuration.md", table)
+	testutil.GeneratedSection(t, docs+"configuration.md", table, *update)
 }
 
 func TestOutdatedSettingsAreDocumented(t *testing.T) {
@@ -76,5 +55,6 @@ func TestOutdatedSettingsAreDocumented(t *testing.T) {
 		}
 	}
 	slices.Sort(fixed)
-	document(t, "upgrade.md", table+"\nThese limits are fixed now, so remove them: "+strings.Join(fixed, ", ")+".\n")
+	table += "\nThese limits are fixed now, so remove them: " + strings.Join(fixed, ", ") + ".\n"
+	testutil.GeneratedSection(t, docs+"upgrade.md", table, *update)
 }
