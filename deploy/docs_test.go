@@ -55,6 +55,7 @@ func code(text string) (lines []string) {
 type command struct {
 	children map[string]*command
 	flags    map[string]bool // whether it takes a value
+	passesOn bool            // whether its arguments include flags for lookupd
 }
 
 func helpTree(t *testing.T, path ...string) *command {
@@ -67,6 +68,7 @@ func helpTree(t *testing.T, path ...string) *command {
 	for _, m := range regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)( [a-zA-Z]+)?(?: |$)`).FindAllStringSubmatch(out, -1) {
 		c.flags[m[1]], c.flags[m[2]] = m[3] != "", m[3] != ""
 	}
+	c.passesOn = strings.Contains(out, "[-FLAG...]")
 	_, list, _ := strings.Cut(out, "Available Commands:\n")
 	list, _, _ = strings.Cut(list, "\n\n")
 	for _, m := range regexp.MustCompile(`(?m)^  ([a-z]+) `).FindAllStringSubmatch(list, -1) {
@@ -79,7 +81,7 @@ func helpTree(t *testing.T, path ...string) *command {
 
 // check says what is wrong with the words after "lookupctl", "" if nothing.
 func (c *command) check(words []string) string {
-	for i := 0; i < len(words); i++ {
+	for i := 0; i < len(words) && !c.passesOn; i++ {
 		word := words[i]
 		if name := strings.TrimLeft(word, "-"); name != word && name != "" {
 			name, _, hasValue := strings.Cut(name, "=")
