@@ -3,6 +3,7 @@ package deploy_test
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -130,7 +131,8 @@ func dashboardQueries(t *testing.T) []string {
 // Every metric that alerts, dashboard and documents name is on the /metrics of a
 // real cluster, with these labels.
 func TestMetricsExist(t *testing.T) {
-	shown := liveMetrics(t)
+	shown, types := liveMetrics(t)
+	t.Run("reference", func(t *testing.T) { checkMetricsPage(t, shown, types) })
 	var queries []string
 	for _, r := range rules(t) {
 		queries = append(queries, r.Expr)
@@ -165,6 +167,29 @@ func TestMetricsExist(t *testing.T) {
 			if shown[m[1]] == nil {
 				t.Errorf("%s names %s, which no peer shows", path, m[1])
 			}
+		}
+	}
+}
+
+// checkMetricsPage compares docs/metrics.md with a scrape. It also searches the source, because some metrics are
+// exported only after a rare event.
+func checkMetricsPage(t *testing.T, shown map[string]map[string]bool, types map[string]string) {
+	rows := testutil.TableRows(t, "../docs/metrics.md")
+	names, err := run(t, "..", "git", "grep", "--untracked", "-ohE", `"lookupd_[a-z_]+"`, "--",
+		"*.go", ":!*_test.go", ":!test", ":!discovery", ":!cmd/lookupctl")
+	if err != nil {
+		t.Fatal(err, names)
+	}
+	for _, name := range slices.AppendSeq(strings.Fields(names), maps.Keys(types)) {
+		if name = strings.Trim(name, `"`); strings.HasPrefix(name, "lookupd_") && rows[name] == nil {
+			t.Errorf("docs/metrics.md lacks the metric %s", name)
+		}
+	}
+	for name, cells := range rows {
+		documented := cells[0] + " " + strings.ReplaceAll(cells[1], "`", "")
+		exported := types[name] + " " + strings.Join(slices.Sorted(maps.Keys(shown[name])), ", ")
+		if documented != exported {
+			t.Errorf("docs/metrics.md describes %s as %q, but peers export %q", name, documented, exported)
 		}
 	}
 }
@@ -209,8 +234,8 @@ func checkGrouping(t *testing.T, shown map[string]map[string]bool, query string,
 	}
 }
 
-// startCluster starts three peers with certificates.
-func startCluster(ctx context.Context, t *testing.T) *supervisor.Cluster {
+// startCluster starts three peers with certificates and any additional flags.
+func startCluster(ctx context.Context, t *testing.T, flags ...string) *supervisor.Cluster {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := run(t, "", filepath.Join(bin, "lookupctl"), "secrets", "init", dir+"/secrets"); err != nil {
@@ -222,10 +247,12 @@ func startCluster(ctx context.Context, t *testing.T) *supervisor.Cluster {
 	}
 	group := supervisor.NewGroup()
 	t.Cleanup(func() { _ = group.KillAll() })
-	cluster := group.NewCluster(supervisor.ClusterConfig{Path: filepath.Join(bin, "lookupd"), Dir: dir, Ports: ports, Args: []string{
-		"-peer-tls-cert", dir + "/secrets/peer.pem", "-peer-tls-key", dir + "/secrets/peer-key.pem",
-		"-peer-tls-root-ca-file", dir + "/secrets/ca.pem", "-gossip-key-file", dir + "/secrets/gossip.key",
-	}})
+	flags = append(flags,
+		"-peer-tls-cert", dir+"/secrets/peer.pem", "-peer-tls-key", dir+"/secrets/peer-key.pem",
+		"-peer-tls-root-ca-file", dir+"/secrets/ca.pem", "-gossip-key-file", dir+"/secrets/gossip.key")
+	cluster := group.NewCluster(supervisor.ClusterConfig{
+		Path: filepath.Join(bin, "lookupd"), Dir: dir, Ports: ports, Args: flags,
+	})
 	if err := cluster.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -241,9 +268,8 @@ func fetch(ctx context.Context, t *testing.T, p *supervisor.Peer, path string) s
 	return string(body)
 }
 
-// liveMetrics are the labels of all metrics that three real peers show that have
-// done a little of everything.
-func liveMetrics(t *testing.T) map[string]map[string]bool {
+// liveMetrics exercises a real cluster and returns the labels and the type of each metric that its peers export.
+func liveMetrics(t *testing.T) (shown map[string]map[string]bool, types map[string]string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -252,13 +278,17 @@ func liveMetrics(t *testing.T) map[string]map[string]bool {
 	if out, err := run(t, "", filepath.Join(bin, "lookupctl"), create...); err != nil {
 		t.Fatal(err, out)
 	}
-	shown := map[string]map[string]bool{}
+	shown, types = map[string]map[string]bool{}, map[string]string{}
 	sample := regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{(.*)\})? `)
 	label := regexp.MustCompile(`([a-zA-Z_]+)="(?:[^"\\]|\\.)*"`)
 	for _, p := range cluster.Peers {
 		fetch(ctx, t, p, "/lookup?topic=x")
 		fetch(ctx, t, p, "/topics?consistency=stale")
 		for line := range strings.Lines(fetch(ctx, t, p, "/metrics")) {
+			if declaration, ok := strings.CutPrefix(line, "# TYPE "); ok {
+				name, kind, _ := strings.Cut(strings.TrimSpace(declaration), " ")
+				types[name] = kind
+			}
 			m := sample.FindStringSubmatch(line)
 			if m == nil {
 				continue
@@ -273,5 +303,5 @@ func liveMetrics(t *testing.T) map[string]map[string]bool {
 			}
 		}
 	}
-	return shown
+	return shown, types
 }

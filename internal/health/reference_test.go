@@ -1,0 +1,33 @@
+package health_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+// TestRulesAreDocumented relies on each rule having a finding even if it passes.
+func TestRulesAreDocumented(t *testing.T) {
+	status := healthyStatus()
+	for i := range status.Peers {
+		status.Peers[i].TCPAddress = status.Peers[i].Name + ":4160"
+	}
+	probe := health.Probe{Peers: status.Peers, Lookupds: map[string][]string{"nsqd1:4150": nil}}
+	findings := slices.Concat(health.Check(health.Facts{Status: *status}).Findings,
+		health.CheckSize(status.Peers, len(status.Peers)+1), probe.Findings())
+
+	rows := testutil.TableRows(t, "../../docs/checks.md")
+	exists := map[string]bool{}
+	for _, f := range findings {
+		if exists[f.Rule] = true; rows[f.Rule] == nil {
+			t.Errorf("docs/checks.md lacks the rule %s", f.Rule)
+		}
+	}
+	for name := range rows {
+		if !exists[name] && !slices.Contains([]string{"ok", "unknown", "warn", "crit"}, name) {
+			t.Errorf("docs/checks.md describes the rule %s, which does not exist", name)
+		}
+	}
+}
