@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -58,5 +59,26 @@ func TestAuthorityKeyStaysAway(t *testing.T) {
 		if !strings.Contains(text, " peer-key.pem ") || strings.Contains(text, "ca-key.pem") || strings.Contains(text, "/etc/lookupd/*") {
 			t.Errorf("the daemon's group gets the authority's key, or no file:\n%s", text)
 		}
+	}
+}
+
+// TestExampleConfigIsValid loads docs/lookupd.toml with real secrets, including the settings that are commented out.
+func TestExampleConfigIsValid(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "secrets")
+	if out, err := run(t, "", filepath.Join(bin, "lookupctl"), "secrets", "init", dir); err != nil {
+		t.Fatal(err, out)
+	}
+	example := regexp.MustCompile(`(?m)^# (\w+ = )`).ReplaceAllString(read(t, "../docs/lookupd.toml"), "$1")
+	example = strings.NewReplacer("/etc/lookupd", dir, "/var/lib/lookupd", t.TempDir()).Replace(example)
+	for name, text := range map[string]string{"lookupd.toml": example, "admin.token": adminToken} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const anyPort = "127.0.0.1:0" // The check binds the ports.
+	out, err := run(t, dir, filepath.Join(bin, "lookupd"), "-config=lookupd.toml", "-check-config",
+		"-tcp-address", anyPort, "-http-address", anyPort, "-peer-address", anyPort, "-gossip-address", anyPort)
+	if err != nil || strings.Contains(out, "outdated") {
+		t.Errorf("%v\n%s", err, out)
 	}
 }

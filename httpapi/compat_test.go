@@ -85,14 +85,16 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 func TestReleasedSchemasStayCompatible(t *testing.T) {
 	t.Parallel()
 	for _, path := range recorded(t, "schema/*.json", 16) {
-		for _, lost := range readSchema(t, path).lost("", readSchema(t, filepath.Join(schemas, filepath.Base(path)))) {
+		was, is := readSchema(t, path), readSchema(t, filepath.Join(schemas, filepath.Base(path)))
+		for _, lost := range was.lost("", is, was.Title == "import") {
 			t.Errorf("%s%s", path, lost)
 		}
 	}
 }
 
-// lost says what a later schema lacks or has changed.
-func (s *schema) lost(at string, later *schema) (all []string) {
+// lost lists the incompatible changes in a later schema. A response must keep its required fields, and a request must
+// not gain any.
+func (s *schema) lost(at string, later *schema, isRequest bool) (all []string) {
 	if s == nil {
 		return nil
 	}
@@ -107,13 +109,18 @@ func (s *schema) lost(at string, later *schema) (all []string) {
 			all = append(all, fmt.Sprintf("%s is never %q any more", at, word))
 		}
 	}
+	for _, name := range later.Required {
+		if isRequest && !slices.Contains(s.Required, name) {
+			all = append(all, fmt.Sprintf("%s.%s has become required", at, name))
+		}
+	}
 	for _, name := range s.Required {
-		if later.Properties[name] != nil && !slices.Contains(later.Required, name) {
+		if !isRequest && later.Properties[name] != nil && !slices.Contains(later.Required, name) {
 			all = append(all, fmt.Sprintf("%s.%s can be absent", at, name))
 		}
 	}
 	for name, member := range s.Properties {
-		all = append(all, member.lost(at+"."+name, later.Properties[name])...)
+		all = append(all, member.lost(at+"."+name, later.Properties[name], isRequest)...)
 	}
-	return append(all, s.Items.lost(at+"[]", later.Items)...)
+	return append(all, s.Items.lost(at+"[]", later.Items, isRequest)...)
 }

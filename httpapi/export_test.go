@@ -5,6 +5,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // Handler is what Open serves, for tests that need no socket.
@@ -23,9 +24,13 @@ const (
 	MaxBody   = maxBody
 )
 
-// Documents returns each document type of /v1/, keyed by the name of its schema.
+// Documents returns each JSON document type, keyed by the name of its schema.
 func Documents() map[string]any {
+	type Nodes struct {
+		Producers []registry.Node `json:"producers"`
+	}
 	return map[string]any{
+		"lookup": registry.Topic{}, "nodes": Nodes{}, "targets": []api.Target{},
 		"status": cluster.Status{}, "check": Check{}, "producers": ProducersPage{}, "producer": ProducerTopics{},
 		"topics": TopicsPage{}, "topic": TopicState{}, "nsqds": NSQDs{}, "event": Changes{}, "history": History{},
 		"addresses": Addresses{}, "autopilot": cluster.AutopilotState{},

@@ -94,8 +94,7 @@ func isOwn(path string) bool {
 }
 
 // ownRoutes returns the routes that nsqlookupd does not have. A new path outside /v1/ must also be added to isOwn, and
-// one with a {parameter} to routeOf. For a new JSON document, add its type to Documents in export_test.go and run "go
-// test -run TestSchemas -update".
+// one with a {parameter} to routeOf. CONTRIBUTING.md says how to document a route.
 func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 	mux := http.NewServeMux()
 	route := func(method, path string, h http.Handler) {

@@ -3,9 +3,7 @@ package httpapi_test
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -13,8 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/BurntSushi/toml"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/lookupd/lookupd/httpapi"
@@ -23,19 +21,26 @@ import (
 // schemas is the directory of the published JSON schemas.
 const schemas = "../docs/schema"
 
-// schema is the part of JSON Schema that the documents need.
+// schema is the subset of JSON Schema that the documents need.
 type schema struct {
-	Schema     string             `json:"$schema,omitempty"`
-	Title      string             `json:"title,omitempty"`
-	Type       any                `json:"type"` // Type is a type name or a list of them.
-	Enum       []string           `json:"enum,omitempty"`
-	Properties map[string]*schema `json:"properties,omitempty"`
-	Required   []string           `json:"required,omitempty"`
-	Items      *schema            `json:"items,omitempty"`
+	Schema      string             `json:"$schema,omitempty"`
+	Title       string             `json:"title,omitempty"`
+	Description string             `json:"description,omitempty"`
+	Type        any                `json:"type"` // Type is a type name or a list of them.
+	Enum        []string           `json:"enum,omitempty"`
+	Properties  map[string]*schema `json:"properties,omitempty"`
+	Additional  *schema            `json:"additionalProperties,omitempty"`
+	Required    []string           `json:"required,omitempty"`
+	Items       *schema            `json:"items,omitempty"`
 }
 
-// schemaOf is what encoding/json makes of a type.
-func schemaOf(t *testing.T, of reflect.Type) *schema {
+const descriptionsPath = "testdata/fields.toml"
+
+// descriptions holds the description of each JSON field, by Go type name and field name.
+type descriptions map[string]map[string]string
+
+// schemaOf returns the schema of what encoding/json produces for a type.
+func (d descriptions) schemaOf(t *testing.T, of reflect.Type) *schema {
 	t.Helper()
 	switch of.Kind() {
 	case reflect.String:
@@ -52,14 +57,16 @@ func schemaOf(t *testing.T, of reflect.Type) *schema {
 	case reflect.Float64:
 		return &schema{Type: "number"}
 	case reflect.Slice:
-		return &schema{Type: "array", Items: schemaOf(t, of.Elem())}
+		return &schema{Type: "array", Items: d.schemaOf(t, of.Elem())}
+	case reflect.Map:
+		return &schema{Type: "object", Additional: d.schemaOf(t, of.Elem())}
 	case reflect.Pointer:
-		s := schemaOf(t, of.Elem())
+		s := d.schemaOf(t, of.Elem())
 		s.Type = []any{s.Type, "null"}
 		return s
 	case reflect.Struct:
 		s := &schema{Type: "object", Properties: map[string]*schema{}}
-		addFields(t, s, of)
+		d.addFields(t, s, of)
 		return s
 	}
 	t.Fatalf("no schema for %v", of)
@@ -87,14 +94,17 @@ func words(t *testing.T, dir, pattern string) (found []string) {
 	return found
 }
 
-func addFields(t *testing.T, s *schema, of reflect.Type) {
+// optionalInRequests lists the fields that lookupctl always sends but that the server does not require.
+var optionalInRequests = []string{"Import.Create", "Import.Delete", "ImportTopic.Channels"}
+
+func (d descriptions) addFields(t *testing.T, s *schema, of reflect.Type) {
 	t.Helper()
 	for i := range of.NumField() {
 		field := of.Field(i)
 		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
 		switch {
 		case field.Anonymous:
-			addFields(t, s, field.Type)
+			d.addFields(t, s, field.Type)
 			continue
 		case name == "":
 			t.Fatalf("%v.%s has no name in JSON", of, field.Name)
@@ -102,10 +112,13 @@ func addFields(t *testing.T, s *schema, of reflect.Type) {
 		member := field.Type
 		if options == "omitempty" && member.Kind() == reflect.Pointer {
 			member = member.Elem() // A nil pointer is omitted, so the value is never null.
-		} else if options != "omitempty" {
+		} else if options != "omitempty" && !slices.Contains(optionalInRequests, of.Name()+"."+field.Name) {
 			s.Required = append(s.Required, name)
 		}
-		s.Properties[name] = schemaOf(t, member)
+		s.Properties[name] = d.schemaOf(t, member)
+		if s.Properties[name].Description = d[of.Name()][name]; d[of.Name()][name] == "" {
+			t.Errorf("%s lacks a description of %q in [%s]", descriptionsPath, name, of.Name())
+		}
 		switch of.Name() + "." + field.Name { // These plain strings also have a fixed set of values.
 		case "AutopilotServer.Status":
 			s.Properties[name].Enum = []string{string(autopilot.NodeAlive), string(autopilot.NodeFailed)}
@@ -117,12 +130,15 @@ func addFields(t *testing.T, s *schema, of reflect.Type) {
 	}
 }
 
-// TestSchemas fails when a field or a word appears, goes or changes its type: whoever does
-// that on purpose runs the test with -update, and tells of it in the change log.
+// TestSchemas checks that docs/schema matches the Go types. After an intended change, run it with -update.
 func TestSchemas(t *testing.T) {
+	var d descriptions
+	if _, err := toml.DecodeFile(descriptionsPath, &d); err != nil {
+		t.Fatal(err)
+	}
 	documents := httpapi.Documents()
 	for name, document := range documents {
-		s := schemaOf(t, reflect.TypeOf(document))
+		s := d.schemaOf(t, reflect.TypeOf(document))
 		s.Schema, s.Title = "https://json-schema.org/draft/2020-12/schema", name
 		text, err := json.MarshalIndent(s, "", "  ")
 		if err != nil {
@@ -140,7 +156,7 @@ func TestSchemas(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(text, want) {
-			t.Errorf("%s differs; go test -run TestSchemas -update writes it anew:\n%s", path, text)
+			t.Errorf("%s is out of date: run 'go test -run TestSchemas -update' in this package", path)
 		}
 	}
 	files, err := filepath.Glob(filepath.Join(schemas, "*.json"))
@@ -149,97 +165,6 @@ func TestSchemas(t *testing.T) {
 	}
 	if len(files) != len(documents) {
 		t.Errorf("%v for the documents %v", files, slices.Sorted(maps.Keys(documents)))
-	}
-}
-
-// misfit says where a value does not fit its schema, "" if it does. It is stricter
-// than the schema, which lets later versions add fields.
-func (s *schema) misfit(at string, value any) string {
-	switch v := value.(type) {
-	case map[string]any:
-		for _, name := range s.Required {
-			if _, there := v[name]; !there {
-				return at + " lacks " + name
-			}
-		}
-		for name, member := range v {
-			if s.Properties[name] == nil {
-				return at + " has " + name
-			}
-			if wrong := s.Properties[name].misfit(at+"."+name, member); wrong != "" {
-				return wrong
-			}
-		}
-		return s.wrongType(at, "object")
-	case []any:
-		for i, item := range v {
-			if wrong := s.Items.misfit(fmt.Sprint(at, "[", i, "]"), item); wrong != "" {
-				return wrong
-			}
-		}
-		return s.wrongType(at, "array")
-	case string:
-		if s.Enum != nil && !slices.Contains(s.Enum, v) {
-			return fmt.Sprintf("%s is %q, not one of %q", at, v, s.Enum)
-		}
-		return s.wrongType(at, "string")
-	case bool:
-		return s.wrongType(at, "boolean")
-	case float64:
-		if v == math.Trunc(v) && s.wrongType(at, "integer") == "" {
-			return ""
-		}
-		return s.wrongType(at, "number")
-	case nil:
-		return s.wrongType(at, "null")
-	}
-	return fmt.Sprintf("%s is a %T", at, value)
-}
-
-func (s *schema) wrongType(at, is string) string {
-	words, several := s.Type.([]any)
-	if s.Type == is || several && slices.Contains(words, any(is)) {
-		return ""
-	}
-	return fmt.Sprintf("%s is of type %s, want %v", at, is, s.Type)
-}
-
-func TestResponsesMatchTheirSchemas(t *testing.T) {
-	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
-	p := serve(t, n, withProcess(newFakeProcess()), func(c *httpapi.Config) {
-		c.Sessions = pings{nsqd("n1").ID(): time.Now()}
-	})
-	n.status = healthy(p.addr)
-	for request, name := range map[string]string{
-		"GET /v1/status": "status", "GET /v1/check": "check", "GET /v1/producers": "producers",
-		"GET /v1/producers?limit=x": "error",
-		"GET /v1/producers/n1:4150": "producer", "GET /v1/topics": "topics", "GET /v1/topics/t": "topic",
-		"GET /v1/topics/nothing": "error",
-		"GET /v1/autopilot":      "autopilot", "DELETE /v1/peers/b": "removal", "DELETE /v1/peers/b?dry_run": "removal",
-		"DELETE /v1/peers/needed":  "error",
-		"POST /v1/leader/transfer": "transfer", "POST /v1/leader/transfer?dry_run": "transfer",
-		"GET /v1/config": "config", "PUT /v1/log-level?level=debug": "log-level",
-		"PUT /v1/log-level?level=x": "error", "GET /v1/nowhere": "error", "POST /v1/status": "error",
-		"POST /v1/import": "error",
-	} {
-		fits(t, name, p.do(request).body)
-	}
-	body := `{"create":[{"topic":"x","channels":["y"]}],"delete":[]}`
-	fits(t, "import", body)
-	fits(t, "imported", p.raw(fmt.Sprintf("POST /v1/import HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n%s",
-		p.addr, len(body), body), "POST").body)
-}
-
-func fits(t *testing.T, name, body string) {
-	t.Helper()
-	var value any
-	if err := json.Unmarshal([]byte(body), &value); err != nil {
-		t.Fatalf("%s: %v in %s", name, err, body)
-	}
-	if wrong := readSchema(t, filepath.Join(schemas, name+".json")).misfit(name, value); wrong != "" {
-		t.Errorf("%s in %s", wrong, body)
 	}
 }
 

@@ -113,7 +113,7 @@ func (r recorder) recordInterfaces(ctx context.Context) error {
 }
 
 var (
-	routeOfDocument = regexp.MustCompile("(?m)^\\| `([A-Z]+ /[^?` ]*)")
+	routeOfDocument = regexp.MustCompile("(?m)^\\| \\[?`([A-Z]+ /(?:v1/|livez|readyz|metrics)[^?` ]*)")
 	flagOfHelp      = regexp.MustCompile(`(?m)^\s+(?:-\w, )?(--[\w-]+)`)
 	commandsOfHelp  = regexp.MustCompile(`(?mi)^(?:available )?commands:\n((?:  .*\n)+)`)
 	commandOfHelp   = regexp.MustCompile(`(?m)^  ([\w-]+)`)
