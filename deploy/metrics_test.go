@@ -70,7 +70,7 @@ func TestEveryAlertHasARunbook(t *testing.T) {
 			t.Errorf("there is no alert %s", name)
 		}
 		text := read(t, filepath.Join(runbooks, name+".md"))
-		for _, part := range []string{"# " + name + "\n", "\n**Users notice:** ", "\n## Look\n", "\n## Do\n"} {
+		for _, part := range []string{"# " + name + "\n", "\n## Impact\n", "\n## Diagnosis\n", "\n## Mitigation\n"} {
 			if !strings.Contains(text, part) {
 				t.Errorf("%s.md lacks %q", name, part)
 			}
