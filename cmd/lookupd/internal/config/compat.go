@@ -26,9 +26,9 @@ var deprecated = []struct {
 		"tcp-max-connections-per-address http-max-connections-per-address", 0, "max-connections-per-address", 1, false,
 		"it applies to nsqds and to HTTP clients",
 	},
-	{"max-topics", 0, "max-registrations", 10, false, "there can be a 10th as many topics"},
-	{"max-channels-per-topic", 0, "max-registrations", 200, false, "a topic can have a 200th as many channels"},
-	{"max-registrations-per-producer", 0, "max-registrations", 40, false, "one nsqd can register a 40th"},
+	{"max-topics", 0, "max-registrations", 10, false, "the topic limit is -max-registrations / 10"},
+	{"max-channels-per-topic", 0, "max-registrations", 200, false, "the channel limit is -max-registrations / 200"},
+	{"max-registrations-per-producer", 0, "max-registrations", 40, false, "an nsqd's limit is -max-registrations / 40"},
 	{names: `gossip-max-members http-max-reads max-bad-client-log-lines max-memory-percent max-pending-changes
 		peer-max-connections peer-max-connections-per-peer peer-max-handshakes
 		tcp-accept-burst tcp-accept-rate tcp-command-burst tcp-command-rate`, zero: 0},
