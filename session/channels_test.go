@@ -71,3 +71,24 @@ func TestNSQDsThatDoNotAskForChannels(t *testing.T) {
 		}
 	}
 }
+
+// nsqd up to 1.0.0-compat reconnects with a PING, and only then declares the topics that it has always had.
+func TestTopicsAfterAnInitialPingAreNotNew(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := newManager(t, f, session.Limits{})
+		n := openSession(t, m, "n1")
+		for _, step := range []struct {
+			topic string
+			want  int
+		}{{"old", 0}, {"new", 1}} {
+			n.Ping()
+			if err := n.Register(step.topic, "c"); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(15 * time.Second)
+			if got := m.WithoutChannels(); len(got) != step.want {
+				t.Errorf("after topic %s: got %v, want %d nsqds", step.topic, got, step.want)
+			}
+		}
+	})
+}

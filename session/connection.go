@@ -22,7 +22,8 @@ type Connection struct {
 	heard     time.Duration // when the last command came
 	displaced time.Duration // since when the registry has the info of another nsqd, 0 if it has not
 	declared  declared
-	pinged    bool   // nsqd declares what it has before it sends the first PING: a topic that follows is new
+	pinged    bool   // A PING has arrived.
+	settled   bool   // nsqd has declared all that it had when it connected, so a topic that follows is new.
 	created   string // the latest such topic, "" for none
 	createdAt time.Duration
 	evicted   bool // The socket is closed, but the names stay declared: see Evict.
@@ -80,7 +81,7 @@ func (c *Connection) declareLocked(name registry.Name) error {
 	if missing > 0 && c.exceedsLimitsLocked(missing) {
 		return ErrLimit
 	}
-	if c.pinged && !c.declared.has(registry.Name{Topic: name.Topic}) {
+	if c.settled && !c.declared.has(registry.Name{Topic: name.Topic}) {
 		c.created, c.createdAt = name.Topic, m.now()
 	}
 	if !c.declared.has(registry.Name{Topic: name.Topic}) {
@@ -160,6 +161,8 @@ func (c *Connection) Ping() {
 	defer m.mu.Unlock()
 	c.heardLocked()
 	c.pinged = true
+	// nsqd up to 1.0.0-compat reconnects with a PING, and declares its topics only after it.
+	c.settled = c.settled || c.registers > 0 || m.now()-c.opened >= time.Second
 	if !c.ended && !s.swept && m.now()-s.lastDeclared >= sweepAfter {
 		s.sweepLocked()
 	}
