@@ -40,23 +40,39 @@ func (c *Client) Info(ctx context.Context, address string) (registry.ProducerInf
 	return get[registry.ProducerInfo](ctx, c, address, "/info", "broadcast_address", "hostname", "tcp_port")
 }
 
-// CheckIdentity returns an error unless the nsqd at n.Address is n. It can be another one if a port mapping
-// is wrong, or if private address ranges overlap.
-func (c *Client) CheckIdentity(ctx context.Context, n NSQD) error {
-	info, err := c.Info(ctx, n.Address)
+// AnnouncedInfo is like Info, but has the TCP port that the nsqd announces, so its ID is the one in the registry.
+func (c *Client) AnnouncedInfo(ctx context.Context, address string) (registry.ProducerInfo, error) {
+	info, err := c.Info(ctx, address)
 	if err != nil {
-		return err
+		return info, err
 	}
 	// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
 	// versions reject the request for that setting.
-	if port, err := get[int](ctx, c, n.Address, "/config/broadcast_tcp_port"); err == nil && port != 0 {
+	if port, err := get[int](ctx, c, address, "/config/broadcast_tcp_port"); err == nil && port != 0 {
 		info.TCPPort = port
 	}
-	if info.ID() != n.ID || info.Hostname != n.Hostname {
-		return fmt.Errorf("%s leads to nsqd %.300q on host %.300q, not to %q on host %q",
-			n.Address, info.ID(), info.Hostname, n.ID, n.Hostname)
+	return info, ctx.Err() // A request that was cut off does not show that the port is the default.
+}
+
+// IdentityError means that another nsqd than the expected one responds at an address.
+type IdentityError struct {
+	Want NSQD
+	Got  registry.ProducerInfo
+}
+
+func (e IdentityError) Error() string {
+	return fmt.Sprintf("%s leads to nsqd %.300q on host %.300q, not to %q on host %q",
+		e.Want.Address, e.Got.ID(), e.Got.Hostname, e.Want.ID, e.Want.Hostname)
+}
+
+// CheckIdentity returns an error unless the nsqd at n.Address is n. It can be another one if a port mapping
+// is wrong, or if private address ranges overlap.
+func (c *Client) CheckIdentity(ctx context.Context, n NSQD) error {
+	info, err := c.AnnouncedInfo(ctx, n.Address)
+	if err == nil && (info.ID() != n.ID || info.Hostname != n.Hostname) {
+		return IdentityError{Want: n, Got: info}
 	}
-	return nil
+	return err
 }
 
 // Stats returns an nsqd's statistics for one topic, or for all if topic is empty.

@@ -341,16 +341,18 @@ func lag(t *testing.T, w *world, all *incidents) {
 // restartNSQD has an nsqd come back with the addresses of its configuration, which are old.
 func restartNSQD(t *testing.T, w *world, all *incidents) {
 	c := w.cluster(1)
-	free, err := testutil.FreePorts(2)
+	free, err := testutil.FreePorts(3)
 	must(t, err)
 	config := supervisor.NSQDConfig{Name: "nsqd", Ports: supervisor.NSQPorts{TCP: free[0], HTTP: free[1]}, Host: supervisor.Loopback, Lookupds: c.TCPAddresses()}
+	config.Args = []string{fmt.Sprint("-broadcast-tcp-port=", free[2])} // Its /info has another port than its ID.
 	d := w.startNSQD(config)
 	before := all.scrape(t, c.Peers, `lookupd_producers{state="active"} 1`, "lookupd_nsqds_missing 0")
 	must(t, d.Stop(patience))
 	config.Lookupds = []string{supervisor.Address(free[0])}
 	w.startNSQD(config)
 	all.add("NSQDMissing", incident{before: before, after: all.scrape(t, c.Peers, "lookupd_nsqds_missing 1")})
-	if printed, code := lookupctl(t, nil, "-a", c.Peers[0].HTTPAddress(), "check"); code != 1 || !strings.Contains(printed, d.id()+" runs, but is registered at no peer any more") {
+	printed, code := lookupctl(t, nil, "-a", c.Peers[0].HTTPAddress(), "check")
+	if code != 1 || !strings.Contains(printed, producerID(d.host, free[2])+" runs, but is registered at no peer") {
 		t.Errorf("lookupctl check ends with %d: %s", code, printed)
 	}
 }

@@ -68,7 +68,7 @@ func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) erro
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	found, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (registry.ProducerInfo, error) {
-		return nsq.Info(ctx, probeAddress(p))
+		return nsq.AnnouncedInfo(ctx, probeAddress(p))
 	})
 	missing := []registry.ProducerID{}
 	for i, p := range gone {
