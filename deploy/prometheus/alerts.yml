@@ -9,12 +9,16 @@ groups:
     rules:
       - alert: NoQuorum
         # A peer that is cut off has no leader while the others have one. If none answers, "up"
-        # tells which clusters there are: its targets that were lookupds in the last week.
+        # tells which clusters there are: the jobs that had lookupds in the last week, and have a
+        # target that is down. The instance may be new, because a replaced pod has another address.
         # Older releases lack lookupd_serving.
         expr: |
           max by (job) (lookupd_serving or lookupd_raft_has_leader) == 0
-          or max by (job) (up and on (job, instance) last_over_time(lookupd_raft_has_leader[1w])) == 0
-          or absent(lookupd_raft_has_leader) unless on () (up and on (job, instance) last_over_time(lookupd_raft_has_leader[1w]))
+          or (
+            min by (job) (up) == 0 and on (job) last_over_time(lookupd_raft_has_leader[1w])
+            unless on (job) lookupd_raft_has_leader
+          )
+          or absent(lookupd_raft_has_leader) unless on () (up == 0 and on (job) last_over_time(lookupd_raft_has_leader[1w]))
         for: 30s
         labels: {severity: critical}
         annotations:

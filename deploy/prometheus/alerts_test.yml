@@ -113,6 +113,18 @@ tests:
           - {labels: 'ALERTS{alertname="NoQuorum", alertstate="firing", severity="critical", job="prod"}', value: 1}
       - {<<: *prodAlone, eval_time: 2h}
 
+  - name: the pods of one of two clusters are replaced, and the new ones do not come up
+    interval: 15s
+    input_series:
+      - {series: 'up{job="prod", instance="old"}', values: '1x8 stale'}
+      - {series: 'up{job="prod", instance="new"}', values: '_x9 0x40'}
+      - {series: 'up{job="other", instance="a"}', values: '1x48'}
+      - {series: 'up{job="other", instance="b"}', values: '0x48'}
+      - {series: 'lookupd_raft_has_leader{job="prod", instance="old"}', values: '1x8 stale'}
+      - {series: 'lookupd_raft_has_leader{job="other", instance="a"}', values: '1x48'}
+    promql_expr_test:
+      - {<<: *prodAlone}
+
   - name: the peers know a leader, but none of them serves
     interval: 15s
     input_series:
