@@ -6,10 +6,14 @@ import (
 	"strings"
 )
 
+// Healthy is the value of Stats.Health while nsqd can write to its disk.
+const Healthy = "OK"
+
 type (
 	// Stats lists the topics of one nsqd and the clients that have published to it.
 	Stats struct {
 		StartTime int64    `json:"start_time"`
+		Health    string   `json:"health"` // Healthy, or the error of nsqd's last write to disk
 		Topics    []Topic  `json:"topics"`
 		Producers []Client `json:"producers"`
 	}
@@ -28,6 +32,10 @@ type (
 		Depth    int64    `json:"depth"`
 		InFlight int64    `json:"in_flight_count"`
 		Deferred int64    `json:"deferred_count"`
+		OnDisk   int64    `json:"backend_depth"` // the part of Depth that is not in memory
+		Messages int64    `json:"message_count"` // messages received from the topic since nsqd started
+		Requeued int64    `json:"requeue_count"`
+		TimedOut int64    `json:"timeout_count"`
 		Clients  []Client `json:"clients"`
 	}
 	// Client is a TCP connection of a consumer or publisher.
@@ -35,6 +43,15 @@ type (
 		RemoteAddress string      `json:"remote_address"`
 		UserAgent     string      `json:"user_agent"`
 		Published     []Published `json:"pub_counts"`
+		Hostname      string      `json:"hostname"`
+		ID            string      `json:"client_id"`
+		ConnectedAt   int64       `json:"connect_ts"`
+		Ready         int64       `json:"ready_count"` // the maximum number of messages in flight (RDY)
+		InFlight      int64       `json:"in_flight_count"`
+		Delivered     int64       `json:"message_count"`
+		Finished      int64       `json:"finish_count"`
+		Requeued      int64       `json:"requeue_count"`
+		SampleRate    int         `json:"sample_rate"` // if not 0, nsqd discards all but this percentage
 	}
 	// Published names a topic to which a client has published.
 	Published struct {
@@ -45,6 +62,26 @@ type (
 // String describes the client on one line, whatever user agent it has chosen.
 func (c Client) String() string {
 	return strings.ReplaceAll(c.RemoteAddress+" ("+c.UserAgent+")", "\n", " ")
+}
+
+// TimedOut returns the number of messages that the consumer received and neither holds nor responded to.
+func (c Client) TimedOut() int64 { return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight) }
+
+// Channel returns the topic's channel with this name.
+func (t Topic) Channel(name string) (Channel, bool) {
+	if i := slices.IndexFunc(t.Channels, func(c Channel) bool { return c.Name == name }); i >= 0 {
+		return t.Channels[i], true
+	}
+	return Channel{}, false
+}
+
+// ByName indexes the topics.
+func (s Stats) ByName() map[string]Topic {
+	topics := make(map[string]Topic, len(s.Topics))
+	for _, t := range s.Topics {
+		topics[t.Name] = t
+	}
+	return topics
 }
 
 // Unread returns the number of messages that are queued, in flight or deferred.
