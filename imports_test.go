@@ -126,7 +126,7 @@ func TestImports(t *testing.T) {
 
 func TestHealthDoesNoIO(t *testing.T) {
 	pure := strings.Fields("cmp encoding/json errors fmt iter maps math " +
-		"net/netip regexp slices strconv strings time unicode")
+		"net/netip net/url regexp slices strconv strings time unicode")
 	impure := regexp.MustCompile(`\b(time\.(Now|Since|Until|Sleep|After|Tick|New)|fmt\.(Print|Fprint|Scan))\w*`)
 	for _, dir := range []string{"internal/health", "internal/api", "internal/nsqstats", "internal/text"} {
 		pkg, err := build.ImportDir(dir, 0)

@@ -11,12 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/diagnose"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
 )
 
 const probeTimeout = time.Second // for each address
@@ -45,7 +47,12 @@ func newCheck(e *env) *cobra.Command {
 			}
 			findings := health.CheckSize(status.Peers, expect)
 			if withProbe {
-				findings = append(findings, probe(ctx, e.lookupd.AllowStale(), e.nsq, status.Peers).Findings()...)
+				p := probe(ctx, e.lookupd.AllowStale(), e.nsq, status.Peers)
+				findings = append(findings, p.Findings()...)
+				if p.NSQDsErr == nil && p.Skipped == 0 { // Otherwise a registered nsqd could pass for a departed one.
+					departures := health.Departures(health.Evidence{Status: status, NSQDs: p.NSQDs})
+					health.CorrectAdvice(check, diagnose.StillRunning(ctx, departures))
+				}
 			}
 			for _, f := range findings {
 				check.Add(f)
@@ -67,31 +74,22 @@ Exit codes: 0 ok, 1 warning, 2 critical, 3 unknown.`
 
 // probe collects the facts that only this host can observe.
 func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peers []api.PeerStatus) health.Probe {
-	ping := func(names map[string]string) health.Pings {
-		ctx, cancel := context.WithTimeout(ctx, lookupd.Timeout)
-		defer cancel()
-		unreachable, skipped := nsq.PingAll(ctx, slices.Collect(maps.Keys(names)), probeTimeout)
-		return health.Pings{Names: names, Unreachable: unreachable, Skipped: skipped}
-	}
-	peersAt, nsqdsAt := map[string]string{}, map[string]string{}
-	for _, peer := range peers {
-		if peer.HTTPAddress != "" {
-			peersAt[peer.HTTPAddress] = peer.Name
-		}
-	}
-	nsqds, err := registeredNSQDs(ctx, lookupd)
-	for _, n := range nsqds {
-		nsqdsAt[n.Address] = string(n.ID)
-	}
-	p := health.Probe{Peers: peers, PeerPings: ping(peersAt), NSQDPings: ping(nsqdsAt), NSQDsErr: err}
+	p := health.Probe{Peers: peers, PeerPings: pingPeers(ctx, nsq, peers, lookupd.Timeout)}
+	targets, _, err := diagnose.Targets(ctx, lookupd, "")
+	p.NSQDsErr = err
+	p.NSQDs = contactNSQDs(ctx, nsq, targets, lookupd.Timeout)
+	p.Skipped = len(targets) - len(p.NSQDs)
 	if !p.KnowsAllPeers() {
 		return p
 	}
-	lists, _ := nsqapi.Map(nsqds, func(n nsqapi.NSQD) ([]string, error) { // The pings report unreachable nsqds.
-		return nsq.Lookupds(ctx, n.Address, nsqapi.NSQDLookupds)
+	lists, _ := nsqapi.Map(p.NSQDs, func(n health.NSQD) ([]string, error) {
+		if n.HTTPErr != nil { // The rule "nsqds" reports it.
+			return nil, n.HTTPErr
+		}
+		return nsq.Lookupds(ctx, n.HTTPAddress, nsqapi.NSQDLookupds)
 	})
 	p.Lookupds = map[string][]string{}
-	for i, n := range nsqds {
+	for i, n := range p.NSQDs {
 		p.Lookupds[string(n.ID)] = lists[i]
 	}
 	for _, address := range slices.Sorted(maps.Keys(p.StrayLookupds())) {
@@ -102,4 +100,40 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peer
 		}
 	}
 	return p
+}
+
+func pingPeers(ctx context.Context, nsq *nsqapi.Client, peers []api.PeerStatus, timeout time.Duration) health.Pings {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	pings := health.Pings{Names: map[string]string{}}
+	for _, peer := range peers {
+		if peer.HTTPAddress != "" {
+			pings.Names[peer.HTTPAddress] = peer.Name
+		}
+	}
+	pings.Unreachable, pings.Skipped = nsq.PingAll(ctx, slices.Collect(maps.Keys(pings.Names)), probeTimeout)
+	return pings
+}
+
+// contactNSQDs contacts each nsqd as why does. It omits those for which the time ran out.
+func contactNSQDs(
+	ctx context.Context, nsq *nsqapi.Client, targets []diagnose.Target, timeout time.Duration,
+) (contacted []health.NSQD) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	nsqds, errs := nsqapi.Map(targets, func(t diagnose.Target) (health.NSQD, error) {
+		contactCtx, cancel := context.WithTimeout(ctx, 2*probeTimeout) // A contact takes several requests.
+		defer cancel()
+		topic := "lookupctl-check" // The statistics of a topic that does not exist are cheap, and include the health.
+		if t.State == registry.IsDrained {
+			topic = ""
+		}
+		return diagnose.Contact(contactCtx, nsq, t, topic), ctx.Err()
+	})
+	for i, n := range nsqds {
+		if errs[i] == nil {
+			contacted = append(contacted, n)
+		}
+	}
+	return contacted
 }

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"io"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -18,9 +21,27 @@ func checked(level api.Level) api.Check {
 	return c
 }
 
+// identifyResponder returns a port that accepts every IDENTIFY, as the TCP port of an nsqd does.
+func identifyResponder(t *testing.T) int {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			_, _ = io.WriteString(conn, "\x00\x00\x00\x06\x00\x00\x00\x00OK")
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+	}()
+	return listener.Addr().(*net.TCPAddr).Port
+}
+
 func TestCheckFormatsAndExitCodes(t *testing.T) {
 	t.Parallel()
-	good := newFakePeer(t, map[string]any{"GET /ping": struct{}{}})
+	good := newFakePeer(t, map[string]any{"GET /ping": struct{}{}}).address
 	unreachable := closedAddress(t)
 	status := func(address string) api.Status {
 		s := degraded()
@@ -28,11 +49,16 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		s.Peers[1].HTTPAddress = address
 		return s
 	}
-	nsqd := func(address string) api.ProducersPage {
+	tcpPort := identifyResponder(t)
+	up := newFakePeer(t, map[string]any{
+		"GET /info": registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: tcpPort},
+		"GET /stats?format=json&include_mem=false&topic=lookupctl-check": nsqstats.Stats{Health: nsqstats.Healthy},
+	}).address
+	nsqd := func(address string) api.NSQDs {
 		host, port, _ := strings.Cut(address, ":")
-		p := api.ProducerState{ProducerInfo: registry.ProducerInfo{BroadcastAddress: host, TCPPort: 4150}}
-		p.HTTPPort, _ = strconv.Atoi(port)
-		return api.ProducersPage{Producers: []api.ProducerState{p}}
+		n := registry.NSQD{ProducerInfo: registry.ProducerInfo{BroadcastAddress: host, TCPPort: tcpPort}}
+		n.HTTPPort, _ = strconv.Atoi(port)
+		return api.NSQDs{NSQDs: []registry.NSQD{n}}
 	}
 	for _, test := range []struct {
 		name, args       string
@@ -40,43 +66,43 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		peer, nsqd, want string
 		code             int
 	}{
-		{"well", "", api.LevelOK, good.address, good.address, "Healthy.\n", 0},
-		{"warning", "", api.LevelWarn, good.address, good.address, "warn  lag           b is 900 entries behind\n", 1},
-		{"critical", "", api.LevelCrit, good.address, good.address, "Healthy. 1 critical, 0 warnings.\n", 2},
-		{"dead peer", "", api.LevelOK, unreachable, good.address, "b does not answer at " + unreachable, 1},
+		{"well", "", api.LevelOK, good, up, "Healthy.\n", 0},
+		{"warning", "", api.LevelWarn, good, up, "warn  lag           b is 900 entries behind\n", 1},
+		{"critical", "", api.LevelCrit, good, up, "Healthy. 1 critical, 0 warnings.\n", 2},
+		{"dead peer", "", api.LevelOK, unreachable, up, "b does not answer at " + unreachable, 1},
 		{
-			"dead nsqd", "", api.LevelOK, good.address, unreachable, "127.0.0.1:4150 does not answer at " + unreachable,
-			1,
+			"dead nsqd", "", api.LevelOK, good, unreachable, "statistics at " + unreachable + " are unavailable", 1,
 		},
-		{"dead nsqd, not asked", "--probe=false", api.LevelOK, good.address, unreachable, "Healthy.\n", 0},
+		{"dead nsqd, not asked", "--probe=false", api.LevelOK, good, unreachable, "Healthy.\n", 0},
 		{
-			"fewer than expected", "--expect 5", api.LevelOK, good.address, good.address,
+			"fewer than expected", "--expect 5", api.LevelOK, good, up,
 			"3 peers are members, 5 are expected", 2,
 		},
-		{"as many as expected", "--expect 3", api.LevelOK, good.address, good.address, "Healthy.\n", 0},
+		{"as many as expected", "--expect 3", api.LevelOK, good, up, "Healthy.\n", 0},
 		{
-			"nagios", "--format nagios", api.LevelWarn, good.address, good.address,
+			"nagios", "--format nagios", api.LevelWarn, good, up,
 			"LOOKUPD WARNING - Healthy. 0 critical, 1 warnings.; b is 900 entries behind\n", 1,
 		},
 		{
-			"prometheus", "--format prometheus", api.LevelWarn, good.address, good.address,
+			"prometheus", "--format prometheus", api.LevelWarn, good, up,
 			"lookupd_check{rule=\"lag\",subject=\"b\"} 1\n", 1,
 		},
-		{"json", "-o json", api.LevelWarn, good.address, good.address, `"level":"warn"`, 1},
-		{"quiet", "-q", api.LevelWarn, good.address, good.address, "", 1},
-		{"unknown option", "--bogus", api.LevelOK, good.address, good.address, "--bogus", 3},
-		{"an option nearly right", "--quite", api.LevelOK, good.address, good.address, "did you mean --quiet?", 3},
-		{"an argument", "b", api.LevelOK, good.address, good.address, "unknown command", 3},
-		{"no such token", "--token-file /nothing", api.LevelOK, good.address, good.address, "/nothing", 3},
+		{"json", "-o json", api.LevelWarn, good, up, `"level":"warn"`, 1},
+		{"quiet", "-q", api.LevelWarn, good, up, "", 1},
+		{"unknown option", "--bogus", api.LevelOK, good, up, "--bogus", 3},
+		{"an option nearly right", "--quite", api.LevelOK, good, up, "did you mean --quiet?", 3},
+		{"an argument", "b", api.LevelOK, good, up, "unknown command", 3},
+		{"no such token", "--token-file /nothing", api.LevelOK, good, up, "/nothing", 3},
 		{
-			"unknown format", "--format xml", api.LevelOK, good.address, good.address, "text, json, prometheus, nagios",
+			"unknown format", "--format xml", api.LevelOK, good, up, "text, json, prometheus, nagios",
 			3,
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := newFakePeer(t, map[string]any{
 				"GET /v1/check": checked(test.level), "GET /v1/status": status(test.peer),
-				"GET /v1/producers?consistency=stale&limit=1000": nsqd(test.nsqd),
+				"GET /v1/producers?consistency=stale&limit=1000": api.ProducersPage{},
+				"GET /v1/nsqds?consistency=stale":                nsqd(test.nsqd),
 			})
 			code, out, stderr := call(t, nil, append(strings.Fields("check "+test.args), "-a", p.address)...)
 			if code != test.code || !strings.Contains(out+stderr, test.want) || test.name == "quiet" && out != "" {

@@ -53,7 +53,7 @@ func run(ctx context.Context, args []string, streams output.Streams, getenv func
 	switch exit, ok := errors.AsType[exitError](err); {
 	case ok:
 		return exit.code
-	case cmd.Name() == "check": // Nagios would take 1 or 2 for a finding about the cluster.
+	case usesNagiosCodes(cmd): // Nagios would take 1 or 2 for a finding about the cluster.
 		return output.NagiosCodes[api.LevelUnknown]
 	case errors.Is(err, client.ErrNoQuorum):
 		return exitNoQuorum
@@ -61,6 +61,12 @@ func run(ctx context.Context, args []string, streams output.Streams, getenv func
 		return exitUsage
 	}
 	return exitFailed
+}
+
+// usesNagiosCodes reports whether the exit code of a command is the level of its worst finding.
+func usesNagiosCodes(cmd *cobra.Command) bool {
+	requested, _ := cmd.Flags().GetBool(exitCodeFlag) // Only why has this flag.
+	return requested || cmd.Name() == "check"
 }
 
 // newRoot returns the command tree.

@@ -1,73 +1,128 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lookupd/lookupd/cmd/internal/nearest"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/diagnose"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
-	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/health"
-	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
 )
 
+// exitCodeFlag is the flag with which why uses the exit codes of check.
+const exitCodeFlag = "exit-code"
+
+// minSampleInterval is a few times the 250 ms for which nsqd may buffer messages before it sends them.
+const minSampleInterval = time.Second
+
 func newWhy(e *env) *cobra.Command {
-	cmd := e.view("why TOPIC [CHANNEL]", "Find out why consumers of a topic get no messages", why)
+	collector := diagnose.Collector{Interval: 2 * time.Second}
+	var withExitCode bool
+	run := func(ctx context.Context, e *env, args []string) error {
+		if collector.Interval < minSampleInterval {
+			return usage.Errorf("--interval %v is too short: use at least %v", collector.Interval, minSampleInterval)
+		}
+		if slices.ContainsFunc(args, func(name string) bool { return !registry.ValidName(name) }) {
+			return client.ErrInvalidName
+		}
+		if len(args) > 0 {
+			collector.Name = nameOf(args)
+		}
+		collector.Lookupd, collector.NSQ = e.lookupd, e.nsq
+		collector.Progress = func(done, total int) { e.out.Progressf("Examined %d of %d nsqds", done, total) }
+		evidence, err := collector.Collect(ctx)
+		e.out.Progressf("")
+		if err != nil {
+			return err
+		}
+		diagnosis := health.Why(evidence)
+		if err := printDiagnosis(e.out, diagnosis, len(args) > 0); err != nil {
+			return err
+		}
+		switch {
+		case withExitCode:
+			return exitError{code: output.NagiosCodes[diagnosis.Level]}
+		case evidence.NoQuorum:
+			return exitError{code: exitNoQuorum}
+		case len(args) > 0 && evidence.Topic == nil:
+			return fmt.Errorf("topic %q does not exist in lookupd", args[0])
+		}
+		return nil
+	}
+	cmd := e.view("why [TOPIC] [CHANNEL]", "Find out why consumers get no messages", run)
 	cmd.Long = cmd.Short + `.
-It asks lookupd who has the topic, and each nsqd, from this host, for its messages and consumers.`
+It follows the path of a message through lookupd, each nsqd and each channel, and reports the broken steps, worst
+first. Without a topic it examines all topics. It contacts each nsqd from this host, and compares two samples of its
+statistics.`
+	f := cmd.Flags()
+	f.StringVar(&collector.Network, "network", "", "use the nsqd addresses that consumers in this network get")
+	f.Var(values.NewFlag(&collector.Interval, values.Duration), "interval", "time between two samples of an nsqd")
+	f.BoolVar(&withExitCode, exitCodeFlag, false, "exit like check: 0 ok, 1 warning, 2 critical, 3 unknown")
 	return cmd
 }
 
-func why(ctx context.Context, e *env, args []string) error {
-	facts, err := topicFacts(ctx, e, nameOf(args))
-	if err != nil {
+// printDiagnosis prints the nsqds of a topic, or the findings of all topics, and then the verdict. The default format
+// fits on one screen, and the wide one omits nothing.
+func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error {
+	t := findingsTable(d)
+	if ofTopic {
+		t = nsqdsTable(d)
+	}
+	omitted := 0
+	if out.Format == output.Plain && len(t.Rows) > text.MaxListed {
+		t.Rows, omitted = t.Rows[:text.MaxListed], len(t.Rows)-text.MaxListed
+	}
+	if err := out.Table(d, t); err != nil {
 		return err
 	}
-	diagnosis := health.Why(facts)
-	t := output.NewTable("NSQD", "LOOKUPS", "UNREAD", "CONSUMERS", "PROBLEM")
-	for _, n := range diagnosis.NSQDs {
-		if n.Measured {
-			t.Add(n.ID, n.Lookups, n.Unread, n.Consumers, "")
-		} else {
-			t.Add(n.ID, n.Lookups, "?", "?", n.Error)
-		}
+	if omitted > 0 {
+		out.Captionf("and %d more", omitted)
 	}
-	err = e.out.Table(diagnosis, t)
-	e.out.Captionf("%s", diagnosis.Verdict)
-	return err
+	if len(t.Rows) > 0 {
+		out.Captionf("")
+	}
+	if out.Format == output.Wide && len(d.Findings) > 0 {
+		out.Captionf("%s", health.Explain(d.Findings, len(d.Findings)))
+	} else {
+		out.Captionf("%s", d.Verdict)
+	}
+	return nil
 }
 
-// topicFacts collects the evidence about a topic from lookupd and from the topic's nsqds.
-func topicFacts(ctx context.Context, e *env, name registry.Name) (f health.TopicFacts, _ error) {
-	topic, r, err := e.lookupd.Topic(ctx, name.Topic)
-	switch {
-	case r.Status == http.StatusNotFound:
-		err = fmt.Errorf("topic %q does not exist: no nsqd has registered it, and nobody created it", name.Topic)
-		topics, _, _ := e.lookupd.Topics(ctx)
-		if near := nearest.Of(name.Topic, topics, maxTypos); near != "" {
-			err = fmt.Errorf("%w; did you mean %s?", err, near)
+func nsqdsTable(d health.Diagnosis) *output.Table {
+	t := output.NewTable("NSQD", "LOOKUPS", "UNREAD", "CONSUMERS", "PROBLEM")
+	for _, n := range d.NSQDs {
+		if n.Measured {
+			t.Add(n.ID, n.Lookups, n.Unread, n.Consumers, n.Cause)
+		} else {
+			t.Add(n.ID, n.Lookups, "?", "?", n.Cause)
 		}
-		return f, err
-	case err != nil:
-		return f, err
-	case topic.Hidden == nil: // An old peer does not list drained and silent nsqds.
-		return f, client.TooOld(r.Peer, "this diagnosis")
 	}
-	f = health.TopicFacts{Name: name, Topic: topic}
-	resolver := e.lookupd.Resolver(ctx)
-	f.NSQDs, _ = nsqapi.Map(health.TopicNSQDs(topic), func(n health.TopicNSQD) (health.TopicNSQD, error) {
-		n.Stats, n.Err = e.nsq.Stats(ctx, resolver.Resolve(n.ProducerInfo), name.Topic)
-		return n, nil
-	})
-	history, _, err := client.Get[api.History](ctx, e.lookupd, api.PathHistory, "since", "1h")
-	if f.History, f.Now = history.Changes, time.Now(); err == nil {
-		f.Cluster, err = e.lookupd.NSQDs(ctx)
+	return t
+}
+
+func findingsTable(d health.Diagnosis) *output.Table {
+	t := output.NewTable("SUBJECT", "LEVEL", "CAUSE", "NSQDS", "WAITING")
+	for _, f := range d.Findings {
+		subject, waiting := strings.TrimSuffix(f.Topic+"/"+f.Channel, "/"), any(f.Waiting)
+		if subject == "" && len(f.NSQDs) > 0 {
+			subject = string(f.NSQDs[0])
+		}
+		if f.Topic == "" && f.Waiting == 0 { // Messages may wait on an nsqd that could not be sampled.
+			waiting = "?"
+		}
+		t.Add(cmp.Or(subject, "cluster"), f.Level, f.Cause, len(f.NSQDs), waiting)
 	}
-	return f, err
+	return t
 }

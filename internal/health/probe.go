@@ -8,13 +8,15 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // Probe holds what 'lookupctl check' has observed from its own host.
 type Probe struct {
 	Peers     []api.PeerStatus
 	PeerPings Pings
-	NSQDPings Pings
+	NSQDs     []NSQD              // each with one sample, which has topics only if the nsqd is drained
+	Skipped   int                 // the number of nsqds for which time ran out
 	NSQDsErr  error               // why the nsqds could not be listed
 	Lookupds  map[string][]string // each nsqd's lookupd addresses, by ID; nil for one that did not respond
 	Dead      []string            // the addresses of StrayLookupds that accept no connection
@@ -41,42 +43,67 @@ func CheckSize(peers []api.PeerStatus, expected int) []api.Finding {
 
 // Findings applies the rules "reachable", "nsqds" and "lookupds".
 func (p Probe) Findings() []api.Finding {
-	peers := p.PeerPings.findings("reachable", "clients on this network cannot use it", func(string) string {
-		return "give it a -broadcast-address that is reachable from here, or run the check elsewhere"
-	})
 	if p.NSQDsErr != nil {
 		what := "the nsqds are not known: " + p.NSQDsErr.Error()
-		return append(peers, api.Finding{Rule: "nsqds", Level: api.LevelWarn, What: what})
+		return append(p.peerFindings(), api.Finding{Rule: "nsqds", Level: api.LevelWarn, What: what})
 	}
-	nsqds := p.NSQDPings.findings("nsqds", "consumers elsewhere may not reach it either", func(id string) string {
-		return "give that nsqd a -broadcast-address that resolves and is reachable, " +
-			"or set its address for clients like this host: " + text.Command("nsqd address", id, "NETWORK", "HOST:PORT")
-	})
-	return slices.Concat(peers, nsqds, p.lookupdFindings())
+	return slices.Concat(p.peerFindings(), p.nsqdFindings(), p.lookupdFindings())
 }
 
-func (p Pings) findings(rule, impact string, next func(name string) string) (found []api.Finding) {
-	for address, err := range p.Unreachable {
-		name := p.Names[address]
+// CorrectAdvice changes the findings about lost topics whose nsqd this host has found running. The peers need half a
+// minute to notice that, and until then advise to start it.
+func CorrectAdvice(check api.Check, running map[registry.ProducerID]bool) {
+	for i, f := range check.Findings {
+		if f.Rule == "topics" && running[registry.ProducerID(f.Subject)] {
+			f.Next, f.Advice, f.Command = "It runs, but is registered at no peer. "+registerAgain, "", ""
+			check.Findings[i] = f
+		}
+	}
+}
+
+func (p Probe) peerFindings() (found []api.Finding) {
+	for address, err := range p.PeerPings.Unreachable {
+		name := p.PeerPings.Names[address]
 		found = append(found, api.Finding{
-			Rule: rule, Level: api.LevelWarn, Subject: name, Impact: impact, Next: next(name),
-			What: fmt.Sprintf("%s does not answer at %s: %v", name, address, err),
+			Level: api.LevelWarn, Subject: name, What: fmt.Sprintf("%s does not answer at %s: %v", name, address, err),
+			Impact: "clients on this network cannot use it",
+			Next:   "give it a -broadcast-address that is reachable from here, or run the check elsewhere",
 		})
 	}
-	slices.SortFunc(found, func(a, b api.Finding) int { return cmp.Compare(a.Subject, b.Subject) })
+	return summarizeProbes("reachable", found, len(p.PeerPings.Names), p.PeerPings.Skipped)
+}
+
+// nsqdFindings judges each nsqd with the same function as Why, so that the two cannot disagree.
+func (p Probe) nsqdFindings() (found []api.Finding) {
+	for _, n := range p.NSQDs {
+		for _, problem := range n.problems("", n.Last.Unread()) {
+			found = append(found, api.Finding{
+				Level: worse(problem.Level, api.LevelWarn), Subject: string(n.ID), What: problem.What,
+				Next: problem.advice(),
+			})
+		}
+	}
+	return summarizeProbes("nsqds", found, len(p.NSQDs), p.Skipped)
+}
+
+// summarizeProbes completes the findings of a rule that has probed a number of servers, and keeps the worst.
+func summarizeProbes(rule string, found []api.Finding, probed, skipped int) []api.Finding {
+	slices.SortStableFunc(found, func(a, b api.Finding) int {
+		return cmp.Or(compareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
+	})
 	if more := len(found) - text.MaxListed; more > 0 {
 		what := fmt.Sprintf("and %d more", more)
-		found = append(found[:text.MaxListed], api.Finding{Rule: rule, Level: api.LevelWarn, What: what})
+		found = append(found[:text.MaxListed], api.Finding{Level: api.LevelWarn, What: what})
 	}
-	if p.Skipped > 0 {
-		what := fmt.Sprintf("%d addresses were not asked in time", p.Skipped)
-		found = append(found, api.Finding{
-			Rule: rule, Level: api.LevelWarn, What: what,
-			Next: "give a longer --timeout",
-		})
+	if skipped > 0 {
+		what := fmt.Sprintf("%d addresses were not asked in time", skipped)
+		found = append(found, api.Finding{Level: api.LevelWarn, What: what, Next: "give a longer --timeout"})
 	}
-	if n := len(p.Names); len(found) == 0 {
-		return []api.Finding{{Rule: rule, Level: api.LevelOK, What: fmt.Sprintf("%d of %d answer from here", n, n)}}
+	if len(found) == 0 {
+		found = []api.Finding{{Level: api.LevelOK, What: fmt.Sprintf("%d of %d answer from here", probed, probed)}}
+	}
+	for i := range found {
+		found[i].Rule = rule
 	}
 	return found
 }

@@ -18,7 +18,7 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 	}{
 		{health.Probe{Lookupds: lists("a:1", "alias:1")}, ""},
 		{health.Probe{PeerPings: down}, "reachable: x does not answer at x:1: EOF"},
-		{health.Probe{NSQDPings: health.Pings{Skipped: 2}}, "nsqds: 2 addresses were not asked in time"},
+		{health.Probe{Skipped: 2}, "nsqds: 2 addresses were not asked in time"},
 		{health.Probe{NSQDsErr: io.EOF}, "nsqds: the nsqds are not known: EOF"},
 		{health.Probe{Lookupds: lists("a:1")}, "lookupds: these nsqds know one peer alone: n1"},
 		{

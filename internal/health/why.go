@@ -4,50 +4,61 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// TopicFacts is the evidence from which Why diagnoses a topic or one of its channels.
-type TopicFacts struct {
-	Name    registry.Name
-	Topic   api.TopicState
-	NSQDs   []TopicNSQD      // the result of TopicNSQDs, with Stats or Err filled in
-	Cluster api.NSQDs        // all nsqds, with or without the topic
-	History []api.PastChange // recent changes, newest first
-	Now     time.Time
-}
+// Evidence is the input of Why.
+type Evidence struct {
+	Name     registry.Name // Name selects a topic or one of its channels. The zero value selects all topics.
+	Network  string        // Network is the consumers' network, or "" for that of the host that collected this.
+	Interval time.Duration // Interval is the time between the two samples of each nsqd.
+	Now      time.Time
 
-// TopicNSQD is an nsqd that has registered the topic.
-type TopicNSQD struct {
-	registry.ProducerInfo
-	State    registry.NSQDState
-	Draining bool
-	Stats    nsqstats.Stats // limited to the topic
-	Err      error          // why Stats is unknown
-}
+	Status   api.Status
+	Check    api.Check
+	NoQuorum bool             // NoQuorum is true if the registry could only be read as stale data.
+	Topic    *api.TopicState  // Topic is the selected topic, or nil if the registry has none.
+	Similar  string           // Similar is an existing topic whose name resembles that of a missing one.
+	History  []api.PastChange // History holds the changes that the registry remembers, newest first.
 
-// TopicNSQDs returns the nsqds of a topic: first those that lookups return, then the hidden ones.
-func TopicNSQDs(topic api.TopicState) (all []TopicNSQD) {
-	for _, p := range topic.Producers {
-		if !p.Tombstoned { // Tombstoned nsqds are also in Hidden.
-			all = append(all, TopicNSQD{ProducerInfo: p.ProducerInfo, State: registry.IsFound, Draining: p.Draining})
-		}
-	}
-	for _, p := range topic.Hidden {
-		all = append(all, TopicNSQD{ProducerInfo: p.ProducerInfo, State: p.State})
-	}
-	return all
+	NSQDs   []NSQD // NSQDs holds all registered nsqds, with or without the selected topic.
+	Away    []registry.AwayNSQD
+	Running map[registry.ProducerID]bool // Running marks the Departures that still respond to consumers.
 }
 
 // Diagnosis is the result of Why, and the JSON output of 'lookupctl why'.
 type Diagnosis struct {
-	Verdict string          `json:"verdict"`
-	NSQDs   []DiagnosedNSQD `json:"nsqds"`
+	Verdict  string          `json:"verdict"` // Verdict states the worst findings and what to do about them.
+	Level    api.Level       `json:"level"`   // Level and Cause are those of the first finding, if there is one.
+	Cause    Cause           `json:"cause"`
+	Findings []Problem       `json:"findings"` // Findings is sorted with the worst first.
+	NSQDs    []DiagnosedNSQD `json:"nsqds"`
+}
+
+// Problem is one broken step on the path of a message.
+type Problem struct {
+	Cause   Cause                 `json:"cause"`
+	Level   api.Level             `json:"level"`
+	Topic   string                `json:"topic,omitempty"`
+	Channel string                `json:"channel,omitempty"`
+	NSQDs   []registry.ProducerID `json:"nsqds,omitempty"`
+	Waiting int64                 `json:"waiting"` // Waiting counts the messages that are known to be held up.
+	What    string                `json:"what"`
+	Next    string                `json:"next"`              // Next tells the operator what to do.
+	Command string                `json:"command,omitempty"` // Command is a shell command to which Next refers.
+}
+
+// advice returns Next with its command.
+func (p Problem) advice() string {
+	if p.Command == "" {
+		return p.Next
+	}
+	return p.Next + ": " + p.Command
 }
 
 // DiagnosedNSQD summarizes one nsqd.
@@ -57,47 +68,129 @@ type DiagnosedNSQD struct {
 	Unread    int64               `json:"unread"`
 	Consumers int                 `json:"consumers"`
 	Error     string              `json:"error,omitempty"`
-	Measured  bool                `json:"-"` // false if Unread and Consumers are unknown
+	Measured  bool                `json:"measured"`        // false if Unread and Consumers are unknown
+	Cause     Cause               `json:"cause,omitempty"` // the cause of the worst finding that names this nsqd
 }
 
-// Why explains why consumers of a topic or channel get no messages.
-func Why(f TopicFacts) Diagnosis {
-	var d Diagnosis
-	consumers, unread := 0, int64(0)
-	for _, n := range f.NSQDs {
-		row := DiagnosedNSQD{ID: n.ID(), Lookups: string(n.State), Unread: n.topic().Depth, Measured: n.Err == nil}
-		if n.Draining {
-			row.Lookups += ", draining"
-		}
-		if n.Err != nil {
-			row.Error = n.Err.Error()
-		}
-		for _, c := range n.Stats.Channels(f.Name.Channel) {
-			row.Unread, row.Consumers = row.Unread+c.Unread(), row.Consumers+len(c.Clients)
-		}
-		d.NSQDs, consumers, unread = append(d.NSQDs, row), consumers+row.Consumers, unread+row.Unread
+// maxExplained is the number of findings that a verdict explains, so that it fits on one screen.
+const maxExplained = 3
+
+// Why follows the path of a message through the cluster, each nsqd and each channel, and reports every step that is
+// broken. A step that it could not observe is a finding too, of level unknown.
+func Why(e Evidence) Diagnosis {
+	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
+	departures := Departures(e)
+	paths := tracePaths(e, nsqds)
+	findings := slices.Concat(
+		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds),
+		e.lossProblems(), e.topicProblems(nsqds), paths.problems())
+	slices.SortStableFunc(findings, compareProblems)
+
+	d := Diagnosis{Level: api.LevelOK, Cause: CauseNone, Findings: append([]Problem{}, findings...)}
+	d.NSQDs = e.summarize(nsqds, departures, findings)
+	switch retired := e.retirement(nsqds); {
+	case len(findings) > 0:
+		d.Level, d.Cause, d.Verdict = findings[0].Level, findings[0].Cause, Explain(findings, maxExplained)
+	case retired != "":
+		d.Cause, d.Verdict = CauseTopicRetired, retired
+	default:
+		d.Verdict = e.allIsWell(d.NSQDs, paths)
 	}
-	// The steps follow the path of a message. Each returns "" if it finds no fault.
-	d.Verdict = cmp.Or(f.unlisted(), f.unreachable(), f.paused(), f.missingChannel(), f.unconsumed(),
-		fmt.Sprintf("All is well: %s of %s, and %s unread.",
-			text.Plural(consumers, "connection"), Describe(f.Name), text.Plural(unread, "message")))
-	if last := f.Topic.Last; last != nil {
-		d.NSQDs = append(d.NSQDs, DiagnosedNSQD{ID: last.ID, Lookups: "left " + f.ago(last.Left)})
-	}
-	// The registry forgets the topics of an nsqd that has left, so any of those may hold the messages.
-	for _, c := range f.History {
-		if c.Kind != registry.NSQDRemoved || c.NSQD == "" ||
-			slices.Contains(f.Cluster.Away, registry.AwayNSQD{ID: c.NSQD, Drained: true}) ||
-			slices.ContainsFunc(d.NSQDs, func(n DiagnosedNSQD) bool { return n.ID == c.NSQD }) ||
-			slices.ContainsFunc(f.Cluster.NSQDs, func(n registry.NSQD) bool { return n.ID() == c.NSQD }) {
-			continue
-		}
-		when := f.ago(c.At)
-		d.Verdict += fmt.Sprintf("\n%s left at %s. If it had %s, messages may wait there.",
-			c.NSQD, when, Describe(f.Name))
-		d.NSQDs = append(d.NSQDs, DiagnosedNSQD{ID: c.NSQD, Lookups: "left " + when})
+	if len(findings) == 0 && compareLevels(e.Check.Level, api.LevelOK) > 0 {
+		d.Verdict += "\nThe cluster has other findings: " + text.Command[string]("check")
 	}
 	return d
+}
+
+// compareProblems puts the worst problem first. At one level, a fault of the cluster or of an nsqd precedes those of
+// channels, which it may have caused.
+func compareProblems(a, b Problem) int {
+	if c := compareLevels(b.Level, a.Level); c != 0 {
+		return c
+	}
+	if a.Cause.isUpstream() || b.Cause.isUpstream() {
+		return compareCauses(a.Cause, b.Cause)
+	}
+	return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), compareCauses(a.Cause, b.Cause),
+		cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
+}
+
+// Explain states the first findings, up to a limit, each with its advice, and counts the rest. It also states the
+// worst finding about an nsqd or the cluster, which those of many channels would otherwise hide.
+func Explain(findings []Problem, limit int) string {
+	var lines, rest []string
+	omitted := map[Cause]int{}
+	upstream := slices.IndexFunc(findings, func(p Problem) bool { return p.Cause.isUpstream() })
+	for i, p := range findings {
+		if i < limit || i == upstream {
+			lines = append(lines, p.What+".", "  -> "+p.advice())
+		} else {
+			omitted[p.Cause]++
+		}
+	}
+	for _, cause := range Causes {
+		if omitted[cause] > 0 {
+			rest = append(rest, fmt.Sprintf("%d %s", omitted[cause], cause))
+		}
+	}
+	if len(rest) > 0 {
+		lines = append(lines, fmt.Sprintf("More findings: %s. -o wide shows all.", text.List(rest)))
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (e Evidence) allIsWell(nsqds []DiagnosedNSQD, p *paths) string {
+	if len(p.channels) == 0 && e.Name.Topic == "" {
+		return "There is nothing to examine: no nsqd in use has a channel."
+	}
+	consumers, unread := 0, int64(0)
+	for _, n := range nsqds {
+		consumers, unread = consumers+n.Consumers, unread+n.Unread
+	}
+	subject := Describe(e.Name)
+	if e.Name.Topic == "" {
+		subject = text.Plural(len(p.channels), "channel") + " on " + text.Plural(len(nsqds), "nsqd")
+	}
+	return fmt.Sprintf("All is well: %s of %s, and %s unread. Consumers finished %d in %v.",
+		text.Plural(consumers, "connection"), subject, text.Plural(unread, "message"), p.finished, e.Interval)
+}
+
+// summarize returns a row for each nsqd. Those with the worst findings come first.
+func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Problem) []DiagnosedNSQD {
+	rows := []DiagnosedNSQD{}
+	for _, n := range nsqds {
+		row := DiagnosedNSQD{ID: n.ID, Lookups: string(n.State), Measured: n.HTTPErr == nil}
+		if e.Name.Topic != "" {
+			row.Lookups = cmp.Or(string(n.Topics[e.Name.Topic]), "unregistered")
+		}
+		if n.Draining && n.State != registry.IsDrained {
+			row.Lookups += ", draining"
+		}
+		if err := cmp.Or(n.HTTPErr, n.TCPErr); err != nil {
+			row.Error = err.Error()
+		}
+		row.Unread = unreadIn(n.Last, e.Name.Channel)
+		for _, c := range n.Last.Channels(e.Name.Channel) {
+			row.Consumers += len(c.Clients)
+		}
+		rows = append(rows, row)
+	}
+	for _, d := range departures {
+		rows = append(rows, DiagnosedNSQD{ID: d.ID, Lookups: "left " + e.ago(d.At)})
+	}
+	rank := map[registry.ProducerID]int{} // An nsqd without findings has rank 0.
+	for i, p := range slices.Backward(findings) {
+		for _, id := range p.NSQDs {
+			rank[id] = len(findings) - i
+		}
+	}
+	for i, row := range rows {
+		if rank[row.ID] > 0 {
+			rows[i].Cause = findings[len(findings)-rank[row.ID]].Cause
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b DiagnosedNSQD) int { return cmp.Compare(rank[b.ID], rank[a.ID]) })
+	return rows
 }
 
 // Describe returns "topic T" or "channel C of topic T".
@@ -108,99 +201,18 @@ func Describe(name registry.Name) string {
 	return "channel " + name.Channel + " of topic " + name.Topic
 }
 
-func (n TopicNSQD) topic() nsqstats.Topic {
-	if len(n.Stats.Topics) == 0 {
-		return nsqstats.Topic{}
+func (e Evidence) ago(unixMilli int64) string {
+	if unixMilli == 0 {
+		return "an unknown time"
 	}
-	return n.Stats.Topics[0]
+	at := time.UnixMilli(unixMilli).In(e.Now.Location())
+	return fmt.Sprintf("%s, %v ago", at.Format(time.DateTime), e.Now.Sub(at).Round(time.Second))
 }
 
-func (f TopicFacts) ago(unixMilli int64) string {
-	at := time.UnixMilli(unixMilli).In(f.Now.Location())
-	return fmt.Sprintf("%s, %v ago", at.Format(time.DateTime), f.Now.Sub(at).Round(time.Second))
-}
-
-func (f TopicFacts) unlisted() string {
-	none := "Consumers find no nsqd with topic " + f.Name.Topic
-	switch last := f.Topic.Last; {
-	case slices.ContainsFunc(f.NSQDs, func(n TopicNSQD) bool { return n.State == registry.IsFound }):
-		return ""
-	case len(f.NSQDs) > 0:
-		n := slices.MinFunc(f.NSQDs, func(a, b TopicNSQD) int { return registry.SoonestBack(a.State, b.State) })
-		return fmt.Sprintf("%s: %s is %s. %s.", none, n.ID(), n.State, map[registry.NSQDState]string{
-			registry.IsDrained:    "Publish to another one, or use it again: " + text.Command("nsqd undrain", n.ID()),
-			registry.IsTombstoned: "The tombstone ends by itself after -tombstone-lifetime",
-			registry.IsSilent:     "It is connected, but sends nothing: look at its host and its network",
-		}[n.State])
-	case last != nil:
-		return fmt.Sprintf("%s: the last one, %s, left at %s. Start it again.", none, last.ID, f.ago(last.Left))
+// messagesWait returns "1 message waits" or "2 messages wait".
+func messagesWait(n int64) string {
+	if n == 1 {
+		return "1 message waits"
 	}
-	return fmt.Sprintf("No nsqd has had topic %s yet. Publish a message to it.", f.Name.Topic)
-}
-
-func (f TopicFacts) unreachable() string {
-	for _, n := range f.NSQDs {
-		if n.State == registry.IsFound && n.Err != nil {
-			return fmt.Sprintf("%s does not answer from here: %v. Check that it runs, and that consumers reach its "+
-				"-broadcast-address. If they are in another network, set its address there: %s",
-				n.ID(), n.Err, text.Command("nsqd address", n.ID(), "NETWORK", "HOST:PORT"))
-		}
-	}
-	return ""
-}
-
-func (f TopicFacts) paused() string {
-	const format = "The %s %s is paused on %s. Unpause it in nsqadmin."
-	for _, n := range f.NSQDs {
-		for _, c := range slices.Backward(n.Stats.Channels(f.Name.Channel)) {
-			if c.Paused {
-				return fmt.Sprintf(format, "channel", c.Name, n.ID())
-			}
-		}
-		if n.topic().Paused {
-			return fmt.Sprintf(format, "topic", f.Name.Topic, n.ID())
-		}
-	}
-	return ""
-}
-
-func (f TopicFacts) missingChannel() string {
-	const next = "Check the consumer's lookupd addresses and its log."
-	for _, n := range f.NSQDs {
-		if f.Name.Channel != "" && n.Err == nil && len(n.Stats.Channels(f.Name.Channel)) == 0 {
-			return fmt.Sprintf("%s has no %s: no consumer has connected to it yet. %s", n.ID(), Describe(f.Name), next)
-		}
-	}
-	if !slices.ContainsFunc(f.NSQDs, func(n TopicNSQD) bool { return len(n.topic().Channels) > 0 }) {
-		return fmt.Sprintf("Topic %s has no channel yet: no consumer has connected. %s", f.Name.Topic, next)
-	}
-	return ""
-}
-
-// unconsumed reports the channel that has the largest backlog on nsqds where it has no consumer.
-func (f TopicFacts) unconsumed() string {
-	nsqds, backlog, worst := map[string][]string{}, map[string]int64{}, ""
-	for _, n := range f.NSQDs {
-		for _, c := range n.Stats.Channels(f.Name.Channel) {
-			if len(c.Clients) == 0 {
-				nsqds[c.Name] = append(nsqds[c.Name], string(n.ID()))
-				if backlog[c.Name] += n.topic().Depth + c.Unread(); backlog[c.Name] >= backlog[worst] {
-					worst = c.Name
-				}
-			}
-		}
-	}
-	where := text.List(nsqds[worst])
-	switch n := len(nsqds[worst]); {
-	case n == 0:
-		return ""
-	case n > 1:
-		where = fmt.Sprintf("%d of %d nsqds", n, len(f.NSQDs))
-	}
-	waiting := fmt.Sprintf("%d messages wait", backlog[worst])
-	if backlog[worst] == 1 {
-		waiting = "1 message waits"
-	}
-	return fmt.Sprintf("Nobody reads channel %s on %s, where %s. Start a consumer, "+
-		"or check its lookupd addresses and its log.", worst, where, waiting)
+	return fmt.Sprintf("%d messages wait", n)
 }

@@ -2,8 +2,12 @@ package health_test
 
 import (
 	"io"
+	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
@@ -11,59 +15,202 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-func TestWhyNamesFirstBrokenStep(t *testing.T) {
+// TestWhy in test/e2e stages most causes with real nsqds. These tests cover the evidence that is hard to stage.
+
+// sampled returns an nsqd that has channel "c" of topic "t", in two samples.
+func sampled(id registry.ProducerID, first, last nsqstats.Channel) health.NSQD {
+	stats := func(c nsqstats.Channel) nsqstats.Stats {
+		c.Name = "c"
+		topics := []nsqstats.Topic{{Name: "t", Channels: []nsqstats.Channel{c}}}
+		return nsqstats.Stats{Health: nsqstats.Healthy, Topics: topics}
+	}
+	return health.NSQD{
+		ID: id, State: registry.IsFound, Topics: map[string]registry.NSQDState{"t": registry.IsFound},
+		First: stats(first), Last: stats(last),
+	}
+}
+
+// consumed returns a channel with one ready consumer.
+func consumed(depth, finished int64) nsqstats.Channel {
+	consumer := nsqstats.Client{RemoteAddress: "c:1", Ready: 1, Delivered: finished, Finished: finished}
+	return nsqstats.Channel{Depth: depth, Messages: depth + finished, Clients: []nsqstats.Client{consumer}}
+}
+
+func causesOf(d health.Diagnosis) string {
+	var causes []string
+	for _, f := range d.Findings {
+		causes = append(causes, string(f.Cause))
+	}
+	return strings.Join(causes, " ")
+}
+
+func TestWhyWeighsAllEvidence(t *testing.T) {
 	t.Parallel()
-	type nsqds = []health.TopicNSQD
-	nsqd := func(host string, state registry.NSQDState, channels ...nsqstats.Channel) health.TopicNSQD {
-		return health.TopicNSQD{
-			ProducerInfo: registry.ProducerInfo{BroadcastAddress: host, TCPPort: 1}, State: state,
-			Stats: nsqstats.Stats{Topics: []nsqstats.Topic{{Name: "orders", Channels: channels}}},
+	now := time.Now()
+	well := sampled("a:1", consumed(0, 5), consumed(0, 9))
+	restarted := sampled("b:1", consumed(0, 5), nsqstats.Channel{})
+	restarted.Last.StartTime++
+	onDisk := nsqstats.Channel{Depth: 9, OnDisk: 5}
+	drained := sampled("b:1", onDisk, onDisk)
+	drained.State = registry.IsDrained
+	unreachable := health.NSQD{ID: "b:1", State: registry.IsFound, Topics: well.Topics}
+	unreachable.HTTPErr, unreachable.TCPErr = io.EOF, io.EOF
+	check := func(rule, subject string, level api.Level) api.Check {
+		return api.Check{Level: level, Findings: []api.Finding{{Rule: rule, Subject: subject, Level: level}}}
+	}
+	history := func(changes ...api.PastChange) []api.PastChange { // The changes are given oldest first.
+		for i := range changes {
+			changes[i].At, changes[i].Count = changes[i].At+now.UnixMilli(), max(1, changes[i].Count)
 		}
+		slices.Reverse(changes)
+		return changes
 	}
-	channel := func(name string, depth int64, consumers int) nsqstats.Channel {
-		return nsqstats.Channel{Name: name, Depth: depth, Clients: make([]nsqstats.Client, consumers)}
-	}
-	const found = registry.IsFound
-	drained, read := nsqd("d", registry.IsDrained), nsqd("r", found, channel("mail", 3, 1))
-	unread := nsqd("u", found, channel("mail", 5, 0))
+	left := api.PastChange{Kind: registry.NSQDRemoved, NSQD: "x:1"}
+	twoLeft := api.PastChange{Kind: registry.NSQDRemoved, Count: 2}
+	change := func(kind registry.EventKind) api.PastChange { return api.PastChange{Kind: kind, NSQD: "x:1"} }
+	type evidence = health.Evidence
 	for _, test := range []struct {
-		want, channel string
-		nsqds         nsqds
+		name     string
+		evidence evidence
+		want     string
 	}{
-		{"No nsqd has had topic orders yet", "", nil},
+		{"a restart between the samples", evidence{NSQDs: []health.NSQD{restarted}}, "stats_unavailable"},
 		{
-			"t:1 is tombstoned. The tombstone ends by itself after -tombstone-lifetime", "",
-			nsqds{drained, nsqd("t", registry.IsTombstoned)},
+			"an unseen nsqd may have the consumers",
+			evidence{NSQDs: []health.NSQD{sampled("a:1", onDisk, onDisk), unreachable}},
+			"no_consumer nsqd_unreachable",
 		},
-		{"s:1 is silent", "", nsqds{drained, nsqd("s", registry.IsSilent)}},
-		{"lookupctl nsqd undrain d:1", "", nsqds{drained}},
-		{"lookupctl nsqd undrain '$(IP):1'", "", nsqds{nsqd("$(IP)", registry.IsDrained)}},
-		{"does not answer from here: EOF", "", nsqds{unread, {State: found, Err: io.EOF}}},
-		{"channel c is paused on p:1", "", nsqds{nsqd("p", found, nsqstats.Channel{Name: "c", Paused: true})}},
-		{"r:1 has no channel sms", "sms", nsqds{read}},
-		{"Topic orders has no channel yet", "", nsqds{nsqd("n", found)}},
-		{"mail on 2 of 3 nsqds, where 10 messages wait", "", nsqds{unread, unread, read}},
-		{"where 1 message waits.", "", nsqds{nsqd("n", found, channel("mail", 1, 0))}},
-		{"mail on u:1, where 5 messages wait", "", nsqds{unread, read}},
-		{"archive on n:1, where 0 messages", "", nsqds{nsqd("n", found, channel("archive", 0, 0), channel("m", 9, 1))}},
-		{"All is well: 1 connection of channel mail of topic orders, and 3 messages", "mail", nsqds{read}},
+		{"a drained nsqd has messages", evidence{NSQDs: []health.NSQD{well, drained}}, "nsqd_drained"},
+		{"states differ", evidence{Check: check("state", "", api.LevelCrit)}, "peers_disagree"},
+		{"a shared address", evidence{Check: check("shared", "a:1", api.LevelWarn)}, "address_shared"},
+		{"a loopback address", evidence{Check: check("producers", "a:1", api.LevelWarn)}, "address_loopback"},
+		{"skipped channels", evidence{Check: check("channels", "a:1", api.LevelCrit)}, "channels_skipped"},
+		{"a warning off the path", evidence{Check: check("quorum", "", api.LevelWarn)}, ""},
+		{"a departure", evidence{History: history(left)}, "nsqd_left"},
+		{
+			"an old departure",
+			evidence{History: history(api.PastChange{Kind: left.Kind, NSQD: "x:1", At: -2 * time.Hour.Milliseconds()})},
+			"",
+		},
+		{
+			"a retirement whose mark was removed",
+			evidence{History: history(change(registry.NSQDDrained), left, change(registry.NSQDUndrained))},
+			"",
+		},
+		{
+			"a departure after a cancelled drain",
+			evidence{History: history(change(registry.NSQDDrained), change(registry.NSQDUndrained), left)},
+			"nsqd_left",
+		},
+		{"an unfinished drain", evidence{Away: []registry.AwayNSQD{{ID: "x:1"}}}, "nsqd_left"},
+		{"unnamed departures", evidence{History: history(twoLeft, change(registry.NSQDAdded))}, "nsqd_left"},
+		{
+			"unnamed departures that are made up for",
+			evidence{History: history(change(registry.NSQDDrained), twoLeft, change(registry.NSQDAdded))},
+			"",
+		},
+		{
+			"an nsqd that a peer has found running",
+			evidence{Status: api.Status{Peers: []api.PeerStatus{{
+				PeerSessions: api.PeerSessions{Missing: []registry.ProducerID{"x:1"}},
+			}}}},
+			"nsqd_unregistered",
+		},
 	} {
-		facts := health.TopicFacts{Name: registry.Name{Topic: "orders", Channel: test.channel}, NSQDs: test.nsqds}
-		if got := health.Why(facts).Verdict; !strings.Contains(got, test.want) {
-			t.Errorf("got %q, want %q", got, test.want)
+		for _, topic := range []string{"", "t"} {
+			e := test.evidence
+			e.Name.Topic, e.Topic, e.Now = topic, &api.TopicState{}, now
+			if e.NSQDs == nil {
+				e.NSQDs = []health.NSQD{well}
+			}
+			d := health.Why(e)
+			if causesOf(d) != test.want || strings.Contains(d.Verdict, "All is well") != (test.want == "") {
+				t.Errorf("%s, topic %q: got %q, want %q\n%s", test.name, topic, causesOf(d), test.want, d.Verdict)
+			}
 		}
 	}
 }
 
-func TestWhyListsDepartedNSQDsThatMayHoldMessages(t *testing.T) {
+// A topic without an nsqd is an incident exactly if the cluster counts it as lost.
+func TestWhyAgreesWithClusterOnLostTopics(t *testing.T) {
 	t.Parallel()
-	facts := health.TopicFacts{Cluster: api.NSQDs{
-		NSQDs: []registry.NSQD{{Announced: "back:1"}}, Away: []registry.AwayNSQD{{ID: "drained:1", Drained: true}},
-	}}
-	for _, id := range []registry.ProducerID{"gone:1", "drained:1", "back:1", "", "gone:1"} {
-		facts.History = append(facts.History, api.PastChange{Kind: registry.NSQDRemoved, NSQD: id})
+	for _, test := range []struct {
+		absence registry.Absence
+		want    health.Cause
+	}{
+		{registry.Absence{State: registry.IsGone, Lost: true}, health.CauseNSQDGone},
+		{registry.Absence{State: registry.IsGone, Lost: true, Connected: true}, health.CauseTopicLost},
+		{registry.Absence{State: registry.IsDrained, Lost: true}, health.CauseTopicLost},
+		{registry.Absence{State: registry.IsDrained}, health.CauseTopicRetired},
+		{registry.Absence{State: registry.IsDeleted, Connected: true}, health.CauseTopicRetired},
+		{registry.Absence{State: registry.IsGone, Acknowledged: true}, health.CauseTopicRetired},
+	} {
+		test.absence.NSQD = "x:1"
+		e := health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{Absence: &test.absence}}
+		e.History = []api.PastChange{{Kind: registry.NSQDRemoved, NSQD: "x:1"}}
+		if test.absence.Connected {
+			e.NSQDs = []health.NSQD{{ID: "x:1", State: registry.IsFound}}
+		}
+		d := health.Why(e)
+		if d.Cause != test.want || (d.Level != api.LevelOK) != test.absence.Lost ||
+			strings.Contains(d.Verdict, "Start it") != (test.want == health.CauseNSQDGone) {
+			t.Errorf("%+v: got %+v", test.absence, d)
+		}
 	}
-	if got := health.Why(facts).NSQDs; len(got) != 1 || got[0].ID != "gone:1" || got[0].Measured {
-		t.Errorf("got %+v", got)
+}
+
+func TestBurstBeforeSecondSampleIsInconclusive(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		first, last nsqstats.Channel
+		want        bool
+	}{
+		{consumed(0, 0), consumed(5000, 0), true},
+		{consumed(0, 0), consumed(5000, 20), true},
+		{consumed(5000, 20), consumed(4000, 1020), false},
+		{consumed(0, 0), consumed(300, 900), false},
+	} {
+		n := sampled("a:1", test.first, test.last)
+		if got := health.Inconclusive(n.First, n.Last, ""); got != test.want {
+			t.Errorf("from %+v to %+v: got %v", test.first, test.last, got)
+		}
+	}
+}
+
+func TestWhyQuotesAddressesInCommands(t *testing.T) {
+	t.Parallel()
+	paused, drained := nsqstats.Channel{Paused: true}, sampled("$(IP):1", consumed(1, 0), consumed(1, 0))
+	drained.State = registry.IsDrained
+	e := health.Evidence{NSQDs: []health.NSQD{drained, sampled("b:1", paused, paused)}}
+	e.NSQDs[1].HTTPAddress = "$(IP):2"
+	var commands []string
+	for _, f := range health.Why(e).Findings {
+		commands = append(commands, f.Command)
+	}
+	want := []string{
+		"lookupctl nsqd undrain '$(IP):1'", "curl -X POST 'http://$(IP):2/channel/unpause?channel=c&topic=t'",
+	}
+	if !slices.Equal(commands, want) {
+		t.Errorf("got %q, want %q", commands, want)
+	}
+}
+
+func TestEveryCauseIsListedAndDocumented(t *testing.T) {
+	t.Parallel()
+	for path, pattern := range map[string]string{
+		"causes.go":               `(?m)^\tCause\w+ +Cause = "(\w+)"`,
+		"../../docs/diagnosis.md": "(?m)^\\| `(\\w+)` \\| (?:ok|unknown|warn|crit)",
+	} {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var found []health.Cause
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(content), -1) {
+			found = append(found, health.Cause(match[1]))
+		}
+		if !slices.Equal(found, health.Causes) {
+			t.Errorf("%s has\n%v, but Causes is\n%v", path, found, health.Causes)
+		}
 	}
 }

@@ -1,0 +1,159 @@
+// Package diagnose collects the evidence for 'lookupctl why' and 'lookupctl check' from lookupd and the nsqds. It
+// changes nothing and draws no conclusions: package health does that.
+package diagnose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"time"
+
+	"github.com/lookupd/lookupd/cmd/internal/nearest"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const maxTypos = 2 // the largest edit distance for a "did you mean" suggestion
+
+// Collector gathers the evidence for one diagnosis.
+type Collector struct {
+	Lookupd  *client.Client
+	NSQ      *nsqapi.Client
+	Name     registry.Name // Name selects a topic or channel. The zero value selects all topics.
+	Network  string        // Network is the consumers' network, or "" for this host's.
+	Interval time.Duration // Interval is the time between two samples of an nsqd.
+	// Progress is called with the number of nsqds that have been examined. Calls do not overlap.
+	Progress func(done, total int)
+}
+
+// Collect returns the evidence. If the cluster has no quorum, it continues with stale data and notes that.
+func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
+	e, err := c.collect(ctx)
+	if !errors.Is(err, client.ErrNoQuorum) {
+		return e, err
+	}
+	c.Lookupd = c.Lookupd.AllowStale()
+	e, staleErr := c.collect(ctx)
+	if staleErr != nil {
+		return e, err
+	}
+	e.NoQuorum = true
+	return e, nil
+}
+
+func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
+	e := health.Evidence{Name: c.Name, Network: c.Network, Interval: c.Interval}
+	// The registry is read before and after the samples. A topic counts as registered if either read has it, so
+	// that one that was created or deleted meanwhile does not look like a fault.
+	before, err := c.registrations(ctx, &e)
+	if err != nil {
+		return e, err
+	}
+	targets, away, err := Targets(ctx, c.Lookupd, c.Network)
+	if err != nil {
+		return e, err
+	}
+	e.NSQDs, e.Away = c.sampleAll(ctx, targets), away
+	after, err := c.registrations(ctx, &e)
+	if err != nil {
+		return e, err
+	}
+	for i, t := range targets {
+		topics := map[string]registry.NSQDState{}
+		maps.Copy(topics, before.of(t))
+		maps.Copy(topics, after.of(t))
+		e.NSQDs[i].Topics = topics
+	}
+	if err := c.readCluster(ctx, &e); err != nil {
+		return e, err
+	}
+	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
+	return e, ctx.Err()
+}
+
+// readCluster adds the cluster's own findings and its history.
+func (c Collector) readCluster(ctx context.Context, e *health.Evidence) (err error) {
+	if e.Check, _, err = client.Get[api.Check](ctx, c.Lookupd, api.PathCheck); err != nil {
+		return err
+	}
+	if e.Status, _, err = c.Lookupd.Status(ctx); err != nil {
+		return err
+	}
+	if c.Name.Topic != "" && e.Topic == nil {
+		topics, _, _ := c.Lookupd.Topics(ctx) // The diagnosis works without a suggestion.
+		e.Similar = nearest.Of(c.Name.Topic, topics, maxTypos)
+	}
+	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
+	e.History = history.Changes
+	return err
+}
+
+// registrations holds the state of each selected topic on each nsqd. A single topic is listed by the nsqds' IDs.
+// The list of all topics has only their addresses in the consumers' network.
+type registrations struct {
+	byID      map[registry.ProducerID]map[string]registry.NSQDState
+	byAddress map[nodeKey]map[string]registry.NSQDState
+}
+
+// nodeKey identifies an entry of /nodes. It includes the host name, because two nsqds can be given one address.
+type nodeKey struct{ tcp, http, hostname string }
+
+func (r registrations) of(t Target) map[string]registry.NSQDState {
+	if r.byID != nil {
+		return r.byID[t.ID]
+	}
+	return r.byAddress[nodeKey{t.TCPAddress, t.Address, t.Hostname}]
+}
+
+// registrations reads which nsqd has registered which of the selected topics, and sets e.Topic.
+func (c Collector) registrations(ctx context.Context, e *health.Evidence) (registrations, error) {
+	if c.Name.Topic == "" {
+		return c.allRegistrations(ctx)
+	}
+	r := registrations{byID: map[registry.ProducerID]map[string]registry.NSQDState{}}
+	topic, response, err := c.Lookupd.Topic(ctx, c.Name.Topic)
+	switch {
+	case response.Status == http.StatusNotFound:
+		e.Topic = nil
+		return r, nil
+	case err != nil:
+		return r, err
+	case topic.Hidden == nil: // An old peer does not list drained and silent nsqds.
+		return r, client.TooOld(response.Peer, "this diagnosis")
+	}
+	e.Topic = &topic
+	for _, p := range topic.Producers {
+		r.byID[p.ID] = map[string]registry.NSQDState{c.Name.Topic: registry.IsFound}
+	}
+	for _, p := range topic.Hidden { // Tombstoned nsqds are in both lists.
+		r.byID[p.ID] = map[string]registry.NSQDState{c.Name.Topic: p.State}
+	}
+	return r, nil
+}
+
+func (c Collector) allRegistrations(ctx context.Context) (registrations, error) {
+	r := registrations{byAddress: map[nodeKey]map[string]registry.NSQDState{}}
+	nodes, response, err := client.Get[struct{ Producers []registry.Node }](
+		ctx, c.Lookupd, api.PathNodes, "network", c.Network)
+	for _, n := range nodes.Producers {
+		if len(n.Tombstones) != len(n.Topics) {
+			return r, fmt.Errorf("%s lists topics without their tombstones", response.Peer)
+		}
+		key := nodeKey{string(n.ID()), n.HTTPAddress(), n.Hostname}
+		if r.byAddress[key] == nil {
+			r.byAddress[key] = make(map[string]registry.NSQDState, len(n.Topics))
+		}
+		for i, topic := range n.Topics {
+			r.byAddress[key][topic] = registry.IsFound
+			if n.Tombstones[i] {
+				r.byAddress[key][topic] = registry.IsTombstoned
+			}
+		}
+	}
+	return r, err
+}

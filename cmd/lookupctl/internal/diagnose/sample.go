@@ -1,0 +1,145 @@
+package diagnose
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const (
+	// maxConcurrency limits the nsqds that are being contacted at one time. Each takes two connections.
+	maxConcurrency = 128
+	// departureTimeout limits the time for all nsqds that have left, whose hosts are often gone.
+	departureTimeout = time.Second
+)
+
+// Target is a registered nsqd, with its addresses in the consumers' network.
+type Target struct {
+	nsqapi.NSQD
+	TCPAddress string
+	State      registry.NSQDState
+	Draining   bool
+}
+
+// Targets returns every nsqd that has a session, and the drain marks of those that have none.
+func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Target, []registry.AwayNSQD, error) {
+	producers, err := lookupd.Producers(ctx, "", "")
+	if err != nil {
+		return nil, nil, err
+	}
+	list, _, err := client.Get[api.NSQDs](ctx, lookupd, api.PathNSQDs, "network", network)
+	if err != nil {
+		return nil, nil, err
+	}
+	var targets []Target
+	listed := map[registry.ProducerID]bool{}
+	for _, n := range list.NSQDs {
+		t := Target{
+			NSQD: nsqapi.Listed(n), TCPAddress: string(n.ProducerInfo.ID()), State: registry.IsFound,
+			Draining: n.Draining,
+		}
+		if n.Drained {
+			t.State = registry.IsDrained
+		}
+		listed[t.ID], targets = true, append(targets, t)
+	}
+	isActive := func(s api.ProducerSession) bool { return s.State != api.SessionSuspended }
+	for _, p := range producers {
+		// An nsqd that is active and yet not listed has left between the two requests.
+		if !listed[p.ID] && !slices.ContainsFunc(p.Sessions, isActive) {
+			announced := nsqapi.Resolver{}.Resolve(p.ProducerInfo)
+			targets = append(targets, Target{NSQD: announced, TCPAddress: string(p.ID), State: registry.IsSilent})
+		}
+	}
+	return targets, list.Away, nil
+}
+
+// Contact tries both ports of an nsqd, and takes one sample of a topic, or of all topics if the name is empty.
+func Contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) health.NSQD {
+	n := health.NSQD{ID: t.ID, State: t.State, Draining: t.Draining}
+	n.HTTPAddress, n.TCPAddress = t.Address, t.TCPAddress
+	var connected bool
+	handshake := func() { connected, n.TCPErr = nsqapi.Handshake(ctx, t.TCPAddress) }
+	if t.State != registry.IsDrained {
+		var concurrent sync.WaitGroup
+		concurrent.Go(handshake)
+		n.Last, n.HTTPErr = sample(ctx, nsq, t, topic)
+		concurrent.Wait()
+	} else if n.Last, n.HTTPErr = sample(ctx, nsq, t, topic); n.HTTPErr != nil {
+		// A drained nsqd is spared the connection if possible, because the leader could take it for a publisher.
+		handshake()
+	}
+	_, n.IsOther = errors.AsType[nsqapi.IdentityError](n.HTTPErr)
+	n.Hangs = connected && errors.Is(n.TCPErr, os.ErrDeadlineExceeded) && n.HTTPErr != nil
+	n.First = n.Last
+	return n
+}
+
+func sample(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) (nsqstats.Stats, error) {
+	stats, err := nsq.Stats(ctx, t.NSQD, topic)
+	if err == nil && stats.Health == "" {
+		return nsqstats.Stats{}, errors.New(`the response has no "health"`)
+	}
+	return stats, err
+}
+
+// sampleAll examines the nsqds independently of each other, so that one that hangs delays no other.
+func (c Collector) sampleAll(ctx context.Context, targets []Target) []health.NSQD {
+	nsqds := make([]health.NSQD, len(targets))
+	semaphore, done := make(chan struct{}, maxConcurrency), make(chan struct{})
+	for i, t := range targets {
+		go func() {
+			nsqds[i] = c.examine(ctx, t, semaphore)
+			done <- struct{}{}
+		}()
+	}
+	for i := range targets {
+		c.Progress(i, len(targets))
+		<-done
+	}
+	return nsqds
+}
+
+// examine takes two samples of an nsqd, and a third if they are inconclusive. It holds the semaphore during requests.
+func (c Collector) examine(ctx context.Context, t Target, semaphore chan struct{}) health.NSQD {
+	semaphore <- struct{}{}
+	n := Contact(ctx, c.NSQ, t, c.Name.Topic)
+	<-semaphore
+	for range 2 {
+		if len(n.Last.Topics) == 0 || !client.Sleep(ctx, c.Interval) {
+			break
+		}
+		semaphore <- struct{}{}
+		n.First = n.Last
+		n.Last, n.HTTPErr = sample(ctx, c.NSQ, t, c.Name.Topic)
+		<-semaphore
+		if !health.Inconclusive(n.First, n.Last, c.Name.Channel) {
+			break
+		}
+	}
+	return n
+}
+
+// StillRunning finds the nsqds that have left the registry, but respond at the address that they announced.
+func StillRunning(ctx context.Context, departures []health.Departure) map[registry.ProducerID]bool {
+	ctx, cancel := context.WithTimeout(ctx, departureTimeout)
+	defer cancel()
+	_, errs := nsqapi.Map(departures, func(d health.Departure) (bool, error) {
+		return nsqapi.Handshake(ctx, string(d.ID))
+	})
+	running := map[registry.ProducerID]bool{}
+	for i, d := range departures {
+		running[d.ID] = errs[i] == nil
+	}
+	return running
+}

@@ -1,0 +1,192 @@
+package health
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const checkConsumer = "check its lookupd addresses and its log"
+
+// describe puts a fault of a topic or channel into words.
+func (p *paths) describe(f *fault) Problem {
+	problem := Problem{
+		Cause: f.cause, Level: levelFor(f.waiting), Topic: f.Topic, Channel: f.Channel, Waiting: f.waiting,
+	}
+	for _, n := range f.nsqds {
+		problem.NSQDs = append(problem.NSQDs, n.ID)
+	}
+	where := string(f.nsqds[0].ID)
+	if len(f.nsqds) > 1 {
+		where = fmt.Sprintf("%d of %d nsqds", len(f.nsqds), p.topic(f.Topic).nsqds)
+	}
+	if f.waiting > 0 {
+		where += ", where " + messagesWait(f.waiting)
+	}
+	if f.Channel == "" {
+		p.describeTopic(&problem, f, where)
+	} else {
+		p.describeChannel(&problem, f, where)
+	}
+	return problem
+}
+
+func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
+	switch f.cause {
+	case CauseTopicDeleted:
+		deletion, _ := p.deletion(f.Topic)
+		problem.What = fmt.Sprintf("Topic %s was deleted in lookupd %s, but still exists on %s",
+			f.Topic, deletion, where)
+		problem.Next = fmt.Sprintf("To delete it with its messages, run %s. To keep it, make %s register it again",
+			text.Command("topic delete --everywhere", f.Topic), f.nsqds[0].ID)
+		problem.Command = reconnect(f.nsqds[0])
+	case CauseTopicUnregistered:
+		problem.What = fmt.Sprintf("Topic %s is not registered, but exists on %s", f.Topic, where)
+		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
+			problem.What += ". This may be the reason: " + strings.TrimSuffix(p.Check.Findings[i].What, ".")
+		}
+		problem.Next = fmt.Sprintf("Look for errors from lookupd in the log of %s, and if it has E_LIMIT, "+
+			"raise that limit. Then make it register the topic again", f.nsqds[0].ID)
+		problem.Command = reconnect(f.nsqds[0])
+	case CauseTopicTombstoned:
+		problem.Level = api.LevelWarn
+		problem.What = fmt.Sprintf("Topic %s is tombstoned on %s", f.Topic, where)
+		problem.Next = "Wait: the tombstone ends by itself after -tombstone-lifetime"
+	case CauseTopicPaused:
+		problem.What = fmt.Sprintf("Topic %s is paused on %s", f.Topic, where)
+		problem.Next, problem.Command = unpause(f)
+	case CauseNoChannel:
+		problem.What = fmt.Sprintf("Topic %s has no channel yet on %s", f.Topic, where)
+		problem.Next = "Start a consumer, or " + checkConsumer
+	case CauseStatsUnavailable:
+		problem.Level = api.LevelUnknown
+		problem.What = fmt.Sprintf("%s has registered topic %s, but its statistics lack it", f.nsqds[0].ID, f.Topic)
+		problem.Next = "Run this command again: the topic may just have been created or deleted"
+	}
+}
+
+// blocksRegistration reports whether a finding of Check can explain why lookupd has not registered a topic.
+func blocksRegistration(f api.Finding) bool {
+	return f.Level == api.LevelWarn && (f.Rule == "limits" || f.Rule == "pending") ||
+		f.Level == api.LevelCrit && (f.Rule == "disk" || f.Rule == "quorum")
+}
+
+func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
+	channel := Describe(f.Name)
+	subject := "C" + channel[1:]
+	if f.finished > 0 && f.cause != CauseMessagesDropped { // Some messages still get through.
+		problem.Level = api.LevelWarn
+	}
+	switch f.cause {
+	case CauseChannelMissing:
+		problem.What = fmt.Sprintf("%s does not exist on %s", subject, where)
+		problem.Next = "Start its consumer, or " + checkConsumer
+		if use := p.channels[f.Name]; use == nil && len(p.topic(f.Topic).channels) > 0 {
+			problem.Next += ". The topic has these channels: " + text.List(p.topic(f.Topic).channels)
+		} else if use != nil && use.consumers > 0 {
+			problem.Next = findAllNSQDs
+		}
+	case CauseChannelPaused:
+		problem.What = fmt.Sprintf("%s is paused on %s", subject, where)
+		problem.Next, problem.Command = unpause(f)
+	case CauseNoConsumer:
+		problem.What = fmt.Sprintf("Nobody reads %s on %s", channel, where)
+		problem.Next = "Start its consumer, or " + checkConsumer
+		if f.onDisk > 0 && !p.topic(f.Topic).unsampled { // An nsqd without a sample may have consumers.
+			problem.Cause = CauseChannelAbandoned
+			problem.What += fmt.Sprintf(". It fills the disk: %d are stored there, and %d arrived in %v",
+				f.onDisk, f.arrived, p.Interval)
+			problem.Next = "Start its consumer. If nobody needs the channel, delete it with its messages"
+			problem.Command = text.Command("channel delete --everywhere", f.Topic, f.Channel)
+		}
+	case CauseConsumerElsewhere:
+		problem.What = fmt.Sprintf("%s has consumers on other nsqds, but none on %s", subject, where)
+		problem.Next = findAllNSQDs
+	case CauseConsumerReconnecting:
+		problem.What = fmt.Sprintf("Consumers of %s reconnect without finishing a message on %s", channel, where)
+		problem.Next = fmt.Sprintf("Look at the log of %s: it may crash on a message, or miss heartbeats", f.consumer)
+	case CauseConsumerNotReady:
+		problem.What = fmt.Sprintf("No consumer of %s is ready (RDY 0) on %s", channel, where)
+		problem.Next = fmt.Sprintf("Look at %s: its max-in-flight is 0, or it is backing off after errors", f.consumer)
+	case CauseMaxInFlightLow:
+		problem.What = fmt.Sprintf("Consumers of %s are ready on other nsqds, but not on %s", channel, where)
+		problem.Next = fmt.Sprintf("Unless %s is backing off, raise its max-in-flight to at least %d, one per nsqd",
+			f.consumer, p.topic(f.Topic).nsqds)
+	case CauseMessagesTimeOut:
+		problem.What = fmt.Sprintf("Messages of %s time out on %s. %s", channel, where,
+			p.failures(f, "timed out", f.timedOut, f.consumer.TimedOut()))
+		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
+			"raise its msg-timeout, send TOUCH, or lower its max-in-flight", f.consumer)
+	case CauseMessagesRequeued:
+		problem.What = fmt.Sprintf("Messages of %s are requeued on %s. %s", channel, where,
+			p.failures(f, "requeued", f.requeued, f.consumer.Requeued))
+		problem.Next = fmt.Sprintf("Look at the log of %s, and fix the error of its handler", f.consumer)
+	case CauseMessagesDropped:
+		problem.Level = api.LevelCrit
+		problem.What = fmt.Sprintf("%s is full on %s. It dropped %d of %d messages in %v",
+			subject, where, f.dropped, f.arrived, p.Interval)
+		problem.Next = "Add consumers or raise their max-in-flight, or use a channel that is not ephemeral"
+	case CauseBacklogGrowing:
+		problem.What = fmt.Sprintf("The backlog of %s does not shrink on %s. In %v, %d arrived and %d finished",
+			channel, where, p.Interval, f.arrived, f.finished)
+		problem.Next = "Add consumers, or raise their max-in-flight and concurrency"
+	case CauseNoProgress:
+		problem.Level = api.LevelUnknown
+		problem.What = fmt.Sprintf("Consumers of %s finished nothing in %v on %s. They are either slow or stuck",
+			channel, p.Interval, where)
+		problem.Next = fmt.Sprintf("Look at %s, or watch for longer than a message may take", f.consumer)
+		problem.Command = p.rerun(f.Name)
+	}
+}
+
+const findAllNSQDs = "Let the consumers discover nsqds through lookupd, and check their logs for failed " +
+	"connections. They find a new nsqd only at their next poll, by default within a minute"
+
+// failures gives the numbers for a timeout or requeue: those between the samples, or else one consumer's totals.
+func (p *paths) failures(f *fault, verb string, recent, total int64) string {
+	if recent > f.finished {
+		return fmt.Sprintf("In %v, %d %s and %d finished", p.Interval, recent, verb, f.finished)
+	}
+	return fmt.Sprintf("On one connection, %d %s and %d finished", total, verb, f.consumer.Finished)
+}
+
+// rerun returns the command for a diagnosis that outlasts nsqd's default message timeout of one minute.
+func (p *paths) rerun(name registry.Name) string {
+	const longInterval = 70 * time.Second
+	subcommand := "why --interval " + max(2*p.Interval, longInterval).String()
+	if p.Network != "" {
+		subcommand += " --network " + text.Quote(p.Network)
+	}
+	return text.Command(subcommand, name.Topic, name.Channel)
+}
+
+// unpause returns the advice and the command for a paused topic or channel.
+func unpause(f *fault) (next, command string) {
+	if len(f.nsqds) > maxExplained {
+		return "Unpause it in nsqadmin", ""
+	}
+	path, query := "/topic/unpause", url.Values{"topic": {f.Topic}}
+	if f.Channel != "" {
+		path, query["channel"] = "/channel/unpause", []string{f.Channel}
+	}
+	words := []string{"curl -X POST"}
+	for _, n := range f.nsqds {
+		target := url.URL{Scheme: "http", Host: n.HTTPAddress, Path: path, RawQuery: query.Encode()}
+		words = append(words, text.Quote(target.String()))
+	}
+	return "Unpause it in nsqadmin, or run", strings.Join(words, " ")
+}
+
+// reconnect returns a command that empties and restores an nsqd's list of lookupds. The nsqd then registers all its
+// topics again, and keeps its clients. It applies the list asynchronously, hence the pause.
+func reconnect(n NSQD) string {
+	setting := url.URL{Scheme: "http", Host: n.HTTPAddress, Path: "/config/nsqlookupd_tcp_addresses"}
+	return "u=" + text.Quote(setting.String()) +
+		`; l=$(curl -fsS "$u") && curl -X PUT -d '[]' "$u" && sleep 1 && curl -X PUT -d "$l" "$u"`
+}

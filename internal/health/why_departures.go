@@ -1,0 +1,143 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// departureWindow is how long Why reports an nsqd that has left without being the last of a topic.
+const departureWindow = time.Hour
+
+const registerAgain = "Give it the peers' addresses as -lookupd-tcp-address. If it has them, look at its log: " +
+	"it tries to reconnect every 15 s"
+
+// Departure is an nsqd that has left the registry without being drained, and so may hold messages.
+type Departure struct {
+	ID   registry.ProducerID
+	At   int64               // At is when it left in Unix milliseconds, or 0 if that is unknown.
+	Lost registry.LostTopics // Lost holds the selected topics of which it was the last nsqd.
+}
+
+// Departures returns the unplanned departures that may concern the selected topics. The registry forgets the topics
+// of an nsqd that has left, except those of which it was the last.
+func Departures(e Evidence) (all []Departure) {
+	if e.Name.Topic != "" && e.Topic == nil {
+		return nil
+	}
+	skip := map[registry.ProducerID]bool{"": true}
+	add := func(d Departure) {
+		if !skip[d.ID] {
+			skip[d.ID], all = true, append(all, d)
+		}
+	}
+	for _, n := range e.NSQDs {
+		skip[n.ID] = true
+	}
+	for _, lost := range e.losses() {
+		if lost.State == registry.IsGone {
+			add(Departure{ID: lost.NSQD, At: lost.At, Lost: lost})
+		}
+	}
+	for _, id := range e.missing() {
+		add(Departure{ID: id})
+	}
+	if absence := e.absence(); absence != nil {
+		skip[absence.NSQD] = true
+	}
+	for _, n := range e.Away {
+		skip[n.ID] = skip[n.ID] || n.Drained
+	}
+	for i, c := range e.recentHistory() {
+		if c.Kind == registry.NSQDRemoved && wasDrained(c.NSQD, e.History[i:]) {
+			skip[c.NSQD] = true
+		} else if c.Kind == registry.NSQDRemoved {
+			add(Departure{ID: c.NSQD, At: c.At})
+		}
+	}
+	for _, n := range e.Away { // Its drain had not finished.
+		add(Departure{ID: n.ID})
+	}
+	return all
+}
+
+func (e Evidence) recentHistory() []api.PastChange {
+	earliest := e.Now.Add(-departureWindow).UnixMilli()
+	if i := slices.IndexFunc(e.History, func(c api.PastChange) bool { return c.At < earliest }); i >= 0 {
+		return e.History[:i]
+	}
+	return e.History
+}
+
+// wasDrained reports whether the latest change to an nsqd's drain mark in a history was the end of a drain.
+func wasDrained(id registry.ProducerID, history []api.PastChange) bool {
+	marks := []registry.EventKind{registry.NSQDDraining, registry.NSQDDrained, registry.NSQDUndrained}
+	i := slices.IndexFunc(history, func(c api.PastChange) bool {
+		return c.NSQD == id && slices.Contains(marks, c.Kind)
+	})
+	return i >= 0 && history[i].Kind == registry.NSQDDrained
+}
+
+// missing returns the nsqds that a peer has found running after they left the registry.
+func (e Evidence) missing() (ids []registry.ProducerID) {
+	for _, p := range e.Status.Peers {
+		ids = append(ids, p.Missing...)
+	}
+	return ids
+}
+
+// unnamedDepartures counts the nsqds that left together and have not been replaced. The history merges such changes
+// into one entry without names, so only the numbers of arrivals, drains and departures can be compared.
+func (e Evidence) unnamedDepartures() (count int, at int64) {
+	drained := 0
+	for _, c := range slices.Backward(e.recentHistory()) {
+		switch {
+		case c.Kind == registry.NSQDDrained:
+			drained += c.Count
+		case c.Kind == registry.NSQDRemoved && c.NSQD == "":
+			count, drained, at = count+max(0, c.Count-drained), max(0, drained-c.Count), c.At
+		case c.Kind == registry.NSQDRemoved:
+			drained = max(0, drained-1)
+		case c.Kind == registry.NSQDAdded:
+			count = max(0, count-c.Count)
+		}
+	}
+	return count, at
+}
+
+func (e Evidence) departureProblems(departures []Departure) []Problem {
+	var found []Problem
+	for _, d := range departures {
+		p := Problem{Level: api.LevelWarn, NSQDs: []registry.ProducerID{d.ID}}
+		switch {
+		case e.Running[d.ID] || slices.Contains(e.missing(), d.ID):
+			p.Cause, p.Next = CauseNSQDUnregistered, registerAgain
+			p.What = fmt.Sprintf("%s runs, but is registered at no peer, so consumers do not find it", d.ID)
+		case d.Lost.Topics > 0:
+			p.Cause, p.Command = CauseNSQDGone, e.acknowledge(d.ID)
+			p.What = fmt.Sprintf("%s: the last one, %s, left at %s", findNoNSQD(d.Lost), d.ID, e.ago(d.At))
+			p.Next = "Start it again. If it is gone for good, publish to another nsqd, or acknowledge the loss"
+		default:
+			p.Cause, p.Level = CauseNSQDLeft, api.LevelUnknown
+			p.What = fmt.Sprintf("%s left at %s, without being drained. Messages may wait on its disk",
+				d.ID, e.ago(d.At))
+			p.Next = "Start it again, unless you know that it was empty"
+		}
+		found = append(found, p)
+	}
+	found = mergeByCause(found, 0)
+	if count, at := e.unnamedDepartures(); count > 0 && (e.Name.Topic == "" || e.Topic != nil && e.absence() == nil) {
+		found = append(found, Problem{
+			Cause: CauseNSQDLeft, Level: api.LevelUnknown,
+			What: fmt.Sprintf("Several nsqds left at %s, and the cluster is still %d short. Messages may wait on them",
+				e.ago(at), count),
+			Next:    "Start those that are missing from this list, unless you know that they were empty",
+			Command: text.Command[string]("nsqd list"),
+		})
+	}
+	return found
+}

@@ -1,0 +1,108 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const (
+	// minFailures is the number of timeouts or requeues between two samples that is more than an occasional retry.
+	minFailures = 3
+	// noise is the number of messages by which a queue fluctuates without meaning anything.
+	noise = 10
+)
+
+// judgeFlow returns the first broken step between a channel on one nsqd and its consumers, or CauseNone. It also
+// returns the consumer that shows the fault best, if there is one.
+func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.Client) {
+	if f.After.Paused {
+		return CauseChannelPaused, nsqstats.Client{}
+	}
+	if len(f.Consumers) == 0 {
+		return CauseNoConsumer, nsqstats.Client{}
+	}
+	if cause, consumer := judgeFailures(f); cause != CauseNone {
+		return cause, consumer
+	}
+	all := func(holds func(nsqstats.ConsumerFlow) bool) bool {
+		return !slices.ContainsFunc(f.Consumers, func(c nsqstats.ConsumerFlow) bool { return !holds(c) })
+	}
+	isNew := func(c nsqstats.ConsumerFlow) bool { return c.Before.RemoteAddress == "" }
+	isUnready := func(c nsqstats.ConsumerFlow) bool { return c.Ready == 0 && c.Before.Ready == 0 }
+	isUnsampled := func(c nsqstats.ConsumerFlow) bool { return c.SampleRate == 0 }
+	idle, cause := f.Finished == 0, CauseNone
+	switch {
+	case idle && f.Disconnected > 0 && all(isNew) && f.After.Depth+f.After.InFlight > 0:
+		cause = CauseConsumerReconnecting
+	case idle && all(isUnready):
+		cause = CauseConsumerNotReady
+	case registry.IsEphemeral(f.After.Name) && all(isUnsampled) && dropped(f) > max(noise, f.Arrived/10):
+		cause = CauseMessagesDropped
+	case idle && (f.After.Depth > 0 || f.Before.InFlight > 0 && f.After.InFlight > 0):
+		cause = CauseNoProgress
+	case f.After.Depth >= f.Before.Depth && f.After.Depth > max(noise, f.Finished):
+		// A queue that the consumers can clear within one interval is only a burst.
+		cause = CauseBacklogGrowing
+	}
+	return cause, f.Consumers[0].Client
+}
+
+// judgeFailures detects consumers that let messages time out, or requeue them, instead of finishing them.
+func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.Client) {
+	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
+	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
+	for _, c := range f.Consumers {
+		switch stopped := c.Finished == c.Before.Finished; {
+		case stopped && c.InFlight > 0 && f.After.TimedOut > 0 && c.TimedOut() > c.Finished:
+			return CauseMessagesTimeOut, c.Client
+		case stopped && f.Finished == 0 && f.After.Unread() > 0 && c.Requeued > c.Finished:
+			return CauseMessagesRequeued, c.Client
+		}
+	}
+	worst := func(failures func(nsqstats.Client) int64) nsqstats.Client {
+		return slices.MaxFunc(f.Consumers, func(a, b nsqstats.ConsumerFlow) int {
+			return int(failures(a.Client) - failures(a.Before) - failures(b.Client) + failures(b.Before))
+		}).Client
+	}
+	significant := func(failures int64) bool {
+		return failures > f.Finished && (failures >= minFailures || f.Finished == 0 && f.Before.Depth > 0)
+	}
+	switch {
+	case significant(f.TimedOut) && f.TimedOut >= f.Requeued:
+		return CauseMessagesTimeOut, worst(nsqstats.Client.TimedOut)
+	case significant(f.Requeued):
+		return CauseMessagesRequeued, worst(func(c nsqstats.Client) int64 { return c.Requeued })
+	}
+	return CauseNone, nsqstats.Client{}
+}
+
+// dropped returns the number of messages that left a channel without being finished.
+func dropped(f nsqstats.Flow) int64 { return max(0, f.Removed()-f.Finished) }
+
+// Inconclusive reports whether two samples of an nsqd show something that may only be bad timing, such as a burst
+// just before the second. The caller should then take one more sample, and pass the last two to Why.
+func Inconclusive(first, last nsqstats.Stats, channel string) bool {
+	if first.StartTime != last.StartTime {
+		return true
+	}
+	before := first.ByName()
+	for _, topic := range last.Topics {
+		for _, c := range topic.Channels {
+			if channel != "" && c.Name != channel {
+				continue
+			}
+			earlier, _ := before[topic.Name].Channel(c.Name)
+			switch cause, _ := judgeFlow(nsqstats.FlowBetween(earlier, c)); cause {
+			case CauseNoProgress, CauseBacklogGrowing, CauseConsumerReconnecting:
+				return true
+			case CauseNoConsumer, CauseConsumerNotReady:
+				if len(earlier.Clients) != len(c.Clients) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
