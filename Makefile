@@ -22,7 +22,7 @@ endif
 E2E    := cd test && $(TEST) -count=1 ./e2e
 # The end-to-end tests of make test, and those with a latency or memory budget.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
-BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough)
+BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|WhyOnLargeFleet)
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
