@@ -82,6 +82,14 @@ func (s *Session) Register(topic, channel string) error {
 	return s.okLocked()
 }
 
+// Unregister withdraws a channel, and returns nil when the response is OK.
+func (s *Session) Unregister(topic, channel string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.out = appendRegister(append(s.out[:0], "UN"...), topic, channel)
+	return s.okLocked()
+}
+
 // Ping tells that the nsqd is alive.
 func (s *Session) Ping() error {
 	s.mu.Lock()

@@ -55,6 +55,7 @@ const (
 	Serial     = "channels declared to three peers in turn"
 	Storm      = "reconnect storm"
 	Idle       = "idle sessions that ping"
+	Churn      = "25 ephemeral channels come and go each second"
 	Mixed      = "lookups while registrations run"
 	Kill       = "leader killed"
 	Freeze     = "leader frozen"
@@ -242,6 +243,8 @@ func goals(s Sizes) []Goal {
 	ratio(Fallback+", processor", Fallback, CPU, NSQDsText(s.NSQDs), NSQDsText(s.NSQDs/10), atMost, 1.2)
 	value(Isolated+", follower, p99", Isolated, Lookupd+Follower, P99, "us", atMost, 25_000, false)
 	value("idle cluster, processor of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
+	value(Churn+", processor of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
+	value(Churn+", disk writes of all three peers", Churn, Lookupd, Written, "MB/s", reported, 0, false)
 
 	largest := huge + ", " + Answers
 	value(largest+", leader changes", Answers, Lookupd+Leader, LeaderChanges, "changes", atMost, 0, true)

@@ -20,6 +20,7 @@ const (
 	Gap        = "gap, ms" // see load.Outage
 	Percent    = "percent" // of one core
 	MB         = "MB"      // 1,000,000 bytes
+	Written    = "MB/s written to disk"
 	Entries    = "entries" // of the raft log
 	Failed     = "failed"  // operations
 	// Lost is failed operations where their number is the figure.

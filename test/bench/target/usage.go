@@ -57,6 +57,23 @@ func (n *Node) Memory(field string) (int64, error) {
 	return statusBytes(string(text), field)
 }
 
+// Written returns how many bytes the target's processes have sent to storage: the pages that they made dirty.
+func (t *Target) Written() (sum int64, _ error) {
+	for _, n := range t.Nodes {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.PID()))
+		if err != nil {
+			return 0, err
+		}
+		var written int64
+		_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
+		if _, err := fmt.Sscan(rest, &written); err != nil {
+			return 0, fmt.Errorf("write_bytes of /proc/%d/io: %w", n.PID(), err)
+		}
+		sum += written
+	}
+	return sum, nil
+}
+
 func statusBytes(status, field string) (int64, error) {
 	for line := range strings.Lines(status) {
 		if rest, ok := strings.CutPrefix(line, field+":"); ok {

@@ -58,6 +58,7 @@ func groups() []group {
 		{[]string{"return"}, (*Bench).returns, false},
 		{[]string{"isolated"}, (*Bench).isolated, true},
 		{[]string{"idle"}, (*Bench).idle, true},
+		{[]string{"churn"}, (*Bench).churn, false},
 		{[]string{"regression"}, (*Bench).regression, true},
 		{[]string{"fallback"}, (*Bench).fallback, true},
 		{[]string{"failover"}, (*Bench).failover, false},
