@@ -144,9 +144,9 @@ func (n *Node) admit(ctx context.Context, request any) error {
 }
 
 // settledIndex returns the index below which an incoming snapshot is outdated and must be ignored.
-// Besides the applied index, it considers committed entries, which may be queued for the state
-// machine, and the start of the log: installing the same snapshot twice would discard the entries
-// that this peer has acknowledged in between.
+// It is the maximum of the applied index, the commit index and the first index of the log. The last
+// one detects a snapshot that was just installed: installing it again would discard the entries that
+// this peer has acknowledged since.
 func (n *Node) settledIndex() uint64 {
 	index, _ := n.fsm.Applied()
 	if first, err := n.raftLog.FirstIndex(); err == nil {

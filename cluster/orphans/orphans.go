@@ -48,7 +48,8 @@ func (g Group) Has(id registry.SessionID) bool {
 	return id.Node == g.Peer && (g.Epoch == 0 || id.Epoch < g.Epoch)
 }
 
-// Duty closes orphans during one term of leadership.
+// Duty is the leader's task of closing orphans: nsqd sessions that a failed or restarted peer has left in the
+// registry. It lasts for one term.
 type Duty struct {
 	Term uint64
 	// Timeout is how long the sessions of an unreachable peer are kept. Grace is how long a

@@ -37,7 +37,7 @@ type exitReason struct {
 // exits is searched in order. An error that may be temporary gets exitFailed, so that the init system restarts lookupd.
 // So does any error that is not listed, such as a port in use or a full disk.
 var exits = []exitReason{
-	{config.ErrFiles, exitFailed, ""}, // The file may appear later, for example once its disk is mounted.
+	{config.ErrFiles, exitFailed, ""}, // A restart may help, for example once the file's disk is mounted.
 	{errSettings, exitConfig, ""},
 	{config.ErrFileLimit, exitConfig, ""},
 	{datadir.ErrBadNodeName, exitConfig, ""},

@@ -70,7 +70,7 @@ func (l *Limiter) Admit(conn net.Conn, from netip.Addr, memoryLow bool) (c *Conn
 		l.byAddress[from] = own
 		c.pools = []*pool{own, &l.all}
 	case l.ensureSlotLocked(&l.reserve):
-		// The connection starts out idle, so that a client that sends nothing cannot block the reserve.
+		// Idle connections can be evicted, so clients that send nothing cannot use up the reserved slots.
 		c.pools, c.betweenRequests = []*pool{&l.reserve}, true
 		c.setIdleLocked(true)
 	default:

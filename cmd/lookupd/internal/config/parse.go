@@ -67,7 +67,7 @@ func Parse(args []string, environ []string) (*Config, error) {
 		errs = append(errs, err)
 		errs = append(errs, cfg.applyDeprecated(all)...)
 	}
-	fs.VisitAll(func(f *flag.Flag) { // TOML requires UTF-8, so Print could not write any other value.
+	fs.VisitAll(func(f *flag.Flag) { // Reject invalid UTF-8, which Print could not encode as TOML.
 		if text := f.Value.String(); !utf8.ValidString(text) {
 			errs = append(errs, fmt.Errorf("-%s (%s): %q is not UTF-8", f.Name, cfg.origin(f.Name), text))
 		}
