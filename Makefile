@@ -89,7 +89,7 @@ proof-long:
 ## bench: measure lookupd beside nsqlookupd and etcd, about half an hour on a machine that does nothing else
 bench:
 	cd test && $(GO) build -o ../bin/bench ./bench
-	bin/bench -json bin/bench.json $(BENCH)
+	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit 9cabeae) $(BENCH)
 	$(if $(findstring -only,$(BENCH)),,cd test && $(GO) run ./discovery latency && $(GO) run ./discovery publish)
 	$(if $(findstring -only,$(BENCH)),,$(MAKE) budgets)
 

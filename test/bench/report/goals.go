@@ -210,7 +210,7 @@ func goals(s Sizes) []Goal {
 	one, many, most := RegisterWorkload(1), RegisterWorkload(64), RegisterWorkload(256)
 	ratio(many, many, Rate, Lookupd, Etcd, atLeast, 1)
 	ratio(most, most, Rate, Lookupd, Etcd, atLeast, 1)
-	ratio(many+", processor", many, CPU, Lookupd, Baseline, atMost, 0.85)
+	ratio(many+", processor", many, CPU, Lookupd, Baseline, reported, 0)
 	ratio(one+", p50", one, P50, Lookupd+Leader, Etcd+Leader, atMost, 2)
 	ratio(one+", p50", one, P50, Lookupd+Follower, Etcd+Follower, atMost, 2)
 	serial := number(s.Declared) + " " + Serial

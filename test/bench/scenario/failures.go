@@ -19,10 +19,16 @@ func Failures() []Scenario {
 	return []Scenario{
 		{Name: "none, idle", Exclusive: true, run: idle},
 		{Name: "an nsqd with 2,000 channels starts", Exclusive: true, run: func(w *world) {
-			largeNSQDStarts(w, target.LookupdConfig{})
+			largeNSQDStarts(w, target.LookupdConfig{}, 200)
 		}},
 		{Name: "the same, each fsync 5 ms slower", Exclusive: true, run: func(w *world) {
-			largeNSQDStarts(w, target.LookupdConfig{Configure: w.delaySyncs(5*time.Millisecond, "1+")})
+			largeNSQDStarts(w, target.LookupdConfig{Configure: w.delaySyncs(5*time.Millisecond, "1+")}, 200)
+		}},
+		{Name: "the same, its HTTP port is blocked", Exclusive: true, run: func(w *world) {
+			largeNSQDStarts(w, target.LookupdConfig{}, 200, fmt.Sprint("-broadcast-http-port=", w.unresponsivePort()))
+		}},
+		{Name: "an nsqd with 20,000 channels starts", Exclusive: true, run: func(w *world) {
+			largeNSQDStarts(w, target.LookupdConfig{}, 2000)
 		}},
 		{Name: "the leader is killed", Exclusive: true, run: func(w *world) { leaderFails(w, syscall.SIGKILL) }},
 		{Name: "the leader freezes", Exclusive: true, run: func(w *world) { leaderFails(w, syscall.SIGSTOP) }},
@@ -50,13 +56,15 @@ func idle(w *world) {
 }
 
 // largeNSQDStarts measures the window in which a starting nsqd creates topics without fetching their channels.
-func largeNSQDStarts(w *world, cfg target.LookupdConfig) {
-	const probes = 500 // poll cannot use more within effectTimeout.
+// The nsqd has ten channels per topic.
+func largeNSQDStarts(w *world, cfg target.LookupdConfig, topics int, nsqdArgs ...string) {
+	const probes = 500 // Each probe uses up a topic. The backoff below keeps their number lower than this.
 	w.startServers(cfg)
 	w.launchNSQD(target.Topics("probe", probes, 1)).awaitRegistration()
-	d := w.launchNSQD(target.Topics("large", 200, 10))
-	next := 0
-	w.reportDelay("it creates topics without their channels for", effectTimeout, func() bool {
+	d := w.launchNSQD(target.Topics("large", topics, 10), nsqdArgs...)
+	next, start := 0, time.Now()
+	w.reportDelay("it creates topics without their channels for", time.Minute, func() bool {
+		w.sleep(time.Since(start) / 50)
 		topic := fmt.Sprint("probe", next)
 		next++
 		d.post("/pub?topic="+topic, "m")

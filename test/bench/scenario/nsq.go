@@ -29,14 +29,14 @@ type nsqd struct {
 }
 
 // launchNSQD starts an nsqd that has the given channels by topic. It returns as soon as the nsqd accepts messages.
-func (w *world) launchNSQD(topics map[string][]string) *nsqd {
+func (w *world) launchNSQD(topics map[string][]string, args ...string) *nsqd {
 	ports, err := testutil.FreePorts(2)
 	w.must(err)
 	dir, err := os.MkdirTemp(w.dir, "nsqd-")
 	w.must(err)
 	p, err := w.group.NewNSQD(supervisor.NSQDConfig{
 		Name: "nsqd", Path: w.job.Binaries.NSQD, Dir: dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]},
-		Lookupds: w.servers.V1(), Args: []string{"-mem-queue-size=200"},
+		Lookupds: w.servers.V1(), Args: append(args, "-mem-queue-size=200"),
 	})
 	w.must(err)
 	w.must(target.WriteNSQDMetadata(filepath.Join(dir, "nsqd"), topics))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -161,6 +162,14 @@ func (w *world) post(address, path, body string) int {
 	w.must(err)
 	w.must(response.Body.Close())
 	return response.StatusCode
+}
+
+// unresponsivePort returns a port on which requests time out, as they do behind a firewall that drops packets.
+func (w *world) unresponsivePort() int {
+	l, err := net.Listen("tcp", supervisor.Address(0))
+	w.must(err)
+	w.cleanups = append(w.cleanups, l.Close)
+	return l.Addr().(*net.TCPAddr).Port
 }
 
 // mountTmpfs mounts a file system that goes away with the mount namespace.
