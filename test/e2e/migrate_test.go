@@ -265,6 +265,8 @@ func TestMigrate(t *testing.T) {
 					t.Errorf("%s after the cutover: %v, want %q:\n%s", command, err, want, out)
 				}
 			}
+			run(blocks[2:back]...) // The guide repeats these steps for an nsqd that restarted with its old settings.
+			known(http1, false)
 			if got, err := lookupTopic(within(t, patience), c.Peers[1], "waiting"); err != nil || !slices.Equal(got.Channels, []string{"later"}) {
 				t.Errorf("topic waiting has channels %v, %v", got.Channels, err)
 			}

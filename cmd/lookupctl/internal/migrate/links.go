@@ -30,7 +30,10 @@ func (l oldLinks) check(ctx context.Context, nsqds []string) error {
 }
 
 // peerLinks requires a connection to every member of the cluster.
-type peerLinks struct{ lookupd *client.Client }
+type peerLinks struct {
+	lookupd   *client.Client
+	addresses []string // the TCP addresses of the members
+}
 
 func (l peerLinks) check(ctx context.Context, nsqds []string) error {
 	status, _, err := l.lookupd.Status(ctx)

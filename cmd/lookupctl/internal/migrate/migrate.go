@@ -120,7 +120,7 @@ func (m *Migration) toLookupd(ctx context.Context, keepOld bool) (*Switch, error
 			t.Want = union(original, t.Want)
 		}
 	}
-	return newSwitch(ctx, m.NSQ, targets, keepOld, peerLinks{m.Lookupd}), nil
+	return newSwitch(ctx, m.NSQ, targets, keepOld, peerLinks{m.Lookupd, peers}), nil
 }
 
 // Rollback plans to restore the original lists. Unless finish is set, the nsqds stay connected to lookupd

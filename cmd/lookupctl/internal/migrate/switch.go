@@ -87,7 +87,7 @@ func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client,
 			targets = append(targets, known.target(announced, peers))
 		}
 	}
-	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd}), nil
+	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd, peers}), nil
 }
 
 // IsRollback reports whether s moves the targets back to the nsqlookupds.
@@ -147,8 +147,9 @@ func (s *Switch) set(ctx context.Context, targets []*Target, listOf func(*Target
 func (s *Switch) addOneByOne(ctx context.Context, peers peerLinks) error {
 	byAddress := map[string][]*Target{}
 	for _, t := range s.Targets {
-		if add, _ := t.Diff(); t.isNSQD() {
-			for _, address := range add {
+		add, _ := t.Diff()
+		for _, address := range add { // After a cutover, this includes the nsqlookupds.
+			if t.isNSQD() && slices.Contains(peers.addresses, address) {
 				byAddress[address] = append(byAddress[address], t)
 			}
 		}
