@@ -200,7 +200,11 @@ func (c *migrateCommand) rollback(ctx context.Context) error {
 	if err != nil {
 		c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)
 	}
-	if c.finish {
+	switch {
+	case c.finish && err != nil:
+		return c.apply(ctx, s, "The nsqds of the plan use the nsqlookupds alone, as before. Others may be missing: "+
+			"before you stop lookupd, check the settings of each nsqd that was started after the cutover.")
+	case c.finish:
 		return c.apply(ctx, s, "The nsqds use the nsqlookupds alone, as before. You can stop lookupd.")
 	}
 	return c.apply(ctx, s, "The nsqds use the nsqlookupds again, and still lookupd. "+

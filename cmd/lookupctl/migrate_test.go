@@ -94,6 +94,15 @@ func TestRollbackReportsNameThatItCannotCreate(t *testing.T) {
 	}
 }
 
+func TestRollbackWithoutLookupdDoesNotDeclareItUnused(t *testing.T) {
+	t.Parallel()
+	_, _, file := newMigration(t)
+	code, out, stderr := call(t, nil, "migrate", "rollback", "--finish", "--file", file, "-a", closedAddress(t))
+	if code != exitOK || strings.Contains(out, "You can stop") || !strings.Contains(out, "Others may be missing") {
+		t.Error(code, out, stderr)
+	}
+}
+
 func TestMigratePlanPresentsNoQuorumChoice(t *testing.T) {
 	t.Parallel()
 	old, _, file := newMigration(t)
