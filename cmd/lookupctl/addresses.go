@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -96,11 +97,14 @@ func setAddress(ctx context.Context, e *env, name, network, address string, http
 		return err
 	}
 	e.out.Linef("%s", result)
-	switch {
-	case a.Host == "localhost" || net.ParseIP(a.Host).IsLoopback():
+	if ip := net.ParseIP(a.Host); a.Host == "localhost" || ip.IsLoopback() || ip.IsUnspecified() {
 		e.out.Notef("This address leads each client to its own host: " +
 			"it works only where the nsqd's ports are published.")
-	case len(nsqds) == 0 && id != registry.AllNSQDs && address != "":
+	}
+	if id == registry.AllNSQDs && a.TCPPort != 0 && !strings.Contains(a.Host, "*") {
+		e.out.Notef("This gives all nsqds the same address, so consumers in %s read from only one of them.", network)
+	}
+	if len(nsqds) == 0 && id != registry.AllNSQDs && address != "" {
 		e.out.Notef("%s is not connected now: this counts once it is.", name)
 	}
 	return nil

@@ -33,3 +33,20 @@ func TestAddressDryRunRejectsWhatPeerWould(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressWarnsOfAddressesThatRarelyWork(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{"GET /v1/addresses": api.Addresses{}})
+	for args, want := range map[string]string{
+		"* out h:4150":      "all nsqds the same address",
+		"* out *.h:4150":    "",
+		"* out h":           "",
+		"* out 0.0.0.0":     "its own host",
+		"n:1 out 127.0.0.1": "not connected",
+	} {
+		code, _, stderr := call(t, nil, strings.Fields("nsqd address --dry-run "+args+" -a "+p.address)...)
+		if code != exitOK || (stderr == "") != (want == "") || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d: %s", args, code, stderr)
+		}
+	}
+}

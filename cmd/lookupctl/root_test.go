@@ -344,3 +344,12 @@ func TestOldPeerIsReportedAsTooOld(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteToAnotherProgramIsAnError(t *testing.T) {
+	t.Parallel()
+	nsqd := peer(t, 200, map[string]any{"/topic/create?topic=t": ""})
+	code, _, stderr := call(t, nil, "topic", "create", "t", "-a", nsqd)
+	if code != exitFailed || !strings.Contains(stderr, "not a lookupd") {
+		t.Error(code, stderr)
+	}
+}

@@ -173,7 +173,8 @@ func nextStep(p api.PeerStatus, s api.Status) string {
 		return ""
 	}
 	step := "-> restart it"
-	if p.Health == api.HealthDown && p.Role != api.RoleJoining && s.State != api.StateNoQuorum {
+	canRemove := s.State != api.StateNoQuorum && s.State != api.StateStarting // A removal needs a quorum.
+	if p.Health == api.HealthDown && p.Role != api.RoleJoining && canRemove {
 		step += ", or: " + text.Command("peer remove", peerName(p, s.Peers))
 	}
 	if p.Error != "" {

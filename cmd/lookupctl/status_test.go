@@ -143,3 +143,14 @@ func TestColorOnlyOnTerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusSuggestsRemovalOnlyWithAQuorum(t *testing.T) {
+	t.Parallel()
+	for _, state := range []api.State{api.StateDegraded, api.StateStarting, api.StateNoQuorum} {
+		s := degraded()
+		s.State = state
+		if step := nextStep(s.Peers[0], s); strings.Contains(step, "peer remove") != (state == api.StateDegraded) {
+			t.Errorf("%s: %s", state, step)
+		}
+	}
+}

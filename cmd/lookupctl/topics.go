@@ -215,5 +215,8 @@ func post(ctx context.Context, e *env, path, result string) error {
 	if err != nil {
 		return err
 	}
+	if r.Index == "" { // nsqd and nsqlookupd have the same routes.
+		return fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
+	}
 	return e.out.Messagef("%s (index %s).", result, r.Index)
 }
