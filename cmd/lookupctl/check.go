@@ -79,6 +79,7 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peer
 	p.NSQDsErr = err
 	p.NSQDs = contactNSQDs(ctx, nsq, targets, lookupd.Timeout)
 	p.Skipped = len(targets) - len(p.NSQDs)
+	p.Unregistered, p.UnregisteredErr = diagnose.Unregistered(ctx, lookupd, nsq, responding(targets, p.NSQDs))
 	if !p.KnowsAllPeers() {
 		return p
 	}
@@ -136,4 +137,13 @@ func contactNSQDs(
 		}
 	}
 	return contacted
+}
+
+// responding returns the targets that are listed and whose statistics could be read.
+func responding(targets []diagnose.Target, contacted []health.NSQD) []diagnose.Target {
+	ok := map[registry.ProducerID]bool{}
+	for _, n := range contacted {
+		ok[n.ID] = n.HTTPErr == nil && n.State != registry.IsSilent
+	}
+	return slices.DeleteFunc(slices.Clone(targets), func(t diagnose.Target) bool { return !ok[t.ID] })
 }

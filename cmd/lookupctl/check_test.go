@@ -53,6 +53,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 	up := newFakePeer(t, map[string]any{
 		"GET /info": registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: tcpPort},
 		"GET /stats?format=json&include_mem=false&topic=lookupctl-check": nsqstats.Stats{Health: nsqstats.Healthy},
+		"GET /stats?format=json&include_clients=false&include_mem=false": nsqstats.Stats{},
 	}).address
 	nsqd := func(address string) api.NSQDs {
 		host, port, _ := strings.Cut(address, ":")

@@ -15,11 +15,15 @@ import (
 type Probe struct {
 	Peers     []api.PeerStatus
 	PeerPings Pings
-	NSQDs     []NSQD              // each with one sample, which has topics only if the nsqd is drained
-	Skipped   int                 // the number of nsqds for which time ran out
-	NSQDsErr  error               // why the nsqds could not be listed
-	Lookupds  map[string][]string // each nsqd's lookupd addresses, by ID; nil for one that did not respond
-	Dead      []string            // the addresses of StrayLookupds that accept no connection
+	NSQDs     []NSQD // each with one sample, which has topics only if the nsqd is drained
+	Skipped   int    // the number of nsqds for which time ran out
+	// Unregistered holds the topics that each nsqd has, but has not registered. UnregisteredErr says why it may be
+	// incomplete.
+	Unregistered    map[registry.ProducerID][]string
+	UnregisteredErr error
+	NSQDsErr        error               // why the nsqds could not be listed
+	Lookupds        map[string][]string // each nsqd's lookupd addresses, by ID; nil for one that did not respond
+	Dead            []string            // the addresses of StrayLookupds that accept no connection
 }
 
 // Pings is the result of requesting /ping from a group of servers.
@@ -44,8 +48,8 @@ func CheckSize(peers []api.PeerStatus, expected int) []api.Finding {
 // Findings applies the rules "reachable", "nsqds" and "lookupds".
 func (p Probe) Findings() []api.Finding {
 	if p.NSQDsErr != nil {
-		what := "the nsqds are not known: " + p.NSQDsErr.Error()
-		return append(p.peerFindings(), api.Finding{Rule: "nsqds", Level: api.LevelWarn, What: what})
+		what := "not checked: " + p.NSQDsErr.Error()
+		return append(p.peerFindings(), api.Finding{Rule: "nsqds", Level: api.LevelUnknown, What: what})
 	}
 	return slices.Concat(p.peerFindings(), p.nsqdFindings(), p.lookupdFindings())
 }
@@ -82,6 +86,18 @@ func (p Probe) nsqdFindings() (found []api.Finding) {
 				Next: problem.advice(),
 			})
 		}
+		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
+			found = append(found, api.Finding{
+				Level: api.LevelWarn, Subject: string(n.ID),
+				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
+				Impact: "consumers do not find it for these topics",
+				Next:   "they were deleted in lookupd, or refused; see " + text.Command("why", topics[0]),
+			})
+		}
+	}
+	if p.UnregisteredErr != nil {
+		what := "not checked for unregistered topics: " + p.UnregisteredErr.Error()
+		found = append(found, api.Finding{Level: api.LevelUnknown, What: what})
 	}
 	return summarizeProbes("nsqds", found, len(p.NSQDs), p.Skipped)
 }

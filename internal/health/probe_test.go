@@ -19,7 +19,7 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 		{health.Probe{Lookupds: lists("a:1", "alias:1")}, ""},
 		{health.Probe{PeerPings: down}, "reachable: x does not answer at x:1: EOF"},
 		{health.Probe{Skipped: 2}, "nsqds: 2 addresses were not asked in time"},
-		{health.Probe{NSQDsErr: io.EOF}, "nsqds: the nsqds are not known: EOF"},
+		{health.Probe{NSQDsErr: io.EOF}, "nsqds: not checked: EOF"},
 		{health.Probe{Lookupds: lists("a:1")}, "lookupds: these nsqds know one peer alone: n1"},
 		{
 			health.Probe{Lookupds: lists("a:1", "c:1"), Dead: []string{"c:1"}},

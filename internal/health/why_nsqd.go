@@ -19,6 +19,7 @@ type NSQD struct {
 	Draining bool
 	Topics   map[string]registry.NSQDState // Topics holds the selected topics that the nsqd has registered.
 	Contact
+	SharedWith registry.ProducerID // SharedWith is another nsqd that consumers are told to find at TCPAddress.
 	// First and Last are two samples of the selected topics. They are valid if HTTPErr is nil.
 	First, Last nsqstats.Stats
 }
@@ -86,6 +87,11 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 		if n.HTTPErr == nil {
 			p.Next = "It responds from here, so look at its log and at the network between it and the peers"
 		}
+	case n.SharedWith != "":
+		p.Cause = CauseAddressShared
+		p.What = fmt.Sprintf("%s and %s both have the address %s in this network, so consumers reach only one of them",
+			n.ID, n.SharedWith, n.TCPAddress)
+		p.Next, p.Command = "Give each nsqd an address of its own", setAddress
 	case n.IsOther:
 		p.Cause, p.What = CauseAddressWrong, fmt.Sprintf("%s has a wrong address: %v", n.ID, n.HTTPErr)
 		p.Next, p.Command = "Correct its -broadcast-address and ports, or its address in this network", setAddress
@@ -98,7 +104,7 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 			address, err = n.HTTPAddress, n.HTTPErr
 		}
 		p.Cause, p.What = CauseNSQDUnreachable, fmt.Sprintf("%s does not answer at %s: %v", n.ID, address, err)
-		p.Next = "Check that it runs, and that its -broadcast-address and ports are reachable from here. " +
+		p.Next = "It may have stopped. If it runs, make its -broadcast-address and ports reachable from here. " +
 			"If clients are in another network, set its address there"
 		p.Command = setAddress
 	case n.HTTPErr != nil:

@@ -61,8 +61,9 @@ func tracePaths(e Evidence, nsqds []NSQD) *paths {
 		p.count(n)
 	}
 	for _, n := range nsqds {
-		// A fault of the nsqd itself explains these cases, and advice about its consumers would mislead.
-		if n.HTTPErr != nil || n.TCPErr != nil || n.State != registry.IsFound || n.First.StartTime != n.Last.StartTime {
+		// If the nsqd itself is at fault, advice about its consumers would mislead.
+		_, cutOff := n.contactProblem(e.Network)
+		if cutOff || n.State != registry.IsFound || n.First.StartTime != n.Last.StartTime {
 			continue
 		}
 		before := n.First.ByName()

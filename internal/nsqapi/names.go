@@ -12,7 +12,9 @@ import (
 // maxNamesResponse holds the statistics of 50,000 channels.
 const maxNamesResponse = 24 << 20
 
-// namesResponse is the part of nsqd's /stats, or of its refusal, that ListNames reads.
+const namesQuery = "format=json&include_clients=false&include_mem=false"
+
+// namesResponse is the part of nsqd's /stats, or of its refusal, that has the names.
 type namesResponse struct {
 	Topics []struct {
 		Name     string `json:"topic_name"`
@@ -21,6 +23,15 @@ type namesResponse struct {
 		} `json:"channels"`
 	} `json:"topics"`
 	HTTPSPort uint16 `json:"https_port"`
+}
+
+// TopicNames returns the names of an nsqd's topics. It is much cheaper than Stats, and does not check the identity.
+func (c *Client) TopicNames(ctx context.Context, address string) (names []string, _ error) {
+	body, err := get[namesResponse](ctx, c, address, "/stats?"+namesQuery, "topics")
+	for _, t := range body.Topics {
+		names = append(names, t.Name)
+	}
+	return names, err
 }
 
 // ListNames returns the channels of each topic of an nsqd. Any client of a peer can cause this call, so
@@ -52,7 +63,7 @@ func (c *Client) getNames(
 ) (body namesResponse, status int, err error) {
 	target := url.URL{
 		Scheme: scheme, Host: address.String(), Path: "/stats",
-		RawQuery: "format=json&include_clients=false&include_mem=false",
+		RawQuery: namesQuery,
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {

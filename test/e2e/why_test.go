@@ -44,7 +44,7 @@ type whyCase struct {
 	peerArgs []string
 
 	needsName bool // The incident can only be found by naming the topic or channel.
-	inCheck   bool // 'lookupctl check' must report the same nsqd, at the same level if that is known.
+	inCheck   bool // 'lookupctl check' must report the same nsqd.
 }
 
 // TestWhy stages incidents and healthy states with real nsqds. An incident must get its true cause first, at the
@@ -95,7 +95,8 @@ func (c whyCase) run(t *testing.T, s *scene) {
 		var check api.Check
 		s.ctl(&check, "check")
 		if !slices.ContainsFunc(check.Findings, func(f api.Finding) bool {
-			return f.Subject == string(first.NSQDs[0]) && (f.Level == first.Level || first.Level == api.LevelUnknown)
+			sameLevel := f.Level == first.Level || first.Level == api.LevelUnknown
+			return f.Subject == string(first.NSQDs[0]) && (sameLevel || first.Topic != "") // check counts no messages.
 		}) || c.cause != health.CauseNSQDGone && strings.Contains(strings.ToLower(mustJSON(check)), "start it again") {
 			t.Errorf("check disagrees with %s: %s", mustJSON(first), mustJSON(check))
 		}
@@ -288,12 +289,22 @@ var nsqdIncidents = []whyCase{
 		says: "leads to nsqd",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
-			s.setAddress(s.b)("lookupctl nsqd address " + s.a.id() + " NETWORK HOST:PORT")
+			s.sh(fmt.Sprintf("lookupctl nsqd address %s 127.0.0.0/8 %[1]s --http-port %d", s.a.id(), s.b.ports.HTTP))
 			return s.setAddress(s.a)
 		},
 	},
 	{
-		name: "topic deleted in lookupd", peers: 1, cause: health.CauseTopicDeleted,
+		name: "two nsqds are given one address", peers: 1, cause: health.CauseAddressShared, inCheck: true,
+		says: "both have the address.*an address of its own",
+		stage: func(s *scene) remedy {
+			s.queue(5, s.a, s.b)
+			s.sh("lookupctl nsqd address '*' 127.0.0.0/8 " + s.b.id())
+			s.consume(s.b)
+			return s.setAddress(s.a)
+		},
+	},
+	{
+		name: "topic deleted in lookupd", peers: 1, cause: health.CauseTopicDeleted, inCheck: true,
 		says: "deleted in lookupd by 127.0.0.1.*50 messages wait.*To keep it, make",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
@@ -305,7 +316,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "registration limit", peers: 1, peerArgs: []string{"-max-registrations=1000"},
-		cause: health.CauseTopicUnregistered, says: "is not registered.*raise that limit",
+		cause: health.CauseTopicUnregistered, says: "is not registered.*raise that limit", inCheck: true,
 		stage: func(s *scene) remedy {
 			const limit = 1000 / 40 // for one nsqd
 			filler := *s

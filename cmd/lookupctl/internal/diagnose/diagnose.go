@@ -113,7 +113,7 @@ func (r registrations) of(t Target) map[string]registry.NSQDState {
 // registrations reads which nsqd has registered which of the selected topics, and sets e.Topic.
 func (c Collector) registrations(ctx context.Context, e *health.Evidence) (registrations, error) {
 	if c.Name.Topic == "" {
-		return c.allRegistrations(ctx)
+		return allRegistrations(ctx, c.Lookupd, c.Network)
 	}
 	r := registrations{byID: map[registry.ProducerID]map[string]registry.NSQDState{}}
 	topic, response, err := c.Lookupd.Topic(ctx, c.Name.Topic)
@@ -136,10 +136,10 @@ func (c Collector) registrations(ctx context.Context, e *health.Evidence) (regis
 	return r, nil
 }
 
-func (c Collector) allRegistrations(ctx context.Context) (registrations, error) {
+func allRegistrations(ctx context.Context, lookupd *client.Client, network string) (registrations, error) {
 	r := registrations{byAddress: map[nodeKey]map[string]registry.NSQDState{}}
 	nodes, response, err := client.Get[struct{ Producers []registry.Node }](
-		ctx, c.Lookupd, api.PathNodes, "network", c.Network)
+		ctx, lookupd, api.PathNodes, "network", network)
 	for _, n := range nodes.Producers {
 		if len(n.Tombstones) != len(n.Topics) {
 			return r, fmt.Errorf("%s lists topics without their tombstones", response.Peer)

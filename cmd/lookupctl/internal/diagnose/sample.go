@@ -27,6 +27,7 @@ const (
 type Target struct {
 	nsqapi.NSQD
 	TCPAddress string
+	SharedWith registry.ProducerID // SharedWith is another nsqd with the same TCPAddress, if this one was given it.
 	State      registry.NSQDState
 	Draining   bool
 }
@@ -53,6 +54,16 @@ func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Tar
 		}
 		listed[t.ID], targets = true, append(targets, t)
 	}
+	at := map[string][]registry.ProducerID{}
+	for _, t := range targets {
+		at[t.TCPAddress] = append(at[t.TCPAddress], t.ID)
+	}
+	for i, t := range targets {
+		other := slices.IndexFunc(at[t.TCPAddress], func(id registry.ProducerID) bool { return id != t.ID })
+		if other >= 0 && t.TCPAddress != string(t.ID) {
+			targets[i].SharedWith = at[t.TCPAddress][other]
+		}
+	}
 	isActive := func(s api.ProducerSession) bool { return s.State != api.SessionSuspended }
 	for _, p := range producers {
 		// An nsqd that is active and yet not listed has left between the two requests.
@@ -66,7 +77,7 @@ func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Tar
 
 // Contact tries both ports of an nsqd, and takes one sample of a topic, or of all topics if the name is empty.
 func Contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) health.NSQD {
-	n := health.NSQD{ID: t.ID, State: t.State, Draining: t.Draining}
+	n := health.NSQD{ID: t.ID, State: t.State, Draining: t.Draining, SharedWith: t.SharedWith}
 	n.HTTPAddress, n.TCPAddress = t.Address, t.TCPAddress
 	var connected bool
 	handshake := func() { connected, n.TCPErr = nsqapi.Handshake(ctx, t.TCPAddress) }
