@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 )
+
+const statusInterval = 200 * time.Millisecond
 
 // links observes the connections from nsqds to the lookupds to which a Switch moves them.
 type links interface {
@@ -93,10 +96,24 @@ func (d directory) target(announced string, want []string) *Target {
 	}
 }
 
-// peerAddresses returns the TCP addresses at which nsqds reach the members of the cluster.
-func peerAddresses(ctx context.Context, lookupd *client.Client) (addresses []string, _ error) {
-	status, _, err := lookupd.Status(ctx)
-	for _, p := range status.Peers {
+// peerAddresses returns the TCP addresses at which nsqds reach the members of the cluster. A busy peer may miss
+// one status request, so it counts as down only when the client's timeout has passed.
+func peerAddresses(ctx context.Context, lookupd *client.Client) ([]string, error) {
+	deadline := time.Now().Add(lookupd.Timeout)
+	for {
+		status, _, err := lookupd.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		addresses, err := memberAddresses(status.Peers)
+		if err == nil || time.Now().After(deadline) || !client.Sleep(ctx, statusInterval) {
+			return addresses, err
+		}
+	}
+}
+
+func memberAddresses(peers []api.PeerStatus) (addresses []string, _ error) {
+	for _, p := range peers {
 		if p.Role == api.RoleJoining {
 			continue
 		}
@@ -106,5 +123,5 @@ func peerAddresses(ctx context.Context, lookupd *client.Client) (addresses []str
 		}
 		addresses = append(addresses, p.TCPAddress)
 	}
-	return addresses, err
+	return addresses, nil
 }
