@@ -17,6 +17,8 @@ type Connection struct {
 	address netip.Addr // of info.RemoteAddress
 	opened  time.Duration
 
+	redundant bool // nsqd has had a session on another peer during the current outage. Only Evict uses it.
+
 	// Guarded by Manager.mu.
 	ended     bool
 	heard     time.Duration // when the last command came

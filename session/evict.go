@@ -26,16 +26,18 @@ func (c *Connection) Evict() bool {
 	m, s := c.s.m, c.s
 	delay := min(maxEvictionDelay, m.cfg.InactiveTimeout/4)
 	if m.availability.UnavailableFor() < delay || m.now()-c.opened < delay {
+		c.redundant = false
 		return false
 	}
-	peers := 0
+	// An nsqd that is connected to several peers does not depend on this one. That is remembered,
+	// because a peer that catches up after the outage first learns that the sessions have expired.
 	err := m.cfg.Cluster.View(func(v *store.View) error {
 		_, sessions, _ := v.Producer(s.producer)
-		peers = len(sessions)
+		c.redundant = c.redundant || len(sessions) > 1
 		return nil
 	})
-	if err != nil || peers > 1 {
-		return false // An nsqd that is connected to several peers does not depend on this one.
+	if err != nil || c.redundant {
+		return false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -74,6 +74,17 @@ func TestEvictsOnlyNSQDsThatDependOnThisPeer(t *testing.T) {
 		if b, d, r := balanced.Evict(), direct.Evict(), recent.Evict(); !b || d || r {
 			t.Errorf("evicted: balanced %v, direct %v, recent %v", b, d, r)
 		}
+		f.commit(registry.CloseSession{Session: other, Producer: direct.Producer()})
+		if direct.Evict() {
+			t.Error("evicted while the peer catches up")
+		}
+		p.heal()
+		direct.Evict()
+		p.cut()
+		time.Sleep(30 * time.Second)
+		if !direct.Evict() {
+			t.Error("not evicted in a later outage, in which it has no other peer")
+		}
 	})
 }
 
