@@ -140,6 +140,19 @@ func waitSession(t testing.TB, asked *supervisor.Peer, id, state string, at *sup
 	return s
 }
 
+// waitOpenSessions waits until a producer has exactly n sessions, all of them open.
+func waitOpenSessions(t testing.TB, asked *supervisor.Peer, id string, n int) {
+	t.Helper()
+	eventually(t, func(ctx context.Context) error {
+		sessions, err := sessionsOf(ctx, asked, id)
+		notOpen := func(s sessionState) bool { return s.State != "open" }
+		if err == nil && (len(sessions) != n || slices.ContainsFunc(sessions, notOpen)) {
+			err = fmt.Errorf("sessions of %s: %s, want %d open ones", id, mustJSON(sessions), n)
+		}
+		return err
+	})
+}
+
 // nodes asks a peer for all producers.
 func nodes(ctx context.Context, p *supervisor.Peer) ([]producer, error) {
 	var answer struct {

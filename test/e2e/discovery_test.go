@@ -222,7 +222,7 @@ func TestProducer(t *testing.T) {
 		t.Fatal(err)
 	}
 	drained := all[2]
-	waitSession(t, c.Peers[0], drained.id(), "open", c.Peers[0])
+	waitOpenSessions(t, c.Peers[0], drained.id(), len(c.Peers))
 	mustPut(t, c.Peers[0].URL("/v1/nsqds/"+drained.id()+"?drain=true"))
 	var sent []string
 	publish := func(n int) {

@@ -34,7 +34,6 @@ func TestCheckFindsPeersThatHearOneWay(t *testing.T) {
 		deaf, heard := followers[0], followers[1]
 		finds := func(what string, want bool) {
 			t.Helper()
-			// A peer is judged once it runs for 25 s; peers ask each other every 10 s.
 			must(t, supervisor.Poll(within(t, 90*time.Second), func(ctx context.Context) error {
 				time.Sleep(200 * time.Millisecond) // checks are made anew once a second
 				_, body, err := supervisor.Get(ctx, leader.URL("/v1/check"))
@@ -48,8 +47,9 @@ func TestCheckFindsPeersThatHearOneWay(t *testing.T) {
 		must(t, err)
 		oneWay := fmt.Sprintf("%s reaches %s, which does not reach it", heard.Name(), deaf.Name())
 		finds(oneWay, true)
-		finds("Healthy. 3 of 3 peers up", true)
+		finds("Degraded. 3 of 3 peers up; one more failure stops the cluster", true)
 		must(t, rule.Remove())
 		finds(oneWay, false)
+		finds("Healthy. 3 of 3 peers up", true)
 	})
 }

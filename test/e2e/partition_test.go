@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -25,8 +24,9 @@ type clients struct {
 const rawClients = 20 // of each peer
 
 // clientsOf connects an nsqd on the peer's own host, which no partition cuts off
-// from it, and connections of the test on the clients' switch.
-func clientsOf(w *world, h *lab.Host, p *supervisor.Peer) *clients {
+// from it, and connections of the test on the clients' switch. The latter also connect to a second peer,
+// because a peer without a quorum evicts an nsqd that has no other one.
+func clientsOf(w *world, h *lab.Host, p, second *supervisor.Peer) *clients {
 	w.t.Helper()
 	c := &clients{peer: p, nsqd: w.nsqdOn(h, p.TCPAddress())}
 	c.ids = append(c.ids, c.nsqd.id())
@@ -36,6 +36,7 @@ func clientsOf(w *world, h *lab.Host, p *supervisor.Peer) *clients {
 	}
 	for i := range rawClients {
 		name := fmt.Sprintf("%s-%d.example", p.Name(), i)
+		fakeNSQD(w.t, second.TCPAddress(), name).pingEvery(w.t, time.Second)
 		conn := fakeNSQD(w.t, p.TCPAddress(), name).pingEvery(w.t, time.Second)
 		for _, topic := range []string{"kept", "withdrawn"} {
 			conn.mustCall(w.t, "REGISTER "+topic+"\n")
@@ -62,16 +63,6 @@ func (c *clients) each(t *testing.T, command string) []string {
 	return answers
 }
 
-// connections returns from where each producer of a topic is connected.
-func connections(ctx context.Context, p *supervisor.Peer, topic string) (map[string]string, error) {
-	answer, err := lookupTopic(ctx, p, topic)
-	from := map[string]string{}
-	for _, producer := range answer.Producers {
-		from[producer.id()] = producer.RemoteAddress
-	}
-	return from, err
-}
-
 // Of five peers the leader and a follower are cut off, each from all others, for
 // longer than sessions without a peer stay. Their nsqds are not cut off.
 func TestPartitionKeepsConnections(t *testing.T) {
@@ -96,21 +87,10 @@ func testPartition(t *testing.T, n *network) {
 	follow := without(c.Peers, lead)[0]
 	majority := without(c.Peers, lead, follow)
 
-	safe := clientsOf(w, hostOf(majority[0]), majority[0])
-	cut := []*clients{clientsOf(w, hostOf(lead), lead), clientsOf(w, hostOf(follow), follow)}
+	safe := clientsOf(w, hostOf(majority[0]), majority[0], majority[1])
+	cut := []*clients{clientsOf(w, hostOf(lead), lead, follow), clientsOf(w, hostOf(follow), follow, lead)}
 	all := slices.Concat(safe.ids, cut[0].ids, cut[1].ids)
 	showEverywhere(t, c.Peers, "kept", all...)
-	raw := func() map[string]string { // an nsqd connects anew by itself when it gets no answer for a second
-		from, err := connections(within(t, patience), majority[0], "kept")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, c := range append(cut, safe) {
-			delete(from, c.nsqd.id())
-		}
-		return from
-	}
-	before := raw()
 	watch := newWatch(t, majority)
 
 	for _, clients := range cut {
@@ -156,19 +136,17 @@ func testPartition(t *testing.T, n *network) {
 		checkLatency(t, "repairing "+wanted.topic, took, backWithin)
 	}
 
-	// All on the connections of before.
+	// The test's connections never reconnect, so all this happened on the original ones.
 	showEverywhere(t, c.Peers, "kept", all...)
-	if after := raw(); !maps.Equal(before, after) {
-		t.Errorf("connections %v, were %v", after, before)
-	}
 	for _, clients := range cut {
 		for _, answer := range clients.each(t, "PING\n") {
 			if answer != "OK" {
 				t.Errorf("PING: %q", answer)
 			}
 		}
-		for _, id := range clients.ids {
-			waitSession(t, majority[1], id, "open", clients.peer)
+		waitSession(t, majority[1], clients.nsqd.id(), "open", clients.peer)
+		for _, id := range clients.ids[1:] {
+			waitOpenSessions(t, majority[1], id, 2)
 		}
 	}
 	sameState(t, c)
