@@ -45,6 +45,9 @@ type Config struct {
 
 	// TombstoneLifetime is how long a tombstone hides an nsqd from the lookups of a topic.
 	TombstoneLifetime time.Duration
+	// DeletionDelay is how long a topic's last nsqd must stay connected after giving it up, for the topic to count
+	// as deleted there even after the nsqd has left. The default is 10 s.
+	DeletionDelay time.Duration
 	// InactiveTimeout is how long the sessions of an unreachable peer are kept at most.
 	InactiveTimeout time.Duration
 	// ReturnGrace is how long a restarted peer's old sessions are kept at most. The default is
@@ -91,6 +94,7 @@ func (c Config) withDefaults() Config {
 	c.RaftTiming = cmp.Or(c.RaftTiming, 1)
 	c.ReturnGrace = cmp.Or(c.ReturnGrace, 45*time.Second)
 	c.PromotionDelay = cmp.Or(c.PromotionDelay, 10*time.Second)
+	c.DeletionDelay = cmp.Or(c.DeletionDelay, 10*time.Second)
 	c.DrainInterval = cmp.Or(c.DrainInterval, 5*time.Second)
 	c.DrainRetention = cmp.Or(c.DrainRetention, 24*time.Hour)
 	if c.EmptyProbe == nil {

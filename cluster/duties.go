@@ -55,7 +55,7 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, task := range []func(context.Context){
-		d.beginTerm, d.expireTombstones, d.closeOrphans, d.raiseFormat, d.promoter.run,
+		d.beginTerm, d.expireTombstones, d.confirmDeletions, d.closeOrphans, d.raiseFormat, d.promoter.run,
 	} {
 		wg.Go(func() { task(ctx) })
 	}
@@ -81,28 +81,46 @@ func (d *duties) beginTerm(ctx context.Context) {
 
 // expireTombstones removes each tombstone TombstoneLifetime after this leader first saw it.
 func (d *duties) expireTombstones(ctx context.Context) {
-	lifetime := d.cfg.TombstoneLifetime
-	firstSeen := map[registry.EndTombstone]time.Time{}
-	periodic.Run(ctx, min(max(lifetime/50, 10*time.Millisecond), time.Second/2), func(ctx context.Context) {
-		var tombstones []registry.EndTombstone
-		if err := d.fsm.View(func(v *store.View) error { tombstones = v.Tombstones(); return nil }); err != nil {
-			d.log.Error("cannot read the registry, so tombstones stay: trying again", "err", err)
+	proposeAfter(ctx, d, d.cfg.TombstoneLifetime, "remove expired tombstones", (*store.View).Tombstones)
+}
+
+// confirmDeletions tells a topic that was deleted on its last nsqd from one that the nsqd unregistered while shutting
+// down. nsqd sends the same command for both, so the leader waits to see whether it stays connected.
+func (d *duties) confirmDeletions(ctx context.Context) {
+	proposeAfter(ctx, d, d.cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
+}
+
+// delayedCommand is a command that proposeAfter can use as a map key.
+type delayedCommand interface {
+	registry.Command
+	comparable
+}
+
+// proposeAfter proposes each command that list has returned without interruption for delay, until ctx is done.
+func proposeAfter[C delayedCommand](
+	ctx context.Context, d *duties, delay time.Duration, purpose string, list func(*store.View) []C,
+) {
+	firstSeen := map[C]time.Time{}
+	periodic.Run(ctx, min(max(delay/50, 10*time.Millisecond), time.Second/2), func(ctx context.Context) {
+		var commands []C
+		if err := d.fsm.View(func(v *store.View) error { commands = list(v); return nil }); err != nil {
+			d.log.Error("cannot read the registry to "+purpose+": trying again", "err", err)
 			return
 		}
 		previous, now := firstSeen, time.Now()
-		firstSeen = map[registry.EndTombstone]time.Time{}
-		var expired []registry.Command
-		for _, t := range tombstones {
-			firstSeen[t] = cmp.Or(previous[t], now)
-			if now.Sub(firstSeen[t]) >= lifetime && len(expired) < MaxProposalCommands {
-				expired = append(expired, t)
+		firstSeen = map[C]time.Time{}
+		var due []registry.Command
+		for _, c := range commands {
+			firstSeen[c] = cmp.Or(previous[c], now)
+			if now.Sub(firstSeen[c]) >= delay {
+				due = append(due, c)
 			}
 		}
-		if len(expired) == 0 {
-			return
-		}
-		if _, _, err := d.proposer.Propose(ctx, expired...); err != nil {
-			d.log.Warn("cannot remove expired tombstones yet, trying again", "err", err)
+		for part := range slices.Chunk(due, MaxProposalCommands) {
+			if _, _, err := d.proposer.Propose(ctx, part...); err != nil {
+				d.log.Warn("cannot "+purpose+" yet, trying again", "err", err)
+				return
+			}
 		}
 	})
 }

@@ -164,9 +164,10 @@ func TestConfigurationsCount(t *testing.T) {
 }
 
 func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
-	kind20 := []byte{0x0a, 1, 'a', 0x22, 3, 0xa2, 1, 0} // origin "a", a command of kind 20
+	const known = "this release knows formats up to 4"
+	kind31 := []byte{0x0a, 1, 'a', 0x22, 3, 0xfa, 1, 0} // origin "a", a command of kind 31
 	raise, err := proto.Marshal(&fsmpb.Batch{Commands: []*fsmpb.Command{{
-		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 4, Release: "0.9.0"}},
+		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 5, Release: "0.9.0"}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -176,10 +177,10 @@ func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
 		want error
 		text string
 	}{
-		"R9 newer kind":   {kind20, fsm.ErrUnknownCommand, "field 20 of Command; this release knows formats up to 3"},
+		"R9 newer kind":   {kind31, fsm.ErrUnknownCommand, "field 31 of Command; " + known},
 		"R9 newer field":  {[]byte{0x0a, 1, 'a', 0x38, 1}, fsm.ErrUnknownCommand, "field 7 of Batch"},
-		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 4}, fsm.ErrUnknownCommand, "in format 4; this release knows formats up to 3"},
-		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 4, and this release knows formats up to 3: install lookupd 0.9.0"},
+		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 5}, fsm.ErrUnknownCommand, "in format 5; " + known},
+		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 5, and " + known + ": install lookupd 0.9.0"},
 		"garbage":         {[]byte("garbage"), fsm.ErrBadBatch, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -29,7 +29,7 @@ type Batch struct {
 	Origin registry.NodeID // "" only if all commands are the leader's own
 	Epoch  uint64          // the origin's start
 	Number uint64          // counts the origin's batches since that start, from 1
-	At     int64           // Unix time in milliseconds, of which only store.View.Past depends; before format 3 it is not stored
+	At     int64           // Unix time in milliseconds, which is recorded from format 3 on
 	// Commands are applied in this order, all or, if the batch is late, none.
 	Commands []registry.Command
 }

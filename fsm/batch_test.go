@@ -17,7 +17,7 @@ import (
 func everyCommand() fsm.Batch {
 	id, p := registry.SessionID{Node: nodeA, Epoch: 2, Seq: 3}, info("p1")
 	p.TopologyZone, p.TopologyRegion = "zone", "region"
-	return fsm.Batch{Format: 3, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
+	return fsm.Batch{Format: 4, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
 		registry.OpenSession{Session: id, Producer: p},
 		registry.CloseSession{Session: id, Producer: p.ID()},
 		registry.SuspendSession{Session: id, Producer: p.ID()},
@@ -36,7 +36,16 @@ func everyCommand() fsm.Batch {
 		registry.SetDrain{Producer: p.ID(), On: true},
 		registry.FinishDrain{Producer: p.ID(), SetAt: 7},
 		registry.SetAddress{NSQD: p.ID(), Network: "outside", Host: "*.example.com", TCPPort: 14150, HTTPPort: 14151},
+		registry.Prune{Topic: "t", Channel: "c", ListedAt: 5},
+		registry.Acknowledge{Topic: "t", ListedAt: 6},
+		registry.ConfirmDeletion{Topic: "t", UnregisteredAt: 8},
 	}}
+}
+
+func inFormat(format int, command registry.Command) fsm.Batch {
+	b := batch(nodeA, 1, command)
+	b.Format = format
+	return b
 }
 
 func TestBatchRoundTrip(t *testing.T) {
@@ -123,6 +132,10 @@ func TestEncodeRefusesWhatCannotBeApplied(t *testing.T) {
 		"drain, old format":   batch(nodeA, 1, registry.SetDrain{Producer: p.ID()}),
 		"finish, old format":  batch(nodeA, 1, registry.FinishDrain{Producer: p.ID()}),
 		"address, old format": batch(nodeA, 1, registry.SetAddress{NSQD: p.ID(), Network: "n", Host: "h"}),
+		"prune, old format":   inFormat(3, registry.Prune{Topic: "t"}),
+		"ack, old format":     inFormat(3, registry.Acknowledge{Topic: "t"}),
+		"confirm, old format": inFormat(3, registry.ConfirmDeletion{Topic: "t"}),
+		"prune channel":       inFormat(4, registry.Prune{Topic: "t", Channel: "*"}),
 		"network":             {Format: 3, Origin: nodeA, Epoch: 1, Number: 1, Commands: []registry.Command{registry.SetAddress{NSQD: p.ID(), Network: "10.0.0.1/8", Host: "h"}}},
 		"resume, no node":     batch(nodeA, 1, registry.ResumeSession{Producer: p.ID()}),
 		"unregister channel":  batch(nodeA, 1, registry.Unregister{Session: id, Producer: p.ID(), Topic: "t", Channel: "*"}),

@@ -11,7 +11,11 @@ import (
 // state holds, so that neighbouring releases run together. A release that adds a
 // command, or a field to a command or row, counts this up and writes what it
 // adds from that format on. docs/dev/adr/0012 has more.
-const NewestFormat = store.PastFormat
+//
+// Format 2 brought drains, and format 3 the history and network addresses. Format 4 records since when a name is
+// unused and why a topic has no nsqd, archives operators' changes, and has the commands Prune, Acknowledge and
+// ConfirmDeletion.
+const NewestFormat = store.RetirementFormat
 
 // DrainFormat is the first format with registry.SetDrain and registry.FinishDrain.
 const DrainFormat = 2

@@ -26,7 +26,7 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		if _, term := c.Applied(); m.Term != term {
 			return registry.ResultTermEnded
 		}
-		return c.CloseSession(m.Session, m.Producer)
+		return c.EndOrphan(m.Session, m.Producer)
 	case registry.SuspendSession:
 		return c.SuspendSession(m.Session, m.Producer)
 	case registry.ResumeSession:
@@ -53,6 +53,12 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		return c.FinishDrain(m.Producer, m.SetAt)
 	case registry.SetAddress:
 		return c.SetAddress(registry.NetworkAddress(m))
+	case registry.Prune:
+		return c.Prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
+	case registry.Acknowledge:
+		return c.Acknowledge(m.Topic, m.ListedAt)
+	case registry.ConfirmDeletion:
+		return c.ConfirmDeletion(m.Topic, m.UnregisteredAt)
 	case registry.RaiseFormat:
 		return c.RaiseFormat(m.Format, m.Release)
 	case registry.Asked:
@@ -126,6 +132,12 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		w.Kind = &fsmpb.Command_SetAddress{SetAddress: &fsmpb.SetAddress{
 			Producer: e.producer(c.NSQD), Network: c.Network, Host: c.Host, TcpPort: uint32(c.TCPPort), HttpPort: uint32(c.HTTPPort),
 		}}
+	case registry.Prune:
+		w.Kind = &fsmpb.Command_Prune{Prune: e.nameAt(c.Topic, c.Channel, c.ListedAt)}
+	case registry.Acknowledge:
+		w.Kind = &fsmpb.Command_Acknowledge{Acknowledge: e.nameAt(c.Topic, "", c.ListedAt)}
+	case registry.ConfirmDeletion:
+		w.Kind = &fsmpb.Command_ConfirmDeletion{ConfirmDeletion: e.nameAt(c.Topic, "", c.UnregisteredAt)}
 	case registry.Asked:
 		_, twice := c.Command.(registry.Asked)
 		e.check(!twice && len(c.By) <= maxBy, "invalid address of who asks")
@@ -162,6 +174,15 @@ func (e *encoder) since(format int) {
 func (e *encoder) name(name string) string {
 	e.check(registry.ValidName(name), "invalid topic or channel name")
 	return name
+}
+
+func (e *encoder) nameAt(topic, channel string, index uint64) *fsmpb.NameAt {
+	e.since(store.RetirementFormat)
+	m := &fsmpb.NameAt{Topic: e.name(topic), Index: index}
+	if channel != "" {
+		m.Channel = e.name(channel)
+	}
+	return m
 }
 
 func (e *encoder) producer(p registry.ProducerID) string {
@@ -244,6 +265,14 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return registry.SetAddress{
 			NSQD: registry.ProducerID(m.GetProducer()), Network: m.GetNetwork(), Host: m.GetHost(), TCPPort: int(m.GetTcpPort()), HTTPPort: int(m.GetHttpPort()),
 		}
+	case *fsmpb.Command_Prune:
+		m := kind.Prune
+		return registry.Prune{Topic: m.GetTopic(), Channel: m.GetChannel(), ListedAt: m.GetIndex()}
+	case *fsmpb.Command_Acknowledge:
+		return registry.Acknowledge{Topic: kind.Acknowledge.GetTopic(), ListedAt: kind.Acknowledge.GetIndex()}
+	case *fsmpb.Command_ConfirmDeletion:
+		m := kind.ConfirmDeletion
+		return registry.ConfirmDeletion{Topic: m.GetTopic(), UnregisteredAt: m.GetIndex()}
 	case *fsmpb.Command_Noop:
 		return registry.Noop{}
 	case *fsmpb.Command_RaiseFormat:

@@ -89,6 +89,24 @@ type (
 	// SetAddress sets where clients in a network reach an nsqd or, without a host, removes that. It
 	// needs cluster format 3.
 	SetAddress NetworkAddress
+	// Prune deletes a channel, or a topic without channels if Channel is "". It does nothing if the name was
+	// created, or an nsqd has had it, after log index ListedAt. It needs cluster format 4.
+	Prune struct {
+		Topic, Channel string
+		ListedAt       uint64
+	}
+	// Acknowledge makes a lost topic no incident, unless it was lost after log index ListedAt. It needs cluster
+	// format 4.
+	Acknowledge struct {
+		Topic    string
+		ListedAt uint64
+	}
+	// ConfirmDeletion is proposed by the leader: the topic's last nsqd gave it up at log index UnregisteredAt and
+	// has stayed connected, so it was not shutting down. It needs cluster format 4.
+	ConfirmDeletion struct {
+		Topic          string
+		UnregisteredAt uint64
+	}
 	// Asked is a command of somebody at an address, who asked for it over HTTP. Before cluster
 	// format 3 the address is not stored.
 	Asked struct {
@@ -132,6 +150,15 @@ func (FinishDrain) Owner() NodeID      { return "" }
 func (SetAddress) Owner() NodeID       { return "" }
 func (Noop) Owner() NodeID             { return "" }
 func (RaiseFormat) Owner() NodeID      { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (Prune) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (Acknowledge) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (ConfirmDeletion) Owner() NodeID { return "" }
 
 // Refusals of a command by the state. A refused command changed nothing.
 var (

@@ -44,6 +44,14 @@ const (
 	NSQDAddressed EventKind = "nsqd_addressed"
 )
 
+// These kinds appear only in the history, because they change no lookup.
+const (
+	// TopicAcknowledged means that an operator has acknowledged the loss of the topic's last nsqd.
+	TopicAcknowledged EventKind = "topic_acknowledged"
+	// TopicWithdrawn means that the topic was deleted on its last nsqd.
+	TopicWithdrawn EventKind = "topic_withdrawn"
+)
+
 // Past is what happened lately, as the state remembers it. Changes of one kind that follow each other
 // closely are one Past.
 type Past struct {

@@ -45,11 +45,17 @@ type Absence struct {
 	Lost bool `json:"lost"`
 }
 
-// LostTopics are topics that had nsqds, and of which lookups return none now. This one was the last.
+// CanAcknowledge reports whether the topic is lost until somebody acts. A silent or tombstoned nsqd still has its
+// topics, and either returns to lookups or disconnects.
+func (a Absence) CanAcknowledge() bool { return a.Lost && (a.State == IsGone || a.State == IsDrained) }
+
+// LostTopics is a group of lost topics whose Absence has the same nsqd and state.
 type LostTopics struct {
 	NSQD   ProducerID `json:"nsqd"`
 	State  NSQDState  `json:"state"`
 	At     int64      `json:"at"` // when it left, in Unix milliseconds; 0 if it is still there
 	Topics int        `json:"topics"`
 	First  []string   `json:"first"` // names of some
+	// Connected reports whether the nsqd is connected now.
+	Connected bool `json:"connected,omitempty"`
 }

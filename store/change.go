@@ -26,6 +26,8 @@ type Change struct {
 	events    []registry.Event
 	// removed are registrations of topics; they may have been added again.
 	removed []indexed
+	// released are the names whose registration the current command has released.
+	released []Name
 }
 
 // Entry begins the log entry at index. origin is the peer that proposed it, and at is that
@@ -121,6 +123,16 @@ func (c *Change) remove(t table, key, old []byte) {
 	c.meta.Hash -= c.hasher.row(t, key, old)
 	if err := b.Delete(key); err != nil {
 		c.fail(fmt.Errorf("delete %s %q: %w", t, key, err))
+	}
+}
+
+// replace writes a row, whether or not it exists.
+func (c *Change) replace(t table, key, value []byte) { c.put(t, key, c.get(t, key), value) }
+
+// discard deletes a row if it exists.
+func (c *Change) discard(t table, key []byte) {
+	if old := c.get(t, key); old != nil {
+		c.remove(t, key, old)
 	}
 }
 

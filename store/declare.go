@@ -41,7 +41,9 @@ func (c *Change) Unregister(id registry.SessionID, p registry.ProducerID, topic,
 	}
 	name := Name{Topic: topic, Channel: channel}
 	changed = c.release(peer, p, name) || changed
-	return result(c.dropIfUnused(name, p) || changed)
+	changed = c.dropIfUnused(name, p) || changed
+	c.recordReleased(unregisteredIn(sessions[i], p))
+	return result(changed)
 }
 
 // hold adds the peer to the holders of a registration.
@@ -84,10 +86,34 @@ func (c *Change) release(peer uint32, p registry.ProducerID, name Name) bool {
 	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
 	if len(h.peers) == 0 {
 		c.removeRegistration(key, name, p, old, h)
+		c.released = append(c.released, name)
 	} else {
 		c.putRegistration(key, name, p, old, h)
 	}
 	return true
+}
+
+// recordReleased writes the absence and unused rows for the registrations that the command has removed. It
+// writes one key range after the other, because bbolt splits pages only at the commit: alternating between two ranges
+// would move all new rows of the second for each row of the first.
+func (c *Change) recordReleased(a absenceRow) {
+	released := c.released
+	c.released = nil
+	if !c.hasFormat(RetirementFormat) {
+		return
+	}
+	// Ephemeral names may have been deleted with their last registration.
+	released = slices.DeleteFunc(released, func(name Name) bool { return !c.Exists(name.Topic, name.Channel) })
+	for _, name := range released {
+		if name.Channel == "" {
+			c.beginAbsence(name.Topic, a)
+		}
+	}
+	for _, name := range released {
+		if !c.IsOffered(name.Topic, name.Channel) {
+			c.markUnused(name, true)
+		}
+	}
 }
 
 // isShown reports whether a lookup returns p because of h. No lookup shows who offers a channel.
@@ -103,8 +129,10 @@ func (c *Change) isShown(name Name, p registry.ProducerID, h registration) bool 
 func (c *Change) putRegistration(key []byte, name Name, p registry.ProducerID, old []byte, h registration) {
 	if old == nil {
 		c.meta.Registrations++
+		c.discard(peersTable, unusedKey(name))
 		if name.Channel == "" {
 			c.index.add(p, name.Topic)
+			c.endAbsence(name.Topic, p)
 		}
 	}
 	c.put(topicsTable, key, old, h.encode())

@@ -21,6 +21,9 @@ type table uint8
 //	            'e' number (8 bytes)           -> past; the last ones, numbered in order
 //	            'l' topic                      -> departure; its last nsqd, outdated while it has one
 //	            'a' network 0 producer         -> address; where clients in the network reach it
+//	            'm' topic                      -> absence; why it has no undrained nsqd
+//	            'u' topic 0 channel            -> unused; one per name without registrations
+//	            'z' number (8 bytes)           -> past; operators' changes that were evicted from 'e'
 //	producers   producer                       -> sessions, info
 //	topics      topic 0                        -> flags
 //	            topic 0 'c' channel            -> flags
@@ -55,6 +58,13 @@ const (
 	pastTag      = 'e' // in peers: what happened lately; there since PastFormat
 	departureTag = 'l' // in peers: the last nsqd of a topic; there since PastFormat
 	addressTag   = 'a' // in peers: the address of an nsqd in a network; there since AddressFormat
+
+	// These rows of peers exist since RetirementFormat.
+	absenceTag = 'm'
+	unusedTag  = 'u'
+	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
+	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.
+	archiveTag = 'z'
 )
 
 func numberKey(node registry.NodeID) []byte { return append([]byte{numberTag}, node...) }
@@ -62,9 +72,14 @@ func originKey(node registry.NodeID) []byte { return append([]byte{originTag}, n
 
 func drainKey(p registry.ProducerID) []byte { return append([]byte{drainTag}, p...) }
 
-func pastKey(number uint64) []byte {
-	return binary.BigEndian.AppendUint64([]byte{pastTag}, number)
+// pastKey is the key of a row of the history. The tag is pastTag or archiveTag.
+func pastKey(tag byte, number uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{tag}, number)
 }
+
+func absenceKey(topic string) []byte { return append([]byte{absenceTag}, topic...) }
+
+func unusedKey(n Name) []byte { return []byte(string(unusedTag) + n.Topic + "\x00" + n.Channel) }
 
 func departureKey(topic string) []byte { return append([]byte{departureTag}, topic...) }
 

@@ -250,6 +250,9 @@ func TestAgainstModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			w, m := newWorld(t), newModel()
+			if seed%2 == 1 { // Check then also verifies the rows of unused names and absences.
+				w.must(raiseTo(store.RetirementFormat))
+			}
 			random := rand.New(rand.NewPCG(seed, 1))
 			for i := range steps {
 				o, told := randomOp(random, m, w.index+1)

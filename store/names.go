@@ -8,13 +8,13 @@ import (
 
 // CreateTopic makes the topic exist.
 func (c *Change) CreateTopic(topic string) registry.Result {
-	return result(c.addName(Name{Topic: topic}))
+	return result(c.create(Name{Topic: topic}))
 }
 
 // CreateChannel makes the channel and its topic exist.
 func (c *Change) CreateChannel(topic, channel string) registry.Result {
-	changed := c.addName(Name{Topic: topic})
-	return result(c.addName(Name{Topic: topic, Channel: channel}) || changed)
+	changed := c.create(Name{Topic: topic})
+	return result(c.create(Name{Topic: topic, Channel: channel}) || changed)
 }
 
 // DeleteTopic removes the topic with its channels and all their registrations.
@@ -37,6 +37,15 @@ func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 	c.dropChannel(name)
 	c.note(registry.ChannelDeleted, name, "")
 	return registry.ResultChanged
+}
+
+// create adds a name that no nsqd has registered.
+func (c *Change) create(name Name) bool {
+	added := c.addName(name)
+	if added {
+		c.markUnused(name, false)
+	}
+	return added
 }
 
 // addName makes a topic exist, or a channel of one that exists.
@@ -76,6 +85,7 @@ func (c *Change) dropIfUnused(name Name, p registry.ProducerID) bool {
 // dropChannel removes a channel that has no registrations.
 func (c *Change) dropChannel(name Name) {
 	c.remove(topicsTable, nameKey(name), []byte(noFlags))
+	c.discard(peersTable, unusedKey(name))
 	c.meta.Channels--
 }
 
@@ -88,7 +98,9 @@ func (c *Change) dropTopic(topic string, p registry.ProducerID) {
 	}
 	c.dropRegistrations(Name{Topic: topic})
 	c.remove(topicsTable, nameKey(Name{Topic: topic}), []byte(noFlags))
-	c.forgetDeparture(topic)
+	c.discard(peersTable, departureKey(topic))
+	c.discard(peersTable, absenceKey(topic))
+	c.discard(peersTable, unusedKey(Name{Topic: topic}))
 	c.meta.Topics--
 	c.note(registry.TopicDeleted, Name{Topic: topic}, p)
 }

@@ -1,9 +1,9 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -13,7 +13,7 @@ import (
 const PastFormat = 3
 
 const (
-	mostPast = 1000 // rows
+	mostPast = 1000 // The history and its archive each have this many rows at most.
 	// A change joins one of the last mergedRows rows if that is of the same kind and cause, and began
 	// less than mergedWithin ago: an nsqd that starts declares its names one by one. A peer's clock may
 	// be wrong.
@@ -55,7 +55,8 @@ func (c *Change) remember(kind registry.EventKind, name Name, p registry.Produce
 // isNamed reports whether each such change has a row of its own, with all names: what somebody asked for and
 // the lists of topics do not show.
 func isNamed(p registry.Past) bool {
-	return p.By != "" && p.Kind != registry.TopicCreated && p.Kind != registry.ChannelCreated
+	return p.By != "" && p.Kind != registry.TopicCreated && p.Kind != registry.ChannelCreated &&
+		p.Kind != registry.TopicAcknowledged
 }
 
 // EndEntry stores what the entry's commands did for View.Past.
@@ -72,33 +73,77 @@ func (c *Change) store(now registry.Past) {
 		after := now.Ended - one.Began
 		return -mergedWithin < after && after < mergedWithin
 	}
-	for number, one := range c.latest(mergedRows) {
+	// The topics of one acknowledgement share a row, but each request has its own.
+	mayJoin := !isNamed(now) && now.Kind != registry.TopicAcknowledged
+	for number, one := range c.latest(pastTag, mergedRows) {
 		last = max(last, number)
-		if one.Kind == now.Kind && one.By == now.By && one.Producer == now.Producer && isNear(one) && !isNamed(now) {
-			key := pastKey(number)
+		if mayJoin && one.Kind == now.Kind && one.By == now.By && one.Producer == now.Producer && isNear(one) {
+			key := pastKey(pastTag, number)
 			old := c.get(peersTable, key)
 			one.Count, one.Last, one.Ended = one.Count+now.Count, now.Last, now.Ended
 			c.put(peersTable, key, old, encodePast(one))
 			return
 		}
 	}
-	c.put(peersTable, pastKey(last+1), nil, encodePast(now))
-	if last >= mostPast {
-		key := pastKey(last + 1 - mostPast)
-		c.remove(peersTable, key, c.get(peersTable, key))
+	if evicted := c.appendPast(pastTag, last, encodePast(now)); evicted != nil && c.hasFormat(RetirementFormat) {
+		c.archive(evicted)
 	}
 }
 
-// Past returns what happened lately, the newest first.
+// appendPast adds a row after the one numbered last, and returns the row that it evicts, if any.
+func (c *Change) appendPast(tag byte, last uint64, row []byte) (evicted []byte) {
+	c.put(peersTable, pastKey(tag, last+1), nil, row)
+	if last < mostPast {
+		return nil
+	}
+	key := pastKey(tag, last+1-mostPast)
+	evicted = bytes.Clone(c.get(peersTable, key))
+	c.remove(peersTable, key, evicted)
+	return evicted
+}
+
+// archive keeps an evicted row if an operator caused it, so that nsqds that come and go cannot displace it. The first
+// evicted row is kept whatever its cause, because it marks the time since which the archive is complete.
+func (c *Change) archive(row []byte) {
+	last := uint64(0)
+	for number := range c.latest(archiveTag, 1) {
+		last = number
+	}
+	if one, _ := decodePast(row); one.By != "" || last == 0 {
+		c.appendPast(archiveTag, last, row)
+	}
+}
+
+// Past returns what happened lately, the newest first. Its older part has only the changes of operators: see PastReach.
 func (v *View) Past() (all []registry.Past) {
-	for _, one := range v.latest(mostPast) {
+	for _, one := range v.latest(pastTag, mostPast) {
 		all = append(all, one)
+	}
+	for _, one := range v.latest(archiveTag, mostPast) {
+		if one.By != "" {
+			all = append(all, one)
+		}
 	}
 	return all
 }
 
-// latest walks back through the last rows.
-func (v *View) latest(most int) func(yield func(uint64, registry.Past) bool) {
+// PastReach returns the times, in Unix milliseconds, since which Past has every change and every change that was
+// requested over HTTP. Both are 0 if nothing is recorded.
+func (v *View) PastReach() (all, people int64) {
+	oldest := func(tag byte) int64 {
+		for _, row := range v.rows(peersTable, []byte{tag}) {
+			if one, _ := decodePast(row); one.Began != 0 { // A batch that was encoded before PastFormat has no time.
+				return one.Began
+			}
+		}
+		return 0
+	}
+	all = oldest(pastTag)
+	return all, cmp.Or(oldest(archiveTag), all)
+}
+
+// latest walks back through the last rows of the history or of its archive.
+func (v *View) latest(tag byte, most int) func(yield func(uint64, registry.Past) bool) {
 	return func(yield func(uint64, registry.Past) bool) {
 		b := v.bucket(peersTable)
 		if b == nil {
@@ -106,10 +151,10 @@ func (v *View) latest(most int) func(yield func(uint64, registry.Past) bool) {
 		}
 		cursor := b.Cursor()
 		back := cursor.Prev
-		if next, _ := cursor.Seek([]byte{pastTag + 1}); next == nil {
+		if next, _ := cursor.Seek([]byte{tag + 1}); next == nil {
 			back = cursor.Last
 		}
-		for key, value := back(); most > 0 && len(key) == 9 && key[0] == pastTag; key, value = cursor.Prev() {
+		for key, value := back(); most > 0 && len(key) == 9 && key[0] == tag; key, value = cursor.Prev() {
 			one, ok := decodePast(value)
 			if !ok {
 				v.damaged(peersTable, key)
@@ -152,13 +197,6 @@ func (c *Change) departed(topic string, p registry.ProducerID) {
 	c.put(peersTable, key, c.get(peersTable, key), append(row, p...))
 }
 
-// forgetDeparture is for a topic that is deleted.
-func (c *Change) forgetDeparture(topic string) {
-	if key := departureKey(topic); c.get(peersTable, key) != nil {
-		c.remove(peersTable, key, c.get(peersTable, key))
-	}
-}
-
 // Departure returns which nsqd the topic had last, false if it has one, or is not known to have had one.
 func (v *View) Departure(topic string) (d registry.Departure, known bool) {
 	row := v.get(peersTable, departureKey(topic))
@@ -198,65 +236,4 @@ func (v *View) NSQDsOf(topic string) (all []TopicNSQD) {
 		all = append(all, one)
 	}
 	return all
-}
-
-// namedTopics is how many topics LostTopics names for each nsqd.
-const namedTopics = 3
-
-// LostTopics returns the topics that have lost their last nsqd, by nsqd, those with the most first.
-func (v *View) LostTopics() []registry.LostTopics {
-	type cause struct {
-		nsqd  registry.ProducerID
-		state registry.NSQDState
-	}
-	groups := map[cause]*registry.LostTopics{}
-	active := map[registry.ProducerID][]session{} // none for those that are drained
-	for _, topic := range v.Topics() {
-		found, has := false, false
-		for id, row := range v.rows(topicsTable, registrationKey(topic, "", "")) {
-			has = true
-			p := registry.ProducerID(id)
-			sessions, known := active[p]
-			if !known {
-				if !v.drain(p).finished {
-					sessions, _, _ = v.sessions(p)
-				}
-				active[p] = sessions
-			}
-			if h := v.decodeRegistration(id, row); h.tombstonedAt == 0 && h.activeIn(sessions) {
-				found = true
-				break
-			}
-		}
-		if found {
-			continue
-		}
-		last, why := registry.Departure{}, cause{}
-		if has {
-			nsqd := slices.MinFunc(v.NSQDsOf(topic), func(a, b TopicNSQD) int { return registry.SoonestBack(a.State, b.State) })
-			why = cause{nsqd.ID(), nsqd.State}
-		} else if last, has = v.Departure(topic); has {
-			why = cause{last.Producer, registry.IsGone}
-		} else {
-			continue // nobody has published to it yet
-		}
-		group := groups[why]
-		if group == nil {
-			group = &registry.LostTopics{NSQD: why.nsqd, State: why.state, First: []string{}}
-			groups[why] = group
-		}
-		group.Topics++
-		group.At = max(group.At, last.At)
-		if len(group.First) < namedTopics {
-			group.First = append(group.First, topic)
-		}
-	}
-	lost := []registry.LostTopics{}
-	for _, group := range groups {
-		lost = append(lost, *group)
-	}
-	slices.SortFunc(lost, func(a, b registry.LostTopics) int {
-		return cmp.Or(cmp.Compare(b.Topics, a.Topics), cmp.Compare(a.NSQD, b.NSQD), cmp.Compare(a.State, b.State))
-	})
-	return lost
 }

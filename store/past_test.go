@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -35,15 +36,8 @@ func TestPast(t *testing.T) {
 	}
 	w.at = 5 * minute
 	w.must(register(nodeA, 1, "p1", topicName(30), ""))
-	asked := func(by string, do op) op {
-		return func(c *store.Change) registry.Result {
-			c.By = by
-			defer func() { c.By = "" }()
-			return do(c)
-		}
-	}
-	remove := func(topic string) op { return func(c *store.Change) registry.Result { return c.DeleteTopic(topic) } }
-	w.must(asked("10.0.0.1", remove(topicName(1))), asked("10.0.0.2", remove(topicName(2))), asked("10.0.0.2", remove(topicName(3))), closing(nodeA, 1, "p1"))
+	w.must(askedBy("10.0.0.1", deleteTopic(topicName(1))), askedBy("10.0.0.2", deleteTopic(topicName(2))),
+		askedBy("10.0.0.2", deleteTopic(topicName(3))), closing(nodeA, 1, "p1"))
 	want := []string{
 		"5-5 nsqd_removed x1  p1 by  of a",
 		"5-5 topic_deleted x1 " + topicName(3) + "  by 10.0.0.2 of a",
@@ -139,5 +133,79 @@ func TestPastOfPeerWithWrongClock(t *testing.T) {
 	want := []string{"2-2 topic_created x1 " + topicName(2) + "  by  of a", "61-61 topic_created x1 " + topicName(1) + "  by  of a", "1-1 topic_created x1 " + topicName(0) + "  by  of a"}
 	if diff := cmp.Diff(want, w.past()); diff != "" {
 		t.Error(diff)
+	}
+}
+
+// churn adds count rows to the history, for nsqds that come and go.
+func churn(first, count int) (ops []op) {
+	for i := first; i < first+count/2; i++ {
+		host := fmt.Sprint("spot", i)
+		ops = append(ops, open(nodeA, uint64(i+1), host), closing(nodeA, uint64(i+1), host))
+	}
+	return ops
+}
+
+func askedBy(address string, do op) op {
+	return func(c *store.Change) registry.Result {
+		c.By = address
+		defer func() { c.By = "" }()
+		return do(c)
+	}
+}
+
+func TestChurnDoesNotEvictOperatorsChanges(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.at = minute
+	w.must(raised, createTopic("billing"))
+	w.at = 2 * minute
+	w.must(askedBy("10.0.0.1", deleteTopic("billing")), raiseTo(store.RetirementFormat))
+	w.at = 3 * minute
+	w.must(churn(0, 1200)...)
+	if past := w.past(); len(past) != 1001 || past[1000] != "2-2 topic_deleted x1 billing  by 10.0.0.1 of a" {
+		t.Errorf("%d rows, the oldest is %q", len(past), past[len(past)-1])
+	}
+	w.view(func(v *store.View) error {
+		if all, people := v.PastReach(); all != 3*minute || people != minute {
+			t.Errorf("the history reaches back to %d, and for people to %d", all, people)
+		}
+		return nil
+	})
+}
+
+// Peers group entries into transactions differently. That must not matter, even if one transaction empties pages.
+func TestArchiveIsBoundedAndIndependentOfTransactions(t *testing.T) {
+	t.Parallel()
+	ops := []op{raiseTo(store.RetirementFormat), open(nodeA, 1, "p1")}
+	for i := range 2600 {
+		ops = append(ops, askedBy("10.0.0.1", setDrain("p1", i%2 == 0)))
+	}
+	var hashes []uint64
+	for _, size := range []int{3, 700} {
+		w := newWorld(t)
+		for part := range slices.Chunk(ops, size) {
+			err := w.state.Update(func(c *store.Change) error {
+				for _, o := range part {
+					w.index++
+					c.Entry(w.index, 1, nodeA, int64(w.index))
+					o(c)
+					c.EndEntry()
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.view(func(v *store.View) error {
+			hashes = append(hashes, v.Hash())
+			if _, people := v.PastReach(); len(v.Past()) != 2000 || people != 603 {
+				t.Errorf("%d rows that reach back to %d", len(v.Past()), people)
+			}
+			return nil
+		})
+	}
+	if hashes[0] != hashes[1] {
+		t.Errorf("the states differ: %x", hashes)
 	}
 }

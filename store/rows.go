@@ -22,6 +22,8 @@ import (
 //	drain         v set-at, one byte 1 if it is finished
 //	past          v first, v last, v began, v ended, v count, 6 x text
 //	departure     v index, v time, producer
+//	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
+//	unused        v index, v time, one byte: 1 if an nsqd had the name
 //	address       v TCP port, v HTTP port, text
 //	origin        v epoch, v number, v index, one byte per result
 //	meta          9 x 8 bytes, see meta
@@ -79,11 +81,7 @@ func encodeProducer(sessions []session, info registry.ProducerInfo) []byte {
 		b = binary.AppendUvarint(b, uint64(s.peer))
 		b = binary.AppendUvarint(b, s.epoch)
 		b = binary.AppendUvarint(b, s.seq)
-		suspended := byte(0)
-		if s.suspended {
-			suspended = 1
-		}
-		b = append(b, suspended)
+		b = appendBool(b, s.suspended)
 	}
 	for _, text := range []string{
 		info.RemoteAddress, info.Hostname, info.BroadcastAddress,
@@ -93,6 +91,13 @@ func encodeProducer(sessions []session, info registry.ProducerInfo) []byte {
 	}
 	b = binary.AppendUvarint(b, uint64(info.TCPPort))
 	return binary.AppendUvarint(b, uint64(info.HTTPPort))
+}
+
+func appendBool(b []byte, value bool) []byte {
+	if value {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 func appendText(b []byte, text string) []byte {

@@ -63,6 +63,16 @@ func (c *Change) adopt(peer uint32, p registry.ProducerID) {
 // peer: the peer holds nothing more for the producer, and the producer goes
 // with its last session. It also ends an older session, which id had replaced.
 func (c *Change) CloseSession(id registry.SessionID, p registry.ProducerID) registry.Result {
+	return c.closeSession(id, p, false)
+}
+
+// EndOrphan is CloseSession for a session whose peer has failed. If the nsqd has other sessions, it has given up the
+// topics that only the orphan holds.
+func (c *Change) EndOrphan(id registry.SessionID, p registry.ProducerID) registry.Result {
+	return c.closeSession(id, p, true)
+}
+
+func (c *Change) closeSession(id registry.SessionID, p registry.ProducerID, orphan bool) registry.Result {
 	peer := c.number(id.Node)
 	sessions, info, _ := c.sessions(p)
 	i := slices.IndexFunc(sessions, func(s session) bool { return s.peer == peer })
@@ -76,6 +86,11 @@ func (c *Change) CloseSession(id registry.SessionID, p registry.ProducerID) regi
 		}
 	}
 	sessions = slices.Delete(sessions, i, i+1)
+	if orphan && len(sessions) > 0 {
+		c.recordReleased(unregisteredIn(sessions[0], p))
+	} else {
+		c.recordReleased(absenceRow{cause: causeLeft, producer: p})
+	}
 	c.meta.Sessions--
 	if len(sessions) > 0 {
 		c.putProducer(p, sessions, c.info(p, info))

@@ -232,6 +232,8 @@ func (v *View) info(p registry.ProducerID, row []byte) registry.ProducerInfo {
 //   - who holds a channel holds its topic; channels have no tombstones
 //   - a producer has a session, and one at most per peer
 //   - each peer's number leads back to it
+//   - a name that is marked as unused exists and has no registration
+//   - a topic with an absence exists and has no undrained nsqd
 //
 // It is for tests and for operators who suspect something; nothing calls it in service.
 func (v *View) Check() error {
@@ -252,6 +254,15 @@ func (v *View) Check() error {
 			report(i == 0 || row.sessions[i-1].peer < s.peer, "producer %q: sessions out of order", p)
 			report(v.get(peersTable, nodeKey(s.peer)) != nil, "producer %q: session of unknown peer %d", p, s.peer)
 		}
+	}
+	for key := range v.rows(peersTable, []byte{unusedTag}) {
+		topic, channel := splitKey(key)
+		report(v.Exists(string(topic), string(channel)) && !v.IsOffered(string(topic), string(channel)),
+			"%q is marked as unused, but is deleted or registered", key)
+	}
+	for topic := range v.rows(peersTable, []byte{absenceTag}) {
+		report(v.Exists(string(topic), "") && !v.hasUndrainedNSQD(string(topic)),
+			"topic %q has an absence, but is deleted or has an nsqd", topic)
 	}
 	tombstones := 0
 	for key, row := range v.rows(topicsTable, nil) {

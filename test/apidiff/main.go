@@ -21,6 +21,8 @@ var accepted = []string{
 	"./store.(*Change).Entry: changed" +
 		" from func(uint64, uint64, github.com/lookupd/lookupd/registry.NodeID, int64)" +
 		" to func(uint64, uint64, github.com/lookupd/lookupd/registry.NodeID, ...int64)",
+	// The constant rises with each cluster format.
+	"./fsm.NewestFormat: value changed from 3 to 4",
 }
 
 func main() {

@@ -60,7 +60,8 @@ func TestFormatRises(t *testing.T) {
 		case <-p.Exited():
 		case <-time.After(patience):
 		}
-		const sentence = "the cluster uses format 4, and this release knows formats up to 3: install lookupd " + newerVersion + " or a newer release"
+		const sentence = "the cluster uses format 5, and this release knows formats up to 4: install lookupd " +
+			newerVersion + " or a newer release"
 		if p.ExitCode() != 3 || !strings.Contains(p.LogTail(), sentence) {
 			t.Errorf("%s of the old release: exit code %d\n%s", p.Name(), p.ExitCode(), p.LogTail())
 		}
@@ -75,7 +76,8 @@ func TestFormatRises(t *testing.T) {
 			return fmt.Errorf("no snapshot: %w", err)
 		}
 		for _, path := range saved {
-			if header, err := os.ReadFile(path); err == nil && bytes.HasPrefix(header, []byte("lookupd\n\x00\x00\x00\x04")) {
+			header, err := os.ReadFile(path)
+			if err == nil && bytes.HasPrefix(header, []byte("lookupd\n\x00\x00\x00\x05")) {
 				return nil
 			}
 		}
@@ -107,12 +109,12 @@ func nextRelease(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "lookupd")
 	edits := []overlay.Edit{
 		{File: "fsm/next.go", New: string(added)},
-		{File: "fsm/clusterformat.go", Old: "const NewestFormat = store.PastFormat", New: "const NewestFormat = store.PastFormat + 1"},
-		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodeFormat3("},
-		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodeFormat3("},
+		{File: "fsm/clusterformat.go", Old: "const NewestFormat = ", New: "$0 1 + "},
+		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodeFormat4("},
+		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodeFormat4("},
 		// The row of a topic or channel, one byte, has another value.
 		{File: "store/change.go", Old: "func (c *Change) put(t table, key, old, value []byte) {", New: `$0
-			if format, _ := c.Format(); format >= 4 && len(value) == 1 {
+			if format, _ := c.Format(); format >= 5 && len(value) == 1 {
 				value = []byte{2}
 			}`},
 	}

@@ -26,6 +26,9 @@ type Registry struct {
 	Names    map[registry.Name]map[Holder]bool // a topic has Channel ""
 	Tombs    map[string]map[registry.ProducerID]uint64
 	Batches  map[registry.NodeID][2]uint64 // epoch and number of each origin's last one
+
+	index   uint64                   // index is that of the current command.
+	touched map[registry.Name]uint64 // touched is the index at which a name was created or last lost a holder.
 }
 
 // New returns an empty Registry.
@@ -36,6 +39,7 @@ func New() *Registry {
 		Names:    map[registry.Name]map[Holder]bool{},
 		Tombs:    map[string]map[registry.ProducerID]uint64{},
 		Batches:  map[registry.NodeID][2]uint64{},
+		touched:  map[registry.Name]uint64{},
 	}
 }
 
@@ -51,6 +55,7 @@ func (r *Registry) Fresh(origin registry.NodeID, epoch, number uint64) bool {
 
 // Apply does one command at index and returns its refusal.
 func (r *Registry) Apply(index, term uint64, command registry.Command) error {
+	r.index = index
 	switch m := command.(type) {
 	case registry.OpenSession:
 		return r.open(m.Session, m.Producer)
@@ -87,7 +92,9 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		if r.Tombs[m.Topic][m.Producer] == m.SetAt {
 			delete(r.Tombs[m.Topic], m.Producer)
 		}
-	case registry.Noop, registry.RaiseFormat:
+	case registry.Prune:
+		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
+	case registry.Noop, registry.RaiseFormat, registry.Acknowledge, registry.ConfirmDeletion: // They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
 	}
@@ -172,17 +179,31 @@ func (r *Registry) unregister(id registry.SessionID, p registry.ProducerID, topi
 	if channel == "" {
 		r.letGo(h, topic)
 	} else {
-		delete(r.Names[registry.Name{Topic: topic, Channel: channel}], h)
+		r.release(registry.Name{Topic: topic, Channel: channel}, h)
 	}
 	r.dropIfLeft(registry.Name{Topic: topic, Channel: channel})
 	return nil
+}
+
+func (r *Registry) release(name registry.Name, h Holder) {
+	if r.Names[name][h] {
+		delete(r.Names[name], h)
+		r.touched[name] = r.index
+	}
+}
+
+func (r *Registry) prune(name registry.Name, listedAt uint64) {
+	hasChannels := name.Channel == "" && len(r.Lookup(name.Topic).Channels) > 0
+	if len(r.Names[name]) == 0 && r.touched[name] <= listedAt && !hasChannels {
+		delete(r.Names, name)
+	}
 }
 
 // letGo takes h off a topic and its channels.
 func (r *Registry) letGo(h Holder, topic string) {
 	for _, name := range r.Held(h) {
 		if name.Topic == topic {
-			delete(r.Names[name], h)
+			r.release(name, h)
 			r.dropIfLeft(name)
 		}
 	}
@@ -221,7 +242,7 @@ func (r *Registry) deleteTopic(topic string) {
 
 func (r *Registry) add(name registry.Name) {
 	if r.Names[name] == nil {
-		r.Names[name] = map[Holder]bool{}
+		r.Names[name], r.touched[name] = map[Holder]bool{}, r.index
 	}
 }
 

@@ -1,0 +1,81 @@
+package store
+
+import (
+	"encoding/binary"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// RetirementFormat is the first cluster format that records since when a name is unused and why a topic has no nsqd,
+// and that keeps operators' changes longer than the rest of the history.
+const RetirementFormat = 4
+
+func (v *View) hasFormat(format int) bool {
+	current, _ := v.Format()
+	return current >= format
+}
+
+// unusedRow exists for each name that no nsqd has, unless it was already unused before RetirementFormat.
+type unusedRow struct {
+	index uint64 // index is the log entry that created the name or removed its last registration.
+	at    int64
+	used  bool
+}
+
+func (u unusedRow) encode() []byte {
+	b := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 16), u.index), uint64(u.at))
+	return appendBool(b, u.used)
+}
+
+func (v *View) unusedRow(name Name) (u unusedRow, found bool) {
+	row := v.get(peersTable, unusedKey(name))
+	if row == nil {
+		return u, false
+	}
+	r := reader{rest: row}
+	u = unusedRow{index: r.uvarint(), at: int64(r.uvarint()), used: r.byte() != 0}
+	if r.failed || len(r.rest) > 0 {
+		v.damaged(peersTable, unusedKey(name))
+	}
+	return u, true
+}
+
+// markUnused records that no nsqd has the name from this entry on.
+func (c *Change) markUnused(name Name, used bool) {
+	if c.hasFormat(RetirementFormat) {
+		c.replace(peersTable, unusedKey(name), unusedRow{index: c.meta.Index, at: c.at, used: used}.encode())
+	}
+}
+
+// Unused returns the channels of a topic that no nsqd has, followed by the topic if no nsqd has that either.
+func (v *View) Unused(topic string) []registry.UnusedName {
+	all := []registry.UnusedName{}
+	for _, channel := range append(v.Channels(topic), "") {
+		if !v.Exists(topic, channel) || v.IsOffered(topic, channel) {
+			continue
+		}
+		name := registry.UnusedName{Name: Name{Topic: topic, Channel: channel}, Use: registry.UseUnknown}
+		if u, found := v.unusedRow(name.Name); found {
+			name.Use, name.Since = registry.UseNever, u.at
+			if u.used {
+				name.Use = registry.UseEnded
+			}
+		}
+		all = append(all, name)
+	}
+	return all
+}
+
+// Prune deletes a channel, or a topic without channels, if it has been unused ever since log index listedAt.
+func (c *Change) Prune(name Name, listedAt uint64) registry.Result {
+	u, _ := c.unusedRow(name) // A name without a row has been unused since before RetirementFormat.
+	switch {
+	case !c.Exists(name.Topic, name.Channel), c.IsOffered(name.Topic, name.Channel), u.index > listedAt:
+		return registry.ResultUnchanged
+	case name.Channel != "":
+		return c.DeleteChannel(name.Topic, name.Channel)
+	case len(c.Channels(name.Topic)) > 0:
+		return registry.ResultUnchanged
+	}
+	return c.DeleteTopic(name.Topic)
+}
