@@ -268,7 +268,7 @@ paths:
         - name: state
           in: query
           schema: {type: string, enum: [none, one, lost, tombstoned]}
-          description: Only topics with no nsqd, with one nsqd, that have lost their last nsqd, or with a tombstone.
+          description: Only topics with no nsqd, with one nsqd, with an unplanned loss of the last, or with a tombstone.
         - name: without
           in: query
           schema: {type: string}
@@ -542,6 +542,10 @@ paths:
           description: Only changes within this duration.
           example: 1h
         - {name: people, in: query, schema: {type: boolean}, description: Only changes that were made over HTTP.}
+        - name: topic
+          in: query
+          schema: {type: string}
+          description: Only changes of this topic, and of the nsqds that have it or had it last.
         - $ref: "#/components/parameters/consistency"
       responses:
         "200":
@@ -578,6 +582,76 @@ paths:
             application/json:
               schema: {$ref: schema/imported.json}
               example: {changed: 2, unchanged: 1, index: 21}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/unused:
+    get:
+      operationId: listUnused
+      tags: [Registry]
+      summary: List the topics and channels that no nsqd has
+      description: A page ends only between topics, so it can exceed `limit` by the channels of one.
+      security: [{lookup: []}, {}]
+      parameters:
+        - {name: prefix, in: query, schema: {type: string}, description: Only topics whose name starts with this.}
+        - $ref: "#/components/parameters/after"
+        - $ref: "#/components/parameters/limit"
+        - $ref: "#/components/parameters/consistency"
+      responses:
+        "200":
+          description: One page of names.
+          headers: *readHeaders
+          content:
+            application/json:
+              schema: {$ref: schema/unused.json}
+              example: {names: [{topic: orders, channel: old, use: ended, age_ms: 691200000}], index: 3}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/prune:
+    post:
+      operationId: prune
+      tags: [Registry]
+      summary: Delete unused topics and channels
+      description: |
+        `listed_at` is the `index` of `GET /v1/unused`. A name is skipped if it was created, or an nsqd has had it,
+        since then. A topic is also skipped if it has channels, so name those first.
+      security: [{admin: []}, {}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: schema/selection.json}
+            example: {names: [{topic: orders, channel: old}], listed_at: 3}
+      responses:
+        "200":
+          description: The request is committed.
+          headers: *readHeaders
+          content:
+            application/json:
+              schema: {$ref: schema/outcome.json}
+              example: {changed: [{topic: orders, channel: old}], skipped: [], index: 22}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/acknowledge:
+    post:
+      operationId: acknowledge
+      tags: [Registry]
+      summary: Acknowledge lost topics
+      description: |
+        The topics keep their channels, and no longer count as lost. `listed_at` is the `X-Lookupd-Index` of
+        `GET /v1/topics?state=lost`. A topic is skipped if it was lost after that, is not lost, or has a silent or
+        tombstoned nsqd.
+      security: [{admin: []}, {}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: schema/selection.json}
+            example: {names: [{topic: reports}], listed_at: 3}
+      responses:
+        "200":
+          description: The request is committed.
+          headers: *readHeaders
+          content:
+            application/json:
+              schema: {$ref: schema/outcome.json}
+              example: {changed: [{topic: reports}], skipped: [], index: 23}
         default: {$ref: "#/components/responses/Error"}
   /v1/snapshot:
     get:
@@ -622,7 +696,7 @@ paths:
               schema: {$ref: schema/status.json}
               example:
                 {sentence: Healthy. 1 of 1 peers up; can lose 0., state: healthy, seen_by: a, cluster_name: "",
-                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.1.0, format: 3, leader: a, term: 2, index: 6,
+                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.1.0, format: 4, leader: a, term: 2, index: 6,
                  state_hash: 4436ee2e1c35898a, states_differ_at: 0, tolerance: 0, lost_topics: 0,
                  counts: {topics: 1, channels: 1, producers: 1, sessions: 1, registrations: 2},
                  peers: [{name: a, id: a-9761f3b0, role: leader, health: ok, address: "host1:4162",

@@ -64,6 +64,9 @@ var (
 		http.StatusBadRequest, api.CodeInvalidBody,
 		"send {\"create\":[{\"topic\":\"t\",\"channels\":[\"c\"]}],\"delete\":[]}; docs/http-api.md has the rules",
 	}
+	errInvalidSelection = apiError{
+		http.StatusBadRequest, api.CodeInvalidBody, `send {"names":[{"topic":"t"}],"listed_at":INDEX}`,
+	}
 	errTopicNotFound = apiError{http.StatusNotFound, api.CodeTopicNotFound, "GET /v1/topics lists the topics"}
 	errNotFound      = apiError{
 		http.StatusNotFound, api.CodeNotFound, "docs/http-api.md lists the routes of this version",

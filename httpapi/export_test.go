@@ -36,5 +36,6 @@ func Documents() map[string]any {
 		"addresses": Addresses{}, "autopilot": cluster.AutopilotState{},
 		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
 		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
+		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{},
 	}
 }

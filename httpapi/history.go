@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -18,6 +19,10 @@ func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Valu
 	people, err := boolParam(query, "people")
 	if err != nil {
 		return err
+	}
+	topic := query.Get("topic")
+	if query.Has("topic") && !registry.ValidName(topic) {
+		return errInvalidTopic
 	}
 	earliest := int64(0)
 	if query.Has("since") {
@@ -31,9 +36,17 @@ func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Valu
 		earliest = q.now().Add(-since).UnixMilli()
 	}
 	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
-		response := api.History{Changes: []api.PastChange{}}
+		response := api.History{Changes: []api.PastChange{}, Topic: topic}
+		response.ReachesBack, response.PeopleReachBack = v.PastReach()
+		nsqds := nsqdsOfTopic(v, topic)
 		for _, p := range v.Past() {
 			if p.Ended < earliest || people && p.By == "" {
+				continue
+			}
+			if topic != "" && p.Topic != topic && (p.Topic != "" || !nsqds[p.Producer]) {
+				if p.Count > 1 && (p.Topic != "" || p.Producer == "") {
+					response.Summarized++
+				}
 				continue
 			}
 			response.Changes = append(response.Changes, api.PastChange{
@@ -46,4 +59,16 @@ func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Valu
 		slices.SortStableFunc(response.Changes, func(a, b api.PastChange) int { return cmp.Compare(b.Index, a.Index) })
 		return response, nil
 	})
+}
+
+// nsqdsOfTopic returns the nsqds that have the topic or had it last.
+func nsqdsOfTopic(v *store.View, topic string) map[registry.ProducerID]bool {
+	nsqds := map[registry.ProducerID]bool{}
+	for _, n := range v.NSQDsOf(topic) {
+		nsqds[n.ID()] = true
+	}
+	if a, absent := v.Absence(topic); absent {
+		nsqds[a.NSQD] = true
+	}
+	return nsqds
 }

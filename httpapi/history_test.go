@@ -30,3 +30,24 @@ func TestHistoryIsSortedByLastChange(t *testing.T) {
 		t.Errorf("since=-5m: %d %s", a.status, a.body)
 	}
 }
+
+func TestHistoryOfATopic(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RetirementFormat, Release: "test"})
+	p.producer(1, nsqd("has"), [2]string{"a", ""}, [2]string{"b", ""})
+	p.producer(2, nsqd("other"), [2]string{"c", ""})
+	p.do("POST /channel/create?topic=b&channel=x")
+	p.do("POST /topic/delete?topic=c")
+	var got httpapi.History
+	if err := json.Unmarshal([]byte(p.do("GET /v1/history?topic=b").body), &got); err != nil {
+		t.Fatal(err)
+	}
+	// The creation of b is part of a run that names a.
+	if c := got.Changes; len(c) != 2 || c[0].Channel != "x" || c[1].NSQD != nsqd("has").ID() || got.Summarized != 1 {
+		t.Errorf("%+v", got)
+	}
+	if a := p.do("GET /v1/history?topic=*"); a.status != 400 {
+		t.Errorf("topic=*: %d %s", a.status, a.body)
+	}
+}

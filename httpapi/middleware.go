@@ -90,7 +90,7 @@ func (m *middleware) limitRequest(next http.Handler) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		if !strings.HasPrefix(r.URL.Path, api.PathPprof) && r.URL.Path != api.PathImport {
+		if !takesBody(r.URL.Path) {
 			if _, err := io.Copy(io.Discard, r.Body); errors.As(err, new(*http.MaxBytesError)) {
 				m.refuse(w, r, errBodyTooBig)
 				return
@@ -101,6 +101,11 @@ func (m *middleware) limitRequest(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+func takesBody(path string) bool {
+	return path == api.PathImport || path == api.PathPrune || path == api.PathAcknowledge ||
+		strings.HasPrefix(path, api.PathPprof)
 }
 
 // requireTLS rejects plain HTTP if a certificate is configured. It responds like nsqd, which makes NSQ's programs retry

@@ -142,6 +142,9 @@ func (s *Server) ownRoutes(known map[string]bool) http.Handler {
 		s.limitConcurrency(maxSnapshotDownloads, s.endpoint(s.queries.saveSnapshot)))
 	admin(http.MethodPost, api.PathSnapshotSaved, s.endpoint(s.queries.snapshotSaved))
 	admin(http.MethodPost, api.PathImport, s.endpoint(s.writer.importNames))
+	read(api.PathUnused, s.queries.listUnused)
+	admin(http.MethodPost, api.PathPrune, s.endpoint(s.writer.prune))
+	admin(http.MethodPost, api.PathAcknowledge, s.endpoint(s.writer.acknowledge))
 	if s.cfg.Process != nil {
 		process := &processHandlers{
 			responder: s.responder, process: s.cfg.Process, auth: s.auth, version: s.cfg.Version, closing: s.ctx.Done(),

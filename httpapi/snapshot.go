@@ -77,19 +77,27 @@ func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Valu
 	return nil
 }
 
+// decodeBody parses a request body that must be one JSON document without unknown fields.
+func decodeBody(r *http.Request, document any, invalid apiError) error {
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(document); err != nil {
+		if errors.As(err, new(*http.MaxBytesError)) {
+			return errBodyTooBig
+		}
+		return fmt.Errorf("%w: %w", invalid, err)
+	}
+	if decoder.More() {
+		return fmt.Errorf("%w: the body has more than one JSON document", invalid)
+	}
+	return nil
+}
+
 // importCommands validates the whole request body and converts it to commands.
 func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, err error) {
 	var names api.Import
-	decoder := json.NewDecoder(r.Body)
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&names); err != nil {
-		if errors.As(err, new(*http.MaxBytesError)) {
-			return nil, errBodyTooBig
-		}
-		return nil, fmt.Errorf("%w: %w", errInvalidBody, err)
-	}
-	if decoder.More() {
-		return nil, fmt.Errorf("%w: the body has more than one JSON document", errInvalidBody)
+	if err := decodeBody(r, &names, errInvalidBody); err != nil {
+		return nil, err
 	}
 	for _, t := range append(names.Create, names.Delete...) {
 		if !registry.ValidName(t.Topic) {

@@ -16,16 +16,20 @@ import (
 )
 
 // topicFilters maps each value of ?state= to the condition that a topic must meet.
-var topicFilters = map[string]func(*store.View, api.TopicCounts) bool{
-	"":           func(*store.View, api.TopicCounts) bool { return true },
-	"none":       func(_ *store.View, t api.TopicCounts) bool { return t.Producers == 0 },
-	"one":        func(_ *store.View, t api.TopicCounts) bool { return t.Producers == 1 },
-	"tombstoned": func(_ *store.View, t api.TopicCounts) bool { return t.Tombstoned > 0 },
-	// Unlike "none", "lost" omits the topics that have never had an nsqd.
-	"lost": func(v *store.View, t api.TopicCounts) bool {
-		_, departed := v.Departure(t.Name)
-		return t.Producers == 0 && (departed || len(v.NSQDsOf(t.Name)) > 0)
-	},
+var topicFilters = map[string]func(api.TopicCounts) bool{
+	"":           func(api.TopicCounts) bool { return true },
+	"none":       func(t api.TopicCounts) bool { return t.Producers == 0 },
+	"one":        func(t api.TopicCounts) bool { return t.Producers == 1 },
+	"tombstoned": func(t api.TopicCounts) bool { return t.Tombstoned > 0 },
+	"lost":       func(t api.TopicCounts) bool { return t.Absence != nil && t.Absence.Lost },
+}
+
+// absenceOf returns why lookups return no nsqd for a topic that has had one, or nil.
+func absenceOf(v *store.View, topic string) *registry.Absence {
+	if a, absent := v.Absence(topic); absent {
+		return &a
+	}
+	return nil
 }
 
 func (q *queries) listTopics(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -68,7 +72,10 @@ func (q *queries) listTopics(w http.ResponseWriter, r *http.Request, query url.V
 			}
 			topic, _ := v.Topic(name)
 			counts := countTopic(name, topic, tombstoned[name])
-			if !matches(v, counts) {
+			if counts.Producers == 0 {
+				counts.Absence = absenceOf(v, name)
+			}
+			if !matches(counts) {
 				continue
 			}
 			if page.Without != nil {
@@ -114,6 +121,7 @@ func (q *queries) showTopic(w http.ResponseWriter, r *http.Request, query url.Va
 		}
 		response := api.TopicState{
 			Name: name, Channels: topic.Channels, Producers: []api.TopicProducer{}, Hidden: []api.HiddenNSQD{},
+			Absence: absenceOf(v, name),
 		}
 		for _, n := range v.NSQDsOf(name) {
 			if n.State == registry.IsFound || n.State == registry.IsTombstoned {

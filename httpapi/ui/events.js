@@ -10,6 +10,8 @@ const nsqd = e => !e.nsqd ? name(many(e.count, 'nsqd')) : el('a', { href: link('
 const sentences = {
   topic_created: e => ['topic ', topic(e), ' created'],
   topic_deleted: e => ['topic ', name(e.topic), ' deleted'],
+  topic_acknowledged: e => ['loss of ', topic(e), ' acknowledged'],
+  topic_withdrawn: e => [topic(e), ' deleted on its last nsqd'],
   channel_created: e => [topic(e), ' has a new channel ', name(e.channel)],
   channel_deleted: e => [topic(e), ' lost its channel ', name(e.channel)],
   producer_added: e => [nsqd(e), ' registered ', topic(e)],
@@ -21,7 +23,7 @@ const sentences = {
   nsqd_draining: e => [nsqd(e), ' is being drained'],
   nsqd_drained: e => [nsqd(e), ' is drained'],
   nsqd_addressed: e => [e.nsqd === '*' ? name('nsqds') : nsqd(e), ' got another address in a network'],
-  nsqd_undrained: e => [nsqd(e), ' is in use again'],
+  nsqd_undrained: e => e.by ? [nsqd(e), ' is in use again'] : ['drain of ', nsqd(e), ' ended'],
   peer_down: e => [shape('s-warn'), name(e.peer), ' is down'],
   peer_stuck: e => [shape('s-warn'), name(e.peer), ' is stuck'],
   peer_up: e => [shape('s-ok'), name(e.peer), ' is up'],
@@ -69,8 +71,8 @@ export function feed(most, long, is = () => true) {
   return el(`ol.feed${long ? '.long' : ''}`, {}, events.map(e => el(`li${Date.now() - e.at < 1600 ? '.new' : ''}`, { 'data-key': e.key },
     el('time', {}, e.at ? time(e.at) : 'earlier'),
     long && el('small', {}, e.index ? `#${number(e.index)}` : ''),
-    el('span', {}, (sentences[e.kind] || ofNewerRelease)(e), e.count > 1 && (e.nsqd || e.topic) && ` and ${number(e.count - 1)} more`, e.by && ` by ${e.by}`, long && e.index && e.peer && el('small', {}, `via ${e.peer}`)))),
-  !events.length && el('li.none', {}, 'Nothing has changed yet.'));
+    el('span', {}, (sentences[e.kind] || ofNewerRelease)(e), e.count > 1 && (e.nsqd || e.topic) && (e.topic ? ` and ${number(e.count - 1)} more` : ` (${number(e.count)} times)`), e.by && ` by ${e.by}`, long && e.index && e.peer && el('small', {}, `via ${e.peer}`)))),
+  !events.length && el('li.none', {}, long ? 'No such change is recorded.' : 'Nothing has changed yet.'));
 }
 
 export const events = {
@@ -80,7 +82,8 @@ export const events = {
       el('div.title', {}, el('h1', {}, 'Events'), el('p.actions', {}, pauseButton())),
       tools('events', query, 'Topic or nsqd', 'Events of a topic or an nsqd', groups.map(([key, name]) => [key, name])),
       feed(200, true, e => is(e) && (!text || [e.topic, e.nsqd, e.peer, e.by].some(name => name?.includes(text)))),
-      el('p.note', {}, 'These are the latest. ', el('code', {}, 'lookupctl events'), ' shows them in a terminal.'),
+      el('p.note', {}, 'These are the latest 200 at most. ', state.reach > 0 && `The filters search back to ${time(state.reach)}; changes by people are kept longer. `,
+        el('code', {}, 'lookupctl events'), ' shows more.'),
     ];
   },
 };

@@ -76,10 +76,17 @@ function topicRow(t, lanes) {
   const inZone = zone => t.zones.find(z => z.zone === zone)?.producers ?? 0;
   return el('tr', { 'data-key': t.name },
     el('th', { scope: 'row' }, el('a', { href: link('topics', t.name) }, t.name)),
-    el('td', {}, t.producers ? number(t.producers) : el('span.state.warn', {}, shape('s-warn'), 'none'),
+    el('td', {}, t.producers ? number(t.producers) : noProducer(t.absence),
       t.tombstoned > 0 && el('span.faint', {}, `, ${t.tombstoned} tombstoned`)),
     lanes.map(zone => el('td.wide.lane', {}, squares(inZone(zone)))),
     el('td.wide.faint', {}, number(t.channels)));
+}
+
+// noProducer warns only of a lost topic.
+function noProducer(absence) {
+  if (!absence) return el('span.faint', {}, 'none yet');
+  const text = `none: ${absence.acknowledged ? 'acknowledged' : absence.state === 'deleted' ? 'deleted on nsqd' : `nsqd ${absence.state}`}`;
+  return absence.lost ? el('span.state.warn', {}, shape('s-warn'), text) : el('span.faint', {}, text);
 }
 
 function squares(count) {
@@ -90,7 +97,7 @@ function squares(count) {
 
 export const topic = {
   path: ({ item }) => `/v1/topics/${encodeURIComponent(item)}`,
-  draw(_, { name, channels, producers, hidden = [], last }) {
+  draw(_, { name, channels, producers, hidden = [], absence }) {
     const found = producers.filter(p => !p.tombstoned);
     const peer = state.status.peers.find(p => p.name === state.status.seen_by);
     const url = `${location.protocol}//${peer?.http_address || location.host}/lookup?topic=${encodeURIComponent(name)}`;
@@ -98,14 +105,16 @@ export const topic = {
       el('p.up', {}, el('a', { href: '#/topics' }, 'Topics')),
       el('div.title', {},
         el('div', {}, el('h1', {}, name),
-          el('p.sentence', {}, foundOf(found, hidden, last)), copy(`lookupctl why ${operands(name)}`)),
+          el('p.sentence', {}, foundOf(found, hidden, absence)), copy(`lookupctl why ${operands(name)}`),
+          absence?.lost && ['gone', 'drained'].includes(absence.state) &&
+            el('p.note', {}, 'If that is intended: ', copy(`lookupctl topic ack ${operands(name)}`))),
         el('p.actions', {}, inNSQAdmin(`topics/${encodeURIComponent(name)}`),
           button('create-channel', 'Create channel', name), button('delete-topic', 'Delete', name))),
       denied(),
       el('div.split', {},
         section('producers-title', 'Producers', producers.length ? producersOf(name, producers)
           : el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
-          hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id }, shape('s-warn'), ' ', producerLink(p.id), ` is ${p.state}: lookups leave it out.`))),
+          hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id }, shape(p.state === 'drained' ? 's-wait' : 's-warn'), ' ', producerLink(p.id), ` is ${p.state}: lookups leave it out.`))),
         section('channels-title', 'Channels',
           el('ul.plain', {}, channels.map(c => el('li', { 'data-key': c }, c, button('delete-channel', 'Delete', name, c, 'quiet')))),
           !channels.length && el('p.faint', {}, 'None yet. The first consumer creates one.'))),
@@ -117,13 +126,19 @@ export const topic = {
 };
 
 // foundOf says whom consumers of a topic find and, if nobody, why.
-function foundOf(found, hidden, last) {
+function foundOf(found, hidden, absence) {
   const zones = zonesOf(found).filter(Boolean).length, all = found.length + hidden.length;
   if (noQuorum() && found.length) return `Consumers that ask get no answer. The last known producers are ${number(found.length)}.`;
   if (found.length) return `Consumers find ${hidden.length ? `${found.length} of ` : ''}${many(all, 'producer')}${zones > 1 ? `, in ${zones} zones` : ''}.`;
-  if (hidden.length) return [shape('s-warn'), 'Consumers find no producer: ', producerLink(hidden[0].id), ` is ${hidden[0].state}.`];
-  if (last) return [shape('s-warn'), `Consumers find no producer: ${last.id} left `, since(Date.now() - state.ahead - last.left), ' ago.'];
-  return 'No nsqd has had this topic yet.';
+  if (!absence) return 'No nsqd has had this topic yet.';
+  const nsqd = absence.connected ? producerLink(absence.nsqd) : absence.nsqd;
+  const ago = absence.at > 0 && [' ', since(Date.now() - state.ahead - absence.at), ' ago'];
+  const reason = {
+    gone: [nsqd, ' left', ago, absence.connected && ' and is back without the topic'],
+    deleted: ['the topic was deleted', ago, ' on ', nsqd],
+    drained: [nsqd, ' was drained', ago],
+  }[absence.state] ?? [nsqd, ` is ${absence.state}`];
+  return [absence.lost && shape('s-warn'), 'Consumers find no producer: ', reason, '.', absence.acknowledged && ' That is acknowledged.'];
 }
 
 // producersOf is the table of a topic's producers, by zone.

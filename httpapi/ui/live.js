@@ -83,11 +83,12 @@ async function readProducers() {
 let remembered = 0; // index of the last change in it
 let timeOf = () => 0; // of an earlier log entry, about
 async function readHistory() {
-  const { changes } = await read('/v1/history').catch(() => ({ changes: [] })); // an older peer, or a user who may not
+  const { changes, reaches_back: reach } = await read('/v1/history').catch(() => ({ changes: [] })); // an older peer, or a user who may not
+  state.reach = reach && reach + state.ahead;
   for (const c of changes) c.at += state.ahead;
   remembered = changes[0]?.index ?? 0;
   timeOf = index => changes.findLast(c => c.index >= index)?.at ?? 0;
-  const before = changes.slice(0, mostEvents).map((c, i) => ({ ...c, key: `h${c.index}.${i}` }));
+  const before = changes.map((c, i) => ({ ...c, key: `h${c.index}.${i}` }));
   const told = state.events.filter(isNews);
   state.events = [];
   add([...told, ...before]);
@@ -116,6 +117,7 @@ export async function refresh() {
   cluster ||= status.cluster_id;
   if (status.cluster_id && status.cluster_id !== cluster) location.reload(); // nothing of before is true of another cluster
   if (state.status) compare(state.status, status);
+  if (status.lost_topics < state.status?.lost_topics) await readHistory(); // The stream has no acknowledgements.
   Object.assign(state, { status, check, lost: 0 });
   if (!producers) return;
   // Only a leader knows orphans, and some seconds after their peer went down.
@@ -137,7 +139,10 @@ function compare(before, now) {
 function add(events) {
   const order = e => e.index ?? e.after, hides = new Set(events.filter(e => e.kind === 'tombstoned').map(e => e.index));
   events = events.filter(e => e.kind !== 'producer_removed' || !hides.has(e.index)).map(e => e.at ? e : { ...e, at: timeOf(e.index) });
-  state.events = [...events, ...state.events].toSorted((a, b) => order(b) - order(a)).slice(0, mostEvents);
+  // Older changes by people are kept as well, so that nsqds that come and go do not displace them.
+  const all = [...events, ...state.events].toSorted((a, b) => order(b) - order(a)), older = all.splice(mostEvents);
+  if (older.length) state.reach = all.findLast(e => e.at)?.at;
+  state.events = [...all, ...older.filter(e => e.by).slice(0, mostEvents)];
 }
 
 // follow calls changed after each read, and soon after each event, for as long as the

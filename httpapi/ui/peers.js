@@ -26,7 +26,7 @@ function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
     ];
   }
   if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=lost' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
-  if (!counts.producers) return [['s-wait', 'No producer has registered yet.']];
+  if (!counts.producers) return [['s-wait', counts.topics ? 'No producer is connected.' : 'No producer has registered yet.']];
   const found = lost ? ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their producers.'];
   const more = peers.some(isDown) ? ' more' : '';
   if (peers.filter(isVoter).length === 1) return [found, ['s-wait', `${lost ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];

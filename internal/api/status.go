@@ -61,8 +61,8 @@ type Status struct {
 	StatesDifferAt uint64          `json:"states_differ_at"`
 	Tolerance      int             `json:"tolerance"` // Tolerance is how many more voters can fail without an outage.
 	Counts         registry.Counts `json:"counts"`
-	// LostTopics counts the topics that once had an nsqd, but for which lookups now return none. Lost groups them by
-	// their last nsqd and has at most ten entries.
+	// LostTopics counts the topics that once had an nsqd, but for which lookups now return none, unless that was
+	// planned or acknowledged. Lost groups them by their last nsqd and has at most ten entries.
 	LostTopics int                   `json:"lost_topics"`
 	Lost       []registry.LostTopics `json:"lost,omitempty"`
 	Peers      []PeerStatus          `json:"peers"` // Peers is sorted by name, then by ID.

@@ -71,7 +71,7 @@ var rules = []rule{
 	},
 	{
 		name: "topics", run: checkLostTopics, lacks: lacksQuorum, runbook: "TopicWithoutNSQD",
-		passed: "every topic that had an nsqd has one", redacted: "topics have lost their last nsqd",
+		passed: "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their last nsqd",
 	},
 	{
 		name: "shared", run: checkSharedAddresses, lacks: lacksQuorum,
@@ -117,10 +117,11 @@ func checkQuorum(f Facts, report reportFunc) {
 		if stale {
 			impact = "after one more failure, " + lookupsWithoutQuorum(local) + " and changes over HTTP fail"
 		}
-		report(api.Finding{
-			What: "the cluster cannot tolerate another failure", Impact: impact,
-			Next: "start the peers that are down, or add one with -join",
-		})
+		next := "add a peer with -join"
+		if slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool { return p.Health != api.HealthOK }) {
+			next = "start the peers that are down, or add one with -join"
+		}
+		report(api.Finding{What: "the cluster cannot tolerate another failure", Impact: impact, Next: next})
 	}
 	if voters > 0 && voters%2 == 0 {
 		next := "add one with -join, or remove one"
@@ -348,17 +349,29 @@ func checkLostTopics(f Facts, report reportFunc) {
 		if lost.Topics > 1 {
 			which = fmt.Sprintf("%d topics, such as %s,", lost.Topics, lost.First[0])
 		}
-		switch lost.State {
-		case registry.IsGone:
-			since := f.Now.UnixMilli() - lost.At
-			finding.SinceMS = &since
+		if lost.At != 0 {
+			finding.SinceMS = new(f.Now.UnixMilli() - lost.At)
+		}
+		acknowledge := "acknowledge the loss (lookupctl topic ack --nsqd=" + text.Quote(string(lost.NSQD)) +
+			"). For one topic, see"
+		isRunning := slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool {
+			return slices.Contains(p.Missing, lost.NSQD)
+		})
+		switch gone := lost.State == registry.IsGone; {
+		case gone && lost.Connected:
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is back without the data", which, lost.NSQD)
+			finding.Next = "check its -data-path. If the data are gone for good, publish again or " + acknowledge
+		case gone && isRunning:
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which runs but is not connected", which, lost.NSQD)
+			finding.Next = "check its -lookupd-tcp-address and its network. For one topic, see"
+		case gone:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which has left", which, lost.NSQD)
-			finding.Next = "start it again. Delete topics that nobody needs. For one topic, see"
-		case registry.IsDrained:
+			finding.Next = "start it again. If it is retired, " + acknowledge
+		case lost.State == registry.IsDrained:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is drained", which, lost.NSQD)
-			finding.Next = "publish to another nsqd, or use this one again (" +
-				text.Command("nsqd undrain", lost.NSQD) + "). For one topic, see"
-		case registry.IsTombstoned:
+			finding.Next = "publish to another nsqd, use this one again (" +
+				text.Command("nsqd undrain", lost.NSQD) + "), or " + acknowledge
+		case lost.State == registry.IsTombstoned:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is tombstoned", which, lost.NSQD)
 			finding.Next = "wait until the tombstone ends by itself. For one topic, see"
 		default:
@@ -429,8 +442,9 @@ func checkDrained(f Facts, report reportFunc) {
 	for _, id := range f.Drained {
 		report(api.Finding{
 			Subject: string(id), What: string(id) + " is drained, but still connected",
-			Impact: "lookups leave it out: nobody new reads what is published to it",
-			Next:   "stop it, or use it again", Command: text.Command("nsqd undrain", id),
+			Impact:  "lookups leave it out: nobody new reads what is published to it",
+			Next:    "stop it if 'lookupctl nsqd list' shows no unread messages, or use it again",
+			Command: text.Command("nsqd undrain", id),
 		})
 	}
 }
