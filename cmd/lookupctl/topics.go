@@ -79,13 +79,18 @@ func newTopics(e *env) *cobra.Command {
 		if list.Without != nil {
 			e.out.Captionf("%s.", describeWithout(without, *list.Without))
 		}
-		t := output.NewTable("TOPIC", "NSQDS", "TOMBSTONED", "CHANNELS")
+		why := "+WHY NONE"
+		if state == "lost" {
+			why = why[1:]
+		}
+		t := output.NewTable("TOPIC", "NSQDS", "TOMBSTONED", "CHANNELS", why)
 		for _, topic := range list.Topics {
-			t.Add(topic.Name, topic.Producers, topic.Tombstoned, topic.Channels)
+			t.Add(topic.Name, topic.Producers, topic.Tombstoned, topic.Channels, describeAbsence(topic.Absence))
 		}
 		return e.out.Table(list, t)
 	})
-	cmd.Flags().StringVar(&state, "state", "", "only topics with none, one or tombstoned nsqds: none, one, tombstoned")
+	cmd.Flags().StringVar(&state, "state", "",
+		"list only topics in this state: none (no nsqd), lost (no nsqd, and unplanned), one or tombstoned")
 	cmd.Flags().StringVar(&without, "without", "",
 		"only topics that would have no nsqd without this nsqd, host or zone")
 	return cmd

@@ -16,7 +16,6 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
@@ -62,35 +61,96 @@ docs/http-api.md.`
 
 func newEvents(e *env) *cobra.Command {
 	since, people := time.Hour, false
-	run := func(ctx context.Context, e *env, _ []string) error {
-		if since <= 0 {
-			return usage.Errorf("--since=%v: give how far to look back, such as 1h", since)
+	run := func(ctx context.Context, e *env, args []string) error {
+		if slices.Contains(mapped(args, registry.ValidName), false) {
+			return client.ErrInvalidName
 		}
-		d, r, err := client.Get[api.History](ctx, e.lookupd, api.PathHistory, "since", since.String(), "people", people)
+		topic := strings.Join(args, "")
+		d, r, err := client.Get[api.History](ctx, e.lookupd, api.PathHistory,
+			"since", since.String(), "people", people, "topic", topic)
 		if err != nil {
 			return err
 		}
-		t := output.NewTable("TIME", "CHANGE", "BY", "VIA")
-		for _, c := range slices.Backward(d.Changes) {
-			what := describeChange(api.Change{Kind: c.Kind, Topic: c.Topic, Channel: c.Channel, NSQD: c.NSQD})
-			if strings.HasPrefix(string(c.Kind), "nsqd_") && c.NSQD == "" {
-				what = strings.Replace(cmp.Or(eventTemplates[c.Kind], what), "nsqd {nsqd}",
-					text.Plural(c.Count, "nsqd"), 1)
-			} else if c.Count > 1 {
-				what += fmt.Sprintf(", and %d more", c.Count-1)
-			}
-			t.Add(time.UnixMilli(c.At).Format(time.DateTime), what, cmp.Or(c.By, string(c.NSQD)), c.Peer)
+		if d.Topic != topic {
+			return client.TooOld(r.Peer, "events TOPIC")
 		}
-		if len(t.Rows) == 0 {
-			e.out.Captionf("Nothing has changed in the last %v.", since)
+		if err := e.out.Table(r.Body, historyTable(d.Changes)); err != nil {
+			return err
 		}
-		return e.out.Table(r.Body, t)
+		if caption := describeReach(d, since, people, time.Now()); e.out.Format == output.CSV {
+			e.out.Notef("%s", caption)
+		} else {
+			e.out.Captionf("%s", caption)
+		}
+		return nil
 	}
-	cmd := e.view("events", "Show what has changed lately, when, and who asked for it", run)
-	cmd.Flags().Var(values.NewFlag(&since, values.Duration), "since",
-		"how far to look back; lookupd keeps the last 1000 lines")
+	cmd := e.view("events [TOPIC]", "Show what has changed lately, when, and who asked for it", run)
+	cmd.Long = cmd.Short + `. With TOPIC, show the changes of that topic and of its nsqds.
+lookupd keeps the last 1000 lines, and 1000 older ones of changes that were requested over HTTP.`
+	cmd.Flags().Var(values.NewFlag(&since, parseAge), "since", "how far to look back, such as 30m or 7d")
 	cmd.Flags().BoolVar(&people, "people", false, "only what somebody asked for over HTTP")
 	return cmd
+}
+
+// historyTable lists the changes, the oldest first.
+func historyTable(changes []api.PastChange) *output.Table {
+	t := output.NewTable("TIME", "CHANGE", "BY", "VIA")
+	for _, c := range slices.Backward(changes) {
+		template, by := cmp.Or(eventTemplates[c.Kind], string(c.Kind)), cmp.Or(c.By, string(c.NSQD))
+		what := describeChange(api.Change{Kind: c.Kind, Topic: c.Topic, Channel: c.Channel, NSQD: c.NSQD})
+		if own, byLeader := leaderTemplates[c.Kind]; byLeader && c.By == "" {
+			template, by = cmp.Or(own, template), "lookupd"
+			what = strings.NewReplacer("{topic}", c.Topic, "{nsqd}", string(c.NSQD)).Replace(template)
+		}
+		switch ofNSQD := strings.HasPrefix(string(c.Kind), "nsqd_"); {
+		case ofNSQD && c.NSQD == "":
+			what = strings.Replace(template, "nsqd {nsqd}", text.Plural(c.Count, "nsqd"), 1)
+		case ofNSQD && c.Count > 1:
+			what += fmt.Sprintf(" (%d times)", c.Count)
+		case c.Count > 1:
+			what += fmt.Sprintf(", and %d more", c.Count-1)
+		}
+		t.Add(time.UnixMilli(c.At).Format(time.DateTime), what, by, c.Peer)
+	}
+	return t
+}
+
+// leaderTemplates has the kinds of change that the leader makes by itself. An empty template means the usual one.
+var leaderTemplates = map[registry.EventKind]string{
+	registry.NSQDUndrained:  "drain of nsqd {nsqd} ended",
+	registry.NSQDDraining:   "nsqd {nsqd} may have messages, and is being drained again",
+	registry.NSQDDrained:    "",
+	registry.TombstoneEnded: "",
+}
+
+// describeReach says how far back the history is complete, so that a missing line is not mistaken for evidence.
+func describeReach(h api.History, since time.Duration, people bool, now time.Time) string {
+	at := func(unixMilli int64) string {
+		return fmt.Sprintf("%s (%s ago)", time.UnixMilli(unixMilli).In(now.Location()).Format(time.DateTime),
+			formatAge(new(max(now.UnixMilli()-unixMilli, 0))))
+	}
+	reach := h.ReachesBack
+	if people {
+		reach = h.PeopleReachBack
+	}
+	var sentences []string
+	if len(h.Changes) == 0 {
+		sentences = append(sentences, fmt.Sprintf("No matching change is recorded for the last %v.", since))
+	}
+	switch {
+	case reach == 0:
+		sentences = append(sentences, "It is unknown how far back the history reaches.")
+	case reach > h.PeopleReachBack:
+		sentences = append(sentences, fmt.Sprintf("The history reaches back to %s, and for changes by people to %s.",
+			at(reach), at(h.PeopleReachBack)))
+	default:
+		sentences = append(sentences, fmt.Sprintf("The history reaches back to %s.", at(reach)))
+	}
+	if h.Summarized > 0 {
+		sentences = append(sentences, fmt.Sprintf("Not shown: %s that may include this topic among several.",
+			text.Plural(h.Summarized, "line")))
+	}
+	return strings.Join(sentences, " ")
 }
 
 // printPeerChanges prints which peer goes down, comes back or leads, until ctx ends. It polls
@@ -173,6 +233,9 @@ var eventTemplates = map[registry.EventKind]string{
 	registry.NSQDDrained:     "nsqd {nsqd} is drained",
 	registry.NSQDUndrained:   "nsqd {nsqd} is in use again",
 	registry.NSQDAddressed:   "nsqd {nsqd} has another address in a network",
+
+	registry.TopicAcknowledged: "loss of topic {topic} acknowledged",
+	registry.TopicWithdrawn:    "topic {topic} deleted on its last nsqd",
 }
 
 func describeChange(c api.Change) string {

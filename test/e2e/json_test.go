@@ -63,6 +63,7 @@ func TestEveryCommandPrintsJSON(t *testing.T) {
 		"channel delete t c -y", "topic delete t --everywhere -y", "snapshot restore backup --dry-run",
 		"snapshot restore backup -y", "topic tombstone orders "+n.id()+" -y", "nsqd drain "+n.id(),
 		"nsqd undrain "+n.id(),
+		"prune --never-used --dry-run", "prune --never-used -y", "topic ack --all -y", "events orders", "events",
 		"peer show a", "peer remove c --dry-run", "leader transfer --dry-run", "status --local", "status", "logs -n 1",
 		"config validate empty.toml", "man pages", "secrets init s", "secrets init s --if-absent", "secrets renew s")
 	run(slices.DeleteFunc(slices.Clone(remaining), regexp.MustCompile(`^(raft|recover|reset)\b`).MatchString)...)

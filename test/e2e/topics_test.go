@@ -73,5 +73,5 @@ func TestWhyNoMessages(t *testing.T) {
 	}
 	w.start(leads)
 	says("events", "topic mails deleted")
-	says("events --since 1ms", "Nothing has changed in the last 1ms")
+	says("events --since 1ms", "No matching change is recorded for the last 1ms")
 }

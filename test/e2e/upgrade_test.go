@@ -87,8 +87,23 @@ func upgradeAndBack(t *testing.T, old, present string) {
 		} else if status, body, err := try(within(t, patience), http.MethodPut, address, "", ""); err != nil || status != http.StatusConflict || !strings.Contains(body, "OLD_PEERS") {
 			t.Errorf("with a peer of the old release: %d %s %v", status, body, err)
 		}
+		if i < 2 {
+			eventually(t, func(ctx context.Context) error { // The route is new in format 4.
+				return says(ctx, c.Peer(name), "/v1/unused", http.StatusConflict, "OLD_PEERS")
+			})
+		}
 	}
 	nsqds.stop()
+	// The topic "empty" lost its nsqds in an earlier format, so nothing says since when it is unused.
+	retryCodes(t, http.MethodGet, c.Peers[0].URL("/v1/unused"), "OLD_PEERS")
+	prune := "lookupctl -y -a " + c.Peers[0].HTTPAddress() + " prune empty "
+	for _, step := range [][2]string{
+		{"--older-than 1ms --never-used", "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"},
+	} {
+		if out := w.mustShell(prune + step[0]); !strings.Contains(out, step[1]) {
+			t.Errorf("prune %s: want %q in:\n%s", step[0], step[1], out)
+		}
+	}
 	sameState(t, c)
 	for _, p := range c.Peers {
 		stopPeer(t, p)

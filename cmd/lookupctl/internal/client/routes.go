@@ -68,6 +68,31 @@ func (c *Client) TopicCounts(ctx context.Context, state, without string) (api.To
 	}
 }
 
+// Unused returns all pages of /v1/unused as one, with the index of the first and therefore oldest page.
+func (c *Client) Unused(ctx context.Context, prefix string) (all api.UnusedPage, _ error) {
+	for {
+		page, _, err := Get[api.UnusedPage](ctx, c, api.PathUnused,
+			"limit", pageSize, "prefix", prefix, "after", all.Next)
+		all.Names, all.Index, all.Next = append(all.Names, page.Names...), cmp.Or(all.Index, page.Index), page.Next
+		if err != nil || all.Next == "" {
+			return all, err
+		}
+	}
+}
+
+// Index returns the log index that a read reflects now.
+func (c *Client) Index(ctx context.Context) (uint64, error) {
+	_, r, err := Get[api.ProducersPage](ctx, c, api.PathProducers, "limit", 1)
+	if err != nil {
+		return 0, err
+	}
+	index, err := strconv.ParseUint(r.Index, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("the response of %s has no valid header %s: %w", r.Peer, api.HeaderIndex, err)
+	}
+	return index, nil
+}
+
 // Producers returns all pages of /v1/producers, without network translation. Both filters are optional.
 func (c *Client) Producers(ctx context.Context, prefix, state string) (all []api.ProducerState, _ error) {
 	for after := ""; ; {

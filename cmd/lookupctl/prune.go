@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const day = 24 * time.Hour
+
+// pruneOptions selects the unused names that prune deletes.
+type pruneOptions struct {
+	olderThan          time.Duration // 0 means any age.
+	neverUsed, unknown bool
+}
+
+// pruneReport is the result of prune.
+type pruneReport struct {
+	Names   []prunedName `json:"names"`
+	Deleted int          `json:"deleted"`
+	DryRun  bool         `json:"dry_run"`
+}
+
+// prunedName is an unused name and what prune does with it.
+type prunedName struct {
+	api.UnusedName
+	Keep keepReason `json:"keep,omitempty"` // Keep is empty if prune deletes the name.
+}
+
+// keepReason says why prune does not delete an unused name.
+type keepReason string
+
+const (
+	keepNeverUsed  keepReason = "never_used"
+	keepUnknown    keepReason = "unknown"
+	keepTooRecent  keepReason = "too_recent"
+	keepForChannel keepReason = "has_channel"
+	keepChanged    keepReason = "changed"
+)
+
+var pruneActions = map[keepReason]string{
+	"":             "delete",
+	keepNeverUsed:  "keep: needs --never-used",
+	keepUnknown:    "keep: needs --unknown",
+	keepTooRecent:  "keep: not old enough",
+	keepForChannel: "keep: a channel stays",
+}
+
+func newPrune(e *env) *cobra.Command {
+	var o pruneOptions
+	var cmd *cobra.Command
+	run := func(ctx context.Context, e *env, args []string) error {
+		prefix := strings.Join(args, "")
+		// An empty value, as from an unset shell variable, must not widen the selection.
+		switch {
+		case cmd.Flags().Changed("older-than") && o.olderThan == 0:
+			return usage.Errorf("--older-than is empty: give a duration such as 7d")
+		case len(args) > 0 && !registry.ValidName(prefix):
+			return usage.Errorf("%q is not the beginning of a topic name; PREFIX takes no wildcards", prefix)
+		case o.unknown && o.olderThan > 0:
+			return usage.Errorf("--unknown selects names of unknown age, so it cannot be combined with --older-than")
+		}
+		return prune(ctx, e, prefix, o)
+	}
+	cmd = e.change("prune [PREFIX]", "Delete the topics and channels that no nsqd has", run)
+	cmd.Long = cmd.Short + `, in all topics or in those that begin with PREFIX.
+It lists them and asks before it deletes. A name that an nsqd registers after the listing is never deleted, and
+a topic is deleted only after all its channels. No messages are deleted: an nsqd that returns registers its names
+again.`
+	cmd.Example = "  lookupctl prune --older-than 7d --dry-run\n  lookupctl prune test_"
+	cmd.Flags().Var(values.NewFlag(&o.olderThan, parseAge), "older-than",
+		"delete only names that are known to be unused for this long, such as 7d or 12h")
+	cmd.Flags().BoolVar(&o.neverUsed, "never-used", false,
+		"also delete names that were created in advance and that no nsqd has registered")
+	cmd.Flags().BoolVar(&o.unknown, "unknown", false,
+		"also delete names whose use and age are unknown, because they predate cluster format 4")
+	return cmd
+}
+
+func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
+	unused, err := e.lookupd.Unused(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	report := pruneReport{Names: o.plan(unused.Names), DryRun: e.dryRun}
+	var selected []api.Name
+	t := output.NewTable("NAME", "USE", "AGE", "ACTION")
+	for _, n := range report.Names {
+		t.Add(strings.TrimSuffix(n.Topic+"/"+n.Channel, "/"), n.Use, formatAge(n.AgeMS), pruneActions[n.Keep])
+		if n.Keep == "" {
+			selected = append(selected, n.Name)
+		}
+	}
+	if e.out.Format != output.JSON {
+		if err := e.out.Table(report, t); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(report.Names) == 0:
+		e.out.Captionf("Nothing to prune: there is no such topic or channel without an nsqd.")
+	case len(selected) == 0:
+		e.out.Captionf("Nothing to prune with these options.")
+	case e.dryRun:
+		e.out.Captionf("Would delete %s.", countNames(selected))
+	default:
+		if err := e.confirm(ctx, "Really delete %s?", countNames(selected)); err != nil {
+			return err
+		}
+		outcome, err := sendSelection(ctx, e, api.PathPrune, selected, unused.Index)
+		if err != nil {
+			return err
+		}
+		report.record(outcome)
+		e.out.Captionf("Deleted %s (index %d).", countNames(outcome.Changed), outcome.Index)
+		for _, name := range outcome.Skipped {
+			e.out.Notef("Skipped %s: it was registered or changed after the listing.",
+				health.Describe(registry.Name(name)))
+		}
+	}
+	if e.out.Format == output.JSON {
+		return e.out.JSON(report)
+	}
+	return nil
+}
+
+// plan decides for each name whether to delete it. A topic must follow its channels.
+func (o pruneOptions) plan(unused []api.UnusedName) []prunedName {
+	names, hasChannel := make([]prunedName, len(unused)), map[string]bool{}
+	for i, n := range unused {
+		names[i].UnusedName = n
+		switch {
+		case n.Use == registry.UseNever && !o.neverUsed:
+			names[i].Keep = keepNeverUsed
+		case n.Use != registry.UseNever && n.Use != registry.UseEnded && !o.unknown:
+			names[i].Keep = keepUnknown
+		case o.olderThan > 0 && (n.AgeMS == nil || *n.AgeMS < o.olderThan.Milliseconds()):
+			names[i].Keep = keepTooRecent
+		case n.Channel == "" && hasChannel[n.Topic]:
+			names[i].Keep = keepForChannel
+		}
+		if names[i].Keep != "" {
+			hasChannel[n.Topic] = true
+		}
+	}
+	return names
+}
+
+// record updates the report with what the cluster has done.
+func (r *pruneReport) record(outcome api.Outcome) {
+	r.Deleted = len(outcome.Changed)
+	skipped := map[api.Name]bool{}
+	for _, name := range outcome.Skipped {
+		skipped[name] = true
+	}
+	for i, n := range r.Names {
+		if skipped[n.Name] {
+			r.Names[i].Keep = keepChanged
+		}
+	}
+}
+
+// sendSelection posts the names in as many requests as they need, and merges the outcomes.
+func sendSelection(ctx context.Context, e *env, path string, names []api.Name, listedAt uint64) (api.Outcome, error) {
+	all := api.Outcome{Changed: []api.Name{}, Skipped: []api.Name{}}
+	for part := range slices.Chunk(names, api.MaxSelectionNames) {
+		body, _ := json.Marshal(api.Selection{Names: part, ListedAt: listedAt}) // Strings and numbers always encode.
+		var outcome api.Outcome
+		r, err := e.lookupd.Do(ctx, http.MethodPost, path, body)
+		if err == nil {
+			err = json.Unmarshal(r.Body, &outcome)
+		}
+		if err != nil && len(all.Changed) > 0 {
+			err = fmt.Errorf("changed %d of %d names; run the command again for the rest: %w",
+				len(all.Changed), len(names), err)
+		}
+		if err != nil {
+			return all, err
+		}
+		all.Changed, all.Skipped = append(all.Changed, outcome.Changed...), append(all.Skipped, outcome.Skipped...)
+		all.Index = outcome.Index
+	}
+	return all, nil
+}
+
+// countNames returns a phrase such as "1 topic and 3 channels".
+func countNames(names []api.Name) string {
+	topics := 0
+	for _, name := range names {
+		if name.Channel == "" {
+			topics++
+		}
+	}
+	return text.Plural(topics, "topic") + " and " + text.Plural(len(names)-topics, "channel")
+}
+
+// parseAge parses a positive duration, which may also be a whole number of days such as 7d.
+func parseAge(s string) (time.Duration, error) {
+	age, err := values.Duration(s)
+	if number, isDays := strings.CutSuffix(s, "d"); isDays {
+		var days uint64
+		if days, err = strconv.ParseUint(number, 10, 64); days <= uint64(math.MaxInt64/day) {
+			age = time.Duration(days) * day
+		}
+	}
+	if err != nil || age <= 0 {
+		return 0, errors.New("not a positive duration such as 30m, 12h or 7d")
+	}
+	return age, nil
+}
+
+// formatAge rounds down, so that a name never looks older than --older-than finds it.
+func formatAge(ms *int64) string {
+	if ms == nil {
+		return "unknown"
+	}
+	switch age := time.Duration(*ms) * time.Millisecond; {
+	case age >= 2*day:
+		return fmt.Sprintf("%dd", age/day)
+	case age >= 2*time.Hour:
+		return fmt.Sprintf("%dh", age/time.Hour)
+	case age >= 2*time.Minute:
+		return fmt.Sprintf("%dm", age/time.Minute)
+	default:
+		return fmt.Sprintf("%ds", age/time.Second)
+	}
+}
