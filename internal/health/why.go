@@ -29,6 +29,8 @@ type Evidence struct {
 	NSQDs   []NSQD // NSQDs holds all registered nsqds, with or without the selected topic.
 	Away    []registry.AwayNSQD
 	Running map[registry.ProducerID]bool // Running marks the Departures that still respond to consumers.
+	// Acknowledged marks the nsqds that were the last of a topic whose loss an operator has acknowledged.
+	Acknowledged map[registry.ProducerID]bool
 }
 
 // Diagnosis is the result of Why, and the JSON output of 'lookupctl why'.

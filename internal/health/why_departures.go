@@ -52,10 +52,13 @@ func Departures(e Evidence) (all []Departure) {
 	for _, n := range e.Away {
 		skip[n.ID] = skip[n.ID] || n.Drained
 	}
+	acknowledged := false // An acknowledgement covers only the departures before it.
 	for i, c := range e.recentHistory() {
-		if c.Kind == registry.NSQDRemoved && wasDrained(c.NSQD, e.History[i:]) {
+		switch acknowledged = acknowledged || c.Kind == registry.TopicAcknowledged; {
+		case c.Kind != registry.NSQDRemoved:
+		case acknowledged && e.Acknowledged[c.NSQD], wasDrained(c.NSQD, e.History[i:]):
 			skip[c.NSQD] = true
-		} else if c.Kind == registry.NSQDRemoved {
+		default:
 			add(Departure{ID: c.NSQD, At: c.At})
 		}
 	}

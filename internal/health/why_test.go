@@ -102,6 +102,8 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 			evidence{History: history(change(registry.NSQDDrained), change(registry.NSQDUndrained), left)},
 			"nsqd_left",
 		},
+		{"an acknowledged departure", evidence{History: history(left, change(registry.TopicAcknowledged))}, ""},
+		{"a departure after that", evidence{History: history(change(registry.TopicAcknowledged), left)}, "nsqd_left"},
 		{"an unfinished drain", evidence{Away: []registry.AwayNSQD{{ID: "x:1"}}}, "nsqd_left"},
 		{"unnamed departures", evidence{History: history(twoLeft, change(registry.NSQDAdded))}, "nsqd_left"},
 		{
@@ -120,6 +122,7 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 		for _, topic := range []string{"", "t"} {
 			e := test.evidence
 			e.Name.Topic, e.Topic, e.Now = topic, &api.TopicState{}, now
+			e.Acknowledged = map[registry.ProducerID]bool{"x:1": true}
 			if e.NSQDs == nil {
 				e.NSQDs = []health.NSQD{well}
 			}

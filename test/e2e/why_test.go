@@ -103,7 +103,11 @@ func (c whyCase) run(t *testing.T, s *scene) {
 	}
 	remedy(d.Findings[0].Command)
 	testutil.Eventually(t, func() error {
-		if d := s.why(s.topic, s.channel); d.Level != api.LevelOK {
+		d := s.why(s.topic, s.channel)
+		if d.Level == api.LevelOK && c.peers > 0 && len(d.NSQDs) == 0 { // An nsqd has left for good.
+			d = s.why()
+		}
+		if d.Level != api.LevelOK {
 			return errors.New("the advice has not ended the incident: " + d.Verdict)
 		}
 		return nil
@@ -210,6 +214,15 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
+		name: "last nsqd is gone for good", peers: 1, cause: health.CauseNSQDGone, says: "acknowledge the loss",
+		stage: func(s *scene) remedy {
+			s.serving(s.a)
+			s.stop(s.a, 0)
+			s.awaitCheck("topics")
+			return s.runCommand
+		},
+	},
+	{
 		name: "one of two nsqds stopped", peers: 1, cause: health.CauseNSQDLeft, says: "may wait.*Start it again",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
@@ -241,7 +254,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "nsqd restarted on an empty directory", peers: 1, cause: health.CauseTopicLost,
-		says: "is connected.*-data-path",
+		says: "is connected.*-data-path", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a)
 			s.stop(s.a, 0)
@@ -614,4 +627,24 @@ var healthyStates = []whyCase{
 		s.sh("lookupctl nsqd drain " + s.a.id())
 		return nil
 	}},
+	{
+		name: "last nsqd retired", peers: 1, cause: health.CauseTopicRetired, says: "not in use.*is drained",
+		stage: func(s *scene) remedy {
+			s.queue(0, s.a)
+			s.sh("lookupctl nsqd drain --wait " + s.a.id())
+			s.stop(s.a, 0)
+			s.awaitNSQDs(1)
+			return nil
+		},
+	},
+	{
+		name: "topic deleted on its last nsqd", cause: health.CauseTopicRetired, says: "deleted on its last nsqd",
+		stage: func(s *scene) remedy {
+			s.queue(0, s.a)
+			s.awaitRegisteredChannel()
+			s.on(s.a, "/topic/delete")
+			s.awaitListed(0)
+			return nil
+		},
+	},
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/internal/nearest"
@@ -90,6 +91,17 @@ func (c Collector) readCluster(ctx context.Context, e *health.Evidence) (err err
 	}
 	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
 	e.History = history.Changes
+	isAcknowledgement := func(c api.PastChange) bool { return c.Kind == registry.TopicAcknowledged }
+	if !slices.ContainsFunc(e.History, isAcknowledgement) {
+		return err
+	}
+	page, err := c.Lookupd.TopicCounts(ctx, "none", "") // The history does not say whose loss was acknowledged.
+	e.Acknowledged = map[registry.ProducerID]bool{}
+	for _, topic := range page.Topics {
+		if topic.Absence != nil && topic.Absence.Acknowledged {
+			e.Acknowledged[topic.Absence.NSQD] = true
+		}
+	}
 	return err
 }
 
