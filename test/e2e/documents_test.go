@@ -182,7 +182,10 @@ func TestDocuments(t *testing.T) {
 		w := n.documentWorld(t)
 		w.start()
 		defer w.systemd()()
-		pages := []string{"docs/install.md", "docs/http-api.md", "docs/networks.md", "docs/monitoring.md", "docs/security.md", "docs/kubernetes.md"}
+		pages := []string{
+			"docs/install.md", "docs/http-api.md", "docs/diagnosis.md", "docs/networks.md", "docs/monitoring.md",
+			"docs/security.md", "docs/kubernetes.md",
+		}
 		runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
 		if err != nil {
 			t.Fatal(err)
