@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -72,5 +74,19 @@ func TestPruneAndAckRejectBadArguments(t *testing.T) {
 		if code, _, stderr := call(t, nil, append(args, "-y", "-a", p.address)...); code != exitUsage {
 			t.Errorf("%q: exit code %d\n%s", args, code, stderr)
 		}
+	}
+}
+
+func TestAckNamesTheUnknownTopic(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set(api.HeaderIndex, "7"); r.URL.Path != api.PathProducers {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_ = json.NewEncoder(w).Encode(api.Error{Code: api.CodeTopicNotFound})
+	}))
+	t.Cleanup(server.Close)
+	code, _, stderr := call(t, nil, "topic", "ack", "orders", "-a", server.URL)
+	if code != exitFailed || !strings.Contains(stderr, `topic "orders" is not known`) {
+		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }

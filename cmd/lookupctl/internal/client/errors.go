@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path"
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -51,8 +52,8 @@ func explain(response *http.Response, body []byte) error {
 	case e.Code == api.CodeNotFound && !strings.HasSuffix(request.URL.Path, "/"): // The slash means an empty name.
 		return TooOld(peer, request.URL.Path)
 	case code == api.CodeTopicNotFound:
-		return fmt.Errorf("topic %q is not known: no nsqd has registered it and nobody created it",
-			request.URL.Query().Get("topic"))
+		topic := cmp.Or(request.URL.Query().Get("topic"), path.Base(request.URL.Path))
+		return fmt.Errorf("topic %q is not known: no nsqd has registered it and nobody created it", topic)
 	case code == api.CodeInvalidArgTopic, code == api.CodeInvalidArgChannel:
 		return ErrInvalidName
 	case code == "":
