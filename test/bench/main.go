@@ -89,7 +89,7 @@ func parse(args []string) (options, []string, error) {
 		"`regexp` that selects scenarios of the parts availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
-		fmt.Fprintln(fs.Output(), "bench measures; bench report FILE [FILE...] writes a run's figures into docs/dev/benchmarks.md.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE... writes a run's figures into docs/performance.md.")
 		_, _ = fmt.Fprintln(fs.Output(), "bench tables FILE... writes the tables of runs into docs/availability.md.")
 		fs.PrintDefaults()
 	}
@@ -222,7 +222,8 @@ func writeReport(args []string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(report.WriteMarkdown(filepath.Join(root, "docs", "dev", "benchmarks.md"), r), report.WriteText(os.Stdout, r))
+	page := filepath.Join(root, "docs", "performance.md")
+	return errors.Join(report.WriteMarkdown(page, r), report.WriteText(os.Stdout, r))
 }
 
 // writeTables puts the tables of runs into docs/availability.md.

@@ -1,3 +1,3 @@
 // Package report keeps what a run measured, judges it by the goals, and writes
-// it as JSON, as text and into docs/dev/benchmarks.md.
+// it as JSON, as text and into docs/performance.md.
 package report

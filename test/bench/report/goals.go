@@ -185,6 +185,9 @@ func (g Goal) reached(s Spread) bool {
 func goals(s Sizes) []Goal {
 	var all []Goal
 	ratio := func(name, workload, metric, of, over string, b bound, limit float64) {
+		if metric == Rate {
+			name += ", per second"
+		}
 		all = append(all, Goal{
 			Name: name + ": " + of + " / " + over,
 			Of:   Key{workload, of, metric}, Over: Key{workload, over, metric}, bound: b, limit: limit,
@@ -195,6 +198,9 @@ func goals(s Sizes) []Goal {
 	}
 
 	small, large := LookupWorkload(s.Small, 128), LookupWorkload(s.Large, 128)
+	single := LookupWorkload(s.Small, 1)
+	ratio(single, single, Rate, Lookupd+Leader, NSQ, reported, 0)
+	ratio(single, single, Rate, Lookupd+Follower, NSQ, reported, 0)
 	ratio(small, small, Rate, Lookupd+Leader+Stale, NSQ, atLeast, 1.1)
 	ratio(small, small, Rate, Lookupd+Leader, NSQ, atLeast, 0.85)
 	ratio(small, small, Rate, Lookupd+Follower, NSQ, atLeast, 0.85)
@@ -210,7 +216,7 @@ func goals(s Sizes) []Goal {
 	one, many, most := RegisterWorkload(1), RegisterWorkload(64), RegisterWorkload(256)
 	ratio(many, many, Rate, Lookupd, Etcd, atLeast, 1)
 	ratio(most, most, Rate, Lookupd, Etcd, atLeast, 1)
-	ratio(many+", processor", many, CPU, Lookupd, Baseline, reported, 0)
+	ratio(many+", CPU", many, CPU, Lookupd, Baseline, reported, 0)
 	ratio(one+", p50", one, P50, Lookupd+Leader, Etcd+Leader, atMost, 2)
 	ratio(one+", p50", one, P50, Lookupd+Follower, Etcd+Follower, atMost, 2)
 	serial := number(s.Declared) + " " + Serial
@@ -231,7 +237,7 @@ func goals(s Sizes) []Goal {
 	value(huge+", resident, largest peer", Huge, "largest peer", MB, "MB", atMost, 400, true)
 	value(huge+", restart to ready", Huge, "restart to ready", Seconds, "s", atMost, 5, true)
 	idle := number(s.IdleSessions) + " " + Idle
-	value(idle+", processor, busiest peer", Idle, "busiest peer", Percent, "% of a core", atMost, 3, false)
+	value(idle+", CPU, busiest peer", Idle, "busiest peer", Percent, "% of a core", atMost, 3, false)
 	value(idle+", log entries", Idle, Lookupd, Entries, "entries", atMost, 0, true)
 	value(Kill+", median gap", Kill, Lookupd, Gap, "ms", atMost, 100, false)
 	ratio(Kill+", median gap", Kill, Gap, Lookupd, Etcd, atMost, 0.1)
@@ -240,10 +246,10 @@ func goals(s Sizes) []Goal {
 	value(Freeze+", refused", Freeze, Lookupd, Lost, "requests", atMost, 0, true)
 	value(Stability, Stability, Lookupd, LeaderChanges, "elections", atMost, 0, true)
 	ratio(Regression, Regression, Rate, Lookupd, Baseline, atLeast, 0.98)
-	ratio(Fallback+", processor", Fallback, CPU, NSQDsText(s.NSQDs), NSQDsText(s.NSQDs/10), atMost, 1.2)
+	ratio(Fallback+", CPU", Fallback, CPU, NSQDsText(s.NSQDs), NSQDsText(s.NSQDs/10), atMost, 1.2)
 	value(Isolated+", follower, p99", Isolated, Lookupd+Follower, P99, "us", atMost, 25_000, false)
-	value("idle cluster, processor of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
-	value(Churn+", processor of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
+	value("idle cluster, CPU of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
+	value(Churn+", CPU of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(Churn+", disk writes of all three peers", Churn, Lookupd, Written, "MB/s", reported, 0, false)
 
 	largest := huge + ", " + Answers
@@ -253,5 +259,7 @@ func goals(s Sizes) []Goal {
 	value(crowd+", polls that failed", Crowd, Polls, Lost, "polls", atMost, 0, true)
 	value(crowd+", health checks that failed", Crowd, Operators, Lost, "checks", atMost, 0, true)
 	value(crowd+", all nsqds there", Crowd, Starting, Seconds, "s", reported, 0, false)
+	value(crowd+", CPU of all three peers", Crowd, Lookupd, Percent, "% of a core", reported, 0, false)
+	value(crowd+", memory of a peer", Crowd, Lookupd, MB, "MB", reported, 0, false)
 	return all
 }

@@ -16,10 +16,10 @@ const (
 	CPU     = "cpu"  // microseconds of processor time of the measured processes per operation
 	Seconds = "seconds"
 	// CPUSeconds is processor time of the measured processes.
-	CPUSeconds = "processor, seconds"
+	CPUSeconds = "CPU time, s"
 	Gap        = "gap, ms" // see load.Outage
-	Percent    = "percent" // of one core
-	MB         = "MB"      // 1,000,000 bytes
+	Percent    = "% of a core"
+	MB         = "MB" // 1,000,000 bytes
 	Written    = "MB/s written to disk"
 	Entries    = "entries" // of the raft log
 	Failed     = "failed"  // operations

@@ -48,23 +48,32 @@ func (s Spread) ends() string {
 	return figure(s.Low) + " - " + figure(s.High)
 }
 
-// goalRows returns the table of goals, its head first.
-func goalRows(r *Run) [][]string {
-	rows := [][]string{{"workload", "goal", "measured", "rounds from - to", "reached"}}
+// goalRows returns the table of goals, header first, without the workloads in omit.
+func goalRows(r *Run, omit ...string) [][]string {
+	rows := [][]string{{"workload", "median", "range of rounds", "better is", "goal", "reached"}}
 	for _, o := range Judge(r) {
-		row := []string{o.Name, o.demand(), "", "", o.verdict()}
+		if slices.Contains(omit, o.Of.Workload) {
+			continue
+		}
+		row := []string{o.Name, "", "", "lower", o.demand(), o.verdict()}
 		if o.Measured {
-			row[2], row[3] = figure(o.Median)+o.unit(), o.ends()
+			row[1], row[2] = figure(o.Median)+o.unit(), o.ends()
+		}
+		if o.Of.Metric == Rate {
+			row[3] = "higher"
 		}
 		rows = append(rows, row)
 	}
 	return rows
 }
 
-// figureRows returns the table of what was measured, its head first.
-func figureRows(r *Run) [][]string {
-	rows := [][]string{{"workload", "system", "what", "median", "rounds from - to"}}
+// figureRows returns the table of what was measured, header first, without the workloads in omit.
+func figureRows(r *Run, omit ...string) [][]string {
+	rows := [][]string{{"workload", "system", "what", "median", "range of rounds"}}
 	for _, m := range r.Measurements {
+		if slices.Contains(omit, m.Workload) {
+			continue
+		}
 		s := spreadOf(m.Values)
 		rows = append(rows, []string{m.Workload, m.System, metricName(m.Metric), figure(s.Median), s.ends()})
 	}
@@ -78,7 +87,7 @@ func metricName(metric string) string {
 	case P50, P99:
 		return metric + ", us"
 	case CPU:
-		return "processor, us each"
+		return "CPU time, us each"
 	}
 	return metric
 }
@@ -116,7 +125,7 @@ func facts(r *Run) []string {
 	return append(lines, r.Notes...)
 }
 
-// The lines of docs/dev/benchmarks.md between which a run is written.
+// The lines of docs/performance.md between which a run is written.
 const (
 	beginMark = "<!-- begin of what bench report writes -->"
 	endMark   = "<!-- end of what bench report writes -->"
@@ -150,9 +159,10 @@ func markdown(r *Run) string {
 		fmt.Fprintln(&b, "-", line)
 	}
 	fmt.Fprintln(&b)
-	markdownTable(&b, goalRows(r))
-	fmt.Fprint(&b, "\n<details><summary>All figures</summary>\n\n")
-	markdownTable(&b, figureRows(r))
+	inAvailabilityPage := []string{Kill, Freeze, Stability, Fallback, Regression}
+	markdownTable(&b, goalRows(r, inAvailabilityPage...))
+	fmt.Fprint(&b, "\n<details><summary>Absolute figures</summary>\n\n")
+	markdownTable(&b, figureRows(r, inAvailabilityPage...))
 	fmt.Fprint(&b, "\n</details>\n")
 	return b.String()
 }
