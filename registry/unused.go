@@ -6,7 +6,7 @@ type Use string
 // An unused name has one of these uses.
 const (
 	UseEnded Use = "ended" // An nsqd had the name.
-	UseNever Use = "never" // The name was created over HTTP, and no nsqd has registered it.
+	UseNever Use = "never" // The name was created over HTTP, and no nsqd has registered it since.
 	// UseUnknown means that the name was already unused when the cluster began to record this.
 	UseUnknown Use = "unknown"
 )

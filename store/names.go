@@ -39,10 +39,10 @@ func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 	return registry.ResultChanged
 }
 
-// create adds a name that no nsqd has registered.
+// create adds a name on request. If it exists without an nsqd, it counts as created anew, so that prune spares it.
 func (c *Change) create(name Name) bool {
 	added := c.addName(name)
-	if added {
+	if added || !c.IsOffered(name.Topic, name.Channel) {
 		c.markUnused(name, false)
 	}
 	return added

@@ -17,7 +17,7 @@ func (v *View) hasFormat(format int) bool {
 
 // unusedRow exists for each name that no nsqd has, unless it was already unused before RetirementFormat.
 type unusedRow struct {
-	index uint64 // index is the log entry that created the name or removed its last registration.
+	index uint64 // index is the log entry that last asked to create the name, or removed its last registration.
 	at    int64
 	used  bool
 }

@@ -83,6 +83,22 @@ func TestPruneSparesWhatChangedAfterTheListing(t *testing.T) {
 	}
 }
 
+func TestCreatingAnUnusedNameAgainProtectsItFromPrune(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.must(raiseTo(store.RetirementFormat), open(nodeA, 1, "p1"), register(nodeA, 1, "p1", "t", "c"),
+		closing(nodeA, 1, "p1"))
+	listedAt := w.index
+	w.do(createChannel("t", "c"))
+	w.do(prune("t", "c", listedAt))
+	w.view(func(v *store.View) error {
+		if got := v.Unused("t"); len(got) != 2 || got[0].Use != registry.UseNever {
+			t.Errorf("got %+v", got)
+		}
+		return nil
+	})
+}
+
 // BenchmarkOnlyNSQD measures an nsqd that is the only one of its topics, so each of its names changes its use.
 func BenchmarkOnlyNSQD(b *testing.B) {
 	for _, format := range []int{store.PastFormat, store.RetirementFormat} {

@@ -75,10 +75,10 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 	case registry.Unregister:
 		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.CreateTopic:
-		r.add(registry.Name{Topic: m.Topic})
+		r.create(registry.Name{Topic: m.Topic})
 	case registry.CreateChannel:
-		r.add(registry.Name{Topic: m.Topic})
-		r.add(registry.Name(m))
+		r.create(registry.Name{Topic: m.Topic})
+		r.create(registry.Name(m))
 	case registry.DeleteTopic:
 		r.deleteTopic(m.Topic)
 	case registry.DeleteChannel:
@@ -190,6 +190,11 @@ func (r *Registry) release(name registry.Name, h Holder) {
 		delete(r.Names[name], h)
 		r.touched[name] = r.index
 	}
+}
+
+func (r *Registry) create(name registry.Name) {
+	r.add(name)
+	r.touched[name] = r.index
 }
 
 func (r *Registry) prune(name registry.Name, listedAt uint64) {
