@@ -47,6 +47,7 @@ const (
 	CauseTopicPaused          Cause = "topic_paused"
 	CauseNoChannel            Cause = "no_channel"
 	CauseChannelMissing       Cause = "channel_missing"
+	CauseChannelUnregistered  Cause = "channel_unregistered"
 	CauseChannelPaused        Cause = "channel_paused"
 	CauseChannelAbandoned     Cause = "channel_abandoned"
 	CauseNoConsumer           Cause = "no_consumer"
@@ -70,10 +71,10 @@ var Causes = []Cause{
 	CauseNSQDUnreachable, CauseChannelsSkipped, CauseStatsUnavailable, CauseNSQDLeft,
 
 	CauseTopicUnknown, CauseTopicDeleted, CauseTopicUnregistered, CauseTopicLost, CauseTopicUnused,
-	CauseTopicTombstoned, CauseTopicPaused, CauseNoChannel, CauseChannelMissing, CauseChannelPaused,
-	CauseChannelAbandoned, CauseNoConsumer, CauseConsumerElsewhere, CauseConsumerReconnecting, CauseConsumerNotReady,
-	CauseMaxInFlightLow, CauseMessagesTimeOut, CauseMessagesRequeued, CauseMessagesDropped, CauseBacklogGrowing,
-	CauseNoProgress,
+	CauseTopicTombstoned, CauseTopicPaused, CauseNoChannel, CauseChannelMissing, CauseChannelUnregistered,
+	CauseChannelPaused, CauseChannelAbandoned, CauseNoConsumer, CauseConsumerElsewhere, CauseConsumerReconnecting,
+	CauseConsumerNotReady, CauseMaxInFlightLow, CauseMessagesTimeOut, CauseMessagesRequeued, CauseMessagesDropped,
+	CauseBacklogGrowing, CauseNoProgress,
 }
 
 func compareCauses(a, b Cause) int {

@@ -153,8 +153,16 @@ func (e Evidence) allIsWell(nsqds []DiagnosedNSQD, p *paths) string {
 	if e.Name.Topic == "" {
 		subject = text.Plural(len(p.channels), "channel") + " on " + text.Plural(len(nsqds), "nsqd")
 	}
-	return fmt.Sprintf("All is well: %s of %s, and %s unread. Consumers finished %d in %v.",
+	verdict := fmt.Sprintf("All is well: %s of %s, and %s unread. Consumers finished %d in %v.",
 		text.Plural(consumers, "connection"), subject, text.Plural(unread, "message"), p.finished, e.Interval)
+	if p.deferred > 0 {
+		verdict += fmt.Sprintf("\nOf the unread messages, %d are deferred until later.", p.deferred)
+	}
+	if p.sampling > 0 {
+		verdict += fmt.Sprintf("\nnsqd discards messages on purpose for %s with a sample_rate.",
+			text.Plural(p.sampling, "connection"))
+	}
+	return verdict
 }
 
 // summarize returns a row for each nsqd. Those with the worst findings come first.

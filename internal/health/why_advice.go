@@ -44,15 +44,15 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		problem.What = fmt.Sprintf("Topic %s was deleted in lookupd %s, but still exists on %s",
 			f.Topic, deletion, where)
 		problem.Next = fmt.Sprintf("To delete it with its messages, run %s. To keep it, make %s register it again",
-			text.Command("topic delete --everywhere", f.Topic), f.nsqds[0].ID)
+			text.Command("topic delete --everywhere", f.Topic), f.repairTarget())
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicUnregistered:
-		problem.What = fmt.Sprintf("Topic %s is not registered, but exists on %s", f.Topic, where)
+		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
 		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
 			problem.What += ". This may be the reason: " + strings.TrimSuffix(p.Check.Findings[i].What, ".")
 		}
 		problem.Next = fmt.Sprintf("Look for errors from lookupd in the log of %s, and if it has E_LIMIT, "+
-			"raise that limit. Then make it register the topic again", f.nsqds[0].ID)
+			"raise that limit. Then make %s register the topic again", f.nsqds[0].ID, f.repairTarget())
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicTombstoned:
 		problem.Level = api.LevelWarn
@@ -90,15 +90,25 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 		if use := p.channels[f.Name]; use == nil && len(p.topic(f.Topic).channels) > 0 {
 			problem.Next += ". The topic has these channels: " + text.List(p.topic(f.Topic).channels)
 		} else if use != nil && use.consumers > 0 {
+			problem.What += ", so it misses what is published there"
 			problem.Next = findAllNSQDs
 		}
+	case CauseChannelUnregistered:
+		problem.What = fmt.Sprintf("%s exists on %s, but not in lookupd, so it misses the first messages of "+
+			"other nsqds that get the topic", subject, where)
+		problem.Next = fmt.Sprintf("To delete it with its messages, run %s. To keep it",
+			text.Command("channel delete --everywhere", f.Topic, f.Channel))
+		problem.Command = text.Command("channel create", f.Topic, f.Channel)
 	case CauseChannelPaused:
 		problem.What = fmt.Sprintf("%s is paused on %s", subject, where)
 		problem.Next, problem.Command = unpause(f)
 	case CauseNoConsumer:
 		problem.What = fmt.Sprintf("Nobody reads %s on %s", channel, where)
 		problem.Next = "Start its consumer, or " + checkConsumer
-		if f.onDisk > 0 && !p.topic(f.Topic).unsampled { // An nsqd without a sample may have consumers.
+		if f.restarted {
+			problem.Next = "Wait a minute: the nsqd has just restarted, and consumers find it at their next poll. " +
+				"Otherwise start the consumer, or " + checkConsumer
+		} else if f.onDisk > 0 && !p.topic(f.Topic).unsampled { // An nsqd without a sample may have consumers.
 			problem.Cause = CauseChannelAbandoned
 			problem.What += fmt.Sprintf(". It fills the disk: %d are stored there, and %d arrived in %v",
 				f.onDisk, f.arrived, p.Interval)
@@ -143,6 +153,14 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 		problem.Next = fmt.Sprintf("Look at %s, or watch for longer than a message may take", f.consumer)
 		problem.Command = p.rerun(f.Name)
 	}
+}
+
+// repairTarget names the nsqds for advice whose command covers only the first of them.
+func (f *fault) repairTarget() string {
+	if len(f.nsqds) == 1 {
+		return string(f.nsqds[0].ID)
+	}
+	return fmt.Sprintf("each of the %d nsqds, starting with %s,", len(f.nsqds), f.nsqds[0].ID)
 }
 
 const findAllNSQDs = "Let the consumers discover nsqds through lookupd, and check their logs for failed " +

@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
+
+// rediscoveryTime covers the time that consumers with default settings need to find a restarted nsqd.
+const rediscoveryTime = 2 * time.Minute
 
 // paths follows messages from each topic of each nsqd to the consumers, and collects the steps that are broken.
 type paths struct {
@@ -16,6 +20,8 @@ type paths struct {
 	channels map[registry.Name]*channelUse
 	faults   map[faultKey]*fault
 	finished int64 // the number of messages that consumers finished between the samples
+	deferred int64 // the number of deferred messages
+	sampling int   // the number of connections that have a sample rate
 }
 
 // topicUse describes a topic across all nsqds.
@@ -45,8 +51,9 @@ type faultKey struct {
 // fault is one broken step of a topic or channel, summed over the nsqds on which it is broken.
 type fault struct {
 	faultKey
-	nsqds    []NSQD
-	consumer nsqstats.Client // one of the consumers at fault
+	nsqds     []NSQD
+	consumer  nsqstats.Client // one of the consumers at fault
+	restarted bool            // whether the backlog dates from before a recent restart of an nsqd
 
 	waiting, onDisk                                int64
 	arrived, finished, requeued, timedOut, dropped int64
@@ -154,7 +161,10 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 	for _, channel := range expected {
 		name := registry.Name{Topic: topic.Name, Channel: channel}
 		if c, ok := topic.Channel(channel); ok {
-			earlier, _ := before.Channel(channel)
+			earlier, existed := before.Channel(channel)
+			if existed && p.lacksInRegistry(channel) {
+				p.add(CauseChannelUnregistered, name, n, 0)
+			}
 			p.traceChannel(n, name, nsqstats.FlowBetween(earlier, c))
 		} else if p.Name.Channel != "" || p.channels[name].consumers > 0 && !registry.IsEphemeral(channel) {
 			lacksChannel = true
@@ -166,9 +176,19 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 	}
 }
 
+// lacksInRegistry reports whether new nsqds would create the selected topic without this channel.
+func (p *paths) lacksInRegistry(channel string) bool {
+	return p.Topic != nil && !p.NoQuorum && !registry.IsEphemeral(channel) && !slices.Contains(p.Topic.Channels, channel)
+}
+
 // traceChannel judges one channel of one nsqd, and refines the cause by what the other nsqds show.
 func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
-	p.finished += flow.Finished
+	p.finished, p.deferred = p.finished+flow.Finished, p.deferred+flow.After.Deferred
+	for _, c := range flow.After.Clients {
+		if c.SampleRate > 0 {
+			p.sampling++
+		}
+	}
 	use := p.channels[name]
 	isReadyElsewhere := func(c nsqstats.Client) bool { return use.ready[processOf(c)] }
 	cause, consumer := judgeFlow(flow)
@@ -187,7 +207,13 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 	if len(f.nsqds) == 1 {
 		f.consumer = consumer
 	}
-	f.onDisk += flow.After.OnDisk
+	// nsqd writes every backlog to disk when it exits, and consumers need a poll to find it again.
+	inherited := flow.After.Unread() - flow.After.Messages
+	if p.Now.Sub(time.Unix(n.Last.StartTime, 0)) < rediscoveryTime && flow.After.OnDisk <= inherited {
+		f.restarted = f.restarted || inherited > 0
+	} else {
+		f.onDisk += flow.After.OnDisk
+	}
 	f.arrived += flow.Arrived
 	f.finished += flow.Finished
 	f.requeued += flow.Requeued

@@ -121,7 +121,7 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 	} {
 		for _, topic := range []string{"", "t"} {
 			e := test.evidence
-			e.Name.Topic, e.Topic, e.Now = topic, &api.TopicState{}, now
+			e.Name.Topic, e.Topic, e.Now = topic, &api.TopicState{Channels: []string{"c"}}, now
 			e.Acknowledged = map[registry.ProducerID]bool{"x:1": true}
 			if e.NSQDs == nil {
 				e.NSQDs = []health.NSQD{well}
@@ -131,6 +131,48 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 				t.Errorf("%s, topic %q: got %q, want %q\n%s", test.name, topic, causesOf(d), test.want, d.Verdict)
 			}
 		}
+	}
+}
+
+func TestWhyDoesNotCallAChannelAbandonedAfterARestart(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for _, test := range []struct {
+		uptime  time.Duration
+		arrived int64
+		want    health.Cause
+	}{
+		{5 * time.Second, 0, health.CauseNoConsumer},
+		{5 * time.Second, 3, health.CauseChannelAbandoned},
+		{time.Hour, 0, health.CauseChannelAbandoned},
+	} {
+		backlog := nsqstats.Channel{Depth: 3, OnDisk: 3, Messages: test.arrived}
+		n := sampled("a:1", backlog, backlog)
+		n.First.StartTime, n.Last.StartTime = now.Add(-test.uptime).Unix(), now.Add(-test.uptime).Unix()
+		d := health.Why(health.Evidence{Now: now, NSQDs: []health.NSQD{n}})
+		if d.Cause != test.want || strings.Contains(d.Verdict, "delete") == (test.want == health.CauseNoConsumer) {
+			t.Errorf("%+v: got %s\n%s", test, d.Cause, d.Verdict)
+		}
+	}
+}
+
+func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
+	t.Parallel()
+	n := sampled("a:1", consumed(0, 5), consumed(0, 9))
+	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}, NSQDs: []health.NSQD{n}})
+	if d.Cause != health.CauseChannelUnregistered || d.Findings[0].Command != "lookupctl channel create t c" {
+		t.Errorf("got %+v", d)
+	}
+}
+
+func TestWhyMentionsDeferredAndSampledMessages(t *testing.T) {
+	t.Parallel()
+	c := consumed(0, 5)
+	c.Deferred, c.Clients[0].SampleRate = 4, 1
+	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", c, c)}})
+	if d.Level != api.LevelOK || !strings.Contains(d.Verdict, "4 are deferred") ||
+		!strings.Contains(d.Verdict, "1 connection with a sample_rate") {
+		t.Errorf("got %+v", d)
 	}
 }
 
