@@ -101,6 +101,9 @@ func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 			return err
 		case state != drain.Waiting:
 			e.out.Linef("%s %s", w.ID, drainResults[state])
+			if state != drain.Stopped {
+				e.out.Notef("Programs that publish over HTTP cannot be detected: move them before you stop it.")
+			}
 			return nil
 		case reason != last:
 			last = reason

@@ -82,8 +82,8 @@ func newPrune(e *env) *cobra.Command {
 	cmd = e.change("prune [PREFIX]", "Delete the topics and channels that no nsqd has", run)
 	cmd.Long = cmd.Short + `, in all topics or in those that begin with PREFIX.
 It lists them and asks before it deletes. A name that an nsqd registers after the listing is never deleted, and
-a topic is deleted only after all its channels. No messages are deleted: an nsqd that returns registers its names
-again.`
+a topic is deleted only after all its channels. No messages are deleted, and an nsqd that returns registers its
+names again. Until then, a deleted channel misses the messages that are published to other nsqds.`
 	cmd.Example = "  lookupctl prune --older-than 7d --dry-run\n  lookupctl prune test_"
 	cmd.Flags().Var(values.NewFlag(&o.olderThan, parseAge), "older-than",
 		"delete only names that are known to be unused for this long, such as 7d or 12h")
@@ -100,18 +100,25 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 		return err
 	}
 	report := pruneReport{Names: o.plan(unused.Names), DryRun: e.dryRun}
-	var selected []api.Name
+	var selected, recent []api.Name
 	t := output.NewTable("NAME", "USE", "AGE", "ACTION")
 	for _, n := range report.Names {
 		t.Add(strings.TrimSuffix(n.Topic+"/"+n.Channel, "/"), n.Use, formatAge(n.AgeMS), pruneActions[n.Keep])
 		if n.Keep == "" {
 			selected = append(selected, n.Name)
+			if n.Use == registry.UseEnded && n.AgeMS != nil && *n.AgeMS < day.Milliseconds() {
+				recent = append(recent, n.Name)
+			}
 		}
 	}
 	if e.out.Format != output.JSON {
 		if err := e.out.Table(report, t); err != nil {
 			return err
 		}
+	}
+	if len(recent) > 0 {
+		e.out.Notef("Warning: %s had an nsqd within the last day. If that nsqd is only down, deleted channels miss "+
+			"what is published elsewhere until it returns. --older-than 1d spares them.", countNames(recent))
 	}
 	switch {
 	case len(report.Names) == 0:

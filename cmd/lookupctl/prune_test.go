@@ -47,6 +47,9 @@ func TestPruneSelection(t *testing.T) {
 		if got := strings.Join(selected, " "); got != want {
 			t.Errorf("prune %s selects %q, want %q", flags, got, want)
 		}
+		if warns := strings.Contains(stderr, "within the last day"); warns != strings.Contains(want, "live/c") {
+			t.Errorf("prune %s: warning %q", flags, stderr)
+		}
 	}
 	if code, out, _ := callAtTerminal(t, "n\n", "prune", "-a", p.address); code != exitFailed {
 		t.Errorf("declined: exit code %d\n%s", code, out)
