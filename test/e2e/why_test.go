@@ -48,9 +48,9 @@ type whyCase struct {
 }
 
 // TestWhy stages incidents and healthy states with real nsqds. An incident must get its true cause first, at the
-// first attempt, and following the advice must end it. A healthy state must raise no finding.
+// first attempt, and following the advice must end it. A healthy state must raise no finding. Other tests do not run
+// meanwhile, because a consumer that gets no CPU time really is stuck.
 func TestWhy(t *testing.T) {
-	t.Parallel()
 	shared := newScene(t, 3)
 	// The cases mostly wait, so they do not use t.Parallel, which would run only as many as there are cores.
 	var cases sync.WaitGroup
@@ -575,8 +575,16 @@ var healthyStates = []whyCase{
 	}},
 	{name: "bursty", stage: func(s *scene) remedy {
 		s.queue(0, s.a)
-		s.subscribe(s.a, subscriber{ready: 50, respond: finishAfter(time.Millisecond)})
-		s.stream(s.a, 300, 2700*time.Millisecond)
+		const burst = 300
+		count := 0
+		// One pause per burst makes it visible. A pause per message would let a busy machine cause a real backlog.
+		s.subscribe(s.a, subscriber{ready: 50, respond: func(id nsq.MessageID) *nsq.Command {
+			if count++; count%burst == 1 {
+				time.Sleep(300 * time.Millisecond)
+			}
+			return nsq.Finish(id)
+		}})
+		s.stream(s.a, burst, 2700*time.Millisecond)
 		return nil
 	}},
 	{name: "deferred messages", says: "1 message unread", stage: func(s *scene) remedy {
