@@ -89,7 +89,7 @@ func parse(args []string) (options, []string, error) {
 		"`regexp` that selects scenarios of the parts availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
-		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE... writes a run's figures into docs/performance.md.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE... writes a run into docs/performance.md.")
 		_, _ = fmt.Fprintln(fs.Output(), "bench tables FILE... writes the tables of runs into docs/availability.md.")
 		fs.PrintDefaults()
 	}
