@@ -329,7 +329,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "registration limit", peers: 1, peerArgs: []string{"-max-registrations=1000"},
-		cause: health.CauseTopicUnregistered, says: "is not registered.*raise that limit", inCheck: true,
+		cause: health.CauseTopicUnregistered, says: "being registered.*raise that limit", inCheck: true,
 		stage: func(s *scene) remedy {
 			const limit = 1000 / 40 // for one nsqd
 			filler := *s
