@@ -178,7 +178,8 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 
 // lacksInRegistry reports whether new nsqds would create the selected topic without this channel.
 func (p *paths) lacksInRegistry(channel string) bool {
-	return p.Topic != nil && !p.NoQuorum && !registry.IsEphemeral(channel) && !slices.Contains(p.Topic.Channels, channel)
+	return p.Topic != nil && !p.NoQuorum && !registry.IsEphemeral(channel) &&
+		!slices.Contains(p.Topic.Channels, channel)
 }
 
 // traceChannel judges one channel of one nsqd, and refines the cause by what the other nsqds show.
