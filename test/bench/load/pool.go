@@ -11,6 +11,8 @@ const (
 	pingEvery     = 15 * time.Second // as nsqd does
 	atOnce        = 64               // connections that are being made
 	repeatedNames = 16
+	// maxPerAddress is below what a peer grants one address if it may open only 20,000 files.
+	maxPerAddress = 2000
 )
 
 // pool is the sessions of one load process.
@@ -30,6 +32,9 @@ func openPool(ctx context.Context, job *Connect) (*pool, Result) {
 	p.sessions = make([]*Session, p.producers*p.per)
 	for i := range p.sessions {
 		p.sessions[i] = &Session{address: job.Addresses[i%len(job.Addresses)], host: ProducerHost(job.Name, i/p.per)}
+		if i >= maxPerAddress {
+			p.sessions[i].from = ownAddress(i / maxPerAddress)
+		}
 	}
 	return p, p.connect(ctx)
 }
