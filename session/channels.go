@@ -39,6 +39,18 @@ func (m *Manager) ChannelsAsked(topic string, from netip.Addr) {
 func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	var suspects []*Connection
+	for _, s := range m.sessions {
+		for _, c := range s.connections {
+			if c.created != "" && c.createdAt > m.asksSince && m.now()-c.createdAt > asksWithin &&
+				!m.asks[ask{c.created, c.address}] {
+				suspects = append(suspects, c)
+			}
+		}
+	}
+	if len(suspects) == 0 { // Every status request gets here, so the usual case must not allocate.
+		return nil
+	}
 	nsqds, asked := map[netip.Addr]bool{}, map[string]bool{}
 	for _, s := range m.sessions {
 		for _, c := range s.connections {
@@ -48,14 +60,11 @@ func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	for a := range m.asks {
 		asked[a.topic] = asked[a.topic] || !nsqds[a.from]
 	}
-	for _, s := range m.sessions {
-		if slices.ContainsFunc(s.connections, func(c *Connection) bool {
-			return c.created != "" && c.createdAt > m.asksSince && m.now()-c.createdAt > asksWithin &&
-				!m.asks[ask{c.created, c.address}] && !asked[c.created]
-		}) {
-			found = append(found, s.producer)
+	for _, c := range suspects {
+		if !asked[c.created] {
+			found = append(found, c.s.producer)
 		}
 	}
 	slices.Sort(found)
-	return found
+	return slices.Compact(found)
 }
