@@ -21,6 +21,13 @@ const sweepAfter = 5 * time.Second
 // is still there.
 const barrierWithin = 10 * time.Second
 
+// Once the peer has been unavailable for longOutage, a session only checks every outageBackoff whether it
+// serves again. Thousands of sessions that retry barriers would take the CPU from fallback responses.
+const (
+	longOutage    = 2 * time.Second
+	outageBackoff = 250 * time.Millisecond
+)
+
 // session is the presence of an nsqd on this peer, over all its connections.
 // Manager.mu guards the fields below m and producer.
 type session struct {
@@ -235,6 +242,14 @@ func (s *session) barrier(ctx context.Context) (needed bool, err error) {
 		s.m.mu.Unlock()
 		if !needed {
 			return false, nil
+		}
+		if s.m.availability.UnavailableFor() >= longOutage {
+			select {
+			case <-ctx.Done():
+				return true, ctx.Err()
+			case <-time.After(outageBackoff):
+				continue
+			}
 		}
 		attempt, cancel := context.WithTimeout(ctx, barrierWithin)
 		began := s.m.now()
