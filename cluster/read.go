@@ -34,7 +34,9 @@ type ReadInfo struct {
 const (
 	// barrierInterval is how often an idle peer runs a read barrier.
 	barrierInterval = time.Second
-	barrierBackoff  = 5 * time.Millisecond
+	// A barrier is retried after barrierBackoff, or after outageBackoff once barriers have failed for a while.
+	barrierBackoff = 5 * time.Millisecond
+	outageBackoff  = 250 * time.Millisecond
 )
 
 // reader gives access to the local state, and lets callers wait until it is up to date.
@@ -104,6 +106,7 @@ func (r *reader) failFast() error {
 func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	for {
+		leader := r.leader.current()
 		index, err := r.index.get(ctx)
 		if err == nil {
 			err = r.WaitApplied(ctx, index)
@@ -124,7 +127,26 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 			r.metrics.barriersFailed.Inc()
 			return 0, fmt.Errorf("%w: %w", ErrNoQuorum, err)
 		}
-		r.leader.sleep(ctx, barrierBackoff)
+		r.backOff(ctx, leader)
+	}
+}
+
+// backOff blocks until a barrier that failed under leader is worth retrying. Every nsqd session may have
+// a barrier pending during an outage, and their retries would take the CPU from fallback responses.
+func (r *reader) backOff(ctx context.Context, leader *leadership) {
+	var retry <-chan time.Time // Without a leader, only a new one can help.
+	if leader.id != "" {
+		backoff := barrierBackoff
+		if r.failFast() != nil {
+			backoff = outageBackoff
+		}
+		retry = time.After(backoff)
+	}
+	select {
+	case <-ctx.Done():
+	case <-r.lifetime.Done():
+	case <-leader.ctx.Done():
+	case <-retry:
 	}
 }
 

@@ -1,7 +1,6 @@
 package session_test
 
 import (
-	"context"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,13 +13,7 @@ import (
 // partitioned is a fake that knows whether it can serve, as a Node does.
 type partitioned struct {
 	*fake
-	since    atomic.Pointer[time.Time]
-	barriers atomic.Int32
-}
-
-func (p *partitioned) ReadBarrier(ctx context.Context) (uint64, error) {
-	p.barriers.Add(1)
-	return p.fake.ReadBarrier(ctx)
+	since atomic.Pointer[time.Time]
 }
 
 // cut leaves the peer with a leader that it cannot reach.
@@ -60,27 +53,6 @@ func TestRegisterWaitsOnlyWhileThePeerServes(t *testing.T) {
 		check(t, "cut off", func() error { return c.Register("u", "") }, session.ErrUnavailable, 0)
 		p.heal()
 		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"u", ""})
-	})
-}
-
-func TestSessionsStartNoBarriersDuringALongOutage(t *testing.T) {
-	run(t, func(t *testing.T, f *fake) {
-		p := &partitioned{fake: f}
-		c := openSession(t, startManager(t, session.Config{Cluster: p}), "h")
-		registerTopics(t, c, 0, 1)
-		p.cut()
-		time.Sleep(10 * time.Second)
-		before := p.barriers.Load()
-		c.Ping() // The first PING starts a sweep, which needs a barrier.
-		time.Sleep(time.Minute)
-		if n := p.barriers.Load() - before; n != 0 {
-			t.Errorf("%d barriers during the outage", n)
-		}
-		p.heal()
-		time.Sleep(time.Second)
-		if p.barriers.Load() == before {
-			t.Error("no barrier after the outage")
-		}
 	})
 }
 

@@ -17,16 +17,8 @@ import (
 // declared everything: it declares all its names in a row when it connects.
 const sweepAfter = 5 * time.Second
 
-// barrierWithin is how long a session waits for a leader before it looks whether nsqd
-// is still there.
-const barrierWithin = 10 * time.Second
-
-// Once the peer has been unavailable for longOutage, a session only checks every outageBackoff whether it
-// serves again. Thousands of sessions that retry barriers would take the CPU from fallback responses.
-const (
-	longOutage    = 2 * time.Second
-	outageBackoff = 250 * time.Millisecond
-)
+// barrierTimeout is how long a session waits for a read barrier before it checks whether nsqd is still connected.
+const barrierTimeout = 10 * time.Second
 
 // session is the presence of an nsqd on this peer, over all its connections.
 // Manager.mu guards the fields below m and producer.
@@ -243,15 +235,7 @@ func (s *session) barrier(ctx context.Context) (needed bool, err error) {
 		if !needed {
 			return false, nil
 		}
-		if s.m.availability.UnavailableFor() >= longOutage {
-			select {
-			case <-ctx.Done():
-				return true, ctx.Err()
-			case <-time.After(outageBackoff):
-				continue
-			}
-		}
-		attempt, cancel := context.WithTimeout(ctx, barrierWithin)
+		attempt, cancel := context.WithTimeout(ctx, barrierTimeout)
 		began := s.m.now()
 		_, err = s.m.cfg.Cluster.ReadBarrier(attempt)
 		cancel()
