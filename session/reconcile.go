@@ -50,6 +50,8 @@ type session struct {
 
 	shares   *cluster.SharedAddress // two nsqds announce the address, nil if not
 	sharedAt time.Duration          // when that was last seen
+
+	row producerRow // Only the goroutine that runs Manager.watch uses it, without the mutex.
 }
 
 // changeSet is a group of changes that are compared with the registry together.

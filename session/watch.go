@@ -49,6 +49,26 @@ func (m *Manager) watch() {
 	}
 }
 
+// producerRow caches what the registry says about the nsqd of a session. It is valid for one log index.
+type producerRow struct {
+	index uint64
+	info  registry.ProducerInfo
+	id    registry.SessionID // This peer's session of the nsqd, if any.
+	first bool               // This peer's session is the first of the nsqd's sessions.
+}
+
+func readProducerRow(v *store.View, self registry.NodeID, producer registry.ProducerID) producerRow {
+	info, sessions, _ := v.Producer(producer)
+	row := producerRow{info: info}
+	row.index, _ = v.Applied()
+	for i, session := range sessions {
+		if session.ID.Node == self {
+			row.id, row.first = session.ID, i == 0
+		}
+	}
+	return row
+}
+
 // check reconciles those sessions that fell silent, that the leader has closed, or
 // that wait for room: there may be some now, or others have created the name.
 func (m *Manager) check(now time.Duration) {
@@ -61,22 +81,12 @@ func (m *Manager) check(now time.Duration) {
 		}
 	}
 	m.mu.Unlock()
-	type row struct {
-		info  registry.ProducerInfo
-		id    registry.SessionID
-		first bool // of the producer's sessions
-	}
-	rows, applied := make([]row, len(all)), uint64(0)
+	var applied uint64
 	err := m.cfg.Cluster.View(func(v *store.View) error {
 		applied, _ = v.Applied()
-		for i, s := range all {
-			info, states, _ := v.Producer(s.producer)
-			rows[i].info = info
-			rows[i].first = len(states) > 0 && states[0].ID.Node == m.cfg.Node
-			for _, state := range states {
-				if state.ID.Node == m.cfg.Node {
-					rows[i].id = state.ID
-				}
+		for _, s := range all {
+			if s.row.index != applied {
+				s.row = readProducerRow(v, m.cfg.Node, s.producer)
 			}
 		}
 		return nil
@@ -86,7 +96,7 @@ func (m *Manager) check(now time.Duration) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for i, s := range all {
+	for _, s := range all {
 		if len(s.connections) > 0 {
 			s.expireEvictedLocked(now)
 		}
@@ -111,12 +121,12 @@ func (m *Manager) check(now time.Duration) {
 		if s.reopen || s.openedAt == 0 || applied < s.openedAt {
 			continue // this peer's state does not show the session yet
 		}
-		if rows[i].id != s.id {
+		if s.row.id != s.id {
 			m.log.Info("registry lacks a connected nsqd: adding it again", "producer", logring.Clip(s.producer), "session", s.id)
 			s.reopen = true
 			s.changeLocked()
 		}
-		s.findSharedLocked(rows[i].info, rows[i].first, now)
+		s.findSharedLocked(s.row.info, s.row.first, now)
 	}
 }
 
@@ -130,8 +140,8 @@ func (m *Manager) check(now time.Duration) {
 func (s *session) findSharedLocked(latest registry.ProducerInfo, first bool, now time.Duration) {
 	here := slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.info.RemoteAddress == latest.RemoteAddress })
 	for _, c := range s.connections {
-		one, other, info := origin(c.info), origin(latest), c.info
-		if !here || one == other {
+		info := c.info
+		if !here || info != latest && origin(info) == origin(latest) {
 			info.RemoteAddress = latest.RemoteAddress // each connection has a port, and may have an address, of its own
 		}
 		switch {
@@ -140,6 +150,7 @@ func (s *session) findSharedLocked(latest registry.ProducerInfo, first bool, now
 		case c.displaced == 0:
 			c.displaced = now
 		case c.heard > c.displaced:
+			one, other := origin(c.info), origin(latest)
 			if one == other {
 				one, other = c.info.Hostname+" ("+c.info.RemoteAddress+")", latest.Hostname+" ("+latest.RemoteAddress+")"
 			}
