@@ -58,7 +58,7 @@ type Duty struct {
 	Log            *slog.Logger
 
 	Ask     func(context.Context) map[registry.NodeID]Peer // Ask queries all peers that may have sessions.
-	Publish func([]Group)                                  // Publish receives the result of each check.
+	Publish func([]Group)                                  // Publish receives the groups that may have sessions.
 	View    func(func(*store.View) error) error
 	// End proposes commands and returns whether they are known to be committed.
 	End func(context.Context, []registry.Command) bool
@@ -75,7 +75,11 @@ func (d Duty) Run(ctx context.Context) {
 	for {
 		peers := d.Ask(ctx)
 		groups := w.observe(time.Now(), peers)
-		d.Publish(groups)
+		// The group of a healthy peer is empty. Publishing it would make each status request scan all sessions.
+		d.Publish(slices.DeleteFunc(slices.Clone(groups), func(g Group) bool {
+			last, found := empty[g.Peer]
+			return found && g.EndsIn == 0 && last.epoch == g.Epoch
+		}))
 		if d.LastWithdrawal != nil {
 			early.check(ctx, peers)
 		}
@@ -131,6 +135,7 @@ func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.
 			empty[g.Peer] = last[g.Peer]
 			continue
 		}
+		delete(empty, g.Peer)
 		d.Log.Warn("peer restarted or stayed down: removing its nsqds that have not reconnected",
 			"peer", g.Peer, "sessions", len(ends[g.Peer]), "before_epoch", g.Epoch)
 		done = d.End(ctx, ends[g.Peer]) && done

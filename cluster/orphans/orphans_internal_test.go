@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -224,13 +225,13 @@ func TestEmptyGroupsAreNotReadAgain(t *testing.T) {
 	}{
 		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1, batch{}},
 		{Group{Peer: lostPeer}, func() {}, 0, batch{0, 1}},
-		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1, batch{0, 1}}, // committed late
+		{Group{Peer: lostPeer}, func() { propose(1, true) }, 1, batch{}}, // committed late
 		{Group{Peer: lostPeer}, func() {}, 0, batch{0, 3}},
 		{Group{Peer: lostPeer, Epoch: 2}, func() {}, 0, batch{2, 3}},
-		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(1, true) }, 1, batch{2, 3}},
+		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(1, true) }, 1, batch{}},
 		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, true) }, 0, batch{2, 0}},
 		{Group{Peer: lostPeer, Epoch: 2}, func() { propose(2, false) }, 0, batch{2, 0}},
-		{Group{Peer: lostPeer}, func() {}, 1, batch{2, 0}}, // lost again
+		{Group{Peer: lostPeer}, func() {}, 1, batch{}}, // lost again
 	} {
 		step.propose()
 		ended = 0
@@ -238,4 +239,33 @@ func TestEmptyGroupsAreNotReadAgain(t *testing.T) {
 			t.Errorf("step %d: ended %d, empty %+v; want %d, %+v", i, ended, empty[lostPeer], step.ends, step.empty)
 		}
 	}
+}
+
+// A status request scans all sessions unless the leader publishes no group.
+func TestOnlyGroupsThatMayHaveSessionsArePublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 2)
+		var published atomic.Pointer[[]Group]
+		var committing atomic.Bool
+		d := f.duty
+		d.Timeout, d.Grace, d.LastWithdrawal = time.Minute, time.Second, nil
+		d.Ask = func(context.Context) map[registry.NodeID]Peer {
+			return map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving}
+		}
+		d.Publish = func(groups []Group) { published.Store(&groups) }
+		d.End = func(ctx context.Context, commands []registry.Command) bool {
+			return committing.Load() && f.end(ctx, commands)
+		}
+		go d.Run(t.Context())
+
+		time.Sleep(2 * d.Timeout)
+		if got := *published.Load(); !slices.Equal(got, []Group{{Peer: lostPeer}}) {
+			t.Errorf("while the orphans cannot be closed: %+v", got)
+		}
+		committing.Store(true)
+		time.Sleep(2 * recheckInterval)
+		if got := *published.Load(); len(got) != 0 {
+			t.Errorf("after they are closed: %+v", got)
+		}
+	})
 }
