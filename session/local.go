@@ -17,17 +17,41 @@ func (l localSource) All() map[registry.ProducerID]fallback.NSQD {
 	l.m.mu.Lock()
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(l.m.sessions)), maps.Keys(l.m.departed))
 	l.m.mu.Unlock()
-	return l.collect(ids, "")
+	nsqds := make(map[registry.ProducerID]fallback.NSQD, len(ids))
+	for _, id := range ids {
+		topics := map[string][]string{}
+		nsqd, known := l.describe(id, func(c *Connection) {
+			for topic, channels := range c.declared.topics {
+				topics[topic] = append(topics[topic], channels...)
+			}
+		})
+		if known {
+			nsqd.Topics = topics
+			nsqds[id] = nsqd
+		}
+	}
+	return nsqds
 }
 
-func (l localSource) Topic(topic string, also []registry.ProducerID) map[registry.ProducerID]fallback.NSQD {
-	ids := slices.Clone(also)
+func (l localSource) Topic(topic string, also []registry.ProducerID) []fallback.TopicNSQD {
 	l.m.mu.Lock()
+	ids := append(make([]registry.ProducerID, 0, len(also)+len(l.m.byTopic[topic])), also...)
 	for _, c := range l.m.byTopic[topic] {
 		ids = append(ids, c.s.producer)
 	}
 	l.m.mu.Unlock()
-	return l.collect(ids, topic)
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	nsqds := make([]fallback.TopicNSQD, len(ids))
+	for i, id := range ids {
+		one := &nsqds[i]
+		nsqd, _ := l.describe(id, func(c *Connection) {
+			channels, declared := c.declared.topics[topic]
+			one.Channels, one.Declared = append(one.Channels, channels...), one.Declared || declared
+		})
+		one.ID, one.Info, one.Complete = id, nsqd.Info, nsqd.Complete
+	}
+	return nsqds
 }
 
 func (l localSource) WaitingChannels(topic string) (waiting []string) {
@@ -46,22 +70,9 @@ func (l localSource) WaitingChannels(topic string) (waiting []string) {
 	return waiting
 }
 
-// collect describes the nsqds with one topic, or with all topics if that is "".
-func (l localSource) collect(ids []registry.ProducerID, topic string) map[registry.ProducerID]fallback.NSQD {
-	nsqds := map[registry.ProducerID]fallback.NSQD{}
-	for _, id := range ids {
-		if _, done := nsqds[id]; done {
-			continue
-		}
-		if nsqd, known := l.describe(id, topic); known {
-			nsqds[id] = nsqd
-		}
-	}
-	return nsqds
-}
-
-// describe takes the mutex for one nsqd at a time, because every PING needs it too.
-func (l localSource) describe(id registry.ProducerID, topic string) (nsqd fallback.NSQD, known bool) {
+// describe returns an nsqd without its topics, and calls visit for each of its connections. It takes the mutex
+// for one nsqd at a time, because every PING needs it too.
+func (l localSource) describe(id registry.ProducerID, visit func(*Connection)) (nsqd fallback.NSQD, known bool) {
 	m := l.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,19 +80,14 @@ func (l localSource) describe(id registry.ProducerID, topic string) (nsqd fallba
 	if s == nil || len(s.connections) == 0 || s.silent {
 		// An nsqd that left before the outage may have moved to another peer. The state knows better.
 		d, departed := m.departed[id]
-		return fallback.NSQD{Gone: true, Complete: true}, s != nil || departed && m.leftDuringOutage(d)
+		known = s != nil || departed && m.leftDuringOutage(d)
+		return fallback.NSQD{Gone: known, Complete: known}, known
 	}
-	nsqd = fallback.NSQD{Topics: map[string][]string{}, Complete: m.now()-s.lastDeclared >= quietPeriod}
+	nsqd.Complete = m.now()-s.lastDeclared >= quietPeriod
 	for _, c := range s.connections {
 		// nsqd sends neither PING nor UNREGISTER during its initial registration.
 		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.pinged || c.unregistered
-		if topic == "" {
-			for name, channels := range c.declared.topics {
-				nsqd.Topics[name] = append(nsqd.Topics[name], channels...)
-			}
-		} else if channels, ok := c.declared.topics[topic]; ok {
-			nsqd.Topics[topic] = append(nsqd.Topics[topic], channels...)
-		}
+		visit(c)
 	}
 	return nsqd, true
 }

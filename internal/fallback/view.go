@@ -22,13 +22,22 @@ type NSQD struct {
 	Topics   map[string][]string // The channels of each topic.
 }
 
+// TopicNSQD is what this peer's own connections say about one topic of an nsqd.
+type TopicNSQD struct {
+	ID       registry.ProducerID
+	Info     registry.ProducerInfo
+	Complete bool // See NSQD.Complete. It is false for an nsqd that this peer does not know first-hand.
+	Declared bool // The nsqd has the topic.
+	Channels []string
+}
+
 // Source gives access to this peer's connections. It is safe for concurrent use, and returns copies.
 type Source interface {
 	// All returns every nsqd about which this peer has first-hand information.
 	All() map[registry.ProducerID]NSQD
-	// Topic is like All, but limited to one topic, and to the nsqds that have it or are in also. Its
-	// cost does not depend on other topics or nsqds.
-	Topic(topic string, also []registry.ProducerID) map[registry.ProducerID]NSQD
+	// Topic returns the nsqds that have a topic or are in also, sorted by ID. Its cost does not depend
+	// on other topics or nsqds.
+	Topic(topic string, also []registry.ProducerID) []TopicNSQD
 	// WaitingChannels returns the channels of a topic that wait for disk space to be registered.
 	WaitingChannels(topic string) []string
 }
@@ -43,35 +52,41 @@ type View struct {
 
 // Topic returns the channels and nsqds of a topic, and whether it exists.
 func (v View) Topic(name string) (registry.Topic, bool) {
-	topic, exists := v.State.Topic(name)
 	if !registry.ValidName(name) {
-		return topic, false
+		return v.State.Topic(name)
 	}
-	tombstoned := map[registry.ProducerID]bool{}
-	for _, nsqd := range v.State.NSQDsOf(name) {
-		tombstoned[nsqd.ID()] = nsqd.State == registry.IsTombstoned
+	stored := v.State.NSQDsOf(name)
+	ids := make([]registry.ProducerID, len(stored))
+	for i, nsqd := range stored {
+		ids[i] = nsqd.ID()
 	}
-	stored := slices.Collect(maps.Keys(tombstoned))
-	local := v.Local.Topic(name, stored)
+	local := v.Local.Topic(name, ids)
+	channels, exists := v.State.Channels(name), v.State.Exists(name, "")
 
 	// An ephemeral name goes with its last nsqd. If this peer has complete information about all of
 	// the topic's nsqds, their connections alone decide which of those names exist.
-	uncertain := func(id registry.ProducerID) bool { return !local[id].Complete }
-	if len(stored) > 0 && !slices.ContainsFunc(stored, uncertain) {
-		exists = !registry.IsEphemeral(name)
-		topic.Channels = slices.DeleteFunc(topic.Channels, registry.IsEphemeral)
+	uncertain := func(nsqd TopicNSQD) bool {
+		_, isStored := slices.BinarySearch(ids, nsqd.ID)
+		return isStored && !nsqd.Complete
 	}
-	producers := byID(topic.Producers)
-	for id, nsqd := range local {
-		channels, declared := nsqd.Topics[name]
-		topic.Channels, exists = append(topic.Channels, channels...), exists || declared
-		if declared && !v.hides(id, tombstoned[id]) {
-			producers[id] = nsqd.Info
-		} else if nsqd.Complete {
-			delete(producers, id)
+	if len(stored) > 0 && !slices.ContainsFunc(local, uncertain) {
+		exists = !registry.IsEphemeral(name)
+		channels = slices.DeleteFunc(channels, registry.IsEphemeral)
+	}
+	producers := make([]registry.ProducerInfo, 0, len(local))
+	for _, nsqd := range local {
+		var row store.TopicNSQD
+		if i, isStored := slices.BinarySearch(ids, nsqd.ID); isStored {
+			row = stored[i]
+		}
+		channels, exists = append(channels, nsqd.Channels...), exists || nsqd.Declared
+		if nsqd.Declared && !v.hides(nsqd.ID, row.State == registry.IsTombstoned) {
+			producers = append(producers, nsqd.Info)
+		} else if !nsqd.Complete && row.State == registry.IsFound {
+			producers = append(producers, row.ProducerInfo)
 		}
 	}
-	return registry.Topic{Channels: sortedSet(topic.Channels), Producers: sortedValues(producers)}, exists
+	return registry.Topic{Channels: sortedSet(channels), Producers: producers}, exists
 }
 
 func (v View) hides(id registry.ProducerID, tombstoned bool) bool {
