@@ -66,6 +66,8 @@ const (
 	Huge       = "huge registry"
 	Crowd      = "crowd"
 	Answers    = "all large answers at once"
+
+	BeforeFallback = "lookup with a quorum" // The control of Fallback, on the same peers.
 )
 
 // Who asks in a crowd.

@@ -159,7 +159,7 @@ func markdown(r *Run) string {
 		fmt.Fprintln(&b, "-", line)
 	}
 	fmt.Fprintln(&b)
-	inAvailabilityPage := []string{Kill, Freeze, Stability, Fallback, Regression}
+	inAvailabilityPage := []string{Kill, Freeze, Stability, Fallback, BeforeFallback, Regression}
 	markdownTable(&b, goalRows(r, inAvailabilityPage...))
 	fmt.Fprint(&b, "\n<details><summary>Absolute figures</summary>\n\n")
 	markdownTable(&b, figureRows(r, inAvailabilityPage...))

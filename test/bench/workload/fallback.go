@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,39 +10,50 @@ import (
 	"github.com/lookupd/lookupd/test/bench/target"
 )
 
-// fallback measures lookups on the only surviving peer of a small and of a large installation. The responses have the
-// same size in both.
+// fallback measures lookups on one peer of a small and of a large installation: first with a quorum, which shows what
+// the nsqds' connections cost any lookup, and then after the other peers are killed. All responses have the same size.
 func (b *Bench) fallback(ctx context.Context) error {
+	const detectionTime = 4 * time.Second // After this time a peer no longer waits for a quorum.
 	return b.withFleet(func(f *target.Fleet) error {
 		var c clients
 		defer c.close()
-		var all []contender
+		var survivors []contender
+		var others []*target.Node
+		small, large := report.NSQDsText(b.Run.Sizes.NSQDs/10), report.NSQDsText(b.Run.Sizes.NSQDs)
 		for _, nsqds := range []int{b.Run.Sizes.NSQDs / 10, b.Run.Sizes.NSQDs} {
-			survivor, err := b.survivor(ctx, f, &c, nsqds)
+			t, err := f.LookupdWith(ctx, report.NSQDsText(nsqds), target.LookupdConfig{
+				Path: b.Binaries.Lookupd, Env: target.LookupdLimits(), Args: []string{"-on-no-quorum=stale"},
+			})
 			if err != nil {
 				return err
 			}
-			all = append(all, survivor)
+			survivor, err := b.populate(ctx, &c, &target.Target{Name: t.Name, Nodes: t.Nodes[:1]}, nsqds)
+			if err != nil {
+				return err
+			}
+			survivors, others = append(survivors, survivor), append(others, t.Nodes[1:]...)
 		}
-		systems := []string{all[0].system, all[1].system}
-		if err := b.contest(ctx, report.Fallback, all...); err != nil {
+		if err := b.contest(ctx, report.BeforeFallback, survivors...); err != nil {
 			return err
 		}
-		b.addThroughputTable("fallback", report.Fallback, systems...)
+		for _, node := range others {
+			if err := node.Kill(); err != nil {
+				return err
+			}
+		}
+		if err := pause(ctx, detectionTime); err != nil {
+			return err
+		}
+		if err := b.contest(ctx, report.Fallback, survivors...); err != nil {
+			return err
+		}
+		b.addThroughputTable("fallback", []string{report.Fallback, report.BeforeFallback}, small, large)
 		return nil
 	})
 }
 
-// survivor connects nsqds with as many topics to one peer, and kills the other peers.
-func (b *Bench) survivor(ctx context.Context, f *target.Fleet, c *clients, nsqds int) (contender, error) {
-	const detectionTime = 4 * time.Second // After this time the peer no longer waits for a quorum.
-	t, err := f.LookupdWith(ctx, report.NSQDsText(nsqds), target.LookupdConfig{
-		Path: b.Binaries.Lookupd, Env: target.LookupdLimits(), Args: []string{"-on-no-quorum=stale"},
-	})
-	if err != nil {
-		return contender{}, err
-	}
-	alone := &target.Target{Name: t.Name, Nodes: t.Nodes[:1]}
+// populate connects nsqds with as many topics to one peer, and returns a contender that looks them up.
+func (b *Bench) populate(ctx context.Context, c *clients, alone *target.Target, nsqds int) (contender, error) {
 	d, err := b.overV1(ctx, c, alone, nsqds)
 	if err != nil {
 		return contender{}, err
@@ -60,8 +70,7 @@ func (b *Bench) survivor(ctx context.Context, f *target.Fleet, c *clients, nsqds
 		Contains: perProducer, Want: b.Run.Sizes.Holders,
 	}}
 	sample := func(context.Context) (load.Result, error) { return client.Do(job) }
-	err = errors.Join(t.Nodes[1].Kill(), t.Nodes[2].Kill(), pause(ctx, detectionTime))
-	return contender{system: t.Name, target: alone, sample: sample}, err
+	return contender{system: alone.Name, target: alone, sample: sample}, nil
 }
 
 // regression compares lookup throughput with the baseline alone. That is quick enough for the many rounds that it
@@ -95,23 +104,25 @@ func (b *Bench) regression(ctx context.Context) error {
 		if err := b.contest(ctx, report.Regression, all...); err != nil {
 			return err
 		}
-		b.addThroughputTable("regression", report.Regression, report.Baseline, report.Lookupd)
+		b.addThroughputTable("regression", []string{report.Regression}, report.Baseline, report.Lookupd)
 		return nil
 	})
 }
 
-// addThroughputTable compares the median throughput of each system with that of the first.
-func (b *Bench) addThroughputTable(name, workload string, systems ...string) {
-	median := func(system, metric string) float64 {
-		return b.Run.Spread(report.Key{Workload: workload, System: system, Metric: metric}).Median
-	}
-	rows := [][]string{{"system", "lookups per second", "ratio", "CPU time per lookup"}}
-	for _, system := range systems {
-		rate := median(system, report.Rate)
-		rows = append(rows, []string{
-			system, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.3f", rate/median(systems[0], report.Rate)),
-			fmt.Sprintf("%.1f µs", median(system, report.CPU)),
-		})
+// addThroughputTable compares the median throughput of each system with that of the first, for each workload.
+func (b *Bench) addThroughputTable(name string, workloads []string, systems ...string) {
+	rows := [][]string{{"workload", "system", "lookups per second", "ratio", "CPU time per lookup"}}
+	for _, workload := range workloads {
+		median := func(system, metric string) float64 {
+			return b.Run.Spread(report.Key{Workload: workload, System: system, Metric: metric}).Median
+		}
+		for _, system := range systems {
+			rate := median(system, report.Rate)
+			rows = append(rows, []string{
+				workload, system, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.3f", rate/median(systems[0], report.Rate)),
+				fmt.Sprintf("%.1f µs", median(system, report.CPU)),
+			})
+		}
 	}
 	b.Run.Tables = append(b.Run.Tables, report.Table{Name: name, Rows: rows})
 }
