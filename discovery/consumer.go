@@ -17,8 +17,8 @@ import (
 const spreadOver = 250 * time.Millisecond
 
 const (
-	pollWithin = time.Minute // as go-nsq's own client
-	lookAgain  = time.Second // whether the connection to an nsqd is still there
+	pollTimeout = time.Minute // as go-nsq's own client
+	lookAgain   = time.Second // whether the connection to an nsqd is still there
 )
 
 // Connect takes the place of consumer.ConnectToNSQLookupds: the consumer hears of a new nsqd
@@ -42,7 +42,7 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 	}
 	if options.Client != nil {
 		polls := *options.Client
-		polls.Timeout = pollWithin
+		polls.Timeout = pollTimeout
 		consumer.SetLookupdHttpClient(&polls)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -20,14 +20,14 @@ import (
 const (
 	// A peer may wait for a change for so long, and must have answered so long after that. The sum is how
 	// long one that hangs can blind a program.
-	holdFor, answerWithin = 1250 * time.Millisecond, 1250 * time.Millisecond
+	longPollWait, responseTimeout = 1250 * time.Millisecond, 1250 * time.Millisecond
 
 	// askNextAfter is how long a peer may think before the next one is asked, too.
 	askNextAfter = 200 * time.Millisecond
 
 	firstPause   = 100 * time.Millisecond
 	longestPause = 5 * time.Second
-	pollEvery    = 30 * time.Second // plain nsqlookupds, which scan all they know for an answer
+	pollInterval = 30 * time.Second // plain nsqlookupds, which scan all they know for an answer
 )
 
 // errPlain: it is an nsqlookupd, which cannot tell of changes.
@@ -94,12 +94,12 @@ var direct = sync.OnceValue(func() http.RoundTripper {
 // answers first; when that fails, the next that does. Each time that none of them could answer,
 // it calls none with the reason, which reports whether nsqds are known.
 func (l *lookupds) follow(ctx context.Context, path string, query url.Values, found func(answer), none func(error) bool) {
-	query.Set("wait", holdFor.String())
+	query.Set("wait", longPollWait.String())
 	said := ""
 	for pause := firstPause; ctx.Err() == nil; {
 		query.Del("index") // the answer comes at once
 		r, answers := l.first(ctx, path, query), 0
-		for ; r.err == nil && (answers == 0 || !r.fallback); r = l.get(ctx, r.from, path, query, holdFor) {
+		for ; r.err == nil && (answers == 0 || !r.fallback); r = l.get(ctx, r.from, path, query, longPollWait) {
 			answers++
 			said = ""
 			query.Set("index", r.index)
@@ -119,7 +119,7 @@ func (l *lookupds) follow(ctx context.Context, path string, query url.Values, fo
 				l.log.Warn("no lookupd tells of new nsqds", "err", r.err)
 			}
 			if none(r.err) && errors.Is(r.err, errPlain) {
-				pause = pollEvery
+				pause = pollInterval
 			}
 		}
 		select {
@@ -187,7 +187,7 @@ func endpoint(address *url.URL, route string) url.URL {
 // get asks one of them, which may wait for so long before it answers.
 func (l *lookupds) get(ctx context.Context, from *url.URL, path string, query url.Values, held time.Duration) (r result) {
 	r.from = from
-	ctx, cancel := context.WithTimeout(ctx, held+answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, held+responseTimeout)
 	defer cancel()
 	u := endpoint(from, path)
 	u.RawQuery = strings.Trim(from.RawQuery+"&"+query.Encode(), "&") // the address may name a network

@@ -23,7 +23,7 @@ import (
 const PublishTimeout = 10 * time.Second
 
 const (
-	attemptWithin  = time.Second // for one nsqd to answer
+	attemptTimeout = time.Second // for one nsqd to answer
 	avoidAfterFail = time.Second
 	avoidAfterHang = 5 * time.Second
 	retryPause     = 50 * time.Millisecond // when all nsqds have failed
@@ -110,7 +110,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	// An nsqd that hangs is noticed after 5 s, not after 60.
 	p.config.HeartbeatInterval = min(p.config.HeartbeatInterval, 2*time.Second)
 	p.config.ReadTimeout = min(p.config.ReadTimeout, 5*time.Second)
-	p.config.DialTimeout = min(p.config.DialTimeout, attemptWithin*3/4)
+	p.config.DialTimeout = min(p.config.DialTimeout, attemptTimeout*3/4)
 	if err := p.config.Validate(); err != nil {
 		return nil, err
 	}
@@ -346,7 +346,7 @@ func (p *Producer) attempt(ctx context.Context, topic string, apart bool, send s
 		}
 		patience := pause
 		if t != nil {
-			open[t], patience = true, attemptWithin
+			open[t], patience = true, attemptTimeout
 			go t.try(send, apart, outcomes, over)
 		} else {
 			clear(failed) // all have: begin again
@@ -481,7 +481,7 @@ func (p *Producer) pick(may func(*target) bool) (*target, <-chan struct{}) {
 		t = other
 	}
 	if t.avoid.Load() != 0 { // one tries whether it works again
-		t.avoidFor(attemptWithin)
+		t.avoidFor(attemptTimeout)
 	}
 	t.attempts.Add(1)
 	t.open.Add(1)

@@ -72,7 +72,7 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 			responses = append(responses, response)
 			f.notifyChanges(log.Index, b, response)
 			// A skipped entry is not where the state is.
-			if at, _ := c.Applied(); at == log.Index && at%markEvery == 0 && len(c.DrainsOfUnknownIndex()) == 0 {
+			if at, _ := c.Applied(); at == log.Index && at%markInterval == 0 && len(c.DrainsOfUnknownIndex()) == 0 {
 				marked = append(marked, HashMark{Index: at, Hash: c.Hash()})
 			}
 		}
@@ -153,11 +153,11 @@ func applyBatch(c *store.Change, index uint64, b Batch) BatchResult {
 	return BatchResult{Index: index, Results: results}
 }
 
-// The hash of the state is kept for every markEvery-th entry, and for the last marksKept
+// The hash of the state is kept for every markInterval-th entry, and for the last marksKept
 // of these, so that peers can compare what they had at one index.
 const (
-	markEvery = 1024
-	marksKept = 32
+	markInterval = 1024
+	marksKept    = 32
 )
 
 // HashMark is the hash of the state right after the entry at Index.

@@ -12,8 +12,8 @@ import (
 // the first message. If it cannot, consumers miss messages, and nothing else shows it.
 
 const (
-	asksWithin = 10 * time.Second // after it declares the topic, if not before
-	mostAsks   = 10_000           // that are remembered
+	askTimeout = 10 * time.Second // after it declares the topic, if not before
+	maxAsks    = 10_000           // that are remembered
 )
 
 // ask is a client's question for the channels of a topic.
@@ -26,7 +26,7 @@ type ask struct {
 func (m *Manager) ChannelsAsked(topic string, from netip.Addr) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.asks) >= mostAsks {
+	if len(m.asks) >= maxAsks {
 		clear(m.asks)
 		m.asksSince = m.now()
 	}
@@ -42,7 +42,7 @@ func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	var suspects []*Connection
 	for _, s := range m.sessions {
 		for _, c := range s.connections {
-			if c.created != "" && c.createdAt > m.asksSince && m.now()-c.createdAt > asksWithin &&
+			if c.created != "" && c.createdAt > m.asksSince && m.now()-c.createdAt > askTimeout &&
 				!m.asks[ask{c.created, c.address}] {
 				suspects = append(suspects, c)
 			}

@@ -141,7 +141,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 
 func (c *Connection) wait(r *changeSet, name registry.Name) error {
 	m := c.s.m
-	if !m.wait(r, registerTimeout, mostDeclaring) {
+	if !m.wait(r, registerTimeout, maxDeclaring) {
 		return ErrUnavailable
 	}
 	return r.refused[name]

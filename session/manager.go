@@ -100,7 +100,7 @@ const (
 	identifyTimeout = 200 * time.Millisecond
 	// How many may wait at once: when many start together, all answers must be on their way
 	// by then. To know that IDENTIFY is committed matters least.
-	mostOpening, mostDeclaring = 100, 500
+	maxOpening, maxDeclaring = 100, 500
 )
 
 // Manager has the sessions of this peer. Any goroutine may call its methods.
@@ -133,9 +133,9 @@ type Manager struct {
 	asksSince time.Duration // when all before were forgotten
 }
 
-// mostReopening bounds the memory that sessions take which the leader has closed:
+// maxReopening bounds the memory that sessions take which the leader has closed:
 // all of them declare everything again at the same time.
-const mostReopening = 16
+const maxReopening = 16
 
 // NewManager returns a Manager that does nothing until Start or Open.
 func NewManager(cfg Config) *Manager {
@@ -143,7 +143,7 @@ func NewManager(cfg Config) *Manager {
 	return &Manager{
 		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel,
 		availability: availabilityOf(cfg.Cluster), byTopic: map[string][]*Connection{},
-		reopening: make(chan struct{}, mostReopening), sessions: make(map[registry.ProducerID]*session),
+		reopening: make(chan struct{}, maxReopening), sessions: make(map[registry.ProducerID]*session),
 		asks: make(map[ask]bool), departed: make(map[registry.ProducerID]departed), from: make(map[netip.Addr]int), created: rate.ForAddresses(newNamesPerSecond, cfg.Limits.NewNames),
 	}
 }
@@ -202,7 +202,7 @@ func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 	m.mu.Unlock()
 	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(s.producer), "hostname", logring.Clip(info.Hostname),
 		"version", logring.Clip(info.Version), "remote", info.RemoteAddress)
-	m.wait(r, identifyTimeout, mostOpening)
+	m.wait(r, identifyTimeout, maxOpening)
 	return c, nil
 }
 

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	maxCheckEvery    = time.Second
+	maxCheckInterval = time.Second
 	checksPerTimeout = 20
 	lateChecks       = 3 // a check that is so many intervals late means that this peer stood still
-	// mostRetries is about how many names that there was no room for are compared again
+	// maxRetries is about how many names that there was no room for are compared again
 	// at each check. All sessions have an equal share.
-	mostRetries = 1000
+	maxRetries = 1000
 	// sharedFor is how long two nsqds are reported after they were last seen to share an
 	// address: three PINGs of nsqd.
 	sharedFor = 45 * time.Second
@@ -27,7 +27,7 @@ const (
 
 // watch checks all sessions about once a second.
 func (m *Manager) watch() {
-	every := min(m.cfg.InactiveTimeout/checksPerTimeout, maxCheckEvery)
+	every := min(m.cfg.InactiveTimeout/checksPerTimeout, maxCheckInterval)
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	last, skipped := m.now(), false
@@ -111,7 +111,7 @@ func (m *Manager) check(now time.Duration) {
 		if s.predicted.active && now-s.lastDeclared >= quietPeriod {
 			s.sweepLocked()
 		}
-		retries := 1 + mostRetries/waiting
+		retries := 1 + maxRetries/waiting
 		for name := range s.waiting {
 			if retries--; retries < 0 {
 				break

@@ -13,14 +13,14 @@ import (
 const PastFormat = 3
 
 const (
-	mostPast = 1000 // The history and its archive each have this many rows at most.
+	maxHistoryRows = 1000 // The history and its archive each have this many rows at most.
 	// A change joins one of the last mergedRows rows if that is of the same kind and cause, and began
-	// less than mergedWithin ago: an nsqd that starts declares its names one by one. A peer's clock may
+	// less than mergeWindow ago: an nsqd that starts declares its names one by one. A peer's clock may
 	// be wrong.
-	mergedRows   = 4
-	mergedWithin = 60_000 // ms
-	// mostOfEntry bounds the rows of one log entry: of further nsqds only the number is known.
-	mostOfEntry = 20
+	mergedRows  = 4
+	mergeWindow = 60_000 // ms
+	// maxRowsPerEntry bounds the rows of one log entry: of further nsqds only the number is known.
+	maxRowsPerEntry = 20
 )
 
 // remember notes a change for EndEntry. What nsqds register and lose is not kept for each topic.
@@ -37,7 +37,7 @@ func (c *Change) remember(kind registry.EventKind, name Name, p registry.Produce
 	}
 	if !isNamed(now) {
 		ofNSQD := name.Topic == "" // these have a row each
-		if ofNSQD && len(c.past) >= mostOfEntry {
+		if ofNSQD && len(c.past) >= maxRowsPerEntry {
 			now.Producer = ""
 		}
 		for i := range c.past {
@@ -71,7 +71,7 @@ func (c *Change) store(now registry.Past) {
 	last := uint64(0)
 	isNear := func(one registry.Past) bool {
 		after := now.Ended - one.Began
-		return -mergedWithin < after && after < mergedWithin
+		return -mergeWindow < after && after < mergeWindow
 	}
 	// The topics of one acknowledgement share a row, but each request has its own.
 	mayJoin := !isNamed(now) && now.Kind != registry.TopicAcknowledged
@@ -93,10 +93,10 @@ func (c *Change) store(now registry.Past) {
 // appendPast adds a row after the one numbered last, and returns the row that it evicts, if any.
 func (c *Change) appendPast(tag byte, last uint64, row []byte) (evicted []byte) {
 	c.put(peersTable, pastKey(tag, last+1), nil, row)
-	if last < mostPast {
+	if last < maxHistoryRows {
 		return nil
 	}
-	key := pastKey(tag, last+1-mostPast)
+	key := pastKey(tag, last+1-maxHistoryRows)
 	evicted = bytes.Clone(c.get(peersTable, key))
 	c.remove(peersTable, key, evicted)
 	return evicted
@@ -116,10 +116,10 @@ func (c *Change) archive(row []byte) {
 
 // Past returns what happened lately, the newest first. Its older part has only the changes of operators: see PastReach.
 func (v *View) Past() (all []registry.Past) {
-	for _, one := range v.latest(pastTag, mostPast) {
+	for _, one := range v.latest(pastTag, maxHistoryRows) {
 		all = append(all, one)
 	}
-	for _, one := range v.latest(archiveTag, mostPast) {
+	for _, one := range v.latest(archiveTag, maxHistoryRows) {
 		if one.By != "" {
 			all = append(all, one)
 		}

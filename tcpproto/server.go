@@ -195,8 +195,9 @@ func (s *Server) noteRefused(kind, remote, what string) {
 // accept takes connections until the listener is closed, as fast as they come: nsqds that
 // start at once wait for a second and no longer. Only who comes again and again is refused.
 func (s *Server) accept() {
-	const retryWithin = 10 // seconds in which all of an address may come again
-	rates := rate.ForAddresses(max(s.limits.Accepts, s.cfg.MaxConnectionsPerAddress/retryWithin), max(s.limits.AcceptBurst, s.cfg.MaxConnectionsPerAddress))
+	const reconnectWindow = 10 // All connections of an address may reconnect within this many seconds.
+	rates := rate.ForAddresses(max(s.limits.Accepts, s.cfg.MaxConnectionsPerAddress/reconnectWindow),
+		max(s.limits.AcceptBurst, s.cfg.MaxConnectionsPerAddress))
 	const longestPause = time.Second
 	pause := time.Duration(0)
 	for {

@@ -206,7 +206,7 @@ func isLocal(ip net.IP) bool {
 	})
 }
 
-const resolveWithin = 2 * time.Second
+const resolveTimeout = 2 * time.Second
 
 // errNoAddress: this host has no address for others, or its name none, at least not yet.
 var errNoAddress = errors.New("no address to advertise to other peers yet")

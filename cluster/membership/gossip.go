@@ -26,13 +26,13 @@ import (
 )
 
 const (
-	// rejoinEvery is how often peers that are not alive are dialled again:
+	// rejoinInterval is how often peers that are not alive are dialled again:
 	// memberlist forgets the dead, so pools that were apart stay apart
 	// (hashicorp/memberlist #222).
-	rejoinEvery = 10 * time.Second
-	// joinEvery is the same while this peer sees nobody.
-	joinEvery   = 500 * time.Millisecond
-	gossipLeave = time.Second
+	rejoinInterval = 10 * time.Second
+	// joinInterval is the same while this peer sees nobody.
+	joinInterval = 500 * time.Millisecond
+	gossipLeave  = time.Second
 	// maxMembers is how many peers are taken notice of: strangers cannot fill the memory.
 	maxMembers = 64
 	// maxForeign and foreignFor are how many peers of other clusters are remembered, and for how long.
@@ -120,7 +120,7 @@ func Open(cfg Config) (*Gossip, error) {
 
 // listen opens the gossip port. After errNoAddress it may be called again.
 func (g *Gossip) listen(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, resolveWithin)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	mc := memberlist.DefaultLANConfig()
 	self := g.cfg.Self()
@@ -263,9 +263,9 @@ func (g *Gossip) rejoin(ctx context.Context) {
 		g.mu.Lock()
 		g.looked, g.alone, g.absent = looked, alone, absent
 		g.mu.Unlock()
-		wait := rejoinEvery + rand.N(rejoinEvery)
+		wait := rejoinInterval + rand.N(rejoinInterval)
 		if len(g.Alive()) == 1 || g.cfg.Self().ClusterID == "" {
-			wait = joinEvery
+			wait = joinInterval
 		}
 		select {
 		case <-ctx.Done():

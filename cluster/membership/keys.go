@@ -11,8 +11,8 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
-// keysEvery is how often the file with the gossip keys is read.
-const keysEvery = time.Second
+// keysInterval is how often the file with the gossip keys is read.
+const keysInterval = time.Second
 
 func (g *Gossip) loadKeys(path string) error {
 	load := func() (secrets.GossipKeys, error) { return secrets.LoadGossipKeys(path) }
@@ -31,7 +31,7 @@ func (g *Gossip) followKeys(ctx context.Context) {
 	if g.keys == nil {
 		return
 	}
-	tick := time.NewTicker(keysEvery)
+	tick := time.NewTicker(keysInterval)
 	defer tick.Stop()
 	for {
 		select {

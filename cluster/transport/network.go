@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	closeWithin = 5 * time.Second
-	acceptPause = 50 * time.Millisecond // after a failed accept: no more files
-	userTimeout = 3 * time.Second       // what was sent is acknowledged by then
+	closeTimeout = 5 * time.Second
+	acceptPause  = 50 * time.Millisecond // after a failed accept: no more files
+	userTimeout  = 3 * time.Second       // what was sent is acknowledged by then
 )
 
 // timings are times that tests shorten.
@@ -166,7 +166,7 @@ func (n *Network) Close() error {
 	}()
 	select {
 	case <-done:
-	case <-time.After(closeWithin):
+	case <-time.After(closeTimeout):
 		errs = append(errs, errors.New("peer: a call is still being served"))
 	}
 	return errors.Join(errs...)

@@ -121,8 +121,8 @@ type tlsConn struct{ *tls.Conn }
 // Close closes the TCP connection.
 func (c tlsConn) Close() error { return c.NetConn().Close() }
 
-// warnEvery is how often a certificate's end is worth a line.
-const warnEvery = 24 * time.Hour
+// warnInterval is how often a certificate's end is worth a line.
+const warnInterval = 24 * time.Hour
 
 // renewLoop looks for new certificates and for connections that were made with
 // old ones, until Disconnect.
@@ -130,7 +130,7 @@ func (n *Network) renewLoop() {
 	tick := time.NewTicker(n.timings.renew)
 	defer tick.Stop()
 	for warned := (time.Time{}); ; {
-		if now := time.Now(); now.Sub(warned) >= warnEvery {
+		if now := time.Now(); now.Sub(warned) >= warnInterval {
 			if warning := n.tls.current.Load().Warning(now); warning != "" {
 				n.cfg.Logger.Warn(warning, "ends", n.tls.current.Load().Ends(), "file", n.cfg.Certificates.Certificate)
 			}

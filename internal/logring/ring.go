@@ -22,7 +22,7 @@ func shorten(line []byte) []byte {
 
 // Ring holds the latest lines. Its methods may be called from any goroutine.
 type Ring struct {
-	mostLines, mostBytes int
+	maxLines, maxBytes int
 
 	mu    sync.Mutex
 	lines []string      // each with its line's end
@@ -33,7 +33,7 @@ type Ring struct {
 
 // New returns an empty Ring that keeps so many lines, and no more than so many
 // bytes in them.
-func New(lines, bytes int) *Ring { return &Ring{mostLines: lines, mostBytes: bytes} }
+func New(lines, bytes int) *Ring { return &Ring{maxLines: lines, maxBytes: bytes} }
 
 // Write takes one line, as a log handler writes it. It never fails.
 func (r *Ring) Write(line []byte) (int, error) {
@@ -42,7 +42,7 @@ func (r *Ring) Write(line []byte) (int, error) {
 	defer r.mu.Unlock()
 	r.lines = append(r.lines, string(kept))
 	r.bytes += len(kept)
-	for len(r.lines) > r.mostLines || r.bytes > r.mostBytes && len(r.lines) > 1 {
+	for len(r.lines) > r.maxLines || r.bytes > r.maxBytes && len(r.lines) > 1 {
 		r.bytes -= len(r.lines[0])
 		r.lines[0] = "" // the array behind the slice stays for a while
 		r.lines = r.lines[1:]

@@ -53,7 +53,7 @@ func (t *Throttle) WarnOnce(key, message string, args ...any) {
 
 const (
 	repeatAfter = time.Minute
-	mostRepeats = 256
+	maxRepeats  = 256
 )
 
 // Repeats finds lines that are worth one in a minute: peers try again several times a
@@ -70,7 +70,7 @@ func (r *Repeats) Seen(line string) bool {
 	if at, said := r.said[line]; said && time.Since(at) < repeatAfter {
 		return true
 	}
-	if r.said == nil || len(r.said) >= mostRepeats {
+	if r.said == nil || len(r.said) >= maxRepeats {
 		r.said = map[string]time.Time{}
 	}
 	r.said[line] = time.Now()

@@ -14,8 +14,8 @@ type Addresses struct {
 	of               map[netip.Addr]*rate.Limiter
 }
 
-// mostAddresses bounds the memory. Who has more addresses is not held up by a rate for each.
-const mostAddresses = 4096
+// maxAddresses bounds the memory. Who has more addresses is not held up by a rate for each.
+const maxAddresses = 4096
 
 // ForAddresses returns full buckets.
 func ForAddresses(perSecond, burst int) *Addresses {
@@ -25,7 +25,7 @@ func ForAddresses(perSecond, burst int) *Addresses {
 // Try takes a token of address if there is one.
 func (a *Addresses) Try(address netip.Addr, now time.Time) bool {
 	if a.of[address] == nil {
-		if len(a.of) >= mostAddresses {
+		if len(a.of) >= maxAddresses {
 			clear(a.of)
 		}
 		a.of[address] = rate.NewLimiter(rate.Limit(a.perSecond), a.burst)

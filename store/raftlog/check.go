@@ -26,8 +26,8 @@ const (
 	// checkFlag makes a program check the log whose path follows, and do nothing else.
 	// A program whose main does not call CheckIfAsked does not know the flag and ends.
 	checkFlag = "-check-raft-log"
-	// checkWithin is far more than a healthy disk needs for the largest log.
-	checkWithin = 5 * time.Minute
+	// checkTimeout is far more than a healthy disk needs for the largest log.
+	checkTimeout = 5 * time.Minute
 )
 
 // crash finds what Go says of a panic, or of memory that cannot be read: a mapped
@@ -60,7 +60,7 @@ func Check(path string) (c Contents, err error) {
 	if err != nil {
 		return c, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), checkWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
 	var result, trouble bytes.Buffer
 	check := exec.CommandContext(ctx, program, checkFlag, path)
@@ -73,7 +73,7 @@ func Check(path string) (c Contents, err error) {
 	if err := check.Run(); err == nil {
 		return c, json.Unmarshal(result.Bytes(), &c)
 	} else if ctx.Err() != nil {
-		return c, fmt.Errorf("%w: checking the log takes more than %s", ErrDiskHung, checkWithin)
+		return c, fmt.Errorf("%w: checking the log takes more than %s", ErrDiskHung, checkTimeout)
 	} else if found := crash.FindSubmatch(trouble.Bytes()); found == nil {
 		return c, fmt.Errorf("check in a child process: %v: %.200s", err, trouble.Bytes()) // %w would blame the directory
 	} else {

@@ -81,7 +81,7 @@ func build() error {
 	}
 	return overlay.Go(context.Background(), root, ".", []overlay.Edit{
 		{File: "fsm/apply.go", Old: "import (", New: "$0\n\"os\""},
-		{File: "fsm/apply.go", Old: "at%markEvery == 0", New: "true"},
+		{File: "fsm/apply.go", Old: "at%markInterval == 0", New: "true"},
 		{File: "fsm/apply.go", Old: "Hash: c.Hash()", New: `$0 + uint64(len(os.Getenv("` + differsEnv + `")))`},
 		{File: "fsm/apply.go", Old: "maxTransaction = 2048", New: "maxTransaction = 0"}, // an entry in each
 		{File: "fsm/apply.go", Old: "f.feed.publish(events)", New: `hangs := os.Getenv("` + hangsEnv + `")
