@@ -5,6 +5,8 @@ GOFUMPT     := $(GO) run mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOLANGCI    := $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
+# The latest release, with which apidiff and bench compare the checkout.
+RELEASE     := 972c22b
 MODULES     := . discovery test test/apidiff deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
@@ -90,7 +92,7 @@ proof-long:
 ## bench: measure lookupd beside nsqlookupd and etcd, about half an hour on a machine that does nothing else
 bench:
 	cd test && $(GO) build -o ../bin/bench ./bench
-	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit 9cabeae) $(BENCH)
+	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit $(RELEASE)) $(BENCH)
 	$(if $(findstring -only,$(BENCH)),,cd test && $(GO) run ./discovery latency && $(GO) run ./discovery publish)
 	$(if $(findstring -only,$(BENCH)),,$(MAKE) budgets)
 
@@ -104,7 +106,7 @@ budgets:
 check: apidiff format vet lint arrows
 
 apidiff:
-	.ci/apidiff 9cabeae
+	.ci/apidiff $(RELEASE)
 
 format:
 	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')) || exit; \

@@ -15,15 +15,8 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// accepted lists the incompatible changes that CHANGELOG.md explains.
-var accepted = []string{
-	// Only a variadic parameter lets the calls of both c8ce488 and 9cabeae compile.
-	"./store.(*Change).Entry: changed" +
-		" from func(uint64, uint64, github.com/lookupd/lookupd/registry.NodeID, int64)" +
-		" to func(uint64, uint64, github.com/lookupd/lookupd/registry.NodeID, ...int64)",
-	// The constant rises with each cluster format.
-	"./fsm.NewestFormat: value changed from 3 to 4",
-}
+// newestFormat begins the only incompatible change that is accepted: the constant rises with each cluster format.
+const newestFormat = "./fsm.NewestFormat: value changed "
 
 func main() {
 	log.SetFlags(0)
@@ -50,7 +43,7 @@ func incompatibleChanges(oldDir, newDir string) ([]string, error) {
 	}
 	var changes []string
 	for _, change := range apidiff.ModuleChanges(before, after).Changes {
-		if !change.Compatible && !slices.Contains(accepted, change.Message) {
+		if !change.Compatible && !strings.HasPrefix(change.Message, newestFormat) {
 			changes = append(changes, change.Message)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
 // lookupctl works with today's peers.
-var releases = []string{"c8ce488", "9cabeae"}
+var releases = []string{"c8ce488", "9cabeae", "972c22b"}
 
 // TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
 // look up. In each mixture of releases each peer leads. With the third peer the cluster format may
@@ -77,29 +77,30 @@ func upgradeAndBack(t *testing.T, old, present string) {
 			}
 		}
 	}
-	before := mustGet(t, c.Peers[0].URL("/v1/status"))
+	oldFormat := mustStatus(t, c.Peers[0]).Format
 	for i, name := range []string{"a", "b", "c"} {
 		install(name, present)
 		nsqds.work(t)
 		address := c.Peer(name).URL("/v1/addresses/n:4150?network=outside&address=n.example") // new in format 3
-		if i == 2 || strings.Contains(before, `"format":3`) {
+		if i == 2 || oldFormat >= 3 {
 			mustPut(t, address)
 		} else if status, body, err := try(within(t, patience), http.MethodPut, address, "", ""); err != nil || status != http.StatusConflict || !strings.Contains(body, "OLD_PEERS") {
 			t.Errorf("with a peer of the old release: %d %s %v", status, body, err)
 		}
-		if i < 2 {
+		if i < 2 && oldFormat < 4 {
 			eventually(t, func(ctx context.Context) error { // The route is new in format 4.
 				return says(ctx, c.Peer(name), "/v1/unused", http.StatusConflict, "OLD_PEERS")
 			})
 		}
 	}
 	nsqds.stop()
-	// The topic "empty" lost its nsqds in an earlier format, so nothing says since when it is unused.
 	retryCodes(t, http.MethodGet, c.Peers[0].URL("/v1/unused"), "OLD_PEERS")
 	prune := "lookupctl -y -a " + c.Peers[0].HTTPAddress() + " prune empty "
-	for _, step := range [][2]string{
-		{"--older-than 1ms --never-used", "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"},
-	} {
+	steps := [][2]string{{"--older-than 1ms --never-used", "Deleted 1 topic"}}
+	if oldFormat < 4 { // Nothing says since when the topic is unused.
+		steps = [][2]string{{"--older-than 1ms --never-used", "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"}}
+	}
+	for _, step := range steps {
 		if out := w.mustShell(prune + step[0]); !strings.Contains(out, step[1]) {
 			t.Errorf("prune %s: want %q in:\n%s", step[0], step[1], out)
 		}
