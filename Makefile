@@ -29,7 +29,7 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
-.PHONY: all build run dev test product test-all test-e2e test-deploy test-tools test-faults e2e race \
+.PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
 	check apidiff format vet lint arrows proof proof-long bench budgets seeded record fuzz \
 	generate image dist package-test up down clean help
 
@@ -69,6 +69,10 @@ test-e2e:
 ## test-deploy: packages, manifests and documents; the first run compiles Helm and other tools
 test-deploy:
 	cd deploy && $(TEST) -count=1 ./...
+
+# CI compiles these tools while other tests wait.
+compile-deploy:
+	cd deploy && $(TEST) -timeout 0 -count=1 . -compile-only
 
 ## test-tools: the code of the proof, the benchmarks and the API check
 test-tools:

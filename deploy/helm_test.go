@@ -15,10 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-const (
-	helm  = "helm.sh/helm/v4/cmd/helm@v4.3.2"
-	chart = "helm/lookupd"
-)
+const chart = "helm/lookupd"
 
 // render returns what the chart creates with these values.
 func render(t *testing.T, set ...string) manifests {

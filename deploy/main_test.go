@@ -3,6 +3,7 @@ package deploy_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,10 +15,24 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
+// These are the programs that the tests run with goRun.
+const (
+	actionlint = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"
+	compose    = "github.com/compose-spec/compose-go/v2/cmd@v2.9.1"
+	helm       = "helm.sh/helm/v4/cmd/helm@v4.3.2"
+	kustomize  = "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1"
+)
+
+var compileOnly = flag.Bool("compile-only", false, "compile Helm and the other programs, and run no test")
+
 // bin holds lookupd and lookupctl, built before any test runs.
 var bin string
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	if *compileOnly {
+		os.Exit(compilePrograms())
+	}
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "lookupd-deploy-")
 		if err != nil {
@@ -34,6 +49,16 @@ func TestMain(m *testing.M) {
 		}
 		return m.Run()
 	}())
+}
+
+func compilePrograms() (exitCode int) {
+	for _, program := range []string{actionlint, compose, helm, kustomize} {
+		if out, err := exec.Command("go", "run", "-exec", "true", program).CombinedOutput(); err != nil {
+			fmt.Fprintf(os.Stderr, "%s: %v\n%s", program, err, out)
+			return 1
+		}
+	}
+	return 0
 }
 
 // patience bounds every wait; it is long because machines may be slow.

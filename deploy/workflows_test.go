@@ -15,7 +15,7 @@ func TestWorkflows(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	goRun(t, "", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12", files...)
+	goRun(t, "", actionlint, files...)
 }
 
 // The release takes its notes from the section of CHANGELOG.md that has the version's name,
