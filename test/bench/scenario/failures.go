@@ -166,12 +166,14 @@ func disksFull(w *world) {
 	d := w.startInstallation(target.LookupdConfig{Configure: w.useSmallDisk})
 	c := w.connectConsumer(d, "a")
 	w.shrinkDisks(0)
-	// These writes use up the space that the files have already allocated.
-	probes := load.NewProbes(w.ctx)
-	defer probes.Stop()
-	probes.Register(w.survivor.V1, time.Millisecond)
-	w.sleep(20 * time.Second)
-	probes.Stop()
+	// lookupd accepts ephemeral names on a full disk, so these use up the space that its log has already allocated.
+	for range 200 {
+		d.post("/channel/create?topic=t&channel=e%23ephemeral", "")
+		w.sleep(20 * time.Millisecond)
+		d.post("/channel/delete?topic=t&channel=e%23ephemeral", "")
+		w.sleep(20 * time.Millisecond)
+	}
+	w.sleep(detectionTime)
 	w.measureNewNSQD(c)
 	w.reportExits()
 }
