@@ -297,7 +297,7 @@ func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {
 	}
 	if p.Security != nil {
 		check("the certificate of "+p.Name, "after that the other peers refuse it", p.Security.CertificateEnds)
-		check("the certificate of the HTTP port of "+p.Name, "after that consumers, nsqds and nsqadmin refuse it",
+		check("the certificate of the HTTP port of "+p.Name, "after that HTTPS clients refuse it",
 			p.Security.HTTPCertificateEnds)
 	}
 }
