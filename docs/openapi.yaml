@@ -904,7 +904,7 @@ paths:
         - name: lines
           in: query
           schema: {type: integer, minimum: 0, maximum: 10000, default: 100}
-          description: Number of lines, up to 10,000.
+          description: Number of lines, up to 10,000. A peer keeps the latest 5,000, or 2 MiB.
           example: 1
         - {name: follow, in: query, schema: {type: boolean}, description: Keep streaming new lines.}
       responses:
