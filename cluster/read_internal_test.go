@@ -23,7 +23,8 @@ func TestBarrierBackoff(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &reader{timing: 1, leader: newLeaderWatch(), availability: newAvailability(), lifetime: t.Context()}
+				r := &reader{timing: 1, leader: newLeaderWatch(), availability: newAvailability()}
+				r.lifetime = t.Context()
 				r.leader.set(test.leader)
 				if test.failedFor > 0 {
 					r.availability.reads.set(errBarrierTimeout, 0)

@@ -98,7 +98,7 @@ func upgradeAndBack(t *testing.T, old, present string) {
 	prune := "lookupctl -y -a " + c.Peers[0].HTTPAddress() + " prune empty "
 	steps := [][2]string{{"--older-than 1ms --never-used", "Deleted 1 topic"}}
 	if oldFormat < 4 { // Nothing says since when the topic is unused.
-		steps = [][2]string{{"--older-than 1ms --never-used", "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"}}
+		steps = [][2]string{{steps[0][0], "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"}}
 	}
 	for _, step := range steps {
 		if out := w.mustShell(prune + step[0]); !strings.Contains(out, step[1]) {

@@ -81,7 +81,7 @@ func bugList() []bug {
 		{
 			number: 3, what: "OK before the commit",
 			edits: []overlay.Edit{{
-				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {",
+				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
 				New: "if true {\nreturn nil\n}\n$0",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
@@ -183,7 +183,7 @@ func bugList() []bug {
 		{
 			number: 13, what: "a change that was answered E_UNAVAILABLE forgotten",
 			edits: []overlay.Edit{{
-				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, mostDeclaring) {",
+				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
 				New: `$0
 				m.mu.Lock()
 				c.declared.remove(name)
