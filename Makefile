@@ -93,7 +93,7 @@ proof-long:
 	  ../bin/proof powercuts -n 200 -ledger && ../bin/proof corruption -n 300 -ledger && ../bin/proof disks -ledger && ../bin/proof paused -n 500 -ledger && \
 	  ../bin/proof orphans -ledger && ../bin/proof docker -ledger && ../bin/proof bugs -ledger && ../bin/proof report
 
-## bench: measure lookupd beside nsqlookupd and etcd, about half an hour on a machine that does nothing else
+## bench: measure lookupd beside nsqlookupd and etcd, over an hour on a machine that does nothing else
 bench:
 	cd test && $(GO) build -o ../bin/bench ./bench
 	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit $(RELEASE)) $(BENCH)
