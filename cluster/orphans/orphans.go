@@ -75,10 +75,15 @@ func (d Duty) Run(ctx context.Context) {
 	for {
 		peers := d.Ask(ctx)
 		groups := w.observe(time.Now(), peers)
+		for _, g := range groups {
+			if g.EndsIn > 0 { // The peer has restarted or failed again, so it may have new orphans.
+				delete(empty, g.Peer)
+			}
+		}
 		// The group of a healthy peer is empty. Publishing it would make each status request scan all sessions.
 		d.Publish(slices.DeleteFunc(slices.Clone(groups), func(g Group) bool {
 			last, found := empty[g.Peer]
-			return found && g.EndsIn == 0 && last.epoch == g.Epoch
+			return found && last.epoch == g.Epoch
 		}))
 		if d.LastWithdrawal != nil {
 			early.check(ctx, peers)

@@ -269,3 +269,30 @@ func TestOnlyGroupsThatMayHaveSessionsArePublished(t *testing.T) {
 		}
 	})
 }
+
+// That a group was empty in one outage says nothing about the next one.
+func TestOrphansOfASecondOutageArePublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 0)
+		var published atomic.Pointer[[]Group]
+		var alive atomic.Bool
+		d := f.duty
+		d.Timeout, d.Grace, d.LastWithdrawal = time.Minute, time.Hour, nil
+		d.Ask = func(context.Context) map[registry.NodeID]Peer {
+			return map[registry.NodeID]Peer{lostPeer: {Alive: alive.Load(), Epoch: 1}}
+		}
+		d.Publish = func(groups []Group) { published.Store(&groups) }
+		d.End = func(ctx context.Context, _ []registry.Command) bool { <-ctx.Done(); return false }
+		go d.Run(t.Context())
+
+		time.Sleep(2 * d.Timeout)
+		alive.Store(true)
+		time.Sleep(d.Timeout)
+		f.commit(lostPeer, func(c *store.Change) { c.OpenSession(sessionAt(lostPeer), nsqd(0)) })
+		alive.Store(false)
+		time.Sleep(2 * d.Timeout)
+		if got := *published.Load(); !slices.Equal(got, []Group{{Peer: lostPeer}}) {
+			t.Errorf("while the orphan cannot be closed: %+v", got)
+		}
+	})
+}
