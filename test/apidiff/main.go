@@ -15,8 +15,9 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// newestFormat begins the only incompatible change that is accepted: the constant rises with each cluster format.
-const newestFormat = "./fsm.NewestFormat: value changed "
+// accepted lists the incompatible changes since the latest release that CHANGELOG.md explains, such
+// as a rise of fsm.NewestFormat. Each entry is a whole message of apidiff.
+var accepted []string
 
 func main() {
 	log.SetFlags(0)
@@ -43,7 +44,7 @@ func incompatibleChanges(oldDir, newDir string) ([]string, error) {
 	}
 	var changes []string
 	for _, change := range apidiff.ModuleChanges(before, after).Changes {
-		if !change.Compatible && !strings.HasPrefix(change.Message, newestFormat) {
+		if !change.Compatible && !slices.Contains(accepted, change.Message) {
 			changes = append(changes, change.Message)
 		}
 	}
