@@ -70,7 +70,7 @@ test-e2e:
 test-deploy:
 	cd deploy && $(TEST) -count=1 ./...
 
-# CI compiles these tools while other tests wait.
+# This compiles Helm and the other programs that test-deploy runs. CI does it in the background.
 compile-deploy:
 	cd deploy && $(TEST) -timeout 0 -count=1 . -compile-only
 

@@ -17,9 +17,8 @@ const (
 	maxCheckInterval = time.Second
 	checksPerTimeout = 20
 	lateChecks       = 3 // a check that is so many intervals late means that this peer stood still
-	// maxRetries is about how many names that there was no room for are compared again
-	// at each check. All sessions have an equal share.
-	maxRetries = 1000
+	// maxRetriedNames is roughly how many rejected names each check retries. Sessions share it equally.
+	maxRetriedNames = 1000
 	// sharedFor is how long two nsqds are reported after they were last seen to share an
 	// address: three PINGs of nsqd.
 	sharedFor = 45 * time.Second
@@ -111,7 +110,7 @@ func (m *Manager) check(now time.Duration) {
 		if s.predicted.active && now-s.lastDeclared >= quietPeriod {
 			s.sweepLocked()
 		}
-		retries := 1 + maxRetries/waiting
+		retries := 1 + maxRetriedNames/waiting
 		for name := range s.waiting {
 			if retries--; retries < 0 {
 				break

@@ -79,7 +79,7 @@ func TestEachAlertFires(t *testing.T) {
 			if !known {
 				t.Fatal("its event does not happen in this test")
 			} else if happened.after == nil {
-				t.Skip("its event was skipped")
+				testutil.SkipMissing(t, "the incident that triggers this alert was skipped")
 			}
 			before := 3 * scrapeEvery(within) // the last scrape before the event
 			fires := func(at time.Duration, value string) string {

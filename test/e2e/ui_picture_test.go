@@ -22,7 +22,7 @@ var picture = flag.Bool("picture", false, "write docs/ui.png, the README's pictu
 // TestReadmePicture shows a cluster that has lost one of its peers.
 func TestReadmePicture(t *testing.T) {
 	if !*picture {
-		t.Skip("without -picture")
+		t.Skip("this only regenerates docs/ui.png: pass -picture")
 	}
 	inBrowser(t, takePicture)
 }
