@@ -31,7 +31,7 @@ const mostProposals = 5_000
 type name struct{ topic, channel string }
 
 // apply does commands as the entry at index, on the registry's own tables.
-func apply(t *testing.T, state *store.State, index uint64, commands []registry.Command) (results []registry.Result) {
+func apply(t testing.TB, state *store.State, index uint64, commands []registry.Command) (results []registry.Result) {
 	t.Helper()
 	err := state.Update(func(c *store.Change) error {
 		c.Entry(index, 1, self, 0)
@@ -72,7 +72,7 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 	panic(fmt.Sprintf("%T", command))
 }
 
-func newState(t *testing.T) *store.State {
+func newState(t testing.TB) *store.State {
 	t.Helper()
 	state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
 	if err != nil {
@@ -88,7 +88,7 @@ func newState(t *testing.T) *store.State {
 
 // fake is a cluster whose leader, quorum and lag the test decides.
 type fake struct {
-	t         *testing.T
+	t         testing.TB
 	mu        sync.Mutex
 	leader    bool // there is one
 	diskLow   bool
@@ -110,7 +110,7 @@ type fake struct {
 
 var _ session.Cluster = (*fake)(nil)
 
-func newFake(t *testing.T) *fake {
+func newFake(t testing.TB) *fake {
 	t.Helper()
 	return &fake{t: t, leader: true, quorum: true, truth: newState(t), local: newState(t), healed: make(chan struct{})}
 }
@@ -365,7 +365,7 @@ func filled(cfg session.Config) session.Config {
 	return cfg
 }
 
-func startManager(t *testing.T, cfg session.Config) *session.Manager {
+func startManager(t testing.TB, cfg session.Config) *session.Manager {
 	t.Helper()
 	cfg.Node = self
 	cfg.Epoch = max(cfg.Epoch, 1)
@@ -383,12 +383,12 @@ type conn struct {
 
 func (c conn) Producer() registry.ProducerID { return c.producer }
 
-func openSession(t *testing.T, m *session.Manager, address string) conn {
+func openSession(t testing.TB, m *session.Manager, address string) conn {
 	t.Helper()
 	return openOf(t, m, producer(address))
 }
 
-func openOf(t *testing.T, m *session.Manager, p registry.ProducerInfo) conn {
+func openOf(t testing.TB, m *session.Manager, p registry.ProducerInfo) conn {
 	t.Helper()
 	c, err := m.Open(p)
 	if err != nil {

@@ -2,6 +2,7 @@ package session_test
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,6 +90,38 @@ func TestFallbackViewCorrectsTheState(t *testing.T) {
 					}
 				})
 			})
+		})
+	}
+}
+
+// BenchmarkFallbackLookup measures a fallback lookup without HTTP and without the nsqds' connections. There are as
+// many topics as nsqds, and three nsqds per topic.
+func BenchmarkFallbackLookup(b *testing.B) {
+	for _, size := range []int{500, 5000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			f := newFake(b)
+			m := startManager(b, session.Config{Cluster: f, Limits: session.LimitsFor(1 << 20)})
+			topic := func(i int) string { return "topic-" + strconv.Itoa(i%size) }
+			for i := range size {
+				c := openSession(b, m, fmt.Sprint("nsqd-", i))
+				for j := range 3 {
+					if err := c.Register(topic(i+j), "channel"); err != nil {
+						b.Fatal(err)
+					}
+				}
+				f.mu.Lock()
+				f.proposals = 0
+				f.mu.Unlock()
+			}
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i += 7919 {
+				f.look(func(state *store.View) {
+					v := fallback.View{State: state, Local: m.Local()}
+					if found, _ := v.Topic(topic(i)); len(found.Producers) != 3 {
+						b.Fatalf("got %+v", found)
+					}
+				})
+			}
 		})
 	}
 }

@@ -219,16 +219,18 @@ type TopicNSQD struct {
 }
 
 // NSQDsOf returns all nsqds that have the topic, also those that lookups leave out.
-func (v *View) NSQDsOf(topic string) (all []TopicNSQD) {
+func (v *View) NSQDsOf(topic string) []TopicNSQD {
+	all := make([]TopicNSQD, 0, 4) // Most topics have a few nsqds.
 	for id, row := range v.rows(topicsTable, registrationKey(topic, "", "")) {
 		p := registry.ProducerID(id)
 		h := v.decodeRegistration(id, row)
 		sessions, info, _ := v.sessions(p)
-		one := TopicNSQD{ProducerInfo: v.info(p, info), Draining: v.drain(p).setAt != 0, State: registry.IsFound}
+		drain := v.drain(p)
+		one := TopicNSQD{ProducerInfo: v.info(p, info), Draining: drain.setAt != 0, State: registry.IsFound}
 		switch {
 		case h.tombstonedAt != 0:
 			one.State = registry.IsTombstoned
-		case v.drain(p).finished:
+		case drain.finished:
 			one.State = registry.IsDrained
 		case !h.activeIn(sessions):
 			one.State = registry.IsSilent
