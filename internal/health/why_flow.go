@@ -54,8 +54,10 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.Client) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
+		// A hung consumer holds nothing between a timeout and the next delivery.
+		receiving := c.InFlight > 0 || c.TimedOut() > c.Before.TimedOut()
 		switch stopped := c.Finished == c.Before.Finished; {
-		case stopped && c.InFlight > 0 && f.After.TimedOut > 0 && c.TimedOut() > c.Finished:
+		case stopped && receiving && f.After.TimedOut > 0 && c.TimedOut() > c.Finished:
 			return CauseMessagesTimeOut, c.Client
 		case stopped && f.Finished == 0 && f.After.Unread() > 0 && c.Requeued > c.Finished:
 			return CauseMessagesRequeued, c.Client

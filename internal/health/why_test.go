@@ -165,6 +165,31 @@ func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
 	}
 }
 
+// A hung consumer holds no message between a timeout and the next delivery.
+func TestWhyFindsHungConsumerBetweenDeliveries(t *testing.T) {
+	t.Parallel()
+	beside := func(finished, delivered, inFlight int64) nsqstats.Channel {
+		c := consumed(0, finished)
+		hung := nsqstats.Client{RemoteAddress: "hung:1", Ready: 5, Delivered: delivered, InFlight: inFlight}
+		c.Clients, c.InFlight, c.TimedOut = append(c.Clients, hung), inFlight, delivered-inFlight
+		return c
+	}
+	for name, test := range map[string]struct {
+		first, last nsqstats.Channel
+		want        health.Cause
+	}{
+		"it holds messages":            {beside(100, 10, 5), beside(500, 10, 5), health.CauseMessagesTimeOut},
+		"they have just timed out":     {beside(100, 10, 5), beside(500, 10, 0), health.CauseMessagesTimeOut},
+		"both samples fall in a gap":   {beside(100, 10, 0), beside(500, 15, 0), health.CauseMessagesTimeOut},
+		"its timeouts are in the past": {beside(100, 10, 0), beside(100, 10, 0), health.CauseNone},
+	} {
+		d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", test.first, test.last)}})
+		if d.Cause != test.want {
+			t.Errorf("%s: got %q, want %q", name, d.Cause, test.want)
+		}
+	}
+}
+
 func TestWhyMentionsDeferredAndSampledMessages(t *testing.T) {
 	t.Parallel()
 	c := consumed(0, 5)
