@@ -119,7 +119,7 @@ func TestHelmValues(t *testing.T) {
 
 // The chart names each value that it cannot use.
 func TestHelmRefuses(t *testing.T) {
-	args := []string{"run", helm, "template", chart}
+	args := goRunArgs(helm, "template", chart)
 	bad := map[string]string{
 		"replicas=5": "'replicas' not allowed", "image.tags=x": "'tags' not allowed", "service.port=1": "'port' not allowed",
 		"replicaCount=0": "/replicaCount'", "extraArgs=-log-level=debug": "/extraArgs'", "tolerations=x": "/tolerations'",
@@ -207,9 +207,9 @@ func TestHelmUpgradeRequiresReadyPeers(t *testing.T) {
 		{3, "replicaCount=3", false},
 		{2, "replicaCount=3", true},
 	} {
-		out, err := run(t, "", "go", "run", helm, "template", chart, "--namespace=nsq", "--set", test.values,
+		out, err := run(t, "", "go", goRunArgs(helm, "template", chart, "--namespace=nsq", "--set", test.values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
-			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))
+			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))...)
 		if (err != nil) != test.refused || strings.Contains(out, "lookupd peers are ready") != test.refused {
 			t.Errorf("%+v: %v\n%.500s", test, err, out)
 		}

@@ -53,7 +53,7 @@ func TestMain(m *testing.M) {
 
 func compilePrograms() (exitCode int) {
 	for _, program := range []string{actionlint, compose, helm, kustomize} {
-		if out, err := exec.Command("go", "run", "-exec", "true", program).CombinedOutput(); err != nil {
+		if out, err := exec.Command("go", goRunArgs("-exec", "true", program)...).CombinedOutput(); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n%s", program, err, out)
 			return 1
 		}
@@ -75,11 +75,21 @@ func run(t *testing.T, dir, name string, args ...string) (string, error) {
 	return string(out), err
 }
 
+// goRunArgs returns the arguments of the go command that run a program of another module. These programs are large
+// and run only briefly, so they are compiled without optimization. The standard library comes from Go's cache.
+func goRunArgs(args ...string) []string {
+	all := []string{"run"}
+	for _, host := range []string{"github.com", "helm.sh", "k8s.io", "sigs.k8s.io"} {
+		all = append(all, "-gcflags="+host+"/...=-N -l -dwarf=false")
+	}
+	return append(all, args...)
+}
+
 // goRun runs a command of another module, whose dependencies stay out of this one's. The
 // first run compiles it, which takes minutes for Helm.
 func goRun(t *testing.T, dir, command string, args ...string) string {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"run", command}, args...)...)
+	cmd := exec.Command("go", append(goRunArgs(command), args...)...)
 	var complaints strings.Builder
 	cmd.Dir, cmd.Stderr = dir, &complaints
 	out, err := cmd.Output()
