@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/overlay"
 )
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
@@ -155,16 +155,14 @@ func stopPeer(t *testing.T, p *supervisor.Peer) {
 func releaseOf(t *testing.T, commit, program string) (path string) {
 	t.Helper()
 	source, dir := t.TempDir(), filepath.Join(binaries.dir, commit)
-	archive := filepath.Join(source, "source.tar")
-	git := exec.Command("git", "archive", "--output", archive, commit)
-	git.Dir = "../.."
-	if out, err := git.CombinedOutput(); err != nil {
-		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v: %s", commit, err, out))
+	if err := overlay.Checkout(t.Context(), "../..", commit, source); err != nil {
+		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v", commit, err))
 	}
-	if out, err := exec.Command("tar", "-x", "-C", source, "-f", archive).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	tags := ""
+	if commit == "a316488" || commit == "c8ce488" { // Their Makefiles set this tag.
+		tags = "hashicorpmetrics"
 	}
-	must(t, goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", "hashicorpmetrics", "./cmd/"+program))
+	must(t, goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", tags, "./cmd/"+program))
 	return filepath.Join(dir, program)
 }
 
