@@ -158,6 +158,10 @@ func (e Evidence) allIsWell(nsqds []DiagnosedNSQD, p *paths) string {
 	if p.deferred > 0 {
 		verdict += fmt.Sprintf("\nOf the unread messages, %d are deferred until later.", p.deferred)
 	}
+	if len(p.holding) > 0 {
+		verdict += fmt.Sprintf("\n%s held messages and finished none, such as %s. To tell slow from stuck, run: %s",
+			text.Plural(len(p.holding), "connection"), p.holding[0], p.rerun(e.Name))
+	}
 	if p.sampling > 0 {
 		verdict += fmt.Sprintf("\nnsqd discards messages on purpose for %s with a sample_rate.",
 			text.Plural(p.sampling, "connection"))

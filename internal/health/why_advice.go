@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -130,12 +131,12 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 			f.consumer, p.topic(f.Topic).nsqds)
 	case CauseMessagesTimeOut:
 		problem.What = fmt.Sprintf("Messages of %s time out on %s. %s", channel, where,
-			p.failures(f, "timed out", f.timedOut, f.consumer.TimedOut()))
+			p.failures(f, "timed out", f.timedOut, nsqstats.Client.TimedOut))
 		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
 			"raise its msg-timeout, send TOUCH, or lower its max-in-flight", f.consumer)
 	case CauseMessagesRequeued:
 		problem.What = fmt.Sprintf("Messages of %s are requeued on %s. %s", channel, where,
-			p.failures(f, "requeued", f.requeued, f.consumer.Requeued))
+			p.failures(f, "requeued", f.requeued, func(c nsqstats.Client) int64 { return c.Requeued }))
 		problem.Next = fmt.Sprintf("Look at the log of %s, and fix the error of its handler", f.consumer)
 	case CauseMessagesDropped:
 		problem.Level = api.LevelCrit
@@ -166,10 +167,15 @@ func (f *fault) repairTarget() string {
 const findAllNSQDs = "Let the consumers discover nsqds through lookupd, and check their logs for failed " +
 	"connections. They find a new nsqd only at their next poll, by default within a minute"
 
-// failures gives the numbers for a timeout or requeue: those between the samples, or else one consumer's totals.
-func (p *paths) failures(f *fault, verb string, recent, total int64) string {
+// failures gives the numbers for a timeout or requeue: those of the channel, or else those of one consumer.
+func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstats.Client) int64) string {
 	if recent > f.finished {
 		return fmt.Sprintf("In %v, %d %s and %d finished", p.Interval, recent, verb, f.finished)
+	}
+	total := count(f.consumer.Client)
+	if total <= f.consumer.Finished { // The consumer used to work, so its totals do not show the fault.
+		return fmt.Sprintf("In %v, %d %s on one connection, which finished none",
+			p.Interval, total-count(f.consumer.Before), verb)
 	}
 	return fmt.Sprintf("On one connection, %d %s and %d finished", total, verb, f.consumer.Finished)
 }
@@ -181,7 +187,8 @@ func (p *paths) rerun(name registry.Name) string {
 	if p.Network != "" {
 		subcommand += " --network " + text.Quote(p.Network)
 	}
-	return text.Command(subcommand, name.Topic, name.Channel)
+	names := slices.DeleteFunc([]string{name.Topic, name.Channel}, func(s string) bool { return s == "" })
+	return text.Command(subcommand, names...)
 }
 
 // unpause returns the advice and the command for a paused topic or channel.

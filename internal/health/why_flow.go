@@ -16,12 +16,12 @@ const (
 
 // judgeFlow returns the first broken step between a channel on one nsqd and its consumers, or CauseNone. It also
 // returns the consumer that shows the fault best, if there is one.
-func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.Client) {
+func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	if f.After.Paused {
-		return CauseChannelPaused, nsqstats.Client{}
+		return CauseChannelPaused, nsqstats.ConsumerFlow{}
 	}
 	if len(f.Consumers) == 0 {
-		return CauseNoConsumer, nsqstats.Client{}
+		return CauseNoConsumer, nsqstats.ConsumerFlow{}
 	}
 	if cause, consumer := judgeFailures(f); cause != CauseNone {
 		return cause, consumer
@@ -46,27 +46,27 @@ func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.Client) {
 		// A queue that the consumers can clear within one interval is only a burst.
 		cause = CauseBacklogGrowing
 	}
-	return cause, f.Consumers[0].Client
+	return cause, f.Consumers[0]
 }
 
 // judgeFailures detects consumers that let messages time out, or requeue them, instead of finishing them.
-func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.Client) {
+func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
-		// A hung consumer holds nothing between a timeout and the next delivery.
-		receiving := c.InFlight > 0 || c.TimedOut() > c.Before.TimedOut()
+		timedOutNow := f.TimedOut > 0 && c.TimedOut() > c.Before.TimedOut()
+		timedOutEarlier := f.After.TimedOut > 0 && c.TimedOut() > c.Finished
 		switch stopped := c.Finished == c.Before.Finished; {
-		case stopped && receiving && f.After.TimedOut > 0 && c.TimedOut() > c.Finished:
-			return CauseMessagesTimeOut, c.Client
+		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0):
+			return CauseMessagesTimeOut, c
 		case stopped && f.Finished == 0 && f.After.Unread() > 0 && c.Requeued > c.Finished:
-			return CauseMessagesRequeued, c.Client
+			return CauseMessagesRequeued, c
 		}
 	}
-	worst := func(failures func(nsqstats.Client) int64) nsqstats.Client {
+	worst := func(failures func(nsqstats.Client) int64) nsqstats.ConsumerFlow {
 		return slices.MaxFunc(f.Consumers, func(a, b nsqstats.ConsumerFlow) int {
 			return int(failures(a.Client) - failures(a.Before) - failures(b.Client) + failures(b.Before))
-		}).Client
+		})
 	}
 	significant := func(failures int64) bool {
 		return failures > f.Finished && (failures >= minFailures || f.Finished == 0 && f.Before.Depth > 0)
@@ -77,7 +77,12 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.Client) {
 	case significant(f.Requeued):
 		return CauseMessagesRequeued, worst(func(c nsqstats.Client) int64 { return c.Requeued })
 	}
-	return CauseNone, nsqstats.Client{}
+	return CauseNone, nsqstats.ConsumerFlow{}
+}
+
+// isHolding reports whether a connection had messages in both samples, and responded to none in between.
+func isHolding(c nsqstats.ConsumerFlow) bool {
+	return c.Before.InFlight > 0 && c.InFlight > 0 && c.Finished == c.Before.Finished && c.Requeued == c.Before.Requeued
 }
 
 // dropped returns the number of messages that left a channel without being finished.

@@ -22,6 +22,8 @@ type paths struct {
 	finished int64 // the number of messages that consumers finished between the samples
 	deferred int64 // the number of deferred messages
 	sampling int   // the number of connections that have a sample rate
+	// holding lists the connections that kept their messages while others finished some.
+	holding []string
 }
 
 // topicUse describes a topic across all nsqds.
@@ -52,8 +54,8 @@ type faultKey struct {
 type fault struct {
 	faultKey
 	nsqds     []NSQD
-	consumer  nsqstats.Client // one of the consumers at fault
-	restarted bool            // whether the backlog dates from before a recent restart of an nsqd
+	consumer  nsqstats.ConsumerFlow // one of the consumers at fault
+	restarted bool                  // whether the backlog dates from before a recent restart of an nsqd
 
 	waiting, onDisk                                int64
 	arrived, finished, requeued, timedOut, dropped int64
@@ -185,9 +187,12 @@ func (p *paths) lacksInRegistry(channel string) bool {
 // traceChannel judges one channel of one nsqd, and refines the cause by what the other nsqds show.
 func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 	p.finished, p.deferred = p.finished+flow.Finished, p.deferred+flow.After.Deferred
-	for _, c := range flow.After.Clients {
+	for _, c := range flow.Consumers {
 		if c.SampleRate > 0 {
 			p.sampling++
+		}
+		if isHolding(c) {
+			p.holding = append(p.holding, c.String())
 		}
 	}
 	use := p.channels[name]

@@ -165,27 +165,40 @@ func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
 	}
 }
 
-// A hung consumer holds no message between a timeout and the next delivery.
-func TestWhyFindsHungConsumerBetweenDeliveries(t *testing.T) {
+func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 	t.Parallel()
-	beside := func(finished, delivered, inFlight int64) nsqstats.Channel {
-		c := consumed(0, finished)
-		hung := nsqstats.Client{RemoteAddress: "hung:1", Ready: 5, Delivered: delivered, InFlight: inFlight}
-		c.Clients, c.InFlight, c.TimedOut = append(c.Clients, hung), inFlight, delivered-inFlight
-		return c
-	}
+	// The hung consumer holds nothing between a timeout and the next delivery.
+	type hung struct{ timedOut, inFlight int64 }
+	const timeOut, none = health.CauseMessagesTimeOut, health.CauseNone
 	for name, test := range map[string]struct {
-		first, last nsqstats.Channel
+		finished    int64 // The consumer finished this many before it hung.
+		first, last hung
 		want        health.Cause
+		says        string
 	}{
-		"it holds messages":            {beside(100, 10, 5), beside(500, 10, 5), health.CauseMessagesTimeOut},
-		"they have just timed out":     {beside(100, 10, 5), beside(500, 10, 0), health.CauseMessagesTimeOut},
-		"both samples fall in a gap":   {beside(100, 10, 0), beside(500, 15, 0), health.CauseMessagesTimeOut},
-		"its timeouts are in the past": {beside(100, 10, 0), beside(100, 10, 0), health.CauseNone},
+		"it holds messages":          {0, hung{5, 5}, hung{5, 5}, timeOut, "5 timed out and 0 finished"},
+		"they have just timed out":   {0, hung{5, 5}, hung{10, 0}, timeOut, "10 timed out and 0 finished"},
+		"both samples fall in a gap": {0, hung{10, 0}, hung{15, 0}, timeOut, "15 timed out and 0 finished"},
+		"it used to work":            {1000, hung{7, 1}, hung{8, 1}, timeOut, "1 timed out on one connection"},
+		"its timeouts are past":      {0, hung{10, 0}, hung{10, 0}, none, "All is well"},
+		"nothing has timed out yet": {
+			1000, hung{0, 5}, hung{0, 5}, none,
+			"such as hung:1 (). To tell slow from stuck, run: lookupctl why --interval 1m10s",
+		},
 	} {
-		d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", test.first, test.last)}})
-		if d.Cause != test.want {
-			t.Errorf("%s: got %q, want %q", name, d.Cause, test.want)
+		channel := func(finishedByOther int64, h hung) nsqstats.Channel {
+			c := consumed(0, finishedByOther)
+			c.InFlight, c.TimedOut = h.inFlight, h.timedOut
+			c.Clients = append(c.Clients, nsqstats.Client{
+				RemoteAddress: "hung:1", Ready: 5, InFlight: h.inFlight, Finished: test.finished,
+				Delivered: test.finished + h.timedOut + h.inFlight,
+			})
+			return c
+		}
+		nsqd := sampled("a:1", channel(100, test.first), channel(500, test.last))
+		d := health.Why(health.Evidence{NSQDs: []health.NSQD{nsqd}})
+		if d.Cause != test.want || !strings.Contains(d.Verdict, test.says) {
+			t.Errorf("%s: got %s, %q; want %s, %q", name, d.Cause, d.Verdict, test.want, test.says)
 		}
 	}
 }
