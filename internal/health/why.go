@@ -26,6 +26,9 @@ type Evidence struct {
 	Similar  string           // Similar is an existing topic whose name resembles that of a missing one.
 	History  []api.PastChange // History holds the changes that the registry remembers, newest first.
 
+	// NoRegistry is true if the registry could not even be read as stale data. Only Status and Check are valid then.
+	NoRegistry bool
+
 	NSQDs   []NSQD // NSQDs holds all registered nsqds, with or without the selected topic.
 	Away    []registry.AwayNSQD
 	Running map[registry.ProducerID]bool // Running marks the Departures that still respond to consumers.
@@ -174,7 +177,7 @@ func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Pro
 	rows := []DiagnosedNSQD{}
 	for _, n := range nsqds {
 		row := DiagnosedNSQD{ID: n.ID, Lookups: string(n.State), Measured: n.HTTPErr == nil}
-		if e.Name.Topic != "" {
+		if e.Name.Topic != "" && n.State == registry.IsFound {
 			row.Lookups = cmp.Or(string(n.Topics[e.Name.Topic]), "unregistered")
 		}
 		if n.Draining && n.State != registry.IsDrained {

@@ -49,6 +49,10 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicUnregistered:
 		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
+		if p.NoQuorum {
+			problem.Next = "Restore the quorum, and the topic is registered without further steps"
+			return
+		}
 		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
 			problem.What += ". This may be the reason: " + strings.TrimSuffix(p.Check.Findings[i].What, ".")
 		}

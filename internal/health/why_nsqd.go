@@ -67,7 +67,8 @@ func (n NSQD) problems(network string, unread int64) (found []Problem) {
 			Cause: CauseNSQDDrained, Level: api.LevelCrit,
 			What: fmt.Sprintf("%s is drained, so lookups omit it, but it has received messages since: %s",
 				n.ID, messagesWait(unread)),
-			Next:    "Do not stop it, and move its publishers. If lookups do not return it within seconds, run",
+			Next: "Do not stop it, and move its publishers. " +
+				"If lookups do not return it within seconds, make sure that the cluster has a quorum, and run",
 			Command: text.Command("nsqd undrain", n.ID),
 		})
 	}

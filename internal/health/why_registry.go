@@ -35,8 +35,15 @@ func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 	}
 	if e.NoQuorum { // The cached check may predate the loss of the quorum. If it does not, its finding is kept.
 		found = append(found, Problem{
-			Cause: CauseNoQuorum, Level: api.LevelCrit, What: "The cluster has no quorum, so lookups fail",
+			Cause: CauseNoQuorum, Level: api.LevelCrit, What: "The cluster has no quorum",
 			Next: "Start the missing peers. To see which are down", Command: text.Command[string]("status"),
+		})
+	}
+	if e.NoRegistry {
+		found = append(found, Problem{
+			Cause: CauseStatsUnavailable, Level: api.LevelUnknown,
+			What: "No nsqd was examined, because this peer has not had a quorum since it started",
+			Next: "Run this command again when the quorum is back",
 		})
 	}
 	return mergeByCause(found, len(nsqds))
@@ -115,6 +122,8 @@ func (e Evidence) topicProblems(nsqds []NSQD) []Problem {
 	deletion, deleted := e.deletion(topic)
 	switch {
 	case topic == "" || len(nsqds) > 0 || e.absence() != nil:
+		return nil
+	case e.Topic == nil && e.NoQuorum: // An nsqd that this peer does not know may have it.
 		return nil
 	case e.Topic == nil && deleted:
 		p.Cause, p.What = CauseTopicDeleted, fmt.Sprintf("Topic %s was deleted %s", topic, deletion)

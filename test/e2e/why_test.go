@@ -47,6 +47,54 @@ type whyCase struct {
 	inCheck   bool // 'lookupctl check' must report the same nsqd.
 }
 
+// TestWhyWithoutQuorum diagnoses a topic that was created during an outage, before and after the survivor restarts.
+func TestWhyWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	for mode, want := range map[string][]health.Cause{
+		"error": {health.CauseNoQuorum, health.CauseTopicUnregistered},
+		"stale": {health.CauseNoQuorum},
+	} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			s := newScene(t, 2, "-on-no-quorum="+mode)
+			s.topic = "old"
+			s.offer(s.a)
+			survivor := s.cluster.Peers[0]
+			must(t, s.cluster.Peers[1].Kill())
+			diagnose := func(want ...health.Cause) {
+				t.Helper()
+				eventually(t, func(ctx context.Context) error {
+					return says(ctx, survivor, "/v1/status", http.StatusOK, `"state":"no_quorum"`)
+				})
+				var d health.Diagnosis
+				const exitNoQuorum = 4
+				if code := s.ctl(&d, "why", "--interval=1s", "new"); code != exitNoQuorum {
+					t.Errorf("exit code %d, want %d", code, exitNoQuorum)
+				}
+				var got []health.Cause
+				for _, f := range d.Findings {
+					got = append(got, f.Cause)
+				}
+				// Reconnecting an nsqd would not help, and would interrupt fallback responses.
+				if !slices.Equal(got, want) || strings.Contains(d.Verdict, "curl") {
+					t.Errorf("got %s, want causes %v", mustJSON(d), want)
+				}
+			}
+			s.topic = "new"
+			s.on(s.a, "/topic/create")
+			s.subscribe(s.a, subscriber{ready: 1})
+			eventually(t, func(ctx context.Context) error {
+				return says(ctx, survivor, "/channels?topic=new", http.StatusOK, s.channel)
+			})
+			diagnose(want...)
+
+			must(t, survivor.Kill())
+			must(t, survivor.Start())
+			diagnose(health.CauseNoQuorum, health.CauseStatsUnavailable)
+		})
+	}
+}
+
 // TestWhy stages incidents and healthy states with real nsqds. An incident must get its true cause first, at the
 // first attempt, and following the advice must end it. A healthy state must raise no finding. Other tests do not run
 // meanwhile, because a consumer that gets no CPU time really is stuck.

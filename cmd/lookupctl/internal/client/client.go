@@ -62,6 +62,7 @@ type Response struct {
 	Peer   string // the address that responded
 	Status int
 	Index  string // the Raft index that the response reflects
+	Stale  bool   // whether the response may be out of date
 	Body   json.RawMessage
 }
 
@@ -122,8 +123,10 @@ func read(response *http.Response) (Response, error) {
 	if response.StatusCode != http.StatusOK {
 		err = explain(response, body)
 	}
-	return Response{Peer: peer, Status: response.StatusCode, Index: response.Header.Get(api.HeaderIndex), Body: body},
-		err
+	return Response{
+		Peer: peer, Status: response.StatusCode, Index: response.Header.Get(api.HeaderIndex),
+		Stale: response.Header.Get(api.HeaderStale) != "", Body: body,
+	}, err
 }
 
 // failover tries the addresses in order, and gives each an equal share of the remaining time. It

@@ -15,6 +15,9 @@ import (
 // ErrNoQuorum means that the peer could not serve a request because it has no quorum.
 var ErrNoQuorum = errors.New("cannot reach a majority of the peers")
 
+// ErrNotReady means that the peer has not caught up with the cluster since it started.
+var ErrNotReady = errors.New("is still starting")
+
 // ErrInvalidName means that NSQ does not allow the name of a topic or channel.
 var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
 
@@ -27,7 +30,6 @@ func TooOld(peer, feature string) error {
 var advice = map[string]string{
 	api.CodeTLSRequired:  "%s requires HTTPS: use -a https://..., and --ca-file if the system does not trust its CA",
 	api.CodeUnauthorized: "%s requires a token: pass one that it accepts, or the admin token, with --token-file",
-	api.CodeNotReady:     "%s is still starting; try again, or choose another peer with -a",
 	api.CodeDiskLow:      "%s has too little free disk space: make room there, or choose another peer with -a",
 	api.CodeTooManyNames: "%s takes no more new names from this address for now: retry later, or use the admin token",
 	api.CodeForbidden: "FORBIDDEN: %s requires admin access: " +
@@ -43,6 +45,9 @@ func explain(response *http.Response, body []byte) error {
 	switch code := cmp.Or(e.Code, e.Message, response.Header.Get(api.HeaderError)); {
 	case advice[code] != "":
 		return fmt.Errorf(advice[code], peer)
+	case code == api.CodeNotReady:
+		return fmt.Errorf("%s %w, which takes a quorum; try again, see 'lookupctl status', or choose another peer with -a",
+			peer, ErrNotReady)
 	case code == api.CodeNoQuorum:
 		next := "The change may or may not have been applied; run the command again when they are back"
 		if request.Method == http.MethodGet {

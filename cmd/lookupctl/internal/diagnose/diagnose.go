@@ -35,6 +35,13 @@ type Collector struct {
 // Collect returns the evidence. If the cluster has no quorum, it continues with stale data and notes that.
 func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
 	e, err := c.collect(ctx)
+	if errors.Is(err, client.ErrNotReady) {
+		// A peer that has restarted during an outage does not serve its registry, but knows about the outage.
+		e = health.Evidence{Name: c.Name, NoRegistry: true}
+		if c.readHealth(ctx, &e) == nil && e.NoQuorum {
+			return e, nil
+		}
+	}
 	if !errors.Is(err, client.ErrNoQuorum) {
 		return e, err
 	}
@@ -70,21 +77,28 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 		maps.Copy(topics, after.of(t))
 		e.NSQDs[i].Topics = topics
 	}
-	if err := c.readCluster(ctx, &e); err != nil {
+	if err := c.readHealth(ctx, &e); err != nil {
+		return e, err
+	}
+	if err := c.readHistory(ctx, &e); err != nil {
 		return e, err
 	}
 	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
 	return e, ctx.Err()
 }
 
-// readCluster adds the cluster's own findings and its history.
-func (c Collector) readCluster(ctx context.Context, e *health.Evidence) (err error) {
+// readHealth adds the cluster's status and its own findings.
+func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err error) {
 	if e.Check, _, err = client.Get[api.Check](ctx, c.Lookupd, api.PathCheck); err != nil {
 		return err
 	}
-	if e.Status, _, err = c.Lookupd.Status(ctx); err != nil {
-		return err
-	}
+	e.Status, _, err = c.Lookupd.Status(ctx)
+	e.NoQuorum = e.NoQuorum || e.Status.State == api.StateNoQuorum // With -on-no-quorum=stale, no request fails.
+	return err
+}
+
+// readHistory adds what explains a missing topic or nsqd.
+func (c Collector) readHistory(ctx context.Context, e *health.Evidence) error {
 	if c.Name.Topic != "" && e.Topic == nil {
 		topics, _, _ := c.Lookupd.Topics(ctx) // The diagnosis works without a suggestion.
 		e.Similar = nearest.Of(c.Name.Topic, topics, maxTypos)
@@ -132,13 +146,17 @@ func (c Collector) registrations(ctx context.Context, e *health.Evidence) (regis
 	switch {
 	case response.Status == http.StatusNotFound:
 		e.Topic = nil
-		return r, nil
 	case err != nil:
 		return r, err
 	case topic.Hidden == nil: // An old peer does not list drained and silent nsqds.
 		return r, client.TooOld(response.Peer, "this diagnosis")
+	default:
+		e.Topic = &topic
 	}
-	e.Topic = &topic
+	if response.Stale && !c.Lookupd.Stale {
+		e.NoQuorum = true
+		return c.fallbackRegistrations(ctx, e)
+	}
 	for _, p := range topic.Producers {
 		r.byID[p.ID] = map[string]registry.NSQDState{c.Name.Topic: registry.IsFound}
 	}
@@ -146,6 +164,19 @@ func (c Collector) registrations(ctx context.Context, e *health.Evidence) (regis
 		r.byID[p.ID] = map[string]registry.NSQDState{c.Name.Topic: p.State}
 	}
 	return r, nil
+}
+
+// fallbackRegistrations reads the selected topic's nsqds from /nodes. Without a quorum, that route includes what nsqds
+// have registered during the outage, as lookups do. The topic's own route does not.
+func (c Collector) fallbackRegistrations(ctx context.Context, e *health.Evidence) (registrations, error) {
+	r, err := allRegistrations(ctx, c.Lookupd, c.Network)
+	for _, topics := range r.byAddress {
+		maps.DeleteFunc(topics, func(topic string, _ registry.NSQDState) bool { return topic != c.Name.Topic })
+		if topics[c.Name.Topic] == registry.IsFound && e.Topic != nil {
+			e.Topic.Absence, e.Topic.Last = nil, nil
+		}
+	}
+	return r, err
 }
 
 func allRegistrations(ctx context.Context, lookupd *client.Client, network string) (registrations, error) {
