@@ -178,8 +178,8 @@ func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstat
 	}
 	total := count(f.consumer.Client)
 	if total <= f.consumer.Finished { // The consumer used to work, so its totals do not show the fault.
-		return fmt.Sprintf("In %v, %d %s on one connection, which finished none",
-			p.Interval, total-count(f.consumer.Before), verb)
+		return fmt.Sprintf("In %v, %d %s and %d finished on one connection",
+			p.Interval, total-count(f.consumer.Before), verb, f.consumer.Finished-f.consumer.Before.Finished)
 	}
 	return fmt.Sprintf("On one connection, %d %s and %d finished", total, verb, f.consumer.Finished)
 }

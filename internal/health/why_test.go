@@ -179,10 +179,13 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 		"it holds messages":          {0, hung{5, 5}, hung{5, 5}, timeOut, "5 timed out and 0 finished"},
 		"they have just timed out":   {0, hung{5, 5}, hung{10, 0}, timeOut, "10 timed out and 0 finished"},
 		"both samples fall in a gap": {0, hung{10, 0}, hung{15, 0}, timeOut, "15 timed out and 0 finished"},
-		"it used to work":            {1000, hung{7, 1}, hung{8, 1}, timeOut, "1 timed out on one connection"},
+		"it used to work":            {1000, hung{7, 1}, hung{8, 1}, timeOut, "1 timed out and 0 finished on one"},
 		"its timeouts are past":      {0, hung{10, 0}, hung{10, 0}, none, "All is well"},
 		"nothing has timed out yet": {
-			1000, hung{0, 5}, hung{0, 5}, none,
+			1000,
+			hung{0, 5},
+			hung{0, 5},
+			none,
 			"such as hung:1 (). To tell slow from stuck, run: lookupctl why --interval 1m10s",
 		},
 	} {

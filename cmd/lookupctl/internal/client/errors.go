@@ -46,7 +46,7 @@ func explain(response *http.Response, body []byte) error {
 	case advice[code] != "":
 		return fmt.Errorf(advice[code], peer)
 	case code == api.CodeNotReady:
-		return fmt.Errorf("%s %w, which takes a quorum; try again, see 'lookupctl status', or choose another peer with -a",
+		return fmt.Errorf("%s %w; try again, or choose another peer with -a. 'lookupctl status' shows why",
 			peer, ErrNotReady)
 	case code == api.CodeNoQuorum:
 		next := "The change may or may not have been applied; run the command again when they are back"

@@ -37,7 +37,7 @@ func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
 	e, err := c.collect(ctx)
 	if errors.Is(err, client.ErrNotReady) {
 		// A peer that has restarted during an outage does not serve its registry, but knows about the outage.
-		e = health.Evidence{Name: c.Name, NoRegistry: true}
+		e = health.Evidence{Name: c.Name, Now: time.Now(), NoRegistry: true}
 		if c.readHealth(ctx, &e) == nil && e.NoQuorum {
 			return e, nil
 		}
