@@ -30,7 +30,7 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	check apidiff format vet lint arrows proof proof-long bench budgets seeded record fuzz \
+	check apidiff format vet lint arrows proof proof-long bench budgets seeded record fuzz compile-fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -145,6 +145,10 @@ record: build
 ## fuzz: each fuzz target for FUZZTIME, 10s by default
 fuzz:
 	./.ci/fuzz $(FUZZTIME)
+
+# This compiles the instrumented packages. CI does it in the background.
+compile-fuzz:
+	./.ci/fuzz compile
 
 ## generate: the protobuf code; needs protoc
 generate:
