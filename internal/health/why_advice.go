@@ -50,7 +50,7 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 	case CauseTopicUnregistered:
 		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
 		if p.NoQuorum {
-			problem.Next = "Restore the quorum, and the topic is registered without further steps"
+			problem.Next = "Restore the quorum, which registering needs, and run this command again"
 			return
 		}
 		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
