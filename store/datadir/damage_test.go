@@ -84,8 +84,6 @@ func refused(err error) bool {
 // bbolt does not end this process, though it panics where nobody can recover.
 func TestAnyDamageIsFoundOrHarmless(t *testing.T) {
 	d, _ := usedDir(t)
-	_, l := mustStart(t, d) // the identity has seen the log's end
-	must(t, l.Close())
 	path := d.Path("raft", "raft.db")
 	want, err := reopen(t, d)
 	must(t, err)

@@ -5,6 +5,7 @@
 //	node.json            Identity
 //	peers.json           PeerAddress of each peer that was seen
 //	raft/raft.db         the log
+//	raft/raft.db.end     the index that the log has reached
 //	raft/snapshots/      Snapshots
 //	raft/unusable/       damaged snapshots, moved there by Verify
 //	before-reset-TIME/   all of this, moved there by Reset

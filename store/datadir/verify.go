@@ -178,5 +178,9 @@ func checkLogOf(id Identity, log raftlog.Contents, snapshot raftlog.Position) er
 		return fmt.Errorf("%w: it ends at entry %d of term %d, but node.json knows of entry %d of term %d",
 			ErrLogOlder, last, term, id.LastIndex, id.LastTerm)
 	}
+	if last < log.Marked {
+		return fmt.Errorf("%w: it ends at entry %d, but the peer has stored entry %d",
+			store.ErrDamaged, last, log.Marked)
+	}
 	return nil
 }

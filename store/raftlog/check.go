@@ -46,6 +46,8 @@ type Contents struct {
 	// gap and no term goes back.
 	First, Last Position
 	Stable      Stable
+	// Marked is an index that the log reached during the peer's latest run, or 0 if none is known.
+	Marked uint64
 }
 
 // Empty reports whether raft has never written to the log.
@@ -125,7 +127,7 @@ func ReadEntries(path string, first, last uint64, fn func(*raft.Log) error) erro
 // store.
 //
 // Some damage looks like a log that ends earlier: a page may say that it has fewer
-// elements.
+// elements. The caller detects that by comparing Last with Marked.
 func readContents(path string) (c Contents, err error) {
 	if written, err := checkPages(path); err != nil || !written {
 		return c, err
@@ -137,6 +139,7 @@ func readContents(path string) (c Contents, err error) {
 	if c.Stable, err = readStable(log); err != nil {
 		return c, err
 	}
+	c.Marked = readEndMark(path, c.Stable)
 	last, err := log.LastIndex()
 	if err != nil {
 		return c, err

@@ -184,8 +184,17 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 			return err
 		}
 	}
+	l.mu.Lock()
+	owner := l.stable
+	l.mu.Unlock()
 	began := time.Now()
-	err := l.guard.run("store log entries", func() error { return l.backend.StoreLogs(entries) })
+	err := l.guard.run("store log entries", func() error {
+		err := l.backend.StoreLogs(entries)
+		if err == nil && len(entries) > 0 {
+			raiseEndMark(l.path, owner, entries[len(entries)-1].Index)
+		}
+		return err
+	})
 	if err == nil {
 		l.stored(time.Since(began))
 	}
@@ -232,7 +241,16 @@ func (l *Log) Reached() (term, index uint64, err error) {
 }
 
 func (l *Log) DeleteRange(first, last uint64) error {
-	return l.guard.run("delete log entries", func() error { return l.backend.DeleteRange(first, last) })
+	return l.guard.run("delete log entries", func() error {
+		end, err := l.backend.LastIndex()
+		if err == nil && last >= end {
+			err = clearEndMark(l.path)
+		}
+		if err != nil {
+			return err
+		}
+		return l.backend.DeleteRange(first, last)
+	})
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

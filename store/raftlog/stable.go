@@ -60,9 +60,19 @@ func (l *Log) SetUint64(key []byte, value uint64) error {
 
 // SetOwner stores which peer writes the log from now on, and which start of it.
 func (l *Log) SetOwner(id registry.NodeID, epoch uint64) error {
-	return l.change(func(p *Stable) error {
+	err := l.change(func(p *Stable) error {
 		p.NodeID, p.Epoch = id, epoch
 		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return l.guard.run("mark the end of the log", func() error {
+		end, err := l.backend.LastIndex()
+		if err == nil {
+			raiseEndMark(l.path, Stable{NodeID: id, Epoch: epoch}, end)
+		}
+		return err
 	})
 }
 

@@ -16,6 +16,7 @@ const (
 	identityFile = "node.json"
 	addressFile  = "peers.json"
 	logFile      = "raft.db"
+	endMarkFile  = "raft.db.end"
 	snapshotMeta = "snapshot meta.json"
 	snapshotBody = "snapshot state.bin"
 	stateFile    = "state file"
@@ -48,7 +49,7 @@ func targets(dir string, pages boltPages) (map[string][]target, error) {
 			return err
 		}
 		switch name := filepath.Base(path); {
-		case inside == lockFile, inside == identityFile, inside == addressFile, name == logFile:
+		case inside == lockFile, inside == identityFile, inside == addressFile, name == logFile, name == endMarkFile:
 			add(name, inside, -1)
 		case strings.Contains(inside, "snapshots") && name == "meta.json":
 			add(snapshotMeta, inside, -1)

@@ -1,0 +1,70 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// An end mark is a file beside the log that holds the index of the log's last entry. A damaged bbolt page can hide
+// the newest entries and leave a log that is valid in itself. A peer that started with it would vote as if it had
+// never acknowledged them.
+//
+// The mark is a lower bound: it is raised after entries are durable, and cleared before they are deleted. Raising it
+// needs no fsync, because a mark that is outdated, damaged or missing only detects less. It names the peer and its
+// epoch, so it does not apply once a release that does not maintain it has run.
+const endMarkSuffix = ".end"
+
+func encodeEndMark(owner Stable, index uint64) string {
+	// The fixed width lets a mark overwrite the previous one in place.
+	text := fmt.Sprintf("%020d %020d %s", index, owner.Epoch, owner.NodeID)
+	return text + " " + Checksum([]byte(text)) + "\n"
+}
+
+func openEndMark(logPath string, flag int) (*os.File, error) {
+	return os.OpenFile(logPath+endMarkSuffix, flag|syscall.O_NOFOLLOW, fileMode)
+}
+
+// readEndMark returns the index that the log reached under its owner, or 0 if that is unknown.
+func readEndMark(logPath string, owner Stable) uint64 {
+	file, err := openEndMark(logPath, os.O_RDONLY)
+	if err != nil {
+		return 0
+	}
+	defer file.Close()
+	mark := make([]byte, len(encodeEndMark(owner, 0)))
+	if _, err := io.ReadFull(file, mark); err != nil {
+		return 0
+	}
+	digits, _, _ := strings.Cut(string(mark), " ")
+	index, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil || string(mark) != encodeEndMark(owner, index) {
+		return 0
+	}
+	return index
+}
+
+// raiseEndMark records that the log is durable up to index. If it fails, the previous mark is still a lower bound.
+func raiseEndMark(logPath string, owner Stable, index uint64) {
+	if file, err := openEndMark(logPath, os.O_WRONLY|os.O_CREATE); err == nil {
+		_, _ = file.WriteString(encodeEndMark(owner, index))
+		_ = file.Close()
+	}
+}
+
+// clearEndMark durably withdraws the mark.
+func clearEndMark(logPath string) error {
+	file, err := openEndMark(logPath, os.O_WRONLY|os.O_TRUNC)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
