@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
 	"github.com/lookupd/lookupd/test/proof/ledger"
-	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
 // bug is a planted one, and what is to find it. A hunt is tried at most tries
@@ -25,9 +25,10 @@ import (
 type bug struct {
 	number int
 	what   string
-	edits  []overlay.Edit // plant it
-	tries  int
-	hunt   func(p *hunter, seed uint64) (found []string, err error)
+	// edits plant the bug. They must change nothing unless the condition $BUG holds; see plant.
+	edits []overlay.Edit
+	tries int
+	hunt  func(p *hunter, seed uint64) (found []string, err error)
 	// symptom is a regular expression. Only a violation that matches it counts as catching the bug.
 	symptom string
 	// needs returns why the hunt cannot be made on this machine, or nil; nil: it always can.
@@ -60,7 +61,7 @@ func bugList() []bug {
 			edits: []overlay.Edit{{
 				File: "cluster/read.go", Old: "index, err := r.index.get(ctx)\n",
 				New: `index, err := uint64(0), error(nil)
-			if leader := r.leader.Leader(); leader != "" && leader != r.index.self.id.Name() {
+			if leader := r.leader.Leader(); $BUG && leader != "" && leader != r.index.self.id.Name() {
 				index, _ = r.fsm.Applied()
 			} else {
 				index, err = r.index.get(ctx)
@@ -73,8 +74,8 @@ func bugList() []bug {
 			// VerifyLeader counts answers to requests that were sent before the readers came.
 			number: 2, what: "VerifyLeader in place of the term check",
 			edits: []overlay.Edit{{
-				File: "cluster/readindex.go", Old: "r.confirm(ctx, term)",
-				New: "r.raft.VerifyLeader().Error()",
+				File: "cluster/readindex.go", Old: "confirm(ctx context.Context, term uint64) error {",
+				New: "$0 if $BUG { return r.raft.VerifyLeader().Error() }",
 			}},
 			tries: most, hunt: (*hunter).stopLeaders,
 		},
@@ -82,20 +83,20 @@ func bugList() []bug {
 			number: 3, what: "OK before the commit",
 			edits: []overlay.Edit{{
 				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
-				New: "if true {\nreturn nil\n}\n$0",
+				New: "if $BUG { return nil }; $0",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 4, what: "a raft log that is not synced",
-			edits: []overlay.Edit{{File: "store/raftlog/log.go", Old: "raftboltdb.Options{", New: "$0NoSync: true, "}},
+			edits: []overlay.Edit{{File: "store/raftlog/log.go", Old: "raftboltdb.Options{", New: "$0NoSync: $BUG, "}},
 			tries: 2, hunt: (*hunter).cutPower, needs: disk.Missing,
 		},
 		{
 			number: 5, what: "a REGISTER for a session that is not open",
 			edits: []overlay.Edit{{
 				File: "store/declare.go", Old: "if c.find(sessions, id) < 0 {",
-				New: "if c.find(sessions, id) < 0 && false {",
+				New: "if c.find(sessions, id) < 0 && !$BUG {",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, inactive: soon},
 				"isolate follower", "isolate leader"),
@@ -104,32 +105,37 @@ func bugList() []bug {
 			// Raft's counts what is queued for the state.
 			number: 6, what: "raft's applied index for the state's",
 			edits: []overlay.Edit{{File: "cluster/read.go", Old: "return r.fsm.WaitApplied(ctx, index)", New: `
-			for r.index.raft.AppliedIndex() < index && ctx.Err() == nil {
-				sleep(ctx, time.Millisecond)
+			if $BUG {
+				for r.index.raft.AppliedIndex() < index && ctx.Err() == nil {
+					sleep(ctx, time.Millisecond)
+				}
+				return ctx.Err()
 			}
-			return ctx.Err()`}},
+			$0`}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 7, what: "a snapshot that forgets channels without a producer",
 			edits: []overlay.Edit{{
 				File: "fsm/snapshot.go", Old: "old, oldPath := f.state.Swap(state), f.path",
-				New: `err = state.Update(func(c *store.Change) error {
-				held := map[store.Name]bool{}
-				for _, r := range c.Registrations() {
-					held[store.Name{Topic: r.Topic, Channel: r.Channel}] = true
-				}
-				for _, topic := range c.Topics() {
-					for _, channel := range c.Channels(topic) {
-						if !held[store.Name{Topic: topic, Channel: channel}] {
-							c.DeleteChannel(topic, channel)
+				New: `if $BUG {
+				err = state.Update(func(c *store.Change) error {
+					held := map[store.Name]bool{}
+					for _, r := range c.Registrations() {
+						held[store.Name{Topic: r.Topic, Channel: r.Channel}] = true
+					}
+					for _, topic := range c.Topics() {
+						for _, channel := range c.Channels(topic) {
+							if !held[store.Name{Topic: topic, Channel: channel}] {
+								c.DeleteChannel(topic, channel)
+							}
 						}
 					}
+					return nil
+				})
+				if err != nil {
+					return err
 				}
-				return nil
-			})
-			if err != nil {
-				return err
 			}
 			$0`,
 			}},
@@ -139,15 +145,15 @@ func bugList() []bug {
 			number: 8, what: "a failed sync that is ignored",
 			edits: []overlay.Edit{{
 				File: "store/raftlog/log.go", Old: `g.fatal(fmt.Errorf("%s: %w", what, err))`,
-				New: "err = nil",
+				New: "if $BUG { err = nil } else { $0 }",
 			}},
 			tries: 2, hunt: (*hunter).failSyncs, needs: disk.MissingStrace,
 		},
 		{
 			number: 9, what: "a command whose effect depends on the clock of the peer that applies it",
 			edits: []overlay.Edit{
-				{File: "store/declare.go", Old: "import (", New: "$0\n\"time\""},
-				{File: "store/declare.go", Old: "peer := c.number(id.Node)", New: `if time.Now().Nanosecond() < 4_000_000 {
+				{File: "store/declare.go", Old: "import (", New: `$0 "time";`},
+				{File: "store/declare.go", Old: "peer := c.number(id.Node)", New: `if $BUG && time.Now().Nanosecond() < 4_000_000 {
 					channel = ""
 				}
 				$0`},
@@ -157,7 +163,7 @@ func bugList() []bug {
 		{
 			number: 10, what: "an unknown outcome sent again under a new number",
 			edits: []overlay.Edit{{File: "cluster/propose.go", Old: "p.leader.sleep(ctx, backoff)", New: `$0
-				if maybeLogged {
+				if $BUG && maybeLogged {
 					b.Number, maybeLogged = b.Number+1, false
 				}`}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second},
@@ -167,7 +173,7 @@ func bugList() []bug {
 			// hashicorp/raft #661: a term beside the candidate of the vote before.
 			number: 11, what: "a vote and its term written in two steps",
 			edits: []overlay.Edit{{File: "store/raftlog/stable.go", Old: "l.voteTerm = value", New: `$0
-				if p.VoteTerm > 0 {
+				if $BUG && p.VoteTerm > 0 {
 					p.VoteTerm = value
 				}`}},
 			tries: most, hunt: (*hunter).killVoters,
@@ -175,8 +181,14 @@ func bugList() []bug {
 		{
 			number: 12, what: "an empty log accepted with an old identity",
 			edits: []overlay.Edit{
-				{File: "store/datadir/verify.go", Old: "found, err := d.checkLog()", New: "$0\nif errors.Is(err, ErrLogMissing) {\nerr = nil\n}"},
-				{File: "store/datadir/verify.go", Old: "next := snapshot.Index + 1", New: "if log.Empty() {\nreturn nil\n}\n$0"},
+				{
+					File: "store/datadir/verify.go", Old: "found, err := d.checkLog()",
+					New: "$0; if $BUG && errors.Is(err, ErrLogMissing) { err = nil }",
+				},
+				{
+					File: "store/datadir/verify.go", Old: "next := snapshot.Index + 1",
+					New: "if $BUG && log.Empty() { return nil }; $0",
+				},
 			},
 			tries: 2, hunt: (*hunter).damageFiles,
 		},
@@ -185,9 +197,11 @@ func bugList() []bug {
 			edits: []overlay.Edit{{
 				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
 				New: `$0
-				m.mu.Lock()
-				c.declared.remove(name)
-				m.mu.Unlock()`,
+				if $BUG {
+					m.mu.Lock()
+					c.declared.remove(name)
+					m.mu.Unlock()
+				}`,
 			}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400},
 				"kill leader", "isolate leader", "kill majority"),
@@ -196,15 +210,18 @@ func bugList() []bug {
 			number: 14, what: "a change of which nobody who waits is told",
 			edits: []overlay.Edit{{
 				File: "httpapi/internal/longpoll/notifier.go",
-				Old:  "if filter.matches(e) {", New: "if filter.matches(e) && e.Index%2 == 0 {",
+				Old:  "if filter.matches(e) {", New: "if filter.matches(e) && (!$BUG || e.Index%2 == 0) {",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
 		{
 			number: 15, what: "a log that keeps what an installed snapshot has replaced",
 			edits: []overlay.Edit{
-				{File: "store/raftlog/log.go", Old: "IsMonotonic() bool { return true }", New: "IsMonotonic() bool { return false }"},
-				{File: "store/datadir/verify.go", Old: "return damaged, log.RemoveReplaced(newest)", New: "return damaged, nil"},
+				{File: "store/raftlog/log.go", Old: "IsMonotonic() bool { return true", New: "$0 && !$BUG"},
+				{
+					File: "store/datadir/verify.go", Old: "return damaged, log.RemoveReplaced(newest)",
+					New: "if $BUG { return damaged, nil }; $0",
+				},
 			},
 			tries: most, hunt: round(mixedPlan{each: 10 * time.Second},
 				"snapshot over entries that were never committed"),
@@ -213,10 +230,12 @@ func bugList() []bug {
 			number: 16, what: "a log that waits for its reader",
 			edits: []overlay.Edit{{
 				File: "internal/logring/output.go", Old: "size := int64(len(line))",
-				New: `if _, err := o.to.Write(line); err == nil {
-				return len(line), nil
-			}
-			$0`,
+				New: `if $BUG {
+					if _, err := o.to.Write(line); err == nil {
+						return len(line), nil
+					}
+				}
+				$0`,
 			}},
 			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log stalls"),
 		},
@@ -224,20 +243,22 @@ func bugList() []bug {
 			number: 17, what: "a process that ends with the reader of its log",
 			edits: []overlay.Edit{{
 				File: "cmd/lookupd/main.go", Old: "signal.Ignore(syscall.SIGPIPE)",
-				New: "_ = syscall.SIGPIPE",
+				New: "if !$BUG { $0 }",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log ends"),
 		},
 		{
 			number: 18, what: "a stuck leader that keeps its followers",
-			edits: []overlay.Edit{{File: "cluster/watchdog.go", Old: "w.silence(stuck || diskFull)", New: ""}},
+			edits: []overlay.Edit{
+				{File: "cluster/watchdog.go", Old: "w.silence(stuck || diskFull)", New: "if !$BUG { $0 }"},
+			},
 			tries: most, hunt: (*hunter).hangRegistry, needs: disk.MissingStrace,
 		},
 		{
 			number: 19, what: "an nsqd that inherits the topics of another one at its address",
 			edits: []overlay.Edit{{
 				File: "session/bulk.go", Old: "d.hostname != info.Hostname",
-				New: "d.declared.names == 0",
+				New: "$BUG && d.declared.names == 0 || !$BUG && $0",
 			}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
@@ -245,27 +266,32 @@ func bugList() []bug {
 			number: 20, what: "topics that stay though the nsqd that returned has lost them",
 			edits: []overlay.Edit{{
 				File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod",
-				New: "now-s.lastDeclared >= time.Hour",
+				New: "$0 && !$BUG",
 			}},
 			tries: 2, hunt: (*hunter).returnNSQDs,
 		},
 		{
 			number: 21, what: "a registration shortcut without its trailing barrier",
-			edits: []overlay.Edit{{File: "session/shortcut.go", Old: "s.unverified = append(s.unverified, name)"}},
+			edits: []overlay.Edit{
+				{File: "session/shortcut.go", Old: "s.unverified = append(s.unverified, name)", New: "if !$BUG { $0 }"},
+			},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, none),
 			symptom: "lost to an earlier delete|it was never done",
 		},
 		{
 			number: 22, what: "an orphan that is closed although no other peer knows its nsqd",
 			edits: []overlay.Edit{
-				{File: "cluster/orphans/superseded.go", Old: "if outdated || ", New: "$0len(live) == 0 || "},
+				{File: "cluster/orphans/superseded.go", Old: "if outdated || ", New: "$0$BUG && len(live) == 0 || "},
 			},
 			tries: 2, hunt: (*hunter).losePeers, symptom: "a live nsqd has vanished",
 		},
 		{
 			number: 23, what: "a fallback response without the stale header",
 			edits: []overlay.Edit{
-				{File: "httpapi/fallback.go", Old: "info.Index, _ = state.Applied()", New: "$0\ninfo.Stale = false"},
+				{
+					File: "httpapi/fallback.go", Old: "info.Index, _ = state.Applied()",
+					New: "$0; if $BUG { info.Stale = false }",
+				},
 			},
 			tries: most, hunt: round(mixedPlan{each: 10 * time.Second, staleMode: true}, "kill majority"),
 		},
@@ -314,8 +340,12 @@ func bugs(ctx context.Context, args []string) error {
 		}
 		selected = append(selected, b)
 	}
+	binary, err := h.build("lookupd", dormantBugs()...)
+	if err != nil {
+		return err
+	}
 	caughtAt, errs := make([]int, len(selected)), make([]error, len(selected))
-	forEach(len(selected), *parallel, func(i int) { caughtAt[i], errs[i] = h.hunt(selected[i]) })
+	forEach(len(selected), *parallel, func(i int) { caughtAt[i], errs[i] = h.hunt(selected[i], binary) })
 	for i, b := range selected {
 		tries, err := caughtAt[i], errs[i]
 		if err != nil {
@@ -352,8 +382,8 @@ func (h *harness) buildBugs(dir string) error {
 		return err
 	}
 	for _, b := range bugList() {
-		path := filepath.Join(dir, fmt.Sprintf("lookupd-s%d", b.number))
-		if err := overlay.Go(h.ctx, h.root, ".", b.edits, "build", "-o", path, "./cmd/lookupd"); err != nil {
+		path := filepath.Join(dir, b.program())
+		if err := overlay.Go(h.ctx, h.root, ".", b.plant("true"), "build", "-o", path, "./cmd/lookupd"); err != nil {
 			return err
 		}
 	}
@@ -362,10 +392,10 @@ func (h *harness) buildBugs(dir string) error {
 
 func (b bug) name() string { return fmt.Sprintf("S%d, %s", b.number, b.what) }
 
-// hunt returns at which try the bug was found, 0 if it was not.
-func (h *harness) hunt(b bug) (int, error) {
-	binary, err := h.build("lookupd-s"+strconv.Itoa(b.number), slices.Concat(b.edits, witness.Edits)...)
-	if err != nil {
+// hunt activates the bug in the lookupd at dormant, and returns at which try it was found, 0 if it was not.
+func (h *harness) hunt(b bug, dormant string) (int, error) {
+	binary := filepath.Join(h.dir, b.program())
+	if err := os.Link(dormant, binary); err != nil {
 		return 0, err
 	}
 	began := time.Now()
@@ -451,5 +481,5 @@ func (p *hunter) hangRegistry(seed uint64) ([]string, error) {
 // killVoters kills a process that writes votes, again and again, and looks for
 // one whose term and candidate were parted.
 func (p *hunter) killVoters(seed uint64) ([]string, error) {
-	return p.votes(filepath.Join(p.dir, "votes-"+strconv.FormatUint(seed, 10)), p.bug.edits)
+	return p.votes(filepath.Join(p.dir, "votes-"+strconv.FormatUint(seed, 10)), p.bug.plant("true"))
 }

@@ -1,27 +1,17 @@
 package main
 
 import (
-	"path"
-	"slices"
+	"path/filepath"
 	"testing"
 
-	"github.com/lookupd/lookupd/test/overlay"
-	"github.com/lookupd/lookupd/test/proof/witness"
+	"github.com/lookupd/lookupd/test/proof/fault"
 )
 
 // TestEditsFit fails for whoever changes a line that the proof edits: mend the edit.
 func TestEditsFit(t *testing.T) {
-	edits := slices.Clone(witness.Edits)
-	for _, b := range bugList() { // all in one program, which is quick
-		edits = append(edits, b.edits...)
-	}
-	var folders []string
-	for _, e := range edits {
-		folders = append(folders, "./"+path.Dir(e.File))
-	}
-	slices.Sort(folders)
-	// This compiles and does not link.
-	if err := overlay.Go(t.Context(), "../..", ".", edits, "list", append([]string{"-export"}, slices.Compact(folders)...)...); err != nil {
+	binary := filepath.Join(t.TempDir(), "lookupd")
+	// This is the program that the proof builds, so Go's cache serves both.
+	if err := fault.BuildWithClock(t.Context(), "../..", binary, dormantBugs()...); err != nil {
 		t.Error(err)
 	}
 }

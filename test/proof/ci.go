@@ -13,8 +13,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
 // stage is a list of parts, longest first, of which several run at once.
@@ -62,7 +60,8 @@ func ci(ctx context.Context, args []string) error {
 	}
 	defer h.close()
 	began := time.Now()
-	binary, err := h.build("lookupd", witness.Edits...)
+	// The parts that must find nothing run the same program as the hunts, which shows that no bug is active by mistake.
+	binary, err := h.build("lookupd", dormantBugs()...)
 	if err != nil {
 		return err
 	}
