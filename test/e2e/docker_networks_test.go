@@ -27,7 +27,7 @@ func (c *composition) networkConsumers(t *testing.T) {
 	for _, path := range []string{"/topic/create?topic=" + topic, "/channel/create?channel=inside&topic=" + topic, "/channel/create?channel=host&topic=" + topic, "/channel/create?channel=proxy&topic=" + topic} {
 		mustPost(t, "http://"+c.nsqd+path)
 	}
-	peer := strings.TrimSpace(c.run("ps", "-q", "lookupd-a"))
+	peer := c.container("lookupd-a")
 	network := c.network(peer)
 	// What comes from the host has the gateway's address. So clients there need no name of a network.
 	gateway := strings.TrimSpace(c.exec("docker", "network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", network))

@@ -114,12 +114,20 @@ func (c *composition) output(name string, args ...string) (string, error) {
 	return out.String(), nil
 }
 
+// container returns the ID of a service's container. It asks Docker, because docker-compose takes a second to start.
+func (c *composition) container(service string) string {
+	c.t.Helper()
+	const label = "--filter=label=com.docker.compose."
+	return strings.TrimSpace(c.exec("docker", "ps", "--all", "--quiet", "--no-trunc",
+		label+"project="+c.project, label+"service="+service, label+"oneoff=False"))
+}
+
 // waitHealthy waits until Docker calls all these services healthy.
 func (c *composition) waitHealthy(services ...string) {
 	c.t.Helper()
 	must(c.t, supervisor.Poll(within(c.t, 5*patience), func(context.Context) error {
 		for _, service := range services {
-			id := strings.TrimSpace(c.run("ps", "-q", service))
+			id := c.container(service)
 			health := strings.TrimSpace(c.exec("docker", "inspect", "--format", "{{.State.Health.Status}}", id))
 			if health != "healthy" {
 				return fmt.Errorf("%s is %s", service, health)
@@ -139,7 +147,7 @@ func (c *composition) network(id string) string {
 func (c *composition) addresses(services ...string) (all []string) {
 	c.t.Helper()
 	for _, service := range services {
-		id := strings.TrimSpace(c.run("ps", "-q", service))
+		id := c.container(service)
 		all = append(all, strings.TrimSpace(c.exec("docker", "inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", id)))
 	}
 	return all
@@ -208,7 +216,7 @@ func TestCompose(t *testing.T) {
 		}
 	})
 	t.Run("image", func(t *testing.T) {
-		id := strings.TrimSpace(c.run("ps", "-q", peers[0]))
+		id := c.container(peers[0])
 		if user := strings.TrimSpace(c.exec("docker", "inspect", "--format", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}", id)); user != "65532:65532 true" {
 			t.Errorf("user and read-only root: %s", user)
 		}
@@ -248,7 +256,7 @@ func TestCompose(t *testing.T) {
 	})
 	t.Run("networks", c.networks)
 	t.Run("killed", func(t *testing.T) {
-		victim := strings.TrimSpace(c.run("ps", "-q", peers[0]))
+		victim := c.container(peers[0])
 		c.exec("docker", "kill", victim) // by hand, so Docker does not restart it
 		c.others(t, "degraded")
 		c.exec("docker", "start", victim)
@@ -256,7 +264,7 @@ func TestCompose(t *testing.T) {
 		c.others(t, "healthy")
 	})
 	t.Run("cut off", func(t *testing.T) {
-		victim := strings.TrimSpace(c.run("ps", "-q", peers[0]))
+		victim := c.container(peers[0])
 		network := c.network(victim)
 		c.exec("docker", "network", "disconnect", network, victim)
 		c.others(t, "degraded")
@@ -274,7 +282,7 @@ func TestCompose(t *testing.T) {
 		})
 	})
 	t.Run("new containers and addresses, old state", func(t *testing.T) {
-		first := strings.TrimSpace(c.run("ps", "-q", peers[0]))
+		first := c.container(peers[0])
 		before := c.addresses(peers...)
 		subnet := strings.TrimSpace(c.exec("docker", "network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", c.network(first)))
 		c.run("--profile", "nsq", "down") // removes the containers and the network
