@@ -153,6 +153,19 @@ func TestAnyDamageIsFoundOrHarmless(t *testing.T) {
 
 func page(b []byte, i int) []byte { return b[i*pageSize : (i+1)*pageSize] }
 
+// rootPage returns the number of a bucket's root page in the file at path.
+func rootPage(t *testing.T, path string, bucket func(*bbolt.Tx) *bbolt.Bucket) (root int) {
+	t.Helper()
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
+	must(t, err)
+	defer db.Close()
+	must(t, db.View(func(tx *bbolt.Tx) error {
+		root = int(bucket(tx).Root())
+		return nil
+	}))
+	return root
+}
+
 // A log that another process has open may be sound: its peer must not be told to join anew.
 func TestLockedLogIsNotDamaged(t *testing.T) {
 	d, _ := usedDir(t)
@@ -441,21 +454,17 @@ func TestSizesBeyondTheFile(t *testing.T) {
 	path := d.Path("raft", "raft.db")
 	good, err := os.ReadFile(path)
 	must(t, err)
-	const leaf, firstSize = 0x02, 16 + 12 // flag of a page; where its first element has the size of its value
+	const firstSize = 16 + 12 // The first element of a leaf page has the size of its value here.
+	root := rootPage(t, path, func(tx *bbolt.Tx) *bbolt.Bucket { return tx.Cursor().Bucket() })
 	spoiled := 0
-	for i := range len(good) / pageSize {
-		if p := page(good, i); p[8] != leaf || !bytes.Contains(p[:200], []byte("conf")) {
-			continue
-		}
-		for bit := 16; bit < 32; bit++ {
-			bad := bytes.Clone(good)
-			page(bad, i)[firstSize+bit/8] ^= 1 << (bit % 8)
-			must(t, os.WriteFile(path, bad, 0o600))
-			if _, err := reopen(t, d); err != nil && !refused(err) {
-				t.Errorf("page %d, bit %d: %v", i, bit, err)
-			} else if err != nil {
-				spoiled++
-			}
+	for bit := 16; bit < 32; bit++ {
+		bad := bytes.Clone(good)
+		page(bad, root)[firstSize+bit/8] ^= 1 << (bit % 8)
+		must(t, os.WriteFile(path, bad, 0o600))
+		if _, err := reopen(t, d); err != nil && !refused(err) {
+			t.Errorf("bit %d: %v", bit, err)
+		} else if err != nil {
+			spoiled++
 		}
 	}
 	if spoiled == 0 {

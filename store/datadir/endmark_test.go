@@ -18,14 +18,7 @@ import (
 func hideNewestEntries(t *testing.T, d *datadir.Dir) {
 	t.Helper()
 	path := d.Path("raft", "raft.db")
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
-	must(t, err)
-	var root int
-	must(t, db.View(func(tx *bbolt.Tx) error {
-		root = int(tx.Bucket([]byte("logs")).Root())
-		return nil
-	}))
-	must(t, db.Close())
+	root := rootPage(t, path, func(tx *bbolt.Tx) *bbolt.Bucket { return tx.Bucket([]byte("logs")) })
 	file, err := os.ReadFile(path)
 	must(t, err)
 	const countOffset = 10
