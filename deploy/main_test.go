@@ -19,7 +19,7 @@ import (
 const (
 	actionlint = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"
 	compose    = "github.com/compose-spec/compose-go/v2/cmd@v2.9.1"
-	helm       = "helm.sh/helm/v4/cmd/helm@v4.3.2"
+	helm       = "helm.sh/helm/v4/cmd/helm@v4.0.0" // Later ones take twice as long to compile.
 	kustomize  = "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1"
 )
 
