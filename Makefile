@@ -30,7 +30,7 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	check apidiff format vet lint arrows proof proof-long bench budgets seeded record fuzz compile-fuzz \
+	check apidiff format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -87,6 +87,10 @@ test-faults:
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
+# This compiles the lookupd of the proof. CI does it in the background.
+compile-proof:
+	cd test && $(TEST) -count=1 -run TestEditsFit ./proof
+
 ## proof-long: an hour and a half of mixed rounds, and what else goes into the ledger
 proof-long:
 	cd test && $(GO) build -o ../bin/proof ./proof && ../bin/proof mixed -for 95m -ledger && \
@@ -118,6 +122,10 @@ format:
 
 vet:
 	for module in $(MODULES); do $(GO) vet -C $$module ./... || exit; done
+	$(GO) run -C test ./typecheck .. darwin arm64 ./cmd/lookupd ./cmd/lookupctl
+
+# This compiles every dependency a second time, so it runs nightly.
+vet-darwin:
 	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl
 
 lint:
