@@ -273,9 +273,13 @@ func TestWipedPeerReplacesItsOldID(t *testing.T) {
 		}
 		return errors.New(status.Sentence)
 	})
-	if lost.Joining() {
-		t.Error("it votes, and is said to be joining")
-	}
+	// The other peer may have received the new configuration first.
+	testutil.Eventually(t, func() error {
+		if lost.Joining() {
+			return errors.New("it votes, and is said to be joining")
+		}
+		return nil
+	})
 }
 
 // A batch is applied once, though the leader changes again and again.
