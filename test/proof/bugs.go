@@ -153,10 +153,10 @@ func bugList() []bug {
 			number: 9, what: "a command whose effect depends on the clock of the peer that applies it",
 			edits: []overlay.Edit{
 				{File: "store/declare.go", Old: "import (", New: `$0 "time";`},
-				{File: "store/declare.go", Old: "peer := c.number(id.Node)", New: `if $BUG && time.Now().Nanosecond() < 4_000_000 {
-					channel = ""
-				}
-				$0`},
+				{
+					File: "store/declare.go", Old: "peer := c.number(id.Node)",
+					New: `if $BUG && time.Now().Nanosecond() < 4_000_000 { channel = "" }; $0`,
+				},
 			},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
