@@ -187,8 +187,8 @@ func TestSetLookupds(t *testing.T) {
 		"wrong":                    {announced: unreachable, want: "it does not reach " + unreachable},
 		"wrong, and there already": {announced: unreachable, also: true, want: "an old address is still needed"},
 	} {
+		// One case waits for a minute. As a parallel subtest, it would start last and prolong the suite.
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			w := newWorld(t)
 			c := w.cluster(1, "-broadcast-address="+test.announced)
 			_, port, _ := net.SplitHostPort(c.TCPAddresses()[0])

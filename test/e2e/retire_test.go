@@ -166,6 +166,7 @@ func TestPrune(t *testing.T) {
 }
 
 func TestPageTellsPlannedChangesFromLosses(t *testing.T) {
+	t.Parallel()
 	inBrowser(t, func(t *testing.T, b *tab) {
 		w := newWorld(t)
 		c := w.cluster(1)
