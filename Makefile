@@ -30,7 +30,7 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	check apidiff format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
+	compile-e2e check apidiff format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -65,6 +65,10 @@ test-all: test test-tools test-deploy test-e2e test-faults
 ## test-e2e: the end-to-end tests that make test leaves out
 test-e2e:
 	$(E2E) -skip '$(SMOKE)'
+
+# This compiles the earlier releases that test-e2e runs. CI does it in the background.
+compile-e2e:
+	$(E2E) -timeout 0 -compile-only
 
 ## test-deploy: packages, manifests and documents; the first run compiles Helm and other tools
 test-deploy:

@@ -158,12 +158,36 @@ func releaseOf(t *testing.T, commit, program string) (path string) {
 	if err := overlay.Checkout(t.Context(), "../..", commit, source); err != nil {
 		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v", commit, err))
 	}
+	must(t, buildRelease(commit, program, source, dir))
+	return filepath.Join(dir, program)
+}
+
+// buildRelease builds a program from source, which is a checkout of the commit, into dir.
+func buildRelease(commit, program, source, dir string) error {
 	tags := ""
 	if commit == "a316488" || commit == "c8ce488" { // Their Makefiles set this tag.
 		tags = "hashicorpmetrics"
 	}
-	must(t, goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", tags, "./cmd/"+program))
-	return filepath.Join(dir, program)
+	return goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", tags, "./cmd/"+program)
+}
+
+// compileReleases fills Go's cache for releaseOf. It leaves the binaries of a concurrent test run alone.
+func compileReleases() error {
+	dir, err := os.MkdirTemp("", "lookupd-releases-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	for _, commit := range append([]string{"a316488", "f508f60"}, releases...) {
+		source := filepath.Join(dir, commit)
+		if err := overlay.Checkout(context.Background(), "../..", commit, source); err != nil {
+			return err
+		}
+		if err := buildRelease(commit, "lookupd", source, dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // install puts a release where peers that have the path find it at their next start.
