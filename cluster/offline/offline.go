@@ -35,6 +35,8 @@ type Peer struct {
 	LastTerm  uint64          `json:"last_term"` // of the last entry, in log or snapshot
 	LastIndex uint64          `json:"last_index"`
 	Snapshot  uint64          `json:"snapshot"` // index of the newest, 0 without
+	// LostEntries is how many entries after LastIndex the peer once had. If it is not 0, lookupd refuses to start.
+	LostEntries uint64 `json:"lost_entries,omitempty"`
 	// Voters and NonVoters are the latest configuration, committed or not.
 	Voters    []registry.NodeID `json:"voters"`
 	NonVoters []registry.NodeID `json:"non_voters"`
@@ -66,6 +68,7 @@ func Examine(path string) (p Peer, err error) {
 			p.LastTerm, p.LastIndex = newest.Term, newest.Index
 		}
 	}
+	p.LostEntries = max(o.Marked, p.LastIndex) - p.LastIndex
 	err = o.Entries(p.Snapshot+1, func(entry *raft.Log) error {
 		if entry.Type == raft.LogConfiguration {
 			configuration = raft.DecodeConfiguration(entry.Data) // OpenOffline has tried

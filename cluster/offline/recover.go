@@ -82,6 +82,7 @@ func rewriteRaft(dir *datadir.Dir, id datadir.Identity, next string) (err error)
 		}
 		return err
 	}
+	logs.IgnoreEndMark() // Emptying the log clears the mark, so an interrupted recovery leaves it in force.
 	if _, err := dir.Verify(id, logs, quiet, usable); err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ func raftInfo(_ context.Context, e *env, args []string) error {
 	if err != nil {
 		return withAdvice(err)
 	}
+	noteLostEntries(e, r)
 	t := output.NewTable("WHAT", "VALUE")
 	t.Add("peer", r.ID)
 	t.Add("cluster", r.ClusterID)

@@ -75,6 +75,7 @@ func recoverPlan(_ context.Context, e *env, dirs []string) error {
 	e.out.Captionf("%s is the most advanced: entry %d of term %d.", best.Path, best.LastIndex, best.LastTerm)
 	t := output.NewTable("DIRECTORY", "PEER", "LAST INDEX", "LAST TERM", "SNAPSHOT", "BEHIND", "+VOTERS")
 	for _, r := range all {
+		noteLostEntries(e, r)
 		t.Add(r.Path, r.ID, r.LastIndex, r.LastTerm, r.Snapshot, best.LastIndex-min(r.LastIndex, best.LastIndex),
 			idNames(r.Voters))
 	}
@@ -86,6 +87,7 @@ func recoverPlan(_ context.Context, e *env, dirs []string) error {
 // whatMayBeLost says whether the surviving voters have every acknowledged change, and what to do.
 // Each such change is on a majority, so nothing is lost if the survivors intersect every majority.
 func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
+	all = slices.DeleteFunc(slices.Clone(all), func(r offline.Peer) bool { return r.LostEntries > 0 })
 	left, startable := 0, 0
 	for _, voter := range best.Voters { // a directory and a copy of it are one voter
 		if slices.ContainsFunc(all, func(r offline.Peer) bool { return r.ID == voter }) {
@@ -108,6 +110,15 @@ func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
 	}
 	return fmt.Sprintf("%d of %d voters are still available: "+
 		"changes stored only on the missing peers will be lost.\n%s", left, voters, next)
+}
+
+// noteLostEntries warns about a peer whose log is shorter than it once was.
+func noteLostEntries(e *env, r offline.Peer) {
+	if r.LostEntries > 0 {
+		e.out.Notef("The log in %s is damaged: it had reached entry %d, but ends at %d. "+
+			"This peer cannot start, and may lack acknowledged changes.",
+			r.Path, r.LastIndex+r.LostEntries, r.LastIndex)
+	}
 }
 
 func idNames(ids []registry.NodeID) string {
@@ -150,6 +161,7 @@ func recoverApply(ctx context.Context, e *env, args []string) error {
 	backup := filepath.Join(dir, "before-recovery-"+time.Now().UTC().Format("20060102T150405Z"))
 	e.out.Linef("%s (%s) ends at entry %d of term %d; voters were %s.",
 		r.ID.Name(), r.ID, r.LastIndex, r.LastTerm, idNames(r.Voters))
+	noteLostEntries(e, r)
 	e.out.Linef("It becomes the only voter of a new cluster. "+
 		"All entries in its log are treated as committed.\nIts data are copied to %s first.", backup)
 	if e.dryRun {

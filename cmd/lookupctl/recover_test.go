@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
@@ -101,6 +102,54 @@ func stoppedPeer(t *testing.T, path string) {
 	if err := dir.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+// loseNewestEntry appends an entry to a stopped peer's log, and removes it again without lowering the end mark.
+func loseNewestEntry(dir string) error {
+	path := filepath.Join(dir, "raft", "raft.db")
+	found, err := raftlog.Check(path)
+	if err != nil {
+		return err
+	}
+	log, err := raftlog.Open(path, found, raftlog.Config{OnFatal: func(error) {}})
+	if err != nil {
+		return err
+	}
+	entry := &raft.Log{Index: found.Last.Index + 1, Term: found.Last.Term, Type: raft.LogNoop}
+	if err := errors.Join(log.StoreLog(entry), log.Close()); err != nil {
+		return err
+	}
+	bolt, err := raftboltdb.NewBoltStore(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(bolt.DeleteRange(entry.Index, entry.Index), bolt.Close())
+}
+
+func TestRecoverSalvagesAShortenedLog(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "a")
+	stoppedPeer(t, dir)
+	if err := loseNewestEntry(dir); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		args  []string
+		want  string
+		warns bool
+	}{
+		{[]string{"raft", "info", dir}, "last index", true},
+		{[]string{"recover", "plan", dir}, "will be lost", true},
+		{[]string{"recover", "apply", "-y", dir}, "Recovered: cluster", true},
+		{[]string{"recover", "plan", dir}, "no recovery is needed", false},
+		{[]string{"raft", "state", dir}, "topics      1", false},
+	} {
+		code, out, stderr := call(t, nil, step.args...)
+		if code != 0 || !strings.Contains(out+stderr, step.want) || strings.Contains(stderr, "damaged") != step.warns {
+			t.Fatalf("%v: exit code %d, want %q and warning=%t\n%s%s",
+				step.args, code, step.want, step.warns, out, stderr)
+		}
+	}
+	stoppedPeer(t, dir)
 }
 
 // The data directory may be a link, and belongs to a user of its own.

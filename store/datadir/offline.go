@@ -26,6 +26,8 @@ type Offline struct {
 	// it is empty.
 	Term        uint64
 	First, Last raftlog.Position
+	// Marked is as in raftlog.Contents.
+	Marked uint64
 	// Snapshots are those whose description is sound, newest first. Their content
 	// is not verified.
 	Snapshots []raft.SnapshotMeta
@@ -66,7 +68,7 @@ func OpenOffline(path string) (o *Offline, err error) {
 	if err != nil {
 		return o, err
 	}
-	o.Term, o.First, o.Last = log.Stable.Term, log.First, log.Last
+	o.Term, o.First, o.Last, o.Marked = log.Stable.Term, log.First, log.Last, log.Marked
 	if o.Snapshots, _, err = o.dir.readSnapshots(); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -179,7 +179,7 @@ func checkLogOf(id Identity, log raftlog.Contents, snapshot raftlog.Position) er
 			ErrLogOlder, last, term, id.LastIndex, id.LastTerm)
 	}
 	if last < log.Marked {
-		return fmt.Errorf("%w: it ends at entry %d, but the peer has stored entry %d",
+		return fmt.Errorf("%w: it ends at entry %d, but raft.db.end shows that it had reached entry %d",
 			store.ErrDamaged, last, log.Marked)
 	}
 	return nil

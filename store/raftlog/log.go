@@ -122,6 +122,9 @@ func openBackend(path string, readOnly bool) (*raftboltdb.BoltStore, error) {
 // Found returns what the log held when it was opened.
 func (l *Log) Found() Contents { return l.found }
 
+// IgnoreEndMark makes Found omit the end mark, for a recovery that accepts the loss of the newest entries.
+func (l *Log) IgnoreEndMark() { l.found.Marked = 0 }
+
 // Close closes the file. After a failure it leaves the disk alone.
 func (l *Log) Close() error {
 	if l.guard.failure.Load() != nil {
