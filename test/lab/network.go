@@ -44,6 +44,8 @@ func New() (*Network, error) {
 	for _, s := range []Switch{Peers, Clients} {
 		commands = append(commands,
 			[]string{"ip", "link", "add", "name", string(s), "type", "bridge", "forward_delay", "0"},
+			// An IPv6 link-local address would appear a second or two later, and make Chromium drop its requests.
+			[]string{"ip", "link", "set", "dev", string(s), "addrgenmode", "none"},
 			[]string{"ip", "link", "set", "dev", string(s), "up"})
 	}
 	commands = append(commands, []string{"ip", "addr", "add", Address + "/24", "dev", string(Clients)})
