@@ -329,6 +329,10 @@ func (g *Gossip) parse(node *memberlist.Node) (Member, error) {
 	if err := json.Unmarshal(node.Meta, &m); err != nil {
 		return m, fmt.Errorf("metadata is not lookupd's: %w", err)
 	}
+	// memberlist limits only the metadata that it sends. Decoding can also enlarge it, so the result is measured.
+	if meta, err := json.Marshal(m); err != nil || len(meta) > memberlist.MetaMaxSize {
+		return m, fmt.Errorf("metadata of %.64q exceeds %d bytes", m.ID, memberlist.MetaMaxSize)
+	}
 	if node.Name != memberName(m.ID, m.Epoch) {
 		return m, fmt.Errorf("metadata of %.64q under another name", m.ID)
 	}

@@ -42,6 +42,7 @@ func FuzzGossipMember(f *testing.F) {
 		func(m *Member) { m.Address = "b" },
 		func(m *Member) { m.Address = "b\x00:4162" },
 		func(m *Member) { m.Address = ":4162" },
+		func(m *Member) { m.Address = strings.Repeat("b", memberlist.MetaMaxSize) + ":4162" },
 		func(m *Member) { m.Epoch = 1<<64 - 1 },
 		func(m *Member) { m.Expect = -1 },
 	} {
@@ -54,6 +55,8 @@ func FuzzGossipMember(f *testing.F) {
 		f.Add(memberName(m.ID, m.Epoch), meta)
 	}
 	f.Add("b-00000002.1", []byte(`{"v":1,"n":"b-00000002","e":1,"p":"b:1","V":2,"N":"c-00000003"}`))
+	// This fits into a packet, but each invalid byte decodes to three.
+	f.Add("b-00000002.1", []byte(`{"n":"b-00000002","e":1,"p":"`+strings.Repeat("\xea", 200)+`:1"}`))
 	f.Add("b-00000002.1", []byte{0xff})
 	f.Add(".0", []byte("null"))
 	f.Add(".0", []byte("{}"))
