@@ -130,8 +130,9 @@ func withAdvice(err error) error {
 	switch {
 	case errors.Is(err, datadir.ErrLocked):
 		return fmt.Errorf("%w: stop the peer first", err)
-	case errors.Is(err, store.ErrDamaged):
-		return fmt.Errorf("%w. Run this command on the data directory of another peer instead", err)
+	case errors.Is(err, store.ErrDamaged), errors.Is(err, datadir.ErrLogMissing):
+		return fmt.Errorf("%w. Run this command on the data directory of another peer. If none is readable, "+
+			"form a new cluster and run 'lookupctl snapshot restore' with the latest backup", err)
 	}
 	return err
 }

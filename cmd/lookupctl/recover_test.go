@@ -225,6 +225,23 @@ func TestRecoverKeepsOtherBackups(t *testing.T) {
 	}
 }
 
+func TestRecoverOfAnUnreadableLogPointsToTheBackup(t *testing.T) {
+	for name, spoil := range map[string]func(path string) error{
+		"missing":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 20_000) },
+	} {
+		dir := filepath.Join(t.TempDir(), "a")
+		stoppedPeer(t, dir)
+		if err := spoil(filepath.Join(dir, "raft", "raft.db")); err != nil {
+			t.Fatal(err)
+		}
+		if code, _, stderr := call(t, nil, "recover", "plan", dir); code != exitFailed ||
+			!strings.Contains(stderr, "lookupctl snapshot restore") {
+			t.Errorf("%s: exit code %d: %s", name, code, stderr)
+		}
+	}
+}
+
 // Damaged data, which no other command reads, are what a reset is for.
 func TestResetDamagedData(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")

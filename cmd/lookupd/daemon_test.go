@@ -213,6 +213,10 @@ func TestRefusedDataDirectoryLogsTheNextStep(t *testing.T) {
 				!strings.Contains(out.String(), test.next) {
 				t.Errorf("exit code %d: %s", code, out.String())
 			}
+			if strings.Contains(out.String(), "lookupctl reset") &&
+				!strings.Contains(out.String(), "lookupctl recover plan "+path) {
+				t.Errorf("the only peer is told to join others, with no alternative: %s", out.String())
+			}
 		})
 	}
 }

@@ -23,9 +23,11 @@ const (
 // errSettings means that a setting has an invalid value.
 var errSettings = errors.New("wrong settings")
 
-// rejoinAdvice tells the operator how to bring back a peer whose data is unusable.
-const rejoinAdvice = "if this peer should be in the cluster, run 'lookupctl reset DIR' (it keeps a copy of the old " +
-	"data), then start lookupd with -join=<other peers>"
+// rejoinAdvice tells the operator how to bring back a peer whose data is unusable. The peer cannot tell whether its
+// data is the only copy, so the advice covers both cases.
+const rejoinAdvice = "to rejoin a cluster that has a quorum, run 'lookupctl reset DIR' (it keeps a copy of the old " +
+	"data), then start lookupd with -join=<other peers>. If this is the only peer, or the quorum is lost for good, " +
+	"run 'lookupctl recover plan DIR' instead"
 
 // exitReason maps an error to an exit code and to optional advice for the operator.
 type exitReason struct {
