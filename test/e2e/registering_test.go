@@ -88,10 +88,13 @@ func (all *registering) pause(do func()) {
 // work waits until each nsqd has made a whole round.
 func (all *registering) work(t *testing.T) {
 	t.Helper()
+	var before []int64
 	for _, r := range all.nsqds {
-		before := r.rounds.Load()
+		before = append(before, r.rounds.Load())
+	}
+	for i, r := range all.nsqds {
 		eventually(t, func(context.Context) error {
-			if r.rounds.Load() < before+2 {
+			if r.rounds.Load() < before[i]+2 {
 				return fmt.Errorf("%s gets nothing done", r.host)
 			}
 			return nil

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -270,17 +271,23 @@ func (d duties) done(t *testing.T, meanwhile func()) {
 	showEverywhere(t, d.c.Peers, "visible", d.visible.id())
 }
 
-// saveStates waits until all peers have saved their state. They do so after many commands, even if
-// those change nothing.
+// saveStates makes every peer take a snapshot. All releases take one after 100,000 commands, even if those change
+// nothing.
 func saveStates(t *testing.T, c *supervisor.Cluster) {
 	t.Helper()
-	const requests, commands = 16, 256 // so many at a time, with so many each
+	const needed, requests, commands = 100_000, 16, 256 // Each of the concurrent requests has that many commands.
 	before := mustStatus(t, c.Peers[0]).Index
 	nothing := `{"delete":[{"topic":"never"}` + strings.Repeat(`,{"topic":"never"}`, commands-1) + `]}`
+	var committed atomic.Int64
 	eventually(t, func(ctx context.Context) error {
 		var wait sync.WaitGroup
-		for range requests {
-			wait.Go(func() { _, _, _ = try(ctx, http.MethodPost, c.Peers[0].URL("/v1/import"), "", nothing) })
+		for i := 0; i < requests && committed.Load() < needed; i++ {
+			wait.Go(func() {
+				status, _, _ := try(ctx, http.MethodPost, c.Peers[0].URL("/v1/import"), "", nothing)
+				if status == http.StatusOK {
+					committed.Add(commands)
+				}
+			})
 		}
 		wait.Wait()
 		for _, p := range c.Peers {
