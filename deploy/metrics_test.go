@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 	"sigs.k8s.io/yaml"
 
@@ -31,12 +30,18 @@ var alerts = []string{
 	"DeclaredPending", "LimitNear", "CertificateEnds", "SeparateClusters", "TopicWithoutNSQD", "NSQDMissing", "NSQDWithoutChannels", "DiskLow", "FileUnusable", "BackupOld",
 }
 
-func rules(t *testing.T) []rulefmt.Rule {
+// rule is an alerting rule. TestAlertsFire has promtool validate the file.
+type rule struct {
+	Alert, Expr, For    string
+	Labels, Annotations map[string]string
+}
+
+func rules(t *testing.T) []rule {
 	t.Helper()
 	var file struct {
 		Groups []struct {
-			Name  string         `json:"name"`
-			Rules []rulefmt.Rule `json:"rules"`
+			Name  string
+			Rules []rule
 		} `json:"groups"`
 	}
 	if err := yaml.UnmarshalStrict([]byte(read(t, "prometheus/alerts.yml")), &file); err != nil {
