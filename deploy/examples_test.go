@@ -21,7 +21,7 @@ func TestComposeExample(t *testing.T) {
 		}
 	}
 	// It reads relative paths from its working directory.
-	text := goRun(t, "../examples", compose, "-format", "json", "docker-compose.yml")
+	text := compose.output(t, "../examples", "-format", "json", "docker-compose.yml")
 	if err := json.Unmarshal([]byte(text), &project); err != nil {
 		t.Fatal(err, text)
 	}

@@ -20,13 +20,14 @@ const chart = "helm/lookupd"
 // render returns what the chart creates with these values.
 func render(t *testing.T, set ...string) manifests {
 	t.Helper()
-	return decodeManifests(t, goRun(t, "", helm, "template", "release", chart, "--namespace=nsq", "--set", strings.Join(set, ",")))
+	values := strings.Join(set, ",")
+	return decodeManifests(t, helm.output(t, "", "template", "release", chart, "--namespace=nsq", "--set", values))
 }
 
 // Without values of your own, the chart creates the same objects as the manifests. With them,
 // what the manifests promise stays true.
 func TestHelmChart(t *testing.T) {
-	goRun(t, "", helm, "lint", "--strict", chart)
+	helm.output(t, "", "lint", "--strict", chart)
 	objects := func(m manifests) string {
 		for name, service := range m.services {
 			service.Labels = nil // kustomization.yaml adds the manifests' labels
@@ -119,7 +120,7 @@ func TestHelmValues(t *testing.T) {
 
 // The chart names each value that it cannot use.
 func TestHelmRefuses(t *testing.T) {
-	args := goRunArgs(helm, "template", chart)
+	args := []string{"template", chart}
 	bad := map[string]string{
 		"replicas=5": "'replicas' not allowed", "image.tags=x": "'tags' not allowed", "service.port=1": "'port' not allowed",
 		"replicaCount=0": "/replicaCount'", "extraArgs=-log-level=debug": "/extraArgs'", "tolerations=x": "/tolerations'",
@@ -131,7 +132,7 @@ func TestHelmRefuses(t *testing.T) {
 	for value := range bad {
 		args = append(args, "--set", value)
 	}
-	out, err := run(t, "", "go", args...)
+	out, err := run(t, "", helm.path(t), args...)
 	if err == nil {
 		t.Error("the chart takes all of them")
 	}
@@ -207,9 +208,9 @@ func TestHelmUpgradeRequiresReadyPeers(t *testing.T) {
 		{3, "replicaCount=3", false},
 		{2, "replicaCount=3", true},
 	} {
-		out, err := run(t, "", "go", goRunArgs(helm, "template", chart, "--namespace=nsq", "--set", test.values,
+		out, err := run(t, "", helm.path(t), "template", chart, "--namespace=nsq", "--set", test.values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
-			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))...)
+			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))
 		if (err != nil) != test.refused || strings.Contains(out, "lookupd peers are ready") != test.refused {
 			t.Errorf("%+v: %v\n%.500s", test, err, out)
 		}

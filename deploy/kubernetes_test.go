@@ -236,7 +236,7 @@ func TestKustomize(t *testing.T) {
 			return err
 		}
 		built++
-		out := goRun(t, "", kustomize, "build", filepath.Dir(path))
+		out := kustomize.output(t, "", "build", filepath.Dir(path))
 		var set appsv1.StatefulSet
 		for document := range strings.SplitSeq(out, "\n---\n") {
 			if strings.Contains(document, "\nkind: StatefulSet\n") {

@@ -9,18 +9,22 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// These are the programs that the tests run with goRun.
-const (
-	actionlint = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12"
-	compose    = "github.com/compose-spec/compose-go/v2/cmd@v2.9.1"
-	helm       = "helm.sh/helm/v4/cmd/helm@v4.0.0" // Later ones take twice as long to compile.
-	kustomize  = "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1"
+// A program is a command of another module, whose dependencies stay out of this one's. The first call installs it
+// into bin/tools, which takes minutes for Helm if Go's cache is empty.
+type program func() (path string, err error)
+
+var (
+	actionlint = newProgram("actionlint", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12")
+	compose    = newProgram("cmd", "github.com/compose-spec/compose-go/v2/cmd@v2.9.1")
+	helm       = newProgram("helm", "helm.sh/helm/v4/cmd/helm@v4.0.0") // Later ones take twice as long to compile.
+	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1")
 )
 
 var compileOnly = flag.Bool("compile-only", false, "compile Helm and the other programs, and run no test")
@@ -52,9 +56,9 @@ func TestMain(m *testing.M) {
 }
 
 func compilePrograms() (exitCode int) {
-	for _, program := range []string{actionlint, compose, helm, kustomize} {
-		if out, err := exec.Command("go", goRunArgs("-exec", "true", program)...).CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "%s: %v\n%s", program, err, out)
+	for _, install := range []program{actionlint, compose, helm, kustomize} {
+		if _, err := install(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 	}
@@ -75,26 +79,48 @@ func run(t *testing.T, dir, name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// goRunArgs returns the arguments of the go command that run a program of another module. These programs are large
-// and run only briefly, so they are compiled without optimization. The standard library comes from Go's cache.
-func goRunArgs(args ...string) []string {
-	all := []string{"run"}
-	for _, host := range []string{"github.com", "helm.sh", "k8s.io", "sigs.k8s.io"} {
-		all = append(all, "-gcflags="+host+"/...=-N -l -dwarf=false")
-	}
-	return append(all, args...)
+// newProgram returns the program of a versioned package. The go command calls its executable name.
+func newProgram(name, pkg string) program {
+	return sync.OnceValues(func() (string, error) {
+		dir, err := filepath.Abs("../bin/tools")
+		if err != nil {
+			return "", err
+		}
+		// These programs are large and run only briefly, so they are compiled without optimization. The standard
+		// library comes from Go's cache.
+		args := []string{"install"}
+		for _, host := range []string{
+			"github.com", "go.yaml.in", "golang.org", "google.golang.org", "helm.sh", "k8s.io", "sigs.k8s.io",
+		} {
+			args = append(args, "-gcflags="+host+"/...=-N -l -dwarf=false")
+		}
+		cmd := exec.Command("go", append(args, pkg)...)
+		cmd.Env = append(os.Environ(), "GOBIN="+dir)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("install %s: %w\n%s", pkg, err, out)
+		}
+		return filepath.Join(dir, name), nil
+	})
 }
 
-// goRun runs a command of another module, whose dependencies stay out of this one's. The
-// first run compiles it, which takes minutes for Helm.
-func goRun(t *testing.T, dir, command string, args ...string) string {
+func (p program) path(t *testing.T) string {
 	t.Helper()
-	cmd := exec.Command("go", append(goRunArgs(command), args...)...)
+	path, err := p()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// output runs the program, which must succeed, and returns its standard output.
+func (p program) output(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(p.path(t), args...)
 	var complaints strings.Builder
 	cmd.Dir, cmd.Stderr = dir, &complaints
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s %v: %v\n%s%s", command, args, err, out, complaints.String())
+		t.Fatalf("%v: %v\n%s%s", cmd.Args, err, out, complaints.String())
 	}
 	return string(out)
 }

@@ -15,7 +15,7 @@ func TestWorkflows(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	goRun(t, "", actionlint, files...)
+	actionlint.output(t, "", files...)
 }
 
 // The release takes its notes from the section of CHANGELOG.md that has the version's name,
