@@ -1,9 +1,10 @@
 # Targets need Go and git alone, unless their description says otherwise.
 
 GO := go
-GOFUMPT     := $(GO) run mvdan.cc/gofumpt@v0.12.0
-STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
-GOLANGCI    := $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+TOOLS       := $(CURDIR)/bin/tools
+GOFUMPT     := "$(TOOLS)/gofumpt"
+STATICCHECK := "$(TOOLS)/staticcheck"
+GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
 RELEASE     := 972c22b
@@ -30,7 +31,7 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	compile-e2e check apidiff format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
+	compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -120,7 +121,11 @@ check: apidiff format vet lint arrows
 apidiff:
 	.ci/apidiff $(RELEASE)
 
-format:
+# Most of golangci-lint is linters that are not enabled, so it is compiled without optimization.
+linters:
+	$(GO) build -C test/linters -gcflags='github.com/...=-N -l -dwarf=false' -o "$(TOOLS)/" tool
+
+format: linters
 	@files=$$($(GOFUMPT) -l $$(git ls-files -co --exclude-standard '*.go' | grep -vE '$(GENERATED)')) || exit; \
 	if [ -n "$$files" ]; then echo "not gofumpt-ed:"; echo "$$files"; exit 1; fi
 
@@ -132,12 +137,12 @@ vet:
 vet-darwin:
 	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl
 
-lint:
+lint: linters
 	for module in $(MODULES); do (cd $$module && $(STATICCHECK) ./... && $(GOLANGCI) run) || exit; done
 
 ## arrows: imports go one way
 arrows:
-	$(GO) test -count=1 -run TestImports .
+	$(TEST) -count=1 -run TestImports .
 
 race:
 	$(MAKE) product RACE=1
