@@ -37,6 +37,8 @@ type Peer struct {
 	Snapshot  uint64          `json:"snapshot"` // index of the newest, 0 without
 	// LostEntries is how many entries after LastIndex the peer once had. If it is not 0, lookupd refuses to start.
 	LostEntries uint64 `json:"lost_entries,omitempty"`
+	// Mismatch is as in datadir.Offline.
+	Mismatch error `json:"-"`
 	// Voters and NonVoters are the latest configuration, committed or not.
 	Voters    []registry.NodeID `json:"voters"`
 	NonVoters []registry.NodeID `json:"non_voters"`
@@ -57,7 +59,7 @@ func Examine(path string) (p Peer, err error) {
 	defer func() { err = errors.Join(err, o.Close()) }()
 	p = Peer{
 		Path: path, ID: o.Identity.NodeID, ClusterID: o.Identity.ClusterID, Epoch: o.Identity.Epoch, Term: o.Term,
-		FirstLog: o.First.Index, LastTerm: o.Last.Term, LastIndex: o.Last.Index,
+		FirstLog: o.First.Index, LastTerm: o.Last.Term, LastIndex: o.Last.Index, Mismatch: o.Mismatch,
 		Voters: []registry.NodeID{}, NonVoters: []registry.NodeID{},
 	}
 	var configuration raft.Configuration

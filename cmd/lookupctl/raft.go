@@ -20,6 +20,9 @@ func raftInfo(_ context.Context, e *env, args []string) error {
 		return withAdvice(err)
 	}
 	noteLostEntries(e, r)
+	if r.Mismatch != nil {
+		e.out.Notef("This peer cannot start: %v", r.Mismatch)
+	}
 	t := output.NewTable("WHAT", "VALUE")
 	t.Add("peer", r.ID)
 	t.Add("cluster", r.ClusterID)

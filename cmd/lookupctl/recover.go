@@ -35,16 +35,18 @@ alone, and is removed.`
 func recoverPlan(_ context.Context, e *env, dirs []string) error {
 	var all, aside []offline.Peer
 	for _, dir := range dirs {
-		r, err := offline.Examine(dir)
+		r, err := examineForRecovery(dir)
 		kept := datadir.SetAside(dir)
 		switch {
 		case err == nil:
 			all = append(all, r)
+		case r.Mismatch != nil || isUnreadable(err):
+			e.out.Notef("Left out: %v", err)
 		case !errors.Is(err, datadir.ErrIdentityMissing) || len(kept) == 0:
 			return withAdvice(err)
 		}
 		for _, dir := range kept {
-			if r, err := offline.Examine(dir); err == nil {
+			if r, err := examineForRecovery(dir); err == nil {
 				aside = append(aside, r)
 			} else { // Damage may be why this copy was set aside.
 				e.out.Notef("Left out: %v", err)
@@ -53,7 +55,7 @@ func recoverPlan(_ context.Context, e *env, dirs []string) error {
 	}
 	found := slices.Concat(all, aside)
 	if len(found) == 0 {
-		return errors.New("none of these directories has data that can be used")
+		return errors.New("none of these directories has data that can be used. " + lastResort)
 	}
 	if e.out.Format == output.JSON {
 		return e.out.JSON(found)
@@ -99,7 +101,7 @@ func whatMayBeLost(best offline.Peer, all []offline.Peer) string {
 	}
 	voters, quorum := len(best.Voters), len(best.Voters)/2+1
 	next := fmt.Sprintf("Next: lookupctl recover apply %s, start that peer, "+
-		"then run 'lookupctl reset' on the others and start them with -join.", text.Quote(best.Path))
+		"then run 'lookupctl reset' on any others and start them with -join.", text.Quote(best.Path))
 	switch {
 	case startable >= quorum:
 		return fmt.Sprintf("%d of %d voters are still available, which is a quorum. Start them; no recovery is needed.",
@@ -125,21 +127,37 @@ func idNames(ids []registry.NodeID) string {
 	return strings.Join(mapped(ids, registry.NodeID.Name), ", ")
 }
 
+// examineForRecovery is offline.Examine, but it also fails for a directory that a recovery would reject.
+func examineForRecovery(dir string) (offline.Peer, error) {
+	r, err := offline.Examine(dir)
+	if err == nil && r.Mismatch != nil {
+		err = fmt.Errorf("%w. It cannot be started or recovered, but 'lookupctl raft state %s --save FILE' "+
+			"writes what its log holds as a backup", r.Mismatch, text.Quote(dir))
+	}
+	return r, err
+}
+
+func isUnreadable(err error) bool {
+	return errors.Is(err, store.ErrDamaged) || errors.Is(err, datadir.ErrLogMissing)
+}
+
+const lastResort = "Try the data directory of another peer. If none is usable, run 'lookupctl reset' on each, " +
+	"start the peers as a new cluster, and run 'lookupctl snapshot restore' with the latest backup"
+
 // withAdvice adds what to do about a directory that cannot be read.
 func withAdvice(err error) error {
 	switch {
 	case errors.Is(err, datadir.ErrLocked):
 		return fmt.Errorf("%w: stop the peer first", err)
-	case errors.Is(err, store.ErrDamaged), errors.Is(err, datadir.ErrLogMissing):
-		return fmt.Errorf("%w. Run this command on the data directory of another peer. If none is readable, "+
-			"form a new cluster and run 'lookupctl snapshot restore' with the latest backup", err)
+	case isUnreadable(err):
+		return fmt.Errorf("%w. %s", err, lastResort)
 	}
 	return err
 }
 
 func recoverApply(ctx context.Context, e *env, args []string) error {
 	dir := args[0]
-	r, err := offline.Examine(dir)
+	r, err := examineForRecovery(dir)
 	if err != nil {
 		return withAdvice(err)
 	}

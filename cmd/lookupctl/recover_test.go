@@ -242,6 +242,51 @@ func TestRecoverOfAnUnreadableLogPointsToTheBackup(t *testing.T) {
 	}
 }
 
+// A directory that lookupd refuses must not be reported as ready to start.
+func TestRecoverLeavesOutFilesThatDoNotBelongTogether(t *testing.T) {
+	for name, test := range map[string]struct{ file, from, reason string }{
+		"old log":      {"raft/raft.db", "old", "the raft log is an older copy"},
+		"old identity": {"node.json", "old", "node.json is an older copy"},
+		"foreign log":  {"raft/raft.db", "other", "the raft log belongs to another peer"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root := t.TempDir()
+			dir, old := filepath.Join(root, "a"), filepath.Join(root, "old")
+			stoppedPeer(t, filepath.Join(root, "other"))
+			stoppedPeer(t, dir)
+			if err := os.CopyFS(old, os.DirFS(dir)); err != nil {
+				t.Fatal(err)
+			}
+			stoppedPeer(t, dir)
+			stoppedPeer(t, dir)
+			content, err := os.ReadFile(filepath.Join(root, test.from, test.file))
+			if err := errors.Join(err, os.WriteFile(filepath.Join(dir, test.file), content, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			for _, step := range []struct {
+				args []string
+				code int
+				want string
+			}{
+				{[]string{"recover", "plan", dir}, exitFailed, "raft state " + dir + " --save"},
+				{[]string{"recover", "apply", "--dry-run", dir}, exitFailed, "raft state " + dir + " --save"},
+				{[]string{"recover", "plan", dir, old}, exitOK, old + " is the most advanced"},
+				{[]string{"raft", "info", dir}, exitOK, "cannot start"},
+			} {
+				code, out, stderr := call(t, nil, step.args...)
+				if code != step.code || !strings.Contains(out+stderr, step.want) ||
+					!strings.Contains(stderr, test.reason) {
+					t.Errorf("%v: exit code %d, want %d and %q\n%s%s",
+						step.args, code, step.code, step.want, out, stderr)
+				}
+			}
+			if code, out, stderr := call(t, nil, "raft", "state", dir, "--save", root+"/backup"); code != exitOK {
+				t.Errorf("the suggested command: exit code %d\n%s%s", code, out, stderr)
+			}
+		})
+	}
+}
+
 // Damaged data, which no other command reads, are what a reset is for.
 func TestResetDamagedData(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")

@@ -27,7 +27,7 @@ var errSettings = errors.New("wrong settings")
 // data is the only copy, so the advice covers both cases.
 const rejoinAdvice = "to rejoin a cluster that has a quorum, run 'lookupctl reset DIR' (it keeps a copy of the old " +
 	"data), then start lookupd with -join=<other peers>. If this is the only peer, or the quorum is lost for good, " +
-	"run 'lookupctl recover plan DIR' instead"
+	"run 'lookupctl recover plan DIR' instead, and also give it the data of every other surviving peer"
 
 // exitReason maps an error to an exit code and to optional advice for the operator.
 type exitReason struct {

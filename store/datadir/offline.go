@@ -31,6 +31,9 @@ type Offline struct {
 	// Snapshots are those whose description is sound, newest first. Their content
 	// is not verified.
 	Snapshots []raft.SnapshotMeta
+	// Mismatch is not nil if the identity, the log and the newest snapshot do not belong together. A start and a
+	// recovery then fail, but the log can still be read.
+	Mismatch error
 
 	dir *Dir
 }
@@ -72,6 +75,12 @@ func OpenOffline(path string) (o *Offline, err error) {
 	if o.Snapshots, _, err = o.dir.readSnapshots(); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
+	var newest raftlog.Position
+	if len(o.Snapshots) > 0 {
+		newest = raftlog.Position{Term: o.Snapshots[0].Term, Index: o.Snapshots[0].Index}
+	}
+	log.Marked = 0 // A recovery accepts a log that ends before its mark.
+	o.Mismatch = dirError(path, checkLogOf(o.Identity, log, newest))
 	return o, err
 }
 
