@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,8 +101,13 @@ func (t *Target) chooseMember(ctx context.Context) (leader lead, victim *supervi
 	if err != nil {
 		return leader, nil, "", err
 	}
-	id, err = voterOf(ctx, leader.peer, chosen[0].Name())
-	return leader, chosen[0], id, err
+	victim = chosen[0]
+	// If the only old peer were removed, the leader would raise the format, and that release could not join again.
+	if slices.Equal(t.OldPeers, []string{victim.Name()}) {
+		victim = without(t.Cluster.Peers, victim)[0]
+	}
+	id, err = voterOf(ctx, leader.peer, victim.Name())
+	return leader, victim, id, err
 }
 
 // remove takes a peer out of the cluster by lookupctl, through any other one. An
