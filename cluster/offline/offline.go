@@ -37,7 +37,7 @@ type Peer struct {
 	Snapshot  uint64          `json:"snapshot"` // index of the newest, 0 without
 	// LostEntries is how many entries after LastIndex the peer once had. If it is not 0, lookupd refuses to start.
 	LostEntries uint64 `json:"lost_entries,omitempty"`
-	// Mismatch is as in datadir.Offline.
+	// Mismatch is not nil if the files do not belong together, so that a start and a recovery fail.
 	Mismatch error `json:"-"`
 	// Voters and NonVoters are the latest configuration, committed or not.
 	Voters    []registry.NodeID `json:"voters"`

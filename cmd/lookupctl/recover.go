@@ -25,7 +25,7 @@ import (
 func newRecoverApply(e *env) *cobra.Command {
 	cmd := e.change("apply DIR", "Create a new single-peer cluster from a stopped peer's data", recoverApply)
 	cmd.Long = cmd.Short + `.
-Copies the directory first. All entries in its log are treated as committed, including any that never reached a
+Copies the identity, log and snapshots first. All log entries are treated as committed, even if they never reached a
 majority. Start the other peers only after 'lookupctl reset': with their old data they are still the old
 cluster, and a majority of them takes changes beside the new one. A raft/peers.json in DIR must name that peer
 alone, and is removed.`
@@ -42,6 +42,7 @@ func recoverPlan(_ context.Context, e *env, dirs []string) error {
 			all = append(all, r)
 		case r.Mismatch != nil || isUnreadable(err):
 			e.out.Notef("Left out: %v", err)
+			continue // Data from before a reset would pass for complete, although the peer has run since.
 		case !errors.Is(err, datadir.ErrIdentityMissing) || len(kept) == 0:
 			return withAdvice(err)
 		}

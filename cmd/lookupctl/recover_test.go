@@ -232,6 +232,11 @@ func TestRecoverOfAnUnreadableLogPointsToTheBackup(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "a")
 		stoppedPeer(t, dir)
+		// The data from before this reset is intact, but lacks every later change.
+		if _, err := datadir.Reset(dir); err != nil {
+			t.Fatal(err)
+		}
+		stoppedPeer(t, dir)
 		if err := spoil(filepath.Join(dir, "raft", "raft.db")); err != nil {
 			t.Fatal(err)
 		}

@@ -26,7 +26,7 @@ type Offline struct {
 	// it is empty.
 	Term        uint64
 	First, Last raftlog.Position
-	// Marked is as in raftlog.Contents.
+	// Marked is an index that the log reached during the peer's latest run, or 0 if none is known.
 	Marked uint64
 	// Snapshots are those whose description is sound, newest first. Their content
 	// is not verified.
