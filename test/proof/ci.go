@@ -25,9 +25,10 @@ type stage struct {
 // elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
 var stages = []stage{
 	{1, []string{"mixed -rounds 10 -round 15s -parallel 2"}},
-	{4, []string{
-		"bugs", "corruption -n 60", "powercuts -n 40", "orphans -n 3", "paused -n 20", "returns -n 24",
-		"disks -only EIO",
+	{5, []string{
+		// A single corruption part with all trials would outlast the other parts.
+		"bugs", "powercuts -n 40", "corruption -n 34", "corruption -n 34", "orphans -n 3", "paused -n 20",
+		"disks -only EIO", "returns -n 24",
 	}},
 }
 
@@ -74,7 +75,8 @@ func ci(ctx context.Context, args []string) error {
 		defer close(results)
 		for _, s := range stages {
 			forEach(len(s.parts), s.parallel, func(i int) {
-				args := append(strings.Fields(s.parts[i]), fmt.Sprint("-seed=", *seed), fmt.Sprint("-ledger=", *keep))
+				own := *seed + uint64(i) // Parts with the same arguments must not repeat each other.
+				args := append(strings.Fields(s.parts[i]), fmt.Sprint("-seed=", own), fmt.Sprint("-ledger=", *keep))
 				if args[0] != "bugs" {
 					args = append(args, "-binary", binary)
 				}
