@@ -37,7 +37,11 @@ type tab struct {
 // Chromium drops its requests when an interface comes or goes, as containers' do.
 func inBrowser(t *testing.T, body func(*testing.T, *tab)) {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
+	// The headless shell is Chromium without the browser's own user interface, and needs half the CPU time.
+	path, err := exec.LookPath("chromium-headless-shell")
+	if err != nil {
+		path, err = exec.LookPath("chromium")
+	}
 	if err != nil {
 		testutil.SkipMissing(t, "chromium")
 	}
