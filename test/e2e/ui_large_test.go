@@ -17,14 +17,14 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
-var cost = flag.Bool("page-cost", false, "measure for two minutes what 20 open web pages cost a peer")
+var cost = flag.Bool("page-cost", false, "measure the web page's load time, and what 20 open pages cost a peer")
 
 // watch notes in the browser when the picture of the peers is there, and the longest task.
 const watch = `
   new PerformanceObserver(tasks => tasks.getEntries().forEach(t => { window.longest = Math.max(window.longest ?? 0, t.duration); })).observe({ type: "longtask", buffered: true });
   new MutationObserver(() => { if (document.querySelector(".map .cell")) window.drawn ??= performance.now(); }).observe(document, { childList: true, subtree: true });`
 
-// TestLargePage has 10,000 topics and 300 nsqds, and tells how fast the page is.
+// TestLargePage uses the page with 10,000 topics and 300 nsqds. With -page-cost, it also measures its speed.
 func TestLargePage(t *testing.T) {
 	inBrowser(t, testLargePage)
 }
@@ -55,14 +55,11 @@ func testLargePage(t *testing.T, b *tab) {
 		t.Fatal(err)
 	}
 	url := c.Peers[1].URL("/ui/")
-	var loads []time.Duration
-	for range 20 {
-		b.open(url)
-		b.waitFor("window.drawn")
-		ms := js[float64](b, `window.drawn - performance.getEntriesByType("navigation")[0].responseStart`)
-		loads = append(loads, time.Duration(ms*float64(time.Millisecond)))
+	if *cost {
+		t.Logf("from the first byte to the picture of the peers: %v", b.loadTimes(url))
 	}
-	t.Logf("from the first byte to the picture of the peers: %v", quantilesOf(loads))
+	b.open(url)
+	b.waitFor("window.drawn")
 	b.sees("300 producers")
 	b.shot("large")
 	longest := 0.0
@@ -97,6 +94,18 @@ func testLargePage(t *testing.T, b *tab) {
 	if *cost {
 		pageCost(t, b, c.Peers[1])
 	}
+}
+
+// loadTimes opens the page 20 times and measures how long it takes to draw the peers.
+func (b *tab) loadTimes(url string) quantiles {
+	var times []time.Duration
+	for range 20 {
+		b.open(url)
+		b.waitFor("window.drawn")
+		ms := js[float64](b, `window.drawn - performance.getEntriesByType("navigation")[0].responseStart`)
+		times = append(times, time.Duration(ms*float64(time.Millisecond)))
+	}
+	return quantilesOf(times)
 }
 
 // losesTopics: the only nsqd of twelve topics leaves. Each view that tells of it fits a phone and a
