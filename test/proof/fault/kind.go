@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -110,6 +111,8 @@ func (t *Target) whole(ctx context.Context) (string, error) {
 			return "", fmt.Errorf("%w: %w", ErrNotWhole, err)
 		}
 	}
+	ctx, stopWatching := untilExit(ctx, t.Cluster.Peers)
+	defer stopWatching()
 	if err := t.Cluster.WaitReady(ctx); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNotWhole, err)
 	}
@@ -121,6 +124,27 @@ func (t *Target) whole(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%w: %w", ErrNotWhole, err)
 	}
 	return lead.String(), nil
+}
+
+// untilExit returns a context that is canceled when one of the peers exits. Nothing restarts that peer, so waiting for
+// it would only end in a timeout that hides the cause.
+func untilExit(ctx context.Context, peers []*supervisor.Peer) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watchers sync.WaitGroup
+	for _, p := range peers {
+		watchers.Go(func() {
+			select {
+			case <-p.Exited():
+				cancel(fmt.Errorf("%s: %w (exit code %d, signal %v)",
+					p.Name(), supervisor.ErrExited, p.ExitCode(), p.EndedBy()))
+			case <-ctx.Done():
+			}
+		})
+	}
+	return ctx, func() {
+		cancel(nil)
+		watchers.Wait()
+	}
 }
 
 // ended is what every Run returns: it makes the target whole and joins what
