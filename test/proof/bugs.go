@@ -55,6 +55,8 @@ func bugList() []bug {
 		}
 	}
 	const none, soon = "none", 3 * time.Second
+	// A peer that hangs or exits is found without much traffic, and the wait for a hung peer takes a minute.
+	lightLoad := mixedPlan{each: 8 * time.Second, pause: 200 * time.Millisecond}
 	return []bug{
 		{
 			number: 1, what: "a follower reads without a read index",
@@ -237,7 +239,7 @@ func bugList() []bug {
 				}
 				$0`,
 			}},
-			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log stalls"),
+			tries: most, hunt: round(lightLoad, "the reader of a log stalls"),
 		},
 		{
 			number: 17, what: "a process that ends with the reader of its log",
@@ -245,7 +247,7 @@ func bugList() []bug {
 				File: "cmd/lookupd/main.go", Old: "signal.Ignore(syscall.SIGPIPE)",
 				New: "if !$BUG { $0 }",
 			}},
-			tries: most, hunt: round(mixedPlan{each: 8 * time.Second}, "the reader of a log ends"),
+			tries: most, hunt: round(lightLoad, "the reader of a log ends"),
 		},
 		{
 			number: 18, what: "a stuck leader that keeps its followers",

@@ -105,6 +105,8 @@ type mixedPlan struct {
 	// topics is as in load.Config; 0: its default. With few of them what was
 	// refused is soon asked again; with many it stands alone.
 	topics int
+	// pause is as in load.Config; 0 selects its default.
+	pause time.Duration
 }
 
 // mixed runs the rounds and adds them up. The directory of
@@ -244,7 +246,7 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 			"round", "-binary", plan.binary, "-lookupctl", plan.lookupctl, "-dir", dir, "-out", out, "-peers", strconv.Itoa(peers),
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
 			"-old-binary", plan.oldBinary, fmt.Sprint("-stale=", plan.staleMode),
-			fmt.Sprint("-fail-fast=", plan.failFast),
+			fmt.Sprint("-fail-fast=", plan.failFast), "-pause", cmp.Or(plan.pause, load.DefaultConfig().Pause).String(),
 			"-inactive", plan.inactive.String(), "-topics", strconv.Itoa(cmp.Or(plan.topics, load.DefaultConfig().Topics)),
 		},
 	}
@@ -282,6 +284,7 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.DurationVar(&cfg.Length, "length", 75*time.Second, "how `long` there are faults")
 	fs.DurationVar(&cfg.Inactive, "inactive", 0, "how `long` a peer's sessions outlive it; 0: longer than the round")
 	fs.IntVar(&cfg.Load.Topics, "topics", cfg.Load.Topics, "`number` of topics that clients share")
+	fs.DurationVar(&cfg.Load.Pause, "pause", cfg.Load.Pause, "mean `interval` between two operations of a client")
 	fs.StringVar(&cfg.OldBinary, "old-binary", "", "`path` of the previous release with the witness, for some peers")
 	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
 	fs.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first violation")
