@@ -17,9 +17,9 @@ export GOFLAGS += -trimpath
 TEST   := $(GO) test -vet=off -parallel 8 -timeout 30m
 UNIT   := $(TEST) -p 4
 ifdef RACE
-# One package at a time, because the detector needs several times the CPU. By default it
+# Fewer packages at a time, because the detector needs several times the CPU. By default it
 # also sleeps for a second at each exit, and some tests start many processes.
-UNIT   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) -race -p 1
+UNIT   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) -race -p 2
 endif
 # These tests build the programs themselves, so Go's test cache would miss a change.
 # Each runs several processes, and too many at once starve each other into timeouts.
