@@ -27,11 +27,14 @@ E2E    := cd test && $(TEST) -parallel 5 -count=1 ./e2e
 # The end-to-end tests of make test, and those with a latency or memory budget.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|WhyOnLargeFleet)
+# The tests that run Helm or kustomize, and what they test. The chart's image tag must be the version of the programs.
+CHARTS       := ^Test(Helm.*|Kustomize)$$
+CHART_INPUTS := deploy/helm deploy/kubernetes cmd/internal/build
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
+	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -61,7 +64,7 @@ product:
 	cd test && $(UNIT) ./model/... ./released/...
 
 ## test-all: every test, once; some need root, Docker and what .ci/install installs
-test-all: test test-tools test-deploy test-e2e test-faults
+test-all: test test-tools test-deploy test-charts test-e2e test-faults
 
 ## test-e2e: the end-to-end tests that make test leaves out
 test-e2e:
@@ -71,11 +74,21 @@ test-e2e:
 compile-e2e:
 	$(E2E) -timeout 0 -compile-only
 
-## test-deploy: packages, manifests and documents; the first run compiles Helm and other tools
+## test-deploy: packages, manifests and documents
 test-deploy:
-	cd deploy && $(TEST) -count=1 ./...
+	cd deploy && $(TEST) -count=1 -skip '$(CHARTS)' ./...
 
-# This compiles Helm and the other programs that test-deploy runs. CI does it in the background.
+## test-charts: the Helm chart and the kustomize overlays; the first run compiles both tools, which takes minutes
+test-charts:
+	cd deploy && $(TEST) -count=1 -run '$(CHARTS)' .
+
+# A chart that passed with the latest release stays valid, because later releases keep every flag and route.
+test-charts-if-changed:
+	@if git diff --quiet $(RELEASE) -- $(CHART_INPUTS); then \
+	  echo "test-charts is not run: $(CHART_INPUTS) are unchanged since $(RELEASE)"; \
+	else $(MAKE) test-charts; fi
+
+# This compiles the programs that test-deploy runs. CI does it in the background.
 compile-deploy:
 	cd deploy && $(TEST) -timeout 0 -count=1 . -compile-only
 

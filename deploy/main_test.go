@@ -27,7 +27,7 @@ var (
 	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1")
 )
 
-var compileOnly = flag.Bool("compile-only", false, "compile Helm and the other programs, and run no test")
+var compileOnly = flag.Bool("compile-only", false, "compile actionlint and compose, and run no test")
 
 // bin holds lookupd and lookupctl, built before any test runs.
 var bin string
@@ -56,7 +56,7 @@ func TestMain(m *testing.M) {
 }
 
 func compilePrograms() (exitCode int) {
-	for _, install := range []program{actionlint, compose, helm, kustomize} {
+	for _, install := range []program{actionlint, compose} {
 		if _, err := install(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
