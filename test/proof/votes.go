@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -24,6 +25,9 @@ const (
 // votesPerTry is how often the writer of votes is killed.
 const votesPerTry = 20
 
+// writingSuffix names the file beside its directory that the writer creates before its first vote.
+const writingSuffix = ".writing"
+
 // votes kills, at random moments, a process that writes votes through the log of
 // package store as raft does, and returns what is wrong with the vote that is
 // left. The writer is built with edits, so that the store has the bug.
@@ -32,13 +36,21 @@ func (h *harness) votes(dir string, edits []overlay.Edit) (found []string, err e
 	if err := overlay.Go(h.ctx, h.root, "test", edits, "build", "-o", writer, "./proof"); err != nil {
 		return nil, fmt.Errorf("build the writer of votes: %w", err)
 	}
-	p := h.group.NewProcess(supervisor.Spec{Name: "votes", Path: writer, Args: []string{"votes", dir}, Log: dir + ".log"})
+	p := h.group.NewProcess(supervisor.Spec{
+		Name: "votes", Path: writer, Args: []string{"votes", dir}, Log: dir + ".log",
+		Ready: func(context.Context) error { return os.Remove(dir + writingSuffix) },
+	})
 	random := rand.New(rand.NewPCG(h.seed, 2))
+	ctx, cancel := context.WithTimeout(h.ctx, roundWithin)
+	defer cancel()
 	for range votesPerTry {
 		if err := p.Start(); err != nil {
 			return found, err
 		}
-		time.Sleep(100*time.Millisecond + time.Duration(random.Int64N(int64(200*time.Millisecond)))) // any moment is as good
+		if err := p.WaitReady(ctx); err != nil {
+			return found, errors.Join(err, p.Kill())
+		}
+		time.Sleep(time.Duration(random.Int64N(int64(200 * time.Millisecond))))
 		if err := p.Kill(); err != nil {
 			return found, err
 		}
@@ -107,6 +119,9 @@ func writeVotes(_ context.Context, args []string) error {
 		return err
 	}
 	return openVotes(args[0], func(log *raftlog.Log) error {
+		if err := os.WriteFile(args[0]+writingSuffix, nil, 0o600); err != nil {
+			return err
+		}
 		for {
 			term++
 			if err := log.SetUint64([]byte(voteTerm), term); err != nil {
