@@ -29,8 +29,8 @@ import (
 // fiveOf: every so many rounds have five peers, the others three.
 const fiveOf = 4
 
-// roundWithin bounds a round, its checks included, beyond its time with faults.
-const roundWithin = 6 * time.Minute
+// roundTimeout is how long a round may take in addition to its time with faults. It includes the checks.
+const roundTimeout = 6 * time.Minute
 
 // mixed runs mixed rounds, each in a process and, where the machine allows it, a
 // network of its own.
@@ -261,7 +261,7 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 	case <-p.Exited():
 	case <-h.ctx.Done():
 		return nil, dir, errors.Join(context.Cause(h.ctx), p.Kill())
-	case <-time.After(plan.each + roundWithin):
+	case <-time.After(plan.each + roundTimeout):
 		return nil, dir, fmt.Errorf("round with seed %d does not end: %w\n%s", seed, p.Kill(), p.LogTail())
 	}
 	data, err := os.ReadFile(out)

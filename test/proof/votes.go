@@ -25,8 +25,8 @@ const (
 // votesPerTry is how often the writer of votes is killed.
 const votesPerTry = 20
 
-// writingSuffix names the file beside its directory that the writer creates before its first vote.
-const writingSuffix = ".writing"
+// The writer signals readiness by creating a file whose path is its data directory plus readySuffix.
+const readySuffix = ".ready"
 
 // votes kills, at random moments, a process that writes votes through the log of
 // package store as raft does, and returns what is wrong with the vote that is
@@ -38,10 +38,11 @@ func (h *harness) votes(dir string, edits []overlay.Edit) (found []string, err e
 	}
 	p := h.group.NewProcess(supervisor.Spec{
 		Name: "votes", Path: writer, Args: []string{"votes", dir}, Log: dir + ".log",
-		Ready: func(context.Context) error { return os.Remove(dir + writingSuffix) },
+		// Removing the file resets the signal for the next start.
+		Ready: func(context.Context) error { return os.Remove(dir + readySuffix) },
 	})
 	random := rand.New(rand.NewPCG(h.seed, 2))
-	ctx, cancel := context.WithTimeout(h.ctx, roundWithin)
+	ctx, cancel := context.WithTimeout(h.ctx, roundTimeout)
 	defer cancel()
 	for range votesPerTry {
 		if err := p.Start(); err != nil {
@@ -119,7 +120,7 @@ func writeVotes(_ context.Context, args []string) error {
 		return err
 	}
 	return openVotes(args[0], func(log *raftlog.Log) error {
-		if err := os.WriteFile(args[0]+writingSuffix, nil, 0o600); err != nil {
+		if err := os.WriteFile(args[0]+readySuffix, nil, 0o600); err != nil {
 			return err
 		}
 		for {
