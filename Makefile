@@ -23,7 +23,7 @@ UNIT   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) -race -p 2
 endif
 # These tests build the programs themselves, so Go's test cache would miss a change.
 # Each runs several processes, and too many at once starve each other into timeouts.
-E2E    := cd test && $(TEST) -parallel 5 -count=1 ./e2e
+E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
 # The end-to-end tests of make test, and those with a latency or memory budget.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|WhyOnLargeFleet)
