@@ -25,10 +25,10 @@ type stage struct {
 // elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
 var stages = []stage{
 	{1, []string{"mixed -rounds 10 -round 15s -parallel 2"}},
-	{5, []string{
-		// A single corruption part with all trials would outlast the other parts.
-		"bugs", "powercuts -n 40", "corruption -n 34", "corruption -n 34", "orphans -n 3", "paused -n 20",
-		"disks -only EIO", "returns -n 24",
+	{6, []string{
+		// The power cuts and the corruption trials are split in two, so that they do not outlast the other parts.
+		"bugs -parallel 4", "corruption -n 34", "corruption -n 34", "powercuts -n 20", "powercuts -n 20",
+		"orphans -n 3", "paused -n 20", "disks -only EIO", "returns -n 24",
 	}},
 }
 
