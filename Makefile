@@ -34,7 +34,7 @@ CHART_INPUTS := deploy/helm deploy/kubernetes cmd/internal/build
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz compile-fuzz \
+	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -175,10 +175,6 @@ record: build
 ## fuzz: each fuzz target for FUZZTIME, 10s by default
 fuzz:
 	./.ci/fuzz $(FUZZTIME)
-
-# This compiles the instrumented packages. CI does it in the background.
-compile-fuzz:
-	./.ci/fuzz compile
 
 ## generate: the protobuf code; needs protoc
 generate:
