@@ -33,8 +33,8 @@ CHART_INPUTS := deploy/helm deploy/kubernetes cmd/internal/build
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
-.PHONY: all build run dev test product test-all test-e2e test-deploy compile-deploy test-tools test-faults e2e race \
-	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof compile-proof proof-long bench budgets seeded record fuzz \
+.PHONY: all build run dev test product test-all test-e2e test-deploy test-tools test-faults e2e race \
+	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof proof-long bench budgets seeded record fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -88,10 +88,6 @@ test-charts-if-changed:
 	  echo "test-charts is not run: $(CHART_INPUTS) are unchanged since $(RELEASE)"; \
 	else $(MAKE) test-charts; fi
 
-# This compiles the programs that test-deploy runs. CI does it in the background.
-compile-deploy:
-	cd deploy && $(TEST) -timeout 0 -count=1 . -compile-only
-
 ## test-tools: the code of the proof, the benchmarks and the API check
 test-tools:
 	cd test && $(TEST) -count=1 $$($(GO) list ./... | grep -vE '/test/(e2e|model|released|proof/fault|proof/disk)')
@@ -104,10 +100,6 @@ test-faults:
 ## proof: try to break every promise, about 10 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
-
-# This compiles the lookupd of the proof. CI does it in the background.
-compile-proof:
-	cd test && $(TEST) -count=1 -run TestEditsFit ./proof
 
 ## proof-long: an hour and a half of mixed rounds, and what else goes into the ledger
 proof-long:

@@ -3,7 +3,6 @@ package deploy_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,16 +26,10 @@ var (
 	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1")
 )
 
-var compileOnly = flag.Bool("compile-only", false, "compile actionlint and compose, and run no test")
-
 // bin holds lookupd and lookupctl, built before any test runs.
 var bin string
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if *compileOnly {
-		os.Exit(compilePrograms())
-	}
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "lookupd-deploy-")
 		if err != nil {
@@ -53,16 +46,6 @@ func TestMain(m *testing.M) {
 		}
 		return m.Run()
 	}())
-}
-
-func compilePrograms() (exitCode int) {
-	for _, install := range []program{actionlint, compose} {
-		if _, err := install(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-	}
-	return 0
 }
 
 // patience bounds every wait; it is long because machines may be slow.
