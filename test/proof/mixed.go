@@ -115,7 +115,11 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 	line := h.line("mixed", plan.seed)
 	line.Ops, line.Faults, line.NotRun = map[string]map[string]int{}, map[string]int{}, map[string]string{}
 	if err := lab.Missing(); err != nil {
-		line.NotRun["faults of the network"] = err.Error()
+		const kind = "faults of the network"
+		line.NotRun[kind] = err.Error()
+		if err := notRun(kind, err); err != nil {
+			return line, err
+		}
 	}
 	line.Counts = map[string]int{}
 	if !h.network {

@@ -162,7 +162,7 @@ func failingDisks(ctx context.Context, args []string) error {
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	r, err := disk.Failures(ctx, cfg)
 	for _, what := range r.Lacking {
-		fmt.Printf("NOT RUN %s\n", what)
+		err = errors.Join(err, notRun("a disk fault", errors.New(what)))
 	}
 	counts := map[string]int{"acknowledged": r.Acknowledged, "acknowledged during": r.During, "lost": r.Lost, "broken": r.Broken}
 	for kind, n := range r.ByKind {

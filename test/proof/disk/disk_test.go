@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -113,5 +114,16 @@ func TestFailures(t *testing.T) {
 	}
 	if len(report.ByKind) == 0 || report.Acknowledged == 0 {
 		t.Errorf("tested too little: %+v", *report)
+	}
+	if len(report.Lacking) > 0 {
+		testutil.SkipMissing(t, strings.Join(report.Lacking, "; "))
+	}
+}
+
+func TestFailuresRejectsUnknownFault(t *testing.T) {
+	cfg := disk.DefaultFailureConfig()
+	cfg.Lookupd, cfg.Dir, cfg.Only = "lookupd", t.TempDir(), "EOI"
+	if _, err := disk.Failures(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), `"EOI"`) {
+		t.Errorf("got %v, want an error that names the fault", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -59,6 +60,10 @@ func Failures(ctx context.Context, cfg FailureConfig) (r *FailureReport, err err
 	if cfg.Lookupd == "" || cfg.Dir == "" || cfg.Faults < 1 || cfg.Clients < 2 {
 		return r, errors.New("failures: no executable, directory, faults or clients")
 	}
+	selected := func(k fault.Kind) bool { return strings.Contains(k.Name, cfg.Only) }
+	if !slices.ContainsFunc(Kinds(nil), selected) {
+		return r, fmt.Errorf("failures: no disk fault has %q in its name", cfg.Only)
+	}
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64()
 	}
@@ -83,7 +88,7 @@ func Failures(ctx context.Context, cfg FailureConfig) (r *FailureReport, err err
 	var kinds []fault.Kind
 	for _, k := range Kinds(l.disks) {
 		switch lacks := k.Needs(target); {
-		case !strings.Contains(k.Name, cfg.Only):
+		case !selected(k):
 		case lacks != "":
 			r.Lacking = append(r.Lacking, k.Name+": needs "+lacks)
 		default:
