@@ -30,6 +30,8 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 # The tests that run Helm or kustomize, and what they test. The chart's image tag must be the version of the programs.
 CHARTS       := ^Test(Helm.*|Kustomize)$$
 CHART_INPUTS := deploy/helm deploy/kubernetes cmd/internal/build
+# The slow tests of test/proof, which inject faults into real clusters.
+FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
@@ -90,12 +92,12 @@ test-charts-if-changed:
 
 ## test-tools: the code of the proof, the benchmarks and the API check
 test-tools:
-	cd test && $(TEST) -count=1 $$($(GO) list ./... | grep -vE '/test/(e2e|model|released|proof/fault|proof/disk)')
+	cd test && $(TEST) -count=1 -skip '$(FAULTS)' $$($(GO) list ./... | grep -vE '/test/(e2e|model|released)')
 	cd test/apidiff && $(TEST) .
 
 ## test-faults: inject each fault and each disk damage of the proof once
 test-faults:
-	cd test && $(TEST) -count=1 -p 1 ./proof/fault ./proof/disk
+	cd test && $(TEST) -count=1 -p 1 -run '$(FAULTS)' ./proof/fault ./proof/disk
 
 ## proof: try to break every promise, about 10 minutes; needs root, loop devices and strace for all of it
 proof:
