@@ -65,7 +65,7 @@ product:
 	cd discovery && $(UNIT) ./...
 	cd test && $(UNIT) ./model/... ./released/...
 
-## test-all: every test, once; some need root, Docker and what .ci/install installs
+## test-all: every Go test, once; some need root, Docker and what .ci/install installs
 test-all: test test-tools test-deploy test-charts test-e2e test-faults
 
 ## test-e2e: the end-to-end tests that make test leaves out

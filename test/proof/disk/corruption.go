@@ -28,7 +28,7 @@ type CorruptionConfig struct {
 	Log         *slog.Logger
 }
 
-// DefaultCorruptionConfig is what CI runs, but for the paths.
+// DefaultCorruptionConfig returns the defaults. The caller sets the paths.
 func DefaultCorruptionConfig() CorruptionConfig {
 	return CorruptionConfig{Trials: 60, Snapshots: 1, Clients: 8, Log: slog.New(slog.DiscardHandler)}
 }

@@ -32,7 +32,7 @@ type PowerCutConfig struct {
 	Log          *slog.Logger
 }
 
-// DefaultPowerCutConfig is what CI runs, but for the paths.
+// DefaultPowerCutConfig returns the defaults. The caller sets the paths.
 func DefaultPowerCutConfig() PowerCutConfig {
 	return PowerCutConfig{Cuts: 40, CutsPerLife: 10, SnapshotCuts: 2, Clients: 8, Log: slog.New(slog.DiscardHandler)}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// Release is the commit of the previous release, whose peers the proof mixes with today's.
+// Release is the last release with the previous cluster format. The proof mixes its peers with today's.
 const Release = "9cabeae"
 
 // ReleaseEdits is Edits for a checkout of Release at root. The added files come from that checkout, so these edits
