@@ -63,7 +63,11 @@ func (p *part) done(counts map[string]int, violations []string, err error) error
 	line := p.line(p.kind, p.seed)
 	line.Counts, line.Violations = counts, violations
 	line.Minutes, line.Time = time.Since(p.began).Minutes(), time.Now().UTC().Format(time.RFC3339)
-	fmt.Printf("%s: %v, %s\n", p.kind, counts, line.Verdict())
+	verdict := line.Verdict()
+	if err != nil && len(violations) == 0 {
+		verdict = "incomplete"
+	}
+	fmt.Printf("%s: %v, %s\n", p.kind, counts, verdict)
 	if p.ledger && err == nil {
 		err = ledger.Append(p.root, line)
 	}

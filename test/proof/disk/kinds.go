@@ -107,7 +107,7 @@ func (f failure) needs(t *fault.Target, disks *Disks) string {
 	}
 	if f.strace {
 		if err := MissingStrace(); err != nil {
-			return err.Error()
+			return strings.TrimPrefix(err.Error(), ErrMissing.Error()+" ")
 		}
 	}
 	return ""
