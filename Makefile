@@ -99,7 +99,7 @@ test-tools:
 test-faults:
 	cd test && $(TEST) -count=1 -p 1 -run '$(FAULTS)' ./proof/fault ./proof/disk
 
-## proof: try to break every promise, about 10 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 6 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 

@@ -151,6 +151,14 @@ func (h *harness) line(kind string, seed uint64) ledger.Line {
 	return ledger.Line{Kind: kind, Commit: ledger.Commit(h.root), Seed: seed}
 }
 
+// verdict summarizes a run that ended with err. A run that stopped early is never "ok".
+func verdict(line ledger.Line, err error) string {
+	if err != nil && len(line.Violations) == 0 {
+		return "incomplete"
+	}
+	return line.Verdict()
+}
+
 // failed is the error of a run that found something, or tested too little.
 func failed(line ledger.Line) error {
 	if len(line.Violations) > 0 {

@@ -76,7 +76,7 @@ func mixed(ctx context.Context, args []string) error {
 		binary: path, oldBinary: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
 		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed,
 	})
-	fmt.Printf("%d rounds: %v, %s\n", line.Rounds, line.Counts, line.Verdict())
+	fmt.Printf("%d rounds: %v, %s\n", line.Rounds, line.Counts, verdict(line, err))
 	if *keep && line.Rounds > 0 {
 		err = errors.Join(err, ledger.Append(h.root, line))
 	}

@@ -63,11 +63,7 @@ func (p *part) done(counts map[string]int, violations []string, err error) error
 	line := p.line(p.kind, p.seed)
 	line.Counts, line.Violations = counts, violations
 	line.Minutes, line.Time = time.Since(p.began).Minutes(), time.Now().UTC().Format(time.RFC3339)
-	verdict := line.Verdict()
-	if err != nil && len(violations) == 0 {
-		verdict = "incomplete"
-	}
-	fmt.Printf("%s: %v, %s\n", p.kind, counts, verdict)
+	fmt.Printf("%s: %v, %s\n", p.kind, counts, verdict(line, err))
 	if p.ledger && err == nil {
 		err = ledger.Append(p.root, line)
 	}
@@ -167,6 +163,9 @@ func failingDisks(ctx context.Context, args []string) error {
 	r, err := disk.Failures(ctx, cfg)
 	for _, what := range r.Lacking {
 		err = errors.Join(err, notRun("a disk fault", errors.New(what)))
+	}
+	if err == nil && r.Failed() == nil && len(r.ByKind) == 0 && len(r.Lacking) > 0 {
+		return nil // No fault could be injected, so there is no result to report.
 	}
 	counts := map[string]int{"acknowledged": r.Acknowledged, "acknowledged during": r.During, "lost": r.Lost, "broken": r.Broken}
 	for kind, n := range r.ByKind {
