@@ -81,10 +81,7 @@ func (m *Metrics) batchDone(commands []registry.Command, results []registry.Resu
 
 // kindOf returns the label for a command, such as "open_session" for registry.OpenSession.
 func kindOf(c registry.Command) string {
-	if asked, is := c.(registry.Asked); is {
-		c = asked.Command
-	}
-	return strings.ToLower(nextWord.ReplaceAllString(reflect.TypeOf(c).Name(), "${1}_${2}"))
+	return strings.ToLower(nextWord.ReplaceAllString(reflect.TypeOf(registry.Unwrap(c)).Name(), "${1}_${2}"))
 }
 
 var nextWord = regexp.MustCompile(`([a-z])([A-Z])`)

@@ -289,18 +289,11 @@ func (p *proposer) finish(
 // DiskLow reports whether new topics and channels must be rejected.
 func (p *proposer) DiskLow() bool { return p.diskLow() }
 
-// createsName reports whether an HTTP client's command creates a new topic or channel. Package
-// session makes the same check for what nsqds register.
-func (p *proposer) createsName(c registry.Command) (creates bool) {
-	var name registry.Name
-	switch c := c.(type) {
-	case registry.CreateTopic:
-		name.Topic = c.Topic
-	case registry.CreateChannel:
-		name = registry.Name(c)
-	case registry.Asked:
-		return p.createsName(c.Command)
-	default:
+// createsName reports whether a command that belongs to no session creates a new topic or channel.
+// Package session makes the same check for what nsqds register.
+func (p *proposer) createsName(c registry.Command) bool {
+	name, creates := registry.Creates(registry.Unwrap(c))
+	if !creates || c.Owner() != "" {
 		return false
 	}
 	err := p.fsm.View(func(v *store.View) error { creates = !v.Exists(name.Topic, name.Channel); return nil })

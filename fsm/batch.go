@@ -79,8 +79,16 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if b.Format < store.PastFormat && (b.At != 0 || slices.ContainsFunc(pb.GetCommands(), func(c *fsmpb.Command) bool { return c.GetBy() != "" })) {
 		return b, fmt.Errorf("%w: it is of format %d and says when or who, which are of %d", ErrBadBatch, b.Format, store.PastFormat)
 	}
+	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) {
+		return b, fmt.Errorf("%w: it is of format %d and has fields of format %d", ErrBadBatch, b.Format, store.SessionFormat)
+	}
 	_, err := b.message() // which has the checks
 	return b, err
+}
+
+func needsSessionFormat(c *fsmpb.Command) bool {
+	return c.UnlessDeletedAfter != nil || c.GetRelease() != nil || c.GetEndOrphan().GetLost() ||
+		c.GetOpenSession().GetStartTime() != 0
 }
 
 // unknownField names a field, of the message or of one in it, that this release

@@ -19,12 +19,15 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 	}
 	switch m := command.(type) {
 	case registry.OpenSession:
-		return c.OpenSession(m.Session, m.Producer)
+		return c.OpenProcessSession(m.Session, m.Producer, m.StartTime)
 	case registry.CloseSession:
 		return c.CloseSession(m.Session, m.Producer)
 	case registry.EndOrphan:
 		if _, term := c.Applied(); m.Term != term {
 			return registry.ResultTermEnded
+		}
+		if m.Lost {
+			return c.CloseSession(m.Session, m.Producer)
 		}
 		return c.EndOrphan(m.Session, m.Producer)
 	case registry.SuspendSession:
@@ -35,6 +38,13 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		return c.Register(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Unregister:
 		return c.Unregister(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.Release:
+		return c.Release(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.UnlessDeleted:
+		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
+			return registry.ResultDeleted
+		}
+		return apply(c, origin, m.Command)
 	case registry.CreateTopic:
 		return c.CreateTopic(m.Topic)
 	case registry.DeleteTopic:
@@ -91,11 +101,17 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 	case registry.OpenSession:
 		session := e.session(c.Session, c.Producer.ID())
 		session.Producer = "" // its info names it
-		w.Kind = &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{Session: session, Producer: e.info(c.Producer)}}
+		open := &fsmpb.OpenSession{Session: session, Producer: e.info(c.Producer)}
+		if e.format >= store.SessionFormat {
+			open.StartTime = c.StartTime
+		}
+		w.Kind = &fsmpb.Command_OpenSession{OpenSession: open}
 	case registry.CloseSession:
 		w.Kind = &fsmpb.Command_CloseSession{CloseSession: e.session(c.Session, c.Producer)}
 	case registry.EndOrphan:
-		w.Kind = &fsmpb.Command_EndOrphan{EndOrphan: &fsmpb.EndOrphan{Session: e.session(c.Session, c.Producer), Term: c.Term}}
+		w.Kind = &fsmpb.Command_EndOrphan{EndOrphan: &fsmpb.EndOrphan{
+			Session: e.session(c.Session, c.Producer), Term: c.Term, Lost: c.Lost && e.format >= store.SessionFormat,
+		}}
 	case registry.SuspendSession:
 		w.Kind = &fsmpb.Command_SuspendSession{SuspendSession: e.session(c.Session, c.Producer)}
 	case registry.ResumeSession:
@@ -104,6 +120,17 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		w.Kind = &fsmpb.Command_Register{Register: e.declaration(c)}
 	case registry.Unregister:
 		w.Kind = &fsmpb.Command_Unregister{Unregister: e.declaration(registry.Register(c))}
+	case registry.Release:
+		if e.format < store.SessionFormat {
+			return e.command(registry.Unregister(c))
+		}
+		w.Kind = &fsmpb.Command_Release{Release: e.declaration(registry.Register(c))}
+	case registry.UnlessDeleted:
+		_, creates := registry.Creates(c.Command)
+		e.check(creates, "a condition on a command that creates no name")
+		if w = e.command(c.Command); e.format >= store.SessionFormat {
+			w.UnlessDeletedAfter = &c.After
+		}
 	case registry.CreateTopic:
 		w.Kind = &fsmpb.Command_CreateTopic{CreateTopic: &fsmpb.Name{Topic: e.name(c.Topic)}}
 	case registry.DeleteTopic:
@@ -215,6 +242,9 @@ func (e *encoder) info(p registry.ProducerInfo) *fsmpb.Producer {
 // decode is the inverse of encoder.command, and checks nothing. It returns nil for a command without a kind.
 func decode(w *fsmpb.Command) registry.Command {
 	command := decodeKind(w)
+	if command != nil && w.UnlessDeletedAfter != nil {
+		command = registry.UnlessDeleted{Command: command, After: w.GetUnlessDeletedAfter()}
+	}
 	if command != nil && w.GetBy() != "" {
 		return registry.Asked{Command: command, By: w.GetBy()}
 	}
@@ -229,12 +259,14 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 			RemoteAddress: p.GetRemoteAddress(), Hostname: p.GetHostname(), BroadcastAddress: p.GetBroadcastAddress(),
 			TCPPort: int(p.GetTcpPort()), HTTPPort: int(p.GetHttpPort()), Version: p.GetVersion(),
 			TopologyZone: p.GetTopologyZone(), TopologyRegion: p.GetTopologyRegion(),
-		}}
+		}, StartTime: kind.OpenSession.GetStartTime()}
 	case *fsmpb.Command_CloseSession:
 		return decodeSession(kind.CloseSession)
 	case *fsmpb.Command_EndOrphan:
 		m := decodeSession(kind.EndOrphan.GetSession())
-		return registry.EndOrphan{Session: m.Session, Producer: m.Producer, Term: kind.EndOrphan.GetTerm()}
+		return registry.EndOrphan{
+			Session: m.Session, Producer: m.Producer, Term: kind.EndOrphan.GetTerm(), Lost: kind.EndOrphan.GetLost(),
+		}
 	case *fsmpb.Command_SuspendSession:
 		return registry.SuspendSession(decodeSession(kind.SuspendSession))
 	case *fsmpb.Command_ResumeSession:
@@ -243,6 +275,8 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return decodeDeclaration(kind.Register)
 	case *fsmpb.Command_Unregister:
 		return registry.Unregister(decodeDeclaration(kind.Unregister))
+	case *fsmpb.Command_Release:
+		return registry.Release(decodeDeclaration(kind.Release))
 	case *fsmpb.Command_CreateTopic:
 		return registry.CreateTopic{Topic: kind.CreateTopic.GetTopic()}
 	case *fsmpb.Command_DeleteTopic:

@@ -38,9 +38,9 @@ func (f *FSM) Save() (file *os.File, info SnapshotInfo, err error) {
 		return nil, info, err
 	}
 	defer s.Release()
-	// Formats 3 and 4 only add rows. A reader of format 2 includes them in the hash and otherwise skips
+	// Formats 3 to 5 only add rows. A reader of format 2 includes them in the hash and otherwise skips
 	// them, and later readers find them whatever the label says.
-	if format, _ := s.state.Format(); format == store.PastFormat || format == store.RetirementFormat {
+	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.SessionFormat {
 		s.state.SetFormat(DrainFormat)
 	}
 	if file, err = os.CreateTemp(f.config.Dir, "snapshot-"); err != nil {

@@ -12,11 +12,14 @@ type Command interface {
 type (
 	// OpenSession stores the producer's info and makes Session the one session
 	// that the producer has on Session.Node. An older one is replaced; what the
-	// peer holds for the producer stays held. A new session also adopts: its peer
-	// becomes a holder of what other peers hold for the producer, up to MaxAdopted.
+	// peer holds for the producer stays held. Before cluster format 5, a new session
+	// also adopts what other peers hold for the producer, up to MaxAdopted.
 	OpenSession struct {
 		Session  SessionID
 		Producer ProducerInfo
+		// StartTime is when the nsqd process started, in Unix seconds by its own clock, or 0 if that is unknown. From
+		// cluster format 5 on, the command first closes the sessions that earlier processes of the nsqd have left.
+		StartTime int64
 	}
 	// CloseSession ends Session unless a newer one of the producer is open on
 	// the same peer; the peer then holds nothing more for the producer.
@@ -31,6 +34,9 @@ type (
 		Session  SessionID
 		Producer ProducerID
 		Term     uint64
+		// Lost is set if the nsqd was not seen to unregister anything. From cluster format 5 on, topics that only the
+		// orphan held then count as lost, and not as deleted on the nsqd.
+		Lost bool
 	}
 	// SuspendSession marks Session as silent: it no longer shows its producer.
 	SuspendSession struct {
@@ -55,6 +61,15 @@ type (
 		Session        SessionID
 		Producer       ProducerID
 		Topic, Channel string
+	}
+	// Release is an Unregister that lookupd has decided on, so it is no evidence that the nsqd deleted the name. Before
+	// cluster format 5 it is stored as an Unregister.
+	Release Unregister
+	// UnlessDeleted makes a Register, CreateTopic or CreateChannel conditional. The command is refused with ErrDeleted
+	// if it would create a name that was deleted after log index After. Before cluster format 5 the condition is dropped.
+	UnlessDeleted struct {
+		Command
+		After uint64
 	}
 	// CreateTopic, DeleteTopic, CreateChannel and DeleteChannel are HTTP writes.
 	CreateTopic struct{ Topic string }
@@ -160,6 +175,33 @@ func (Acknowledge) Owner() NodeID { return "" }
 // Owner returns "", because any peer may propose the command.
 func (ConfirmDeletion) Owner() NodeID { return "" }
 
+// Owner returns the peer that has the session.
+func (c Release) Owner() NodeID { return c.Session.Node }
+
+// Unwrap returns the command inside an Asked or an UnlessDeleted, and any other command unchanged.
+func Unwrap(c Command) Command {
+	switch c := c.(type) {
+	case Asked:
+		return Unwrap(c.Command)
+	case UnlessDeleted:
+		return c.Command
+	}
+	return c
+}
+
+// Creates returns the name that a Register, CreateTopic or CreateChannel creates, and false for any other command.
+func Creates(c Command) (Name, bool) {
+	switch c := c.(type) {
+	case Register:
+		return Name{Topic: c.Topic, Channel: c.Channel}, true
+	case CreateTopic:
+		return Name{Topic: c.Topic}, true
+	case CreateChannel:
+		return Name(c), true
+	}
+	return Name{}, false
+}
+
 // Refusals of a command by the state. A refused command changed nothing.
 var (
 	// ErrSessionNotOpen: the session was closed, replaced, or never opened.
@@ -170,6 +212,8 @@ var (
 	ErrForeignSession = errors.New("session belongs to another peer")
 	// ErrTermEnded: a leader's command was applied after its term.
 	ErrTermEnded = errors.New("the term of the leader that decided this has ended")
+	// ErrDeleted means that the condition of an UnlessDeleted does not hold.
+	ErrDeleted = errors.New("the name has been deleted meanwhile")
 )
 
 // Result is a command's outcome, a number so that it crosses wires and is
@@ -184,11 +228,12 @@ const (
 	ResultChannelNotFound Result = 3
 	ResultForeignSession  Result = 4
 	ResultTermEnded       Result = 5
+	ResultDeleted         Result = 6
 )
 
 // Err returns the refusal that r means, or nil.
 func (r Result) Err() error {
-	refusals := [...]error{nil, nil, ErrSessionNotOpen, ErrChannelNotFound, ErrForeignSession, ErrTermEnded}
+	refusals := [...]error{nil, nil, ErrSessionNotOpen, ErrChannelNotFound, ErrForeignSession, ErrTermEnded, ErrDeleted}
 	if int(r) < len(refusals) {
 		return refusals[r]
 	}

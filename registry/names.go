@@ -28,7 +28,8 @@ func ValidName(name string) bool {
 	return true
 }
 
-// IsEphemeral reports whether the topic or channel goes with its last producer.
+// IsEphemeral reports whether the topic or channel goes with its last producer. From cluster format 5 on, an ephemeral
+// topic stays for as long as it has a durable channel.
 func IsEphemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffix) }
 
 // Name is a topic, or a channel of it.

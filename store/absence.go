@@ -166,7 +166,8 @@ func (v *View) absence(topic string, cache nsqdCache) (registry.Absence, bool) {
 	case n.drained: // The topic reached the nsqd after its drain, or the drain predates RetirementFormat.
 		a.State, a.Lost = registry.IsDrained, !a.Acknowledged
 	default:
-		a.State, a.Lost = registry.IsGone, !a.Acknowledged
+		// An ephemeral topic is meant to go with its last nsqd. It still exists only for the sake of its channels.
+		a.State, a.Lost = registry.IsGone, !a.Acknowledged && !registry.IsEphemeral(topic)
 	}
 	return a, true
 }

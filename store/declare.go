@@ -29,6 +29,15 @@ func (c *Change) Register(id registry.SessionID, p registry.ProducerID, topic, c
 // channels if channel is "". The names stay, but an ephemeral one that is named
 // here goes when nobody holds it, as in nsqlookupd even if nobody ever did.
 func (c *Change) Unregister(id registry.SessionID, p registry.ProducerID, topic, channel string) registry.Result {
+	return c.unregister(id, p, Name{Topic: topic, Channel: channel}, causeUnregistered)
+}
+
+// Release is like Unregister, but a topic that is left without an nsqd counts as lost and not as deleted.
+func (c *Change) Release(id registry.SessionID, p registry.ProducerID, topic, channel string) registry.Result {
+	return c.unregister(id, p, Name{Topic: topic, Channel: channel}, causeLeft)
+}
+
+func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name Name, why cause) registry.Result {
 	sessions, _, _ := c.sessions(p)
 	i := c.find(sessions, id)
 	if i < 0 {
@@ -36,13 +45,16 @@ func (c *Change) Unregister(id registry.SessionID, p registry.ProducerID, topic,
 	}
 	peer := sessions[i].peer
 	changed := false
-	if channel == "" {
-		changed = c.releaseChannels(peer, p, topic)
+	if name.Channel == "" {
+		changed = c.releaseChannels(peer, p, name.Topic)
 	}
-	name := Name{Topic: topic, Channel: channel}
 	changed = c.release(peer, p, name) || changed
 	changed = c.dropIfUnused(name, p) || changed
-	c.recordReleased(unregisteredIn(sessions[i], p))
+	absence := absenceRow{cause: why, producer: p}
+	if why == causeUnregistered {
+		absence = unregisteredIn(sessions[i], p)
+	}
+	c.recordReleased(absence)
 	return result(changed)
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -23,6 +25,8 @@ type table uint8
 //	            'a' network 0 producer         -> address; where clients in the network reach it
 //	            'm' topic                      -> absence; why it has no undrained nsqd
 //	            'u' topic 0 channel            -> unused; one per name without registrations
+//	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
+//	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
 //	            'z' number (8 bytes)           -> past; operators' changes that were evicted from 'e'
 //	producers   producer                       -> sessions, info
 //	topics      topic 0                        -> flags
@@ -62,6 +66,9 @@ const (
 	// These rows of peers exist since RetirementFormat.
 	absenceTag = 'm'
 	unusedTag  = 'u'
+	// These rows of peers exist since SessionFormat.
+	processTag  = 's'
+	deletionTag = 'x'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
 	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.
 	archiveTag = 'z'
@@ -80,6 +87,14 @@ func pastKey(tag byte, number uint64) []byte {
 func absenceKey(topic string) []byte { return append([]byte{absenceTag}, topic...) }
 
 func unusedKey(n Name) []byte { return []byte(string(unusedTag) + n.Topic + "\x00" + n.Channel) }
+
+func processKey(p registry.ProducerID, peer uint32) []byte {
+	return binary.BigEndian.AppendUint32([]byte(string(processTag)+string(p)+"\x00"), peer)
+}
+
+func deletionKey(n Name) []byte {
+	return binary.BigEndian.AppendUint16([]byte{deletionTag}, uint16(xxhash.Sum64(nameKey(n))))
+}
 
 func departureKey(topic string) []byte { return append([]byte{departureTag}, topic...) }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -19,6 +20,7 @@ func (c *Change) CreateChannel(topic, channel string) registry.Result {
 
 // DeleteTopic removes the topic with its channels and all their registrations.
 func (c *Change) DeleteTopic(topic string) registry.Result {
+	c.recordDeletion(Name{Topic: topic}) // Even if the topic does not exist, because a REGISTER of it may be pending.
 	if !c.Exists(topic, "") {
 		return registry.ResultUnchanged
 	}
@@ -33,6 +35,7 @@ func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 		return registry.ResultChannelNotFound
 	}
 	name := Name{Topic: topic, Channel: channel}
+	c.recordDeletion(name)
 	c.dropRegistrations(name)
 	c.dropChannel(name)
 	c.note(registry.ChannelDeleted, name, "")
@@ -73,13 +76,20 @@ func (c *Change) dropIfUnused(name Name, p registry.ProducerID) bool {
 	for range c.rows(topicsTable, registrationKey(name.Topic, name.Channel, "")) {
 		return false
 	}
-	if name.Channel == "" {
-		c.dropTopic(name.Topic, p)
-	} else {
+	switch {
+	case name.Channel != "":
 		c.dropChannel(name)
 		c.note(registry.ChannelDeleted, name, p)
+	case c.hasFormat(SessionFormat) && c.hasDurableChannel(name.Topic):
+		return false // The next nsqd that gets the topic must create those channels.
+	default:
+		c.dropTopic(name.Topic, p)
 	}
 	return true
+}
+
+func (v *View) hasDurableChannel(topic string) bool {
+	return slices.ContainsFunc(v.Channels(topic), func(channel string) bool { return !registry.IsEphemeral(channel) })
 }
 
 // dropChannel removes a channel that has no registrations.

@@ -24,6 +24,8 @@ import (
 //	departure     v index, v time, producer
 //	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
 //	unused        v index, v time, one byte: 1 if an nsqd had the name
+//	process       v start time, v HTTP port, hostname
+//	deletion      v index
 //	address       v TCP port, v HTTP port, text
 //	origin        v epoch, v number, v index, one byte per result
 //	meta          9 x 8 bytes, see meta

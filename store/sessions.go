@@ -9,8 +9,8 @@ import (
 
 // OpenSession stores info, latest wins, and makes id the one session that the
 // producer has on id.Node. An older one there is replaced, a newer one refuses
-// id; what the peer holds for the producer stays held. If id is new, the peer also
-// holds what others hold for the producer, since nsqd declares the same to each.
+// id; what the peer holds for the producer stays held. Before SessionFormat, the peer
+// also holds what others hold for the producer if id is new.
 func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) registry.Result {
 	p := info.ID()
 	peer := c.assignNumber(id.Node)
@@ -38,7 +38,9 @@ func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) 
 	if before != nil {
 		c.noteHeard(p, before, sessions)
 	}
-	c.adopt(peer, p)
+	if !c.hasFormat(SessionFormat) {
+		c.adopt(peer, p)
+	}
 	return registry.ResultChanged
 }
 
@@ -85,6 +87,7 @@ func (c *Change) closeSession(id registry.SessionID, p registry.ProducerID, orph
 			c.dropIfUnused(name, p)
 		}
 	}
+	c.discard(peersTable, processKey(p, peer))
 	sessions = slices.Delete(sessions, i, i+1)
 	if orphan && len(sessions) > 0 {
 		c.recordReleased(unregisteredIn(sessions[0], p))

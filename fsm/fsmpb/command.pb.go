@@ -138,10 +138,12 @@ type Command struct {
 	//	*Command_Prune
 	//	*Command_Acknowledge
 	//	*Command_ConfirmDeletion
-	Kind          isCommand_Kind `protobuf_oneof:"kind"`
-	By            string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"` // address of who asked for it over HTTP; since format 3
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	//	*Command_Release
+	Kind               isCommand_Kind `protobuf_oneof:"kind"`
+	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
+	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
@@ -370,11 +372,27 @@ func (x *Command) GetConfirmDeletion() *NameAt {
 	return nil
 }
 
+func (x *Command) GetRelease() *Declaration {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Release); ok {
+			return x.Release
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
 	}
 	return ""
+}
+
+func (x *Command) GetUnlessDeletedAfter() uint64 {
+	if x != nil && x.UnlessDeletedAfter != nil {
+		return *x.UnlessDeletedAfter
+	}
+	return 0
 }
 
 type isCommand_Kind interface {
@@ -465,6 +483,10 @@ type Command_ConfirmDeletion struct {
 	ConfirmDeletion *NameAt `protobuf:"bytes,22,opt,name=confirm_deletion,json=confirmDeletion,proto3,oneof"` // since format 4
 }
 
+type Command_Release struct {
+	Release *Declaration `protobuf:"bytes,23,opt,name=release,proto3,oneof"` // since format 5
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -506,6 +528,8 @@ func (*Command_Prune) isCommand_Kind() {}
 func (*Command_Acknowledge) isCommand_Kind() {}
 
 func (*Command_ConfirmDeletion) isCommand_Kind() {}
+
+func (*Command_Release) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -580,6 +604,7 @@ type EndOrphan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Lost          bool                   `protobuf:"varint,3,opt,name=lost,proto3" json:"lost,omitempty"` // since format 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,6 +651,13 @@ func (x *EndOrphan) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *EndOrphan) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
 }
 
 type Producer struct {
@@ -732,6 +764,7 @@ type OpenSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Producer      *Producer              `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
+	StartTime     int64                  `protobuf:"varint,3,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"` // since format 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -778,6 +811,13 @@ func (x *OpenSession) GetProducer() *Producer {
 		return x.Producer
 	}
 	return nil
+}
+
+func (x *OpenSession) GetStartTime() int64 {
+	if x != nil {
+		return x.StartTime
+	}
+	return 0
 }
 
 // Declaration names a topic, or a channel of it.
@@ -1347,8 +1387,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xac\n" +
-	"\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\xb5\v\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1375,17 +1414,21 @@ const file_command_proto_rawDesc = "" +
 	"setAddress\x12.\n" +
 	"\x05prune\x18\x14 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x05prune\x12:\n" +
 	"\vacknowledge\x18\x15 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\vacknowledge\x12C\n" +
-	"\x10confirm_deletion\x18\x16 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x0fconfirmDeletion\x12\x0e\n" +
-	"\x02by\x18\x12 \x01(\tR\x02byB\x06\n" +
-	"\x04kind\"a\n" +
+	"\x10confirm_deletion\x18\x16 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x0fconfirmDeletion\x127\n" +
+	"\arelease\x18\x17 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\arelease\x12\x0e\n" +
+	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
+	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01B\x06\n" +
+	"\x04kindB\x17\n" +
+	"\x15_unless_deleted_after\"a\n" +
 	"\aSession\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x1a\n" +
-	"\bproducer\x18\x04 \x01(\tR\bproducer\"R\n" +
+	"\bproducer\x18\x04 \x01(\tR\bproducer\"f\n" +
 	"\tEndOrphan\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lookupd.fsm.v1.SessionR\asession\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"\x9a\x02\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x12\n" +
+	"\x04lost\x18\x03 \x01(\bR\x04lost\"\x9a\x02\n" +
 	"\bProducer\x12%\n" +
 	"\x0eremote_address\x18\x01 \x01(\tR\rremoteAddress\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12+\n" +
@@ -1394,10 +1437,12 @@ const file_command_proto_rawDesc = "" +
 	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12#\n" +
 	"\rtopology_zone\x18\a \x01(\tR\ftopologyZone\x12'\n" +
-	"\x0ftopology_region\x18\b \x01(\tR\x0etopologyRegion\"v\n" +
+	"\x0ftopology_region\x18\b \x01(\tR\x0etopologyRegion\"\x95\x01\n" +
 	"\vOpenSession\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lookupd.fsm.v1.SessionR\asession\x124\n" +
-	"\bproducer\x18\x02 \x01(\v2\x18.lookupd.fsm.v1.ProducerR\bproducer\"p\n" +
+	"\bproducer\x18\x02 \x01(\v2\x18.lookupd.fsm.v1.ProducerR\bproducer\x12\x1d\n" +
+	"\n" +
+	"start_time\x18\x03 \x01(\x03R\tstartTime\"p\n" +
 	"\vDeclaration\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.lookupd.fsm.v1.SessionR\asession\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
@@ -1488,15 +1533,16 @@ var file_command_proto_depIdxs = []int32{
 	8,  // 19: lookupd.fsm.v1.Command.prune:type_name -> lookupd.fsm.v1.NameAt
 	8,  // 20: lookupd.fsm.v1.Command.acknowledge:type_name -> lookupd.fsm.v1.NameAt
 	8,  // 21: lookupd.fsm.v1.Command.confirm_deletion:type_name -> lookupd.fsm.v1.NameAt
-	2,  // 22: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 23: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 24: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 25: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
+	2,  // 23: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 24: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 25: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 26: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1526,6 +1572,7 @@ func file_command_proto_init() {
 		(*Command_Prune)(nil),
 		(*Command_Acknowledge)(nil),
 		(*Command_ConfirmDeletion)(nil),
+		(*Command_Release)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
