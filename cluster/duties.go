@@ -29,7 +29,7 @@ type duties struct {
 	proposer    *proposer
 	configurer  *configurer
 	promoter    *promoter
-	withdrawals *withdrawals
+	withdrawals *orphans.Withdrawals
 
 	groups atomic.Pointer[[]orphans.Group] // Nil unless this peer is the leader.
 }
@@ -181,7 +181,7 @@ func (d *duties) closeOrphans(ctx context.Context) {
 	retired := map[registry.NodeID]uint64{}
 	orphans.Duty{
 		Term: d.raft.CurrentTerm(), Timeout: d.cfg.InactiveTimeout, Grace: d.cfg.ReturnGrace, Log: d.log,
-		View: d.fsm.View, LastWithdrawal: d.withdrawals.last,
+		View: d.fsm.View, LastWithdrawal: d.withdrawals.Last,
 		Ask:     func(ctx context.Context) map[registry.NodeID]orphans.Peer { return d.sessionPeers(ctx, retired) },
 		Publish: func(groups []orphans.Group) { d.groups.Store(&groups) },
 		End: func(ctx context.Context, commands []registry.Command) bool {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/offline"
+	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/logring"
@@ -41,8 +42,9 @@ type Node struct {
 	failover    *failover
 	disk        *diskWaiter
 	snapshots   *snapshotter
-	withdrawals *withdrawals
+	withdrawals *orphans.Withdrawals
 	slowWrites  *slowWrites
+	unapplied   unappliedCache
 
 	cfg     Config
 	log     *slog.Logger
@@ -67,7 +69,7 @@ func New(cfg Config) *Node {
 	n := &Node{
 		identity: &identity{}, availability: newAvailability(), leaderWatch: newLeaderWatch(),
 		snapshots:   &snapshotter{cfg: cfg.Snapshots, log: cfg.Logger},
-		withdrawals: &withdrawals{}, slowWrites: &slowWrites{}, cfg: cfg.withDefaults(), log: cfg.Logger,
+		withdrawals: &orphans.Withdrawals{}, slowWrites: &slowWrites{}, cfg: cfg.withDefaults(), log: cfg.Logger,
 	}
 	n.disk = &diskWaiter{log: cfg.Logger, full: &n.availability.diskFull}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -242,7 +244,7 @@ func (n *Node) openState() error {
 		Dir: dir, ClusterID: n.ClusterID, Logger: n.log.With("component", "fsm"), OnFatal: n.cfg.OnFatal,
 		OnChange: func(command registry.Command) {
 			if n.Ready() == nil { // Until the peer is ready, it replays old entries.
-				n.withdrawals.observe(command)
+				n.withdrawals.Observe(command)
 			}
 		},
 		Retry: n.retryWrite,

@@ -125,7 +125,8 @@ func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.
 		}
 		for _, s := range v.Sessions() {
 			if slices.ContainsFunc(groups, func(g Group) bool { return g.Has(s.ID) }) {
-				ends[s.ID.Node] = append(ends[s.ID.Node], registry.EndOrphan{Session: s.ID, Producer: s.Producer, Term: d.Term})
+				end := registry.EndOrphan{Session: s.ID, Producer: s.Producer, Term: d.Term, Lost: true}
+				ends[s.ID.Node] = append(ends[s.ID.Node], end)
 			}
 		}
 		return nil

@@ -17,6 +17,9 @@ const (
 	// maxComparisons limits the orphans per peer whose names are compared in one check, so that a
 	// short outage in a large cluster does not close and reopen every session.
 	maxComparisons = 256
+	// settleTime is how long an nsqd may register none of an orphan's names with a serving peer before the leader
+	// concludes that it no longer has them.
+	settleTime = 5 * time.Second
 )
 
 // Withdrawal is the latest evidence in the log that an nsqd has given something up.
@@ -31,6 +34,21 @@ type suspect struct {
 	lastBatch batch
 	loaded    bool
 	producers []registry.ProducerID // Those that may still have an orphan at the peer.
+	progress  map[registry.ProducerID]progress
+}
+
+// progress is how far an nsqd has come in registering an orphan's names with a serving peer.
+type progress struct {
+	missing int       // The number of names that it has not registered.
+	since   time.Time // When that number last changed.
+}
+
+// hasSettled records the number of missing names, and reports whether it has been constant for settleTime.
+func (s *suspect) hasSettled(producer registry.ProducerID, missing int) bool {
+	if s.progress[producer].missing != missing {
+		s.progress[producer] = progress{missing, time.Now()}
+	}
+	return missing == 0 || time.Since(s.progress[producer].since) >= settleTime
 }
 
 // superseded closes orphans before their timeout when other peers have newer information about the
@@ -81,8 +99,13 @@ func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]
 		withdrawal := s.duty.LastWithdrawal(producer)
 		outdated := withdrawal.At.After(suspect.since.Add(-lookback)) && (withdrawal.Closed || len(live) > 0)
 		compare := !outdated && len(live) > 0 && len(compared) < maxComparisons
-		if outdated || compare && isRedundant(v, producer, orphan.Node, live) {
-			commands = append(commands, registry.EndOrphan{Session: orphan, Producer: producer, Term: s.duty.Term})
+		if len(live) == 0 {
+			delete(suspect.progress, producer)
+		}
+		if outdated || compare && suspect.hasSettled(producer, countMissing(v, producer, orphan.Node, live)) {
+			commands = append(commands, registry.EndOrphan{
+				Session: orphan, Producer: producer, Term: s.duty.Term, Lost: !outdated || withdrawal.Closed,
+			})
 		}
 		if compare {
 			compared = append(compared, producer)
@@ -105,7 +128,7 @@ func (s *superseded) track(v *store.View, group Group) *suspect {
 		if known != nil && group.Epoch > 0 && (known.lastBatch.epoch == 0 || known.lastBatch.epoch == group.Epoch) {
 			since = known.since // The peer is back, but its old sessions date from the same outage.
 		}
-		known = &suspect{since: since, lastBatch: last}
+		known = &suspect{since: since, lastBatch: last, progress: map[registry.ProducerID]progress{}}
 		s.suspects[group.Peer] = known
 	case !known.loaded:
 		known.loaded = true
@@ -128,12 +151,21 @@ func liveSessions(sessions []registry.SessionState, peers map[registry.NodeID]Pe
 	return live
 }
 
-// isRedundant reports whether a live peer holds every name that the lost peer holds for an nsqd.
-func isRedundant(v *store.View, producer registry.ProducerID, lost registry.NodeID, live []registry.NodeID) bool {
+// countMissing returns how many of the names that the lost peer holds for an nsqd are missing at the live peer that has
+// the most of them.
+func countMissing(v *store.View, producer registry.ProducerID, lost registry.NodeID, live []registry.NodeID) int {
 	names := v.Held(lost, producer)
-	return slices.ContainsFunc(live, func(peer registry.NodeID) bool {
-		return !slices.ContainsFunc(names, func(name registry.Name) bool {
-			return !v.Holds(peer, producer, name.Topic, name.Channel)
-		})
-	})
+	fewest := len(names)
+	for _, peer := range live {
+		missing := 0
+		for _, name := range names {
+			if !v.Holds(peer, producer, name.Topic, name.Channel) {
+				missing++
+			}
+		}
+		if fewest = min(fewest, missing); fewest == 0 {
+			break
+		}
+	}
+	return fewest
 }
