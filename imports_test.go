@@ -52,7 +52,10 @@ var arrows = map[string][]string{
 		"store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi",
 		"internal/periodic", "internal/secrets",
 	},
-	"session":  {"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/rate"},
+	"session": {
+		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
+		"internal/rate",
+	},
 	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
 	"httpapi": {
 		"internal/fallback", "internal/periodic",

@@ -29,6 +29,13 @@ type discoveryView interface {
 // discoveryRead builds the response of a discovery route for a client's network.
 type discoveryRead func(discoveryView, registry.Network) (any, error)
 
+// deletionSource is not part of node, because a new method would break other implementations of that interface.
+type deletionSource interface {
+	UnappliedDeletions() map[registry.Name]bool
+}
+
+var _ deletionSource = (*cluster.Node)(nil)
+
 // fallbacks serves the discovery routes without a quorum. It bypasses the response cache, because
 // these responses change while the log index does not.
 type fallbacks struct {
@@ -63,10 +70,13 @@ func (f *fallbacks) appliesBeforeReady(r *http.Request, leader string) bool {
 func (f *fallbacks) read(
 	r *http.Request, query url.Values, info *cluster.ReadInfo, fn func(fallback.View) error,
 ) error {
+	v := fallback.View{Local: f.local, TombstonesExpired: f.node.NoQuorumSince() > f.tombstoneLifetime}
+	if node, ok := f.node.(deletionSource); ok {
+		v.Deleted = node.UnappliedDeletions()
+	}
 	return f.node.View(func(state *store.View) error {
 		info.Index, _ = state.Applied()
-		expired := f.node.NoQuorumSince() > f.tombstoneLifetime
-		v := fallback.View{State: state, Local: f.local, TombstonesExpired: expired}
+		v.State = state
 		if info.StaleFor == api.UnknownAge && !hasEvidence(v, r.URL.Path, query.Get("topic")) {
 			return cluster.ErrNotReady
 		}
@@ -82,7 +92,7 @@ func hasEvidence(v fallback.View, path, topic string) bool {
 		found, _ := v.Topic(topic)
 		return len(found.Producers) > 0
 	case api.PathChannels:
-		return len(v.Channels(topic)) > 0
+		return true // The caller decides, because it adds the waiting channels.
 	case api.PathTopics:
 		return len(v.Topics()) > 0
 	}
@@ -123,28 +133,27 @@ func (f *fallbacks) network(state *store.View, r *http.Request, query url.Values
 	return f.addresses[name], err
 }
 
-// channels returns the channels of a topic, including those that could not be committed for lack of a
-// quorum or of disk space. nsqd creates only the channels that it is told about, and any other one
-// would miss the topic's first messages. It updates info to match the result.
+// channels returns the channels of a topic, including those that this peer has not applied yet. nsqd creates only the
+// channels that it is told about, and any other one would miss the topic's first messages. It updates info to match
+// the result.
 func (f *fallbacks) channels(r *http.Request, query url.Values, info *cluster.ReadInfo) (channels []string, err error) {
 	topic := query.Get("topic")
-	if f.applies(*info, query) {
-		err = f.read(r, query, info, func(v fallback.View) error { channels = v.Channels(topic); return nil })
-		return channels, err
-	}
 	var waiting []string
 	if f.local != nil && !query.Has("consistency") {
 		waiting = f.local.WaitingChannels(topic)
 	}
-	err = f.node.View(func(v *store.View) error {
-		info.Index, _ = v.Applied()
-		channels = v.Channels(topic)
-		return nil
-	})
-	for _, channel := range waiting {
-		if i, found := slices.BinarySearch(channels, channel); !found {
-			channels, info.Stale = slices.Insert(channels, i, channel), true
-		}
+	if f.applies(*info, query) {
+		err = f.read(r, query, info, func(v fallback.View) error { channels = v.Channels(topic); return nil })
+	} else {
+		err = f.node.View(func(v *store.View) error {
+			info.Index, _ = v.Applied()
+			channels = v.Channels(topic)
+			return nil
+		})
+	}
+	channels, added := fallback.Merge(channels, waiting)
+	if info.Stale = info.Stale || added; err == nil && info.StaleFor == api.UnknownAge && len(channels) == 0 {
+		err = cluster.ErrNotReady
 	}
 	return channels, err
 }

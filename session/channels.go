@@ -8,42 +8,51 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// An nsqd that creates a topic asks each peer for the topic's channels, and creates them before
-// the first message. If it cannot, consumers miss messages, and nothing else shows it.
-
 const (
-	askTimeout = 10 * time.Second // after it declares the topic, if not before
-	maxAsks    = 10_000           // that are remembered
+	// requestTimeout is how long after its REGISTER of a new topic an nsqd may take to request the topic's channels.
+	requestTimeout = 10 * time.Second
+	maxRequests    = 10_000
 )
 
-// ask is a client's question for the channels of a topic.
-type ask struct {
+// channelRequests records who has requested /channels. An nsqd that creates a topic does so at each peer. If it cannot,
+// consumers miss messages, and nothing else shows that.
+type channelRequests struct {
+	seen    map[channelRequest]bool
+	cleared time.Time // cleared is when seen was last emptied.
+}
+
+type channelRequest struct {
 	topic string
 	from  netip.Addr
 }
 
-// ChannelsAsked notes that a client has asked for the channels of a topic.
+// newTopic is the latest topic that a connection has declared after its initial registration.
+type newTopic struct {
+	name string
+	at   time.Time
+}
+
+// ChannelsAsked notes that a client has requested the channels of a topic.
 func (m *Manager) ChannelsAsked(topic string, from netip.Addr) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.asks) >= maxAsks {
-		clear(m.asks)
-		m.asksSince = m.now()
+	if len(m.requests.seen) >= maxRequests {
+		clear(m.requests.seen)
+		m.requests.cleared = time.Now()
 	}
-	m.asks[ask{topic, from}] = true
+	m.requests.seen[channelRequest{topic, from}] = true
 }
 
-// WithoutChannels returns the nsqds that have not asked this peer for the channels of the latest
-// topic that they created, sorted. It names none that may have asked: the address may be another
-// than that of nsqd's connection, unless another nsqd has it.
+// WithoutChannels returns the nsqds that have not requested the channels of their latest new topic from this peer,
+// sorted. A request from an address that no nsqd connects from counts for all, because nsqd may use another route.
 func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var suspects []*Connection
 	for _, s := range m.sessions {
 		for _, c := range s.connections {
-			if c.created != "" && c.createdAt > m.asksSince && m.now()-c.createdAt > askTimeout &&
-				!m.asks[ask{c.created, c.address}] {
+			if t := c.newTopic; t.at.After(m.requests.cleared) && time.Since(t.at) > requestTimeout &&
+				!m.requests.seen[channelRequest{t.name, c.address}] {
 				suspects = append(suspects, c)
 			}
 		}
@@ -51,17 +60,17 @@ func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	if len(suspects) == 0 { // Every status request gets here, so the usual case must not allocate.
 		return nil
 	}
-	nsqds, asked := map[netip.Addr]bool{}, map[string]bool{}
+	nsqds, requested := map[netip.Addr]bool{}, map[string]bool{}
 	for _, s := range m.sessions {
 		for _, c := range s.connections {
 			nsqds[c.address] = true
 		}
 	}
-	for a := range m.asks {
-		asked[a.topic] = asked[a.topic] || !nsqds[a.from]
+	for r := range m.requests.seen {
+		requested[r.topic] = requested[r.topic] || !nsqds[r.from]
 	}
 	for _, c := range suspects {
-		if !asked[c.created] {
+		if !requested[c.newTopic.name] {
 			found = append(found, c.s.producer)
 		}
 	}

@@ -1,9 +1,11 @@
 package session
 
 import (
+	"context"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // availability is the node's decision whether this peer can serve. It is not part of Cluster because
@@ -33,3 +35,8 @@ func (a leaderAvailability) Serving() error {
 }
 
 func (leaderAvailability) UnavailableFor() time.Duration { return 0 }
+
+// nameLister is the type of the deprecated Config.NSQDs.
+type nameLister interface {
+	ListNames(ctx context.Context, nsqd registry.ProducerInfo) (map[string][]string, error)
+}

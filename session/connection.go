@@ -7,213 +7,294 @@ import (
 
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+const (
+	// registerTimeout is how long REGISTER and UNREGISTER wait for their commit. nsqd gives up after 1 s.
+	registerTimeout = 800 * time.Millisecond
+	// identifyTimeout is short because the response to IDENTIFY promises no commit.
+	identifyTimeout = 200 * time.Millisecond
+	// Each timeout shrinks with the number of clients that are waiting, and is zero at these numbers. When many nsqds
+	// start together, all responses must still be sent within a second.
+	maxIdentifyWaiters, maxRegisterWaiters = 100, 500
+	// quietPeriod without a REGISTER ends the initial registration. nsqd does not pause between its REGISTERs.
+	quietPeriod = 1500 * time.Millisecond
+	// A connection that ends within lateCommandWindow of a command may have been given up long before it was read.
+	lateCommandWindow = 100 * time.Millisecond
+)
+
+// phase is the state of a Connection.
+type phase int
+
+const (
+	// identified is the phase until the first REGISTER. nsqd up to 1.0.0-compat may send other commands before that.
+	identified phase = iota
+	// registering is the phase in which nsqd sends all its names in a row.
+	registering
+	// established means that the initial registration is over, so nsqd does not have a name that it has not declared.
+	// The phase begins with the first PING or UNREGISTER after a REGISTER, or after quietPeriod without a REGISTER.
+	established
+	// evicted means that this peer has closed the socket. The names stay declared until nsqd can have reconnected.
+	evicted
+	// replaced means that the nsqd has a newer connection. This one is not part of the session, unless it receives
+	// another command: it then belongs to a second nsqd with the same address.
+	replaced
+	closed
 )
 
 // Connection is one connection of an nsqd, from IDENTIFY to its end. Its methods
 // are called by one goroutine at a time.
 type Connection struct {
-	s       *session
-	info    registry.ProducerInfo
-	address netip.Addr // of info.RemoteAddress
-	opened  time.Duration
+	m         *Manager
+	info      registry.ProducerInfo
+	address   netip.Addr // address is the IP address in info.RemoteAddress.
+	opened    time.Time
+	openIndex uint64        // openIndex was applied when the connection was opened.
+	accepted  chan struct{} // accepted is closed once the client no longer waits for commits.
+	redundant bool          // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
 
-	redundant bool // nsqd has had a session on another peer during the current outage. Only Evict uses it.
-
-	// Guarded by Manager.mu.
-	ended     bool
-	heard     time.Duration // when the last command came
-	displaced time.Duration // since when the registry has the info of another nsqd, 0 if it has not
-	declared  declared
-	pinged    bool   // A PING has arrived.
-	settled   bool   // nsqd has declared all that it had when it connected, so a topic that follows is new.
-	created   string // the latest such topic, "" for none
-	createdAt time.Duration
-	evicted   bool // The socket is closed, but the names stay declared: see Evict.
-	startup
+	// Manager.mu guards the remaining fields.
+	s        *session
+	phase    phase
+	declared declared
+	awaited  *batch // awaited is the batch that the client is waiting for, or nil.
+	activity
+	verification
+	newTopic  newTopic
+	displaced time.Time // displaced is when the registry began to show the IDENTIFY data of another nsqd.
 }
 
-// startup tracks the initial registration of a connection.
-type startup struct {
-	registers    int  // This many REGISTERs have arrived.
-	misses       int  // This many of them needed a commit of their own.
-	fetched      bool // nsqd's list of names has been requested.
-	unregistered bool // An UNREGISTER has arrived.
+// activity is the evidence that a connection is alive.
+type activity struct {
+	lastCommand, lastRegister time.Time
+	lastName                  registry.Name // lastName is the argument of the latest REGISTER.
+	// index and previousIndex were applied when the last command and the one before it arrived.
+	index, previousIndex uint64
+	// aliveAt is the time of a command that the connection has outlived by a check interval. A command alone proves
+	// nothing, because nsqd may have sent it long ago and closed the connection. checked is lastCommand at the last check.
+	aliveAt, checked time.Time
+	// doubtedAt is set if the registry may have lost the declared names. They are restored if nsqd is alive after that.
+	doubtedAt time.Time
 }
 
-// Register declares a topic, and a channel of it unless that is "". It returns nil
-// once that is committed, else ErrUnavailable, ErrDiskLow or ErrLimit.
+// Register declares a topic, and a channel of it unless that is "". It returns nil once that is committed, and
+// otherwise ErrAccepted, ErrUnavailable, ErrDiskLow or ErrLimit.
 func (c *Connection) Register(topic, channel string) error {
-	m, s, name := c.s.m, c.s, registry.Name{Topic: topic, Channel: channel}
-	m.mu.Lock()
-	err := c.declareLocked(name)
-	starting, shortcut := c.startingLocked(), c.mayShortcutLocked()
-	m.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	// The order matters. This session proposes no removal of the name now that it is declared, and
-	// if shortcut is true, the state that holds reads includes all its earlier removals.
-	starting = starting && m.availability.Serving() == nil
-	held := starting && s.holds(name)
-
-	m.mu.Lock()
-	if held && shortcut {
-		s.verifyLaterLocked(name)
-		m.mu.Unlock()
+	m, name, parent := c.m, registry.Name{Topic: topic, Channel: channel}, registry.Name{Topic: topic}
+	var index uint64
+	var exists bool
+	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		index, _ = v.Applied()
+		exists = v.Exists(topic, channel)
 		return nil
-	}
-	if starting && !held {
-		c.countMissLocked()
-	}
-	r := s.changeLocked(name, registry.Name{Topic: topic}) // the topic stays if the channel is withdrawn
-	m.mu.Unlock()
-	return c.wait(r, name)
-}
-
-// declareLocked adds a name to the connection. An error is the response to the REGISTER.
-func (c *Connection) declareLocked(name registry.Name) error {
-	m, s := c.s.m, c.s
-	c.heardLocked()
-	if c.ended {
+	})
+	serving := m.availability.Serving() == nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.applied = max(m.applied, index)
+	if !c.receiveLocked(registering) {
 		return ErrUnavailable
 	}
-	c.registers++
-	c.matchPredictionLocked(name)
-	missing := c.declared.missing(name)
-	if missing > 0 && c.exceedsLimitsLocked(missing) {
+	c.lastRegister, c.lastName = c.lastCommand, name
+	if missing := c.declared.missing(name); !m.quota.take(c, missing) {
 		return ErrLimit
 	}
-	if c.settled && !c.declared.has(registry.Name{Topic: name.Topic}) {
-		c.created, c.createdAt = name.Topic, m.now()
-	}
-	if !c.declared.has(registry.Name{Topic: name.Topic}) {
-		m.byTopic[name.Topic] = append(m.byTopic[name.Topic], c)
+	priority := c.priorityLocked(name)
+	if !c.declared.has(parent) {
+		m.byTopic[topic], priority = append(m.byTopic[topic], c), c.priorityLocked(parent)
+		if c.phase == established {
+			c.newTopic = newTopic{topic, c.lastCommand}
+		}
 	}
 	c.declared.add(name)
-	c.countLocked(missing)
-	s.lastDeclared = m.now()
-	if s.tooManyLocked() {
-		s.reopen = true // then all that is declared is registered
-		s.changeLocked()
-		return ErrUnavailable
+	b := c.s.scheduleLocked(priority)
+	for _, n := range []registry.Name{parent, name} { // The topic stays registered if the channel is withdrawn.
+		c.s.queueLocked(n, change{after: index, unregistered: b.changes[n].unregistered})
+		if !exists || !serving { // The state of a peer that cannot serve may be outdated.
+			m.pending.add(n, pendingName{after: index, from: c.address})
+		}
 	}
-	return nil
+	return c.respondLocked(b, name, serving)
 }
 
-// exceedsLimitsLocked reports whether the connection may not declare this many more names.
-func (c *Connection) exceedsLimitsLocked(more int) bool {
-	m, limits := c.s.m, c.s.m.cfg.Limits
-	return c.declared.names+more > limits.Registrations || m.from[c.address]+more > limits.FromAddress ||
-		m.declared+more > 2*limits.InAll // twice, since old connections may be half open
-}
-
-// Unregister withdraws a channel, or a topic with all its channels if channel is
-// "". It returns nil once that is committed, else ErrUnavailable, or ErrLimit if too
-// many changes wait: the next sweep makes it then.
+// Unregister withdraws a channel, or a topic with all its channels if channel is "". It returns nil once that is
+// committed, and otherwise ErrAccepted or ErrUnavailable. If too many changes are queued, it returns ErrLimit and leaves
+// the change to a sweep.
 func (c *Connection) Unregister(topic, channel string) error {
-	m, s, name := c.s.m, c.s, registry.Name{Topic: topic, Channel: channel}
+	m, name := c.m, registry.Name{Topic: topic, Channel: channel}
+	serving := m.availability.Serving() == nil
 	m.mu.Lock()
-	c.heardLocked()
-	if c.ended {
-		m.mu.Unlock()
+	defer m.mu.Unlock()
+	if !c.receiveLocked(established) {
 		return ErrUnavailable
 	}
-	c.unregistered = true
-	s.endEvictedLocked()
+	s, before := c.s, c.declared.names
+	gone := c.declared.remove(name)
+	m.quota.release(c, before-c.declared.names)
 	if channel == "" {
 		c.unindexLocked(topic)
 	}
-	before := c.declared.names
-	gone := append(c.declared.remove(name), s.predicted.names.remove(name)...)
-	c.countLocked(c.declared.names - before)
-	if s.tooManyLocked() {
-		s.swept = false // the next sweep takes it out of the registry
-		m.mu.Unlock()
+	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
+	for _, n := range gone {
+		switch {
+		case s.declaresLocked(n): // Another connection still has the name.
+		case full:
+			s.dequeueLocked(n)
+		default:
+			s.queueLocked(n, change{unregistered: true})
+		}
+	}
+	if full {
+		s.needsSweep = true
 		return ErrLimit
 	}
-	r := s.changeLocked(gone...)
-	for _, name := range gone {
-		r.withdrawn[name] = true
-	}
-	m.mu.Unlock()
-	return c.wait(r, name)
-}
-
-func (c *Connection) wait(r *changeSet, name registry.Name) error {
-	m := c.s.m
-	if !m.wait(r, registerTimeout, maxDeclaring) {
-		return ErrUnavailable
-	}
-	return r.refused[name]
-}
-
-// countLocked notes that the connection declares so many names more.
-func (c *Connection) countLocked(more int) {
-	m := c.s.m
-	m.declared += more
-	if m.from[c.address] += more; m.from[c.address] == 0 {
-		delete(m.from, c.address)
-	}
+	return c.respondLocked(b, name, serving)
 }
 
 // Ping notes that nsqd is alive. It does not wait for the cluster.
 func (c *Connection) Ping() {
-	m, s := c.s.m, c.s
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c.heardLocked()
-	c.pinged = true
-	// nsqd up to 1.0.0-compat reconnects with a PING, and declares its topics only after it.
-	c.settled = c.settled || c.registers > 0 || m.now()-c.opened >= time.Second
-	if !c.ended && !s.swept && m.now()-s.lastDeclared >= sweepAfter {
-		s.sweepLocked()
+	c.m.mu.Lock()
+	defer c.m.mu.Unlock()
+	c.receiveLocked(established)
+}
+
+// receiveLocked records the arrival of a command, which leads to the next phase if it follows the current one. It
+// returns false if the connection has ended.
+func (c *Connection) receiveLocked(next phase) bool {
+	now := time.Now()
+	c.lastCommand, c.index, c.previousIndex = now, c.m.applied, c.index
+	switch c.phase {
+	case evicted, closed:
+		return false
+	case replaced:
+		c.rejoinLocked(now)
+	}
+	if c.establishIfQuietLocked(now); c.phase+1 == next {
+		c.enterLocked(next)
+	}
+	if s := c.s; s.silent {
+		s.silent = false
+		s.scheduleLocked(immediately)
+		c.m.log.Info("nsqd is back: lookups return it again", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
+	}
+	return true
+}
+
+func (c *Connection) establishIfQuietLocked(now time.Time) {
+	if c.phase < established && now.Sub(c.lastRegister) >= quietPeriod {
+		c.enterLocked(established)
 	}
 }
 
-// sweepLocked removes what the registry holds and nsqd has not declared.
-func (s *session) sweepLocked() {
-	s.predictLocked(declared{})
-	s.swept = true
-	s.changeLocked()
-	s.next.sweep, s.next.needsBarrier = true, true
+func (c *Connection) enterLocked(next phase) {
+	if c.phase = next; next == established {
+		c.s.replaceOlderLocked(c)
+	}
 }
 
-// heardLocked notes that nsqd is alive: every command shows it.
-func (c *Connection) heardLocked() {
-	c.heard = c.s.m.now()
-	if c.s.silent && !c.ended {
-		c.s.silent = false
-		c.s.changeLocked()
-		c.s.m.log.Info("nsqd is back: lookups return it again", "producer", logring.Clip(c.s.producer), "remote", c.info.RemoteAddress)
+// respondLocked returns the response to a REGISTER or UNREGISTER whose change is in b.
+func (c *Connection) respondLocked(b *batch, name registry.Name, serving bool) error {
+	if c.s.presence == lost && !c.isAccepted() {
+		c.s.reopenLocked()
 	}
+	if err := c.awaitLocked(b, serving, registerTimeout, maxRegisterWaiters); err != nil {
+		return err
+	}
+	return b.refused[name]
+}
+
+// awaitLocked waits until b is committed, and releases Manager.mu meanwhile. A peer that cannot serve does not wait:
+// nsqd talks to all its peers in one loop, so that would delay its registration with the others.
+func (c *Connection) awaitLocked(b *batch, serving bool, timeout time.Duration, maxWaiters int) error {
+	m, began := c.m, time.Now()
+	switch {
+	case c.isAccepted():
+		return ErrAccepted
+	case !serving:
+		return ErrUnavailable
+	}
+	timer := time.NewTimer(timeout * time.Duration(max(0, maxWaiters-m.waiters)) / time.Duration(maxWaiters))
+	c.awaited, m.waiters = b, m.waiters+1
+	m.mu.Unlock()
+	defer func() {
+		timer.Stop()
+		m.mu.Lock()
+		c.awaited, m.waiters = nil, m.waiters-1
+		if c.phase < established {
+			c.waited += time.Since(began)
+		}
+	}()
+	select {
+	case <-b.done:
+		return nil
+	case <-c.accepted:
+		return ErrAccepted
+	case <-timer.C:
+	case <-m.ctx.Done():
+	}
+	return ErrUnavailable
 }
 
 // Close ends the connection. The session ends with its last connection. Close does
 // not wait for that. After Manager.Close it does nothing.
 func (c *Connection) Close() {
-	c.s.m.mu.Lock()
-	defer c.s.m.mu.Unlock()
-	if !c.ended && !c.evicted {
-		c.s.endEvictedLocked()
-		c.endLocked()
+	m := c.m
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c.phase == evicted || c.phase == closed {
+		return
 	}
+	if c.isAccepted() && time.Since(c.lastRegister) < lateCommandWindow {
+		// All that is known about the last REGISTER is that nsqd sent it after the command before it.
+		m.pending.backdate(c.lastName, c.previousIndex)
+	}
+	if c.phase != replaced {
+		if c.s.replaceOlderLocked(c); len(c.s.connections) == 1 {
+			m.departed[c.s.producer] = time.Now()
+		}
+	}
+	c.leaveLocked(closed)
 }
 
-// endLocked removes the connection from its session.
-func (c *Connection) endLocked() {
-	m, s := c.s.m, c.s
-	c.ended = true
+// leaveLocked removes the connection from its session, as replaced or closed.
+func (c *Connection) leaveLocked(next phase) {
+	m, s, previous := c.m, c.s, c.phase
+	if c.phase = next; next == closed {
+		m.quota.release(c, c.declared.names)
+	}
+	if previous == replaced {
+		return
+	}
 	for topic := range c.declared.topics {
 		c.unindexLocked(topic)
 	}
-	c.countLocked(-c.declared.names)
 	s.connections = slices.DeleteFunc(s.connections, func(other *Connection) bool { return other == c })
-	if len(s.connections) > 0 {
-		s.swept = false // what only this connection declared goes with the next sweep
-		return
+	if s.needsSweep = true; len(s.connections) == 0 {
+		s.silent = false
+		s.scheduleLocked(immediately)
+		m.log.Info("nsqd disconnected from this peer", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
 	}
-	s.silent = false
-	s.rememberLocked(c)
-	s.changeLocked()
-	m.log.Info("nsqd disconnected from this peer", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
+}
+
+// rejoinLocked makes a replaced connection the oldest one of its nsqd's session.
+func (c *Connection) rejoinLocked(now time.Time) {
+	c.s, c.phase, c.doubtedAt = c.m.sessionLocked(c.info.ID()), established, now
+	c.s.connections = slices.Insert(c.s.connections, 0, c)
+	for topic := range c.declared.topics {
+		c.m.byTopic[topic] = append(c.m.byTopic[topic], c)
+	}
+	if len(c.s.connections) == 1 {
+		c.s.reopenLocked()
+		c.s.scheduleLocked(immediately)
+	}
+}
+
+// unindexLocked removes the connection from Manager.byTopic for one topic.
+func (c *Connection) unindexLocked(topic string) {
+	index := c.m.byTopic
+	index[topic] = slices.DeleteFunc(index[topic], func(other *Connection) bool { return other == c })
+	if len(index[topic]) == 0 {
+		delete(index, topic)
+	}
 }

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/logring"
@@ -23,16 +22,16 @@ const (
 // Evict reports whether the caller must close the connection instead of responding to a PING. nsqd
 // notices that at once and reconnects for its next command, so no REGISTER is lost or delayed.
 func (c *Connection) Evict() bool {
-	m, s := c.s.m, c.s
+	m := c.m
 	delay := min(maxEvictionDelay, m.cfg.InactiveTimeout/4)
-	if m.availability.UnavailableFor() < delay || m.now()-c.opened < delay {
+	if m.availability.UnavailableFor() < delay || time.Since(c.opened) < delay {
 		c.redundant = false
 		return false
 	}
 	// An nsqd that is connected to several peers does not depend on this one. That is remembered,
 	// because a peer that catches up after the outage first learns that the sessions have expired.
 	err := m.cfg.Cluster.View(func(v *store.View) error {
-		_, sessions, _ := v.Producer(s.producer)
+		_, sessions, _ := v.Producer(c.info.ID())
 		c.redundant = c.redundant || len(sessions) > 1
 		return nil
 	})
@@ -41,27 +40,11 @@ func (c *Connection) Evict() bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c.evicted = true
+	if c.phase > established {
+		return false
+	}
+	c.phase = evicted
 	m.log.Info("no quorum: closing the connection of an nsqd so that a load balancer can send it to another peer",
-		"producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
+		"producer", logring.Clip(c.info.ID()), "remote", c.info.RemoteAddress)
 	return true
-}
-
-// expireEvictedLocked ends evicted connections once nsqd has registered again, or has stayed away.
-func (s *session) expireEvictedLocked(now time.Duration) {
-	newest := s.connections[len(s.connections)-1]
-	if newest.evicted && now-newest.heard >= reconnectTimeout || !newest.evicted && now-s.lastDeclared >= quietPeriod {
-		s.endEvictedLocked()
-	}
-}
-
-// endEvictedLocked ends the session's evicted connections.
-func (s *session) endEvictedLocked() {
-	for {
-		i := slices.IndexFunc(s.connections, func(c *Connection) bool { return c.evicted })
-		if i < 0 {
-			return
-		}
-		s.connections[i].endLocked()
-	}
 }

@@ -49,7 +49,7 @@ func apply(t testing.TB, state *store.State, index uint64, commands []registry.C
 func applyCommand(c *store.Change, command registry.Command) registry.Result {
 	switch m := command.(type) {
 	case registry.OpenSession:
-		return c.OpenSession(m.Session, m.Producer)
+		return c.OpenProcessSession(m.Session, m.Producer, m.StartTime)
 	case registry.CloseSession:
 		return c.CloseSession(m.Session, m.Producer)
 	case registry.SuspendSession:
@@ -62,6 +62,15 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.Register(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Unregister:
 		return c.Unregister(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.Release:
+		return c.Release(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.UnlessDeleted:
+		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
+			return registry.ResultDeleted
+		}
+		return applyCommand(c, m.Command)
+	case registry.CreateChannel:
+		return c.CreateChannel(m.Topic, m.Channel)
 	case registry.CreateTopic:
 		return c.CreateTopic(m.Topic)
 	case registry.DeleteTopic:
@@ -72,9 +81,12 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 	panic(fmt.Sprintf("%T", command))
 }
 
-func newState(t testing.TB) *store.State {
+func newState(t testing.TB, format int) *store.State {
 	t.Helper()
 	state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
+	if err == nil {
+		err = state.Update(func(c *store.Change) error { c.RaiseFormat(format, "test"); return nil })
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +124,14 @@ var _ session.Cluster = (*fake)(nil)
 
 func newFake(t testing.TB) *fake {
 	t.Helper()
-	return &fake{t: t, leader: true, quorum: true, truth: newState(t), local: newState(t), healed: make(chan struct{})}
+	return newFakeInFormat(t, store.SessionFormat)
+}
+
+func newFakeInFormat(t testing.TB, format int) *fake {
+	t.Helper()
+	return &fake{
+		t: t, leader: true, quorum: true, truth: newState(t, format), local: newState(t, format), healed: make(chan struct{}),
+	}
 }
 
 type proposal struct {
@@ -288,7 +307,11 @@ func (f *fake) commit(commands ...registry.Command) {
 func (f *fake) committed() []registry.Command {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Concat(f.log...)
+	all := slices.Concat(f.log...)
+	for i, c := range all {
+		all[i] = registry.Unwrap(c)
+	}
+	return all
 }
 
 // entries returns how many entries the log has.
@@ -406,5 +429,13 @@ func check(t *testing.T, what string, call func() error, want error, took time.D
 	}
 	if got := time.Since(began); got != took {
 		t.Errorf("%s: took %v, want %v", what, got, took)
+	}
+}
+
+// registerTopics registers the topics t<from> to t<to-1>, and expects OK for each.
+func registerTopics(t *testing.T, c conn, from, to int) {
+	t.Helper()
+	for i := from; i < to; i++ {
+		check(t, "register", func() error { return c.Register(fmt.Sprint("t", i), "") }, nil, 0)
 	}
 }

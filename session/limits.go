@@ -1,6 +1,10 @@
 package session
 
 import (
+	"net/netip"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/rate"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -87,4 +91,47 @@ func (r *Room) register(name registry.Name) bool {
 	}
 	r.counts.Registrations++
 	return true
+}
+
+// quota enforces the limits on what clients declare and create. Manager.mu guards it.
+type quota struct {
+	limits    Limits
+	total     int // total counts the names of all connections.
+	byAddress map[netip.Addr]int
+	newNames  *rate.Addresses
+}
+
+func newQuota(limits Limits) quota {
+	return quota{limits: limits, byAddress: map[netip.Addr]int{}, newNames: rate.ForAddresses(newNamesPerSecond, limits.NewNames)}
+}
+
+// take counts n more names for a connection, unless that exceeds a limit. The total may reach twice the size of the
+// registry, because half-open connections count too.
+func (q *quota) take(c *Connection, n int) bool {
+	if n > 0 && (c.declared.names+n > q.limits.Registrations || q.byAddress[c.address]+n > q.limits.FromAddress ||
+		q.total+n > 2*q.limits.InAll) {
+		return false
+	}
+	q.release(c, -n)
+	return true
+}
+
+func (q *quota) release(c *Connection, n int) {
+	q.total -= n
+	if q.byAddress[c.address] -= n; q.byAddress[c.address] == 0 {
+		delete(q.byAddress, c.address)
+	}
+}
+
+// mayCreate applies the rate limit for new names. Ephemeral names disappear with their registration, so they count only
+// if the address declares very many.
+func (q *quota) mayCreate(address netip.Addr, name registry.Name) bool {
+	return !isDurable(name) && q.byAddress[address] <= q.limits.NewNames || q.newNames.Try(address, time.Now())
+}
+
+// MayCreate reports whether a client at the address may create one more name, and counts it.
+func (m *Manager) MayCreate(address netip.Addr) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.quota.newNames.Try(address, time.Now())
 }

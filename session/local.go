@@ -3,10 +3,16 @@ package session
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
+
+// departedTTL is how long a peer that can serve remembers that an nsqd has disconnected. It may not have noticed an
+// outage yet.
+const departedTTL = time.Minute
 
 // Local returns what this peer's connections have declared, for responses without a quorum.
 func (m *Manager) Local() fallback.Source { return localSource{m} }
@@ -55,52 +61,41 @@ func (l localSource) Topic(topic string, also []registry.ProducerID) []fallback.
 }
 
 func (l localSource) WaitingChannels(topic string) (waiting []string) {
-	if !l.m.cfg.Cluster.DiskLow() {
+	l.m.mu.Lock()
+	pending := maps.Clone(l.m.pending.topics[topic])
+	l.m.mu.Unlock()
+	if delete(pending, ""); len(pending) == 0 {
 		return nil
 	}
-	l.m.mu.Lock()
-	defer l.m.mu.Unlock()
-	for _, c := range l.m.byTopic[topic] {
-		for _, channel := range c.declared.topics[topic] {
-			if c.s.waiting[registry.Name{Topic: topic, Channel: channel}] {
+	_ = l.m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		applied, _ := v.Applied()
+		for channel, entry := range pending {
+			if !entry.isApplied(applied) && !v.DeletedAfter(registry.Name{Topic: topic, Channel: channel}, entry.after) {
 				waiting = append(waiting, channel)
 			}
 		}
-	}
+		return nil
+	})
 	return waiting
 }
 
 // describe returns an nsqd without its topics, and calls visit for each of its connections. It takes the mutex
 // for one nsqd at a time, because every PING needs it too.
 func (l localSource) describe(id registry.ProducerID, visit func(*Connection)) (nsqd fallback.NSQD, known bool) {
-	m := l.m
+	m, outage := l.m, l.m.availability.UnavailableFor()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.sessions[id]
 	if s == nil || len(s.connections) == 0 || s.silent {
-		// An nsqd that left before the outage may have moved to another peer. The state knows better.
-		d, departed := m.departed[id]
-		known = s != nil || departed && m.leftDuringOutage(d)
+		// The state knows better about an nsqd that this peer has evicted, or whose departure is committed: it may have
+		// moved to another peer.
+		at, departed := m.departed[id]
+		known = s != nil && (s.silent || departed) || departed && time.Since(at) < outage
 		return fallback.NSQD{Gone: known, Complete: known}, known
 	}
-	nsqd.Complete = m.now()-s.lastDeclared >= quietPeriod
 	for _, c := range s.connections {
-		// nsqd sends neither PING nor UNREGISTER during its initial registration.
-		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.pinged || c.unregistered
+		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.phase >= established
 		visit(c)
 	}
 	return nsqd, true
-}
-
-func (m *Manager) leftDuringOutage(d departed) bool {
-	return m.now()-d.at < m.availability.UnavailableFor()
-}
-
-// unindexLocked removes the connection from Manager.byTopic for one topic.
-func (c *Connection) unindexLocked(topic string) {
-	index := c.s.m.byTopic
-	index[topic] = slices.DeleteFunc(index[topic], func(other *Connection) bool { return other == c })
-	if len(index[topic]) == 0 {
-		delete(index, topic)
-	}
 }

@@ -50,8 +50,14 @@ func TestFallbackViewCorrectsTheState(t *testing.T) {
 		"nsqd has returned without the topic": {func(t *testing.T, o *outage) {
 			o.cut()
 			o.c.Close()
-			openSession(t, o.m, "h").Ping()
+			openSession(t, o.m, "h")
+			time.Sleep(3 * time.Second)
 		}, "0 [c]"},
+		"old nsqd sends PING before its names": {func(t *testing.T, o *outage) {
+			o.cut()
+			o.c.Close()
+			openSession(t, o.m, "h").Ping()
+		}, "1 [c e#ephemeral]"},
 		"topic is withdrawn beside a new connection": {func(t *testing.T, o *outage) {
 			o.cut()
 			_ = o.c.Unregister("t", "")
@@ -74,6 +80,9 @@ func TestFallbackViewCorrectsTheState(t *testing.T) {
 				}
 				elsewhere := registry.SessionID{Node: "z-00000009", Epoch: 1, Seq: 1}
 				f.commit(registry.OpenSession{Session: elsewhere, Producer: producer("h")})
+				for _, channel := range []string{"c", "e#ephemeral"} {
+					f.commit(registry.Register{Session: elsewhere, Producer: o.c.Producer(), Topic: "t", Channel: channel})
+				}
 				tt.events(t, o)
 				synctest.Wait()
 

@@ -1,62 +1,36 @@
-// Package session keeps the registry in line with what the nsqds that are
-// connected to this peer have declared.
-//
-// An nsqd that is connected here has one session, however many connections it has.
-// The session knows which topics and channels each connection has declared. The
-// registry knows which ones this peer holds for the nsqd. One function, reconcile,
-// compares the two and proposes the difference. Everything goes through it: a
-// REGISTER, a reconnect, a session that the leader closed while this peer was cut
-// off, and the names that nsqd did not declare again after a restart.
-//
-// The package reads no sockets (package tcpproto does) and does not judge the
-// sessions of other peers (the leader does).
-//
-// Invariants:
-//   - A nil answer to Register or Unregister means that a quorum has committed
-//     the change, or that the registry needed none. shortcut.go says how recent
-//     that knowledge is during an nsqd's initial registration.
-//   - A session has one proposal in flight, and learns its outcome before it makes
-//     the next. Its changes therefore enter the log in order.
-//   - A change that was not committed in time stays declared. reconcile proposes it as
-//     soon as there is a leader, unless nsqd has withdrawn it by then.
-//   - PINGs write nothing while nothing changes.
-//
-// Manager.mu guards all sessions and connections. No method of Cluster is called
-// with it held.
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/logring"
-	"github.com/lookupd/lookupd/internal/rate"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
 // Errors of Manager.Open, Connection.Register and Connection.Unregister.
 var (
-	// ErrUnavailable: the change was not committed in time. It stays declared.
+	// ErrAccepted is not a failure. The change is queued, and the client does not wait for its commit.
+	ErrAccepted = errors.New("accepted")
+	// ErrUnavailable means that the change was not committed in time. It stays queued.
 	ErrUnavailable = errors.New("not committed yet, lookupd will retry")
-	// ErrDiskLow: the name is new, and the disk of this peer is nearly full. The
-	// name stays declared and is registered when there is space.
+	// ErrDiskLow means that the name is new and this peer's disk is nearly full. It is registered when there is space.
 	ErrDiskLow = errors.New("low disk space, lookupd will register the name later")
-	// ErrLimit: the change would exceed a limit. It was not declared, unless it is errFull.
+	// ErrLimit means that the change would exceed a limit. It is dropped, unless the error is errFull.
 	ErrLimit = errors.New("limit reached")
-	// errFull: the registry is full, or the address has created too many names. The name
-	// stays declared and is registered when there is room.
+	// errFull means that the registry is full, or that the client's address has created too many names.
 	errFull = fmt.Errorf("%w, lookupd will register the name when there is room", ErrLimit)
-	// ErrStopped: this peer is stopping and accepts no new connections.
+	// ErrStopped means that this peer is stopping and accepts no new connections.
 	ErrStopped = errors.New("peer is stopping")
 )
 
@@ -88,84 +62,71 @@ type Config struct {
 	Limits          Limits
 	Cluster         Cluster
 	Logger          *slog.Logger
-	// NSQDs, if set, lists the names of a connecting nsqd so that they can be committed in bulk.
+	// WaitForCommit selects the clients that wait for their commits. The default is WaitAuto.
+	WaitForCommit WaitMode
+	// Verifier recognizes nsqds. If it is nil, no client is verified.
+	Verifier Verifier
+	// Deprecated: NSQDs is not used. Set Verifier instead.
 	NSQDs nameLister
 }
 
 const (
-	// registerTimeout is how long REGISTER and UNREGISTER wait for their commit. nsqd gives up after 1 s.
-	registerTimeout = 800 * time.Millisecond
-	// identifyTimeout is short because the response to IDENTIFY promises no commit, and nsqd connects
-	// to its peers one after the other.
-	identifyTimeout = 200 * time.Millisecond
-	// How many may wait at once: when many start together, all answers must be on their way
-	// by then. To know that IDENTIFY is committed matters least.
-	maxOpening, maxDeclaring = 100, 500
+	maxCheckInterval = time.Second
+	checksPerTimeout = 20
+	// A check that is lateChecks intervals late shows that this process was paused.
+	lateChecks = 3
 )
 
 // Manager has the sessions of this peer. Any goroutine may call its methods.
 type Manager struct {
 	cfg          Config
 	log          *slog.Logger
-	began        time.Time
 	availability availability
 
-	ctx       context.Context // ends when the peer stops
-	cancel    context.CancelFunc
-	work      sync.WaitGroup
-	reopening chan struct{} // holds one for each session that declares everything again
-	waiting   atomic.Int64  // calls of wait
+	ctx    context.Context // ctx is canceled when the peer stops.
+	cancel context.CancelFunc
+	work   sync.WaitGroup
+	probes chan struct{} // probes is a semaphore for calls of the Verifier.
 
 	mu       sync.Mutex
-	seq      uint64             // of the latest session id
-	declared int                // names, over all connections
-	from     map[netip.Addr]int // the same by the address of the connection
-	created  *rate.Addresses    // names, by the address of who declared them
-	changed  int                // names, over all changeSets
+	seq      uint64 // seq is the number of the latest session ID.
+	applied  uint64 // applied is a log index that this peer is known to have applied.
+	queued   int    // queued counts the changes in all batches.
+	waiters  int    // waiters counts the clients that wait for a commit.
 	sessions map[registry.ProducerID]*session
-	byTopic  map[string][]*Connection // The connections that declare each topic.
-
-	departed   map[registry.ProducerID]departed
-	remembered int // names, over all departed
-	fetches    int // calls of Config.NSQDs in flight
-
-	asks      map[ask]bool
-	asksSince time.Duration // when all before were forgotten
+	byTopic  map[string][]*Connection          // byTopic has the connections that declare each topic.
+	departed map[registry.ProducerID]time.Time // departed records when nsqds closed their last connection.
+	quota    quota
+	pending  pendingNames
+	requests channelRequests
 }
-
-// maxReopening bounds the memory that sessions take which the leader has closed:
-// all of them declare everything again at the same time.
-const maxReopening = 16
 
 // NewManager returns a Manager that does nothing until Start or Open.
 func NewManager(cfg Config) *Manager {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Manager{
-		cfg: cfg, log: cfg.Logger, began: time.Now(), ctx: ctx, cancel: cancel,
-		availability: availabilityOf(cfg.Cluster), byTopic: map[string][]*Connection{},
-		reopening: make(chan struct{}, maxReopening), sessions: make(map[registry.ProducerID]*session),
-		asks: make(map[ask]bool), departed: make(map[registry.ProducerID]departed), from: make(map[netip.Addr]int), created: rate.ForAddresses(newNamesPerSecond, cfg.Limits.NewNames),
+		cfg: cfg, log: cfg.Logger, availability: availabilityOf(cfg.Cluster), ctx: ctx, cancel: cancel,
+		probes: make(chan struct{}, maxProbes), sessions: map[registry.ProducerID]*session{},
+		byTopic: map[string][]*Connection{}, departed: map[registry.ProducerID]time.Time{}, quota: newQuota(cfg.Limits),
+		pending:  pendingNames{capacity: cfg.Limits.FromAddress, topics: map[string]map[string]pendingName{}},
+		requests: channelRequests{seen: map[channelRequest]bool{}},
 	}
 }
 
-// Start begins to watch the sessions. Call it once, before the first Open.
+// Start begins the periodic tasks. Call it once, before the first Open.
 func (m *Manager) Start() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.startLocked(m.watch)
+	m.startLocked(m.checkPeriodically)
+	m.startLocked(func() { periodic.Run(m.ctx, maxCheckInterval, m.createAbandoned) })
 }
 
-// startLocked runs f unless the peer stops. Close waits for it.
-func (m *Manager) startLocked(f func()) (started bool) {
-	if m.ctx.Err() != nil {
-		return false
+// startLocked runs f in a goroutine that Close waits for, unless the peer is stopping.
+func (m *Manager) startLocked(f func()) {
+	if m.ctx.Err() == nil {
+		m.work.Go(f)
 	}
-	m.work.Go(f)
-	return true
 }
-
-// now is the monotonic clock of this package.
-func (m *Manager) now() time.Duration { return time.Since(m.began) }
 
 // Close ends all waiting and waits for the goroutines. It closes no session in the
 // registry: when a peer stops, its nsqds are still alive.
@@ -176,140 +137,93 @@ func (m *Manager) Close() {
 	m.work.Wait()
 }
 
-// Open begins a connection of an nsqd that has identified itself. It returns when
-// the session is committed, or after identifyTimeout, or at once if this peer cannot
-// serve. The connection is good in each case. The only error is ErrStopped.
+// Open begins a connection of a client that has identified itself. It returns when the session is committed or the
+// client turns out not to wait for commits, and at the latest after identifyTimeout. The connection is usable in each
+// case. The only error is ErrStopped.
 func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
+	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(info.ID()), "hostname", logring.Clip(info.Hostname),
+		"version", logring.Clip(info.Version), "remote", info.RemoteAddress)
+	serving := m.availability.Serving() == nil
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	if m.ctx.Err() != nil {
-		m.mu.Unlock()
 		return nil, ErrStopped
 	}
-	now := m.now()
-	s := m.sessions[info.ID()]
-	if s == nil {
-		s = &session{m: m, producer: info.ID(), waiting: map[registry.Name]bool{}}
-		m.sessions[s.producer] = s
-	}
-	c := &Connection{s: s, info: info, opened: now, heard: now}
+	now, s := time.Now(), m.sessionLocked(info.ID())
+	c := &Connection{m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{})}
+	c.activity = activity{lastCommand: now, lastRegister: now, index: m.applied}
 	if remote, err := netip.ParseAddrPort(info.RemoteAddress); err == nil {
 		c.address = remote.Addr().Unmap()
 	}
-	s.connections = append(s.connections, c)
-	s.reopen, s.lastDeclared, s.swept, s.silent = true, now, false, false
-	s.predictLocked(m.recallLocked(info))
-	r := s.changeLocked()
-	m.mu.Unlock()
-	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(s.producer), "hostname", logring.Clip(info.Hostname),
-		"version", logring.Clip(info.Version), "remote", info.RemoteAddress)
-	m.wait(r, identifyTimeout, maxOpening)
+	s.doubtLocked(now) // Opening the session again would hide that the leader has closed it.
+	s.connections, s.silent = append(s.connections, c), false
+	s.reopenLocked()
+	_ = c.awaitLocked(c.startVerificationLocked(), serving, identifyTimeout, maxIdentifyWaiters)
 	return c, nil
 }
 
-// wait reports whether r was done in time. The timeout shrinks with the number of other waiters, to
-// zero if there are most. A peer that cannot serve does not wait: nsqd talks to all its peers in one
-// loop, so it would delay the registration with the others.
-func (m *Manager) wait(r *changeSet, timeout time.Duration, most int64) bool {
-	if m.availability.Serving() != nil {
-		return false
+// sessionLocked returns the session of an nsqd, and creates it if necessary.
+func (m *Manager) sessionLocked(producer registry.ProducerID) *session {
+	if m.sessions[producer] == nil {
+		m.sessions[producer] = newSession(m, producer)
 	}
-	others := m.waiting.Add(1) - 1
-	defer m.waiting.Add(-1)
-	late := time.NewTimer(timeout * time.Duration(max(0, most-others)) / time.Duration(most))
-	defer late.Stop()
-	select {
-	case <-r.done:
-		return true
-	case <-late.C:
-	case <-m.ctx.Done():
-	}
-	return false
+	delete(m.departed, producer)
+	return m.sessions[producer]
 }
 
-// Stats are the sizes of a Manager.
-type Stats struct {
-	Sessions        int // with a connection
-	Suspended       int // of these, silent for too long
-	DeclaredPending int // changes that are not known to be committed
-	// PendingFor is how long the oldest of these changes has waited.
-	PendingFor time.Duration
-}
-
-// Stats returns the sizes at this moment.
-func (m *Manager) Stats() (stats Stats) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, s := range m.sessions {
-		if len(s.connections) > 0 {
-			stats.Sessions++
+func (m *Manager) checkPeriodically() {
+	interval := min(m.cfg.InactiveTimeout/checksPerTimeout, maxCheckInterval)
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	last, skipped := time.Now(), false
+	for {
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-ticker.C:
 		}
-		if s.silent {
-			stats.Suspended++
-		}
-		pending, waited := s.pendingLocked()
-		stats.DeclaredPending += pending
-		stats.PendingFor = max(stats.PendingFor, waited)
-	}
-	return stats
-}
-
-// MostDeclared returns how many names the connection with the most declares, and the
-// address with the most.
-func (m *Manager) MostDeclared() (connection, address int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, s := range m.sessions {
-		for _, c := range s.connections {
-			connection = max(connection, c.declared.names)
+		// A peer that was paused has not read its sockets either, so its clients only seem silent. It skips one check
+		// and no more, or else a slow peer would check nothing.
+		late := time.Since(last) > lateChecks*interval
+		last = time.Now()
+		if skipped = late && !skipped; skipped {
+			ticker.Reset(interval)
+		} else {
+			m.check(last)
 		}
 	}
-	for _, names := range m.from {
-		address = max(address, names)
+}
+
+// check reads what the registry says about each nsqd, and then checks its session.
+func (m *Manager) check(now time.Time) {
+	outage := m.availability.UnavailableFor()
+	m.mu.Lock()
+	maps.DeleteFunc(m.departed, func(_ registry.ProducerID, at time.Time) bool { // Only fallback responses need these.
+		return now.Sub(at) > max(outage, departedTTL)
+	})
+	sessions, deferring := slices.Collect(maps.Values(m.sessions)), 1
+	for _, s := range sessions {
+		deferring += min(len(s.deferred), 1)
 	}
-	return connection, address
-}
-
-// MayCreate reports whether a client at the address may create one more name, and counts it.
-func (m *Manager) MayCreate(address netip.Addr) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.created.Try(address, time.Now())
-}
-
-// LastPing returns when the nsqd last sent a command to this peer, or false if it
-// is not connected here.
-func (m *Manager) LastPing(p registry.ProducerID) (time.Time, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := m.sessions[p]
-	if s == nil || len(s.connections) == 0 {
-		return time.Time{}, false
-	}
-	return m.began.Add(s.heardLocked()), true
-}
-
-// Status is a session at one moment.
-type Status struct {
-	Producer  registry.ProducerID
-	ID        registry.SessionID
-	PingAge   time.Duration // since the last command
-	Suspended bool          // silent for too long
-	Pending   int           // changes that are not known to be committed
-}
-
-// Sessions returns the sessions with a connection, sorted by producer.
-func (m *Manager) Sessions() []Status {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	list := make([]Status, 0, len(m.sessions))
-	for _, s := range m.sessions {
-		if len(s.connections) > 0 {
-			pending, _ := s.pendingLocked()
-			list = append(list, Status{
-				Producer: s.producer, ID: s.id, PingAge: m.now() - s.heardLocked(), Suspended: s.silent, Pending: pending,
-			})
+	m.mu.Unlock()
+	var applied uint64
+	err := m.cfg.Cluster.View(func(v *store.View) error {
+		applied, _ = v.Applied()
+		for _, s := range sessions {
+			if s.row.index != applied {
+				s.row = readProducerRow(v, m.cfg.Node, s.producer)
+			}
 		}
+		return nil
+	})
+	if err != nil {
+		return // The peer is stopping.
 	}
-	slices.SortFunc(list, func(a, b Status) int { return cmp.Compare(a.Producer, b.Producer) })
-	return list
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.applied = max(m.applied, applied)
+	m.pending.removeApplied(applied)
+	for _, s := range sessions {
+		s.checkLocked(now, 1+maxRetries/deferring)
+	}
 }

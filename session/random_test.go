@@ -165,7 +165,6 @@ func (n *nsqd) restart() {
 func (n *nsqd) closeByLeader() {
 	if _, open := n.f.session("h:4150"); open {
 		closeIt(n.f, "h:4150")
-		clear(n.gone) // what was deleted comes back when the session is opened again
 	}
 }
 

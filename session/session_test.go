@@ -3,6 +3,7 @@ package session_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
 )
 
 // limit is how long nsqd may have to wait.
@@ -49,6 +51,8 @@ func words(f *fake) string {
 			all = append(all, strings.TrimSpace("+"+c.Topic+" "+c.Channel))
 		case registry.Unregister:
 			all = append(all, strings.TrimSpace("-"+c.Topic+" "+c.Channel))
+		case registry.Release:
+			all = append(all, strings.TrimSpace("release "+c.Topic+" "+c.Channel))
 		default:
 			all = append(all, strings.TrimPrefix(fmt.Sprintf("%T", c), "registry."))
 		}
@@ -396,8 +400,13 @@ func TestClosingWithoutAQuorum(t *testing.T) {
 		s.Close()
 		time.Sleep(time.Hour)
 		f.set(true, true)
+		time.Sleep(2 * time.Second)
 		wantHeld(t, f, s.Producer())
-		wantLog(t, f, "open/1, +t, close/1")
+		f.look(func(v *store.View) {
+			if got := v.Topics(); !slices.Equal(got, []string{"t", "u"}) {
+				t.Errorf("topics: %v", got)
+			}
+		})
 	})
 }
 

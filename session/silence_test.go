@@ -175,6 +175,7 @@ func TestOpenedAgainWhenResumeIsRefused(t *testing.T) {
 		f.lag(true)
 		closeIt(f, s.Producer())
 		ping(t, s)
+		time.Sleep(short / 10)
 		wantLog(t, f, "open/1, suspend/1, close/1, resume/1, open/2")
 		wantShows(t, f, s, true)
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
 )
 
 const other registry.NodeID = "b-00000002"
@@ -45,15 +46,13 @@ func TestSweep(t *testing.T) {
 		)
 		check(t, "register", func() error { return s.Register("a", "c") }, nil, 0)
 		before := len(f.committed())
-		time.Sleep(5*time.Second - 1)
-		ping(t, s)
+		time.Sleep(1400 * time.Millisecond)
 		if got := len(f.committed()) - before; got != 0 {
 			t.Errorf("swept before its time: %s", words(f))
 		}
-		time.Sleep(time.Nanosecond)
-		ping(t, s)
+		time.Sleep(time.Second)
 		wantHeld(t, f, s.Producer(), name{"a", ""}, name{"a", "c"})
-		if got := len(f.held(other, s.Producer())); got != 9 { // adopted, and swept by its own peer alone
+		if got := len(f.held(other, s.Producer())); got != 2 {
 			t.Errorf("the other peer holds %d names", got)
 		}
 		if got := len(f.committed()) - before; got != 4 { // a d, a e#ephemeral, b, x#ephemeral
@@ -83,21 +82,27 @@ func TestSweepOfNothingWritesNothing(t *testing.T) {
 	})
 }
 
-func TestSweepWaitsForTheLastRegister(t *testing.T) {
+// A busy nsqd never pauses for long. Its first PING shows that it has registered everything.
+func TestSteadyRegistersDoNotPostponeTheSweep(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		s := left(t, f, name{"old", ""}, name{"t", ""})
-		for range 10 {
-			time.Sleep(4 * time.Second)
-			check(t, "register", func() error { return s.Register("t", "") }, nil, 0)
-			time.Sleep(4 * time.Second)
-			ping(t, s)
+		s.Ping() // nsqd up to 1.0.0-compat sends this before its names.
+		stayBusy := func(seconds int) {
+			for range seconds {
+				check(t, "register", func() error { return s.Register("t", "") }, nil, 0)
+				time.Sleep(time.Second)
+			}
 		}
+		stayBusy(15)
 		wantHeld(t, f, s.Producer(), name{"old", ""}, name{"t", ""})
-		time.Sleep(time.Second)
-		wantHeld(t, f, s.Producer(), name{"old", ""}, name{"t", ""}) // only a PING begins it
-		check(t, "unregister", func() error { return s.Unregister("other", "") }, nil, 0)
-		ping(t, s)
+		s.Ping()
+		stayBusy(2)
 		wantHeld(t, f, s.Producer(), name{"t", ""})
+		f.look(func(v *store.View) {
+			if a, _ := v.Absence("old"); !a.Lost {
+				t.Errorf("a swept topic counts as deleted on its nsqd: %+v", a)
+			}
+		})
 	})
 }
 
@@ -112,12 +117,6 @@ func TestSweepOncePerOpening(t *testing.T) {
 		time.Sleep(time.Minute)
 		ping(t, s)
 		wantHeld(t, f, s.Producer(), name{"ghost", ""}, name{"t", ""})
-		// Opened again, it may have adopted names from other peers.
-		closeIt(f, s.Producer())
-		time.Sleep(2 * time.Second)
-		haunt(f, s.Producer(), "ghost")
-		ping(t, s)
-		wantHeld(t, f, s.Producer(), name{"t", ""})
 	})
 }
 

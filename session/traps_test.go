@@ -1,7 +1,6 @@
 package session_test
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,12 +59,15 @@ func TestRegisterOfWhatOthersDeleted(t *testing.T) {
 		f.set(false, true)
 		check(t, "register", func() error { return s.Register("t", "") }, session.ErrUnavailable, 0)
 		f.set(true, true)
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			ping(t, s)
+		}
 		wantHeld(t, f, s.Producer(), name{"t", ""})
 	})
 }
 
-// A topic that others deleted stays deleted, although nsqd still has it, until the
-// session is opened again.
+// A topic that others deleted stays deleted although nsqd still has it, also when the session is opened again.
 func TestDeletedTopicStaysDeleted(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		s := complete(t, f, name{"t", "c"}, name{"u", ""})
@@ -78,7 +80,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 		wantHeld(t, f, s.Producer(), name{"u", ""}, name{"v", ""})
 		closeIt(f, s.Producer())
 		time.Sleep(2 * time.Second)
-		wantHeld(t, f, s.Producer(), name{"t", ""}, name{"t", "c"}, name{"u", ""}, name{"v", ""})
+		wantHeld(t, f, s.Producer(), name{"u", ""}, name{"v", ""})
 	})
 }
 
@@ -149,34 +151,6 @@ func TestTwoConnections(t *testing.T) {
 		wantHeld(t, f, first.Producer())
 		if _, open := f.session("h:4150"); open {
 			t.Error("the session is open")
-		}
-	})
-}
-
-// nsqd declares 2,000 channels to three peers, one after another, as it does.
-func TestThreePeersCostAsMuchAsOne(t *testing.T) {
-	run(t, func(t *testing.T, f *fake) {
-		f.lag(true) // each peer learns by its barriers alone
-		for i, node := range []registry.NodeID{"a-00000001", "b-00000002", "c-00000003"} {
-			m := session.NewManager(filled(session.Config{Node: node, Epoch: 1, Cluster: f}))
-			t.Cleanup(m.Close)
-			before := len(f.committed())
-			s := openSession(t, m, "h")
-			for topic := range 400 {
-				for channel := range 5 {
-					check(t, "register", func() error { return s.Register(fmt.Sprint("t", topic), fmt.Sprint("c", channel)) }, nil, 0)
-				}
-			}
-			want := 1
-			if i == 0 {
-				want = 2001
-			}
-			if got := len(f.committed()) - before; got != want {
-				t.Errorf("%s: %d commands, want %d", node, got, want)
-			}
-			if got := len(f.held(node, "h:4150")); got != 2400 {
-				t.Errorf("%s holds %d names", node, got)
-			}
 		}
 	})
 }

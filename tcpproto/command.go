@@ -2,15 +2,18 @@ package tcpproto
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
 )
 
-var ok = []byte("OK")
+// ok means that a change is committed, and accepted that it is queued.
+var ok, accepted = []byte("OK"), []byte("ACCEPTED")
 
 // command reads one line, executes it and answers. An error ends the connection.
 func (c *conn) command() error {
@@ -55,6 +58,9 @@ func (c *conn) command() error {
 			err = c.session.Register(topic, channel)
 		} else {
 			err = c.session.Unregister(topic, channel)
+		}
+		if errors.Is(err, session.ErrAccepted) {
+			answer, err = accepted, nil
 		}
 	default:
 		err = clientErrorf(errInvalid, "invalid command %s", word)

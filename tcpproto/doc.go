@@ -9,7 +9,7 @@
 //
 // Each is answered, in order, by one frame:
 //
-//	int32 length (big endian) | "OK", the JSON of IDENTIFY's answer, or an error
+//	int32 length (big endian) | "OK", "ACCEPTED", the JSON of IDENTIFY's answer, or an error
 //
 // The package parses and answers. What a command means is decided by the
 // Session that Config.Open gives; it keeps no registry and never sees raft or bbolt.

@@ -38,7 +38,8 @@ type Source interface {
 	// Topic returns the nsqds that have a topic or are in also, sorted by ID. Its cost does not depend
 	// on other topics or nsqds.
 	Topic(topic string, also []registry.ProducerID) []TopicNSQD
-	// WaitingChannels returns the channels of a topic that wait for disk space to be registered.
+	// WaitingChannels returns the durable channels of a topic that were registered with this peer, but that its state
+	// does not show yet. It reads the state, so call it before opening a view, and never inside one.
 	WaitingChannels(topic string) []string
 }
 
@@ -48,6 +49,8 @@ type View struct {
 	Local Source
 	// TombstonesExpired is set if the outage has outlasted any tombstone, which only a leader can remove.
 	TombstonesExpired bool
+	// Deleted has the names that State still shows, although a restarted peer may have applied their deletion before.
+	Deleted map[registry.Name]bool
 }
 
 // Topic returns the channels and nsqds of a topic, and whether it exists.
@@ -55,13 +58,15 @@ func (v View) Topic(name string) (registry.Topic, bool) {
 	if !registry.ValidName(name) {
 		return v.State.Topic(name)
 	}
-	stored := v.State.NSQDsOf(name)
+	stored, channels, exists := v.State.NSQDsOf(name), v.storedChannels(name), v.State.Exists(name, "")
+	if v.Deleted[registry.Name{Topic: name}] {
+		stored, exists = nil, false
+	}
 	ids := make([]registry.ProducerID, len(stored))
 	for i, nsqd := range stored {
 		ids[i] = nsqd.ID()
 	}
 	local := v.Local.Topic(name, ids)
-	channels, exists := v.State.Channels(name), v.State.Exists(name, "")
 
 	// An ephemeral name goes with its last nsqd. If this peer has complete information about all of
 	// the topic's nsqds, their connections alone decide which of those names exist.
@@ -70,8 +75,8 @@ func (v View) Topic(name string) (registry.Topic, bool) {
 		return isStored && !nsqd.Complete
 	}
 	if len(stored) > 0 && !slices.ContainsFunc(local, uncertain) {
-		exists = !registry.IsEphemeral(name)
 		channels = slices.DeleteFunc(channels, registry.IsEphemeral)
+		exists = !registry.IsEphemeral(name) || len(channels) > 0
 	}
 	producers := make([]registry.ProducerInfo, 0, len(local))
 	for _, nsqd := range local {
@@ -93,16 +98,30 @@ func (v View) hides(id registry.ProducerID, tombstoned bool) bool {
 	return tombstoned && !v.TombstonesExpired || v.State.IsDrained(id)
 }
 
-// Channels returns the channels of a topic.
+func (v View) storedChannels(topic string) []string {
+	return slices.DeleteFunc(v.State.Channels(topic), func(channel string) bool {
+		return v.Deleted[registry.Name{Topic: topic}] || v.Deleted[registry.Name{Topic: topic, Channel: channel}]
+	})
+}
+
+// Channels returns the channels of a topic, except for those of Source.WaitingChannels. A durable channel that a
+// connection declares is otherwise missing from the state only if it has been deleted, and nsqds must not create it.
 func (v View) Channels(name string) []string {
 	topic, _ := v.Topic(name)
-	return topic.Channels
+	ephemeral := slices.DeleteFunc(topic.Channels, func(channel string) bool { return !registry.IsEphemeral(channel) })
+	return sortedSet(append(slices.DeleteFunc(v.storedChannels(name), registry.IsEphemeral), ephemeral...))
+}
+
+// Merge adds the result of Source.WaitingChannels to the sorted channels of a topic, and reports whether any was new.
+func Merge(channels, waiting []string) (merged []string, added bool) {
+	merged = sortedSet(append(channels, waiting...))
+	return merged, len(merged) > len(channels)
 }
 
 // Topics returns the names of all topics.
 func (v View) Topics() []string {
 	topics := slices.DeleteFunc(v.State.Topics(), func(name string) bool {
-		if !registry.IsEphemeral(name) {
+		if !registry.IsEphemeral(name) && !v.Deleted[registry.Name{Topic: name}] {
 			return false
 		}
 		_, exists := v.Topic(name)

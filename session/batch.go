@@ -1,0 +1,141 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// priority says how soon a batch is proposed.
+type priority int
+
+const (
+	unscheduled       priority = iota
+	lazily                     // Only ephemeral channels have changed, and no client creates those from the registry.
+	afterVerification          // The session is new, and OpenSession should have the nsqd's start time.
+	paced                      // No client waits. Committing each change alone would take the CPU from a starting nsqd.
+	immediately
+)
+
+const (
+	lazyDelay         = 500 * time.Millisecond
+	verificationDelay = 20 * time.Millisecond
+	// minDelay lets a topic's channels join its batch, and a connection that nsqd has given up reach its end.
+	minDelay = 2 * time.Millisecond
+	// After batchBurst batches in quick succession, a session proposes one per batchInterval.
+	batchBurst    = 4
+	batchInterval = 100 * time.Millisecond
+	// deletionGrace is how long nsqadmin may take to delete a name on the nsqds after it has deleted it in lookupd.
+	deletionGrace = 5 * time.Second
+)
+
+// batch is a group of changes that are compared with the registry and proposed together.
+type batch struct {
+	changes      map[registry.Name]change
+	sweep        bool // sweep also releases the names that this peer holds but no connection declares.
+	priority     priority
+	created, due time.Time
+	done         chan struct{}
+	refused      map[registry.Name]error // refused may be read once done is closed.
+}
+
+// change describes what has happened to a name. Whether it is declared is looked up when the batch is proposed.
+type change struct {
+	after        uint64 // after was applied when the REGISTER arrived. A later deletion takes precedence.
+	unregistered bool   // The name was unregistered, and possibly registered again since.
+	replay       bool   // No REGISTER has arrived. The name is only restored.
+	charged      bool   // The name has been counted against the rate limit for new names.
+}
+
+// deferral is a declared name that could not be registered.
+type deferral struct {
+	change
+	reason error // reason is ErrDiskLow, errFull or registry.ErrDeleted.
+	since  time.Time
+}
+
+// priorityLocked returns the priority of the client's change of a name.
+func (c *Connection) priorityLocked(name registry.Name) priority {
+	switch {
+	case !c.isAccepted():
+		return immediately
+	case registry.IsEphemeral(name.Channel):
+		return lazily
+	}
+	return paced
+}
+
+// scheduleLocked returns the next batch, and makes sure that it is proposed with at least priority p.
+func (s *session) scheduleLocked(p priority) *batch {
+	now := time.Now()
+	if s.next == nil {
+		s.next = &batch{
+			changes: map[registry.Name]change{}, refused: map[registry.Name]error{}, done: make(chan struct{}),
+			created: now, due: now.Add(lazyDelay),
+		}
+		if s.inFlight == nil {
+			s.m.startLocked(s.run)
+		}
+	}
+	b := s.next
+	if p > b.priority {
+		var delay time.Duration
+		switch b.priority = p; p {
+		case lazily:
+			delay = lazyDelay
+		case afterVerification:
+			delay = verificationDelay
+		case paced:
+			delay = max(minDelay, s.pace.ReserveN(now, 1).DelayFrom(now))
+		}
+		if due := now.Add(delay); due.Before(b.due) {
+			b.due = due
+		}
+	}
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+	return b
+}
+
+// queueLocked adds a change to the next batch, which must have been scheduled.
+func (s *session) queueLocked(name registry.Name, ch change) {
+	s.dequeueLocked(name)
+	s.next.changes[name] = ch
+	s.m.queued++
+}
+
+func (s *session) dequeueLocked(name registry.Name) {
+	if _, queued := s.next.changes[name]; queued {
+		delete(s.next.changes, name)
+		s.m.queued--
+	}
+}
+
+// isQueueFullLocked reports whether more changes are queued than nsqds can have a reason for.
+func (s *session) isQueueFullLocked() bool {
+	limits := s.m.cfg.Limits
+	return len(s.next.changes) > 2*limits.Registrations || s.m.queued > 2*limits.InAll
+}
+
+// retryDeferredLocked queues up to limit deferred names again.
+//
+// If a name was deleted after its REGISTER arrived, this peer may merely have applied an earlier deletion late. The name
+// is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
+func (s *session) retryDeferredLocked(limit int) {
+	for name, d := range s.deferred {
+		if limit--; limit < 0 {
+			return
+		}
+		keeps := func(c *Connection) bool { return c.declared.has(name) && c.aliveAt.Sub(d.since) >= deletionGrace }
+		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
+			d.after = s.m.applied
+		}
+		if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
+			s.queueLocked(name, d.change)
+		}
+	}
+}

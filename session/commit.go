@@ -1,0 +1,180 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// barrierTimeout is how long a session waits for a read barrier before it checks whether it still needs one.
+const barrierTimeout = 10 * time.Second
+
+// run is the session's goroutine. It commits one batch at a time, and exits when there is no other.
+func (s *session) run() {
+	for b := s.takeNext(); b != nil; b = s.takeNext() {
+		for err := s.commit(b); err != nil; err = s.commit(b) {
+			if s.sleep(time.After(time.Second), nil) {
+				return
+			}
+			s.m.log.Error("cannot update the registry for an nsqd, trying again", "producer", logring.Clip(s.producer), "err", err)
+		}
+		if !s.finish(b) {
+			return
+		}
+	}
+}
+
+// sleep waits for one of the channels, and reports whether the peer is stopping.
+func (s *session) sleep(timer <-chan time.Time, wake <-chan struct{}) (stopping bool) {
+	select {
+	case <-timer:
+	case <-wake:
+	case <-s.m.ctx.Done():
+	}
+	return s.m.ctx.Err() != nil
+}
+
+// takeNext waits until the next batch is due and puts it in flight. It returns nil if the peer is stopping.
+func (s *session) takeNext() *batch {
+	for {
+		s.m.mu.Lock()
+		b := s.next
+		delay := time.Until(b.due)
+		if delay <= 0 {
+			s.inFlight, s.next = b, nil
+		}
+		s.m.mu.Unlock()
+		if delay <= 0 {
+			return b
+		}
+		if s.sleep(time.After(delay), s.wake) {
+			return nil
+		}
+	}
+}
+
+// finish releases the clients that wait for b, and reports whether there is another batch.
+func (s *session) finish(b *batch) (more bool) {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	close(b.done)
+	if s.inFlight = nil; s.next == nil && len(s.connections) == 0 {
+		delete(s.m.sessions, s.producer)
+	}
+	return s.next != nil
+}
+
+// commit proposes the difference between a batch and the registry, until nothing of the batch is left.
+//
+// This peer's state may lag behind the log. A difference is proposed all the same, because a command that changes
+// nothing does no harm. Only where there seems to be no difference does commit need a read barrier.
+func (s *session) commit(b *batch) error {
+	for needsBarrier := false; ; {
+		s.m.mu.Lock()
+		isLost, isGone := s.presence == lost && len(s.connections) > 0, len(s.connections) == 0 && s.openedAt == 0
+		if isGone {
+			s.presence = absent
+			s.setChangesLocked(b, nil)
+		}
+		s.m.mu.Unlock()
+		switch {
+		case isGone:
+			return nil
+		case isLost:
+			if s.sleep(nil, s.wake) {
+				return ErrStopped
+			}
+			continue
+		}
+		// What is proposed without a leader would be outdated by the time there is one.
+		if needsBarrier = needsBarrier || !s.m.cfg.Cluster.HasLeader(); needsBarrier && !s.barrier() {
+			if s.m.ctx.Err() != nil {
+				return ErrStopped
+			}
+			continue
+		}
+		p, err := s.plan(b, needsBarrier)
+		if err != nil {
+			return err
+		}
+		if needsBarrier = true; p == nil {
+			continue
+		}
+		results, err := s.propose(p)
+		if err != nil || s.record(b, p, results) {
+			return err
+		}
+	}
+}
+
+func (s *session) barrier() (ok bool) {
+	ctx, cancel := context.WithTimeout(s.m.ctx, barrierTimeout)
+	defer cancel()
+	_, err := s.m.cfg.Cluster.ReadBarrier(ctx)
+	return err == nil
+}
+
+// propose commits the commands of a plan and advances its index. It stops early if the session is not open.
+func (s *session) propose(p *plan) (all []registry.Result, _ error) {
+	for part := range slices.Chunk(p.commands, cluster.MaxProposalCommands) {
+		results, index, err := s.m.cfg.Cluster.Propose(s.m.ctx, part...)
+		if err != nil {
+			return nil, err
+		}
+		all, p.index = append(all, results...), index
+		if p.presence != absent && slices.Contains(results, registry.ResultSessionNotOpen) {
+			break
+		}
+	}
+	return all, nil
+}
+
+// record updates the session with the results of a plan, and reports whether the batch is complete. Otherwise the batch
+// keeps the changes that must be proposed again.
+func (s *session) record(b *batch, p *plan, results []registry.Result) (complete bool) {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	now, isCurrent := time.Now(), s.id == p.id
+	switch {
+	case p.presence == absent:
+		s.openedAt = 0
+	case slices.Contains(results, registry.ResultSessionNotOpen):
+		if isCurrent {
+			s.loseLocked(now)
+		}
+		return false
+	case p.opens:
+		s.openedAt, s.needsSweep = p.index, true // The session may have taken over names from an earlier one.
+	}
+	if isCurrent && s.presence != lost {
+		s.presence = p.presence
+	}
+	retry := map[registry.Name]change{}
+	for i, result := range results {
+		if result == registry.ResultDeleted { // The next plan sees the deletion. The command also stood for the topic.
+			name, _ := registry.Creates(registry.Unwrap(p.commands[i]))
+			for _, name := range []registry.Name{name, {Topic: name.Topic}} {
+				if ch, found := b.changes[name]; found {
+					ch.unregistered = false
+					retry[name] = ch
+				}
+			}
+		}
+	}
+	for _, name := range p.registers {
+		if _, again := retry[name]; !again {
+			s.m.pending.settle(name, b.changes[name].after, p.index)
+		}
+	}
+	s.setChangesLocked(b, retry)
+	return len(retry) == 0
+}
+
+func (s *session) setChangesLocked(b *batch, changes map[registry.Name]change) {
+	s.m.queued += len(changes) - len(b.changes)
+	b.changes = changes
+}

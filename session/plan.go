@@ -1,0 +1,226 @@
+package session
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// plan is the list of commands that make the registry agree with a batch.
+type plan struct {
+	id        registry.SessionID
+	producer  registry.ProducerID
+	commands  []registry.Command
+	opens     bool
+	presence  presence        // presence is that of the session after the commands.
+	registers []registry.Name // registers has the declared names that the plan settles, with a command or without.
+	index     uint64          // index is the log index up to which the plan's outcome is known.
+}
+
+// nameState is what the connections and the registry have of a name.
+type nameState struct {
+	registry.Name
+	change
+	declared bool
+	exists   bool
+	held     bool  // held is set if this peer holds the name for the nsqd.
+	deleted  bool  // deleted is set if the name was deleted after change.after.
+	obsolete bool  // obsolete is set if a replay would create a durable name.
+	refusal  error // refusal says why the name cannot be registered now.
+}
+
+// plan compares a batch with the registry. It returns nil if it needs a read barrier first and fresh is false.
+func (s *session) plan(b *batch, fresh bool) (*plan, error) {
+	m, p := s.m, &plan{producer: s.producer}
+	m.mu.Lock()
+	closing := len(s.connections) == 0
+	m.mu.Unlock()
+	var names []nameState
+	diskLow := m.cfg.Cluster.DiskLow()
+	err := m.cfg.Cluster.View(func(v *store.View) error {
+		p.index, _ = v.Applied()
+		// CloseSession releases all names at once, which for a very large nsqd would keep lookups waiting.
+		sweep := b.sweep || closing && v.CountNames(s.producer, registry.MaxAdopted+1) > registry.MaxAdopted
+		names = s.readNames(v, b, sweep, diskLow)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p.id = s.id; len(s.connections) == 0 {
+		for _, n := range names {
+			if n.held && n.Channel == "" && len(names) > registry.MaxAdopted {
+				p.commands = append(p.commands, registry.Release(p.unregister(n.Name)))
+			}
+		}
+		p.commands = append(p.commands, registry.CloseSession{Session: s.id, Producer: s.producer})
+		return p, nil
+	}
+	if s.presence == lost {
+		return nil, nil
+	}
+	s.planPresenceLocked(p)
+	sweep := b.sweep && s.isCompleteLocked()
+	for i := range names {
+		s.completeLocked(b, &names[i], p.index)
+	}
+	if certain := p.addNames(names, sweep); !certain && !fresh {
+		return nil, nil
+	}
+	s.proposedID, s.needsSweep = s.id, s.needsSweep || b.sweep && !sweep
+	s.deferRefusedLocked(b, names)
+	return p, nil
+}
+
+// planPresenceLocked adds the commands that open, suspend or resume the session.
+func (s *session) planPresenceLocked(p *plan) {
+	current := s.presence
+	if p.opens = current == opening; p.opens {
+		newest := s.newestLocked()
+		open := registry.OpenSession{Session: s.id, Producer: newest.info, StartTime: newest.startTime}
+		p.commands, current = append(p.commands, open), active
+	}
+	if p.presence = active; s.silent {
+		p.presence = suspended
+	}
+	switch {
+	case p.presence == current:
+	case s.silent:
+		p.commands = append(p.commands, registry.SuspendSession{Session: s.id, Producer: s.producer})
+	default:
+		p.commands = append(p.commands, registry.ResumeSession{Session: s.id, Producer: s.producer})
+	}
+}
+
+// readNames returns the registry's side of the names in a batch, and with sweep of all names that this peer holds for the
+// nsqd. Each topic comes before its channels.
+func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []nameState {
+	cfg, sorted := &s.m.cfg, slices.Collect(maps.Keys(b.changes))
+	if sweep {
+		sorted = append(sorted, v.Held(cfg.Node, s.producer)...)
+	}
+	slices.SortFunc(sorted, compareNames)
+	names, room := make([]nameState, 0, len(sorted)), cfg.Limits.Room(v)
+	for _, name := range slices.Compact(sorted) {
+		n := nameState{Name: name, change: b.changes[name], held: v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)}
+		n.exists = n.held || v.Exists(name.Topic, name.Channel)
+		// An ephemeral name is new whenever its only nsqd reconnects, and needs no space once that has left.
+		createsDurable := !n.exists && !registry.IsEphemeral(name.Topic) &&
+			(!registry.IsEphemeral(name.Channel) || !v.Exists(name.Topic, ""))
+		n.deleted = !n.exists && v.DeletedAfter(name, n.after)
+		n.obsolete = n.replay && (createsDurable || !n.exists && isDurable(name) && v.Exists(name.Topic, ""))
+		switch {
+		case n.held, n.obsolete:
+		case createsDurable && diskLow:
+			n.refusal = ErrDiskLow
+		case !room.register(name):
+			n.refusal = errFull
+		}
+		names = append(names, n)
+	}
+	return names
+}
+
+// completeLocked adds the connections' side to a name. index is the log index of the registry's side.
+func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
+	if n.declared = !n.obsolete && s.declaresLocked(n.Name); !n.declared || n.exists {
+		return
+	}
+	awaits := func(c *Connection) bool {
+		return c.awaited == b && c.lastName.Topic == n.Topic && (n.Channel == "" || c.lastName == n.Name)
+	}
+	mayCreate := func(c *Connection) bool { return c.declared.has(n.Name) && s.m.quota.mayCreate(c.address, n.Name) }
+	switch {
+	case n.deleted && !slices.ContainsFunc(s.connections, awaits):
+		n.refusal = registry.ErrDeleted
+	case n.deleted:
+		n.after = index // The REGISTER has no response yet, so it may take effect after the deletion.
+	}
+	if n.refusal == nil && !n.charged {
+		if n.charged = slices.ContainsFunc(s.connections, mayCreate); !n.charged {
+			n.refusal = errFull
+		}
+	}
+	b.changes[n.Name] = n.change
+}
+
+// deferRefusedLocked sets aside the declared names that cannot be registered now.
+func (s *session) deferRefusedLocked(b *batch, names []nameState) {
+	for _, n := range names {
+		_, changed := b.changes[n.Name]
+		d, wasDeferred := s.deferred[n.Name]
+		switch {
+		case !changed, n.replay && wasDeferred && !d.replay:
+		case !n.declared || n.refusal == nil:
+			delete(s.deferred, n.Name)
+		default:
+			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
+				d.since = time.Now()
+			}
+			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since}, n.refusal
+		}
+	}
+}
+
+// addNames adds the commands for names, in which each topic comes before its channels. It returns false if the state's
+// lag may have hidden a difference.
+func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
+	certain = !sweep
+	released := "" // This topic is released with all its channels.
+	for i, n := range names {
+		var removal registry.Command
+		switch ephemeral := registry.IsEphemeral(cmp.Or(n.Channel, n.Topic)); {
+		case n.Topic == released:
+		case n.unregistered && n.declared:
+			if n.held && n.Channel == "" { // Unregistering a topic ends its tombstone, so it must not be skipped.
+				removal = p.unregister(n.Name)
+			}
+		case n.unregistered && (n.held || n.exists && ephemeral): // As in nsqlookupd, this removes an unused ephemeral name.
+			removal = p.unregister(n.Name)
+		case n.unregistered:
+			certain = false
+		case sweep && n.held && !n.declared:
+			removal = registry.Release(p.unregister(n.Name))
+		}
+		if removal != nil {
+			if p.commands = append(p.commands, removal); n.Channel == "" {
+				released = n.Topic
+			}
+		}
+		// OpenSession may release what an earlier process of the nsqd has left.
+		needsCommand := func(n nameState) bool {
+			return n.declared && n.refusal == nil && (!n.held || p.opens || n.Topic == released)
+		}
+		switch next := names[min(i+1, len(names)-1)]; {
+		case !n.declared:
+			continue
+		case n.Channel == "" && next.Channel != "" && next.Topic == n.Topic && needsCommand(next):
+			// The channel's command registers the topic too.
+		case needsCommand(n):
+			register := registry.Register(p.unregister(n.Name))
+			p.commands = append(p.commands, registry.UnlessDeleted{Command: register, After: n.after})
+		default:
+			certain = false
+		}
+		if certain = certain && !n.replay; n.refusal == nil {
+			p.registers = append(p.registers, n.Name)
+		}
+	}
+	return certain
+}
+
+func (p *plan) unregister(name registry.Name) registry.Unregister {
+	return registry.Unregister{Session: p.id, Producer: p.producer, Topic: name.Topic, Channel: name.Channel}
+}
+
+// isDurable reports whether a topic or channel stays in the registry when no nsqd has it.
+func isDurable(name registry.Name) bool {
+	return !registry.IsEphemeral(cmp.Or(name.Channel, name.Topic))
+}
