@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/hashicorp/raft"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/fsm/fsmpb"
 	"github.com/lookupd/lookupd/registry"
@@ -17,21 +18,21 @@ import (
 func everyCommand() fsm.Batch {
 	id, p := registry.SessionID{Node: nodeA, Epoch: 2, Seq: 3}, info("p1")
 	p.TopologyZone, p.TopologyRegion = "zone", "region"
-	return fsm.Batch{Format: 4, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
-		registry.OpenSession{Session: id, Producer: p},
+	return fsm.Batch{Format: 5, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
+		registry.OpenSession{Session: id, Producer: p, StartTime: 1_766_000_000},
 		registry.CloseSession{Session: id, Producer: p.ID()},
 		registry.SuspendSession{Session: id, Producer: p.ID()},
 		registry.ResumeSession{Session: id, Producer: p.ID()},
 		registry.Register{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 		registry.Unregister{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
-		registry.CreateTopic{Topic: "t"},
+		registry.UnlessDeleted{Command: registry.CreateTopic{Topic: "t"}},
 		registry.DeleteTopic{Topic: "t"},
 		registry.CreateChannel{Topic: "t", Channel: "c"},
 		registry.DeleteChannel{Topic: "t", Channel: "c"},
 		registry.Tombstone{Topic: "t", Node: "p1:4151\xff"}, // as the client wrote it
 		registry.EndTombstone{Topic: "t", Producer: p.ID(), SetAt: 9},
 		registry.Noop{},
-		registry.EndOrphan{Session: id, Producer: p.ID(), Term: 4},
+		registry.EndOrphan{Session: id, Producer: p.ID(), Term: 4, Lost: true},
 		registry.RaiseFormat{Format: 1, Release: "0.1.0"},
 		registry.SetDrain{Producer: p.ID(), On: true},
 		registry.FinishDrain{Producer: p.ID(), SetAt: 7},
@@ -39,6 +40,7 @@ func everyCommand() fsm.Batch {
 		registry.Prune{Topic: "t", Channel: "c", ListedAt: 5},
 		registry.Acknowledge{Topic: "t", ListedAt: 6},
 		registry.ConfirmDeletion{Topic: "t", UnregisteredAt: 8},
+		registry.Release{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 	}}
 }
 
@@ -85,6 +87,46 @@ func TestWhoAsksNeedsFormat3(t *testing.T) {
 	}
 }
 
+// Peers of an older release must get only what they know, and a batch must not be understood differently by two peers.
+func TestOlderFormatsOmitTheAdditionsOfFormat5(t *testing.T) {
+	id, p := sid(nodeA, 1), info("p1")
+	register := registry.Register{Session: id, Producer: p.ID(), Topic: "t"}
+	for command, want := range map[registry.Command]registry.Command{
+		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:  registry.OpenSession{Session: id, Producer: p},
+		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}: registry.EndOrphan{Session: id, Producer: p.ID()},
+		registry.UnlessDeleted{Command: register, After: 3}:           register,
+		registry.Release(register):                                    registry.Unregister(register),
+	} {
+		data, err := fsm.EncodeBatch(inFormat(4, command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := fsm.DecodeBatch(data); err != nil || got.Commands[0] != want {
+			t.Errorf("%#v is decoded as %#v, %v", command, got.Commands, err)
+		}
+		if data, err = fsm.EncodeBatch(inFormat(5, command)); err != nil {
+			t.Fatal(err)
+		}
+		relabeled := append(data, 0x28, 4) // The last occurrence of a field counts.
+		if _, err := fsm.DecodeBatch(relabeled); !errors.Is(err, fsm.ErrBadBatch) {
+			t.Errorf("%#v in a batch of format 4: got %v", command, err)
+		}
+	}
+}
+
+func TestDeletionsOfLogEntries(t *testing.T) {
+	var got fsm.Deletions
+	got.Add(&raft.Log{Type: raft.LogConfiguration, Data: []byte("no batch")})
+	b := everyCommand()
+	b.Commands = append(b.Commands, registry.Asked{Command: registry.DeleteTopic{Topic: "u"}, By: "10.0.0.1"},
+		registry.Prune{Topic: "v", Channel: "c"}, registry.CreateTopic{Topic: "w"})
+	got.Add(entryOf(t, 1, b))
+	want := fsm.Deletions{{Topic: "t"}: true, {Topic: "t", Channel: "c"}: true, {Topic: "u"}: true, {Topic: "v", Channel: "c"}: true}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
 // TestKindsHaveTheirNumbers: they are in logs, so they never change.
 func TestKindsHaveTheirNumbers(t *testing.T) {
 	kinds := new(fsmpb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
@@ -94,7 +136,8 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 	for i, name := range []string{
 		"open_session", "close_session", "suspend_session", "resume_session", "register", "unregister",
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
-		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address",
+		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
+		"confirm_deletion", "release",
 	} {
 		number := i + 1
 		if number > 17 {

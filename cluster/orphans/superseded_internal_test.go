@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -19,6 +20,7 @@ type fixture struct {
 	index      uint64
 	withdrawal Withdrawal
 	closed     int
+	lost       bool // lost is EndOrphan.Lost of the latest command.
 }
 
 func sessionAt(peer registry.NodeID) registry.SessionID {
@@ -44,6 +46,7 @@ func newFixture(t *testing.T, nsqds int) *fixture {
 	}
 	f.commit(lostPeer, func(c *store.Change) {
 		for i := range nsqds {
+			c.RaiseFormat(store.SessionFormat, "test")
 			c.OpenSession(sessionAt(lostPeer), nsqd(i))
 			c.Register(sessionAt(lostPeer), nsqd(i).ID(), "orders", "")
 		}
@@ -72,6 +75,7 @@ func (f *fixture) end(_ context.Context, commands []registry.Command) bool {
 			if end.Session.Node != lostPeer {
 				f.t.Errorf("closed %v", end.Session)
 			}
+			f.lost = end.Lost
 			c.CloseSession(end.Session, end.Producer)
 		}
 	})
@@ -79,13 +83,13 @@ func (f *fixture) end(_ context.Context, commands []registry.Command) bool {
 	return true
 }
 
-// These describe an nsqd's session at goodPeer. A new session takes over the names of the others.
-func absent(*store.Change, int)        {}
-func sameNames(c *store.Change, i int) { c.OpenSession(sessionAt(goodPeer), nsqd(i)) }
+// These describe an nsqd's session at goodPeer.
+func absent(*store.Change, int)         {}
+func fewerNames(c *store.Change, i int) { c.OpenSession(sessionAt(goodPeer), nsqd(i)) }
 
-func fewerNames(c *store.Change, i int) {
-	sameNames(c, i)
-	c.Unregister(sessionAt(goodPeer), nsqd(i).ID(), "orders", "")
+func sameNames(c *store.Change, i int) {
+	fewerNames(c, i)
+	c.Register(sessionAt(goodPeer), nsqd(i).ID(), "orders", "")
 }
 
 func suspended(c *store.Change, i int) {
@@ -130,6 +134,9 @@ func TestOrphanIsClosedEarlyOnlyWithEvidence(t *testing.T) {
 					t.Fatalf("%d sessions closed after check %d, want %d", f.closed, check, want)
 				}
 			}
+			if unregistered := tt.withdrawal == (Withdrawal{At: after}); f.closed > 0 && f.lost == unregistered {
+				t.Errorf("the orphan's topics count as lost: %v", f.lost)
+			}
 		})
 	}
 }
@@ -166,4 +173,34 @@ func TestOrphansThatStayDoNotStarveOthers(t *testing.T) {
 			t.Fatalf("%d sessions closed after check %d, want %d", f.closed, check, want)
 		}
 	}
+}
+
+// An nsqd moves to another peer and registers its names slowly. It no longer has one of them.
+func TestOrphanIsClosedOnceItsNSQDHasRegisteredElsewhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const channels = 10
+		f := newFixture(t, 1)
+		register := func(peer registry.NodeID, i int) {
+			f.commit(peer, func(c *store.Change) { c.Register(sessionAt(peer), nsqd(0).ID(), "orders", fmt.Sprint("c", i)) })
+		}
+		checkFor := func(d time.Duration) {
+			for range d / time.Second {
+				f.check(t.Context(), map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving})
+				time.Sleep(time.Second)
+			}
+		}
+		for i := range channels {
+			register(lostPeer, i)
+		}
+		f.commit(goodPeer, func(c *store.Change) { fewerNames(c, 0) })
+		for i := range channels - 1 {
+			register(goodPeer, i)
+			if checkFor(settleTime - time.Second); f.closed > 0 {
+				t.Fatalf("closed while nsqd was registering channel %d", i)
+			}
+		}
+		if checkFor(2 * time.Second); f.closed != 1 || !f.lost {
+			t.Errorf("%d sessions closed, lost: %v", f.closed, f.lost)
+		}
+	})
 }

@@ -1,0 +1,156 @@
+package session_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
+)
+
+// wantChannels checks what this peer's /channels returns for topic t.
+func wantChannels(t *testing.T, f *fake, m *session.Manager, want ...string) {
+	t.Helper()
+	synctest.Wait()
+	waiting := m.Local().WaitingChannels("t")
+	_ = f.View(func(v *store.View) error {
+		stored, _ := fallback.Merge(v.Channels("t"), waiting)
+		corrected, _ := fallback.Merge(fallback.View{State: v, Local: m.Local()}.Channels("t"), waiting)
+		if !slices.Equal(stored, want) || !slices.Equal(corrected, want) {
+			t.Errorf("channels %v, without a quorum %v, want %v", stored, corrected, want)
+		}
+		return nil
+	})
+}
+
+// pingFor lets time pass for a live nsqd.
+func pingFor(c conn, d time.Duration) {
+	for range d / (15 * time.Second) {
+		time.Sleep(15 * time.Second)
+		c.Ping()
+	}
+}
+
+// A REGISTER is in flight when another peer commits a deletion of the channel.
+func TestLateRegisterDoesNotUndoADeletion(t *testing.T) {
+	for what, tt := range map[string]struct {
+		then func(conn)
+		want []string
+	}{
+		"nsqd unregisters it": {func(c conn) { _ = c.Unregister("t", "c"); pingFor(c, time.Minute) }, nil},
+		"nsqd leaves":         {conn.Close, nil},
+		"connection is dead":  {func(conn) {}, nil},
+		"nsqd keeps it":       {func(c conn) { pingFor(c, 15*time.Second) }, []string{"c"}},
+		"it is created again": {nil, []string{"c"}},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+				c := openSession(t, m, "h")
+				time.Sleep(time.Second)
+				f.be(func() { f.slow = true })
+				accept(t, c, name{"t", "c"})
+				time.Sleep(time.Second)
+				wantChannels(t, f, m, "c")
+				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"}, registry.DeleteChannel{Topic: "t", Channel: "c"})
+				wantChannels(t, f, m)
+				f.be(func() { f.slow = false })
+				wantHeld(t, f, c.Producer(), name{"t", ""})
+				if c.Ping(); tt.then != nil { // This PING comes too soon to show that nsqd keeps the channel.
+					tt.then(c)
+				} else {
+					f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+				}
+				time.Sleep(3 * time.Second)
+				wantChannels(t, f, m, tt.want...)
+				if held := slices.Contains(f.held(self, c.Producer()), name{"t", "c"}); held != (tt.want != nil) {
+					t.Errorf("the channel is held: %v", held)
+				}
+			})
+		})
+	}
+}
+
+// nsqd sent a REGISTER, gave up waiting and closed the connection. Both arrive after the channel was deleted.
+func TestRegisterOfAnAbandonedConnectionDoesNotUndoADeletion(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		time.Sleep(10 * time.Second)
+		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"}, registry.DeleteChannel{Topic: "t", Channel: "c"})
+		time.Sleep(10 * time.Second)
+		accept(t, c, name{"t", "c"})
+		c.Close()
+		time.Sleep(3 * time.Second)
+		wantChannels(t, f, m)
+	})
+}
+
+func TestChannelOfAnNSQDThatLeftDuringAnOutageIsKept(t *testing.T) {
+	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeInFormat(t, format)
+			m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+			f.set(false, false)
+			c := openSession(t, m, "h")
+			time.Sleep(time.Second)
+			accept(t, c, name{"t", "c"}, name{"t", "e#ephemeral"})
+			c.Close()
+			time.Sleep(time.Hour)
+			wantChannels(t, f, m, "c")
+			f.set(true, true)
+			time.Sleep(1100 * time.Millisecond)
+			f.look(func(v *store.View) {
+				if !v.Exists("t", "c") || len(v.Producers()) > 0 {
+					t.Errorf("format %d: channels %v, nsqds %v", format, v.Channels("t"), v.Producers())
+				}
+			})
+			f.commit(registry.DeleteChannel{Topic: "t", Channel: "c"})
+			time.Sleep(time.Minute)
+			wantChannels(t, f, m)
+		})
+	}
+}
+
+// The leader has closed the session while this peer was cut off, and a channel was deleted meanwhile.
+func TestRestoreWaitsForASignOfLifeAndCreatesNoDurableName(t *testing.T) {
+	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeInFormat(t, format)
+			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+			accept(t, c, name{"t", "deleted"}, name{"t", "e#ephemeral"}, name{"u", "e#ephemeral"})
+			time.Sleep(5 * time.Second)
+			closeIt(f, c.Producer())
+			f.commit(registry.DeleteChannel{Topic: "t", Channel: "deleted"}, registry.DeleteTopic{Topic: "u"},
+				registry.OpenSession{Session: registry.SessionID{Node: other, Epoch: 1, Seq: 1}, Producer: producer("h")})
+			time.Sleep(time.Minute)
+			wantHeld(t, f, c.Producer())
+			pingFor(c, time.Minute)
+			wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "e#ephemeral"})
+		})
+	}
+}
+
+func TestEvictedNSQDStaysInFallbackResponses(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		p := &partitioned{fake: f}
+		m := startManager(t, session.Config{Cluster: p})
+		c := openSession(t, m, "h")
+		registerTopics(t, c, 0, 1)
+		p.cut()
+		if pingFor(c, time.Minute); !c.Evict() {
+			t.Fatal("not evicted")
+		}
+		c.Close()
+		time.Sleep(time.Minute)
+		f.look(func(v *store.View) {
+			if topic, _ := (fallback.View{State: v, Local: m.Local()}).Topic("t0"); len(topic.Producers) != 1 {
+				t.Error("lookups omit the nsqd")
+			}
+		})
+	})
+}
