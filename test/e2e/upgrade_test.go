@@ -20,7 +20,7 @@ import (
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
 // lookupctl works with today's peers.
-var releases = []string{"c8ce488", "9cabeae", "972c22b"}
+var releases = []string{"c8ce488", "9cabeae", "b2002c6"}
 
 // TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
 // look up. In each mixture of releases each peer leads. With the third peer the cluster format may

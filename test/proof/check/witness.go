@@ -85,7 +85,7 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 		switch {
 		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
 			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
-		case isFallback(op) && !slices.Contains(h.OldPeers, op.Peer):
+		case isFallback(op):
 			v.judgeFallback(fallback{read: op, state: r, cs: cs})
 		case op.Kind.Reads():
 			v.judgeRead(r, op)

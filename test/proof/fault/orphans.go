@@ -56,7 +56,7 @@ func (t *orphanTrial) run(ctx context.Context, loss peerLoss) error {
 	if err != nil {
 		return err
 	}
-	if len(t.OldPeers) > 0 { // Only a leader of this release closes orphans early.
+	if len(t.OldPeers) > 0 { // A leader of this release must close the previous release's orphans.
 		victim = t.Cluster.Peer(t.OldPeers[0])
 		if id, err = voterOf(ctx, leader.peer, victim.Name()); err != nil {
 			return err

@@ -61,8 +61,7 @@ func (t *Target) blockDials(ctx context.Context, c cutting) (string, error) {
 		evidence += fmt.Sprintf(" %s>%s", a.from.Name(), a.to.Name())
 	}
 	met, err := t.inForce(ctx, rules, 1)
-	// The previous release keeps a leader that its followers cannot dial.
-	if err == nil && len(t.OldPeers) == 0 && hasConnectedMajority(t.Cluster.Peers, arrows) {
+	if err == nil && hasConnectedMajority(t.Cluster.Peers, arrows) {
 		err = t.wantMajorityServing(ctx)
 	}
 	return t.ended(ctx, evidence+": "+met, errors.Join(err, remove(rules)))

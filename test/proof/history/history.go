@@ -168,7 +168,7 @@ type History struct {
 	Sessions []*Session
 	// StaleMode is set if the peers ran with -on-no-quorum=stale.
 	StaleMode bool
-	// OldPeers ran the previous release, whose fallback responses are the plain state.
+	// OldPeers ran the previous release.
 	OldPeers []string
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// Release is the last release with the previous cluster format. The proof mixes its peers with today's.
-const Release = "9cabeae"
+// Release is the latest release. The proof mixes its peers with today's.
+const Release = "b2002c6"
 
 // ReleaseEdits is Edits for a checkout of Release at root. The added files come from that checkout, so these edits
 // do not change when today's sources do.
