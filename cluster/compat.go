@@ -35,6 +35,7 @@ type (
 	State             = api.State
 	Status            = api.Status
 	Transfer          = api.Transfer
+	UnverifiedClient  = api.UnverifiedClient
 	Voters            = api.Voters
 )
 

@@ -204,6 +204,7 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 	p.status = healthy(p.addr)
 	p.status.Peers[0].Shared = []cluster.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
+	p.status.Peers[0].Unverified = []cluster.UnverifiedClient{{Producer: "secret7:4150", Reason: "secret8"}}
 	for i := range 12 {
 		info := nsqd("127.0.0.2") // It connects from 10.0.0.1.
 		info.TCPPort, info.Hostname = 4150+i, "secret4"

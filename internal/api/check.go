@@ -30,7 +30,8 @@ type Check struct {
 	Findings []Finding `json:"findings"` // Findings is sorted with the most severe first.
 }
 
-// Finding is one result of a check rule. A rule that passes has a single finding with LevelOK.
+// Finding is one result of a check rule. A rule that passes has a single finding with LevelOK, which may
+// carry advice.
 type Finding struct {
 	Rule    string `json:"rule"`
 	Level   Level  `json:"level"`

@@ -123,6 +123,18 @@ type PeerSessions struct {
 	OrphansEndMS int64 `json:"orphans_end_ms"` // OrphansEndMS is the time until the orphaned sessions expire.
 	// Missing lists the nsqds that are no longer registered but are still running.
 	Missing []registry.ProducerID `json:"missing,omitempty"`
+	// Refused counts the pending registrations that wait because a limit is reached.
+	Refused int `json:"refused,omitempty"`
+	// Unverified is sorted with the longest wait first. It is empty unless -wait-for-commit is auto.
+	Unverified []UnverifiedClient `json:"unverified,omitempty"`
+}
+
+// UnverifiedClient is a connected client that waits for each commit, because the peer could not verify that it is an
+// nsqd.
+type UnverifiedClient struct {
+	Producer registry.ProducerID `json:"producer"`
+	Reason   string              `json:"reason"`    // Reason may quote the client's HTTP response.
+	WaitedMS int64               `json:"waited_ms"` // WaitedMS is its total wait during the initial registration.
 }
 
 // PeerContact records how long ago the peer with this ID last responded to a status request.

@@ -100,7 +100,7 @@ func RedactCheck(c api.Check) api.Check {
 	replaced := map[string]bool{}
 	for _, f := range c.Findings {
 		i := slices.IndexFunc(rules, func(r rule) bool { return r.name == f.Rule && r.redacted != "" })
-		if i < 0 || f.Level == api.LevelOK || f.Level == api.LevelUnknown {
+		if i < 0 || f.What == rules[i].passed || f.Level == api.LevelUnknown {
 			redacted.Add(f)
 		} else if !replaced[f.Rule] {
 			replaced[f.Rule] = true
@@ -118,7 +118,7 @@ func RedactStatus(s api.Status) api.Status {
 	s.Lost, s.Peers = nil, slices.Clone(s.Peers)
 	for i := range s.Peers {
 		p := &s.Peers[i]
-		p.Shared, p.WithoutChannels, p.Missing = []api.SharedAddress{}, nil, nil
+		p.Shared, p.WithoutChannels, p.Missing, p.Unverified = []api.SharedAddress{}, nil, nil, nil
 	}
 	return s
 }

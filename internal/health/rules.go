@@ -21,6 +21,7 @@ const (
 	certificateCrit = 7 * 24 * time.Hour
 	limitWarnShare  = 0.8
 	maxPendingAge   = 10 * time.Second
+	unverifiedWarn  = time.Second
 	slowWritesWarn  = 3 // A single slow write may only mean that the whole host paused.
 )
 
@@ -85,6 +86,11 @@ var rules = []rule{
 		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd was seen to create a topic without its channels",
 		redacted: "an nsqd creates topics without their channels",
+	},
+	{
+		name: "verified", run: checkUnverified, lacks: lacksPeers,
+		passed:   "no nsqd registers name by name because its HTTP port cannot be verified",
+		redacted: "a client registers name by name, because it cannot be verified as an nsqd",
 	},
 	{
 		name: "drained", run: checkDrained, lacks: lacksQuorum,
@@ -438,6 +444,40 @@ func checkChannels(f Facts, report reportFunc) {
 	}
 }
 
+// checkUnverified reports the client that has waited longest, because one firewall usually affects all nsqds. Scripts
+// are legitimate clients that cannot be verified, so the finding is only a note unless the wait was long.
+func checkUnverified(f Facts, report reportFunc) {
+	var worst api.UnverifiedClient
+	var peer string
+	clients := map[registry.ProducerID]bool{}
+	for _, p := range f.Status.Peers {
+		for _, c := range p.Unverified {
+			if len(clients) == 0 || c.WaitedMS > worst.WaitedMS {
+				worst, peer = c, p.Name
+			}
+			clients[c.Producer] = true
+		}
+	}
+	if len(clients) == 0 {
+		return
+	}
+	finding := api.Finding{
+		Level: api.LevelOK, Subject: string(worst.Producer),
+		What: fmt.Sprintf("%s registers name by name, because %s cannot verify that it is an nsqd (%s)",
+			worst.Producer, peer, worst.Reason),
+		Impact: "until an nsqd has registered all its names, it creates new topics without their channels",
+		Next:   "if it is an nsqd, open its HTTP port to the peers, or start the peers with -wait-for-commit=never",
+	}
+	if waited := fromMillis(worst.WaitedMS); waited >= unverifiedWarn {
+		finding.Level = api.LevelWarn
+		finding.What += fmt.Sprintf("; its initial registration waited for %v", waited.Round(100*time.Millisecond))
+	}
+	if others := len(clients) - 1; others > 0 { // Each peer lists only some of its clients.
+		finding.What += "; verification also failed for at least " + text.Plural(others, "other client")
+	}
+	report(finding)
+}
+
 func checkDrained(f Facts, report reportFunc) {
 	for _, id := range f.Drained {
 		report(api.Finding{
@@ -465,10 +505,20 @@ func checkMissingNSQDs(f Facts, report reportFunc) {
 	}
 }
 
-// checkLimits reports each limit once, with the highest usage that any peer has measured.
+// checkLimits reports the registrations that a limit holds back, of which nsqd knows nothing. It then reports each
+// limit that is near once, with the highest usage that any peer has measured.
 func checkLimits(f Facts, report reportFunc) {
 	worst, peers := map[string]api.LimitUse{}, map[string][]string{}
 	for _, p := range f.Status.Peers {
+		if p.Refused > 0 {
+			report(api.Finding{
+				Subject: p.Name,
+				What: fmt.Sprintf("%s cannot commit %s, because a limit is reached",
+					p.Name, text.Plural(p.Refused, "registration")),
+				Impact: "lookups lack these topics and channels until there is room",
+				Next:   "delete unused names, or raise -max-registrations; see docs/configuration.md",
+			})
+		}
 		for _, l := range p.Limits {
 			if l.Share() >= limitWarnShare {
 				peers[l.Of] = append(peers[l.Of], p.Name)

@@ -56,8 +56,8 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
 			problem.What += ". This may be the reason: " + strings.TrimSuffix(p.Check.Findings[i].What, ".")
 		}
-		problem.Next = fmt.Sprintf("Look for errors from lookupd in the log of %s, and if it has E_LIMIT, "+
-			"raise that limit. Then make %s register the topic again", f.nsqds[0].ID, f.repairTarget())
+		problem.Next = fmt.Sprintf("If 'lookupctl check' or the log of a peer reports a limit, raise it. "+
+			"Then make %s register the topic again", f.repairTarget())
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicTombstoned:
 		problem.Level = api.LevelWarn
