@@ -123,7 +123,7 @@ func (d *daemon) start() (err error) {
 	})
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.cfg.Node.InactiveTimeout,
-		Cluster: d.node, Logger: d.log.Logger, NSQDs: nameLister{nsq},
+		Cluster: d.node, Logger: d.log.Logger, Verifier: nsq, WaitForCommit: session.WaitMode(d.cfg.WaitForCommit),
 		Limits: session.LimitsFor(d.cfg.MaxRegistrations),
 	})
 	sessions.Start()
@@ -190,8 +190,8 @@ func (d *daemon) advertised(at net.Addr) string {
 
 func (d *daemon) httpPort() int { return d.http.Addr().(*net.TCPAddr).Port }
 
-// maxWithoutChannels limits the length of PeerStatus.WithoutChannels.
-const maxWithoutChannels = 10
+// maxListedClients limits the length of PeerStatus.WithoutChannels and PeerStatus.Unverified.
+const maxListedClients = 10
 
 // describe adds to this peer's status what the node does not know.
 func (d *daemon) describe(p *cluster.PeerStatus) {
@@ -205,9 +205,15 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	if sessions := d.sessions.Load(); sessions != nil {
 		stats := sessions.Stats()
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()
+		p.Refused = stats.Refused
 		p.Shared = append(p.Shared, sessions.SharedAddresses()...)
 		without := sessions.WithoutChannels()
-		p.WithoutChannels = without[:min(len(without), maxWithoutChannels)]
+		p.WithoutChannels = without[:min(len(without), maxListedClients)]
+		unverified := sessions.Unverified()
+		for _, c := range unverified[:min(len(unverified), maxListedClients)] {
+			p.Unverified = append(p.Unverified,
+				api.UnverifiedClient{Producer: c.Producer, Reason: c.Reason, WaitedMS: c.Waited.Milliseconds()})
+		}
 	}
 	if limits := d.limits.Load(); limits != nil {
 		p.Limits = *limits

@@ -110,6 +110,7 @@ func TestInvalidSettingsAreRejectedByName(t *testing.T) {
 			want: []string{"already used"},
 		},
 		{name: "level", args: []string{"-log-level=loud"}, want: []string{`invalid value "loud"`}},
+		{name: "wait mode", args: []string{"-wait-for-commit=true"}, want: []string{"-wait-for-commit", "never"}},
 		{name: "no quorum", args: []string{"-on-no-quorum=guess"}, want: []string{"-on-no-quorum"}},
 		{name: "founder that never votes", args: []string{"-non-voter"}, want: []string{"-non-voter"}},
 		{
@@ -200,8 +201,8 @@ func TestHelpListsEachFlagOnce(t *testing.T) {
 		}
 	}
 	slices.Sort(all)
-	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 49 {
-		t.Errorf("-help-all shows %d flags of %d, at most 49: %v", len(got), len(all), got)
+	if got := listed("-help-all"); !slices.Equal(got, all) || len(all) > 50 {
+		t.Errorf("-help-all shows %d flags of %d, at most 50: %v", len(got), len(all), got)
 	}
 	if common := listed("-help"); len(common) > 28 || !slices.Contains(common, "join") ||
 		slices.Contains(common, "min-free-disk") {

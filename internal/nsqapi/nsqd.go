@@ -91,6 +91,19 @@ func (c *Client) Stats(ctx context.Context, n NSQD, topic string) (stats nsqstat
 	return stats, nil
 }
 
+// TopicNames returns the names of an nsqd's topics. It is much cheaper than Stats, and does not check the identity.
+func (c *Client) TopicNames(ctx context.Context, address string) (names []string, _ error) {
+	stats, err := get[struct {
+		Topics []struct {
+			Name string `json:"topic_name"`
+		} `json:"topics"`
+	}](ctx, c, address, "/stats?format=json&include_clients=false&include_mem=false", "topics")
+	for _, t := range stats.Topics {
+		names = append(names, t.Name)
+	}
+	return names, err
+}
+
 // Create creates a topic or channel on an nsqd.
 func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
 	if err := c.CheckIdentity(ctx, n); err != nil {

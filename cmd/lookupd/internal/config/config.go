@@ -29,6 +29,7 @@ type Config struct {
 	TCP  tcpproto.Config
 
 	OnNoQuorum                     string
+	WaitForCommit                  string
 	MaxRegistrations               int
 	DataPath                       string
 	MinFreeDisk                    DiskThreshold
@@ -81,6 +82,8 @@ func newFlags(cfg *Config) *flag.FlagSet {
 		"how long a tombstoned producer stays hidden from a topic")
 	add(fs, &cfg.OnNoQuorum, values.Text, "on-no-quorum", "error",
 		"answer to lookups without a quorum: error (503) or stale (last known data)")
+	add(fs, &cfg.WaitForCommit, values.Text, "wait-for-commit", "auto",
+		"whether REGISTER waits for the commit: always, never, or auto (unless the client is a verified nsqd)")
 	add(fs, &cfg.MaxRegistrations, values.Int, "max-registrations", session.DefaultRegistrations,
 		"maximum number of registrations in the cluster, at least 1000")
 
@@ -122,7 +125,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 		"certificate for the HTTP port; enables HTTPS and rejects plain HTTP")
 	add(fs, &cfg.HTTPCertificate.Key, values.Text, "http-tls-key", "", "private key of -http-tls-cert")
 	add(fs, &cfg.NSQDTLS.Cert, values.Text, "http-client-tls-cert", "",
-		"client certificate for the HTTPS port of nsqds that require one; drains need it")
+		"client certificate for the HTTPS port of nsqds that require one")
 	add(fs, &cfg.NSQDTLS.Key, values.Text, "http-client-tls-key", "", "private key of -http-client-tls-cert")
 	fs.Var(values.NewListFlag(&cfg.HTTP.AdminCIDR, values.Network), "admin-cidr",
 		"networks that may call admin endpoints; comma-separated or repeated")

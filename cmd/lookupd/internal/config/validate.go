@@ -44,6 +44,7 @@ func inRange[T int | float64 | time.Duration](v *validator, name string, value, 
 func (cfg *Config) validate() error {
 	v := &validator{cfg: cfg}
 	v.oneOf("on-no-quorum", cfg.OnNoQuorum, "error", "stale")
+	v.oneOf("wait-for-commit", cfg.WaitForCommit, "auto", "always", "never")
 	v.oneOf("log-level", strings.ToLower(cfg.LogLevel), "debug", "info", "warn", "error", "fatal")
 	v.oneOf("log-format", cfg.LogFormat, "nsq", "text", "json")
 	inRange(v, "bootstrap-expect", cfg.Node.BootstrapExpect, 0, 9)

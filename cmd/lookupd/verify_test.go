@@ -1,0 +1,52 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+func TestStatusListsUnverifiedClients(t *testing.T) {
+	t.Parallel()
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"broadcast_address":"other","hostname":"\u001b[2J\n","tcp_port":4150}`)
+	}))
+	defer other.Close()
+	p := startOutagePeer(t, t.TempDir()+"/data")
+	testutil.Eventually(t, p.node.Serving)
+	for i := range maxListedClients + 1 {
+		c, err := dialV1(p.daemon, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		host := fmt.Sprint("impostor", i)
+		if err := c.Identify(host, host, "1.3.0", 4150, other.Listener.Addr().(*net.TCPAddr).Port); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testutil.Eventually(t, func() error {
+		if got := len(p.sessions.Load().Unverified()); got <= maxListedClients {
+			return fmt.Errorf("only %d verifications have failed", got)
+		}
+		var status api.Status
+		body, _ := getPath(t, p.daemon, "/v1/status")
+		if err := json.Unmarshal([]byte(body), &status); err != nil {
+			return err
+		}
+		listed := status.Peers[0].Unverified
+		const reason = `/info: belongs to another nsqd, "other:4150" on host "\x1b[2J\n"`
+		if len(listed) != maxListedClients || !strings.HasSuffix(listed[0].Reason, reason) {
+			return fmt.Errorf("got %+v, want %d clients with the reason %s", listed, maxListedClients, reason)
+		}
+		return nil
+	})
+}
