@@ -14,18 +14,23 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// Each directory in testdata/oldnsq is a module that pins one release of NSQ.
+// buildOldNSQ builds an earlier release of NSQ. Each directory in testdata/oldnsq is a module that pins one.
+func buildOldNSQ(t *testing.T, version string) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	compile := exec.CommandContext(t.Context(), "go", "build", "-C", "testdata/oldnsq/"+version, "-o", dir, "tool")
+	if out, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return dir
+}
+
 func TestMigrateAndDrainWithOlderNSQ(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"1.2.0", "1.2.1"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			w, bin := newWorld(t), t.TempDir()
-			compile := exec.CommandContext(t.Context(), "go", "build", "-C", "testdata/oldnsq/"+version, "-o", bin,
-				"tool")
-			if out, err := compile.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
+			w, bin := newWorld(t), buildOldNSQ(t, version)
 			free, err := testutil.FreePorts(4)
 			if err != nil {
 				t.Fatal(err)

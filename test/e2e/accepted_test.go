@@ -1,0 +1,273 @@
+package e2e_test
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+// TestWaitForCommit shows which response a real nsqd gets to REGISTER, and what check says about it.
+func TestWaitForCommit(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		mode     string
+		nsqd     nsqdVariant
+		response string
+		reason   string // If this is set, check must name the nsqd with this reason.
+	}{
+		"auto":            {"auto", nsqdVariant{}, "ACCEPTED", ""},
+		"always":          {"always", nsqdVariant{}, "OK", ""},
+		"auto, blocked":   {"auto", nsqdVariant{blocked: true}, "OK", "/info: connection refused"},
+		"never, blocked":  {"never", nsqdVariant{blocked: true}, "ACCEPTED", ""},
+		"TLS required":    {"auto", nsqdVariant{tlsRequired: true}, "ACCEPTED", ""},
+		"mapped TCP port": {"auto", nsqdVariant{mapped: true}, "ACCEPTED", ""},
+		"NSQ 1.2.0":       {"auto", nsqdVariant{version: "1.2.0"}, "ACCEPTED", ""},
+		"NSQ 1.2.1":       {"auto", nsqdVariant{version: "1.2.1", mapped: true}, "ACCEPTED", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			peer := w.cluster(1, "-wait-for-commit="+test.mode).Peers[0]
+			tap := newResponseTap(t, peer.TCPAddress())
+			id, createTopic := test.nsqd.start(t, w, tap.address)
+
+			// A commit can be faster than the verification, so the first responses may be OK in any mode.
+			const wanted = 20
+			var last string
+			created := 0
+			eventually(t, func(context.Context) error {
+				for range wanted {
+					created++
+					last = fmt.Sprint("topic", created)
+					createTopic(last)
+				}
+				if got := tap.count(test.response); got < wanted {
+					return fmt.Errorf("nsqd got %s %d times, want at least %d", test.response, got, wanted)
+				}
+				return nil
+			})
+			showEverywhere(t, []*supervisor.Peer{peer}, last, id)
+			if got := tap.count("ACCEPTED"); test.response == "OK" && got > 0 {
+				t.Errorf("nsqd got ACCEPTED %d times", got)
+			}
+			eventually(t, func(ctx context.Context) error {
+				f, err := checkFinding(ctx, peer, "verified")
+				if err == nil && ((f.Subject == id) != (test.reason != "") || !strings.Contains(f.What, test.reason)) {
+					err = fmt.Errorf("check reports %+v, want the reason %q", f, test.reason)
+				}
+				return err
+			})
+		})
+	}
+}
+
+// TestCheckReportsLimitAfterAccepted covers a limit that only the commit finds, so that nsqd gets no error.
+func TestCheckReportsLimitAfterAccepted(t *testing.T) {
+	t.Parallel()
+	const maxChannels = 5 // This limit for one topic follows from -max-registrations.
+	w := newWorld(t)
+	peer := w.cluster(1, "-max-registrations=1000", "-wait-for-commit=never").Peers[0]
+	n := w.nsqd("nsqd", peer.TCPAddress())
+	mustPost(t, n.url("/topic/create?topic=orders"))
+	showEverywhere(t, []*supervisor.Peer{peer}, "orders", n.id())
+	for i := range maxChannels + 2 {
+		mustPost(t, n.url(fmt.Sprint("/channel/create?topic=orders&channel=c", i)))
+	}
+	wantFinding := func(level api.Level, what string) {
+		t.Helper()
+		eventually(t, func(ctx context.Context) error {
+			f, err := checkFinding(ctx, peer, "limits")
+			if err == nil && (f.Level != level || !strings.Contains(f.What, what)) {
+				err = fmt.Errorf("check reports %+v, want %s: %s", f, level, what)
+			}
+			return err
+		})
+	}
+	wantFinding(api.LevelWarn, "cannot commit 2 registrations, because a limit is reached")
+	mustPost(t, n.url("/topic/delete?topic=orders"))
+	wantFinding(api.LevelOK, "no limit")
+}
+
+// TestOKMeansVisibleOnEveryPeer uses a script, which is not verified and therefore waits for each commit.
+func TestOKMeansVisibleOnEveryPeer(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(3)
+	free, err := testutil.FreePorts(2)
+	must(t, err)
+	peer := follower(t, c)
+	conn, err := dialV1(peer.TCPAddress())
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.Identify("script", "script", "1.3.0", free[0], free[1]))
+	id := producerID("script", free[0])
+	eventually(t, func(ctx context.Context) error {
+		f, err := checkFinding(ctx, peer, "verified")
+		if err == nil && (f.Subject != id || f.Level != api.LevelOK) {
+			err = fmt.Errorf("check reports %+v, want a note about %s", f, id)
+		}
+		return err
+	})
+	for i := 1; i <= 1000; i++ {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		topic := fmt.Sprint("topic", i)
+		must(t, conn.commit(ctx, "REGISTER "+topic+"\n"))
+		for _, p := range c.Peers {
+			must(t, shows(ctx, p, topic, id))
+		}
+		cancel()
+	}
+}
+
+// checkFinding runs lookupctl check and returns the most severe finding of a rule.
+func checkFinding(ctx context.Context, p *supervisor.Peer, rule string) (api.Finding, error) {
+	// The exit code is not 0 if any rule warns.
+	out, runErr := exec.CommandContext(ctx, binaries.lookupctl,
+		"-a", p.HTTPAddress(), "check", "--probe=false", "--format=json").Output()
+	var check api.Check
+	if err := json.Unmarshal(out, &check); err != nil {
+		return api.Finding{}, fmt.Errorf("lookupctl check: %w: %w", runErr, err)
+	}
+	i := slices.IndexFunc(check.Findings, func(f api.Finding) bool { return f.Rule == rule })
+	if i < 0 {
+		return api.Finding{}, fmt.Errorf("no rule %s in %s", rule, out)
+	}
+	return check.Findings[i], nil
+}
+
+// nsqdVariant describes how an nsqd differs from the default.
+type nsqdVariant struct {
+	version     string // version is a directory in testdata/oldnsq.
+	blocked     bool   // blocked announces an HTTP port on which nothing listens.
+	mapped      bool   // mapped announces another TCP port than the one on which nsqd listens.
+	tlsRequired bool
+}
+
+// start runs the nsqd, and returns the ID that it announces and a function that creates a topic on it.
+func (v nsqdVariant) start(t *testing.T, w *world, lookupd string) (id string, createTopic func(string)) {
+	t.Helper()
+	free, err := testutil.FreePorts(5)
+	must(t, err)
+	tcpPort, httpPort, httpsPort, mappedPort, closedPort := free[0], free[1], free[2], free[3], free[4]
+	config := supervisor.NSQDConfig{
+		Name: "nsqd", Path: binaries.nsqd, Dir: w.dir, Lookupds: []string{lookupd},
+		Ports: supervisor.NSQPorts{TCP: tcpPort, HTTP: httpPort},
+	}
+	id, base := supervisor.Address(tcpPort), "http://"+supervisor.Address(httpPort)
+	if v.version != "" {
+		config.Path = filepath.Join(buildOldNSQ(t, v.version), "nsqd")
+	}
+	if v.blocked {
+		config.Args = append(config.Args, fmt.Sprint("-broadcast-http-port=", closedPort))
+	}
+	if v.mapped {
+		config.Args = append(config.Args, fmt.Sprint("-broadcast-tcp-port=", mappedPort))
+		id = supervisor.Address(mappedPort)
+	}
+	if v.tlsRequired {
+		dir := filepath.Join(w.dir, "tls")
+		must(t, secrets.Create(dir, "nsq", secrets.Hosts{Names: []string{"localhost"}}, time.Now()))
+		config.Args = append(config.Args, "-tls-required=true", "-https-address="+supervisor.Address(httpsPort),
+			"-tls-cert="+filepath.Join(dir, "http.pem"), "-tls-key="+filepath.Join(dir, "http-key.pem"))
+		base = "https://" + supervisor.Address(httpsPort)
+	}
+	process, err := w.NewNSQD(config)
+	must(t, err)
+	must(t, process.Start())
+
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	t.Cleanup(client.CloseIdleConnections)
+	create := func(topic string) error {
+		response, err := client.Post(base+"/topic/create?topic="+topic, "", nil)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("create topic %s: %s", topic, response.Status)
+		}
+		return nil
+	}
+	testutil.Eventually(t, func() error { return create("first") }) // This waits for nsqd to listen.
+	return id, func(topic string) { must(t, create(topic)) }
+}
+
+// responseTap forwards connections to a peer's TCP port and counts the responses, which nsqd does not log.
+type responseTap struct {
+	address string
+
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func newResponseTap(t *testing.T, peer string) *responseTap {
+	t.Helper()
+	listener, err := net.Listen("tcp", supervisor.Address(0))
+	must(t, err)
+	tap := &responseTap{address: listener.Addr().String(), counts: map[string]int{}}
+	var wg sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); wg.Wait() })
+	wg.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			wg.Go(func() { tap.forward(t.Context(), client, peer) })
+		}
+	})
+	return tap
+}
+
+func (tap *responseTap) forward(ctx context.Context, client net.Conn, peer string) {
+	defer client.Close()
+	server, err := net.Dial("tcp", peer)
+	if err != nil {
+		return
+	}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	go func() {
+		_, _ = io.Copy(server, client)
+		_ = server.Close()
+	}()
+	responses := newV1Conn(teeConn{server, client})
+	for {
+		response, err := responses.frame()
+		if err != nil {
+			return
+		}
+		tap.mu.Lock()
+		tap.counts[response]++
+		tap.mu.Unlock()
+	}
+}
+
+func (tap *responseTap) count(response string) int {
+	tap.mu.Lock()
+	defer tap.mu.Unlock()
+	return tap.counts[response]
+}
+
+// teeConn copies all that is read from a connection to a writer.
+type teeConn struct {
+	net.Conn
+	to io.Writer
+}
+
+func (c teeConn) Read(p []byte) (int, error) { return io.TeeReader(c.Conn, c.to).Read(p) }
