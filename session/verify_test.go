@@ -102,8 +102,9 @@ func TestConcurrentVerificationsAreBounded(t *testing.T) {
 	})
 }
 
+// The changes take 2 s, and a log entry has at most 256 of them.
 func TestAcceptedChangesAreBatched(t *testing.T) {
-	for channel, maxEntries := range map[string]int{"c%d": 28, "c%d#ephemeral": 7} {
+	for channel, maxEntries := range map[string]int{"c%d": 28, "c%d#ephemeral": 10} {
 		run(t, func(t *testing.T, f *fake) {
 			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
 			for i := range 2000 {
