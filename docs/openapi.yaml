@@ -696,7 +696,7 @@ paths:
               schema: {$ref: schema/status.json}
               example:
                 {sentence: Healthy. 1 of 1 peers up; can lose 0., state: healthy, seen_by: a, cluster_name: "",
-                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.1.0, format: 4, leader: a, term: 2, index: 6,
+                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.1.0, format: 5, leader: a, term: 2, index: 6,
                  state_hash: 4436ee2e1c35898a, states_differ_at: 0, tolerance: 0, lost_topics: 0,
                  counts: {topics: 1, channels: 1, producers: 1, sessions: 1, registrations: 2},
                  peers: [{name: a, id: a-9761f3b0, role: leader, health: ok, address: "host1:4162",

@@ -76,7 +76,7 @@ func TestReleasedLookupctl(t *testing.T) {
 			n := w.nsqd("nsqd", c.TCPAddresses()...)
 			n.publish(t, "orders", "x")
 			showEverywhere(t, c.Peers, "orders", n.id())
-			for _, state := range []string{`"format":4`, `"state":"healthy"`} {
+			for _, state := range []string{`"format":5`, `"state":"healthy"`} {
 				eventually(t, func(ctx context.Context) error {
 					return says(ctx, c.Peers[0], "/v1/status", http.StatusOK, state)
 				})
