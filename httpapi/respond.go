@@ -97,7 +97,8 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 	writeBytes(w, status, b)
 }
 
-// writeDocument writes a successful /v1/ response. Unlike writeJSON it does not escape < and >, since people read it.
+// writeDocument writes a successful /v1/ response. People read it, so unlike writeJSON it escapes only <, which is
+// enough to keep a client's text from becoming markup.
 func writeDocument(w http.ResponseWriter, body any) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -105,7 +106,7 @@ func writeDocument(w http.ResponseWriter, body any) {
 	if err := encoder.Encode(body); err != nil { // Only a programming error can cause this.
 		panic(err)
 	}
-	writeBytes(w, http.StatusOK, b.Bytes())
+	writeBytes(w, http.StatusOK, bytes.ReplaceAll(b.Bytes(), []byte("<"), []byte(`\u003c`)))
 }
 
 func writeBytes(w http.ResponseWriter, status int, body []byte) {
