@@ -81,6 +81,7 @@ const (
 type Manager struct {
 	cfg          Config
 	log          *slog.Logger
+	refusals     *logring.Throttle
 	availability availability
 
 	ctx    context.Context // ctx is canceled when the peer stops.
@@ -109,7 +110,7 @@ func NewManager(cfg Config) *Manager {
 		probes: make(chan struct{}, maxProbes), sessions: map[registry.ProducerID]*session{},
 		byTopic: map[string][]*Connection{}, departed: map[registry.ProducerID]time.Time{}, quota: newQuota(cfg.Limits),
 		pending:  pendingNames{capacity: cfg.Limits.FromAddress, topics: map[string]map[string]pendingName{}},
-		requests: channelRequests{seen: map[channelRequest]bool{}},
+		requests: channelRequests{seen: map[channelRequest]bool{}}, refusals: logring.NewThrottle(cfg.Logger),
 	}
 }
 

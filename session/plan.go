@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -163,6 +164,10 @@ func (s *session) deferRefusedLocked(b *batch, names []nameState) {
 		default:
 			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
 				d.since = time.Now()
+			}
+			if !wasDeferred && !n.deleted && s.newestLocked().isAccepted() { // Other clients get this as their response.
+				s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
+					"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
 			}
 			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since}, n.refusal
 		}
