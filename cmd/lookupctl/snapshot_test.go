@@ -166,7 +166,7 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 			path := saveFile(t, content)
 			want := "bad snapshot"
 			if name == "B1 newer format" {
-				want = "the cluster uses format 9, and this release knows formats up to 4: install lookupd"
+				want = "the cluster uses format 9, and this release knows formats up to 5: install lookupd"
 			}
 			for _, args := range [][]string{
 				{"snapshot", "inspect", path},

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"slices"
 	"strings"
 )
@@ -17,10 +18,10 @@ const slots = 6
 //   - no length below 0 or above 64 KiB, no port outside 1-65535, no control
 //     characters in IDENTIFY, no fields above 255 bytes, no lines above 512
 //   - each slot is another producer, so none has two connections at a time
-//   - each connection of a slot is another host: the same one would have its topics back at once
 //   - `*` only where nsqlookupd refuses it too
 //   - ephemeral names are unregistered one by one before a connection ends or
-//     a whole topic is unregistered; ephemeral topics have no channels
+//     a whole topic is unregistered
+//   - an ephemeral topic with channels is created again after it is unregistered
 //   - channel deletions all go to one peer
 //   - lists are sorted before they are compared
 //   - no pprof, no cross-site request
@@ -29,7 +30,6 @@ const slots = 6
 type generator struct {
 	random    *rand.Rand
 	open      [slots]bool
-	hostnames [slots]string
 	ephemeral [slots]map[string]bool // "topic channel" or "topic", held by the slot's producer
 	pending   []action               // to be done before anything is drawn
 }
@@ -90,14 +90,10 @@ func (g *generator) connect(slot int) action {
 	return a
 }
 
-// identity is a good IDENTIFY body: a slot is always the same producer, but another host each time.
+// identity is a good IDENTIFY body. A slot is always the same producer.
 func (g *generator) identity(slot int) string {
-	last := g.hostnames[slot]
-	for g.hostnames[slot] == last {
-		g.hostnames[slot] = g.pick("h", "ü", "", "<b>", `a"b\\c`)
-	}
 	body := fmt.Sprintf(`{"broadcast_address":"h%d.example","hostname":%q,"tcp_port":4150,"http_port":%d,"version":%q`,
-		slot, g.hostnames[slot], 4151+slot, g.pick("1.3.0", "1.2.1-alpha", "fake-version"))
+		slot, g.pick("h", "ü", "", "<b>", `a"b\\c`), 4151+slot, g.pick("1.3.0", "1.2.1-alpha", "fake-version"))
 	body += g.pick("", "", `,"colour":"blue"`, `,"tcp_port":4150`, fmt.Sprintf(`,"HOSTNAME":"upper%d"`, g.random.IntN(1e9)), `,"nested":{"a":[1,2,{}]}`, `,"remote_address":"1.2.3.4:5"`)
 	return body + "}"
 }
@@ -182,12 +178,33 @@ func (g *generator) ephemeralCommand(slot int) action {
 	if g.ephemeral[slot] == nil {
 		g.ephemeral[slot] = map[string]bool{}
 	}
-	if g.chance(60) {
-		g.ephemeral[slot][name] = true
-		return action{slot: slot, send: "REGISTER " + name + "\n", answers: 1}
+	if !g.chance(60) {
+		return g.first(g.unregister(slot, name))
 	}
+	if g.ephemeral[slot][name] = true; name == topicWithChannels && g.chance(50) {
+		name += " " + g.channel()
+	}
+	return action{slot: slot, send: "REGISTER " + name + "\n", answers: 1}
+}
+
+// topicWithChannels is the ephemeral topic that gets durable channels.
+const topicWithChannels = "e0#ephemeral"
+
+// unregister returns the actions that withdraw an ephemeral name. Both programs must keep the durable channels of a
+// topic. Only lookupd also keeps the topic in that case, so it is created again.
+func (g *generator) unregister(slot int, name string) []action {
 	delete(g.ephemeral[slot], name)
-	return action{slot: slot, send: "UNREGISTER " + name + "\n", answers: 1}
+	all := []action{{slot: slot, send: "UNREGISTER " + name + "\n", answers: 1}}
+	if query := "?topic=" + url.QueryEscape(name); name == topicWithChannels {
+		all = append(all, action{slot: -1, request: "GET /channels" + query}, action{slot: -1, request: "POST /topic/create" + query})
+	}
+	return all
+}
+
+// first returns the first of the actions, and queues the others.
+func (g *generator) first(all []action) action {
+	g.pending = append(all[1:], g.pending...)
+	return all[0]
 }
 
 // beforeEnd lets go of all ephemeral names and then does a.
@@ -212,14 +229,11 @@ func (g *generator) release(slot int, a action, which func(name string) bool) ac
 		}
 	}
 	slices.Sort(names) // the stream must follow from the seed
-	all := make([]action, 0, len(names)+1)
+	var all []action
 	for _, name := range names {
-		delete(g.ephemeral[slot], name)
-		all = append(all, action{slot: slot, send: "UNREGISTER " + name + "\n", answers: 1})
+		all = append(all, g.unregister(slot, name)...)
 	}
-	all = append(all, a)
-	g.pending = append(all[1:], g.pending...)
-	return all[0]
+	return g.first(append(all, a))
 }
 
 // http is a request.
@@ -231,8 +245,8 @@ func (g *generator) http() action {
 	if g.chance(10) {
 		c = g.pick("unknown", "", "a%2Fb", "%2A", "x%23ephemeral", strings.Repeat("x", 65))
 	}
-	if strings.HasPrefix(t, "e0") { // ephemeral topics have no channels here
-		c = "a%2Fb"
+	if strings.HasPrefix(t, "e0") && strings.HasPrefix(c, "x") {
+		c = g.channel()
 	}
 	node := fmt.Sprintf("h%d.example:%d", g.random.IntN(slots), 4151+g.random.IntN(slots))
 	if g.chance(70) {
