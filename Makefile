@@ -36,7 +36,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all build run dev test product test-all test-e2e test-deploy test-tools test-faults e2e race \
-	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows proof proof-long bench budgets seeded record fuzz \
+	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows gate proof proof-long bench budgets seeded record fuzz \
 	generate image dist package-test up down clean help
 
 all: build
@@ -98,6 +98,10 @@ test-tools:
 ## test-faults: inject each fault and each disk damage of the proof once
 test-faults:
 	cd test && $(TEST) -count=1 -p 1 -run '$(FAULTS)' ./proof/fault ./proof/disk
+
+## gate: check that every channel gets its messages while servers and nsqds fail, under a minute; needs root and strace
+gate:
+	cd test && $(GO) run ./bench gate $(GATE)
 
 ## proof: try to break every promise, about 6 minutes; needs root, loop devices and strace for all of it
 proof:

@@ -19,7 +19,7 @@ jobs:
       matrix:
         target: >-
           ${{ fromJSON(inputs.targets ||
-          '["check", "test RACE=1", "test-tools", "test-deploy", "test-charts", "test-e2e", "fuzz", "proof"]') }}
+          '["check", "test RACE=1", "test-tools", "test-deploy", "test-charts", "test-e2e", "fuzz", "gate", "proof"]') }}
     env: {LOOKUPD_FAULTS: require}
     steps:
       # The upgrade tests, apidiff and the linter need the commits of earlier releases.

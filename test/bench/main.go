@@ -45,6 +45,8 @@ func run(ctx context.Context, args []string) error {
 			return writeReport(args[1:])
 		case "tables":
 			return writeTables(ctx, args[1:])
+		case "gate":
+			return gate(ctx, args[1:])
 		case scenario.Role:
 			return scenario.Main(ctx)
 		}
@@ -86,11 +88,12 @@ func parse(args []string) (options, []string, error) {
 	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")
 	fs.IntVar(&o.busyLoops, "busy-loops", 4*runtime.NumCPU(), "`number` of busy loops in the part stability")
 	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
-		"`regexp` that selects scenarios of the parts availability and stability")
+		"`regexp` that selects scenarios of the parts startup, availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
 		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE... writes a run into docs/performance.md.")
 		_, _ = fmt.Fprintln(fs.Output(), "bench tables FILE... writes the tables of runs into docs/availability.md.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench gate checks that every channel gets its messages during faults.")
 		fs.PrintDefaults()
 	}
 	if err := fs.Parse(args); err != nil {
@@ -116,13 +119,13 @@ func sizes(o options) report.Sizes {
 	s := report.Sizes{
 		Rounds: o.rounds, Small: 10, Large: 10_000, Channels: 5, Holders: 3,
 		Few: 56, Many: 55_556, HugeProducers: 999, // 1,008 and 1,000,008 registrations
-		Declared: 2000, StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
+		StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
 		ReturnMany: 10_000, IdleSessions: 10_000, Failovers: o.failovers, IsolatedWrites: 300,
 		Consumers: o.consumers, NSQDs: o.nsqds,
 	}
 	if o.quick {
 		s.Large, s.Many, s.HugeProducers = 50, 500, 99
-		s.Declared, s.StormProducers, s.StormTopics, s.IdleSessions, s.IsolatedWrites = 50, 50, 10, 200, 10
+		s.StormProducers, s.StormTopics, s.IdleSessions, s.IsolatedWrites = 50, 10, 200, 10
 		s.Failovers = min(s.Failovers, 2)
 		s.ReturnTopics, s.ReturnMany, s.Consumers, s.NSQDs = 20, 100, 200, 50
 	}
@@ -148,7 +151,8 @@ func measure(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	binaries, err := target.Build(ctx, root, dir, target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}, workload.Alone(parts))
+	given := target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}
+	binaries, err := target.Build(ctx, root, dir, given, workload.Others(parts))
 	if err != nil {
 		return err
 	}
@@ -158,7 +162,7 @@ func measure(ctx context.Context, args []string) error {
 	}
 	limits := strings.Join(target.LookupdLimits(), " ")
 	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, "+
-		"but not for crowd, failover, stability and availability: "+limits)
+		"but not for startup, crowd, failover, stability and availability: "+limits)
 	if o.quick {
 		r.Notes = append(r.Notes, "QUICK: small sizes, the figures mean nothing")
 	}

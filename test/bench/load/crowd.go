@@ -18,7 +18,7 @@ const nsqdPatience = time.Second
 
 // ownAddress returns the loopback address of client i. A client with the address of all
 // others would have to share its ports with them.
-func ownAddress(i int) net.Addr {
+func ownAddress(i int) *net.TCPAddr {
 	const last = 250
 	return &net.TCPAddr{IP: net.IPv4(127, byte(1+i/last/last), byte(1+i/last%last), byte(1+i%last))}
 }

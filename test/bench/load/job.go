@@ -14,6 +14,7 @@ type Job struct {
 	Put      *Put      `json:",omitempty"`
 	Poll     *Poll     `json:",omitempty"`
 	Herd     *Herd     `json:",omitempty"`
+	Fleet    *Fleet    `json:",omitempty"`
 }
 
 // Window says when a closed loop counts: for For, after Warm.
@@ -116,12 +117,21 @@ type Herd struct {
 	For       time.Duration
 }
 
+// Fleet starts nsqds all at once. Each has its own loopback address and serves /info there, so lookupd treats it as a
+// real nsqd. The latency of an operation is the time until one nsqd has registered its topics with all addresses.
+type Fleet struct {
+	Addresses []string
+	NSQDs     int
+	Topics    int // Of each nsqd, with one channel each.
+}
+
 // Result is what came of a job.
 type Result struct {
 	Ops        int // that ended within the window
 	All        int // and before and after it
 	Failed     int
 	Retried    int // attempts that failed, with those of Failed
+	Accepted   int // REGISTERs of a Fleet that did not wait for their commit.
 	FirstError string
 	Took       time.Duration // the window, or the whole job where there is none
 	P50, P99   time.Duration

@@ -14,7 +14,8 @@ type tally struct {
 	failed int
 	err    error // the first
 	// retried counts attempts after which an operation goes on, and is not failed yet.
-	retried int
+	retried  int
+	accepted int
 }
 
 func (t *tally) again(err error) {
@@ -105,6 +106,7 @@ func sum(tallies []tally, took time.Duration) Result {
 		r.All += t.all
 		r.Failed += t.failed
 		r.Retried += t.retried
+		r.Accepted += t.accepted
 		if t.err != nil && r.FirstError == "" {
 			r.FirstError = t.err.Error()
 		}

@@ -67,6 +67,8 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 		return job.Poll.run(ctx), nil
 	case job.Herd != nil:
 		return job.Herd.run(ctx), nil
+	case job.Fleet != nil:
+		return job.Fleet.run(ctx), nil
 	case job.Connect != nil:
 		return c.connect(ctx, job.Connect), nil
 	case job.Dial != nil:

@@ -20,10 +20,15 @@ const (
 	// answers nobody meanwhile: 17 s after 256 sessions with 600,000 of them.
 	answerTimeout = 3 * time.Minute
 	maxAnswer     = 64 << 10
+	// httpPort is the port that every simulated nsqd announces. Only those of a Fleet listen on it.
+	httpPort = 4151
 )
 
-// ErrNotOK: a V1 answer other than OK.
+// ErrNotOK is a V1 response other than OK. That includes ACCEPTED, which must not count as a commit.
 var ErrNotOK = errors.New("answer is not OK")
+
+// errAccepted is the response of a lookupd that has verified the client and does not make it wait for the commit.
+var errAccepted = fmt.Errorf("%w: ACCEPTED", ErrNotOK)
 
 // Session is an nsqd's connection to a lookup daemon, over the V1 protocol. Its
 // methods may be called from any goroutine; they wait for each other.
@@ -55,9 +60,7 @@ func (s *Session) reopen(ctx context.Context) error {
 		return err
 	}
 	s.conn, s.in = conn, bufio.NewReaderSize(conn, 256)
-	body, err := json.Marshal(map[string]any{
-		"broadcast_address": s.host, "hostname": s.host, "tcp_port": 4150, "http_port": 4151, "version": "1.3.0",
-	})
+	body, err := json.Marshal(identity(s.host))
 	if err != nil {
 		return err
 	}
@@ -71,6 +74,13 @@ func (s *Session) reopen(ctx context.Context) error {
 	return err
 }
 
+// identity returns the fields of IDENTIFY.
+func identity(host string) map[string]any {
+	return map[string]any{
+		"broadcast_address": host, "hostname": host, "tcp_port": 4150, "http_port": httpPort, "version": "1.3.0",
+	}
+}
+
 func (s *Session) patience() time.Duration { return cmp.Or(s.within, answerTimeout) }
 
 // Register declares a topic's channel, or the topic alone if channel is "", and
@@ -79,14 +89,6 @@ func (s *Session) Register(topic, channel string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.out = appendRegister(s.out[:0], topic, channel)
-	return s.okLocked()
-}
-
-// Unregister withdraws a channel, and returns nil when the response is OK.
-func (s *Session) Unregister(topic, channel string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.out = appendRegister(append(s.out[:0], "UN"...), topic, channel)
 	return s.okLocked()
 }
 
@@ -121,10 +123,13 @@ func appendRegister(out []byte, topic, channel string) []byte {
 
 func (s *Session) okLocked() error {
 	answer, err := s.exchangeLocked()
-	if err == nil && string(answer) != "OK" {
-		err = fmt.Errorf("%w: %.100s", ErrNotOK, answer)
+	switch {
+	case err != nil || string(answer) == "OK":
+		return err
+	case string(answer) == "ACCEPTED":
+		return errAccepted
 	}
-	return err
+	return fmt.Errorf("%w: %.100s", ErrNotOK, answer)
 }
 
 // exchangeLocked sends what is in out and returns one answer.

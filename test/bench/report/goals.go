@@ -15,6 +15,8 @@ const (
 	Leader   = ", leader"
 	Follower = ", follower"
 	Stale    = ", stale"
+
+	NeverWaits = ", -wait-for-commit=never"
 )
 
 // LookupWorkload names lookups on so many topics through so many connections.
@@ -52,7 +54,6 @@ func ReturnWorkload(topics, channels int) string {
 
 // Workloads of one kind only.
 const (
-	Serial     = "channels declared to three peers in turn"
 	Storm      = "reconnect storm"
 	Idle       = "idle sessions that ping"
 	Churn      = "25 ephemeral channels come and go each second"
@@ -69,6 +70,19 @@ const (
 
 	BeforeFallback = "lookup with a quorum" // The control of Fallback, on the same peers.
 )
+
+// Workloads in which nsqds start.
+const (
+	Greeting         = "an empty nsqd greets three servers"
+	LongPoll         = "a long poll finds a new nsqd"
+	Startup          = "start-up window, 2,000 channels"
+	StartupSlowDisks = Startup + ", each fsync 5 ms slower"
+	StartupBlocked   = Startup + ", HTTP port blocked"
+	FleetRestart     = "fleet restart"
+)
+
+// FleetTopics is how many topics each nsqd has in FleetRestart.
+const FleetTopics = 10
 
 // Who asks in a crowd.
 const (
@@ -221,16 +235,27 @@ func goals(s Sizes) []Goal {
 	ratio(many+", CPU", many, CPU, Lookupd, Baseline, reported, 0)
 	ratio(one+", p50", one, P50, Lookupd+Leader, Etcd+Leader, atMost, 2)
 	ratio(one+", p50", one, P50, Lookupd+Follower, Etcd+Follower, atMost, 2)
-	serial := number(s.Declared) + " " + Serial
-	value(serial+", log entries", Serial, Lookupd, Entries, "entries", atMost, 1.05*float64(s.Declared), true)
-	ratio(serial+", seconds", Serial, Seconds, Lookupd, Baseline, atMost, 1)
-	ratio(serial+", seconds", Serial, Seconds, Lookupd, NSQ3, reported, 0)
 	value(RepeatWorkload(64)+", log entries", RepeatWorkload(64), Lookupd, Entries, "entries", atMost, 0, true)
 	ratio(RepeatWorkload(64), RepeatWorkload(64), Rate, Lookupd, NSQ, atLeast, 0.5)
 
+	for _, window := range []string{Startup, StartupSlowDisks} {
+		ratio(window, window, Milliseconds, Lookupd, NSQ3, atMost, 1.25)
+		ratio(window, window, Milliseconds, Lookupd, Baseline, reported, 0)
+	}
+	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd, NSQ3, reported, 0)
+	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd, Baseline, reported, 0)
+	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd+NeverWaits, NSQ3, reported, 0)
+	ratio(Greeting, Greeting, Milliseconds, Lookupd, Baseline, atMost, 0.25)
+	ratio(Greeting, Greeting, Milliseconds, Lookupd, NSQ3, reported, 0)
+	ratio(LongPoll, LongPoll, Milliseconds, Lookupd, Baseline, atMost, 1)
+	fleet := fmt.Sprintf("%s, %s with %d topics each", FleetRestart, NSQDsText(s.StormProducers), FleetTopics)
+	for _, other := range []string{NSQ3, Baseline} {
+		ratio(fleet+", start-up window, p50", FleetRestart, P50, Lookupd, other, reported, 0)
+		ratio(fleet+", all are listed", FleetRestart, Seconds, Lookupd, other, reported, 0)
+	}
+
 	few, lots := ReturnWorkload(s.ReturnTopics, s.ReturnChannels), ReturnWorkload(s.ReturnMany, 1)
-	ratio(few+", all topics are back", few, Seconds, Lookupd, NSQ3, atMost, 1)
-	value(few+", log entries", few, Lookupd, Entries, "entries", atMost, 50, true)
+	ratio(few+", all topics are back", few, Seconds, Lookupd, NSQ3, reported, 0)
 	ratio(lots+", all topics are back", lots, Seconds, Lookupd, NSQ3, atMost, 1.5)
 	value(lots+", longest lookup", lots, Lookupd, Longest, "ms", atMost, 100, true)
 
@@ -253,6 +278,8 @@ func goals(s Sizes) []Goal {
 	value("idle cluster, CPU of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
 	value(Churn+", CPU of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(Churn+", disk writes of all three peers", Churn, Lookupd, Written, "MB/s", reported, 0, false)
+	ratio(Churn+", CPU", Churn, Percent, Lookupd, Baseline, atMost, 0.5)
+	ratio(Churn+", disk writes", Churn, Written, Lookupd, Baseline, atMost, 0.25)
 
 	largest := huge + ", " + Answers
 	value(largest+", leader changes", Answers, Lookupd+Leader, LeaderChanges, "changes", atMost, 0, true)

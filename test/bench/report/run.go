@@ -27,6 +27,9 @@ const (
 	Lost          = "lost"
 	Retried       = "attempts that failed"
 	LeaderChanges = "leader changes"
+	Milliseconds  = "ms"
+	Lag           = "lag, ms"
+	Accepted      = "% of REGISTERs ACCEPTED"
 	Longest       = "longest, ms"
 )
 
@@ -57,7 +60,6 @@ type Sizes struct {
 	Channels, Holders int // of each topic
 	Few, Many         int // topics of the parts that compare small and huge registries
 	HugeProducers     int // of the huge one
-	Declared          int // channels that one nsqd declares
 	StormProducers    int
 	StormTopics       int // of each
 	ReturnTopics      int // of an nsqd that restarts

@@ -18,15 +18,9 @@ const reconnectTimeout = 35 * time.Second
 func Failures() []Scenario {
 	return []Scenario{
 		{Name: "none, idle", Exclusive: true, run: idle},
-		{Name: "an nsqd with 2,000 channels starts", Exclusive: true, run: func(w *world) {
-			largeNSQDStarts(w, target.LookupdConfig{}, 200)
-		}},
-		{Name: "the same, each fsync 5 ms slower", Exclusive: true, run: func(w *world) {
-			largeNSQDStarts(w, target.LookupdConfig{Configure: w.delaySyncs(5*time.Millisecond, "1+")}, 200)
-		}},
-		{Name: "the same, its HTTP port is blocked", Exclusive: true, run: func(w *world) {
-			largeNSQDStarts(w, target.LookupdConfig{}, 200, fmt.Sprint("-broadcast-http-port=", w.unresponsivePort()))
-		}},
+		{Name: "an nsqd with 2,000 channels starts", Exclusive: true, run: startOnFastDisks},
+		{Name: "the same, each fsync 5 ms slower", Exclusive: true, run: startOnSlowDisks},
+		{Name: "the same, its HTTP port is blocked", Exclusive: true, run: startWithBlockedPort},
 		{Name: "an nsqd with 20,000 channels starts", Exclusive: true, run: func(w *world) {
 			largeNSQDStarts(w, target.LookupdConfig{}, 2000)
 		}},
@@ -53,23 +47,6 @@ func idle(w *world) {
 	before := w.servers.Usage()
 	w.sleep(duration)
 	w.report("CPU of all servers, share of a core", "%.1f %%", 100*float64(w.servers.Usage()-before)/float64(duration))
-}
-
-// largeNSQDStarts measures the window in which a starting nsqd creates topics without fetching their channels.
-// The nsqd has ten channels per topic.
-func largeNSQDStarts(w *world, cfg target.LookupdConfig, topics int, nsqdArgs ...string) {
-	const probes = 500 // Each probe uses up a topic. The backoff below keeps their number lower than this.
-	w.startServers(cfg)
-	w.launchNSQD(target.Topics("probe", probes, 1)).awaitRegistration()
-	d := w.launchNSQD(target.Topics("large", topics, 10), nsqdArgs...)
-	next, start := 0, time.Now()
-	w.reportDelay("it creates topics without their channels for", time.Minute, func() bool {
-		w.sleep(time.Since(start) / 50)
-		topic := fmt.Sprint("probe", next)
-		next++
-		d.post("/pub?topic="+topic, "m")
-		return d.hasChannel(topic, "c0")
-	})
 }
 
 func leaderFails(w *world, signal syscall.Signal) {

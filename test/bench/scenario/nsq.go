@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,25 +25,59 @@ const batchSize = 100
 // nsqd is a real nsqd that is configured with all servers.
 type nsqd struct {
 	*supervisor.Process
-	w    *world
-	port int // The HTTP port.
+	w       *world
+	port    int // The HTTP port.
+	tcpPort int
+	data    string   // The data directory.
+	parsed  *nsqdLog // The log since the last start.
 }
 
 // launchNSQD starts an nsqd that has the given channels by topic. It returns as soon as the nsqd accepts messages.
 func (w *world) launchNSQD(topics map[string][]string, args ...string) *nsqd {
+	d := w.newNSQD(topics, args...)
+	d.start()
+	w.must(d.WaitReady(w.ctx))
+	return d
+}
+
+// newNSQD is launchNSQD without the start.
+func (w *world) newNSQD(topics map[string][]string, args ...string) *nsqd {
 	ports, err := testutil.FreePorts(2)
 	w.must(err)
 	dir, err := os.MkdirTemp(w.dir, "nsqd-")
 	w.must(err)
 	p, err := w.group.NewNSQD(supervisor.NSQDConfig{
 		Name: "nsqd", Path: w.job.Binaries.NSQD, Dir: dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]},
-		Lookupds: w.servers.V1(), Args: append(args, "-mem-queue-size=200"),
+		Lookupds: w.servers.V1(), Args: append([]string{"-mem-queue-size=200"}, args...),
 	})
 	w.must(err)
-	w.must(target.WriteNSQDMetadata(filepath.Join(dir, "nsqd"), topics))
-	w.must(p.Start())
-	w.must(p.WaitReady(w.ctx))
-	return &nsqd{Process: p, w: w, port: ports[1]}
+	d := &nsqd{Process: p, w: w, port: ports[1], tcpPort: ports[0], data: filepath.Join(dir, "nsqd")}
+	w.must(target.WriteNSQDMetadata(d.data, topics))
+	return d
+}
+
+// start starts the process. Its output is appended to that of earlier runs, which log skips.
+func (d *nsqd) start() {
+	var offset int64
+	if d.parsed != nil {
+		offset = d.log().offset
+	}
+	d.parsed = &nsqdLog{offset: offset}
+	d.w.must(d.Start())
+}
+
+// log returns what the nsqd has logged since its last start.
+func (d *nsqd) log() *nsqdLog {
+	d.w.must(d.parsed.update(d.LogPath()))
+	return d.parsed
+}
+
+// awaitGreeting waits until an nsqd that has a topic has greeted all servers, and returns how long that took it.
+// In that window it creates topics without their channels.
+func (d *nsqd) awaitGreeting() time.Duration {
+	d.w.await("the nsqd has greeted all servers", func() bool { return d.log().greeting() != nil })
+	events := d.parsed.greeting()
+	return events[len(events)-1].at.Sub(events[0].at)
 }
 
 // startNSQD starts an empty nsqd and gives it a second to connect to the servers.
@@ -84,8 +119,8 @@ func (d *nsqd) publish(topic, body string) {
 
 // hasChannel reports whether the nsqd has created a channel.
 func (d *nsqd) hasChannel(topic, channel string) bool {
-	url := fmt.Sprintf("http://%s/stats?format=json&include_mem=false&topic=%s", supervisor.Address(d.port), topic)
-	_, body, err := supervisor.Get(d.w.ctx, url)
+	endpoint := fmt.Sprintf("http://%s/stats?format=json&include_mem=false&topic=%s", supervisor.Address(d.port), topic)
+	_, body, err := supervisor.Get(d.w.ctx, endpoint)
 	d.w.must(err)
 	type channelStats struct {
 		Name string `json:"channel_name"`
@@ -98,8 +133,18 @@ func (d *nsqd) hasChannel(topic, channel string) bool {
 }
 
 // listed reports whether a lookup on the survivor returns the nsqd. ok is false if the lookup fails.
-func (d *nsqd) listed(topic string) (listed, ok bool) {
-	status, body, err := supervisor.Get(d.w.ctx, "http://"+d.w.survivor.HTTP+"/lookup?topic="+topic)
+func (d *nsqd) listed(topic string) (listed, ok bool) { return d.listedOn(d.w.survivor, topic) }
+
+// listedAnywhere reports whether a lookup on any server returns the nsqd.
+func (d *nsqd) listedAnywhere(topic string) bool {
+	return slices.ContainsFunc(d.w.servers.Nodes, func(n *target.Node) bool {
+		listed, _ := d.listedOn(n, topic)
+		return listed
+	})
+}
+
+func (d *nsqd) listedOn(server *target.Node, topic string) (listed, ok bool) {
+	status, body, err := supervisor.Get(d.w.ctx, "http://"+server.HTTP+"/lookup?topic="+topic)
 	if err != nil || status != http.StatusOK {
 		return false, status == http.StatusNotFound
 	}
@@ -123,9 +168,8 @@ type consumer struct {
 	counts map[string]int // Received messages by body.
 }
 
-// startConsumer starts a consumer that queries the given servers, or all of them if there are none.
-func (w *world) startConsumer(topic, channel string, servers ...string) *consumer {
-	cfg := nsq.NewConfig()
+// newConsumer returns a consumer and its client, which is not connected yet.
+func (w *world) newConsumer(topic, channel string, cfg *nsq.Config) (*consumer, *nsq.Consumer) {
 	cfg.LookupdPollInterval = time.Second
 	cfg.MaxInFlight = 20_000 // With less, go-nsq may leave a new connection without messages for 5 s.
 	client, err := nsq.NewConsumer(topic, channel, cfg)
@@ -138,6 +182,12 @@ func (w *world) startConsumer(topic, channel string, servers ...string) *consume
 		c.counts[string(m.Body)]++
 		return nil
 	}))
+	return c, client
+}
+
+// startConsumer starts a consumer that queries the given servers, or all of them if there are none.
+func (w *world) startConsumer(topic, channel string, servers ...string) *consumer {
+	c, client := w.newConsumer(topic, channel, nsq.NewConfig())
 	if len(servers) == 0 {
 		servers = w.servers.HTTP()
 	}
@@ -160,6 +210,21 @@ func (w *world) connectConsumer(d *nsqd, channel string) *consumer {
 		return c.count(body) > 0
 	})
 	return c
+}
+
+// drain subscribes to a channel, which creates it if necessary, and returns how many of its messages have the body.
+// The consumer takes a moment to disconnect, and then closes stopped.
+func (d *nsqd) drain(ch channel, body string) (count int, stopped <-chan int) {
+	cfg := nsq.NewConfig()
+	cfg.OutputBufferTimeout = 25 * time.Millisecond
+	c, client := d.w.newConsumer(ch.topic, ch.name, cfg)
+	d.w.must(client.ConnectToNSQD(supervisor.Address(d.tcpPort)))
+	topic, end := url.QueryEscape(ch.topic), fmt.Sprint("end ", time.Now().UnixNano())
+	d.w.await("the consumer has subscribed", func() bool { return d.hasChannel(topic, ch.name) })
+	d.post("/pub?topic="+topic, end)
+	d.w.await("the consumer has drained "+ch.String(), func() bool { return c.count(end) > 0 })
+	client.Stop()
+	return c.count(body), client.StopChan
 }
 
 func (c *consumer) count(body string) int {

@@ -30,6 +30,8 @@ const (
 	NSQLookupd   System = "nsqlookupd"
 	Lookupd      System = "lookupd"
 	LookupdStale System = "lookupd -on-no-quorum=stale"
+	LookupdNever System = "lookupd -wait-for-commit=never"
+	Baseline     System = "baseline"
 )
 
 // Scenario is a script that reports the same effects, in the same order, for every system.
@@ -41,9 +43,11 @@ type Scenario struct {
 
 // Observation is one measured effect of a scenario.
 type Observation struct {
-	Effect string
-	Text   string // The value with its unit.
-	Count  int    // The value, if the effect is a count.
+	Effect    string
+	Text      string        // The value with its unit.
+	Count     int           // The value, if the effect is a count.
+	Duration  time.Duration // The value, if the effect is a duration that benchmarks compare.
+	Violation bool          // The gate fails if lookupd's Count is not zero.
 }
 
 // Job selects a scenario and the system to run it against.
@@ -54,6 +58,8 @@ type Job struct {
 	Dir       string        // The parent of the scenario's temporary directory.
 	Duration  time.Duration // How long a disturbance lasts.
 	BusyLoops int           // How many processes compete for the CPU during CPU starvation.
+	Seed      uint64        // Selects the schedule of the gate.
+	Quick     bool          // Use small sizes, only to see that the scenario runs.
 }
 
 // Missing returns an error if this machine cannot run scenarios.
@@ -89,7 +95,7 @@ func Main(ctx context.Context) error {
 	if err := json.NewDecoder(os.Stdin).Decode(&job); err != nil {
 		return err
 	}
-	all := slices.Concat(Failures(), Disturbances())
+	all := slices.Concat(Failures(), Disturbances(), Startups(), []Scenario{Gate()})
 	i := slices.IndexFunc(all, func(s Scenario) bool { return s.Name == job.Scenario })
 	if i < 0 {
 		return fmt.Errorf("unknown scenario %q", job.Scenario)

@@ -110,6 +110,12 @@ func (w *world) reportCount(effect string, n int) {
 	w.observations = append(w.observations, Observation{Effect: effect, Text: fmt.Sprint(n), Count: n})
 }
 
+// reportDuration reports a duration in the given unit, which is time.Second or time.Millisecond.
+func (w *world) reportDuration(effect string, d, unit time.Duration) {
+	text := fmt.Sprintf("%.1f %s", float64(d)/float64(unit), strings.TrimPrefix(unit.String(), "1"))
+	w.observations = append(w.observations, Observation{Effect: effect, Text: text, Duration: d})
+}
+
 // reportDelay reports how long it takes until done is true.
 func (w *world) reportDelay(effect string, timeout time.Duration, done func() bool) {
 	if start := time.Now(); w.poll(timeout, done) {
@@ -125,7 +131,10 @@ func (w *world) startServers(cfg target.LookupdConfig) {
 	if w.job.System == NSQLookupd {
 		w.servers, err = w.fleet.NSQLookupd(w.ctx, "servers", cmp.Or(cfg.Peers, 3))
 	} else {
-		cfg.Path, cfg.Args = w.job.Binaries.Lookupd, strings.Fields(string(w.job.System))[1:]
+		cfg.Path, cfg.Args = w.job.Binaries.Lookupd, append(strings.Fields(string(w.job.System))[1:], cfg.Args...)
+		if w.job.System == Baseline {
+			cfg.Path = w.job.Binaries.Baseline
+		}
 		w.servers, err = w.fleet.LookupdWith(w.ctx, "servers", cfg)
 	}
 	w.must(err)
@@ -219,6 +228,8 @@ func (w *world) delaySyncs(delay time.Duration, when string) func(*supervisor.Pe
 }
 
 // spawn starts a helper process that runs until the scenario is over.
-func (w *world) spawn(program string, args ...string) {
-	w.must(w.group.NewProcess(supervisor.Spec{Name: program, Path: program, Args: args, Log: os.DevNull}).Start())
+func (w *world) spawn(program string, args ...string) *supervisor.Process {
+	p := w.group.NewProcess(supervisor.Spec{Name: program, Path: program, Args: args, Log: os.DevNull})
+	w.must(p.Start())
+	return p
 }

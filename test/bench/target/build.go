@@ -15,29 +15,37 @@ import (
 // Binaries are the programs that are measured. Baseline is a second lookupd, or "".
 type Binaries struct{ Lookupd, Lookupctl, Baseline, NSQLookupd, NSQD, Etcd string }
 
-// Build builds them from the repository at root into dir. A lookupd that
-// already has a path, and the baseline, are taken as they are. alone leaves out the
-// other systems.
-func Build(ctx context.Context, root, dir string, b Binaries, alone bool) (Binaries, error) {
+// Systems is a set of the systems that lookupd is compared with.
+type Systems int
+
+// The members of Systems.
+const (
+	NSQ Systems = 1 << iota
+	Etcd
+)
+
+// Build builds lookupd and the other systems from the repository at root into dir. A lookupd that
+// already has a path, and the baseline, are taken as they are.
+func Build(ctx context.Context, root, dir string, b Binaries, others Systems) (Binaries, error) {
 	module := filepath.Join(root, "test")
 	for _, p := range []struct {
 		path            *string
 		name, from, pkg string
-		environment     string
+		system          Systems
 	}{
-		{&b.Lookupd, "lookupd", root, "./cmd/lookupd", "CGO_ENABLED=0"},
-		{&b.Lookupctl, "lookupctl", root, "./cmd/lookupctl", "CGO_ENABLED=0"},
-		{&b.NSQLookupd, "nsqlookupd", module, "github.com/nsqio/nsq/apps/nsqlookupd", "CGO_ENABLED=0"},
-		{&b.NSQD, "nsqd", module, "github.com/nsqio/nsq/apps/nsqd", "CGO_ENABLED=0"},
-		{&b.Etcd, "etcd", module, "go.etcd.io/etcd/server/v3", "CGO_ENABLED=0"},
+		{&b.Lookupd, "lookupd", root, "./cmd/lookupd", 0},
+		{&b.Lookupctl, "lookupctl", root, "./cmd/lookupctl", 0},
+		{&b.NSQLookupd, "nsqlookupd", module, "github.com/nsqio/nsq/apps/nsqlookupd", NSQ},
+		{&b.NSQD, "nsqd", module, "github.com/nsqio/nsq/apps/nsqd", NSQ},
+		{&b.Etcd, "etcd", module, "go.etcd.io/etcd/server/v3", Etcd},
 	} {
-		if *p.path != "" || alone && p.from == module {
+		if *p.path != "" || p.system&^others != 0 {
 			continue
 		}
 		*p.path = filepath.Join(dir, p.name)
 		cmd := exec.CommandContext(ctx, "go", "build", "-o", *p.path, p.pkg)
 		cmd.Dir = p.from
-		cmd.Env = append(os.Environ(), p.environment)
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return b, fmt.Errorf("build %s: %w\n%s", p.name, err, out)
 		}

@@ -42,7 +42,7 @@ func (f *Fleet) NSQLookupd(ctx context.Context, name string, daemons int) (*Targ
 }
 
 // NSQD starts an nsqd with so many topics, which declares them to the target.
-func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*supervisor.Process, error) {
+func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*Node, error) {
 	dir, err := f.place("nsqd of " + t.Name)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*sup
 	if err := WriteNSQDMetadata(filepath.Join(dir, "nsqd"), Topics("t", topics, channels)); err != nil {
 		return nil, err
 	}
-	return n, errors.Join(n.Start(), n.WaitReady(ctx))
+	return &Node{Process: n, HTTP: supervisor.Address(ports[1])}, errors.Join(n.Start(), n.WaitReady(ctx))
 }
 
 // Topics returns the topics prefix0, prefix1 and so on, each with the channels c0, c1 and so on.

@@ -31,7 +31,7 @@ type Bench struct {
 	Quick       bool        // waits are short too
 	// CrowdFor is how long the part crowd takes, StartWithin when all its nsqds have started.
 	CrowdFor, StartWithin time.Duration
-	// Scenarios selects the scenarios of the parts availability and stability by name.
+	// Scenarios selects the scenarios of the parts startup, availability and stability by name.
 	Scenarios *regexp.Regexp
 	// StabilityFor is how long each disturbance of the part stability lasts.
 	StabilityFor time.Duration
@@ -43,30 +43,31 @@ type Bench struct {
 
 // group is parts that share targets and data.
 type group struct {
-	parts []string
-	run   func(*Bench, context.Context) error
-	alone bool // measures lookupd beside no other system
+	parts  []string
+	run    func(*Bench, context.Context) error
+	others target.Systems // What the parts need besides lookupd.
 }
 
 func groups() []group {
 	return []group{
-		{[]string{"lookup", "lists", "mixed"}, (*Bench).reads, false},
-		{[]string{"register"}, (*Bench).register, false},
-		{[]string{"repeat"}, (*Bench).repeat, false},
-		{[]string{"serial"}, (*Bench).serial, false},
-		{[]string{"storm"}, (*Bench).storm, false},
-		{[]string{"return"}, (*Bench).returns, false},
-		{[]string{"isolated"}, (*Bench).isolated, true},
-		{[]string{"idle"}, (*Bench).idle, true},
-		{[]string{"churn"}, (*Bench).churn, false},
-		{[]string{"regression"}, (*Bench).regression, true},
-		{[]string{"fallback"}, (*Bench).fallback, true},
-		{[]string{"failover"}, (*Bench).failover, false},
-		{[]string{"stability"}, (*Bench).stability, true},
-		{[]string{"availability"}, (*Bench).availability, false},
-		{[]string{"huge"}, (*Bench).huge, true},
-		{[]string{"answers"}, (*Bench).answers, true},
-		{[]string{"crowd"}, (*Bench).crowd, true},
+		{[]string{"lookup", "lists", "mixed"}, (*Bench).reads, target.NSQ | target.Etcd},
+		{[]string{"register"}, (*Bench).register, target.Etcd},
+		{[]string{"repeat"}, (*Bench).repeat, target.NSQ},
+		{[]string{"startup"}, (*Bench).startup, target.NSQ},
+		{[]string{"fleet"}, (*Bench).fleet, target.NSQ},
+		{[]string{"storm"}, (*Bench).storm, target.NSQ},
+		{[]string{"return"}, (*Bench).returns, target.NSQ},
+		{[]string{"isolated"}, (*Bench).isolated, 0},
+		{[]string{"idle"}, (*Bench).idle, 0},
+		{[]string{"churn"}, (*Bench).churn, target.NSQ},
+		{[]string{"regression"}, (*Bench).regression, 0},
+		{[]string{"fallback"}, (*Bench).fallback, 0},
+		{[]string{"failover"}, (*Bench).failover, target.Etcd},
+		{[]string{"stability"}, (*Bench).stability, 0},
+		{[]string{"availability"}, (*Bench).availability, target.NSQ},
+		{[]string{"huge"}, (*Bench).huge, 0},
+		{[]string{"answers"}, (*Bench).answers, 0},
+		{[]string{"crowd"}, (*Bench).crowd, 0},
 	}
 }
 
@@ -93,11 +94,14 @@ func ParseParts(list string) ([]string, error) {
 	return words, nil
 }
 
-// Alone reports whether the parts measure lookupd beside no other system.
-func Alone(parts []string) bool {
-	return !slices.ContainsFunc(groups(), func(g group) bool {
-		return !g.alone && slices.ContainsFunc(g.parts, func(part string) bool { return slices.Contains(parts, part) })
-	})
+// Others returns the systems that the parts need besides lookupd.
+func Others(parts []string) (others target.Systems) {
+	for _, g := range groups() {
+		if slices.ContainsFunc(g.parts, func(part string) bool { return slices.Contains(parts, part) }) {
+			others |= g.others
+		}
+	}
+	return others
 }
 
 // Do measures the parts and calls done after each group of them. What fails is

@@ -17,6 +17,7 @@ import (
 )
 
 const (
+	namesPerTopic = 100
 	idleWindow    = 15 * time.Second // each session pings once
 	sharedTopics  = 100
 	spareFiles    = 200

@@ -32,10 +32,12 @@ func (b *Bench) returnsWith(ctx context.Context, topics, channels int) error {
 		}
 		nsqds := map[*target.Target]*supervisor.Process{}
 		for _, t := range targets {
-			if nsqds[t], err = f.NSQD(ctx, t, topics, channels); err != nil {
+			nsqd, err := f.NSQD(ctx, t, topics, channels)
+			if err != nil {
 				return err
 			}
-			if err := errors.Join(knows(ctx, t, topics), declaresNothing(ctx, nsqds[t])); err != nil {
+			nsqds[t] = nsqd.Process
+			if err := errors.Join(knows(ctx, t, 1, topics), declaresNothing(ctx, nsqds[t])); err != nil {
 				return err
 			}
 		}
@@ -65,7 +67,7 @@ func (b *Bench) restart(ctx context.Context, workload string, t *target.Target, 
 			return 0, err
 		}
 		began := time.Now()
-		err := errors.Join(nsqd.Start(), knows(ctx, t, topics))
+		err := errors.Join(nsqd.Start(), knows(ctx, t, 1, topics))
 		return time.Since(began), err
 	}()
 	stop()
@@ -110,8 +112,8 @@ func declaresNothing(ctx context.Context, nsqd *supervisor.Process) error {
 	return nil
 }
 
-// knows waits until every server returns one nsqd with so many topics.
-func knows(ctx context.Context, t *target.Target, topics int) error {
+// knows waits until every server returns so many nsqds, each with so many topics.
+func knows(ctx context.Context, t *target.Target, nsqds, topics int) error {
 	ctx, cancel := context.WithTimeout(ctx, declaredWithin)
 	defer cancel()
 	for _, n := range t.Nodes {
@@ -120,12 +122,14 @@ func knows(ctx context.Context, t *target.Target, topics int) error {
 			if err != nil {
 				return err
 			}
-			var nodes struct{ Producers []struct{ Topics []string } }
+			type producer struct{ Topics []string }
+			var nodes struct{ Producers []producer }
 			if err := json.Unmarshal(body, &nodes); err != nil {
 				return err
 			}
-			if len(nodes.Producers) != 1 || len(nodes.Producers[0].Topics) != topics {
-				return fmt.Errorf("%s does not know all topics of the nsqd yet", n.HTTP)
+			incomplete := func(p producer) bool { return len(p.Topics) != topics }
+			if len(nodes.Producers) != nsqds || slices.ContainsFunc(nodes.Producers, incomplete) {
+				return fmt.Errorf("%s does not list %d nsqds with %d topics each yet", n.HTTP, nsqds, topics)
 			}
 			return nil
 		})

@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/test/bench/load"
@@ -109,61 +108,6 @@ func (b *Bench) repeatFrom(ctx context.Context, sessions int, targets []*target.
 		all = append(all, contender{system: t.Name, target: t, sample: sample, entries: true})
 	}
 	return b.contest(ctx, report.RepeatWorkload(sessions), all...)
-}
-
-const namesPerTopic = 100
-
-// serial measures an nsqd that starts: it declares its channels, one after
-// another, to the first lookup daemon, then to the second, then to the third.
-func (b *Bench) serial(ctx context.Context) error {
-	return b.withFleet(func(f *target.Fleet) error {
-		targets, err := b.besideNSQ(ctx, f, report.NSQ3, 3)
-		if err != nil {
-			return err
-		}
-		for round := range b.Run.Sizes.Rounds {
-			for _, t := range targets {
-				if err := b.declareInTurn(ctx, t, round); err != nil {
-					return fmt.Errorf("%s, %s: %w", report.Serial, t.Name, err)
-				}
-				if err := pause(ctx, time.Second); err != nil { // for the end of the sessions
-					return err
-				}
-			}
-			slices.Reverse(targets)
-		}
-		b.logf("%s", report.Serial)
-		return nil
-	})
-}
-
-func (b *Bench) declareInTurn(ctx context.Context, t *target.Target, round int) error {
-	if err := t.Settle(ctx); err != nil {
-		return err
-	}
-	before, err := committed(ctx, t)
-	if err != nil {
-		return err
-	}
-	name, start := fmt.Sprint("serial.", round), time.Now()
-	for i := range t.Nodes {
-		// The leader is the first in a third of the rounds.
-		s, err := load.OpenSession(ctx, t.V1()[(round+i)%len(t.Nodes)], name+".example")
-		if err != nil {
-			return err
-		}
-		defer s.Close()
-		for c := range b.Run.Sizes.Declared {
-			if err := s.Register(fmt.Sprint(name, ".", c/namesPerTopic), load.Channel(c%namesPerTopic)); err != nil {
-				return err
-			}
-		}
-	}
-	took := time.Since(start)
-	after, err := committed(ctx, t)
-	b.Run.Add(report.Key{Workload: report.Serial, System: t.Name, Metric: report.Seconds}, took.Seconds())
-	b.Run.Add(report.Key{Workload: report.Serial, System: t.Name, Metric: report.Entries}, after-before)
-	return err
 }
 
 const (

@@ -1,0 +1,70 @@
+package load
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+)
+
+// fleetSharedTopics is how many topics a fleet has in all.
+const fleetSharedTopics = 1000
+
+// run starts the nsqds. They stay connected until ctx ends.
+func (f *Fleet) run(ctx context.Context) Result {
+	start := time.Now()
+	tallies := each(f.NSQDs, func(i int, t *tally) {
+		err := f.startNSQD(ctx, i, t)
+		t.add(time.Since(start), err)
+	})
+	return sum(tallies, time.Since(start))
+}
+
+// startNSQD serves /info and greets the servers in turn. Unlike nsqd it does not give up after a second, because the
+// result would then show only nsqd's retry interval. It counts such responses as retries.
+func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally) error {
+	from, host := ownAddress(i), ProducerHost("fleet", i)
+	info := identity(host)
+	info["start_time"] = time.Now().Unix()
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: from.IP, Port: httpPort})
+	if err != nil {
+		return err
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /info", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) })
+	server := &http.Server{Handler: mux}
+	go func() { _ = server.Serve(listener) }()
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+
+	timed := func(request func() error) error {
+		start := time.Now()
+		err := request()
+		if time.Since(start) > nsqdPatience {
+			t.retried++
+		}
+		return err
+	}
+	var sessions []*Session
+	for _, address := range f.Addresses {
+		s := &Session{address: address, host: host, from: from}
+		sessions = append(sessions, s)
+		context.AfterFunc(ctx, s.Close)
+		if err := timed(func() error { return s.reopen(ctx) }); err != nil {
+			return fmt.Errorf("identify: %w", err)
+		}
+		for n := range f.Topics {
+			// nsqd does not read the response, so ACCEPTED and E_UNAVAILABLE are as good as OK.
+			err := timed(func() error { return s.Register(sharedTopic(i, n, fleetSharedTopics), Channel(0)) })
+			if errors.Is(err, errAccepted) {
+				t.accepted++
+			} else if err != nil && !errors.Is(err, ErrNotOK) {
+				return fmt.Errorf("register: %w", err)
+			}
+		}
+	}
+	go (&pool{sessions: sessions}).ping(ctx)
+	return nil
+}
