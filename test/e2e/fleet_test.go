@@ -61,6 +61,7 @@ func (f *fleet) declare(c *v1Conn, registers string) error {
 	}
 	for i := range strings.Count(registers, "\n") {
 		switch answer, err := c.frame(); {
+		case err == nil && answer == "ACCEPTED": // The client also serves /info.
 		case err != nil || answer != "OK" && !strings.HasPrefix(answer, "E_UNAVAILABLE"):
 			return fmt.Errorf("answer %d: %q %w", i, answer, err)
 		case answer != "OK":

@@ -58,8 +58,6 @@ func TestNSQDStaysWhileItsPeerIsAway(t *testing.T) {
 		changer.publish(t, topic, "x")
 		showEverywhere(t, c.Peers, topic, changer.id())
 	}
-	twin := fakeNSQDWithPort(t, rest[0].TCPAddress(), changer.host, changer.ports.TCP)
-	twin.mustCall(t, "REGISTER elsewhere\n")
 
 	if err := lost.Kill(); err != nil {
 		t.Fatal(err)
@@ -78,7 +76,9 @@ func TestNSQDStaysWhileItsPeerIsAway(t *testing.T) {
 		}
 		return nil
 	})
-	twin.mustCall(t, "PING\n") // its peer lets go of what it adopted, as with a real nsqd
+	// A second nsqd with the same address registers at another peer.
+	twin := fakeNSQDWithPort(t, rest[0].TCPAddress(), changer.host, changer.ports.TCP)
+	twin.mustCall(t, "REGISTER elsewhere\n")
 	back := time.Now()
 	w.start(lost)
 	t.Logf("%s is ready after %v", lost.Name(), time.Since(back).Round(time.Millisecond))

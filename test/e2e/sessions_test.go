@@ -129,9 +129,8 @@ func TestProducersTellSessionStates(t *testing.T) {
 	})
 }
 
-// sweepAfter is built into the daemon: what was not declared again goes at the
-// first PING so long after the last IDENTIFY or REGISTER.
-const sweepAfter = 5 * time.Second
+// quietPeriod without a REGISTER ends an nsqd's initial registration, unless it sends PING or UNREGISTER first.
+const quietPeriod = 1500 * time.Millisecond
 
 func TestWhatIsNotDeclaredAgainIsSwept(t *testing.T) {
 	t.Parallel()
@@ -148,7 +147,6 @@ func TestWhatIsNotDeclaredAgainIsSwept(t *testing.T) {
 	for _, name := range []string{"elsewhere", "both"} {
 		twin.mustCall(t, "REGISTER "+name+"\n")
 	}
-	twin.pingEvery(t, time.Second) // its peer lets go of what it adopted
 	if err := lost.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -157,9 +155,7 @@ func TestWhatIsNotDeclaredAgainIsSwept(t *testing.T) {
 	again := fakeNSQD(t, lost.TCPAddress(), host)
 	declared := time.Now() // before the peer counts from it
 	again.mustCall(t, "REGISTER kept\n")
-	again.pingEvery(t, 100*time.Millisecond)
-	// The PINGs are in time, so that nothing goes before.
-	stays(t, declared.Add(sweepAfter-200*time.Millisecond), func(ctx context.Context) error { return shows(ctx, c.Peers[2], "doomed", id) })
+	stays(t, declared.Add(quietPeriod-200*time.Millisecond), func(ctx context.Context) error { return shows(ctx, c.Peers[2], "doomed", id) })
 	showEverywhere(t, c.Peers, "doomed")
 	t.Logf("swept %v after the last REGISTER", time.Since(declared).Round(time.Millisecond))
 	for _, p := range c.Peers {

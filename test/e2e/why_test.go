@@ -377,7 +377,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "registration limit", peers: 1, peerArgs: []string{"-max-registrations=1000"},
-		cause: health.CauseTopicUnregistered, says: "being registered.*raise that limit", inCheck: true,
+		cause: health.CauseTopicUnregistered, says: "being registered.*reports a limit, raise it", inCheck: true,
 		stage: func(s *scene) remedy {
 			const limit = 1000 / 40 // for one nsqd
 			filler := *s

@@ -150,7 +150,10 @@ func (r recorder) recordData(ctx context.Context, work string) error {
 	}
 	group := supervisor.NewGroup()
 	defer group.Close()
-	cluster := group.NewCluster(supervisor.ClusterConfig{Path: r.lookupd, Dir: work, Ports: ports})
+	cluster := group.NewCluster(supervisor.ClusterConfig{
+		// One of the clients passes for an nsqd, and the recording depends on the order of the commits.
+		Path: r.lookupd, Dir: work, Ports: ports, Args: []string{"-wait-for-commit=always"},
+	})
 	if err := cluster.Start(ctx); err != nil {
 		return err
 	}
