@@ -471,6 +471,8 @@ func checkUnverified(f Facts, report reportFunc) {
 	if waited := fromMillis(worst.WaitedMS); waited >= unverifiedWarn {
 		finding.Level = api.LevelWarn
 		finding.What += fmt.Sprintf("; its initial registration waited for %v", waited.Round(100*time.Millisecond))
+	} else if lacksPeers(&f.Status) != "" {
+		return // A note would count as a pass, although a peer that is down may have a client that waited long.
 	}
 	if others := len(clients) - 1; others > 0 { // Each peer lists only some of its clients.
 		finding.What += "; verification also failed for at least " + text.Plural(others, "other client")
