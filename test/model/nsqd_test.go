@@ -1,267 +1,265 @@
 package model_test
 
 import (
-	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/session"
-	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/test/model/reference"
 )
 
-// simNsqd is a producer, with a connection to some of the peers.
-type simNsqd struct {
-	w    *simWorld
-	info registry.ProducerInfo
-	// Guarded by the world's lock.
-	alive  bool
-	all    []*simConn
-	listed []store.Name // what its HTTP port returns
+// These are fixed in nsqd.
+const (
+	nsqdTimeout  = time.Second
+	pingInterval = 15 * time.Second
+)
+
+// nsqd is a host that runs nsqd, with what outlasts a restart.
+type nsqd struct {
+	w           *world
+	address, ip string
+	links       map[*peer]*link
+	// servers has one element for each -lookupd-tcp-address. An element with several peers is a load balancer.
+	servers     [][]*peer
+	httpBlocked bool
+	legacy      bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
+
+	process  *process // It is nil while nsqd is down.
+	disk     []registry.Name
+	hardware int // It counts the replacements of the host, each of which has a new host name.
+	dials    int
 }
 
-func newNsqd(w *simWorld, i int) *simNsqd {
-	host := fmt.Sprint("h", i)
-	return &simNsqd{w: w, alive: true, info: registry.ProducerInfo{
-		Hostname: host, BroadcastAddress: host, TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0",
-	}}
+func (n *nsqd) id() registry.ProducerID {
+	return registry.ProducerInfo{BroadcastAddress: n.address, TCPPort: 4150}.ID()
 }
 
-// declaration is a name that was registered on a connection.
-type declaration struct{ deleted bool } // by others, since the latest REGISTER
-
-// simConn is a connection. One goroutine does what its nsqd says on it.
-type simConn struct {
-	w      *simWorld
-	nsqd   *simNsqd
-	number int
-	info   registry.ProducerInfo // as the nsqd was then
-	peer   *simStart
-	to     chan func(*session.Connection)
-
-	// Guarded by the world's lock.
-	began     time.Time
-	over      bool // it has ended
-	overSince uint64
-	silent    bool
-	heard     time.Time // the latest command
-	last      time.Time // the latest IDENTIFY or REGISTER
-	declared  map[store.Name]*declaration
-	dropped   map[store.Name]uint64 // when it was withdrawn
-	listed    []store.Name          // what its peer has fetched over HTTP
-	registers int
-	started   bool // it has sent a PING or an UNREGISTER
+func (w *world) nsqd(id registry.ProducerID) *nsqd {
+	return w.nsqds[slices.IndexFunc(w.nsqds, func(n *nsqd) bool { return n.id() == id })]
 }
 
-func (c *simConn) String() string {
-	if c == nil {
-		return "nobody"
-	}
-	return fmt.Sprintf("%s#%d at %s", c.nsqd.info.BroadcastAddress, c.number, c.peer.node)
+// process is one run of nsqd. It follows nsqd/lookup.go, nsqd/lookup_peer.go and GetTopic of NSQ 1.3.0.
+type process struct {
+	*nsqd
+	info      registry.ProducerInfo
+	startTime int64
+	exited    bool
+	changedAt time.Duration // When it last connected, or created or deleted a name.
+
+	names   map[registry.Name]*object
+	clients []*lookupClient
+	greeted bool // It has tried each server once. Until then, it creates topics without asking for their channels.
+
+	notifications []*object
+	unsynced      []*lookupClient // A legacy nsqd has yet to send its names to these.
+	wake          signal
 }
 
-func (c *simConn) holder() holder { return holderOf(c.nsqd.info.ID(), c.peer.node) }
-
-// live reports whether c is a connection to a living peer.
-func (c *simConn) live() bool { return c != nil && !c.over && !c.peer.dead }
-
-// connect opens a connection, which declares names; nil if the peer is dead.
-func (n *simNsqd) connect(p *simPeer, names ...store.Name) *simConn {
-	w := n.w
-	w.mu.Lock()
-	if p.runs == nil || !n.alive {
-		w.mu.Unlock()
-		return nil
-	}
-	c := &simConn{
-		w: w, nsqd: n, number: len(n.all) + 1, info: n.info, peer: p.runs, to: make(chan func(*session.Connection), 256),
-		began: time.Now(), heard: time.Now(), last: time.Now(),
-		declared: map[store.Name]*declaration{}, dropped: map[store.Name]uint64{},
-	}
-	n.all = append(n.all, c)
-	h := c.holder()
-	w.noteGapLocked(h)
-	w.connections[h] = append(w.connections[h], c)
-	w.acted[h] = time.Now()
-	delete(w.swept, h)
-	w.noteLocked("%s connects", c)
-	w.mu.Unlock()
-	for _, name := range names {
-		c.register(name)
-	}
-	info := c.info
-	info.RemoteAddress = fmt.Sprintf("10.0.0.1:%d", 40000+c.number)
-	w.start(func() { c.run(info) })
-	return c
+// object is a topic or channel. A name that is deleted and created again is a new object.
+type object struct {
+	name    registry.Name
+	deleted bool
 }
 
-func (c *simConn) run(info registry.ProducerInfo) {
-	s, err := c.peer.manager.Open(info)
-	if err != nil {
+// lookupClient is nsqd's client for one server.
+type lookupClient struct {
+	peers []*peer
+	conn  *conn
+	http  *peer // The peer that responded to the latest IDENTIFY.
+}
+
+// start starts nsqd with the names on its disk, unless it is running.
+func (n *nsqd) start() {
+	if n.process != nil {
 		return
 	}
-	ping := time.NewTicker(simPing)
-	defer ping.Stop()
-	for {
-		select {
-		case <-c.peer.ctx.Done():
-			return
-		case <-ping.C:
-			c.ping(s)
-		case do := <-c.to:
-			do(s)
-		}
-		c.w.mu.Lock()
-		over := c.over
-		c.w.mu.Unlock()
-		if over {
-			return
-		}
+	p := &process{nsqd: n, startTime: time.Now().Unix(), names: map[registry.Name]*object{}, wake: newSignal()}
+	p.info = registry.ProducerInfo{
+		Hostname: fmt.Sprint(n.address, ".", n.hardware), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
+		Version: "1.3.0",
 	}
+	if n.legacy {
+		p.info.Version = "1.0.0-compat"
+	}
+	for _, peers := range n.servers {
+		p.clients = append(p.clients, &lookupClient{peers: peers})
+	}
+	n.process = p
+	n.w.notef("%s starts as %s", n.address, p.info.Hostname)
+	for _, name := range n.disk {
+		p.add(registry.Name{Topic: name.Topic})
+		p.add(name)
+	}
+	n.w.spawn(p.lookupLoop)
 }
 
-// tell has the connection's goroutine do something.
-func (c *simConn) tell(do func(*session.Connection)) {
-	select {
-	case c.to <- do:
-	default:
-	}
-}
-
-// noteGapLocked is called before a producer is heard.
-func (w *simWorld) noteGapLocked(h holder) {
-	if heard, _ := w.heardLocked(h); !heard.IsZero() && time.Since(heard) > simInactive {
-		w.gap[h], w.acted[h] = true, time.Now()
-	}
-}
-
-func (c *simConn) ping(s *session.Connection) {
-	w := c.w
-	w.mu.Lock()
-	if c.silent {
-		w.mu.Unlock()
+// stop ends nsqd, unless it is down. A host that crashes does not close its connections.
+func (n *nsqd) stop(crash bool) {
+	p := n.process
+	if p == nil {
 		return
 	}
-	now, h := time.Now(), c.holder()
-	w.noteGapLocked(h)
-	c.heard, c.started = now, true
-	if _, declared := w.heardLocked(h); now.Sub(declared) >= 5*time.Second {
-		w.releaseLocked(h)
-		if w.wellLocked(c.peer.simPeer) > simSettle && now.Sub(w.opened[h]) > simSettle && w.swept[h].IsZero() {
-			w.swept[h] = now
-		}
-	}
-	w.mu.Unlock()
-	s.Ping()
-}
-
-// say notes a command, and returns when the connection's peer may answer it.
-func (c *simConn) say(what string, name store.Name, note func()) {
-	w := c.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.turn++
-	w.noteGapLocked(c.holder())
-	c.heard, w.acted[c.holder()] = time.Now(), time.Now()
-	w.noteLocked("%s: %s %v", c, what, name)
-	note()
-}
-
-func (c *simConn) register(name store.Name) {
-	c.tell(func(s *session.Connection) {
-		c.say("REGISTER", name, func() {
-			c.last = time.Now()
-			c.registers++
-			c.w.after(simQuietPeriod, c.allowSweepLocked)
-			if time.Since(c.w.swept[c.holder()]) < time.Second {
-				delete(c.w.swept, c.holder()) // this may have kept the sweep from its end
-			}
-			c.declared[store.Name{Topic: name.Topic}] = &declaration{}
-			c.declared[name] = &declaration{}
-		})
-		sent := time.Now()
-		err := s.Register(name.Topic, name.Channel)
-		if err == nil {
-			c.checkAcknowledged(name, sent)
-		}
-		c.answered(err)
+	n.w.notef("%s stops", n.address)
+	n.process, p.exited = nil, true
+	n.disk = slices.DeleteFunc(p.sortedNames(), func(name registry.Name) bool {
+		return registry.IsEphemeral(name.Topic) || registry.IsEphemeral(name.Channel)
 	})
+	for _, client := range p.clients {
+		if client.conn != nil {
+			client.conn.close(crash)
+		}
+	}
+	p.wake.notify()
 }
 
-func (c *simConn) unregister(name store.Name) {
-	c.tell(func(s *session.Connection) {
-		c.say("UNREGISTER", name, func() {
-			c.dropped[name], c.started = c.w.turn, true
-			for n := range c.declared {
-				if n == name || name.Channel == "" && n.Topic == name.Topic {
-					delete(c.declared, n)
-					c.dropped[n] = c.w.turn
+// sortedNames returns the names, with channels before their topic.
+func (p *process) sortedNames() []registry.Name {
+	return slices.SortedFunc(maps.Keys(p.names), reference.CompareNames)
+}
+
+func (p *process) hasChannels(topic string) bool {
+	for name := range p.names {
+		if name.Topic == topic && name.Channel != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// create creates a name as PUB or SUB does. A new topic gets the durable channels that any server names.
+func (p *process) create(name registry.Name) {
+	topic := registry.Name{Topic: name.Topic}
+	if p.add(topic) && p.greeted {
+		created := p.names[topic]
+		for _, client := range p.clients {
+			p.w.sleep(p.w.between(100*time.Microsecond, time.Millisecond, "channels"))
+			if client.http == nil || client.http.node == nil || !p.links[client.http].up() {
+				continue
+			}
+			for _, channel := range client.http.node.channels(name.Topic) {
+				if !registry.IsEphemeral(channel) && !created.deleted {
+					p.add(registry.Name{Topic: name.Topic, Channel: channel})
 				}
 			}
-			c.w.releaseLocked(c.holder())
-		})
-		c.answered(s.Unregister(name.Topic, name.Channel))
-	})
-}
-
-// answered: a command takes effect, or surely will, or it is said that it does not.
-func (c *simConn) answered(err error) {
-	w := c.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.acted[c.holder()] = time.Now()
-	switch {
-	case err == nil:
-	case !errors.Is(err, session.ErrUnavailable):
-		w.failLocked("%s: %v", c, err)
-	case c.live() && w.wellLocked(c.peer.simPeer) > simSettle:
-		w.failLocked("%s: %v, with nothing in the way", c, err)
-	default:
-		w.noteLocked("%s: %v", c, err)
+		}
+	}
+	if p.names[topic] != nil {
+		p.add(name)
 	}
 }
 
-// setSilent stops the PINGs, as a network does that went dead.
-func (c *simConn) setSilent(silent bool) {
-	c.w.mu.Lock()
-	defer c.w.mu.Unlock()
-	c.silent = silent
-	c.w.noteLocked("%s silent: %v", c, silent)
+// add reports whether the name is new.
+func (p *process) add(name registry.Name) bool {
+	if p.exited || p.names[name] != nil {
+		return false
+	}
+	p.w.notef("%s creates %v", p.address, name)
+	p.names[name], p.changedAt = &object{name: name}, p.w.now()
+	p.notifications = append(p.notifications, p.names[name])
+	p.wake.notify()
+	return true
 }
 
-// close ends the connection from nsqd's side, or its half-open rest.
-func (c *simConn) close() {
-	c.tell(func(s *session.Connection) {
-		w, h := c.w, c.holder()
-		w.mu.Lock()
-		w.noteLocked("%s closes", c)
-		w.turn++
-		c.over, c.overSince, w.acted[h] = true, w.turn, time.Now()
-		delete(w.swept, h)
-		w.releaseLocked(h)
-		w.mu.Unlock()
-		s.Close()
-	})
+// delete deletes a channel, or a topic with its channels. An ephemeral topic goes with its last channel.
+func (p *process) delete(name registry.Name) {
+	o := p.names[name]
+	if p.exited || o == nil {
+		return
+	}
+	p.w.notef("%s deletes %v", p.address, name)
+	o.deleted, p.changedAt = true, p.w.now()
+	delete(p.names, name)
+	p.notifications = append(p.notifications, o)
+	p.wake.notify()
+	if name.Channel == "" {
+		for _, other := range p.sortedNames() {
+			if other.Topic == name.Topic {
+				p.delete(other)
+			}
+		}
+	} else if registry.IsEphemeral(name.Topic) && !p.hasChannels(name.Topic) {
+		p.delete(registry.Name{Topic: name.Topic})
+	}
 }
 
-// connectionsLostLocked: the peer at the other end has died.
-func (w *simWorld) connectionsLostLocked(s *simStart) {
-	for h := range w.connections {
-		if h.Node == s.node {
-			w.acted[h] = time.Now()
-			delete(w.swept, h)
+// lookupLoop is the only goroutine that talks to the servers, so each of them can delay the others.
+func (p *process) lookupLoop() {
+	w := p.w
+	for _, client := range p.clients {
+		p.connect(client)
+	}
+	p.greeted = true
+	for nextPing := w.now() + pingInterval; !p.exited; {
+		w.wait(p.wake, time.After(nextPing-w.now()), func() bool {
+			return p.exited || len(p.notifications)+len(p.unsynced) > 0
+		})
+		// Like a select statement, this picks any of the cases that are ready.
+		switch notified := len(p.notifications) > 0; {
+		case w.now() >= nextPing && (!notified || w.oneIn(2, "ping")):
+			nextPing += (w.now()-nextPing)/pingInterval*pingInterval + pingInterval
+			p.broadcast(command{verb: ping})
+		case len(p.unsynced) > 0 && (!notified || w.oneIn(2, "sync")):
+			client := p.unsynced[0]
+			p.unsynced = p.unsynced[1:]
+			p.registerAll(client)
+		case notified:
+			o := p.notifications[0]
+			p.notifications = p.notifications[1:]
+			if o.deleted {
+				p.broadcast(command{unregister, o.name})
+			} else {
+				p.broadcast(command{register, o.name})
+			}
 		}
 	}
 }
 
-// stop ends all connections.
-func (n *simNsqd) stop() {
-	n.w.mu.Lock()
-	n.alive = false
-	all := n.all
-	n.w.noteLocked("%s ends", n.info.BroadcastAddress)
-	n.w.mu.Unlock()
-	for _, c := range all {
-		c.close()
+func (p *process) broadcast(cmd command) {
+	for _, client := range p.clients {
+		p.command(client, cmd)
 	}
+}
+
+// command sends a command, and connects first if necessary. It closes the connection after an error.
+func (p *process) command(client *lookupClient, cmd command) bool {
+	if client.conn == nil && !p.connect(client) {
+		return false
+	}
+	p.w.sleep(p.w.between(100*time.Microsecond, time.Millisecond, p.address))
+	if p.exited || !client.conn.roundTrip(cmd) {
+		client.conn.close(false)
+		client.conn = nil
+	}
+	return client.conn != nil
+}
+
+func (p *process) connect(client *lookupClient) bool {
+	if p.exited {
+		return false
+	}
+	to := client.peers[p.w.draw(int64(len(client.peers)), "balance")]
+	if client.conn = dial(p, to); client.conn == nil || !p.command(client, command{verb: identify}) {
+		return false
+	}
+	client.http = to
+	if p.legacy {
+		p.unsynced = append(p.unsynced, client)
+		return true
+	}
+	return p.registerAll(client)
+}
+
+// registerAll registers each channel, and each topic that has none.
+func (p *process) registerAll(client *lookupClient) bool {
+	names := slices.DeleteFunc(p.sortedNames(), func(name registry.Name) bool {
+		return name.Channel == "" && p.hasChannels(name.Topic)
+	})
+	for _, name := range names {
+		if !p.command(client, command{register, name}) {
+			return false
+		}
+	}
+	return true
 }

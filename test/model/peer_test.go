@@ -2,422 +2,370 @@ package model_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
 )
 
-// simPeer is a peer over all its starts. All but w and node is guarded by the
-// world's lock.
-type simPeer struct {
-	w     *simWorld
-	node  registry.NodeID
-	epoch uint64
-	runs  *simStart // nil while it is dead
-	cut   bool      // off from the other peers, not from its nsqds
-	// When it was last started, lost by the others, and heard again.
-	started, lost, heard time.Time
-	unheard              bool // by the leader's latest look, although it is there
+// These are the timeouts after which cluster.Node considers itself unavailable.
+const (
+	barrierTimeout = time.Second
+	commitTimeout  = 3 * time.Second
+)
+
+// peer is what outlasts the restarts of a lookupd.
+type peer struct {
+	w          *world
+	id         registry.NodeID
+	node       *node // It is nil while the peer is down.
+	partitions int   // The number of faults that cut it off from the other peers.
+
+	starts   uint64
+	snapshot *version
+	logged   uint64 // The highest index that it has ever applied.
 }
 
-func (p *simPeer) inContact() bool { return p.runs != nil && !p.cut }
+func (p *peer) connected() bool { return p.node != nil && p.partitions == 0 }
 
-// begin starts the peer.
-func (p *simPeer) begin() {
+// node is one run of a peer. It stands in for cluster.Node.
+type node struct {
+	*peer
+	epoch       uint64
+	manager     *session.Manager
+	withdrawals orphans.Withdrawals
+	ctx         context.Context
+	cancel      context.CancelFunc
+	dead        bool
+
+	state        *version
+	appliedTimes []time.Duration // When it applied each entry, or 0 if that was in its snapshot.
+	following    bool            // A call of catchUp is scheduled.
+	unapplied    fsm.Deletions   // The deletions between the snapshot and the end of the log, until the node is ready.
+	queue        []*proposal
+	wake         signal // It wakes runProposer.
+	availability
+}
+
+// availability follows the contact with the leader, with the delays of a real peer.
+type availability struct {
+	inContact   bool
+	contactAt   time.Duration // When it last regained contact.
+	leaderUntil time.Duration // Until then it still believes in a leader that it has lost.
+	// The product reads these with its own mutex held. A time is 0 if nothing is pending.
+	ready                    atomic.Bool
+	barrierSince, batchSince atomic.Int64
+}
+
+var _ session.Cluster = (*node)(nil)
+
+// start starts the peer from its snapshot, unless it is running.
+func (p *peer) start() {
+	if p.node != nil {
+		return
+	}
 	w := p.w
-	w.mu.Lock()
-	p.epoch++
-	s := &simStart{simPeer: p, epoch: p.epoch, wake: make(chan struct{}, 1), seen: w.index}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.manager = session.NewManager(session.Config{
-		Node: p.node, Epoch: p.epoch, InactiveTimeout: simInactive, Cluster: s, NSQDs: s,
+	p.starts++
+	n := &node{peer: p, epoch: p.starts, state: p.snapshot.retain(), wake: newSignal()}
+	n.appliedTimes = make([]time.Duration, p.snapshot.index)
+	n.ctx, n.cancel = context.WithCancel(w.ctx)
+	n.barrierSince.Store(int64(w.now()))
+	for _, e := range w.log[p.snapshot.index:p.logged] {
+		n.unapplied.Add(&e.Log)
+	}
+	n.manager = session.NewManager(session.Config{
+		Node: p.id, Epoch: n.epoch, InactiveTimeout: inactiveTimeout, Cluster: n,
+		Verifier: n, WaitForCommit: w.waitMode,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
-	p.runs, p.started, p.heard = s, time.Now(), time.Now()
-	w.noteLocked("%s starts, epoch %d", p.node, p.epoch)
-	w.movedLocked()
-	w.electSoon("begin")
-	w.mu.Unlock()
-	s.manager.Start()
-	w.start(s.propose)
+	n.manager.Start()
+	p.node = n
+	w.notef("%s starts with a snapshot at %d and a log up to %d", p.id, p.snapshot.index, p.logged)
+	w.spawn(n.runProposer)
+	w.clusterChanged()
 }
 
-// kill ends the peer as SIGKILL does.
-func (p *simPeer) kill() {
-	w := p.w
-	w.mu.Lock()
-	s := p.runs
-	if s == nil {
-		w.mu.Unlock()
+// kill ends the peer as SIGKILL does, unless it is down.
+func (p *peer) kill() {
+	w, n := p.w, p.node
+	if n == nil {
 		return
 	}
-	w.noteLocked("%s dies", p.node)
-	if p.inContact() {
-		p.lost = time.Now()
+	w.notef("%s is killed", p.id)
+	p.node, n.dead = nil, true
+	n.cancel()
+	n.state.release()
+	n.wake.notify()
+	for _, nsqd := range w.nsqds {
+		for _, c := range nsqd.links[p].conns {
+			c.reset()
+		}
 	}
-	p.runs, p.cut, s.dead = nil, false, true
-	s.lags.unhold()
-	s.lags = nil
-	w.connectionsLostLocked(s)
-	w.contactLostLocked(s, 0)
-	w.mu.Unlock()
-	s.cancel()
-	s.manager.Close()
+	w.goroutines.Go(n.manager.Close)
+	w.clusterChanged()
 }
 
-// setCut partitions the peer from the others, or ends that.
-func (p *simPeer) setCut(cut bool) {
-	w := p.w
+func (n *node) reachesLeader() bool { return !n.dead && n.partitions == 0 && n.w.leader != nil }
+
+func (n *node) updateContact() {
+	w, salt := n.w, string(n.id)
+	switch reaches := n.reachesLeader(); {
+	case reaches && !n.inContact:
+		n.contactAt = w.now()
+		w.after(w.between(time.Millisecond, 250*time.Millisecond, salt), n.completeBarrier)
+	case !reaches && n.inContact:
+		n.leaderUntil = w.now() + w.between(0, 2*time.Second, salt)
+		n.barrierSince.CompareAndSwap(0, int64(w.now()+w.between(0, time.Second, salt)))
+	}
+	n.inContact = n.reachesLeader()
+	n.wake.notify()
+	w.oracle.setHealthy(n, n.inContact && w.stalls == 0 && w.slowdowns == 0)
+}
+
+// completeBarrier has the effect of a successful read barrier, if the node reaches the leader.
+func (n *node) completeBarrier() {
+	if n.reachesLeader() {
+		n.catchUp()
+		n.unapplied = nil
+		n.ready.Store(true)
+		n.barrierSince.Store(0)
+	}
+}
+
+func (n *node) catchUpSoon() {
+	if n.following || !n.reachesLeader() {
+		return
+	}
+	lag := 20 * time.Millisecond
+	if n.w.oneIn(8, "lag") {
+		lag = 400 * time.Millisecond
+	}
+	n.following = true
+	n.w.after(n.w.between(time.Millisecond, lag, string(n.id)), func() {
+		n.following = false
+		n.catchUp()
+	})
+}
+
+// catchUp applies the whole log, and sometimes takes a snapshot.
+func (n *node) catchUp() {
+	w := n.w
+	if !n.reachesLeader() || n.state == w.head {
+		return
+	}
+	for _, e := range w.log[n.state.index:] {
+		n.appliedTimes = append(n.appliedTimes, w.now())
+		for _, c := range e.changes {
+			n.withdrawals.Observe(c)
+		}
+	}
+	if w.index()-n.state.index > 3 {
+		w.notef("%s catches up from %d", n.id, n.state.index)
+	}
+	n.state.release()
+	n.state, n.logged = w.head.retain(), w.index()
+	if w.oneIn(15, string(n.id)) {
+		n.snapshot.release()
+		n.snapshot = w.head.retain()
+	}
+}
+
+// appliedAt returns the index that the node had applied at an earlier time.
+func (n *node) appliedAt(t time.Duration) uint64 {
+	index, _ := slices.BinarySearch(n.appliedTimes, t)
+	return uint64(index)
+}
+
+// channels returns the response to /channels, as package httpapi assembles it.
+func (n *node) channels(topic string) []string {
+	w, local := n.w, n.manager.Local()
+	n.completeBarrier()
+	var channels, waiting []string
+	w.outside(func() { waiting = local.WaitingChannels(topic) })
+	switch {
+	case n.dead:
+		return nil
+	case n.reachesLeader():
+		channels = n.state.Channels(topic)
+	default:
+		channels = fallback.View{State: n.state.View, Local: local, Deleted: n.unapplied}.Channels(topic)
+	}
+	channels, _ = fallback.Merge(channels, waiting)
+	w.oracle.checkChannels(n, topic, channels)
+	return channels
+}
+
+// Verify requests /info from the nsqd that has the client's address now.
+func (n *node) Verify(ctx context.Context, client registry.ProducerInfo) (int64, error) {
+	w := n.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if p.runs == nil || p.cut == cut {
-		return
+	target := w.nsqd(client.ID())
+	w.sleep(w.between(200*time.Microsecond, 5*time.Millisecond, "verify"))
+	switch p := target.process; {
+	case target.httpBlocked || !target.links[n.peer].up():
+		w.outside(func() { <-ctx.Done() })
+		return 0, ctx.Err()
+	case p == nil || p.info.Hostname != client.Hostname:
+		return 0, errors.New("no such nsqd")
+	default:
+		return p.startTime, nil
 	}
-	p.cut = cut
-	if cut {
-		w.noteLocked("%s is cut off", p.node)
-		p.lost = time.Now()
-		p.runs.believes = p.lost.Add(w.between(0, 2*time.Second, "believes"))
-		w.contactLostLocked(p.runs, w.between(0, time.Second, "unaware"))
-		return
-	}
-	w.noteLocked("%s is heard again", p.node)
-	p.heard = time.Now()
-	w.after(w.between(time.Millisecond, time.Second, "follow"), p.runs.followLocked)
-	w.movedLocked()
-	w.electSoon("heal")
 }
 
-// contactLostLocked ends the reign of s, or of who has no quorum without it.
-func (w *simWorld) contactLostLocked(s *simStart, unaware time.Duration) {
-	n := 0
-	for _, p := range w.peers {
-		if p.inContact() {
-			n++
+func (n *node) DiskLow() bool { return false }
+
+func (n *node) HasLeader() bool {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return n.reachesLeader() || n.w.now() < n.leaderUntil
+}
+
+func (n *node) Serving() error {
+	switch {
+	case !n.ready.Load():
+		return cluster.ErrNotReady
+	case n.UnavailableFor() > 0:
+		return cluster.ErrNoQuorum
+	}
+	return nil
+}
+
+func (n *node) UnavailableFor() time.Duration {
+	overdue := func(since *atomic.Int64, timeout time.Duration) time.Duration {
+		if at := time.Duration(since.Load()); at > 0 && n.w.now()-at > timeout {
+			return n.w.now() - at
 		}
+		return 0
 	}
-	if w.reign != nil && (w.reign.leader == s || n <= len(w.peers)/2) {
-		w.dethroneLocked(unaware)
-		w.electSoon("lost")
-	}
-	w.movedLocked()
+	return max(overdue(&n.barrierSince, barrierTimeout), overdue(&n.batchSince, commitTimeout))
 }
 
-// simStart is a peer from one start to its end: what the sessions take for their
-// cluster.
-type simStart struct {
-	*simPeer
-	epoch   uint64
-	manager *session.Manager
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wake    chan struct{}
-
-	// Guarded by the world's lock.
-	dead     bool
-	waiting  []*simProposal
-	lags     *frozenView // its own state, if that is not the present one
-	seen     uint64      // the last entry in its own state
-	believes time.Time   // until then it takes the leader it lost for its own
-}
-
-var _ session.Cluster = (*simStart)(nil)
-
-func (s *simStart) reachesLeader() bool { return !s.dead && !s.cut && s.w.reign != nil }
-
-// followLocked brings the own state to the present.
-func (s *simStart) followLocked() {
-	if s.dead || s.cut {
-		return
-	}
-	s.lags.unhold()
-	s.lags = nil
-	if s.seen < s.w.index {
-		s.seen = s.w.index
-	}
-}
-
-// DiskLow is never true: what is left out of the log is not modelled.
-func (s *simStart) DiskLow() bool { return false }
-
-// HasLeader believes for a while in a leader that is lost.
-func (s *simStart) HasLeader() bool {
-	s.w.mu.Lock()
-	defer s.w.mu.Unlock()
-	return s.reachesLeader() || time.Now().Before(s.believes)
-}
-
-// View keeps the world locked.
-func (s *simStart) View(fn func(*store.View) error) error {
-	s.w.mu.Lock()
-	defer s.w.mu.Unlock()
-	if s.lags != nil {
-		return fn(s.lags.view)
-	}
-	if s.dead {
+func (n *node) View(fn func(*store.View) error) error {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	if n.dead {
 		return store.ErrStateClosed
 	}
-	return s.w.fsm.View(fn)
+	return fn(n.state.View)
 }
 
-// ReadBarrier waits for contact.
-func (s *simStart) ReadBarrier(ctx context.Context) (uint64, error) {
-	w := s.w
+func (n *node) ReadBarrier(ctx context.Context) (uint64, error) {
+	w := n.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for {
-		w.mu.Lock()
-		reaches, moved, delay := s.reachesLeader(), w.moved, w.delay("barrier"+string(s.node))
-		w.mu.Unlock()
-		if reaches {
-			if !pause(ctx, delay) {
-				return 0, cluster.ErrNoQuorum
-			}
-			w.mu.Lock()
-			if s.reachesLeader() {
-				s.followLocked()
-				defer w.mu.Unlock()
-				return s.seen, nil
-			}
-			w.mu.Unlock()
-			continue
+		delay := 250 * time.Millisecond
+		if n.reachesLeader() {
+			delay = w.delay(string(n.id))
 		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
+		w.outside(func() {
+			select {
+			case <-time.After(delay):
+			case <-ctx.Done():
+			}
+		})
+		if ctx.Err() != nil {
 			return 0, cluster.ErrNoQuorum
 		}
+		if n.reachesLeader() {
+			n.completeBarrier()
+			return n.state.index, nil
+		}
 	}
 }
 
-// pause returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// simProposal is on its way from a peer into the log.
-type simProposal struct {
-	by       *simStart
+// proposal is one call of Propose.
+type proposal struct {
+	ctx      context.Context
 	commands []registry.Command
-	turn     uint64 // when it was submitted
+	at       time.Duration
 	done     chan struct{}
 	results  []registry.Result
 	index    uint64
 }
 
-// Propose waits until the commands are committed or ctx ends. They may be committed
-// then all the same.
-func (s *simStart) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
-	p, err := s.submit(ctx, commands)
-	if err != nil {
-		return nil, 0, err
-	}
+func (n *node) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	n.w.mu.Lock()
+	p := n.enqueue(ctx, commands...)
+	n.w.mu.Unlock()
 	select {
 	case <-p.done:
 		return p.results, p.index, nil
 	case <-ctx.Done():
-		return nil, 0, ctx.Err()
+		return nil, 0, cluster.ErrNoQuorum
+	case <-n.ctx.Done():
+		return nil, 0, cluster.ErrStopped
 	}
 }
 
-func (s *simStart) submit(ctx context.Context, commands []registry.Command) (*simProposal, error) {
-	w := s.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if s.dead || ctx.Err() != nil {
-		return nil, cluster.ErrStopped
+func (n *node) enqueue(ctx context.Context, commands ...registry.Command) *proposal {
+	if len(commands) == 0 || len(commands) > cluster.MaxProposalCommands {
+		n.w.failf("%s proposes %d commands", n.id, len(commands))
 	}
-	if n := len(commands); n == 0 || n > cluster.MaxProposalCommands {
-		w.failLocked("%d commands in a proposal", n)
-	}
-	w.turn++
-	p := &simProposal{by: s, commands: slices.Clone(commands), turn: w.turn, done: make(chan struct{})}
-	s.waiting = append(s.waiting, p)
-	s.wakeLocked()
-	return p, nil
+	p := &proposal{ctx: ctx, commands: slices.Clone(commands), at: n.w.now(), done: make(chan struct{})}
+	n.queue = append(n.queue, p)
+	n.wake.notify()
+	return p
 }
 
-func (s *simStart) wakeLocked() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (s *simStart) commit(ctx context.Context, commands []registry.Command) bool {
-	_, _, err := s.Propose(ctx, commands...)
-	return err == nil
-}
-
-// propose has one batch under way while the next forms.
-func (s *simStart) propose() {
-	number := uint64(0)
-	for s.waitLeader() {
-		s.w.mu.Lock()
-		batch := s.waiting
-		s.waiting = nil
-		s.w.mu.Unlock()
-		if len(batch) == 0 {
-			select {
-			case <-s.wake:
-			case <-s.ctx.Done():
-				return
+// runProposer commits one batch at a time, while the next one forms.
+func (n *node) runProposer() {
+	w := n.w
+	for number := uint64(1); !n.dead; number++ {
+		w.wait(n.wake, nil, func() bool { return n.dead || len(n.queue) > 0 })
+		n.batchSince.Store(int64(w.now()))
+		w.wait(n.wake, nil, func() bool { return n.dead || n.reachesLeader() })
+		w.sleep(time.Microsecond) // Proposals of the same instant share a batch, whatever their order.
+		proposals := slices.DeleteFunc(n.queue, func(p *proposal) bool { return p.ctx.Err() != nil })
+		n.queue = nil
+		b := fsm.Batch{Format: fsm.NewestFormat, Origin: n.id, Epoch: n.epoch, Number: number}
+		for _, p := range proposals {
+			b.Commands = append(b.Commands, p.commands...)
+		}
+		for len(proposals) > 0 && !n.dead {
+			if result, ok := n.forward(b, proposals[0].at); ok {
+				for _, p := range proposals {
+					p.results, p.index = result.Results[:len(p.commands)], result.Index
+					result.Results = result.Results[len(p.commands):]
+					close(p.done)
+				}
+				break
 			}
-			continue
+			w.wait(n.wake, nil, func() bool { return n.dead || n.reachesLeader() })
 		}
-		if s.proposeBatch(number+1, batch) {
-			number++
-		}
+		n.batchSince.Store(0)
 	}
 }
 
-func (s *simStart) waitLeader() bool {
-	for {
-		s.w.mu.Lock()
-		reaches, moved := s.reachesLeader(), s.w.moved
-		s.w.mu.Unlock()
-		if s.ctx.Err() != nil {
-			return false
-		}
-		if reaches {
-			return true
-		}
-		select {
-		case <-moved:
-		case <-s.ctx.Done():
-			return false
-		}
-	}
-}
-
-// fate is what became of an attempt to have a batch committed.
-type fate int
-
-const (
-	committed fate = iota
-	unknown
-	notLogged
-)
-
-type attempt struct {
-	fate   fate
-	result fsm.BatchResult
-}
-
-// proposeBatch tries until the batch has a result; false means that it is in the
-// queue again and its number is free.
-func (s *simStart) proposeBatch(number uint64, batch []*simProposal) (used bool) {
-	b := fsm.Batch{Origin: s.node, Epoch: s.epoch, Number: number}
-	for _, p := range batch {
-		b.Commands = append(b.Commands, p.commands...)
-	}
-	for maybeLogged := false; ; {
-		a, ok := s.send(b, batch)
-		switch {
-		case !ok:
-			return true
-		case a.fate == committed:
-			s.finish(batch, a.result)
-			return true
-		case a.fate == unknown:
-			maybeLogged = true
-		}
-		if !pause(s.ctx, 20*time.Millisecond) {
-			return true
-		}
-		if !maybeLogged {
-			s.w.mu.Lock()
-			s.waiting = append(slices.Clone(batch), s.waiting...)
-			s.wakeLocked()
-			s.w.mu.Unlock()
-			return false
-		}
-		if !s.waitLeader() {
-			return true
-		}
-	}
-}
-
-func (s *simStart) finish(batch []*simProposal, result fsm.BatchResult) {
-	if result.Stale {
-		s.w.mu.Lock()
-		defer s.w.mu.Unlock()
-		s.w.failLocked("%s: a batch is late", s.node)
-		return
-	}
-	first := 0
-	for _, p := range batch {
-		p.results, p.index = result.Results[first:first+len(p.commands)], result.Index
-		first += len(p.commands)
-		close(p.done)
-	}
-}
-
-// send sends a batch to the leader; false means that the peer ended.
-func (s *simStart) send(b fsm.Batch, batch []*simProposal) (attempt, bool) {
-	w := s.w
-	w.mu.Lock()
-	there := w.delay("there" + string(s.node))
-	w.mu.Unlock()
-	answer := make(chan attempt, 1)
-	w.start(func() {
-		time.Sleep(there)
-		s.arrive(b, batch, answer)
-	})
-	select {
-	case a := <-answer:
-		return a, true
-	case <-s.ctx.Done():
-		return attempt{}, false
-	}
-}
-
-// arrive is a batch at the leader, if there is one: it may also be lost, or be
-// committed late, or its answer be lost, if the peer or the leader went.
-func (s *simStart) arrive(b fsm.Batch, batch []*simProposal, answer chan<- attempt) {
-	w := s.w
-	w.mu.Lock()
-	if w.reign == nil {
-		switch w.draw(3, "arrive") {
-		case 0:
-			answer <- attempt{fate: notLogged}
-		case 1:
-			answer <- attempt{fate: unknown}
-		case 2: // it is in the log of the leader that was
-			answer <- attempt{fate: unknown}
-			w.after(w.between(0, simLate/2, "late"), func() {
-				if w.reign != nil {
-					w.commitLocked(b, batch)
+// forward makes one attempt to commit a batch. If it fails, the batch may be committed all the same, even later.
+func (n *node) forward(b fsm.Batch, proposedAt time.Duration) (fsm.BatchResult, bool) {
+	w, salt := n.w, string(n.id)
+	w.sleep(w.delay(salt))
+	w.wait(n.wake, nil, func() bool { return w.stalls == 0 || !n.reachesLeader() })
+	if !n.reachesLeader() {
+		if w.oneIn(2, salt) {
+			w.after(w.between(0, 2*time.Second, "late"), func() {
+				if w.leader != nil && w.stalls == 0 {
+					w.commit(b, proposedAt)
 				}
 			})
 		}
-		w.mu.Unlock()
-		return
+		return fsm.BatchResult{}, false
 	}
-	if !s.reachesLeader() && w.draw(2, "arrive") == 0 {
-		answer <- attempt{fate: unknown}
-		w.mu.Unlock()
-		return
+	result := w.commit(b, proposedAt)
+	if result.Stale {
+		w.failf("a batch of %s was rejected as stale", n.id)
 	}
-	a := attempt{committed, w.commitLocked(b, batch)}
-	back := w.delay("back" + string(s.node))
-	w.mu.Unlock()
-	time.Sleep(back)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !s.reachesLeader() {
-		a = attempt{fate: unknown}
-	}
-	answer <- a
+	w.sleep(w.delay(salt))
+	return result, n.reachesLeader() && !result.Stale
 }

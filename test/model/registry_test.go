@@ -2,7 +2,10 @@ package model_test
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -22,6 +25,14 @@ type answers struct {
 	Nodes    []registry.Node
 	Holders  []string
 	Sessions []string
+}
+
+// checkAgainstReference returns an error unless a state is consistent and agrees with the reference.
+func checkAgainstReference(v *store.View, r *reference.Registry) error {
+	if want, got := answersOfModel(r), answersOf(v); !reflect.DeepEqual(want, got) { // cmp is much slower.
+		return fmt.Errorf("the state differs (-reference +state):\n%s", cmp.Diff(want, got))
+	}
+	return v.Check()
 }
 
 // answersOfModel asks the reference.

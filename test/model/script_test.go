@@ -1,300 +1,324 @@
 package model_test
 
 import (
+	"context"
 	"fmt"
-	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
-	"github.com/lookupd/lookupd/test/model/reference"
+	"github.com/lookupd/lookupd/session"
 )
 
-// step has one thing happen.
-func (s script) step() {
-	n := s.nsqds[s.rng.IntN(len(s.nsqds))]
-	p := s.peers[s.rng.IntN(len(s.peers))]
-	switch dice := s.rng.IntN(100); {
-	case dice < 10:
-		n.connect(p, s.names()...)
-	case dice < 15:
-		s.startLarge(n, p)
-	case dice < 32:
-		s.onConn(func(c *simConn) {
-			for _, name := range s.names() {
-				c.register(name)
-			}
-		})
-	case dice < 44:
-		s.onConn(func(c *simConn) {
-			for range 1 + s.rng.IntN(2) {
-				c.unregister(s.name())
-			}
-			if s.rng.IntN(2) == 0 {
-				c.register(s.name())
-			}
-		})
-	case dice < 47:
-		s.onConn((*simConn).close)
-	case dice < 49:
-		s.onConn(s.reconnect)
-	case dice < 51:
-		s.dieOrReturn(n)
-	case dice < 57:
-		s.onConn(func(c *simConn) { c.setSilent(s.rng.IntN(2) == 0) })
-	case dice < 66:
-		s.partition(p)
-	case dice < 72:
-		s.restart(p)
-	case dice < 77:
-		s.changeLeader()
-	case dice < 80:
-		s.setSlow(s.rng.IntN(2) == 0)
-	case dice < 89:
-		s.write(p, s.name())
-	case dice < 93:
-		s.clash()
-	case dice < 98:
-		s.meet(p)
-	default:
-		s.cutAfterReturn(p)
+var channels = []string{"", "a", "a", "b", "x#ephemeral"}
+
+// script decides what happens in a world. Only its own goroutine uses rng.
+type script struct {
+	*world
+	rng    *rand.Rand
+	topics []string // There are few names, so that actions collide.
+	// calmAt is when the last fault and the last action of a user will have ended.
+	calmAt time.Duration
+}
+
+func newScript(w *world) *script { return &script{world: w, rng: rand.New(rand.NewPCG(w.seed, 0))} }
+
+func pick[T any](s *script, from ...T) T { return from[s.rng.IntN(len(from))] }
+
+func (s *script) chance(oneIn int) bool { return s.rng.IntN(oneIn) == 0 }
+
+// upTo returns a duration below one of the limits.
+func (s *script) upTo(limits ...time.Duration) time.Duration {
+	return time.Duration(s.rng.Int64N(int64(pick(s, limits...))))
+}
+
+func (s *script) name() registry.Name {
+	return registry.Name{Topic: pick(s, s.topics...), Channel: pick(s, channels...)}
+}
+
+func (s *script) run() {
+	s.setUp()
+	// Each history has its own mix of actions and its own pace. An even mix would rarely repeat an action often enough
+	// to reach the states behind it.
+	actions := []func(){s.create}
+	for range 3 + s.rng.IntN(6) {
+		actions = append(actions, pick(s,
+			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
+			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
+		))
 	}
-}
-
-func (s script) name() store.Name {
-	topics := []string{"t", "u", "v", "e#ephemeral"}
-	channels := []string{"", "", "c", "d", "x#ephemeral"}
-	return store.Name{Topic: topics[s.rng.IntN(len(topics))], Channel: channels[s.rng.IntN(len(channels))]}
-}
-
-func (s script) names() []store.Name {
-	names := make([]store.Name, 1+s.rng.IntN(5))
-	for i := range names {
-		names[i] = s.name()
+	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
+	for range 10 + s.rng.IntN(20) {
+		pick(s, actions...)()
+		s.sleep(s.upTo(20*time.Millisecond, pace/10, pace/2, pace))
+		s.probe(pick(s, s.topics...))
+		if s.failure != "" {
+			return
+		}
 	}
-	return names
-}
+	s.oracle.checkState()
+	s.converge()
 
-// onConn does something on a connection to a living peer.
-func (s script) onConn(do func(*simConn)) {
-	s.mu.Lock()
-	var all []*simConn
+	index := s.index()
+	s.sleep(pingInterval + time.Second)
+	if s.index() != index {
+		s.failf("idle: %d entries were written while nothing changed", s.index()-index)
+	}
+
 	for _, n := range s.nsqds {
-		for _, c := range n.all {
-			if c.live() {
-				all = append(all, c)
-			}
+		n.stop(false)
+	}
+	s.sleep(settleTime)
+	s.oracle.checkConverged()
+	s.probe(slices.Compact(slices.Clone(s.topics))...)
+	s.oracle.checkState()
+}
+
+func (s *script) setUp() {
+	s.waitMode = pick(s, session.WaitAuto, session.WaitAuto, session.WaitAuto, session.WaitAlways, session.WaitNever)
+	s.topics = pick(s, []string{"t"}, []string{"t", "u"}, []string{"t", "t", "e#ephemeral"}, []string{"e#ephemeral"})
+	s.notef("-wait-for-commit=%s", s.waitMode)
+	for i := range 3 {
+		id := registry.NodeID(fmt.Sprintf("p%d-0000000%[1]d", i+1))
+		s.peers = append(s.peers, &peer{w: s.world, id: id, snapshot: s.head.retain()})
+	}
+	for i := range 2 + s.rng.IntN(2) {
+		n := &nsqd{
+			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
+			httpBlocked: s.chance(4), legacy: s.chance(4),
 		}
+		for _, i := range s.rng.Perm(len(s.peers)) {
+			n.links[s.peers[i]] = &link{w: s.world}
+			n.servers = append(n.servers, s.peers[i:i+1])
+		}
+		n.servers = pick(s, n.servers, n.servers, n.servers, n.servers[:1], n.servers[:1], [][]*peer{s.peers})
+		for range s.rng.IntN(3) {
+			n.disk = append(n.disk, registry.Name{Topic: pick(s, "t", "t", "u"), Channel: pick(s, "", "a", "b")})
+		}
+		s.notef("%s: %d servers, HTTP blocked: %t, legacy: %t", n.address, len(n.servers), n.httpBlocked, n.legacy)
+		s.nsqds = append(s.nsqds, n)
 	}
-	s.mu.Unlock()
-	if len(all) > 0 {
-		do(all[s.rng.IntN(len(all))])
+	for _, p := range s.peers {
+		s.sleep(s.upTo(time.Second))
+		p.start()
 	}
-}
-
-// reconnect ends a connection with a command still on its way, and opens another.
-func (s script) reconnect(c *simConn) {
-	s.setSlow(true)
-	c.register(s.name())
-	s.wait(time.Second) // it was answered by now
-	c.close()
-	s.wait(time.Duration(s.rng.Int64N(int64(500 * time.Millisecond))))
-	c.nsqd.connect(c.peer.simPeer, s.names()...)
-	s.setSlow(s.rng.IntN(4) == 0)
-}
-
-// dieOrReturn ends an nsqd with all its connections, or lets it come back.
-func (s script) dieOrReturn(n *simNsqd) {
-	s.mu.Lock()
-	alive := n.alive
-	n.alive = true
-	if !alive && s.rng.IntN(2) == 0 {
-		n.info.Hostname += "+" // another nsqd, at the same address
-	}
-	s.mu.Unlock()
-	if alive {
-		n.stop()
-	}
-}
-
-func (s script) partition(p *simPeer) {
-	s.mu.Lock()
-	cut := p.cut
-	s.mu.Unlock()
-	p.setCut(!cut)
-}
-
-// restart kills the peer, or starts it if it is dead: then its nsqds come back,
-// mostly within the 30 s that nsqd needs at most, and declare some of what they
-// did before.
-func (s script) restart(p *simPeer) {
-	s.mu.Lock()
-	alive := p.runs != nil
-	s.mu.Unlock()
-	if alive {
-		p.kill()
-		return
-	}
-	s.comeBack(p)
-}
-
-func (s script) comeBack(p *simPeer) {
-	p.begin()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	runs := p.runs
+	s.sleep(s.upTo(10 * time.Second))
 	for _, n := range s.nsqds {
-		h := holderOf(n.info.ID(), p.node)
-		before := s.connections[h]
-		if len(before) == 0 || before[len(before)-1].over || s.rng.IntN(8) == 0 {
-			continue
+		n.start()
+		s.sleep(s.upTo(3 * time.Second))
+	}
+}
+
+// converge waits for the end of all faults, and then for as long as the cluster may take to recover.
+func (s *script) converge() {
+	for s.now() < s.calmAt {
+		s.sleep(min(s.calmAt-s.now(), s.upTo(6*time.Second)) + time.Microsecond)
+		s.probe(pick(s, s.topics...))
+	}
+	s.notef("all faults have ended")
+	deadline := s.now() + convergenceTime
+	if p := pick(s, s.nsqds...).process; p != nil && s.chance(10) {
+		// Steady ephemeral churn must not delay the recovery.
+		name := registry.Name{Topic: "busy", Channel: "x#ephemeral"}
+		for pause := time.Second + s.upTo(3*time.Second); s.now()+pause+settleTime < deadline; s.sleep(pause) {
+			p.delete(name)
+			p.create(name)
 		}
-		c := before[len(before)-1]
-		after := time.Duration(s.rng.Int64N(int64(29 * time.Second)))
-		if s.rng.IntN(10) == 0 {
-			after *= 3
-		}
-		again := s.names()
-		for _, name := range slices.SortedFunc(maps.Keys(c.declared), reference.CompareNames) {
-			if s.rng.IntN(5) > 0 {
-				again = append(again, name)
+	}
+	s.sleep(deadline - s.now())
+	s.oracle.checkConverged()
+}
+
+// probe requests /channels from all peers, which has the oracle check the responses.
+func (s *script) probe(topics ...string) {
+	s.oracle.checkRegistered()
+	s.oracle.checkWithdrawn()
+	for _, p := range s.peers {
+		for _, topic := range topics {
+			if p.node != nil {
+				p.node.channels(topic)
 			}
 		}
-		s.start(func() {
-			time.Sleep(after)
-			s.mu.Lock()
-			still := p.runs == runs && len(s.connections[h]) == len(before)
-			s.mu.Unlock()
-			if still {
-				n.connect(p, again...)
+	}
+}
+
+// duration returns the length of a fault, which sometimes exceeds all timeouts.
+func (s *script) duration() time.Duration {
+	if s.chance(15) {
+		return inactiveTimeout + s.upTo(20*time.Second)
+	}
+	return s.upTo(time.Second, 5*time.Second, 10*time.Second, 20*time.Second, 40*time.Second)
+}
+
+// later calls f after d, as part of the turbulent phase of the history.
+func (s *script) later(d time.Duration, f func()) {
+	s.calmAt = max(s.calmAt, s.now()+d)
+	s.after(d, f)
+}
+
+// fault calls set with 1 now, and with -1 when the fault ends.
+func (s *script) fault(what string, set func(delta int)) {
+	s.notef("begin: %s", what)
+	set(1)
+	s.later(s.duration(), func() {
+		s.notef("end: %s", what)
+		set(-1)
+	})
+}
+
+// create is a publisher or a consumer that connects to one nsqd.
+func (s *script) create() {
+	if p, name := pick(s, s.nsqds...).process, s.name(); p != nil {
+		s.spawn(func() { p.create(name) })
+		if registry.IsEphemeral(name.Channel) {
+			s.later(s.upTo(100*time.Millisecond, 2*time.Second, 20*time.Second), func() { p.delete(name) })
+		}
+	}
+}
+
+// consume is a consumer that polls lookups for a while, and subscribes on every nsqd that they return.
+func (s *script) consume() {
+	name, end := registry.Name{Topic: pick(s, s.topics...), Channel: pick(s, channels[1:]...)}, s.now()+s.duration()
+	interval := 500*time.Millisecond + s.upTo(3*time.Second)
+	s.calmAt = max(s.calmAt, end+interval)
+	s.notef("a consumer of %v starts", name)
+	s.spawn(func() {
+		var subscribed []*process
+		for ; s.now() < end && s.ctx.Err() == nil; s.sleep(interval) {
+			for _, n := range s.lookup(name.Topic) {
+				if p := n.process; p != nil && p.names[name] == nil {
+					p.create(name)
+					subscribed = append(subscribed, p)
+				}
 			}
-		})
-	}
-}
-
-// changeLeader has another leader elected, after a while without one.
-func (s script) changeLeader() {
-	unaware := time.Duration(s.rng.Int64N(int64(time.Second)))
-	without := time.Duration(0)
-	switch s.rng.IntN(4) {
-	case 0:
-		without = time.Duration(s.rng.Int64N(int64(20 * time.Second)))
-	case 1:
-		without = time.Duration(s.rng.Int64N(int64(time.Second)))
-	}
-	s.mu.Lock()
-	s.dethroneLocked(unaware)
-	s.outage = without > 0
-	s.electLocked()
-	s.mu.Unlock()
-	if without > 0 {
-		s.wait(without)
-		s.mu.Lock()
-		s.outage = false
-		s.electLocked()
-		s.mu.Unlock()
-	}
-}
-
-// clash has one topic declared, withdrawn and deleted at about one time, mostly
-// through one peer, and sometimes then ends its sessions.
-func (s script) clash() {
-	topic := s.name().Topic
-	name := func() store.Name {
-		n := s.name()
-		n.Topic = topic
-		return n
-	}
-	p := s.peers[s.rng.IntN(len(s.peers))]
-	for range 3 + s.rng.IntN(8) {
-		switch s.rng.IntN(5) {
-		case 0, 1:
-			s.onConn(func(c *simConn) { c.register(name()); p = c.peer.simPeer })
-		case 2:
-			s.onConn(func(c *simConn) { c.unregister(name()) })
-		default:
-			s.write(p, name())
 		}
-		longest := time.Nanosecond
-		if s.rng.IntN(2) == 0 {
-			longest = 500 * time.Millisecond
+		if registry.IsEphemeral(name.Channel) {
+			for _, p := range subscribed {
+				p.delete(name)
+			}
 		}
-		s.wait(time.Duration(s.rng.Int64N(int64(longest))))
+	})
+}
+
+// lookup returns the nsqds of a topic. Without a quorum, it returns none.
+func (s *script) lookup(topic string) (found []*nsqd) {
+	if s.leader == nil {
+		return nil
 	}
-	if s.rng.IntN(3) == 0 {
-		p.setCut(true)
-		s.wait(simInactive + time.Duration(s.rng.Int64N(int64(simLate))))
-		s.write(s.peers[s.rng.IntN(len(s.peers))], name())
-		s.pass()
-		p.setCut(false)
+	t, _ := s.head.Topic(topic)
+	for _, n := range s.nsqds {
+		if slices.ContainsFunc(t.Producers, func(p registry.ProducerInfo) bool { return p.ID() == n.id() }) {
+			found = append(found, n)
+		}
+	}
+	return found
+}
+
+func (s *script) deleteOnNSQD() {
+	if p := pick(s, s.nsqds...).process; p != nil && len(p.names) > 0 {
+		p.delete(pick(s, p.sortedNames()...))
 	}
 }
 
-// write is a write by HTTP.
-func (s script) write(p *simPeer, name store.Name) {
-	s.mu.Lock()
-	runs := p.runs
-	s.mu.Unlock()
-	if runs == nil {
-		return
+// adminDelete deletes a name as nsqadmin does, or sometimes in lookupd alone.
+func (s *script) adminDelete() {
+	name := s.name()
+	if p := pick(s, s.nsqds...).process; p != nil && len(p.names) > 0 {
+		name = pick(s, p.sortedNames()...)
 	}
-	var command registry.Command
-	switch dice := s.rng.IntN(10); {
-	case dice < 2:
-		command = registry.CreateTopic{Topic: name.Topic}
-	case dice < 5:
+	var command registry.Command = registry.DeleteChannel(name)
+	if name.Channel == "" {
 		command = registry.DeleteTopic{Topic: name.Topic}
-	case name.Channel == "" || dice < 7:
-		command = registry.Tombstone{Topic: name.Topic, Node: fmt.Sprintf("h%d:4151", 1+s.rng.IntN(len(s.nsqds)))}
-	case dice < 8:
-		command = registry.CreateChannel(name)
-	default:
-		command = registry.DeleteChannel(name)
 	}
-	_, _ = runs.submit(runs.ctx, []registry.Command{command})
+	producers := s.lookup(name.Topic)
+	s.admin(command, name, pick(s, producers, producers, producers, nil))
 }
 
-// meet waits until just before, or just after, the end of p's sessions is due if
-// p is lost, or of its earlier start's if it is back, and has something else
-// happen at that moment.
-func (s script) meet(p *simPeer) {
-	s.mu.Lock()
-	due := time.Duration(0)
-	if s.reign != nil {
-		if p.inContact() {
-			due = simGrace - time.Since(latest(p.started, s.reign.since))
-		} else {
-			due = simInactive - time.Since(latest(p.lost, s.reign.since))
+func (s *script) tombstone() {
+	n, topic := pick(s, s.nsqds...), pick(s, s.topics...)
+	s.admin(registry.Tombstone{Topic: topic, Node: n.address + ":4151"}, registry.Name{Topic: topic}, []*nsqd{n})
+}
+
+// admin sends a command to one peer or to each in turn. If any responds, it then deletes the name on the nsqds.
+func (s *script) admin(command registry.Command, name registry.Name, nsqds []*nsqd) {
+	const timeout = time.Second
+	first := s.rng.IntN(len(s.peers))
+	peers := pick(s, s.peers, s.peers[first:first+1])
+	s.calmAt = max(s.calmAt, s.now()+time.Duration(len(peers))*timeout)
+	s.notef("nsqadmin: %T%[1]v", command)
+	s.spawn(func() {
+		responded := false
+		for _, p := range peers {
+			if n := p.node; n != nil {
+				ctx, cancel := context.WithTimeout(s.ctx, timeout)
+				var err error
+				s.outside(func() { _, _, err = n.Propose(ctx, command) })
+				cancel()
+				responded = responded || err == nil
+			}
 		}
-	}
-	s.mu.Unlock()
-	if due += time.Duration(s.rng.Int64N(int64(3*time.Second))) - time.Second; due < 0 {
-		return
-	}
-	if s.rng.IntN(2) == 0 {
-		s.setSlow(true) // so that the end is long on its way
-	}
-	s.wait(due)
-	switch s.rng.IntN(4) {
-	case 0, 1:
-		s.changeLeader()
-	case 2:
-		s.partition(p)
-	case 3:
-		s.restart(p)
-	}
-	s.setSlow(s.rng.IntN(4) == 0)
+		for _, n := range nsqds {
+			if responded && n.process != nil {
+				n.process.delete(name)
+			}
+		}
+	})
 }
 
-// cutAfterReturn starts the peer anew and cuts it off before all of its nsqds
-// are back, for a shorter time than makes orphans.
-func (s script) cutAfterReturn(p *simPeer) {
+// restartNSQD stops an nsqd. It returns with its data, without it, on another host with the same address, or never.
+func (s *script) restartNSQD() {
+	n := pick(s, s.nsqds...)
+	n.stop(s.chance(3))
+	switch s.rng.IntN(6) {
+	case 0:
+		return
+	case 1:
+		n.disk = nil
+	case 2:
+		n.disk = nil
+		n.hardware++
+	}
+	s.later(pick(s, s.upTo(2*time.Second), s.duration()), n.start)
+}
+
+func (s *script) restartPeer() {
+	p := pick(s, s.peers...)
 	p.kill()
-	s.pass()
-	s.comeBack(p)
-	s.wait(time.Duration(s.rng.Int64N(int64(30 * time.Second))))
-	p.setCut(true)
-	s.wait(time.Duration(s.rng.Int64N(int64(simInactive))))
-	p.setCut(false)
+	s.later(pick(s, s.upTo(2*time.Second), s.duration()), p.start)
+}
+
+// isolatePeer cuts a peer off from the other peers, and perhaps from the nsqds as well.
+func (s *script) isolatePeer() {
+	p, how := pick(s, s.peers...), pick(s, "is cut off from the peers", "is cut off from everything", "is frozen")
+	s.fault(string(p.id)+" "+how, func(delta int) {
+		p.partitions += delta
+		for _, n := range s.nsqds {
+			switch how {
+			case "is cut off from everything":
+				n.links[p].disconnect(delta)
+			case "is frozen":
+				n.links[p].freeze(delta)
+			}
+		}
+		s.clusterChanged()
+	})
+}
+
+func (s *script) disturbLink() {
+	n, p := pick(s, s.nsqds...), pick(s, s.peers...)
+	if what := fmt.Sprintf("the link from %s to %s is ", n.address, p.id); s.chance(2) {
+		s.fault(what+"frozen", n.links[p].freeze)
+	} else {
+		s.fault(what+"broken", n.links[p].disconnect)
+	}
+}
+
+func (s *script) disturbCluster() {
+	i := s.rng.IntN(3)
+	faults := []*int{&s.outages, &s.stalls, &s.slowdowns}[i]
+	s.fault([]string{"there is no leader", "the leader's disk stalls", "the cluster is slow"}[i], func(delta int) {
+		*faults += delta
+		s.clusterChanged()
+	})
 }

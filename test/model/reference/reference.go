@@ -119,7 +119,7 @@ func (r *Registry) open(id registry.SessionID, info registry.ProducerInfo) error
 func (r *Registry) adopt(h Holder) {
 	var offered []registry.Name
 	for name := range r.Names {
-		if r.offers(h.Producer, name) {
+		if r.Offers(h.Producer, name) {
 			offered = append(offered, name)
 		}
 	}
@@ -213,13 +213,14 @@ func (r *Registry) letGo(h Holder, topic string) {
 		}
 	}
 	for p := range r.Tombs[topic] {
-		if !r.offers(p, registry.Name{Topic: topic}) {
+		if !r.Offers(p, registry.Name{Topic: topic}) {
 			delete(r.Tombs[topic], p)
 		}
 	}
 }
 
-func (r *Registry) offers(p registry.ProducerID, name registry.Name) bool {
+// Offers reports whether any peer holds the name for the producer.
+func (r *Registry) Offers(p registry.ProducerID, name registry.Name) bool {
 	for h := range r.Names[name] {
 		if h.Producer == p {
 			return true

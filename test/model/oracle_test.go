@@ -1,0 +1,424 @@
+package model_test
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/test/model/reference"
+)
+
+const (
+	// convergenceTime is how long after the last fault lookups must list exactly what the nsqds have.
+	convergenceTime = 60 * time.Second
+	// withdrawalTime is how long lookups may list what an nsqd has withdrawn while one of its peers is away.
+	withdrawalTime = 10 * time.Second
+	// settleTime is how long a healthy peer may take until lookups show a command.
+	settleTime = 4 * time.Second
+	// confirmationDelay is how long nsqadmin has to delete a name on the nsqds after it has deleted it in lookupd.
+	confirmationDelay = 5 * time.Second
+	// abandonedWithin is how soon after a command a connection must end to suggest that nsqd had given it up before.
+	abandonedWithin = 100 * time.Millisecond
+)
+
+// oracle judges what users can observe. It knows what the nsqds have, which commands reached which peer, and what
+// operators deleted. It does not know how sessions work.
+type oracle struct {
+	w         *world
+	reference *reference.Registry // It follows the log, and checkState ties it to the product's state.
+
+	registrations map[registry.Name][]*registration
+	deletions     []deletion
+	streams       []*stream // One for each connection that is open at a peer.
+	healthySince  map[*node]time.Duration
+}
+
+// stream is what a peer has received on a connection.
+type stream struct {
+	*conn
+	declared map[registry.Name]*registration
+	aliveAt  time.Duration // The first command since the peer has recovered from its last fault, or 0.
+	evicted  bool
+
+	lastAt, previousAt time.Duration   // When the last two commands arrived.
+	last               []*registration // What the last command has registered.
+
+	pending   command // The command that waits for its response, if any.
+	effective bool    // The registry has reflected the pending command at some moment since it arrived.
+}
+
+// registration is a REGISTER that has reached a peer. That of a channel counts for the topic as well.
+type registration struct {
+	*stream
+	receivedAt time.Duration
+	// These are the last index of the log and of the peer's state at that moment.
+	committed, applied uint64
+
+	responded      bool
+	respondedIndex uint64        // The last index of the log when the peer responded.
+	settledIndex   uint64        // The last index of the log when the REGISTER had surely taken effect, or 0.
+	confirmedAt    time.Duration // The latest command on the connection that did not withdraw the name.
+	renewedAt      time.Duration // The first such command outside an outage since the registry lost the name.
+	withdrawnAt    time.Duration // When an UNREGISTER arrived or the connection ended, or 0.
+}
+
+// deletion is an operator's delete in the log.
+type deletion struct {
+	name         registry.Name
+	index        uint64
+	at           time.Duration
+	acknowledged bool // The delete of an unknown channel is refused.
+}
+
+func covers(deleted, name registry.Name) bool {
+	return deleted == name || deleted.Channel == "" && deleted.Topic == name.Topic
+}
+
+func isEphemeral(name registry.Name) bool {
+	return registry.IsEphemeral(cmp.Or(name.Channel, name.Topic))
+}
+
+func newOracle(w *world) oracle {
+	return oracle{
+		w: w, reference: reference.New(),
+		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
+	}
+}
+
+// setHealthy records whether a node reaches a leader that commits quickly.
+func (o *oracle) setHealthy(n *node, healthy bool) {
+	if _, was := o.healthySince[n]; healthy && !was {
+		o.healthySince[n] = o.w.now()
+	} else if !healthy {
+		delete(o.healthySince, n)
+	}
+}
+
+func (o *oracle) streamOf(c *conn) *stream {
+	i := slices.IndexFunc(o.streams, func(s *stream) bool { return s.conn == c })
+	if i < 0 {
+		i = len(o.streams)
+		o.streams = append(o.streams, &stream{conn: c, declared: map[registry.Name]*registration{}})
+	}
+	return o.streams[i]
+}
+
+// received records a command that a peer has read, and returns the function that takes the response.
+func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
+	w, s := o.w, o.streamOf(c)
+	var added []*registration
+	switch cmd.verb {
+	case register:
+		for _, name := range slices.Compact([]registry.Name{{Topic: cmd.name.Topic}, cmd.name}) {
+			r := &registration{stream: s, receivedAt: w.now(), committed: w.index(), applied: c.node.state.index}
+			s.withdraw(func(other registry.Name) bool { return other == name })
+			s.declared[name], o.registrations[name], added = r, append(o.registrations[name], r), append(added, r)
+		}
+	case unregister:
+		s.withdraw(func(name registry.Name) bool { return covers(cmd.name, name) })
+	}
+	for name, r := range s.declared {
+		r.confirmedAt = w.now()
+		if o.reference.Names[name][holderOf(c.info.ID(), c.node.id)] {
+			r.renewedAt = 0
+		} else if c.node.inContact {
+			r.renewedAt = cmp.Or(r.renewedAt, w.now())
+		}
+	}
+	if since, healthy := o.healthySince[c.node]; healthy && s.aliveAt < since+settleTime {
+		s.aliveAt = w.now()
+	}
+	s.lastAt, s.previousAt, s.last = w.now(), s.lastAt, added
+	s.pending, s.effective = cmd, false
+	o.trackPending(s)
+	return func(err error) {
+		for _, r := range added {
+			r.responded, r.respondedIndex = true, w.index()
+		}
+		s.pending, s.evicted = command{}, errors.Is(err, errEvicted)
+		o.checkResponse(s, cmd, err)
+	}
+}
+
+func (s *stream) withdraw(matches func(registry.Name) bool) {
+	for name, r := range s.declared {
+		if matches(name) {
+			r.withdrawnAt = s.w.now()
+			delete(s.declared, name)
+		}
+	}
+}
+
+// closed records the end of a connection at its peer. An eviction is the peer's own doing, and withdraws nothing.
+func (o *oracle) closed(c *conn) {
+	s := o.streamOf(c)
+	if o.w.now()-s.lastAt < abandonedWithin {
+		for _, r := range s.last { // See the boundary at staysDeleted. A peer notices its own progress within a second.
+			r.applied = c.node.appliedAt(s.previousAt - time.Second)
+		}
+	}
+	if !s.evicted {
+		s.withdraw(func(registry.Name) bool { return true })
+	}
+	o.streams = slices.DeleteFunc(o.streams, func(other *stream) bool { return other == s })
+}
+
+// trackPending notes whether the registry reflects the command that a connection waits for.
+func (o *oracle) trackPending(s *stream) {
+	name := s.pending.name
+	held := o.reference.Names[name][holderOf(s.info.ID(), s.node.id)]
+	switch s.pending.verb {
+	case register:
+		s.effective = s.effective || held
+	case unregister: // As in nsqlookupd, another connection with the same address may keep the name.
+		s.effective = s.effective || !held || slices.ContainsFunc(o.registrations[name], func(r *registration) bool {
+			return r.link == s.link && r.node == s.node && r.withdrawnAt == 0
+		})
+	}
+}
+
+// checkResponse checks that OK means committed, and that a healthy peer does not make a client time out.
+func (o *oracle) checkResponse(s *stream, cmd command, err error) {
+	w := o.w
+	since, healthy := o.healthySince[s.node]
+	switch {
+	case s.node.dead || cmd.verb != register && cmd.verb != unregister:
+	case err == nil && !s.effective:
+		w.failf("ok: %s got OK for %v, which is not committed", s.name, cmd)
+	case err == nil:
+	case errors.Is(err, session.ErrAccepted) && w.waitMode != session.WaitAlways:
+	case errors.Is(err, session.ErrUnavailable) && (!healthy || w.now() < since+2*settleTime):
+	default:
+		w.failf("response: %s got %q for %v", s.name, err, cmd)
+	}
+}
+
+// committed judges a new log entry.
+func (o *oracle) committed(e *entry, proposedAt time.Duration) {
+	w, b := o.w, e.batch
+	fresh := b.Origin == "" || o.reference.Fresh(b.Origin, b.Epoch, b.Number)
+	if fresh != (!e.result.Stale && e.result.Index == e.Index) {
+		w.failf("reference: entry %d has the result %+v, but fresh is %t", e.Index, e.result, fresh)
+	}
+	if !fresh || w.failure != "" {
+		return
+	}
+	for i, c := range b.Commands {
+		o.checkListing(c, proposedAt, e.result.Results[i])
+		err := o.reference.Apply(e.Index, e.Term, c)
+		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
+			w.failf("reference: %s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
+		}
+		switch c := c.(type) {
+		case registry.DeleteTopic:
+			o.deletions = append(o.deletions, deletion{registry.Name{Topic: c.Topic}, e.Index, w.now(), err == nil})
+		case registry.DeleteChannel:
+			o.deletions = append(o.deletions, deletion{registry.Name(c), e.Index, w.now(), err == nil})
+		}
+		for _, s := range o.streams {
+			o.trackPending(s)
+		}
+	}
+	for name := range o.reference.Names {
+		if d, stays := o.staysDeleted(name, e.Index); stays {
+			w.failf("deletes: %v is back after the delete in entry %d, without a new REGISTER", name, d.index)
+		}
+	}
+	o.checkRegistered()
+}
+
+// staysDeleted reports whether an acknowledged delete up to an index is still in force for a name. It is until an nsqd
+// registers the name again, or if the REGISTER was still waiting for its response.
+//
+// The boundary is where a peer cannot know whether a REGISTER or a delete came first, and so cannot both keep the
+// delete and serve the name:
+//   - The REGISTER had not taken effect yet when the delete did. An ephemeral name is always in doubt, because it also
+//     disappears when the leader closes a session.
+//   - The REGISTER was the last command on a connection that then ended at once, so nsqd may have sent it at any time
+//     after the previous command.
+//
+// The delete must then stay, unless nsqd shows that it still has the name: by another command, confirmationDelay or
+// more after the delete, without having withdrawn the name. Until then, /channels and lookups may omit the name.
+func (o *oracle) staysDeleted(name registry.Name, index uint64) (deletion, bool) {
+	for _, d := range slices.Backward(o.deletions) {
+		if d.index > index || !d.acknowledged || !covers(d.name, name) {
+			continue
+		}
+		for registered, registrations := range o.registrations {
+			revives := func(r *registration) bool {
+				inDoubt := r.settledIndex == 0 || r.settledIndex >= d.index || isEphemeral(name)
+				return !r.responded || r.respondedIndex >= d.index || inDoubt && r.confirmedAt >= d.at+confirmationDelay
+			}
+			if covers(name, registered) && slices.ContainsFunc(registrations, revives) { // A channel revives its topic.
+				return d, false
+			}
+		}
+		return d, true
+	}
+	return deletion{}, false
+}
+
+// deletedBetween reports whether an operator deleted a name in an entry after one index and up to another.
+func (o *oracle) deletedBetween(name registry.Name, after, upTo uint64) bool {
+	return slices.ContainsFunc(o.deletions, func(d deletion) bool {
+		return after < d.index && d.index <= upTo && covers(d.name, name)
+	})
+}
+
+// checkChannels checks the durable channels in a response to /channels, which nsqd will create. It must have every one
+// that an nsqlookupd in the node's place would have, and none whose deletion the peer has applied, even before a
+// restart.
+func (o *oracle) checkChannels(n *node, topic string, channels []string) {
+	w := o.w
+	for name, registrations := range o.registrations {
+		if name.Topic != topic || name.Channel == "" || registry.IsEphemeral(name.Channel) {
+			continue
+		}
+		if slices.Contains(channels, name.Channel) {
+			if d, stays := o.staysDeleted(name, n.logged); stays {
+				w.failf("channels: %s names %v, though it has applied the delete in entry %d", n.id, name, d.index)
+			}
+			continue
+		}
+		for _, r := range registrations {
+			if r.node == n && r.responded &&
+				!o.deletedBetween(name, r.committed, w.index()) && !o.deletedBetween(name, r.applied, n.state.index) {
+				w.failf("channels: %s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
+			}
+		}
+	}
+}
+
+// checkListing checks, before a command is applied to the reference, that a peer does not guess. It may begin to list
+// an nsqd for a name that the nsqd lacks only if an nsqlookupd in its place would have listed it at the time of the
+// proposal. Even then it must not restore the name from a connection that the nsqd gave up while the peer was away, if
+// other peers have the nsqd and know better.
+func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, result registry.Result) {
+	if guarded, ok := c.(registry.UnlessDeleted); ok {
+		c = guarded.Command
+	}
+	m, ok := c.(registry.Register)
+	name := registry.Name{Topic: m.Topic, Channel: m.Channel}
+	if !ok || result != registry.ResultChanged || o.reference.Offers(m.Producer, name) {
+		return
+	}
+	if p := o.w.nsqd(m.Producer).process; p != nil && p.names[name] != nil {
+		return
+	}
+	abandoned := func(r *registration) bool {
+		back := r.node.contactAt
+		renewed := r.renewedAt > 0 && r.renewedAt < back // The latest outage has merely delayed the proposal.
+		return r.settledIndex > 0 && !renewed && r.closedAt > 0 && r.closedAt < back && back < proposedAt &&
+			slices.ContainsFunc(o.streams, func(s *stream) bool {
+				return s.node != r.node && s.info.ID() == m.Producer && o.works(s) && s.aliveAt+settleTime < back
+			})
+	}
+	if !slices.ContainsFunc(o.registrations[name], func(r *registration) bool {
+		return r.node.id == m.Session.Node && r.info.ID() == m.Producer && r.declaredSince(proposedAt) && !abandoned(r)
+	}) {
+		o.w.failf("listing: %s lists %s for %v, which that nsqd does not have", m.Session.Node, m.Producer, name)
+	}
+}
+
+// declaredSince reports whether an nsqlookupd would have had the registration at some time from t on.
+func (r *registration) declaredSince(t time.Duration) bool {
+	return r.withdrawnAt == 0 || r.withdrawnAt >= t
+}
+
+// works reports whether a connection is open at both ends, and has been used since its peer has recovered.
+func (o *oracle) works(s *stream) bool {
+	since, healthy := o.healthySince[s.node]
+	return healthy && s.closedAt == 0 && !s.failed && s.aliveAt >= since+settleTime
+}
+
+// checkWithdrawn checks that a peer that is down or cut off does not keep an nsqd listed for names that it has
+// withdrawn, or that only an earlier process had, while the nsqd has a working connection to another peer.
+func (o *oracle) checkWithdrawn() {
+	w := o.w
+	since := w.now() - withdrawalTime
+	for _, s := range o.streams {
+		id := s.info.ID()
+		p := w.nsqd(id).process
+		if !o.works(s) || max(s.aliveAt, w.changedAt, p.changedAt) > since {
+			continue
+		}
+		for name, registrations := range o.registrations {
+			declared := func(r *registration) bool { return r.info.ID() == id && r.declaredSince(since) }
+			if p.names[name] == nil && o.reference.Offers(id, name) && !slices.ContainsFunc(registrations, declared) {
+				w.failf("withdrawn: lookups still list %s for %v, which that nsqd does not have", id, name)
+			}
+		}
+	}
+}
+
+// checkRegistered checks that the registry has what nsqds have registered with healthy peers on working connections,
+// whatever happens to other peers and connections.
+func (o *oracle) checkRegistered() {
+	w := o.w
+	for _, s := range o.streams {
+		if !o.works(s) {
+			continue
+		}
+		id := s.info.ID()
+		for name, r := range s.declared {
+			switch {
+			case w.now() < max(r.receivedAt, s.aliveAt)+settleTime:
+			case o.reference.Names[name][holderOf(id, s.node.id)]:
+				r.settledIndex = cmp.Or(r.settledIndex, w.index())
+			case !o.reference.Offers(id, name) && !o.deletedBetween(name, r.applied, w.index()):
+				w.failf("registered: the registry lacks %v, which %s registered at %v", name, s.name, r.receivedAt)
+			}
+		}
+	}
+}
+
+// checkConverged checks that lookups list exactly the running nsqds and what they have. As with nsqlookupd, a name
+// that an operator deleted in lookupd alone may be missing until nsqd registers it again.
+func (o *oracle) checkConverged() {
+	w, nodes := o.w, o.reference.Nodes()
+	for _, n := range w.nsqds {
+		id, p := n.id(), n.process
+		i := slices.IndexFunc(nodes, func(node registry.Node) bool { return node.ID() == id })
+		if (i >= 0) != (p != nil) || p != nil && nodes[i].Hostname != p.info.Hostname {
+			w.failf("converged: /nodes is %v, and %s is running: %t", nodes, id, p != nil)
+		}
+		for name, registrations := range o.registrations {
+			listed, has := o.reference.Offers(id, name), p != nil && p.names[name] != nil
+			inForce := func(r *registration) bool {
+				return r.info.ID() == id && !r.failed && !o.deletedBetween(name, r.committed, w.index())
+			}
+			registered := !o.deletedBetween(name, 0, w.index()) || slices.ContainsFunc(registrations, inForce)
+			if listed && has && name.Channel == "" {
+				producers := o.reference.Lookup(name.Topic).Producers
+				listed = slices.ContainsFunc(producers, func(p registry.ProducerInfo) bool { return p.ID() == id })
+			}
+			if listed && !has || has && registered && !listed {
+				w.failf("converged: %s has %v: %t, but lookups list it: %t", id, name, has, listed)
+			}
+		}
+	}
+	for h := range o.reference.Sessions {
+		if !slices.ContainsFunc(o.streams, func(s *stream) bool { return h == holderOf(s.info.ID(), s.node.id) }) {
+			w.failf("converged: %s has a session at %s, but no connection", h.Producer, h.Node)
+		}
+	}
+	for name, holders := range o.reference.Names {
+		// Durable channels keep their topic and, as in nsqlookupd, deleting a channel never deletes the topic.
+		ofChannel := func(d deletion) bool { return d.acknowledged && d.name.Topic == name.Topic && d.name != name }
+		keptByChannels := name.Channel == "" &&
+			(len(o.reference.Lookup(name.Topic).Channels) > 0 || slices.ContainsFunc(o.deletions, ofChannel))
+		if isEphemeral(name) && len(holders) == 0 && !keptByChannels {
+			w.failf("converged: no nsqd has the ephemeral name %v, but it exists", name)
+		}
+	}
+}
+
+// checkState checks that the product's state is consistent and agrees with the reference.
+func (o *oracle) checkState() {
+	if err := checkAgainstReference(o.w.head.View, o.reference); err != nil {
+		o.w.failf("reference: %v", err)
+	}
+}

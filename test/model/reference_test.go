@@ -1,0 +1,91 @@
+package model_test
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/test/model/reference"
+)
+
+// TestStateAgreesWithTheReference applies random commands to both, including those that the simulation does not cause,
+// such as a Prune by a listing of any age.
+func TestStateAgreesWithTheReference(t *testing.T) {
+	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+			t.Parallel()
+			compareWithReference(t, format)
+		})
+	}
+}
+
+func compareWithReference(t *testing.T, format int) {
+	t.Helper()
+	f, err := fsm.New(fsm.Config{
+		Dir: stateDir(t), ClusterID: func() string { return "c" }, Logger: slog.New(slog.DiscardHandler),
+		OnFatal: func(err error) { t.Fatal(err) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	model, random := reference.New(), rand.New(rand.NewPCG(1, 1))
+	pick := func(of ...string) string { return of[random.IntN(len(of))] }
+	pruned, spared := 0, 0
+	for index := uint64(1); index <= 5000; index++ {
+		node := registry.NodeID(pick("a-00000001", "b-00000002"))
+		info := registry.ProducerInfo{
+			BroadcastAddress: pick("p1", "p2"), Hostname: pick("h", "h", "i"), TCPPort: 4150, HTTPPort: 4151,
+		}
+		session := registry.SessionID{Node: node, Epoch: 1, Seq: 1}
+		topic, channel := pick("t", "u", "e#ephemeral"), pick("", "", "c", "d", "e#ephemeral")
+		register := registry.Register{Session: session, Producer: info.ID(), Topic: topic, Channel: channel}
+		prune := registry.Prune{Topic: topic, Channel: channel, ListedAt: index - min(index, 1+random.Uint64N(40))}
+		command := []registry.Command{
+			registry.OpenSession{Session: session, Producer: info, StartTime: random.Int64N(3)},
+			registry.CloseSession{Session: session, Producer: info.ID()},
+			registry.CreateChannel{Topic: topic, Channel: "c"},
+			registry.Acknowledge{Topic: topic, ListedAt: index - 1},
+			registry.DeleteTopic{Topic: topic},
+			registry.DeleteChannel{Topic: topic, Channel: "c"},
+			registry.UnlessDeleted{Command: register, After: prune.ListedAt},
+			registry.UnlessDeleted{Command: registry.CreateChannel{Topic: topic, Channel: "d"}, After: prune.ListedAt},
+			register, register, register, registry.Unregister(register), registry.Release(register),
+			prune, prune, prune, prune, prune, prune, prune,
+		}[random.IntN(20)]
+		if index == 1 {
+			command = registry.RaiseFormat{Format: format, Release: "model"}
+		}
+		data, err := fsm.EncodeBatch(fsm.Batch{
+			Format: format, Origin: node, Epoch: 1, Number: index, Commands: []registry.Command{command},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		existed := model.Exists(topic, channel)
+		f.Apply(&raft.Log{Index: index, Term: 1, Data: data})
+		logged, err := fsm.DecodeBatch(data) // An older format has no room for some fields.
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = model.Apply(index, 1, logged.Commands[0]) // A refusal changes neither.
+		if command == prune && existed && model.Exists(topic, channel) {
+			spared++
+		} else if command == prune && existed {
+			pruned++
+		}
+		err = f.View(func(v *store.View) error { return checkAgainstReference(v, model) })
+		if err != nil {
+			t.Fatalf("after %#v at index %d: %v", command, index, err)
+		}
+	}
+	if pruned < 50 || spared < 50 {
+		t.Errorf("only %d names were pruned and %d spared", pruned, spared)
+	}
+}
