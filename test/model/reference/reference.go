@@ -29,9 +29,23 @@ type Registry struct {
 
 	index   uint64                   // index is that of the current command.
 	touched map[registry.Name]uint64 // touched is the index at which a name was created or last lost a holder.
+
+	format    int
+	deleted   map[registry.Name]uint64 // deleted is the index of an operator's latest delete of a name.
+	processes map[Holder]process       // processes has the nsqd process whose names a holder has, if that is known.
 }
 
-// New returns an empty Registry.
+// sessionFormat is the first cluster format with conditional commands and start times, and without adoption.
+const sessionFormat = 5
+
+// process identifies one run of an nsqd.
+type process struct {
+	hostname  string
+	httpPort  int
+	startTime int64
+}
+
+// New returns an empty Registry in the first cluster format. A RaiseFormat changes its rules.
 func New() *Registry {
 	return &Registry{
 		Sessions: map[Holder]registry.SessionState{},
@@ -40,6 +54,9 @@ func New() *Registry {
 		Tombs:    map[string]map[registry.ProducerID]uint64{},
 		Batches:  map[registry.NodeID][2]uint64{},
 		touched:  map[registry.Name]uint64{},
+
+		deleted:   map[registry.Name]uint64{},
+		processes: map[Holder]process{},
 	}
 }
 
@@ -58,7 +75,7 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 	r.index = index
 	switch m := command.(type) {
 	case registry.OpenSession:
-		return r.open(m.Session, m.Producer)
+		return r.open(m.Session, m.Producer, m.StartTime)
 	case registry.CloseSession:
 		r.close(m.Session, m.Producer)
 	case registry.EndOrphan:
@@ -74,6 +91,15 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		return r.register(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Unregister:
 		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.Release:
+		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.UnlessDeleted:
+		name, _ := registry.Creates(m.Command)
+		deleted := max(r.deleted[name], r.deleted[registry.Name{Topic: name.Topic}])
+		if deleted > m.After && !r.Exists(name.Topic, name.Channel) {
+			return registry.ErrDeleted
+		}
+		return r.Apply(index, term, m.Command)
 	case registry.CreateTopic:
 		r.create(registry.Name{Topic: m.Topic})
 	case registry.CreateChannel:
@@ -81,11 +107,13 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.create(registry.Name(m))
 	case registry.DeleteTopic:
 		r.deleteTopic(m.Topic)
+		r.recordDeletion(registry.Name{Topic: m.Topic})
 	case registry.DeleteChannel:
 		if _, ok := r.Names[registry.Name(m)]; !ok {
 			return registry.ErrChannelNotFound
 		}
 		delete(r.Names, registry.Name(m))
+		r.recordDeletion(registry.Name(m))
 	case registry.Tombstone:
 		r.tombstone(m.Topic, m.Node, index)
 	case registry.EndTombstone:
@@ -94,22 +122,40 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		}
 	case registry.Prune:
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
-	case registry.Noop, registry.RaiseFormat, registry.Acknowledge, registry.ConfirmDeletion: // They change no lookup.
+	case registry.RaiseFormat:
+		r.format = max(r.format, m.Format)
+	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion: // They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
 	}
 	return nil
 }
 
-func (r *Registry) open(id registry.SessionID, info registry.ProducerInfo) error {
+func (r *Registry) recordDeletion(name registry.Name) {
+	if r.format >= sessionFormat {
+		r.deleted[name] = r.index
+	}
+}
+
+func (r *Registry) open(id registry.SessionID, info registry.ProducerInfo, startTime int64) error {
 	h := Holder{info.ID(), id.Node}
-	s, ok := r.Sessions[h]
-	switch {
-	case ok && s.ID.Newer(id):
+	if s, ok := r.Sessions[h]; ok && s.ID.Newer(id) {
 		return registry.ErrSessionNotOpen
-	case !ok || s.ID != id:
+	}
+	if r.format >= sessionFormat && startTime > 0 {
+		for other, p := range r.processes {
+			sameNSQD := other.Producer == h.Producer && p.hostname == info.Hostname && p.httpPort == info.HTTPPort
+			if sameNSQD && p.startTime < startTime {
+				r.close(r.Sessions[other].ID, other.Producer)
+			}
+		}
+		r.processes[h] = process{info.Hostname, info.HTTPPort, startTime}
+	}
+	if s, ok := r.Sessions[h]; !ok || s.ID != id {
 		r.Sessions[h] = registry.SessionState{ID: id}
-		r.adopt(h)
+		if r.format < sessionFormat {
+			r.adopt(h)
+		}
 	}
 	r.Infos[h.Producer] = info
 	return nil
@@ -143,6 +189,7 @@ func (r *Registry) close(id registry.SessionID, p registry.ProducerID) {
 		}
 	}
 	delete(r.Sessions, h)
+	delete(r.processes, h)
 }
 
 func (r *Registry) isOpen(h Holder, id registry.SessionID) bool {
@@ -229,16 +276,26 @@ func (r *Registry) Offers(p registry.ProducerID, name registry.Name) bool {
 	return false
 }
 
-// dropIfLeft ends an ephemeral name that nobody holds any more.
+// dropIfLeft ends an ephemeral name that nobody holds any more. From sessionFormat on, durable channels keep their
+// topic.
 func (r *Registry) dropIfLeft(name registry.Name) {
 	holders, exists := r.Names[name]
 	switch {
 	case !exists || len(holders) > 0 || !registry.IsEphemeral(cmp.Or(name.Channel, name.Topic)):
-	case name.Channel == "":
-		r.deleteTopic(name.Topic)
-	default:
+	case name.Channel != "":
 		delete(r.Names, name)
+	case r.format < sessionFormat || !r.hasDurableChannel(name.Topic):
+		r.deleteTopic(name.Topic)
 	}
+}
+
+func (r *Registry) hasDurableChannel(topic string) bool {
+	for name := range r.Names {
+		if name.Topic == topic && name.Channel != "" && !registry.IsEphemeral(name.Channel) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *Registry) deleteTopic(topic string) {
