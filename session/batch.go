@@ -54,6 +54,7 @@ type deferral struct {
 	change
 	reason error // reason is ErrDiskLow, errFull or registry.ErrDeleted.
 	since  time.Time
+	index  uint64 // index was applied at since.
 }
 
 // priorityLocked returns the priority of the client's change of a name.
@@ -132,7 +133,7 @@ func (s *session) retryDeferredLocked(limit int) {
 		}
 		keeps := func(c *Connection) bool { return c.declared.has(name) && c.aliveAt.Sub(d.since) >= deletionGrace }
 		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
-			d.after = s.m.applied
+			d.after = d.index // A deletion after that starts the wait again.
 		}
 		if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
 			s.queueLocked(name, d.change)

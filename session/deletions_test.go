@@ -75,6 +75,27 @@ func TestLateRegisterDoesNotUndoADeletion(t *testing.T) {
 	}
 }
 
+// A name waits for nsqd to show that it keeps it, and is deleted again just before the PING that would show that.
+func TestSecondDeletionRestartsTheWait(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		time.Sleep(time.Second)
+		f.lag(true)
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		accept(t, c, name{"t", "c"})
+		time.Sleep(time.Second)
+		f.lag(false)
+		time.Sleep(10 * time.Second)
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		c.Ping()
+		time.Sleep(4 * time.Second)
+		wantHeld(t, f, c.Producer())
+		pingFor(c, 30*time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})
+	})
+}
+
 // nsqd sent a REGISTER, gave up waiting and closed the connection. Both arrive after the channel was deleted.
 func TestRegisterOfAnAbandonedConnectionDoesNotUndoADeletion(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {

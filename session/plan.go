@@ -76,7 +76,7 @@ func (s *session) plan(b *batch, fresh bool) (*plan, error) {
 		return nil, nil
 	}
 	s.proposedID, s.needsSweep = s.id, s.needsSweep || b.sweep && !sweep
-	s.deferRefusedLocked(b, names)
+	s.deferRefusedLocked(b, names, p.index)
 	return p, nil
 }
 
@@ -152,8 +152,8 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 	b.changes[n.Name] = n.change
 }
 
-// deferRefusedLocked sets aside the declared names that cannot be registered now.
-func (s *session) deferRefusedLocked(b *batch, names []nameState) {
+// deferRefusedLocked sets aside the declared names that cannot be registered at a log index.
+func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) {
 	for _, n := range names {
 		_, changed := b.changes[n.Name]
 		d, wasDeferred := s.deferred[n.Name]
@@ -163,13 +163,13 @@ func (s *session) deferRefusedLocked(b *batch, names []nameState) {
 			delete(s.deferred, n.Name)
 		default:
 			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
-				d.since = time.Now()
+				d.since, d.index = time.Now(), index
 			}
 			if !wasDeferred && !n.deleted && s.newestLocked().isAccepted() { // Other clients get this as their response.
 				s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
 					"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
 			}
-			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since}, n.refusal
+			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since, d.index}, n.refusal
 		}
 	}
 }
