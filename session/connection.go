@@ -59,6 +59,8 @@ type Connection struct {
 	phase    phase
 	declared declared
 	awaited  *batch // awaited is the batch that the client is waiting for, or nil.
+	// uncommitted has change.after for the names that were not committed yet when the connection was replaced.
+	uncommitted map[registry.Name]uint64
 	activity
 	verification
 	newTopic  newTopic
@@ -250,7 +252,11 @@ func (c *Connection) Close() {
 		m.pending.backdate(c.lastName, c.previousIndex)
 	}
 	if c.phase != replaced {
-		if c.s.replaceOlderLocked(c); len(c.s.connections) == 1 {
+		// nsqd may have given up a connection without a REGISTER before it opened one that this peer has read earlier.
+		if c.phase != identified {
+			c.s.replaceOlderLocked(c)
+		}
+		if len(c.s.connections) == 1 {
 			m.departed[c.s.producer] = time.Now()
 		}
 	}

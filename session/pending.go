@@ -38,6 +38,12 @@ func (p *pendingNames) add(name registry.Name, entry pendingName) {
 	channels[name.Channel] = entry
 }
 
+// uncommitted returns the log index at which a name's REGISTER arrived, if it has no outcome yet.
+func (p *pendingNames) uncommitted(name registry.Name) (after uint64, found bool) {
+	entry, found := p.topics[name.Topic][name.Channel]
+	return entry.after, found && entry.settledAt == 0
+}
+
 // settle records the outcome of a REGISTER that arrived at log index after, unless a later one has arrived.
 func (p *pendingNames) settle(name registry.Name, after, index uint64) {
 	if entry, found := p.topics[name.Topic][name.Channel]; found && entry.after <= after {

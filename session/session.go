@@ -118,15 +118,43 @@ func (s *session) doubtLocked(now time.Time) {
 	}
 }
 
-// restoreLocked queues all names of a connection again, without the right to create durable ones.
+// restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
 func (s *session) restoreLocked(c *Connection) {
 	if c.doubtedAt = (time.Time{}); s.presence == lost {
 		s.reopenLocked()
 	}
 	b := s.scheduleLocked(immediately)
 	for name := range c.declared.all {
-		if _, queued := b.changes[name]; !queued {
+		if _, queued := b.changes[name]; queued {
+			continue
+		}
+		if after, found := c.uncommitted[name]; found {
+			s.queueLocked(name, change{after: after})
+		} else {
 			s.queueLocked(name, change{after: c.openIndex, replay: true})
+		}
+	}
+	c.uncommitted = nil
+}
+
+// saveUncommittedLocked records the REGISTERs of a connection that the session forgets when it replaces the connection.
+func (s *session) saveUncommittedLocked(c *Connection) {
+	if c.uncommitted == nil {
+		c.uncommitted = map[registry.Name]uint64{}
+	}
+	save := func(name registry.Name, ch change) {
+		if !ch.replay && c.declared.has(name) {
+			c.uncommitted[name] = max(c.uncommitted[name], ch.after)
+		}
+	}
+	for name, d := range s.deferred {
+		save(name, d.change)
+	}
+	for _, b := range []*batch{s.inFlight, s.next} {
+		if b != nil {
+			for name, ch := range b.changes {
+				save(name, ch)
+			}
 		}
 	}
 }
@@ -138,6 +166,7 @@ func (s *session) replaceOlderLocked(c *Connection) {
 		case older.phase == evicted:
 			older.leaveLocked(closed)
 		case c.replaces(older):
+			s.saveUncommittedLocked(older)
 			older.leaveLocked(replaced)
 		}
 	}

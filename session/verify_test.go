@@ -211,3 +211,34 @@ func TestReplacedConnectionThatIsAliveCountsAgain(t *testing.T) {
 		}
 	})
 }
+
+// A peer that was frozen reads its sockets in any order, so the IDENTIFY of a connection that nsqd has given up can
+// come after that of the live one.
+func TestAbandonedConnectionDoesNotReplaceTheLiveOne(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		live := openSession(t, m, "h")
+		accept(t, live, name{"t", ""})
+		openSession(t, m, "h").Close()
+		time.Sleep(3 * time.Second)
+		wantHeld(t, f, live.Producer(), name{"t", ""})
+	})
+}
+
+func TestReplacedConnectionKeepsItsUncommittedNames(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		f.set(false, false)
+		first := openSession(t, m, "h")
+		time.Sleep(time.Second)
+		accept(t, first, name{"t", "c"})
+		second := openSession(t, m, "h")
+		time.Sleep(3 * time.Second)
+		second.Close()
+		time.Sleep(15 * time.Second)
+		first.Ping()
+		f.set(true, true)
+		time.Sleep(3 * time.Second)
+		wantHeld(t, f, first.Producer(), name{"t", ""}, name{"t", "c"})
+	})
+}
