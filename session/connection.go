@@ -114,7 +114,8 @@ func (c *Connection) Register(topic, channel string) error {
 	for _, n := range []registry.Name{parent, name} { // The topic stays registered if the channel is withdrawn.
 		c.s.queueLocked(n, change{after: index, unregistered: b.changes[n].unregistered})
 		if !exists || !serving { // The state of a peer that cannot serve may be outdated.
-			m.pending.add(n, pendingName{after: index, from: c.address})
+			earlier, _ := m.pending.uncommitted(n)
+			m.pending.add(n, pendingName{after: index, earlier: earlier, from: c.address})
 		}
 	}
 	return c.respondLocked(b, name, serving)

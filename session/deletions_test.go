@@ -111,6 +111,20 @@ func TestRegisterOfAnAbandonedConnectionDoesNotUndoADeletion(t *testing.T) {
 	})
 }
 
+func TestRegisterOfAnAbandonedConnectionDoesNotHideAnother(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		abandoned, live := openSession(t, m, "h"), openSession(t, m, "i")
+		time.Sleep(10 * time.Second)
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		f.set(false, false)
+		accept(t, live, name{"t", "c"})
+		accept(t, abandoned, name{"t", "c"})
+		abandoned.Close()
+		wantChannels(t, f, m, "c")
+	})
+}
+
 func TestChannelOfAnNSQDThatLeftDuringAnOutageIsKept(t *testing.T) {
 	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
 		synctest.Test(t, func(t *testing.T) {

@@ -20,6 +20,7 @@ type pendingNames struct {
 
 type pendingName struct {
 	after     uint64 // after was applied when the REGISTER arrived.
+	earlier   uint64 // earlier is the value of after for the previous REGISTER of the name, or 0.
 	settledAt uint64 // settledAt is the log index from which the state decides whether the name exists, or 0.
 	from      netip.Addr
 }
@@ -52,11 +53,12 @@ func (p *pendingNames) settle(name registry.Name, after, index uint64) {
 	}
 }
 
-// backdate treats the REGISTER of a name as if it had arrived at an earlier log index.
+// backdate treats the latest REGISTER of a name as if it had arrived at an earlier log index. The one before it,
+// which may be another nsqd's, still counts.
 func (p *pendingNames) backdate(name registry.Name, index uint64) {
 	for _, name := range []registry.Name{name, {Topic: name.Topic}} {
 		if entry, found := p.topics[name.Topic][name.Channel]; found {
-			entry.after = min(entry.after, index)
+			entry.after = min(entry.after, max(index, entry.earlier))
 			p.add(name, entry)
 		}
 	}
