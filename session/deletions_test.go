@@ -170,6 +170,18 @@ func TestRestoreWaitsForASignOfLifeAndCreatesNoDurableName(t *testing.T) {
 	}
 }
 
+func TestRestoreCreatesNoChannelOfADeletedEphemeralTopic(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+		accept(t, c, name{"e#ephemeral", "c"})
+		time.Sleep(5 * time.Second)
+		closeIt(f, c.Producer())
+		f.commit(registry.DeleteTopic{Topic: "e#ephemeral"})
+		pingFor(c, time.Minute)
+		wantHeld(t, f, c.Producer(), name{"e#ephemeral", ""})
+	})
+}
+
 func TestEvictedNSQDStaysInFallbackResponses(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		p := &partitioned{fake: f}

@@ -116,7 +116,9 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		createsDurable := !n.exists && !registry.IsEphemeral(name.Topic) &&
 			(!registry.IsEphemeral(name.Channel) || !v.Exists(name.Topic, ""))
 		n.deleted = !n.exists && v.DeletedAfter(name, n.after)
-		n.obsolete = n.replay && (createsDurable || !n.exists && isDurable(name) && v.Exists(name.Topic, ""))
+		// Before format 5, a durable channel may be missing only because it went with its ephemeral topic.
+		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
+		n.obsolete = n.replay && (createsDurable || wasRemoved)
 		switch {
 		case n.held, n.obsolete:
 		case createsDurable && diskLow:
