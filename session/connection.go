@@ -70,7 +70,7 @@ type Connection struct {
 // activity is the evidence that a connection is alive.
 type activity struct {
 	lastCommand, lastRegister time.Time
-	lastName                  registry.Name // lastName is the argument of the latest REGISTER.
+	lastName                  registry.Name // lastName is the argument of the last command if that was a REGISTER.
 	// index and previousIndex were applied when the last command and the one before it arrived.
 	index, previousIndex uint64
 	// aliveAt is the time of a command that the connection has outlived by a check interval. A command alone proves
@@ -166,7 +166,7 @@ func (c *Connection) Ping() {
 // returns false if the connection has ended.
 func (c *Connection) receiveLocked(next phase) bool {
 	now := time.Now()
-	c.lastCommand, c.index, c.previousIndex = now, c.m.applied, c.index
+	c.lastCommand, c.lastName, c.index, c.previousIndex = now, registry.Name{}, c.m.applied, c.index
 	switch c.phase {
 	case evicted, closed:
 		return false

@@ -96,6 +96,22 @@ func TestSecondDeletionRestartsTheWait(t *testing.T) {
 	})
 }
 
+// Only a REGISTER that still waits for its response is concurrent with a deletion. An UNREGISTER in its batch is not.
+func TestWaitingUnregisterDoesNotUndoADeletion(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, newManager(t, f, session.Limits{}), "h")
+		f.set(false, false)
+		check(t, "register", func() error { return c.Register("t", "") }, session.ErrUnavailable, 0)
+		synctest.Wait()
+		check(t, "register", func() error { return c.Register("t", "c") }, session.ErrUnavailable, 0)
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		f.set(true, false)
+		time.AfterFunc(100*time.Millisecond, func() { f.set(true, true) })
+		check(t, "unregister", func() error { return c.Unregister("t", "c") }, nil, 100*time.Millisecond)
+		wantHeld(t, f, c.Producer())
+	})
+}
+
 // nsqd sent a REGISTER, gave up waiting and closed the connection. Both arrive after the channel was deleted.
 func TestRegisterOfAnAbandonedConnectionDoesNotUndoADeletion(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
