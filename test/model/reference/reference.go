@@ -247,6 +247,9 @@ func (r *Registry) create(name registry.Name) {
 func (r *Registry) prune(name registry.Name, listedAt uint64) {
 	hasChannels := name.Channel == "" && len(r.Lookup(name.Topic).Channels) > 0
 	if len(r.Names[name]) == 0 && r.touched[name] <= listedAt && !hasChannels {
+		if r.Exists(name.Topic, name.Channel) {
+			r.recordDeletion(name)
+		}
 		delete(r.Names, name)
 	}
 }
