@@ -118,7 +118,10 @@ func (c *Connection) Register(topic, channel string) error {
 			m.pending.add(n, pendingName{after: index, earlier: earlier, from: c.address})
 		}
 	}
-	return c.respondLocked(b, name, serving)
+	if err := c.respondLocked(b, serving); err != nil {
+		return err
+	}
+	return b.refused[name]
 }
 
 // Unregister withdraws a channel, or a topic with all its channels if channel is "". It returns nil once that is
@@ -152,7 +155,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 		s.needsSweep = true
 		return ErrLimit
 	}
-	return c.respondLocked(b, name, serving)
+	return c.respondLocked(b, serving)
 }
 
 // Ping notes that nsqd is alive. It does not wait for the cluster.
@@ -196,15 +199,12 @@ func (c *Connection) enterLocked(next phase) {
 	}
 }
 
-// respondLocked returns the response to a REGISTER or UNREGISTER whose change is in b.
-func (c *Connection) respondLocked(b *batch, name registry.Name, serving bool) error {
+// respondLocked returns nil once the batch of a REGISTER or UNREGISTER is committed, and otherwise the response.
+func (c *Connection) respondLocked(b *batch, serving bool) error {
 	if c.s.presence == lost && !c.isAccepted() {
 		c.s.reopenLocked()
 	}
-	if err := c.awaitLocked(b, serving, registerTimeout, maxRegisterWaiters); err != nil {
-		return err
-	}
-	return b.refused[name]
+	return c.awaitLocked(b, serving, registerTimeout, maxRegisterWaiters)
 }
 
 // awaitLocked waits until b is committed, and releases Manager.mu meanwhile. A peer that cannot serve does not wait:

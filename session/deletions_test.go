@@ -112,6 +112,21 @@ func TestWaitingUnregisterDoesNotUndoADeletion(t *testing.T) {
 	})
 }
 
+// Another connection keeps the name declared, so its refused REGISTER stays in the batch that the UNREGISTER waits for.
+func TestUnregisterDoesNotGetTheRefusalOfARegister(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := newManager(t, f, session.Limits{})
+		f.set(false, false)
+		halfOpen, c := openSession(t, m, "h"), openSession(t, m, "h")
+		synctest.Wait()
+		check(t, "register", func() error { return halfOpen.Register("t", "") }, session.ErrUnavailable, 0)
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		f.set(true, false)
+		time.AfterFunc(100*time.Millisecond, func() { f.set(true, true) })
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, nil, 100*time.Millisecond)
+	})
+}
+
 // nsqd sent a REGISTER, gave up waiting and closed the connection. Both arrive after the channel was deleted.
 func TestRegisterOfAnAbandonedConnectionDoesNotUndoADeletion(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
