@@ -182,6 +182,7 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 	certain = !sweep
 	released := "" // This topic is released with all its channels.
 	for i, n := range names {
+		certain = certain && !n.replay // Whether a name is restored depends on whether it exists.
 		var removal registry.Command
 		switch ephemeral := registry.IsEphemeral(cmp.Or(n.Channel, n.Topic)); {
 		case n.Topic == released:
@@ -216,7 +217,7 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 		default:
 			certain = false
 		}
-		if certain = certain && !n.replay; n.refusal == nil {
+		if n.refusal == nil {
 			p.registers = append(p.registers, n.Name)
 		}
 	}

@@ -242,3 +242,20 @@ func TestReplacedConnectionKeepsItsUncommittedNames(t *testing.T) {
 		wantHeld(t, f, first.Producer(), name{"t", ""}, name{"t", "c"})
 	})
 }
+
+// The start time arrives after the first commit, which this peer has not applied yet. Opening the session again drops
+// the names of the previous process, and with them the new ones.
+func TestLateVerificationKeepsNamesThatTheStateDoesNotShowYet(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		port := &httpPort{delay: 100 * time.Millisecond}
+		m := startManager(t, session.Config{Cluster: f, Verifier: port, WaitForCommit: session.WaitNever})
+		openSession(t, m, "h")
+		time.Sleep(10 * time.Second)
+		port.startTime.Add(1)
+		f.lag(true)
+		c := openSession(t, m, "h")
+		accept(t, c, name{"t", "c"})
+		time.Sleep(5 * time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})
+	})
+}
