@@ -201,6 +201,25 @@ func TestRestoreWaitsForASignOfLifeAndCreatesNoDurableName(t *testing.T) {
 	}
 }
 
+// The peer decides to restore the session, but cannot propose that until nsqd has moved to another peer.
+func TestDelayedRestoreWaitsForASignOfLife(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+		accept(t, c, name{"t", ""})
+		time.Sleep(5 * time.Second)
+		f.set(false, false)
+		closeIt(f, c.Producer())
+		time.Sleep(10 * time.Second)
+		moved := registry.SessionID{Node: other, Epoch: 1, Seq: 1}
+		f.commit(registry.OpenSession{Session: moved, Producer: producer("h")})
+		f.set(true, true)
+		time.Sleep(10 * time.Second)
+		wantHeld(t, f, c.Producer())
+		pingFor(c, 30*time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+	})
+}
+
 func TestRestoreCreatesNoChannelOfADeletedEphemeralTopic(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")

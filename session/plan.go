@@ -27,12 +27,13 @@ type plan struct {
 type nameState struct {
 	registry.Name
 	change
-	declared bool
-	exists   bool
-	held     bool  // held is set if this peer holds the name for the nsqd.
-	deleted  bool  // deleted is set if the name was deleted after change.after.
-	obsolete bool  // obsolete is set if a replay would create a durable name.
-	refusal  error // refusal says why the name cannot be registered now.
+	declared  bool
+	exists    bool
+	held      bool  // held is set if this peer holds the name for the nsqd.
+	deleted   bool  // deleted is set if the name was deleted after change.after.
+	obsolete  bool  // obsolete is set if a replay would create a durable name.
+	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
+	refusal   error // refusal says why the name cannot be registered now.
 }
 
 // plan compares a batch with the registry. It returns nil if it needs a read barrier first and fresh is false.
@@ -109,6 +110,8 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 	}
 	slices.SortFunc(sorted, compareNames)
 	names, room := make([]nameState, 0, len(sorted)), cfg.Limits.Room(v)
+	isUnconfirmed := func(name registry.Name) bool { return b.changes[name].unconfirmed }
+	elsewhere := slices.ContainsFunc(sorted, isUnconfirmed) && readProducerRow(v, cfg.Node, s.producer).elsewhere
 	for _, name := range slices.Compact(sorted) {
 		n := nameState{Name: name, change: b.changes[name], held: v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)}
 		n.exists = n.held || v.Exists(name.Topic, name.Channel)
@@ -119,8 +122,9 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		// Before format 5, a durable channel may be missing only because it went with its ephemeral topic.
 		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
 		n.obsolete = n.replay && (createsDurable || wasRemoved)
+		n.postponed = n.unconfirmed && !n.held && elsewhere
 		switch {
-		case n.held, n.obsolete:
+		case n.held, n.obsolete, n.postponed:
 		case createsDurable && diskLow:
 			n.refusal = ErrDiskLow
 		case !room.register(name):
@@ -133,6 +137,10 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 
 // completeLocked adds the connections' side to a name. index is the log index of the registry's side.
 func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
+	if n.postponed {
+		s.doubtLocked(time.Now())
+		return
+	}
 	if n.declared = !n.obsolete && s.declaresLocked(n.Name); !n.declared || n.exists {
 		return
 	}

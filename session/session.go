@@ -120,6 +120,7 @@ func (s *session) doubtLocked(now time.Time) {
 
 // restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
 func (s *session) restoreLocked(c *Connection) {
+	replay := change{after: c.openIndex, replay: true, unconfirmed: c.aliveAt.Before(c.doubtedAt)}
 	if c.doubtedAt = (time.Time{}); s.presence == lost {
 		s.reopenLocked()
 	}
@@ -131,7 +132,7 @@ func (s *session) restoreLocked(c *Connection) {
 		if after, found := c.uncommitted[name]; found {
 			s.queueLocked(name, change{after: after})
 		} else {
-			s.queueLocked(name, change{after: c.openIndex, replay: true})
+			s.queueLocked(name, replay)
 		}
 	}
 	c.uncommitted = nil
