@@ -128,7 +128,11 @@ func (s *superseded) track(v *store.View, group Group) *suspect {
 		if known != nil && group.Epoch > 0 && (known.lastBatch.epoch == 0 || known.lastBatch.epoch == group.Epoch) {
 			since = known.since // The peer is back, but its old sessions date from the same outage.
 		}
-		known = &suspect{since: since, lastBatch: last, progress: map[registry.ProducerID]progress{}}
+		measured := map[registry.ProducerID]progress{}
+		if known != nil && group.Epoch > 0 && known.lastBatch.epoch == group.Epoch {
+			measured = known.progress // The first batch after a restart says nothing about the old sessions.
+		}
+		known = &suspect{since: since, lastBatch: last, progress: measured}
 		s.suspects[group.Peer] = known
 	case !known.loaded:
 		known.loaded = true

@@ -204,3 +204,20 @@ func TestOrphanIsClosedOnceItsNSQDHasRegisteredElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstBatchOfARestartedPeerDoesNotDelayItsOrphans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		f.commit(goodPeer, func(c *store.Change) { fewerNames(c, 0) })
+		for second := range settleTime/time.Second + 2 {
+			if second == 3 {
+				f.commit(goodPeer, func(c *store.Change) { c.SetOrigin(lostPeer, restarted.Epoch, 1, nil) })
+			}
+			f.check(t.Context(), map[registry.NodeID]Peer{lostPeer: restarted, goodPeer: serving})
+			time.Sleep(time.Second)
+		}
+		if f.closed != 1 {
+			t.Errorf("%d sessions closed", f.closed)
+		}
+	})
+}
