@@ -33,6 +33,7 @@ var arrows = map[string][]string{
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},
 	"internal/rate":       {},
+	"internal/repair":     {"internal/logring", "internal/nsqstats", "store", "registry"},
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/v1"},
 	"internal/tcp":        {},
@@ -50,7 +51,7 @@ var arrows = map[string][]string{
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi",
-		"internal/periodic", "internal/secrets",
+		"internal/periodic", "internal/repair", "internal/secrets",
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -68,6 +69,8 @@ type Config struct {
 	// EmptyProbe returns a function that reports whether a draining nsqd is empty. The leader calls that
 	// function once per DrainInterval. The default queries nsqd without a client certificate.
 	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
+	// NSQDs is the client with which the leader repairs channels. The default has no client certificate.
+	NSQDs repair.NSQDs
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
 	DrainInterval time.Duration
 	// DrainRetention is how long the mark of a departed nsqd is kept. The default is 24 hours.
@@ -97,6 +100,9 @@ func (c Config) withDefaults() Config {
 	c.DeletionDelay = cmp.Or(c.DeletionDelay, 10*time.Second)
 	c.DrainInterval = cmp.Or(c.DrainInterval, 5*time.Second)
 	c.DrainRetention = cmp.Or(c.DrainRetention, 24*time.Hour)
+	if c.NSQDs == nil {
+		c.NSQDs = nsqapi.New(nil)
+	}
 	if c.EmptyProbe == nil {
 		c.EmptyProbe = nsqapi.New(nil).EmptyProbe
 	}

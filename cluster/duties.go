@@ -12,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/periodic"
+	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -27,6 +28,7 @@ type duties struct {
 	fsm         *fsm.FSM
 	peers       *peerClient
 	proposer    *proposer
+	reader      *reader
 	configurer  *configurer
 	promoter    *promoter
 	withdrawals *orphans.Withdrawals
@@ -55,7 +57,8 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, task := range []func(context.Context){
-		d.beginTerm, d.expireTombstones, d.confirmDeletions, d.closeOrphans, d.raiseFormat, d.promoter.run,
+		d.beginTerm, d.expireTombstones, d.confirmDeletions, d.closeOrphans, d.repairChannels, d.raiseFormat,
+		d.promoter.run,
 	} {
 		wg.Go(func() { task(ctx) })
 	}
@@ -162,6 +165,17 @@ func (d *duties) tryRaiseFormat(ctx context.Context) error {
 	}
 	d.log.Info("from now on only peers with release "+raise.Release+" or newer can join", "format", raise.Format)
 	return nil
+}
+
+// repairChannels creates the channels that nsqds lack. Package repair decides how.
+func (d *duties) repairChannels(ctx context.Context) {
+	node := struct {
+		*proposer
+		*reader
+	}{d.proposer, d.reader}
+	repair.Duty{
+		Term: d.raft.CurrentTerm(), Cluster: node, NSQDs: d.cfg.NSQDs, Log: d.log, OnFinish: d.cfg.Metrics.repairEnded,
+	}.Run(ctx)
 }
 
 // OrphanGroup identifies the sessions that a failed or restarted peer has left behind.

@@ -88,7 +88,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 
 func needsSessionFormat(c *fsmpb.Command) bool {
 	return c.UnlessDeletedAfter != nil || c.GetRelease() != nil || c.GetEndOrphan().GetLost() ||
-		c.GetOpenSession().GetStartTime() != 0
+		c.GetOpenSession().GetStartTime() != 0 || c.GetRegisterAndRepair() != nil
 }
 
 // unknownField names a field, of the message or of one in it, that this release

@@ -41,6 +41,8 @@ func everyCommand() fsm.Batch {
 		registry.Acknowledge{Topic: "t", ListedAt: 6},
 		registry.ConfirmDeletion{Topic: "t", UnregisteredAt: 8},
 		registry.Release{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
+		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"},
+		registry.AdvanceRepair{Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairFailed, Failure: "timeout"},
 	}}
 }
 
@@ -92,10 +94,11 @@ func TestOlderFormatsOmitTheAdditionsOfFormat5(t *testing.T) {
 	id, p := sid(nodeA, 1), info("p1")
 	register := registry.Register{Session: id, Producer: p.ID(), Topic: "t"}
 	for command, want := range map[registry.Command]registry.Command{
-		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:  registry.OpenSession{Session: id, Producer: p},
-		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}: registry.EndOrphan{Session: id, Producer: p.ID()},
-		registry.UnlessDeleted{Command: register, After: 3}:           register,
-		registry.Release(register):                                    registry.Unregister(register),
+		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:          registry.OpenSession{Session: id, Producer: p},
+		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}:         registry.EndOrphan{Session: id, Producer: p.ID()},
+		registry.UnlessDeleted{Command: register, After: 3}:                   register,
+		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"}: register,
+		registry.Release(register):                                            registry.Unregister(register),
 	} {
 		data, err := fsm.EncodeBatch(inFormat(4, command))
 		if err != nil {
@@ -137,11 +140,14 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		"open_session", "close_session", "suspend_session", "resume_session", "register", "unregister",
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
 		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
-		"confirm_deletion", "release",
+		"confirm_deletion", "release", "register_and_repair", "advance_repair",
 	} {
 		number := i + 1
 		if number > 17 {
 			number++ // 18 is no kind
+		}
+		if number > 23 {
+			number++ // Neither is 24.
 		}
 		if string(kinds.Get(i).Name()) != name || int(kinds.Get(i).Number()) != number {
 			t.Errorf("kind %d is %s", kinds.Get(i).Number(), kinds.Get(i).Name())

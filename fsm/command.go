@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/lookupd/lookupd/fsm/fsmpb"
@@ -40,6 +41,13 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		return c.Unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Release:
 		return c.Release(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.RegisterAndRepair:
+		return c.RegisterAndRepair(m.Session, m.Producer, m.Topic)
+	case registry.AdvanceRepair:
+		if _, term := c.Applied(); m.Term != term {
+			return registry.ResultTermEnded
+		}
+		return c.AdvanceRepair(m)
 	case registry.UnlessDeleted:
 		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
 			return registry.ResultDeleted
@@ -125,6 +133,20 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 			return e.command(registry.Unregister(c))
 		}
 		w.Kind = &fsmpb.Command_Release{Release: e.declaration(registry.Register(c))}
+	case registry.RegisterAndRepair:
+		register := registry.Register{Session: c.Session, Producer: c.Producer, Topic: c.Topic}
+		if e.format < store.SessionFormat {
+			return e.command(register)
+		}
+		w.Kind = &fsmpb.Command_RegisterAndRepair{RegisterAndRepair: e.declaration(register)}
+	case registry.AdvanceRepair:
+		e.since(store.SessionFormat)
+		e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairFailed, "invalid step")
+		e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
+		w.Kind = &fsmpb.Command_AdvanceRepair{AdvanceRepair: &fsmpb.AdvanceRepair{
+			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term, Step: uint32(c.Step),
+			Failure: c.Failure,
+		}}
 	case registry.UnlessDeleted:
 		_, creates := registry.Creates(c.Command)
 		e.check(creates, "a condition on a command that creates no name")
@@ -277,6 +299,15 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return registry.Unregister(decodeDeclaration(kind.Unregister))
 	case *fsmpb.Command_Release:
 		return registry.Release(decodeDeclaration(kind.Release))
+	case *fsmpb.Command_RegisterAndRepair:
+		m := decodeDeclaration(kind.RegisterAndRepair)
+		return registry.RegisterAndRepair{Session: m.Session, Producer: m.Producer, Topic: m.Topic}
+	case *fsmpb.Command_AdvanceRepair:
+		m := kind.AdvanceRepair
+		return registry.AdvanceRepair{
+			Topic: m.GetTopic(), Producer: registry.ProducerID(m.GetProducer()), Index: m.GetIndex(), Term: m.GetTerm(),
+			Step: registry.RepairStep(min(m.GetStep(), math.MaxUint8)), Failure: m.GetFailure(),
+		}
 	case *fsmpb.Command_CreateTopic:
 		return registry.CreateTopic{Topic: kind.CreateTopic.GetTopic()}
 	case *fsmpb.Command_DeleteTopic:

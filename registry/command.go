@@ -65,7 +65,7 @@ type (
 	// Release is an Unregister that lookupd has decided on, so it is no evidence that the nsqd deleted the name. Before
 	// cluster format 5 it is stored as an Unregister.
 	Release Unregister
-	// UnlessDeleted makes a Register, CreateTopic or CreateChannel conditional. The command is refused with ErrDeleted
+	// UnlessDeleted makes a command that creates a name conditional. The command is refused with ErrDeleted
 	// if it would create a name that was deleted after log index After. Before cluster format 5 the condition is dropped.
 	UnlessDeleted struct {
 		Command
@@ -189,11 +189,13 @@ func Unwrap(c Command) Command {
 	return c
 }
 
-// Creates returns the name that a Register, CreateTopic or CreateChannel creates, and false for any other command.
+// Creates returns the name that a command creates if it does not exist, and false if the command creates none.
 func Creates(c Command) (Name, bool) {
 	switch c := c.(type) {
 	case Register:
 		return Name{Topic: c.Topic, Channel: c.Channel}, true
+	case RegisterAndRepair:
+		return Name{Topic: c.Topic}, true
 	case CreateTopic:
 		return Name{Topic: c.Topic}, true
 	case CreateChannel:

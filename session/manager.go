@@ -66,6 +66,8 @@ type Config struct {
 	WaitForCommit WaitMode
 	// Verifier recognizes nsqds. If it is nil, no client is verified.
 	Verifier Verifier
+	// RepairChannels requests a repair for each verified nsqd that registers a topic without its channels.
+	RepairChannels bool
 	// Deprecated: NSQDs is not used. Set Verifier instead.
 	NSQDs nameLister
 }

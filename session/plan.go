@@ -33,6 +33,7 @@ type nameState struct {
 	deleted   bool  // deleted is set if the name was deleted after change.after.
 	obsolete  bool  // obsolete is set if a replay would create a durable name.
 	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
+	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
 	refusal   error // refusal says why the name cannot be registered now.
 }
 
@@ -141,6 +142,7 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 		s.doubtLocked(time.Now())
 		return
 	}
+	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && !n.replay && s.newestLocked().mayRepairLocked(n.Topic)
 	if n.declared = !n.obsolete && s.declaresLocked(n.Name); !n.declared || n.exists {
 		return
 	}
@@ -220,7 +222,10 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 		case n.Channel == "" && next.Channel != "" && next.Topic == n.Topic && needsCommand(next):
 			// The channel's command registers the topic too.
 		case needsCommand(n):
-			register := registry.Register(p.unregister(n.Name))
+			var register registry.Command = registry.Register(p.unregister(n.Name))
+			if n.repair {
+				register = registry.RegisterAndRepair{Session: p.id, Producer: p.producer, Topic: n.Topic}
+			}
 			p.commands = append(p.commands, registry.UnlessDeleted{Command: register, After: n.after})
 		default:
 			certain = false

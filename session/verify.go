@@ -102,6 +102,12 @@ func (c *Connection) isAccepted() bool {
 	}
 }
 
+// mayRepairLocked reports whether the client has no channel of a topic, and may be an nsqd. The verification need not
+// have finished, because the leader repeats it.
+func (c *Connection) mayRepairLocked(topic string) bool {
+	return c.m.cfg.Verifier != nil && c.verifyErr == nil && len(c.declared.topics[topic]) == 0
+}
+
 // replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
 func (c *Connection) replaces(older *Connection) bool {
 	return c.isNSQD && older.awaited == nil && !older.lastCommand.After(c.opened) &&

@@ -9,6 +9,11 @@ import (
 // Register makes id's peer hold the topic, and the channel unless it is "", for
 // the producer. What is there stays as it is, a tombstone too.
 func (c *Change) Register(id registry.SessionID, p registry.ProducerID, topic, channel string) registry.Result {
+	return c.register(id, p, Name{Topic: topic, Channel: channel}, false)
+}
+
+func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Name, wantsRepair bool) registry.Result {
+	topic, channel := name.Topic, name.Channel
 	sessions, _, _ := c.sessions(p)
 	if c.find(sessions, id) < 0 {
 		return registry.ResultSessionNotOpen
@@ -16,6 +21,11 @@ func (c *Change) Register(id registry.SessionID, p registry.ProducerID, topic, c
 	peer := c.number(id.Node)
 	c.declaring = p
 	defer func() { c.declaring = "" }()
+	if channel == "" {
+		c.openGap(peer, p, topic, wantsRepair)
+	} else {
+		c.closeGap(topic, p, isDurable(channel))
+	}
 	changed := c.addName(Name{Topic: topic})
 	changed = c.hold(peer, p, Name{Topic: topic}) || changed
 	if channel != "" {
@@ -52,7 +62,11 @@ func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name N
 	changed = c.dropIfUnused(name, p) || changed
 	absence := absenceRow{cause: why, producer: p}
 	if why == causeUnregistered {
-		absence = unregisteredIn(sessions[i], p)
+		if absence = unregisteredIn(sessions[i], p); name.Channel == "" {
+			c.closeGap(name.Topic, p, true)
+		} else if changed {
+			c.noteChannelDeletedOnNSQD(name, p)
+		}
 	}
 	c.recordReleased(absence)
 	return result(changed)
@@ -130,7 +144,7 @@ func (c *Change) recordReleased(a absenceRow) {
 
 // isShown reports whether a lookup returns p because of h. No lookup shows who offers a channel.
 func (c *Change) isShown(name Name, p registry.ProducerID, h registration) bool {
-	if name.Channel != "" || c.hides(p, h) {
+	if name.Channel != "" || c.hides(name.Topic, p, h) {
 		return false
 	}
 	sessions, _, _ := c.sessions(p)
@@ -157,6 +171,7 @@ func (c *Change) removeRegistration(key []byte, name Name, p registry.ProducerID
 	if name.Channel == "" {
 		c.removed = append(c.removed, indexed{p, name.Topic})
 		c.departed(name.Topic, p)
+		c.closeGap(name.Topic, p, false)
 	}
 	if h.tombstonedAt != 0 {
 		c.remove(tombstonesTable, tombstoneKey(name.Topic, p), []byte(noFlags))

@@ -25,6 +25,8 @@ type table uint8
 //	            'a' network 0 producer         -> address; where clients in the network reach it
 //	            'm' topic                      -> absence; why it has no undrained nsqd
 //	            'u' topic 0 channel            -> unused; one per name without registrations
+//	            'p' topic 0 producer           -> gap; the nsqd has none of the topic's channels
+//	            'r' topic 0 producer           -> repair; the leader is to create them
 //	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
 //	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
 //	            'z' number (8 bytes)           -> past; operators' changes that were evicted from 'e'
@@ -67,6 +69,8 @@ const (
 	absenceTag = 'm'
 	unusedTag  = 'u'
 	// These rows of peers exist since SessionFormat.
+	gapTag      = 'p'
+	repairTag   = 'r'
 	processTag  = 's'
 	deletionTag = 'x'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
@@ -87,6 +91,14 @@ func pastKey(tag byte, number uint64) []byte {
 func absenceKey(topic string) []byte { return append([]byte{absenceTag}, topic...) }
 
 func unusedKey(n Name) []byte { return []byte(string(unusedTag) + n.Topic + "\x00" + n.Channel) }
+
+func gapKey(topic string, p registry.ProducerID) []byte {
+	return []byte(string(gapTag) + topic + "\x00" + string(p))
+}
+
+func repairKey(topic string, p registry.ProducerID) []byte {
+	return []byte(string(repairTag) + topic + "\x00" + string(p))
+}
 
 func processKey(p registry.ProducerID, peer uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte(string(processTag)+string(p)+"\x00"), peer)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -89,8 +88,15 @@ func (c *Change) dropIfUnused(name Name, p registry.ProducerID) bool {
 }
 
 func (v *View) hasDurableChannel(topic string) bool {
-	return slices.ContainsFunc(v.Channels(topic), func(channel string) bool { return !registry.IsEphemeral(channel) })
+	for channel := range v.rows(topicsTable, []byte(topic+"\x00c")) {
+		if isDurable(string(channel)) {
+			return true
+		}
+	}
+	return false
 }
+
+func isDurable(channel string) bool { return !registry.IsEphemeral(channel) }
 
 // dropChannel removes a channel that has no registrations.
 func (c *Change) dropChannel(name Name) {
@@ -108,6 +114,7 @@ func (c *Change) dropTopic(topic string, p registry.ProducerID) {
 	}
 	c.dropRegistrations(Name{Topic: topic})
 	c.remove(topicsTable, nameKey(Name{Topic: topic}), []byte(noFlags))
+	c.dropGaps(topic)
 	c.discard(peersTable, departureKey(topic))
 	c.discard(peersTable, absenceKey(topic))
 	c.discard(peersTable, unusedKey(Name{Topic: topic}))

@@ -78,7 +78,7 @@ func (v *View) Topic(topic string) (registry.Topic, bool) {
 		case key[0] == channelTag:
 			t.Channels = append(t.Channels, string(key[1:]))
 		case key[0] == producerTag:
-			if info, ok := v.shown(registry.ProducerID(key[1:]), value); ok {
+			if info, ok := v.shown(topic, registry.ProducerID(key[1:]), value); ok {
 				t.Producers = append(t.Producers, info)
 			}
 		default:
@@ -89,9 +89,9 @@ func (v *View) Topic(topic string) (registry.Topic, bool) {
 }
 
 // shown returns a producer's info if its registration with that row shows.
-func (v *View) shown(p registry.ProducerID, row []byte) (registry.ProducerInfo, bool) {
+func (v *View) shown(topic string, p registry.ProducerID, row []byte) (registry.ProducerInfo, bool) {
 	h := v.decodeRegistration([]byte(p), row)
-	if v.hides(p, h) {
+	if v.hides(topic, p, h) {
 		return registry.ProducerInfo{}, false
 	}
 	sessions, info, _ := v.sessions(p)
@@ -101,9 +101,9 @@ func (v *View) shown(p registry.ProducerID, row []byte) (registry.ProducerInfo, 
 	return v.info(p, info), true
 }
 
-// hides reports whether an operator took p out of the topic's lookups.
-func (v *View) hides(p registry.ProducerID, h registration) bool {
-	return h.tombstonedAt != 0 || v.drain(p).finished
+// hides reports whether an operator or a repair has taken p out of the topic's lookups.
+func (v *View) hides(topic string, p registry.ProducerID, h registration) bool {
+	return h.tombstonedAt != 0 || v.drain(p).finished || v.awaitsRepair(topic, p)
 }
 
 // producerRow is a row of the table producers. info is for View.info.

@@ -24,6 +24,8 @@ import (
 //	departure     v index, v time, producer
 //	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
 //	unused        v index, v time, one byte: 1 if an nsqd had the name
+//	gap           v time, one byte: 1 if intended, failure
+//	repair        v index, v time, one byte: 1 if hidden, one byte: 1 if pausing, producer without sessions
 //	process       v start time, v HTTP port, hostname
 //	deletion      v index
 //	address       v TCP port, v HTTP port, text

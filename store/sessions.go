@@ -134,12 +134,11 @@ func (c *Change) suspend(id registry.SessionID, p registry.ProducerID, suspended
 
 // noteHeard notes what a session that is suspended, or no longer, changes for the topics of p.
 func (c *Change) noteHeard(p registry.ProducerID, before, after []session) {
-	if c.drain(p).finished {
-		return
-	}
 	for _, topic := range c.topicsOf(p) {
 		h, _, _ := c.registration(registrationKey(topic, "", p))
-		c.noteShown(topic, p, h.tombstonedAt == 0 && h.activeIn(before), h.tombstonedAt == 0 && h.activeIn(after))
+		if !c.hides(topic, p, h) {
+			c.noteShown(topic, p, h.activeIn(before), h.activeIn(after))
+		}
 	}
 }
 

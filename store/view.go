@@ -234,6 +234,7 @@ func (v *View) info(p registry.ProducerID, row []byte) registry.ProducerInfo {
 //   - each peer's number leads back to it
 //   - a name that is marked as unused exists and has no registration
 //   - a topic with an absence exists and has no undrained nsqd
+//   - a gap has its registration unless it is intended, and a repair has its gap unless it is pausing
 //
 // It is for tests and for operators who suspect something; nothing calls it in service.
 func (v *View) Check() error {
@@ -263,6 +264,15 @@ func (v *View) Check() error {
 	for topic := range v.rows(peersTable, []byte{absenceTag}) {
 		report(v.Exists(string(topic), "") && !v.hasUndrainedNSQD(string(topic)),
 			"topic %q has an absence, but is deleted or has an nsqd", topic)
+	}
+	for key, row := range v.rows(peersTable, []byte{gapTag}) {
+		topic, p := splitKey(key)
+		registered := v.get(topicsTable, registrationKey(string(topic), "", registry.ProducerID(p))) != nil
+		report(registered || v.decodeGap(key, row).intended && v.Exists(string(topic), ""), "gap %q is outdated", key)
+	}
+	for _, repair := range v.Repairs() {
+		_, found := v.gap(repair.Topic, repair.NSQD.ID())
+		report(found || repair.Pausing && !repair.Hidden, "the repair of %q on %s is outdated", repair.Topic, repair.NSQD.ID())
 	}
 	tombstones := 0
 	for key, row := range v.rows(topicsTable, nil) {

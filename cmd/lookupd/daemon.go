@@ -109,7 +109,7 @@ func (d *daemon) start() (err error) {
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics = cluster.NewMetrics(reg)
 	nsq := nsqapi.New(d.cfg.NSQDTLS.Config())
-	node.EmptyProbe = nsq.EmptyProbe
+	node.EmptyProbe, node.NSQDs = nsq.EmptyProbe, nsq
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {
 		d.node = nil // A failed Open has already closed the node.

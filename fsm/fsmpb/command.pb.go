@@ -139,6 +139,8 @@ type Command struct {
 	//	*Command_Acknowledge
 	//	*Command_ConfirmDeletion
 	//	*Command_Release
+	//	*Command_RegisterAndRepair
+	//	*Command_AdvanceRepair
 	Kind               isCommand_Kind `protobuf_oneof:"kind"`
 	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
 	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
@@ -381,6 +383,24 @@ func (x *Command) GetRelease() *Declaration {
 	return nil
 }
 
+func (x *Command) GetRegisterAndRepair() *Declaration {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RegisterAndRepair); ok {
+			return x.RegisterAndRepair
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAdvanceRepair() *AdvanceRepair {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AdvanceRepair); ok {
+			return x.AdvanceRepair
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
@@ -487,6 +507,14 @@ type Command_Release struct {
 	Release *Declaration `protobuf:"bytes,23,opt,name=release,proto3,oneof"` // since format 5
 }
 
+type Command_RegisterAndRepair struct {
+	RegisterAndRepair *Declaration `protobuf:"bytes,25,opt,name=register_and_repair,json=registerAndRepair,proto3,oneof"` // since format 5; it has no channel
+}
+
+type Command_AdvanceRepair struct {
+	AdvanceRepair *AdvanceRepair `protobuf:"bytes,26,opt,name=advance_repair,json=advanceRepair,proto3,oneof"` // since format 5
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -530,6 +558,10 @@ func (*Command_Acknowledge) isCommand_Kind() {}
 func (*Command_ConfirmDeletion) isCommand_Kind() {}
 
 func (*Command_Release) isCommand_Kind() {}
+
+func (*Command_RegisterAndRepair) isCommand_Kind() {}
+
+func (*Command_AdvanceRepair) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -1286,6 +1318,90 @@ func (x *SetAddress) GetHttpPort() uint32 {
 	return 0
 }
 
+type AdvanceRepair struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Producer      string                 `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	Step          uint32                 `protobuf:"varint,5,opt,name=step,proto3" json:"step,omitempty"`
+	Failure       string                 `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceRepair) Reset() {
+	*x = AdvanceRepair{}
+	mi := &file_command_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceRepair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceRepair) ProtoMessage() {}
+
+func (x *AdvanceRepair) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceRepair.ProtoReflect.Descriptor instead.
+func (*AdvanceRepair) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *AdvanceRepair) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *AdvanceRepair) GetProducer() string {
+	if x != nil {
+		return x.Producer
+	}
+	return ""
+}
+
+func (x *AdvanceRepair) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *AdvanceRepair) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *AdvanceRepair) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *AdvanceRepair) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 type Noop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1294,7 +1410,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1422,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1435,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 // RaiseFormat must be understood by all releases: it tells those that are too
@@ -1334,7 +1450,7 @@ type RaiseFormat struct {
 
 func (x *RaiseFormat) Reset() {
 	*x = RaiseFormat{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1462,7 @@ func (x *RaiseFormat) String() string {
 func (*RaiseFormat) ProtoMessage() {}
 
 func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1475,7 @@ func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormat.ProtoReflect.Descriptor instead.
 func (*RaiseFormat) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseFormat) GetFormat() uint32 {
@@ -1387,7 +1503,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xb5\v\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\xcc\f\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1415,7 +1531,9 @@ const file_command_proto_rawDesc = "" +
 	"\x05prune\x18\x14 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x05prune\x12:\n" +
 	"\vacknowledge\x18\x15 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\vacknowledge\x12C\n" +
 	"\x10confirm_deletion\x18\x16 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x0fconfirmDeletion\x127\n" +
-	"\arelease\x18\x17 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\arelease\x12\x0e\n" +
+	"\arelease\x18\x17 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\arelease\x12M\n" +
+	"\x13register_and_repair\x18\x19 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\x11registerAndRepair\x12F\n" +
+	"\x0eadvance_repair\x18\x1a \x01(\v2\x1d.lookupd.fsm.v1.AdvanceRepairH\x00R\radvanceRepair\x12\x0e\n" +
 	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
 	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01B\x06\n" +
 	"\x04kindB\x17\n" +
@@ -1473,7 +1591,14 @@ const file_command_proto_rawDesc = "" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x19\n" +
 	"\btcp_port\x18\x04 \x01(\rR\atcpPort\x12\x1b\n" +
-	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\x06\n" +
+	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\x99\x01\n" +
+	"\rAdvanceRepair\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
+	"\bproducer\x18\x02 \x01(\tR\bproducer\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x12\n" +
+	"\x04step\x18\x05 \x01(\rR\x04step\x12\x18\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\vRaiseFormat\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
@@ -1491,24 +1616,25 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_command_proto_goTypes = []any{
-	(*Batch)(nil),        // 0: lookupd.fsm.v1.Batch
-	(*Command)(nil),      // 1: lookupd.fsm.v1.Command
-	(*Session)(nil),      // 2: lookupd.fsm.v1.Session
-	(*EndOrphan)(nil),    // 3: lookupd.fsm.v1.EndOrphan
-	(*Producer)(nil),     // 4: lookupd.fsm.v1.Producer
-	(*OpenSession)(nil),  // 5: lookupd.fsm.v1.OpenSession
-	(*Declaration)(nil),  // 6: lookupd.fsm.v1.Declaration
-	(*Name)(nil),         // 7: lookupd.fsm.v1.Name
-	(*NameAt)(nil),       // 8: lookupd.fsm.v1.NameAt
-	(*Tombstone)(nil),    // 9: lookupd.fsm.v1.Tombstone
-	(*EndTombstone)(nil), // 10: lookupd.fsm.v1.EndTombstone
-	(*SetDrain)(nil),     // 11: lookupd.fsm.v1.SetDrain
-	(*FinishDrain)(nil),  // 12: lookupd.fsm.v1.FinishDrain
-	(*SetAddress)(nil),   // 13: lookupd.fsm.v1.SetAddress
-	(*Noop)(nil),         // 14: lookupd.fsm.v1.Noop
-	(*RaiseFormat)(nil),  // 15: lookupd.fsm.v1.RaiseFormat
+	(*Batch)(nil),         // 0: lookupd.fsm.v1.Batch
+	(*Command)(nil),       // 1: lookupd.fsm.v1.Command
+	(*Session)(nil),       // 2: lookupd.fsm.v1.Session
+	(*EndOrphan)(nil),     // 3: lookupd.fsm.v1.EndOrphan
+	(*Producer)(nil),      // 4: lookupd.fsm.v1.Producer
+	(*OpenSession)(nil),   // 5: lookupd.fsm.v1.OpenSession
+	(*Declaration)(nil),   // 6: lookupd.fsm.v1.Declaration
+	(*Name)(nil),          // 7: lookupd.fsm.v1.Name
+	(*NameAt)(nil),        // 8: lookupd.fsm.v1.NameAt
+	(*Tombstone)(nil),     // 9: lookupd.fsm.v1.Tombstone
+	(*EndTombstone)(nil),  // 10: lookupd.fsm.v1.EndTombstone
+	(*SetDrain)(nil),      // 11: lookupd.fsm.v1.SetDrain
+	(*FinishDrain)(nil),   // 12: lookupd.fsm.v1.FinishDrain
+	(*SetAddress)(nil),    // 13: lookupd.fsm.v1.SetAddress
+	(*AdvanceRepair)(nil), // 14: lookupd.fsm.v1.AdvanceRepair
+	(*Noop)(nil),          // 15: lookupd.fsm.v1.Noop
+	(*RaiseFormat)(nil),   // 16: lookupd.fsm.v1.RaiseFormat
 }
 var file_command_proto_depIdxs = []int32{
 	1,  // 0: lookupd.fsm.v1.Batch.commands:type_name -> lookupd.fsm.v1.Command
@@ -1524,9 +1650,9 @@ var file_command_proto_depIdxs = []int32{
 	7,  // 10: lookupd.fsm.v1.Command.delete_channel:type_name -> lookupd.fsm.v1.Name
 	9,  // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
 	10, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
-	14, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
+	15, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
 	3,  // 14: lookupd.fsm.v1.Command.end_orphan:type_name -> lookupd.fsm.v1.EndOrphan
-	15, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
+	16, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
 	11, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
 	12, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
 	13, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
@@ -1534,15 +1660,17 @@ var file_command_proto_depIdxs = []int32{
 	8,  // 20: lookupd.fsm.v1.Command.acknowledge:type_name -> lookupd.fsm.v1.NameAt
 	8,  // 21: lookupd.fsm.v1.Command.confirm_deletion:type_name -> lookupd.fsm.v1.NameAt
 	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
-	2,  // 23: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 24: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 25: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 26: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	6,  // 23: lookupd.fsm.v1.Command.register_and_repair:type_name -> lookupd.fsm.v1.Declaration
+	14, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
+	2,  // 25: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 26: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 27: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 28: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1573,6 +1701,8 @@ func file_command_proto_init() {
 		(*Command_Acknowledge)(nil),
 		(*Command_ConfirmDeletion)(nil),
 		(*Command_Release)(nil),
+		(*Command_RegisterAndRepair)(nil),
+		(*Command_AdvanceRepair)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1580,7 +1710,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
