@@ -124,7 +124,7 @@ func (d *daemon) start() (err error) {
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.cfg.Node.InactiveTimeout,
 		Cluster: d.node, Logger: d.log.Logger, Verifier: nsq, WaitForCommit: session.WaitMode(d.cfg.WaitForCommit),
-		Limits: session.LimitsFor(d.cfg.MaxRegistrations),
+		RepairChannels: d.cfg.RepairChannels, Limits: session.LimitsFor(d.cfg.MaxRegistrations),
 	})
 	sessions.Start()
 	d.sessions.Store(sessions)

@@ -30,6 +30,7 @@ type Config struct {
 
 	OnNoQuorum                     string
 	WaitForCommit                  string
+	RepairChannels                 bool
 	MaxRegistrations               int
 	DataPath                       string
 	MinFreeDisk                    DiskThreshold
@@ -84,6 +85,8 @@ func newFlags(cfg *Config) *flag.FlagSet {
 		"answer to lookups without a quorum: error (503) or stale (last known data)")
 	add(fs, &cfg.WaitForCommit, values.Text, "wait-for-commit", "auto",
 		"whether REGISTER waits for the commit: always, never, or auto (unless the client is a verified nsqd)")
+	add(fs, &cfg.RepairChannels, values.Switch, "repair-channels", false,
+		"create a topic's channels on an nsqd that registers it without them, before lookups return that nsqd")
 	add(fs, &cfg.MaxRegistrations, values.Int, "max-registrations", session.DefaultRegistrations,
 		"maximum number of registrations in the cluster, at least 1000")
 
