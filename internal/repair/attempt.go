@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,72 +20,70 @@ const (
 	pauseDeadline = 3 * time.Second
 	// settleTime is how long a topic must stay unpaused if a pause request may still be on its way.
 	settleTime = pauseDeadline + time.Second
-	// createTimeout is how long a topic stays paused for the sake of channels that could not be created yet.
-	createTimeout = 5 * time.Second
+	// maxCreateErrors limits how long a topic stays paused for the sake of channels that could not be created yet.
+	maxCreateErrors = 4
 	// stopGrace is how long an attempt that has paused a topic continues after the end of the term.
 	stopGrace = time.Second
 )
 
-var errCanceled = errors.New("the repair was canceled")
+var (
+	errCanceled  = errors.New("the repair was canceled")
+	errOvertaken = errors.New("another client has created a channel first")
+)
 
-// job is what this leader knows about a repair.
-type job struct {
-	key
-	// Only Duty.Run uses these fields.
-	index              uint64
-	began, lastAttempt time.Time
-	running            bool
-
-	// Only the running attempt uses these fields.
+// progress is what this leader has learned in its attempts at a repair.
+type progress struct {
+	index         uint64    // index identifies the repair, which a restart of the nsqd requests again.
 	uncertain     bool      // uncertain is set if a pause request has an unknown outcome.
-	unpausedSince time.Time // unpausedSince is the first of the latest attempts that all left the topic unpaused.
+	unpausedSince time.Time // unpausedSince is zero while lookupd may have the topic paused.
+	createErrors  int       // createErrors counts the attempts that failed to create the channels.
 	failure       error     // failure is the latest error.
 	created       bool      // created is set if an attempt has created all channels.
 }
 
-func (j *job) isDue(r registry.Repair) bool {
-	age, interval := time.Since(j.began), retryInterval
-	switch {
-	case !r.Connected && age > awayAfter:
-		interval = awayRetryInterval
-	case age > hideTimeout:
-		interval = slowRetryInterval
+// advance makes one attempt, and ends the repair unless it needs another. began is when this leader first saw it.
+func (d Duty) advance(ctx context.Context, p *progress, r registry.Repair, began time.Time) {
+	if p.index != r.Index {
+		*p = progress{index: r.Index, uncertain: r.Pausing}
 	}
-	return !j.running && (r.Pausing || age >= startDelay) && time.Since(j.lastAttempt) >= interval
-}
-
-// advance makes one attempt, and ends the repair unless it needs another. age is the time since the repair was requested.
-func (d Duty) advance(ctx context.Context, j *job, r registry.Repair, age time.Duration) {
-	a := attempt{Duty: d, repair: r, age: age, maybePaused: r.Pausing, givingUp: j.failure != nil && age >= hideTimeout}
+	start := time.Now()
+	a := attempt{Duty: d, progress: p, repair: r, maybePaused: r.Pausing}
+	a.givingUp = p.failure != nil && start.Sub(began) >= hideTimeout
 	err := a.run(ctx)
-	if j.created = j.created || a.created; err != nil {
-		if j.failure == nil && ctx.Err() == nil && !errors.Is(err, errCanceled) {
-			d.Log.Warn("cannot create the channels of a topic on an nsqd yet", "nsqd", logring.Clip(j.nsqd), "topic", j.topic,
-				"may_be_paused", a.maybePaused, "err", logring.Clip(err.Error()))
-		}
-		j.failure, j.uncertain = err, a.repair.Pausing
-	}
-	if a.maybePaused || a.foundPaused {
-		j.unpausedSince = time.Time{}
-	}
-	if !a.maybePaused && j.unpausedSince.IsZero() {
-		j.unpausedSince = time.Now()
-	}
-	if a.maybePaused || j.uncertain && time.Since(j.unpausedSince) < settleTime || err != nil && age < hideTimeout {
+	if ctx.Err() != nil || errors.Is(err, errCanceled) {
 		return
 	}
+	log := d.Log.With("nsqd", logring.Clip(r.NSQD.ID()), "topic", r.Topic)
+	if err != nil && p.failure == nil {
+		log.Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
+			"err", logring.Clip(err.Error()))
+	}
+	p.failure = cmp.Or(err, p.failure)
+	if a.maybePaused {
+		p.unpausedSince = time.Time{}
+		return
+	}
+	if p.unpausedSince.IsZero() {
+		p.unpausedSince = time.Now()
+	}
+	if p.uncertain && start.Sub(p.unpausedSince) < settleTime || err != nil && time.Since(began) < hideTimeout {
+		return
+	}
+
 	end := d.step(r, registry.RepairUnneeded)
 	switch {
-	case j.created, a.repair.Pausing && a.hasChannels && j.failure == nil: // In the second case, an earlier leader has done the work.
+	case p.created:
 		end.Step = registry.RepairDone
-	case j.failure != nil && (err != nil || a.lacksChannels || a.repair.Pausing && a.hasChannels):
-		text := strings.ReplaceAll(j.failure.Error(), "\n", "; ")
+	case err != nil || len(a.missing) > 0:
+		text := strings.ReplaceAll(cmp.Or(p.failure, errOvertaken).Error(), "\n", "; ")
 		end.Step = registry.RepairFailed
 		end.Failure = strings.ToValidUTF8(text[:min(len(text), registry.MaxRepairFailure)], "")
+	case r.Pausing && len(a.topic.Channels) > 0: // An earlier leader has created them, or a response was lost.
+		end.Step = registry.RepairDone
 	}
 	if d.commit(ctx, end) == nil {
 		if d.OnFinish(end.Step); end.Step == registry.RepairDone {
-			d.Log.Info("created the channels of a topic on an nsqd", "nsqd", logring.Clip(j.nsqd), "topic", j.topic)
+			log.Info("created the channels of a topic on an nsqd")
 		}
 	}
 }
@@ -104,17 +103,14 @@ func (d Duty) commit(ctx context.Context, step registry.AdvanceRepair) error {
 // attempt is one pass over the steps of a repair. It resumes wherever an earlier one has stopped.
 type attempt struct {
 	Duty
+	*progress
 	repair   registry.Repair
-	age      time.Duration
-	givingUp bool // givingUp is set if the attempt only has to make sure that the topic is not paused.
-	address  string
+	givingUp bool // givingUp is set if the attempt must not pause the topic again.
 
-	// These fields are the outcome.
-	maybePaused   bool // maybePaused is set unless the topic is known not to be paused by lookupd.
-	foundPaused   bool // foundPaused is set if it was paused at the start.
-	lacksChannels bool // lacksChannels is set if it had no channel at the start.
-	hasChannels   bool // hasChannels is set if it had channels at the start.
-	created       bool // created is set if this attempt has created all channels.
+	address     string
+	topic       nsqstats.Topic // topic is what the nsqd had at the start.
+	missing     []string       // missing has the channels that a repair would create.
+	maybePaused bool           // maybePaused is set unless the topic is known not to be paused by lookupd.
 }
 
 func (a *attempt) run(ctx context.Context) (err error) {
@@ -123,58 +119,76 @@ func (a *attempt) run(ctx context.Context) (err error) {
 	if a.address, err = a.NSQDs.Locate(early, a.repair.NSQD); err != nil {
 		return err
 	}
-	topic, found, err := a.NSQDs.Topic(early, a.address, a.repair.Topic)
-	if err != nil {
+	var found bool
+	if a.topic, found, err = a.NSQDs.Topic(early, a.address, a.repair.Topic); err != nil {
 		return fmt.Errorf("read the topic: %w", err)
 	}
-	a.foundPaused, a.hasChannels, a.lacksChannels = topic.Paused, len(topic.Channels) > 0, found && len(topic.Channels) == 0
-	a.maybePaused = a.repair.Pausing && topic.Paused
-	if !a.maybePaused && (!a.lacksChannels || a.givingUp) {
+	a.maybePaused = a.repair.Pausing && a.topic.Paused
+	if !found || len(a.topic.Channels) > 0 && !a.repair.Pausing {
 		return nil
-	}
-	if !topic.Paused && !a.repair.Pausing { // A topic that an operator has paused stays so.
-		if err := a.commit(early, a.step(a.repair, registry.RepairPause)); err != nil {
-			return err
-		}
-		a.repair.Pausing = true
 	}
 
 	// Stopping halfway would leave the topic paused, or give its messages to only some of its channels.
 	late, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, stop) })()
-	if !topic.Paused {
-		a.maybePaused = true
-		if err := a.NSQDs.SetPaused(early, a.address, a.repair.Topic, true); err != nil {
-			return errors.Join(fmt.Errorf("pause the topic: %w", err), a.unpause(late))
+	err = a.findMissing(early)
+	if len(a.missing) > 0 && (a.maybePaused || len(a.topic.Channels) == 0 && !a.givingUp) {
+		if err := a.pause(early, late); err != nil {
+			return errors.Join(err, a.unpause(late))
+		}
+		err = a.create(late)
+	}
+	if err != nil && ctx.Err() == nil {
+		if a.createErrors++; a.createErrors < maxCreateErrors {
+			return err
 		}
 	}
-	channels, err := a.missingChannels(early, topic)
-	if err != nil {
-		return errors.Join(err, a.unpause(late))
-	}
-	if err = a.create(late, channels); err != nil && a.age < createTimeout && ctx.Err() == nil {
-		return err
-	}
-	a.created = err == nil && len(channels) > 0
 	return errors.Join(err, a.unpause(late))
 }
 
-// missingChannels returns the durable channels that the registry has and the nsqd lacks.
-func (a *attempt) missingChannels(ctx context.Context, topic nsqstats.Topic) (channels []string, err error) {
+// findMissing finds the durable channels that the registry has and the nsqd lacks.
+func (a *attempt) findMissing(ctx context.Context) error {
 	if _, err := a.Cluster.ReadBarrier(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	err = a.Cluster.View(func(v *store.View) error { channels = v.Channels(a.repair.Topic); return nil })
-	return slices.DeleteFunc(channels, func(channel string) bool {
-		_, exists := topic.Channel(channel)
-		return exists || registry.IsEphemeral(channel)
-	}), err
+	return a.Cluster.View(func(v *store.View) error {
+		a.missing = slices.DeleteFunc(v.Channels(a.repair.Topic), func(channel string) bool {
+			_, exists := a.topic.Channel(channel)
+			return exists || registry.IsEphemeral(channel)
+		})
+		return nil
+	})
 }
 
-// create creates channels, except for those that are deleted in the meantime.
-func (a *attempt) create(ctx context.Context, channels []string) error {
-	for _, channel := range channels {
+// pause commits the intent and pauses the topic. It does neither if the topic is paused, so an operator's pause stays.
+func (a *attempt) pause(early, late context.Context) error {
+	if a.topic.Paused {
+		return nil
+	}
+	if !a.repair.Pausing {
+		if err := a.commit(early, a.step(a.repair, registry.RepairPause)); err != nil {
+			return err
+		}
+	}
+	if err := early.Err(); err != nil {
+		return err
+	}
+	// The end of the term does not cancel the request. Undoing it could undo the next leader's pause.
+	deadline, _ := early.Deadline()
+	ctx, cancel := context.WithDeadline(late, deadline)
+	defer cancel()
+	a.maybePaused = true
+	if err := a.NSQDs.SetPaused(ctx, a.address, a.repair.Topic, true); err != nil {
+		a.uncertain = true
+		return fmt.Errorf("pause the topic: %w", err)
+	}
+	return nil
+}
+
+// create creates the missing channels, except for those that are deleted in the meantime.
+func (a *attempt) create(ctx context.Context) error {
+	for _, channel := range a.missing {
 		var exists bool
 		err := a.Cluster.View(func(v *store.View) error { exists = v.Exists(a.repair.Topic, channel); return nil })
 		if err == nil && exists {
@@ -184,6 +198,7 @@ func (a *attempt) create(ctx context.Context, channels []string) error {
 			return fmt.Errorf("create channel %s: %w", channel, err)
 		}
 	}
+	a.created = true
 	return nil
 }
 
@@ -195,6 +210,6 @@ func (a *attempt) unpause(ctx context.Context) error {
 	if err := a.NSQDs.SetPaused(ctx, a.address, a.repair.Topic, false); err != nil {
 		return fmt.Errorf("unpause the topic: %w", err)
 	}
-	a.maybePaused = false
+	a.maybePaused, a.unpausedSince = false, time.Now()
 	return nil
 }

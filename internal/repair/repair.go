@@ -74,12 +74,32 @@ type key struct {
 	nsqd  registry.ProducerID
 }
 
+// job schedules the attempts at a repair.
+type job struct {
+	key
+	index              uint64
+	began, lastAttempt time.Time
+	running            bool
+	progress           progress // Only the running attempt uses this field, and only Duty.Run uses the others.
+}
+
+func (j *job) isDue(r registry.Repair) bool {
+	age, interval := time.Since(j.began), retryInterval
+	switch {
+	case !r.Connected && age > awayAfter:
+		interval = awayRetryInterval
+	case age > hideTimeout:
+		interval = slowRetryInterval
+	}
+	return !j.running && (r.Pausing || age >= startDelay) && time.Since(j.lastAttempt) >= interval
+}
+
 // Run carries out repairs until ctx is done. It then waits for the attempts that have paused a topic.
 func (d Duty) Run(ctx context.Context) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
-	jobs, running, finished := map[key]*job{}, map[registry.ProducerID]int{}, make(chan *job, maxAttempts)
-	for total := 0; ctx.Err() == nil; {
+	jobs, finished := map[key]*job{}, make(chan *job, maxAttempts)
+	for ctx.Err() == nil {
 		var repairs []registry.Repair
 		var index uint64
 		// An attempt returns only after its commits are applied, so this view shows them for every job that is idle.
@@ -91,6 +111,12 @@ func (d Duty) Run(ctx context.Context) {
 			return nil
 		})
 		jobs = track(jobs, repairs)
+		running, total := map[registry.ProducerID]int{}, 0
+		for _, j := range jobs {
+			if j.running {
+				running[j.nsqd], total = running[j.nsqd]+1, total+1
+			}
+		}
 		var overdue []registry.Command
 		for _, r := range repairs {
 			j, nsqd := jobs[key{r.Topic, r.NSQD.ID()}], r.NSQD.ID()
@@ -99,8 +125,8 @@ func (d Duty) Run(ctx context.Context) {
 			}
 			if j.isDue(r) && running[nsqd] < maxAttemptsPerNSQD && total < maxAttempts {
 				j.running, running[nsqd], total = true, running[nsqd]+1, total+1
-				age := time.Since(j.began)
-				attempts.Go(func() { d.advance(ctx, j, r, age); finished <- j })
+				began := j.began
+				attempts.Go(func() { d.advance(ctx, &j.progress, r, began); finished <- j })
 			}
 		}
 		for part := range slices.Chunk(overdue, maxProposal) {
@@ -113,10 +139,11 @@ func (d Duty) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(pollInterval):
 		case j := <-finished:
-			j.running, j.lastAttempt, total = false, time.Now(), total-1
-			if running[j.nsqd]--; running[j.nsqd] == 0 {
-				delete(running, j.nsqd)
-			}
+			j.running, j.lastAttempt = false, time.Now()
+		}
+		for range len(finished) { // A scan of all repairs for each attempt would take quadratic time.
+			j := <-finished
+			j.running, j.lastAttempt = false, time.Now()
 		}
 	}
 }
@@ -133,7 +160,7 @@ func track(previous map[key]*job, repairs []registry.Repair) map[key]*job {
 		k := key{r.Topic, r.NSQD.ID()}
 		j := previous[k]
 		if j == nil {
-			j = &job{key: k, uncertain: r.Pausing}
+			j = &job{key: k}
 		}
 		if jobs[k] = j; j.index != r.Index {
 			j.index, j.began = r.Index, time.Now()
