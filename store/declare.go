@@ -65,7 +65,7 @@ func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name N
 		if absence = unregisteredIn(sessions[i], p); name.Channel == "" {
 			c.closeGap(name.Topic, p, true)
 		} else if changed {
-			c.noteChannelDeletedOnNSQD(name, p)
+			c.noteChannelDeletedOnNSQD(id.Node, name, p)
 		}
 	}
 	c.recordReleased(absence)

@@ -109,7 +109,7 @@ func (c *Change) openGap(peer uint32, p registry.ProducerID, topic string, wants
 	}
 	h, _, registered := c.registration(registrationKey(topic, "", p))
 	g, found := c.gap(topic, p)
-	if g.intended || slices.Contains(h.peers, peer) || c.offersChannel(p, topic, func(string) bool { return true }) {
+	if g.intended || slices.Contains(h.peers, peer) || c.offersChannel(p, topic) {
 		return
 	}
 	if !found {
@@ -124,16 +124,18 @@ func (c *Change) openGap(peer uint32, p registry.ProducerID, topic string, wants
 	}
 }
 
-// offersChannel reports whether p has registered a channel of the topic for which counts is true.
-func (v *View) offersChannel(p registry.ProducerID, topic string, counts func(channel string) bool) bool {
+// offersChannel reports whether p has registered a channel of the topic.
+func (v *View) offersChannel(p registry.ProducerID, topic string) bool {
 	return slices.ContainsFunc(v.Channels(topic), func(channel string) bool {
-		return counts(channel) && v.get(topicsTable, registrationKey(topic, channel, p)) != nil
+		return v.get(topicsTable, registrationKey(topic, channel, p)) != nil
 	})
 }
 
 // noteChannelDeletedOnNSQD records that a gap is intended if the nsqd has deleted its last durable channel of a topic.
-func (c *Change) noteChannelDeletedOnNSQD(name Name, p registry.ProducerID) {
-	if c.hasFormat(SessionFormat) && isDurable(name.Channel) && !c.offersChannel(p, name.Topic, isDurable) {
+// Only the names of the reporting peer count, because another peer may have failed and never get that UNREGISTER.
+func (c *Change) noteChannelDeletedOnNSQD(node registry.NodeID, name Name, p registry.ProducerID) {
+	remains := func(channel string) bool { return isDurable(channel) && c.Holds(node, p, name.Topic, channel) }
+	if c.hasFormat(SessionFormat) && isDurable(name.Channel) && !slices.ContainsFunc(c.Channels(name.Topic), remains) {
 		c.replace(peersTable, gapKey(name.Topic, p), gapRow{at: c.at, intended: true}.encode())
 	}
 }
@@ -178,10 +180,15 @@ func (c *Change) updateRepair(repair registry.Repair, keep bool) {
 	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
 }
 
-// AdvanceRepair applies a step of a repair. The caller checks its term. The result is ResultUnchanged if the repair has
-// ended or was requested again.
+// AdvanceRepair applies a step of a repair. The caller checks its term. The result is ResultUnchanged if the repair was
+// requested again, or if it has ended and the step is not RepairDone.
 func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 	repair, found := c.repair(step.Topic, step.Producer)
+	if !found && step.Step == registry.RepairDone {
+		// If an operator had paused the topic, the repair has ended with the REGISTER of the first channel it created.
+		c.remember(registry.ChannelsRepaired, Name{Topic: step.Topic}, step.Producer)
+		return registry.ResultChanged
+	}
 	if !found || repair.Index != step.Index {
 		return registry.ResultUnchanged
 	}
