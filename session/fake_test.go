@@ -60,6 +60,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.Tombstone(m.Topic, m.Node)
 	case registry.Register:
 		return c.Register(m.Session, m.Producer, m.Topic, m.Channel)
+	case registry.RegisterAndRepair:
+		return c.RegisterAndRepair(m.Session, m.Producer, m.Topic)
 	case registry.Unregister:
 		return c.Unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.Release:

@@ -1,0 +1,100 @@
+package nsqapi_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func TestLocate(t *testing.T) {
+	t.Parallel()
+	genuine := strings.Replace(infoBody, "nsqd.invalid", "localhost", 1)
+	other := strings.Replace(genuine, `"host"`, `"other"`, 1)
+	for name, test := range map[string]struct {
+		atSource, atAnnounced string
+		wantHost              string // This is empty if the nsqd is not found.
+	}{
+		"at the source address":  {genuine, genuine, "127.0.0.1"},
+		"on another peer's host": {other, genuine, "localhost"},
+		"nowhere":                {other, other, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				info := test.atSource
+				if strings.HasPrefix(r.Host, "localhost") {
+					info = test.atAnnounced
+				}
+				infoHandler(info, respondWith(http.StatusBadRequest, ""))(w, r)
+			}))
+			defer server.Close()
+			claim := claimAt(server.Listener)
+			claim.BroadcastAddress = "localhost"
+			got, err := nsqapi.New(nil).Locate(t.Context(), claim)
+			if want := fmt.Sprint(test.wantHost, ":", claim.HTTPPort); (err == nil) != (test.wantHost != "") ||
+				err == nil && got != want {
+				t.Errorf("got %q, %v; want the host %q", got, err, test.wantHost)
+			}
+		})
+	}
+}
+
+func TestTopic(t *testing.T) {
+	t.Parallel()
+	stats := func(topics string) http.HandlerFunc {
+		return respondWith(http.StatusOK, `{"start_time":1,"topics":`+topics+`}`)
+	}
+	const fields = `"depth":5,"message_count":5,"paused":true,"channels":[]`
+	for name, test := range map[string]struct {
+		handler       http.HandlerFunc
+		found, failed bool
+	}{
+		"paused topic":                   {stats(`[{"topic_name":"t",` + fields + `}]`), true, false},
+		"no topic":                       {stats(`null`), false, false},
+		"nsqd 0.3.8 ignores the filter":  {stats(`[{"topic_name":"u",` + fields + `}]`), false, false},
+		"response without a topic list":  {respondWith(http.StatusOK, `{}`), false, true},
+		"topic without its channel list": {stats(`[{"topic_name":"t","depth":5,"message_count":5}]`), false, true},
+		"error":                          {respondWith(http.StatusNotFound, ""), false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewServer(test.handler)
+			defer server.Close()
+			topic, found, err := nsqapi.New(nil).Topic(t.Context(), server.Listener.Addr().String(), "t")
+			if found != test.found || topic.Paused != test.found || (err != nil) != test.failed {
+				t.Errorf("got %+v, %v, %v", topic, found, err)
+			}
+		})
+	}
+}
+
+func TestRepairRequests(t *testing.T) {
+	t.Parallel()
+	requests := make(chan string, 10)
+	secure := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests <- r.Method + " " + r.RequestURI
+		_, _ = io.WriteString(w, "OK")
+	}))
+	defer secure.Close()
+	plain := httptest.NewServer(requireTLS(portOf(secure.Listener)))
+	defer plain.Close()
+	c, address, name := nsqapi.New(nil), plain.Listener.Addr().String(), registry.Name{Topic: "t#ephemeral", Channel: "c"}
+	expect := func(err error, want string) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := <-requests; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	expect(c.SetPaused(t.Context(), address, name.Topic, true), "POST /topic/pause?topic=t%23ephemeral")
+	expect(c.CreateChannel(t.Context(), address, name), "POST /channel/create?channel=c&topic=t%23ephemeral")
+	expect(c.SetPaused(t.Context(), address, name.Topic, false), "POST /topic/unpause?topic=t%23ephemeral")
+}

@@ -1,0 +1,78 @@
+package session_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
+)
+
+// repairRequests counts the committed requests for a repair.
+func (f *fake) repairRequests() (n int) {
+	for _, c := range f.committed() {
+		if _, ok := c.(registry.RegisterAndRepair); ok {
+			n++
+		}
+	}
+	return n
+}
+
+func TestWhichRegisterRequestsARepair(t *testing.T) {
+	refused, alone := &httpPort{err: errors.New("connection refused")}, []name{{"t", ""}}
+	for what, tt := range map[string]struct {
+		config session.Config
+		names  []name
+		want   int
+	}{
+		"verified nsqd":      {session.Config{RepairChannels: true, Verifier: &httpPort{}}, alone, 1},
+		"without the flag":   {session.Config{Verifier: &httpPort{}}, alone, 0},
+		"still verifying":    {session.Config{RepairChannels: true, Verifier: &httpPort{delay: time.Second}}, alone, 1},
+		"script":             {session.Config{RepairChannels: true, Verifier: refused}, alone, 0},
+		"without a verifier": {session.Config{RepairChannels: true}, alone, 0},
+		"trusted script": {
+			session.Config{RepairChannels: true, Verifier: refused, WaitForCommit: session.WaitNever}, alone, 0,
+		},
+		"nsqd that waits": {
+			session.Config{RepairChannels: true, Verifier: &httpPort{}, WaitForCommit: session.WaitAlways}, alone, 1,
+		},
+		"channel follows":     {session.Config{RepairChannels: true, Verifier: &httpPort{}}, []name{{"t", ""}, {"t", "c"}}, 0},
+		"channel comes first": {session.Config{RepairChannels: true, Verifier: &httpPort{}}, []name{{"t", "c"}, {"t", ""}}, 0},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+				tt.config.Cluster = f
+				c := openSession(t, startManager(t, tt.config), "h")
+				time.Sleep(time.Millisecond)
+				for _, n := range tt.names {
+					if err := c.Register(n.topic, n.channel); err != nil && !errors.Is(err, session.ErrAccepted) {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(3 * time.Second)
+				if got := f.repairRequests(); got != tt.want || len(f.held(self, c.Producer())) != len(tt.names) {
+					t.Errorf("%d requests, want %d; the peer holds %v", got, tt.want, f.held(self, c.Producer()))
+				}
+			})
+		})
+	}
+}
+
+// The nsqd may have got channels since its REGISTER, and consumers already know it.
+func TestReplayRequestsNoRepair(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+		c := openSession(t, startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}}), "h")
+		accept(t, c, name{"t", ""})
+		time.Sleep(3 * time.Second)
+		state, _ := f.session(c.Producer())
+		f.commit(registry.CloseSession{Session: state.ID, Producer: c.Producer()})
+		time.Sleep(10 * time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+		if got := f.repairRequests(); got != 1 {
+			t.Errorf("%d requests, want only the first", got)
+		}
+	})
+}
