@@ -20,6 +20,9 @@ const (
 	pauseDeadline = 3 * time.Second
 	// settleTime is how long a topic must stay unpaused if a pause request may still be on its way.
 	settleTime = pauseDeadline + time.Second
+	// minFailures is how many attempts must fail before a repair is given up. Listing the nsqd does not end it, because
+	// most consumers take up to a minute to find it.
+	minFailures = 3
 	// maxCreateErrors limits how long a topic stays paused for the sake of channels that could not be created yet.
 	maxCreateErrors = 4
 	// stopGrace is how long an attempt that has paused a topic continues after the end of the term.
@@ -37,6 +40,7 @@ type progress struct {
 	uncertain     bool      // uncertain is set if a pause request has an unknown outcome.
 	unpausedSince time.Time // unpausedSince is zero while lookupd may have the topic paused.
 	createErrors  int       // createErrors counts the attempts that failed to create the channels.
+	failures      int       // failures counts all attempts that failed.
 	failure       error     // failure is the latest error.
 	created       bool      // created is set if an attempt has created all channels.
 }
@@ -47,18 +51,19 @@ func (d Duty) advance(ctx context.Context, p *progress, r registry.Repair, began
 		*p = progress{index: r.Index, uncertain: r.Pausing}
 	}
 	start := time.Now()
-	a := attempt{Duty: d, progress: p, repair: r, maybePaused: r.Pausing}
-	a.givingUp = p.failure != nil && start.Sub(began) >= hideTimeout
+	isHopeless := func() bool { return p.failures >= minFailures && time.Since(began) >= hideTimeout }
+	a := attempt{Duty: d, progress: p, repair: r, maybePaused: r.Pausing, givingUp: isHopeless()}
 	err := a.run(ctx)
 	if ctx.Err() != nil || errors.Is(err, errCanceled) {
 		return
 	}
 	log := d.Log.With("nsqd", logring.Clip(r.NSQD.ID()), "topic", r.Topic)
-	if err != nil && p.failure == nil {
-		log.Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
-			"err", logring.Clip(err.Error()))
+	if err != nil {
+		if p.failure, p.failures = err, p.failures+1; p.failures == 1 {
+			log.Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
+				"err", logring.Clip(err.Error()))
+		}
 	}
-	p.failure = cmp.Or(err, p.failure)
 	if a.maybePaused {
 		p.unpausedSince = time.Time{}
 		return
@@ -66,7 +71,7 @@ func (d Duty) advance(ctx context.Context, p *progress, r registry.Repair, began
 	if p.unpausedSince.IsZero() {
 		p.unpausedSince = time.Now()
 	}
-	if p.uncertain && start.Sub(p.unpausedSince) < settleTime || err != nil && time.Since(began) < hideTimeout {
+	if p.uncertain && start.Sub(p.unpausedSince) < settleTime || err != nil && !isHopeless() {
 		return
 	}
 

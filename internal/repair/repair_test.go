@@ -251,6 +251,17 @@ func TestNSQDThatCannotBeRepairedIsListed(t *testing.T) {
 	}
 }
 
+func TestRepairContinuesAfterTheNSQDIsListed(t *testing.T) {
+	run(t, func(w *world) {
+		w.failAt("read", fault{delay: time.Hour})
+		n := w.startNSQD("n", "t")
+		time.Sleep(maxHidden)
+		w.wantListed("t", n)
+		time.Sleep(3 * time.Second)
+		n.wantBacklog("t", allChannels...)
+	})
+}
+
 func TestUnpauseIsRetriedUntilItSucceeds(t *testing.T) {
 	run(t, func(w *world) {
 		w.setFaults(func(r request) fault { return fault{drop: r.kind == "unpause"} })
