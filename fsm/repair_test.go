@@ -18,7 +18,8 @@ func TestRepairStepOfAnotherTermIsRefused(t *testing.T) {
 		return m.apply(b).Results
 	}
 	request := registry.RegisterAndRepair{Session: sid(nodeA, 1), Producer: p, Topic: "t"}
-	apply(open(nodeA, 1, "p1"), registry.CreateChannel{Topic: "t", Channel: "c"}, registry.UnlessDeleted{Command: request})
+	apply(open(nodeA, 1, "p1"), registry.CreateChannel{Topic: "t", Channel: "c"},
+		registry.UnlessDeleted{Command: request})
 	end := registry.AdvanceRepair{Topic: "t", Producer: p, Index: m.index, Step: registry.RepairUnneeded}
 	for _, tt := range []struct {
 		term    uint64 // All entries are in term 1.

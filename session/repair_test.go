@@ -21,12 +21,13 @@ func (f *fake) repairRequests() (n int) {
 
 func TestWhichRegisterRequestsARepair(t *testing.T) {
 	refused, alone := &httpPort{err: errors.New("connection refused")}, []name{{"t", ""}}
+	on := session.Config{RepairChannels: true, Verifier: &httpPort{}}
 	for what, tt := range map[string]struct {
 		config session.Config
 		names  []name
 		want   int
 	}{
-		"verified nsqd":      {session.Config{RepairChannels: true, Verifier: &httpPort{}}, alone, 1},
+		"verified nsqd":      {on, alone, 1},
 		"without the flag":   {session.Config{Verifier: &httpPort{}}, alone, 0},
 		"still verifying":    {session.Config{RepairChannels: true, Verifier: &httpPort{delay: time.Second}}, alone, 1},
 		"script":             {session.Config{RepairChannels: true, Verifier: refused}, alone, 0},
@@ -37,8 +38,8 @@ func TestWhichRegisterRequestsARepair(t *testing.T) {
 		"nsqd that waits": {
 			session.Config{RepairChannels: true, Verifier: &httpPort{}, WaitForCommit: session.WaitAlways}, alone, 1,
 		},
-		"channel follows":     {session.Config{RepairChannels: true, Verifier: &httpPort{}}, []name{{"t", ""}, {"t", "c"}}, 0},
-		"channel comes first": {session.Config{RepairChannels: true, Verifier: &httpPort{}}, []name{{"t", "c"}, {"t", ""}}, 0},
+		"channel follows":     {on, []name{{"t", ""}, {"t", "c"}}, 0},
+		"channel comes first": {on, []name{{"t", "c"}, {"t", ""}}, 0},
 	} {
 		t.Run(what, func(t *testing.T) {
 			run(t, func(t *testing.T, f *fake) {
@@ -64,7 +65,8 @@ func TestWhichRegisterRequestsARepair(t *testing.T) {
 func TestReplayRequestsNoRepair(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
-		c := openSession(t, startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}}), "h")
+		m := startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
 		accept(t, c, name{"t", ""})
 		time.Sleep(3 * time.Second)
 		state, _ := f.session(c.Producer())

@@ -10,8 +10,8 @@ import (
 // gapRow exists while an nsqd has registered a topic without any of the channels that the registry had for it.
 type gapRow struct {
 	at int64
-	// intended is set if the nsqd's last durable channel was deleted there. Such a row outlives the registration, so that
-	// a restart of the nsqd does not lead to a repair.
+	// intended is set if the nsqd's last durable channel was deleted there. Such a row outlives the registration,
+	// so that a restart of the nsqd does not lead to a repair.
 	intended bool
 	failure  string
 }
@@ -43,10 +43,12 @@ func (v *View) ChannelGaps(before int64, limit int) (gaps []registry.ChannelGap)
 	for key, row := range v.rows(peersTable, []byte{gapTag}) {
 		first, rest := splitKey(key)
 		topic, p, g := string(first), registry.ProducerID(rest), v.decodeGap(key, row)
-		if g.intended || g.at >= before || v.get(peersTable, repairKey(topic, p)) != nil || !v.hasDurableChannel(topic) {
+		if g.intended || g.at >= before || v.get(peersTable, repairKey(topic, p)) != nil ||
+			!v.hasDurableChannel(topic) {
 			continue
 		}
-		if gaps = append(gaps, registry.ChannelGap{Topic: topic, NSQD: p, At: g.at, Failure: g.failure}); len(gaps) >= limit {
+		gaps = append(gaps, registry.ChannelGap{Topic: topic, NSQD: p, At: g.at, Failure: g.failure})
+		if len(gaps) >= limit {
 			break
 		}
 	}

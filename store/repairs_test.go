@@ -107,7 +107,8 @@ func TestGapsAndRepairs(t *testing.T) {
 		"intended":                  {[]op{channel, deleteOnNSQD, openB, fromB}, "listed"},
 		"intended across a restart": {[]op{channel, deleteOnNSQD, leave, reopen, again}, "listed"},
 		"intended, one peer missed it": {[]op{
-			channel, openB, register(nodeB, 1, "p1", "t", "c"), deleteOnNSQD, closing(nodeB, 1, "p1"), leave, reopen, again,
+			channel, openB, register(nodeB, 1, "p1", "t", "c"), deleteOnNSQD, closing(nodeB, 1, "p1"),
+			leave, reopen, again,
 		}, "listed"},
 		"intended despite an ephemeral channel": {
 			[]op{channel, deleteOnNSQD, register(nodeA, 1, "p1", "t", "e#ephemeral"), leave, reopen, again}, "listed",

@@ -9,9 +9,9 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Locate returns the HTTP address at which an nsqd has been verified just now. That is on the host that it has connected
-// from. If it has connected over loopback, which may have been on another peer's host, it may also be the address that
-// it announces: a client on a peer's host could reach that by itself.
+// Locate returns the HTTP address at which an nsqd has been verified just now. That is on the host that it has
+// connected from. If it has connected over loopback, which may have been on another peer's host, it may also be the
+// address that it announces: a client on a peer's host could reach that by itself.
 func (c *Client) Locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, err error) {
 	source, err := sourceHTTPAddress(nsqd)
 	if err != nil {

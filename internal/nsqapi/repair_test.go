@@ -84,7 +84,8 @@ func TestRepairRequests(t *testing.T) {
 	defer secure.Close()
 	plain := httptest.NewServer(requireTLS(portOf(secure.Listener)))
 	defer plain.Close()
-	c, address, name := nsqapi.New(nil), plain.Listener.Addr().String(), registry.Name{Topic: "t#ephemeral", Channel: "c"}
+	c, address := nsqapi.New(nil), plain.Listener.Addr().String()
+	name := registry.Name{Topic: "t#ephemeral", Channel: "c"}
 	expect := func(err error, want string) {
 		t.Helper()
 		if err != nil {

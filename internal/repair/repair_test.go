@@ -38,7 +38,9 @@ func (w *world) wantResult(want registry.RepairStep) {
 		w.t.Errorf("repairs have ended with the steps %v, want %v", w.results, want)
 	}
 	w.view(func(v *store.View) {
-		recorded := slices.ContainsFunc(v.Past(), func(p registry.Past) bool { return p.Kind == registry.ChannelsRepaired })
+		recorded := slices.ContainsFunc(v.Past(), func(p registry.Past) bool {
+			return p.Kind == registry.ChannelsRepaired
+		})
 		if recorded != (want == registry.RepairDone) {
 			w.t.Errorf("the history has a repair: %v", recorded)
 		}
@@ -84,8 +86,8 @@ func TestNSQDThatFetchedItsChannelsGetsNoRequest(t *testing.T) {
 
 func TestUnneededRepairChangesNothing(t *testing.T) {
 	for name, change := range map[string]func(w *world){
-		"the nsqd has a channel that it has not registered": func(w *world) { w.nsqds["n"].topics["t"].channels["a"] = 0 },
-		"the nsqd has deleted the topic":                    func(w *world) { delete(w.nsqds["n"].topics, "t") },
+		"the nsqd has an unregistered channel": func(w *world) { w.nsqds["n"].topics["t"].channels["a"] = 0 },
+		"the nsqd has deleted the topic":       func(w *world) { delete(w.nsqds["n"].topics, "t") },
 		"all durable channels were deleted": func(w *world) {
 			for _, channel := range allChannels {
 				w.applyLocked(func(c *store.Change) { c.DeleteChannel("t", channel) })
@@ -315,7 +317,9 @@ func TestRepairThatAConsumerHasOvertakenIsNotReportedAsDone(t *testing.T) {
 func TestDeletedChannelIsNotCreated(t *testing.T) {
 	for _, kind := range []string{"locate", "read", "barrier", "commit", "pause", "create"} {
 		run(t, func(w *world) {
-			w.failAt(kind, fault{after: func(w *world) { w.applyLocked(func(c *store.Change) { c.DeleteChannel("t", "b") }) }})
+			w.failAt(kind, fault{after: func(w *world) {
+				w.applyLocked(func(c *store.Change) { c.DeleteChannel("t", "b") })
+			}})
 			n := w.startNSQD("n", "t")
 			time.Sleep(time.Minute)
 			n.wantBacklog("t", "a", "c")

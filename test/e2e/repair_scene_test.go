@@ -61,13 +61,15 @@ func createChannels(t testing.TB, lookupd, topic string) {
 // deadEnd returns a port on which every HTTP request fails.
 func deadEnd(t *testing.T) int {
 	t.Helper()
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		panic(http.ErrAbortHandler)
+	}))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().(*net.TCPAddr).Port
 }
 
-// cutOff returns proxies for the TCP ports of lookup servers. They name a dead end as the server's HTTP port, so an nsqd
-// that uses them creates every topic without channels.
+// cutOff returns proxies for the TCP ports of lookup servers. They name a dead end as the server's HTTP port, so an
+// nsqd that uses them creates every topic without channels.
 func cutOff(t *testing.T, lookupds ...string) (proxies []string) {
 	t.Helper()
 	httpPort := deadEnd(t)
@@ -153,8 +155,8 @@ func (n *nsqd) publishBacklog(t *testing.T, topic string) {
 	}
 	must(t, err)
 	defer conn.Close()
-	transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
-	postBacklog(t, transport, n.url(""), topic)
+	dial := func(context.Context, string, string) (net.Conn, error) { return conn, nil }
+	postBacklog(t, &http.Transport{DialContext: dial}, n.url(""), topic)
 }
 
 func postBacklog(t *testing.T, transport *http.Transport, base, topic string) {
@@ -216,7 +218,7 @@ func subscribeAll(t *testing.T, topic string, lookupds ...string) (waitForBacklo
 		testutil.Eventually(t, func() error {
 			for i, channel := range repairedChannels {
 				if got := received[i].Load(); got < backlogSize {
-					return fmt.Errorf("channel %s of %s has received %d of %d messages", channel, topic, got, backlogSize)
+					return fmt.Errorf("channel %s of %s has %d of %d messages", channel, topic, got, backlogSize)
 				}
 			}
 			return nil

@@ -20,7 +20,7 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// A repair has 2 s before consumers find the nsqd. The tests with consumers therefore do not run in parallel with others.
+// A repair has 2 s before consumers find the nsqd. The tests with consumers therefore do not run in parallel.
 
 var repairFull = flag.Bool("repair-full", false, "run the tests of -repair-channels with hundreds of trials")
 
@@ -98,7 +98,8 @@ func TestRepairLosesNoMessageAtStart(t *testing.T) {
 					if kind == "lookupd" {
 						check = subscribeAll(t, topic, s.http...)
 					} else {
-						for _, channel := range repairedChannels { // nsqlookupd has no long polls, so these poll every 50 ms.
+						// nsqlookupd has no long polls, so these consumers poll every 50 ms.
+						for _, channel := range repairedChannels {
 							consume(t, topic, channel, s.http...)
 						}
 					}
@@ -119,7 +120,8 @@ func TestRepairLosesNoMessageAtStart(t *testing.T) {
 func (n *nsqd) lacksMessages(t *testing.T, name string) bool {
 	t.Helper()
 	n.waitRepaired(t, name)
-	mustPost(t, n.url("/topic/pause?topic="+name)) // This returns once nsqd has copied the last message to all channels.
+	// This request returns once nsqd has copied the last message to all channels.
+	mustPost(t, n.url("/topic/pause?topic="+name))
 	topic, _, err := statsClient.Topic(within(t, patience), supervisor.Address(n.ports.HTTP), name)
 	must(t, err)
 	return slices.ContainsFunc(topic.Channels, func(c nsqstats.Channel) bool { return c.Messages < backlogSize })
@@ -315,7 +317,7 @@ func TestRepairOf(t *testing.T) {
 		wantDelivery(t, w.nsqd("nsqd", append([]string{oldTCP}, lookupds...)...), topic)
 		testutil.Eventually(t, func() error {
 			got := mustGet(t, "http://"+oldHTTP+"/channels?topic="+topic)
-			if slices.ContainsFunc(repairedChannels, func(channel string) bool { return !strings.Contains(got, channel) }) {
+			if slices.ContainsFunc(repairedChannels, func(c string) bool { return !strings.Contains(got, c) }) {
 				return fmt.Errorf("nsqlookupd has %s", got)
 			}
 			return nil
@@ -328,7 +330,8 @@ func TestRepairOf(t *testing.T) {
 		n.publishBacklog(t, topic)
 		var stats nsqstats.Topic
 		eventually(t, func(ctx context.Context) (err error) {
-			if history := mustGet(t, peer.URL("/v1/history?topic="+topic)); !strings.Contains(history, "channels_repaired") {
+			history := mustGet(t, peer.URL("/v1/history?topic="+topic))
+			if !strings.Contains(history, "channels_repaired") {
 				return fmt.Errorf("the history is %s", history)
 			}
 			stats, _, err = statsClient.Topic(ctx, supervisor.Address(n.ports.HTTP), topic)
