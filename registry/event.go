@@ -50,6 +50,8 @@ const (
 	TopicAcknowledged EventKind = "topic_acknowledged"
 	// TopicWithdrawn means that the topic was deleted on its last nsqd.
 	TopicWithdrawn EventKind = "topic_withdrawn"
+	// ChannelsRepaired means that lookupd has created the topic's channels on an nsqd.
+	ChannelsRepaired EventKind = "channels_repaired"
 )
 
 // Past is what happened lately, as the state remembers it. Changes of one kind that follow each other

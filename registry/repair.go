@@ -1,8 +1,5 @@
 package registry
 
-// ChannelsRepaired appears only in the history. It means that lookupd has created a topic's channels on an nsqd.
-const ChannelsRepaired EventKind = "channels_repaired"
-
 // ChannelGap is a topic that has durable channels in the registry, but none on one of its nsqds. The first consumer to
 // subscribe there takes all waiting messages, and the other channels miss them.
 type ChannelGap struct {

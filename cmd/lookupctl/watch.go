@@ -102,6 +102,9 @@ func historyTable(changes []api.PastChange) *output.Table {
 			template, by = cmp.Or(own, template), "lookupd"
 			what = strings.NewReplacer("{topic}", c.Topic, "{nsqd}", string(c.NSQD)).Replace(template)
 		}
+		if c.Kind == registry.ChannelsRepaired && c.NSQD == "" {
+			what = strings.NewReplacer("{topic}", c.Topic, "nsqd {nsqd}", "an nsqd").Replace(template)
+		}
 		switch ofNSQD := strings.HasPrefix(string(c.Kind), "nsqd_"); {
 		case ofNSQD && c.NSQD == "":
 			what = strings.Replace(template, "nsqd {nsqd}", text.Plural(c.Count, "nsqd"), 1)
@@ -117,10 +120,11 @@ func historyTable(changes []api.PastChange) *output.Table {
 
 // leaderTemplates has the kinds of change that the leader makes by itself. An empty template means the usual one.
 var leaderTemplates = map[registry.EventKind]string{
-	registry.NSQDUndrained:  "drain of nsqd {nsqd} ended",
-	registry.NSQDDraining:   "nsqd {nsqd} may have messages, and is being drained again",
-	registry.NSQDDrained:    "",
-	registry.TombstoneEnded: "",
+	registry.NSQDUndrained:    "drain of nsqd {nsqd} ended",
+	registry.NSQDDraining:     "nsqd {nsqd} may have messages, and is being drained again",
+	registry.NSQDDrained:      "",
+	registry.TombstoneEnded:   "",
+	registry.ChannelsRepaired: "",
 }
 
 // describeReach says how far back the history is complete, so that a missing line is not mistaken for evidence.
@@ -236,6 +240,7 @@ var eventTemplates = map[registry.EventKind]string{
 
 	registry.TopicAcknowledged: "loss of topic {topic} acknowledged",
 	registry.TopicWithdrawn:    "topic {topic} deleted on its last nsqd",
+	registry.ChannelsRepaired:  "channels of topic {topic} created on nsqd {nsqd}",
 }
 
 func describeChange(c api.Change) string {

@@ -27,6 +27,8 @@ func TestEventsSayHowFarBackTheyReach(t *testing.T) {
 
 func TestEventsAttributeTheLeadersChangesToLookupd(t *testing.T) {
 	rows := historyTable([]api.PastChange{
+		{Kind: registry.ChannelsRepaired, Topic: "t", Count: 3},
+		{Kind: registry.ChannelsRepaired, Topic: "t", NSQD: "n:1", Count: 1},
 		{Kind: registry.NSQDUndrained, NSQD: "n:1", Count: 1, By: "10.0.0.1"},
 		{Kind: registry.NSQDDrained, NSQD: "n:1", Count: 2},
 		{Kind: registry.NSQDUndrained, NSQD: "n:1", Count: 1},
@@ -35,6 +37,8 @@ func TestEventsAttributeTheLeadersChangesToLookupd(t *testing.T) {
 		{"drain of nsqd n:1 ended", "lookupd"},
 		{"nsqd n:1 is drained (2 times)", "lookupd"},
 		{"nsqd n:1 is in use again", "10.0.0.1"},
+		{"channels of topic t created on nsqd n:1", "lookupd"},
+		{"channels of topic t created on an nsqd, and 2 more", "lookupd"},
 	} {
 		if rows[i][1] != want[0] || rows[i][2] != want[1] {
 			t.Errorf("got %q, want %q", rows[i], want)

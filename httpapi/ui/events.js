@@ -14,6 +14,7 @@ const sentences = {
   topic_withdrawn: e => [topic(e), ' deleted on its last nsqd'],
   channel_created: e => [topic(e), ' has a new channel ', name(e.channel)],
   channel_deleted: e => [topic(e), ' lost its channel ', name(e.channel)],
+  channels_repaired: e => ['lookupd gave ', e.nsqd ? nsqd(e) : 'an nsqd', ' the channels of ', topic(e)],
   producer_added: e => [nsqd(e), ' registered ', topic(e)],
   producer_removed: e => [nsqd(e), ' no longer has ', topic(e)],
   tombstoned: e => [nsqd(e), ' tombstoned in ', topic(e)],
@@ -34,7 +35,7 @@ const ofNewerRelease = e => [e.kind.replaceAll('_', ' '), ' ', name(e.nsqd || e.
 
 const of = kinds => e => kinds.test(e.kind);
 const groups = [
-  ['', 'All', () => true], ['people', 'By people', e => e.by], ['topics', 'Topics and channels', of(/^(topic|channel)_/)],
+  ['', 'All', () => true], ['people', 'By people', e => e.by], ['topics', 'Topics and channels', of(/^(topic|channels?)_/)],
   ['registrations', 'Registrations', of(/^producer_/)], ['tombstones', 'Tombstones', of(/^tombstone/)],
   ['cluster', 'nsqds and peers', of(/^(nsqd_|peer_|leader)/)],
 ];
