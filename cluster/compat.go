@@ -21,6 +21,10 @@ type (
 	AutopilotServer   = api.AutopilotServer
 	AutopilotSettings = api.AutopilotSettings
 	AutopilotState    = api.AutopilotState
+	ChannelRepair     = api.ChannelRepair
+	GapGroup          = api.GapGroup
+	PauseGroup        = api.PauseGroup
+	PauseState        = api.PauseState
 	FileError         = api.FileError
 	ForeignPeer       = api.ForeignPeer
 	Health            = api.Health
@@ -52,6 +56,10 @@ const (
 	HealthOK      = api.HealthOK
 	HealthStuck   = api.HealthStuck
 	HealthDown    = api.HealthDown
+
+	PauseStuck     = api.PauseStuck
+	PauseRepairing = api.PauseRepairing
+	PauseAway      = api.PauseAway
 )
 
 // NoQuorumSince is the same as UnavailableFor.

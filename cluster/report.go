@@ -35,7 +35,8 @@ type reporter struct {
 	orphanGroups func() []OrphanGroup
 	divergedAt   func() uint64
 
-	lost lostTopics
+	lost    lostTopics
+	repairs repairStatus
 }
 
 // Joining reports whether this peer is a member that is still waiting to become a voter.

@@ -43,6 +43,9 @@ func (r *reporter) Status(ctx context.Context) (Status, error) {
 	if err := r.lost.fill(r.fsm.View, &s); err != nil {
 		return s, err
 	}
+	if err := r.repairs.fill(r.fsm.View, &s); err != nil {
+		return s, err
+	}
 	s.Peers = r.collectPeers(ctx, leader)
 	if err := r.countOrphans(ctx, s.Peers); err != nil {
 		return s, err

@@ -205,6 +205,10 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 	p.status.Peers[0].Shared = []cluster.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
 	p.status.Peers[0].Unverified = []cluster.UnverifiedClient{{Producer: "secret7:4150", Reason: "secret8"}}
+	p.status.Gaps = []cluster.GapGroup{{NSQD: "secret9:4150", Topics: 1, First: []string{"secret10"}, Failure: "secret11"}}
+	p.status.Pauses = []cluster.PauseGroup{
+		{NSQD: "secret12:4150", HTTPAddress: "secret12:4151", State: cluster.PauseStuck, Topics: 1, First: []string{"secret13"}},
+	}
 	for i := range 12 {
 		info := nsqd("127.0.0.2") // It connects from 10.0.0.1.
 		info.TCPPort, info.Hostname = 4150+i, "secret4"
@@ -231,7 +235,8 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 			told = append(told, f.Rule)
 		}
 	}
-	if !slices.Equal(told, []string{"shared", "producers", "channels"}) || !contains(c.Sentence, "3 warnings") {
+	if !slices.Equal(told, []string{"pauses", "shared", "producers", "channels", "gaps"}) ||
+		!contains(c.Sentence, "1 critical, 4 warnings") {
 		t.Errorf("%v in %+v", told, c)
 	}
 }

@@ -201,7 +201,7 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	if low := d.pressure.diskLow.Load(); low || p.FreeDisk > 0 { // Otherwise the disk could not be measured.
 		p.DiskLow = &low
 	}
-	p.OnNoQuorum = api.NoQuorumMode(d.cfg.OnNoQuorum)
+	p.OnNoQuorum, p.RepairChannels = api.NoQuorumMode(d.cfg.OnNoQuorum), new(d.cfg.RepairChannels)
 	if sessions := d.sessions.Load(); sessions != nil {
 		stats := sessions.Stats()
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()

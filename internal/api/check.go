@@ -41,7 +41,7 @@ type Finding struct {
 	Impact  string `json:"impact,omitempty"`
 	Next    string `json:"next,omitempty"`    // Next tells the operator what to do. It ends with Command, if set.
 	Advice  string `json:"advice,omitempty"`  // Advice is Next without Command. It is set only if Command is.
-	Command string `json:"command,omitempty"` // Command is a lookupctl command line that helps with the problem.
+	Command string `json:"command,omitempty"` // Command is a shell command that helps with the problem.
 	Runbook string `json:"runbook,omitempty"` // Runbook is the URL of the page that explains the problem.
 }
 

@@ -65,7 +65,8 @@ type Status struct {
 	// planned or acknowledged. Lost groups them by their last nsqd and has at most ten entries.
 	LostTopics int                   `json:"lost_topics"`
 	Lost       []registry.LostTopics `json:"lost,omitempty"`
-	Peers      []PeerStatus          `json:"peers"` // Peers is sorted by name, then by ID.
+	ChannelRepair
+	Peers []PeerStatus `json:"peers"` // Peers is sorted by name, then by ID.
 }
 
 // PeerStatus describes one peer. Peers also exchange it with each other, so a field has its zero value if the peer is
@@ -88,6 +89,8 @@ type PeerStatus struct {
 	Serving       *bool        `json:"serving,omitempty"`
 	UnavailableMS int64        `json:"unavailable_ms,omitempty"`
 	OnNoQuorum    NoQuorumMode `json:"on_no_quorum,omitempty"`
+	// RepairChannels is the peer's -repair-channels. It is nil if that is unknown.
+	RepairChannels *bool `json:"repair_channels,omitempty"`
 	PeerSessions
 	// DiskLow reports whether the peer rejects new topics and channels for lack of disk space. It is nil if unknown.
 	DiskLow  *bool  `json:"disk_low,omitempty"`

@@ -31,6 +31,7 @@ const (
 	CauseAddressWrong     Cause = "address_wrong"
 	CauseNSQDHangs        Cause = "nsqd_hangs"
 	CauseNSQDUnreachable  Cause = "nsqd_unreachable"
+	CauseRepairPaused     Cause = "repair_paused"
 	CauseChannelsSkipped  Cause = "channels_skipped"
 	CauseStatsUnavailable Cause = "stats_unavailable"
 	CauseNSQDLeft         Cause = "nsqd_left"
@@ -68,7 +69,7 @@ var Causes = []Cause{
 
 	CauseNoQuorum, CausePeersDisagree, CauseNSQDUnhealthy, CauseNSQDUnregistered, CauseNSQDGone, CauseNSQDSilent,
 	CauseNSQDDrained, CauseAddressShared, CauseAddressLoopback, CauseAddressWrong, CauseNSQDHangs,
-	CauseNSQDUnreachable, CauseChannelsSkipped, CauseStatsUnavailable, CauseNSQDLeft,
+	CauseNSQDUnreachable, CauseRepairPaused, CauseChannelsSkipped, CauseStatsUnavailable, CauseNSQDLeft,
 
 	CauseTopicUnknown, CauseTopicDeleted, CauseTopicUnregistered, CauseTopicLost, CauseTopicUnused,
 	CauseTopicTombstoned, CauseTopicPaused, CauseNoChannel, CauseChannelMissing, CauseChannelUnregistered,

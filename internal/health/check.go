@@ -115,7 +115,7 @@ func RedactCheck(c api.Check) api.Check {
 
 // RedactStatus returns a copy of s that names no nsqd or topic, for callers that may not read the registry.
 func RedactStatus(s api.Status) api.Status {
-	s.Lost, s.Peers = nil, slices.Clone(s.Peers)
+	s.Lost, s.Gaps, s.Pauses, s.Peers = nil, nil, nil, slices.Clone(s.Peers)
 	for i := range s.Peers {
 		p := &s.Peers[i]
 		p.Shared, p.WithoutChannels, p.Missing, p.Unverified = []api.SharedAddress{}, nil, nil, nil

@@ -46,6 +46,7 @@ var rules = []rule{
 	},
 	{name: "hearing", run: checkLinks, lacks: lacksPeers, passed: "all peers reach each other"},
 	{name: "versions", run: checkVersions, lacks: lacksPeers, passed: "all peers run one version"},
+	{name: "settings", run: checkRepairSetting, lacks: lacksPeers, passed: "the peers agree on -repair-channels"},
 	{
 		name: "addresses", run: eachPeer(checkHTTPAddress), lacks: lacksPeers,
 		passed: "every peer answers at its advertised address",
@@ -86,6 +87,16 @@ var rules = []rule{
 		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd was seen to create a topic without its channels",
 		redacted: "an nsqd creates topics without their channels",
+	},
+	{
+		name: "gaps", run: checkGaps, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
+		passed:   "no nsqd has a topic without any of its channels",
+		redacted: "an nsqd has none of the channels of a topic",
+	},
+	{
+		name: "pauses", run: checkPauses, lacks: lacksQuorum, runbook: "TopicLeftPaused",
+		passed:   "channel repair has left no topic paused",
+		redacted: "lookupd may have paused a topic to create channels, and cannot undo that yet",
 	},
 	{
 		name: "verified", run: checkUnverified, lacks: lacksPeers,
@@ -422,6 +433,8 @@ func checkLoopback(f Facts, report reportFunc) {
 	}
 }
 
+// checkChannels reports nsqds that do not fetch channels. That is a cause of the gaps that checkGaps reports, and it
+// remains when a gap has closed.
 func checkChannels(f Facts, report reportFunc) {
 	missed := map[registry.ProducerID][]string{}
 	for _, p := range f.Status.Peers {
@@ -437,7 +450,9 @@ func checkChannels(f Facts, report reportFunc) {
 			Impact: "if no other peer tells it the channels, they miss the topic's first messages",
 			Next:   "let it reach these addresses: look at firewalls, DNS and -broadcast-address",
 		}
-		if len(missed[id]) == len(f.Status.Peers) {
+		if expectsRepair(&f.Status, id) {
+			finding.Impact = "if no other peer tells it the channels, consumers find its new topics only after a repair"
+		} else if len(missed[id]) == len(f.Status.Peers) {
 			finding.Level, finding.Impact = api.LevelCrit, "existing channels miss the first messages of its new topics"
 		}
 		report(finding)

@@ -87,7 +87,7 @@ func Why(e Evidence) Diagnosis {
 	departures := Departures(e)
 	paths := tracePaths(e, nsqds)
 	findings := slices.Concat(
-		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds),
+		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds), e.pauseProblems(),
 		e.lossProblems(), e.topicProblems(nsqds), paths.problems())
 	slices.SortStableFunc(findings, compareProblems)
 

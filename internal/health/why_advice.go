@@ -35,6 +35,9 @@ func (p *paths) describe(f *fault) Problem {
 	} else {
 		p.describeChannel(&problem, f, where)
 	}
+	if f.cause == CauseNoChannel || f.cause == CauseChannelMissing {
+		p.adviseOnGap(&problem, f)
+	}
 	return problem
 }
 
@@ -200,14 +203,9 @@ func unpause(f *fault) (next, command string) {
 	if len(f.nsqds) > maxExplained {
 		return "Unpause it in nsqadmin", ""
 	}
-	path, query := "/topic/unpause", url.Values{"topic": {f.Topic}}
-	if f.Channel != "" {
-		path, query["channel"] = "/channel/unpause", []string{f.Channel}
-	}
 	words := []string{"curl -X POST"}
 	for _, n := range f.nsqds {
-		target := url.URL{Scheme: "http", Host: n.HTTPAddress, Path: path, RawQuery: query.Encode()}
-		words = append(words, text.Quote(target.String()))
+		words = append(words, nsqdURL(n.HTTPAddress, "unpause", f.Name))
 	}
 	return "Unpause it in nsqadmin, or run", strings.Join(words, " ")
 }

@@ -96,6 +96,9 @@ func Inconclusive(first, last nsqstats.Stats, channel string) bool {
 	}
 	before := first.ByName()
 	for _, topic := range last.Topics {
+		if topic.Paused && !before[topic.Name].Paused { // A repair pauses a topic for some milliseconds.
+			return true
+		}
 		for _, c := range topic.Channels {
 			if channel != "" && c.Name != channel {
 				continue

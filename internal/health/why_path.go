@@ -151,6 +151,8 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			p.add(CauseTopicTombstoned, name, n, unread)
 		}
 		return
+	case topic.Paused && p.isPausedByRepair(n.ID, topic.Name):
+		return // pauseProblems reports it, and the repair creates the channels that are missing.
 	case topic.Paused:
 		p.add(CauseTopicPaused, name, n, topic.Depth)
 	}

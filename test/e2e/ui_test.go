@@ -320,7 +320,7 @@ func (b *tab) losses(c *supervisor.Cluster) {
 	kill(c.Peers[2])
 	b.open(serving.URL("/ui/"))
 	b.sees("Consumers get no answer.")
-	b.sees("0 of 22 checks passed")
+	b.sees("0 of 25 checks passed")
 	b.shot("noquorum")
 	b.wantAccessible("no quorum")
 	for _, view := range []string{"topics", "topics/order_created", "producers", "peers", "events"} {

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/store"
+)
+
+// repairScanBackoff is the minimum interval between two scans, as a multiple of the duration of one.
+const repairScanBackoff = 50
+
+// repairStatus caches the channel gaps and the pauses. There are usually none, and a scan is then almost free. If there
+// are thousands, unauthenticated status requests must not cause a scan each.
+type repairStatus struct {
+	mu       sync.Mutex
+	nextScan time.Time
+	summary  api.ChannelRepair
+}
+
+// fill sets s.ChannelRepair. It also rescans a registry that has not changed, because the summary depends on the time.
+func (r *repairStatus) fill(view func(func(*store.View) error) error, s *Status) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !time.Now().Before(r.nextScan) {
+		err := view(func(v *store.View) error {
+			start := time.Now()
+			r.summary = health.SummarizeRepairs(v, start)
+			r.nextScan = start.Add(repairScanBackoff * time.Since(start))
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	s.ChannelRepair = r.summary
+	return nil
+}

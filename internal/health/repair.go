@@ -1,0 +1,237 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// This file has the status and the check rules of channel repair.
+
+const (
+	// minGapAge gives an nsqd the time to register the channels that it has fetched by itself.
+	minGapAge = 5 * time.Second
+	// stuckPauseAge exceeds the duration of a repair, also if the leader changes during it.
+	stuckPauseAge = 10 * time.Second
+	// awayPauseAge is the age at which a pause stops being critical if its nsqd is not connected.
+	awayPauseAge = 24 * time.Hour
+
+	maxCountedGaps = 10_000
+	maxGroups      = 10
+	maxGroupTopics = 100
+)
+
+// RepairSource is a view of the registry. store.View documents the methods.
+type RepairSource interface {
+	ChannelGaps(before int64, limit int) []registry.ChannelGap
+	Repairs() []registry.Repair
+}
+
+// SummarizeRepairs groups the gaps and the pauses in the registry by nsqd.
+func SummarizeRepairs(source RepairSource, now time.Time) api.ChannelRepair {
+	gaps := source.ChannelGaps(now.Add(-minGapAge).UnixMilli(), maxCountedGaps)
+	summary := api.ChannelRepair{ChannelGaps: len(gaps), Gaps: groupGaps(gaps)}
+	summary.Pauses, summary.StuckPauses = groupPauses(source.Repairs(), now)
+	return summary
+}
+
+func groupGaps(gaps []registry.ChannelGap) (groups []api.GapGroup) {
+	slices.SortStableFunc(gaps, func(a, b registry.ChannelGap) int { return cmp.Compare(a.At, b.At) })
+	for _, gap := range gaps {
+		i := slices.IndexFunc(groups, func(g api.GapGroup) bool { return g.NSQD == gap.NSQD })
+		if i < 0 {
+			if len(groups) == maxGroups {
+				continue
+			}
+			i, groups = len(groups), append(groups, api.GapGroup{NSQD: gap.NSQD, At: gap.At})
+		}
+		g := &groups[i]
+		if g.Topics, g.Failure = g.Topics+1, cmp.Or(g.Failure, gap.Failure); g.Topics <= maxGroupTopics {
+			g.First = append(g.First, gap.Topic)
+		}
+	}
+	return groups
+}
+
+func groupPauses(repairs []registry.Repair, now time.Time) (groups []api.PauseGroup, stuck int) {
+	repairs = slices.DeleteFunc(repairs, func(r registry.Repair) bool { return !r.Pausing })
+	order := []api.PauseState{api.PauseStuck, api.PauseRepairing, api.PauseAway}
+	rank := func(r registry.Repair) int { return slices.Index(order, pauseState(r, now)) }
+	slices.SortStableFunc(repairs, func(a, b registry.Repair) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.PausingAt, b.PausingAt))
+	})
+	for _, r := range repairs {
+		id, state := r.NSQD.ID(), pauseState(r, now)
+		if state == api.PauseStuck {
+			stuck++
+		}
+		i := slices.IndexFunc(groups, func(g api.PauseGroup) bool { return g.NSQD == id && g.State == state })
+		if i < 0 {
+			if len(groups) == maxGroups {
+				continue
+			}
+			i, groups = len(groups), append(groups, api.PauseGroup{
+				NSQD: id, HTTPAddress: r.NSQD.HTTPAddress(), Connected: r.Connected, State: state, At: r.PausingAt,
+			})
+		}
+		g := &groups[i]
+		if g.Topics++; g.Topics <= maxGroupTopics {
+			g.First = append(g.First, r.Topic)
+		}
+	}
+	return groups, stuck
+}
+
+func pauseState(r registry.Repair, now time.Time) api.PauseState {
+	switch age := now.Sub(time.UnixMilli(r.PausingAt)); {
+	case age <= stuckPauseAge:
+		return api.PauseRepairing
+	case age > awayPauseAge && !r.Connected:
+		return api.PauseAway
+	}
+	return api.PauseStuck
+}
+
+// repairSettings returns the names of the peers that have -repair-channels, and of those that do not. A peer that is
+// down, or that predates the flag, is in neither list.
+func repairSettings(s *api.Status) (with, without string) {
+	with = peerNames(s.Peers, func(p api.PeerStatus) bool { return p.RepairChannels != nil && *p.RepairChannels })
+	without = peerNames(s.Peers, func(p api.PeerStatus) bool { return p.RepairChannels != nil && !*p.RepairChannels })
+	return with, without
+}
+
+// verificationFailure says which peer could not verify an nsqd, and why. It returns "" if the status names none.
+func verificationFailure(s *api.Status, id registry.ProducerID) string {
+	for _, p := range s.Peers {
+		for _, c := range p.Unverified {
+			if c.Producer == id {
+				return fmt.Sprintf("%s cannot verify that it is an nsqd (%s)", p.Name, c.Reason)
+			}
+		}
+	}
+	return ""
+}
+
+// expectsRepair reports whether all peers request repairs, and nothing shows that those of an nsqd fail.
+func expectsRepair(s *api.Status, id registry.ProducerID) bool {
+	with, without := repairSettings(s)
+	return with != "" && without == "" && verificationFailure(s, id) == "" &&
+		!slices.ContainsFunc(s.Gaps, func(g api.GapGroup) bool { return g.NSQD == id })
+}
+
+// whyNotRepaired explains why lookupd has not closed the gaps of an nsqd.
+func whyNotRepaired(s *api.Status, g api.GapGroup) string {
+	with, without := repairSettings(s)
+	switch unverified := verificationFailure(s, g.NSQD); {
+	case g.Failure != "":
+		return fmt.Sprintf("the repair failed (%s)", g.Failure)
+	case with == "":
+		return "set -repair-channels on the peers to prevent this"
+	case unverified != "":
+		return "it was not repaired, because " + unverified
+	case without != "":
+		return "set -repair-channels on " + without + " too, to prevent this"
+	}
+	return "it was not repaired, because the peers could not verify the nsqd, or -repair-channels was set only later"
+}
+
+const (
+	gapImpact = "the first consumer to connect takes all waiting messages, and the other channels miss them"
+	gapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels there, and unpause it"
+)
+
+func checkGaps(f Facts, report reportFunc) {
+	rest := f.Status.ChannelGaps
+	for _, g := range f.Status.Gaps {
+		rest -= g.Topics
+		report(api.Finding{
+			Subject: string(g.NSQD), SinceMS: new(f.Now.UnixMilli() - g.At),
+			What: fmt.Sprintf("%s has none of the channels of %s; %s",
+				g.NSQD, nameTopics(g.Topics, g.First), whyNotRepaired(&f.Status, g)),
+			Impact: gapImpact, Next: gapAdvice + ". For the commands, see", Command: text.Command("why", g.First[0]),
+		})
+	}
+	if rest > 0 {
+		report(api.Finding{What: "and " + text.Plural(rest, "more topic") + ", on other nsqds"})
+	}
+}
+
+func checkPauses(f Facts, report reportFunc) {
+	rest := f.Status.StuckPauses
+	for _, g := range f.Status.Pauses {
+		if g.State == api.PauseStuck {
+			rest -= g.Topics
+		}
+		if g.State != api.PauseRepairing {
+			report(describePause(g, f.Now))
+		}
+	}
+	if rest > 0 {
+		report(api.Finding{Level: api.LevelCrit, What: "and " + text.Plural(rest, "more topic") + ", on other nsqds"})
+	}
+}
+
+// describePause returns the finding for pauses that are stuck or away.
+func describePause(g api.PauseGroup, now time.Time) api.Finding {
+	var urls []string
+	for _, topic := range g.First {
+		urls = append(urls, nsqdURL(g.HTTPAddress, "unpause", registry.Name{Topic: topic}))
+	}
+	finding := api.Finding{
+		Level: api.LevelCrit, Subject: string(g.NSQD), SinceMS: new(now.UnixMilli() - g.At),
+		What: fmt.Sprintf("lookupd may have paused %s on %s to create channels, and cannot undo that yet",
+			nameTopics(g.Topics, g.First), g.NSQD),
+		Impact:  "messages wait on that nsqd, and consumers get none of them",
+		Next:    "let the leader reach the nsqd's HTTP port",
+		Command: "curl -X POST " + strings.Join(urls, " "),
+	}
+	if !g.Connected {
+		finding.What += ", because the nsqd is not connected"
+		finding.Next = "start the nsqd, and let it connect to the peers"
+	}
+	if g.State == api.PauseAway {
+		finding.Level, finding.Impact = api.LevelOK, "lookupd still undoes the pause if the nsqd returns"
+		finding.Next = "if the nsqd now runs without lookupd, run"
+		return finding
+	}
+	finding.Next += "; lookupd keeps retrying. Or create the missing channels there yourself, and then unpause"
+	if g.Topics > len(g.First) {
+		finding.Next += fmt.Sprintf(" the topics in nsqadmin. For the first %d", len(g.First))
+	}
+	return finding
+}
+
+func checkRepairSetting(f Facts, report reportFunc) {
+	if with, without := repairSettings(&f.Status); with != "" && without != "" {
+		report(api.Finding{
+			What:   fmt.Sprintf("-repair-channels is set on %s, but not on %s", with, without),
+			Impact: "consumers can find a new nsqd before it has its channels, which then miss messages",
+			Next:   "give all peers the same setting, and restart them one at a time",
+		})
+	}
+}
+
+// nameTopics returns "topic T" or "N topics (such as T)".
+func nameTopics(count int, first []string) string {
+	if count == 1 {
+		return "topic " + first[0]
+	}
+	return fmt.Sprintf("%d topics (such as %s)", count, first[0])
+}
+
+// nsqdURL returns the URL of an action on a topic or channel in nsqd's HTTP API, quoted for a shell.
+func nsqdURL(address, action string, name registry.Name) string {
+	path, query := "/topic/", url.Values{"topic": {name.Topic}}
+	if name.Channel != "" {
+		path, query["channel"] = "/channel/", []string{name.Channel}
+	}
+	target := url.URL{Scheme: "http", Host: address, Path: path + action, RawQuery: query.Encode()}
+	return text.Quote(target.String())
+}

@@ -1,0 +1,245 @@
+package health_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// repairSource is a registry with gaps and repairs.
+type repairSource struct {
+	gaps    []registry.ChannelGap
+	repairs []registry.Repair
+}
+
+func (s repairSource) ChannelGaps(before int64, limit int) []registry.ChannelGap {
+	gaps := slices.DeleteFunc(slices.Clone(s.gaps), func(g registry.ChannelGap) bool { return g.At >= before })
+	return gaps[:min(limit, len(gaps))]
+}
+
+func (s repairSource) Repairs() []registry.Repair { return slices.Clone(s.repairs) }
+
+// status returns the status of a healthy cluster with this registry. The flags are those of the peers a, b and c.
+func (s repairSource) status(flags ...bool) *api.Status {
+	status := healthyStatus()
+	status.ChannelRepair = health.SummarizeRepairs(s, time.Now())
+	for i, flag := range flags {
+		status.Peers[i].RepairChannels = &flag
+	}
+	return status
+}
+
+func gap(topic string, nsqd registry.ProducerID, age time.Duration) registry.ChannelGap {
+	return registry.ChannelGap{Topic: topic, NSQD: nsqd, At: time.Now().Add(-age).UnixMilli()}
+}
+
+func pause(topic, host string, age time.Duration, connected bool) registry.Repair {
+	return registry.Repair{
+		Topic: topic, NSQD: registry.ProducerInfo{BroadcastAddress: host, TCPPort: 1, HTTPPort: 2},
+		Connected: connected, Pausing: true, PausingAt: time.Now().Add(-age).UnixMilli(),
+	}
+}
+
+func findingsOf(s *api.Status, rule string) []api.Finding {
+	return slices.DeleteFunc(checkStatus(s).Findings, func(f api.Finding) bool { return f.Rule != rule })
+}
+
+func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
+	t.Parallel()
+	all := []bool{true, true, true}
+	for name, test := range map[string]struct {
+		flags      []bool
+		failure    string
+		unverified registry.ProducerID
+		want       string
+	}{
+		"no flag":               {flags: []bool{false, false, false}, unverified: "n:1", want: "set -repair-channels on the peers"},
+		"some peers lack it":    {flags: []bool{true, false, false}, want: "set -repair-channels on b"},
+		"failure":               {flags: all, failure: "status 500", want: "the repair failed (status 500)"},
+		"unverified":            {flags: all, unverified: "n:1", want: "b cannot verify that it is an nsqd (timeout)"},
+		"another is unverified": {flags: all, unverified: "x:1", want: "the peers could not verify the nsqd, or"},
+	} {
+		g := gap("t", "n:1", time.Minute)
+		g.Failure = test.failure
+		s := repairSource{gaps: []registry.ChannelGap{g, gap("young", "m:1", time.Second)}}.status(test.flags...)
+		s.Peers[1].Unverified = []api.UnverifiedClient{{Producer: test.unverified, Reason: "timeout"}}
+		found := findingsOf(s, "gaps")
+		if f := found[0]; len(found) != 1 || f.Level != api.LevelWarn || f.Subject != "n:1" ||
+			!strings.HasPrefix(f.What, "n:1 has none of the channels of topic t; ") || !strings.Contains(f.What, test.want) ||
+			!strings.Contains(f.Next, "pause the topic") || f.Command != "lookupctl why t" {
+			t.Errorf("%s: got %+v, want one warning with %q", name, found, test.want)
+		}
+	}
+}
+
+func TestPauseFindingDependsOnAgeAndConnection(t *testing.T) {
+	t.Parallel()
+	const undo = "curl -X POST 'http://$(IP):2/topic/unpause?topic=t%23ephemeral'"
+	for _, test := range []struct {
+		age       time.Duration
+		connected bool
+		level     api.Level
+		command   string
+	}{
+		{5 * time.Second, true, api.LevelOK, ""},
+		{11 * time.Second, true, api.LevelCrit, undo},
+		{23 * time.Hour, false, api.LevelCrit, undo},
+		{25 * time.Hour, true, api.LevelCrit, undo},
+		{25 * time.Hour, false, api.LevelOK, undo},
+	} {
+		notPausing := registry.Repair{Topic: "other", Connected: true}
+		s := repairSource{repairs: []registry.Repair{notPausing, pause("t#ephemeral", "$(IP)", test.age, test.connected)}}.status()
+		found := findingsOf(s, "pauses")
+		if len(found) != 1 || found[0].Level != test.level || found[0].Command != test.command ||
+			(s.StuckPauses == 1) != (test.level == api.LevelCrit) {
+			t.Errorf("%+v: got %d stuck, %+v", test, s.StuckPauses, found)
+		}
+	}
+}
+
+func TestRepairStatusIsBounded(t *testing.T) {
+	t.Parallel()
+	var source repairSource
+	for i := range 12 {
+		source.repairs = append(source.repairs, pause("t", fmt.Sprint("away", i), 48*time.Hour, false))
+		for j := range 1000 {
+			topic, host := fmt.Sprint("t", j), fmt.Sprint("n", i)
+			source.gaps = append(source.gaps, gap(topic, registry.ProducerID(host), time.Hour))
+			source.repairs = append(source.repairs, pause(topic, host, time.Hour, true))
+		}
+	}
+	s := source.status()
+	if s.ChannelGaps != 10_000 || len(s.Gaps) != 10 || s.Gaps[0].Topics != 1000 || len(s.Gaps[0].First) != 100 {
+		t.Errorf("%d gaps in %d groups, the first of which is %+v", s.ChannelGaps, len(s.Gaps), s.Gaps[0])
+	}
+	// The nsqds that are gone must not displace those that need attention.
+	found := findingsOf(s, "pauses")
+	if len(found) != 11 || found[10].What != "and 2000 more topics, on other nsqds" ||
+		strings.Count(found[0].Command, "/unpause") != 100 || !strings.HasSuffix(found[0].Advice, "For the first 100") {
+		t.Errorf("%d findings, the first of which is %+v", len(found), found[0])
+	}
+}
+
+func TestPeersMustAgreeOnRepair(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		flags []bool
+		want  api.Level
+	}{
+		{[]bool{true, true, true}, api.LevelOK},
+		{[]bool{false, false, false}, api.LevelOK},
+		{[]bool{true, true}, api.LevelOK}, // The third peer predates the flag, which the rule "versions" reports.
+		{[]bool{true, false, true}, api.LevelWarn},
+	} {
+		if f := findingsOf(repairSource{}.status(test.flags...), "settings")[0]; f.Level != test.want {
+			t.Errorf("%v: got %+v", test.flags, f)
+		}
+	}
+}
+
+func TestSkippedChannelsAreCriticalUnlessRepaired(t *testing.T) {
+	t.Parallel()
+	unrepaired := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Minute)}}
+	for name, test := range map[string]struct {
+		status *api.Status
+		want   api.Level
+	}{
+		"repaired":           {repairSource{}.status(true, true, true), api.LevelWarn},
+		"a peer has no flag": {repairSource{}.status(true, false, true), api.LevelCrit},
+		"a gap remains":      {unrepaired.status(true, true, true), api.LevelCrit},
+	} {
+		for i := range test.status.Peers {
+			test.status.Peers[i].WithoutChannels = []registry.ProducerID{"n:1"}
+		}
+		if f := findingsOf(test.status, "channels")[0]; f.Level != test.want {
+			t.Errorf("%s: got %+v", name, f)
+		}
+	}
+}
+
+// withoutChannels returns the nsqd n:1, on which three messages wait in topic "t".
+func withoutChannels(paused bool) health.NSQD {
+	n := sampled("n:1", nsqstats.Channel{}, nsqstats.Channel{})
+	n.Last.Topics, n.HTTPAddress = []nsqstats.Topic{{Name: "t", Depth: 3, Paused: paused}}, "mapped:2"
+	n.First = n.Last
+	return n
+}
+
+func TestWhyAttributesAPauseToTheRepair(t *testing.T) {
+	t.Parallel()
+	const undo = "curl -X POST 'http://mapped:2/topic/unpause?topic=t'"
+	for name, test := range map[string]struct {
+		repair          registry.Repair
+		paused          bool
+		causes, command string
+	}{
+		"stuck":            {pause("t", "n", time.Minute, true), true, "repair_paused", undo},
+		"in progress":      {pause("t", "n", time.Second, true), true, "repair_paused", ""},
+		"unpaused by hand": {pause("t", "n", time.Minute, true), false, "no_channel", ""},
+		"of another topic": {pause("u", "n", time.Minute, true), true, "topic_paused no_channel", undo},
+		"on a departed nsqd": {
+			pause("t", "m", time.Minute, false), false, "repair_paused no_channel",
+			"curl -X POST 'http://m:2/topic/unpause?topic=t'",
+		},
+	} {
+		for _, topic := range []string{"", "t"} {
+			d := health.Why(health.Evidence{
+				Name: registry.Name{Topic: topic}, Now: time.Now(), NSQDs: []health.NSQD{withoutChannels(test.paused)},
+				Status: *repairSource{repairs: []registry.Repair{test.repair}}.status(),
+			})
+			if causesOf(d) != test.causes || d.Findings[0].Command != test.command {
+				t.Errorf("%s, topic %q: got %+v", name, topic, d.Findings)
+			}
+		}
+	}
+}
+
+func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
+	t.Parallel()
+	const (
+		curl   = "curl -fsS --fail-early -X POST "
+		create = "'http://mapped:2/channel/create?channel=c&topic=t' 'http://mapped:2/channel/create?channel=d&topic=t'"
+	)
+	for name, test := range map[string]struct {
+		selected, gapIn string
+		paused          bool
+		want            string
+	}{
+		"one topic": {
+			"t", "t", false,
+			curl + "'http://mapped:2/topic/pause?topic=t' " + create + " 'http://mapped:2/topic/unpause?topic=t'",
+		},
+		"an operator's pause stays": {"t", "t", true, curl + create},
+		"all topics":                {"", "t", false, "lookupctl why t"},
+		"no gap in this topic":      {"t", "u", false, ""},
+	} {
+		e := health.Evidence{
+			Name: registry.Name{Topic: test.selected}, NSQDs: []health.NSQD{withoutChannels(test.paused)},
+			Status: *repairSource{gaps: []registry.ChannelGap{gap(test.gapIn, "n:1", time.Minute)}}.status(),
+		}
+		if test.selected != "" {
+			e.Topic = &api.TopicState{Channels: []string{"c", "d", "e#ephemeral"}}
+		}
+		findings := health.Why(e).Findings
+		f := findings[len(findings)-1]
+		if f.Cause != health.CauseNoChannel || f.Command != test.want ||
+			strings.Contains(f.Next, "Start a consumer") != (test.want == "") {
+			t.Errorf("%s: got %+v", name, f)
+		}
+	}
+}
+
+func TestNewPauseIsInconclusive(t *testing.T) {
+	t.Parallel()
+	running, paused := withoutChannels(false).Last, withoutChannels(true).Last
+	if !health.Inconclusive(running, paused, "") || health.Inconclusive(paused, paused, "") {
+		t.Error("want another sample only if the pause is new")
+	}
+}

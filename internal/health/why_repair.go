@@ -1,0 +1,97 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// This file has the steps of Why that concern channel repair.
+
+// isPausedByRepair reports whether the status attributes the pause of a topic on an nsqd to lookupd.
+func (e Evidence) isPausedByRepair(id registry.ProducerID, topic string) bool {
+	return slices.ContainsFunc(e.Status.Pauses, func(g api.PauseGroup) bool {
+		return g.NSQD == id && slices.Contains(g.First, topic)
+	})
+}
+
+// pauseProblems reports the selected topics that a repair has paused. Unlike Check, it omits those that the nsqd's
+// statistics show to be unpaused.
+func (e Evidence) pauseProblems() (found []Problem) {
+	for _, g := range e.Status.Pauses {
+		p := Problem{Cause: CauseRepairPaused, Topic: e.Name.Topic, NSQDs: []registry.ProducerID{g.NSQD}}
+		g.First = slices.DeleteFunc(slices.Clone(g.First), func(t string) bool {
+			return e.Name.Topic != "" && t != e.Name.Topic
+		})
+		i := slices.IndexFunc(e.NSQDs, func(n NSQD) bool { return n.ID == g.NSQD && n.HTTPErr == nil })
+		if i >= 0 {
+			topics := e.NSQDs[i].Last.ByName()
+			g.HTTPAddress = e.NSQDs[i].HTTPAddress
+			g.First = slices.DeleteFunc(g.First, func(t string) bool { return !topics[t].Paused })
+			for _, t := range g.First {
+				p.Waiting += topics[t].Depth
+			}
+		}
+		switch g.Topics = len(g.First); {
+		case g.Topics == 0, g.State == api.PauseAway:
+			continue
+		case g.State == api.PauseRepairing:
+			p.Level, p.Next = api.LevelUnknown, "Run this command again: lookupd undoes the pause within seconds"
+			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", nameTopics(g.Topics, g.First), g.NSQD)
+		default:
+			f := describePause(g, e.Now)
+			p.Level, p.What, p.Next, p.Command = f.Level, f.What, capitalize(f.Next), f.Command
+		}
+		found = append(found, p)
+	}
+	return found
+}
+
+// adviseOnGap replaces the advice for a missing channel if the status shows that one of the nsqds has none of the
+// topic's channels. Starting a consumer would then make the other channels miss messages.
+func (p *paths) adviseOnGap(problem *Problem, f *fault) {
+	for _, n := range f.nsqds {
+		topic := n.Last.ByName()[f.Topic]
+		i := slices.IndexFunc(p.Status.Gaps, func(g api.GapGroup) bool {
+			mayBeUnlisted := g.Topics > len(g.First) && len(p.durableChannels(f.Topic)) > 0
+			return g.NSQD == n.ID && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
+		})
+		if i < 0 || len(topic.Channels) > 0 {
+			continue
+		}
+		problem.What += fmt.Sprintf(". %s has none of the topic's channels; %s",
+			n.ID, whyNotRepaired(&p.Status, p.Status.Gaps[i]))
+		problem.Next = capitalize(gapAdvice)
+		if p.Topic == nil { // Only the diagnosis of a single topic knows all its channels.
+			problem.Next, problem.Command = problem.Next+". For the commands, see", text.Command("why", f.Topic)
+			return
+		}
+		var urls []string
+		for _, channel := range p.durableChannels(f.Topic) {
+			urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
+		}
+		if name := (registry.Name{Topic: f.Topic}); topic.Paused {
+			problem.Next = "Create all the topic's channels on that nsqd before you unpause it"
+		} else {
+			urls = slices.Concat([]string{nsqdURL(n.HTTPAddress, "pause", name)}, urls,
+				[]string{nsqdURL(n.HTTPAddress, "unpause", name)})
+		}
+		problem.Command = "curl -fsS --fail-early -X POST " + strings.Join(urls, " ")
+		return
+	}
+}
+
+// durableChannels returns those of the registry if the topic is selected, and otherwise those seen on any nsqd.
+func (p *paths) durableChannels(topic string) []string {
+	channels := p.topic(topic).channels
+	if p.Topic != nil {
+		channels = p.Topic.Channels
+	}
+	return slices.DeleteFunc(slices.Clone(channels), registry.IsEphemeral)
+}
+
+func capitalize(sentence string) string { return strings.ToUpper(sentence[:1]) + sentence[1:] }
