@@ -28,6 +28,7 @@ const (
 var alerts = []string{
 	"NoQuorum", "PeerDown", "ToleranceZero", "StateDiffers", "LeaderChanges", "LogSyncSlow", "PeerLag", "OrphansHeld",
 	"DeclaredPending", "LimitNear", "CertificateEnds", "SeparateClusters", "TopicWithoutNSQD", "NSQDMissing", "NSQDWithoutChannels", "DiskLow", "FileUnusable", "BackupOld",
+	"TopicLeftPaused",
 }
 
 // rule is an alerting rule. TestAlertsFire has promtool validate the file.

@@ -66,6 +66,8 @@ disk_low
 file_errors setting
 nsqds_without_channels
 nsqds_missing
+channel_repairs_total result
+stuck_pauses
 orphans
 states_differ
 insecure

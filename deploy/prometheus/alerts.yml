@@ -119,8 +119,15 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nsqds cannot ask {{ $labels.instance }} for the channels of a new topic. Consumers miss its first messages."
+          summary: "{{ $value }} nsqds cannot ask {{ $labels.instance }} for the channels of a new topic. Consumers can miss its first messages."
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/NSQDWithoutChannels.md
+      - alert: TopicLeftPaused
+        expr: max by (job) (lookupd_stuck_pauses) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: lookupd may have paused {{ $value }} topics on nsqds to create channels, and cannot undo that yet. Their messages wait.
+          runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/TopicLeftPaused.md
       - alert: DiskLow
         expr: lookupd_disk_low == 1
         for: 1m

@@ -26,6 +26,7 @@ tests:
       - {series: 'lookupd_nsqds_missing{job="prod", instance="a"}', values: '0x10 1x3 0x25'}
       - {series: 'lookupd_lost_topics{job="prod", instance="a"}', values: '0x10 2x3 0x25'}
       - {series: 'lookupd_nsqds_without_channels{job="prod", instance="a"}', values: '0x40'}
+      - {series: 'lookupd_stuck_pauses{job="prod", instance="a"}', values: '0x10 1x3 0x25'}
       - {series: 'lookupd_disk_low{job="prod", instance="a"}', values: '0x40'}
       - {series: 'lookupd_file_errors{job="prod", instance="a", setting="peer-tls-cert"}', values: '0x10 1x1 0x27'}
     promql_expr_test:
@@ -216,6 +217,7 @@ tests:
       - {series: 'lookupd_nsqds_missing{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_lost_topics{job="prod", instance="a"}', values: '2x80'}
       - {series: 'lookupd_nsqds_without_channels{job="prod", instance="a"}', values: '1x80'}
+      - {series: 'lookupd_stuck_pauses{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_disk_low{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_file_errors{job="prod", instance="a", setting="peer-tls-cert"}', values: '1x80'}
     promql_expr_test:
@@ -236,6 +238,7 @@ tests:
           - {labels: 'ALERTS{alertname="NSQDMissing", alertstate="firing", severity="warning", job="prod"}', value: 1}
           - {labels: 'ALERTS{alertname="TopicWithoutNSQD", alertstate="firing", severity="warning", job="prod"}', value: 1}
           - {labels: 'ALERTS{alertname="NSQDWithoutChannels", alertstate="firing", severity="warning", job="prod", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="TopicLeftPaused", alertstate="firing", severity="critical", job="prod"}', value: 1}
           - {labels: 'ALERTS{alertname="DiskLow", alertstate="firing", severity="critical", job="prod", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="FileUnusable", alertstate="firing", severity="critical", job="prod", instance="a", setting="peer-tls-cert"}', value: 1}
     alert_rule_test:

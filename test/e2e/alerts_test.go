@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -61,6 +64,7 @@ func TestEachAlertFires(t *testing.T) {
 		for name, happens := range map[string]func(*testing.T, *world, *incidents){
 			"PeerDown": losePeers, "CertificateEnds": neglectPeer, "SeparateClusters": separateClusters, "StateDiffers": differ,
 			"LogSyncSlow": slowDisk, "PeerLag": lag, "TopicWithoutNSQD": loseNSQD, "NSQDMissing": restartNSQD, "NSQDWithoutChannels": hideHTTP,
+			"TopicLeftPaused": refuseUnpause,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -378,4 +382,38 @@ func hideHTTP(t *testing.T, w *world, all *incidents) {
 	before := all.scrape(t, peers, `lookupd_tcp_request_duration_seconds_count{command="PING"} [1-9]\d*`, "lookupd_nsqds_without_channels 0")
 	d.publish(t, "orders", "hello")
 	all.add("NSQDWithoutChannels", incident{before: before, after: all.scrape(t, peers, "lookupd_nsqds_without_channels 1")})
+}
+
+// refuseUnpause has a simulated nsqd accept the pause of a repair, and fail the requests that would undo it.
+func refuseUnpause(t *testing.T, w *world, all *incidents) {
+	var paused atomic.Bool
+	nsqd := httptest.NewServer(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/info":
+			fmt.Fprint(response, `{"broadcast_address":"127.0.0.1","hostname":"nsqd","tcp_port":4150}`)
+		case "/stats":
+			fmt.Fprintf(response, `{"version":"1.3.0","topics":[{"topic_name":"orders","paused":%t}]}`, paused.Load())
+		case "/topic/pause":
+			paused.Store(true)
+		case "/topic/unpause":
+			response.WriteHeader(http.StatusInternalServerError)
+		}
+	}))
+	defer nsqd.Close()
+	c := w.cluster(1, "-repair-channels", "-wait-for-commit=always")
+	peer := c.Peers[0]
+	if printed, code := lookupctl(t, nil, "-a", peer.HTTPAddress(), "channel", "create", "orders", "billing"); code != 0 {
+		t.Fatal(printed)
+	}
+	before := all.scrape(t, c.Peers, "lookupd_stuck_pauses 0")
+	port := nsqd.Listener.Addr().(*net.TCPAddr).Port
+	connect(t, peer, said{Address: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150, HTTPPort: port, Version: "1.3.0"}, "orders")
+	all.add("TopicLeftPaused", incident{before: before, after: all.scrape(t, c.Peers, "lookupd_stuck_pauses 1")})
+	eventually(t, func(ctx context.Context) error {
+		f, err := checkFinding(ctx, peer, "pauses")
+		if want := "curl -X POST '" + nsqd.URL + "/topic/unpause?topic=orders'"; err == nil && f.Command != want {
+			err = fmt.Errorf("got %+v, want the command %s", f, want)
+		}
+		return err
+	})
 }

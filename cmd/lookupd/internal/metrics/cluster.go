@@ -88,6 +88,8 @@ func emitCluster(emit Emit, s cluster.Status, sizes cluster.Sizes, sessions sess
 	emit("lookupd_nsqds_missing", "nsqds that left the registry and still run, so no consumer finds them.",
 		float64(len(missing)))
 	emit("lookupd_lost_topics", "Topics that had nsqds, and of which lookups return none now.", float64(s.LostTopics))
+	emit("lookupd_stuck_pauses", "Topics that channel repair may have paused on an nsqd, and cannot unpause yet.",
+		float64(s.StuckPauses))
 	emit("lookupd_states_differ", "1 if another peer has different data at the same index.", Bool(s.StatesDifferAt > 0))
 	if s.Leader != s.SeenBy { // Only the leader reports orphans, so that a sum over all peers counts them once.
 		orphans = 0

@@ -23,6 +23,7 @@ func TestClusterExportsCachedStatus(t *testing.T) {
 		asked++
 		return cluster.Status{
 			SeenBy: "a", Leader: "a", State: cluster.StateDegraded, Tolerance: 1, StatesDifferAt: 7,
+			ChannelRepair: cluster.ChannelRepair{StuckPauses: 4},
 			Peers: []cluster.PeerStatus{
 				{
 					Name: "a", ID: "a-1", Role: cluster.RoleLeader, Health: cluster.HealthOK,
@@ -75,6 +76,7 @@ lookupd_sessions{state="suspended"} 2
 lookupd_snapshot_timestamp_seconds 1.5
 lookupd_state_bytes 20
 lookupd_states_differ 1
+lookupd_stuck_pauses 4
 lookupd_tombstones 7
 `
 	reg := prometheus.NewRegistry()
