@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -128,7 +130,11 @@ func newDevCluster(p programs, dir string, size devSize) (*devCluster, error) {
 		return nil, err
 	}
 	c := &devCluster{group: supervisor.NewGroup(), ports: ports, size: size}
-	c.peers = c.group.NewCluster(supervisor.ClusterConfig{Path: p.lookupd, Dir: dir, Ports: ports.peers})
+	// The lookupd on PATH may predate -repair-channels. It would reject the flag, but it ignores the variable.
+	const repair = "LOOKUPD_REPAIR_CHANNELS"
+	c.peers = c.group.NewCluster(supervisor.ClusterConfig{
+		Path: p.lookupd, Dir: dir, Ports: ports.peers, Env: []string{repair + "=" + cmp.Or(os.Getenv(repair), "true")},
+	})
 	for i, ports := range ports.nsqds {
 		name := "nsqd" // The first has no suffix, so it keeps its data when --nsqd changes.
 		if i > 0 {

@@ -27,6 +27,11 @@ By default (-on-no-quorum=error), lookups fail while a majority of the peers is 
 connections, but find no new nsqds. Start the peers with -on-no-quorum=stale if any surviving peer should keep
 serving lookups, as one nsqlookupd does, with responses that may be out of date.
 `
+	repairChoice = `
+An nsqd that gets a message while it is starting can create the topic without its channels, which then miss
+messages. Start the peers with -repair-channels to have lookupd create them. That protects a topic once all its
+consumers use only lookupd.
+`
 	afterCutover = "The nsqds use lookupd alone. You can stop the nsqlookupds once no consumer asks them. " +
 		"To go back: lookupctl migrate rollback"
 )
@@ -130,7 +135,8 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	c.out.Linef("import   creates %s in lookupd", text.Plural(s.Names, "name"))
 	c.out.Linef("add      connects %s to %s as well", nsqds, text.List(s.Peers))
 	c.out.Linef("verify   compares %s", text.Plural(s.Topics, "topic"))
-	c.out.Linef("cutover  disconnects the nsqds from %s\n%s", text.List(c.migration.FromTCP), noQuorumChoice)
+	c.out.Linef("cutover  disconnects the nsqds from %s\n%s", text.List(c.migration.FromTCP),
+		noQuorumChoice+repairChoice)
 	return c.out.Messagef("Nothing is changed yet. %s has the plan. Next: lookupctl migrate import", c.migration.File)
 }
 

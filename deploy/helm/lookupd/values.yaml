@@ -21,6 +21,10 @@ replicaCount: 3
 # that are not connected to it.
 onNoQuorum:
 
+# Create a topic's channels on an nsqd that registers it without them, so that no channel misses a
+# new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
+repairChannels: false
+
 # "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum.
 # Set this to true for an upgrade that is the repair, and back to false afterwards.
 skipUpgradeCheck: false

@@ -61,6 +61,9 @@ spec:
             {{- with .Values.onNoQuorum }}
             - -on-no-quorum={{ . }}
             {{- end }}
+            {{- if .Values.repairChannels }}
+            - -repair-channels
+            {{- end }}
             {{- range $network, $port := .Values.networkPorts }}
             - -network-http-address={{ $network }}=:{{ $port }}
             {{- end }}
