@@ -195,7 +195,17 @@ func (c *devCluster) start(ctx context.Context) error {
 	if c.load, err = supervisor.StartLoad(c.peers.TCPAddresses(), c.size.load, ping); err != nil {
 		return err
 	}
-	return c.load.WaitDeclared(ctx)
+	if err := c.load.WaitDeclared(ctx); err != nil {
+		return err
+	}
+	// The peers respond to an nsqd before they commit its registrations.
+	return supervisor.Poll(ctx, func(ctx context.Context) error {
+		all, err := registrations(ctx, c.peers.Peers[0])
+		if err == nil && len(all) < c.size.load {
+			err = fmt.Errorf("only %d of %d simulated producers are registered", len(all), c.size.load)
+		}
+		return err
+	})
 }
 
 // describe tells the user what runs where, and what to try.

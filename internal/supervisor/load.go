@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"sync"
 	"time"
@@ -32,19 +29,10 @@ type Load struct {
 	ping      time.Duration
 	cancel    context.CancelFunc
 	wait      sync.WaitGroup
-	pages     *http.Server // what lookupctl check and nsqadmin ask an nsqd
 
 	mu       sync.Mutex
 	declared int // sessions that have declared all
 	last     error
-}
-
-// simulated is one producer.
-type simulated struct {
-	name     string
-	port     int
-	topic    string
-	channels []string
 }
 
 // LoadTopics returns the number of topics that n producers declare; they are
@@ -59,24 +47,14 @@ func LoadTopic(i int) string { return fmt.Sprintf("load-%d", i+1) }
 // next.
 func StartLoad(lookupds []string, n int, ping time.Duration) (*Load, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	pages := http.NewServeMux()
-	pages.HandleFunc("GET /ping", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "OK") })
-	pages.HandleFunc("GET /stats", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"version":%q,"health":"OK","topics":[]}`, loadVersion)
-	})
-	l := &Load{
-		lookupds: lookupds, producers: n, ping: ping, cancel: cancel,
-		pages: &http.Server{Handler: pages, ReadHeaderTimeout: loadAnswer},
-	}
+	l := &Load{lookupds: lookupds, producers: n, ping: ping, cancel: cancel}
 	for i := range n {
-		listener, err := net.Listen("tcp", Address(0))
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("producer %d of %d: %w", i+1, n, err), l.Close())
-		}
-		l.wait.Go(func() { _ = l.pages.Serve(listener) }) // ends with ErrServerClosed at Close
 		p := simulated{
-			name: fmt.Sprintf("load-%d", i+1), port: listener.Addr().(*net.TCPAddr).Port,
+			name: fmt.Sprintf("load-%d", i+1), lookupds: lookupds,
 			topic: LoadTopic(i / producersATopic), channels: []string{"archive", "mail", "metrics"}[:1+i%3],
+		}
+		if err := p.listen(ctx, &l.wait); err != nil {
+			return nil, errors.Join(fmt.Errorf("producer %d of %d: %w", i+1, n, err), l.Close())
 		}
 		l.wait.Go(func() { l.run(ctx, p, i) })
 	}
@@ -86,9 +64,8 @@ func StartLoad(lookupds []string, n int, ping time.Duration) (*Load, error) {
 // Close ends all sessions. It may be called again.
 func (l *Load) Close() error {
 	l.cancel()
-	err := l.pages.Close()
 	l.wait.Wait()
-	return err
+	return nil
 }
 
 // Declared returns the number of producers that have declared all of theirs at a
@@ -155,7 +132,7 @@ func (l *Load) count(change int) {
 }
 
 func declare(c *v1.Conn, p simulated) error {
-	if err := c.Identify(Loopback, p.name, loadVersion, p.port, p.port); err != nil {
+	if err := c.Identify(Loopback, p.name, loadVersion, p.ports.TCP, p.ports.HTTP); err != nil {
 		return err
 	}
 	if err := wantOK(c, "REGISTER "+p.topic); err != nil {
@@ -171,7 +148,7 @@ func declare(c *v1.Conn, p simulated) error {
 
 func wantOK(c *v1.Conn, command string) error {
 	answer, err := c.Call(command + "\n")
-	if err == nil && answer != "OK" {
+	if err == nil && answer != "OK" && answer != "ACCEPTED" {
 		err = fmt.Errorf("%s: %.100s", command, answer)
 	}
 	return err

@@ -99,6 +99,18 @@ func TestDevWithLoad(t *testing.T) {
 	lead := leads(t, "127.0.0.1:"+find(`ok a  tcp \d+  http (\d+)`))
 	other := map[string]string{"a": "b", "b": "c", "c": "d", "d": "e", "e": "a"}[lead]
 	address := "127.0.0.1:" + find(`ok `+other+`  tcp \d+  http (\d+)`)
+	if out, _ := lookupctl(t, env, "config", "show", "repair-channels", "-a", address); !strings.Contains(out, "true") {
+		t.Errorf("channel repair is off: %s", out)
+	}
+	eventually(t, func(context.Context) error {
+		out, _ := lookupctl(t, env, "check", "-a", address)
+		for _, want := range []string{"12 of 12 answer from here", "no nsqd registers name by name", "no nsqd has a topic without"} {
+			if !strings.Contains(out, want) {
+				return fmt.Errorf("check does not say %q: %s", want, out)
+			}
+		}
+		return nil
+	})
 
 	out, code := lookupctl(t, env, "dev", "kill", lead)
 	if want := lead + " killed. New leader "; code != 0 || !strings.Contains(out, want) || !strings.Contains(out, "wrong: 0,") || !strings.Contains(out, "lost: 0.") {
