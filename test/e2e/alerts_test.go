@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -392,7 +393,8 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 		case "/info":
 			fmt.Fprint(response, `{"broadcast_address":"127.0.0.1","hostname":"nsqd","tcp_port":4150}`)
 		case "/stats":
-			fmt.Fprintf(response, `{"version":"1.3.0","topics":[{"topic_name":"orders","paused":%t}]}`, paused.Load())
+			fmt.Fprintf(response, `{"start_time":1,"topics":[{"topic_name":"orders","paused":%t,`+
+				`"depth":0,"message_count":0,"channels":[]}]}`, paused.Load())
 		case "/topic/pause":
 			paused.Store(true)
 		case "/topic/unpause":
@@ -405,6 +407,9 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 	if printed, code := lookupctl(t, nil, "-a", peer.HTTPAddress(), "channel", "create", "orders", "billing"); code != 0 {
 		t.Fatal(printed)
 	}
+	eventually(t, func(ctx context.Context) error { // Earlier cluster formats have no repairs.
+		return says(ctx, peer, "/v1/status", http.StatusOK, fmt.Sprintf(`"format":%d`, fsm.NewestFormat))
+	})
 	before := all.scrape(t, c.Peers, "lookupd_stuck_pauses 0")
 	port := nsqd.Listener.Addr().(*net.TCPAddr).Port
 	connect(t, peer, said{Address: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150, HTTPPort: port, Version: "1.3.0"}, "orders")
