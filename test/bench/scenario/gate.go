@@ -22,7 +22,9 @@ import (
 var gateTopics = []string{"orders", "events", "live#ephemeral"}
 
 // optionalFlags are the flags of lookupd that the gate must pass with and without. The schedule draws each of them.
-var optionalFlags = []string{"-on-no-quorum=stale"}
+var optionalFlags = []string{"-on-no-quorum=stale", repairFlag}
+
+const repairFlag = "-repair-channels"
 
 // failure is what goes wrong in one episode.
 type failure struct {
@@ -96,6 +98,7 @@ func runGate(w *world) {
 		fmt.Fprintf(os.Stderr, "%s: flags %v\n", w.job.System, flags)
 	}
 	g := &gate{world: w, oracle: newOracle(w)}
+	g.oracle.repairing = w.job.System != NSQLookupd && slices.Contains(flags, repairFlag)
 	g.resident = g.newGateNSQD(nil)
 	g.start(g.resident, gateTopics[0])
 	for _, topic := range gateTopics {
@@ -147,6 +150,7 @@ func (g *gate) run(e episode) {
 	for _, topic := range gateTopics {
 		g.await("a lookup returns the nsqd for "+topic, func() bool { return d.listedAnywhere(url.QueryEscape(topic)) })
 	}
+	g.awaitRepairs(d, causes)
 	// Consumers create what they subscribe to, which would hide a forgotten channel. So they come last.
 	g.oracle.checkDelivery(d, causes)
 	if d != g.resident {
@@ -158,6 +162,17 @@ func (g *gate) run(e episode) {
 	}
 	g.reconnectResident()
 	g.oracle.checkServers()
+}
+
+// awaitRepairs gives lookupd the time to create the channels that it owes an nsqd. A fault can delay that until after
+// lookups have returned the nsqd. checkDelivery reports a channel that does not appear.
+func (g *gate) awaitRepairs(d *nsqd, causes map[channel]finding) {
+	deadline := time.Now().Add(10 * time.Second)
+	for _, c := range g.oracle.channels {
+		for causes[c] == lostUnrepaired && !d.hasChannel(url.QueryEscape(c.topic), c.name) && time.Now().Before(deadline) {
+			g.sleep(20 * time.Millisecond)
+		}
+	}
 }
 
 // newGateNSQD returns an nsqd that keeps all messages in memory, where they keep their order.

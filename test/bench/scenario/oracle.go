@@ -23,21 +23,22 @@ type finding struct {
 }
 
 var (
-	startedNSQDs  = finding{"nsqds that started", false}
-	responses     = finding{"/channels responses", false}
-	deletions     = finding{"acknowledged deletes", false}
-	delivered     = finding{"messages that a channel got", false}
-	lostInRace    = finding{"messages lost: published before nsqd had greeted its servers", false}
-	lostUntold    = finding{"messages lost: no running server had been told of the channel", false}
-	lostByServer  = finding{"messages lost: a running server had been told of the channel", true}
-	slowGreetings = finding{"nsqds that the servers kept waiting", true}
-	omissions     = finding{"responses without a channel that the server had been told of", true}
-	regressions   = finding{"current responses without a channel that an earlier one had", true}
-	revivals      = finding{"deleted channels that came back", true}
+	startedNSQDs   = finding{"nsqds that started", false}
+	responses      = finding{"/channels responses", false}
+	deletions      = finding{"acknowledged deletes", false}
+	delivered      = finding{"messages that a channel got", false}
+	lostInRace     = finding{"messages lost: published before nsqd had greeted its servers", false}
+	lostUntold     = finding{"messages lost: no running server had been told of the channel", false}
+	lostByServer   = finding{"messages lost: a running server had been told of the channel", true}
+	lostUnrepaired = finding{"messages lost: published before the greeting, despite " + repairFlag, true}
+	slowGreetings  = finding{"nsqds that the servers kept waiting", true}
+	omissions      = finding{"responses without a channel that the server had been told of", true}
+	regressions    = finding{"current responses without a channel that an earlier one had", true}
+	revivals       = finding{"deleted channels that came back", true}
 
 	findings = []finding{
 		startedNSQDs, responses, deletions, delivered, lostInRace, lostUntold,
-		lostByServer, slowGreetings, omissions, regressions, revivals,
+		lostByServer, lostUnrepaired, slowGreetings, omissions, regressions, revivals,
 	}
 )
 
@@ -55,6 +56,8 @@ type oracle struct {
 	episode string
 	counts  map[finding]int
 	printed map[string]bool
+	// repairing is set if the servers run with repairFlag.
+	repairing bool
 
 	channels  []channel                  // The channels that must get every message, oldest first.
 	committed map[channel]bool           // The channels that a linearizable read has returned.
@@ -218,8 +221,10 @@ func (o *oracle) explainLosses(d *nsqd, topic string) map[channel]finding {
 			_, queried := greeting.identified(n.V1)
 			return queried && o.told(n, c)
 		})
-		switch {
-		case slices.Contains(d.log().blindTopics, c.topic):
+		switch blind := slices.Contains(d.log().blindTopics, c.topic); {
+		case blind && o.repairing && o.committed[c]:
+			causes[c] = lostUnrepaired
+		case blind:
 			causes[c] = lostInRace
 		case known:
 			causes[c] = lostByServer
