@@ -1,8 +1,6 @@
 package session
 
 import (
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -27,8 +25,6 @@ const (
 	// After batchBurst batches in quick succession, a session proposes one per batchInterval.
 	batchBurst    = 4
 	batchInterval = 100 * time.Millisecond
-	// deletionGrace is how long nsqadmin may take to delete a name on the nsqds after it has deleted it in lookupd.
-	deletionGrace = 5 * time.Second
 )
 
 // batch is a group of changes that are compared with the registry and proposed together.
@@ -48,14 +44,6 @@ type change struct {
 	replay       bool   // No REGISTER has arrived. The name is only restored.
 	unconfirmed  bool   // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
 	charged      bool   // The name has been counted against the rate limit for new names.
-}
-
-// deferral is a declared name that could not be registered.
-type deferral struct {
-	change
-	reason error // reason is ErrDiskLow, errFull or registry.ErrDeleted.
-	since  time.Time
-	index  uint64 // index was applied at since.
 }
 
 // priorityLocked returns the priority of the client's change of a name.
@@ -121,23 +109,4 @@ func (s *session) dequeueLocked(name registry.Name) {
 func (s *session) isQueueFullLocked() bool {
 	limits := s.m.cfg.Limits
 	return len(s.next.changes) > 2*limits.Registrations || s.m.queued > 2*limits.InAll
-}
-
-// retryDeferredLocked queues up to limit deferred names again.
-//
-// If a name was deleted after its REGISTER arrived, this peer may merely have applied an earlier deletion late. The name
-// is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
-func (s *session) retryDeferredLocked(limit int) {
-	for name, d := range s.deferred {
-		if limit--; limit < 0 {
-			return
-		}
-		keeps := func(c *Connection) bool { return c.declared.has(name) && c.aliveAt.Sub(d.since) >= deletionGrace }
-		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
-			d.after = d.index // A deletion after that starts the wait again.
-		}
-		if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
-			s.queueLocked(name, d.change)
-		}
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -20,7 +19,7 @@ func (s *session) run() {
 			if s.sleep(time.After(time.Second), nil) {
 				return
 			}
-			s.m.log.Error("cannot update the registry for an nsqd, trying again", "producer", logring.Clip(s.producer), "err", err)
+			s.log.Error("cannot update the registry for an nsqd, trying again", "err", err)
 		}
 		if !s.finish(b) {
 			return
@@ -152,6 +151,9 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	}
 	if isCurrent && s.presence != lost {
 		s.presence = p.presence
+	}
+	if p.partial {
+		return false
 	}
 	retry := map[registry.Name]change{}
 	for i, result := range results {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -182,7 +181,7 @@ func (c *Connection) receiveLocked(next phase) bool {
 	if s := c.s; s.silent {
 		s.silent = false
 		s.scheduleLocked(immediately)
-		c.m.log.Info("nsqd is back: lookups return it again", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
+		s.log.Info("nsqd is back: lookups return it again", "remote", c.info.RemoteAddress)
 	}
 	return true
 }
@@ -280,20 +279,7 @@ func (c *Connection) leaveLocked(next phase) {
 	if s.needsSweep = true; len(s.connections) == 0 {
 		s.silent = false
 		s.scheduleLocked(immediately)
-		m.log.Info("nsqd disconnected from this peer", "producer", logring.Clip(s.producer), "remote", c.info.RemoteAddress)
-	}
-}
-
-// rejoinLocked makes a replaced connection the oldest one of its nsqd's session.
-func (c *Connection) rejoinLocked(now time.Time) {
-	c.s, c.phase, c.doubtedAt = c.m.sessionLocked(c.info.ID()), established, now
-	c.s.connections = slices.Insert(c.s.connections, 0, c)
-	for topic := range c.declared.topics {
-		c.m.byTopic[topic] = append(c.m.byTopic[topic], c)
-	}
-	if len(c.s.connections) == 1 {
-		c.s.reopenLocked()
-		c.s.scheduleLocked(immediately)
+		s.log.Info("nsqd disconnected from this peer", "remote", c.info.RemoteAddress)
 	}
 }
 

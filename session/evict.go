@@ -3,7 +3,6 @@ package session
 import (
 	"time"
 
-	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -44,7 +43,7 @@ func (c *Connection) Evict() bool {
 		return false
 	}
 	c.phase = evicted
-	m.log.Info("no quorum: closing the connection of an nsqd so that a load balancer can send it to another peer",
-		"producer", logring.Clip(c.info.ID()), "remote", c.info.RemoteAddress)
+	c.s.log.Info("no quorum: closing the connection of an nsqd so that a load balancer can send it to another peer",
+		"remote", c.info.RemoteAddress)
 	return true
 }

@@ -2,12 +2,10 @@ package session
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -18,6 +16,7 @@ type plan struct {
 	producer  registry.ProducerID
 	commands  []registry.Command
 	opens     bool
+	partial   bool            // partial is set if the batch's names are left to the next plan.
 	presence  presence        // presence is that of the session after the commands.
 	registers []registry.Name // registers has the declared names that the plan settles, with a command or without.
 	index     uint64          // index is the log index up to which the plan's outcome is known.
@@ -70,6 +69,10 @@ func (s *session) plan(b *batch, fresh bool) (*plan, error) {
 		return nil, nil
 	}
 	s.planPresenceLocked(p)
+	if p.partial = p.opens && slices.ContainsFunc(names, func(n nameState) bool { return n.held }); p.partial {
+		s.proposedID = s.id
+		return p, nil // What this peer holds now may be released before the session is open, or by opening it.
+	}
 	sweep := b.sweep && s.isCompleteLocked()
 	for i := range names {
 		s.completeLocked(b, &names[i], p.index)
@@ -102,8 +105,8 @@ func (s *session) planPresenceLocked(p *plan) {
 	}
 }
 
-// readNames returns the registry's side of the names in a batch, and with sweep of all names that this peer holds for the
-// nsqd. Each topic comes before its channels.
+// readNames returns the registry's side of the names in a batch, and with sweep of all names that this peer holds for
+// the nsqd. Each topic comes before its channels.
 func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []nameState {
 	cfg, sorted := &s.m.cfg, slices.Collect(maps.Keys(b.changes))
 	if sweep {
@@ -114,7 +117,8 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 	isUnconfirmed := func(name registry.Name) bool { return b.changes[name].unconfirmed }
 	elsewhere := slices.ContainsFunc(sorted, isUnconfirmed) && readProducerRow(v, cfg.Node, s.producer).elsewhere
 	for _, name := range slices.Compact(sorted) {
-		n := nameState{Name: name, change: b.changes[name], held: v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)}
+		n := nameState{Name: name, change: b.changes[name]}
+		n.held = v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)
 		n.exists = n.held || v.Exists(name.Topic, name.Channel)
 		// An ephemeral name is new whenever its only nsqd reconnects, and needs no space once that has left.
 		createsDurable := !n.exists && !registry.IsEphemeral(name.Topic) &&
@@ -164,69 +168,29 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 	b.changes[n.Name] = n.change
 }
 
-// deferRefusedLocked sets aside the declared names that cannot be registered at a log index.
-func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) {
-	for _, n := range names {
-		_, changed := b.changes[n.Name]
-		d, wasDeferred := s.deferred[n.Name]
-		switch {
-		case !changed, n.replay && wasDeferred && !d.replay:
-		case !n.declared || n.refusal == nil:
-			delete(s.deferred, n.Name)
-		default:
-			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
-				d.since, d.index = time.Now(), index
-			}
-			if !wasDeferred && !n.deleted && s.newestLocked().isAccepted() { // Other clients get this as their response.
-				s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
-					"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
-			}
-			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since, d.index}, n.refusal
-		}
-	}
-}
-
 // addNames adds the commands for names, in which each topic comes before its channels. It returns false if the state's
 // lag may have hidden a difference.
 func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 	certain = !sweep
 	released := "" // This topic is released with all its channels.
+	needsRegister := func(n nameState) bool {
+		return n.declared && n.refusal == nil && (!n.held || n.Topic == released)
+	}
 	for i, n := range names {
-		certain = certain && !n.replay // Whether a name is restored depends on whether it exists.
-		var removal registry.Command
-		switch ephemeral := registry.IsEphemeral(cmp.Or(n.Channel, n.Topic)); {
-		case n.Topic == released:
-		case n.unregistered && n.declared:
-			if n.held && n.Channel == "" { // Unregistering a topic ends its tombstone, so it must not be skipped.
-				removal = p.unregister(n.Name)
-			}
-		case n.unregistered && (n.held || n.exists && ephemeral): // As in nsqlookupd, this removes an unused ephemeral name.
-			removal = p.unregister(n.Name)
-		case n.unregistered:
-			certain = false
-		case sweep && n.held && !n.declared:
-			removal = registry.Release(p.unregister(n.Name))
-		}
-		if removal != nil {
+		if removal := p.removal(n, sweep); removal != nil && n.Topic != released {
 			if p.commands = append(p.commands, removal); n.Channel == "" {
 				released = n.Topic
 			}
-		}
-		// OpenSession may release what an earlier process of the nsqd has left.
-		needsCommand := func(n nameState) bool {
-			return n.declared && n.refusal == nil && (!n.held || p.opens || n.Topic == released)
+		} else if n.replay || n.unregistered && !n.declared && n.Topic != released {
+			certain = false
 		}
 		switch next := names[min(i+1, len(names)-1)]; {
 		case !n.declared:
 			continue
-		case n.Channel == "" && next.Channel != "" && next.Topic == n.Topic && needsCommand(next):
+		case n.Channel == "" && next.Channel != "" && next.Topic == n.Topic && needsRegister(next):
 			// The channel's command registers the topic too.
-		case needsCommand(n):
-			var register registry.Command = registry.Register(p.unregister(n.Name))
-			if n.repair {
-				register = registry.RegisterAndRepair{Session: p.id, Producer: p.producer, Topic: n.Topic}
-			}
-			p.commands = append(p.commands, registry.UnlessDeleted{Command: register, After: n.after})
+		case needsRegister(n):
+			p.commands = append(p.commands, p.register(n))
 		default:
 			certain = false
 		}
@@ -235,6 +199,29 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 		}
 	}
 	return certain
+}
+
+// removal returns the command that makes this peer give up a name, or nil.
+func (p *plan) removal(n nameState, sweep bool) registry.Command {
+	switch {
+	// A topic is unregistered even if it is declared again, because that ends its tombstone.
+	case n.unregistered && n.held && (!n.declared || n.Channel == ""):
+		return p.unregister(n.Name)
+	// As in nsqlookupd, any UNREGISTER removes an ephemeral name that no nsqd has.
+	case n.unregistered && n.exists && !n.declared && !isDurable(n.Name):
+		return p.unregister(n.Name)
+	case sweep && n.held && !n.declared:
+		return registry.Release(p.unregister(n.Name))
+	}
+	return nil
+}
+
+func (p *plan) register(n nameState) registry.Command {
+	var command registry.Command = registry.Register(p.unregister(n.Name))
+	if n.repair {
+		command = registry.RegisterAndRepair{Session: p.id, Producer: p.producer, Topic: n.Topic}
+	}
+	return registry.UnlessDeleted{Command: command, After: n.after}
 }
 
 func (p *plan) unregister(name registry.Name) registry.Unregister {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"log/slog"
 	"slices"
 	"time"
 
@@ -9,14 +10,6 @@ import (
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
-)
-
-const (
-	// maxRetries is roughly how many refused names each check retries. The sessions share it equally.
-	maxRetries = 1000
-	// maxRestoring bounds memory when the leader has closed all sessions at once: no further connection is restored while
-	// this many changes are queued.
-	maxRestoring = 100_000
 )
 
 // presence is what the registry has of a session.
@@ -33,6 +26,7 @@ const (
 // session is the presence of an nsqd on this peer, over all its connections. Manager.mu guards the fields after wake.
 type session struct {
 	m        *Manager
+	log      *slog.Logger
 	producer registry.ProducerID
 	row      producerRow   // Only Manager.check uses row, without the mutex.
 	wake     chan struct{} // wake interrupts the waits of the session's goroutine.
@@ -53,6 +47,7 @@ type session struct {
 func newSession(m *Manager, producer registry.ProducerID) *session {
 	return &session{
 		m: m, producer: producer, wake: make(chan struct{}, 1), deferred: map[registry.Name]deferral{},
+		log:  m.log.With("producer", logring.Clip(producer)),
 		pace: rate.NewLimiter(rate.Every(batchInterval), batchBurst),
 	}
 }
@@ -101,78 +96,6 @@ func (s *session) reopenLocked() {
 	s.id, s.presence = registry.SessionID{Node: s.m.cfg.Node, Epoch: s.m.cfg.Epoch, Seq: s.m.seq}, opening
 }
 
-// loseLocked handles the news that the leader has closed the session.
-func (s *session) loseLocked(now time.Time) {
-	s.m.log.Info("registry lacks a connected nsqd: adding it again", "producer", logring.Clip(s.producer), "session", s.id)
-	s.presence, s.openedAt = lost, 0
-	s.doubtLocked(now)
-	if slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.awaited != nil }) {
-		s.reopenLocked()
-	}
-}
-
-// doubtLocked notes that the registry may lack the names of the current connections.
-func (s *session) doubtLocked(now time.Time) {
-	for _, c := range s.connections {
-		c.doubtedAt = now
-	}
-}
-
-// restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
-func (s *session) restoreLocked(c *Connection) {
-	replay := change{after: c.openIndex, replay: true, unconfirmed: c.aliveAt.Before(c.doubtedAt)}
-	if c.doubtedAt = (time.Time{}); s.presence == lost {
-		s.reopenLocked()
-	}
-	b := s.scheduleLocked(immediately)
-	for name := range c.declared.all {
-		if _, queued := b.changes[name]; queued {
-			continue
-		}
-		if after, found := c.uncommitted[name]; found {
-			s.queueLocked(name, change{after: after})
-		} else {
-			s.queueLocked(name, replay)
-		}
-	}
-	c.uncommitted = nil
-}
-
-// saveUncommittedLocked records the REGISTERs of a connection that the session forgets when it replaces the connection.
-func (s *session) saveUncommittedLocked(c *Connection) {
-	if c.uncommitted == nil {
-		c.uncommitted = map[registry.Name]uint64{}
-	}
-	save := func(name registry.Name, ch change) {
-		if !ch.replay && c.declared.has(name) {
-			c.uncommitted[name] = max(c.uncommitted[name], ch.after)
-		}
-	}
-	for name, d := range s.deferred {
-		save(name, d.change)
-	}
-	for _, b := range []*batch{s.inFlight, s.next} {
-		if b != nil {
-			for name, ch := range b.changes {
-				save(name, ch)
-			}
-		}
-	}
-}
-
-// replaceOlderLocked removes the connections that c replaces. What only they have declared goes with the next sweep.
-func (s *session) replaceOlderLocked(c *Connection) {
-	for _, older := range slices.Clone(s.connections[:slices.Index(s.connections, c)]) {
-		switch {
-		case older.phase == evicted:
-			older.leaveLocked(closed)
-		case c.replaces(older):
-			s.saveUncommittedLocked(older)
-			older.leaveLocked(replaced)
-		}
-	}
-}
-
 // checkLocked does the periodic work of a session. It retries at most retries names that were refused.
 func (s *session) checkLocked(now time.Time, retries int) {
 	for i := len(s.connections) - 1; i >= 0; i = min(i, len(s.connections)) - 1 { // Each step may remove connections.
@@ -189,7 +112,7 @@ func (s *session) checkLocked(now time.Time, retries int) {
 	if silence := now.Sub(s.lastCommandLocked()); !s.silent && silence > s.m.cfg.InactiveTimeout {
 		s.silent = true
 		s.scheduleLocked(immediately)
-		s.m.log.Info("nsqd is silent: lookups leave it out until it returns", "producer", logring.Clip(s.producer), "silent", silence)
+		s.log.Info("nsqd is silent: lookups leave it out until it returns", "silent", silence)
 	}
 	if isOpen := s.presence == active || s.presence == suspended; isOpen && s.row.index >= s.openedAt {
 		if s.row.id == s.id {
@@ -207,12 +130,4 @@ func (s *session) checkLocked(now time.Time, retries int) {
 	if s.needsSweep && s.presence != lost && s.isCompleteLocked() {
 		s.scheduleLocked(immediately).sweep, s.needsSweep = true, false
 	}
-}
-
-// mayRestoreLocked reports whether the names of a doubted connection are to be registered again. nsqd may have given
-// the connection up long ago and withdrawn names since, so that needs a sign of life if nsqd has another connection.
-func (s *session) mayRestoreLocked(c *Connection) bool {
-	newest := s.newestLocked()
-	isOnlySource := !s.row.elsewhere && (c == newest || !newest.isNSQD)
-	return (isOnlySource || !c.aliveAt.Before(c.doubtedAt)) && s.m.queued < maxRestoring
 }

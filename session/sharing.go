@@ -43,8 +43,8 @@ func (s *session) checkSharingLocked(now time.Time) {
 				one, other = c.info.Hostname+" ("+c.info.RemoteAddress+")", latest.Hostname+" ("+latest.RemoteAddress+")"
 			}
 			if s.sharing.seen.IsZero() {
-				s.m.log.Warn("two nsqds announce the same address: change the -broadcast-address or the port of one",
-					"producer", logring.Clip(s.producer), "first", logring.Clip(one), "second", logring.Clip(other))
+				s.log.Warn("two nsqds announce the same address: change the -broadcast-address or the port of one",
+					"first", logring.Clip(one), "second", logring.Clip(other))
 			}
 			s.sharing = sharing{cluster.SharedAddress{Producer: s.producer, First: min(one, other), Second: max(one, other)}, now}
 			if s.row.first && !here {

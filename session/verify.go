@@ -107,9 +107,3 @@ func (c *Connection) isAccepted() bool {
 func (c *Connection) mayRepairLocked(topic string) bool {
 	return c.m.cfg.Verifier != nil && c.verifyErr == nil && len(c.declared.topics[topic]) == 0
 }
-
-// replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
-func (c *Connection) replaces(older *Connection) bool {
-	return c.isNSQD && older.awaited == nil && !older.lastCommand.After(c.opened) &&
-		older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
-}

@@ -1,0 +1,66 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const (
+	// maxRetries is roughly how many refused names each check retries. The sessions share it equally.
+	maxRetries = 1000
+	// deletionGrace is how long nsqadmin may take to delete a name on the nsqds after it has deleted it in lookupd.
+	deletionGrace = 5 * time.Second
+)
+
+// deferral is a declared name that could not be registered.
+type deferral struct {
+	change
+	reason error // reason is ErrDiskLow, errFull or registry.ErrDeleted.
+	since  time.Time
+	index  uint64 // index was applied at since.
+}
+
+// deferRefusedLocked sets aside the declared names that cannot be registered at a log index.
+func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) {
+	for _, n := range names {
+		_, changed := b.changes[n.Name]
+		d, wasDeferred := s.deferred[n.Name]
+		switch {
+		case !changed, n.replay && wasDeferred && !d.replay:
+		case !n.declared || n.refusal == nil:
+			delete(s.deferred, n.Name)
+		default:
+			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
+				d.since, d.index = time.Now(), index
+			}
+			if !wasDeferred && !n.deleted && s.newestLocked().isAccepted() { // Others get this as their response.
+				s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
+					"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
+			}
+			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since, d.index}, n.refusal
+		}
+	}
+}
+
+// retryDeferredLocked queues up to limit deferred names again.
+//
+// If a name was deleted after its REGISTER arrived, this peer may merely have applied an earlier deletion late. The name
+// is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
+func (s *session) retryDeferredLocked(limit int) {
+	for name, d := range s.deferred {
+		if limit--; limit < 0 {
+			return
+		}
+		keeps := func(c *Connection) bool { return c.declared.has(name) && c.aliveAt.Sub(d.since) >= deletionGrace }
+		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
+			d.after = d.index // A deletion after that starts the wait again.
+		}
+		if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
+			s.queueLocked(name, d.change)
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package session
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// A connection loses its registrations when the leader closes its session, or when a newer connection replaces it. Both
+// can happen to a connection that is alive, so this file also restores them.
+
+// maxRestoring bounds memory when the leader has closed all sessions at once: no further connection is restored while
+// this many changes are queued.
+const maxRestoring = 100_000
+
+// loseLocked handles the news that the leader has closed the session.
+func (s *session) loseLocked(now time.Time) {
+	s.log.Info("registry lacks a connected nsqd: adding it again", "session", s.id)
+	s.presence, s.openedAt = lost, 0
+	s.doubtLocked(now)
+	if slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.awaited != nil }) {
+		s.reopenLocked()
+	}
+}
+
+// doubtLocked notes that the registry may lack the names of the current connections.
+func (s *session) doubtLocked(now time.Time) {
+	for _, c := range s.connections {
+		c.doubtedAt = now
+	}
+}
+
+// mayRestoreLocked reports whether the names of a doubted connection are to be registered again. nsqd may have given
+// the connection up long ago and withdrawn names since, so that needs a sign of life if nsqd has another connection.
+func (s *session) mayRestoreLocked(c *Connection) bool {
+	newest := s.newestLocked()
+	isOnlySource := !s.row.elsewhere && (c == newest || !newest.isNSQD)
+	return (isOnlySource || !c.aliveAt.Before(c.doubtedAt)) && s.m.queued < maxRestoring
+}
+
+// restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
+func (s *session) restoreLocked(c *Connection) {
+	replay := change{after: c.openIndex, replay: true, unconfirmed: c.aliveAt.Before(c.doubtedAt)}
+	if c.doubtedAt = (time.Time{}); s.presence == lost {
+		s.reopenLocked()
+	}
+	b := s.scheduleLocked(immediately)
+	for name := range c.declared.all {
+		if _, queued := b.changes[name]; queued {
+			continue
+		}
+		if after, found := c.uncommitted[name]; found {
+			s.queueLocked(name, change{after: after})
+		} else {
+			s.queueLocked(name, replay)
+		}
+	}
+	c.uncommitted = nil
+}
+
+// replaceOlderLocked removes the connections that c replaces. What only they have declared goes with the next sweep.
+func (s *session) replaceOlderLocked(c *Connection) {
+	for _, older := range slices.Clone(s.connections[:slices.Index(s.connections, c)]) {
+		switch {
+		case older.phase == evicted:
+			older.leaveLocked(closed)
+		case c.replaces(older):
+			s.saveUncommittedLocked(older)
+			older.leaveLocked(replaced)
+		}
+	}
+}
+
+// replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
+func (c *Connection) replaces(older *Connection) bool {
+	return c.isNSQD && older.awaited == nil && !older.lastCommand.After(c.opened) &&
+		older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
+}
+
+// saveUncommittedLocked records the REGISTERs of a connection that the session forgets when it replaces the connection.
+func (s *session) saveUncommittedLocked(c *Connection) {
+	if c.uncommitted == nil {
+		c.uncommitted = map[registry.Name]uint64{}
+	}
+	save := func(name registry.Name, ch change) {
+		if !ch.replay && c.declared.has(name) {
+			c.uncommitted[name] = max(c.uncommitted[name], ch.after)
+		}
+	}
+	for name, d := range s.deferred {
+		save(name, d.change)
+	}
+	for _, b := range []*batch{s.inFlight, s.next} {
+		if b != nil {
+			for name, ch := range b.changes {
+				save(name, ch)
+			}
+		}
+	}
+}
+
+// rejoinLocked makes a replaced connection the oldest one of its nsqd's session.
+func (c *Connection) rejoinLocked(now time.Time) {
+	c.s, c.phase, c.doubtedAt = c.m.sessionLocked(c.info.ID()), established, now
+	c.s.connections = slices.Insert(c.s.connections, 0, c)
+	for topic := range c.declared.topics {
+		c.m.byTopic[topic] = append(c.m.byTopic[topic], c)
+	}
+	if len(c.s.connections) == 1 {
+		c.s.reopenLocked()
+		c.s.scheduleLocked(immediately)
+	}
+}
