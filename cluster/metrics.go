@@ -54,7 +54,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		m.hashChecks.WithLabelValues(result)
 	}
 	m.repairs = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "lookupd_channel_repairs_total", Help: "Channel repairs that this peer has ended as the leader, by result.",
+		Name: "lookupd_channel_repairs_total",
+		Help: "Channel repairs that this peer has ended as the leader, by result.",
 	}, []string{"result"})
 	for _, result := range repairResults {
 		m.repairs.WithLabelValues(result)

@@ -140,7 +140,8 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	promoter := &promoter{id: id, cfg: cfg, raft: n.raft, peers: n.peers, gossip: n.gossip, configurer: n.configurer}
 	duties := &duties{
 		cfg: cfg, log: n.log, raft: n.raft, fsm: n.fsm, peers: n.peers,
-		proposer: n.proposer, reader: n.reader, configurer: n.configurer, promoter: promoter, withdrawals: n.withdrawals,
+		proposer: n.proposer, reader: n.reader, configurer: n.configurer, promoter: promoter,
+		withdrawals: n.withdrawals,
 	}
 	drains := &drainer{
 		cfg: cfg, raft: n.raft, fsm: n.fsm, peers: n.peers, proposer: n.proposer, serving: n.Serving,

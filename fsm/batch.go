@@ -80,7 +80,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 		return b, fmt.Errorf("%w: it is of format %d and says when or who, which are of %d", ErrBadBatch, b.Format, store.PastFormat)
 	}
 	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) {
-		return b, fmt.Errorf("%w: it is of format %d and has fields of format %d", ErrBadBatch, b.Format, store.SessionFormat)
+		return b, fmt.Errorf("%w: it is of format %d and has fields of a later one", ErrBadBatch, b.Format)
 	}
 	_, err := b.message() // which has the checks
 	return b, err

@@ -42,7 +42,10 @@ func everyCommand() fsm.Batch {
 		registry.ConfirmDeletion{Topic: "t", UnregisteredAt: 8},
 		registry.Release{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"},
-		registry.AdvanceRepair{Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairFailed, Failure: "timeout"},
+		registry.AdvanceRepair{
+			Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairFailed,
+			Failure: "timeout",
+		},
 	}}
 }
 
@@ -93,9 +96,10 @@ func TestWhoAsksNeedsFormat3(t *testing.T) {
 func TestOlderFormatsOmitTheAdditionsOfFormat5(t *testing.T) {
 	id, p := sid(nodeA, 1), info("p1")
 	register := registry.Register{Session: id, Producer: p.ID(), Topic: "t"}
+	open, end := registry.OpenSession{Session: id, Producer: p}, registry.EndOrphan{Session: id, Producer: p.ID()}
 	for command, want := range map[registry.Command]registry.Command{
-		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:          registry.OpenSession{Session: id, Producer: p},
-		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}:         registry.EndOrphan{Session: id, Producer: p.ID()},
+		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:          open,
+		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}:         end,
 		registry.UnlessDeleted{Command: register, After: 3}:                   register,
 		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"}: register,
 		registry.Release(register):                                            registry.Unregister(register),
@@ -124,7 +128,10 @@ func TestDeletionsOfLogEntries(t *testing.T) {
 	b.Commands = append(b.Commands, registry.Asked{Command: registry.DeleteTopic{Topic: "u"}, By: "10.0.0.1"},
 		registry.Prune{Topic: "v", Channel: "c"}, registry.CreateTopic{Topic: "w"})
 	got.Add(entryOf(t, 1, b))
-	want := fsm.Deletions{{Topic: "t"}: true, {Topic: "t", Channel: "c"}: true, {Topic: "u"}: true, {Topic: "v", Channel: "c"}: true}
+	want := fsm.Deletions{
+		{Topic: "t"}: true, {Topic: "t", Channel: "c"}: true, {Topic: "u"}: true,
+		{Topic: "v", Channel: "c"}: true,
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

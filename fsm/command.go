@@ -144,7 +144,8 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairFailed, "invalid step")
 		e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
 		w.Kind = &fsmpb.Command_AdvanceRepair{AdvanceRepair: &fsmpb.AdvanceRepair{
-			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term, Step: uint32(c.Step),
+			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term,
+			Step:    uint32(c.Step),
 			Failure: c.Failure,
 		}}
 	case registry.UnlessDeleted:

@@ -205,9 +205,15 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 	p.status.Peers[0].Shared = []cluster.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
 	p.status.Peers[0].Unverified = []cluster.UnverifiedClient{{Producer: "secret7:4150", Reason: "secret8"}}
-	p.status.Gaps = []cluster.GapGroup{{NSQD: "secret9:4150", Topics: 1, First: []string{"secret10"}, Failure: "secret11"}}
+	p.status.Gaps = []cluster.GapGroup{{
+		NSQD: "secret9:4150", Topics: 1, First: []string{"secret10"},
+		Failure: "secret11",
+	}}
 	p.status.Pauses = []cluster.PauseGroup{
-		{NSQD: "secret12:4150", HTTPAddress: "secret12:4151", State: cluster.PauseStuck, Topics: 1, First: []string{"secret13"}},
+		{
+			NSQD: "secret12:4150", HTTPAddress: "secret12:4151", State: cluster.PauseStuck, Topics: 1,
+			First: []string{"secret13"},
+		},
 	}
 	for i := range 12 {
 		info := nsqd("127.0.0.2") // It connects from 10.0.0.1.

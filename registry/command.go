@@ -66,7 +66,8 @@ type (
 	// cluster format 5 it is stored as an Unregister.
 	Release Unregister
 	// UnlessDeleted makes a command that creates a name conditional. The command is refused with ErrDeleted
-	// if it would create a name that was deleted after log index After. Before cluster format 5 the condition is dropped.
+	// if it would create a name that was deleted after log index After. Before cluster format 5 the condition is
+	// dropped.
 	UnlessDeleted struct {
 		Command
 		After uint64

@@ -46,8 +46,8 @@ type (
 		Producer ProducerID
 		Topic    string
 	}
-	// AdvanceRepair is the leader's step in the repair that was requested at log index Index. It is refused unless it is
-	// applied in Term, because a later leader may have paused the topic again. It needs cluster format 5.
+	// AdvanceRepair is the leader's step in the repair that was requested at log index Index. It is refused unless it
+	// is applied in Term, because a later leader may have paused the topic again. It needs cluster format 5.
 	AdvanceRepair struct {
 		Topic       string
 		Producer    ProducerID

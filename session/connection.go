@@ -73,7 +73,8 @@ type activity struct {
 	// index and previousIndex were applied when the last command and the one before it arrived.
 	index, previousIndex uint64
 	// aliveAt is the time of a command that the connection has outlived by a check interval. A command alone proves
-	// nothing, because nsqd may have sent it long ago and closed the connection. checked is lastCommand at the last check.
+	// nothing, because nsqd may have sent it long ago and closed the connection. checked is lastCommand at the last
+	// check.
 	aliveAt, checked time.Time
 	// doubtedAt is set if the registry may have lost the declared names. They are restored if nsqd is alive after that.
 	doubtedAt time.Time
@@ -124,8 +125,8 @@ func (c *Connection) Register(topic, channel string) error {
 }
 
 // Unregister withdraws a channel, or a topic with all its channels if channel is "". It returns nil once that is
-// committed, and otherwise ErrAccepted or ErrUnavailable. If too many changes are queued, it returns ErrLimit and leaves
-// the change to a sweep.
+// committed, and otherwise ErrAccepted or ErrUnavailable. If too many changes are queued, it returns ErrLimit and
+// leaves the change to a sweep.
 func (c *Connection) Unregister(topic, channel string) error {
 	m, name := c.m, registry.Name{Topic: topic, Channel: channel}
 	serving := m.availability.Serving() == nil

@@ -48,8 +48,8 @@ func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) 
 
 // retryDeferredLocked queues up to limit deferred names again.
 //
-// If a name was deleted after its REGISTER arrived, this peer may merely have applied an earlier deletion late. The name
-// is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
+// If a name was deleted after its REGISTER arrived, this peer may merely have applied an earlier deletion late. The
+// name is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
 func (s *session) retryDeferredLocked(limit int) {
 	for name, d := range s.deferred {
 		if limit--; limit < 0 {

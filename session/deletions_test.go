@@ -56,7 +56,8 @@ func TestLateRegisterDoesNotUndoADeletion(t *testing.T) {
 				accept(t, c, name{"t", "c"})
 				time.Sleep(time.Second)
 				wantChannels(t, f, m, "c")
-				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"}, registry.DeleteChannel{Topic: "t", Channel: "c"})
+				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"},
+					registry.DeleteChannel{Topic: "t", Channel: "c"})
 				wantChannels(t, f, m)
 				f.be(func() { f.slow = false })
 				wantHeld(t, f, c.Producer(), name{"t", ""})
@@ -192,7 +193,10 @@ func TestRestoreWaitsForASignOfLifeAndCreatesNoDurableName(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			closeIt(f, c.Producer())
 			f.commit(registry.DeleteChannel{Topic: "t", Channel: "deleted"}, registry.DeleteTopic{Topic: "u"},
-				registry.OpenSession{Session: registry.SessionID{Node: other, Epoch: 1, Seq: 1}, Producer: producer("h")})
+				registry.OpenSession{
+					Session:  registry.SessionID{Node: other, Epoch: 1, Seq: 1},
+					Producer: producer("h"),
+				})
 			time.Sleep(time.Minute)
 			wantHeld(t, f, c.Producer())
 			pingFor(c, time.Minute)

@@ -132,7 +132,8 @@ func newFake(t testing.TB) *fake {
 func newFakeInFormat(t testing.TB, format int) *fake {
 	t.Helper()
 	return &fake{
-		t: t, leader: true, quorum: true, truth: newState(t, format), local: newState(t, format), healed: make(chan struct{}),
+		t: t, leader: true, quorum: true, truth: newState(t, format), local: newState(t, format),
+		healed: make(chan struct{}),
 	}
 }
 

@@ -102,7 +102,8 @@ type quota struct {
 }
 
 func newQuota(limits Limits) quota {
-	return quota{limits: limits, byAddress: map[netip.Addr]int{}, newNames: rate.ForAddresses(newNamesPerSecond, limits.NewNames)}
+	newNames := rate.ForAddresses(newNamesPerSecond, limits.NewNames)
+	return quota{limits: limits, byAddress: map[netip.Addr]int{}, newNames: newNames}
 }
 
 // take counts n more names for a connection, unless that exceeds a limit. The total may reach twice the size of the

@@ -70,7 +70,8 @@ func (l localSource) WaitingChannels(topic string) (waiting []string) {
 	_ = l.m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		applied, _ := v.Applied()
 		for channel, entry := range pending {
-			if !entry.isApplied(applied) && !v.DeletedAfter(registry.Name{Topic: topic, Channel: channel}, entry.after) {
+			name := registry.Name{Topic: topic, Channel: channel}
+			if !entry.isApplied(applied) && !v.DeletedAfter(name, entry.after) {
 				waiting = append(waiting, channel)
 			}
 		}

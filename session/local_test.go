@@ -81,7 +81,10 @@ func TestFallbackViewCorrectsTheState(t *testing.T) {
 				elsewhere := registry.SessionID{Node: "z-00000009", Epoch: 1, Seq: 1}
 				f.commit(registry.OpenSession{Session: elsewhere, Producer: producer("h")})
 				for _, channel := range []string{"c", "e#ephemeral"} {
-					f.commit(registry.Register{Session: elsewhere, Producer: o.c.Producer(), Topic: "t", Channel: channel})
+					f.commit(registry.Register{
+						Session: elsewhere, Producer: o.c.Producer(), Topic: "t",
+						Channel: channel,
+					})
 				}
 				tt.events(t, o)
 				synctest.Wait()

@@ -144,8 +144,8 @@ func (m *Manager) Close() {
 // client turns out not to wait for commits, and at the latest after identifyTimeout. The connection is usable in each
 // case. The only error is ErrStopped.
 func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
-	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(info.ID()), "hostname", logring.Clip(info.Hostname),
-		"version", logring.Clip(info.Version), "remote", info.RemoteAddress)
+	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(info.ID()),
+		"hostname", logring.Clip(info.Hostname), "version", logring.Clip(info.Version), "remote", info.RemoteAddress)
 	serving := m.availability.Serving() == nil
 	m.mu.Lock()
 	defer m.mu.Unlock()

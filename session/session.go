@@ -34,7 +34,7 @@ type session struct {
 	connections    []*Connection // The newest connection is the last.
 	id, proposedID registry.SessionID
 	presence       presence
-	openedAt       uint64 // openedAt is the log index of the last OpenSession, or 0 if the session has been closed since.
+	openedAt       uint64 // openedAt is the log index of the last OpenSession, or 0 if it was closed since.
 	silent         bool   // silent is set if no command has arrived for Config.InactiveTimeout.
 	needsSweep     bool   // needsSweep is set if this peer may hold names that no connection declares.
 	sharing        sharing
@@ -78,7 +78,8 @@ func readProducerRow(v *store.View, self registry.NodeID, producer registry.Prod
 func (s *session) newestLocked() *Connection { return s.connections[len(s.connections)-1] }
 
 func (s *session) lastCommandLocked() time.Time {
-	return slices.MaxFunc(s.connections, func(a, b *Connection) int { return a.lastCommand.Compare(b.lastCommand) }).lastCommand
+	byLastCommand := func(a, b *Connection) int { return a.lastCommand.Compare(b.lastCommand) }
+	return slices.MaxFunc(s.connections, byLastCommand).lastCommand
 }
 
 func (s *session) declaresLocked(name registry.Name) bool {
@@ -90,7 +91,7 @@ func (s *session) isCompleteLocked() bool {
 	return !slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.phase < established })
 }
 
-// reopenLocked makes the next batch open the session. The leader may still be closing the old ID, so none is used twice.
+// reopenLocked makes the next batch open the session under a new ID, because the leader may be closing the old one.
 func (s *session) reopenLocked() {
 	s.m.seq++
 	s.id, s.presence = registry.SessionID{Node: s.m.cfg.Node, Epoch: s.m.cfg.Epoch, Seq: s.m.seq}, opening

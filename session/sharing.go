@@ -26,7 +26,8 @@ type sharing struct {
 // did that, two nsqds at different peers would alternate for ever.
 func (s *session) checkSharingLocked(now time.Time) {
 	latest := s.row.info
-	here := slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.info.RemoteAddress == latest.RemoteAddress })
+	isLatest := func(c *Connection) bool { return c.info.RemoteAddress == latest.RemoteAddress }
+	here := slices.ContainsFunc(s.connections, isLatest)
 	for _, c := range s.connections {
 		info := c.info
 		if !here || info != latest && origin(info) == origin(latest) {
@@ -40,13 +41,15 @@ func (s *session) checkSharingLocked(now time.Time) {
 		case c.lastCommand.After(c.displaced):
 			one, other := origin(c.info), origin(latest)
 			if one == other {
-				one, other = c.info.Hostname+" ("+c.info.RemoteAddress+")", latest.Hostname+" ("+latest.RemoteAddress+")"
+				one = c.info.Hostname + " (" + c.info.RemoteAddress + ")"
+				other = latest.Hostname + " (" + latest.RemoteAddress + ")"
 			}
 			if s.sharing.seen.IsZero() {
 				s.log.Warn("two nsqds announce the same address: change the -broadcast-address or the port of one",
 					"first", logring.Clip(one), "second", logring.Clip(other))
 			}
-			s.sharing = sharing{cluster.SharedAddress{Producer: s.producer, First: min(one, other), Second: max(one, other)}, now}
+			shared := cluster.SharedAddress{Producer: s.producer, First: min(one, other), Second: max(one, other)}
+			s.sharing = sharing{shared, now}
 			if s.row.first && !here {
 				c.displaced = time.Time{}
 				s.doubtLocked(now)

@@ -95,7 +95,8 @@ func (m *Manager) Sessions() []Status {
 	m.forEach(func(s *session) {
 		pending, _ := s.pendingLocked()
 		list = append(list, Status{
-			Producer: s.producer, ID: s.id, PingAge: time.Since(s.lastCommandLocked()), Suspended: s.silent, Pending: pending,
+			Producer: s.producer, ID: s.id, PingAge: time.Since(s.lastCommandLocked()), Suspended: s.silent,
+			Pending: pending,
 		})
 	})
 	slices.SortFunc(list, func(a, b Status) int { return cmp.Compare(a.Producer, b.Producer) })
@@ -120,7 +121,7 @@ type Unverified struct {
 	Waited   time.Duration // Waited is its total wait during the initial registration.
 }
 
-// Unverified returns the unverified clients, the one that has waited longest first. There are none except with WaitAuto.
+// Unverified returns the unverified clients, the longest wait first. There are none except with WaitAuto.
 func (m *Manager) Unverified() (list []Unverified) {
 	m.forEach(func(s *session) {
 		if c := s.newestLocked(); c.verifyErr != nil && cmp.Or(m.cfg.WaitForCommit, WaitAuto) == WaitAuto {

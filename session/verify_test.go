@@ -50,7 +50,10 @@ func TestWhoWaitsForTheCommit(t *testing.T) {
 		identify   time.Duration
 		unverified int
 	}{
-		"verified nsqd":        {session.WaitAuto, &httpPort{delay: time.Millisecond}, session.ErrAccepted, time.Millisecond, 0},
+		"verified nsqd": {
+			session.WaitAuto, &httpPort{delay: time.Millisecond}, session.ErrAccepted,
+			time.Millisecond, 0,
+		},
 		"script":               {session.WaitAuto, &httpPort{err: refused}, nil, 0, 1},
 		"blocked port":         {session.WaitAuto, &httpPort{delay: time.Hour}, nil, 20 * time.Millisecond, 1},
 		"verified with always": {session.WaitAlways, &httpPort{}, nil, 0, 0},

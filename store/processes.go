@@ -47,14 +47,14 @@ func (p processRow) precedes(next processRow) bool {
 	return p.hostname == next.hostname && p.httpPort == next.httpPort && p.startTime < next.startTime
 }
 
-// OpenProcessSession is OpenSession for an nsqd process that started at startTime, which is 0 if that is unknown. It
+// OpenProcessSession is OpenSession for an nsqd process that started at start, which is 0 if that is unknown. It
 // first closes the sessions of the nsqd's earlier processes on all peers. Otherwise lookups would return the new
 // process for their topics, and consumers would create those topics on it.
-func (c *Change) OpenProcessSession(id registry.SessionID, info registry.ProducerInfo, startTime int64) registry.Result {
-	if startTime <= 0 || !c.hasFormat(SessionFormat) {
+func (c *Change) OpenProcessSession(id registry.SessionID, info registry.ProducerInfo, start int64) registry.Result {
+	if start <= 0 || !c.hasFormat(SessionFormat) {
 		return c.OpenSession(id, info)
 	}
-	p, process := info.ID(), processRow{startTime: startTime, httpPort: info.HTTPPort, hostname: info.Hostname}
+	p, process := info.ID(), processRow{startTime: start, httpPort: info.HTTPPort, hostname: info.Hostname}
 	_, sessions, _ := c.Producer(p)
 	for _, s := range sessions {
 		if s.ID.Node == id.Node && s.ID.Newer(id) {

@@ -29,12 +29,14 @@ func TestNewSessionInheritsNothingFromAnEarlierProcess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			w.must(raiseTo(store.SessionFormat), openProcess(nodeA, 1, info("p1"), 100), register(nodeA, 1, "p1", "t", "c"),
+			w.must(raiseTo(store.SessionFormat), openProcess(nodeA, 1, info("p1"), 100),
+				register(nodeA, 1, "p1", "t", "c"),
 				open(nodeA, 2, "p1"), // A session without a start time keeps the record of whose names it holds.
 				openProcess(nodeB, 1, info("p1"), 100), register(nodeB, 1, "p1", "t", "c"))
 			w.do(tt.open)
 			w.view(func(v *store.View) error {
-				if a, b := v.Holds(nodeA, id("p1"), "t", ""), v.Holds(nodeB, id("p1"), "t", ""); a != tt.heldA || b != tt.heldB {
+				a, b := v.Holds(nodeA, id("p1"), "t", ""), v.Holds(nodeB, id("p1"), "t", "")
+				if a != tt.heldA || b != tt.heldB {
 					t.Errorf("the topic is held by a: %v, by b: %v", a, b)
 				}
 				if absence, _ := v.Absence("t"); absence.Lost == tt.heldA {

@@ -272,7 +272,8 @@ func (v *View) Check() error {
 	}
 	for _, repair := range v.Repairs() {
 		_, found := v.gap(repair.Topic, repair.NSQD.ID())
-		report(found || repair.Pausing && !repair.Hidden, "the repair of %q on %s is outdated", repair.Topic, repair.NSQD.ID())
+		report(found || repair.Pausing && !repair.Hidden, "the repair of %q on %s is outdated", repair.Topic,
+			repair.NSQD.ID())
 	}
 	tombstones := 0
 	for key, row := range v.rows(topicsTable, nil) {

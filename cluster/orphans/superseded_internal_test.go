@@ -181,7 +181,8 @@ func TestOrphanIsClosedOnceItsNSQDHasRegisteredElsewhere(t *testing.T) {
 		const channels = 10
 		f := newFixture(t, 1)
 		register := func(peer registry.NodeID, i int) {
-			f.commit(peer, func(c *store.Change) { c.Register(sessionAt(peer), nsqd(0).ID(), "orders", fmt.Sprint("c", i)) })
+			channel := fmt.Sprint("c", i)
+			f.commit(peer, func(c *store.Change) { c.Register(sessionAt(peer), nsqd(0).ID(), "orders", channel) })
 		}
 		checkFor := func(d time.Duration) {
 			for range d / time.Second {

@@ -144,7 +144,7 @@ func whyNotRepaired(s *api.Status, g api.GapGroup) string {
 
 const (
 	gapImpact = "the first consumer to connect takes all waiting messages, and the other channels miss them"
-	gapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels there, and unpause it"
+	gapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels, and unpause it"
 )
 
 func checkGaps(f Facts, report reportFunc) {

@@ -60,7 +60,10 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 		unverified registry.ProducerID
 		want       string
 	}{
-		"no flag":               {flags: []bool{false, false, false}, unverified: "n:1", want: "set -repair-channels on the peers"},
+		"no flag": {
+			flags: []bool{false, false, false}, unverified: "n:1",
+			want: "set -repair-channels on the peers",
+		},
 		"some peers lack it":    {flags: []bool{true, false, false}, want: "set -repair-channels on b"},
 		"failure":               {flags: all, failure: "status 500", want: "the repair failed (status 500)"},
 		"unverified":            {flags: all, unverified: "n:1", want: "b cannot verify that it is an nsqd (timeout)"},
@@ -72,7 +75,8 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 		s.Peers[1].Unverified = []api.UnverifiedClient{{Producer: test.unverified, Reason: "timeout"}}
 		found := findingsOf(s, "gaps")
 		if f := found[0]; len(found) != 1 || f.Level != api.LevelWarn || f.Subject != "n:1" ||
-			!strings.HasPrefix(f.What, "n:1 has none of the channels of topic t; ") || !strings.Contains(f.What, test.want) ||
+			!strings.HasPrefix(f.What, "n:1 has none of the channels of topic t; ") ||
+			!strings.Contains(f.What, test.want) ||
 			!strings.Contains(f.Next, "pause the topic") || f.Command != "lookupctl why t" {
 			t.Errorf("%s: got %+v, want one warning with %q", name, found, test.want)
 		}
@@ -95,7 +99,8 @@ func TestPauseFindingDependsOnAgeAndConnection(t *testing.T) {
 		{25 * time.Hour, false, api.LevelOK, undo},
 	} {
 		notPausing := registry.Repair{Topic: "other", Connected: true}
-		s := repairSource{repairs: []registry.Repair{notPausing, pause("t#ephemeral", "$(IP)", test.age, test.connected)}}.status()
+		pausing := pause("t#ephemeral", "$(IP)", test.age, test.connected)
+		s := repairSource{repairs: []registry.Repair{notPausing, pausing}}.status()
 		found := findingsOf(s, "pauses")
 		if len(found) != 1 || found[0].Level != test.level || found[0].Command != test.command ||
 			(s.StuckPauses == 1) != (test.level == api.LevelCrit) {

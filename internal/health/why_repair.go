@@ -41,7 +41,8 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			continue
 		case g.State == api.PauseRepairing:
 			p.Level, p.Next = api.LevelUnknown, "Run this command again: lookupd undoes the pause within seconds"
-			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", nameTopics(g.Topics, g.First), g.NSQD)
+			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", nameTopics(g.Topics, g.First),
+				g.NSQD)
 		default:
 			f := describePause(g, e.Now)
 			p.Level, p.What, p.Next, p.Command = f.Level, f.What, capitalize(f.Next), f.Command

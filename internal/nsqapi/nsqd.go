@@ -132,7 +132,7 @@ func (c *Client) change(ctx context.Context, address, verb string, name registry
 	return err
 }
 
-// ChangePath returns the path that applies a verb such as "create" or "delete" to a name in nsqd, nsqlookupd and lookupd.
+// ChangePath returns the path that applies a verb such as "create" to a name in nsqd, nsqlookupd and lookupd.
 func ChangePath(verb string, name registry.Name) string {
 	if name.Channel == "" {
 		return "/topic/" + verb + "?topic=" + url.QueryEscape(name.Topic)

@@ -56,7 +56,8 @@ func (p *simulated) routes() http.Handler {
 	var channels []object
 	for _, name := range p.channels {
 		channels = append(channels, object{
-			"channel_name": name, "depth": 0, "in_flight_count": 0, "deferred_count": 0, "e2e_processing_latency": latency,
+			"channel_name": name, "depth": 0, "in_flight_count": 0, "deferred_count": 0,
+			"e2e_processing_latency": latency,
 		})
 	}
 	mux := http.NewServeMux()
@@ -70,7 +71,8 @@ func (p *simulated) routes() http.Handler {
 		"/stats": object{
 			"version": loadVersion, "health": "OK", "start_time": time.Now().Unix(),
 			"topics": []object{{
-				"topic_name": p.topic, "depth": 0, "message_count": 0, "channels": channels, "e2e_processing_latency": latency,
+				"topic_name": p.topic, "depth": 0, "message_count": 0, "channels": channels,
+				"e2e_processing_latency": latency,
 			}},
 		},
 	} {

@@ -404,7 +404,8 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 	defer nsqd.Close()
 	c := w.cluster(1, "-repair-channels", "-wait-for-commit=always")
 	peer := c.Peers[0]
-	if printed, code := lookupctl(t, nil, "-a", peer.HTTPAddress(), "channel", "create", "orders", "billing"); code != 0 {
+	printed, code := lookupctl(t, nil, "-a", peer.HTTPAddress(), "channel", "create", "orders", "billing")
+	if code != 0 {
 		t.Fatal(printed)
 	}
 	eventually(t, func(ctx context.Context) error { // Earlier cluster formats have no repairs.
@@ -412,7 +413,8 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 	})
 	before := all.scrape(t, c.Peers, "lookupd_stuck_pauses 0")
 	port := nsqd.Listener.Addr().(*net.TCPAddr).Port
-	connect(t, peer, said{Address: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150, HTTPPort: port, Version: "1.3.0"}, "orders")
+	connect(t, peer, said{Address: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150, HTTPPort: port, Version: "1.3.0"},
+		"orders")
 	all.add("TopicLeftPaused", incident{before: before, after: all.scrape(t, c.Peers, "lookupd_stuck_pauses 1")})
 	eventually(t, func(ctx context.Context) error {
 		f, err := checkFinding(ctx, peer, "pauses")

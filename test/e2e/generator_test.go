@@ -196,7 +196,8 @@ func (g *generator) unregister(slot int, name string) []action {
 	delete(g.ephemeral[slot], name)
 	all := []action{{slot: slot, send: "UNREGISTER " + name + "\n", answers: 1}}
 	if query := "?topic=" + url.QueryEscape(name); name == topicWithChannels {
-		all = append(all, action{slot: -1, request: "GET /channels" + query}, action{slot: -1, request: "POST /topic/create" + query})
+		all = append(all, action{slot: -1, request: "GET /channels" + query},
+			action{slot: -1, request: "POST /topic/create" + query})
 	}
 	return all
 }

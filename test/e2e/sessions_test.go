@@ -155,7 +155,9 @@ func TestWhatIsNotDeclaredAgainIsSwept(t *testing.T) {
 	again := fakeNSQD(t, lost.TCPAddress(), host)
 	declared := time.Now() // before the peer counts from it
 	again.mustCall(t, "REGISTER kept\n")
-	stays(t, declared.Add(quietPeriod-200*time.Millisecond), func(ctx context.Context) error { return shows(ctx, c.Peers[2], "doomed", id) })
+	stays(t, declared.Add(quietPeriod-200*time.Millisecond), func(ctx context.Context) error {
+		return shows(ctx, c.Peers[2], "doomed", id)
+	})
 	showEverywhere(t, c.Peers, "doomed")
 	t.Logf("swept %v after the last REGISTER", time.Since(declared).Round(time.Millisecond))
 	for _, p := range c.Peers {

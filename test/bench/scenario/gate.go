@@ -169,7 +169,8 @@ func (g *gate) run(e episode) {
 func (g *gate) awaitRepairs(d *nsqd, causes map[channel]finding) {
 	deadline := time.Now().Add(10 * time.Second)
 	for _, c := range g.oracle.channels {
-		for causes[c] == lostUnrepaired && !d.hasChannel(url.QueryEscape(c.topic), c.name) && time.Now().Before(deadline) {
+		topic := url.QueryEscape(c.topic)
+		for causes[c] == lostUnrepaired && !d.hasChannel(topic, c.name) && time.Now().Before(deadline) {
 			g.sleep(20 * time.Millisecond)
 		}
 	}

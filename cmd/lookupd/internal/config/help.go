@@ -17,7 +17,10 @@ var helpSections = []struct{ heading, common, rest string }{
 		"Network", "tcp-address http-address broadcast-address",
 		"network-http-address max-connections max-connections-per-address",
 	},
-	{"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum", "wait-for-commit repair-channels max-registrations"},
+	{
+		"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum",
+		"wait-for-commit repair-channels max-registrations",
+	},
 	{"Data", "data-path", "min-free-disk"},
 	{
 		"Cluster", "node-name join bootstrap-expect",
