@@ -84,8 +84,7 @@ func bugList() []bug {
 		{
 			number: 3, what: "OK before the commit",
 			edits: []overlay.Edit{{
-				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
-				New: "if $BUG { return nil }; $0",
+				File: "session/connection.go", Old: "case !serving:", New: "case $BUG: return nil; $0",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
@@ -156,7 +155,7 @@ func bugList() []bug {
 			edits: []overlay.Edit{
 				{File: "store/declare.go", Old: "import (", New: `$0 "time";`},
 				{
-					File: "store/declare.go", Old: "peer := c.number(id.Node)",
+					File: "store/declare.go", Old: "c.declaring = p",
 					New: `if $BUG && time.Now().Nanosecond() < 4_000_000 { channel = "" }; $0`,
 				},
 			},
@@ -197,13 +196,8 @@ func bugList() []bug {
 		{
 			number: 13, what: "a change that was answered E_UNAVAILABLE forgotten",
 			edits: []overlay.Edit{{
-				File: "session/connection.go", Old: "if !m.wait(r, registerTimeout, maxDeclaring) {",
-				New: `$0
-				if $BUG {
-					m.mu.Lock()
-					c.declared.remove(name)
-					m.mu.Unlock()
-				}`,
+				File: "session/connection.go", Old: "case !serving:",
+				New: "$0 if $BUG { c.declared.remove(c.lastName) };",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400},
 				"kill leader", "isolate leader", "kill majority"),
@@ -257,28 +251,19 @@ func bugList() []bug {
 			tries: most, hunt: (*hunter).hangRegistry, needs: disk.MissingStrace,
 		},
 		{
-			number: 19, what: "an nsqd that inherits the topics of another one at its address",
+			number: 19, what: "a new process that inherits the topics of the previous one",
 			edits: []overlay.Edit{{
-				File: "session/bulk.go", Old: "d.hostname != info.Hostname",
-				New: "$BUG && d.declared.names == 0 || !$BUG && $0",
+				File: "store/processes.go", Old: "p.startTime < next.startTime", New: "$0 && !$BUG",
 			}},
-			tries: 2, hunt: (*hunter).returnNSQDs,
+			tries: 2, hunt: (*hunter).returnNSQDs, symptom: "has restarted-",
 		},
 		{
-			number: 20, what: "topics that stay though the nsqd that returned has lost them",
+			number: 20, what: "a sweep that removes nothing",
 			edits: []overlay.Edit{{
-				File: "session/watch.go", Old: "now-s.lastDeclared >= quietPeriod",
-				New: "$0 && !$BUG",
+				File: "fsm/command.go", Old: "return c.Release(",
+				New: "if $BUG { return registry.ResultUnchanged }; $0",
 			}},
-			tries: 2, hunt: (*hunter).returnNSQDs,
-		},
-		{
-			number: 21, what: "a registration shortcut without its trailing barrier",
-			edits: []overlay.Edit{
-				{File: "session/shortcut.go", Old: "s.unverified = append(s.unverified, name)", New: "if !$BUG { $0 }"},
-			},
-			tries: most, hunt: round(mixedPlan{each: 12 * time.Second}, none),
-			symptom: "lost to an earlier delete|it was never done",
+			tries: 2, hunt: (*hunter).returnNSQDs, symptom: "has returned-",
 		},
 		{
 			number: 22, what: "an orphan that is closed although no other peer knows its nsqd",
@@ -296,6 +281,14 @@ func bugList() []bug {
 				},
 			},
 			tries: most, hunt: round(mixedPlan{each: 10 * time.Second, staleMode: true}, "kill majority"),
+		},
+		{
+			number: 24, what: "a late REGISTER that undoes a delete",
+			edits: []overlay.Edit{
+				{File: "store/names.go", Old: "c.recordDeletion(name)", New: "if !$BUG { $0 }"},
+				{File: "fsm/command.go", Old: "w.UnlessDeletedAfter = &c.After", New: "if !$BUG { $0 }"},
+			},
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none), symptom: "undoes",
 		},
 	}
 }
@@ -435,7 +428,7 @@ func (p *hunter) stopLeaders(seed uint64) (found []string, err error) {
 
 // returnNSQDs has nsqds leave and return.
 func (p *hunter) returnNSQDs(seed uint64) ([]string, error) {
-	const trials = 8
+	const trials = 4
 	part := &part{harness: p.harness, binary: p.binary}
 	r, err := part.returnTrials(trials, seed)
 	var found []string

@@ -8,5 +8,5 @@
 //	load     the clients              fault    what breaks the cluster
 //	history  what clients saw         disk     power cuts, damage, failing syncs
 //	check    what they may have seen  round    one life of a cluster
-//	ledger   the books
+//	ledger   the books                nsqdinfo the HTTP port of a simulated nsqd
 package main

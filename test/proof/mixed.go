@@ -205,7 +205,8 @@ func add(line *ledger.Line, r *round.Result) {
 		line.Counts["rounds with peers of "+witness.Release]++
 	}
 	line.Counts["fallback responses checked"] += r.Witness.Fallbacks
-	line.Counts["REGISTERs that overtook a delete"] += r.Witness.ShortcutRaces
+	line.Counts["queued changes checked in time"] += r.Witness.Queued
+	line.Counts["late REGISTERs that a delete refused"] += r.Witness.Overtaken
 	line.Seconds += r.Seconds
 	if len(r.Problems) > 0 {
 		line.Thin++

@@ -216,7 +216,10 @@ func returningNSQDs(ctx context.Context, args []string) error {
 	for _, example := range r.Examples {
 		violations = append(violations, example.Error())
 	}
-	return p.done(map[string]int{"whole": r.Whole, "some topics lost": r.Lost, "another host": r.Others, "leaders killed": r.LeadersKilled}, violations, err)
+	return p.done(map[string]int{
+		"whole": r.Whole, "some topics lost": r.Lost, "new process": r.Restarted, "another host": r.Others,
+		"leaders killed": r.LeadersKilled,
+	}, violations, err)
 }
 
 func (p *part) returnTrials(n int, seed uint64) (r fault.Returns, err error) {

@@ -79,7 +79,7 @@ func figures(lines []ledger.Line) string {
 	fmt.Fprintf(&b, "\nSum of %d runs, %.0f minutes: **%d violations**.\n\n", len(lines), sum.Minutes, violations)
 	fmt.Fprintf(&b, "Mixed rounds: %d (%d of them thin, %d with mutual TLS between peers), %d operations checked by the witness, %d by porcupine, %d reads answered during faults.\n\n",
 		sum.Rounds, sum.Thin, sum.Secure, sum.Witness, sum.Porcupine, sum.ReadsDuringFaults)
-	table(&b, []string{"operation", "ok", "not-found", "unknown", "failed"}, sum.Ops)
+	table(&b, []string{"operation", "ok", "accepted", "not-found", "unknown", "failed"}, sum.Ops)
 	b.WriteString("| fault that took effect | times |\n|---|---|\n")
 	for _, kind := range slices.Sorted(maps.Keys(sum.Faults)) {
 		fmt.Fprintf(&b, "| %s | %d |\n", kind, sum.Faults[kind])

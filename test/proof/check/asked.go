@@ -1,6 +1,10 @@
 package check
 
 import (
+	"errors"
+	"maps"
+	"slices"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/test/model/reference"
 	"github.com/lookupd/lookupd/test/proof/history"
@@ -9,17 +13,16 @@ import (
 // asked wants every command of the log to have a cause among what clients asked for,
 // and each cause to have no more commands than it can; and every live session to be
 // left alone.
-func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timeline) {
-	writes := map[write]int{}
+func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
+	cs, writes := d.cs, map[write]int{}
 	for _, op := range h.Ops {
 		if op.Session == 0 && !op.Kind.Reads() && op.Outcome != history.Failed {
 			writes[write{op.Peer, commandOf(op)}]++
 		}
 	}
-	d := newCauses(h, cs, held)
 	open := map[reference.Holder]registry.SessionID{}
-	// A peer that announces its nsqd again may revive a session that the leader has closed. It then replaces it.
-	orphaned := map[registry.SessionID]bool{}
+	// A session may be opened again if the registry has lost it, or has had the IDENTIFY data of another connection.
+	lost, announced := map[registry.SessionID]bool{}, map[reference.Holder]string{}
 	for _, c := range l.Commands {
 		if said, ok := declaration(c.Command); ok {
 			if why := d.wrong(c, said); why != "" {
@@ -27,41 +30,45 @@ func (v *Verdict) asked(h *history.History, l *Log, cs *connections, held *timel
 			}
 			continue
 		}
-		switch m := c.Command.(type) {
+		for _, id := range c.closes {
+			lost[id] = true
+		}
+		switch m := c.plain().(type) {
 		case registry.CreateTopic, registry.DeleteTopic, registry.CreateChannel, registry.DeleteChannel, registry.Tombstone:
-			w := write{c.Origin.Name(), m}
-			if writes[w]--; writes[w] < 0 {
+			if w := (write{c.Origin.Name(), c.Command}); writes[w] > 0 {
+				writes[w]--
+			} else if !d.takeAbandoned(c) {
 				v.violation("index %d: %T %v from %s: nobody asked for it, or not so often", c.Index, m, m, c.Origin)
 			}
 		case registry.OpenSession:
 			holder := reference.Holder{Producer: m.Producer.ID(), Node: m.Session.Node}
-			s := cs.byHost[m.Producer.Hostname]
-			if open[holder] == m.Session && s != nil && s.Identify <= d.bounds.doneBy(c.Index) {
-				continue // nothing is opened: the peer says again what an nsqd said of itself
+			label, by, previous := m.Producer.Version, d.bounds.doneBy(c.Index), open[holder]
+			switch s := cs.byLabel[label]; {
+			case s == nil || s.Identify > by:
+				v.violation("index %d: %v is opened for %s, of which no nsqd spoke", c.Index, m.Session, label)
+			case previous == m.Session, previous.Epoch != m.Session.Epoch, lost[previous], announced[holder] != label:
+			case !cs.takeReopening(s, by):
+				v.violation("index %d: %v is opened for %s, which has %v open", c.Index, m.Session, label, previous)
 			}
-			switch {
-			case s == nil || s.Identify > d.bounds.doneBy(c.Index):
-				v.violation("index %d: %v is opened for %s, of which no nsqd spoke", c.Index, m.Session, m.Producer.Hostname)
-			case orphaned[open[holder]]:
-			case s.id != m.Session && open[holder].Seq > 0 && s.in(open[holder]) && !cs.cameAndWent(s, c.Index, d.bounds.doneBy(c.Index)):
-				v.violation("index %d: %v is opened for %s, which has %v open", c.Index, m.Session, m.Producer.Hostname, open[holder])
+			if c.Refused != nil {
+				continue
 			}
-			if c.Refused == nil {
-				open[holder] = m.Session
-				d.opened[holder] = c.Index
+			maps.DeleteFunc(announced, func(other reference.Holder, _ string) bool {
+				return other.Producer == holder.Producer
+			})
+			if announced[holder] = label; previous != m.Session {
+				open[holder], d.openedBefore[holder], d.opened[holder] = m.Session, d.opened[holder], c.Index
 			}
 		case registry.CloseSession:
 			v.ended(cs, m.Session, m.Producer, c)
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
 		case registry.EndOrphan: // the leader cannot tell a lost peer from one that is cut off
-			orphaned[m.Session] = true
 			if !l.OrphansEnd {
 				v.judgeOrphan(l, d, c.Index, m)
 			}
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
 		}
 	}
-	v.stayed(h, l, cs, d)
 }
 
 type write struct {
@@ -78,33 +85,39 @@ func (v *Verdict) ended(cs *connections, id registry.SessionID, p registry.Produ
 }
 
 func describeSession(s *history.Session) string {
-	return s.Hostname + " of " + string(s.Producer) + " at " + s.Peer
+	return s.Label + " of " + string(s.Producer) + " at " + s.Peer
 }
 
-// causes are what a peer may propose a REGISTER or UNREGISTER for. It compares a name
-// with the registry, and proposes the difference, once for each change that nsqd
-// asked for, once after it has opened a session, and once when it removes what nsqd
-// has not declared. It answers OK when all that was to be compared before is done.
+// causes are what a peer may propose a command about a name for. It compares the name with the registry, and proposes
+// the difference, once for each change that a client asked for, when it restores a connection after it has opened a
+// session, and once when it removes what nsqd has not declared.
+// It answers OK when all that was to be compared before is done.
 type causes struct {
-	cs     *connections
-	held   *timeline
-	bounds bounds
-	opened map[reference.Holder]uint64 // index of the latest OpenSession
-	used   map[cause]bool
-	last   map[place]uint64 // index of the latest UNREGISTER
+	cs        *connections
+	held      *timeline
+	deletions *deletions
+	bounds    bounds
+	opened    map[reference.Holder]uint64 // index of the latest OpenSession
+	// openedBefore is the index of the one before it. The names that it restores may be committed after the latest.
+	openedBefore map[reference.Holder]uint64
+	used         map[cause]bool
+	last         map[place]uint64 // index of the latest UNREGISTER
 }
 
 type cause struct {
-	op     *history.Op // nil: the OpenSession itself
-	opened uint64      // index of the OpenSession before: a refused command is sent again after the next
-	place  place
-	lister *connection // If set, the cause is that this connection's /stats lists the name.
+	op       *history.Op // nil: the OpenSession itself
+	opened   uint64      // index of the OpenSession before: a refused command is sent again after the next
+	place    place
+	restored *connection // restored is the connection whose names are registered again after the OpenSession.
+	// confirmed is set for the second restore, which follows if the first one had no evidence that nsqd is alive.
+	confirmed bool
 }
 
-func newCauses(h *history.History, cs *connections, held *timeline) *causes {
+func newCauses(h *history.History, cs *connections, held *timeline, dels *deletions) *causes {
 	return &causes{
-		cs: cs, held: held, bounds: newBounds(h),
-		opened: map[reference.Holder]uint64{}, used: map[cause]bool{}, last: map[place]uint64{},
+		cs: cs, held: held, deletions: dels, bounds: newBounds(h),
+		opened: map[reference.Holder]uint64{}, openedBefore: map[reference.Holder]uint64{},
+		used: map[cause]bool{}, last: map[place]uint64{},
 	}
 }
 
@@ -118,20 +131,24 @@ func (d *causes) wrong(c Command, said declared) string {
 	}
 	may := false
 	for _, s := range list {
-		may = may || s.mayDeclare(said.name, s.lists(said.name), c.Index, by)
+		may = may || d.cs.mayDeclare(s, said.name, c.Index, by)
 		if said.kind == history.Unregister && c.Refused == nil && d.cs.declares(s, said.name, c.Index, by) {
-			return "it was declared at that time by " + s.Hostname
+			return "it was declared at that time by " + s.Label
 		}
 	}
 	// A sweep that is under way may also do what nsqd has just asked for. The peer then
 	// does that again, if it does not know yet what it has committed.
-	sweeps := said.kind == history.Unregister && d.held.was(at, true, before, c.Index-1)
+	// From sessionFormat on, an Unregister is evidence of what nsqd did, so a sweep must use Release.
+	maySweep := said.sweeps || said.kind == history.Unregister && c.format < sessionFormat
+	sweeps := maySweep && d.held.was(at, true, before, c.Index-1)
 	switch {
 	case said.kind == history.Register && !may:
 		return "nobody had declared it at that time"
-	case sweeps && sweepDue(list, by), d.take(c.Index, by, at, list), said.kind == history.Unregister && d.takeOver(by, at):
+	case errors.Is(c.Refused, registry.ErrDeleted): // It has no effect, and may be proposed again.
 		return ""
-	case said.kind == history.Register && d.takeInitial(by, at, list):
+	case sweeps && sweepDue(list, c.Index, by), d.take(c.Index, by, at, list):
+		return ""
+	case said.kind == history.Unregister && d.takeOver(by, at):
 		return ""
 	case sweeps:
 		return "removed before nsqd had time to declare it"
@@ -141,30 +158,70 @@ func (d *causes) wrong(c Command, said declared) string {
 
 // take uses up a cause for a command about a name, if there is one.
 func (d *causes) take(index uint64, by int64, at place, list []*connection) bool {
-	renewed := cause{opened: d.opened[at.holder], place: at}
-	known, renews := false, renewed.opened > 0 && !d.used[renewed]
+	opened, restores := d.opened[at.holder], []cause(nil)
 	for _, s := range list {
+		known := false
 		for _, op := range s.topics[at.name.Topic] {
 			if op.Call > by || !concerns(op.Kind, nameOf(op), at.name) {
 				continue
 			}
 			known = known || op.Kind == history.Register
-			because := cause{op: op, opened: renewed.opened, place: at}
-			if !mayShortcut(op) && d.cs.settled[op] >= index && !d.used[because] {
-				d.used[because] = true
+			if d.mayBeQueued(s, op, at.name, index) && d.use(cause{op: op, opened: opened, place: at}) {
 				return true
 			}
 		}
-		for _, op := range s.ops {
-			if synchronizes(op) && op.Index > renewed.opened && op.Index < index {
-				renews = false
+		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
+			if known && opened > 0 && d.mayRestore(s, opened, index) {
+				restore := cause{opened: opened, place: at, restored: s}
+				if restores = append(restores, restore); !s.old {
+					restore.confirmed = true
+					restores = append(restores, restore)
+				}
 			}
 		}
 	}
-	if renews = renews && known; renews {
-		d.used[renewed] = true
+	return slices.ContainsFunc(restores, d.use)
+}
+
+// use uses up a cause, and returns false if that has happened before.
+func (d *causes) use(c cause) bool {
+	unused := !d.used[c]
+	d.used[c] = true
+	return unused
+}
+
+// mayBeQueued reports whether the peer may still have had to commit a change of a name at an index.
+func (d *causes) mayBeQueued(s *connection, op *history.Op, name registry.Name, index uint64) bool {
+	settled := d.cs.settled[op]
+	if settled >= index {
+		return true
 	}
-	return renews
+	mayBeDeferred := !s.old && op.Kind == history.Register && op.Outcome != history.OK
+	return mayBeDeferred && d.deletions.between(name, op.Index, settled)
+}
+
+// mayRestore reports whether the peer may register a connection's names again at an index, because it has opened the
+// session at opened while the connection existed.
+func (d *causes) mayRestore(s *connection, opened, index uint64) bool {
+	if !s.old {
+		return opened > s.opened || s.opened == 0 || s.sharesOpening
+	}
+	return !slices.ContainsFunc(s.ops, func(op *history.Op) bool { // It does so before its next OK.
+		return op.Outcome == history.OK && op.Index > opened && op.Index < index
+	})
+}
+
+// takeAbandoned uses up a cause for a command that creates a durable name without a session: a REGISTER at that peer
+// that got no OK. nsqlookupd keeps such a name even if its nsqd withdraws it or leaves at once.
+func (d *causes) takeAbandoned(c Command) bool {
+	name, creates := registry.Creates(c.plain())
+	_, conditional := c.Command.(registry.UnlessDeleted)
+	if !creates || !isDurable(name) || !conditional && c.format >= sessionFormat {
+		return false
+	}
+	return slices.ContainsFunc(d.cs.registers(c.Origin.Name(), name, d.bounds.doneBy(c.Index)), func(r register) bool {
+		return !r.by.old && r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
+	})
 }
 
 // takeOver uses up an UNREGISTER that could not be committed while its connection lasted: the peer makes
@@ -172,60 +229,11 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 func (d *causes) takeOver(by int64, at place) bool {
 	for _, s := range d.cs.at[seating{at.holder.Producer, at.holder.Node.Name()}] {
 		for _, op := range s.topics[at.name.Topic] {
-			because := cause{op: op, place: at}
-			if op.Unavailable && op.Kind == history.Unregister && op.Call <= by && concerns(op.Kind, nameOf(op), at.name) && !d.used[because] {
-				d.used[because] = true
+			withdraws := op.Kind == history.Unregister && concerns(op.Kind, nameOf(op), at.name)
+			if withdraws && op.Queued && op.Call <= by && d.use(cause{op: op, place: at}) {
 				return true
 			}
 		}
 	}
 	return false
-}
-
-// stayed looks at the connections that were alive to the end, all being healed: what
-// was declared last must have been done, whatever the answer was. A deletion over HTTP
-// may have followed, but not an OpenSession, after which all is declared anew.
-func (v *Verdict) stayed(h *history.History, l *Log, cs *connections, d *causes) {
-	floors := h.Floors(0)
-	for _, s := range cs.byHost {
-		if !s.Alive {
-			continue
-		}
-		if s.opened == 0 {
-			v.violation("%s: its session was never opened", describeSession(s.Session))
-			continue
-		}
-		last := map[registry.Name]*history.Op{}
-		for _, op := range s.ops {
-			for name := range last {
-				if concerns(op.Kind, nameOf(op), name) {
-					last[name] = op
-				}
-			}
-			last[nameOf(op)] = op
-			if op.Kind == history.Register {
-				last[registry.Name{Topic: op.Topic}] = op
-			}
-		}
-		for name, op := range last {
-			from, registered := floors[op], op.Kind == history.Register
-			if registered {
-				from = max(from, d.opened[s.holder()])
-			}
-			if !d.held.was(place{s.holder(), name}, registered, from, l.Last) && (registered || !cs.shared(s, name, l.Last)) {
-				v.violation("%s: its connection stayed, and for %v it was never done after index %d", describe(op), name, from)
-			}
-		}
-		if !s.Swept {
-			continue
-		}
-		for at, turns := range d.held.turns {
-			if at.holder != s.holder() || !turns[len(turns)-1].held {
-				continue
-			}
-			if op := last[at.name]; (op == nil || op.Kind == history.Unregister) && !cs.shared(s, at.name, l.Last) {
-				v.violation("%s: its peer holds %v to the end, which it does not declare", describeSession(s.Session), at.name)
-			}
-		}
-	}
 }

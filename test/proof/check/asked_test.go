@@ -31,7 +31,7 @@ func (t *tale) log(c registry.Command) uint64 {
 // connect begins a connection, whose session is opened.
 func (t *tale) connect(host string, id registry.SessionID) *history.Session {
 	s := &history.Session{
-		Number: len(t.h.Sessions) + 1, Producer: nsqd.ID(), Hostname: host, Peer: id.Node.Name(),
+		Number: len(t.h.Sessions) + 1, Producer: nsqd.ID(), Label: host, Peer: id.Node.Name(),
 		Identify: t.now, End: history.Forever, Alive: true,
 	}
 	t.h.Sessions = append(t.h.Sessions, s)
@@ -41,23 +41,28 @@ func (t *tale) connect(host string, id registry.SessionID) *history.Session {
 
 func (t *tale) open(host string, id registry.SessionID) {
 	info := nsqd
-	info.Hostname = host
-	t.l.Hosts[id] = host
+	info.Version = host
+	t.l.Labels[id] = host
 	t.log(registry.OpenSession{Session: id, Producer: info})
 }
 
 // say is a REGISTER or UNREGISTER that is answered OK because of an index, or
-// E_UNAVAILABLE if that is 0.
-func (t *tale) say(s *history.Session, kind history.Kind, topic string, index uint64) {
-	t.answers[s.Hostname]++
+// E_UNAVAILABLE if that is 0. An nsqd gets ACCEPTED instead. The name is a topic or "topic channel".
+func (t *tale) say(s *history.Session, kind history.Kind, name string, index uint64) {
+	topic, channel, _ := strings.Cut(name, " ")
+	t.answers[s.Label]++
 	op := &history.Op{
-		Client: 1, Kind: kind, Outcome: history.OK, Peer: s.Peer, Session: s.Number, N: t.answers[s.Hostname], Topic: topic,
-		Call: t.now + ms, Return: t.now + 2*ms,
+		Client: 1, Kind: kind, Outcome: history.OK, Peer: s.Peer, Session: s.Number, N: t.answers[s.Label],
+		Topic: topic, Channel: channel, Call: t.now + ms, Return: t.now + 2*ms,
 	}
 	if t.now += 3 * ms; index == 0 {
-		op.Outcome, op.Return, op.Unavailable = history.Unknown, history.Forever, true
+		op.Outcome, op.Return, op.Queued = history.Unknown, history.Forever, true
+		if op.QueuedAt = op.Call + ms; s.IsNSQD {
+			op.Outcome = history.Accepted
+		}
+		t.l.Answered[AnswerKey{s.Label, op.N}] = t.l.Last
 	} else {
-		t.l.Answered[AnswerKey{s.Hostname, op.N}] = index
+		t.l.Answered[AnswerKey{s.Label, op.N}] = index
 	}
 	t.h.Ops = append(t.h.Ops, op)
 }
@@ -103,6 +108,13 @@ func TestCausesOfCommands(t *testing.T) {
 			t.look("t")
 			s.Swept = true
 		}, ""},
+		"removed at once by the previous release": {func(t *tale) {
+			t.h.OldPeers = []string{"b"}
+			adopted(t)
+			t.wait(4 * time.Second)
+			t.log(unregister(b1))
+			t.look("t")
+		}, "before nsqd had time"},
 		"removed at once": {func(t *tale) {
 			adopted(t)
 			t.wait(time.Second)
@@ -125,12 +137,19 @@ func TestCausesOfCommands(t *testing.T) {
 			t.log(unregister(b1))
 			t.look("t")
 		}, "not so often"},
-		"registered twice": {func(t *tale) {
+		"registered twice by the previous release": {func(t *tale) {
+			t.h.OldPeers = []string{"a"}
 			s := t.connect("s1", a1)
 			t.log(register(a1))
 			t.say(s, yes, "t", t.log(register(a1)))
 		}, ""}, // once for the session, once for nsqd
-		"registered three times": {func(t *tale) {
+		"registered twice": {func(t *tale) {
+			s := t.connect("s1", a1)
+			t.log(register(a1))
+			t.say(s, yes, "t", t.log(register(a1)))
+		}, "not so often"},
+		"registered three times by the previous release": {func(t *tale) {
+			t.h.OldPeers = []string{"a"}
 			s := t.connect("s1", a1)
 			t.log(register(a1))
 			t.log(register(a1))
@@ -191,6 +210,15 @@ func TestCausesOfCommands(t *testing.T) {
 			t.open("s1", a2)
 			t.log(register(a2))
 		}, ""},
+		"opened again, and all declared three times": {func(t *tale) {
+			t.l.OrphansEnd = true
+			t.say(t.connect("s1", a1), yes, "t", t.log(register(a1)))
+			t.log(registry.EndOrphan{Session: a1, Producer: nsqd.ID(), Term: 1})
+			t.open("s1", a2)
+			for range 3 {
+				t.log(register(a2))
+			}
+		}, "not so often"},
 		"opened again, and nothing declared": {func(t *tale) {
 			t.l.OrphansEnd = true
 			t.say(t.connect("s1", a1), yes, "t", t.log(register(a1)))
@@ -228,7 +256,7 @@ func TestCausesOfCommands(t *testing.T) {
 func judgeTale(t *testing.T, tell func(*tale), want string) {
 	t.Helper()
 	story := &tale{answers: map[string]int{}}
-	story.l = Log{Hosts: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
+	story.l = Log{Labels: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
 	tell(story)
 	slices.SortStableFunc(story.h.Ops, func(a, b *history.Op) int { return int(a.Call - b.Call) })
 	said := strings.Join(Witness(&story.h, &story.l).Violations, "\n")

@@ -2,8 +2,8 @@ package check
 
 import (
 	"cmp"
-	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -12,9 +12,14 @@ import (
 )
 
 const (
-	// sweepAfter is how long after an IDENTIFY or REGISTER a peer waits before it
-	// removes what its nsqd has not declared.
-	sweepAfter = int64(5 * time.Second)
+	// sessionFormat is the first cluster format that records deletions, and in which a new session adopts nothing.
+	sessionFormat = 5
+	// quietPeriod without a REGISTER ends the initial registration. This repeats the documented guarantee, so that a
+	// change in package session cannot weaken the check.
+	quietPeriod = int64(1500 * time.Millisecond)
+	// oldSweepDelay is how long after an IDENTIFY or REGISTER a peer of the previous release waits before it removes
+	// what its nsqd has not declared.
+	oldSweepDelay = int64(5 * time.Second)
 	// refusedWithin: E_UNAVAILABLE came within the second that nsqd waits.
 	refusedWithin = int64(time.Second)
 )
@@ -28,15 +33,30 @@ type connection struct {
 	ended  uint64             // the index at which it had surely ended, 0 if none tells
 	ops    []*history.Op      // its changes, in order
 	topics map[string][]*history.Op
+	old    bool // old is set if its peer runs the previous release.
+	// sharesOpening is set if the OpenSession at opened names another connection.
+	sharesOpening bool
+	// announced is set if an OpenSession is known to be due to this connection.
+	announced  bool
+	reverified bool // reverified is set once its session has been reopened with the nsqd's start time.
 }
 
 // connections are those of a round.
 type connections struct {
-	byHost map[string]*connection
-	at     map[seating][]*connection
-	// settled has, for each change, the index by which its peer had done all that the
-	// change gives cause for: a peer answers OK after that, and in order.
+	byLabel    map[string]*connection
+	at         map[seating][]*connection
+	registered map[peerName][]register
+	channels   map[string][]registry.Name // channels has the registered names of each topic.
+	deadlines  *deadlines
+	floors     map[*history.Op]uint64
+	// settled has, for each change, the index by which its peer must have processed it: that of the connection's next
+	// OK, or the change's deadline. Only a REGISTER that has met a delete may be committed later.
 	settled map[*history.Op]uint64
+}
+
+type peerName struct {
+	peer string
+	name registry.Name
 }
 
 type seating struct {
@@ -45,27 +65,42 @@ type seating struct {
 }
 
 func newConnections(h *history.History, l *Log) *connections {
-	cs := &connections{byHost: map[string]*connection{}, at: map[seating][]*connection{}, settled: map[*history.Op]uint64{}}
+	cs := &connections{
+		byLabel: map[string]*connection{}, at: map[seating][]*connection{},
+		registered: map[peerName][]register{}, channels: map[string][]registry.Name{},
+		deadlines: newDeadlines(h, l), floors: h.Floors(), settled: map[*history.Op]uint64{},
+	}
 	for _, s := range h.Sessions {
-		c := &connection{Session: s, topics: map[string][]*history.Op{}}
-		cs.byHost[s.Hostname] = c
+		c := &connection{Session: s, topics: map[string][]*history.Op{}, old: slices.Contains(h.OldPeers, s.Peer)}
+		cs.byLabel[s.Label] = c
 		at := seating{s.Producer, s.Peer}
 		cs.at[at] = append(cs.at[at], c)
 	}
 	for _, op := range h.Ops { // by call
 		if op.Session != 0 {
-			c := cs.byHost[h.Sessions[op.Session-1].Hostname]
+			c := cs.byLabel[h.Sessions[op.Session-1].Label]
 			c.ops = append(c.ops, op)
 			c.topics[op.Topic] = append(c.topics[op.Topic], op)
+			if op.Kind == history.Register {
+				for _, name := range namesOf([]*history.Op{op}) {
+					at := peerName{op.Peer, name}
+					cs.registered[at] = append(cs.registered[at], register{op, c})
+					if name.Channel != "" && !slices.Contains(cs.channels[op.Topic], name) {
+						cs.channels[op.Topic] = append(cs.channels[op.Topic], name)
+					}
+				}
+			}
 		}
 	}
-	for _, c := range cs.byHost {
-		by := uint64(math.MaxUint64)
+	for _, c := range cs.byLabel {
+		by := uint64(never)
 		for _, op := range slices.Backward(c.ops) {
-			if synchronizes(op) {
+			if op.Outcome == history.OK {
 				by = op.Index
 			}
-			cs.settled[op] = by
+			if cs.settled[op] = by; op.Queued {
+				cs.settled[op] = min(by, cs.deadlines.of(c, op, cs.floors[op]))
+			}
 		}
 	}
 	cs.open(l)
@@ -79,7 +114,8 @@ func newConnections(h *history.History, l *Log) *connections {
 			}
 		case registry.CloseSession: // the last connection has ended
 			for _, s := range cs.at[seating{m.Producer, m.Session.Node.Name()}] {
-				if s.openBefore(c.Index) && s.in(m.Session) {
+				// An nsqd's connection that a newer one has replaced counts again if a late command arrives on it.
+				if s.openBefore(c.Index) && s.in(m.Session) && (!s.IsNSQD || !s.Abandoned) {
 					s.ended = c.Index
 				}
 			}
@@ -91,7 +127,6 @@ func newConnections(h *history.History, l *Log) *connections {
 // open finds the session of each connection. Where two of an nsqd begin at once, one
 // OpenSession serves both and names only the later.
 func (cs *connections) open(l *Log) {
-	named := map[*connection]bool{}
 	for _, c := range l.Commands {
 		m, opens := c.Command.(registry.OpenSession)
 		if !opens {
@@ -100,21 +135,37 @@ func (cs *connections) open(l *Log) {
 		for _, s := range cs.at[seating{m.Producer.ID(), m.Session.Node.Name()}] {
 			first := slices.IndexFunc(s.ops, func(op *history.Op) bool { return op.Outcome == history.OK })
 			before := first >= 0 && c.Index <= s.ops[first].Index
-			names := m.Producer.Hostname == s.Hostname
-			if !named[s] && (before || names && s.opened == 0) {
-				s.id, s.opened = m.Session, c.Index
+			names := m.Producer.Version == s.Label
+			if !s.announced && (before || names && s.opened == 0) {
+				s.id, s.opened, s.sharesOpening = m.Session, c.Index, !names
 			}
-			named[s] = named[s] || names
+			s.announced = s.announced || names
+		}
+	}
+	// A connection that has neither an OK nor an OpenSession of its own is in the last session, if it has stayed.
+	for _, c := range slices.Backward(l.Commands) {
+		if m, opens := c.Command.(registry.OpenSession); opens {
+			for _, s := range cs.at[seating{m.Producer.ID(), m.Session.Node.Name()}] {
+				if s.Alive && s.opened == 0 && s.IsNSQD {
+					s.id, s.opened, s.sharesOpening = m.Session, c.Index, true
+				}
+			}
 		}
 	}
 }
 
-// cameAndWent reports whether another connection of the nsqd may be why its session is
-// opened again: it had gone when the peer did that, so the OpenSession names s.
-func (cs *connections) cameAndWent(s *connection, index uint64, by int64) bool {
+// takeReopening uses up a cause for opening the session of s again although its IDENTIFY data has not changed. Another
+// connection may have come and gone, or the verification of an nsqd may have ended after its session was opened.
+func (cs *connections) takeReopening(s *connection, by int64) bool {
 	for _, other := range cs.at[seating{s.Producer, s.Peer}] {
-		if other != s && other.opened == 0 && other.Identify <= by {
-			other.opened = index
+		if other != s && !other.announced && other.Identify <= by {
+			other.announced = true
+			return true
+		}
+	}
+	for _, other := range cs.at[seating{s.Producer, s.Peer}] {
+		if other.IsNSQD && !other.old && !other.reverified && other.Identify <= by {
+			other.reverified = true
 			return true
 		}
 	}
@@ -147,6 +198,22 @@ func (cs *connections) of(p registry.ProducerID, id registry.SessionID, index ui
 	return list
 }
 
+// register is a REGISTER with its connection.
+type register struct {
+	*history.Op
+	by *connection
+}
+
+// registers returns the REGISTERs of a name that were sent to a peer up to a time, in order.
+func (cs *connections) registers(peer string, name registry.Name, by int64) []register {
+	all := cs.registered[peerName{peer, name}]
+	return all[:sort.Search(len(all), func(i int) bool { return all[i].Call > by })]
+}
+
+func isDurable(name registry.Name) bool {
+	return !registry.IsEphemeral(cmp.Or(name.Channel, name.Topic))
+}
+
 // concerns reports whether a REGISTER or UNREGISTER of said is one of name, too: a
 // channel is registered with its topic, and a topic is withdrawn with its channels.
 func concerns(kind history.Kind, said, name registry.Name) bool {
@@ -159,10 +226,8 @@ func concerns(kind history.Kind, said, name registry.Name) bool {
 func nameOf(op *history.Op) registry.Name { return registry.Name{Topic: op.Topic, Channel: op.Channel} }
 
 // mayDeclare reports whether the peer may have taken the name for declared when it
-// proposed the entry at an index, which had taken effect at by. A predicted name
-// counts as declared from the start of the connection.
-func (c *connection) mayDeclare(name registry.Name, predicted bool, index uint64, by int64) bool {
-	may := predicted
+// proposed the entry at an index, which had taken effect at by.
+func (cs *connections) mayDeclare(c *connection, name registry.Name, index uint64, by int64) (may bool) {
 	for _, op := range c.topics[name.Topic] {
 		switch {
 		case op.Call > by:
@@ -170,7 +235,7 @@ func (c *connection) mayDeclare(name registry.Name, predicted bool, index uint64
 		case !concerns(op.Kind, nameOf(op), name):
 		case op.Kind == history.Register:
 			may = true
-		case op.Outcome == history.OK && op.Index < index:
+		case cs.settled[op] < index:
 			may = false
 		}
 	}
@@ -186,7 +251,7 @@ func (cs *connections) declares(c *connection, name registry.Name, index uint64,
 		case !concerns(op.Kind, nameOf(op), name):
 		case op.Kind == history.Unregister:
 			declares = false
-		case op.Outcome == history.OK && cs.settled[op] < index:
+		case cs.settled[op] < index:
 			declares = true
 		}
 	}
@@ -198,20 +263,34 @@ func (cs *connections) declares(c *connection, name registry.Name, index uint64,
 // leaves it then.
 func (cs *connections) shared(c *connection, name registry.Name, index uint64) bool {
 	return slices.ContainsFunc(cs.of(c.Producer, c.id, index), func(other *connection) bool {
-		return other.Number < c.Number && other.mayDeclare(name, false, index, history.Forever)
+		return other.Number < c.Number && cs.mayDeclare(other, name, index, history.Forever)
 	})
 }
 
-// sweepDue reports whether, by a moment, a peer can have removed what the nsqd of
-// these connections had not declared.
-func sweepDue(list []*connection, by int64) bool {
+// isRegistering reports whether the peer knew the connection before an index, and its initial registration cannot have
+// been over at by.
+func (c *connection) isRegistering(index uint64, by int64) bool {
+	if c.opened == 0 || c.opened >= index || by > c.End || c.Established != 0 && c.Established <= by {
+		return false
+	}
+	quietSince := c.Identify
+	for _, op := range c.ops {
+		if op.Kind == history.Register && op.RepliedBefore(min(by, quietSince+quietPeriod)) {
+			quietSince = op.Call
+		}
+	}
+	return by-quietSince < quietPeriod
+}
+
+// sweepDue reports whether, in the entry at an index that had taken effect at by, a peer can have removed what the nsqd
+// of these connections had not declared.
+func sweepDue(list []*connection, index uint64, by int64) bool {
+	if len(list) > 0 && !list[0].old {
+		return !slices.ContainsFunc(list, func(c *connection) bool { return c.isRegistering(index, by) })
+	}
 	type declaring struct{ from, to int64 } // the peer heard it between
 	var all []declaring
-	delay := sweepAfter
 	for _, c := range list {
-		if c.Listed != nil {
-			delay = quietPeriod
-		}
 		identified := int64(history.Forever)
 		if len(c.ops) > 0 {
 			identified = c.ops[0].Call
@@ -220,7 +299,7 @@ func sweepDue(list []*connection, by int64) bool {
 		for _, op := range c.ops {
 			switch {
 			case op.Kind != history.Register:
-			case op.Unavailable:
+			case op.Queued:
 				all = append(all, declaring{op.Call, op.Call + refusedWithin})
 			default:
 				all = append(all, declaring{op.Call, op.Return})
@@ -233,88 +312,9 @@ func sweepDue(list []*connection, by int64) bool {
 		if i+1 < len(all) {
 			until = min(until, all[i+1].to)
 		}
-		if until-d.from >= delay {
+		if until-d.from >= oldSweepDelay {
 			return true
 		}
 	}
 	return false
-}
-
-// timeline says when each peer held what for whom, by the reference.
-type timeline struct {
-	turns  map[place][]turn
-	topics map[string][]place
-}
-
-type place struct {
-	holder reference.Holder
-	name   registry.Name
-}
-
-// turn is the index from which a name was held, or not held any more.
-type turn struct {
-	index uint64
-	held  bool
-}
-
-func newTimeline() *timeline {
-	return &timeline{turns: map[place][]turn{}, topics: map[string][]place{}}
-}
-
-// note compares with the registry what a command can have changed.
-func (t *timeline) note(r *reference.Registry, c Command) {
-	var places []place
-	ofSession := func(id registry.SessionID, p registry.ProducerID) {
-		h := reference.Holder{Producer: p, Node: id.Node}
-		for _, name := range r.Held(h) {
-			places = append(places, place{h, name})
-		}
-		for at := range t.turns {
-			if at.holder == h {
-				places = append(places, at)
-			}
-		}
-	}
-	switch m := c.Command.(type) {
-	case registry.OpenSession:
-		ofSession(m.Session, m.Producer.ID())
-	case registry.CloseSession:
-		ofSession(m.Session, m.Producer)
-	case registry.EndOrphan:
-		ofSession(m.Session, m.Producer)
-	case registry.Register:
-		h := reference.Holder{Producer: m.Producer, Node: m.Session.Node}
-		places = []place{{h, registry.Name{Topic: m.Topic}}, {h, registry.Name{Topic: m.Topic, Channel: m.Channel}}}
-	case registry.Unregister:
-		places = slices.Clone(t.topics[m.Topic])
-	case registry.DeleteTopic:
-		places = slices.Clone(t.topics[m.Topic])
-	case registry.DeleteChannel:
-		places = slices.Clone(t.topics[m.Topic])
-	}
-	for _, at := range places {
-		turns := t.turns[at]
-		held := r.Names[at.name][at.holder]
-		if was := len(turns) > 0 && turns[len(turns)-1].held; was == held {
-			continue
-		}
-		if len(turns) == 0 {
-			t.topics[at.name.Topic] = append(t.topics[at.name.Topic], at)
-		}
-		t.turns[at] = append(turns, turn{c.Index, held})
-	}
-}
-
-// was reports whether a name was held, or not held, at any index of a range.
-func (t *timeline) was(at place, held bool, from, to uint64) bool {
-	before := false
-	for _, turn := range t.turns[at] {
-		switch {
-		case turn.index <= from:
-			before = turn.held
-		case turn.index <= to && turn.held == held:
-			return true
-		}
-	}
-	return before == held
 }

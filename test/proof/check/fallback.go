@@ -1,12 +1,18 @@
 package check
 
 import (
+	"maps"
 	"slices"
+	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/test/model/reference"
 	"github.com/lookupd/lookupd/test/proof/history"
 )
+
+// outageAge exceeds the timeout of a read barrier, so a response that is this old comes from a peer without a quorum.
+const outageAge = 2 * time.Second
 
 // isFallback reports whether the peer marked a response as stale although the client had not requested that.
 func isFallback(op *history.Op) bool { return op.Stale && !op.WantStale }
@@ -20,9 +26,12 @@ type fact struct {
 // fallback checks one fallback response. It must be the state at its index, corrected by what the nsqds that are
 // connected to the peer have registered and withdrawn.
 type fallback struct {
-	read  *history.Op
-	state *reference.Registry
-	cs    *connections
+	read      *history.Op
+	state     *reference.Registry
+	cs        *connections
+	deletions *deletions
+	format    int
+	old       bool // old is set if the peer runs the previous release.
 }
 
 func (v *Verdict) judgeFallback(f fallback) {
@@ -30,7 +39,7 @@ func (v *Verdict) judgeFallback(f fallback) {
 	got, stored := factsOf(f.read), factsOf(f.storedResponse())
 	required, allowed, withdrawn := map[fact]bool{}, map[fact]bool{}, map[fact]bool{}
 	local := map[registry.ProducerID]bool{}
-	for _, c := range f.cs.byHost {
+	for _, c := range f.cs.byLabel {
 		if c.Peer != f.read.Peer || c.Identify > f.read.Return {
 			continue
 		}
@@ -40,11 +49,17 @@ func (v *Verdict) judgeFallback(f fallback) {
 		}
 	}
 	for fact := range stored {
+		if restarted := f.read.Age == api.UnknownAge; restarted && !f.old && f.deletions.mayFollow(fact.name, f.read) {
+			continue // The peer leaves out what the rest of its log deletes.
+		}
 		// Only an nsqd that has talked to this peer can have taken something out of the state.
 		ephemeral := registry.IsEphemeral(fact.name.Topic) || registry.IsEphemeral(fact.name.Channel)
 		if fact.producer == "" && !ephemeral || fact.producer != "" && !local[fact.producer] {
 			required[fact] = true
 		}
+	}
+	if f.read.Kind == history.Channels && !f.old {
+		f.adjustForChannels(required, allowed)
 	}
 	for fact := range required {
 		if !got[fact] {
@@ -58,6 +73,51 @@ func (v *Verdict) judgeFallback(f fallback) {
 			v.violation("%s: the fallback response has %v, which is not registered", describe(f.read), fact)
 		case withdrawn[fact] && fact.producer != "":
 			v.violation("%s: the fallback response has %v, which was withdrawn", describe(f.read), fact)
+		}
+	}
+}
+
+// adjustForChannels applies the rules of /channels, from which nsqd creates channels. It must not name a durable
+// channel that has been deleted, even if a connection still has it. It names one that was withdrawn before its commit.
+func (f fallback) adjustForChannels(required, allowed map[fact]bool) {
+	// A peer that has a quorum marks the response only because of pending channels, and adds no ephemeral ones.
+	mayHaveQuorum := f.read.Age < outageAge
+	maps.DeleteFunc(required, func(fact fact, _ bool) bool { // judgeChannels requires the pending ones.
+		return (isDurable(fact.name) || mayHaveQuorum) && !f.state.Exists(fact.name.Topic, fact.name.Channel)
+	})
+	for _, channel := range f.read.Shown.Channels {
+		if name := (registry.Name{Topic: f.read.Topic, Channel: channel}); isDurable(name) {
+			allowed[fact{name: name}] = f.mayBePending(name)
+		}
+	}
+}
+
+// mayBePending reports whether the peer can have a REGISTER of a name that no delete in its state has overtaken.
+func (f fallback) mayBePending(name registry.Name) bool {
+	deleted := f.deletions.lastAcknowledged(name, func(op *history.Op) bool {
+		return op.Index <= f.read.Index && op.Return < f.read.Call
+	})
+	return slices.ContainsFunc(f.cs.registers(f.read.Peer, name, f.read.Return), func(r register) bool {
+		return deleted == nil || !r.RepliedBefore(deleted.Call)
+	})
+}
+
+// judgeChannels checks that a response of /channels, stale or not, has each durable channel that a connected client has
+// registered with that peer, unless the channel may have been deleted since.
+func (v *Verdict) judgeChannels(f fallback) {
+	if registry.IsEphemeral(f.read.Topic) && f.format < sessionFormat {
+		return // The channels go with the topic's last nsqd.
+	}
+	for _, name := range f.cs.channels[f.read.Topic] {
+		if !isDurable(name) || slices.Contains(f.read.Shown.Channels, name.Channel) {
+			continue
+		}
+		for _, r := range f.cs.registers(f.read.Peer, name, f.read.Call) {
+			if r.Queued && r.RepliedBefore(f.read.Call) && r.by.End >= f.read.Return &&
+				!f.deletions.between(name, r.Index, f.read.Index) && !f.deletions.mayFollow(name, f.read) {
+				v.violation("%s: it lacks the channel of %s", describe(f.read), describe(r.Op))
+				break
+			}
 		}
 	}
 }
@@ -86,7 +146,7 @@ func (f fallback) addConnection(c *connection, required, allowed, withdrawn map[
 		switch {
 		case !connected || !last.RepliedBefore(f.read.Call):
 		case last.Kind == history.Unregister:
-			withdrawn[fact] = withdrawn[fact] || last.Unavailable && f.cs.settled[last] > f.read.Index
+			withdrawn[fact] = withdrawn[fact] || last.Queued && f.cs.settled[last] > f.read.Index
 		default:
 			required[fact] = true
 		}

@@ -31,49 +31,181 @@ func (t *tale) request(op history.Op) {
 	t.now += 3 * ms
 }
 
-func TestShortcutGuarantee(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		earlier   int           // REGISTERs before the one that races with the delete.
-		deleteAge time.Duration // How long before it the delete was acknowledged.
-		repairs   int
-		want      string
+// startNSQD connects a verified nsqd to peer a of a cluster that has sessionFormat.
+func (t *tale) startNSQD() *history.Session {
+	t.log(registry.RaiseFormat{Format: sessionFormat})
+	s := t.connect("s1", sessionA)
+	s.IsNSQD = true
+	return s
+}
+
+func (t *tale) logUnregister(topic string) {
+	t.log(registry.Unregister{Session: sessionA, Producer: nsqd.ID(), Topic: topic})
+}
+
+// write makes an HTTP change through peer a.
+func (t *tale) write(op history.Op) {
+	t.log(commandOf(&op))
+	t.request(op)
+}
+
+// stayHealthy has peer a acknowledge other changes for longer than commitTimeout.
+func (t *tale) stayHealthy() {
+	for end := t.now + commitTimeout + healthyInterval; t.now < end; t.wait(200 * time.Millisecond) {
+		t.write(history.Op{Kind: history.DeleteTopic, Topic: "other"})
+	}
+}
+
+func TestAcceptedChangesTakeEffectInOrder(t *testing.T) {
+	for name, c := range map[string]struct {
+		commit func(*tale)
+		want   string
 	}{
-		{"repaired", shortcutThreshold, 0, 1, ""},
-		{"lost", shortcutThreshold, 0, 0, "lost to an earlier delete"},
-		{"repaired too often", shortcutThreshold, 0, 3, "not so often"},
-		{"state too old", shortcutThreshold, 300 * time.Millisecond, 1, "too old"},
-		{"too early in the connection", shortcutThreshold - 1, 0, 1, "rests on less"},
+		"in order":  {func(t *tale) { t.logUnregister("t"); t.logRegister("t") }, ""},
+		"coalesced": {func(*tale) {}, ""},
+		"swapped":   {func(t *tale) { t.logRegister("t"); t.logUnregister("t") }, "it is not in effect"},
+		"lost":      {func(t *tale) { t.logUnregister("t") }, "it is not in effect"},
+		"late": {func(t *tale) {
+			t.logUnregister("t")
+			t.stayHealthy()
+			t.logRegister("t")
+		}, "it is not in effect"},
+		"delayed by an outage": {func(t *tale) {
+			t.logUnregister("t")
+			t.wait(time.Minute)
+			t.logRegister("t")
+		}, ""},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			judgeTale(t, func(t *tale) {
-				s, before := t.start(), t.l.Last
-				for range c.earlier - 1 {
-					t.say(s, history.Register, "t", before)
-				}
-				t.log(registry.DeleteTopic{Topic: "t"})
-				t.request(history.Op{Kind: history.DeleteTopic, Topic: "t"})
-				t.wait(c.deleteAge)
-				t.say(s, history.Register, "t", before)
-				t.h.Ops[len(t.h.Ops)-1].Initial = true
-				for range c.repairs {
-					t.logRegister("t")
-				}
-				t.wait(3 * time.Second)
-				t.say(s, history.Unregister, "other", t.l.Last)
-				t.say(s, history.Unregister, "other", t.l.Last)
+				s := t.startNSQD()
+				t.say(s, history.Register, "t", 0)
+				t.logRegister("t")
+				t.say(s, history.Unregister, "t", 0)
+				t.say(s, history.Register, "t", 0)
+				c.commit(t)
+				t.stayHealthy()
+				s.Alive, s.End = false, t.now
 			}, c.want)
 		})
 	}
 }
 
-func TestOnlyListedNamesArePredicted(t *testing.T) {
-	for topic, want := range map[string]string{"listed": "", "unlisted": "nobody had declared it"} {
+func TestOnlyAnNSQDGetsAccepted(t *testing.T) {
+	judgeTale(t, func(t *tale) {
+		s := t.startNSQD()
+		t.say(s, history.Register, "t", 0)
+		t.logRegister("t")
+		s.IsNSQD = false
+	}, "only an nsqd")
+}
+
+func TestAcknowledgedDeletesStay(t *testing.T) {
+	register := registry.Register{Session: sessionA, Producer: nsqd.ID(), Topic: "t"}
+	// createAfter commits a command whose condition holds only if it was taken after the delete.
+	createAfter := func(t *tale, c registry.Command, after uint64) {
+		t.log(registry.UnlessDeleted{Command: c, After: after})
+		t.write(history.Op{Kind: history.DeleteTopic, Topic: "other"})
+	}
+	for name, c := range map[string]struct {
+		committed bool // The REGISTER was committed long before the delete.
+		then      func(*tale, *history.Session)
+		want      string
+	}{
+		"refused": {false, func(t *tale, _ *history.Session) { createAfter(t, register, 0) }, ""},
+		"undone":  {false, func(t *tale, _ *history.Session) { createAfter(t, register, t.l.Last) }, "undoes"},
+		"registered again": {false, func(t *tale, s *history.Session) {
+			t.say(s, history.Register, "t", 0)
+			createAfter(t, register, t.l.Last)
+		}, ""},
+		"kept by the nsqd": {false, func(t *tale, _ *history.Session) {
+			t.wait(6 * time.Second)
+			createAfter(t, register, t.l.Last)
+		}, ""},
+		"created without a session": {false, func(t *tale, _ *history.Session) {
+			t.wait(6 * time.Second)
+			createAfter(t, registry.CreateTopic{Topic: "t"}, t.l.Last)
+		}, "undoes"},
+		"restored": {true, func(t *tale, _ *history.Session) {
+			t.wait(6 * time.Second)
+			createAfter(t, register, t.l.Last)
+		}, "undoes"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			judgeTale(t, func(t *tale) {
+				s := t.startNSQD()
+				if t.say(s, history.Register, "t", 0); c.committed {
+					t.logRegister("t")
+					t.stayHealthy()
+				}
+				t.write(history.Op{Kind: history.DeleteTopic, Topic: "t"})
+				c.then(t, s)
+			}, c.want)
+		})
+	}
+}
+
+func TestAbandonedNamesNeedARegister(t *testing.T) {
+	for _, c := range []struct {
+		topic string
+		times int
+		want  string
+	}{{"t", 1, ""}, {"t", 2, "not so often"}, {"invented", 1, "nobody asked"}} {
 		judgeTale(t, func(t *tale) {
-			t.start().Listed = []registry.Name{{Topic: "listed", Channel: "c"}}
-			t.logRegister(topic)
-			t.look(topic, "t")
+			s := t.startNSQD()
+			t.say(s, history.Register, "t", 0)
+			t.say(s, history.Unregister, "t", 0)
+			for range c.times {
+				t.log(registry.UnlessDeleted{Command: registry.CreateTopic{Topic: c.topic}})
+			}
+			t.look(c.topic)
+		}, c.want)
+	}
+}
+
+func TestSweepIsARelease(t *testing.T) {
+	unregister := registry.Unregister{Session: sessionB, Producer: nsqd.ID(), Topic: "t"}
+	cases := map[registry.Command]string{registry.Release(unregister): "", unregister: "nobody asked"}
+	for command, want := range cases {
+		judgeTale(t, func(t *tale) {
+			t.start()
+			t.connect("s2", sessionB) // It adopts the topic.
+			t.log(registry.RaiseFormat{Format: sessionFormat})
+			t.wait(2 * time.Second)
+			t.log(command)
+			t.look("t")
 		}, want)
+	}
+}
+
+func TestChannelsHasPendingNames(t *testing.T) {
+	for name, c := range map[string]struct {
+		withdrawn, deleted bool
+		shown              []string
+		want               string
+	}{
+		"pending":               {false, false, []string{"c"}, ""},
+		"pending but missing":   {false, false, nil, "lacks the channel"},
+		"withdrawn":             {true, false, []string{"c"}, ""},
+		"withdrawn but missing": {true, false, nil, "lacks the channel"},
+		"deleted":               {false, true, nil, ""},
+		"deleted but named":     {false, true, []string{"c"}, "not registered"},
+		"invented":              {false, false, []string{"c", "d"}, "not registered"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			judgeTale(t, func(t *tale) {
+				s := t.startNSQD()
+				if t.say(s, history.Register, "t c", 0); c.withdrawn {
+					t.say(s, history.Unregister, "t c", 0)
+				}
+				if c.deleted {
+					t.write(history.Op{Kind: history.DeleteTopic, Topic: "t"})
+				}
+				shown := registry.Topic{Channels: c.shown}
+				t.request(history.Op{Kind: history.Channels, Topic: "t", Shown: shown, Stale: len(c.shown) > 0})
+				s.Alive, s.End = false, t.now
+			}, c.want)
+		})
 	}
 }
 
@@ -95,16 +227,25 @@ func TestOrphanGuarantee(t *testing.T) {
 			t.connect("s2", sessionB)
 			t.say(s, history.Register, "u", t.logRegister("u"))
 		}, "not superseded"},
+		"other peer has lacked a name for long": {func(t *tale, s *history.Session) {
+			t.connect("s2", sessionB)
+			t.say(s, history.Register, "u", t.logRegister("u"))
+			t.wait(6 * time.Second)
+		}, ""},
 		"closed elsewhere long before the loss": {func(t *tale, s *history.Session) {
 			closeB(t, s)
 			t.wait(time.Minute)
 			t.say(s, history.Register, "t", t.l.Last)
+			t.wait(6 * time.Second)
 		}, "not superseded"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			judgeTale(t, func(t *tale) {
-				c.before(t, t.start())
+				s := t.start()
+				c.before(t, s)
 				t.log(registry.EndOrphan{Session: sessionA, Producer: nsqd.ID(), Term: 1})
+				t.write(history.Op{Kind: history.DeleteTopic, Topic: "other"})
+				s.Alive, s.End = false, t.now
 			}, c.want)
 		})
 	}

@@ -18,12 +18,13 @@ const (
 // registers t, another client sees it, and creates a channel.
 func story() (*history.History, *Log) {
 	id := registry.SessionID{Node: peerA, Epoch: 1, Seq: 1}
-	info := registry.ProducerInfo{Hostname: "s1", BroadcastAddress: "n1", TCPPort: 1, HTTPPort: 2, Version: "1"}
+	info := registry.ProducerInfo{BroadcastAddress: "n1", TCPPort: 1, HTTPPort: 2, Version: "s1"}
 	command := func(index uint64, c registry.Command) Command {
 		return Command{Index: index, Term: 1, Origin: peerA, Command: c}
 	}
 	l := &Log{
-		Hosts: map[registry.SessionID]string{id: "s1"}, Answered: map[AnswerKey]uint64{{"s1", 1}: 3}, Last: 4, Entries: 3,
+		Labels: map[registry.SessionID]string{id: "s1"}, Answered: map[AnswerKey]uint64{{"s1", 1}: 3},
+		Last: 4, Entries: 3,
 		Commands: []Command{
 			command(2, registry.OpenSession{Session: id, Producer: info}),
 			command(3, registry.Register{Session: id, Producer: info.ID(), Topic: "t"}),
@@ -31,7 +32,7 @@ func story() (*history.History, *Log) {
 		},
 	}
 	h := &history.History{
-		Sessions: []*history.Session{{Number: 1, Producer: info.ID(), Hostname: "s1", Peer: "a", Alive: true}},
+		Sessions: []*history.Session{{Number: 1, Producer: info.ID(), Label: "s1", Peer: "a", Alive: true}},
 		Ops: []*history.Op{
 			{Client: 2, Kind: history.Lookup, Outcome: history.NotFound, Peer: "a", Topic: "t", Call: 1 * ms, Return: 2 * ms, Index: 1},
 			{Client: 1, Kind: history.Register, Outcome: history.OK, Peer: "a", Session: 1, N: 1, Topic: "t", Call: 3 * ms, Return: 4 * ms},
@@ -106,7 +107,7 @@ func TestJudges(t *testing.T) {
 			h.Ops[2].Shown.Producers = append(h.Ops[2].Shown.Producers, h.Ops[2].Shown.Producers[0])
 		}, "the log up to there gives", true},
 		"a producer in other words": {func(h *history.History, _ *Log) {
-			h.Ops[2].Shown.Producers[0].Hostname = "s7"
+			h.Ops[2].Shown.Producers[0].Version = "s7"
 		}, "the log up to there gives", true},
 		"a topic that is not listed": {func(h *history.History, _ *Log) {
 			h.Ops[4].Topics = nil
@@ -118,7 +119,9 @@ func TestJudges(t *testing.T) {
 			delete(l.Answered, AnswerKey{"s1", 1})
 		}, "nothing stands behind", false},
 		"two connections that one OpenSession serves": {func(h *history.History, l *Log) {
-			h.Sessions = append(h.Sessions, &history.Session{Number: 2, Producer: h.Sessions[0].Producer, Hostname: "s2", Peer: "a", Alive: true})
+			h.Sessions = append(h.Sessions, &history.Session{
+				Number: 2, Producer: h.Sessions[0].Producer, Label: "s2", Peer: "a", Alive: true,
+			})
 			h.Ops[1].Session = 2
 			l.Answered = map[AnswerKey]uint64{{"s2", 1}: 3}
 		}, "", false},
@@ -142,7 +145,7 @@ func TestJudges(t *testing.T) {
 		}, "alive to the end", false},
 		"a refused change forgotten": {func(h *history.History, _ *Log) {
 			h.Ops = append(h.Ops, &history.Op{
-				Kind: history.Register, Outcome: history.Unknown, Unavailable: true, Session: 1, N: 2, Topic: "v",
+				Kind: history.Register, Outcome: history.Unknown, Queued: true, Session: 1, N: 2, Topic: "v",
 				Call: 13 * ms, Return: history.Forever,
 			})
 		}, "was never done", false},
@@ -218,13 +221,13 @@ func TestAPeerThatLostItsDiskIsAnother(t *testing.T) {
 	const reborn = registry.NodeID("a-11111111")
 	id := registry.SessionID{Node: reborn, Epoch: 1, Seq: 1}
 	info := l.Commands[0].Command.(registry.OpenSession).Producer
-	info.Hostname = "s2"
+	info.Version = "s2"
 	l.Commands = append(l.Commands,
 		Command{Index: 5, Term: 2, Origin: reborn, Command: registry.OpenSession{Session: id, Producer: info}},
 		Command{Index: 6, Term: 2, Origin: reborn, Command: registry.Unregister{Session: id, Producer: info.ID(), Topic: "t"}})
-	l.Last, l.Hosts[id], l.Answered[AnswerKey{"s2", 1}], l.Answered[AnswerKey{"s2", 2}] = 7, "s2", 6, 7
+	l.Last, l.Labels[id], l.Answered[AnswerKey{"s2", 1}], l.Answered[AnswerKey{"s2", 2}] = 7, "s2", 6, 7
 	h.Sessions[0].Alive = false
-	h.Sessions = append(h.Sessions, &history.Session{Number: 2, Producer: info.ID(), Hostname: "s2", Peer: "a"})
+	h.Sessions = append(h.Sessions, &history.Session{Number: 2, Producer: info.ID(), Label: "s2", Peer: "a"})
 	first := history.Op{Client: 1, Kind: history.Unregister, Outcome: history.OK, Peer: "a", Session: 2, N: 1, Topic: "t", Call: 13 * ms, Return: 14 * ms}
 	op := new(history.Op)
 	*op = first

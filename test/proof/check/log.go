@@ -32,20 +32,28 @@ type Command struct {
 	Index, Term uint64
 	Origin      registry.NodeID
 	registry.Command
-	// Refused is why the reference refuses it there, set by Witness.
-	Refused error
+
+	// Witness sets the remaining fields.
+	Refused error // Refused is why the reference refuses the command there.
+	format  int   // format is the cluster format in which the command is applied.
+	creates bool  // creates is set if the name of a Register, CreateTopic or CreateChannel is new.
+	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
+	closes  []registry.SessionID
 	answers bool // a write that Witness has found it for
 }
+
+// plain returns the command without its condition.
+func (c *Command) plain() registry.Command { return registry.Unwrap(c.Command) }
 
 // Log is what a cluster committed.
 type Log struct {
 	Entries  int
 	Last     uint64
 	Commands []Command // in order
-	// Answered has the index behind each OK over V1, by host name and number.
+	// Answered has the index that was noted with each response over V1; see witness.Answered.
 	Answered map[AnswerKey]uint64
-	// Hosts tells whose session is whose, by what IDENTIFY gave.
-	Hosts map[registry.SessionID]string
+	// Labels tells whose session is whose, by what IDENTIFY gave.
+	Labels map[registry.SessionID]string
 	// OrphansEnd: sessions of a peer that is cut off for long may end in the round.
 	OrphansEnd bool
 	// Problems are contradictions between the peers.
@@ -54,14 +62,14 @@ type Log struct {
 
 // AnswerKey names a change on a connection.
 type AnswerKey struct {
-	Hostname string
-	N        int
+	Label string
+	N     int
 }
 
 // ReadLog reads the witnesses' notes, and the logs on the disks of peers that
 // do not run, and puts them together.
 func ReadLog(witnessDir string, dataDirs []string) (*Log, error) {
-	l := &Log{Answered: map[AnswerKey]uint64{}, Hosts: map[registry.SessionID]string{}}
+	l := &Log{Answered: map[AnswerKey]uint64{}, Labels: map[registry.SessionID]string{}}
 	entries := map[uint64]witness.Entry{}
 	err := witness.ReadApplied(witnessDir, func(file string, e witness.Entry) error {
 		if old, ok := entries[e.Index]; !ok {
@@ -83,7 +91,7 @@ func ReadLog(witnessDir string, dataDirs []string) (*Log, error) {
 		}
 	}
 	err = witness.ReadAnswered(witnessDir, func(a witness.Answer) error {
-		l.Answered[AnswerKey{a.Hostname, a.N}] = a.Index
+		l.Answered[AnswerKey{a.Label, a.N}] = a.Index
 		return nil
 	})
 	if err != nil {
@@ -173,7 +181,7 @@ func (l *Log) decode(entries map[uint64]witness.Entry) error {
 			}
 			l.Commands = append(l.Commands, Command{Index: index, Term: e.Term, Origin: b.Origin, Command: c})
 			if open, ok := c.(registry.OpenSession); ok {
-				l.Hosts[open.Session] = open.Producer.Hostname
+				l.Labels[open.Session] = open.Producer.Version
 			}
 		}
 	}

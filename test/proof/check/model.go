@@ -35,6 +35,7 @@ func (s *holderSet) meets(o holderSet) bool {
 // state is one topic, as its clients may know it. It is comparable, so porcupine
 // can tell whether it has been in a state before.
 type state struct {
+	raised   bool // The cluster has sessionFormat.
 	exists   bool
 	tombs    uint32 // producers
 	channels uint8
@@ -50,10 +51,11 @@ type state struct {
 type action struct {
 	kind      actionKind
 	holder    uint8
-	session   uint16 // counts the holder's sessions from 1, 0: never opened
-	channel   int8   // -1: the topic itself
-	producers uint32 // that a tombstone names
-	logged    uint32 // which change it is of those that only the log knows, from 1; 0: none of them
+	session   uint16    // counts the holder's sessions from 1, 0: never opened
+	channel   int8      // -1: the topic itself
+	producers uint32    // that a tombstone names
+	logged    uint32    // which change it is of those that only the log knows, from 1; 0: none of them
+	closes    holderSet // the holders whose sessions an OpenSession closes, because they are of an earlier process
 	topic     *topic
 	op        *history.Op // for messages; nil if only the log knows it
 }
@@ -70,6 +72,7 @@ const (
 	doCreateChannel
 	doDeleteChannel
 	doTombstone
+	doRaiseFormat
 	askLookup
 	askChannels
 	askExists // a projection of /topics
@@ -140,6 +143,8 @@ func (s state) step(a *action, got answer) (bool, state) {
 			return false, s
 		}
 		s.unregister(a)
+	case doRaiseFormat:
+		s.raised = true
 	case doCreateTopic:
 		s.exists = true
 	case doCreateChannel:
@@ -183,14 +188,21 @@ func (s *state) isOpen(a *action) bool {
 	return a.session != 0 && s.open.has(a.holder) && (newest == a.session || a.op != nil && newest > a.session)
 }
 
-// identify opens a session; one that was replaced before stays so. The
+// identify opens a session; one that was replaced before stays so. Before sessionFormat, the
 // holder takes over what others hold for its producer.
 func (s *state) identify(a *action) {
 	if newest := s.newest[a.holder]; a.session < newest || a.session == newest && s.open.has(a.holder) {
 		return
 	}
+	for holder := range uint8(maxHolders) {
+		if a.closes.has(holder) {
+			s.end(&action{holder: holder, session: s.newest[holder], topic: a.topic})
+		}
+	}
 	s.newest[a.holder] = a.session
-	s.open.add(a.holder)
+	if s.open.add(a.holder); s.raised {
+		return
+	}
 	family := a.topic.family[a.holder]
 	if s.holders.meets(family) {
 		s.holders.add(a.holder)
@@ -255,7 +267,8 @@ func (s *state) letGo(a *action) {
 }
 
 func (s *state) dropIfLeft(t *topic) {
-	if t.ephemeral && s.holders.empty() {
+	hasDurableChannel := s.channels&^t.ephemeralChannels != 0
+	if t.ephemeral && s.holders.empty() && (!s.raised || !hasDurableChannel) {
 		s.drop()
 	}
 }
@@ -267,5 +280,5 @@ func (s *state) dropChannel(c int) {
 
 // drop removes the topic with all that belongs to it; sessions stay.
 func (s *state) drop() {
-	*s = state{open: s.open, newest: s.newest, logged: s.logged}
+	*s = state{raised: s.raised, open: s.open, newest: s.newest, logged: s.logged}
 }

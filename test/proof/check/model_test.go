@@ -17,6 +17,7 @@ func TestModelAgreesWithReference(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		l := randomLog(r, 300)
+		l.annotate()
 		n, err := newNumbers(&history.History{Sessions: sessionsOf(l)}, l)
 		if err != nil {
 			t.Fatal(err)
@@ -73,11 +74,16 @@ func compareTopic(t *testing.T, seed uint64, name string, l *Log, n *numbers) {
 
 // randomLog is a log in which a few producers come and go at two peers.
 func randomLog(r *rand.Rand, commands int) *Log {
-	l := &Log{Hosts: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
+	l := &Log{Labels: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
 	nodes := []registry.NodeID{"a-00000000", "b-00000000"}
 	open := map[reference.Holder]registry.SessionID{}
-	seq := uint64(0)
+	seq, raisedAt := uint64(0), r.Uint64N(uint64(commands))
 	for index := uint64(1); index <= uint64(commands); index++ {
+		if index == raisedAt {
+			raise := registry.RaiseFormat{Format: sessionFormat}
+			l.Commands = append(l.Commands, Command{Index: index, Term: 1, Command: raise})
+			continue
+		}
 		producer := registry.ProducerInfo{BroadcastAddress: fmt.Sprintf("n%d", r.IntN(3)), TCPPort: 1, HTTPPort: 2, Version: "1"}
 		h := reference.Holder{Producer: producer.ID(), Node: nodes[r.IntN(2)]}
 		id, topic := open[h], logTopics[r.IntN(2)]
@@ -87,9 +93,9 @@ func randomLog(r *rand.Rand, commands int) *Log {
 		case 0, 1:
 			seq++
 			id = registry.SessionID{Node: h.Node, Epoch: 1, Seq: seq}
-			open[h], producer.Hostname = id, fmt.Sprintf("s%d", seq)
-			l.Hosts[id] = producer.Hostname
-			c = registry.OpenSession{Session: id, Producer: producer}
+			open[h], producer.Version = id, fmt.Sprintf("s%d", seq)
+			l.Labels[id] = producer.Version
+			c = registry.OpenSession{Session: id, Producer: producer, StartTime: r.Int64N(4)}
 		case 2:
 			if r.IntN(4) == 0 { // one that ended before it was opened
 				seq++
@@ -115,6 +121,12 @@ func randomLog(r *rand.Rand, commands int) *Log {
 		if id.Node == "" && needsSession(c) {
 			continue
 		}
+		if _, creates := registry.Creates(c); creates && r.IntN(2) == 0 {
+			c = registry.UnlessDeleted{Command: c, After: r.Uint64N(index)}
+		}
+		if unregister, ok := c.(registry.Unregister); ok && r.IntN(2) == 0 {
+			c = registry.Release(unregister)
+		}
 		l.Commands = append(l.Commands, Command{Index: index, Term: 1, Origin: h.Node, Command: c})
 		l.Last = index
 	}
@@ -133,7 +145,9 @@ func sessionsOf(l *Log) (sessions []*history.Session) {
 	for _, c := range l.Commands {
 		switch m := c.Command.(type) {
 		case registry.OpenSession:
-			sessions = append(sessions, &history.Session{Number: len(sessions) + 1, Producer: m.Producer.ID(), Hostname: m.Producer.Hostname})
+			sessions = append(sessions, &history.Session{
+				Number: len(sessions) + 1, Producer: m.Producer.ID(), Label: m.Producer.Version,
+			})
 		case registry.CloseSession:
 			sessions = append(sessions, &history.Session{Number: len(sessions) + 1, Producer: m.Producer})
 		}

@@ -17,18 +17,20 @@ func TestManyUnknownChangesAreDecided(t *testing.T) {
 	h, l := story()
 	for i := range sessions {
 		info := registry.ProducerInfo{
-			Hostname: fmt.Sprintf("u%d", i), BroadcastAddress: fmt.Sprintf("u%d", i%20), TCPPort: 1, HTTPPort: 2, Version: "1",
+			Version: fmt.Sprintf("u%d", i), BroadcastAddress: fmt.Sprintf("u%d", i%20), TCPPort: 1, HTTPPort: 2,
 		}
 		node := registry.NodeID(fmt.Sprintf("%c-00000000", 'b'+i/20))
 		id := registry.SessionID{Node: node, Epoch: 1, Seq: uint64(i + 1)}
 		number := len(h.Sessions) + 1
-		h.Sessions = append(h.Sessions, &history.Session{Number: number, Producer: info.ID(), Hostname: info.Hostname, Peer: node.Name(), Identify: 13 * ms})
+		h.Sessions = append(h.Sessions, &history.Session{
+			Number: number, Producer: info.ID(), Label: info.Version, Peer: node.Name(), Identify: 13 * ms,
+		})
 		h.Ops = append(h.Ops, &history.Op{
 			Client: 20 + i, Kind: history.Register, Outcome: history.Unknown, Peer: node.Name(), Session: number, N: 1,
 			Topic: "t", Call: 13 * ms, Return: history.Forever,
 		})
 		index := uint64(5 + 2*i)
-		l.Hosts[id] = info.Hostname
+		l.Labels[id] = info.Version
 		l.Commands = append(l.Commands,
 			Command{Index: index, Term: 1, Origin: node, Command: registry.OpenSession{Session: id, Producer: info}},
 			Command{Index: index + 1, Term: 1, Origin: node, Command: registry.Register{Session: id, Producer: info.ID(), Topic: "t"}})

@@ -15,6 +15,8 @@ const (
 	orphanLookback = int64(5 * time.Second)
 	// orphanDecisionAge is how long before its commit the leader may have decided to close a session.
 	orphanDecisionAge = int64(5 * time.Second)
+	// orphanSettleTime is how long an nsqd has to register the names of an orphan with another peer.
+	orphanSettleTime = int64(5 * time.Second)
 )
 
 // judgeOrphan checks an EndOrphan that came before the timeout. If the nsqd was still connected, another peer must
@@ -39,9 +41,9 @@ func (v *Verdict) judgeOrphan(l *Log, d *causes, index uint64, end registry.EndO
 }
 
 // superseded reports whether, from a time up to an index, the nsqd closed a session at another peer, or had one that
-// held all names of the orphan, or had one and unregistered a name.
+// held all names of the orphan, or had one and unregistered a name, or had one for long enough to register them.
 func (d *causes) superseded(l *Log, orphan reference.Holder, since int64, index uint64) bool {
-	others := map[registry.NodeID]bool{}
+	others := map[registry.NodeID]int64{} // The value is the earliest time at which the session can have begun.
 	isOther := func(id registry.SessionID, p registry.ProducerID) bool {
 		return p == orphan.Producer && id.Node != orphan.Node
 	}
@@ -56,8 +58,9 @@ func (d *causes) superseded(l *Log, orphan reference.Holder, since int64, index 
 		}
 		switch m := c.Command.(type) {
 		case registry.OpenSession:
-			if isOther(m.Session, m.Producer.ID()) {
-				others[m.Session.Node] = true
+			_, known := others[m.Session.Node]
+			if s := d.cs.byLabel[m.Producer.Version]; isOther(m.Session, m.Producer.ID()) && !known && s != nil {
+				others[m.Session.Node] = s.Identify
 			}
 		case registry.CloseSession:
 			if isOther(m.Session, m.Producer) {
@@ -80,10 +83,10 @@ func (d *causes) superseded(l *Log, orphan reference.Holder, since int64, index 
 			names = append(names, at.name)
 		}
 	}
-	for node := range others {
+	for node, began := range others {
 		other := reference.Holder{Producer: orphan.Producer, Node: node}
 		lacks := func(name registry.Name) bool { return !d.held.was(place{other, name}, true, from, index) }
-		if unregistered || !slices.ContainsFunc(names, lacks) {
+		if unregistered || d.bounds.doneBy(index)-began >= orphanSettleTime || !slices.ContainsFunc(names, lacks) {
 			return true
 		}
 	}

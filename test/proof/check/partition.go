@@ -2,6 +2,7 @@ package check
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -148,7 +149,7 @@ func (p *partition) channel(name string) int8 {
 // addAnswered adds what clients know.
 func (p *partition) addAnswered() {
 	for _, op := range p.history.Ops {
-		if !op.Answered() || op.Stale || mayShortcut(op) { // The log tells when a shortcut took effect.
+		if !op.Answered() || op.Stale {
 			continue
 		}
 		switch op.Kind {
@@ -197,7 +198,7 @@ func (p *partition) actionOf(op *history.Op) *action {
 }
 
 func (p *partition) connectionOf(op *history.Op) *connection {
-	return p.cs.byHost[p.history.Sessions[op.Session-1].Hostname]
+	return p.cs.byLabel[p.history.Sessions[op.Session-1].Label]
 }
 
 func (p *partition) lookupAnswer(op *history.Op) answer {
@@ -247,7 +248,7 @@ func (a *answer) show(bit uint32) {
 
 // producer returns the producer's bit, 0 if no session of it said this.
 func (p *partition) producer(info registry.ProducerInfo) uint32 {
-	s := p.cs.byHost[info.Hostname]
+	s := p.cs.byLabel[info.Version]
 	if s == nil || s.Producer != info.ID() {
 		return 0
 	}
@@ -263,7 +264,7 @@ func (p *partition) producer(info registry.ProducerInfo) uint32 {
 func (p *partition) addUnknown() {
 	answered := map[asked][]int64{} // when they were called
 	for _, op := range p.history.Ops {
-		if op.Answered() && !op.Kind.Reads() && !mayShortcut(op) && op.Topic == p.topic.name {
+		if op.Answered() && !op.Kind.Reads() && op.Topic == p.topic.name {
 			as := p.askedOf(op)
 			answered[as] = append(answered[as], op.Call)
 		}
@@ -325,11 +326,6 @@ func (p *partition) touched() map[int]bool {
 			producers[p.connectionOf(op).Producer] = true
 		}
 	}
-	for _, c := range p.cs.byHost {
-		if c.lists(registry.Name{Topic: p.topic.name}) {
-			producers[c.Producer] = true
-		}
-	}
 	for i, holder := range p.numbers.holderOf {
 		holders[i] = producers[holder.Producer]
 	}
@@ -351,6 +347,9 @@ func (p *partition) unknown() map[asked][]int64 {
 
 // actionOfCommand translates a command; false if it is not about the topic.
 func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, asked, bool) {
+	if errors.Is(c.Refused, registry.ErrDeleted) {
+		return nil, asked{}, false
+	}
 	if said, ok := declaration(c.Command); ok {
 		at := p.numbers.seats[said.id]
 		a := &action{kind: actionKinds[said.kind], holder: uint8(at.holder), session: at.number, channel: p.channelOf(said.name), topic: p.topic}
@@ -366,9 +365,15 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 		a := &action{kind: kind, channel: p.channelOf(registry.Name{Topic: topic, Channel: channel}), producers: p.numbers.nodes[node], topic: p.topic}
 		return a, asked{index: c.Index, kind: kind, peer: c.Origin.Name(), channel: channel, node: node}, topic == p.topic.name
 	}
-	switch m := c.Command.(type) {
+	switch m := c.plain().(type) {
+	case registry.RaiseFormat:
+		return &action{kind: doRaiseFormat, topic: p.topic}, asked{}, m.Format >= sessionFormat
 	case registry.OpenSession:
-		return session(doIdentify, m.Session)
+		a, as, about := session(doIdentify, m.Session)
+		for _, id := range c.closes {
+			a.closes.add(uint8(p.numbers.seats[id].holder))
+		}
+		return a, as, about
 	case registry.CloseSession:
 		return session(doEnd, m.Session)
 	case registry.EndOrphan:
@@ -402,19 +407,21 @@ func (p *partition) channelOf(name registry.Name) int8 {
 // allows all that the others would.
 func (p *partition) calledAt(c Command, as asked, unknown map[asked][]int64) int64 {
 	var s *connection // that identified last before the session was opened
-	switch m := c.Command.(type) {
+	switch m := c.plain().(type) {
 	case registry.CloseSession:
-		if s = p.cs.byHost[p.log.Hosts[m.Session]]; s != nil {
+		if s = p.cs.byLabel[p.log.Labels[m.Session]]; s != nil {
 			return s.End
 		}
 	case registry.EndOrphan:
-		s = p.cs.byHost[p.log.Hosts[m.Session]]
+		s = p.cs.byLabel[p.log.Labels[m.Session]]
 	case registry.OpenSession:
-		s = p.cs.byHost[m.Producer.Hostname]
+		s = p.cs.byLabel[m.Producer.Version]
 	case registry.Register:
-		s = p.cs.byHost[p.log.Hosts[m.Session]]
+		s = p.cs.byLabel[p.log.Labels[m.Session]]
 	case registry.Unregister:
-		s = p.cs.byHost[p.log.Hosts[m.Session]]
+		s = p.cs.byLabel[p.log.Labels[m.Session]]
+	case registry.Release:
+		s = p.cs.byLabel[p.log.Labels[m.Session]]
 	default:
 		as.index = 0
 		if calls := unknown[as]; len(calls) > 0 {

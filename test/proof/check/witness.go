@@ -2,7 +2,9 @@ package check
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -17,8 +19,10 @@ type Verdict struct {
 	Violations []string
 	// Fallbacks counts the fallback responses that were compared with the peer's connections.
 	Fallbacks int
-	// ShortcutRaces counts the REGISTERs that a peer acknowledged before it had applied an earlier delete.
-	ShortcutRaces int
+	// Queued counts the changes without an OK whose effect was checked at their deadline.
+	Queued int
+	// Overtaken counts the commands that were refused because a delete had overtaken them.
+	Overtaken int
 }
 
 // maxViolations bounds what is kept: after the first few nothing new is learnt.
@@ -34,43 +38,70 @@ func (v *Verdict) violation(format string, args ...any) {
 func Witness(h *history.History, l *Log) Verdict {
 	v := Verdict{Violations: slices.Clone(l.Problems)}
 	for _, op := range h.Ops {
-		if op.Session == 0 || !op.Answered() {
+		if op.Session == 0 {
 			continue
 		}
 		s := h.Sessions[op.Session-1]
-		index, ok := l.Answered[AnswerKey{s.Hostname, op.N}]
-		if !ok {
+		index, ok := l.Answered[AnswerKey{s.Label, op.N}]
+		if op.Index = index; !ok && op.Answered() {
 			v.violation("%s: nothing stands behind this OK", describe(op))
 		}
-		op.Index = index
+		if op.Outcome == history.Accepted && !s.IsNSQD {
+			v.violation("%s: only an nsqd may get ACCEPTED", describe(op))
+		}
 	}
-	cs, held := newConnections(h, l), newTimeline()
-	v.replay(h, l, cs, held)
+	held := l.annotate()
+	cs, dels := newConnections(h, l), newDeletions(h, l)
+	v.replay(h, l, cs, held, dels)
 	v.realTime(h)
-	v.judgeShortcuts(h, cs, held)
-	v.asked(h, l, cs, held)
+	d := newCauses(h, cs, held, dels)
+	v.asked(h, l, d)
+	v.judgeDeletions(l, d)
+	v.judgeQueued(l, d)
+	v.stayed(l, d)
 	return v
 }
 
+// annotate notes in each command what it does to the reference, and returns who held what.
+func (l *Log) annotate() *timeline {
+	r, held, format := reference.New(), newTimeline(), 0
+	for i := range l.Commands {
+		c := &l.Commands[i]
+		name, mayCreate := registry.Creates(c.plain())
+		existed := r.Exists(name.Topic, name.Channel)
+		var sessions map[reference.Holder]registry.SessionState
+		var opener reference.Holder
+		switch m := c.Command.(type) {
+		case registry.OpenSession:
+			sessions, opener = maps.Clone(r.Sessions), reference.Holder{Producer: m.Producer.ID(), Node: m.Session.Node}
+		case registry.EndOrphan:
+			sessions = maps.Clone(r.Sessions)
+		case registry.RaiseFormat:
+			format = max(format, m.Format)
+		}
+		c.Refused, c.format, c.closes, c.answers = r.Apply(c.Index, c.Term, c.Command), format, nil, false
+		c.creates = mayCreate && !existed && c.Refused == nil
+		for holder, s := range sessions {
+			if _, open := r.Sessions[holder]; !open || holder == opener && held.lost(r, holder) {
+				c.closes = append(c.closes, s.ID)
+			}
+		}
+		held.note(r, *c)
+	}
+	return held
+}
+
 // replay goes through the log and looks at the answers of each index.
-func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *timeline) {
+func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *timeline, dels *deletions) {
 	ops := slices.DeleteFunc(slices.Clone(h.Ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
-	r, floors := reference.New(), h.Floors(0)
-	for op, floor := range h.Floors(shortcutWindow) {
-		if mayShortcut(op) {
-			floors[op] = floor
-		}
-	}
-	next := 0
+	r, next, format := reference.New(), 0, 0
 	apply := func(to uint64) {
 		for ; next < len(l.Commands) && l.Commands[next].Index <= to; next++ {
 			c := &l.Commands[next]
-			c.Refused, c.answers = r.Apply(c.Index, c.Term, c.Command), false
-			held.note(r, *c)
+			_, format = r.Apply(c.Index, c.Term, c.Command), c.format // annotate has noted the refusal.
 		}
 	}
-	defer apply(l.Last)
 	for _, op := range ops {
 		v.Checked++
 		switch {
@@ -82,15 +113,21 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 			continue
 		}
 		apply(op.Index)
+		response := fallback{
+			read: op, state: r, cs: cs, deletions: dels, format: format, old: slices.Contains(h.OldPeers, op.Peer),
+		}
+		if op.Kind == history.Channels && !op.WantStale && !response.old {
+			v.judgeChannels(response)
+		}
 		switch {
 		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
 			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
 		case isFallback(op):
-			v.judgeFallback(fallback{read: op, state: r, cs: cs})
+			v.judgeFallback(response)
 		case op.Kind.Reads():
 			v.judgeRead(r, op)
 		case op.Session != 0:
-			v.judgeChange(cs.byHost[h.Sessions[op.Session-1].Hostname], op, l, cs, held, floors[op])
+			v.judgeChange(cs.byLabel[h.Sessions[op.Session-1].Label], op, l, cs, held, cs.floors[op])
 		default:
 			v.judgeWrite(op, l)
 		}
@@ -145,17 +182,13 @@ func nonNil(list []string) []string {
 // to change, the state to have been so at an index between what was answered before the
 // call and this one.
 func (v *Verdict) judgeChange(s *connection, op *history.Op, l *Log, cs *connections, held *timeline, floor uint64) {
-	if c := l.does(s, op); c != nil && !mayShortcut(op) {
+	if c := l.does(s, op); c != nil {
 		if c.Refused != nil {
 			v.violation("%s: its command is to be refused: %v", describe(op), c.Refused)
 		}
 		return
 	}
 	registers, floor := op.Kind == history.Register, max(floor, s.opened)
-	if mayShortcut(op) && op.Index < floor {
-		v.violation("%s: acknowledged from a state that is too old: index %d was required", describe(op), floor)
-		return
-	}
 	if held.was(place{s.holder(), nameOf(op)}, registers, floor, op.Index) || !registers && cs.shared(s, nameOf(op), op.Index) {
 		return
 	}
@@ -163,11 +196,14 @@ func (v *Verdict) judgeChange(s *connection, op *history.Op, l *Log, cs *connect
 }
 
 // does returns the command at an answer's index that does what was asked for, nil if
-// there is none.
+// there is none. A command that a delete has refused does not count, because the peer proposes another.
 func (l *Log) does(s *connection, op *history.Op) *Command {
 	list := l.at(op.Index)
 	for i := range list {
 		said, ok := declaration(list[i].Command)
+		if errors.Is(list[i].Refused, registry.ErrDeleted) || said.sweeps {
+			continue
+		}
 		if ok && said.kind == op.Kind && said.producer == s.Producer && said.id.Node == s.id.Node && concerns(said.kind, said.name, nameOf(op)) {
 			return &list[i]
 		}
@@ -219,7 +255,7 @@ func (v *Verdict) realTime(h *history.History) {
 				before = byReturn[returned]
 			}
 		}
-		if before != nil && op.Index < before.Index && !mayShortcut(op) {
+		if before != nil && op.Index < before.Index {
 			v.violation("%s: rests on less than %s, which was answered %d us before", describe(op), describe(before), (op.Call-before.Return)/1000)
 		}
 		if before != nil && op.Session == 0 && !op.Kind.Reads() && op.Index == before.Index {
@@ -251,16 +287,23 @@ type declared struct {
 	id       registry.SessionID
 	producer registry.ProducerID
 	name     registry.Name
+	sweeps   bool // sweeps is set for a Release, which no client has asked for.
 }
 
 func declaration(c registry.Command) (said declared, ok bool) {
-	switch m := c.(type) {
+	var m registry.Register
+	switch c := registry.Unwrap(c).(type) {
 	case registry.Register:
-		return declared{history.Register, m.Session, m.Producer, registry.Name{Topic: m.Topic, Channel: m.Channel}}, true
+		m, said.kind = c, history.Register
 	case registry.Unregister:
-		return declared{history.Unregister, m.Session, m.Producer, registry.Name{Topic: m.Topic, Channel: m.Channel}}, true
+		m, said.kind = registry.Register(c), history.Unregister
+	case registry.Release:
+		m, said.kind, said.sweeps = registry.Register(c), history.Unregister, true
+	default:
+		return said, false
 	}
-	return said, false
+	said.id, said.producer, said.name = m.Session, m.Producer, registry.Name{Topic: m.Topic, Channel: m.Channel}
+	return said, true
 }
 
 func describe(op *history.Op) string {

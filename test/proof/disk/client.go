@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -33,7 +34,9 @@ func dialNSQD(ctx context.Context, address, host string) (*nsqd, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := conn.Identify(host, host, "1.3.0", producerPort, producerPort+1); err != nil {
+	// The peer probes the announced HTTP port. Nothing listens on the connection's own port, so this client gets OK.
+	httpPort := conn.LocalAddr().(*net.TCPAddr).Port
+	if err := conn.Identify(host, host, "1.3.0", producerPort, httpPort); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return &nsqd{conn}, nil

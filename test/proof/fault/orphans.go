@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	v1 "github.com/lookupd/lookupd/internal/v1"
+	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
 
 const (
@@ -30,8 +31,13 @@ type peerLoss struct {
 func OrphanTrials(ctx context.Context, t *Target, n int) (map[string]int, error) {
 	losses := []peerLoss{{"dead", false, false}, {"restarted", false, true}, {"replaced", true, true}}
 	counts := map[string]int{}
+	port, err := nsqdinfo.Listen(supervisor.Loopback) // It has no /info, so each REGISTER waits for its commit.
+	if err != nil {
+		return counts, err
+	}
+	defer port.Close()
 	for i := range n {
-		trial := &orphanTrial{Target: t, suffix: fmt.Sprint("-", i)}
+		trial := &orphanTrial{Target: t, suffix: fmt.Sprint("-", i), httpPort: port.Port}
 		loss := losses[i%len(losses)]
 		err := trial.run(ctx, loss)
 		for _, conn := range trial.conns {
@@ -47,8 +53,9 @@ func OrphanTrials(ctx context.Context, t *Target, n int) (map[string]int, error)
 
 type orphanTrial struct {
 	*Target
-	suffix string // It makes the nsqds of this trial unique.
-	conns  []*v1.Conn
+	suffix   string // It makes the nsqds of this trial unique.
+	httpPort int
+	conns    []*v1.Conn
 }
 
 func (t *orphanTrial) run(ctx context.Context, loss peerLoss) error {
@@ -105,7 +112,7 @@ func (t *orphanTrial) connect(
 	ctx context.Context, name string, peers []*supervisor.Peer, topics ...string,
 ) (conns []*v1.Conn, err error) {
 	for _, p := range peers {
-		nsqd := returning{host: name + t.suffix, peer: p}
+		nsqd := returning{host: name + t.suffix, httpPort: t.httpPort, peer: p}
 		conn, err := nsqd.declare(ctx, t.Target, nsqd.host, topics)
 		if err != nil {
 			return nil, err

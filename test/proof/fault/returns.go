@@ -12,25 +12,27 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/v1"
+	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
 
 // Returns counts what came of nsqds that returned.
 type Returns struct {
 	Whole, Lost, Others int // trials with the same names, with fewer, and with another host at the address
+	Restarted           int // trials with a new process, while a peer still has the connection of the previous one
 	LeadersKilled       int // trials in which the leader was killed meanwhile
 	Examples            []error
 }
 
 const (
+	returningPort = 4150             // The nsqds announce this TCP port. Nobody dials it.
 	returnsWithin = 20 * time.Second // an election and a restart may be part of it
-	// A peer removes what an nsqd did not declare again after two seconds, but only at a PING, of which
-	// there is none here, if it does not know that the nsqd has returned.
+	// A peer removes what an nsqd did not declare again within three seconds of its last REGISTER.
 	lostWithin = 10 * time.Second
 )
 
-// ReturnTrials has an nsqd leave and return n times. Each time it declares all topics again, has lost
-// some, or is another nsqd at the same address. Every third time the leader is killed meanwhile. It
-// stops at the first violation.
+// ReturnTrials has an nsqd leave and return n times. Each time it declares all topics again, has lost some, is another
+// nsqd at the same address, or is a new process. Every third time the leader is killed meanwhile. It stops at the first
+// violation.
 func ReturnTrials(ctx context.Context, t *Target, n int) (r Returns, err error) {
 	for i := range n {
 		switch err := t.returnTrial(ctx, i, &r); {
@@ -45,7 +47,20 @@ func ReturnTrials(ctx context.Context, t *Target, n int) (r Returns, err error) 
 }
 
 func (t *Target) returnTrial(ctx context.Context, i int, r *Returns) error {
-	nsqd := returning{host: fmt.Sprint("returning-", i), peer: t.Cluster.Peers[t.Rand.IntN(len(t.Cluster.Peers))]}
+	port, err := nsqdinfo.Listen(supervisor.Loopback)
+	if err != nil {
+		return err
+	}
+	defer port.Close()
+	const whole, lost, restarted, other, kinds = 0, 1, 2, 3, 4
+	kind, peers := i%kinds, t.Cluster.Peers
+	nsqd := returning{host: fmt.Sprint("returning-", i), httpPort: port.Port, peer: peers[t.Rand.IntN(len(peers))]}
+	info := nsqdinfo.Info{BroadcastAddress: nsqd.host, Hostname: nsqd.host, TCPPort: returningPort, StartTime: 1}
+	// A peer can tell that an open connection is dead only if the new one is from a verified nsqd.
+	halfOpen := kind == lost || kind == restarted
+	if halfOpen || t.Rand.IntN(2) == 0 {
+		port.Set(info)
+	}
 	for n := range 3 + t.Rand.IntN(40) {
 		nsqd.topics = append(nsqd.topics, fmt.Sprintf("returned-%d-%d", i, n))
 	}
@@ -53,33 +68,48 @@ func (t *Target) returnTrial(ctx context.Context, i int, r *Returns) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(nsqd.wantFound(ctx, nsqd.topics, returnsWithin), before.Close()); err != nil {
+	defer before.Close()
+	if err := nsqd.wantFound(ctx, nsqd.topics, returnsWithin); err != nil {
 		return err
+	}
+	if !halfOpen {
+		if err := before.Close(); err != nil {
+			return err
+		}
 	}
 	if i%3 == 2 {
 		leader, err := t.waitLead(ctx, nil)
 		if err != nil {
 			return err
 		}
-		if leader.peer != nsqd.peer { // which would not know the nsqd again
+		if leader.peer != nsqd.peer { // Killing that one would end the connection.
 			if err := errors.Join(leader.peer.Kill(), leader.peer.Start()); err != nil {
 				return err
 			}
 			r.LeadersKilled++
 		}
 	}
-	if err := nsqd.wantFound(ctx, nil, returnsWithin); err != nil {
+	var remaining []string
+	if halfOpen {
+		remaining = nsqd.topics
+	}
+	if err := nsqd.wantFound(ctx, remaining, returnsWithin); err != nil {
 		return err
 	}
 	t.Rand.Shuffle(len(nsqd.topics), func(a, b int) { nsqd.topics[a], nsqd.topics[b] = nsqd.topics[b], nsqd.topics[a] })
 	hostname, declared, within := nsqd.host, nsqd.topics, returnsWithin
-	switch i % 4 {
-	case 0, 1:
+	switch kind {
+	case whole:
 		r.Whole++
-	case 2:
+	case lost:
 		r.Lost++
 		declared, within = declared[:1+len(declared)/2], lostWithin
-	case 3:
+	case restarted:
+		r.Restarted++
+		info.StartTime++
+		port.Set(info)
+		nsqd.peer, declared, within = peers[t.Rand.IntN(len(peers))], []string{fmt.Sprint("restarted-", i)}, lostWithin
+	case other:
 		r.Others++
 		hostname, declared, within = "another", declared[:1], 0
 	}
@@ -93,9 +123,10 @@ func (t *Target) returnTrial(ctx context.Context, i int, r *Returns) error {
 
 // returning is an nsqd that is connected to one peer.
 type returning struct {
-	host   string
-	peer   *supervisor.Peer
-	topics []string // that it has before it leaves
+	host     string
+	httpPort int
+	peer     *supervisor.Peer
+	topics   []string // that it has before it leaves
 }
 
 // declare connects and registers topics, and again what the peer could not register in time.
@@ -106,7 +137,7 @@ func (n returning) declare(ctx context.Context, t *Target, hostname string, topi
 		if conn, err = v1.Dial(ctx, t.TCPAddress(n.peer), time.Second); err != nil {
 			return err
 		}
-		err := conn.Identify(n.host, hostname, "1.3.0", 4150, 4151)
+		err := conn.Identify(n.host, hostname, "1.3.0", returningPort, n.httpPort)
 		for _, topic := range topics {
 			if err == nil {
 				_, err = conn.Call("REGISTER " + topic + "\n") // without a leader it is registered later
@@ -120,10 +151,12 @@ func (n returning) declare(ctx context.Context, t *Target, hostname string, topi
 	return conn, err
 }
 
-// wantFound waits until the peer returns the nsqd for these topics. Others must have gone within a time.
+// wantFound waits until the peer returns the nsqd for these topics. Others must have gone within a time. A topic that
+// the nsqd did not have before belongs to a new process, so no response may have it beside one of the others.
 func (n returning) wantFound(ctx context.Context, topics []string, within time.Duration) error {
 	want := slices.Sorted(slices.Values(topics))
 	foreign := func(topic string) bool { return !slices.Contains(want, topic) }
+	isNew := func(topic string) bool { return n.topics != nil && !slices.Contains(n.topics, topic) }
 	began, found := time.Now(), []string(nil)
 	for {
 		var nodes struct {
@@ -148,10 +181,11 @@ func (n returning) wantFound(ctx context.Context, topics []string, within time.D
 				return nil
 			}
 		}
+		inherits := answered && slices.ContainsFunc(found, foreign) && slices.ContainsFunc(found, isNew)
 		switch waited := time.Since(began); {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case waited >= returnsWithin, answered && waited >= within && slices.ContainsFunc(found, foreign):
+		case waited >= returnsWithin, inherits, answered && waited >= within && slices.ContainsFunc(found, foreign):
 			return fmt.Errorf("%w: %s has %s, and %s finds it for %s after %v (status %d, %v)", ErrViolation, n.host, strings.Join(want, " "),
 				n.peer.Name(), strings.Join(found, " "), waited.Round(time.Millisecond), status, err)
 		}

@@ -54,9 +54,12 @@ const (
 	NotFound         // 404: of a lookup, or of the deletion of a channel
 	Unknown          // a change that may be done, now or later
 	Failed           // a read without an answer; a change that was never sent
+	Accepted         // an nsqd's change that the peer has queued
 )
 
-var outcomeNames = [...]string{OK: "ok", NotFound: "not-found", Unknown: "unknown", Failed: "failed"}
+var outcomeNames = [...]string{
+	OK: "ok", NotFound: "not-found", Unknown: "unknown", Failed: "failed", Accepted: "accepted",
+}
 
 func (o Outcome) String() string { return outcomeNames[o] }
 
@@ -79,14 +82,14 @@ type Op struct {
 	Index uint64
 	// Stale answers are marked so by the peer; they may be old.
 	Stale bool
+	// Age is how old a stale response says that its state is at most.
+	Age time.Duration `json:",omitempty"`
 	// WantStale is set if the client requested consistency=stale.
 	WantStale bool `json:",omitempty"`
-	// Initial is set on a REGISTER that precedes the first PING and the first UNREGISTER of its connection.
-	Initial bool `json:",omitempty"`
-	// Unavailable: the change was answered E_UNAVAILABLE, so the peer still tries.
-	Unavailable bool
-	// RefusedAt is when that response arrived.
-	RefusedAt int64 `json:",omitempty"`
+	// Queued is set if the response was ACCEPTED or E_UNAVAILABLE, so the peer is still to commit the change.
+	Queued bool
+	// QueuedAt is when that response arrived. Return is Forever.
+	QueuedAt int64 `json:",omitempty"`
 
 	// What a read answered.
 	Shown  registry.Topic
@@ -105,26 +108,31 @@ type Saved struct {
 // Answered reports whether the client was told a definite outcome.
 func (o *Op) Answered() bool { return o.Outcome == OK || o.Outcome == NotFound }
 
-// RepliedBefore reports whether the client had a response, even E_UNAVAILABLE, before the given time.
-func (o *Op) RepliedBefore(t int64) bool { return o.Return < t || o.Unavailable && o.RefusedAt < t }
+// RepliedBefore reports whether the client had a response, of any kind before the given time.
+func (o *Op) RepliedBefore(t int64) bool { return o.Return < t || o.Queued && o.QueuedAt < t }
 
 // Session is one connection of a producer.
 type Session struct {
 	Number   int // from 1
 	Producer registry.ProducerID
-	Hostname string // unique, so that the log tells which session a command is of
+	// Label is the version in its IDENTIFY. It is unique, so the log tells which connection a command is of.
+	Label string
+	// IsNSQD is set if the producer serves /info, as nsqd does.
+	IsNSQD   bool
 	Peer     string
 	Identify int64 // when IDENTIFY was sent
+	// Established is when the first PING or UNREGISTER after a REGISTER was sent, or 0.
+	Established int64
 	// End is the earliest moment at which the peer can have ended it: the call of
 	// its last answer.
 	End int64
+	// Abandoned is set if the client gave up waiting for a response. Its last command may arrive at any later time.
+	Abandoned bool
 	// Alive: the connection was there to the end of the round.
 	Alive bool
 	// Swept: the peer has removed what this connection does not declare, after the
 	// last REGISTER of the round.
 	Swept bool
-	// Listed are the channels in the nsqd's /stats, which the peer may register ahead of the nsqd.
-	Listed []registry.Name `json:",omitempty"`
 }
 
 // Recorder collects operations. All methods may be called by any goroutine.
@@ -188,15 +196,14 @@ func (r *Recorder) Reads() int {
 	return r.reads
 }
 
-// Floors returns, for each operation, the highest index that was answered more than margin
-// nanoseconds before it was called.
-func (h *History) Floors(margin int64) map[*Op]uint64 {
+// Floors returns, for each operation, the highest index that was answered before it was called.
+func (h *History) Floors() map[*Op]uint64 {
 	byReturn := slices.DeleteFunc(slices.Clone(h.Ops), func(op *Op) bool { return !op.Answered() || op.Stale })
 	slices.SortFunc(byReturn, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	floors := make(map[*Op]uint64, len(h.Ops))
 	highest, returned := uint64(0), 0
 	for _, op := range h.Ops {
-		for ; returned < len(byReturn) && byReturn[returned].Return < op.Call-margin; returned++ {
+		for ; returned < len(byReturn) && byReturn[returned].Return < op.Call; returned++ {
 			highest = max(highest, byReturn[returned].Index)
 		}
 		floors[op] = highest

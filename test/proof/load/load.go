@@ -14,10 +14,14 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/test/proof/history"
+	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
 
 // Peer is where one lookupd takes clients.
-type Peer struct{ Name, TCP, HTTP string }
+type Peer struct {
+	Name, TCP, HTTP string
+	Old             bool // Old is set if the peer runs the previous release.
+}
 
 // Config is a round's load.
 type Config struct {
@@ -48,7 +52,7 @@ type Load struct {
 	cfg   Config
 	rec   *history.Recorder
 	names names
-	stats map[int]*statsServer // The key is the producer's client number.
+	ports map[int]*nsqdinfo.Server // ports has the HTTP port of each producer, by its client number.
 
 	clients   sync.WaitGroup
 	followers []*follower
@@ -64,17 +68,22 @@ type Load struct {
 
 // Start begins the load; it goes on until Stop.
 func Start(cfg Config, rec *history.Recorder) (*Load, error) {
-	l := &Load{cfg: cfg, rec: rec, names: newNames(cfg.Topics), stats: map[int]*statsServer{}}
+	names, err := newNames(cfg.Topics)
+	if err != nil {
+		return nil, err
+	}
+	l := &Load{cfg: cfg, rec: rec, names: names, ports: map[int]*nsqdinfo.Server{}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	l.frozen, l.freeze = context.WithCancel(context.Background())
 	l.hangUp, l.hang = context.WithCancel(context.Background())
 	for i := range cfg.Producers {
-		var err error
-		if l.stats[i+1], err = l.serveStats(); err != nil {
+		port, err := nsqdinfo.Listen(cfg.Host)
+		if err != nil {
 			l.Stop()
 			return nil, err
 		}
+		l.ports[i+1] = port
 	}
 	number := 0
 	client := func() (int, *rand.Rand) {
@@ -83,7 +92,7 @@ func Start(cfg Config, rec *history.Recorder) (*Load, error) {
 	}
 	for range cfg.Producers {
 		n, r := client()
-		p := &producer{load: l, client: n, rand: r}
+		p := &producer{load: l, client: n, rand: r, isNSQD: n%3 == 1}
 		l.settling.Add(1)
 		l.freezing.Add(1)
 		l.clients.Go(func() { p.run(ctx) })
@@ -138,6 +147,9 @@ func (l *Load) Stop() {
 	l.Freeze()
 	l.hang()
 	l.clients.Wait()
+	for _, port := range l.ports {
+		port.Close()
+	}
 }
 
 // repeat calls do with pauses until ctx ends.
@@ -170,5 +182,5 @@ func producerHost(client int) string { return fmt.Sprintf("n%d.example", client)
 
 // node is how /topic/tombstone names a producer.
 func (l *Load) node(client int) string {
-	return net.JoinHostPort(producerHost(client), strconv.Itoa(l.stats[client].port))
+	return net.JoinHostPort(producerHost(client), strconv.Itoa(l.ports[client].Port))
 }

@@ -11,29 +11,34 @@ import (
 	"github.com/lookupd/lookupd/internal/v1"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/test/proof/history"
+	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
 
 const (
 	answerWithin = time.Second // as nsqd waits for a dial and for an answer
 	pingEvery    = 2 * time.Second
 	backOff      = 150 * time.Millisecond
-	// A peer removes what its nsqd has not declared at a PING this long after the last
-	// IDENTIFY or REGISTER.
+	// sweptAfter the last REGISTER, peers of all releases remove what the nsqd has not declared.
 	sweptAfter = 5 * time.Second
+	// settleTime covers the slowest change: a REGISTER that has met a delete waits for a command that comes 5 s later,
+	// and then for two of the peer's checks.
+	settleTime = 9 * time.Second
 )
 
-// producer is an nsqd as lookupd sees it, connected to one peer at a time.
+// producer is an nsqd or a script as lookupd sees it, connected to one peer at a time.
 type producer struct {
-	load   *Load
-	client int
-	rand   *rand.Rand
+	load      *Load
+	client    int
+	rand      *rand.Rand
+	isNSQD    bool  // isNSQD is set if the producer serves /info, so that it gets ACCEPTED.
+	startTime int64 // startTime is that of an nsqd's current process.
 
-	conn     *v1.Conn
-	session  *history.Session
-	changes  int  // on this session
-	initial  bool // The session has sent nothing but REGISTER.
-	lastPing time.Time
-	restful  time.Time // until then it declares nothing
+	conn       *v1.Conn
+	session    *history.Session
+	changes    int  // on this session
+	registered bool // The session has sent a REGISTER.
+	lastPing   time.Time
+	restful    time.Time // until then it declares nothing
 }
 
 func (p *producer) run(ctx context.Context) {
@@ -63,9 +68,9 @@ func (p *producer) step(ctx context.Context) {
 		if !p.connect() {
 			sleep(ctx, backOff)
 		}
-	case p.client == startingClient && p.session.Listed == nil:
+	case p.isStarter() && !p.registered:
 		p.registerInitially(ctx)
-	case !p.loyal() && p.rand.IntN(150) == 0, p.client == startingClient && p.rand.IntN(30) == 0:
+	case !p.loyal() && p.rand.IntN(150) == 0, p.isStarter() && p.rand.IntN(30) == 0:
 		p.hangUp()
 	case time.Since(p.lastPing) > pingEvery:
 		p.ping()
@@ -84,7 +89,7 @@ func (p *producer) step(ctx context.Context) {
 }
 
 // restingClient declares nothing for a while before it changes its peer, as a real nsqd
-// does most of the time. So its peer removes what it took over and nsqd did not declare.
+// does most of the time. So its peer removes what it has inherited and nsqd did not declare.
 const restingClient = 3
 
 // soloClient is a loyal producer that no stranger claims to be, so only one peer knows it at a time.
@@ -94,19 +99,15 @@ const soloClient = 2
 // outage and after it can tell whether what was refused in it was done later.
 func (p *producer) loyal() bool { return p.client%2 == 0 }
 
-// sweep has the peer remove what was not declared on this connection, and notes when
-// that is done: the change that follows the PING is answered after it.
+// sweep gives the peer the time to finish all changes, and to remove what was not declared on this connection.
 func (p *producer) sweep() {
-	if p.conn == nil {
-		return
-	}
-	for range int(sweptAfter/pingEvery) + 1 {
-		time.Sleep(pingEvery)
-		if p.ping(); p.conn == nil {
-			return
+	for waited := time.Second; waited <= settleTime && p.conn != nil; waited += time.Second {
+		time.Sleep(time.Second)
+		if p.ping(); p.conn != nil && waited == sweptAfter+time.Second {
+			outcome := p.change(history.Unregister)
+			p.session.Swept = outcome == history.OK || outcome == history.Accepted
 		}
 	}
-	p.session.Swept = p.change(history.Unregister) == history.OK
 }
 
 // hangUp ends the connection: politely, or as if the process had died. The peer
@@ -128,7 +129,7 @@ func (p *producer) hangUp() {
 // no earlier than the call of the last thing that it answered, which End holds.
 func (p *producer) lost() {
 	_ = p.conn.Close()
-	p.conn = nil
+	p.conn, p.session.Abandoned = nil, true
 }
 
 // claim is a stranger, or an nsqd with the wrong settings, who says that he is one of the
@@ -147,24 +148,46 @@ func (p *producer) connect() bool {
 	if err != nil {
 		return false
 	}
-	host := producerHost(p.client)
+	host, port := producerHost(p.client), p.load.ports[p.client]
 	s := &history.Session{
 		Producer: registry.ProducerID(net.JoinHostPort(host, strconv.Itoa(producerTCP))),
-		Peer:     peer.Name, Identify: p.load.rec.Now(),
+		Peer:     peer.Name, Identify: p.load.rec.Now(), IsNSQD: p.isNSQD,
 	}
 	s.End = s.Identify
 	p.load.rec.Open(s)
-	s.Hostname = "s" + strconv.Itoa(s.Number)
-	p.conn, p.session, p.changes, p.initial, p.lastPing = conn, s, 0, true, time.Now()
-	if err := conn.Identify(host, s.Hostname, "1.3.0", producerTCP, p.load.stats[p.client].port); err != nil {
+	hostname := "s" + strconv.Itoa(s.Number)
+	s.Label = "1.3.0+" + hostname
+	if p.isNSQD {
+		if hostname = host; p.startTime == 0 || p.rand.IntN(3) == 0 { // The nsqd has restarted.
+			p.startTime++
+		}
+		port.Set(nsqdinfo.Info{
+			BroadcastAddress: host, Hostname: hostname, TCPPort: producerTCP, StartTime: p.startTime,
+		})
+	}
+	p.conn, p.session, p.changes, p.registered, p.lastPing = conn, s, 0, false, time.Now()
+	if err := conn.Identify(host, hostname, s.Label, producerTCP, port.Port); err != nil {
 		p.lost()
 		return false
 	}
-	return true
+	// nsqd up to 1.0.0-compat begins with a PING. Until its first PING, a client of the previous release can get an OK
+	// that is not linearizable.
+	if peer.Old || p.rand.IntN(4) == 0 {
+		p.ping()
+	}
+	return p.conn != nil
+}
+
+// endInitialRegistration is called before any command but REGISTER.
+func (p *producer) endInitialRegistration() {
+	if p.registered && p.session.Established == 0 {
+		p.session.Established = p.load.rec.Now()
+	}
 }
 
 func (p *producer) ping() {
-	p.initial, p.lastPing = false, time.Now()
+	p.endInitialRegistration()
+	p.lastPing = time.Now()
 	called := p.load.rec.Now()
 	if answer, err := p.conn.Call("PING\n"); err != nil || answer != "OK" {
 		p.lost()
@@ -188,11 +211,14 @@ func (p *producer) send(kind history.Kind, name registry.Name) history.Outcome {
 	p.changes++
 	word := "REGISTER"
 	if kind == history.Unregister {
-		word, p.initial = "UNREGISTER", false
+		word = "UNREGISTER"
+		p.endInitialRegistration()
+	} else {
+		p.registered = true
 	}
 	op := &history.Op{
 		Client: p.client, Kind: kind, Peer: p.session.Peer, Session: p.session.Number, N: p.changes,
-		Topic: name.Topic, Channel: name.Channel, Initial: p.initial,
+		Topic: name.Topic, Channel: name.Channel,
 	}
 	op.Call = p.load.rec.Now()
 	answer, err := p.conn.Call(strings.TrimSpace(word+" "+op.Topic+" "+op.Channel) + "\n")
@@ -201,9 +227,11 @@ func (p *producer) send(kind history.Kind, name registry.Name) history.Outcome {
 	case err == nil && answer == "OK":
 		op.Outcome = history.OK
 		p.session.End = op.Call
+	case err == nil && answer == "ACCEPTED":
+		op.Outcome, op.Queued, op.QueuedAt, op.Return = history.Accepted, true, op.Return, history.Forever
+		p.session.End = op.Call
 	case err == nil && strings.HasPrefix(answer, "E_UNAVAILABLE"):
-		op.RefusedAt = op.Return
-		op.Outcome, op.Return, op.Unavailable = history.Unknown, history.Forever, true
+		op.Outcome, op.Queued, op.QueuedAt, op.Return = history.Unknown, true, op.Return, history.Forever
 		p.session.End = op.Call
 		time.Sleep(backOff) // as after any refusal: a minute of them tells no more than a few
 	default:

@@ -154,7 +154,9 @@ func (w *web) do(ctx context.Context, op *history.Op, peer Peer, method, path st
 	}
 	if op.Answered() {
 		op.Index, _ = strconv.ParseUint(response.Header.Get("X-Lookupd-Index"), 10, 64)
-		op.Stale = response.Header.Get("X-Lookupd-Stale-Ms") != ""
+		age := response.Header.Get("X-Lookupd-Stale-Ms")
+		op.Stale = age != ""
+		op.Age, _ = time.ParseDuration(age + "ms")
 		if op.Outcome == history.OK && op.Kind.Reads() {
 			decode(op, body)
 		}

@@ -67,7 +67,7 @@ const (
 	snapshotEvery = time.Second
 
 	startWithin   = 60 * time.Second
-	settleFor     = time.Second // and the time that Settle takes: what was refused must be done within 5 s of healing
+	settleFor     = time.Second // and the time that Settle takes: what was queued must be done within 10 s of healing
 	sameWithin    = 30 * time.Second
 	decideWithin  = 10 * time.Second // porcupine, per topic
 	betweenFaults = 5 * time.Second
@@ -180,7 +180,10 @@ func (r *run) startLoad() (err error) {
 	cfg.Peers = func() []load.Peer {
 		var peers []load.Peer
 		for _, p := range r.target.Cluster.Peers {
-			peers = append(peers, load.Peer{Name: p.Name(), TCP: r.target.TCPAddress(p), HTTP: r.target.HTTPAddress(p)})
+			peers = append(peers, load.Peer{
+				Name: p.Name(), TCP: r.target.TCPAddress(p), HTTP: r.target.HTTPAddress(p),
+				Old: slices.Contains(r.target.OldPeers, p.Name()),
+			})
 		}
 		return peers
 	}
@@ -361,6 +364,9 @@ func (r *run) addUp(h *history.History) {
 	}
 	if !slices.ContainsFunc(h.Sessions, func(s *history.Session) bool { return s.Alive && s.Swept }) {
 		r.problem("no peer's names were held against what its nsqd declared")
+	}
+	if len(h.OldPeers) == 0 && r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
+		r.problem("no nsqd got ACCEPTED")
 	}
 	for _, why := range Thin(r.result.Ops, r.result.Seconds, r.result.ReadsDuringFaults, len(r.cfg.Kinds) > 0) {
 		r.problem("%s", why)

@@ -27,9 +27,9 @@ type Entry struct {
 
 // Answer is a note of Answered.
 type Answer struct {
-	Hostname string
-	N        int
-	Index    uint64
+	Label string
+	N     int
+	Index uint64
 }
 
 // files are the process's own, opened at the first note.
@@ -55,10 +55,10 @@ func Applied(index, term uint64, kind uint8, data []byte) {
 	write(files().applied, Entry{index, term, kind, data})
 }
 
-// Answered notes that the n-th change on the connection whose IDENTIFY gave
-// hostname was answered OK, because of the state at a log index.
-func Answered(hostname string, n int, index uint64) {
-	write(files().answered, Answer{hostname, n, index})
+// Answered notes the response to the n-th change on the connection whose IDENTIFY gave label as its version. For OK,
+// index is the log index that the response rests on. Otherwise the peer had applied index when the change arrived.
+func Answered(label string, n int, index uint64) {
+	write(files().answered, Answer{label, n, index})
 }
 
 // write hands one note to the kernel in one call: O_APPEND keeps notes of

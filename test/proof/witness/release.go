@@ -27,5 +27,7 @@ func ReleaseEdits(root string) ([]overlay.Edit, error) {
 		}
 		edits = append(edits, overlay.Edit{File: dir + "/witness.go", New: string(source)})
 	}
-	return edits, nil
+	// That release's witness tells connections apart by their hostname.
+	label := overlay.Edit{File: "cmd/lookupd/witness.go", Old: "s.nsqd.Hostname", New: "s.nsqd.Version"}
+	return append(edits, label), nil
 }
