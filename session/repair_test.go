@@ -7,6 +7,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
 )
 
 // repairRequests counts the committed requests for a repair.
@@ -75,6 +76,31 @@ func TestReplayRequestsNoRepair(t *testing.T) {
 		wantHeld(t, f, c.Producer(), name{"t", ""})
 		if got := f.repairRequests(); got != 1 {
 			t.Errorf("%d requests, want only the first", got)
+		}
+	})
+}
+
+// A late verification reopens the session, which drops the names of the restarted nsqd together with its repair.
+func TestRepairSurvivesALateVerification(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+		port := &httpPort{delay: time.Second}
+		m := startManager(t, session.Config{
+			Cluster: f, RepairChannels: true, Verifier: port, WaitForCommit: session.WaitNever,
+		})
+		openSession(t, m, "h") // The earlier process leaves a half-open connection.
+		time.Sleep(3 * time.Second)
+		port.startTime.Add(1)
+		c := openSession(t, m, "h")
+		accept(t, c, name{"t", ""})
+		time.Sleep(3 * time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+		var repairs []registry.Repair
+		if err := f.View(func(v *store.View) error { repairs = v.Repairs(); return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if len(repairs) != 1 || !repairs[0].Hidden {
+			t.Errorf("the repairs are %+v, want one that hides the nsqd", repairs)
 		}
 	})
 }
