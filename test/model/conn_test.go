@@ -21,6 +21,7 @@ type link struct {
 	// process, and delivers them later. A broken link drops all packets.
 	freezes, breaks int
 	brokenAt        time.Duration
+	changedAt       time.Duration // When a fault last started or ended.
 }
 
 func (l *link) up() bool { return l.freezes == 0 && l.breaks == 0 }
@@ -28,6 +29,7 @@ func (l *link) up() bool { return l.freezes == 0 && l.breaks == 0 }
 // freeze starts a fault if delta is 1, and ends it if delta is -1.
 func (l *link) freeze(delta int) {
 	l.freezes += delta
+	l.changedAt = l.w.now()
 	l.retransmit(5 * time.Millisecond)
 }
 
@@ -46,6 +48,7 @@ func (l *link) disconnect(delta int) {
 		})
 	}
 	l.breaks += delta
+	l.changedAt = w.now()
 	l.retransmit(3 * time.Second)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -74,6 +75,14 @@ func describe(c registry.Command) string {
 		return fmt.Sprintf("%s unless deleted after %d", describe(guarded.Command), guarded.After)
 	}
 	return strings.TrimPrefix(fmt.Sprintf("%T%v", c, c), "registry.")
+}
+
+// unguarded returns a command without its condition.
+func unguarded(c registry.Command) registry.Command {
+	if guarded, ok := c.(registry.UnlessDeleted); ok {
+		return guarded.Command
+	}
+	return c
 }
 
 // version is the state at one log index. It keeps a read transaction open until the last reference is released.
@@ -158,7 +167,7 @@ func (w *world) clusterChanged() {
 	if l := w.leader; l != nil && (l.dead || l.partitions > 0 || w.quorum() == nil) {
 		w.notef("%s loses leadership", l.id)
 		time.AfterFunc(w.between(0, time.Second, "depose"), w.depose) // It may not notice at once.
-		w.leader = nil
+		w.leader, l.ledUntil = nil, w.index()
 	}
 	if w.leader == nil {
 		w.after(w.between(300*time.Millisecond, 3*time.Second, "election"), w.elect)
@@ -200,6 +209,10 @@ func (w *world) elect() {
 		},
 	}
 	w.goroutines.Go(func() { duty.Run(ctx) })
+	repairs := repair.Duty{
+		Term: w.term, Cluster: leader, NSQDs: nsqdClient{leader}, Log: duty.Log, OnFinish: func(registry.RepairStep) {},
+	}
+	w.goroutines.Go(func() { repairs.Run(ctx) })
 }
 
 // statuses returns what a leader learns when it queries the peers.

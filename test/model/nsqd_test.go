@@ -22,14 +22,18 @@ type nsqd struct {
 	address, ip string
 	links       map[*peer]*link
 	// servers has one element for each -lookupd-tcp-address. An element with several peers is a load balancer.
-	servers     [][]*peer
-	httpBlocked bool
-	legacy      bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
+	servers         [][]*peer
+	httpBlocked     bool // The peers cannot reach its HTTP port.
+	channelsBlocked bool // It cannot reach the HTTP ports of the peers.
+	legacy          bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
 
 	process  *process // It is nil while nsqd is down.
 	disk     []registry.Name
-	hardware int // It counts the replacements of the host, each of which has a new host name.
+	pauses   map[string]*pause // The paused topics. A pause is on the disk if its topic is.
+	hardware int               // It counts the replacements of the host, each of which has a new host name.
 	dials    int
+
+	deletedFrom map[string]bool // The topics that were ever deleted here, or had a channel deleted.
 }
 
 func (n *nsqd) id() registry.ProducerID {
@@ -48,9 +52,10 @@ type process struct {
 	exited    bool
 	changedAt time.Duration // When it last connected, or created or deleted a name.
 
-	names   map[registry.Name]*object
-	clients []*lookupClient
-	greeted bool // It has tried each server once. Until then, it creates topics without asking for their channels.
+	names    map[registry.Name]*object
+	expected map[string]expectation // What the oracle expects of new topics.
+	clients  []*lookupClient
+	greeted  bool // It has tried each server once. Until then, it creates topics without asking for their channels.
 
 	notifications []*object
 	unsynced      []*lookupClient // A legacy nsqd has yet to send its names to these.
@@ -86,12 +91,16 @@ func (n *nsqd) start() {
 	for _, peers := range n.servers {
 		p.clients = append(p.clients, &lookupClient{peers: peers})
 	}
-	n.process = p
+	n.process, p.expected = p, map[string]expectation{}
 	n.w.notef("%s starts as %s", n.address, p.info.Hostname)
 	for _, name := range n.disk {
 		p.add(registry.Name{Topic: name.Topic})
 		p.add(name)
+		if name.Channel != "" {
+			delete(p.expected, name.Topic) // Only a topic without any channel is repaired.
+		}
 	}
+	maps.DeleteFunc(n.pauses, func(topic string, _ *pause) bool { return p.names[registry.Name{Topic: topic}] == nil })
 	n.w.spawn(p.lookupLoop)
 }
 
@@ -131,7 +140,7 @@ func (p *process) hasChannels(topic string) bool {
 // create creates a name as PUB or SUB does. A new topic gets the durable channels that any server names.
 func (p *process) create(name registry.Name) {
 	topic := registry.Name{Topic: name.Topic}
-	if p.add(topic) && p.greeted {
+	if p.add(topic) && p.greeted && !p.channelsBlocked {
 		created := p.names[topic]
 		for _, client := range p.clients {
 			p.w.sleep(p.w.between(100*time.Microsecond, time.Millisecond, "channels"))
@@ -145,8 +154,11 @@ func (p *process) create(name registry.Name) {
 			}
 		}
 	}
-	if p.names[topic] != nil {
-		p.add(name)
+	if p.names[topic] == nil || !p.add(name) {
+		return
+	}
+	if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
+		delete(p.expected, name.Topic) // The consumer has come before a repair.
 	}
 }
 
@@ -157,6 +169,9 @@ func (p *process) add(name registry.Name) bool {
 	}
 	p.w.notef("%s creates %v", p.address, name)
 	p.names[name], p.changedAt = &object{name: name}, p.w.now()
+	if name.Channel == "" {
+		p.w.oracle.expectChannels(p, name)
+	}
 	p.notifications = append(p.notifications, p.names[name])
 	p.wake.notify()
 	return true
@@ -171,9 +186,12 @@ func (p *process) delete(name registry.Name) {
 	p.w.notef("%s deletes %v", p.address, name)
 	o.deleted, p.changedAt = true, p.w.now()
 	delete(p.names, name)
+	delete(p.expected, name.Topic)
+	p.deletedFrom[name.Topic] = true
 	p.notifications = append(p.notifications, o)
 	p.wake.notify()
 	if name.Channel == "" {
+		delete(p.pauses, name.Topic)
 		for _, other := range p.sortedNames() {
 			if other.Topic == name.Topic {
 				p.delete(other)

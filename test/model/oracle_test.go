@@ -212,6 +212,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
 			w.failf("reference: %s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
 		}
+		o.trackRepair(c, proposedAt)
 		switch c := c.(type) {
 		case registry.DeleteTopic:
 			o.deletions = append(o.deletions, deletion{registry.Name{Topic: c.Topic}, e.Index, w.now(), err == nil})
@@ -228,6 +229,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		}
 	}
 	o.checkRegistered()
+	o.checkRepaired()
 }
 
 // staysDeleted reports whether an acknowledged delete up to an index is still in force for a name. It is until an nsqd
@@ -297,10 +299,10 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 // proposal. Even then it must not restore the name from a connection that the nsqd gave up while the peer was away, if
 // other peers have the nsqd and know better.
 func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, result registry.Result) {
-	if guarded, ok := c.(registry.UnlessDeleted); ok {
-		c = guarded.Command
+	m, ok := unguarded(c).(registry.Register)
+	if r, repairs := unguarded(c).(registry.RegisterAndRepair); repairs {
+		m, ok = registry.Register{Session: r.Session, Producer: r.Producer, Topic: r.Topic}, true
 	}
-	m, ok := c.(registry.Register)
 	name := registry.Name{Topic: m.Topic, Channel: m.Channel}
 	if !ok || result != registry.ResultChanged || o.reference.Offers(m.Producer, name) {
 		return
@@ -392,8 +394,7 @@ func (o *oracle) checkConverged() {
 			}
 			registered := !o.deletedBetween(name, 0, w.index()) || slices.ContainsFunc(registrations, inForce)
 			if listed && has && name.Channel == "" {
-				producers := o.reference.Lookup(name.Topic).Producers
-				listed = slices.ContainsFunc(producers, func(p registry.ProducerInfo) bool { return p.ID() == id })
+				listed = o.reference.Lists(id, name.Topic)
 			}
 			if listed && !has || has && registered && !listed {
 				w.failf("converged: %s has %v: %t, but lookups list it: %t", id, name, has, listed)

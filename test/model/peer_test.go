@@ -46,9 +46,11 @@ type node struct {
 	ctx         context.Context
 	cancel      context.CancelFunc
 	dead        bool
+	ledUntil    uint64 // The last index of the log when it lost leadership.
 
 	state        *version
 	appliedTimes []time.Duration // When it applied each entry, or 0 if that was in its snapshot.
+	applied      chan struct{}   // It is closed and replaced when the state advances.
 	following    bool            // A call of catchUp is scheduled.
 	unapplied    fsm.Deletions   // The deletions between the snapshot and the end of the log, until the node is ready.
 	queue        []*proposal
@@ -76,20 +78,22 @@ func (p *peer) start() {
 	w := p.w
 	p.starts++
 	n := &node{peer: p, epoch: p.starts, state: p.snapshot.retain(), wake: newSignal()}
-	n.appliedTimes = make([]time.Duration, p.snapshot.index)
+	n.appliedTimes, n.applied = make([]time.Duration, p.snapshot.index), make(chan struct{})
 	n.ctx, n.cancel = context.WithCancel(w.ctx)
 	n.barrierSince.Store(int64(w.now()))
 	for _, e := range w.log[p.snapshot.index:p.logged] {
 		n.unapplied.Add(&e.Log)
 	}
+	repairs := w.repairMode == repairOn || w.repairMode == repairMixed && w.oneIn(2, string(p.id))
 	n.manager = session.NewManager(session.Config{
 		Node: p.id, Epoch: n.epoch, InactiveTimeout: inactiveTimeout, Cluster: n,
-		Verifier: n, WaitForCommit: w.waitMode,
+		Verifier: n, WaitForCommit: w.waitMode, RepairChannels: repairs,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	n.manager.Start()
 	p.node = n
-	w.notef("%s starts with a snapshot at %d and a log up to %d", p.id, p.snapshot.index, p.logged)
+	w.notef("%s starts with a snapshot at %d and a log up to %d, -repair-channels=%t",
+		p.id, p.snapshot.index, p.logged, repairs)
 	w.spawn(n.runProposer)
 	w.clusterChanged()
 }
@@ -173,6 +177,8 @@ func (n *node) catchUp() {
 	}
 	n.state.release()
 	n.state, n.logged = w.head.retain(), w.index()
+	close(n.applied)
+	n.applied = make(chan struct{})
 	if w.oneIn(15, string(n.id)) {
 		n.snapshot.release()
 		n.snapshot = w.head.retain()
@@ -257,6 +263,21 @@ func (n *node) View(fn func(*store.View) error) error {
 		return store.ErrStateClosed
 	}
 	return fn(n.state.View)
+}
+
+func (n *node) WaitApplied(ctx context.Context, index uint64) error {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	for n.state.index < index && ctx.Err() == nil {
+		applied := n.applied
+		n.w.outside(func() {
+			select {
+			case <-applied:
+			case <-ctx.Done():
+			}
+		})
+	}
+	return ctx.Err()
 }
 
 func (n *node) ReadBarrier(ctx context.Context) (uint64, error) {

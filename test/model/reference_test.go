@@ -59,6 +59,16 @@ func compareWithReference(t *testing.T, format int) {
 			register, register, register, registry.Unregister(register), registry.Release(register),
 			prune, prune, prune, prune, prune, prune, prune,
 		}[random.IntN(20)]
+		if format >= store.SessionFormat && random.IntN(4) == 0 {
+			command = registry.RegisterAndRepair{Session: session, Producer: info.ID(), Topic: topic}
+			if r, found := model.Repairs[reference.Placement{Topic: topic, Producer: info.ID()}]; found {
+				command = registry.AdvanceRepair{
+					Topic: topic, Producer: info.ID(), Index: r.Index - random.Uint64N(5)/4,
+					Term: 1 + random.Uint64N(5)/4,
+					Step: registry.RepairList + registry.RepairStep(random.IntN(5)), Failure: "refused",
+				}
+			}
+		}
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}
 		}

@@ -25,6 +25,7 @@ type answers struct {
 	Nodes    []registry.Node
 	Holders  []string
 	Sessions []string
+	Repairs  map[reference.Placement]reference.Repair
 }
 
 // checkAgainstReference returns an error unless a state is consistent and agrees with the reference.
@@ -37,7 +38,7 @@ func checkAgainstReference(v *store.View, r *reference.Registry) error {
 
 // answersOfModel asks the reference.
 func answersOfModel(r *reference.Registry) answers {
-	a := answers{Topics: r.Topics(), Lookups: map[string]registry.Topic{}, Nodes: r.Nodes()}
+	a := answers{Topics: r.Topics(), Lookups: map[string]registry.Topic{}, Nodes: r.Nodes(), Repairs: r.Repairs}
 	for _, topic := range a.Topics {
 		a.Lookups[topic] = r.Lookup(topic)
 	}
@@ -66,6 +67,11 @@ func answersOf(v *store.View) answers {
 		}
 	}
 	slices.Sort(a.Holders)
+	a.Repairs = map[reference.Placement]reference.Repair{}
+	for _, r := range v.Repairs() {
+		at := reference.Placement{Topic: r.Topic, Producer: r.NSQD.ID()}
+		a.Repairs[at] = reference.Repair{Index: r.Index, Hidden: r.Hidden, Pausing: r.Pausing}
+	}
 	for _, s := range v.Sessions() {
 		a.Sessions = append(a.Sessions, fmt.Sprint(holderOf(s.Producer, s.ID.Node), " ", s.SessionState))
 	}

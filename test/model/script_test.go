@@ -46,6 +46,7 @@ func (s *script) run() {
 		actions = append(actions, pick(s,
 			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
+			s.startEagerly, s.startEagerly, s.togglePause,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -78,7 +79,8 @@ func (s *script) run() {
 func (s *script) setUp() {
 	s.waitMode = pick(s, session.WaitAuto, session.WaitAuto, session.WaitAuto, session.WaitAlways, session.WaitNever)
 	s.topics = pick(s, []string{"t"}, []string{"t", "u"}, []string{"t", "t", "e#ephemeral"}, []string{"e#ephemeral"})
-	s.notef("-wait-for-commit=%s", s.waitMode)
+	s.repairMode = pick(s, repairOff, repairOn, repairOn, repairMixed)
+	s.notef("-wait-for-commit=%s, -repair-channels is %s", s.waitMode, s.repairMode)
 	for i := range 3 {
 		id := registry.NodeID(fmt.Sprintf("p%d-0000000%[1]d", i+1))
 		s.peers = append(s.peers, &peer{w: s.world, id: id, snapshot: s.head.retain()})
@@ -86,7 +88,8 @@ func (s *script) setUp() {
 	for i := range 2 + s.rng.IntN(2) {
 		n := &nsqd{
 			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
-			httpBlocked: s.chance(4), legacy: s.chance(4),
+			httpBlocked: s.chance(4), channelsBlocked: s.chance(6), legacy: s.chance(4),
+			pauses: map[string]*pause{}, deletedFrom: map[string]bool{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			n.links[s.peers[i]] = &link{w: s.world}
@@ -96,7 +99,8 @@ func (s *script) setUp() {
 		for range s.rng.IntN(3) {
 			n.disk = append(n.disk, registry.Name{Topic: pick(s, "t", "t", "u"), Channel: pick(s, "", "a", "b")})
 		}
-		s.notef("%s: %d servers, HTTP blocked: %t, legacy: %t", n.address, len(n.servers), n.httpBlocked, n.legacy)
+		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t",
+			n.address, len(n.servers), n.httpBlocked, n.channelsBlocked, n.legacy)
 		s.nsqds = append(s.nsqds, n)
 	}
 	for _, p := range s.peers {
@@ -128,6 +132,7 @@ func (s *script) converge() {
 	}
 	s.sleep(deadline - s.now())
 	s.oracle.checkConverged()
+	s.oracle.checkUnpaused()
 }
 
 // probe requests /channels from all peers, which has the oracle check the responses.
@@ -282,15 +287,81 @@ func (s *script) restartNSQD() {
 	s.later(pick(s, s.upTo(2*time.Second), s.duration()), n.start)
 }
 
-func (s *script) restartPeer() {
-	p := pick(s, s.peers...)
+// startEagerly restarts an nsqd without its data while a publisher waits for it, so that the topic gets no channels.
+// A repair takes only milliseconds, so random faults would rarely hit one. This aims one at any of its steps.
+func (s *script) startEagerly() {
+	n, topic := pick(s, s.nsqds...), pick(s, s.topics...)
+	n.stop(false)
+	n.disk = nil
+	s.sleep(s.upTo(time.Second, 5*time.Second))
+	n.start()
+	p := n.process
+	p.add(registry.Name{Topic: topic})
+	if s.chance(5) {
+		s.setPaused(p, topic, true)
+	}
+	if s.chance(3) {
+		return
+	}
+	// Each request and each response is a step. The commit of the intent follows the fourth, and takes longest.
+	s.repairTraffic = newSignal()
+	for range pick(s, 4, 1+s.rng.IntN(12), 1+s.rng.IntN(12)) {
+		sent, traffic := false, s.repairTraffic
+		s.outside(func() {
+			select {
+			case <-traffic:
+				sent = true
+			case <-time.After(time.Second):
+			}
+		})
+		if !sent || s.leader == nil {
+			return
+		}
+	}
+	leader, channel := s.leader.peer, registry.Name{Topic: topic, Channel: pick(s, "a", "b")}
+	pick(s,
+		func() { s.restart(leader) },
+		func() { s.isolate(leader) },
+		func() { s.fault("the leader cannot reach "+n.address, n.links[leader].disconnect) },
+		func() { n.stop(s.chance(2)); s.later(s.duration(), n.start) },
+		func() { s.setPaused(p, topic, true) },
+		func() { s.admin(registry.DeleteChannel(channel), channel, s.lookup(topic)) },
+		s.disturbCluster,
+	)()
+}
+
+// togglePause is an operator who pauses or unpauses a topic on an nsqd.
+func (s *script) togglePause() {
+	if p, topic := pick(s, s.nsqds...).process, pick(s, s.topics...); p != nil {
+		s.setPaused(p, topic, p.pauses[topic] == nil)
+	}
+}
+
+func (s *script) setPaused(p *process, topic string, paused bool) {
+	if p.exited || p.names[registry.Name{Topic: topic}] == nil {
+		return
+	}
+	s.notef("an operator sets %s on %s to paused: %t", topic, p.address, paused)
+	if paused {
+		p.pauses[topic] = s.oracle.operatorPause(p.nsqd, topic)
+	} else {
+		delete(p.pauses, topic)
+		delete(p.expected, topic) // The operator may have interrupted a repair.
+	}
+}
+
+func (s *script) restartPeer() { s.restart(pick(s, s.peers...)) }
+
+func (s *script) restart(p *peer) {
 	p.kill()
 	s.later(pick(s, s.upTo(2*time.Second), s.duration()), p.start)
 }
 
-// isolatePeer cuts a peer off from the other peers, and perhaps from the nsqds as well.
-func (s *script) isolatePeer() {
-	p, how := pick(s, s.peers...), pick(s, "is cut off from the peers", "is cut off from everything", "is frozen")
+func (s *script) isolatePeer() { s.isolate(pick(s, s.peers...)) }
+
+// isolate cuts a peer off from the other peers, and perhaps from the nsqds as well.
+func (s *script) isolate(p *peer) {
+	how := pick(s, "is cut off from the peers", "is cut off from everything", "is frozen")
 	s.fault(string(p.id)+" "+how, func(delta int) {
 		p.partitions += delta
 		for _, n := range s.nsqds {

@@ -32,6 +32,9 @@ type world struct {
 	nsqds    []*nsqd
 	failure  string
 	events   []event
+
+	repairMode    repairMode
+	repairTraffic signal // It fires when a request of a repair, or its response, is sent.
 }
 
 // event is a line of the story. It is formatted only after a failure, so its arguments must not change.
@@ -42,7 +45,7 @@ type event struct {
 }
 
 func newWorld(seed uint64, dir string) (*world, error) {
-	w := &world{seed: seed, began: time.Now()}
+	w := &world{seed: seed, began: time.Now(), repairTraffic: newSignal()}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.oracle = newOracle(w)
 	state, err := fsm.New(fsm.Config{

@@ -26,6 +26,7 @@ type Registry struct {
 	Names    map[registry.Name]map[Holder]bool // a topic has Channel ""
 	Tombs    map[string]map[registry.ProducerID]uint64
 	Batches  map[registry.NodeID][2]uint64 // epoch and number of each origin's last one
+	Repairs  map[Placement]Repair
 
 	index   uint64                   // index is that of the current command.
 	touched map[registry.Name]uint64 // touched is the index at which a name was created or last lost a holder.
@@ -33,6 +34,7 @@ type Registry struct {
 	format    int
 	deleted   map[registry.Name]uint64 // deleted is the index of an operator's latest delete of a name.
 	processes map[Holder]process       // processes has the nsqd process whose names a holder has, if that is known.
+	gaps      map[Placement]gap
 }
 
 // sessionFormat is the first cluster format with conditional commands and start times, and without adoption.
@@ -53,10 +55,12 @@ func New() *Registry {
 		Names:    map[registry.Name]map[Holder]bool{},
 		Tombs:    map[string]map[registry.ProducerID]uint64{},
 		Batches:  map[registry.NodeID][2]uint64{},
+		Repairs:  map[Placement]Repair{},
 		touched:  map[registry.Name]uint64{},
 
 		deleted:   map[registry.Name]uint64{},
 		processes: map[Holder]process{},
+		gaps:      map[Placement]gap{},
 	}
 }
 
@@ -88,9 +92,21 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 	case registry.ResumeSession:
 		return r.suspend(m.Session, m.Producer, false)
 	case registry.Register:
-		return r.register(m.Session, m.Producer, m.Topic, m.Channel)
+		return r.register(m, false)
+	case registry.RegisterAndRepair:
+		return r.register(registry.Register{Session: m.Session, Producer: m.Producer, Topic: m.Topic}, true)
+	case registry.AdvanceRepair:
+		if m.Term != term {
+			return registry.ErrTermEnded
+		}
+		r.advanceRepair(m)
 	case registry.Unregister:
-		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
+		h, name := Holder{m.Producer, m.Session.Node}, registry.Name{Topic: m.Topic, Channel: m.Channel}
+		held := r.Names[name][h]
+		if err := r.unregister(m.Session, m.Producer, m.Topic, m.Channel); err != nil {
+			return err
+		}
+		r.noteUnregistered(h, name, held)
 	case registry.Release:
 		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.UnlessDeleted:
@@ -206,12 +222,17 @@ func (r *Registry) suspend(id registry.SessionID, p registry.ProducerID, suspend
 	return nil
 }
 
-func (r *Registry) register(id registry.SessionID, p registry.ProducerID, topic, channel string) error {
-	h := Holder{p, id.Node}
-	if !r.isOpen(h, id) {
+func (r *Registry) register(m registry.Register, wantsRepair bool) error {
+	h := Holder{m.Producer, m.Session.Node}
+	if !r.isOpen(h, m.Session) {
 		return registry.ErrSessionNotOpen
 	}
-	for _, name := range []registry.Name{{Topic: topic}, {Topic: topic, Channel: channel}} {
+	if m.Channel == "" {
+		r.openGap(h, m.Topic, wantsRepair)
+	} else {
+		r.closeGap(Placement{m.Topic, m.Producer}, !registry.IsEphemeral(m.Channel))
+	}
+	for _, name := range []registry.Name{{Topic: m.Topic}, {Topic: m.Topic, Channel: m.Channel}} {
 		r.add(name)
 		r.Names[name][h] = true
 	}
@@ -236,6 +257,9 @@ func (r *Registry) release(name registry.Name, h Holder) {
 	if r.Names[name][h] {
 		delete(r.Names[name], h)
 		r.touched[name] = r.index
+		if name.Channel == "" && !r.Offers(h.Producer, name) {
+			r.closeGap(Placement{name.Topic, h.Producer}, false)
+		}
 	}
 }
 
@@ -250,7 +274,9 @@ func (r *Registry) prune(name registry.Name, listedAt uint64) {
 		if r.Exists(name.Topic, name.Channel) {
 			r.recordDeletion(name)
 		}
-		delete(r.Names, name)
+		if delete(r.Names, name); name.Channel == "" {
+			r.deleteTopic(name.Topic)
+		}
 	}
 }
 
@@ -294,7 +320,7 @@ func (r *Registry) dropIfLeft(name registry.Name) {
 
 func (r *Registry) hasDurableChannel(topic string) bool {
 	for name := range r.Names {
-		if name.Topic == topic && name.Channel != "" && !registry.IsEphemeral(name.Channel) {
+		if name.Topic == topic && isDurableChannel(name) {
 			return true
 		}
 	}
@@ -304,6 +330,11 @@ func (r *Registry) hasDurableChannel(topic string) bool {
 func (r *Registry) deleteTopic(topic string) {
 	maps.DeleteFunc(r.Names, func(n registry.Name, _ map[Holder]bool) bool { return n.Topic == topic })
 	delete(r.Tombs, topic)
+	for at := range r.gaps {
+		if at.Topic == topic {
+			r.closeGap(at, true)
+		}
+	}
 }
 
 func (r *Registry) add(name registry.Name) {
@@ -405,7 +436,7 @@ func (r *Registry) Lookup(topic string) registry.Topic {
 	}
 	slices.Sort(t.Channels)
 	for _, p := range r.producers() {
-		if r.shows(p, registry.Name{Topic: topic}) && r.Tombs[topic][p] == 0 {
+		if r.Lists(p, topic) {
 			t.Producers = append(t.Producers, r.Infos[p])
 		}
 	}
