@@ -290,6 +290,14 @@ func bugList() []bug {
 			},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none), symptom: "undoes",
 		},
+		{
+			number: 25, what: "a repair that skips the unpause",
+			edits: []overlay.Edit{{
+				File: "internal/repair/attempt.go", Old: "if !a.maybePaused {",
+				New: "if $BUG { a.maybePaused = false }; $0",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "unpaused: lookupd has left",
+		},
 	}
 }
 
