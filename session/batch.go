@@ -42,7 +42,6 @@ type change struct {
 	after        uint64 // after was applied when the REGISTER arrived. A later deletion takes precedence.
 	unregistered bool   // The name was unregistered, and possibly registered again since.
 	replay       bool   // No REGISTER has arrived. The name is only restored.
-	early        bool   // The replay follows the IDENTIFY so closely that it must request a repair again.
 	unconfirmed  bool   // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
 	charged      bool   // The name has been counted against the rate limit for new names.
 }

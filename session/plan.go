@@ -146,8 +146,7 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 		s.doubtLocked(time.Now())
 		return
 	}
-	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && (!n.replay || n.early) &&
-		s.newestLocked().mayRepairLocked(n.Topic)
+	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && s.newestLocked().mayRepairLocked(n.Topic)
 	if n.declared = !n.obsolete && s.declaresLocked(n.Name); !n.declared || n.exists {
 		return
 	}

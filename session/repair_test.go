@@ -62,24 +62,6 @@ func TestWhichRegisterRequestsARepair(t *testing.T) {
 	}
 }
 
-// The nsqd may have got channels since its REGISTER, and consumers already know it.
-func TestReplayRequestsNoRepair(t *testing.T) {
-	run(t, func(t *testing.T, f *fake) {
-		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
-		m := startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}})
-		c := openSession(t, m, "h")
-		accept(t, c, name{"t", ""})
-		time.Sleep(3 * time.Second)
-		state, _ := f.session(c.Producer())
-		f.commit(registry.CloseSession{Session: state.ID, Producer: c.Producer()})
-		time.Sleep(10 * time.Second)
-		wantHeld(t, f, c.Producer(), name{"t", ""})
-		if got := f.repairRequests(); got != 1 {
-			t.Errorf("%d requests, want only the first", got)
-		}
-	})
-}
-
 // A late verification reopens the session, which drops the names of the restarted nsqd together with its repair.
 func TestRepairSurvivesALateVerification(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {

@@ -42,7 +42,6 @@ func (s *session) mayRestoreLocked(c *Connection) bool {
 // restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
 func (s *session) restoreLocked(c *Connection) {
 	replay := change{after: c.openIndex, replay: true, unconfirmed: c.aliveAt.Before(c.doubtedAt)}
-	replay.early = time.Since(c.opened) <= verifyTimeout
 	if c.doubtedAt = (time.Time{}); s.presence == lost {
 		s.reopenLocked()
 	}
