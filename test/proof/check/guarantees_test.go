@@ -49,9 +49,10 @@ func (t *tale) write(op history.Op) {
 	t.request(op)
 }
 
-// stayHealthy has peer a acknowledge other changes for longer than commitTimeout.
+// stayHealthy has peer a serve reads and other changes for longer than commitTimeout.
 func (t *tale) stayHealthy() {
 	for end := t.now + commitTimeout + healthyInterval; t.now < end; t.wait(200 * time.Millisecond) {
+		t.request(history.Op{Kind: history.Channels, Topic: "other"})
 		t.write(history.Op{Kind: history.DeleteTopic, Topic: "other"})
 	}
 }
@@ -70,6 +71,14 @@ func TestAcceptedChangesTakeEffectInOrder(t *testing.T) {
 			t.stayHealthy()
 			t.logRegister("t")
 		}, "it is not in effect"},
+		"delayed while the peer serves no reads": {func(t *tale) {
+			t.logUnregister("t")
+			for range 50 {
+				t.write(history.Op{Kind: history.DeleteTopic, Topic: "other"})
+				t.wait(200 * time.Millisecond)
+			}
+			t.logRegister("t")
+		}, ""},
 		"delayed by an outage": {func(t *tale) {
 			t.logUnregister("t")
 			t.wait(time.Minute)

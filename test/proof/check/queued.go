@@ -13,7 +13,8 @@ import (
 const (
 	// commitTimeout is how long a healthy peer may take to commit a change that it has queued.
 	commitTimeout = int64(3 * time.Second)
-	// A peer is healthy while it acknowledges another HTTP change at least every healthyInterval.
+	// A peer is healthy while it acknowledges an HTTP change and serves a linearizable read at least every
+	// healthyInterval. Changes alone prove too little: a follower whose disk hangs still forwards them.
 	healthyInterval = int64(500 * time.Millisecond)
 	// never is an index that the log does not reach.
 	never = math.MaxUint64
@@ -37,8 +38,16 @@ type loss struct{ from, to uint64 }
 func newDeadlines(h *history.History, l *Log) *deadlines {
 	d := &deadlines{windows: map[string][]window{}, losses: map[seating][]loss{}}
 	writes := map[string][]*history.Op{} // These have no gap, and have not begun a window yet.
+	lastRead := map[string]int64{}
 	for _, op := range h.Ops {
-		if op.Session != 0 || op.Kind.Reads() || !op.Answered() {
+		if op.Session != 0 || !op.Answered() || op.Stale || op.Return-op.Call > healthyInterval {
+			continue
+		}
+		if op.Kind.Reads() {
+			lastRead[op.Peer] = op.Call
+			continue
+		}
+		if read, found := lastRead[op.Peer]; !found || op.Call-read > healthyInterval {
 			continue
 		}
 		run := writes[op.Peer]
