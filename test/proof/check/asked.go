@@ -204,7 +204,10 @@ func (d *causes) mayBeQueued(s *connection, op *history.Op, name registry.Name, 
 // session at opened while the connection existed.
 func (d *causes) mayRestore(s *connection, opened, index uint64) bool {
 	if !s.old {
-		return opened > s.opened || s.opened == 0 || s.sharesOpening
+		// One OpenSession can serve several connections, including one that has already gone and is not named in it.
+		return opened > s.opened || slices.ContainsFunc(d.cs.at[seating{s.Producer, s.Peer}], func(c *connection) bool {
+			return c != s && c.Identify <= d.bounds.doneBy(opened)
+		})
 	}
 	return !slices.ContainsFunc(s.ops, func(op *history.Op) bool { // It does so before its next OK.
 		return op.Outcome == history.OK && op.Index > opened && op.Index < index

@@ -143,6 +143,14 @@ func TestCausesOfCommands(t *testing.T) {
 			t.log(register(a1))
 			t.say(s, yes, "t", t.log(register(a1)))
 		}, ""}, // once for the session, once for nsqd
+		"restored because another connection came and went": {func(t *tale) {
+			s := t.connect("s1", a1)
+			t.h.Sessions = append(t.h.Sessions, &history.Session{
+				Number: 2, Producer: nsqd.ID(), Label: "s2", Peer: "a",
+			})
+			t.say(s, yes, "t", t.log(register(a1)))
+			t.log(register(a1))
+		}, ""},
 		"registered twice": {func(t *tale) {
 			s := t.connect("s1", a1)
 			t.log(register(a1))

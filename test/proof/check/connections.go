@@ -34,8 +34,6 @@ type connection struct {
 	ops    []*history.Op      // its changes, in order
 	topics map[string][]*history.Op
 	old    bool // old is set if its peer runs the previous release.
-	// sharesOpening is set if the OpenSession at opened names another connection.
-	sharesOpening bool
 	// announced is set if an OpenSession is known to be due to this connection.
 	announced  bool
 	reverified bool // reverified is set once its session has been reopened with the nsqd's start time.
@@ -137,7 +135,7 @@ func (cs *connections) open(l *Log) {
 			before := first >= 0 && c.Index <= s.ops[first].Index
 			names := m.Producer.Version == s.Label
 			if !s.announced && (before || names && s.opened == 0) {
-				s.id, s.opened, s.sharesOpening = m.Session, c.Index, !names
+				s.id, s.opened = m.Session, c.Index
 			}
 			s.announced = s.announced || names
 		}
@@ -147,7 +145,7 @@ func (cs *connections) open(l *Log) {
 		if m, opens := c.Command.(registry.OpenSession); opens {
 			for _, s := range cs.at[seating{m.Producer.ID(), m.Session.Node.Name()}] {
 				if s.Alive && s.opened == 0 && s.IsNSQD {
-					s.id, s.opened, s.sharesOpening = m.Session, c.Index, true
+					s.id, s.opened = m.Session, c.Index
 				}
 			}
 		}
