@@ -92,6 +92,7 @@ func (n *Node) openNetwork() error {
 		Logger: n.log.With("component", "peer"), RaftLogger: raftLogger(n.log.With("component", "raft")),
 		Handler: handler{n}, Admit: n.admit, Applied: n.settledIndex, CheckEntry: raftlog.VerifyChecksum,
 		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, ResolveIP: book.ResolveIP, SentAgain: n.snapshots.request,
+		WaitApplied: n.fsm.WaitApplied,
 
 		Resolve:   func(id registry.NodeID) (string, bool) { return n.gossip.Resolve(id) },
 		Term:      queryRaft(n, (*replica).CurrentTerm),

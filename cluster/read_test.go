@@ -27,7 +27,7 @@ func TestFollowerReadsLastWriteWithoutNewEntries(t *testing.T) {
 	}
 }
 
-// Raft tells followers of a commit within one or two CommitTimeouts, which is 10 to 20 ms.
+// Without the commit notices of package transport, a read would wait for one or two CommitTimeouts.
 func BenchmarkFollowerReadAfterWrite(b *testing.B) {
 	leader, followers := leaderOf(b, startCluster(b, 3))
 	for b.Loop() {

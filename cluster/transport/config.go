@@ -72,6 +72,9 @@ type Config struct {
 	// the state machine, and a snapshot would come after them. A snapshot that
 	// ends below it is answered but not installed.
 	Applied func() uint64
+	// WaitApplied, if set, blocks until this peer has applied the entry at index, or ctx is done. It enables the
+	// leader's commit notices.
+	WaitApplied func(ctx context.Context, index uint64) error
 	// SentAgain, if set, is told that a peer needs a newer snapshot than this one has.
 	SentAgain func()
 	// Room returns an error unless a snapshot of so many bytes fits on the disk.

@@ -29,6 +29,7 @@ type transport struct {
 	stream  *streamLayer
 	checked chan raft.RPC
 	sent    sync.Map // end of the last snapshot that each peer got
+	notices commitNotices
 }
 
 // InstallSnapshot tells Config.SentAgain when a peer gets the same snapshot again: it has newer data, and
@@ -79,6 +80,10 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // and must fail, for the leader's lease.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
+	needsNotice := len(args.Entries) > 0 && t.network.cfg.WaitApplied != nil
+	if needsNotice {
+		t.notices.replace(id, nil)
+	}
 	for {
 		err := errSilent
 		if !t.network.silent.Load() {
@@ -86,6 +91,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		}
 		if err == nil && resp.Success {
 			t.network.Saw(registry.NodeID(id), progressOf(args))
+			if needsNotice {
+				t.scheduleNotice(id, target, args)
+			}
 		}
 		if err == nil || heartbeat || !errors.Is(err, ErrUnreachable) || !t.network.mayLead(args.Term, registry.NodeID(id)) {
 			return err
