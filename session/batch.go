@@ -11,20 +11,23 @@ type priority int
 
 const (
 	unscheduled       priority = iota
-	lazily                     // Only ephemeral channels have changed, and no client creates those from the registry.
+	lazily                     // The batch has only ephemeral channels, or the rest of a large initial registration.
 	afterVerification          // The session is new, and OpenSession should have the nsqd's start time.
-	paced                      // No client waits. Committing each change alone would take the CPU from a starting nsqd.
+	paced                      // No client waits for the batch.
 	immediately
 )
 
 const (
-	lazyDelay         = 500 * time.Millisecond
+	lazyDelay         = time.Second
 	verificationDelay = 20 * time.Millisecond
 	// minDelay lets a topic's channels join its batch, and a connection that nsqd has given up reach its end.
 	minDelay = 2 * time.Millisecond
 	// After batchBurst batches in quick succession, a session proposes one per batchInterval.
 	batchBurst    = 4
 	batchInterval = 100 * time.Millisecond
+	// maxPromptNames is how many names of an initial registration are not committed lazily. Until nsqd has sent the
+	// rest it creates topics without their channels, so responding to it matters more than listing it.
+	maxPromptNames = 100
 )
 
 // batch is a group of changes that are compared with the registry and proposed together.
@@ -51,7 +54,7 @@ func (c *Connection) priorityLocked(name registry.Name) priority {
 	switch {
 	case !c.isAccepted():
 		return immediately
-	case registry.IsEphemeral(name.Channel):
+	case registry.IsEphemeral(name.Channel), c.phase == registering && c.declared.names > maxPromptNames:
 		return lazily
 	}
 	return paced
@@ -70,7 +73,7 @@ func (s *session) scheduleLocked(p priority) *batch {
 		}
 	}
 	b := s.next
-	if p > b.priority {
+	if p > b.priority || p == immediately {
 		var delay time.Duration
 		switch b.priority = p; p {
 		case lazily:
@@ -83,12 +86,17 @@ func (s *session) scheduleLocked(p priority) *batch {
 		if due := now.Add(delay); due.Before(b.due) {
 			b.due = due
 		}
+		s.notify()
 	}
+	return b
+}
+
+// notify wakes the session's goroutine.
+func (s *session) notify() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
-	return b
 }
 
 // queueLocked adds a change to the next batch, which must have been scheduled.

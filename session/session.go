@@ -95,6 +95,7 @@ func (s *session) isCompleteLocked() bool {
 func (s *session) reopenLocked() {
 	s.m.seq++
 	s.id, s.presence = registry.SessionID{Node: s.m.cfg.Node, Epoch: s.m.cfg.Epoch, Seq: s.m.seq}, opening
+	s.notify()
 }
 
 // checkLocked does the periodic work of a session. It retries at most retries names that were refused.

@@ -110,6 +110,7 @@ func TestAcceptedChangesAreBatched(t *testing.T) {
 	for channel, maxEntries := range map[string]int{"c%d": 28, "c%d#ephemeral": 10} {
 		run(t, func(t *testing.T, f *fake) {
 			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+			time.Sleep(3 * time.Second) // The initial registration is over.
 			for i := range 2000 {
 				accept(t, c, name{"t", fmt.Sprintf(channel, i)})
 				time.Sleep(time.Millisecond)
@@ -120,6 +121,22 @@ func TestAcceptedChangesAreBatched(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLargeInitialRegistrationIsCommittedWithinASecond(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+		for i := range 1000 {
+			accept(t, c, name{fmt.Sprint("t", i), ""})
+			time.Sleep(100 * time.Microsecond)
+		}
+		time.Sleep(200 * time.Millisecond)
+		first := len(f.held(self, c.Producer()))
+		time.Sleep(time.Second)
+		if all := len(f.held(self, c.Producer())); first < 100 || all != 1000 {
+			t.Errorf("%d names are committed at first, and %d in the end", first, all)
+		}
+	})
 }
 
 func TestNewTopicIsNotDelayedByEphemeralChannels(t *testing.T) {
