@@ -36,6 +36,7 @@ func (p *httpPort) Verify(ctx context.Context, _ registry.ProducerInfo) (int64, 
 // accept registers names on a verified connection.
 func accept(t *testing.T, c conn, names ...name) {
 	t.Helper()
+	synctest.Wait() // IDENTIFY may have been committed just before the verification finished.
 	for _, n := range names {
 		check(t, "register", func() error { return c.Register(n.topic, n.channel) }, session.ErrAccepted, 0)
 	}
