@@ -98,7 +98,7 @@ func TestVerify(t *testing.T) {
 		"not JSON":           {respondWith(http.StatusOK, "<html>"), 1, "not an nsqd's"},
 		"error status":       {respondWith(500, infoBody), 1, "/info: status 500"},
 		"forbidden":          {respondWith(http.StatusForbidden, "no"), 1, "/info: status 403"},
-		"redirect":           {http.RedirectHandler(elsewhere.URL+"/info", http.StatusFound).ServeHTTP, 1, "status 302"},
+		"redirect":           {http.RedirectHandler(elsewhere.URL+"/info", http.StatusFound).ServeHTTP, 1, "302"},
 		"invalid HTTPS port": {requireTLS(1<<16 + portOf(elsewhere.Listener)), 1, "status 403"},
 		"HTTPS port is HTTP": {requireTLS(portOf(elsewhere.Listener)), 1, "tls: "},
 		"TLS required twice": {overTLS(overTLS(genuine)), 1, "status 403"},

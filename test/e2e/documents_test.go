@@ -194,7 +194,8 @@ func TestDocuments(t *testing.T) {
 			pages = append(pages, strings.TrimPrefix(path, "../../"))
 		}
 		pages = append(pages, "docs/operations.md", "docs/recovery.md") // which take peers away
-		pages = append(pages, "docs/channel-repair.md")                 // It creates channels that the other pages do not expect.
+		// This page creates channels that the other pages do not expect.
+		pages = append(pages, "docs/channel-repair.md")
 		covered := map[string]bool{"README.md": true, "docs/migrate.md": true}
 		for _, page := range pages {
 			covered[page] = true

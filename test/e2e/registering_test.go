@@ -109,7 +109,7 @@ func (r *registrar) round() {
 	if r.rounds.Load()%2 == 0 {
 		topic += "#ephemeral"
 	}
-	r.say("REGISTER " + topic + " c")
+	r.register(topic)
 	r.topics = append(r.topics, topic)
 	r.want(topic, http.StatusOK, r.host)
 	if len(r.topics) < topicsAtATime {
@@ -130,6 +130,15 @@ func (r *registrar) round() {
 		r.post("/topic/delete?topic=" + old)
 	}
 	r.want(old, http.StatusNotFound, none)
+}
+
+// register gives an ephemeral topic an ephemeral channel, so that the topic ends with its nsqd in every format.
+func (r *registrar) register(topic string) {
+	channel := "c"
+	if strings.HasSuffix(topic, "#ephemeral") {
+		channel += "#ephemeral"
+	}
+	r.say("REGISTER " + topic + " " + channel)
 }
 
 // say repeats a command until the peer accepts it.
@@ -167,7 +176,7 @@ func (r *registrar) connect() bool {
 	}
 	r.conn = conn
 	for _, topic := range r.topics {
-		r.say("REGISTER " + topic + " c")
+		r.register(topic)
 	}
 	return r.conn != nil
 }

@@ -86,7 +86,6 @@ func nsqds(t testing.TB, c *supervisor.Cluster) {
 		for k, peer := range c.Peers {
 			if k == 0 || i != 8 && i != 21 && i != 33 {
 				connect(t, peer, who, names...)
-				names = nil // the next peer takes over what this one holds
 			}
 		}
 	}
