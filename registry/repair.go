@@ -8,6 +8,8 @@ type ChannelGap struct {
 	At    int64      `json:"at"` // At is when the nsqd registered the topic, in Unix milliseconds.
 	// Failure says why a repair has failed. It is empty if none was attempted.
 	Failure string `json:"failure,omitempty"`
+	// Repairing is set while the leader still tries to close the gap.
+	Repairing bool `json:"repairing,omitempty"`
 }
 
 // Repair is the unfinished work of closing a ChannelGap.

@@ -38,16 +38,18 @@ func (v *View) gap(topic string, p registry.ProducerID) (_ gapRow, found bool) {
 }
 
 // ChannelGaps returns up to limit gaps that were opened before a time in Unix milliseconds, by topic and nsqd. It omits
-// those that are intended or being repaired.
+// those that are intended, and those that consumers cannot find because they await a repair.
 func (v *View) ChannelGaps(before int64, limit int) (gaps []registry.ChannelGap) {
 	for key, row := range v.rows(peersTable, []byte{gapTag}) {
 		first, rest := splitKey(key)
 		topic, p, g := string(first), registry.ProducerID(rest), v.decodeGap(key, row)
-		if g.intended || g.at >= before || v.get(peersTable, repairKey(topic, p)) != nil ||
-			!v.hasDurableChannel(topic) {
+		repair, repairing := v.repair(topic, p)
+		if g.intended || g.at >= before || repair.Hidden || !v.hasDurableChannel(topic) {
 			continue
 		}
-		gaps = append(gaps, registry.ChannelGap{Topic: topic, NSQD: p, At: g.at, Failure: g.failure})
+		gaps = append(gaps, registry.ChannelGap{
+			Topic: topic, NSQD: p, At: g.at, Failure: g.failure, Repairing: repairing,
+		})
 		if len(gaps) >= limit {
 			break
 		}

@@ -40,7 +40,8 @@ func (w *world) repairState() string {
 		topic, _ := v.Topic("t")
 		add(len(topic.Producers) > 0, "listed")
 		for _, g := range v.ChannelGaps(math.MaxInt64, 10) {
-			add(true, "gap")
+			add(!g.Repairing, "gap")
+			add(g.Repairing, "exposed")
 			add(g.Failure != "", g.Failure)
 		}
 		for _, r := range v.Repairs() {
@@ -81,10 +82,10 @@ func TestGapsAndRepairs(t *testing.T) {
 
 		"second peer":                  {[]op{request, openB, fromB}, "repair"},
 		"second peer without the flag": {[]op{request, openB, register(nodeB, 1, "p1", "t", "")}, "repair"},
-		"first peer without the flag":  {[]op{plain, openB, fromB}, "listed repair"},
+		"first peer without the flag":  {[]op{plain, openB, fromB}, "listed exposed repair"},
 		"second peer after a failure":  {[]op{request, fail, openB, fromB}, "listed gap timeout"},
 
-		"overdue":               {[]op{request, advance(registry.RepairList)}, "listed repair"},
+		"overdue":               {[]op{request, advance(registry.RepairList)}, "listed exposed repair"},
 		"pausing":               {[]op{request, pause}, "repair pausing"},
 		"channel while pausing": {[]op{request, pause, channel}, "listed repair pausing"},
 		"done":                  {[]op{request, pause, channel, advance(registry.RepairDone)}, "listed repaired"},
@@ -96,7 +97,7 @@ func TestGapsAndRepairs(t *testing.T) {
 		"nsqd leaves while pausing":  {[]op{request, pause, leave}, "repair pausing away"},
 		"nsqd returns while pausing": {[]op{request, pause, leave, reopen, again}, "repair pausing"},
 		"returns without the flag": {
-			[]op{request, pause, leave, reopen, register(nodeA, 2, "p1", "t", "")}, "listed repair pausing",
+			[]op{request, pause, leave, reopen, register(nodeA, 2, "p1", "t", "")}, "listed exposed repair pausing",
 		},
 		"restart after a failure":     {[]op{request, fail, leave, reopen, again}, "repair"},
 		"topic deleted":               {[]op{request, deleteTopic("t")}, ""},

@@ -22,6 +22,8 @@ type GapGroup struct {
 	First  []string            `json:"first"` // First names up to 100 of the topics.
 	// Failure says why the repair of one of the topics failed. It may quote the nsqd's HTTP response.
 	Failure string `json:"failure,omitempty"`
+	// Repairing is set while the leader still tries to repair one of the topics.
+	Repairing bool `json:"repairing,omitempty"`
 }
 
 // PauseState says whether a pause by channel repair needs an operator's attention.

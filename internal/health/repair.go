@@ -53,6 +53,7 @@ func groupGaps(gaps []registry.ChannelGap) (groups []api.GapGroup) {
 			i, groups = len(groups), append(groups, api.GapGroup{NSQD: gap.NSQD, At: gap.At})
 		}
 		g := &groups[i]
+		g.Repairing = g.Repairing || gap.Repairing
 		if g.Topics, g.Failure = g.Topics+1, cmp.Or(g.Failure, gap.Failure); g.Topics <= maxGroupTopics {
 			g.First = append(g.First, gap.Topic)
 		}
@@ -132,6 +133,8 @@ func whyNotRepaired(s *api.Status, g api.GapGroup) string {
 	switch unverified := verificationFailure(s, g.NSQD); {
 	case g.Failure != "":
 		return fmt.Sprintf("the repair failed (%s)", g.Failure)
+	case g.Repairing:
+		return "the repair has not succeeded yet; check that the leader reaches the nsqd's HTTP port"
 	case with == "":
 		return "set -repair-channels on the peers to prevent this"
 	case unverified != "":

@@ -57,6 +57,7 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 	for name, test := range map[string]struct {
 		flags      []bool
 		failure    string
+		repairing  bool
 		unverified registry.ProducerID
 		want       string
 	}{
@@ -66,11 +67,12 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 		},
 		"some peers lack it":    {flags: []bool{true, false, false}, want: "set -repair-channels on b"},
 		"failure":               {flags: all, failure: "status 500", want: "the repair failed (status 500)"},
+		"slow repair":           {flags: all, repairing: true, want: "the repair has not succeeded yet"},
 		"unverified":            {flags: all, unverified: "n:1", want: "b cannot verify that it is an nsqd (timeout)"},
 		"another is unverified": {flags: all, unverified: "x:1", want: "the peers could not verify the nsqd, or"},
 	} {
 		g := gap("t", "n:1", time.Minute)
-		g.Failure = test.failure
+		g.Failure, g.Repairing = test.failure, test.repairing
 		s := repairSource{gaps: []registry.ChannelGap{g, gap("young", "m:1", time.Second)}}.status(test.flags...)
 		s.Peers[1].Unverified = []api.UnverifiedClient{{Producer: test.unverified, Reason: "timeout"}}
 		found := findingsOf(s, "gaps")
@@ -211,19 +213,20 @@ func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
 	const (
 		curl   = "curl -fsS --fail-early -X POST "
 		create = "'http://mapped:2/channel/create?channel=c&topic=t' 'http://mapped:2/channel/create?channel=d&topic=t'"
+
+		whilePaused = curl + "'http://mapped:2/topic/pause?topic=t' " + create +
+			" 'http://mapped:2/topic/unpause?topic=t'"
 	)
 	for name, test := range map[string]struct {
 		selected, gapIn string
 		paused          bool
 		want            string
 	}{
-		"one topic": {
-			"t", "t", false,
-			curl + "'http://mapped:2/topic/pause?topic=t' " + create + " 'http://mapped:2/topic/unpause?topic=t'",
-		},
+		"one topic":                 {"t", "t", false, whilePaused},
+		"channels created later":    {"t", "u", false, whilePaused},
 		"an operator's pause stays": {"t", "t", true, curl + create},
 		"all topics":                {"", "t", false, "lookupctl why t"},
-		"no gap in this topic":      {"t", "u", false, ""},
+		"no gap in this topic":      {"", "u", false, ""},
 	} {
 		e := health.Evidence{
 			Name: registry.Name{Topic: test.selected}, NSQDs: []health.NSQD{withoutChannels(test.paused)},
@@ -237,6 +240,9 @@ func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
 		if f.Cause != health.CauseNoChannel || f.Command != test.want ||
 			strings.Contains(f.Next, "Start a consumer") != (test.want == "") {
 			t.Errorf("%s: got %+v", name, f)
+		}
+		if first := findings[0]; test.paused && !strings.HasPrefix(first.Next, "First create all its channels") {
+			t.Errorf("%s: the advice would unpause the topic before it has its channels: %+v", name, first)
 		}
 	}
 }

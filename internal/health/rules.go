@@ -90,7 +90,7 @@ var rules = []rule{
 	},
 	{
 		name: "gaps", run: checkGaps, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
-		passed:   "no nsqd has a topic without any of its channels",
+		passed:   "no nsqd lacks all channels that a topic had when it got the topic",
 		redacted: "an nsqd has none of the channels of a topic",
 	},
 	{
@@ -481,7 +481,8 @@ func checkUnverified(f Facts, report reportFunc) {
 		What: fmt.Sprintf("%s registers name by name, because %s cannot verify that it is an nsqd (%s)",
 			worst.Producer, peer, worst.Reason),
 		Impact: "until an nsqd has registered all its names, it creates new topics without their channels",
-		Next:   "if it is an nsqd, open its HTTP port to the peers, or start the peers with -wait-for-commit=never",
+		Next: "if it is an nsqd, open its HTTP port to the peers; they verify it again when it reconnects. " +
+			"Or start the peers with -wait-for-commit=never, which ends the wait but allows no channel repair",
 	}
 	if waited := fromMillis(worst.WaitedMS); waited >= unverifiedWarn {
 		finding.Level = api.LevelWarn

@@ -69,6 +69,10 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 	case CauseTopicPaused:
 		problem.What = fmt.Sprintf("Topic %s is paused on %s", f.Topic, where)
 		problem.Next, problem.Command = unpause(f)
+		if n, _ := p.findGap(f); n != nil {
+			problem.Next = fmt.Sprintf("First create all its channels on %s, or only one of them gets the waiting "+
+				"messages. %s", n.ID, problem.Next)
+		}
 	case CauseNoChannel:
 		problem.What = fmt.Sprintf("Topic %s has no channel yet on %s", f.Topic, where)
 		problem.Next = "Start a consumer, or " + checkConsumer

@@ -52,38 +52,49 @@ func (e Evidence) pauseProblems() (found []Problem) {
 	return found
 }
 
-// adviseOnGap replaces the advice for a missing channel if the status shows that one of the nsqds has none of the
-// topic's channels. Starting a consumer would then make the other channels miss messages.
-func (p *paths) adviseOnGap(problem *Problem, f *fault) {
+// findGap returns one of the nsqds that has none of the topic's channels although lookupd knows some, and the index of
+// its gaps in the status. That index is -1 if the status has none, as when the channels were created after the topic.
+func (p *paths) findGap(f *fault) (_ *NSQD, group int) {
+	durable := len(p.durableChannels(f.Topic))
 	for _, n := range f.nsqds {
-		topic := n.Last.ByName()[f.Topic]
 		i := slices.IndexFunc(p.Status.Gaps, func(g api.GapGroup) bool {
-			mayBeUnlisted := g.Topics > len(g.First) && len(p.durableChannels(f.Topic)) > 0
+			mayBeUnlisted := g.Topics > len(g.First) && durable > 0
 			return g.NSQD == n.ID && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
 		})
-		if i < 0 || len(topic.Channels) > 0 {
-			continue
+		if (i >= 0 || durable > 1) && len(n.Last.ByName()[f.Topic].Channels) == 0 {
+			return &n, i
 		}
-		problem.What += fmt.Sprintf(". %s has none of the topic's channels; %s",
-			n.ID, whyNotRepaired(&p.Status, p.Status.Gaps[i]))
-		problem.Next = capitalize(gapAdvice)
-		if p.Topic == nil { // Only the diagnosis of a single topic knows all its channels.
-			problem.Next, problem.Command = problem.Next+". For the commands, see", text.Command("why", f.Topic)
-			return
-		}
-		var urls []string
-		for _, channel := range p.durableChannels(f.Topic) {
-			urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
-		}
-		if name := (registry.Name{Topic: f.Topic}); topic.Paused {
-			problem.Next = "Create all the topic's channels on that nsqd before you unpause it"
-		} else {
-			urls = slices.Concat([]string{nsqdURL(n.HTTPAddress, "pause", name)}, urls,
-				[]string{nsqdURL(n.HTTPAddress, "unpause", name)})
-		}
-		problem.Command = "curl -fsS --fail-early -X POST " + strings.Join(urls, " ")
+	}
+	return nil, -1
+}
+
+// adviseOnGap replaces the advice for a missing channel if one of the nsqds has none of the topic's channels. Starting
+// a consumer would then make the other channels miss messages.
+func (p *paths) adviseOnGap(problem *Problem, f *fault) {
+	n, i := p.findGap(f)
+	if n == nil {
 		return
 	}
+	problem.What += fmt.Sprintf(". %s has none of the topic's channels", n.ID)
+	if i >= 0 {
+		problem.What += "; " + whyNotRepaired(&p.Status, p.Status.Gaps[i])
+	}
+	problem.Next = capitalize(gapAdvice)
+	if p.Topic == nil { // Only the diagnosis of a single topic knows all its channels.
+		problem.Next, problem.Command = problem.Next+". For the commands, see", text.Command("why", f.Topic)
+		return
+	}
+	var urls []string
+	for _, channel := range p.durableChannels(f.Topic) {
+		urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
+	}
+	if name := (registry.Name{Topic: f.Topic}); n.Last.ByName()[f.Topic].Paused {
+		problem.Next = "Create all the topic's channels on that nsqd before you unpause it"
+	} else {
+		urls = slices.Concat([]string{nsqdURL(n.HTTPAddress, "pause", name)}, urls,
+			[]string{nsqdURL(n.HTTPAddress, "unpause", name)})
+	}
+	problem.Command = "curl -fsS --fail-early -X POST " + strings.Join(urls, " ")
 }
 
 // durableChannels returns those of the registry if the topic is selected, and otherwise those seen on any nsqd.

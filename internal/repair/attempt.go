@@ -86,10 +86,13 @@ func (d Duty) advance(ctx context.Context, p *progress, r registry.Repair, began
 	case r.Pausing && len(a.topic.Channels) > 0: // An earlier leader has created them, or a response was lost.
 		end.Step = registry.RepairDone
 	}
-	if d.commit(ctx, end) == nil {
-		if d.OnFinish(end.Step); end.Step == registry.RepairDone {
-			log.Info("created the channels of a topic on an nsqd")
-		}
+	if d.commit(ctx, end) != nil {
+		return
+	}
+	if d.OnFinish(end.Step); end.Step == registry.RepairDone {
+		log.Info("created the channels of a topic on an nsqd")
+	} else if end.Step == registry.RepairFailed {
+		log.Warn("gave up creating the channels of a topic on an nsqd", "err", logring.Clip(end.Failure))
 	}
 }
 
