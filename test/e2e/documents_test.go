@@ -219,6 +219,9 @@ func (w *documentWorld) runPage(page string) {
 		"openssl req":               func() error { return w.run(example{commands: "cp secrets/ca.pem secrets/ca-key.pem ."}) },
 		"-in /etc/lookupd/peer.pem": func() error { return w.run(example{commands: "cp secrets/peer.pem /etc/lookupd"}) },
 		"peer remove c":             func() error { return w.run(example{commands: "lookupctl leader transfer a"}) }, // else c may lead, and more is printed
+		"topic/pause": func() error { // operations.md has deleted the topic.
+			return w.run(example{commands: "curl -X POST 'http://nsqd1:4151/topic/create?topic=orders'"})
+		},
 		"lookupctl reset /var": func() error { // of one of three: operations.md has removed c
 			c := w.cluster.Peers[2]
 			if c.Running() {
