@@ -128,3 +128,32 @@ func TestEvictedNamesStayUntilNSQDCanReconnect(t *testing.T) {
 		})
 	}
 }
+
+// A peer that was frozen reads a PING long after nsqd has sent it, and evicts the connection in response.
+func TestEvictedConnectionIsNoSignOfLife(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		p := &partitioned{fake: f}
+		m := startManager(t, session.Config{Cluster: p, WaitForCommit: session.WaitNever})
+		c := openSession(t, m, "h")
+		_ = c.Register("t", "")
+		time.Sleep(5 * time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+		p.cut()
+		time.Sleep(time.Minute)
+		newer := openSession(t, m, "h")
+		time.Sleep(5 * time.Second) // The newer connection replaces the older one.
+		newer.Close()
+		if c.Ping(); !c.Evict() {
+			t.Fatal("not evicted")
+		}
+		c.Close()
+		other := registry.SessionID{Node: "b-00000002", Epoch: 1, Seq: 1}
+		f.commit(registry.CloseSession{
+			Session: registry.SessionID{Node: self, Epoch: 1, Seq: 1}, Producer: c.Producer(),
+		})
+		f.commit(registry.OpenSession{Session: other, Producer: producer("h")})
+		p.heal()
+		time.Sleep(10 * time.Second)
+		wantHeld(t, f, c.Producer())
+	})
+}

@@ -102,7 +102,9 @@ func (s *session) reopenLocked() {
 func (s *session) checkLocked(now time.Time, retries int) {
 	for i := len(s.connections) - 1; i >= 0; i = min(i, len(s.connections)) - 1 { // Each step may remove connections.
 		c := s.connections[i]
-		c.aliveAt, c.checked = c.checked, c.lastCommand
+		if c.phase != evicted { // An evicted connection stays in the session whether or not its nsqd is alive.
+			c.aliveAt, c.checked = c.checked, c.lastCommand
+		}
 		c.establishIfQuietLocked(now)
 		if c.phase == evicted && now.Sub(c.lastCommand) >= reconnectTimeout {
 			c.leaveLocked(closed)
