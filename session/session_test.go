@@ -412,6 +412,7 @@ func TestClosingWithoutAQuorum(t *testing.T) {
 
 // closeIt closes the session as the leader does with those of a lost peer.
 func closeIt(f *fake, p registry.ProducerID) {
+	synctest.Wait() // A check that is due now must not see only part of what the test commits at this instant.
 	open, _ := f.session(p)
 	f.commit(registry.CloseSession{Session: open.ID, Producer: p})
 }
