@@ -164,10 +164,10 @@ func TestConfigurationsCount(t *testing.T) {
 }
 
 func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
-	const known = "this release knows formats up to 5"
+	const known = "this release knows formats up to 6"
 	kind31 := []byte{0x0a, 1, 'a', 0x22, 3, 0xfa, 1, 0} // origin "a", a command of kind 31
 	raise, err := proto.Marshal(&fsmpb.Batch{Commands: []*fsmpb.Command{{
-		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 6, Release: "0.9.0"}},
+		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 7, Release: "0.9.0"}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -179,8 +179,8 @@ func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
 	}{
 		"R9 newer kind":   {kind31, fsm.ErrUnknownCommand, "field 31 of Command; " + known},
 		"R9 newer field":  {[]byte{0x0a, 1, 'a', 0x38, 1}, fsm.ErrUnknownCommand, "field 7 of Batch"},
-		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 6}, fsm.ErrUnknownCommand, "in format 6; " + known},
-		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 6, and " + known + ": install lookupd 0.9.0"},
+		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 7}, fsm.ErrUnknownCommand, "in format 7; " + known},
+		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 7, and " + known + ": install lookupd 0.9.0"},
 		"garbage":         {[]byte("garbage"), fsm.ErrBadBatch, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -79,7 +79,8 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if b.Format < store.PastFormat && (b.At != 0 || slices.ContainsFunc(pb.GetCommands(), func(c *fsmpb.Command) bool { return c.GetBy() != "" })) {
 		return b, fmt.Errorf("%w: it is of format %d and says when or who, which are of %d", ErrBadBatch, b.Format, store.PastFormat)
 	}
-	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) {
+	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) ||
+		b.Format < store.ConditionFormat && slices.ContainsFunc(pb.GetCommands(), needsConditionFormat) {
 		return b, fmt.Errorf("%w: it is of format %d and has fields of a later one", ErrBadBatch, b.Format)
 	}
 	_, err := b.message() // which has the checks
@@ -90,6 +91,8 @@ func needsSessionFormat(c *fsmpb.Command) bool {
 	return c.UnlessDeletedAfter != nil || c.GetRelease() != nil || c.GetEndOrphan().GetLost() ||
 		c.GetOpenSession().GetStartTime() != 0 || c.GetRegisterAndRepair() != nil
 }
+
+func needsConditionFormat(c *fsmpb.Command) bool { return c.UnlessChangedAfter != nil }
 
 // unknownField names a field, of the message or of one in it, that this release
 // does not know: left out, it would have another effect here than on newer peers.

@@ -18,7 +18,7 @@ import (
 func everyCommand() fsm.Batch {
 	id, p := registry.SessionID{Node: nodeA, Epoch: 2, Seq: 3}, info("p1")
 	p.TopologyZone, p.TopologyRegion = "zone", "region"
-	return fsm.Batch{Format: 5, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
+	return fsm.Batch{Format: 6, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
 		registry.OpenSession{Session: id, Producer: p, StartTime: 1_766_000_000},
 		registry.CloseSession{Session: id, Producer: p.ID()},
 		registry.SuspendSession{Session: id, Producer: p.ID()},
@@ -26,7 +26,7 @@ func everyCommand() fsm.Batch {
 		registry.Register{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 		registry.Unregister{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 		registry.UnlessDeleted{Command: registry.CreateTopic{Topic: "t"}},
-		registry.DeleteTopic{Topic: "t"},
+		registry.UnlessChanged{Command: registry.DeleteTopic{Topic: "t"}},
 		registry.CreateChannel{Topic: "t", Channel: "c"},
 		registry.DeleteChannel{Topic: "t", Channel: "c"},
 		registry.Tombstone{Topic: "t", Node: "p1:4151\xff"}, // as the client wrote it
@@ -46,6 +46,10 @@ func everyCommand() fsm.Batch {
 			Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairFailed,
 			Failure: "timeout",
 		},
+		registry.RecordMembers{
+			Members: registry.Members{ClusterID: "c", Leader: nodeA, Peers: []registry.NodeID{nodeA}}, Term: 4,
+		},
+		registry.RecordEvent{Kind: registry.LeadershipTransferred, Member: nodeA},
 	}}
 }
 
@@ -147,7 +151,7 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		"open_session", "close_session", "suspend_session", "resume_session", "register", "unregister",
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
 		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
-		"confirm_deletion", "release", "register_and_repair", "advance_repair",
+		"confirm_deletion", "release", "register_and_repair", "advance_repair", "record_members", "record_event",
 	} {
 		number := i + 1
 		if number > 17 {
@@ -155,6 +159,9 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		}
 		if number > 23 {
 			number++ // Neither is 24.
+		}
+		if number > 26 {
+			number++ // Neither is 27.
 		}
 		if string(kinds.Get(i).Name()) != name || int(kinds.Get(i).Number()) != number {
 			t.Errorf("kind %d is %s", kinds.Get(i).Number(), kinds.Get(i).Name())

@@ -53,6 +53,18 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 			return registry.ResultDeleted
 		}
 		return apply(c, origin, m.Command)
+	case registry.UnlessChanged:
+		if c.LastChange(m.Command) > m.After {
+			return registry.ResultConflict
+		}
+		return apply(c, origin, m.Command)
+	case registry.RecordMembers:
+		if _, term := c.Applied(); m.Term != term {
+			return registry.ResultTermEnded
+		}
+		return c.RecordMembers(m.Members)
+	case registry.RecordEvent:
+		return c.RecordEvent(m.Kind, m.Member)
 	case registry.CreateTopic:
 		return c.CreateTopic(m.Topic)
 	case registry.DeleteTopic:
@@ -94,6 +106,8 @@ const (
 	maxProducer = 1024
 	maxRelease  = 255 // a snapshot's header has one byte for the length
 	maxBy       = 64  // far above what an IP address takes
+	// maxMembers keeps their row below the size that a snapshot allows.
+	maxMembers = 1000
 )
 
 // encoder makes the message of one command. It checks each value of which store makes a key,
@@ -153,6 +167,26 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		e.check(creates, "a condition on a command that creates no name")
 		if w = e.command(c.Command); e.format >= store.SessionFormat {
 			w.UnlessDeletedAfter = &c.After
+		}
+	case registry.UnlessChanged:
+		e.check(registry.IsDestructive(c.Command), "a condition on a command that takes none")
+		if w = e.command(c.Command); e.format >= store.ConditionFormat {
+			w.UnlessChangedAfter = &c.After
+		}
+	case registry.RecordMembers:
+		e.since(store.ConditionFormat)
+		m := &fsmpb.RecordMembers{ClusterId: c.ClusterID, Leader: e.node(c.Leader), Term: c.Term}
+		e.check(len(c.ClusterID) <= maxClusterID && len(c.Peers) <= maxMembers, "invalid members")
+		for _, id := range c.Peers {
+			m.Peers = append(m.Peers, e.node(id))
+		}
+		w.Kind = &fsmpb.Command_RecordMembers{RecordMembers: m}
+	case registry.RecordEvent:
+		e.since(store.ConditionFormat)
+		e.check(c.Kind == registry.LeadershipTransferred || c.Kind == registry.SnapshotRestored, "invalid event")
+		e.check(len(c.Member) <= maxOrigin, "invalid node id")
+		w.Kind = &fsmpb.Command_RecordEvent{
+			RecordEvent: &fsmpb.RecordEvent{Kind: string(c.Kind), Member: string(c.Member)},
 		}
 	case registry.CreateTopic:
 		w.Kind = &fsmpb.Command_CreateTopic{CreateTopic: &fsmpb.Name{Topic: e.name(c.Topic)}}
@@ -240,6 +274,11 @@ func (e *encoder) producer(p registry.ProducerID) string {
 	return string(p)
 }
 
+func (e *encoder) node(id registry.NodeID) string {
+	e.check(id != "" && len(id) <= maxOrigin, "invalid node id")
+	return string(id)
+}
+
 func (e *encoder) session(id registry.SessionID, p registry.ProducerID) *fsmpb.Session {
 	e.check(id.Node != "", "session without a node")
 	return &fsmpb.Session{Node: string(id.Node), Epoch: id.Epoch, Seq: id.Seq, Producer: e.producer(p)}
@@ -267,6 +306,9 @@ func decode(w *fsmpb.Command) registry.Command {
 	command := decodeKind(w)
 	if command != nil && w.UnlessDeletedAfter != nil {
 		command = registry.UnlessDeleted{Command: command, After: w.GetUnlessDeletedAfter()}
+	}
+	if command != nil && w.UnlessChangedAfter != nil {
+		command = registry.UnlessChanged{Command: command, After: w.GetUnlessChangedAfter()}
 	}
 	if command != nil && w.GetBy() != "" {
 		return registry.Asked{Command: command, By: w.GetBy()}
@@ -339,6 +381,16 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 	case *fsmpb.Command_ConfirmDeletion:
 		m := kind.ConfirmDeletion
 		return registry.ConfirmDeletion{Topic: m.GetTopic(), UnregisteredAt: m.GetIndex()}
+	case *fsmpb.Command_RecordMembers:
+		m := kind.RecordMembers
+		members := registry.Members{ClusterID: m.GetClusterId(), Leader: registry.NodeID(m.GetLeader())}
+		for _, id := range m.GetPeers() {
+			members.Peers = append(members.Peers, registry.NodeID(id))
+		}
+		return registry.RecordMembers{Members: members, Term: m.GetTerm()}
+	case *fsmpb.Command_RecordEvent:
+		m := kind.RecordEvent
+		return registry.RecordEvent{Kind: registry.EventKind(m.GetKind()), Member: registry.NodeID(m.GetMember())}
 	case *fsmpb.Command_Noop:
 		return registry.Noop{}
 	case *fsmpb.Command_RaiseFormat:

@@ -1,8 +1,8 @@
 // Package fsm is the replicated state machine: it turns raft's log into
 // changes of store.State, and tells what it did.
 //
-// It decodes an entry into registry commands, applies them, publishes the deleted
-// channels in a Feed and the index that waiters wait for, and writes and reads snapshots.
+// It decodes an entry into registry commands, applies them, publishes their
+// events in a Feed and the index that waiters wait for, and writes and reads snapshots.
 // What a command does is package store's; who may propose it, and when, is package
 // cluster's. Nothing that is applied reads a clock, draws a random number or depends
 // on map order.

@@ -18,8 +18,12 @@ import (
 )
 
 // Snapshot implements raft.FSM. Persist writes the snapshot while entries go on being
-// applied.
+// applied. It fails once an entry could not be applied, because Raft would take the
+// snapshot to include that entry, and remove it from the log.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
+	if f.failed != nil {
+		return nil, f.failed
+	}
 	s, err := f.begin()
 	if err != nil {
 		return nil, err
@@ -38,9 +42,9 @@ func (f *FSM) Save() (file *os.File, info SnapshotInfo, err error) {
 		return nil, info, err
 	}
 	defer s.Release()
-	// Formats 3 to 5 only add rows. A reader of format 2 includes them in the hash and otherwise skips
-	// them, and later readers find them whatever the label says.
-	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.SessionFormat {
+	// Formats 3 to 6 only add rows, and bytes that no older reader of a backup decodes. A reader of format 2 includes
+	// them in the hash and otherwise skips them, and later readers find them whatever the label says.
+	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.ConditionFormat {
 		s.state.SetFormat(DrainFormat)
 	}
 	if file, err = os.CreateTemp(f.config.Dir, "snapshot-"); err != nil {

@@ -72,6 +72,13 @@ type (
 		Command
 		After uint64
 	}
+	// UnlessChanged makes a destructive command conditional. The command is refused with ErrConflict if its target has
+	// changed after log index After, as store.View.LastChange defines that. Before cluster format 6 the condition is
+	// dropped.
+	UnlessChanged struct {
+		Command
+		After uint64
+	}
 	// CreateTopic, DeleteTopic, CreateChannel and DeleteChannel are HTTP writes.
 	CreateTopic struct{ Topic string }
 	// DeleteTopic removes the topic with its channels and registrations.
@@ -179,12 +186,14 @@ func (ConfirmDeletion) Owner() NodeID { return "" }
 // Owner returns the peer that has the session.
 func (c Release) Owner() NodeID { return c.Session.Node }
 
-// Unwrap returns the command inside an Asked or an UnlessDeleted, and any other command unchanged.
+// Unwrap returns the command inside an Asked or a condition, and any other command unchanged.
 func Unwrap(c Command) Command {
 	switch c := c.(type) {
 	case Asked:
 		return Unwrap(c.Command)
 	case UnlessDeleted:
+		return c.Command
+	case UnlessChanged:
 		return c.Command
 	}
 	return c
@@ -205,6 +214,16 @@ func Creates(c Command) (Name, bool) {
 	return Name{}, false
 }
 
+// IsDestructive reports whether a command can undo a change that its sender has not seen, unless it is wrapped in an
+// UnlessChanged. Commands with a condition of their own, such as Prune, cannot.
+func IsDestructive(c Command) bool {
+	switch c.(type) {
+	case DeleteTopic, DeleteChannel, Tombstone, SetDrain, SetAddress:
+		return true
+	}
+	return false
+}
+
 // Refusals of a command by the state. A refused command changed nothing.
 var (
 	// ErrSessionNotOpen: the session was closed, replaced, or never opened.
@@ -217,6 +236,8 @@ var (
 	ErrTermEnded = errors.New("the term of the leader that decided this has ended")
 	// ErrDeleted means that the condition of an UnlessDeleted does not hold.
 	ErrDeleted = errors.New("the name has been deleted meanwhile")
+	// ErrConflict means that the condition of an UnlessChanged does not hold.
+	ErrConflict = errors.New("the target has changed meanwhile")
 )
 
 // Result is a command's outcome, a number so that it crosses wires and is
@@ -232,11 +253,14 @@ const (
 	ResultForeignSession  Result = 4
 	ResultTermEnded       Result = 5
 	ResultDeleted         Result = 6
+	ResultConflict        Result = 7
 )
 
 // Err returns the refusal that r means, or nil.
 func (r Result) Err() error {
-	refusals := [...]error{nil, nil, ErrSessionNotOpen, ErrChannelNotFound, ErrForeignSession, ErrTermEnded, ErrDeleted}
+	refusals := [...]error{
+		nil, nil, ErrSessionNotOpen, ErrChannelNotFound, ErrForeignSession, ErrTermEnded, ErrDeleted, ErrConflict,
+	}
 	if int(r) < len(refusals) {
 		return refusals[r]
 	}

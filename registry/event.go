@@ -54,6 +54,22 @@ const (
 	ChannelsRepaired EventKind = "channels_repaired"
 )
 
+// These kinds concern the cluster itself, and appear only in the history.
+const (
+	// PeerJoined means that a peer was added to the cluster. The founders of a cluster have no such event.
+	PeerJoined EventKind = "peer_joined"
+	// PeerRemoved means that a peer was removed, by an operator or by the leader.
+	PeerRemoved EventKind = "peer_removed"
+	// LeaderElected means that another peer has become the leader, for whatever reason.
+	LeaderElected EventKind = "leader_elected"
+	// LeadershipTransferred means that an operator has moved the leadership to a peer.
+	LeadershipTransferred EventKind = "leadership_transferred"
+	// SnapshotRestored means that an operator has restored a backup.
+	SnapshotRestored EventKind = "snapshot_restored"
+	// ClusterRecovered means that the cluster was started again from the data of one peer, without the others.
+	ClusterRecovered EventKind = "cluster_recovered"
+)
+
 // Past is what happened lately, as the state remembers it. Changes of one kind that follow each other
 // closely are one Past.
 type Past struct {
@@ -66,4 +82,5 @@ type Past struct {
 	Producer     ProducerID // that changed, or that declared the names; "" if there were several
 	By           string     // address of who asked for it over HTTP, "" if an nsqd or the cluster did
 	Origin       NodeID     // the peer through which the first change came
+	Member       NodeID     // Member is the peer that an event of the cluster concerns.
 }

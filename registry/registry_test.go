@@ -105,8 +105,9 @@ func TestSessionNewer(t *testing.T) {
 }
 
 func TestEveryResultHasAMeaning(t *testing.T) {
-	for r := registry.ResultUnchanged; r <= registry.ResultTermEnded; r++ {
-		if err := r.Err(); (err == nil) != (r <= registry.ResultChanged) {
+	for r := registry.ResultUnchanged; r <= registry.ResultConflict; r++ {
+		err, unknown := r.Err(), registry.Result(200).Err()
+		if (err == nil) != (r <= registry.ResultChanged) || err != nil && err.Error() == unknown.Error() {
 			t.Errorf("%d: %v", r, err)
 		}
 	}

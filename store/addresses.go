@@ -11,14 +11,18 @@ import (
 const AddressFormat = 3
 
 // SetAddress stores where clients in a network reach an nsqd, whether it is there or not. Without a
-// host it removes that.
+// host it removes that. From ConditionFormat on, a network outlives its last address: see EmptiedNetworks.
 func (c *Change) SetAddress(a registry.NetworkAddress) registry.Result {
 	key := addressKey(a.Network, a.NSQD)
+	c.touchSetting(key)
 	old, row := c.get(peersTable, key), encodeAddress(a)
 	switch {
 	case a.Host == "" && old == nil, string(old) == string(row):
 		return registry.ResultUnchanged
 	case a.Host == "":
+		if c.hasFormat(ConditionFormat) && len(c.Network(a.Network)) == 1 {
+			c.replace(peersTable, networkKey(a.Network), []byte(noFlags))
+		}
 		c.remove(peersTable, key, old)
 	default:
 		c.put(peersTable, key, old, row)
@@ -40,6 +44,16 @@ func (v *View) Network(name string) registry.Network {
 		network[a.NSQD] = a
 	}
 	return network
+}
+
+// EmptiedNetworks returns the networks whose last address was removed at some time. They may have addresses again.
+// Clients can still name such a network.
+func (v *View) EmptiedNetworks() []string {
+	var names []string
+	for name := range v.rows(peersTable, []byte{networkTag}) {
+		names = append(names, string(name))
+	}
+	return names
 }
 
 func (v *View) addresses(prefix []byte) []registry.NetworkAddress {

@@ -31,7 +31,7 @@ type Change struct {
 }
 
 // Entry begins the log entry at index. origin is the peer that proposed it, and at is that
-// peer's Unix time in milliseconds. at is optional because release c8ce488 did not have it.
+// peer's Unix time in milliseconds. at is variadic only so that callers without it still compile.
 func (c *Change) Entry(index, term uint64, origin registry.NodeID, at ...int64) {
 	c.meta.Index, c.meta.Term = index, term
 	c.origin, c.at = origin, 0

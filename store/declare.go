@@ -155,6 +155,7 @@ func (c *Change) isShown(name Name, p registry.ProducerID, h registration) bool 
 func (c *Change) putRegistration(key []byte, name Name, p registry.ProducerID, old []byte, h registration) {
 	if old == nil {
 		c.meta.Registrations++
+		c.touchName(name)
 		c.discard(peersTable, unusedKey(name))
 		if name.Channel == "" {
 			c.index.add(p, name.Topic)

@@ -20,15 +20,4 @@ func (v *View) DeletedAfter(name Name, index uint64) bool {
 	return v.lastDeletion(name) > index || name.Channel != "" && v.lastDeletion(Name{Topic: name.Topic}) > index
 }
 
-func (v *View) lastDeletion(name Name) uint64 {
-	row := v.get(peersTable, deletionKey(name))
-	if row == nil {
-		return 0
-	}
-	r := reader{rest: row}
-	index := r.uvarint()
-	if r.failed {
-		v.damaged(peersTable, deletionKey(name))
-	}
-	return index
-}
+func (v *View) lastDeletion(name Name) uint64 { return v.indexRow(deletionKey(name)) }

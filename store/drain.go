@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"math"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -12,11 +11,6 @@ type drain struct {
 	setAt    uint64 // log index, never 0
 	finished bool   // it is empty: lookups leave it out too
 }
-
-// unknownIndex is where a mark of commit a316488 was set: its row is a single zero byte.
-// A peer that has the command in its log, and not in its snapshot, has the index. So the
-// states of peers differ until the mark is set again.
-const unknownIndex = math.MaxUint64
 
 func (d drain) encode() []byte {
 	if d.setAt == unknownIndex {
@@ -68,16 +62,6 @@ func (v *View) Drains() (all []registry.FinishDrain) {
 	return all
 }
 
-// DrainsOfUnknownIndex returns the nsqds whose mark was set by commit a316488.
-func (v *View) DrainsOfUnknownIndex() (all []registry.ProducerID) {
-	for key, row := range v.rows(peersTable, []byte{drainTag}) {
-		if p := registry.ProducerID(key); v.decodeDrain(p, row).setAt == unknownIndex {
-			all = append(all, p)
-		}
-	}
-	return all
-}
-
 // Drained returns the nsqds that have a mark, whether they are there or not.
 func (v *View) Drained() (all []registry.ProducerID) {
 	for key := range v.rows(peersTable, []byte{drainTag}) {
@@ -100,6 +84,7 @@ func (v *View) DrainsAway() []registry.AwayNSQD {
 
 // SetDrain marks the nsqd, whether it is there or not, or removes the mark.
 func (c *Change) SetDrain(p registry.ProducerID, on bool) registry.Result {
+	c.touchSetting(drainKey(p))
 	d := c.drain(p)
 	switch {
 	case on == (d.setAt != 0):

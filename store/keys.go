@@ -23,16 +23,19 @@ type table uint8
 //	            'e' number (8 bytes)           -> past; the last ones, numbered in order
 //	            'l' topic                      -> departure; its last nsqd, outdated while it has one
 //	            'a' network 0 producer         -> address; where clients in the network reach it
+//	            'k' network                    -> flags; a network whose last address was removed
 //	            'm' topic                      -> absence; why it has no undrained nsqd
 //	            'u' topic 0 channel            -> unused; one per name without registrations
 //	            'p' topic 0 producer           -> gap; the nsqd has none of the topic's channels
 //	            'r' topic 0 producer           -> repair; the leader is to create them
 //	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
 //	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
+//	            'w' hash of a key (2 bytes)    -> setting; when an operator last set such a drain or address
+//	            'c'                            -> members; the cluster as a leader last recorded it
 //	            'z' number (8 bytes)           -> past; operators' changes that were evicted from 'e'
 //	producers   producer                       -> sessions, info
-//	topics      topic 0                        -> flags
-//	            topic 0 'c' channel            -> flags
+//	topics      topic 0                        -> flags, last change
+//	            topic 0 'c' channel            -> flags, last change
 //	            topic 0 'p' producer           -> registration
 //	            topic 0 'r' channel 0 producer -> registration
 //	tombstones  topic 0 producer               -> nothing; one per registration with a tombstone
@@ -73,6 +76,10 @@ const (
 	repairTag   = 'r'
 	processTag  = 's'
 	deletionTag = 'x'
+	// These rows of peers exist since ConditionFormat.
+	membersTag = 'c'
+	networkTag = 'k'
+	settingTag = 'w'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
 	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.
 	archiveTag = 'z'
@@ -108,11 +115,19 @@ func deletionKey(n Name) []byte {
 	return binary.BigEndian.AppendUint16([]byte{deletionTag}, uint16(xxhash.Sum64(nameKey(n))))
 }
 
+func settingKey(key []byte) []byte {
+	return binary.BigEndian.AppendUint16([]byte{settingTag}, uint16(xxhash.Sum64(key)))
+}
+
+func membersKey() []byte { return []byte{membersTag} }
+
 func departureKey(topic string) []byte { return append([]byte{departureTag}, topic...) }
 
 func addressKey(network string, p registry.ProducerID) []byte {
 	return []byte(string(addressTag) + network + "\x00" + string(p))
 }
+
+func networkKey(network string) []byte { return append([]byte{networkTag}, network...) }
 
 func nodeKey(number uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte{nodeTag}, number)

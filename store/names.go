@@ -44,6 +44,7 @@ func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 // create adds a name on request. If it exists without an nsqd, it counts as created anew, so that prune spares it.
 func (c *Change) create(name Name) bool {
 	added := c.addName(name)
+	c.touchName(name)
 	if added || !c.IsOffered(name.Topic, name.Channel) {
 		c.markUnused(name, false)
 	}
@@ -56,13 +57,16 @@ func (c *Change) addName(name Name) bool {
 	if c.get(topicsTable, key) != nil {
 		return false
 	}
-	c.put(topicsTable, key, nil, []byte(noFlags))
+	c.put(topicsTable, key, nil, c.nameRow())
 	if name.Channel == "" {
 		c.meta.Topics++
 		c.note(registry.TopicCreated, name, "")
 	} else {
 		c.meta.Channels++
 		c.note(registry.ChannelCreated, name, "")
+		if isDurable(name.Channel) {
+			c.touchName(Name{Topic: name.Topic})
+		}
 	}
 	return true
 }
@@ -100,7 +104,7 @@ func isDurable(channel string) bool { return !registry.IsEphemeral(channel) }
 
 // dropChannel removes a channel that has no registrations.
 func (c *Change) dropChannel(name Name) {
-	c.remove(topicsTable, nameKey(name), []byte(noFlags))
+	c.discard(topicsTable, nameKey(name))
 	c.discard(peersTable, unusedKey(name))
 	c.meta.Channels--
 }
@@ -113,7 +117,7 @@ func (c *Change) dropTopic(topic string, p registry.ProducerID) {
 		c.dropChannel(name)
 	}
 	c.dropRegistrations(Name{Topic: topic})
-	c.remove(topicsTable, nameKey(Name{Topic: topic}), []byte(noFlags))
+	c.discard(topicsTable, nameKey(Name{Topic: topic}))
 	c.dropGaps(topic)
 	c.discard(peersTable, departureKey(topic))
 	c.discard(peersTable, absenceKey(topic))

@@ -53,8 +53,11 @@ func (c *Change) remember(kind registry.EventKind, name Name, p registry.Produce
 }
 
 // isNamed reports whether each such change has a row of its own, with all names: what somebody asked for and
-// the lists of topics do not show.
+// the lists of topics do not show, and what happened to a peer.
 func isNamed(p registry.Past) bool {
+	if p.Member != "" {
+		return true
+	}
 	return p.By != "" && p.Kind != registry.TopicCreated && p.Kind != registry.ChannelCreated &&
 		p.Kind != registry.TopicAcknowledged
 }
@@ -175,6 +178,9 @@ func encodePast(p registry.Past) []byte {
 	for _, text := range []string{string(p.Kind), p.Topic, p.Channel, string(p.Producer), p.By, string(p.Origin)} {
 		b = appendText(b, text)
 	}
+	if p.Member != "" { // Only rows of ConditionFormat have this field.
+		b = appendText(b, string(p.Member))
+	}
 	return b
 }
 
@@ -183,6 +189,9 @@ func decodePast(value []byte) (registry.Past, bool) {
 	p := registry.Past{
 		First: r.uvarint(), Last: r.uvarint(), Began: int64(r.uvarint()), Ended: int64(r.uvarint()), Count: int(r.uvarint()),
 		Kind: registry.EventKind(r.text()), Topic: r.text(), Channel: r.text(), Producer: registry.ProducerID(r.text()), By: r.text(), Origin: registry.NodeID(r.text()),
+	}
+	if len(r.rest) > 0 {
+		p.Member = registry.NodeID(r.text())
 	}
 	return p, !r.failed && len(r.rest) == 0
 }

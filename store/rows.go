@@ -32,7 +32,7 @@ import (
 //	origin        v epoch, v number, v index, one byte per result
 //	meta          9 x 8 bytes, see meta
 
-// noFlags is the row of a topic or channel: they have no properties yet.
+// noFlags begins the row of a topic or channel: they have no properties yet. See Change.nameRow.
 const noFlags = "\x00"
 
 // registration is a registration: who holds it, and the log index at which its

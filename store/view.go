@@ -236,7 +236,7 @@ func (v *View) info(p registry.ProducerID, row []byte) registry.ProducerInfo {
 //   - a topic with an absence exists and has no undrained nsqd
 //   - a gap has its registration unless it is intended, and a repair has its gap unless it is pausing
 //
-// It is for tests and for operators who suspect something; nothing calls it in service.
+// Only tests call it.
 func (v *View) Check() error {
 	errs := []error{v.checkSums()}
 	report := func(ok bool, format string, args ...any) {

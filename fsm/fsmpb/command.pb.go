@@ -141,9 +141,12 @@ type Command struct {
 	//	*Command_Release
 	//	*Command_RegisterAndRepair
 	//	*Command_AdvanceRepair
+	//	*Command_RecordMembers
+	//	*Command_RecordEvent
 	Kind               isCommand_Kind `protobuf_oneof:"kind"`
 	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
 	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
+	UnlessChangedAfter *uint64        `protobuf:"varint,27,opt,name=unless_changed_after,json=unlessChangedAfter,proto3,oneof" json:"unless_changed_after,omitempty"` // a log index; since format 6
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -401,6 +404,24 @@ func (x *Command) GetAdvanceRepair() *AdvanceRepair {
 	return nil
 }
 
+func (x *Command) GetRecordMembers() *RecordMembers {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordMembers); ok {
+			return x.RecordMembers
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordEvent() *RecordEvent {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordEvent); ok {
+			return x.RecordEvent
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
@@ -411,6 +432,13 @@ func (x *Command) GetBy() string {
 func (x *Command) GetUnlessDeletedAfter() uint64 {
 	if x != nil && x.UnlessDeletedAfter != nil {
 		return *x.UnlessDeletedAfter
+	}
+	return 0
+}
+
+func (x *Command) GetUnlessChangedAfter() uint64 {
+	if x != nil && x.UnlessChangedAfter != nil {
+		return *x.UnlessChangedAfter
 	}
 	return 0
 }
@@ -515,6 +543,14 @@ type Command_AdvanceRepair struct {
 	AdvanceRepair *AdvanceRepair `protobuf:"bytes,26,opt,name=advance_repair,json=advanceRepair,proto3,oneof"` // since format 5
 }
 
+type Command_RecordMembers struct {
+	RecordMembers *RecordMembers `protobuf:"bytes,28,opt,name=record_members,json=recordMembers,proto3,oneof"` // since format 6
+}
+
+type Command_RecordEvent struct {
+	RecordEvent *RecordEvent `protobuf:"bytes,29,opt,name=record_event,json=recordEvent,proto3,oneof"` // since format 6
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -562,6 +598,10 @@ func (*Command_Release) isCommand_Kind() {}
 func (*Command_RegisterAndRepair) isCommand_Kind() {}
 
 func (*Command_AdvanceRepair) isCommand_Kind() {}
+
+func (*Command_RecordMembers) isCommand_Kind() {}
+
+func (*Command_RecordEvent) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -1402,6 +1442,126 @@ func (x *AdvanceRepair) GetFailure() string {
 	return ""
 }
 
+type RecordMembers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Leader        string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
+	Peers         []string               `protobuf:"bytes,3,rep,name=peers,proto3" json:"peers,omitempty"`
+	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordMembers) Reset() {
+	*x = RecordMembers{}
+	mi := &file_command_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordMembers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordMembers) ProtoMessage() {}
+
+func (x *RecordMembers) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordMembers.ProtoReflect.Descriptor instead.
+func (*RecordMembers) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RecordMembers) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *RecordMembers) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *RecordMembers) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *RecordMembers) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+type RecordEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Member        string                 `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordEvent) Reset() {
+	*x = RecordEvent{}
+	mi := &file_command_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordEvent) ProtoMessage() {}
+
+func (x *RecordEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
+func (*RecordEvent) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RecordEvent) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *RecordEvent) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
 type Noop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1410,7 +1570,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1582,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1595,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 // RaiseFormat must be understood by all releases: it tells those that are too
@@ -1450,7 +1610,7 @@ type RaiseFormat struct {
 
 func (x *RaiseFormat) Reset() {
 	*x = RaiseFormat{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1622,7 @@ func (x *RaiseFormat) String() string {
 func (*RaiseFormat) ProtoMessage() {}
 
 func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1635,7 @@ func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormat.ProtoReflect.Descriptor instead.
 func (*RaiseFormat) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseFormat) GetFormat() uint32 {
@@ -1503,7 +1663,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xcc\f\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\xa6\x0e\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1533,11 +1693,15 @@ const file_command_proto_rawDesc = "" +
 	"\x10confirm_deletion\x18\x16 \x01(\v2\x16.lookupd.fsm.v1.NameAtH\x00R\x0fconfirmDeletion\x127\n" +
 	"\arelease\x18\x17 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\arelease\x12M\n" +
 	"\x13register_and_repair\x18\x19 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\x11registerAndRepair\x12F\n" +
-	"\x0eadvance_repair\x18\x1a \x01(\v2\x1d.lookupd.fsm.v1.AdvanceRepairH\x00R\radvanceRepair\x12\x0e\n" +
+	"\x0eadvance_repair\x18\x1a \x01(\v2\x1d.lookupd.fsm.v1.AdvanceRepairH\x00R\radvanceRepair\x12F\n" +
+	"\x0erecord_members\x18\x1c \x01(\v2\x1d.lookupd.fsm.v1.RecordMembersH\x00R\rrecordMembers\x12@\n" +
+	"\frecord_event\x18\x1d \x01(\v2\x1b.lookupd.fsm.v1.RecordEventH\x00R\vrecordEvent\x12\x0e\n" +
 	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
-	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01B\x06\n" +
+	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01\x125\n" +
+	"\x14unless_changed_after\x18\x1b \x01(\x04H\x02R\x12unlessChangedAfter\x88\x01\x01B\x06\n" +
 	"\x04kindB\x17\n" +
-	"\x15_unless_deleted_after\"a\n" +
+	"\x15_unless_deleted_afterB\x17\n" +
+	"\x15_unless_changed_after\"a\n" +
 	"\aSession\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
@@ -1598,7 +1762,16 @@ const file_command_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04step\x18\x05 \x01(\rR\x04step\x12\x18\n" +
-	"\afailure\x18\x06 \x01(\tR\afailure\"\x06\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\"p\n" +
+	"\rRecordMembers\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
+	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x14\n" +
+	"\x05peers\x18\x03 \x03(\tR\x05peers\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"9\n" +
+	"\vRecordEvent\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\vRaiseFormat\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
@@ -1616,7 +1789,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_command_proto_goTypes = []any{
 	(*Batch)(nil),         // 0: lookupd.fsm.v1.Batch
 	(*Command)(nil),       // 1: lookupd.fsm.v1.Command
@@ -1633,8 +1806,10 @@ var file_command_proto_goTypes = []any{
 	(*FinishDrain)(nil),   // 12: lookupd.fsm.v1.FinishDrain
 	(*SetAddress)(nil),    // 13: lookupd.fsm.v1.SetAddress
 	(*AdvanceRepair)(nil), // 14: lookupd.fsm.v1.AdvanceRepair
-	(*Noop)(nil),          // 15: lookupd.fsm.v1.Noop
-	(*RaiseFormat)(nil),   // 16: lookupd.fsm.v1.RaiseFormat
+	(*RecordMembers)(nil), // 15: lookupd.fsm.v1.RecordMembers
+	(*RecordEvent)(nil),   // 16: lookupd.fsm.v1.RecordEvent
+	(*Noop)(nil),          // 17: lookupd.fsm.v1.Noop
+	(*RaiseFormat)(nil),   // 18: lookupd.fsm.v1.RaiseFormat
 }
 var file_command_proto_depIdxs = []int32{
 	1,  // 0: lookupd.fsm.v1.Batch.commands:type_name -> lookupd.fsm.v1.Command
@@ -1650,9 +1825,9 @@ var file_command_proto_depIdxs = []int32{
 	7,  // 10: lookupd.fsm.v1.Command.delete_channel:type_name -> lookupd.fsm.v1.Name
 	9,  // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
 	10, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
-	15, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
+	17, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
 	3,  // 14: lookupd.fsm.v1.Command.end_orphan:type_name -> lookupd.fsm.v1.EndOrphan
-	16, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
+	18, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
 	11, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
 	12, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
 	13, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
@@ -1662,15 +1837,17 @@ var file_command_proto_depIdxs = []int32{
 	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
 	6,  // 23: lookupd.fsm.v1.Command.register_and_repair:type_name -> lookupd.fsm.v1.Declaration
 	14, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
-	2,  // 25: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 26: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 27: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 28: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	15, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
+	16, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
+	2,  // 27: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 28: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 29: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 30: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1703,6 +1880,8 @@ func file_command_proto_init() {
 		(*Command_Release)(nil),
 		(*Command_RegisterAndRepair)(nil),
 		(*Command_AdvanceRepair)(nil),
+		(*Command_RecordMembers)(nil),
+		(*Command_RecordEvent)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1710,7 +1889,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -13,7 +13,7 @@ import (
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
-// TestDirectoriesOfLinux has rows of docs/dev/bad-inputs.md that need Linux to show.
+// TestDirectoriesOfLinux covers problems of a data directory that only Linux can show.
 func TestDirectoriesOfLinux(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"C4 not writable":       notWritable,

@@ -13,8 +13,7 @@ import (
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-// TestBadInputs has the rows of docs/dev/bad-inputs.md that are more than one
-// damage and what a start says to it.
+// TestBadInputs covers problems of a data directory that take more than one step to set up.
 func TestBadInputs(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"B3 snapshot of another cluster":       foreignSnapshot,

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,6 +44,8 @@ const (
 type Dir struct {
 	path string
 	lock *os.File
+
+	snapshotFailure atomic.Pointer[snapshotFailure] // It is nil once a snapshot has succeeded.
 }
 
 // Open locks the directory, and creates it if there is none, readable for its owner

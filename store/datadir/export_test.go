@@ -15,3 +15,6 @@ func CheckLogOf(id Identity, l *raftlog.Log, snapshot raftlog.Position) error {
 func Record(data json.RawMessage) ([]byte, error) {
 	return json.Marshal(record{recordFormat, raftlog.Checksum(data), data})
 }
+
+// WriteUnnamed is the probe of CheckSnapshot.
+var WriteUnnamed = writeUnnamed

@@ -20,7 +20,7 @@ const identityFile = "node.json"
 
 // ErrBadNodeName: a peer's name must be 1 to 64 letters, digits, dots,
 // underscores and dashes.
-var ErrBadNodeName = errors.New("invalid node name")
+var ErrBadNodeName = errors.New("invalid peer name")
 
 var nodeID = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,64}-[0-9a-f]{8}$`)
 
@@ -75,7 +75,7 @@ func (d *Dir) LoadIdentity() (id Identity, found bool, err error) {
 	case missing:
 		return Identity{}, false, nil
 	case err == nil && !ValidNodeID(id.NodeID):
-		err = fmt.Errorf("%s: %w: node id %q is not valid", d.Path(identityFile), store.ErrDamaged, id.NodeID)
+		err = fmt.Errorf("%s: %w: peer ID %q is not valid", d.Path(identityFile), store.ErrDamaged, id.NodeID)
 	}
 	if err != nil {
 		return Identity{}, false, err

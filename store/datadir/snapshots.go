@@ -53,6 +53,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, transport)
 	if err != nil {
+		s.dir.noteSnapshotError(err)
 		return nil, err
 	}
 	at := filepath.Join(raftDir, snapshotsDir, sink.ID())
@@ -74,10 +75,17 @@ type snapshotSink struct {
 	content *os.File // raft may keep its own open, and so the space in use
 }
 
+func (s *snapshotSink) Write(p []byte) (int, error) {
+	n, err := s.SnapshotSink.Write(p)
+	s.dir.noteSnapshotError(err)
+	return n, err
+}
+
 // Close finishes the snapshot, then adds the checksum. If a crash prevents that, the
 // snapshot is used without one.
-func (s *snapshotSink) Close() error {
-	err := s.SnapshotSink.Close()
+func (s *snapshotSink) Close() (err error) {
+	defer func() { s.dir.noteSnapshotError(err) }()
+	err = s.SnapshotSink.Close()
 	if _, missing := os.Lstat(s.dir.Path(s.at)); missing != nil {
 		return errors.Join(err, s.remove())
 	}
@@ -92,6 +100,7 @@ func (s *snapshotSink) Close() error {
 	if err := s.dir.writeFile(filepath.Join(s.at, checksumFile), []byte(raftlog.Checksum(meta))); err != nil {
 		return err
 	}
+	s.dir.snapshotFailure.Store(nil)
 	if s.stored != nil {
 		s.stored(s.end)
 	}

@@ -331,7 +331,7 @@ func (g *diskGuard) run(what string, op func() error) error {
 			g.fatal(fmt.Errorf("%w: %s takes more than %s", ErrDiskHung, what, g.hungAfter))
 		})
 		defer stop()
-		return guarded(op)
+		return restoreResizeError(g.path, guarded(op))
 	})
 	switch {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, raftboltdb.ErrKeyNotFound), errors.Is(err, bbolterrors.ErrDatabaseNotOpen):

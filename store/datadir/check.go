@@ -1,0 +1,64 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// minFreeInodes covers the files of a snapshot, and of the state that is restored from it.
+	minFreeInodes = 16
+	// snapshotFailureTTL is longer than the time between two attempts to take a snapshot.
+	snapshotFailureTTL = 2 * time.Minute
+)
+
+// snapshotFailure is a snapshot that has exceeded a limit which cannot be queried.
+type snapshotFailure struct {
+	err error
+	at  time.Time
+}
+
+// noteSnapshotError remembers err if it says that a quota or a maximum file size is exceeded.
+func (d *Dir) noteSnapshotError(err error) {
+	for _, limit := range []error{syscall.EDQUOT, syscall.EFBIG} {
+		if errors.Is(err, limit) {
+			d.snapshotFailure.Store(&snapshotFailure{limit, time.Now()})
+		}
+	}
+}
+
+// CheckSnapshot returns why a snapshot of the given size could not be written, or nil if it knows of no reason. It
+// does not look at free bytes, which FreeDisk reports.
+//
+// Querying a quota takes privileges. With probe, CheckSnapshot writes one block to detect a quota that is used up. A
+// quota that is merely too small shows only once a snapshot has failed.
+func (d *Dir) CheckSnapshot(size int64, probe bool) error {
+	path := d.Path(raftDir, snapshotsDir)
+	if err := unix.Access(path, unix.W_OK|unix.X_OK); err != nil {
+		return fmt.Errorf("%s is not writable: %w", path, err)
+	}
+	var stat unix.Statfs_t
+	// A file system without a fixed number of inodes reports a total of 0.
+	if unix.Statfs(path, &stat) == nil && stat.Files > 0 && stat.Ffree < minFreeInodes {
+		return fmt.Errorf("the file system of %s has only %d free inodes", path, stat.Ffree)
+	}
+	var limit unix.Rlimit
+	if needed := uint64(size) + spareDisk; unix.Getrlimit(unix.RLIMIT_FSIZE, &limit) == nil && limit.Cur < needed {
+		return fmt.Errorf("the file size limit (ulimit -f) is %d bytes, but %d are needed", limit.Cur, needed)
+	}
+	if failure := d.snapshotFailure.Load(); failure != nil && time.Since(failure.at) < snapshotFailureTTL {
+		return fmt.Errorf("the latest snapshot in %s has failed: %w", path, failure.err)
+	}
+	if probe {
+		// Other errors prove nothing. For example, not every file system supports unnamed files.
+		if err := writeUnnamed(path); errors.Is(err, syscall.EDQUOT) || errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package datadir
+
+import "errors"
+
+func writeUnnamed(string) error { return errors.ErrUnsupported }
