@@ -167,4 +167,5 @@ type PastChange struct {
 	NSQD    registry.ProducerID `json:"nsqd,omitempty"` // NSQD is empty if several nsqds were involved.
 	By      string              `json:"by,omitempty"`   // By is the IP address of the HTTP client that made the change.
 	Peer    string              `json:"peer"`
+	Member  string              `json:"member,omitempty"` // Member names the peer that the change concerns.
 }

@@ -1,6 +1,10 @@
 package api
 
-import "github.com/lookupd/lookupd/registry"
+import (
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+)
 
 // State summarizes the health of the whole cluster.
 type State string
@@ -65,7 +69,10 @@ type Status struct {
 	// planned or acknowledged. Lost groups them by their last nsqd and has at most ten entries.
 	LostTopics int                   `json:"lost_topics"`
 	Lost       []registry.LostTopics `json:"lost,omitempty"`
+	// StrandedNSQDs counts the nsqds that were connected only to peers that are no longer members, as after a recovery.
+	StrandedNSQDs int `json:"stranded_nsqds,omitempty"`
 	ChannelRepair
+	RefusedClients
 	Peers []PeerStatus `json:"peers"` // Peers is sorted by name, then by ID.
 }
 
@@ -91,10 +98,19 @@ type PeerStatus struct {
 	OnNoQuorum    NoQuorumMode `json:"on_no_quorum,omitempty"`
 	// RepairChannels is the peer's -repair-channels. It is nil if that is unknown.
 	RepairChannels *bool `json:"repair_channels,omitempty"`
+	// BootstrapExpect is the peer's -bootstrap-expect, which may be outdated if the cluster has been scaled.
+	BootstrapExpect int `json:"bootstrap_expect,omitempty"`
+	// ClockOffsetMS is how far the peer's clock is at least ahead of the reporting peer's, or behind if it is
+	// negative. It is nil if that is unknown.
+	ClockOffsetMS *int64 `json:"clock_offset_ms,omitempty"`
 	PeerSessions
+	// Refusing reports whether the peer has refused a client in the last 10 minutes. It is nil if that is unknown.
+	Refusing *bool `json:"refusing,omitempty"`
 	// DiskLow reports whether the peer rejects new topics and channels for lack of disk space. It is nil if unknown.
 	DiskLow  *bool  `json:"disk_low,omitempty"`
 	FreeDisk uint64 `json:"free_disk"` // FreeDisk is the free space in the data directory, in bytes.
+	// DiskProblem says why the peer's next snapshot would fail, apart from free space. DiskLow is true then.
+	DiskProblem string `json:"disk_problem,omitempty"`
 	// SlowWrites counts the Raft log writes of the last 10 minutes that took more than half a second.
 	SlowWrites int             `json:"slow_writes"`
 	UptimeMS   int64           `json:"uptime_ms"`
@@ -107,6 +123,8 @@ type PeerStatus struct {
 	Foreign         []ForeignPeer         `json:"foreign"`
 	Limits          []LimitUse            `json:"limits"`
 	Error           string                `json:"error,omitempty"` // Error says why the peer does not serve.
+	// TLSError is set if the peer counts as down because it and the reporting peer reject each other's TLS setup.
+	TLSError string `json:"tls_error,omitempty"`
 }
 
 // ForeignPeer is a member of another cluster that has contacted this one.
@@ -115,6 +133,14 @@ type ForeignPeer struct {
 	ClusterID string          `json:"cluster_id"`
 	Address   string          `json:"address"` // Address is the foreign peer's gossip address.
 	InJoin    bool            `json:"in_join"` // InJoin is true if -join lists it, so one cluster was intended.
+}
+
+// BelongsWith reports whether f was meant to be in one cluster with peers. Either -join names it, or it is a member
+// that seems to be down, as a recovered peer is for the peers that it has left behind.
+func (f ForeignPeer) BelongsWith(peers []PeerStatus) bool {
+	return f.InJoin || slices.ContainsFunc(peers, func(p PeerStatus) bool {
+		return p.ID == f.ID && p.Role != RoleJoining && p.Health == HealthDown
+	})
 }
 
 // PeerSessions describes the nsqd sessions of one peer.
@@ -171,9 +197,13 @@ type Security struct {
 	GossipKey bool `json:"gossip_key"`
 	// CertificateEnds and HTTPCertificateEnds are the expiry times of the peer and HTTP certificates, in Unix seconds.
 	// They are 0 if there is no such certificate.
-	CertificateEnds     int64       `json:"certificate_ends"`
-	HTTPCertificateEnds int64       `json:"http_certificate_ends"`
-	FileErrors          []FileError `json:"file_errors,omitempty"`
+	CertificateEnds     int64 `json:"certificate_ends"`
+	HTTPCertificateEnds int64 `json:"http_certificate_ends"`
+	// CertificateLifetimeMS and HTTPCertificateLifetimeMS are their validity periods. They are 0 if a CA expires
+	// first, and in older releases.
+	CertificateLifetimeMS     int64       `json:"certificate_lifetime_ms,omitempty"`
+	HTTPCertificateLifetimeMS int64       `json:"http_certificate_lifetime_ms,omitempty"`
+	FileErrors                []FileError `json:"file_errors,omitempty"`
 }
 
 // FileError explains why a peer cannot reload a certificate, key or token file.

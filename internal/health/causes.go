@@ -22,8 +22,9 @@ const (
 	CauseNoQuorum         Cause = "no_quorum"
 	CausePeersDisagree    Cause = "peers_disagree"
 	CauseNSQDUnhealthy    Cause = "nsqd_unhealthy"
-	CauseNSQDUnregistered Cause = "nsqd_unregistered"
 	CauseNSQDGone         Cause = "nsqd_gone"
+	CauseNSQDRefused      Cause = "nsqd_refused"
+	CauseNSQDUnregistered Cause = "nsqd_unregistered"
 	CauseNSQDSilent       Cause = "nsqd_silent"
 	CauseNSQDDrained      Cause = "nsqd_drained"
 	CauseAddressShared    Cause = "address_shared"
@@ -46,6 +47,8 @@ const (
 	CauseTopicUnused          Cause = "topic_unused"
 	CauseTopicTombstoned      Cause = "topic_tombstoned"
 	CauseTopicPaused          Cause = "topic_paused"
+	CauseConsumerRefused      Cause = "consumer_refused"
+	CauseTopicMisspelled      Cause = "topic_misspelled"
 	CauseNoChannel            Cause = "no_channel"
 	CauseChannelMissing       Cause = "channel_missing"
 	CauseChannelUnregistered  Cause = "channel_unregistered"
@@ -67,12 +70,14 @@ const (
 var Causes = []Cause{
 	CauseNone, CauseTopicRetired,
 
-	CauseNoQuorum, CausePeersDisagree, CauseNSQDUnhealthy, CauseNSQDUnregistered, CauseNSQDGone, CauseNSQDSilent,
+	CauseNoQuorum, CausePeersDisagree, CauseNSQDUnhealthy,
+	CauseNSQDGone, CauseNSQDRefused, CauseNSQDUnregistered, CauseNSQDSilent,
 	CauseNSQDDrained, CauseAddressShared, CauseAddressLoopback, CauseAddressWrong, CauseNSQDHangs,
 	CauseNSQDUnreachable, CauseRepairPaused, CauseChannelsSkipped, CauseStatsUnavailable, CauseNSQDLeft,
 
 	CauseTopicUnknown, CauseTopicDeleted, CauseTopicUnregistered, CauseTopicLost, CauseTopicUnused,
-	CauseTopicTombstoned, CauseTopicPaused, CauseNoChannel, CauseChannelMissing, CauseChannelUnregistered,
+	CauseTopicTombstoned, CauseTopicPaused, CauseConsumerRefused, CauseTopicMisspelled,
+	CauseNoChannel, CauseChannelMissing, CauseChannelUnregistered,
 	CauseChannelPaused, CauseChannelAbandoned, CauseNoConsumer, CauseConsumerElsewhere, CauseConsumerReconnecting,
 	CauseConsumerNotReady, CauseMaxInFlightLow, CauseMessagesTimeOut, CauseMessagesRequeued, CauseMessagesDropped,
 	CauseBacklogGrowing, CauseNoProgress,
@@ -92,11 +97,3 @@ func compareLevels(a, b api.Level) int {
 }
 
 func worse(a, b api.Level) api.Level { return slices.MaxFunc([]api.Level{a, b}, compareLevels) }
-
-// levelFor returns the level of a broken step: it is critical if it holds up messages.
-func levelFor(waiting int64) api.Level {
-	if waiting > 0 {
-		return api.LevelCrit
-	}
-	return api.LevelWarn
-}

@@ -30,6 +30,9 @@ type rule struct {
 	redacted string
 	// lacks, if set, says what evidence is missing. A rule without findings passes only if lacks returns "".
 	lacks func(*api.Status) string
+	// readsRegistry marks a rule that judges the local registry. It does not run without a quorum, because the peer
+	// may have missed the changes that ended a problem.
+	readsRegistry bool
 }
 
 // reportFunc records a finding. The level defaults to a warning, and the runbook to that of the rule.
@@ -52,6 +55,10 @@ func Check(f Facts) api.Check {
 	c := api.Check{SeenBy: f.Status.SeenBy, Status: f.Status.Sentence}
 	for _, r := range rules {
 		before := len(c.Findings)
+		if r.readsRegistry && !hasQuorum(&f.Status) {
+			c.Add(r.withoutFindings(&f.Status))
+			continue
+		}
 		r.run(f, func(finding api.Finding) {
 			finding.Rule, finding.Level = r.name, cmp.Or(finding.Level, api.LevelWarn)
 			if page := cmp.Or(finding.Runbook, r.runbook); page != "" {
@@ -70,13 +77,22 @@ func Check(f Facts) api.Check {
 }
 
 func (r rule) withoutFindings(s *api.Status) api.Finding {
-	if r.lacks != nil {
-		if reason := r.lacks(s); reason != "" {
-			return api.Finding{Rule: r.name, Level: api.LevelUnknown, What: "not checked: " + reason}
-		}
+	var reason string
+	if isOutsideCluster(s) {
+		reason = notAMember
+	} else if r.lacks != nil {
+		reason = r.lacks(s)
+	}
+	if reason != "" {
+		return api.Finding{Rule: r.name, Level: api.LevelUnknown, What: "not checked: " + reason}
 	}
 	return api.Finding{Rule: r.name, Level: api.LevelOK, What: r.passed}
 }
+
+const notAMember = "the queried peer is not a member of a cluster yet"
+
+// isOutsideCluster reports whether the reporting peer is new, and so knows neither the members nor the registry.
+func isOutsideCluster(s *api.Status) bool { return s.State == api.StateStarting && s.ClusterID == "" }
 
 // lacksQuorum is for rules that need an up-to-date registry or information from the leader.
 func lacksQuorum(s *api.Status) string {
@@ -106,7 +122,7 @@ func RedactCheck(c api.Check) api.Check {
 			replaced[f.Rule] = true
 			redacted.Add(api.Finding{
 				Rule: f.Rule, Level: f.Level, What: rules[i].redacted, Impact: f.Impact, Runbook: f.Runbook,
-				Next: "ask with a lookup token, which shows the nsqds",
+				Next: "ask with a lookup token, which shows the details",
 			})
 		}
 	}
@@ -116,6 +132,10 @@ func RedactCheck(c api.Check) api.Check {
 // RedactStatus returns a copy of s that names no nsqd or topic, for callers that may not read the registry.
 func RedactStatus(s api.Status) api.Status {
 	s.Lost, s.Gaps, s.Pauses, s.Peers = nil, nil, nil, slices.Clone(s.Peers)
+	s.Refusals = slices.Clone(s.Refusals)
+	for i := range s.Refusals {
+		s.Refusals[i].Topics = nil
+	}
 	for i := range s.Peers {
 		p := &s.Peers[i]
 		p.Shared, p.WithoutChannels, p.Missing, p.Unverified = []api.SharedAddress{}, nil, nil, nil

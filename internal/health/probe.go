@@ -39,6 +39,9 @@ func CheckSize(peers []api.PeerStatus, expected int) []api.Finding {
 	if expected <= 0 || len(members) == expected {
 		return nil
 	}
+	if len(members) == 0 {
+		return []api.Finding{{Rule: "expected", Level: api.LevelUnknown, What: "not checked: " + notAMember}}
+	}
 	return []api.Finding{{
 		Rule: "expected", Level: api.LevelCrit, Next: "start the missing ones with -join, or correct --expect",
 		What: fmt.Sprintf("%d peers are members, %d are expected", len(members), expected),
@@ -91,7 +94,7 @@ func (p Probe) nsqdFindings() (found []api.Finding) {
 				Level: api.LevelWarn, Subject: string(n.ID),
 				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
 				Impact: "consumers do not find it for these topics",
-				Next:   "they were deleted in lookupd, or refused; see " + text.Command("why", topics[0]),
+				Next:   "they were deleted in lookupd, or wait for room; see " + text.Command("why", topics[0]),
 			})
 		}
 	}
@@ -172,7 +175,7 @@ func (p Probe) lookupdFindings() (found []api.Finding) {
 			Impact: "each of their changes can take a second longer",
 			What: "nothing answers from here at " + address + ", which these nsqds still know: " +
 				text.List(stray[address]),
-			Next: next,
+			Next: "if a peer belongs there, start it. Otherwise " + next,
 		})
 	}
 	if len(found) == 0 {

@@ -238,7 +238,7 @@ func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
 		findings := health.Why(e).Findings
 		f := findings[len(findings)-1]
 		if f.Cause != health.CauseNoChannel || f.Command != test.want ||
-			strings.Contains(f.Next, "Start a consumer") != (test.want == "") {
+			strings.Contains(f.Next, "a consumer should be running") != (test.want == "") {
 			t.Errorf("%s: got %+v", name, f)
 		}
 		if first := findings[0]; test.paused && !strings.HasPrefix(first.Next, "First create all its channels") {

@@ -25,6 +25,8 @@ const (
 	slowWritesWarn  = 3 // A single slow write may only mean that the whole host paused.
 )
 
+const waitForStart = "wait a few seconds. If it keeps restarting, see its log"
+
 // maxLoopbackFindings is the number of nsqds that checkLoopback names individually.
 const maxLoopbackFindings = 10
 
@@ -48,6 +50,10 @@ var rules = []rule{
 	{name: "versions", run: checkVersions, lacks: lacksPeers, passed: "all peers run one version"},
 	{name: "settings", run: checkRepairSetting, lacks: lacksPeers, passed: "the peers agree on -repair-channels"},
 	{
+		name: "clocks", run: checkClocks, lacks: lacksPeers,
+		passed: fmt.Sprintf("no two peers report times that are %v apart", maxClockSkew),
+	},
+	{
 		name: "addresses", run: eachPeer(checkHTTPAddress), lacks: lacksPeers,
 		passed: "every peer answers at its advertised address",
 	},
@@ -57,14 +63,14 @@ var rules = []rule{
 	},
 	{
 		name: "certificates", run: eachPeer(checkCertificates), lacks: lacksPeers, runbook: "CertificateEnds",
-		passed: "no certificate expires within 30 days",
+		passed: "no certificate is due for renewal",
 	},
 	{
 		name: "files", run: eachPeer(checkFiles), lacks: lacksPeers, runbook: "FileUnusable",
 		passed: "certificates, keys and tokens can be loaded again",
 	},
 	{
-		name: "orphans", run: eachPeer(checkOrphans), lacks: lacksQuorum, runbook: "OrphansHeld",
+		name: "orphans", run: checkOrphans, lacks: lacksQuorum, runbook: "OrphansHeld",
 		passed: "no nsqd has lost its peer",
 	},
 	{
@@ -72,7 +78,7 @@ var rules = []rule{
 		passed: fmt.Sprintf("no registration waits for more than %v", maxPendingAge),
 	},
 	{
-		name: "topics", run: checkLostTopics, lacks: lacksQuorum, runbook: "TopicWithoutNSQD",
+		name: "topics", run: checkLostTopics, lacks: lacksQuorum, readsRegistry: true, runbook: "TopicWithoutNSQD",
 		passed: "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their last nsqd",
 	},
 	{
@@ -80,8 +86,8 @@ var rules = []rule{
 		passed: "no two nsqds announce one address", redacted: "two nsqds announce one address",
 	},
 	{
-		name: "producers", run: checkLoopback, lacks: lacksQuorum,
-		passed: "no producer announces loopback to others", redacted: "an nsqd announces loopback to others",
+		name: "producers", run: checkLoopback, lacks: lacksQuorum, readsRegistry: true,
+		passed: "no nsqd announces loopback to others", redacted: "an nsqd announces loopback to others",
 	},
 	{
 		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
@@ -89,7 +95,7 @@ var rules = []rule{
 		redacted: "an nsqd creates topics without their channels",
 	},
 	{
-		name: "gaps", run: checkGaps, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
+		name: "gaps", run: checkGaps, lacks: lacksQuorum, readsRegistry: true, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd lacks all channels that a topic had when it got the topic",
 		redacted: "an nsqd has none of the channels of a topic",
 	},
@@ -104,13 +110,14 @@ var rules = []rule{
 		redacted: "a client registers name by name, because it cannot be verified as an nsqd",
 	},
 	{
-		name: "drained", run: checkDrained, lacks: lacksQuorum,
+		name: "drained", run: checkDrained, lacks: lacksQuorum, readsRegistry: true,
 		passed: "no drained nsqd is still connected", redacted: "a drained nsqd is still connected",
 	},
 	{
 		name: "missing", run: checkMissingNSQDs, lacks: lacksQuorum, runbook: "NSQDMissing",
 		passed: "no nsqd runs without being registered", redacted: "an nsqd runs, but is registered at no peer",
 	},
+	clientsRule,
 	{name: "limits", run: checkLimits, lacks: lacksQuorum, runbook: "LimitNear", passed: "no limit is used to 80 %"},
 	{
 		name: "disk", run: eachPeer(checkDisk), lacks: lacksPeers, runbook: "DiskLow",
@@ -123,12 +130,7 @@ func checkQuorum(f Facts, report reportFunc) {
 	stale := local.OnNoQuorum == api.NoQuorumStale
 	switch {
 	case !hasQuorum(&f.Status):
-		report(api.Finding{
-			Level: api.LevelCrit, What: f.Status.Sentence, Impact: lookupsWithoutQuorum(local) + ", registrations wait",
-			Next: "start the missing peers or fix the network between them; if they are lost for good, " +
-				"see docs/recovery.md",
-			Runbook: "NoQuorum",
-		})
+		report(describeNoQuorum(&f.Status))
 	case f.Status.Tolerance == 0 && voters > 1:
 		impact := "one more failure stops lookups and registrations"
 		if stale {
@@ -136,7 +138,7 @@ func checkQuorum(f Facts, report reportFunc) {
 		}
 		next := "add a peer with -join"
 		if slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool { return p.Health != api.HealthOK }) {
-			next = "start the peers that are down, or add one with -join"
+			next = cmp.Or(tlsAdvice(&f.Status), "bring back the peers that fail, or add one with -join")
 		}
 		report(api.Finding{What: "the cluster cannot tolerate another failure", Impact: impact, Next: next})
 	}
@@ -152,10 +154,62 @@ func checkQuorum(f Facts, report reportFunc) {
 			What: fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1), Next: next,
 		})
 	}
+	checkVoterShortage(f, report)
+}
+
+// describeNoQuorum explains why the reporting peer cannot serve. It cannot tell a peer that is down from one that it
+// does not reach, and a recovery from the wrong side of a partition would split the cluster.
+func describeNoQuorum(s *api.Status) api.Finding {
+	local := findPeer(s, s.SeenBy)
+	f := api.Finding{
+		Level: api.LevelCrit, What: s.Sentence, Impact: lookupsWithoutQuorum(local) + ", registrations wait",
+		Runbook: "NoQuorum",
+	}
+	if s.State == api.StateStarting && HasJustStarted(local) {
+		f.Level = api.LevelWarn
+	}
+	switch serving := peerNames(s.Peers, func(p api.PeerStatus) bool { return isServing(p) && p.ID != local.ID }); {
+	case tlsAdvice(s) != "":
+		f.Next = tlsAdvice(s)
+	case isOutsideCluster(s):
+		f.Impact = "it serves no clients, and knows nothing about the cluster"
+		f.Next = "see its log. If the cluster exists already, query one of its members"
+	case s.State == api.StateStarting:
+		f.Next = waitForStart
+	case serving != "":
+		f.Next = fmt.Sprintf("look at the log and the network of %s: the cluster works at %s", s.SeenBy, serving)
+	default:
+		f.Next = "start the missing peers. If they run, query them too, and fix the network between them. " +
+			"If they are lost for good, see docs/recovery.md"
+	}
+	return f
+}
+
+// checkVoterShortage reports a cluster that is smaller than it was set up, as after a recovery. The peers of a cluster
+// that was scaled down keep the old setting until they restart, so it is only a note if a failure is still tolerated.
+func checkVoterShortage(f Facts, report reportFunc) {
+	const minReplicated = 3
+	voters, expected := voterShortage(&f.Status)
+	if expected == 0 {
+		return
+	}
+	finding := api.Finding{
+		What: fmt.Sprintf("the cluster has only %s, but -bootstrap-expect is %d",
+			text.Plural(voters, "voter"), expected),
+		Impact: "it has less redundancy than it was set up with",
+		Next: "add the missing peers; after a recovery, see docs/recovery.md. " +
+			"If this size is intended, lower -bootstrap-expect",
+	}
+	if voters >= minReplicated {
+		finding.Level = api.LevelOK
+	}
+	report(finding)
 }
 
 func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
-	if p.Health == api.HealthStuck {
+	if p.Health == api.HealthStuck && HasJustStarted(p) {
+		report(api.Finding{What: p.Name + " has just started, and does not serve yet", Next: waitForStart})
+	} else if p.Health == api.HealthStuck {
 		finding := api.Finding{
 			SinceMS: &p.StuckMS, What: p.Name + " is stuck: " + p.Error, Impact: "its " + lookupsWithoutQuorum(p),
 			Next: "look at its log, its disk and its network (firewalls, MTU); " +
@@ -165,13 +219,22 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 			finding.Level, finding.Impact = api.LevelCrit, "no change is accepted until another peer leads"
 		}
 		report(finding)
+	} else if failsTLS(p) {
+		report(api.Finding{
+			What:   fmt.Sprintf("the TLS handshake of %s with %s fails: %s", f.Status.SeenBy, p.Name, p.TLSError),
+			Impact: "the two cannot work in one cluster", Next: tlsAdvice(&f.Status),
+		})
 	} else if p.Health != api.HealthOK {
+		// A peer that has stopped looks the same as one behind a firewall.
 		finding := api.Finding{
 			What:   p.Name + " is down: " + cmp.Or(p.Error, "it does not answer"),
-			Impact: "the cluster tolerates one failure fewer", Next: "restart it",
+			Impact: "the cluster tolerates one failure fewer",
+			Next:   "start it. If it runs, look at its log, and at the network between it and " + f.Status.SeenBy,
 		}
-		if f.Status.State != api.StateNoQuorum { // Removing a peer requires a quorum.
-			finding.Next = "restart it. If its host is gone for good"
+		if !hasQuorum(&f.Status) {
+			finding.Impact = ""
+		} else if ShouldOfferRemoval(&f.Status, p) {
+			finding.Next += ". If its host is gone for good"
 			finding.Command = text.Command("peer remove", p.Name)
 		}
 		if p.LastContactMS >= 0 {
@@ -187,13 +250,13 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 }
 
 // checkForeignClusters reports peers of other clusters. Any host can contact the gossip port, so a foreign peer is
-// critical only if -join names it.
+// critical only if it belongs here.
 func checkForeignClusters(f Facts, report reportFunc) {
 	found := map[registry.NodeID]bool{}
 	for _, level := range []api.Level{api.LevelCrit, api.LevelWarn} {
 		for _, p := range f.Status.Peers {
 			for _, other := range p.Foreign {
-				if found[other.ID] || level == api.LevelCrit && !other.InJoin {
+				if found[other.ID] || level == api.LevelCrit && !other.BelongsWith(f.Status.Peers) {
 					continue
 				}
 				found[other.ID] = true
@@ -202,10 +265,9 @@ func checkForeignClusters(f Facts, report reportFunc) {
 					What: fmt.Sprintf("%s at %s belongs to another cluster, %.64q",
 						other.ID.Name(), other.Address, other.ClusterID),
 					Impact: "the two clusters return different results",
-					Next: "keep the largest cluster. Save the topics of each other one: " +
-						"'lookupctl snapshot save FILE'. Stop its peers, run 'lookupctl reset' on their " +
-						"data directories, and start them with -join. Then 'lookupctl snapshot restore FILE'. " +
-						"If you want both clusters, correct -join on both sides",
+					Next: "if you want both clusters, correct -join on both sides. Otherwise keep the one that you " +
+						"have recovered or restored, or else the largest, and merge the other into it: " +
+						"see docs/runbooks/SeparateClusters.md",
 				})
 			}
 		}
@@ -297,25 +359,31 @@ func checkSecurity(_ Facts, p api.PeerStatus, report reportFunc) {
 }
 
 func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {
-	check := func(of, impact string, unix int64) {
+	check := func(of, impact string, unix, lifetimeMS int64) {
+		warn, crit := certificateWarn, certificateCrit
+		if lifetime := fromMillis(lifetimeMS); lifetime > 0 {
+			// Automatic renewal usually happens when a third of the lifetime is left.
+			warn, crit = min(warn, lifetime/4), min(crit, lifetime/10)
+		}
 		expiry := time.Unix(unix, 0)
 		left := expiry.Sub(f.Now)
-		if unix == 0 || left > certificateWarn {
+		if unix == 0 || left > warn {
 			return
 		}
 		finding := api.Finding{
-			What:   fmt.Sprintf("%s expires on %s", of, expiry.UTC().Format(time.DateOnly)),
+			What:   fmt.Sprintf("%s expires on %s", of, expiry.UTC().Format("2006-01-02 15:04 MST")),
 			Impact: impact, Next: "replace the file; lookupd reloads it automatically",
 		}
-		if left < certificateCrit {
+		if left < crit {
 			finding.Level = api.LevelCrit
 		}
 		report(finding)
 	}
 	if p.Security != nil {
-		check("the certificate of "+p.Name, "after that the other peers refuse it", p.Security.CertificateEnds)
+		check("the certificate of "+p.Name, "after that the other peers refuse it",
+			p.Security.CertificateEnds, p.Security.CertificateLifetimeMS)
 		check("the certificate of the HTTP port of "+p.Name, "after that HTTPS clients refuse it",
-			p.Security.HTTPCertificateEnds)
+			p.Security.HTTPCertificateEnds, p.Security.HTTPCertificateLifetimeMS)
 	}
 }
 
@@ -332,16 +400,28 @@ func checkFiles(_ Facts, p api.PeerStatus, report reportFunc) {
 	}
 }
 
-func checkOrphans(_ Facts, p api.PeerStatus, report reportFunc) {
+func checkOrphans(f Facts, report reportFunc) {
+	eachPeer(checkOrphansOfPeer)(f, report)
+	if n := f.Status.StrandedNSQDs; n > 0 {
+		report(api.Finding{
+			What:    "only peers that are no longer members had a connection to " + text.Plural(n, "nsqd"),
+			Impact:  "such an nsqd disappears from lookups after -inactive-producer-timeout",
+			Next:    "give it the addresses of the current peers. To find it",
+			Command: text.Command[string]("nsqd sessions --state=orphan"),
+		})
+	}
+}
+
+func checkOrphansOfPeer(_ Facts, p api.PeerStatus, report reportFunc) {
 	if p.Orphans > 0 {
 		expiry := fromMillis(p.OrphansEndMS).Round(time.Second)
-		next := "restart " + p.Name
+		next := "start " + p.Name + ", or repair the network to it"
 		if p.Health == api.HealthOK { // The peer has already restarted.
 			next = "wait for nsqds to reconnect, which takes up to 30 s"
 		}
 		report(api.Finding{
 			What:   fmt.Sprintf("%d sessions of %s have no connection; they end in %s", p.Orphans, p.Name, expiry),
-			Impact: "producers that have not reconnected by then disappear from lookups", Next: next,
+			Impact: "nsqds that have not reconnected by then disappear from lookups", Next: next,
 		})
 	}
 }
@@ -352,7 +432,8 @@ func checkPending(_ Facts, p api.PeerStatus, report reportFunc) {
 			SinceMS: &p.PendingMS,
 			What:    fmt.Sprintf("%d registrations that nsqds declared to %s are not committed", p.Pending, p.Name),
 			Impact:  "only fallback responses list these nsqds for the topics in question",
-			Next:    "restore the quorum, or fix slow disks and lagging peers; " + p.Name + " retries by itself",
+			Next: "restore the quorum, or fix a full or slow disk, a limit or a lagging peer; " +
+				p.Name + " retries by itself",
 		})
 	}
 }
@@ -376,7 +457,8 @@ func checkLostTopics(f Facts, report reportFunc) {
 		})
 		switch gone := lost.State == registry.IsGone; {
 		case gone && lost.Connected:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is back without the data", which, lost.NSQD)
+			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is connected but has not registered it again",
+				which, lost.NSQD)
 			finding.Next = "check its -data-path. If the data are gone for good, publish again or " + acknowledge
 		case gone && isRunning:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which runs but is not connected", which, lost.NSQD)
@@ -534,7 +616,7 @@ func checkLimits(f Facts, report reportFunc) {
 				What: fmt.Sprintf("%s cannot commit %s, because a limit is reached",
 					p.Name, text.Plural(p.Refused, "registration")),
 				Impact: "lookups lack these topics and channels until there is room",
-				Next:   "delete unused names, or raise -max-registrations; see docs/configuration.md",
+				Next:   "delete unused names, or raise -max-registrations or GOMEMLIMIT; see docs/configuration.md",
 			})
 		}
 		for _, l := range p.Limits {
@@ -557,7 +639,13 @@ func checkLimits(f Facts, report reportFunc) {
 }
 
 func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
-	if p.DiskLow != nil && *p.DiskLow {
+	if p.DiskProblem != "" {
+		report(api.Finding{
+			Level:  api.LevelCrit,
+			What:   fmt.Sprintf("%s cannot write its next snapshot: %s", p.Name, p.DiskProblem),
+			Impact: "it rejects new topics and channels", Next: "correct that on its host",
+		})
+	} else if isDiskLow(p) {
 		report(api.Finding{
 			Level:  api.LevelCrit,
 			What:   fmt.Sprintf("%s has %d MiB of disk left, less than it needs", p.Name, p.FreeDisk>>20),

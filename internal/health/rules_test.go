@@ -123,6 +123,10 @@ func TestRulesReportProblems(t *testing.T) {
 				s.Peers[0].Orphans, s.Peers[0].OrphansEndMS = 3, 5000
 			},
 		},
+		{
+			"nsqd of a former member", "orphans", "only peers that are no longer members had a connection to 1 nsqd",
+			api.LevelWarn, func(s *api.Status) { s.StrandedNSQDs = 1 },
+		},
 		{"heard one way only", "hearing", "a reaches b, which does not reach it", api.LevelWarn, func(s *api.Status) {
 			s.Peers[1].Contacts[0].AgeMS = 41_000
 		}},
@@ -166,6 +170,20 @@ func TestRulesReportProblems(t *testing.T) {
 			},
 		},
 		{
+			"a member was recovered as another cluster", "clusters",
+			`c at 10.0.0.9:4163 belongs to another cluster, "other"`, api.LevelCrit, func(s *api.Status) {
+				s.Peers[2].ID, s.Peers[2].Health = "c-00000003", api.HealthDown
+				s.Peers[1].Foreign = []api.ForeignPeer{{ID: "c-00000003", ClusterID: "other", Address: "10.0.0.9:4163"}}
+			},
+		},
+		{
+			"a copy of a running member was recovered", "clusters",
+			`c at 10.0.0.9:4163 belongs to another cluster, "other"`, api.LevelWarn, func(s *api.Status) {
+				s.Peers[2].ID = "c-00000003"
+				s.Peers[1].Foreign = []api.ForeignPeer{{ID: "c-00000003", ClusterID: "other", Address: "10.0.0.9:4163"}}
+			},
+		},
+		{
 			"an nsqd that runs unregistered", "missing", "n1:4150 runs, but is registered at no peer any more",
 			api.LevelWarn, func(s *api.Status) {
 				s.Peers[1].Missing = []registry.ProducerID{"n1:4150"}
@@ -191,6 +209,11 @@ func TestRulesReportProblems(t *testing.T) {
 		{
 			"disk below a high minimum", "disk", "a has 800 MiB of disk left", api.LevelCrit, func(s *api.Status) {
 				s.Peers[0].FreeDisk, s.Peers[0].DiskLow = 800<<20, new(true)
+			},
+		},
+		{
+			"no inodes", "disk", "a cannot write its next snapshot: no inodes", api.LevelCrit, func(s *api.Status) {
+				s.Peers[0].DiskProblem, s.Peers[0].DiskLow = "no inodes", new(true)
 			},
 		},
 		{

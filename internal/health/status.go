@@ -14,6 +14,9 @@ import (
 // startupGrace is how long a new or restarted peer may take to catch up before that counts as a failure.
 const startupGrace = 10 * time.Second
 
+// restartGrace is how long a peer may be down for a reboot or a deploy before advice mentions its removal.
+const restartGrace = 5 * time.Minute
+
 // LocalPeer describes the peer that reports a status.
 type LocalPeer struct {
 	Ready          bool          // Ready is true once the peer has caught up with a leader since it started.
@@ -26,10 +29,12 @@ type LocalPeer struct {
 // peer cannot read, even if other peers can, so that the status matches what lookups at the same address return.
 func Summarize(s *api.Status, local LocalPeer) {
 	markStuck(s.Peers)
+	dropOutdated(s, local)
 	s.Tolerance = tolerance(s.Peers)
 	peers := peersUp(s.Peers)
 	foreign, splitBrain := foreignPeers(s.Peers)
 	joining, links := peerNames(s.Peers, isJoining), brokenLinks(s.Peers)
+	diskLow := peerNames(s.Peers, isDiskLow)
 	switch {
 	case s.ClusterID == "":
 		s.State = api.StateStarting
@@ -46,8 +51,10 @@ func Summarize(s *api.Status, local LocalPeer) {
 			local.UnavailableFor.Round(time.Second), peers, lookupsWithoutQuorum(findPeer(s, s.SeenBy)))
 		if serving := peerNames(s.Peers, isServing); serving != "" && local.UnavailableFor > 0 {
 			s.Sentence += " Lookups still work at " + serving + "."
+		} else if slices.ContainsFunc(s.Peers, isDown) {
+			s.Sentence += " This is the view of " + s.SeenBy + "."
 		}
-	case slices.ContainsFunc(s.Peers, isFailing), s.Leader == "", splitBrain, len(links) > 0:
+	case slices.ContainsFunc(s.Peers, isFailing), s.Leader == "", splitBrain, len(links) > 0, diskLow != "":
 		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, canLose(s.Tolerance))
 		if s.Leader == "" {
 			s.Sentence += " An election is in progress."
@@ -61,15 +68,67 @@ func Summarize(s *api.Status, local LocalPeer) {
 	if findPeer(s, s.Leader).Health == api.HealthStuck {
 		s.Sentence += " No change is accepted until another peer leads."
 	}
+	if names := peerNames(s.Peers, failsTLS); names != "" {
+		s.Sentence += " The TLS handshake with " + names + " fails."
+	}
 	if len(links) > 0 {
 		s.Sentence += fmt.Sprintf(" Peer %s cannot reach %s.", links[0].from, links[0].to)
 	}
+	if diskLow != "" {
+		s.Sentence += " The disk of " + diskLow + " cannot take new topics and channels."
+	}
 	if s.LostTopics > 0 && hasQuorum(s) {
 		s.Sentence += " Consumers of " + text.Plural(s.LostTopics, "topic") + " find no nsqd."
+	} else if s.Counts.Topics > 0 && s.Counts.Producers == 0 && hasQuorum(s) {
+		s.Sentence += " No nsqd is connected."
+	}
+	if voters, expected := voterShortage(s); expected > 0 {
+		s.Sentence += fmt.Sprintf(" It has only %s, but -bootstrap-expect is %d.",
+			text.Plural(voters, "voter"), expected)
 	}
 	if foreign != "" {
 		s.Sentence += " Another cluster is in touch: " + foreign + "."
 	}
+}
+
+// dropOutdated removes the conclusions that peers have drawn from a registry that is not the cluster's current one.
+func dropOutdated(s *api.Status, local LocalPeer) {
+	if !local.Ready { // The peer has applied only a part of the log.
+		s.LostTopics, s.Lost, s.ChannelRepair = 0, nil, api.ChannelRepair{}
+	}
+	for i, p := range s.Peers {
+		if isUnavailable(p) {
+			s.Peers[i].Missing = nil
+		}
+	}
+}
+
+// voterShortage compares the number of voters, including those that are about to vote, with the highest
+// -bootstrap-expect. It returns zeros unless there are fewer.
+func voterShortage(s *api.Status) (voters, expected int) {
+	for _, p := range s.Peers {
+		expected = max(expected, p.BootstrapExpect)
+	}
+	voters = countPeers(s.Peers, func(p api.PeerStatus) bool { return isVoter(p) || isJoining(p) })
+	if voters >= expected || !hasQuorum(s) {
+		return 0, 0
+	}
+	return voters, expected
+}
+
+// ShouldOfferRemoval reports whether advice about a peer should mention its removal. That needs a quorum, and would
+// harm a peer that only restarts.
+func ShouldOfferRemoval(s *api.Status, p api.PeerStatus) bool {
+	downMS := p.LastContactMS
+	if downMS < 0 { // It has been down since the reporting peer started.
+		downMS = findPeer(s, s.SeenBy).UptimeMS
+	}
+	return isDown(p) && p.Role != api.RoleJoining && hasQuorum(s) && fromMillis(downMS) >= restartGrace
+}
+
+// HasJustStarted reports whether a peer that cannot serve may only be catching up.
+func HasJustStarted(p api.PeerStatus) bool {
+	return p.UptimeMS > 0 && fromMillis(p.UptimeMS) < startupGrace
 }
 
 // markStuck marks the members that cannot serve although another one can. If no peer serves, the cause is the missing
@@ -137,17 +196,17 @@ func cannotReach(p, q api.PeerStatus) bool {
 	})
 }
 
-// foreignPeers lists the members of other clusters that contacted this one, and reports whether -join names any.
-func foreignPeers(peers []api.PeerStatus) (list string, inJoin bool) {
+// foreignPeers lists the members of other clusters that contacted this one, and reports whether any belongs here.
+func foreignPeers(peers []api.PeerStatus) (list string, split bool) {
 	var all []string
 	for _, p := range peers {
 		for _, other := range p.Foreign {
 			all = append(all, other.ID.Name()+" at "+other.Address)
-			inJoin = inJoin || other.InJoin
+			split = split || other.BelongsWith(peers)
 		}
 	}
 	slices.Sort(all)
-	return strings.Join(slices.Compact(all), ", "), inJoin
+	return strings.Join(slices.Compact(all), ", "), split
 }
 
 func peersUp(peers []api.PeerStatus) string {
@@ -185,6 +244,7 @@ func hasQuorum(s *api.Status) bool {
 
 func isVoter(p api.PeerStatus) bool       { return p.Role == api.RoleVoter || p.Role == api.RoleLeader }
 func isDown(p api.PeerStatus) bool        { return p.Health == api.HealthDown }
+func isDiskLow(p api.PeerStatus) bool     { return p.DiskLow != nil && *p.DiskLow }
 func isFailing(p api.PeerStatus) bool     { return p.Health != api.HealthOK }
 func isJoining(p api.PeerStatus) bool     { return !isVoter(p) && !p.NonVoter && !isFailing(p) }
 func isServing(p api.PeerStatus) bool     { return p.Serving != nil && *p.Serving }

@@ -60,6 +60,11 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 			func(s *api.Status) { s.Peers[2].Contacts[0].AgeMS = 8000 },
 			api.StateDegraded, 0, "Degraded. 3 of 3 peers up; " + last + " Peer c cannot reach a.",
 		},
+		"full disk": {
+			func(s *api.Status) { s.Peers[2].DiskLow = new(true) },
+			api.StateDegraded, 1,
+			"Degraded. 3 of 3 peers up; can lose 1. The disk of c cannot take new topics and channels.",
+		},
 		"election": {
 			func(s *api.Status) { s.Leader = ""; kill(&s.Peers[1]) },
 			api.StateDegraded, 0, "Degraded. 2 of 3 peers up (down: b); " + last + " An election is in progress.",
@@ -70,12 +75,13 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 		},
 		"no quorum": {
 			loseQuorum, api.StateNoQuorum, 0,
-			"No quorum for 30s. 1 of 3 peers up (down: b, c); lookups answer 503, nsqds stay connected.",
+			"No quorum for 30s. 1 of 3 peers up (down: b, c); lookups answer 503, nsqds stay connected. " +
+				"This is the view of a.",
 		},
 		"no quorum in stale mode": {
 			func(s *api.Status) { loseQuorum(s); s.Peers[0].OnNoQuorum = api.NoQuorumStale },
 			api.StateNoQuorum, 0, "No quorum for 30s. 1 of 3 peers up (down: b, c); " +
-				"lookups return possibly stale data, nsqds stay connected.",
+				"lookups return possibly stale data, nsqds stay connected. This is the view of a.",
 		},
 	} {
 		s := healthyStatus()

@@ -23,7 +23,7 @@ type Evidence struct {
 	Check    api.Check
 	NoQuorum bool             // NoQuorum is true if the registry could only be read as stale data.
 	Topic    *api.TopicState  // Topic is the selected topic, or nil if the registry has none.
-	Similar  string           // Similar is an existing topic whose name resembles that of a missing one.
+	Similar  string           // Similar is an existing topic whose name resembles that of a missing or unused one.
 	History  []api.PastChange // History holds the changes that the registry remembers, newest first.
 
 	// NoRegistry is true if the registry could not even be read as stale data. Only Status and Check are valid then.
@@ -34,6 +34,8 @@ type Evidence struct {
 	Running map[registry.ProducerID]bool // Running marks the Departures that still respond to consumers.
 	// Acknowledged marks the nsqds that were the last of a topic whose loss an operator has acknowledged.
 	Acknowledged map[registry.ProducerID]bool
+
+	ClientEvidence
 }
 
 // Diagnosis is the result of Why, and the JSON output of 'lookupctl why'.
@@ -43,6 +45,9 @@ type Diagnosis struct {
 	Cause    Cause           `json:"cause"`
 	Findings []Problem       `json:"findings"` // Findings is sorted with the worst first.
 	NSQDs    []DiagnosedNSQD `json:"nsqds"`
+
+	IntervalMS int64         `json:"interval_ms"` // IntervalMS is the time that the counts of Channels cover.
+	Channels   []ChannelFlow `json:"channels"`
 }
 
 // Problem is one broken step on the path of a message.
@@ -82,24 +87,29 @@ const maxExplained = 3
 
 // Why follows the path of a message through the cluster, each nsqd and each channel, and reports every step that is
 // broken. A step that it could not observe is a finding too, of level unknown.
+//
+// A finding is critical only if no healthy setup looks the same for a few seconds. A pause, a deploy and a batch
+// consumer all leave messages waiting, so waiting messages alone are at most a warning. No advice deletes messages.
 func Why(e Evidence) Diagnosis {
 	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
 	departures := Departures(e)
-	paths := tracePaths(e, nsqds)
+	measured := measure(nsqds, e.Name.Channel)
 	findings := slices.Concat(
 		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds), e.pauseProblems(),
-		e.lossProblems(), e.topicProblems(nsqds), paths.problems())
+		e.lossProblems(), e.topicProblems(nsqds), tracePaths(e, nsqds, measured).problems())
+	findings = append(findings, e.clientProblems(findings)...)
 	slices.SortStableFunc(findings, compareProblems)
 
 	d := Diagnosis{Level: api.LevelOK, Cause: CauseNone, Findings: append([]Problem{}, findings...)}
 	d.NSQDs = e.summarize(nsqds, departures, findings)
+	d.IntervalMS, d.Channels = e.Interval.Milliseconds(), measured.flows(findings)
 	switch retired := e.retirement(nsqds); {
 	case len(findings) > 0:
 		d.Level, d.Cause, d.Verdict = findings[0].Level, findings[0].Cause, Explain(findings, maxExplained)
 	case retired != "":
 		d.Cause, d.Verdict = CauseTopicRetired, retired
 	default:
-		d.Verdict = e.allIsWell(d.NSQDs, paths)
+		d.Verdict = e.verdictWithoutFindings(nsqds, measured)
 	}
 	if len(findings) == 0 && compareLevels(e.Check.Level, api.LevelOK) > 0 {
 		d.Verdict += "\nThe cluster has other findings: " + text.Command[string]("check")
@@ -142,34 +152,6 @@ func Explain(findings []Problem, limit int) string {
 		lines = append(lines, fmt.Sprintf("More findings: %s. -o wide shows all.", text.List(rest)))
 	}
 	return strings.Join(lines, "\n")
-}
-
-func (e Evidence) allIsWell(nsqds []DiagnosedNSQD, p *paths) string {
-	if len(p.channels) == 0 && e.Name.Topic == "" {
-		return "There is nothing to examine: no nsqd in use has a channel."
-	}
-	consumers, unread := 0, int64(0)
-	for _, n := range nsqds {
-		consumers, unread = consumers+n.Consumers, unread+n.Unread
-	}
-	subject := Describe(e.Name)
-	if e.Name.Topic == "" {
-		subject = text.Plural(len(p.channels), "channel") + " on " + text.Plural(len(nsqds), "nsqd")
-	}
-	verdict := fmt.Sprintf("All is well: %s of %s, and %s unread. Consumers finished %d in %v.",
-		text.Plural(consumers, "connection"), subject, text.Plural(unread, "message"), p.finished, e.Interval)
-	if p.deferred > 0 {
-		verdict += fmt.Sprintf("\nOf the unread messages, %d are deferred until later.", p.deferred)
-	}
-	if len(p.holding) > 0 {
-		verdict += fmt.Sprintf("\n%s held messages and finished none, such as %s. To tell slow from stuck, run: %s",
-			text.Plural(len(p.holding), "connection"), p.holding[0], p.rerun(e.Name))
-	}
-	if p.sampling > 0 {
-		verdict += fmt.Sprintf("\nnsqd discards messages on purpose for %s with a sample_rate.",
-			text.Plural(p.sampling, "connection"))
-	}
-	return verdict
 }
 
 // summarize returns a row for each nsqd. Those with the worst findings come first.

@@ -13,12 +13,15 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const checkConsumer = "check its lookupd addresses and its log"
+const (
+	checkConsumer = "start it, or check its lookupd addresses and its log"
+	startConsumer = "If its consumer should be running, " + checkConsumer
+)
 
 // describe puts a fault of a topic or channel into words.
 func (p *paths) describe(f *fault) Problem {
 	problem := Problem{
-		Cause: f.cause, Level: levelFor(f.waiting), Topic: f.Topic, Channel: f.Channel, Waiting: f.waiting,
+		Cause: f.cause, Level: api.LevelWarn, Topic: f.Topic, Channel: f.Channel, Waiting: f.waiting,
 	}
 	for _, n := range f.nsqds {
 		problem.NSQDs = append(problem.NSQDs, n.ID)
@@ -42,13 +45,17 @@ func (p *paths) describe(f *fault) Problem {
 }
 
 func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
+	isUnlisted := f.cause == CauseTopicDeleted || f.cause == CauseTopicUnregistered
+	if isUnlisted && f.waiting > 0 && !f.isRead && !registry.IsEphemeral(f.Topic) { // No consumer can find them.
+		problem.Level = api.LevelCrit
+	}
 	switch f.cause {
 	case CauseTopicDeleted:
 		deletion, _ := p.deletion(f.Topic)
 		problem.What = fmt.Sprintf("Topic %s was deleted in lookupd %s, but still exists on %s",
 			f.Topic, deletion, where)
-		problem.Next = fmt.Sprintf("To delete it with its messages, run %s. To keep it, make %s register it again",
-			text.Command("topic delete --everywhere", f.Topic), f.repairTarget())
+		problem.Next = fmt.Sprintf("If that was intended, delete it on the nsqds too. "+
+			"To keep it, make %s register it again", f.repairTarget())
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicUnregistered:
 		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
@@ -56,14 +63,13 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 			problem.Next = "Restore the quorum, which registering needs, and run this command again"
 			return
 		}
-		if i := slices.IndexFunc(p.Check.Findings, blocksRegistration); i >= 0 {
-			problem.What += ". This may be the reason: " + strings.TrimSuffix(p.Check.Findings[i].What, ".")
+		if obstacle, found := registrationObstacle(p.Check.Findings); found {
+			problem.What += ". This may be the reason: " + strings.TrimSuffix(obstacle.What, ".")
 		}
-		problem.Next = fmt.Sprintf("If 'lookupctl check' or the log of a peer reports a limit, raise it. "+
-			"Then make %s register the topic again", f.repairTarget())
+		problem.Next = fmt.Sprintf("If 'lookupctl check' or the log of a peer reports a limit, raise it; if a full "+
+			"disk, free some space. If the topic stays unregistered, make %s register it again", f.repairTarget())
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicTombstoned:
-		problem.Level = api.LevelWarn
 		problem.What = fmt.Sprintf("Topic %s is tombstoned on %s", f.Topic, where)
 		problem.Next = "Wait: the tombstone ends by itself after -tombstone-lifetime"
 	case CauseTopicPaused:
@@ -75,7 +81,8 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		}
 	case CauseNoChannel:
 		problem.What = fmt.Sprintf("Topic %s has no channel yet on %s", f.Topic, where)
-		problem.Next = "Start a consumer, or " + checkConsumer
+		problem.Next = "nsqd keeps the messages for the first channel. If a consumer should be running, " +
+			checkConsumer
 	case CauseStatsUnavailable:
 		problem.Level = api.LevelUnknown
 		problem.What = fmt.Sprintf("%s has registered topic %s, but its statistics lack it", f.nsqds[0].ID, f.Topic)
@@ -83,22 +90,29 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 	}
 }
 
-// blocksRegistration reports whether a finding of Check can explain why lookupd has not registered a topic.
-func blocksRegistration(f api.Finding) bool {
-	return f.Level == api.LevelWarn && (f.Rule == "limits" || f.Rule == "pending") ||
-		f.Level == api.LevelCrit && (f.Rule == "disk" || f.Rule == "quorum")
+// registrationObstacle returns the finding of Check that best explains why lookupd has not registered a topic. Pending
+// registrations come last, because they are a symptom of the other findings.
+func registrationObstacle(findings []api.Finding) (api.Finding, bool) {
+	isCause := func(f api.Finding) bool {
+		return f.Level == api.LevelCrit && (f.Rule == "disk" || f.Rule == "quorum") ||
+			f.Level == api.LevelWarn && f.Rule == "limits"
+	}
+	isSymptom := func(f api.Finding) bool { return f.Level == api.LevelWarn && f.Rule == "pending" }
+	for _, matches := range []func(api.Finding) bool{isCause, isSymptom} {
+		if i := slices.IndexFunc(findings, matches); i >= 0 {
+			return findings[i], true
+		}
+	}
+	return api.Finding{}, false
 }
 
 func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 	channel := Describe(f.Name)
 	subject := "C" + channel[1:]
-	if f.finished > 0 && f.cause != CauseMessagesDropped { // Some messages still get through.
-		problem.Level = api.LevelWarn
-	}
 	switch f.cause {
 	case CauseChannelMissing:
 		problem.What = fmt.Sprintf("%s does not exist on %s", subject, where)
-		problem.Next = "Start its consumer, or " + checkConsumer
+		problem.Next = startConsumer
 		if use := p.channels[f.Name]; use == nil && len(p.topic(f.Topic).channels) > 0 {
 			problem.Next += ". The topic has these channels: " + text.List(p.topic(f.Topic).channels)
 		} else if use != nil && use.consumers > 0 {
@@ -108,39 +122,62 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 	case CauseChannelUnregistered:
 		problem.What = fmt.Sprintf("%s exists on %s, but not in lookupd, so it misses the first messages of "+
 			"other nsqds that get the topic", subject, where)
-		problem.Next = fmt.Sprintf("To delete it with its messages, run %s. To keep it",
-			text.Command("channel delete --everywhere", f.Topic, f.Channel))
+		problem.Next = "If it was deleted on purpose, delete it on the nsqds too. To keep it"
 		problem.Command = text.Command("channel create", f.Topic, f.Channel)
 	case CauseChannelPaused:
 		problem.What = fmt.Sprintf("%s is paused on %s", subject, where)
 		problem.Next, problem.Command = unpause(f)
 	case CauseNoConsumer:
-		problem.What = fmt.Sprintf("Nobody reads %s on %s", channel, where)
-		problem.Next = "Start its consumer, or " + checkConsumer
+		problem.What = fmt.Sprintf("No consumer is connected to %s on %s", channel, where)
+		problem.Next = startConsumer
 		if f.restarted {
-			problem.Next = "Wait a minute: the nsqd has just restarted, and consumers find it at their next poll. " +
-				"Otherwise start the consumer, or " + checkConsumer
-		} else if f.onDisk > 0 && !p.topic(f.Topic).unsampled { // An nsqd without a sample may have consumers.
+			problem.Next += ". An nsqd has just started, and consumers find it only at their next poll"
+		} else if f.isStale && !p.topic(f.Topic).unsampled { // An nsqd without a sample may have consumers.
 			problem.Cause = CauseChannelAbandoned
-			problem.What += fmt.Sprintf(". It fills the disk: %d are stored there, and %d arrived in %v",
-				f.onDisk, f.arrived, p.Interval)
-			problem.Next = "Start its consumer. If nobody needs the channel, delete it with its messages"
-			problem.Command = text.Command("channel delete --everywhere", f.Topic, f.Channel)
+			problem.What += ". Some have waited for more than a week"
+			problem.Next = "Find out whether the channel is still needed. " + startConsumer
+		}
+		if others := p.consumedChannels(f.Topic); p.Name.Channel != "" && len(others) > 0 { // The table omits them.
+			problem.What += ". These channels of the topic have consumers: " + text.List(others)
 		}
 	case CauseConsumerElsewhere:
 		problem.What = fmt.Sprintf("%s has consumers on other nsqds, but none on %s", subject, where)
 		problem.Next = findAllNSQDs
+	default:
+		p.describeConsumers(problem, f, where)
+	}
+}
+
+// consumedChannels returns the channels of a topic that have a consumer on some nsqd.
+func (p *paths) consumedChannels(topic string) []string {
+	return slices.DeleteFunc(slices.Clone(p.topic(topic).channels), func(channel string) bool {
+		return p.channels[registry.Name{Topic: topic, Channel: channel}].consumers == 0
+	})
+}
+
+// describeConsumers covers the faults of consumers that are connected. nsqd's statistics show what they do but not
+// why, so the advice names the harmless explanations too.
+func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
+	channel := Describe(f.Name)
+	switch f.cause {
 	case CauseConsumerReconnecting:
-		problem.What = fmt.Sprintf("Consumers of %s reconnect without finishing a message on %s", channel, where)
-		problem.Next = fmt.Sprintf("Look at the log of %s: it may crash on a message, or miss heartbeats", f.consumer)
+		problem.What = fmt.Sprintf("Consumers of %s reconnected without finishing a message on %s", channel, where)
+		problem.Next = fmt.Sprintf("Unless it is being deployed, look at the log of %s: "+
+			"it may crash on a message, or miss heartbeats", f.consumer)
 	case CauseConsumerNotReady:
 		problem.What = fmt.Sprintf("No consumer of %s is ready (RDY 0) on %s", channel, where)
-		problem.Next = fmt.Sprintf("Look at %s: its max-in-flight is 0, or it is backing off after errors", f.consumer)
+		problem.Next = fmt.Sprintf("Look at %s: it may be pausing between batches or backing off after errors, "+
+			"or its max-in-flight is 0", f.consumer)
 	case CauseMaxInFlightLow:
 		problem.What = fmt.Sprintf("Consumers of %s are ready on other nsqds, but not on %s", channel, where)
-		problem.Next = fmt.Sprintf("Unless %s is backing off, raise its max-in-flight to at least %d, one per nsqd",
+		problem.Next = fmt.Sprintf("A consumer reads its nsqds in turns while it backs off, or if its max-in-flight "+
+			"is below their number. If the delay matters, raise that of %s to at least %d",
 			f.consumer, p.topic(f.Topic).nsqds)
 	case CauseMessagesTimeOut:
+		// The totals of a connection cover more than the samples do.
+		if c := f.consumer; c.TimedOut() > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {
+			problem.Level = api.LevelCrit
+		}
 		problem.What = fmt.Sprintf("Messages of %s time out on %s. %s", channel, where,
 			p.failures(f, "timed out", f.timedOut, nsqstats.Client.TimedOut))
 		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
@@ -148,20 +185,23 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 	case CauseMessagesRequeued:
 		problem.What = fmt.Sprintf("Messages of %s are requeued on %s. %s", channel, where,
 			p.failures(f, "requeued", f.requeued, func(c nsqstats.Client) int64 { return c.Requeued }))
-		problem.Next = fmt.Sprintf("Look at the log of %s, and fix the error of its handler", f.consumer)
+		problem.Next = fmt.Sprintf("Unless it postpones messages on purpose, look for errors in the log of %s",
+			f.consumer)
 	case CauseMessagesDropped:
-		problem.Level = api.LevelCrit
-		problem.What = fmt.Sprintf("%s is full on %s. It dropped %d of %d messages in %v",
-			subject, where, f.dropped, f.arrived, p.Interval)
-		problem.Next = "Add consumers or raise their max-in-flight, or use a channel that is not ephemeral"
+		problem.What = fmt.Sprintf("Ephemeral %s discards messages on %s. It dropped %d of %d in %v",
+			channel, where, f.dropped, f.arrived, p.Interval)
+		problem.Next = "nsqd drops what exceeds its -mem-queue-size. If every message matters, " +
+			"add consumers, or use a channel that is not ephemeral"
 	case CauseBacklogGrowing:
-		problem.What = fmt.Sprintf("The backlog of %s does not shrink on %s. In %v, %d arrived and %d finished",
+		problem.What = fmt.Sprintf("The backlog of %s did not shrink on %s. In %v, %d arrived and %d finished",
 			channel, where, p.Interval, f.arrived, f.finished)
-		problem.Next = "Add consumers, or raise their max-in-flight and concurrency"
+		problem.Next = "If this is more than a burst, add consumers, or raise their max-in-flight and concurrency. " +
+			"To watch for longer"
+		problem.Command = p.rerun(f.Name)
 	case CauseNoProgress:
 		problem.Level = api.LevelUnknown
-		problem.What = fmt.Sprintf("Consumers of %s finished nothing in %v on %s. They are either slow or stuck",
-			channel, p.Interval, where)
+		problem.What = fmt.Sprintf("Consumers of %s finished nothing in %v on %s. "+
+			"They may be collecting a batch, or be slow or stuck", channel, p.Interval, where)
 		problem.Next = fmt.Sprintf("Look at %s, or watch for longer than a message may take", f.consumer)
 		problem.Command = p.rerun(f.Name)
 	}
@@ -175,8 +215,8 @@ func (f *fault) repairTarget() string {
 	return fmt.Sprintf("each of the %d nsqds, starting with %s,", len(f.nsqds), f.nsqds[0].ID)
 }
 
-const findAllNSQDs = "Let the consumers discover nsqds through lookupd, and check their logs for failed " +
-	"connections. They find a new nsqd only at their next poll, by default within a minute"
+const findAllNSQDs = "Consumers find a new nsqd at their next poll, by default within a minute. If this lasts, " +
+	"check their logs for failed connections, and whether they discover nsqds through lookupd or have a fixed list"
 
 // failures gives the numbers for a timeout or requeue: those of the channel, or else those of one consumer.
 func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstats.Client) int64) string {
@@ -188,15 +228,15 @@ func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstat
 		return fmt.Sprintf("In %v, %d %s and %d finished on one connection",
 			p.Interval, total-count(f.consumer.Before), verb, f.consumer.Finished-f.consumer.Before.Finished)
 	}
-	return fmt.Sprintf("On one connection, %d %s and %d finished", total, verb, f.consumer.Finished)
+	return fmt.Sprintf("Since one consumer connected, %d %s and %d finished", total, verb, f.consumer.Finished)
 }
 
 // rerun returns the command for a diagnosis that outlasts nsqd's default message timeout of one minute.
-func (p *paths) rerun(name registry.Name) string {
+func (e Evidence) rerun(name registry.Name) string {
 	const longInterval = 70 * time.Second
-	subcommand := "why --interval " + max(2*p.Interval, longInterval).String()
-	if p.Network != "" {
-		subcommand += " --network " + text.Quote(p.Network)
+	subcommand := "why --interval " + max(2*e.Interval, longInterval).String()
+	if e.Network != "" {
+		subcommand += " --network " + text.Quote(e.Network)
 	}
 	names := slices.DeleteFunc([]string{name.Topic, name.Channel}, func(s string) bool { return s == "" })
 	return text.Command(subcommand, names...)
@@ -204,14 +244,15 @@ func (p *paths) rerun(name registry.Name) string {
 
 // unpause returns the advice and the command for a paused topic or channel.
 func unpause(f *fault) (next, command string) {
+	const advice = "Unless the pause is intended, unpause it in nsqadmin"
 	if len(f.nsqds) > maxExplained {
-		return "Unpause it in nsqadmin", ""
+		return advice, ""
 	}
 	words := []string{"curl -X POST"}
 	for _, n := range f.nsqds {
 		words = append(words, nsqdURL(n.HTTPAddress, "unpause", f.Name))
 	}
-	return "Unpause it in nsqadmin, or run", strings.Join(words, " ")
+	return advice + ", or run", strings.Join(words, " ")
 }
 
 // reconnect returns a command that empties and restores an nsqd's list of lookupds. The nsqd then registers all its

@@ -59,7 +59,8 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 		switch stopped := c.Finished == c.Before.Finished; {
 		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0):
 			return CauseMessagesTimeOut, c
-		case stopped && f.Finished == 0 && f.After.Unread() > 0 && c.Requeued > c.Finished:
+		case stopped && f.Finished == 0 && c.Requeued > c.Finished &&
+			(f.After.Depth > 0 || f.After.Unread() > 0 && c.Requeued >= minFailures):
 			return CauseMessagesRequeued, c
 		}
 	}
@@ -71,9 +72,10 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	significant := func(failures int64) bool {
 		return failures > f.Finished && (failures >= minFailures || f.Finished == 0 && f.Before.Depth > 0)
 	}
-	switch {
-	case significant(f.TimedOut) && f.TimedOut >= f.Requeued:
-		return CauseMessagesTimeOut, worst(nsqstats.Client.TimedOut)
+	// The messages of a consumer that has disconnected time out later, which is no fault of the others.
+	switch slowest := worst(nsqstats.Client.TimedOut); {
+	case significant(f.TimedOut) && f.TimedOut >= f.Requeued && slowest.TimedOut() > slowest.Before.TimedOut():
+		return CauseMessagesTimeOut, slowest
 	case significant(f.Requeued):
 		return CauseMessagesRequeued, worst(func(c nsqstats.Client) int64 { return c.Requeued })
 	}

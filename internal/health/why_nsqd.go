@@ -104,7 +104,8 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 		if n.HTTPErr != nil {
 			address, err = n.HTTPAddress, n.HTTPErr
 		}
-		p.Cause, p.What = CauseNSQDUnreachable, fmt.Sprintf("%s does not answer at %s: %v", n.ID, address, err)
+		p.Cause = CauseNSQDUnreachable
+		p.What = fmt.Sprintf("From this host, %s does not answer at %s: %v", n.ID, address, err)
 		p.Next = "It may have stopped. If it runs, make its -broadcast-address and ports reachable from here. " +
 			"If clients are in another network, set its address there"
 		p.Command = setAddress

@@ -10,8 +10,12 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// rediscoveryTime covers the time that consumers with default settings need to find a restarted nsqd.
-const rediscoveryTime = 2 * time.Minute
+const (
+	// rediscoveryTime covers the time that consumers with default settings need to find a restarted nsqd.
+	rediscoveryTime = 2 * time.Minute
+	// abandonedAge is how long messages must have waited before a channel without consumers counts as abandoned.
+	abandonedAge = 7 * 24 * time.Hour
+)
 
 // paths follows messages from each topic of each nsqd to the consumers, and collects the steps that are broken.
 type paths struct {
@@ -19,11 +23,7 @@ type paths struct {
 	topics   map[string]*topicUse
 	channels map[registry.Name]*channelUse
 	faults   map[faultKey]*fault
-	finished int64 // the number of messages that consumers finished between the samples
-	deferred int64 // the number of deferred messages
-	sampling int   // the number of connections that have a sample rate
-	// holding lists the connections that kept their messages while others finished some.
-	holding []string
+	measured measurements
 }
 
 // topicUse describes a topic across all nsqds.
@@ -55,16 +55,17 @@ type fault struct {
 	faultKey
 	nsqds     []NSQD
 	consumer  nsqstats.ConsumerFlow // one of the consumers at fault
-	restarted bool                  // whether the backlog dates from before a recent restart of an nsqd
+	restarted bool                  // whether one of the nsqds has just started
+	isStale   bool                  // whether messages are known to have waited for abandonedAge
+	isRead    bool                  // whether a topic that lookups omit has consumers nevertheless
 
-	waiting, onDisk                                int64
-	arrived, finished, requeued, timedOut, dropped int64
+	waiting, arrived, finished, requeued, timedOut, dropped int64
 }
 
-func tracePaths(e Evidence, nsqds []NSQD) *paths {
+func tracePaths(e Evidence, nsqds []NSQD, measured measurements) *paths {
 	p := &paths{
 		Evidence: e, topics: map[string]*topicUse{}, channels: map[registry.Name]*channelUse{},
-		faults: map[faultKey]*fault{},
+		faults: map[faultKey]*fault{}, measured: measured,
 	}
 	for _, n := range nsqds {
 		p.count(n)
@@ -144,7 +145,9 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 		if _, deleted := p.deletion(topic.Name); deleted {
 			cause = CauseTopicDeleted
 		}
-		p.add(cause, name, n, unread)
+		f := p.add(cause, name, n, unread)
+		f.isRead = f.isRead ||
+			slices.ContainsFunc(topic.Channels, func(c nsqstats.Channel) bool { return len(c.Clients) > 0 })
 		return
 	case state == registry.IsTombstoned:
 		if unread > 0 || use.listed == 0 {
@@ -188,15 +191,6 @@ func (p *paths) lacksInRegistry(channel string) bool {
 
 // traceChannel judges one channel of one nsqd, and refines the cause by what the other nsqds show.
 func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
-	p.finished, p.deferred = p.finished+flow.Finished, p.deferred+flow.After.Deferred
-	for _, c := range flow.Consumers {
-		if c.SampleRate > 0 {
-			p.sampling++
-		}
-		if isHolding(c) {
-			p.holding = append(p.holding, c.String())
-		}
-	}
 	use := p.channels[name]
 	isReadyElsewhere := func(c nsqstats.Client) bool { return use.ready[processOf(c)] }
 	cause, consumer := judgeFlow(flow)
@@ -215,13 +209,11 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 	if len(f.nsqds) == 1 {
 		f.consumer = consumer
 	}
-	// nsqd writes every backlog to disk when it exits, and consumers need a poll to find it again.
-	inherited := flow.After.Unread() - flow.After.Messages
-	if p.Now.Sub(time.Unix(n.Last.StartTime, 0)) < rediscoveryTime && flow.After.OnDisk <= inherited {
-		f.restarted = f.restarted || inherited > 0
-	} else {
-		f.onDisk += flow.After.OnDisk
-	}
+	// nsqd does not report the age of messages. But a backlog that exceeds all that the channel has received since
+	// the start of the process is older than the process.
+	uptime := p.Now.Sub(time.Unix(n.Last.StartTime, 0))
+	f.restarted = f.restarted || uptime < rediscoveryTime
+	f.isStale = f.isStale || uptime > abandonedAge && flow.After.Unread() > flow.After.Messages+noise
 	f.arrived += flow.Arrived
 	f.finished += flow.Finished
 	f.requeued += flow.Requeued

@@ -13,6 +13,12 @@ import (
 
 // This file has the steps of Why for which the evidence comes from lookupd: its checks, registry and history.
 
+const (
+	noNSQDConnected = "no nsqd is connected to this cluster"
+	connectNSQDs    = "Start the nsqds with the peers' addresses as -lookupd-tcp-address. " +
+		"If they have them, look at their logs"
+)
+
 // clusterProblems adopts the findings of Check that lie on the path of a message, with their level and wording.
 func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 	ofCluster := map[string]Cause{"quorum": CauseNoQuorum, "clusters": CausePeersDisagree, "state": CausePeersDisagree}
@@ -35,8 +41,8 @@ func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 	}
 	if e.NoQuorum { // The cached check may predate the loss of the quorum. If it does not, its finding is kept.
 		found = append(found, Problem{
-			Cause: CauseNoQuorum, Level: api.LevelCrit, What: "The cluster has no quorum",
-			Next: "Start the missing peers. To see which are down", Command: text.Command[string]("status"),
+			Cause: CauseNoQuorum, Level: api.LevelCrit, What: "The queried peer has no quorum",
+			Next: "Start the missing peers. To see which it does not reach", Command: text.Command[string]("status"),
 		})
 	}
 	if e.NoRegistry {
@@ -104,7 +110,7 @@ func (e Evidence) lossProblems() (found []Problem) {
 			p.What = fmt.Sprintf("%s: the last one, %s, is drained", findNoNSQD(lost), lost.NSQD)
 			p.Next = "Publish to another nsqd, or acknowledge the loss"
 		case lost.State == registry.IsGone && i >= 0:
-			p.What = fmt.Sprintf("%s: the last one, %s, is connected, but no longer has the data",
+			p.What = fmt.Sprintf("%s: the last one, %s, is connected, but has not registered it again",
 				findNoNSQD(lost), lost.NSQD)
 			p.Next = "If it has a wrong -data-path, correct that. Otherwise publish, or acknowledge the loss"
 		default:
@@ -115,7 +121,8 @@ func (e Evidence) lossProblems() (found []Problem) {
 	return mergeByCause(found, 0)
 }
 
-// topicProblems explains why no nsqd has the selected topic, if it has never had one.
+// topicProblems reports a selected topic for which the registry knows no nsqd, not even a former one. That proves
+// nothing about the past: the topic may come from a backup, or from a release that kept no such record.
 func (e Evidence) topicProblems(nsqds []NSQD) []Problem {
 	topic := e.Name.Topic
 	p := Problem{Level: api.LevelWarn, Topic: topic}
@@ -129,18 +136,30 @@ func (e Evidence) topicProblems(nsqds []NSQD) []Problem {
 		p.Cause, p.What = CauseTopicDeleted, fmt.Sprintf("Topic %s was deleted %s", topic, deletion)
 		p.Next = "If it is still needed, publish a message to it"
 	case e.Topic == nil:
-		p.Cause, p.What = CauseTopicUnknown, fmt.Sprintf("Topic %q does not exist", topic)
-		p.Next = "Check the name, or publish a message to it"
+		p.Cause, p.What = CauseTopicUnknown, fmt.Sprintf("Topic %q does not exist in lookupd", topic)
+		p.Next = e.adviseOnUnregistered()
 		if e.Similar != "" {
-			p.Next += "; did you mean " + e.Similar + "?"
+			p.Next += ". Or did you mean " + e.Similar + "?"
 		}
 	case len(e.Topic.Producers)+len(e.Topic.Hidden) > 0:
 		p.Cause, p.Level = CauseStatsUnavailable, api.LevelUnknown
 		p.What, p.Next = "The nsqds of topic "+topic+" changed during the diagnosis", "Run this command again"
 	default:
-		p.Cause, p.What, p.Next = CauseTopicUnused, "No nsqd has had topic "+topic+" yet", "Publish a message to it"
+		p.Cause, p.Next = CauseTopicUnused, e.adviseOnUnregistered()
+		p.What = fmt.Sprintf("Topic %s exists in lookupd, but no nsqd has registered it", topic)
+	}
+	if len(e.NSQDs) == 0 {
+		p.What += "; " + noNSQDConnected
 	}
 	return []Problem{p}
+}
+
+func (e Evidence) adviseOnUnregistered() string {
+	if len(e.NSQDs) == 0 {
+		return connectNSQDs
+	}
+	return "An nsqd creates it when you publish a message. If you have, check the name, and that the nsqd is in '" +
+		text.Command[string]("nsqd list") + "'"
 }
 
 // deletion describes when and by whom a topic was last deleted in lookupd, as far as the history reaches.

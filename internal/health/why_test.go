@@ -3,6 +3,7 @@ package health_test
 import (
 	"io"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,7 +22,7 @@ import (
 func sampled(id registry.ProducerID, first, last nsqstats.Channel) health.NSQD {
 	stats := func(c nsqstats.Channel) nsqstats.Stats {
 		c.Name = "c"
-		topics := []nsqstats.Topic{{Name: "t", Channels: []nsqstats.Channel{c}}}
+		topics := []nsqstats.Topic{{Name: "t", Messages: uint64(c.Messages), Channels: []nsqstats.Channel{c}}}
 		return nsqstats.Stats{Health: nsqstats.Healthy, Topics: topics}
 	}
 	return health.NSQD{
@@ -78,7 +79,7 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 		{
 			"an unseen nsqd may have the consumers",
 			evidence{NSQDs: []health.NSQD{sampled("a:1", onDisk, onDisk), unreachable}},
-			"no_consumer nsqd_unreachable",
+			"nsqd_unreachable no_consumer",
 		},
 		{"a drained nsqd has messages", evidence{NSQDs: []health.NSQD{well, drained}}, "nsqd_drained"},
 		{"states differ", evidence{Check: check("state", "", api.LevelCrit)}, "peers_disagree"},
@@ -134,25 +135,115 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 	}
 }
 
-func TestWhyDoesNotCallAChannelAbandonedAfterARestart(t *testing.T) {
+func TestWhyCallsAChannelAbandonedOnlyIfItsMessagesAreOld(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
+	const month = 30 * 24 * time.Hour
 	for _, test := range []struct {
 		uptime  time.Duration
-		arrived int64
+		arrived int64 // The rest of the backlog predates the start of the nsqd.
 		want    health.Cause
 	}{
 		{5 * time.Second, 0, health.CauseNoConsumer},
-		{5 * time.Second, 3, health.CauseChannelAbandoned},
-		{time.Hour, 0, health.CauseChannelAbandoned},
+		{time.Hour, 0, health.CauseNoConsumer},
+		{month, 5000, health.CauseNoConsumer},
+		{month, 100, health.CauseChannelAbandoned},
 	} {
-		backlog := nsqstats.Channel{Depth: 3, OnDisk: 3, Messages: test.arrived}
+		backlog := nsqstats.Channel{Depth: 5000, OnDisk: 5000, Messages: test.arrived}
 		n := sampled("a:1", backlog, backlog)
 		n.First.StartTime, n.Last.StartTime = now.Add(-test.uptime).Unix(), now.Add(-test.uptime).Unix()
 		d := health.Why(health.Evidence{Now: now, NSQDs: []health.NSQD{n}})
-		if d.Cause != test.want || strings.Contains(d.Verdict, "delete") == (test.want == health.CauseNoConsumer) {
-			t.Errorf("%+v: got %s\n%s", test, d.Cause, d.Verdict)
+		if d.Cause != test.want || d.Level != api.LevelWarn || strings.Contains(d.Verdict, "delete") {
+			t.Errorf("%+v: got %s, %s\n%s", test, d.Level, d.Cause, d.Verdict)
 		}
+	}
+}
+
+func TestWhySumsTheFlowOfEachChannel(t *testing.T) {
+	t.Parallel()
+	first, last := consumed(10, 5), consumed(4, 20)
+	last.InFlight, last.Deferred, last.Messages, last.Requeued = 2, 3, last.Messages+5, 1
+	last.Clients[0].Hostname = "worker\n1"
+	a, b := sampled("a:1", first, last), sampled("b:1", first, last)
+	b.Last.Topics[0].Depth = 100
+	unreachable := health.NSQD{ID: "c:1", State: registry.IsFound, Topics: a.Topics}
+	unreachable.HTTPErr = io.EOF
+	got := health.Why(health.Evidence{NSQDs: []health.NSQD{a, b, unreachable}}).Channels
+	want := []health.ChannelFlow{{
+		Topic: "t", Channel: "c", Published: 28, Finished: 30, Requeued: 2, Backlog: 118, InFlight: 4, Deferred: 6,
+		Consumers: []health.ConsumerHost{{Hostname: "worker 1", Connections: 2}}, Partial: true,
+	}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestWhySaysWhatItSawUnlessMessagesFlow(t *testing.T) {
+	t.Parallel()
+	with := func(c nsqstats.Channel, change func(*nsqstats.Channel)) nsqstats.Channel {
+		change(&c)
+		return c
+	}
+	start := consumed(0, 5)
+	for says, samples := range map[string][2]nsqstats.Channel{
+		"All is well":                           {start, consumed(0, 9)},
+		"Nothing was published to t in 2s":      {start, start},
+		"Nothing was published":                 {consumed(50, 5), consumed(5, 50)},
+		"Nothing has been published to t since": {consumed(0, 0), consumed(0, 0)},
+		"No message was finished":               {start, with(start, func(c *nsqstats.Channel) { c.Messages++ })},
+		"The backlog grew": {
+			start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Messages, c.InFlight = 509, 500 }),
+		},
+		"were requeued":        {start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Requeued = 1 })},
+		"deferred until later": {start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Deferred = 4 })},
+		"has a sample_rate": {
+			start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Clients[0].SampleRate = 1 }),
+		},
+	} {
+		nsqds := []health.NSQD{sampled("a:1", samples[0], samples[1])}
+		d := health.Why(health.Evidence{Interval: 2 * time.Second, NSQDs: nsqds})
+		if d.Level != api.LevelOK || d.Cause != health.CauseNone || !strings.Contains(d.Verdict, says) ||
+			strings.Contains(d.Verdict, "All is well") != (says == "All is well") {
+			t.Errorf("got %s, %s, %q; want %q", d.Level, d.Cause, d.Verdict, says)
+		}
+	}
+}
+
+func TestWhyIsCriticalOnlyForRepeatedTimeouts(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		timedOut, finished int64
+		want               api.Level
+	}{{1, 0, api.LevelWarn}, {20, 1000, api.LevelWarn}, {20, 0, api.LevelCrit}} {
+		channel := func(timedOut int64) nsqstats.Channel {
+			c := consumed(50, test.finished)
+			c.TimedOut, c.Clients[0].Delivered = timedOut, test.finished+timedOut
+			return c
+		}
+		nsqd := sampled("a:1", channel(test.timedOut-1), channel(test.timedOut))
+		d := health.Why(health.Evidence{NSQDs: []health.NSQD{nsqd}})
+		if d.Cause != health.CauseMessagesTimeOut || d.Level != test.want {
+			t.Errorf("%+v: got %s, %s", test, d.Level, d.Cause)
+		}
+	}
+}
+
+func TestWhyBlamesNoConsumerForTheTimeoutsOfItsPredecessor(t *testing.T) {
+	t.Parallel()
+	first, last := consumed(0, 5), consumed(150, 55)
+	first.InFlight, first.Messages, last.TimedOut = 200, last.Messages, 200
+	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", first, last)}})
+	if d.Cause == health.CauseMessagesTimeOut {
+		t.Error(d.Verdict)
+	}
+}
+
+func TestWhyClaimsNothingAboutThePastOfARestoredTopic(t *testing.T) {
+	t.Parallel()
+	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}})
+	if d.Cause != health.CauseTopicUnused || !strings.Contains(d.Verdict, "no nsqd is connected") ||
+		strings.Contains(d.Verdict, "has had") || strings.Contains(d.Verdict, "ublish") {
+		t.Errorf("got %+v", d)
 	}
 }
 
@@ -162,6 +253,22 @@ func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
 	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}, NSQDs: []health.NSQD{n}})
 	if d.Cause != health.CauseChannelUnregistered || d.Findings[0].Command != "lookupctl channel create t c" {
 		t.Errorf("got %+v", d)
+	}
+}
+
+func TestWhyPrefersALimitToTheRegistrationsThatItHoldsBack(t *testing.T) {
+	t.Parallel()
+	n := sampled("a:1", consumed(0, 5), consumed(0, 9))
+	n.Topics = nil
+	pending := api.Finding{Rule: "pending", Level: api.LevelWarn, What: "names wait"}
+	limit := api.Finding{Rule: "limits", Level: api.LevelWarn, What: "the registry is full"}
+	for want, findings := range map[string][]api.Finding{pending.What: {pending}, limit.What: {pending, limit}} {
+		d := health.Why(health.Evidence{
+			Name: registry.Name{Topic: "t"}, NSQDs: []health.NSQD{n}, Check: api.Check{Findings: findings},
+		})
+		if d.Cause != health.CauseTopicUnregistered || !strings.Contains(d.Verdict, "the reason: "+want) {
+			t.Errorf("want %q, got %+v", want, d)
+		}
 	}
 }
 
@@ -186,7 +293,7 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 			hung{0, 5},
 			hung{0, 5},
 			none,
-			"such as hung:1 (). To tell slow from stuck, run: lookupctl why --interval 1m10s",
+			"hung:1 () held messages of t/c and finished none.\n  -> To tell slow from stuck, run: lookupctl why --int",
 		},
 	} {
 		channel := func(finishedByOther int64, h hung) nsqstats.Channel {
@@ -203,17 +310,6 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 		if d.Cause != test.want || !strings.Contains(d.Verdict, test.says) {
 			t.Errorf("%s: got %s, %q; want %s, %q", name, d.Cause, d.Verdict, test.want, test.says)
 		}
-	}
-}
-
-func TestWhyMentionsDeferredAndSampledMessages(t *testing.T) {
-	t.Parallel()
-	c := consumed(0, 5)
-	c.Deferred, c.Clients[0].SampleRate = 4, 1
-	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", c, c)}})
-	if d.Level != api.LevelOK || !strings.Contains(d.Verdict, "4 are deferred") ||
-		!strings.Contains(d.Verdict, "1 connection with a sample_rate") {
-		t.Errorf("got %+v", d)
 	}
 }
 
@@ -298,5 +394,45 @@ func TestEveryCauseIsListedAndDocumented(t *testing.T) {
 		if !slices.Equal(found, health.Causes) {
 			t.Errorf("%s has\n%v, but Causes is\n%v", path, found, health.Causes)
 		}
+	}
+}
+
+func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
+	t.Parallel()
+	shared := func(byProd, byStaging int64) nsqstats.Channel {
+		c := consumed(0, byProd+byStaging)
+		c.Clients = []nsqstats.Client{
+			{RemoteAddress: "p:1", Hostname: "prod", Ready: 1, Delivered: byProd, Finished: byProd},
+			{RemoteAddress: "s:1", Hostname: "staging", Ready: 1, Delivered: byStaging, Finished: byStaging},
+		}
+		return c
+	}
+	draining := sampled("a:1", consumed(0, 5), consumed(0, 9))
+	draining.Draining = true
+	for says, nsqd := range map[string]health.NSQD{
+		"staging finished 30, prod finished 1.":                   sampled("a:1", shared(50, 5), shared(51, 35)),
+		"a:1 has not finished. In 2s, publishers sent 4 messages": draining,
+	} {
+		d := health.Why(health.Evidence{
+			Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{Channels: []string{"c"}},
+			Interval: 2 * time.Second, NSQDs: []health.NSQD{nsqd},
+		})
+		if d.Level != api.LevelOK || !strings.Contains(d.Verdict, says) || strings.Contains(d.Verdict, "All is well") {
+			t.Errorf("got %s, %q; want %q", d.Level, d.Verdict, says)
+		}
+	}
+}
+
+func TestWhyNamesTheOtherChannelsThatHaveConsumers(t *testing.T) {
+	t.Parallel()
+	nsqd, typo := sampled("a:1", nsqstats.Channel{Depth: 5}, nsqstats.Channel{Depth: 5}), consumed(0, 5)
+	typo.Name = "cc"
+	nsqd.Last.Topics[0].Channels = append(nsqd.Last.Topics[0].Channels, typo)
+	d := health.Why(health.Evidence{
+		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c", "cc"}},
+		NSQDs: []health.NSQD{nsqd},
+	})
+	if d.Cause != health.CauseNoConsumer || !strings.Contains(d.Verdict, "have consumers: cc.") {
+		t.Errorf("got %s, %q", d.Cause, d.Verdict)
 	}
 }

@@ -41,6 +41,9 @@ func (c *Client) Sample(ctx context.Context, n NSQD) (Sample, error) {
 	return s, nil
 }
 
+// ErrNoSample means that a probe got no statistics from an nsqd, which may well be dead.
+var ErrNoSample = errors.New("this peer must reach its HTTP port")
+
 // EmptyProbe returns a function that samples an nsqd at its announced address. The function returns
 // true once two consecutive calls have found the nsqd idle beyond doubt, and an error if it cannot tell.
 func (c *Client) EmptyProbe(announced registry.ProducerInfo) func(context.Context) (bool, error) {
@@ -48,7 +51,7 @@ func (c *Client) EmptyProbe(announced registry.ProducerInfo) func(context.Contex
 	return func(ctx context.Context) (empty bool, err error) {
 		previous := last
 		if last, err = c.Sample(ctx, Resolver{}.Resolve(announced)); err != nil {
-			return false, fmt.Errorf("this peer must reach its HTTP port: %w", err)
+			return false, fmt.Errorf("%w: %w", ErrNoSample, err)
 		}
 		if last.Doubt != nil {
 			return false, fmt.Errorf("a publisher may be connected (%w): once you have moved all, stop it", last.Doubt)

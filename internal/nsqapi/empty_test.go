@@ -2,6 +2,7 @@ package nsqapi_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -78,5 +79,22 @@ func TestEmptyProbeNeedsTwoIdleSamples(t *testing.T) {
 			sample(idle, consumers, false, "")
 			sample(idle, consumers, true, "")
 		})
+	}
+}
+
+func TestEmptyProbeTellsAMissingSampleFromADoubt(t *testing.T) {
+	t.Parallel()
+	const statsPath, profilePath = "/stats", "/debug/pprof/goroutine"
+	for name, tt := range map[string]struct {
+		bodies   map[string]string
+		noSample bool
+	}{
+		"no statistics":       {map[string]string{}, true},
+		"unlisted connection": {map[string]string{statsPath: stats(0, 0), profilePath: profile(3)}, false},
+	} {
+		_, err := nsqapi.New(nil).EmptyProbe(fakeNSQD(t, tt.bodies))(t.Context())
+		if err == nil || errors.Is(err, nsqapi.ErrNoSample) != tt.noSample {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // connected from. If it has connected over loopback, which may have been on another peer's host, it may also be the
 // address that it announces: a client on a peer's host could reach that by itself.
 func (c *Client) Locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, err error) {
-	source, err := sourceHTTPAddress(nsqd)
+	source, err := SourceHTTPAddress(nsqd)
 	if err != nil {
 		return "", err
 	}

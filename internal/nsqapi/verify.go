@@ -24,7 +24,7 @@ const maxVerifyBytes = 8 << 10
 // Any client can cause this call, so it uses no DNS and no proxy, follows no redirect, and leaves no connection open.
 // The caller limits its duration with ctx. Errors are short enough to show to an operator.
 func (c *Client) Verify(ctx context.Context, client registry.ProducerInfo) (startTime int64, err error) {
-	address, err := sourceHTTPAddress(client)
+	address, err := SourceHTTPAddress(client)
 	if err != nil {
 		return 0, err
 	}
@@ -61,9 +61,9 @@ func (c *Client) Verify(ctx context.Context, client registry.ProducerInfo) (star
 	return info.StartTime, nil
 }
 
-// sourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can
+// SourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can
 // announce any broadcast address, so that address is used only to choose between loopback addresses.
-func sourceHTTPAddress(client registry.ProducerInfo) (netip.AddrPort, error) {
+func SourceHTTPAddress(client registry.ProducerInfo) (netip.AddrPort, error) {
 	remote, err := netip.ParseAddrPort(client.RemoteAddress)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("source address: %w", err)

@@ -2,6 +2,8 @@
 package nsqstats
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -59,10 +61,19 @@ type (
 	}
 )
 
-// String describes the client on one line, whatever user agent it has chosen.
+// Host returns the host name that the client has reported, or else its address. A client can report any text.
+func (c Client) Host() string { return oneLine(cmp.Or(c.Hostname, c.RemoteAddress)) }
+
+// String describes the client on one line, whatever host name and user agent it has chosen.
 func (c Client) String() string {
-	return strings.ReplaceAll(c.RemoteAddress+" ("+c.UserAgent+")", "\n", " ")
+	description := c.RemoteAddress + " (" + oneLine(c.UserAgent) + ")"
+	if c.Hostname == "" || strings.HasPrefix(c.RemoteAddress, c.Hostname+":") { // nsqd's default is the IP address.
+		return description
+	}
+	return c.Host() + " at " + description
 }
+
+func oneLine(s string) string { return fmt.Sprintf("%.80s", strings.ReplaceAll(s, "\n", " ")) }
 
 // TimedOut returns the number of messages that the consumer received and neither holds nor responded to.
 func (c Client) TimedOut() int64 { return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight) }

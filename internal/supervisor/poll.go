@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 const (
@@ -45,6 +47,7 @@ func Get(ctx context.Context, url string) (status int, body []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
+	request.Header.Set("User-Agent", api.UserAgent)
 	request.Close = true // a connection kept to a killed daemon would fail the next call
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

@@ -1,0 +1,186 @@
+// Package clients records who uses a peer and with what result, and merges the records of all peers.
+//
+// The records live only in memory and are bounded in number and size. They hold no tokens, and nothing of a request
+// but its topic and User-Agent. The listeners decide what to record, and package cluster carries the reports.
+package clients
+
+import (
+	"container/list"
+	"errors"
+	"hash/maphash"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/registry"
+)
+
+const (
+	// retention is how long a client is remembered after its last request.
+	retention = time.Hour
+	// maxInterval is the longest time between two requests that still counts as polling.
+	maxInterval = 10 * time.Minute
+
+	maxServed    = 30_000
+	maxUnknown   = 5_000
+	maxRefused   = 5_000
+	maxUserAgent = 64 // This is in bytes.
+)
+
+// Recorder holds one peer's records. It is safe for concurrent use. Record and Admit do nothing on a nil Recorder.
+type Recorder struct {
+	now     func() time.Time
+	started time.Time // All times of records are durations since started.
+	seed    maphash.Seed
+
+	mu    sync.Mutex
+	byKey map[uint64]*list.Element
+	// Each result has its own capacity, so that a flood of bad requests cannot evict the consumers that are served.
+	served, unknown, refused pool
+}
+
+// pool is a list of records that evicts the least recently seen one.
+type pool struct {
+	capacity int
+	records  list.List // records holds *record values, with the most recently seen at the front.
+	// overflowed is true if a record was evicted before it expired. lostUntil is when that client was last seen.
+	overflowed bool
+	lostUntil  time.Duration
+}
+
+// record describes a client's latest run of requests that had the same result.
+type record struct {
+	id          api.ClientID
+	result      api.ClientResult
+	reason      api.RefusalReason
+	requests    int64
+	first, last time.Duration
+	interval    time.Duration // interval is the longest time between two of the requests.
+}
+
+// NewRecorder returns an empty Recorder that reads the time from now.
+func NewRecorder(now func() time.Time) *Recorder {
+	return &Recorder{
+		now: now, started: now(), seed: maphash.MakeSeed(), byKey: map[uint64]*list.Element{},
+		served: pool{capacity: maxServed}, unknown: pool{capacity: maxUnknown}, refused: pool{capacity: maxRefused},
+	}
+}
+
+func (r *Recorder) elapsed() time.Duration { return r.now().Sub(r.started) }
+
+// key hashes an ID, so that a lookup need not compare strings while it holds the lock. A collision would merge two
+// clients, but the seed is secret and the records are few.
+func (r *Recorder) key(id api.ClientID) uint64 { return maphash.Comparable(r.seed, id) }
+
+func (r *Recorder) poolOf(result api.ClientResult) *pool {
+	switch result {
+	case api.ResultRefused:
+		return &r.refused
+	case api.ResultUnknownTopic:
+		return &r.unknown
+	}
+	return &r.served
+}
+
+// Record notes a request. The reason is empty unless the result is a refusal. It does not allocate if the client's
+// previous request had the same result.
+func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.RefusalReason) {
+	if r == nil {
+		return
+	}
+	id.Topic = safeTopic(id.Topic)
+	id.UserAgent = strings.ToValidUTF8(id.UserAgent[:min(len(id.UserAgent), maxUserAgent)], "?")
+	p, key, now := r.poolOf(result), r.key(id), r.elapsed()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.byKey[key]; e != nil {
+		switch old := e.Value.(*record); {
+		case now-old.last > maxInterval: // The client starts a new run.
+		case old.result == result && old.reason == reason:
+			old.requests, old.last, old.interval = old.requests+1, now, max(old.interval, now-old.last)
+			p.records.MoveToFront(e)
+			return
+		case isNoise(reason) && !isNoise(old.reason):
+			return // A health check must not hide a real client on the same host.
+		}
+		r.removeLocked(e)
+	}
+	for e := p.records.Back(); e != nil && now-e.Value.(*record).last > retention; e = p.records.Back() {
+		r.removeLocked(e)
+	}
+	if p.records.Len() == p.capacity {
+		p.overflowed, p.lostUntil = true, p.records.Back().Value.(*record).last
+		r.removeLocked(p.records.Back())
+	}
+	// The strings may be parts of a large request, which they would keep in memory.
+	id.Topic, id.UserAgent = strings.Clone(id.Topic), strings.Clone(id.UserAgent)
+	r.byKey[key] = p.records.PushFront(&record{
+		id: id, result: result, reason: reason, requests: 1, first: now, last: now,
+	})
+}
+
+// Refuse notes that a connection from an IP address was refused.
+func (r *Recorder) Refuse(kind api.ClientKind, address string, reason api.RefusalReason) {
+	r.Record(api.ClientID{Kind: kind, Address: address}, api.ResultRefused, reason)
+}
+
+// Admit notes that a connection from an IP address was accepted, which undoes Refuse.
+func (r *Recorder) Admit(kind api.ClientKind, address string) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.byKey[r.key(api.ClientID{Kind: kind, Address: address})]
+	if e != nil && e.Value.(*record).result == api.ResultRefused {
+		r.removeLocked(e)
+	}
+}
+
+func (r *Recorder) removeLocked(e *list.Element) {
+	old := e.Value.(*record)
+	r.poolOf(old.result).records.Remove(e)
+	delete(r.byKey, r.key(old.id))
+}
+
+// Refusing reports whether any refusal is recent enough that its client may still be active.
+func (r *Recorder) Refusing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	newest := r.refused.records.Front()
+	return newest != nil && r.elapsed()-newest.Value.(*record).last <= maxInterval
+}
+
+// safeTopic cuts an invalid name off after its first invalid character. The rest could be a secret from a mistyped URL,
+// as in /lookup?topic=orders?token=x.
+func safeTopic(topic string) string {
+	if topic == "" || registry.ValidName(topic) {
+		return topic
+	}
+	for i, c := range topic {
+		if i == registry.MaxNameLength {
+			return topic[:i] + "…"
+		}
+		if !registry.ValidName(string(c)) {
+			return topic[:i] + string(c) + "…"
+		}
+	}
+	return topic
+}
+
+// isNoise reports whether healthy installations have refusals with this reason. Port scans and TCP health checks do not
+// speak a port's protocol, and peers keep dialing the address of a peer that is being replaced.
+func isNoise(reason api.RefusalReason) bool {
+	return reason == api.ReasonBadProtocol || reason == api.ReasonWrongPeer
+}
+
+// HandshakeReason classifies the error of a TLS handshake on the server's side. A client that does not trust the
+// certificate sends an alert. If OpenSSL does so before it encrypts, crypto/tls reports a local error instead.
+func HandshakeReason(err error) api.RefusalReason {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && (alert.Op == "remote error" || alert.Op == "local error") {
+		return api.ReasonCertificate
+	}
+	return api.ReasonBadProtocol
+}

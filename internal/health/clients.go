@@ -1,0 +1,107 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+)
+
+var clientsRule = rule{
+	name: "clients", run: checkRefusals, lacks: lacksClients, runbook: "ClientsRefused",
+	passed: "no client keeps being refused", redacted: "lookupd keeps refusing clients",
+}
+
+// refusalTexts has, for each reason, a short description and what to do about it.
+var refusalTexts = map[api.RefusalReason]struct{ what, advice string }{
+	api.ReasonNoToken:    {"no token", "give them a token from -lookup-token-file"},
+	api.ReasonWrongToken: {"wrong token", "give them a token from -lookup-token-file, or add theirs on all peers"},
+	api.ReasonPlainHTTP:  {"plain HTTP where HTTPS is required", "give them https:// addresses"},
+	api.ReasonCertificate: {
+		"certificate not accepted", "check that each side trusts the other's CA, and the certificates' names and dates",
+	},
+	api.ReasonAddressRange: {"address not in -tcp-allow-cidr", "if they are nsqds, add their addresses to that flag"},
+	api.ReasonLimit:        {"a limit is reached", "see the peer's log for the limit, and docs/configuration.md"},
+	api.ReasonBadRequest:   {"invalid request", "see their log for the error, such as an unknown network in the URL"},
+	api.ReasonWrongPort:    {"lookup sent to the TCP port", "give them the address of the HTTP port"},
+	api.ReasonOtherCluster: {"member of another cluster", "see docs/runbooks/SeparateClusters.md"},
+	api.ReasonIdentity: {
+		"removed peer, or copied data directory", "stop them, and run 'lookupctl reset' on their data directories",
+	},
+	api.ReasonWrongPeer:   {"expects another peer at this address", ""},
+	api.ReasonBadProtocol: {"does not speak the port's protocol", ""},
+}
+
+// DescribeRefusal returns a reason in a few words.
+func DescribeRefusal(reason api.RefusalReason) string {
+	if t, known := refusalTexts[reason]; known {
+		return t.what
+	}
+	return string(reason) // It comes from a newer release.
+}
+
+// countRefused returns the number of refused clients with a noun that claims only what the peers know about them.
+func countRefused(r api.Refusal) string {
+	switch {
+	case r.Kind == api.ClientConsumer && len(r.Topics) > 0:
+		return text.Plural(r.Clients, "consumer") + " of " + text.List(r.Topics)
+	case r.Kind == api.ClientConsumer:
+		return text.Plural(r.Clients, "consumer")
+	case r.Kind == api.ClientNSQD:
+		return text.Plural(r.Clients, "host") + " at the port for nsqds"
+	case r.Kind == api.ClientPeer:
+		return text.Plural(r.Clients, "host") + " at the peer port"
+	}
+	return text.Plural(r.Clients, "HTTP client")
+}
+
+// checkRefusals only warns, because any host that reaches a port can cause its finding.
+func checkRefusals(f Facts, report reportFunc) {
+	impact := map[api.ClientKind]string{
+		api.ClientConsumer: "they keep their connections, but find no new nsqd, and none at all after a restart",
+		api.ClientHTTP:     "they cannot discover topics or nsqds",
+		api.ClientNSQD:     "consumers do not find an nsqd that no peer accepts",
+		api.ClientPeer:     "they cannot take part in the cluster",
+	}
+	for _, r := range f.Status.Refusals {
+		report(api.Finding{
+			What: fmt.Sprintf("lookupd keeps refusing %s: %s (seen by %s)",
+				countRefused(r), DescribeRefusal(r.Reason), strings.Join(r.Peers, ", ")),
+			SinceMS: &r.SinceMS, Impact: impact[r.Kind], Next: refusalAdvice(r.Reason), Command: listRefused,
+		})
+	}
+}
+
+const listRefused = "lookupctl clients --result=refused"
+
+// refusalAdvice returns what to do about a refusal, as an introduction to listRefused.
+func refusalAdvice(reason api.RefusalReason) string {
+	if advice := refusalTexts[reason].advice; advice != "" {
+		return advice + ". To see who they are"
+	}
+	return "see who they are"
+}
+
+func lacksClients(s *api.Status) string {
+	if reason := lacksPeers(s); reason != "" || !s.RefusalsIncomplete {
+		return reason
+	}
+	return "a peer is starting, runs an older release, or refuses more clients than it can list"
+}
+
+// ClientGaps returns one sentence for each reason why a list of clients is incomplete.
+func ClientGaps(list api.Clients) (gaps []string) {
+	for _, s := range list.Sources {
+		switch s.Coverage {
+		case api.CoverageComplete:
+		case api.CoverageOldRelease:
+			gaps = append(gaps, s.Peer+" runs a release that does not record its clients.")
+		case api.CoverageOverflow:
+			gaps = append(gaps, s.Peer+" has seen more clients than it can keep.")
+		default:
+			gaps = append(gaps, s.Peer+" does not respond.")
+		}
+	}
+	return gaps
+}
