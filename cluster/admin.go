@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,19 +19,14 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const (
-	// leaderBackoff is the delay before a request to the leader is retried.
-	leaderBackoff = 50 * time.Millisecond
-	// preflightTimeout limits the read-only step before a change. It allows for a few elections, so
-	// that an operator learns quickly that there is no quorum.
-	preflightTimeout = 5 * raftTimeout
-)
+// leaderBackoff is the delay before a request to the leader is retried.
+const leaderBackoff = 50 * time.Millisecond
 
 // admin carries out operators' requests on any peer, by sending them to the leader.
 type admin struct {
 	id         registry.NodeID
 	log        *slog.Logger
-	timing     timing
+	timeouts   *timeouts
 	raft       *replica
 	net        *transport.Network
 	peers      *peerClient
@@ -44,7 +40,8 @@ type admin struct {
 // RemoveHow holds the options of RemovePeer.
 type RemoveHow struct {
 	DryRun bool
-	Force  bool // Force removes the peer even if the remaining ones would have no quorum.
+	Force  bool   // Force removes the peer even if the remaining ones would have no quorum.
+	By     string // By is the operator's IP address, for the history.
 }
 
 // RemovePeer permanently removes the peer with the given name or ID, and waits until the change is
@@ -58,8 +55,8 @@ func (a *admin) RemovePeer(ctx context.Context, name string, how RemoveHow) (Rem
 		return Removal{}, err
 	}
 	r := Removal{Name: id.Name(), ID: id, DryRun: how.DryRun}
-	req := &peerpb.RemoveRequest{NodeId: string(id), Force: how.Force, DryRun: true}
-	preflight, cancel := context.WithTimeout(ctx, a.timing.scale(preflightTimeout))
+	req := &peerpb.RemoveRequest{NodeId: string(id), Force: how.Force, DryRun: true, By: how.By}
+	preflight, cancel := context.WithTimeout(ctx, a.timeouts.preflight)
 	defer cancel()
 	resp, err := callLeader(preflight, a, req, a.configurer.handleRemove)
 	fillRemoval(&r, resp)
@@ -77,7 +74,7 @@ func (a *admin) RemovePeer(ctx context.Context, name string, how RemoveHow) (Rem
 		case !errors.Is(err, errIsLeader):
 			return r, err
 		}
-		transfer, err := a.TransferLeadership(ctx, TransferHow{})
+		transfer, err := a.TransferLeadership(ctx, TransferHow{By: how.By})
 		if err != nil {
 			return r, err
 		}
@@ -100,6 +97,7 @@ func fillRemoval(r *Removal, resp *peerpb.RemoveResponse) {
 type TransferHow struct {
 	To     string // To is the name or ID of a voter. If it is empty, the leader picks one.
 	DryRun bool
+	By     string // By is the operator's IP address, for the history.
 }
 
 // TransferLeadership makes another voter the leader, and waits until that one serves.
@@ -116,7 +114,7 @@ func (a *admin) TransferLeadership(ctx context.Context, how TransferHow) (Transf
 		req.To = string(id)
 	}
 	// Wait for a working leader first, so that PauseMS measures only the transfer.
-	preflight, cancel := context.WithTimeout(ctx, a.timing.scale(preflightTimeout))
+	preflight, cancel := context.WithTimeout(ctx, a.timeouts.preflight)
 	defer cancel()
 	if _, err := a.reader.ReadBarrier(preflight); err != nil {
 		return t, err
@@ -134,6 +132,7 @@ func (a *admin) TransferLeadership(ctx context.Context, how TransferHow) (Transf
 		}
 		if next != old {
 			t.PauseMS = time.Since(start).Milliseconds()
+			a.recordTransfer(ctx, next, how.By)
 		}
 	}
 	t.New = next.Name()
@@ -155,19 +154,25 @@ func (a *admin) awaitLeader(ctx context.Context, old, chosen registry.NodeID) (r
 	}
 }
 
-// HandOver prepares a shutdown. If this peer is the leader, it transfers leadership, which takes at
-// most 3 s. Call it before Close, while clients are still being served.
+// HandOver prepares a shutdown. If this peer is the leader, it transfers leadership.
+// Call it before Close, while clients are still being served.
 func (a *admin) HandOver(ctx context.Context) {
 	voters := a.raft.voters()
 	others := without(voters, a.id)
 	if len(others) == len(voters) || len(others) == 0 {
 		return
 	}
-	if up := len(a.peers.statuses(ctx, others).serving()); up < quorumOf(len(voters)) {
+	// The warning may have to wait for a peer that hangs, and the transfer must not.
+	var transfer sync.WaitGroup
+	defer transfer.Wait()
+	transfer.Go(func() { a.configurer.handleTransfer(ctx, &peerpb.TransferRequest{}) })
+	report, cancel := context.WithTimeout(ctx, a.timeouts.report)
+	defer cancel()
+	quorum := quorumOf(len(voters))
+	if up := len(a.peers.statusesUntilServing(report, others, quorum).serving()); up < quorum {
 		a.log.Warn("the cluster needs this peer for its quorum: "+
 			"linearizable lookups and changes fail until enough voters are up again", "voters", len(voters), "up", up)
 	}
-	a.configurer.handleTransfer(ctx, &peerpb.TransferRequest{})
 }
 
 // AutopilotState fetches the state of autopilot from the leader. It may return ErrNoQuorum or

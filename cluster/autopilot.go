@@ -18,11 +18,8 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Autopilot considers a peer healthy within these limits.
-const (
-	lastContactThreshold = time.Second
-	maxTrailingLogs      = 256
-)
+// maxTrailingLogs is how many entries a peer may lag behind for autopilot to consider it healthy.
+const maxTrailingLogs = 256
 
 // promoter runs raft-autopilot on the leader, which promotes new peers once they have caught up.
 // It removes dead peers only with Config.CleanupDeadPeers, because a configuration that shrinks by
@@ -30,6 +27,7 @@ const (
 type promoter struct {
 	id         registry.NodeID
 	cfg        Config
+	timeouts   *timeouts
 	raft       *replica
 	peers      *peerClient
 	gossip     *membership.Gossip
@@ -91,7 +89,7 @@ var _ autopilot.Raft = pilotRaft{}
 func (p pilotDelegate) AutopilotConfig() *autopilot.Config {
 	return &autopilot.Config{
 		CleanupDeadServers:      p.cfg.CleanupDeadPeers,
-		LastContactThreshold:    lastContactThreshold,
+		LastContactThreshold:    p.timeouts.lastContact,
 		MaxTrailingLogs:         maxTrailingLogs,
 		MinQuorum:               uint(max(p.cfg.BootstrapExpect, 0)),
 		ServerStabilizationTime: p.cfg.PromotionDelay,
@@ -100,14 +98,20 @@ func (p pilotDelegate) AutopilotConfig() *autopilot.Config {
 
 func (p pilotDelegate) NotifyState(*autopilot.State) {}
 
-// RemoveFailedServer is called repeatedly while gossip reports a peer as dead. It removes the peer
-// only after this leader has also had no response from it for InactiveTimeout.
-func (p pilotDelegate) RemoveFailedServer(s *autopilot.Server) {
-	id := registry.NodeID(s.ID)
+// silentFor returns how long this leader has had no response from a peer.
+func (p pilotDelegate) silentFor(id registry.NodeID) time.Duration {
 	silent := time.Since(p.termStart)
 	if age := p.peers.contacts.ageMS(id); age >= 0 {
 		silent = min(silent, time.Duration(age)*time.Millisecond)
 	}
+	return silent
+}
+
+// RemoveFailedServer is called repeatedly while gossip reports a peer as dead. It removes the peer
+// only after this leader has also had no response from it for InactiveTimeout.
+func (p pilotDelegate) RemoveFailedServer(s *autopilot.Server) {
+	id := registry.NodeID(s.ID)
+	silent := p.silentFor(id)
 	if silent < p.cfg.InactiveTimeout {
 		return
 	}
@@ -195,7 +199,7 @@ func (p *promoter) handleState(context.Context, *peerpb.AutopilotRequest) *peerp
 		Servers: []AutopilotServer{},
 		Settings: AutopilotSettings{
 			CleanupDeadServers:     p.cfg.CleanupDeadPeers,
-			LastContactThresholdMS: lastContactThreshold.Milliseconds(), MaxTrailingLogs: maxTrailingLogs,
+			LastContactThresholdMS: p.timeouts.lastContact.Milliseconds(), MaxTrailingLogs: maxTrailingLogs,
 			MinQuorum: max(p.cfg.BootstrapExpect, 0), ServerStabilizationMS: p.cfg.PromotionDelay.Milliseconds(),
 		},
 	}

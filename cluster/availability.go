@@ -5,17 +5,6 @@ import (
 	"time"
 )
 
-// These timeouts grow with Config.RaftTiming.
-const (
-	// barrierTimeout is how long the periodic read barrier may take before the peer is unavailable.
-	barrierTimeout = time.Second
-	// commitTimeout is how long a batch may stay uncommitted before the peer is unavailable. It is
-	// longer than barrierTimeout because a commit waits for disks.
-	commitTimeout = 3 * time.Second
-	// failFastAfter is how long barriers must have failed before reads stop waiting for one.
-	failFastAfter = 2 * time.Second
-)
-
 var (
 	errBarrierTimeout = unavailableError{ErrNoQuorum, "no leader confirms its reads"}
 	errCommitTimeout  = unavailableError{ErrNoQuorum, "its writes are not committed"}
@@ -40,7 +29,7 @@ type availability struct {
 	diskFull condition // A write is waiting for disk space.
 	stuck    condition // The watchdog sees no progress.
 	reads    condition // A barrier timed out, and none has completed since.
-	writes   condition // The batch in flight has exceeded commitTimeout.
+	writes   condition // The batch in flight has exceeded timeouts.commit.
 }
 
 func newAvailability() *availability {

@@ -9,6 +9,7 @@ import (
 
 func TestPeerIsUnavailableWhileCommitIsOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const commitTimeout = 3 * time.Second
 		a := newAvailability()
 		if err := a.Serving(); !errors.Is(err, ErrNotReady) || a.UnavailableFor() == 0 {
 			t.Fatalf("at the start: %v for %v", err, a.UnavailableFor())

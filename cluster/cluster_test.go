@@ -27,6 +27,8 @@ type testPeer struct {
 	cfg  cluster.Config
 	path string
 	dir  *datadir.Dir
+	// beforeOpen, if set, adjusts each new Node.
+	beforeOpen func(*cluster.Node)
 }
 
 // startPeer starts a peer with fresh data; change may set what differs.
@@ -67,6 +69,9 @@ func (p *testPeer) start() {
 	}
 	p.cfg.Dir, p.dir = dir, dir
 	p.Node = cluster.New(p.cfg)
+	if p.beforeOpen != nil {
+		p.beforeOpen(p.Node)
+	}
 	if err := p.Open(); err != nil {
 		p.t.Fatalf("%s: %v", p.cfg.Name, err)
 	}
@@ -88,17 +93,27 @@ func (p *testPeer) stop() {
 // startCluster starts peers that form one cluster, and waits until all are ready.
 func startCluster(t testing.TB, size int, change ...func(*cluster.Config)) []*testPeer {
 	t.Helper()
+	return startPeers(t, size, func(p *testPeer) {
+		for _, f := range change {
+			f(&p.cfg)
+		}
+	})
+}
+
+// startPeers is like startCluster, but can change more than the configuration.
+func startPeers(t testing.TB, size int, change func(*testPeer)) []*testPeer {
+	t.Helper()
 	var peers []*testPeer
 	for i := range size {
-		peers = append(peers, startPeer(t, fmt.Sprint("p", i+1), func(c *cluster.Config) {
-			c.BootstrapExpect = size
-			if i > 0 {
-				c.Join = []string{peers[0].GossipAddr()}
-			}
-			for _, f := range change {
-				f(c)
-			}
-		}))
+		name := fmt.Sprint("p", i+1)
+		p := newTestPeer(t, name, t.TempDir()+"/"+name)
+		p.cfg.BootstrapExpect = size
+		if i > 0 {
+			p.cfg.Join = []string{peers[0].GossipAddr()}
+		}
+		change(p)
+		p.start()
+		peers = append(peers, p)
 	}
 	for _, p := range peers {
 		p.waitReady()
@@ -111,14 +126,19 @@ func (p *testPeer) waitReady() {
 	testutil.Eventually(p.t, p.Ready)
 }
 
-// waitFormat waits for the last write of a new cluster, which raises its format.
+// waitFormat waits for the last write of a new cluster, which records its members once the format has risen.
 func (p *testPeer) waitFormat() {
 	p.t.Helper()
 	testutil.Eventually(p.t, func() error {
 		if format := p.status().Format; format != fsm.NewestFormat {
 			return fmt.Errorf("the format is %d", format)
 		}
-		return nil
+		return p.View(func(v *store.View) error {
+			if _, found := v.Members(); !found {
+				return errors.New("the members are not recorded")
+			}
+			return nil
+		})
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/internal/secrets"
@@ -21,7 +22,7 @@ type Config struct {
 	Dir *datadir.Dir
 	// Name becomes part of the node ID on the first start, and is ignored afterwards.
 	Name string
-	// ClusterName is a label for operators. It does not affect membership.
+	// ClusterName is a label for operators. A new peer ignores peers that have another one.
 	ClusterName string
 
 	// These are the addresses to listen on, and the ones that other peers dial. An empty
@@ -60,6 +61,8 @@ type Config struct {
 	// Describe, if set, completes this peer's status with what only the daemon knows, such as its
 	// sessions, HTTP address and free disk space.
 	Describe func(*PeerStatus)
+	// Clients holds the records of this peer's clients, which the Node shares with other peers. It may be nil.
+	Clients *clients.Recorder
 	// OnFatal is called when this peer cannot safely continue. It must exit the process.
 	OnFatal func(error)
 	// Metrics receives the Node's measurements. It may be nil.
@@ -69,6 +72,8 @@ type Config struct {
 	// EmptyProbe returns a function that reports whether a draining nsqd is empty. The leader calls that
 	// function once per DrainInterval. The default queries nsqd without a client certificate.
 	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
+	// LastPing, if set, returns when an nsqd last sent a command to this peer, or false if it is not connected here.
+	LastPing func(registry.ProducerID) (time.Time, bool)
 	// NSQDs is the client with which the leader repairs channels. The default has no client certificate.
 	NSQDs repair.NSQDs
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
@@ -106,6 +111,12 @@ func (c Config) withDefaults() Config {
 	if c.EmptyProbe == nil {
 		c.EmptyProbe = nsqapi.New(nil).EmptyProbe
 	}
+	if c.LastPing == nil {
+		c.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
+	}
+	if c.Clients == nil {
+		c.Clients = clients.NewRecorder(time.Now)
+	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(prometheus.NewRegistry())
 	}
@@ -114,12 +125,3 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
-
-// timing is the factor Config.RaftTiming.
-type timing float64
-
-// scale multiplies d by the factor.
-func (t timing) scale(d time.Duration) time.Duration { return time.Duration(float64(t) * float64(d)) }
-
-// extend is like scale, but never shortens d.
-func (t timing) extend(d time.Duration) time.Duration { return max(t.scale(d), d) }

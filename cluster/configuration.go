@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"syscall"
 	"time"
@@ -22,24 +23,23 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const (
-	// changeTimeout limits a configuration change up to its commit. Raft only limits the queueing.
-	changeTimeout = 10 * time.Second
-	// transferTimeout limits a leadership transfer, which can hang (hashicorp/raft #696).
-	transferTimeout = 2 * time.Second
-)
+// changeTimeout limits a configuration change up to its commit. Raft only limits the queueing.
+const changeTimeout = 10 * time.Second
 
 // configurer runs on the leader. It adds, promotes and removes members, and transfers leadership.
 type configurer struct {
 	self            *identity
 	log             *slog.Logger
+	timeouts        *timeouts
 	inactiveTimeout time.Duration
 	raft            *replica
 	fsm             *fsm.FSM
 	net             *transport.Network
 	peers           *peerClient
 	leader          *leaderWatch
+	proposer        *proposer
 	findInGossip    func(registry.NodeID) (membership.Member, bool)
+	addressOf       func(registry.NodeID) (string, bool)
 
 	semaphore chan struct{} // Serializes configuration changes.
 	logged    logring.Repeats
@@ -95,7 +95,7 @@ func (c *configurer) handleJoin(ctx context.Context, req *peerpb.JoinRequest) *p
 	case c.raft.State() != raft.Leader:
 		resp.Code = peerpb.Code_CODE_NOT_LEADER
 	default:
-		if err := c.add(ctx, id); err != nil {
+		if err := c.add(ctx, id, req.PeerAddress); err != nil {
 			if !c.logged.Seen(fmt.Sprint(id, err)) {
 				c.log.Warn("peer cannot join yet, it keeps trying", "peer", id, "address", req.PeerAddress, "err", err)
 			}
@@ -110,7 +110,7 @@ func (c *configurer) handleJoin(ctx context.Context, req *peerpb.JoinRequest) *p
 
 // add adds a non-voter. A peer that has lost its disk returns with the same name and a new ID. Its
 // old ID is removed first, so that the number of voters does not grow.
-func (c *configurer) add(ctx context.Context, id registry.NodeID) error {
+func (c *configurer) add(ctx context.Context, id registry.NodeID, address string) error {
 	unlock, err := c.lock(ctx)
 	if err != nil {
 		return err
@@ -120,7 +120,10 @@ func (c *configurer) add(ctx context.Context, id registry.NodeID) error {
 		if old.Name() != id.Name() {
 			continue
 		}
-		if err := c.checkGone(ctx, old, c.recentlySeen); err != nil {
+		recentlySeen := func(ctx context.Context, old registry.NodeID) bool {
+			return !c.advertisesName(old, address) && c.recentlySeen(ctx, old)
+		}
+		if err := c.checkGone(ctx, old, recentlySeen); err != nil {
 			return err
 		}
 		c.log.Info("peer came back with a new id: removing its old one", "name", id.Name(), "old", old, "new", id)
@@ -136,7 +139,16 @@ func (c *configurer) add(ctx context.Context, id registry.NodeID) error {
 		return fmt.Errorf("cannot add peer %s: %w", id, err)
 	}
 	c.log.Info("peer joined the cluster", "peer", id)
+	c.recordMembersLocked(ctx, "")
 	return nil
+}
+
+// advertisesName reports whether id advertises address, and that is a DNS name. A new peer with that address has taken
+// over the name, even if DNS still returns the IP address of id.
+func (c *configurer) advertisesName(id registry.NodeID, address string) bool {
+	advertised, _ := c.addressOf(id)
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && advertised == address && net.ParseIP(host) == nil
 }
 
 var errSameName = errors.New(
@@ -212,6 +224,7 @@ func (c *configurer) handleRemove(ctx context.Context, req *peerpb.RemoveRequest
 		return &peerpb.RemoveResponse{Code: peerpb.Code_CODE_NOT_LEADER}
 	}
 	defer unlock()
+	c.recordMembersLocked(ctx, "") // Earlier changes must not be attributed to this operator.
 	id, voters := registry.NodeID(req.NodeId), c.raft.voters()
 	up := slices.Collect(maps.Keys(c.peers.statuses(ctx, voters).serving()))
 	after := api.NewVoters(len(without(voters, id)), len(without(up, id)))
@@ -239,6 +252,7 @@ func (c *configurer) handleRemove(ctx context.Context, req *peerpb.RemoveRequest
 		}
 		c.log.Info("peer removed", "peer", id, "voters", after.Voters, "can_lose", after.CanLose,
 			"asked", transport.From(ctx), "index", resp.Index)
+		c.recordMembersLocked(ctx, req.By)
 		if id != transport.From(ctx) { // A peer that requested its own removal still needs the response.
 			c.net.CloseConnections(id)
 		}
@@ -294,7 +308,7 @@ func (c *configurer) handleTransfer(ctx context.Context, req *peerpb.TransferReq
 		return resp
 	}
 	c.log.Info("handing over leadership", "to", to)
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.timeouts.transfer)
 	defer cancel()
 	err := awaitFuture(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)))
 	if err != nil {
@@ -304,22 +318,22 @@ func (c *configurer) handleTransfer(ctx context.Context, req *peerpb.TransferReq
 	return resp
 }
 
-// successor validates the requested successor. If none was requested, it picks the reachable voter
-// with the longest log.
+// successor validates the requested successor. If none was requested, it picks the voter with the
+// longest log among those that respond about as fast as a majority.
 func (c *configurer) successor(ctx context.Context, requested registry.NodeID) (registry.NodeID, peerpb.Code) {
 	voters := c.raft.voters()
-	up := c.peers.statuses(ctx, without(voters, c.self.id))
 	switch {
 	case requested == "":
 	case !c.raft.isMember(requested):
 		return "", peerpb.Code_CODE_UNKNOWN_PEER
 	case !slices.Contains(voters, requested):
 		return "", peerpb.Code_CODE_NOT_VOTER
-	case up.serving()[requested] == nil:
+	case len(c.peers.statuses(ctx, []registry.NodeID{requested}).serving()) == 0:
 		return "", peerpb.Code_CODE_PEER_DOWN
 	default:
 		return requested, peerpb.Code_CODE_OK
 	}
+	up := c.peers.statusesUntilServing(ctx, without(voters, c.self.id), quorumOf(len(voters))-1)
 	// If no follower serves, this leader may be the cause, and any of them is worth a try.
 	if serving := up.serving(); len(serving) > 0 {
 		up = serving

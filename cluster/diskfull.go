@@ -60,9 +60,10 @@ func (w *diskWaiter) unblock() {
 	}
 }
 
-// isOutOfSpace reports whether a write failed for lack of space. A failed fsync does not count:
-// the kernel may have dropped the dirty pages, so a retry could succeed without storing them.
+// isOutOfSpace reports whether writing or growing a file failed for lack of space. A failed fsync does
+// not count: the kernel may have dropped the dirty pages, so a retry could succeed without storing them.
 func isOutOfSpace(err error) bool {
 	failed, ok := errors.AsType[*fs.PathError](err)
-	return ok && failed.Op == "write" && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT))
+	return ok && (failed.Op == "write" || failed.Op == "truncate") &&
+		(errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG))
 }

@@ -20,6 +20,8 @@ func TestDiskWaiterRetriesOnlyWritesThatLackSpace(t *testing.T) {
 	}{
 		"full disk":      {writeError(syscall.ENOSPC), 3, nil},
 		"quota":          {writeError(syscall.EDQUOT), 3, nil},
+		"file size":      {writeError(syscall.EFBIG), 3, nil},
+		"resize":         {&fs.PathError{Op: "truncate", Err: syscall.ENOSPC}, 3, nil},
 		"I/O error":      {writeError(syscall.EIO), 1, syscall.EIO},
 		"fdatasync":      {syscall.ENOSPC, 1, syscall.ENOSPC},
 		"fsync":          {&fs.PathError{Op: "sync", Err: syscall.ENOSPC}, 1, syscall.ENOSPC},

@@ -10,10 +10,10 @@
 //   - duties and drainer act while this peer is the leader.
 //   - reporter collects the raw status, which package health interprets.
 //
-// The package does not know what a command means (package store) or what an nsqd has registered
-// (package session). Its subpackages are independent of each other: transport connects peers,
-// membership discovers them, orphans closes the sessions of failed peers, and offline works on the
-// data of stopped peers.
+// The package proposes commands of its own for drains and the leader's duties, but package store applies them, and
+// package session knows what an nsqd has registered. The subpackages are independent of each other: transport connects
+// peers, membership discovers them, orphans closes the sessions of failed peers, and offline works on the data of
+// stopped peers.
 //
 // Invariants:
 //

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -30,7 +32,8 @@ type drainer struct {
 	serving  func() error
 	throttle *logring.Throttle
 
-	marks map[registry.ProducerID]*drainMark
+	marks      map[registry.ProducerID]*drainMark
+	observedAt uint64 // The log index at which the marks were read.
 }
 
 // drainMark is what this peer has observed of one mark.
@@ -41,9 +44,12 @@ type drainMark struct {
 	hostname string // The host name of the first nsqd that was seen with this mark.
 
 	nsqd      registry.ProducerInfo // The zero value while no nsqd is connected at the address.
+	suspended bool                  // All sessions of the nsqd are suspended.
 	lastSeen  time.Time
 	probe     func(context.Context) (empty bool, err error)
 	confirmed bool // The previous probe found the nsqd empty.
+	// unreachableSince is when the probes began to get no sample. It is zero if the previous one got a sample.
+	unreachableSince time.Time
 }
 
 func (d *drainer) run(ctx context.Context) {
@@ -66,6 +72,7 @@ func (d *drainer) run(ctx context.Context) {
 
 // observe updates the marks from the registry.
 func (d *drainer) observe(v *store.View) error {
+	d.observedAt, _ = v.Applied()
 	unfinished := map[registry.ProducerID]uint64{}
 	for _, drain := range v.Drains() {
 		unfinished[drain.Producer] = drain.SetAt
@@ -80,7 +87,8 @@ func (d *drainer) observe(v *store.View) error {
 		if mark == nil || setAt != 0 && setAt != mark.setAt {
 			mark = &drainMark{id: id, setAt: setAt, lastSeen: time.Now()}
 		}
-		nsqd, _, connected := v.Producer(id)
+		nsqd, sessions, connected := v.Producer(id)
+		mark.suspended = !slices.ContainsFunc(sessions, func(s registry.SessionState) bool { return !s.Suspended })
 		nsqd.RemoteAddress = "" // It changes with each connection.
 		if nsqd != mark.nsqd {
 			mark.nsqd, mark.probe = nsqd, nil
@@ -114,8 +122,16 @@ func (d *drainer) probe(ctx context.Context, mark *drainMark) {
 		mark.probe = d.cfg.EmptyProbe(mark.nsqd)
 	}
 	empty, err := mark.probe(ctx)
-	// A first probe cannot confirm anything yet, and a single error is expected while nsqd shuts down.
-	inconclusive := first || err != nil && mark.confirmed
+	unreachable := errors.Is(err, nsqapi.ErrNoSample)
+	switch {
+	case !unreachable:
+		mark.unreachableSince = time.Time{}
+	case first || mark.unreachableSince.IsZero():
+		mark.unreachableSince = time.Now()
+	}
+	// A first probe cannot confirm anything yet, and a single error is expected while nsqd shuts down. A host that
+	// was switched off closes no connections, so its nsqd only seems to be there.
+	inconclusive := first || err != nil && mark.confirmed || unreachable && !d.isAlive(mark)
 	mark.confirmed = empty
 	switch {
 	case mark.finished && !empty && !inconclusive:
@@ -134,9 +150,19 @@ func (d *drainer) probe(ctx context.Context, mark *drainMark) {
 	}
 }
 
+// isAlive reports whether an nsqd has shown a sign of life since it became unreachable for probes.
+func (d *drainer) isAlive(mark *drainMark) bool {
+	if at, connected := d.cfg.LastPing(mark.id); connected && at.After(mark.unreachableSince) {
+		return true
+	}
+	// This peer does not see the PINGs that others receive. Without any, every session is suspended or closed after
+	// InactiveTimeout, which the peers check only periodically.
+	return !mark.suspended && time.Since(mark.unreachableSince) > d.cfg.InactiveTimeout+d.cfg.InactiveTimeout/4
+}
+
 // commit changes a mark and logs why. After a failure, the next check decides again.
 func (d *drainer) commit(ctx context.Context, mark *drainMark, reason string, commands ...registry.Command) {
-	// An operator may have ended the drain during the probe.
+	// An operator may have ended the drain during the probe. Before store.ConditionFormat, only this check notices.
 	var exists bool
 	err := d.fsm.View(func(v *store.View) error { exists = v.Draining(mark.id); return nil })
 	if err != nil || !exists {
@@ -144,9 +170,17 @@ func (d *drainer) commit(ctx context.Context, mark *drainMark, reason string, co
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, _, err := d.proposer.Propose(ctx, commands...); err != nil {
+	for i, c := range commands {
+		if registry.IsDestructive(c) {
+			commands[i] = registry.UnlessChanged{Command: c, After: d.observedAt}
+		}
+	}
+	results, _, err := d.proposer.Propose(ctx, commands...)
+	if err != nil {
 		d.cfg.Logger.Warn("cannot update the drain of an nsqd yet", "nsqd", mark.id, "err", err)
 		return
 	}
-	d.cfg.Logger.Info(reason, "nsqd", mark.id)
+	if results[0] != registry.ResultConflict {
+		d.cfg.Logger.Info(reason, "nsqd", mark.id)
+	}
 }

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -64,21 +66,36 @@ type drainedNSQD struct {
 	info    registry.ProducerInfo
 	session registry.SessionID
 
-	hasMessages, unreachable atomic.Bool
+	hasMessages, mayHavePublisher, unreachable, pings atomic.Bool
+	failedProbes                                      atomic.Int64
 }
 
-func startDrainedNSQD(t *testing.T, retention time.Duration) *drainedNSQD {
+func startDrainedNSQD(t *testing.T, retention time.Duration, more ...func(*cluster.Config)) *drainedNSQD {
 	t.Helper()
 	n := &drainedNSQD{}
 	n.peer = startCluster(t, 1, func(c *cluster.Config) {
 		c.DrainInterval, c.DrainRetention = 10*time.Millisecond, retention
 		c.EmptyProbe = func(registry.ProducerInfo) func(context.Context) (bool, error) {
 			return func(context.Context) (bool, error) {
-				if n.unreachable.Load() {
-					return false, io.EOF
+				switch {
+				case n.unreachable.Load():
+					n.failedProbes.Add(1)
+					return false, nsqapi.ErrNoSample
+				case n.mayHavePublisher.Load():
+					return false, errors.New("a publisher may be connected")
 				}
 				return !n.hasMessages.Load(), nil
 			}
+		}
+		connected := time.Now()
+		c.LastPing = func(registry.ProducerID) (time.Time, bool) {
+			if n.pings.Load() {
+				return time.Now(), true
+			}
+			return connected, true
+		}
+		for _, configure := range more {
+			configure(c)
 		}
 	})[0]
 	n.peer.waitFormat()
@@ -115,11 +132,51 @@ func (n *drainedNSQD) await(marked bool, listed int) {
 func TestDrainedNSQDIsListedUnlessKnownToBeEmpty(t *testing.T) {
 	t.Parallel()
 	n := startDrainedNSQD(t, time.Hour)
-	for _, doubt := range []*atomic.Bool{&n.hasMessages, &n.unreachable} {
+	n.pings.Store(true)
+	for _, doubt := range []*atomic.Bool{&n.hasMessages, &n.mayHavePublisher, &n.unreachable} {
 		doubt.Store(true)
 		n.await(true, 1)
 		doubt.Store(false)
 		n.await(true, 0)
+	}
+}
+
+func TestUnreachableNSQDStaysDrainedWithoutASignOfLife(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		inactiveTimeout time.Duration
+		suspended       bool
+		listed          int
+	}{
+		"its host was switched off":      {inactiveTimeout: time.Hour},
+		"a proxy keeps its connection":   {inactiveTimeout: 200 * time.Millisecond, suspended: true},
+		"it sends PINGs to another peer": {inactiveTimeout: 200 * time.Millisecond, listed: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := startDrainedNSQD(t, time.Hour, func(c *cluster.Config) { c.InactiveTimeout = tt.inactiveTimeout })
+			if tt.suspended {
+				n.peer.propose(registry.SuspendSession{Session: n.session, Producer: n.info.ID()})
+			}
+			n.unreachable.Store(true)
+			testutil.Eventually(t, func() error {
+				if failed := n.failedProbes.Load(); failed < 50 { // These take longer than the short timeouts.
+					return fmt.Errorf("only %d probes have failed", failed)
+				}
+				return nil
+			})
+			n.await(true, tt.listed)
+			n.disconnect()
+			err := n.peer.View(func(v *store.View) error {
+				if drained := v.IsDrained(n.info.ID()); drained != (tt.listed == 0) {
+					return fmt.Errorf("drained = %t after the session has ended", drained)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 

@@ -24,6 +24,7 @@ const formatCheckInterval = 2 * time.Second
 type duties struct {
 	cfg         Config
 	log         *slog.Logger
+	timeouts    *timeouts
 	raft        *replica
 	fsm         *fsm.FSM
 	peers       *peerClient
@@ -58,7 +59,7 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	for _, task := range []func(context.Context){
 		d.beginTerm, d.expireTombstones, d.confirmDeletions, d.closeOrphans, d.repairChannels, d.raiseFormat,
-		d.promoter.run,
+		d.promoter.run, d.configurer.recordMembers,
 	} {
 		wg.Go(func() { task(ctx) })
 	}
@@ -72,7 +73,7 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 // Raft appends a no-op of its own, but does not pass it to the state machine.
 func (d *duties) beginTerm(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, retryBackoff) {
-		attempt, cancel := context.WithTimeout(ctx, forwardTimeout)
+		attempt, cancel := context.WithTimeout(ctx, d.timeouts.forward)
 		err := d.proposer.appendIdempotent(attempt, registry.Noop{})
 		cancel()
 		if err == nil {
@@ -164,6 +165,7 @@ func (d *duties) tryRaiseFormat(ctx context.Context) error {
 		return err
 	}
 	d.log.Info("from now on only peers with release "+raise.Release+" or newer can join", "format", raise.Format)
+	d.configurer.recordMembersLocked(ctx, "")
 	return nil
 }
 
@@ -195,7 +197,7 @@ func (d *duties) closeOrphans(ctx context.Context) {
 	retired := map[registry.NodeID]uint64{}
 	orphans.Duty{
 		Term: d.raft.CurrentTerm(), Timeout: d.cfg.InactiveTimeout, Grace: d.cfg.ReturnGrace, Log: d.log,
-		View: d.fsm.View, LastWithdrawal: d.withdrawals.Last,
+		View: d.fsm.View, LastWithdrawal: d.withdrawals.Last, AskTimeout: d.timeouts.status,
 		Ask:     func(ctx context.Context) map[registry.NodeID]orphans.Peer { return d.sessionPeers(ctx, retired) },
 		Publish: func(groups []orphans.Group) { d.groups.Store(&groups) },
 		End: func(ctx context.Context, commands []registry.Command) bool {

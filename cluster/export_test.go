@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -35,7 +36,21 @@ func (n *Node) DisableRaftTimeouts() error {
 }
 
 // FailFastAfter returns how long reads must have failed before they stop waiting.
-func (n *Node) FailFastAfter() time.Duration { return n.reader.timing.extend(failFastAfter) }
+func (n *Node) FailFastAfter() time.Duration { return n.timeouts.failFast }
 
 // FirstLogIndex returns the oldest entry that has not been compacted.
 func (n *Node) FirstLogIndex() (uint64, error) { return n.raftLog.FirstIndex() }
+
+// RequestReadIndex sends req to the leader and reports whether it returns an index.
+func (n *Node) RequestReadIndex(ctx context.Context, leader registry.NodeID, req *peerpb.ReadIndexRequest) bool {
+	resp := &peerpb.ReadIndexResponse{}
+	return n.net.Call(ctx, leader, req, resp) == nil && resp.Code == peerpb.Code_CODE_OK
+}
+
+// StopConfirming makes this peer deny the leader's confirmation requests, as a member of another cluster would.
+func (n *Node) StopConfirming() { n.clusterID.Store(new("another")) }
+
+// DisableCallTimeouts makes polls and status requests wait for a peer that hangs. Call it before Open.
+func (n *Node) DisableCallTimeouts() {
+	n.timeouts.failover.poll, n.timeouts.status, n.timeouts.report = time.Hour, time.Hour, time.Hour
+}

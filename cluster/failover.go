@@ -16,27 +16,19 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// The durations are multiplied by Config.RaftTiming.
 const (
-	// silenceTimeout is how long a follower hears nothing from its leader before it sends a probe.
-	silenceTimeout = 150 * time.Millisecond
 	// A probe times out after probeTicks ticks. Counting ticks instead of wall time keeps a follower
 	// that was paused from blaming the leader.
-	probeTick  = 50 * time.Millisecond
 	probeTicks = 7
 	// probeAttempts is above one because the first attempt may use a connection that has just closed.
 	probeAttempts = 3
 	probeBackoff  = 2 * time.Millisecond
 
-	pollTimeout  = 300 * time.Millisecond
-	pollInterval = 10 * time.Millisecond
 	// maxPolls is how often a follower polls the voters before it probes the leader again.
 	maxPolls = 50
 	// pollsPerRank is how many polls a follower lets pass for each voter that would be a better
 	// candidate. That voter normally starts the election, but it may be unable to.
 	pollsPerRank = 10
-	// holdTimeout is how long a voter keeps its log unchanged after it has supported a candidate.
-	holdTimeout = 200 * time.Millisecond
 )
 
 // failover starts an election as soon as a majority of the voters cannot reach the leader.
@@ -47,7 +39,7 @@ const (
 type failover struct {
 	id           registry.NodeID
 	log          *slog.Logger
-	timing       timing
+	timeouts     *timeouts
 	raft         *replica
 	net          *transport.Network
 	leader       *leaderWatch
@@ -100,7 +92,7 @@ func (f *failover) run(ctx context.Context) {
 // awaitSuspicion blocks until there is a reason to probe the leader: a Raft connection has closed,
 // the leader is silent, or reads fail. It returns false when ctx is done.
 func (f *failover) awaitSuspicion(ctx context.Context) bool {
-	timeout := f.timing.scale(silenceTimeout)
+	timeout := f.timeouts.failover.silence
 	for {
 		before := f.lastContact()
 		select {
@@ -126,7 +118,7 @@ func (f *failover) probe(ctx context.Context, leader registry.NodeID) bool {
 	timer.Go(func() {
 		defer cancel()
 		for range probeTicks {
-			f.leader.sleep(ctx, f.timing.scale(probeTick))
+			f.leader.sleep(ctx, f.timeouts.failover.probeTick)
 		}
 	})
 	for range probeAttempts {
@@ -156,36 +148,42 @@ func (f *failover) campaign(ctx context.Context, leader registry.NodeID, term ui
 		return ctx.Err() == nil && f.lostLeader(term) && f.raft.State() == raft.Follower &&
 			!f.net.Silenced() && slices.Contains(f.raft.voters(), f.id)
 	}
+	voters := f.raft.voters()
+	quorum := quorumOf(len(voters))
+	poll := newFanOut(ctx, without(voters, f.id, leader), f.timeouts.failover.poll,
+		func(ctx context.Context, id registry.NodeID) (*peerpb.StatusResponse, error) {
+			resp := &peerpb.StatusResponse{}
+			return resp, f.net.Call(ctx, id, &peerpb.StatusRequest{PollTerm: term}, resp)
+		})
+	defer poll.close()
+	// A majority that does not support the election yet ends a poll too, because it may do so at the next one.
+	majority := func(responses peerStatuses, _ peerErrors) bool { return 1+len(responses) >= quorum }
 	for polls, deferred := 0, 0; polls < maxPolls && eligible(); polls++ {
-		voters := f.raft.voters()
-		responses := f.poll(ctx, without(voters, f.id, leader), term)
-		votes, rank := tally(f.id, f.position(), responses)
-		if votes >= quorumOf(len(voters)) {
+		poll.round(majority, f.timeouts.stragglers)
+		votes, rank := tally(f.id, f.position(), poll.statuses, poll.unheard())
+		if votes >= quorum {
 			if deferred >= rank*pollsPerRank && eligible() && f.net.StartElection() {
 				f.log.Info("a majority cannot reach the leader: starting an election", "leader", leader.Name())
 				return
 			}
 			deferred++
 		}
-		f.leader.sleep(ctx, f.timing.scale(pollInterval))
+		f.leader.sleep(ctx, f.timeouts.failover.pollInterval)
 	}
 }
 
-// poll asks the voters whether they support replacing the leader of term.
-func (f *failover) poll(ctx context.Context, voters []registry.NodeID, term uint64) peerStatuses {
-	ctx, cancel := context.WithTimeout(ctx, f.timing.scale(pollTimeout))
-	defer cancel()
-	responses, _ := fanOut(voters, func(id registry.NodeID) (*peerpb.StatusResponse, error) {
-		resp := &peerpb.StatusResponse{}
-		return resp, f.net.Call(ctx, id, &peerpb.StatusRequest{PollTerm: term}, resp)
-	})
-	return responses
-}
-
 // tally returns how many votes a candidate can expect, including its own, and how many voters
-// would be better candidates: those with a longer log, or with an equal log and a lower ID.
-func tally(candidate registry.NodeID, own *peerpb.StatusResponse, responses peerStatuses) (votes, rank int) {
+// would be better candidates: those with a longer log, or with an equal log and a lower ID. A voter that
+// has not responded yet may be busy starting its own election, so it ranks by its ID.
+func tally(
+	candidate registry.NodeID, own *peerpb.StatusResponse, responses peerStatuses, unheard []registry.NodeID,
+) (votes, rank int) {
 	votes = 1
+	for _, id := range unheard {
+		if id < candidate {
+			rank++
+		}
+	}
 	for id, resp := range responses {
 		longer := cmp.Or(
 			cmp.Compare(resp.LastLogTerm, own.LastLogTerm), cmp.Compare(resp.LastLogIndex, own.LastLogIndex))
@@ -204,13 +202,13 @@ func (f *failover) handlePoll(ctx context.Context, term uint64) *peerpb.StatusRe
 	supports := f.lostLeader(term)
 	if f.raft.leaderID() == "" {
 		// A higher term usually means that another election is in progress. Let it finish.
-		supports = f.raft.CurrentTerm() <= term || f.leader.absentFor() > f.timing.scale(raftTimeout)
+		supports = f.raft.CurrentTerm() <= term || f.leader.absentFor() > f.timeouts.raft
 	}
 	// A new leader is only an improvement if this peer can send it requests.
 	supports = supports && !f.net.Silenced() &&
 		f.net.Call(ctx, transport.From(ctx), &peerpb.ConfirmRequest{}, &peerpb.ConfirmResponse{}) == nil
 	if supports {
-		f.hold.Store(&logHold{term: term, until: time.Now().Add(f.timing.scale(holdTimeout))})
+		f.hold.Store(&logHold{term: term, until: time.Now().Add(f.timeouts.failover.hold)})
 		supports = f.raft.ping(ctx) == nil // An entry may still be on its way to the disk.
 	}
 	resp := f.position()

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/registry"
 )
 
 func TestTallyCountsOnlyVotesThatRaftWouldGrant(t *testing.T) {
@@ -22,8 +23,14 @@ func TestTallyCountsOnlyVotesThatRaftWouldGrant(t *testing.T) {
 		"the term counts first": {peerStatuses{"a": voter(1, 99, true), "c": voter(3, 1, true)}, 2, 1},
 		"still has a leader":    {peerStatuses{"c": voter(2, 10, false)}, 1, 0},
 	} {
-		if votes, rank := tally("b", voter(2, 10, true), tt.responses); votes != tt.votes || rank != tt.rank {
+		if votes, rank := tally("b", voter(2, 10, true), tt.responses, nil); votes != tt.votes || rank != tt.rank {
 			t.Errorf("%s: %d votes at rank %d, want %d at rank %d", name, votes, rank, tt.votes, tt.rank)
 		}
+	}
+}
+
+func TestTallyDefersToAnUnheardVoterWithALowerID(t *testing.T) {
+	if votes, rank := tally("b", &peerpb.StatusResponse{}, nil, []registry.NodeID{"a", "c"}); votes != 1 || rank != 1 {
+		t.Errorf("%d votes at rank %d, want 1 at rank 1", votes, rank)
 	}
 }

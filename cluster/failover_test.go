@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,15 +26,19 @@ import (
 type firewall struct {
 	target  string
 	blocked atomic.Pointer[[]*testPeer]
+	delay   atomic.Int64 // The nanoseconds by which responses are late.
 }
 
 // startFirewalledCluster starts a cluster with a firewall for each peer, by name.
-func startFirewalledCluster(t *testing.T, size int) ([]*testPeer, map[string]*firewall) {
+func startFirewalledCluster(t *testing.T, size int, change ...func(*testPeer)) ([]*testPeer, map[string]*firewall) {
 	t.Helper()
 	firewalls := map[string]*firewall{}
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	peers := startCluster(t, size, func(c *cluster.Config) {
+	peers := startPeers(t, size, func(p *testPeer) {
+		for _, f := range change {
+			f(p)
+		}
 		ports, err := testutil.FreePorts(1)
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +50,7 @@ func startFirewalledCluster(t *testing.T, size int) ([]*testPeer, map[string]*fi
 		t.Cleanup(func() { _ = listener.Close() })
 		f := &firewall{target: fmt.Sprintf("127.0.0.1:%d", ports[0])}
 		f.block()
-		firewalls[c.Name], c.PeerAddress, c.PeerAdvertise = f, f.target, listener.Addr().String()
+		firewalls[p.cfg.Name], p.cfg.PeerAddress, p.cfg.PeerAdvertise = f, f.target, listener.Addr().String()
 		wg.Go(func() {
 			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 				wg.Go(func() { f.forward(conn) })
@@ -74,11 +79,13 @@ func (f *firewall) forward(in net.Conn) {
 	if err != nil {
 		return
 	}
+	var responses sync.WaitGroup
+	defer responses.Wait()
 	defer out.Close()
-	go func() {
-		_, _ = io.Copy(in, out)
+	responses.Go(func() {
+		f.copyDelayed(in, out)
 		_ = in.Close()
-	}()
+	})
 	isSender := func(p *testPeer) bool { return string(p.ID()) == hello.From }
 	source, buf, dropped := io.MultiReader(&frame, in), make([]byte, 32<<10), false
 	for n, err := source.Read(buf); err == nil; n, err = source.Read(buf) {
@@ -90,6 +97,26 @@ func (f *firewall) forward(in net.Conn) {
 		default:
 			_, _ = out.Write(buf[:n]) // After an error, the copy above closes the connection.
 		}
+	}
+}
+
+// copyDelayed copies until from is closed. Its queue keeps the delays of consecutive chunks from adding up.
+func (f *firewall) copyDelayed(to, from net.Conn) {
+	type chunk struct {
+		data []byte
+		due  time.Time
+	}
+	queue := make(chan chunk, 256)
+	go func() {
+		defer close(queue)
+		buf := make([]byte, 32<<10)
+		for n, err := from.Read(buf); err == nil; n, err = from.Read(buf) {
+			queue <- chunk{bytes.Clone(buf[:n]), time.Now().Add(time.Duration(f.delay.Load()))}
+		}
+	}()
+	for c := range queue {
+		time.Sleep(time.Until(c.due))
+		_, _ = to.Write(c.data) // After an error, forward closes both connections.
 	}
 }
 
@@ -177,4 +204,37 @@ func TestOnlyVoterLeadsWithoutRaftTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	testutil.Eventually(t, p.Serving)
+}
+
+// As in a second rolling restart, the successor still has pooled connections from its earlier term.
+func TestTransferToAFormerLeaderAfterRestarts(t *testing.T) {
+	t.Parallel()
+	peers, _ := startFirewalledCluster(t, 3) // These peers keep their addresses.
+	first, others := leaderOf(t, peers)
+	first.waitFormat()
+	transfer := func(to *testPeer) {
+		t.Helper()
+		got, err := to.TransferLeadership(asked(t), cluster.TransferHow{To: to.cfg.Name})
+		if err != nil || got.New != to.cfg.Name {
+			t.Fatalf("transfer to %s: %+v, %v", to.cfg.Name, got, err)
+		}
+	}
+	for i, restarted := range others {
+		transfer(others[1-i])
+		restarted.stop()
+		restarted.cfg.Join = []string{first.GossipAddr()}
+		restarted.start()
+		restarted.waitReady()
+		// A peer can be ready while the leader's calls to it still back off from the dials that failed.
+		testutil.Eventually(t, func() error {
+			_, err := restarted.TransferLeadership(asked(t), cluster.TransferHow{To: restarted.cfg.Name, DryRun: true})
+			return err
+		})
+	}
+	for _, p := range peers {
+		if err := p.DisableRaftTimeouts(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	transfer(first)
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
@@ -180,4 +181,63 @@ func TestSecureCluster(t *testing.T) {
 			t.Errorf("%s answers calls", s.Name)
 		}
 	}
+}
+
+// Both sides name the cause, because a peer with the wrong certificate otherwise looks like one that is down.
+func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
+	t.Parallel()
+	authority, foreign := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
+	peers := startCluster(t, 3, func(c *cluster.Config) {
+		c.Certificates = secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
+		c.PeerAddress = freeAddresses(t, 1)[0] // Another test could take an ephemeral port during a restart.
+	})
+	good, bad := peers[0], peers[2]
+	for _, test := range []struct {
+		files         secrets.Files
+		atGood, atBad string
+	}{
+		{
+			secretstest.Write(t, t.TempDir(), foreign.Issue(t), secretstest.PEM(foreign)),
+			"unknown authority", "unknown authority",
+		},
+		{
+			secretstest.Write(t, t.TempDir(), foreign.Issue(t), secretstest.PEM(foreign, authority)),
+			"unknown authority", "rejected this peer's certificate",
+		},
+		{secrets.Files{}, "does not complete the handshake", "this peer has no certificates"},
+	} {
+		bad.stop()
+		bad.cfg.Certificates = test.files
+		bad.start()
+		testutil.Eventually(t, func() error {
+			atGood, atBad := good.status().Peers[2].Error, bad.status().Peers[0].TLSError
+			if !strings.Contains(atGood, test.atGood) || !strings.Contains(atBad, test.atBad) {
+				return fmt.Errorf("got %q and %q, want %q and %q", atGood, atBad, test.atGood, test.atBad)
+			}
+			return nil
+		})
+	}
+	bad.stop()
+	testutil.Eventually(t, func() error {
+		if p := good.status().Peers[2]; p.TLSError != "" {
+			return fmt.Errorf("a stopped peer has the TLS error %q", p.TLSError)
+		}
+		return nil
+	})
+}
+
+func TestNewPeerExplainsAWrongGossipKey(t *testing.T) {
+	t.Parallel()
+	withOwnKey := func(c *cluster.Config) {
+		c.GossipKeyFile = t.TempDir() + "/gossip.key"
+		key := base64.StdEncoding.EncodeToString([]byte(fmt.Sprintf("%32s", c.Name)))
+		if err := os.WriteFile(c.GossipKeyFile, []byte(key), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	member := startPeer(t, "a", withOwnKey)
+	startPeer(t, "b", func(c *cluster.Config) {
+		withOwnKey(c)
+		c.Join = []string{member.GossipAddr()}
+	}).waitsFor("all peers need the same -gossip-key-file")
 }

@@ -331,6 +331,7 @@ func (j *joiner) setCluster(id string, founders []registry.NodeID) error {
 	if err := j.saveLocked(next); err != nil {
 		return err
 	}
+	j.self.founder.Store(founders != nil)
 	j.self.clusterID.Store(&id)
 	return nil
 }

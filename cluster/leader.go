@@ -74,8 +74,8 @@ func (l *leaderWatch) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// follow keeps the watch up to date until ctx is done. Raft may drop observations, so they serve
-// only as a signal to read the current leader.
+// follow keeps the watch up to date until ctx is done. Raft drops observations while others are queued, so
+// they serve only as a signal to read the current leader.
 func (l *leaderWatch) follow(ctx context.Context, r *replica, log *slog.Logger, metrics *Metrics) {
 	changes := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
@@ -87,8 +87,6 @@ func (l *leaderWatch) follow(ctx context.Context, r *replica, log *slog.Logger, 
 	})
 	r.RegisterObserver(observer)
 	defer r.DeregisterObserver(observer)
-	ticker := time.NewTicker(250 * time.Millisecond)
-	defer ticker.Stop()
 	var leaderTerm uint64 // The latest term in which a leader was known.
 	for {
 		if previous, id := l.current().id, r.leaderID(); id != previous {
@@ -108,7 +106,6 @@ func (l *leaderWatch) follow(ctx context.Context, r *replica, log *slog.Logger, 
 		case <-ctx.Done():
 			return
 		case <-changes:
-		case <-ticker.C:
 		}
 	}
 }

@@ -10,9 +10,15 @@ import (
 
 const (
 	minLostScanInterval = 500 * time.Millisecond
-	lostScanBackoff     = 50 // The interval between scans is at least this many times the duration of one.
-	maxLostGroups       = 10
+	// maxScanInterval limits the age of a cached scan. A scan that was stalled once, for example because the process
+	// was suspended, would otherwise stay cached for hours.
+	maxScanInterval = 10 * time.Second
+	scanBackoff     = 50
+	maxLostGroups   = 10
 )
+
+// scanInterval returns for how long to cache a scan of the registry, so that scans take a small share of the time.
+func scanInterval(took time.Duration) time.Duration { return min(scanBackoff*took, maxScanInterval) }
 
 // lostTopics caches which topics have lost all their nsqds. Finding them scans every topic, which is too expensive to
 // do for each unauthenticated status request.
@@ -41,7 +47,7 @@ func (l *lostTopics) fill(view func(func(*store.View) error) error, s *Status) e
 			l.count += group.Topics
 		}
 		l.groups = l.groups[:min(maxLostGroups, len(l.groups))]
-		l.nextScan = start.Add(max(minLostScanInterval, lostScanBackoff*time.Since(start)))
+		l.nextScan = time.Now().Add(max(minLostScanInterval, scanInterval(time.Since(start))))
 	}
 	s.LostTopics, s.Lost = l.count, l.groups
 	return nil

@@ -37,14 +37,20 @@ func init() {
 	}}
 }
 
-// nameServer answers that each name is 127.0.0.1.
-func nameServer(t *testing.T) (down *atomic.Bool) {
+// dnsZone controls the responses of nameServer.
+type dnsZone struct {
+	down  atomic.Bool
+	hosts sync.Map // Maps the first label of a name to its IPv4 address, as a string.
+}
+
+// nameServer resolves each name that is not in the zone to 127.0.0.1.
+func nameServer(t *testing.T) *dnsZone {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	down = new(atomic.Bool)
+	zone := &dnsZone{}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -55,7 +61,7 @@ func nameServer(t *testing.T) (down *atomic.Bool) {
 			}
 			const header, typeA = 12, 1
 			end := bytes.IndexByte(query[header:n], 0)
-			if end < 0 || down.Load() {
+			if end < 0 || zone.down.Load() {
 				continue
 			}
 			question := query[header : header+end+5] // name, type, class
@@ -65,7 +71,9 @@ func nameServer(t *testing.T) (down *atomic.Bool) {
 			}
 			answer := append([]byte{query[0], query[1], 0x81, 0x80, 0, 1, 0, answers, 0, 0, 0, 0}, question...)
 			if answers == 1 { // for the name at offset 12, class IN, to be kept for 1 s
-				answer = append(answer, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 1, 0, 4, 127, 0, 0, 1)
+				ip, _ := zone.hosts.LoadOrStore(string(question[1:1+question[0]]), "127.0.0.1")
+				answer = append(answer, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 1, 0, 4)
+				answer = append(answer, net.ParseIP(ip.(string)).To4()...)
 			}
 			_, _ = conn.WriteTo(answer, from) // as lost ones, it is asked for again
 		}
@@ -84,13 +92,13 @@ func nameServer(t *testing.T) (down *atomic.Bool) {
 		_ = conn.Close()
 		<-ended
 	})
-	return down
+	return zone
 }
 
 // TestNameServerDown: peers know each other by name. They elect a leader without a name server, and one
 // that starts meanwhile finds the others.
 func TestNameServerDown(t *testing.T) {
-	down := nameServer(t)
+	zone := nameServer(t)
 	ports, err := testutil.FreePorts(3)
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +109,7 @@ func TestNameServerDown(t *testing.T) {
 		c.PeerAddress, c.PeerAdvertise = "127.0.0.1:"+port, "peer-"+port+".example.:"+port
 	})
 	peers[0].propose(registry.CreateTopic{Topic: "before"})
-	down.Store(true)
+	zone.down.Store(true)
 	leader, followers := leaderOf(t, peers)
 	leader.stop()
 	followers[0].propose(registry.CreateTopic{Topic: "meanwhile"})

@@ -32,12 +32,15 @@ func (h handler) Answer(ctx context.Context, request proto.Message) proto.Messag
 	case *peerpb.ForwardRequest:
 		return n.appendBatch(ctx, req)
 	case *peerpb.ReadIndexRequest:
-		return n.reader.index.handleReadIndex(ctx)
+		return n.reader.index.handleReadIndex(ctx, req)
 	case *peerpb.ConfirmRequest:
 		return n.reader.index.handleConfirm(req)
 	case *peerpb.StatusRequest:
 		if req.PollTerm > 0 {
 			return n.failover.handlePoll(ctx, req.PollTerm)
+		}
+		if len(req.ClientsQuery) > 0 {
+			return n.handleClients(req.ClientsQuery)
 		}
 		return n.handleStatus(ctx)
 	case *peerpb.AgreeRequest:
@@ -91,10 +94,13 @@ func (n *Node) openNetwork() error {
 		Address: n.cfg.PeerAddress, Advertise: n.cfg.PeerAdvertise, Certificates: n.cfg.Certificates,
 		Logger: n.log.With("component", "peer"), RaftLogger: raftLogger(n.log.With("component", "raft")),
 		Handler: handler{n}, Admit: n.admit, Applied: n.settledIndex, CheckEntry: raftlog.VerifyChecksum,
-		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, ResolveIP: book.ResolveIP, SentAgain: n.snapshots.request,
-		WaitApplied: n.fsm.WaitApplied,
+		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, SentAgain: n.snapshots.request,
+		WaitApplied: n.fsm.WaitApplied, RaftTimeout: n.timeouts.raftRPC,
+
+		OnHandshake: n.recordHandshake,
 
 		Resolve:   func(id registry.NodeID) (string, bool) { return n.gossip.Resolve(id) },
+		ResolveIP: func(id registry.NodeID) string { return n.gossip.AddressOf(id) },
 		Term:      queryRaft(n, (*replica).CurrentTerm),
 		Leader:    queryRaft(n, (*replica).leaderID),
 		Committed: queryRaft(n, (*replica).configurationIsCommitted),
@@ -106,6 +112,7 @@ func (n *Node) openNetwork() error {
 	if err := n.net.Open(); err != nil {
 		return fmt.Errorf("peer address %s: %w", n.cfg.PeerAddress, err)
 	}
+	nameHash := membership.HashClusterName(n.cfg.ClusterName)
 	n.gossip, err = membership.Open(membership.Config{
 		Address: n.cfg.GossipAddress, Advertise: n.cfg.GossipAdvertise, KeyFile: n.cfg.GossipKeyFile,
 		Join: n.cfg.Join, Book: book,
@@ -113,6 +120,7 @@ func (n *Node) openNetwork() error {
 			return membership.Member{
 				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),
 				Address: n.net.AdvertiseAddr(), Expect: n.cfg.BootstrapExpect, NonVoter: n.cfg.NonVoter,
+				NameHash: nameHash, Founder: n.founder.Load(),
 			}
 		},
 		Logger: n.log.With("component", "gossip"),
@@ -120,9 +128,11 @@ func (n *Node) openNetwork() error {
 	if err != nil {
 		return err
 	}
-	n.peers = &peerClient{id: n.ID(), net: n.net, local: func() *peerpb.StatusResponse { return n.report() }}
+	n.peers = &peerClient{
+		id: n.ID(), timeouts: n.timeouts, net: n.net, local: func() *peerpb.StatusResponse { return n.report() },
+	}
 	// An outdated copy of the data directory must be detected before Raft can vote with it.
-	_, errs := n.peers.query(n.ctx, without(slices.Collect(maps.Keys(book.Epochs())), n.ID()))
+	_, errs := n.peers.query(n.ctx, without(slices.Collect(maps.Keys(book.Epochs())), n.ID()), everybody)
 	return checkOldCopy(n.cfg.Dir, errs)
 }
 
@@ -138,7 +148,13 @@ func queryRaft[T any](n *Node, query func(*replica) T) func() T {
 
 // admit delays or rejects a request before Raft sees it.
 func (n *Node) admit(ctx context.Context, request any) error {
-	if entries, ok := request.(*raft.AppendEntriesRequest); ok && n.opened.Load() {
+	// Raft runs before openRaft can tell whether it has forgotten entries, and must not vote in that case.
+	select {
+	case <-n.started:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if entries, ok := request.(*raft.AppendEntriesRequest); ok {
 		n.failover.delayEntries(ctx, entries)
 	}
 	return n.diskFull.err()
@@ -173,3 +189,7 @@ func (n *Node) Refused() uint64 { return n.net.Refused() }
 
 // CertificateEnds returns when the peer certificate expires. ok is false without peer TLS.
 func (n *Node) CertificateEnds() (ends time.Time, ok bool) { return n.net.CertificateEnds() }
+
+// CertificateLifetime returns the validity period of the peer certificate. It returns 0 without peer TLS, or if a CA
+// expires first.
+func (n *Node) CertificateLifetime() time.Duration { return n.net.CertificateLifetime() }

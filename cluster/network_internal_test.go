@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
@@ -70,4 +73,16 @@ func TestRequestsBeforeOpenAreDeclined(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Open fails if Raft has started from an older snapshot and has forgotten entries. With its vote, a candidate that
+// lacks those entries could win.
+func TestRaftReceivesNoRequestUntilOpenHasSucceeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if New(Config{}).admit(ctx, &raft.RequestVoteRequest{}) == nil {
+			t.Error("a request for a vote was admitted")
+		}
+	})
 }

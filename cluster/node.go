@@ -46,18 +46,20 @@ type Node struct {
 	slowWrites  *slowWrites
 	unapplied   unappliedCache
 
-	cfg     Config
-	log     *slog.Logger
-	raftLog *raftlog.Log
-	fsm     *fsm.FSM
-	net     *transport.Network
-	gossip  *membership.Gossip
-	peers   *peerClient
-	raft    *replica
+	cfg      Config
+	timeouts *timeouts
+	log      *slog.Logger
+	raftLog  *raftlog.Log
+	fsm      *fsm.FSM
+	net      *transport.Network
+	gossip   *membership.Gossip
+	peers    *peerClient
+	raft     *replica
 
 	// opened is set once all fields are. The peer port accepts requests before that, because gossip
 	// needs its address and restoring a snapshot can take long.
 	opened    atomic.Bool
+	started   chan struct{}   // Closed once opened is set.
 	ctx       context.Context // Canceled when Close begins.
 	cancel    context.CancelFunc
 	loops     sync.WaitGroup
@@ -68,9 +70,11 @@ type Node struct {
 func New(cfg Config) *Node {
 	n := &Node{
 		identity: &identity{}, availability: newAvailability(), leaderWatch: newLeaderWatch(),
-		snapshots:   &snapshotter{cfg: cfg.Snapshots, log: cfg.Logger},
 		withdrawals: &orphans.Withdrawals{}, slowWrites: &slowWrites{}, cfg: cfg.withDefaults(), log: cfg.Logger,
+		started: make(chan struct{}),
 	}
+	n.timeouts = newTimeouts(n.cfg.RaftTiming)
+	n.snapshots = &snapshotter{cfg: cfg.Snapshots, log: cfg.Logger, timeouts: n.timeouts}
 	n.disk = &diskWaiter{log: cfg.Logger, full: &n.availability.diskFull}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
@@ -99,6 +103,7 @@ func (n *Node) Open() (err error) {
 	}
 	loops := n.wire(stored)
 	n.opened.Store(true)
+	close(n.started)
 	for _, loop := range loops {
 		n.loops.Go(func() { loop(n.ctx) })
 	}
@@ -107,24 +112,25 @@ func (n *Node) Open() (err error) {
 
 // wire creates the parts that need Raft, and returns their background loops.
 func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
-	cfg, id, leader, timing := n.cfg, n.ID(), n.leaderWatch, timing(n.cfg.RaftTiming)
+	cfg, id, leader, timeouts := n.cfg, n.ID(), n.leaderWatch, n.timeouts
 	n.proposer = &proposer{
-		self: n.identity, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, diskLow: cfg.DiskLow, timing: timing,
-		raft: n.raft, fsm: n.fsm, net: n.net, leader: leader, overdue: &n.availability.writes,
+		self: n.identity, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, diskLow: cfg.DiskLow,
+		timeouts: timeouts, raft: n.raft, fsm: n.fsm, net: n.net, leader: leader, overdue: &n.availability.writes,
 		stopping: n.ctx.Done(), queue: make(chan *proposal),
 	}
 	n.reader = &reader{
-		metrics: cfg.Metrics, timing: timing, fsm: n.fsm, leader: leader, availability: n.availability, lifetime: n.ctx,
+		metrics: cfg.Metrics, timeouts: timeouts, fsm: n.fsm, leader: leader, availability: n.availability,
+		lifetime: n.ctx,
 		index: &readIndex{
-			self: n.identity, metrics: cfg.Metrics, raft: n.raft, net: n.net, leader: leader,
+			self: n.identity, metrics: cfg.Metrics, timeouts: timeouts, raft: n.raft, net: n.net, leader: leader,
 			wake: make(chan struct{}, 1), next: newRound(),
 		},
 	}
 	n.failover = &failover{
-		id: id, log: n.log, timing: timing, raft: n.raft, net: n.net, leader: leader, availability: n.availability,
+		id: id, log: n.log, timeouts: timeouts, raft: n.raft, net: n.net, leader: leader, availability: n.availability,
 	}
 	n.watchdog = &watchdog{
-		log: n.log, onFatal: cfg.OnFatal, interval: timing.extend(raftTimeout), silence: n.net.Silence,
+		log: n.log, onFatal: cfg.OnFatal, interval: timeouts.watchdog, silence: n.net.Silence,
 		availability: n.availability, signals: progressSignals(n.ctx, n.raft, n.fsm, n.net, n.proposer),
 	}
 	n.joiner = &joiner{
@@ -136,10 +142,13 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	n.configurer = &configurer{
 		self: n.identity, log: n.log, inactiveTimeout: cfg.InactiveTimeout, raft: n.raft, fsm: n.fsm, net: n.net,
 		peers: n.peers, leader: leader, findInGossip: n.gossip.Find, semaphore: make(chan struct{}, 1),
+		timeouts: timeouts, addressOf: n.gossip.Resolve, proposer: n.proposer,
 	}
-	promoter := &promoter{id: id, cfg: cfg, raft: n.raft, peers: n.peers, gossip: n.gossip, configurer: n.configurer}
+	promoter := &promoter{
+		id: id, cfg: cfg, timeouts: timeouts, raft: n.raft, peers: n.peers, gossip: n.gossip, configurer: n.configurer,
+	}
 	duties := &duties{
-		cfg: cfg, log: n.log, raft: n.raft, fsm: n.fsm, peers: n.peers,
+		cfg: cfg, log: n.log, timeouts: timeouts, raft: n.raft, fsm: n.fsm, peers: n.peers,
 		proposer: n.proposer, reader: n.reader, configurer: n.configurer, promoter: promoter,
 		withdrawals: n.withdrawals,
 	}
@@ -148,7 +157,7 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 		throttle: logring.NewThrottle(n.log),
 	}
 	n.admin = &admin{
-		id: id, log: n.log, timing: timing, raft: n.raft, net: n.net, peers: n.peers, leader: leader,
+		id: id, log: n.log, timeouts: timeouts, raft: n.raft, net: n.net, peers: n.peers, leader: leader,
 		reader: n.reader, configurer: n.configurer, promoter: promoter, lifetime: n.ctx,
 	}
 	hashes := &hashChecker{
@@ -199,7 +208,7 @@ func (n *Node) openLog() (id datadir.Identity, err error) {
 			return id, err
 		}
 	} else if id.NodeID.Name() != n.cfg.Name && n.cfg.Name != "" {
-		n.log.Warn("ignoring -node-name: the data directory already has a node id",
+		n.log.Warn("ignoring -node-name: the data directory already has a peer ID",
 			"id", id.NodeID, "node-name", n.cfg.Name)
 	}
 	synced := func(took time.Duration) {
@@ -271,6 +280,13 @@ func (n *Node) Close() (err error) {
 	return err
 }
 
+// Disconnect closes the peer and gossip ports and all connections to other peers, as a crash would. It does not touch
+// the disk. It is meant for a process that is about to exit without Close, and may be called from OnFatal once Open
+// has succeeded.
+func (n *Node) Disconnect() error {
+	return errors.Join(n.net.Disconnect(), n.gossip.Disconnect())
+}
+
 func (n *Node) stop() error {
 	var errs []error
 	n.cancel()
@@ -306,6 +322,7 @@ type identity struct {
 	id        registry.NodeID
 	epoch     uint64
 	clusterID atomic.Pointer[string]
+	founder   atomic.Bool // This process has created the cluster.
 }
 
 func newIdentity(stored datadir.Identity) *identity {

@@ -13,16 +13,13 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const (
-	// statusTimeout limits a status request to another peer.
-	statusTimeout = 500 * time.Millisecond
-	// callTimeout is for requests that must be given enough time for a dial to fail.
-	callTimeout = 2 * time.Second
-)
+// callTimeout is for requests that must be given enough time for a dial to fail.
+const callTimeout = 2 * time.Second
 
 // peerClient requests the status of peers, and records when each last responded.
 type peerClient struct {
 	id       registry.NodeID
+	timeouts *timeouts
 	net      *transport.Network
 	local    func() *peerpb.StatusResponse // Returns this peer's own status.
 	contacts contacts
@@ -30,26 +27,35 @@ type peerClient struct {
 
 // statuses queries peers concurrently, and omits those that do not respond. ids may include this peer.
 func (p *peerClient) statuses(ctx context.Context, ids []registry.NodeID) peerStatuses {
-	statuses, _ := p.query(ctx, ids)
+	statuses, _ := p.query(ctx, ids, everybody)
 	return statuses
 }
 
-// query is like statuses, but also returns the errors.
-func (p *peerClient) query(ctx context.Context, ids []registry.NodeID) (peerStatuses, peerErrors) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	return fanOut(ids, func(id registry.NodeID) (*peerpb.StatusResponse, error) {
-		resp := &peerpb.StatusResponse{}
-		if id == p.id {
-			resp = p.local()
-		} else if err := p.net.Call(ctx, id, &peerpb.StatusRequest{}, resp); err != nil {
-			return nil, err
-		}
-		p.contacts.record(id)
-		// The entry at LastLogIndex may not be on disk yet, so use the commit index.
-		p.net.Saw(id, transport.Progress{Term: resp.LastLogTerm, Index: resp.CommitIndex})
-		return resp, nil
-	})
+// statusesUntilServing is like statuses, but stops waiting soon after n peers have reported that they serve.
+func (p *peerClient) statusesUntilServing(ctx context.Context, ids []registry.NodeID, n int) peerStatuses {
+	statuses, _ := p.query(ctx, ids, func(s peerStatuses, _ peerErrors) bool { return len(s.serving()) >= n })
+	return statuses
+}
+
+// query queries peers concurrently until the results are enough. A peer for which it has not waited is in neither map.
+func (p *peerClient) query(ctx context.Context, ids []registry.NodeID, enough enoughFunc) (peerStatuses, peerErrors) {
+	calls := newFanOut(ctx, ids, p.timeouts.status, p.status)
+	defer calls.close()
+	calls.round(enough, p.timeouts.stragglers)
+	return calls.statuses, calls.errs
+}
+
+func (p *peerClient) status(ctx context.Context, id registry.NodeID) (*peerpb.StatusResponse, error) {
+	resp := &peerpb.StatusResponse{}
+	if id == p.id {
+		resp = p.local()
+	} else if err := p.net.Call(ctx, id, &peerpb.StatusRequest{}, resp); err != nil {
+		return nil, err
+	}
+	p.contacts.record(id)
+	// The entry at LastLogIndex may not be on disk yet, so use the commit index.
+	p.net.Saw(id, transport.Progress{Term: resp.LastLogTerm, Index: resp.CommitIndex})
+	return resp, nil
 }
 
 type (
@@ -62,29 +68,6 @@ func (s peerStatuses) serving() peerStatuses {
 	s = maps.Clone(s)
 	maps.DeleteFunc(s, func(_ registry.NodeID, status *peerpb.StatusResponse) bool { return status.Unavailable })
 	return s
-}
-
-// fanOut calls all peers concurrently. Each peer ends up in exactly one of the two results.
-func fanOut(
-	ids []registry.NodeID, call func(registry.NodeID) (*peerpb.StatusResponse, error),
-) (peerStatuses, peerErrors) {
-	statuses, errs := peerStatuses{}, peerErrors{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, id := range ids {
-		wg.Go(func() {
-			resp, err := call(id)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				errs[id] = err
-			} else {
-				statuses[id] = resp
-			}
-		})
-	}
-	wg.Wait()
-	return statuses, errs
 }
 
 // contacts records when each peer last responded to a status request from this one.

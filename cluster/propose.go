@@ -30,8 +30,6 @@ const (
 	maxSessionWeight = maxBatchCommands / 8
 	namesPerCommand  = 8
 
-	// forwardTimeout limits one attempt to commit a batch.
-	forwardTimeout = 5 * time.Second
 	// retryBackoff is the delay between attempts. A change of leader cuts it short.
 	retryBackoff = 20 * time.Millisecond
 	// rejectedBackoff replaces retryBackoff when the leader cannot decode the batch.
@@ -46,12 +44,12 @@ type proposer struct {
 	metrics  *Metrics
 	onFatal  func(error)
 	diskLow  func() bool
-	timing   timing
+	timeouts *timeouts
 	raft     *replica
 	fsm      *fsm.FSM
 	net      *transport.Network
 	leader   *leaderWatch
-	overdue  *condition // Set while the batch in flight exceeds commitTimeout.
+	overdue  *condition // Set while the batch in flight exceeds timeouts.commit.
 	stopping <-chan struct{}
 	queue    chan *proposal
 
@@ -134,7 +132,7 @@ func (p *proposer) run(ctx context.Context) {
 // applies each batch number only once. For the same reason, the content must not change once an
 // attempt may have reached a log.
 func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Batch) {
-	defer p.overdue.setAfter(p.timing.extend(commitTimeout), errCommitTimeout)()
+	defer p.overdue.setAfter(p.timeouts.commit, errCommitTimeout)()
 	start := time.Now()
 	var data []byte
 	for maybeLogged := false; ; {
@@ -170,7 +168,7 @@ func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Bat
 func (p *proposer) forward(ctx context.Context, req *peerpb.ForwardRequest) (*peerpb.ForwardResponse, error) {
 	p.attempts.Add(1)
 	defer p.attempts.Add(1)
-	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.timeouts.forward)
 	defer cancel()
 	leader := p.leader.current()
 	switch leader.id {

@@ -17,18 +17,13 @@ import (
 // served from disk. The cache is small because an entry can take 256 KiB.
 const logCacheEntries = 128
 
-// raftTimeout is Raft's heartbeat, election and leader lease timeout. A heartbeat waits behind the
-// follower's disk writes, so the timeout must be longer than a disk stall.
-const raftTimeout = time.Second
-
 // raftConfig returns Raft's settings. docs/dev/consensus.md explains each one that is not the
 // default.
 func (n *Node) raftConfig() *raft.Config {
-	timeout := time.Duration(n.cfg.RaftTiming * float64(raftTimeout))
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.ID())
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
-	c.CommitTimeout = 10 * time.Millisecond
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.timeouts.raft, n.timeouts.raft, n.timeouts.raft
+	c.CommitTimeout = n.timeouts.idleAppend
 	c.SnapshotThreshold = cmp.Or(n.cfg.Snapshots.Threshold, 8192)
 	c.SnapshotInterval = cmp.Or(n.cfg.Snapshots.Interval, 15*time.Second)
 	// Keep enough entries to start from the previous snapshot if the latest one is damaged.
@@ -47,9 +42,11 @@ func (n *Node) openRaft(founders []registry.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("snapshot store: %w", err)
 	}
-	if kept, err := snapshots.List(); err != nil {
+	kept, err := snapshots.List()
+	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
-	} else if len(kept) == 0 {
+	}
+	if len(kept) == 0 {
 		if err := n.finishBootstrap(founders); err != nil {
 			return err
 		}
@@ -64,6 +61,10 @@ func (n *Node) openRaft(founders []registry.NodeID) error {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.raft = &replica{Raft: started, entries: n.raftLog, state: n.fsm, leadership: leadership}
+	// Raft uses an older snapshot if it cannot restore the newest one, even if it then forgets entries.
+	if len(kept) > 0 && started.LastIndex() < kept[0].Index {
+		return fmt.Errorf("snapshot %s cannot be restored, and the log ends before it", kept[0].ID)
+	}
 	return nil
 }
 

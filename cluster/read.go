@@ -42,7 +42,7 @@ const (
 // reader gives access to the local state, and lets callers wait until it is up to date.
 type reader struct {
 	metrics      *Metrics
-	timing       timing
+	timeouts     *timeouts
 	fsm          *fsm.FSM
 	index        *readIndex
 	leader       *leaderWatch
@@ -91,10 +91,10 @@ func (r *reader) failFast() error {
 	if err := r.availability.diskFull.err(); err != nil {
 		return err
 	}
-	if r.availability.reads.age() < r.timing.extend(failFastAfter) {
+	if r.availability.reads.age() < r.timeouts.failFast {
 		return nil
 	}
-	if leader := r.leader.current(); leader.id != "" && time.Since(leader.since) < r.timing.extend(barrierTimeout) {
+	if leader := r.leader.current(); leader.id != "" && time.Since(leader.since) < r.timeouts.barrier {
 		return nil
 	}
 	return errBarrierTimeout
@@ -154,7 +154,7 @@ func (r *reader) backOff(ctx context.Context, leader *leadership) {
 // stale reads and detects that the peer cannot serve. It calls onReady after the first success.
 func (r *reader) run(ctx context.Context, onReady func()) {
 	onReady = sync.OnceFunc(onReady)
-	timeout := r.timing.extend(barrierTimeout)
+	timeout := r.timeouts.barrier
 	for ctx.Err() == nil {
 		last := r.lastBarrier.load()
 		if !last.IsZero() {

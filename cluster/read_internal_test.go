@@ -18,12 +18,12 @@ func TestBarrierBackoff(t *testing.T) {
 		want      time.Duration
 	}{
 		{"first failure", "a-00000001", 0, barrierBackoff},
-		{"unreachable leader", "a-00000001", failFastAfter, outageBackoff},
+		{"unreachable leader", "a-00000001", newTimeouts(1).failFast, outageBackoff},
 		{"no leader", "", 0, outage},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &reader{timing: 1, leader: newLeaderWatch(), availability: newAvailability()}
+				r := &reader{timeouts: newTimeouts(1), leader: newLeaderWatch(), availability: newAvailability()}
 				r.lifetime = t.Context()
 				r.leader.set(test.leader)
 				if test.failedFor > 0 {

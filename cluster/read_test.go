@@ -6,6 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -38,6 +42,72 @@ func BenchmarkFollowerReadAfterWrite(b *testing.B) {
 	}
 	if mean, budget := b.Elapsed()/time.Duration(b.N), 50*time.Millisecond; mean > budget {
 		b.Errorf("a read waits %v, want at most %v", mean, budget)
+	}
+}
+
+// No peer confirms the leader's shared rounds here, so only a short round can produce an index.
+func TestShortRoundNeedsAMajorityInTheLeadersTerm(t *testing.T) {
+	t.Parallel()
+	for _, voters := range []int{3, 4} {
+		t.Run(fmt.Sprint(voters, " voters"), func(t *testing.T) {
+			t.Parallel()
+			leader, followers := leaderOf(t, startCluster(t, voters))
+			nonVoter := startPeer(t, "replica", func(c *cluster.Config) {
+				c.Join, c.NonVoter = []string{leader.GossipAddr()}, true
+			})
+			nonVoter.waitReady()
+			voter, id, term := followers[0], leader.ClusterID(), leader.RaftInfo().Term
+			for _, follower := range followers {
+				follower.StopConfirming()
+			}
+			for _, test := range []struct {
+				name string
+				from *testPeer
+				req  *peerpb.ReadIndexRequest
+				want bool
+			}{
+				{"voter", voter, &peerpb.ReadIndexRequest{ClusterId: id, Term: term}, voters == 3},
+				{"voter that has voted since", voter, &peerpb.ReadIndexRequest{ClusterId: id, Term: term + 1}, false},
+				{"voter of an older release", voter, &peerpb.ReadIndexRequest{}, false},
+				{"non-voter", nonVoter, &peerpb.ReadIndexRequest{ClusterId: id, Term: term}, false},
+			} {
+				if got := test.from.RequestReadIndex(asked(t), leader.ID(), test.req); got != test.want {
+					t.Errorf("%s gets an index: %v, want %v", test.name, got, test.want)
+				}
+			}
+		})
+	}
+}
+
+func TestFollowerOfThreeReadsWithoutASharedRound(t *testing.T) {
+	t.Parallel()
+	metrics := map[string]*prometheus.Registry{}
+	leader, followers := leaderOf(t, startCluster(t, 3, func(c *cluster.Config) {
+		metrics[c.Name] = prometheus.NewRegistry()
+		c.Metrics = cluster.NewMetrics(metrics[c.Name])
+	}))
+	rounds := func() (n float64) {
+		families, err := metrics[leader.cfg.Name].Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, family := range families {
+			if family.GetName() == "lookupd_read_index_rounds_total" {
+				for _, m := range family.GetMetric() {
+					n += m.GetCounter().GetValue()
+				}
+			}
+		}
+		return n
+	}
+	const reads = 200
+	before := rounds()
+	for range reads {
+		followers[0].topics()
+	}
+	// The leader runs a round of its own each second.
+	if n := rounds() - before; before == 0 || n > reads/2 {
+		t.Errorf("the leader ran %v rounds before and %v during %d reads of a follower", before, n, reads)
 	}
 }
 

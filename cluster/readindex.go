@@ -11,10 +11,8 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/registry"
 )
-
-// roundTimeout limits how long the leader waits for a majority to confirm its term.
-const roundTimeout = 500 * time.Millisecond
 
 // errUnconfirmed means that a round produced no index. Callers retry.
 var errUnconfirmed = errors.New("read index not confirmed")
@@ -22,12 +20,13 @@ var errUnconfirmed = errors.New("read index not confirmed")
 // readIndex implements Raft's read index protocol: it obtains a commit index from a leader that a
 // majority has just confirmed. docs/dev/consensus.md explains why this makes reads linearizable.
 type readIndex struct {
-	self    *identity
-	metrics *Metrics
-	raft    *replica
-	net     *transport.Network
-	leader  *leaderWatch
-	wake    chan struct{} // Tells run that the next round has a reader.
+	self     *identity
+	metrics  *Metrics
+	timeouts *timeouts
+	raft     *replica
+	net      *transport.Network
+	leader   *leaderWatch
+	wake     chan struct{} // Tells run that the next round has a reader.
 
 	mu   sync.Mutex
 	next *round
@@ -83,7 +82,7 @@ func (r *readIndex) run(ctx context.Context) {
 		start, role := time.Now(), "follower"
 		if leader := r.leader.current(); leader.id == r.self.id {
 			role = "leader"
-			current.index, current.err = r.leaderRound(ctx)
+			current.index, current.err = r.leaderRound(ctx, r.confirm)
 		} else {
 			current.index, current.err = r.followerRound(ctx, leader)
 		}
@@ -97,11 +96,13 @@ func (r *readIndex) followerRound(ctx context.Context, leader *leadership) (uint
 	if leader.id == "" {
 		return 0, fmt.Errorf("%w: no leader", errUnconfirmed)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*r.timeouts.round)
 	defer cancel()
 	defer context.AfterFunc(leader.ctx, cancel)()
+	// The term is read after the round has begun, so that the leader can count it as this peer's confirmation.
+	req := &peerpb.ReadIndexRequest{ClusterId: r.self.ClusterID(), Term: r.raft.CurrentTerm()}
 	resp := &peerpb.ReadIndexResponse{}
-	if err := r.net.Call(ctx, leader.id, &peerpb.ReadIndexRequest{}, resp); err != nil {
+	if err := r.net.Call(ctx, leader.id, req, resp); err != nil {
 		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
 	if resp.Code != peerpb.Code_CODE_OK {
@@ -110,24 +111,43 @@ func (r *readIndex) followerRound(ctx context.Context, leader *leadership) (uint
 	return resp.Index, nil
 }
 
-// handleReadIndex serves a follower's request from the leader's next round.
-func (r *readIndex) handleReadIndex(ctx context.Context) *peerpb.ReadIndexResponse {
+// handleReadIndex serves a follower's request from a short round, or else from the leader's next shared round.
+func (r *readIndex) handleReadIndex(ctx context.Context, req *peerpb.ReadIndexRequest) *peerpb.ReadIndexResponse {
 	leader := r.leader.current().id
 	resp := &peerpb.ReadIndexResponse{Code: peerpb.Code_CODE_NOT_LEADER, LeaderId: string(leader)}
 	if leader != r.self.id {
 		return resp
 	}
-	if index, err := r.get(ctx); err == nil {
+	index, err := r.shortRound(ctx, transport.From(ctx), req)
+	if err != nil {
+		index, err = r.get(ctx)
+	}
+	if err == nil {
 		resp.Code, resp.Index = peerpb.Code_CODE_OK, index
 	}
 	return resp
 }
 
+// shortRound returns the commit index without asking anybody, if the leader and the follower are a majority and the
+// request confirms the term. The index is valid only for the readers that waited when the follower sent the request.
+func (r *readIndex) shortRound(
+	ctx context.Context, follower registry.NodeID, req *peerpb.ReadIndexRequest,
+) (uint64, error) {
+	return r.leaderRound(ctx, func(_ context.Context, term uint64) error {
+		// Older releases send neither the cluster ID nor their term.
+		confirms := req.ClusterId == r.self.ClusterID() && req.Term <= term
+		if confirms && isQuorum(r.raft.voters(), r.self.id, follower) {
+			return nil
+		}
+		return errUnconfirmed
+	})
+}
+
 // leaderRound returns the commit index after confirming that no newer leader existed when the
 // round began. Raft's VerifyLeader cannot confirm that: it also counts non-voters, and responses
 // to requests that were sent earlier.
-func (r *readIndex) leaderRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+func (r *readIndex) leaderRound(ctx context.Context, confirm func(context.Context, uint64) error) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.round)
 	defer cancel()
 	term := r.raft.CurrentTerm()
 	if r.raft.State() != raft.Leader {
@@ -137,7 +157,7 @@ func (r *readIndex) leaderRound(ctx context.Context) (uint64, error) {
 		return 0, fmt.Errorf("%w: %w", errUnconfirmed, err)
 	}
 	index := r.raft.CommitIndex()
-	if err := r.confirm(ctx, term); err != nil {
+	if err := confirm(ctx, term); err != nil {
 		return 0, err
 	}
 	if r.raft.CurrentTerm() != term {
@@ -146,8 +166,12 @@ func (r *readIndex) leaderRound(ctx context.Context) (uint64, error) {
 	return index, nil
 }
 
-// confirm returns nil once a majority of the voters has reported a term of at most term.
+// confirm returns nil once a majority of the voters has reported a term of at most term. It gives up as soon as that
+// is impossible or the leader changes, because all later reads wait for this round.
 func (r *readIndex) confirm(ctx context.Context, term uint64) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.leader.current().ctx, cancel)()
 	voters := r.raft.voters()
 	results := make(chan bool, len(voters))
 	for _, id := range voters {
@@ -161,12 +185,11 @@ func (r *readIndex) confirm(ctx context.Context, term uint64) error {
 			results <- err == nil && resp.Ok
 		}()
 	}
-	confirmed := 0
-	for range voters {
-		if <-results {
-			confirmed++
-		}
-		if confirmed >= quorumOf(len(voters)) {
+	quorum := quorumOf(len(voters))
+	for confirmed, possible := 0, len(voters); possible >= quorum; {
+		if !<-results {
+			possible--
+		} else if confirmed++; confirmed == quorum {
 			return nil
 		}
 	}

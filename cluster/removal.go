@@ -43,8 +43,7 @@ func (w *removalWatch) run(ctx context.Context) {
 	})
 }
 
-// check queries every peer that may be a member. The removal is final if one of them knows that it
-// is committed, or if a majority of the remaining voters has it in its log.
+// check queries every peer that may be a member, and returns the reason why this peer must stop, or nil.
 func (w *removalWatch) check(ctx context.Context) error {
 	voters, ids := without(w.raft.voters(), w.self.id), w.raft.members()
 	for _, m := range w.gossip.Alive() {
@@ -52,7 +51,16 @@ func (w *removalWatch) check(ctx context.Context) error {
 			ids = append(ids, m.ID)
 		}
 	}
-	statuses, errs := w.peers.query(ctx, without(ids, w.self.id))
+	ids = without(ids, w.self.id)
+	statuses, errs := w.peers.query(ctx, ids, func(statuses peerStatuses, errs peerErrors) bool {
+		return w.judge(ids, voters, statuses, errs) != nil
+	})
+	return w.judge(ids, voters, statuses, errs)
+}
+
+// judge interprets the responses. The removal is final if one of ids knows that it
+// is committed, or if a majority of the remaining voters has it in its log.
+func (w *removalWatch) judge(ids, voters []registry.NodeID, statuses peerStatuses, errs peerErrors) error {
 	if err := checkOldCopy(w.dir, errs); err != nil {
 		return err
 	}

@@ -9,9 +9,6 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// repairScanBackoff is the minimum interval between two scans, as a multiple of the duration of one.
-const repairScanBackoff = 50
-
 // repairStatus caches the channel gaps and the pauses. There are usually none, and a scan is then almost free. If there
 // are thousands, unauthenticated status requests must not cause a scan each.
 type repairStatus struct {
@@ -28,7 +25,7 @@ func (r *repairStatus) fill(view func(func(*store.View) error) error, s *Status)
 		err := view(func(v *store.View) error {
 			start := time.Now()
 			r.summary = health.SummarizeRepairs(v, start)
-			r.nextScan = start.Add(repairScanBackoff * time.Since(start))
+			r.nextScan = time.Now().Add(scanInterval(time.Since(start)))
 			return nil
 		})
 		if err != nil {

@@ -41,6 +41,11 @@ func (r *replica) voters() (ids []registry.NodeID) {
 
 func quorumOf(voters int) int { return voters/2 + 1 }
 
+// isQuorum reports whether ids include a majority of the voters.
+func isQuorum(voters []registry.NodeID, ids ...registry.NodeID) bool {
+	return len(voters)-len(without(voters, ids...)) >= quorumOf(len(voters))
+}
+
 // members is like voters, but includes the non-voters.
 func (r *replica) members() (ids []registry.NodeID) {
 	for _, server := range r.GetConfiguration().Configuration().Servers {

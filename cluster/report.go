@@ -99,6 +99,13 @@ func (r *reporter) Sizes() (s Sizes) {
 	return s
 }
 
+// about is the JSON document in a status response. TimeMS is the sender's clock in Unix milliseconds. It is 0 if the
+// sender's release predates the field.
+type about struct {
+	PeerStatus
+	TimeMS int64 `json:"time_ms"`
+}
+
 // report builds this peer's response to a status request.
 func (r *reporter) report() *peerpb.StatusResponse {
 	info := r.RaftInfo()
@@ -116,7 +123,7 @@ func (r *reporter) report() *peerpb.StatusResponse {
 		s.HashMarks = append(s.HashMarks, &peerpb.HashMark{Index: m.Index, Hash: m.Hash})
 	}
 	var err error
-	if s.About, err = json.Marshal(r.describe()); err != nil {
+	if s.About, err = json.Marshal(about{r.describe(), time.Now().UnixMilli()}); err != nil {
 		r.cfg.Logger.Error("cannot report the status of this peer; lookups still work", "err", err)
 	}
 	return s
@@ -126,8 +133,10 @@ func (r *reporter) report() *peerpb.StatusResponse {
 func (r *reporter) describe() PeerStatus {
 	p := emptyPeerStatus()
 	p.Address, p.NonVoter, p.Version = r.address, r.cfg.NonVoter, r.cfg.Version
+	p.BootstrapExpect = r.cfg.BootstrapExpect
 	p.UptimeMS, p.SlowWrites = time.Since(r.started).Milliseconds(), r.slowWrites.count()
 	p.Contacts = r.peers.contacts.list(r.self.id, r.raft.memberSet())
+	p.Refusing = new(r.cfg.Clients.Refusing())
 	err := r.availability.Serving()
 	p.Serving = new(err == nil)
 	if err != nil {
@@ -161,7 +170,7 @@ func (r *reporter) handleStatus(ctx context.Context) *peerpb.StatusResponse {
 }
 
 const (
-	slowWrite  = raftTimeout / 2
+	slowWrite  = 500 * time.Millisecond
 	slowWindow = 10 * time.Minute
 )
 

@@ -37,8 +37,9 @@ const (
 //   - when a follower ignores the latest snapshot because it has newer data;
 //   - when the quorum is lost.
 type snapshotter struct {
-	cfg SnapshotConfig
-	log *slog.Logger
+	cfg      SnapshotConfig
+	log      *slog.Logger
+	timeouts *timeouts
 
 	savedFormat int // The cluster format of the latest snapshot.
 	requested   atomic.Bool
@@ -73,7 +74,7 @@ func (s *snapshotter) run(ctx context.Context, r *replica, state *fsm.FSM) {
 func (s *snapshotter) saveDuringOutages(ctx context.Context, r *replica, state *fsm.FSM, a *availability) {
 	periodic.Run(ctx, outageCheckInterval, func(ctx context.Context) {
 		_, leader := r.LeaderWithID()
-		if leader == "" && a.reads.age() >= failFastAfter && a.diskFull.err() == nil && state.Unsaved() > 0 {
+		if leader == "" && a.reads.age() >= s.timeouts.failFast && a.diskFull.err() == nil && state.Unsaved() > 0 {
 			s.take(ctx, r)
 		}
 	})

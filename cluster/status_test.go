@@ -34,6 +34,9 @@ func TestPeersTellWhomTheyReach(t *testing.T) {
 		return nil
 	})
 	for _, p := range s.Peers {
+		if p.BootstrapExpect != len(peers) || p.ClockOffsetMS == nil || *p.ClockOffsetMS != 0 {
+			t.Errorf("%s expects %d peers, and has the clock offset %v", p.Name, p.BootstrapExpect, p.ClockOffsetMS)
+		}
 		for _, c := range p.Contacts {
 			if limit := patience.Milliseconds(); c.AgeMS < 0 || c.AgeMS > limit || c.ID == p.ID && c.AgeMS != 0 {
 				t.Errorf("%s: %+v", p.Name, c)
@@ -43,4 +46,23 @@ func TestPeersTellWhomTheyReach(t *testing.T) {
 			t.Errorf("%+v", p)
 		}
 	}
+}
+
+func TestStatusCountsNSQDsOfFormerMembers(t *testing.T) {
+	t.Parallel()
+	leader, followers := leaderOf(t, startCluster(t, 3))
+	removed := followers[0]
+	openSession(removed, 1, "stranded", "t")
+	openSession(removed, 2, "connected", "t")
+	openSession(leader, 1, "connected", "t")
+	removed.stop()
+	if _, err := leader.RemovePeer(t.Context(), removed.cfg.Name, cluster.RemoveHow{}); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Eventually(t, func() error {
+		if n := leader.status().StrandedNSQDs; n != 1 {
+			return fmt.Errorf("%d stranded nsqds, want 1", n)
+		}
+		return nil
+	})
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// stuckChecks is the number of consecutive checks without progress after which a peer is stuck.
-	// Together they must take longer than forwardTimeout.
+	// Together they must take longer than timeouts.forward.
 	stuckChecks = 6
 	// fatalChecks is the number of such checks after which the process exits.
 	fatalChecks = 30

@@ -123,16 +123,12 @@ func (g *Gossip) Resolve(id registry.NodeID) (address string, ok bool) {
 	return known.Peer, known.Peer != ""
 }
 
-// ResolveIP is Resolve without a name server: the peer port at the IP address that gossip uses, "" if
-// that is not known.
-func (b *AddressBook) ResolveIP(id registry.NodeID) (address string) {
-	known := b.find(id)
-	_, port, err := net.SplitHostPort(known.Peer)
-	ip, _, err2 := net.SplitHostPort(known.Gossip)
-	if err != nil || err2 != nil {
-		return ""
+// AddressOf returns the IP address and port that a peer last used for gossip, or "" if they are not known.
+func (g *Gossip) AddressOf(id registry.NodeID) string {
+	if m, ok := g.Find(id); ok {
+		return m.gossip
 	}
-	return net.JoinHostPort(ip, port)
+	return g.cfg.Book.find(id).Gossip
 }
 
 // followAddresses brings each change of address that gossip brings into the book.
@@ -156,26 +152,29 @@ func (g *Gossip) followAddresses(ctx context.Context, servers func() map[registr
 type seed struct {
 	entry   string // of -join, "" for where a peer was last seen
 	address string
-	err     error // why the entry has no address
+	err     error // why the entry has no address, or the dial has failed
 }
 
-// seeds returns where peers were last seen, and the addresses of -join, resolved again.
-func (g *Gossip) seeds(ctx context.Context) (all []seed) {
+// savedSeeds returns the addresses at which peers were last seen.
+func (g *Gossip) savedSeeds() (all []seed) {
 	for _, address := range g.cfg.Book.gossipAddresses() {
 		all = append(all, seed{address: address})
 	}
-	for _, entry := range g.cfg.Join {
-		host, port, err := net.SplitHostPort(tcp.WithPort(entry, gossipPort))
-		if err != nil {
-			continue // validated
-		}
-		ips, err := net.DefaultResolver.LookupHost(ctx, host) // an IP address is its own
-		if err != nil {
-			all = append(all, seed{entry: entry, err: err})
-		}
-		for _, ip := range ips {
-			all = append(all, seed{entry: entry, address: net.JoinHostPort(ip, port)})
-		}
+	return all
+}
+
+// resolveSeeds returns the current addresses of an entry of -join.
+func resolveSeeds(ctx context.Context, entry string) (all []seed) {
+	host, port, err := net.SplitHostPort(tcp.WithPort(entry, gossipPort))
+	if err != nil {
+		return nil // validated
+	}
+	ips, err := net.DefaultResolver.LookupHost(ctx, host) // an IP address is its own
+	if err != nil {
+		return []seed{{entry: entry, err: err}}
+	}
+	for _, ip := range ips {
+		all = append(all, seed{entry: entry, address: net.JoinHostPort(ip, port)})
 	}
 	return all
 }
@@ -211,25 +210,55 @@ const resolveTimeout = 2 * time.Second
 // errNoAddress: this host has no address for others, or its name none, at least not yet.
 var errNoAddress = errors.New("no address to advertise to other peers yet")
 
-// resolve returns an IP address of host, IPv4 if it has one.
-func resolve(ctx context.Context, host string) (net.IP, error) {
+// resolve returns an IP address of host. It prefers current, which may be nil, and then IPv4.
+func resolve(ctx context.Context, host string, current net.IP) (net.IP, error) {
 	ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoAddress, err)
 	}
+	if slices.ContainsFunc(ips, current.Equal) {
+		return current, nil
+	}
 	return ips[max(slices.IndexFunc(ips, isIPv4), 0)], nil
 }
 
+// advertisedIP returns the IP address of Addr, or nil.
+func (g *Gossip) advertisedIP() net.IP {
+	host, _, _ := net.SplitHostPort(g.Addr())
+	return net.ParseIP(host)
+}
+
+// newAddress returns the IP address that should replace the advertised one, or nil. An advertised address that is not
+// one of this host's may be that of a NAT gateway or a stale DNS result. Only a change in DNS tells them apart.
+func (g *Gossip) newAddress(ctx context.Context) net.IP {
+	host, _, err := splitHostPort(g.cfg.Advertise)
+	current := g.advertisedIP()
+	if err != nil || net.ParseIP(host) != nil || current.Equal(g.bound) ||
+		g.bound.IsUnspecified() && isLocal(current) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	if ip, _, err := g.outside(ctx, host, g.bound); err == nil && !ip.Equal(current) {
+		return ip
+	}
+	return nil
+}
+
 // outside returns the IP address at which other peers reach this one, which listens on
-// bound and calls itself host. Debian writes "127.0.1.1 host" into /etc/hosts: then it
-// is the address of the interface on the way to them.
-func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (net.IP, error) {
-	ip, err := resolve(ctx, host)
+// bound and calls itself host. Debian writes "127.0.1.1 host" into /etc/hosts: then the
+// address of the interface on the way to them is substituted.
+func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (ip net.IP, substituted bool, err error) {
+	ip, err = resolve(ctx, host, g.advertisedIP())
 	if err != nil || !ip.IsLoopback() || bound.IsLoopback() || net.ParseIP(host) != nil {
-		return ip, err
+		return ip, false, err
+	}
+	seeds := g.savedSeeds()
+	for _, entry := range g.cfg.Join {
+		seeds = append(seeds, resolveSeeds(ctx, entry)...)
 	}
 	// The last two are nobody's (RFC 5737, RFC 3849): the way there is the default route.
-	for _, s := range append(g.seeds(ctx), seed{address: "192.0.2.1:9"}, seed{address: "[2001:db8::1]:9"}) {
+	for _, s := range append(seeds, seed{address: "192.0.2.1:9"}, seed{address: "[2001:db8::1]:9"}) {
 		c, err := net.Dial("udp", s.address) // sends nothing
 		if err != nil {
 			continue
@@ -237,10 +266,9 @@ func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (net.IP
 		ip := c.LocalAddr().(*net.UDPAddr).IP
 		_ = c.Close() // as above
 		if ip.IsGlobalUnicast() {
-			g.hidden, g.shown = host, ip.String()
-			return ip, nil
+			return ip, true, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: %s is %s here, and no interface leads to other peers: set -peer-advertise-address and -gossip-advertise-address",
-		errNoAddress, host, ip)
+	return nil, false, fmt.Errorf("%w: %s is %s here, and no interface leads to other peers: "+
+		"set -peer-advertise-address and -gossip-advertise-address", errNoAddress, host, ip)
 }

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,13 +24,7 @@ import (
 )
 
 const (
-	// rejoinInterval is how often peers that are not alive are dialled again:
-	// memberlist forgets the dead, so pools that were apart stay apart
-	// (hashicorp/memberlist #222).
-	rejoinInterval = 10 * time.Second
-	// joinInterval is the same while this peer sees nobody.
-	joinInterval = 500 * time.Millisecond
-	gossipLeave  = time.Second
+	gossipLeave = time.Second
 	// maxMembers is how many peers are taken notice of: strangers cannot fill the memory.
 	maxMembers = 64
 	// maxForeign and foreignFor are how many peers of other clusters are remembered, and for how long.
@@ -48,6 +40,8 @@ type Member struct {
 	Address   string          `json:"p"` // of the peer port
 	Expect    int             `json:"x,omitempty"`
 	NonVoter  bool            `json:"o,omitempty"`
+	NameHash  string          `json:"h,omitempty"` // See HashClusterName.
+	Founder   bool            `json:"f,omitempty"` // This start of the peer has created its cluster.
 
 	gossip string // address that the message came from, as host:port
 	// InJoin: an address in -join led to this peer of another cluster.
@@ -59,27 +53,32 @@ type Member struct {
 // Lock order: memberlist calls the delegates with its own lock held, so they
 // only touch what mu guards and never call memberlist.
 type Gossip struct {
-	cfg  Config
-	log  *slog.Logger
-	list atomic.Pointer[memberlist.Memberlist] // nil until listen has an address to advertise
-	addr atomic.Pointer[string]                // that this peer is known by; memberlist's own copy is not safe to read
+	cfg     Config
+	log     *slog.Logger
+	list    atomic.Pointer[memberlist.Memberlist] // nil until listen has an address to advertise
+	closing atomic.Bool
+	addr    atomic.Pointer[string] // that this peer is known by; memberlist's own copy is not safe to read
 
-	hidden, shown string // a host name of no use to others, and what they are told in its place; set before list
-	bound         net.IP // listen address, set before list
-	port          int    // likewise
+	// Only Open and then search use these.
+	bound net.IP // listen address
+	port  int
 
-	keys    *memberlist.Keyring                // nil without a key
-	keyFile *secrets.Watch[secrets.GossipKeys] // followKeys'
+	keys    *memberlist.Keyring                   // nil without a key
+	keyFile *secrets.Reloader[secrets.GossipKeys] // Only followKeys reloads it.
 
 	logged logring.Repeats
 
-	mu      sync.Mutex
-	members map[string]Member // by memberlist name, alive ones
-	refused map[string]bool   // names already complained about
-	foreign map[registry.NodeID]sighting
-	looked  bool     // each address at which a peer may be was tried
-	alone   bool     // all of them were this peer's own
-	absent  []string // of those of -join, and why nobody is there
+	mu            sync.Mutex
+	hidden, shown string // a host name of no use to others, and what they are told in its place
+
+	members  map[string]Member // by memberlist name, alive ones
+	refused  map[string]bool   // names already complained about
+	foreign  map[registry.NodeID]sighting
+	joinable map[string]bool // The IDs of the clusters that this peer may join.
+	ignored  sighting        // The latest member of any other cluster that this peer saw while it was new.
+	looked   bool            // each address at which a peer may be was tried
+	alone    bool            // all of them were this peer's own
+	absent   []string        // of those of -join, and why nobody is there
 }
 
 // sighting is a peer of another cluster that was in touch.
@@ -104,7 +103,7 @@ type Config struct {
 func Open(cfg Config) (*Gossip, error) {
 	g := &Gossip{
 		cfg: cfg, log: cfg.Logger, members: map[string]Member{}, refused: map[string]bool{},
-		foreign: map[registry.NodeID]sighting{},
+		foreign: map[registry.NodeID]sighting{}, joinable: map[string]bool{},
 	}
 	if cfg.KeyFile != "" {
 		if err := g.loadKeys(cfg.KeyFile); err != nil {
@@ -131,11 +130,13 @@ func (g *Gossip) listen(ctx context.Context) error {
 	mc.Logger = stdLogger(g.log)
 	mc.LogOutput = nil
 	mc.TCPTimeout = time.Second // Close may have to wait for one dial
+	// A peer that has advertised an outdated address is declared dead, and returns under the same name.
+	mc.DeadNodeReclaimTime = time.Nanosecond
 	host, port, err := splitHostPort(g.cfg.Address)
 	if err != nil {
 		return err
 	}
-	bound, err := resolve(ctx, cmp.Or(host, "0.0.0.0")) // memberlist would take a name for all interfaces
+	bound, err := resolve(ctx, cmp.Or(host, "0.0.0.0"), nil) // memberlist would take a name for all interfaces
 	if err != nil {
 		return err
 	}
@@ -145,9 +146,14 @@ func (g *Gossip) listen(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		ip, err := g.outside(ctx, host, bound)
+		ip, substituted, err := g.outside(ctx, host, bound)
 		if err != nil {
 			return err
+		}
+		if substituted {
+			g.mu.Lock()
+			g.hidden, g.shown = host, ip.String()
+			g.mu.Unlock()
 		}
 		mc.AdvertiseAddr, mc.AdvertisePort = ip.String(), port
 	}
@@ -159,6 +165,7 @@ func (g *Gossip) listen(ctx context.Context) error {
 	g.bound, g.port = bound, mc.BindPort
 	addr := list.LocalNode().Address()
 	g.addr.Store(&addr)
+	g.closing.Store(false) // search may have closed an earlier list.
 	g.list.Store(list)
 	return nil
 }
@@ -168,7 +175,7 @@ func (g *Gossip) listen(ctx context.Context) error {
 // called for each peer that has a new address.
 func (g *Gossip) Run(ctx context.Context, servers func() map[registry.NodeID]bool, moved func(registry.NodeID)) {
 	var loops sync.WaitGroup
-	loops.Go(func() { g.rejoin(ctx) })
+	loops.Go(func() { g.search(ctx, servers) })
 	loops.Go(func() { g.followKeys(ctx) })
 	loops.Go(func() { g.followAddresses(ctx, servers, moved) })
 	loops.Wait()
@@ -176,14 +183,25 @@ func (g *Gossip) Run(ctx context.Context, servers func() map[registry.NodeID]boo
 
 // Close leaves the other peers.
 func (g *Gossip) Close() error {
-	list := g.list.Load()
+	list := g.list.Swap(nil)
 	if list == nil {
 		return nil
+	}
+	if g.closing.Swap(true) {
+		return list.Shutdown() // memberlist panics if Leave follows Shutdown.
 	}
 	if err := list.Leave(gossipLeave); err != nil {
 		g.log.Debug("gossip leave", "err", err)
 	}
 	return list.Shutdown()
+}
+
+// Disconnect closes the gossip port without notifying the other peers. It leaves that to a Close that has begun.
+func (g *Gossip) Disconnect() error {
+	if list := g.list.Load(); list != nil && !g.closing.Swap(true) {
+		return list.Shutdown()
+	}
+	return nil
 }
 
 func splitHostPort(address string) (host string, port int, err error) {
@@ -243,87 +261,9 @@ func (g *Gossip) Announce() {
 	}
 }
 
-// rejoin dials every address at which a peer may be and none is alive, until ctx ends.
-func (g *Gossip) rejoin(ctx context.Context) {
-	for {
-		looked, alone, absent := true, false, []string(nil)
-		if g.list.Load() != nil {
-			seeds := g.seeds(ctx)
-			absent = g.dialAbsent(ctx, seeds)
-			alone = !slices.ContainsFunc(seeds, func(s seed) bool { return s.err != nil || !g.isOwn(s.address) })
-		} else if err := g.listen(ctx); err != nil {
-			looked, absent = false, []string{err.Error()}
-			if !g.logged.Seen(err.Error()) {
-				g.log.Warn("gossip cannot start, trying again", "err", err)
-			}
-		} else {
-			g.log.Info("gossip: listening", "advertised", g.Addr())
-			continue
-		}
-		g.mu.Lock()
-		g.looked, g.alone, g.absent = looked, alone, absent
-		g.mu.Unlock()
-		wait := rejoinInterval + rand.N(rejoinInterval)
-		if len(g.Alive()) == 1 || g.cfg.Self().ClusterID == "" {
-			wait = joinInterval
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait):
-		}
-	}
-}
-
-// dialAbsent returns the entries of -join where nobody answers, with the reasons.
-func (g *Gossip) dialAbsent(ctx context.Context, seeds []seed) (absent []string) {
-	began := time.Now()
-	tried := map[string]error{g.Addr(): nil}
-	for _, m := range g.Alive() {
-		tried[m.gossip] = nil
-	}
-	answers := map[string]error{} // by entry: nil if one of its addresses does
-	for _, s := range seeds {
-		err, known := tried[s.address]
-		switch {
-		case s.err != nil:
-			err = s.err
-		case !known && ctx.Err() == nil: // one at a time: Join knows no context
-			_, err = g.list.Load().Join([]string{s.address})
-			tried[s.address] = err
-		}
-		isOther := err != nil && strings.Contains(err.Error(), otherCluster) // memberlist keeps the text alone
-		if isOther && s.entry != "" {
-			g.markForeign(began)
-		}
-		switch {
-		case err == nil:
-		case isOther && !g.logged.Seen(s.address):
-			g.log.Warn("an address in -join belongs to another cluster: run 'lookupctl check'", "join", s.entry, "address", s.address, "err", lastWords(err))
-		default:
-			g.log.Debug("gossip join", "join", s.entry, "address", s.address, "err", err)
-		}
-		if before, known := answers[s.entry]; !known || before != nil {
-			answers[s.entry] = err
-		}
-	}
-	for _, entry := range g.cfg.Join {
-		if err := answers[entry]; err != nil {
-			absent = append(absent, entry+": "+lastWords(err))
-		}
-	}
-	return absent
-}
-
-// lastWords of an error say why; those before hold ports that change with each attempt.
-func lastWords(err error) string {
-	words := strings.Split(strings.TrimSpace(err.Error()), ": ")
-	return words[len(words)-1]
-}
-
 const otherCluster = "belongs to cluster"
 
-// parse returns what a node announces, or why it is not one of us.
+// parse returns what a node announces, or why it is not a lookupd peer.
 func (g *Gossip) parse(node *memberlist.Node) (Member, error) {
 	var m Member
 	if err := json.Unmarshal(node.Meta, &m); err != nil {
@@ -337,24 +277,18 @@ func (g *Gossip) parse(node *memberlist.Node) (Member, error) {
 		return m, fmt.Errorf("metadata of %.64q under another name", m.ID)
 	}
 	if !datadir.ValidNodeID(m.ID) {
-		return m, fmt.Errorf("%.64q is not a node id", m.ID)
+		return m, fmt.Errorf("%.64q is not a peer ID", m.ID)
 	}
 	if host, _, err := splitHostPort(m.Address); err != nil || host == "" {
 		return m, fmt.Errorf("%.64q is not an address", m.Address)
 	}
 	m.gossip = node.Address()
-	if ours := g.cfg.Self().ClusterID; ours != "" && m.ClusterID != "" && m.ClusterID != ours {
-		g.noteForeign(m)
-		return m, fmt.Errorf(otherCluster+" %.64s, this peer to %s", m.ClusterID, ours)
-	}
 	return m, nil
 }
 
-// noteForeign remembers a peer of another cluster.
-func (g *Gossip) noteForeign(m Member) {
+// noteForeignLocked remembers a peer of another cluster.
+func (g *Gossip) noteForeignLocked(m Member) {
 	m.Address = m.gossip // the other one may be any text
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	maps.DeleteFunc(g.foreign, func(_ registry.NodeID, s sighting) bool { return time.Since(s.at) > foreignFor })
 	if before := g.foreign[m.ID]; len(g.foreign) < maxForeign || before.ID != "" {
 		m.InJoin = before.InJoin
@@ -392,34 +326,9 @@ func (g *Gossip) Foreign() (all []Member) {
 	return all
 }
 
-// NotifyAlive refuses every message about a node of another cluster.
-func (g *Gossip) NotifyAlive(node *memberlist.Node) error {
-	_, err := g.parse(node)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if err == nil && len(g.members) >= maxMembers && g.members[node.Name].ID == "" {
-		err = fmt.Errorf("more than %d members", maxMembers)
-	}
-	if err != nil && !g.refused[node.Name] && len(g.refused) < maxMembers {
-		g.refused[node.Name] = true
-		g.log.Warn("ignoring a server on the gossip port: it cannot belong to this cluster", "member", fmt.Sprintf("%.128q", node.Name), "address", node.Address(), "err", err)
-	}
-	return err
-}
-
-// NotifyMerge refuses to join a pool that holds another cluster.
-func (g *Gossip) NotifyMerge(nodes []*memberlist.Node) error {
-	for _, node := range nodes {
-		if _, err := g.parse(node); err != nil {
-			return fmt.Errorf("%s: %w", node.Address(), err)
-		}
-	}
-	return nil
-}
-
 // NotifyJoin and NotifyUpdate take note of a living peer.
 func (g *Gossip) NotifyJoin(node *memberlist.Node) {
-	m, err := g.parse(node)
+	m, err := g.admit(node)
 	if err != nil {
 		return
 	}
@@ -450,12 +359,15 @@ func (g *Gossip) NotifyLeave(node *memberlist.Node) {
 // NodeMeta is what this peer announces.
 func (g *Gossip) NodeMeta(limit int) []byte {
 	self := g.cfg.Self()
+	g.mu.Lock()
 	if host, port, err := net.SplitHostPort(self.Address); err == nil && host == g.hidden && host != "" {
 		self.Address = net.JoinHostPort(g.shown, port)
 	}
+	g.mu.Unlock()
 	meta, err := json.Marshal(self)
 	if err != nil || len(meta) > limit {
-		g.log.Error("node name and addresses are too long, so other peers ignore this one: shorten them", "bytes", len(meta), "limit", limit, "err", err)
+		g.log.Error("-node-name and the addresses are too long, so other peers ignore this one: shorten them",
+			"bytes", len(meta), "limit", limit, "err", err)
 		return nil
 	}
 	return meta

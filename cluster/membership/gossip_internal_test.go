@@ -19,6 +19,7 @@ func quietGossip(self Member) *Gossip {
 	return &Gossip{
 		log: slog.New(slog.DiscardHandler), cfg: Config{Self: func() Member { return self }, Book: &AddressBook{changed: make(chan struct{}, 1)}},
 		members: map[string]Member{}, refused: map[string]bool{}, foreign: map[registry.NodeID]sighting{},
+		joinable: map[string]bool{},
 	}
 }
 

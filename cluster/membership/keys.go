@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
@@ -21,7 +22,7 @@ func (g *Gossip) loadKeys(path string) error {
 		keys = secrets.GossipKeys{make([]byte, secrets.GossipKeyBytes)}
 		_, _ = rand.Read(keys[0]) // never fails
 	}
-	g.keyFile = secrets.NewWatch(keys, load)
+	g.keyFile = secrets.NewReloader(keys, load)
 	g.keys, err = memberlist.NewKeyring(keys, keys[0])
 	return err
 }
@@ -31,25 +32,17 @@ func (g *Gossip) followKeys(ctx context.Context) {
 	if g.keys == nil {
 		return
 	}
-	tick := time.NewTicker(keysInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		keys, changed, err := g.keyFile.Look()
+	periodic.Run(ctx, keysInterval, func(context.Context) {
+		changed, err := g.keyFile.Reload()
 		if changed {
-			err = useKeys(g.keys, keys)
+			err = useKeys(g.keys, g.keyFile.Current())
 		}
-		switch {
-		case err != nil:
+		if err != nil {
 			g.log.Error("cannot load the new gossip keys, keeping the current ones: correct the file", "err", err)
-		case changed:
-			g.log.Info("reloaded gossip keys", "keys", len(keys))
+		} else if changed {
+			g.log.Info("reloaded gossip keys", "keys", len(g.keyFile.Current()))
 		}
-	}
+	})
 }
 
 // useKeys makes a ring hold these keys alone, and encrypt with the first.

@@ -17,7 +17,7 @@ type Plan struct {
 	Waiting error             // or wait, and for what
 }
 
-// Plan decides by what gossip sees now. A peer joins a cluster that it sees. With
+// Plan decides by what gossip sees now. A peer joins a cluster that it has admitted. With
 // -bootstrap-expect=N it else takes part in creating one, if N new peers with the same N
 // are in sight: of more, those with the lowest ids.
 //
@@ -32,7 +32,7 @@ func (g *Gossip) Plan() Plan {
 		return Plan{Create: []registry.NodeID{self.ID}}
 	}
 	g.mu.Lock()
-	looked, alone, absent := g.looked, g.alone, g.absent
+	looked, alone, absent := g.looked, g.alone, slices.Concat(g.absent, g.ignoredLocked())
 	g.mu.Unlock()
 	clusters := map[string][]registry.NodeID{}
 	var candidates []registry.NodeID

@@ -69,6 +69,7 @@ func Examine(path string) (p Peer, err error) {
 		if newest.Index > p.LastIndex {
 			p.LastTerm, p.LastIndex = newest.Term, newest.Index
 		}
+		p.Mismatch = cmp.Or(p.Mismatch, checkUnfinishedRecovery(path, o))
 	}
 	p.LostEntries = max(o.Marked, p.LastIndex) - p.LastIndex
 	err = o.Entries(p.Snapshot+1, func(entry *raft.Log) error {
@@ -136,6 +137,9 @@ func describe(l *raft.Log) Entry {
 			by := ""
 			if asked, is := c.(registry.Asked); is {
 				c, by = asked.Command, " for "+asked.By
+			}
+			if conditional, is := c.(registry.UnlessChanged); is {
+				c, by = conditional.Command, fmt.Sprintf("%s unless changed after %d", by, conditional.After)
 			}
 			e.What += fmt.Sprintf(" %s%+v", strings.TrimPrefix(fmt.Sprintf("%T", c), "registry."), c) + by
 		}

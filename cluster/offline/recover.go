@@ -29,9 +29,11 @@ import (
 // never were. The new cluster gets a new id, so that peers of the old one cannot
 // elect a second leader beside it. No process may use the directory. Copy it first:
 // after a crash half way, lookupd refuses the directory.
+//
+// If an entry cannot be applied, Recover fails before it writes a snapshot or empties the log.
 func Recover(path string) (p Peer, err error) {
-	if p, err = Examine(path); err != nil {
-		return p, err
+	if p, err = Examine(path); err != nil || p.Mismatch != nil {
+		return p, cmp.Or(err, p.Mismatch)
 	}
 	dir, err := datadir.Open(path)
 	if err != nil {
@@ -62,12 +64,30 @@ func Recover(path string) (p Peer, err error) {
 	return p, nil
 }
 
+// checkUnfinishedRecovery returns an error if the newest snapshot comes from a recovery that did not finish, and
+// its registry ends before the entry that Raft takes it to end at. Earlier releases wrote such a snapshot, and emptied
+// the log, when they could not apply an entry. Nothing shows whether the missing entries changed the registry.
+func checkUnfinishedRecovery(path string, o *datadir.Offline) error {
+	newest := o.Snapshots[0]
+	content, err := o.OpenSnapshot(newest.ID)
+	if err != nil {
+		return nil // A recovery does without an unreadable snapshot if it can, and fails otherwise.
+	}
+	defer content.Close()
+	info, err := fsm.Inspect(content)
+	if err != nil || info.ClusterID == o.Identity.ClusterID || info.Index >= newest.Index {
+		return nil
+	}
+	return fmt.Errorf("%s: %w: an earlier recovery did not finish, and left a %w that lacks entries %d to %d",
+		path, store.ErrRefused, fsm.ErrForeignSnapshot, info.Index+1, newest.Index)
+}
+
 // rewriteRaft puts all of the log into a snapshot of the new cluster and empties
 // the log.
 func rewriteRaft(dir *datadir.Dir, id datadir.Identity, next string) (err error) {
 	failed, fatal := context.WithCancelCause(context.Background())
 	defer fatal(nil)
-	defer func() { err = errors.Join(err, context.Cause(failed)) }()
+	defer func() { err = cmp.Or(context.Cause(failed), err) }() // RecoverCluster does not wrap errors.
 	logs, err := dir.OpenLog(raftlog.Config{OnFatal: fatal})
 	if err != nil {
 		return err
@@ -110,23 +130,59 @@ func rewriteRaft(dir *datadir.Dir, id datadir.Identity, next string) (err error)
 	cfg.LocalID, cfg.Logger, cfg.NoLegacyTelemetry = raft.ServerID(id.NodeID), quiet, true
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(id.NodeID))
 	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.NodeID), Address: raft.ServerAddress(id.NodeID)}}}
-	return raft.RecoverCluster(cfg, machine, logs, logs, newSnapshots{snapshots, func() uint64 {
+	end, err := endOfData(logs, snapshots)
+	if err != nil {
+		return err
+	}
+	begin := func() (configurationIndex uint64) {
 		clusterID = next
 		return machine.ConfigurationIndex()
-	}}, transport, alone)
+	}
+	return raft.RecoverCluster(cfg, recoveryFSM{machine, end}, logs, logs, newSnapshots{snapshots, end, begin},
+		transport, alone)
 }
 
-// newSnapshots corrects the configuration's index in the snapshot that RecoverCluster takes.
-// It says 1, but the state knows the last one, and raft would refuse every later change as
-// meant for another configuration.
+// endOfData returns the position of the last entry, in the log or in a snapshot.
+func endOfData(logs *raftlog.Log, snapshots *datadir.Snapshots) (end raftlog.Position, err error) {
+	if end.Term, end.Index, err = logs.LastTermIndex(); err != nil {
+		return end, err
+	}
+	kept, err := snapshots.List()
+	if len(kept) > 0 && kept[0].Index > end.Index {
+		end = raftlog.Position{Term: kept[0].Term, Index: kept[0].Index}
+	}
+	return end, err
+}
+
+// recoveryFSM makes the registry in the new snapshot end at the last entry, even if that is not a command. This tells
+// checkUnfinishedRecovery that the snapshot is complete.
+type recoveryFSM struct {
+	*fsm.FSM
+	end raftlog.Position
+}
+
+func (f recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
+	f.Apply(&raft.Log{Type: raft.LogNoop, Term: f.end.Term, Index: f.end.Index}) // FSM.Snapshot reports a failure.
+	return f.FSM.Snapshot()
+}
+
+// newSnapshots checks and corrects the snapshot that RecoverCluster takes.
 type newSnapshots struct {
 	*datadir.Snapshots
+	end   raftlog.Position
 	begin func() (configurationIndex uint64)
 }
 
 func (s newSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	_ uint64, transport raft.Transport,
 ) (raft.SnapshotSink, error) {
+	// RecoverCluster silently uses an older snapshot if it cannot restore the newest one.
+	if index < s.end.Index {
+		return nil, fmt.Errorf("the newest snapshot ends at entry %d and cannot be restored, and the log ends before",
+			s.end.Index)
+	}
+	// RecoverCluster passes 1 as the configuration's index. The state knows the last one, and Raft would refuse every
+	// later change as meant for another configuration.
 	return s.Snapshots.Create(version, index, term, configuration, max(s.begin(), 1), transport)
 }
 

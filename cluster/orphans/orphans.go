@@ -22,8 +22,8 @@ const (
 	// recheckInterval is how often an expired group is checked for sessions that were committed
 	// late.
 	recheckInterval = 10 * time.Second
-	// askTimeout is the longest that Duty.Ask takes.
-	askTimeout = 500 * time.Millisecond
+	// defaultAskTimeout is the default of Duty.AskTimeout.
+	defaultAskTimeout = 500 * time.Millisecond
 )
 
 // Peer is what the leader knows about a peer that may have sessions.
@@ -55,7 +55,9 @@ type Duty struct {
 	// Timeout is how long the sessions of an unreachable peer are kept. Grace is how long a
 	// restarted peer's old sessions are kept.
 	Timeout, Grace time.Duration
-	Log            *slog.Logger
+	// AskTimeout is the longest that Ask takes. The default is 500 ms.
+	AskTimeout time.Duration
+	Log        *slog.Logger
 
 	Ask     func(context.Context) map[registry.NodeID]Peer // Ask queries all peers that may have sessions.
 	Publish func([]Group)                                  // Publish receives the groups that may have sessions.
@@ -69,8 +71,9 @@ type Duty struct {
 
 // Run checks for orphans periodically until ctx is done.
 func (d Duty) Run(ctx context.Context) {
+	d.AskTimeout = cmp.Or(d.AskTimeout, defaultAskTimeout)
 	interval := min(max(d.Timeout/checksPerTimeout, 10*time.Millisecond), time.Second)
-	w, empty := newWatch(d.Timeout, d.Grace, 2*(interval+askTimeout)), map[registry.NodeID]batch{}
+	w, empty := newWatch(d.Timeout, d.Grace, 2*(interval+d.AskTimeout)), map[registry.NodeID]batch{}
 	early := &superseded{duty: d, suspects: map[registry.NodeID]*suspect{}}
 	for {
 		peers := d.Ask(ctx)

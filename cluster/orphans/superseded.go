@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// lookback is how long before the leader noticed a failure the peer may already have missed a
+	// lookback is how long before the query that revealed its failure a peer may already have missed a
 	// withdrawal. It covers one check interval, or one election.
-	lookback = 3 * time.Second
+	lookback = 2500 * time.Millisecond
 	// maxComparisons limits the orphans per peer whose names are compared in one check, so that a
 	// short outage in a large cluster does not close and reopen every session.
 	maxComparisons = 256
@@ -88,6 +88,7 @@ func (s *superseded) check(ctx context.Context, peers map[registry.NodeID]Peer) 
 // find returns the commands that close the superseded sessions of a group.
 func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]Peer) (commands []registry.Command) {
 	suspect := s.track(v, group)
+	failedAt := suspect.since.Add(-s.duty.AskTimeout - lookback)
 	var remaining, compared []registry.ProducerID
 	for _, producer := range suspect.producers {
 		_, sessions, _ := v.Producer(producer)
@@ -97,7 +98,7 @@ func (s *superseded) find(v *store.View, group Group, peers map[registry.NodeID]
 		}
 		orphan, live := sessions[i].ID, liveSessions(sessions, peers)
 		withdrawal := s.duty.LastWithdrawal(producer)
-		outdated := withdrawal.At.After(suspect.since.Add(-lookback)) && (withdrawal.Closed || len(live) > 0)
+		outdated := withdrawal.At.After(failedAt) && (withdrawal.Closed || len(live) > 0)
 		compare := !outdated && len(live) > 0 && len(compared) < maxComparisons
 		if len(live) == 0 {
 			delete(suspect.progress, producer)

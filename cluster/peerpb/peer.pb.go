@@ -598,7 +598,10 @@ type StatusRequest struct {
 	// poll_term, if set, asks whether the peer supports replacing the leader of
 	// that term. The response then needs only supports_election and the end of the
 	// log. This is not a message of its own because older peers log unknown ones.
-	PollTerm      uint64 `protobuf:"varint,1,opt,name=poll_term,json=pollTerm,proto3" json:"poll_term,omitempty"`
+	PollTerm uint64 `protobuf:"varint,1,opt,name=poll_term,json=pollTerm,proto3" json:"poll_term,omitempty"`
+	// clients_query, if set, is a clients.Query as JSON. The response then needs
+	// only clients. Older peers ignore it, and respond with their status.
+	ClientsQuery  []byte `protobuf:"bytes,8,opt,name=clients_query,json=clientsQuery,proto3" json:"clients_query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -640,6 +643,13 @@ func (x *StatusRequest) GetPollTerm() uint64 {
 	return 0
 }
 
+func (x *StatusRequest) GetClientsQuery() []byte {
+	if x != nil {
+		return x.ClientsQuery
+	}
+	return nil
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -660,6 +670,7 @@ type StatusResponse struct {
 	About            []byte `protobuf:"bytes,31,opt,name=about,proto3" json:"about,omitempty"`                                                // what GET /v1/status says about this peer, as JSON
 	SupportsElection bool   `protobuf:"varint,32,opt,name=supports_election,json=supportsElection,proto3" json:"supports_election,omitempty"` // See StatusRequest.poll_term.
 	Unavailable      bool   `protobuf:"varint,33,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                   // The peer knows that it cannot serve.
+	Clients          []byte `protobuf:"bytes,40,opt,name=clients,proto3" json:"clients,omitempty"`                                            // A clients.Report as JSON. See StatusRequest.clients_query.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -804,6 +815,13 @@ func (x *StatusResponse) GetUnavailable() bool {
 		return x.Unavailable
 	}
 	return false
+}
+
+func (x *StatusResponse) GetClients() []byte {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
 }
 
 // OrphanGroup is the sessions of a peer from before epoch, or all if that is 0,
@@ -1203,6 +1221,7 @@ type RemoveRequest struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                 // although the rest would have no quorum
 	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only say what would be
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`                        // The address of the operator, for the history.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1256,6 +1275,13 @@ func (x *RemoveRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *RemoveRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
 }
 
 type RemoveResponse struct {
@@ -1846,9 +1872,10 @@ const file_peer_proto_rawDesc = "" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
-	"not_leader\x18\x03 \x01(\bR\tnotLeader\",\n" +
+	"not_leader\x18\x03 \x01(\bR\tnotLeader\"Q\n" +
 	"\rStatusRequest\x12\x1b\n" +
-	"\tpoll_term\x18\x01 \x01(\x04R\bpollTerm\"\xc9\x04\n" +
+	"\tpoll_term\x18\x01 \x01(\x04R\bpollTerm\x12#\n" +
+	"\rclients_query\x18\b \x01(\fR\fclientsQuery\"\xe3\x04\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
@@ -1866,7 +1893,8 @@ const file_peer_proto_rawDesc = "" +
 	"\x06format\x18\x1e \x01(\rR\x06format\x12\x14\n" +
 	"\x05about\x18\x1f \x01(\fR\x05about\x12+\n" +
 	"\x11supports_election\x18  \x01(\bR\x10supportsElection\x12 \n" +
-	"\vunavailable\x18! \x01(\bR\vunavailable\"Z\n" +
+	"\vunavailable\x18! \x01(\bR\vunavailable\x12\x18\n" +
+	"\aclients\x18( \x01(\fR\aclients\"Z\n" +
 	"\vOrphanGroup\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1c\n" +
@@ -1895,11 +1923,12 @@ const file_peer_proto_rawDesc = "" +
 	"\thas_state\x18\x03 \x01(\bR\bhasState\x12\x17\n" +
 	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06agreed\x18\x06 \x01(\bR\x06agreed\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reasonJ\x04\b\x02\x10\x03J\x04\b\x04\x10\x05\"W\n" +
+	"\x06reason\x18\a \x01(\tR\x06reasonJ\x04\b\x02\x10\x03J\x04\b\x04\x10\x05\"g\n" +
 	"\rRemoveRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xce\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\"\xce\x01\n" +
 	"\x0eRemoveResponse\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.lookupd.peer.v1.CodeR\x04code\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12/\n" +

@@ -17,8 +17,7 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// TestBadInputs has the rows of docs/dev/bad-inputs.md that are more than bytes and
-// their end.
+// TestBadInputs covers misbehaving peers that a table of bytes cannot describe.
 func TestBadInputs(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"R3 silent handshakes wait for their turn": handshakesUnderWay,

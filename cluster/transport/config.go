@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -34,10 +35,10 @@ type Config struct {
 	Address string
 	// Advertise is the host:port that others dial, or "" for the listener's.
 	Advertise string
-	// Resolve returns the address at which a peer is to be dialled now.
+	// Resolve returns a peer's advertised address.
 	Resolve func(registry.NodeID) (addr string, ok bool)
-	// ResolveIP, if set, returns the same with an IP address, at which the peer is dialled while no name
-	// server answers; "" if none is known.
+	// ResolveIP, if set, returns an address with a peer's last known IP, or "". That IP is dialed in addition to an
+	// advertised name, at the advertised port.
 	ResolveIP func(registry.NodeID) (addr string)
 	// Refuse, if set, reports whether a peer was removed from the cluster.
 	Refuse func(registry.NodeID) bool
@@ -45,6 +46,8 @@ type Config struct {
 	Committed func() bool
 	Handler   Handler
 	Logger    *slog.Logger
+	// OnHandshake, if set, receives the outcome of each inbound handshake. err is nil if it has succeeded.
+	OnHandshake func(from net.Addr, err error)
 
 	// Epochs is the highest epoch of each peer that earlier runs have seen. New
 	// copies it.

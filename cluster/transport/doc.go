@@ -10,7 +10,7 @@
 //
 // The package does not know what a batch or a read index means, never sends a
 // call on or again, keeps no membership and finds nobody: it asks
-// Config.Resolve for an address when it dials.
+// Config.Resolve for an address when it dials (dial.go).
 //
 // With Config.Certificates every connection is mutual TLS 1.3 (tls.go), and only
 // those take part in a handshake who have shown a certificate of a peer of the

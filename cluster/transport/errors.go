@@ -67,3 +67,31 @@ func RefusedFor(err, reason error) bool {
 	var r *refusedBy
 	return errors.As(err, &r) && errors.Is(r, reason)
 }
+
+// These explain a failed handshake between peers whose TLS settings do not match.
+var (
+	errOwnCertificate = errors.New("the other peer rejected this peer's certificate; see its log")
+	errNeedsTLS       = errors.New("it speaks TLS, and this peer has no certificates")
+)
+
+// dialError is an ErrUnreachable that keeps its cause apart from the peer and the address.
+type dialError struct {
+	node    registry.NodeID
+	address string
+	cause   error
+}
+
+func (e *dialError) Error() string {
+	return fmt.Sprintf("%v: %s at %s: %v", ErrUnreachable, e.node, e.address, e.cause)
+}
+
+func (e *dialError) Unwrap() []error { return []error{ErrUnreachable, e.cause} }
+
+// TLSFailure returns the reason if a call has failed because of either side's certificate, and "" otherwise.
+func TLSFailure(err error) string {
+	dial, ok := errors.AsType[*dialError](err)
+	if ok && (errors.Is(err, ErrCertificate) || errors.Is(err, errOwnCertificate) || errors.Is(err, errNeedsTLS)) {
+		return fmt.Sprintf("%.256s", dial.cause)
+	}
+	return ""
+}

@@ -68,6 +68,8 @@ func (t *transport) pass(c *conn, rpc raft.RPC) bool {
 		// What follows in this peer's log may be entries that the leader is about to replace.
 		// Raft 1.8.0 would apply them if the leader has committed as many.
 		r.LeaderCommitIndex = min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
+	case *raft.TimeoutNowRequest:
+		t.prepareElection()
 	case *raft.InstallSnapshotRequest:
 		if t.overtaken(r) {
 			t.skip(c, rpc, r)

@@ -79,7 +79,7 @@ func (n *Network) accept(c net.Conn) (*conn, error) {
 	if err := c.SetDeadline(time.Now().Add(n.timings.handshake)); err != nil {
 		return nil, err
 	}
-	c, proven, err := n.tls.handshake(c, tls.Server, x509.ExtKeyUsageClientAuth)
+	c, proven, err := n.secure(c, tls.Server, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (n *Network) checkHello(h *peerpb.Hello) (remote, error) {
 		return r, fmt.Errorf("%w: peer %s speaks %d to %d, this one %d to %d", ErrProtocolVersion,
 			r.node, h.GetMinProtocol(), h.GetMaxProtocol(), minProtocol, thisProtocol)
 	case r.node == "" || len(r.node) > maxIDLength:
-		return r, fmt.Errorf("%w: bad node id", ErrHandshake)
+		return r, fmt.Errorf("%w: bad peer ID", ErrHandshake)
 	case r.kind != peerpb.Kind_KIND_RAFT && r.kind != peerpb.Kind_KIND_CALLS:
 		return r, fmt.Errorf("%w: unknown kind %d", ErrHandshake, r.kind)
 	case h.GetTo() != string(n.cfg.Node) && (h.GetTo() != "" || r.kind == peerpb.Kind_KIND_RAFT):
@@ -140,7 +140,7 @@ func (n *Network) checkHello(h *peerpb.Hello) (remote, error) {
 // greet does the handshake of a connection that was dialled to a peer. The caller
 // bounds it by closing c.
 func (n *Network) greet(c net.Conn, to registry.NodeID, kind peerpb.Kind) (*conn, error) {
-	c, proven, err := n.tls.handshake(c, tls.Client, x509.ExtKeyUsageServerAuth)
+	c, proven, err := n.secure(c, tls.Client, x509.ExtKeyUsageServerAuth)
 	if err != nil {
 		return nil, err
 	}
@@ -195,8 +195,8 @@ func (n *Network) logDuplicate(node registry.NodeID, epoch uint64, by string) {
 	n.duplicates[node] = true
 	n.mu.Unlock()
 	if !logged {
-		n.cfg.Logger.Error("two lookupd processes use the same node id (copied data directory?): stop one and give it an empty data directory",
-			"peer", node, "epoch", epoch, "found_by", by)
+		n.cfg.Logger.Error("two lookupd processes use the same peer ID (copied data directory?): "+
+			"stop one and give it an empty data directory", "peer", node, "epoch", epoch, "found_by", by)
 	}
 }
 
@@ -216,7 +216,7 @@ func (n *Network) checkWelcome(w *peerpb.Welcome, to registry.NodeID, kind peerp
 		}
 		return r, &refusedBy{node: r.node, reason: sentinel}
 	case r.node == "" || len(r.node) > maxIDLength:
-		return r, fmt.Errorf("%w: bad node id", ErrHandshake)
+		return r, fmt.Errorf("%w: bad peer ID", ErrHandshake)
 	case to != "" && r.node != to:
 		return r, fmt.Errorf("%w: %s instead of %s", ErrWrongPeer, r.node, to)
 	case w.GetProtocol() < minProtocol || w.GetProtocol() > thisProtocol:
@@ -269,8 +269,8 @@ func readHello(r io.Reader, message proto.Message) error {
 	}
 	switch {
 	case string(header[:len(helloMagic)]) == helloMagic:
-	case header[0] == tlsHandshake && header[1] == tlsMajor:
-		return errors.New("it speaks TLS, and this peer has no certificates")
+	case (header[0] == tlsHandshake || header[0] == tlsAlert) && header[1] == tlsMajor:
+		return errNeedsTLS
 	default:
 		return errors.New("not a peer's handshake")
 	}

@@ -217,7 +217,7 @@ func TestTwoProcessesOfOneIdentity(t *testing.T) {
 	if _, err := forward(within(t, soon), second, "b-00000002", "x"); err != nil {
 		t.Fatalf("a call to itself: %v", err)
 	}
-	if n := strings.Count(lines.String(), "two lookupd processes use the same node id"); n != 1 {
+	if n := strings.Count(lines.String(), "two lookupd processes use the same peer ID"); n != 1 {
 		t.Fatalf("logged %d times:\n%s", n, lines.String())
 	}
 	// A later start of it is another life.
@@ -385,5 +385,16 @@ func TestHTTPClientGetsAnError(t *testing.T) {
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
+	}
+}
+
+// The other side would refuse such a frame, and a much larger one would overflow the length field.
+func TestOversizedHelloIsNotSent(t *testing.T) {
+	t.Parallel()
+	var sent bytes.Buffer
+	oversized := hello(func(h *peerpb.Hello) { h.ClusterId = strings.Repeat("x", transport.MaxHello) })
+	err := transport.WriteHello(&sent, oversized)
+	if err == nil || sent.Len() > 0 {
+		t.Errorf("sent %d bytes, with error %v", sent.Len(), err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -28,11 +29,14 @@ const (
 )
 
 // timings are times that tests shorten.
-type timings struct{ resolve, connect, handshake, redial, grace, call, renew, age, retire time.Duration }
+type timings struct {
+	resolve, fallback, connect, handshake, redial, grace, call, renew, age, retire time.Duration
+}
 
 func defaultTimings() timings {
 	return timings{
 		resolve:   200 * time.Millisecond, // then a peer is dialled at its IP address: raft waits
+		fallback:  50 * time.Millisecond,  // then the next address of a peer is dialed as well
 		connect:   time.Second,            // one attempt to reach an address
 		handshake: 5 * time.Second,        // that and the handshake, or handshake of what came in
 		redial:    100 * time.Millisecond, // a failed dial is not tried again before that
@@ -50,7 +54,7 @@ type Network struct {
 	run     string // drawn for this process, distinguishes it from a copy of it
 	timings timings
 	conns   *conns
-	tls     *tlsEnds // nil without certificates
+	tls     *secrets.Reloader[*secrets.Certificates] // nil without certificates
 
 	ctx      context.Context // ends at Disconnect
 	cancel   context.CancelFunc
@@ -107,11 +111,11 @@ func (n *Network) Open() error {
 		return errors.New("peer: Open was called before")
 	}
 	if n.cfg.Certificates.Given() {
-		ends, err := newTLSEnds(n.cfg.Certificates)
-		if err != nil {
+		certificates, err := secrets.OpenCertificates(n.cfg.Certificates.Load)
+		if err != nil && !errors.Is(err, secrets.ErrDates) { // renewLoop warns of the dates.
 			return fmt.Errorf("peer certificates: %w", err)
 		}
-		n.tls = ends
+		n.tls = certificates
 	}
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive()}
 	l, err := lc.Listen(n.ctx, "tcp", n.cfg.Address)
@@ -230,8 +234,7 @@ func (n *Network) RaftConnClosed() <-chan struct{} { return n.raftClosed }
 // then skips the pre-vote, and peers vote although they know a leader. Only a voting follower may
 // call it. It returns false if Raft is busy, because a queued request could become outdated.
 func (n *Network) StartElection() bool {
-	// Raft requests each vote only once, and a pooled connection to a restarted voter would fail.
-	n.transport.CloseStreams()
+	n.transport.prepareElection()
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	select {
 	case n.transport.checked <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
@@ -253,7 +256,18 @@ func (n *Network) CertificateEnds() (ends time.Time, ok bool) {
 	if tls == nil {
 		return time.Time{}, false
 	}
-	return tls.current.Load().Ends(), true
+	return tls.Current().Ends(), true
+}
+
+// CertificateLifetime returns the validity period of the peer certificate. It returns 0 if there is none, or if a CA
+// expires first.
+func (n *Network) CertificateLifetime() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.tls == nil {
+		return 0
+	}
+	return n.tls.Current().Lifetime()
 }
 
 // Inbound returns how many connections that came in are open, those not counted
@@ -303,6 +317,9 @@ var errTooMany = errors.New("too many handshakes are under way")
 func (n *Network) welcome(c net.Conn, of *arrivalsOf) {
 	admitted, err := n.handshakeInTurn(c, of)
 	n.arrivals.remove(of)
+	if n.cfg.OnHandshake != nil {
+		n.cfg.OnHandshake(c.RemoteAddr(), err)
+	}
 	switch {
 	case err != nil:
 		n.refuse(c, err)
@@ -352,57 +369,6 @@ func (n *Network) refuse(c net.Conn, why error) {
 	remote := c.RemoteAddr().String()
 	host, _, _ := net.SplitHostPort(remote) // the port changes with each attempt
 	n.refusals.WarnOnce(host+": "+why.Error(), "refused a connection on the peer port", "remote", remote, "reason", why)
-}
-
-// dial connects to a peer at the address that Resolve returns now. Peers reach each other without a
-// name server too.
-func (n *Network) dial(ctx context.Context, to registry.NodeID, kind peerpb.Kind) (*conn, error) {
-	addr, ok := n.cfg.Resolve(to)
-	if !ok {
-		return nil, fmt.Errorf("%w: no address of %s is known", ErrUnreachable, to)
-	}
-	ctx, cancel := context.WithTimeout(ctx, n.timings.handshake)
-	defer cancel()
-	if n.cfg.ResolveIP != nil && !n.isResolved(ctx, addr) {
-		if ip := n.cfg.ResolveIP(to); ip != "" {
-			if c, err := n.dialAt(ctx, ip, to, kind); err == nil {
-				return c, nil
-			}
-		}
-	}
-	return n.dialAt(ctx, addr, to, kind)
-}
-
-// isResolved reports whether the host of an address is known soon.
-func (n *Network) isResolved(ctx context.Context, addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return true // dialAt says what is wrong
-	}
-	ctx, cancel := context.WithTimeout(ctx, n.timings.resolve)
-	defer cancel()
-	_, err = net.DefaultResolver.LookupHost(ctx, host)
-	return err == nil
-}
-
-func (n *Network) dialAt(ctx context.Context, addr string, to registry.NodeID, kind peerpb.Kind) (*conn, error) {
-	dialer := net.Dialer{Timeout: n.timings.connect, KeepAliveConfig: keepAlive()}
-	c, err := dialer.DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %s at %s: %w", ErrUnreachable, to, addr, err)
-	}
-	if err := tcp.SetUserTimeout(c, userTimeout); err != nil {
-		return nil, fmt.Errorf("%w: %s at %s: %w", ErrUnreachable, to, addr, errors.Join(err, c.Close()))
-	}
-	end := context.AfterFunc(ctx, func() { _ = c.Close() })
-	admitted, err := n.greet(c, to, kind)
-	if !end() && err == nil {
-		err = errors.Join(ctx.Err(), admitted.Close())
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %s at %s: %w", ErrUnreachable, to, addr, errors.Join(err, c.Close()))
-	}
-	return admitted, nil
 }
 
 // keepAlive makes a vanished peer known within 4 s on a connection that only

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -55,5 +56,38 @@ func TestCommitNotice(t *testing.T) {
 	termAtApply <- 5
 	if n := receive(); n.Term != 5 || n.PrevLogEntry != 3 || n.PrevLogTerm != 4 || n.LeaderCommitIndex != 3 {
 		t.Errorf("the notice is %+v", n)
+	}
+}
+
+// Raft's own timeout is out of the way, so only a notice can tell the follower that its last entry is committed.
+func TestRaftAcceptsCommitNotices(t *testing.T) {
+	t.Parallel()
+	const leaderID, followerID = "a-00000001", "b-00000002"
+	known, voters := newAddresses(), members(leaderID, followerID)
+	passive := raft.DefaultConfig()
+	passive.HeartbeatTimeout, passive.ElectionTimeout = time.Hour, time.Hour
+	follower := known.raftWith(t, passive, followerID, voters)
+
+	var term atomic.Uint64
+	applied, cfg := make(chan struct{}), raft.DefaultConfig()
+	cfg.CommitTimeout, cfg.LeaderLeaseTimeout = time.Hour, cfg.HeartbeatTimeout
+	leader := known.raftWith(t, cfg, leaderID, voters, func(c *transport.Config) {
+		c.Term, c.Leader = term.Load, func() registry.NodeID { return leaderID }
+		c.Member = func(registry.NodeID) bool { return true }
+		c.WaitApplied = func(ctx context.Context, _ uint64) error {
+			select {
+			case <-applied:
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}
+	})
+	testutil.Eventually(t, func() error { return leader.Apply([]byte("entry"), time.Second).Error() })
+	term.Store(leader.CurrentTerm())
+	close(applied)
+	select {
+	case <-follower.fsm.applied:
+	case <-time.After(testutil.Timeout):
+		t.Error("the follower has not applied the entry")
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
@@ -17,9 +16,13 @@ import (
 
 // The first two bytes of a TLS connection.
 const (
+	tlsAlert     = 0x15
 	tlsHandshake = 0x16
 	tlsMajor     = 0x03
 )
+
+// certificateRequired is the TLS alert record of that name. crypto/tls sends none to a client that does not speak TLS.
+const certificateRequired = "\x15\x03\x03\x00\x02\x02\x74"
 
 // proof is what the other side of a connection has shown. It is empty without
 // certificates.
@@ -37,35 +40,16 @@ func (p proof) checkNode(node registry.NodeID) error {
 	return fmt.Errorf("%w: %w: %s shows a certificate of %s", ErrCertificate, ErrWrongPeer, node, p.name)
 }
 
-// tlsEnds makes connections secure with the certificates of the moment. A nil
-// one leaves them as they are.
-type tlsEnds struct {
-	current atomic.Pointer[secrets.Certificates]
-	watch   *secrets.Watch[*secrets.Certificates] // renewLoop's
-}
-
-func newTLSEnds(files secrets.Files) (*tlsEnds, error) {
-	load := func() (*secrets.Certificates, error) { return files.Load(time.Now()) }
-	certificates, err := load()
-	if certificates == nil { // renewLoop warns of this, and takes in better ones
-		certificates, err = secrets.Nobody(time.Now())
-	}
-	if err != nil && !errors.Is(err, secrets.ErrDates) {
-		return nil, err
-	}
-	e := &tlsEnds{watch: secrets.NewWatch(certificates, load)}
-	e.current.Store(certificates)
-	return e, nil
-}
-
-// handshake does the TLS handshake as one end, tls.Server or tls.Client. The other one must have
+// secure does the TLS handshake as one end, tls.Server or tls.Client, if TLS is on. The other one must have
 // a certificate for usage. The caller bounds it by a deadline or by closing c. Nothing is read
 // or written after it unless the other side has shown a certificate of a peer of this cluster.
-func (e *tlsEnds) handshake(c net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, usage x509.ExtKeyUsage) (net.Conn, proof, error) {
-	if e == nil {
+func (n *Network) secure(
+	c net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, usage x509.ExtKeyUsage,
+) (net.Conn, proof, error) {
+	if n.tls == nil {
 		return c, proof{}, nil
 	}
-	p := proof{by: e.current.Load()}
+	p := proof{by: n.tls.Current()}
 	secured := end(c, &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{p.by.Own()},
@@ -98,6 +82,9 @@ func explainTLS(err error) error {
 	case errors.Is(err, ErrCertificate):
 		return err
 	case errors.As(err, &record) && strings.HasPrefix(string(record.RecordHeader[:]), helloMagic):
+		if record.Conn != nil {
+			_, _ = record.Conn.Write([]byte(certificateRequired)) // The other side learns why, if it still listens.
+		}
 		return fmt.Errorf("%w: the other peer has no certificate: start it with -peer-tls-cert, -peer-tls-key and -peer-tls-root-ca-file", ErrCertificate)
 	}
 	return fmt.Errorf("%w: %w", ErrHandshake, err)
@@ -108,7 +95,7 @@ func explainTLS(err error) error {
 func explainAlert(err error) error {
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
-		return fmt.Errorf("the other peer rejected this peer's certificate; see its log: %w", err)
+		return fmt.Errorf("%w: %w", errOwnCertificate, err)
 	}
 	return err
 }
@@ -131,8 +118,8 @@ func (n *Network) renewLoop() {
 	defer tick.Stop()
 	for warned := (time.Time{}); ; {
 		if now := time.Now(); now.Sub(warned) >= warnInterval {
-			if warning := n.tls.current.Load().Warning(now); warning != "" {
-				n.cfg.Logger.Warn(warning, "ends", n.tls.current.Load().Ends(), "file", n.cfg.Certificates.Certificate)
+			if warning := n.tls.Current().Warning(now); warning != "" {
+				n.cfg.Logger.Warn(warning, "ends", n.tls.Current().Ends(), "file", n.cfg.Certificates.Certificate)
 			}
 			warned = now
 		}
@@ -141,21 +128,13 @@ func (n *Network) renewLoop() {
 			return
 		case <-tick.C:
 		}
-		n.renew()
+		if changed, err := n.tls.Reload(); err != nil {
+			n.cfg.Logger.Error("cannot load the new peer certificates, keeping the current ones: correct the files",
+				"err", err, "ends", n.tls.Current().Ends())
+		} else if c := n.tls.Current(); changed {
+			n.cfg.Logger.Info("reloaded peer certificates, reconnecting to peers", "name", c.Name(), "ends", c.Ends())
+		}
 		n.recycle()
-	}
-}
-
-// renew takes in certificates that have changed.
-func (n *Network) renew() {
-	certificates, changed, err := n.tls.watch.Look()
-	switch {
-	case err != nil:
-		n.cfg.Logger.Error("cannot load the new peer certificates, keeping the current ones: correct the files",
-			"err", err, "ends", n.tls.current.Load().Ends())
-	case changed:
-		n.tls.current.Store(certificates)
-		n.cfg.Logger.Info("reloaded peer certificates, reconnecting to peers", "name", certificates.Name(), "ends", certificates.Ends())
 	}
 }
 
@@ -164,7 +143,7 @@ func (n *Network) renew() {
 // Of the others, which their peers replace, those end whose peer would not be let
 // in now.
 func (n *Network) recycle() {
-	left, raft := n.conns.recycle(n.tls.current.Load(), time.Now(), n.timings)
+	left, raft := n.conns.recycle(n.tls.Current(), time.Now(), n.timings)
 	if raft {
 		n.transport.CloseStreams() // those that are idle now; the others have their turn
 	}

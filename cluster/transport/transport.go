@@ -113,6 +113,10 @@ func progressOf(r *raft.AppendEntriesRequest) Progress {
 	return Progress{r.Term, r.PrevLogEntry + uint64(len(r.Entries))}
 }
 
+// prepareElection closes the pooled connections before an election without a pre-vote. Raft requests each vote only
+// once, and a connection from before a voter's restart would fail.
+func (t *transport) prepareElection() { t.CloseStreams() }
+
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if t.network.silent.Load() {

@@ -39,14 +39,20 @@ type raftPeer struct {
 func (a *addresses) raft(t *testing.T, node registry.NodeID, members raft.Configuration, change ...func(*transport.Config)) *raftPeer {
 	t.Helper()
 	cfg := raft.DefaultConfig()
-	cfg.LocalID = raft.ServerID(node)
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = time.Second, time.Second, time.Second
+	return a.raftWith(t, cfg, node, members, change...)
+}
+
+func (a *addresses) raftWith(
+	t *testing.T, cfg *raft.Config, node registry.NodeID, members raft.Configuration, change ...func(*transport.Config),
+) *raftPeer {
+	t.Helper()
+	cfg.LocalID = raft.ServerID(node)
 	cfg.Logger = hclog.NewNullLogger()
 
 	p := &raftPeer{fsm: &logFSM{applied: make(chan string, 1000)}}
-	p.network = a.open(t, node, &handler{}, append(change, func(c *transport.Config) {
-		c.Term = func() uint64 { return 0 }
-	})...)
+	noTerm := func(c *transport.Config) { c.Term = func() uint64 { return 0 } }
+	p.network = a.open(t, node, &handler{}, append([]func(*transport.Config){noTerm}, change...)...)
 	store := raft.NewInmemStore()
 	snapshots := raft.NewDiscardSnapshotStore()
 	transport := p.network.Transport()
@@ -189,6 +195,15 @@ func TestEntriesAreTriedAgainForMembers(t *testing.T) {
 	}
 	if err := <-done; !errors.Is(err, transport.ErrUnreachable) || tries.Load() != 4 {
 		t.Errorf("%v after %d tries", err, tries.Load())
+	}
+}
+
+// The library's pipelines can hang (hashicorp/raft #612).
+func TestPipelinesAreOff(t *testing.T) {
+	a := newAddresses().open(t, "a-00000001", &handler{})
+	_, err := a.Transport().AppendEntriesPipeline("b-00000002", "b-00000002")
+	if !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+		t.Errorf("AppendEntriesPipeline() = %v", err)
 	}
 }
 

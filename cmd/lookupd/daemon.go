@@ -24,6 +24,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -53,7 +54,7 @@ type daemon struct {
 	limits                        atomic.Pointer[[]cluster.LimitUse] // limits is nil until the first measurement.
 	missing                       monitor.MissingNSQDs
 	http                          *httpapi.Server
-	certificate                   *monitor.Certificate // certificate is nil without HTTPS.
+	certificate                   *secrets.Reloader[*secrets.Certificates] // certificate is nil without HTTPS.
 	files                         *monitor.Files
 	tcp                           *tcpproto.Server
 }
@@ -97,10 +98,14 @@ func (d *daemon) start() (err error) {
 		return err
 	}
 	if d.cfg.HTTPCertificate.Given() { // The node reports the certificate's expiry, so load it first.
-		if d.certificate, err = monitor.OpenCertificate(d.cfg.HTTPCertificate, d.log.Logger); err != nil {
+		d.certificate, err = secrets.OpenCertificates(d.cfg.HTTPCertificate.Load)
+		if errors.Is(err, secrets.ErrDates) {
+			d.log.Error("clients refuse the HTTPS certificate: replace the file, or check the clock of this host",
+				"err", err)
+		} else if err != nil {
 			return err
 		}
-		d.every(monitor.FilePollInterval, d.certificate.Poll)
+		d.every(monitor.FilePollInterval, d.reloadCertificate)
 	}
 	d.every(monitor.FilePollInterval, d.files.Poll)
 	node := d.cfg.Node
@@ -218,7 +223,7 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	if limits := d.limits.Load(); limits != nil {
 		p.Limits = *limits
 	}
-	p.Missing = d.missing.List()
+	p.Missing = d.missing.List(d.node.View)
 }
 
 // announce logs the version, the listen addresses and any risky settings at startup.
@@ -299,4 +304,12 @@ func (d *daemon) stop() error {
 		errs = append(errs, d.dir.Close())
 	}
 	return errors.Join(errs...)
+}
+
+func (d *daemon) reloadCertificate() {
+	if changed, err := d.certificate.Reload(); err != nil {
+		d.log.Error("cannot load the new HTTPS certificate, keeping the current one: correct the files", "err", err)
+	} else if changed {
+		d.log.Info("reloaded the HTTPS certificate", "ends", d.certificate.Current().Ends().UTC().Format(time.DateTime))
+	}
 }

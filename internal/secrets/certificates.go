@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// endsSoon is how long before its end a certificate is worth a warning.
+// endsSoon is how long before its end a certificate is worth a warning. A short-lived one gets it only in the last
+// quarter of its lifetime, as in the check rule.
 const endsSoon = 30 * 24 * time.Hour
 
 // Files are the names of a peer's certificate files, all PEM.
@@ -65,9 +66,9 @@ func (f Files) Load(now time.Time) (*Certificates, error) {
 	return c, err
 }
 
-// Nobody returns certificates that no other peer or client accepts, and that accept none. A peer
+// placeholder returns certificates that no other peer or client accepts, and that accept none. A peer
 // uses them while its files cannot be used.
-func Nobody(now time.Time) (*Certificates, error) {
+func placeholder(now time.Time) (*Certificates, error) {
 	certificate, key, err := Issue(template("lookupd without a certificate", now, 1), tls.Certificate{})
 	if err != nil {
 		return nil, err
@@ -205,6 +206,15 @@ func (c *Certificates) Name() Name { return c.name }
 // Ends returns when other peers cease to accept the own certificate.
 func (c *Certificates) Ends() time.Time { return c.ends }
 
+// Lifetime returns the validity period of the own certificate. It returns 0 if a CA expires first, because renewing
+// the certificate does not help then.
+func (c *Certificates) Lifetime() time.Duration {
+	if leaf := c.own.Leaf; c.ends.Equal(leaf.NotAfter) {
+		return leaf.NotAfter.Sub(leaf.NotBefore)
+	}
+	return 0
+}
+
 // Same reports whether both were loaded from the same bytes.
 func (c *Certificates) Same(other *Certificates) bool { return c.content == other.content }
 
@@ -217,7 +227,7 @@ func (c *Certificates) Warning(now time.Time) string {
 		return "the certificate of this peer is not valid yet: others refuse it, check the clock of this host"
 	case left <= 0:
 		return "the certificate of this peer has expired: others refuse it, replace the file"
-	case left < endsSoon:
+	case left < endsSoon && (c.Lifetime() == 0 || left < c.Lifetime()/4):
 		return "the certificate of this peer ends soon: replace the file"
 	}
 	return ""

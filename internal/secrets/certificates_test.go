@@ -2,6 +2,7 @@ package secrets_test
 
 import (
 	"crypto/x509"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -173,6 +174,23 @@ func TestCertificateEnds(t *testing.T) {
 	}
 }
 
+func TestShortLivedCertificateWarnsOnlyWhenItsRenewalIsOverdue(t *testing.T) {
+	authority := secretstest.NewAuthority(t)
+	pair := authority.Issue(t, secretstest.Valid(-time.Minute, 19*time.Minute))
+	c, err := secretstest.Write(t, t.TempDir(), pair, secretstest.PEM(authority)).Load(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Lifetime().Round(time.Minute); got != 20*time.Minute {
+		t.Errorf("the lifetime is %v", got)
+	}
+	for after, warns := range map[time.Duration]bool{12 * time.Minute: false, 16 * time.Minute: true} {
+		if warning := c.Warning(time.Now().Add(after)); (warning != "") != warns {
+			t.Errorf("after %v: %q", after, warning)
+		}
+	}
+}
+
 // What Kubernetes hands over: links, and files of root that the group reads.
 func TestFilesThroughLinks(t *testing.T) {
 	authority := secretstest.NewAuthority(t)
@@ -192,22 +210,21 @@ func TestFilesThroughLinks(t *testing.T) {
 	}
 }
 
-func TestWatch(t *testing.T) {
+func TestReloader(t *testing.T) {
 	authority := secretstest.NewAuthority(t)
 	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-	load := func() (*secrets.Certificates, error) { return files.Load(time.Now()) }
-	first, err := load()
+	w, err := secrets.OpenCertificates(files.Load)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := secrets.NewWatch(first, load)
+	first := w.Current()
 	look := func(wantChange bool, wantErr string) *secrets.Certificates {
 		t.Helper()
-		c, changed, err := w.Look()
+		changed, err := w.Reload()
 		if changed != wantChange || (err == nil) != (wantErr == "") || err != nil && !strings.Contains(err.Error(), wantErr) {
 			t.Fatalf("changed %v, error %v; want %v, %q", changed, err, wantChange, wantErr)
 		}
-		return c
+		return w.Current()
 	}
 	if look(false, "") != first {
 		t.Error("another one without a change")
@@ -224,4 +241,29 @@ func TestWatch(t *testing.T) {
 		t.Error("the new one is not taken in")
 	}
 	look(false, "")
+}
+
+func TestFailure(t *testing.T) {
+	a, b := errors.New("a"), errors.New("b")
+	var failure secrets.Failure
+	for i, step := range []struct {
+		err          error
+		isNew, lasts bool
+	}{
+		{nil, false, false},
+		{nil, false, false},
+		{a, false, false},
+		{b, false, false},
+		{b, true, true},
+		{b, false, true},
+		{a, false, false},
+		{a, true, true},
+		{nil, false, false},
+		{a, false, false},
+		{a, true, true},
+	} {
+		if isNew := failure.Observe(step.err); isNew != step.isNew || failure.Lasts() != step.lasts {
+			t.Errorf("step %d: new=%t lasts=%t, want %+v", i, isNew, failure.Lasts(), step)
+		}
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -42,6 +43,9 @@ const (
 	HTTPCertificateFile = "http.pem" // these two only where hosts are named
 	HTTPKeyFile         = "http-key.pem"
 )
+
+// authorityPrefix precedes the cluster's name in the common name of its CA.
+const authorityPrefix = "lookupd authority of "
 
 // ErrExists: Create overwrites nothing.
 var ErrExists = errors.New("holds secrets already")
@@ -102,7 +106,7 @@ func (h Hosts) empty() bool { return len(h.Names)+len(h.Addresses) == 0 }
 // share, and a gossip key; and a certificate for HTTPS, if there are hosts. They
 // are files with mode 0600 in dir, which is made with mode 0700 if it is absent.
 // If it fails, what it made is removed.
-func Create(dir, cluster string, http Hosts, now time.Time) (err error) {
+func Create(dir, cluster string, http Hosts, now time.Time) error {
 	if !ValidCluster(cluster) {
 		return fmt.Errorf("%q cannot be a cluster's name: use up to 63 of a-z, 0-9 and '-', which cannot be at the start or end", cluster)
 	}
@@ -121,6 +125,11 @@ func Create(dir, cluster string, http Hosts, now time.Time) (err error) {
 	if there, _, err := Exist(dir, Hosts{}); err != nil || there {
 		return cmp.Or(err, fmt.Errorf("%s %w", dir, ErrExists))
 	}
+	return writeAll(dir, made)
+}
+
+// writeAll creates all of the files, or none.
+func writeAll(dir string, files map[string][]byte) (err error) {
 	var written []string
 	defer func() {
 		if err != nil {
@@ -129,7 +138,7 @@ func Create(dir, cluster string, http Hosts, now time.Time) (err error) {
 			}
 		}
 	}()
-	for name, content := range made {
+	for name, content := range files {
 		path := filepath.Join(dir, name)
 		if err := writeNew(path, content); err != nil {
 			return err
@@ -154,7 +163,7 @@ func writeNew(path string, content []byte) (err error) {
 
 // generate returns the content of each file.
 func generate(cluster string, http Hosts, now time.Time) (files map[string][]byte, err error) {
-	authority := template("lookupd authority of "+cluster, now, authorityYears)
+	authority := template(authorityPrefix+cluster, now, authorityYears)
 	authority.IsCA, authority.BasicConstraintsValid, authority.MaxPathLenZero = true, true, true
 	authority.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	peer := template("lookupd peer of "+cluster, now, peerYears)
@@ -173,12 +182,48 @@ func generate(cluster string, http Hosts, now time.Time) (files map[string][]byt
 	if files[CertificateFile], files[KeyFile], err = Issue(peer, by); err != nil || http.empty() {
 		return files, err
 	}
+	files[HTTPCertificateFile], files[HTTPKeyFile], err = issueHTTPS(http, by, now)
+	return files, err
+}
+
+func issueHTTPS(hosts Hosts, authority tls.Certificate, now time.Time) (certificate, key []byte, err error) {
+	cluster := strings.TrimPrefix(authority.Leaf.Subject.CommonName, authorityPrefix)
 	server := template("lookupd HTTP of "+cluster, now, httpYears)
-	server.DNSNames, server.IPAddresses = http.Names, http.Addresses
+	server.DNSNames, server.IPAddresses = hosts.Names, hosts.Addresses
 	server.KeyUsage = x509.KeyUsageDigitalSignature
 	server.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} // no peer: those are clients too
-	files[HTTPCertificateFile], files[HTTPKeyFile], err = Issue(server, by)
-	return files, err
+	return Issue(server, authority)
+}
+
+// AddHTTPS adds an HTTPS certificate and its key to a directory that Create has made. It overwrites nothing.
+func AddHTTPS(dir string, hosts Hosts, now time.Time) error {
+	authority, err := loadAuthority(dir, now)
+	if err != nil {
+		return err
+	}
+	certificate, key, err := issueHTTPS(hosts, authority, now)
+	if err != nil {
+		return err
+	}
+	err = writeAll(dir, map[string][]byte{HTTPCertificateFile: certificate, HTTPKeyFile: key})
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s %w, for HTTPS too: to change the hosts, remove %s and %s first",
+			dir, ErrExists, HTTPCertificateFile, HTTPKeyFile)
+	}
+	return err
+}
+
+// loadAuthority returns the CA in dir, with its private key.
+func loadAuthority(dir string, now time.Time) (tls.Certificate, error) {
+	path := filepath.Join(dir, AuthorityFile)
+	authority, _, err := loadPair(path, filepath.Join(dir, AuthorityKeyFile))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		err = fmt.Errorf("%w: use the directory that 'lookupctl secrets init' made, not a peer's copy", err)
+	case err == nil && now.After(authority.Leaf.NotAfter):
+		err = fmt.Errorf("%s has expired: create new secrets with 'lookupctl secrets init'", path)
+	}
+	return authority, err
 }
 
 // Issue makes a key, and a certificate for it that an authority signs, or the key
@@ -217,12 +262,9 @@ func gossipKey() []byte {
 // certificates have to be copied to the peers. It returns the names of their files.
 func Renew(dir string, now time.Time) (renewed []string, err error) {
 	path := func(name string) string { return filepath.Join(dir, name) }
-	authority, _, err := loadPair(path(AuthorityFile), path(AuthorityKeyFile))
+	authority, err := loadAuthority(dir, now)
 	if err != nil {
 		return nil, err
-	}
-	if now.After(authority.Leaf.NotAfter) {
-		return nil, fmt.Errorf("%s has expired: create new secrets with 'lookupctl secrets init'", path(AuthorityFile))
 	}
 	for _, name := range []string{CertificateFile, HTTPCertificateFile} {
 		if err := renew(path(name), authority, now); errors.Is(err, fs.ErrNotExist) && name == HTTPCertificateFile {

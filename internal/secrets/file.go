@@ -80,14 +80,16 @@ const (
 // secrets over in that way.
 func check(info fs.FileInfo, secret bool) error {
 	mode := info.Mode().Perm()
+	advice := "chmod 0600"
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid == 0 {
 		mode &^= groupReads
+		advice += ", or set defaultMode: 0440 if it is in a Kubernetes Secret"
 	}
 	switch {
 	case mode&othersWrite != 0:
 		return errors.New("others can write it: chmod go-w")
 	case secret && mode&others != 0:
-		return errors.New("others can read it: chmod 0600")
+		return errors.New("others can read it: " + advice)
 	}
 	return nil
 }

@@ -4,8 +4,6 @@ package monitor
 
 import (
 	"errors"
-	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,39 +18,39 @@ const FilePollInterval = time.Second
 // Files tracks which secret files cannot be loaded, so that operators find out before the next restart.
 type Files struct {
 	groups    []config.SecretFiles
-	previous  []api.FileError // previous holds the errors of the last poll. Only Poll may access it.
+	failures  map[string]*secrets.Failure // failures is keyed by setting. Only Poll may access it.
 	confirmed atomic.Pointer[[]api.FileError]
 	blocked   atomic.Bool
 }
 
 // NewFiles returns a monitor that starts with the errors found while parsing cfg.
 func NewFiles(cfg *config.Config) *Files {
-	f := &Files{groups: cfg.SecretFiles(), previous: cfg.FileErrors}
+	f := &Files{failures: map[string]*secrets.Failure{}}
+	for _, group := range cfg.SecretFiles() {
+		if group.Given() {
+			f.groups, f.failures[group.Setting()] = append(f.groups, group), &secrets.Failure{}
+		}
+	}
+	for _, e := range cfg.FileErrors {
+		f.failures[e.Setting].Observe(errors.New(e.Error))
+		f.blocked.CompareAndSwap(false, affectsClients(e.Setting))
+	}
 	f.confirmed.Store(&cfg.FileErrors)
-	f.blocked.Store(slices.ContainsFunc(cfg.FileErrors, affectsClients))
 	return f
 }
 
-// Poll tries to load all files. An error counts only if it occurs twice in a row, because a certificate and its key are
-// not replaced atomically.
+// Poll tries to load all files.
 func (f *Files) Poll() {
-	var current, confirmed []api.FileError
+	var confirmed []api.FileError
+	stillBlocked := false
 	for _, group := range f.groups {
-		if !group.Given() {
-			continue
+		err, failure := group.Load(), f.failures[group.Setting()]
+		if failure.Observe(err); failure.Lasts() {
+			confirmed = append(confirmed, api.FileError{Setting: group.Setting(), Error: err.Error()})
 		}
-		if err := group.Load(); err != nil {
-			e := api.FileError{Setting: group.Setting(), Error: err.Error()}
-			current = append(current, e)
-			if slices.Contains(f.previous, e) {
-				confirmed = append(confirmed, e)
-			}
-		}
+		stillBlocked = stillBlocked || err != nil && affectsClients(group.Setting())
 	}
-	if !slices.ContainsFunc(current, affectsClients) {
-		f.blocked.Store(false)
-	}
-	f.previous = current
+	f.blocked.CompareAndSwap(true, stillBlocked)
 	f.confirmed.Store(&confirmed)
 }
 
@@ -62,43 +60,4 @@ func (f *Files) Errors() []api.FileError { return *f.confirmed.Load() }
 // BlocksClients reports whether a file that clients or peers need has been unusable since startup.
 func (f *Files) BlocksClients() bool { return f.blocked.Load() }
 
-func affectsClients(e api.FileError) bool { return e.Setting != "admin-token-file" }
-
-// Certificate is the HTTPS server certificate, which is reloaded when its files change.
-type Certificate struct {
-	log     *slog.Logger
-	watch   *secrets.Watch[*secrets.Certificates]
-	current atomic.Pointer[secrets.Certificates]
-}
-
-// OpenCertificate loads the certificate. If the files are unusable, it uses a placeholder that no client trusts.
-func OpenCertificate(files secrets.ServerFiles, log *slog.Logger) (*Certificate, error) {
-	load := func() (*secrets.Certificates, error) { return files.Load(time.Now()) }
-	first, err := load()
-	if first == nil { // The error has already been logged at startup.
-		first, err = secrets.Nobody(time.Now())
-	}
-	if errors.Is(err, secrets.ErrDates) {
-		log.Error("clients refuse the HTTPS certificate: replace the file, or check the clock of this host", "err", err)
-	} else if err != nil {
-		return nil, err
-	}
-	c := &Certificate{log: log, watch: secrets.NewWatch(first, load)}
-	c.current.Store(first)
-	return c, nil
-}
-
-// Current returns the certificate that was loaded most recently.
-func (c *Certificate) Current() *secrets.Certificates { return c.current.Load() }
-
-// Poll reloads the certificate if its files have changed.
-func (c *Certificate) Poll() {
-	next, changed, err := c.watch.Look()
-	if err != nil {
-		c.log.Error("cannot load the new HTTPS certificate, keeping the current one: correct the files", "err", err)
-	}
-	if changed {
-		c.current.Store(next)
-		c.log.Info("reloaded the HTTPS certificate", "ends", next.Ends().UTC().Format(time.DateTime))
-	}
-}
+func affectsClients(setting string) bool { return setting != "admin-token-file" }

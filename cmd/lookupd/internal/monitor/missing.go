@@ -2,10 +2,7 @@ package monitor
 
 import (
 	"context"
-	"net"
-	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,7 +65,11 @@ func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) erro
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	found, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (registry.ProducerInfo, error) {
-		return nsq.AnnouncedInfo(ctx, probeAddress(p))
+		address, err := nsqapi.SourceHTTPAddress(p)
+		if err != nil {
+			return registry.ProducerInfo{}, err
+		}
+		return nsq.AnnouncedInfo(ctx, address.String())
 	})
 	missing := []registry.ProducerID{}
 	for i, p := range gone {
@@ -79,20 +80,19 @@ func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) erro
 	m.missing.Store(&missing)
 }
 
-// List returns the departed nsqds that responded to the last poll.
-func (m *MissingNSQDs) List() []registry.ProducerID {
-	if missing := m.missing.Load(); missing != nil {
-		return *missing
+// List returns the departed nsqds that responded to the last poll and have not registered since.
+func (m *MissingNSQDs) List(view func(func(*store.View) error) error) (list []registry.ProducerID) {
+	missing := m.missing.Load()
+	if missing == nil {
+		return nil
 	}
-	return nil
-}
-
-// probeAddress returns the HTTP port on the host that the nsqd connected from. The broadcast address is not trusted,
-// because a remote client could use it to make this peer send requests to any host.
-func probeAddress(p registry.ProducerInfo) string {
-	remote, err := netip.ParseAddrPort(p.RemoteAddress)
-	if host := remote.Addr().Unmap(); err == nil && !host.IsLoopback() {
-		return net.JoinHostPort(host.String(), strconv.Itoa(p.HTTPPort))
-	}
-	return p.HTTPAddress() // A local client could reach that address by itself anyway.
+	_ = view(func(v *store.View) error { // The view fails only during shutdown.
+		for _, id := range *missing {
+			if _, _, back := v.Producer(id); !back {
+				list = append(list, id)
+			}
+		}
+		return nil
+	})
+	return list
 }

@@ -1,0 +1,106 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+// freeAddresses returns loopback addresses at which nothing listens yet.
+func freeAddresses(t *testing.T, n int) (addresses []string) {
+	t.Helper()
+	ports, err := testutil.FreePorts(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, port := range ports {
+		addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
+	}
+	return addresses
+}
+
+func (p *testPeer) waitJoined(member *testPeer) {
+	p.t.Helper()
+	p.waitReady()
+	member.waitReady()
+	if p.ClusterID() != member.ClusterID() {
+		p.t.Fatalf("%s is in cluster %s, and %s in %s", p.cfg.Name, p.ClusterID(), member.cfg.Name, member.ClusterID())
+	}
+}
+
+// startCaller starts a cluster of one that keeps dialing an address.
+func startCaller(t *testing.T, address string) *testPeer {
+	t.Helper()
+	p := startPeer(t, "caller", nil)
+	p.waitReady()
+	p.stop()
+	p.cfg.Join = []string{address}
+	p.start()
+	return p
+}
+
+func TestNewPeerIgnoresAClusterThatOnlyContactsIt(t *testing.T) {
+	t.Parallel()
+	at := freeAddresses(t, 2)
+	caller := startCaller(t, at[0])
+	p := startPeer(t, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
+	p.waitsFor("ignoring the cluster of caller: to join it, add " + caller.GossipAddr() + " to -join")
+
+	p.waitJoined(startPeer(t, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
+}
+
+// The peer that all others name in -join has nobody to ask after it has lost its disk.
+func TestSeedJoinsTheClusterThatContactsIt(t *testing.T) {
+	t.Parallel()
+	for name, joinsItself := range map[string]bool{"without -join": false, "with itself in -join": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			at := freeAddresses(t, 1)
+			caller := startCaller(t, at[0])
+			startPeer(t, "seed", func(c *cluster.Config) {
+				c.GossipAddress, c.BootstrapExpect = at[0], 3
+				if joinsItself {
+					c.Join = at
+				}
+			}).waitJoined(caller)
+		})
+	}
+}
+
+// The seeds name only each other, so their -join never leads to the founder.
+func TestSeedsJoinTheClusterThatTheirPoolCreates(t *testing.T) {
+	t.Parallel()
+	seeds := freeAddresses(t, 2)
+	var peers []*testPeer
+	for i, name := range []string{"seed1", "seed2", "a"} {
+		peers = append(peers, startPeer(t, name, func(c *cluster.Config) {
+			c.Join = seeds
+			if i < len(seeds) {
+				c.GossipAddress = seeds[i]
+			} else {
+				c.BootstrapExpect = 2
+			}
+		}))
+	}
+	peers[2].waitsFor("found 1 of 2 expected peers")
+	b := startPeer(t, "b", func(c *cluster.Config) { c.Join, c.BootstrapExpect = seeds, 2 })
+	for _, p := range peers {
+		p.waitJoined(b)
+	}
+}
+
+func TestClusterNameSeparatesOnlyNewPeers(t *testing.T) {
+	t.Parallel()
+	prod := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName = "prod" })
+	prod.waitReady()
+	p := startPeer(t, "b", func(c *cluster.Config) { c.ClusterName, c.Join = "test", []string{prod.GossipAddr()} })
+	p.waitsFor(prod.GossipAddr() + ": it has another -cluster-name")
+	for _, name := range []string{"prod", "renamed"} {
+		p.stop()
+		p.cfg.ClusterName = name
+		p.start()
+		p.waitJoined(prod)
+	}
+}

@@ -1,0 +1,149 @@
+package membership
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+const (
+	// rejoinInterval is how often absent peers are dialed again. memberlist forgets dead members, so pools that were
+	// split would otherwise stay apart (hashicorp/memberlist #222).
+	rejoinInterval = 10 * time.Second
+	// joinInterval replaces rejoinInterval while this peer has no cluster, or sees no majority of it.
+	joinInterval = 500 * time.Millisecond
+	// ownAddressInterval is how often this peer checks whether its advertised IP address is outdated.
+	ownAddressInterval = 2 * time.Second
+)
+
+// search keeps this peer in the gossip pool under its current address, until ctx is done. It owns the memberlist
+// instance until then.
+func (g *Gossip) search(ctx context.Context, servers func() map[registry.NodeID]bool) {
+	var nextDial, nextCheck time.Time
+	for {
+		if g.list.Load() != nil && time.Now().After(nextCheck) {
+			nextCheck = time.Now().Add(ownAddressInterval)
+			if ip := g.newAddress(ctx); ip != nil {
+				g.log.Info("this peer has a new address: restarting gossip", "old", g.Addr(), "new", ip)
+				if err := g.Close(); err != nil {
+					g.log.Warn("cannot stop gossip", "err", err)
+				}
+			}
+		}
+		if g.list.Load() == nil {
+			nextDial = time.Time{}
+			g.listenAgain(ctx)
+		}
+		if g.list.Load() != nil && (time.Now().After(nextDial) || g.isIsolated(servers())) {
+			g.dialSeeds(ctx)
+			nextDial = time.Now().Add(rejoinInterval + rand.N(rejoinInterval))
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(joinInterval):
+		}
+	}
+}
+
+// listenAgain opens the gossip port after Open could not, or after the address has changed.
+func (g *Gossip) listenAgain(ctx context.Context) {
+	g.mu.Lock()
+	clear(g.members) // A new instance would never report that they have left.
+	g.looked, g.alone = false, false
+	g.mu.Unlock()
+	if err := g.listen(ctx); err != nil {
+		if !g.logged.Seen(err.Error()) {
+			g.log.Warn("gossip cannot start, trying again", "err", err)
+		}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.absent = []string{err.Error()}
+		return
+	}
+	g.log.Info("gossip: listening", "advertised", g.Addr())
+	g.Announce() // An announcement during listen was lost.
+}
+
+// isIsolated reports whether this peer is new, sees no other peer, or sees no majority of its cluster.
+func (g *Gossip) isIsolated(servers map[registry.NodeID]bool) bool {
+	alive, seen := g.Alive(), 0
+	for _, m := range alive {
+		if servers[m.ID] {
+			seen++
+		}
+	}
+	return g.cfg.Self().ClusterID == "" || len(alive) == 1 || 2*seen <= len(servers)
+}
+
+// dialSeeds contacts each seed at which no peer is alive, and records the outcome for Plan. It dials concurrently,
+// because each outdated address can take a full timeout.
+func (g *Gossip) dialSeeds(ctx context.Context) {
+	list, began := g.list.Load(), time.Now()
+	present := map[string]bool{g.Addr(): true}
+	for _, m := range g.Alive() {
+		present[m.gossip] = true
+	}
+	var dials sync.WaitGroup
+	dial := func(seeds []seed) {
+		for i, s := range seeds {
+			if s.err == nil && !present[s.address] && ctx.Err() == nil {
+				dials.Go(func() {
+					seeds[i].err = g.join(list, s)
+					g.reportDial(seeds[i], began)
+				})
+			}
+		}
+	}
+	dial(g.savedSeeds()) // These must not wait for DNS.
+	byEntry := make([][]seed, len(g.cfg.Join))
+	for i, entry := range g.cfg.Join {
+		dials.Go(func() {
+			byEntry[i] = resolveSeeds(ctx, entry)
+			dial(byEntry[i])
+		})
+	}
+	dials.Wait()
+
+	alone, absent := true, []string(nil)
+	for _, seeds := range byEntry {
+		alone = alone && !slices.ContainsFunc(seeds, func(s seed) bool { return !g.isOwn(s.address) })
+		if len(seeds) > 0 && !slices.ContainsFunc(seeds, func(s seed) bool { return s.err == nil }) {
+			reason := lastWords(seeds[0].err)
+			if strings.Contains(reason, "crypt") { // memberlist has several texts about encrypting and decrypting.
+				reason += " (all peers need the same -gossip-key-file)"
+			}
+			absent = append(absent, seeds[0].entry+": "+reason)
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.looked, g.alone, g.absent = true, alone, absent
+}
+
+// reportDial logs a failed dial, and notes if an address in -join belongs to another cluster.
+func (g *Gossip) reportDial(s seed, began time.Time) {
+	if s.err == nil {
+		return
+	}
+	if s.entry != "" && strings.Contains(s.err.Error(), otherCluster) { // memberlist returns only the text.
+		g.markForeign(began)
+		if !g.logged.Seen(s.address) {
+			g.log.Warn("an address in -join belongs to another cluster: run 'lookupctl check'",
+				"join", s.entry, "address", s.address, "err", lastWords(s.err))
+			return
+		}
+	}
+	g.log.Debug("gossip join", "join", s.entry, "address", s.address, "err", s.err)
+}
+
+// lastWords returns the cause at the end of an error. The text before it contains ports that change with each attempt.
+func lastWords(err error) string {
+	words := strings.Split(strings.TrimSpace(err.Error()), ": ")
+	return words[len(words)-1]
+}

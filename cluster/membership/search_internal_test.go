@@ -1,0 +1,63 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+// openGossip starts memberlist on loopback. It dials nobody until the test calls dialSeeds.
+func openGossip(t *testing.T, self Member, join ...string) *Gossip {
+	t.Helper()
+	ports, err := testutil.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	self.Address = "127.0.0.1:4162"
+	g, err := Open(Config{
+		Address: net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0])), Join: join, Book: &AddressBook{},
+		Self: func() Member { return self }, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = g.Close() })
+	return g
+}
+
+// This pins that memberlist's Join returns the text of NotifyMerge's error, and adds nothing after it.
+func TestJoinErrorNamesTheClusterOfTheSeed(t *testing.T) {
+	t.Parallel()
+	seed := openGossip(t, Member{ID: "a-00000001", ClusterID: "theirs"})
+	fresh := openGossip(t, Member{ID: "b-00000002"}, seed.Addr())
+	foreign := openGossip(t, Member{ID: "c-00000003", ClusterID: "ours"}, seed.Addr())
+	testutil.Eventually(t, func() error {
+		fresh.dialSeeds(t.Context())
+		if _, found := fresh.Find("a-00000001"); !found {
+			return fmt.Errorf("the new peer has not admitted the seed: %w", fresh.Plan().Waiting)
+		}
+		foreign.dialSeeds(t.Context())
+		if seen := foreign.Foreign(); len(seen) != 1 || !seen[0].InJoin {
+			return fmt.Errorf("the member of another cluster reports %+v", seen)
+		}
+		return nil
+	})
+}
+
+func TestDisconnectClosesThePortAfterGossipHasRestarted(t *testing.T) {
+	t.Parallel()
+	g := openGossip(t, Member{ID: "a-00000001"})
+	// search does this when the peer's address changes.
+	if err := errors.Join(g.Close(), g.listen(t.Context()), g.Disconnect()); err != nil {
+		t.Fatal(err)
+	}
+	if conn, err := net.Dial("tcp", g.Addr()); err == nil {
+		_ = conn.Close()
+		t.Error("the gossip port is still open")
+	}
+}
