@@ -57,6 +57,8 @@ type Connection struct {
 	s        *session
 	phase    phase
 	declared declared
+	dropped  int    // dropped estimates how many names of nsqd were refused for lack of memory.
+	reserved int    // reserved is this evicted connection's part of Manager.reserved.
 	awaited  *batch // awaited is the batch that the client is waiting for, or nil.
 	// uncommitted has change.after for the names that were not committed yet when the connection was replaced.
 	uncommitted map[registry.Name]uint64
@@ -99,13 +101,17 @@ func (c *Connection) Register(topic, channel string) error {
 		return ErrUnavailable
 	}
 	c.lastRegister, c.lastName = c.lastCommand, name
-	if missing := c.declared.missing(name); !m.quota.take(c, missing) {
+	isNew := !exists || !serving // The state of a peer that cannot serve may be outdated.
+	switch missing := c.declared.missing(name); {
+	case missing > 0 && m.headroomLocked() <= 0:
+		return c.dropLocked(name, isNew, index)
+	case !m.quota.take(c, missing):
 		return ErrLimit
 	}
 	priority := c.priorityLocked(name)
 	if !c.declared.has(parent) {
 		m.byTopic[topic], priority = append(m.byTopic[topic], c), c.priorityLocked(parent)
-		if c.phase == established {
+		if c.isCompleteLocked() {
 			c.newTopic = newTopic{topic, c.lastCommand}
 		}
 	}
@@ -113,15 +119,22 @@ func (c *Connection) Register(topic, channel string) error {
 	b := c.s.scheduleLocked(priority)
 	for _, n := range []registry.Name{parent, name} { // The topic stays registered if the channel is withdrawn.
 		c.s.queueLocked(n, change{after: index, unregistered: b.changes[n].unregistered})
-		if !exists || !serving { // The state of a peer that cannot serve may be outdated.
-			earlier, _ := m.pending.uncommitted(n)
-			m.pending.add(n, pendingName{after: index, earlier: earlier, from: c.address})
-		}
+	}
+	if isNew {
+		c.addPendingLocked(name, index)
 	}
 	if err := c.respondLocked(b, serving); err != nil {
 		return err
 	}
 	return b.refused[name]
+}
+
+// addPendingLocked records that a name and its topic were registered at a log index.
+func (c *Connection) addPendingLocked(name registry.Name, index uint64) {
+	for _, n := range []registry.Name{{Topic: name.Topic}, name} {
+		earlier, _ := c.m.pending.uncommitted(n)
+		c.m.pending.add(n, pendingName{after: index, earlier: earlier, from: c.address})
+	}
 }
 
 // Unregister withdraws a channel, or a topic with all its channels if channel is "". It returns nil once that is
@@ -142,6 +155,12 @@ func (c *Connection) Unregister(topic, channel string) error {
 		c.unindexLocked(topic)
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
+	if c.declared.names == before { // The name was not declared, so the change frees no memory.
+		full = full || m.headroomLocked() <= 0
+		if c.dropped > 1 { // It may have been dropped. The count stays positive, because that is not certain.
+			c.dropped--
+		}
+	}
 	for _, n := range gone {
 		switch {
 		case s.declaresLocked(n): // Another connection still has the name.
@@ -269,6 +288,7 @@ func (c *Connection) leaveLocked(next phase) {
 	m, s, previous := c.m, c.s, c.phase
 	if c.phase = next; next == closed {
 		m.quota.release(c, c.declared.names)
+		m.reserved -= c.reserved
 	}
 	if previous == replaced {
 		return

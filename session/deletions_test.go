@@ -255,3 +255,24 @@ func TestEvictedNSQDStaysInFallbackResponses(t *testing.T) {
 		})
 	})
 }
+
+// Only a name that its nsqd has left behind needs a command of its own. Each other one would double the writes.
+func TestCommittedNameIsNotCreatedAgain(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		time.Sleep(10 * time.Second)
+		f.be(func() { f.slow = true })
+		accept(t, c, name{"t", "c"})
+		time.Sleep(1500 * time.Millisecond)
+		f.be(func() { f.slow = false })
+		time.Sleep(5 * time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})
+		for _, command := range f.committed() {
+			switch command.(type) {
+			case registry.CreateTopic, registry.CreateChannel:
+				t.Errorf("committed %#v", command)
+			}
+		}
+	})
+}

@@ -50,6 +50,26 @@ func TestDiskLowWithdrawnChannel(t *testing.T) {
 	})
 }
 
+// A name that waits for disk space counts as pending from its first refusal, however often it is retried.
+func TestDiskLowNameAges(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		f.setDiskLow(true)
+		m := newManager(t, f, session.Limits{})
+		s := openSession(t, m, "h")
+		check(t, "register", func() error { return s.Register("t", "") }, session.ErrDiskLow, 0)
+		const wait = 12 * time.Second
+		time.Sleep(wait)
+		if stats := m.Stats(); stats.PendingFor < wait {
+			t.Errorf("after %v without disk space: %+v", wait, stats)
+		}
+		f.setDiskLow(false)
+		time.Sleep(2 * time.Second)
+		if stats := m.Stats(); stats.DeclaredPending != 0 || stats.PendingFor != 0 {
+			t.Errorf("with disk space: %+v", stats)
+		}
+	})
+}
+
 // The topic exists, and this peer's state does not show it yet.
 func TestDiskLowAndLagging(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {

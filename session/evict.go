@@ -21,6 +21,9 @@ const (
 // Evict reports whether the caller must close the connection instead of responding to a PING. nsqd
 // notices that at once and reconnects for its next command, so no REGISTER is lost or delayed.
 func (c *Connection) Evict() bool {
+	if c.evictIfNamesFit() {
+		return true
+	}
 	m := c.m
 	delay := min(maxEvictionDelay, m.cfg.InactiveTimeout/4)
 	if m.availability.UnavailableFor() < delay || time.Since(c.opened) < delay {

@@ -95,7 +95,7 @@ func (l localSource) describe(id registry.ProducerID, visit func(*Connection)) (
 		return fallback.NSQD{Gone: known, Complete: known}, known
 	}
 	for _, c := range s.connections {
-		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.phase >= established
+		nsqd.Info, nsqd.Complete = c.info, nsqd.Complete || c.isCompleteLocked()
 		visit(c)
 	}
 	return nsqd, true

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -26,7 +28,8 @@ var (
 	ErrUnavailable = errors.New("not committed yet, lookupd will retry")
 	// ErrDiskLow means that the name is new and this peer's disk is nearly full. It is registered when there is space.
 	ErrDiskLow = errors.New("low disk space, lookupd will register the name later")
-	// ErrLimit means that the change would exceed a limit. It is dropped, unless the error is errFull.
+	// ErrLimit means that the change would exceed a limit. It is dropped, unless the error is errFull or
+	// errNoMemory.
 	ErrLimit = errors.New("limit reached")
 	// errFull means that the registry is full, or that the client's address has created too many names.
 	errFull = fmt.Errorf("%w, lookupd will register the name when there is room", ErrLimit)
@@ -68,6 +71,8 @@ type Config struct {
 	Verifier Verifier
 	// RepairChannels requests a repair for each verified nsqd that registers a topic without its channels.
 	RepairChannels bool
+	// FreeMemory holds how many more bytes the process may use. If it is nil, there is no limit.
+	FreeMemory *atomic.Int64
 	// Deprecated: NSQDs is not used. Set Verifier instead.
 	NSQDs nameLister
 }
@@ -95,6 +100,7 @@ type Manager struct {
 	seq      uint64 // seq is the number of the latest session ID.
 	applied  uint64 // applied is a log index that this peer is known to have applied.
 	queued   int    // queued counts the changes in all batches.
+	reserved int    // reserved counts the names that evicted nsqds are about to register again.
 	waiters  int    // waiters counts the clients that wait for a commit.
 	sessions map[registry.ProducerID]*session
 	byTopic  map[string][]*Connection          // byTopic has the connections that declare each topic.
@@ -106,6 +112,10 @@ type Manager struct {
 
 // NewManager returns a Manager that does nothing until Start or Open.
 func NewManager(cfg Config) *Manager {
+	if cfg.FreeMemory == nil {
+		cfg.FreeMemory = new(atomic.Int64)
+		cfg.FreeMemory.Store(math.MaxInt64)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Manager{
 		cfg: cfg, log: cfg.Logger, availability: availabilityOf(cfg.Cluster), ctx: ctx, cancel: cancel,

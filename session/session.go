@@ -86,9 +86,9 @@ func (s *session) declaresLocked(name registry.Name) bool {
 	return slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.declared.has(name) })
 }
 
-// isCompleteLocked reports whether every connection has finished its initial registration.
+// isCompleteLocked reports whether every connection has declared all names of its nsqd.
 func (s *session) isCompleteLocked() bool {
-	return !slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.phase < established })
+	return !slices.ContainsFunc(s.connections, func(c *Connection) bool { return !c.isCompleteLocked() })
 }
 
 // reopenLocked makes the next batch open the session under a new ID, because the leader may be closing the old one.

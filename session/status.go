@@ -15,7 +15,7 @@ type Stats struct {
 	Sessions        int // with a connection
 	Suspended       int // of these, silent for too long
 	DeclaredPending int // changes that are not known to be committed
-	// PendingFor is how long the oldest queued change has waited.
+	// PendingFor is how long the oldest change has waited, in the queue or for room.
 	PendingFor time.Duration
 	// Refused counts the pending names that exceed a limit.
 	Refused int
@@ -30,7 +30,11 @@ func (m *Manager) Stats() (stats Stats) {
 		}
 		pending, waited := s.pendingLocked()
 		stats.DeclaredPending, stats.PendingFor = stats.DeclaredPending+pending, max(stats.PendingFor, waited)
+		stats.Refused += s.droppedLocked()
 		for _, d := range s.deferred {
+			if !errors.Is(d.reason, registry.ErrDeleted) { // A deleted name waits for nsqd, not for lookupd.
+				stats.PendingFor = max(stats.PendingFor, time.Since(d.since))
+			}
 			if errors.Is(d.reason, ErrLimit) {
 				stats.Refused++
 			}
@@ -57,7 +61,15 @@ func (s *session) pendingLocked() (names int, waited time.Duration) {
 			names, waited = names+len(b.changes), time.Since(b.created)
 		}
 	}
-	return names + len(s.deferred), waited
+	return names + len(s.deferred) + s.droppedLocked(), waited
+}
+
+// droppedLocked returns how many names were refused for lack of memory, and have not been registered again.
+func (s *session) droppedLocked() (names int) {
+	for _, c := range s.connections {
+		names += c.dropped
+	}
+	return names
 }
 
 // MostDeclared returns the largest number of names that one connection declares, and that one address declares.

@@ -12,8 +12,7 @@ import (
 	"github.com/lookupd/lookupd/tcpproto"
 )
 
-// TestBadInputs has the rows of docs/dev/bad-inputs.md that are more than bytes and
-// their answer.
+// TestBadInputs covers misbehaving clients that a table of requests and responses cannot describe.
 func TestBadInputs(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"T2 lengths without a body take no memory": hugeLengths,

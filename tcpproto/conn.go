@@ -91,6 +91,7 @@ func (c *conn) greet() error {
 		return err
 	}
 	if string(got[:]) != magic {
+		c.recordWrongPort(string(got[:]))
 		return c.refuse(&clientError{code: errBadProtocol}, string(got[:]))
 	}
 	c.greeted = time.Now()

@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 )
@@ -48,6 +49,7 @@ func (c *conn) identify() ([]byte, error) {
 			return nil, err
 		}
 		c.session = opened
+		c.s.cfg.Clients.Admit(api.ClientNSQD, c.address.String())
 	}
 	c.identifyBy = time.Time{}
 	return json.Marshal(struct {

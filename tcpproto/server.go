@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/internal/rate"
 	"github.com/lookupd/lookupd/internal/tcp"
@@ -58,6 +59,8 @@ type Config struct {
 	// MaxConnections bounds open connections, MaxConnectionsPerAddress those of one IP address.
 	MaxConnections, MaxConnectionsPerAddress int
 	Metrics                                  *Metrics
+	// Clients, if set, records whom the server refuses.
+	Clients *clients.Recorder
 }
 
 // limits bound how slow and how fast clients may be. No proper nsqd meets them.
@@ -189,6 +192,7 @@ func (s *Server) noteRefused(kind, remote, what string) {
 	}
 	r.count++
 	s.mu.Unlock()
+	s.recordRefusal(kind, remote)
 	r.log.Warn("TCP connection or command refused", "kind", kind, "remote", remote, "what", logring.Clip(what))
 }
 
