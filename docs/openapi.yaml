@@ -448,7 +448,7 @@ paths:
           example: nsqd1.example.com
         - {name: http_port, in: query, schema: {type: integer}, description: HTTP port for those clients.}
         - {name: remove, in: query, schema: {type: boolean}, description: Remove the mapping.}
-        - {name: force, in: query, schema: {type: boolean}, description: Remove the last mapping of a named network.}
+        - {name: force, in: query, schema: {type: boolean}, description: Remove the last mapping of a named network even before all peers are upgraded.}
       responses:
         "200": {$ref: "#/components/responses/Committed"}
         default: {$ref: "#/components/responses/Error"}
@@ -565,8 +565,10 @@ paths:
     post:
       operationId: import
       tags: [Registry]
-      summary: Create and delete topics and channels atomically
-      description: A request may have up to 256 changes and 64 KiB.
+      summary: Create and delete topics and channels at once
+      description: |
+        A request may have up to 256 changes and 64 KiB. They are committed together, except that a deletion
+        follows a moment later if its name has just been created or registered.
       security: [{admin: []}, {}]
       requestBody:
         required: true
@@ -678,6 +680,16 @@ paths:
       responses:
         "200": {description: The metric is updated.}
         default: {$ref: "#/components/responses/Error"}
+  /v1/snapshot/restored:
+    post:
+      operationId: snapshotRestored
+      tags: [Registry]
+      summary: Report that a backup is restored
+      description: This adds `snapshot_restored` to the history. `lookupctl snapshot restore` calls it.
+      security: [{admin: []}, {}]
+      responses:
+        "200": {description: The history has the restore.}
+        default: {$ref: "#/components/responses/Error"}
 
   /v1/status:
     get:
@@ -689,19 +701,19 @@ paths:
         `-lookup-token-file`, it names nsqds and topics only if the request has a token.
       responses:
         "200":
-          description: The status. This example has a single peer.
+          description: The status.
           headers: *readHeaders
           content:
             application/json:
               schema: {$ref: schema/status.json}
               example:
                 {sentence: Healthy. 1 of 1 peers up; can lose 0., state: healthy, seen_by: a, cluster_name: "",
-                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.1.0, format: 5, leader: a, term: 2, index: 6,
+                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.2.0, format: 6, leader: a, term: 2, index: 6,
                  state_hash: 4436ee2e1c35898a, states_differ_at: 0, tolerance: 0, lost_topics: 0,
                  counts: {topics: 1, channels: 1, producers: 1, sessions: 1, registrations: 2},
                  peers: [{name: a, id: a-9761f3b0, role: leader, health: ok, address: "host1:4162",
                    http_address: "host1:4161", tcp_address: "host1:4160", non_voter: false, lag: 0, last_contact_ms: 0,
-                   version: 0.1.0, serving: true, on_no_quorum: error, repair_channels: false, sessions: 1, pending: 0,
+                   version: 0.2.0, serving: true, on_no_quorum: error, repair_channels: false, sessions: 1, pending: 0,
                    pending_ms: 0, orphans: 0, orphans_end_ms: 0, disk_low: false, free_disk: 83239735296, slow_writes: 0,
                    uptime_ms: 7250, stuck_ms: 0, contacts: [{id: a-9761f3b0, age_ms: 0}], shared: [], foreign: [],
                    limits: [{of: topics, used: 1, most: 200000}],
@@ -732,6 +744,39 @@ paths:
                   - {rule: quorum, level: ok, what: a majority of the voters reach each other}
                   - {rule: state, level: ok, what: all peers have the same data}
         default: {$ref: "#/components/responses/Error"}
+  /v1/clients:
+    get:
+      operationId: listClients
+      tags: [Cluster]
+      summary: List who looks up topics, and whom the peers refuse
+      description: It merges the [records](clients.md) of all peers that respond, and needs no quorum.
+      security: [{admin: []}, {}]
+      parameters:
+        - {name: topic, in: query, schema: {type: string}, description: Only consumers of this topic., example: orders}
+        - name: result
+          in: query
+          schema: {type: string, enum: [refused, unknown_topic, unavailable, found, served]}
+          description: Only clients whose latest request had this result.
+        - name: part
+          in: query
+          schema: {type: string}
+          description: Only clients whose address, topic or user agent contains this, in any case.
+        - $ref: "#/components/parameters/limit"
+      responses:
+        "200":
+          description: The clients.
+          content:
+            application/json:
+              schema: {$ref: schema/clients.json}
+              example:
+                clients:
+                  - {kind: consumer, address: 10.0.0.9, topic: orders, user_agent: Go-http-client/1.1, result: refused,
+                     reason: wrong_token, requests: 12, since_ms: 184000, last_ms: 4000, active: true, persistent: true,
+                     peers: [a], refused_by: [a]}
+                truncated: false
+                complete: true
+                sources: [{peer: a, coverage: complete, covers_ms: 3600000}]
+        default: {$ref: "#/components/responses/Error"}
   /v1/autopilot:
     get:
       operationId: autopilot
@@ -739,7 +784,7 @@ paths:
       summary: Show which peers are healthy enough to vote
       responses:
         "200":
-          description: The state of the leader's autopilot. This example shows one of three peers.
+          description: The state of the leader's autopilot.
           content:
             application/json:
               schema: {$ref: schema/autopilot.json}
@@ -815,7 +860,7 @@ paths:
                 required: [version]
                 properties:
                   version: {type: string, description: Version of lookupd.}
-              example: {version: 0.1.0}
+              example: {version: 0.2.0}
         default: {$ref: "#/components/responses/NSQError"}
   /livez:
     get:
@@ -871,7 +916,7 @@ paths:
           content:
             application/json:
               schema: {$ref: schema/config.json}
-              example: {seen_by: a, version: 0.1.0, settings: [{name: log-level, value: info, origin: default}]}
+              example: {seen_by: a, version: 0.2.0, settings: [{name: log-level, value: info, origin: default}]}
         default: {$ref: "#/components/responses/Error"}
   /v1/log-level:
     put:

@@ -28,8 +28,8 @@ func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values
 	}
 	d := dump{sessions: q.sessions, out: []byte("{"), encoded: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
-	if q.fallbacks.applies(info, query) {
-		err := q.fallbacks.read(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
+	if q.isFallback(info, query) {
+		err := q.readFallback(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
 		if err != nil {
 			return err
 		}

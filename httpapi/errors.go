@@ -110,7 +110,7 @@ var (
 	errNoAddress   = apiError{http.StatusNotFound, api.CodeNoAddress, "GET /v1/addresses lists all"}
 	errLastAddress = apiError{
 		http.StatusConflict, api.CodeLastAddress,
-		"set another address first, or move the consumers and then add ?force (lookupctl: --force)",
+		"finish the upgrade first, or move the consumers and then add ?force (lookupctl: --force)",
 	}
 	errLimit = apiError{
 		http.StatusInsufficientStorage, api.CodeLimitReached, "raise the limit (docs/configuration.md), or import less",

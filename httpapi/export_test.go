@@ -9,7 +9,7 @@ import (
 )
 
 // Handler is what Open serves, for tests that need no socket.
-func (s *Server) Handler() http.Handler { return s.handler() }
+func (s *Server) Handler() http.Handler { return s.guard }
 
 // Limits exposes the internal limits, so that a test can lower them.
 func (c *Config) Limits() *limits { return &c.limits }
@@ -36,6 +36,6 @@ func Documents() map[string]any {
 		"addresses": Addresses{}, "autopilot": cluster.AutopilotState{},
 		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
 		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
-		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{},
+		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{}, "clients": api.Clients{},
 	}
 }

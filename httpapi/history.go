@@ -52,7 +52,7 @@ func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Valu
 			response.Changes = append(response.Changes, api.PastChange{
 				Index: p.Last, Began: p.Began, At: p.Ended, Kind: p.Kind, Count: p.Count, Topic: p.Topic,
 				Channel: p.Channel,
-				NSQD:    p.Producer, By: p.By, Peer: p.Origin.Name(),
+				NSQD:    p.Producer, By: p.By, Peer: p.Origin.Name(), Member: p.Member.Name(),
 			})
 		}
 		// Sort by the last change, because a row can be extended after newer rows were added.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/clients"
 )
 
 // Reserve returns how many connections are accepted beyond Config.MaxConnections, for health checks and operators.
@@ -46,15 +48,23 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.tls != nil {
-			conn = &tlsOrPlain{Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls}
-		}
+		socket := conn.(*net.TCPConn)
 		from, _ := auth.RemoteIP(conn.RemoteAddr().String())
+		address := from.String()
+		if l.tls != nil {
+			conn = &tlsOrPlain{
+				Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls,
+				onFailure: func(err error) { l.clients.Refuse(api.ClientHTTP, address, clients.HandshakeReason(err)) },
+			}
+		}
 		c, ok := l.limiter.Admit(conn, from, l.overloaded != nil && l.overloaded())
 		if ok {
-			return &limitedConn{Conn: c, network: l.network, writeTimeout: l.writeTimeout}, nil
+			return &limitedConn{
+				Conn: c, socket: socket, address: address, network: l.network, writeTimeout: l.writeTimeout,
+			}, nil
 		}
 		l.metrics.countRefusal(string(c.Shortage))
+		l.clients.Refuse(api.ClientHTTP, address, api.ReasonLimit)
 		l.clientLog.Warn("HTTP connection refused", "why", c.Shortage, "remote", conn.RemoteAddr().String())
 		_ = conn.Close()
 	}
@@ -64,9 +74,12 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 // the whole response and would cut off profiles and streams.
 type limitedConn struct {
 	*connlimit.Conn
+	address      string // address is the client's IP address.
+	admitted     bool   // admitted is true once recordClient has noted that the connection works.
 	network      string // network is the network that the listener selects, if any.
 	writeTimeout time.Duration
 	history      connHistory
+	socket       *net.TCPConn
 }
 
 func (c *limitedConn) Write(b []byte) (int, error) {
@@ -83,10 +96,11 @@ type connKey struct{}
 // the server's header timeout also limits it.
 type tlsOrPlain struct {
 	net.Conn
-	plain  peekable
-	config *tls.Config
-	once   sync.Once
-	secure atomic.Pointer[tls.Conn] // secure is nil for a plain connection.
+	plain     peekable
+	config    *tls.Config
+	onFailure func(error) // onFailure receives the error of a failed handshake.
+	once      sync.Once
+	secure    atomic.Pointer[tls.Conn] // secure is nil for a plain connection.
 }
 
 func (c *tlsOrPlain) active() net.Conn {
@@ -100,7 +114,11 @@ func (c *tlsOrPlain) Read(p []byte) (int, error) {
 	c.once.Do(func() {
 		const hello = 0x16 // A TLS handshake starts with this byte, and no HTTP request does.
 		if first, err := c.plain.in.Peek(1); err == nil && first[0] == hello {
-			c.secure.Store(tls.Server(c.plain, c.config))
+			secure := tls.Server(c.plain, c.config)
+			c.secure.Store(secure)
+			if err := secure.Handshake(); err != nil { // Read returns the same error.
+				c.onFailure(err)
+			}
 		}
 	})
 	return c.active().Read(p)

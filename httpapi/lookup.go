@@ -27,6 +27,7 @@ func (q *queries) info(w http.ResponseWriter, _ *http.Request, _ url.Values) err
 
 func (q *queries) lookup(w http.ResponseWriter, r *http.Request, query url.Values) error {
 	topic := query.Get("topic")
+	outcomeOf(w).topic = topic
 	switch {
 	case !query.Has("topic"):
 		return errMissingTopic
@@ -37,7 +38,13 @@ func (q *queries) lookup(w http.ResponseWriter, r *http.Request, query url.Value
 	case query.Has("wait"):
 		return q.polls.lookupAndWait(w, r, query, topic)
 	}
-	return q.serveCached(w, r, query, topic, func(v discoveryView, network registry.Network) (any, error) {
+	_, err := q.serveTopic(w, r, query, topic)
+	return err
+}
+
+// serveTopic responds with a topic's channels and nsqds, or returns errTopicNotFound. It returns the log index too.
+func (rd *reader) serveTopic(w http.ResponseWriter, r *http.Request, query url.Values, topic string) (uint64, error) {
+	return rd.serveCached(w, r, query, topic, func(v discoveryView, network registry.Network) (any, error) {
 		found, ok := v.Topic(topic)
 		if !ok {
 			return nil, errTopicNotFound
@@ -58,7 +65,7 @@ func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Val
 	if err != nil {
 		return err
 	}
-	channels, err := q.fallbacks.channels(r, query, &info)
+	channels, err := q.readChannels(r, query, &info)
 	if err == nil {
 		q.setReadHeaders(w, info)
 		writeJSON(w, http.StatusOK, map[string][]string{"channels": channels})
@@ -67,19 +74,21 @@ func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Val
 }
 
 func (q *queries) topics(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return q.serveCached(w, r, query, "/topics", func(v discoveryView, _ registry.Network) (any, error) {
+	_, err := q.serveCached(w, r, query, "/topics", func(v discoveryView, _ registry.Network) (any, error) {
 		return map[string][]string{"topics": v.Topics()}, nil
 	})
+	return err
 }
 
 func (q *queries) nodes(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	return q.serveCached(w, r, query, api.PathNodes, func(v discoveryView, network registry.Network) (any, error) {
+	_, err := q.serveCached(w, r, query, api.PathNodes, func(v discoveryView, network registry.Network) (any, error) {
 		all := v.Nodes()
 		for i := range all {
 			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)
 		}
 		return map[string][]registry.Node{"producers": all}, nil
 	})
+	return err
 }
 
 func seenTopic(t registry.Topic, network registry.Network) registry.Topic {

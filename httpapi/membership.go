@@ -37,8 +37,8 @@ func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Val
 	return nil
 }
 
-// membershipContext returns the context for a membership change. The client can shorten its timeout with ?timeout=.
-func membershipContext(r *http.Request, query url.Values) (context.Context, context.CancelFunc, error) {
+// changeContext returns the context for a membership change. The client can shorten its timeout with ?timeout=.
+func (m *membership) changeContext(r *http.Request, query url.Values) (context.Context, context.CancelFunc, error) {
 	timeout := membershipTimeout
 	if text := query.Get("timeout"); text != "" {
 		own, err := values.Duration(text)
@@ -50,19 +50,22 @@ func membershipContext(r *http.Request, query url.Values) (context.Context, cont
 		}
 		timeout = min(timeout, own)
 	}
+	if err := m.requireClient(r); err != nil {
+		return nil, nil, err
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	return ctx, cancel, nil
 }
 
 func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
-	var how cluster.RemoveHow
+	how := cluster.RemoveHow{By: clientAddress(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}
 	if how.Force, err = boolParam(query, "force"); err != nil {
 		return err
 	}
-	ctx, cancel, err := membershipContext(r, query)
+	ctx, cancel, err := m.changeContext(r, query)
 	if err != nil {
 		return err
 	}
@@ -82,11 +85,11 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 }
 
 func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
-	how := cluster.TransferHow{To: query.Get("to")}
+	how := cluster.TransferHow{To: query.Get("to"), By: clientAddress(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
 	}
-	ctx, cancel, err := membershipContext(r, query)
+	ctx, cancel, err := m.changeContext(r, query)
 	if err != nil {
 		return err
 	}

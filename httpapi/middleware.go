@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,37 +18,63 @@ import (
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-// middleware has the checks that wrap the route handlers.
+// middleware is the server's http.Handler, and has the access checks that wrap the route handlers.
 type middleware struct {
 	*responder
-	auth  *auth.Authorizer
-	now   func() time.Time
-	https bool
+	auth        *auth.Authorizer
+	now         func() time.Time
+	https       bool
+	crossOrigin http.CrossOriginProtection
 }
 
-// observe logs and measures each request, and recovers from panics in handlers.
-func (m *middleware) observe(known map[string]bool, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		start := m.now()
-		method, path, uri := r.Method, r.URL.Path, r.RequestURI // httprouter modifies r when it redirects.
-		sw := &statusWriter{ResponseWriter: w}
-		connHistoryOf(r).add(r)
-		defer func() {
-			if p := recover(); p != nil {
-				m.recovered(sw, r, p)
-			}
-			took := m.now().Sub(start)
-			if !sw.longPoll {
-				m.metrics.requests.WithLabelValues(routeOf(path, known),
-					strconv.Itoa(sw.code())).Observe(took.Seconds())
-			}
-			if m.log.Enabled(r.Context(), slog.LevelDebug) {
-				m.log.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
-					"status", sw.code(), "remote", r.RemoteAddr, "took", took)
-			}
-		}()
-		next.ServeHTTP(sw, r)
-	})
+// ServeHTTP logs and measures each request, and recovers from panics in handlers.
+func (m *middleware) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	start := m.now()
+	method, route, uri := r.Method, m.routes.policyOf(r), r.RequestURI // httprouter modifies r when it redirects.
+	sw := &statusWriter{ResponseWriter: w}
+	connHistoryOf(r).add(r)
+	defer func() {
+		if p := recover(); p != nil {
+			m.recovered(sw, r, p)
+		}
+		m.recordClient(sw, r, route.client)
+		took := m.now().Sub(start)
+		if !sw.longPoll {
+			m.metrics.requests.WithLabelValues(route.label, strconv.Itoa(sw.code())).Observe(took.Seconds())
+		}
+		if m.log.Enabled(r.Context(), slog.LevelDebug) {
+			m.log.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
+				"status", sw.code(), "remote", r.RemoteAddr, "took", took)
+		}
+	}()
+	m.dispatch(sw, r, route)
+}
+
+// dispatch passes a request to its router, unless one of the checks that apply to every request refuses it.
+func (m *middleware) dispatch(w http.ResponseWriter, r *http.Request, route pathPolicy) {
+	c, ok := r.Context().Value(connKey{}).(*limitedConn)
+	if ok && !c.KeepAlive() {
+		w.Header().Set("Connection", "close")
+	}
+	switch {
+	case m.https && !route.plainHTTP && c.Conn.Conn.(*tlsOrPlain).secure.Load() == nil:
+		m.refusePlainHTTP(w, r)
+	case ok && c.Shortage != "" && !route.reserved: // The connection was admitted beyond the limit.
+		m.metrics.countRefusal(string(c.Shortage))
+		m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote",
+			r.RemoteAddr)
+		m.fail(w, r, fmt.Errorf("%w: no room for more connections", errOverloaded))
+	case m.crossOrigin.Check(r) != nil:
+		m.refuse(w, r, errCrossSite)
+	default:
+		if refusal, ok := limitSize(w, r, route.takesBody); !ok {
+			m.refuse(w, r, refusal)
+		} else if route.isOwn {
+			m.routes.own.ServeHTTP(w, r)
+		} else {
+			m.routes.legacy.ServeHTTP(w, r)
+		}
+	}
 }
 
 // recovered responds with 500 after a panic. If the response has already begun, it aborts the connection, so that the
@@ -73,67 +98,39 @@ const (
 	maxBody   = 64 << 10
 )
 
-// limitRequest rejects oversized URLs and bodies. For routes that take no body, it reads and discards the body first,
-// as nsqlookupd does.
-func (m *middleware) limitRequest(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if len(r.RequestURI) > maxURL {
-			m.refuse(w, r, errURLTooLong)
-			return
-		}
-		if r.ContentLength > maxBody {
-			m.refuse(w, r, errBodyTooBig)
-			return
-		}
-		if r.ContentLength == 0 { // An unknown length is -1.
-			next.ServeHTTP(w, r)
-			return
-		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		if !takesBody(r.URL.Path) {
-			if _, err := io.Copy(io.Discard, r.Body); errors.As(err, new(*http.MaxBytesError)) {
-				m.refuse(w, r, errBodyTooBig)
-				return
-			} else if err != nil {
-				m.refuse(w, r, errInvalidRequest)
-				return
-			}
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
-func takesBody(path string) bool {
-	return path == api.PathImport || path == api.PathPrune || path == api.PathAcknowledge ||
-		strings.HasPrefix(path, api.PathPprof)
-}
-
-// requireTLS rejects plain HTTP if a certificate is configured. It responds like nsqd, which makes NSQ's programs retry
-// over HTTPS. Health checks and metrics are exempt. So is /channels, because an nsqd that does not trust the
-// certificate would otherwise create topics without their channels and lose messages.
-func (m *middleware) requireTLS(next http.Handler) http.Handler {
-	if !m.https {
-		return next
+// limitSize rejects oversized URLs and bodies. For routes that take no body, it reads and discards the body first, as
+// nsqlookupd does.
+func limitSize(w http.ResponseWriter, r *http.Request, takesBody bool) (refusal apiError, ok bool) {
+	switch {
+	case len(r.RequestURI) > maxURL:
+		return errURLTooLong, false
+	case r.ContentLength > maxBody:
+		return errBodyTooBig, false
+	case r.ContentLength == 0: // An unknown length is -1.
+		return apiError{}, true
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, ok := r.Context().Value(connKey{}).(*limitedConn).Conn.Conn.(*tlsOrPlain)
-		if ok && c.secure.Load() != nil ||
-			slices.Contains([]string{api.PathPing, api.PathLivez, api.PathReadyz, api.PathMetrics, api.PathChannels},
-				r.URL.Path) {
-			next.ServeHTTP(w, r)
-			return
+	if r.Body = http.MaxBytesReader(w, r.Body, maxBody); !takesBody {
+		if _, err := io.Copy(io.Discard, r.Body); errors.As(err, new(*http.MaxBytesError)) {
+			return errBodyTooBig, false
+		} else if err != nil {
+			return errInvalidRequest, false
 		}
-		m.metrics.countRefusal("tls_required") // This is not logged, because NSQ's programs always try HTTP first.
-		w.Header().Set("Connection", "close")
-		if strings.HasPrefix(r.URL.Path, v1Prefix) {
-			m.fail(w, r, fmt.Errorf("%w: this port speaks TLS", errTLSRequired))
-			return
-		}
-		writeJSON(w, errTLSRequired.status, struct { // This is nsqd's format.
-			Message   string `json:"message"`
-			HTTPSPort int    `json:"https_port"`
-		}{errTLSRequired.message, r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).Port})
-	})
+	}
+	return apiError{}, true
+}
+
+// refusePlainHTTP responds like nsqd, which makes NSQ's programs retry over HTTPS.
+func (m *middleware) refusePlainHTTP(w http.ResponseWriter, r *http.Request) {
+	m.metrics.countRefusal("tls_required") // This is not logged, because NSQ's programs always try HTTP first.
+	w.Header().Set("Connection", "close")
+	if strings.HasPrefix(r.URL.Path, v1Prefix) {
+		m.fail(w, r, fmt.Errorf("%w: this port speaks TLS", errTLSRequired))
+		return
+	}
+	writeJSON(w, errTLSRequired.status, struct { // This is nsqd's format.
+		Message   string `json:"message"`
+		HTTPSPort int    `json:"https_port"`
+	}{errTLSRequired.message, r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).Port})
 }
 
 // allowLongResponse prepares a streamed or delayed response. It clears the read deadline, whose expiry net/http would
@@ -148,6 +145,7 @@ type statusWriter struct {
 	http.ResponseWriter
 	status   int  // status is 0 until the response begins.
 	longPoll bool // longPoll marks a long poll, which is left out of the latency histogram.
+	lookup   lookupOutcome
 }
 
 func (w *statusWriter) WriteHeader(status int) {
@@ -199,6 +197,25 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 	})
 }
 
+// unaudited requires admin access, but writes no audit log line.
+func (m *middleware) unaudited(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m.auth.AdminBy(r) == "" {
+			m.refuse(w, r, errForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// reader requires a token for reading, if any is configured.
+func (m *middleware) reader(next http.Handler) http.Handler { return m.withToken(m.auth.MayRead, next) }
+
+// writer requires a token for changes, if any is configured.
+func (m *middleware) writer(next http.Handler) http.Handler {
+	return m.withToken(m.auth.MayWrite, next)
+}
+
 // withToken responds with 401 unless allowed accepts the request.
 func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -213,29 +230,5 @@ func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handl
 			reason = "this token is not accepted"
 		}
 		m.fail(w, r, fmt.Errorf("%w: %s", errUnauthorized, reason))
-	})
-}
-
-// reserveRoutes lists the health and operator routes, which stay available when the connection limit is reached.
-var reserveRoutes = []string{
-	api.PathPing, api.PathLivez, api.PathReadyz, api.PathMetrics, api.PathStatus, api.PathCheck, api.PathAutopilot,
-	api.PathConfig, api.PathLogLevel, api.PathLogs, api.PathPeers, api.PathLeaderTransfer,
-}
-
-// keepReserve restricts a connection that was admitted beyond the limit to one request for one of reserveRoutes.
-func (m *middleware) keepReserve(known map[string]bool, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, ok := r.Context().Value(connKey{}).(*limitedConn)
-		if ok && !c.KeepAlive() {
-			w.Header().Set("Connection", "close")
-		}
-		if ok && c.Shortage != "" && !slices.Contains(reserveRoutes, routeOf(r.URL.Path, known)) {
-			m.metrics.countRefusal(string(c.Shortage))
-			m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote",
-				r.RemoteAddr)
-			m.fail(w, r, fmt.Errorf("%w: no room for more connections", errOverloaded))
-			return
-		}
-		next.ServeHTTP(w, r)
 	})
 }

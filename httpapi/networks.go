@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/api"
@@ -32,6 +33,10 @@ func networksOf(v *store.View) *networks {
 		if _, clients, err := registry.ParseNetwork(a.Network); err == nil && clients.IsValid() {
 			n.clients = append(n.clients, clients)
 		}
+	}
+	// A range without addresses is not added to clients, because it must not hide a wider range.
+	for _, name := range v.EmptiedNetworks() {
+		n.names[name] = true
 	}
 	slices.SortFunc(n.clients, func(a, b netip.Prefix) int { return cmp.Compare(b.Bits(), a.Bits()) })
 	return n
@@ -61,17 +66,33 @@ func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 	return "", nil
 }
 
-// seen wraps a read function, and passes it the nsqd addresses for the client's network.
-func seen(
-	r *http.Request, query url.Values, read func(*store.View, registry.Network) (any, error),
-) func(*store.View) (any, error) {
-	return func(v *store.View) (any, error) {
-		network, err := networksOf(v).of(r, query)
-		if err != nil {
-			return nil, err
-		}
-		return read(v, v.Network(network))
+// networkCache holds the networks of one log index, because loading them reads the addresses of all nsqds.
+type networkCache struct {
+	mu        sync.Mutex
+	index     uint64
+	table     *networks
+	addresses map[string]registry.Network
+}
+
+// clientNetwork is the network of one client. Its contents are shared and must not be modified.
+type clientNetwork struct {
+	name      string
+	addresses registry.Network
+	table     *networks // table is where the name was looked up.
+}
+
+// of returns the client's network in the state v.
+func (c *networkCache) of(v *store.View, r *http.Request, query url.Values) (clientNetwork, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if index, _ := v.Applied(); c.table == nil || index != c.index {
+		c.index, c.table, c.addresses = index, networksOf(v), map[string]registry.Network{}
 	}
+	name, err := c.table.of(r, query)
+	if _, cached := c.addresses[name]; !cached {
+		c.addresses[name] = v.Network(name)
+	}
+	return clientNetwork{name, c.addresses[name], c.table}, err
 }
 
 // announced translates an nsqd's HTTP address in the client's network back to the address that the nsqd announces.
@@ -80,13 +101,12 @@ func (wr *writer) announced(r *http.Request, query url.Values, topic, node strin
 		return "", err
 	}
 	err := wr.node.View(func(v *store.View) error {
-		network, err := networksOf(v).of(r, query)
-		if err != nil || network == "" {
+		network, err := wr.networks.of(v, r, query)
+		if err != nil || network.name == "" {
 			return err
 		}
-		addresses := v.Network(network)
 		for _, n := range v.NSQDsOf(topic) {
-			if addresses.Seen(n.ProducerInfo).IsNode(node) {
+			if network.addresses.Seen(n.ProducerInfo).IsNode(node) {
 				node = n.HTTPAddress()
 				break
 			}
@@ -136,23 +156,20 @@ func (wr *writer) setAddress(w http.ResponseWriter, r *http.Request, query url.V
 			return errInvalidHTTPPort
 		}
 	}
-	if _, err := wr.awaitQuorum(); err != nil {
+	if err := wr.awaitFormat(store.AddressFormat); err != nil {
 		return err
 	}
-	err = wr.node.View(func(v *store.View) error {
-		if format, _ := v.Format(); format < store.AddressFormat {
-			return errOldPeers
-		}
+	check := func(v *store.View) error {
 		if _, there := v.Network(a.Network)[a.NSQD]; remove && !there {
 			return fmt.Errorf("%w: %s has no address in %s", errNoAddress, a.NSQD, a.Network)
 		}
-		if isName := registry.ValidName(a.Network); remove && !force && isName && len(v.Network(a.Network)) == 1 {
-			return fmt.Errorf("%w: without its last address, lookups with ?network=%s fail", errLastAddress, a.Network)
+		// In older formats, a network ends with its last address.
+		if format, _ := v.Format(); remove && !force && format < store.ConditionFormat &&
+			registry.ValidName(a.Network) && len(v.Network(a.Network)) == 1 {
+			return fmt.Errorf("%w: until all peers are upgraded, lookups with ?network=%s fail "+
+				"without its last address", errLastAddress, a.Network)
 		}
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	return wr.propose(w, r, registry.SetAddress(a))
+	return wr.propose(w, r, check, registry.SetAddress(a))
 }

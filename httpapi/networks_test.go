@@ -89,6 +89,32 @@ func TestClientsGetTheAddressesOfTheirNetwork(t *testing.T) {
 	}
 }
 
+func TestNetworkOutlivesItsLastAddress(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.ConditionFormat, Release: "test"})
+	p.producer(1, nsqd("announced"), [2]string{"t"})
+	p.address("*", "network=127.0.0.0/8&address=far", "")
+	for _, network := range []string{"outside", "127.0.0.1/32"} {
+		p.address("*", "network="+network+"&address=near", "")
+		p.address("*", "network="+network+"&remove", "")
+	}
+	for query, want := range map[string]string{
+		"&network=outside":   `"broadcast_address":"announced"`,
+		"&network=127.0.0.1": `"broadcast_address":"announced"`,
+		"&network=outsid":    "UNKNOWN_NETWORK",
+		"":                   `"broadcast_address":"far"`, // The emptied range does not hide the wider one.
+	} {
+		if a := p.do("GET /lookup?topic=t" + query); !strings.Contains(a.body, want) {
+			t.Errorf("%q: %d %s, want %s", query, a.status, a.body, want)
+		}
+	}
+	p.address("*", "network=outside&address=again", "")
+	if a := p.do("GET /lookup?topic=t&network=outside"); !strings.Contains(a.body, `"again"`) {
+		t.Errorf("with a new address: %d %s", a.status, a.body)
+	}
+}
+
 func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
@@ -136,7 +162,7 @@ func TestAddressChangeWakesLongPolls(t *testing.T) {
 	next("network=127.0.0.1&address=there", `"there"`)
 	next("network=127.0.0.1&remove", `"one"`)
 
-	// A long poll that names a network fails when the network is removed.
+	// In this old format, a network ends with its last address, and a long poll that names it fails.
 	p.address("*", "network=outside&address=there", "")
 	index := p.do("GET /lookup?topic=t&network=outside").header.Get("X-Lookupd-Index")
 	c.ask(target + index + "&network=outside")

@@ -163,7 +163,8 @@ func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values
 		slices.SortStableFunc(all, func(a, b registry.NSQD) int { return isFar(a) - isFar(b) })
 		return api.NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil
 	}
-	return q.serveCached(w, r, query, api.PathNSQDs+"?zone="+zone, list)
+	_, err := q.serveCached(w, r, query, api.PathNSQDs+"?zone="+zone, list)
+	return err
 }
 
 // exporterPort is the default port of nsq_exporter.
@@ -178,21 +179,24 @@ func (q *queries) targets(w http.ResponseWriter, r *http.Request, query url.Valu
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
 		return errInvalidPort
 	}
-	return q.serveUncached(w, r, query, q.scan,
-		seen(r, query, func(v *store.View, network registry.Network) (any, error) {
-			list := []api.Target{}
-			for _, n := range v.NSQDs() {
-				n.ProducerInfo = network.Seen(n.ProducerInfo)
-				list = append(list, api.Target{
-					Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
-					Labels: map[string]string{
-						"nsqd": string(n.ID()), "__meta_nsqd_http_address": n.HTTPAddress(),
-						"__meta_nsqd_zone": n.TopologyZone,
-					},
-				})
-			}
-			return list, nil
-		}))
+	return q.serveUncached(w, r, query, q.scan, func(v *store.View) (any, error) {
+		network, err := q.networks.of(v, r, query)
+		if err != nil {
+			return nil, err
+		}
+		list := []api.Target{}
+		for _, n := range v.NSQDs() {
+			n.ProducerInfo = network.addresses.Seen(n.ProducerInfo)
+			list = append(list, api.Target{
+				Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
+				Labels: map[string]string{
+					"nsqd": string(n.ID()), "__meta_nsqd_http_address": n.HTTPAddress(),
+					"__meta_nsqd_zone": n.TopologyZone,
+				},
+			})
+		}
+		return list, nil
+	})
 }
 
 // setDrain starts or cancels the drain of an nsqd.
@@ -202,22 +206,14 @@ func (wr *writer) setDrain(w http.ResponseWriter, r *http.Request, query url.Val
 		return errInvalidDrain
 	}
 	p := registry.ProducerID(r.PathValue("nsqd"))
-	if _, err := wr.awaitQuorum(); err != nil {
+	if err := wr.awaitFormat(fsm.DrainFormat); err != nil {
 		return err
 	}
-	err = wr.node.View(func(v *store.View) error {
-		format, _ := v.Format()
-		_, _, found := v.Producer(p)
-		switch {
-		case format < fsm.DrainFormat:
-			return errOldPeers
-		case !found && (on || !v.Draining(p)):
+	check := func(v *store.View) error {
+		if _, _, found := v.Producer(p); !found && (on || !v.Draining(p)) {
 			return errNSQDNotFound
 		}
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	return wr.propose(w, r, registry.SetDrain{Producer: p, On: on})
+	return wr.propose(w, r, check, registry.SetDrain{Producer: p, On: on})
 }

@@ -58,27 +58,25 @@ func (p *processHandlers) setLogLevel(w http.ResponseWriter, r *http.Request, qu
 }
 
 // logs returns the handler for recent log lines. With ?follow, it streams until the client or the server closes.
-func (p *processHandlers) logs() http.Handler {
-	following := p.limitConcurrency(maxFollowers,
-		p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
-			next, err := p.latestLines(w, query)
-			if err == nil && r.Method != http.MethodHead {
-				p.follow(w, r, next)
-			}
-			return err
-		}))
-	return p.endpoint(func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (p *processHandlers) logs() endpoint {
+	following := limitConcurrency(maxFollowers, func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+		next, err := p.latestLines(w, query)
+		if err == nil && r.Method != http.MethodHead {
+			p.follow(w, r, next)
+		}
+		return err
+	})
+	return func(w http.ResponseWriter, r *http.Request, query url.Values) error {
 		follow, err := boolParam(query, "follow")
 		if err != nil {
 			return err
 		}
 		if follow {
-			following.ServeHTTP(w, r)
-			return nil
+			return following(w, r, query)
 		}
 		_, err = p.latestLines(w, query)
 		return err
-	})
+	}
 }
 
 func (p *processHandlers) latestLines(w http.ResponseWriter, query url.Values) (next uint64, err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/store"
 )
@@ -22,7 +23,9 @@ type reader struct {
 	node               registryReader
 	limits             limits
 	staleWithoutQuorum bool
-	fallbacks          *fallbacks
+	local              fallback.Source
+	tombstoneLifetime  time.Duration
+	networks           *networkCache
 	cache              cache.Responses[*networks]
 
 	// These semaphores limit reads that wait for a quorum, scans of the whole registry, and large responses in flight.
@@ -40,51 +43,23 @@ func parseConsistency(query url.Values) (cluster.Consistency, error) {
 	return 0, errInvalidConsistency
 }
 
-// serveCached responds with the JSON that read returns for the client's network, and caches it under key.
+// serveCached responds with the JSON that read returns for the client's network, and caches it under key. It returns
+// the log index of the state that it has read, also if read fails.
 func (rd *reader) serveCached(
 	w http.ResponseWriter, r *http.Request, query url.Values, key string, read discoveryRead,
-) error {
+) (index uint64, err error) {
 	info, err := rd.await(r, query)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if rd.fallbacks.applies(info, query) {
-		return rd.serveFallback(w, r, query, info, read)
-	}
-	q := cacheQuery{key, func(n *networks) (string, error) { return n.of(r, query) }}
-	body, index := rd.cache.Get(key, info.Index, q.network)
-	if body == nil {
-		body, index, err = rd.render(q, info.Index, read)
-	}
-	info.Index = max(info.Index, index)
-	rd.setReadHeaders(w, info)
-	if err != nil {
-		return err
-	}
-	return rd.send(w, body)
-}
-
-// serveFallback sends the response of a discovery route without a quorum.
-func (rd *reader) serveFallback(
-	w http.ResponseWriter, r *http.Request, query url.Values, info cluster.ReadInfo, read discoveryRead,
-) error {
-	body, err := func() ([]byte, error) {
-		if r.URL.Path != api.PathLookup { // The other routes scan the whole registry.
-			release, err := rd.acquire(rd.scans)
-			if err != nil {
-				return nil, err
-			}
-			defer release()
-		}
-		return rd.fallbacks.render(r, query, &info, read)
-	}()
+	body, err := rd.render(r, query, key, &info, read)
 	if !errors.Is(err, cluster.ErrNotReady) {
 		rd.setReadHeaders(w, info)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = rd.send(w, body)
 	}
-	return rd.send(w, body)
+	return info.Index, err
 }
 
 // send writes a response. It limits how many large ones are in flight, because each may pin its own copy in memory.
@@ -133,13 +108,15 @@ func (rd *reader) await(r *http.Request, query url.Values) (cluster.ReadInfo, er
 		return rd.awaitStale(r.Context(), "asked")
 	}
 	info, err := rd.awaitQuorum()
-	// /channels always falls back. After an error, nsqd would create the topic without its channels, which would then
-	// miss messages.
-	fallsBack := !query.Has("consistency") && (rd.staleWithoutQuorum || r.URL.Path == api.PathChannels)
+	policy := rd.routes.policyOf(r)
+	fallsBack := !query.Has("consistency") && (rd.staleWithoutQuorum || policy.alwaysFallsBack)
 	if apiErr, _ := toAPIError(err); fallsBack && err != nil && apiErr == errNoQuorum {
 		return rd.awaitStale(r.Context(), "no_quorum")
 	}
-	if fallsBack && errors.Is(err, cluster.ErrNotReady) && rd.fallbacks.appliesBeforeReady(r, info.Leader) {
+	// The state of a peer that has not caught up since its start may be very old. It falls back only where its
+	// connections correct that, and only without a leader: with one, it is about to catch up.
+	corrected := policy.evidence != nil && rd.local != nil
+	if fallsBack && errors.Is(err, cluster.ErrNotReady) && corrected && info.Leader == "" {
 		rd.metrics.staleReads.WithLabelValues("no_quorum").Inc()
 		info.Stale, info.StaleFor = true, api.UnknownAge
 		err = rd.node.View(func(v *store.View) error { info.Index, _ = v.Applied(); return nil })
@@ -171,43 +148,49 @@ func (rd *reader) awaitStale(ctx context.Context, reason string) (cluster.ReadIn
 	return info, err
 }
 
-// render reads the registry, encodes the response and stores it in the cache.
-func (rd *reader) render(q cacheQuery, minIndex uint64, read discoveryRead) (body []byte, index uint64, err error) {
-	if q.resource[0] == '/' {
+// render returns the body for serveCached, and sets info.Index.
+func (rd *reader) render(
+	r *http.Request, query url.Values, key string, info *cluster.ReadInfo, read discoveryRead,
+) (body []byte, err error) {
+	fallsBack := rd.isFallback(*info, query)
+	isCached := func() bool {
+		var index uint64
+		body, index = rd.cache.Get(key, info.Index, func(n *networks) (string, error) { return n.of(r, query) })
+		if body != nil {
+			info.Index = index
+		}
+		return body != nil
+	}
+	if !fallsBack && isCached() {
+		return body, nil
+	}
+	if !rd.routes.policyOf(r).singleTopic {
 		release, err := rd.acquire(rd.scans)
 		if err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		defer release()
-		// Another request may have filled the cache while this one waited.
-		if body, index := rd.cache.Get(q.resource, minIndex, q.network); body != nil {
-			return body, index, nil
+		if !fallsBack && isCached() { // Another request may have filled the cache while this one waited.
+			return body, nil
 		}
 	}
 	var response any
-	var all *networks
-	var network string
-	err = rd.node.View(func(v *store.View) (err error) {
-		index, _ = v.Applied()
-		all = networksOf(v)
-		if network, err = q.network(all); err == nil {
-			response, err = read(v, v.Network(network))
+	var network clientNetwork
+	err = rd.readState(r, query, info, func(v discoveryView, state *store.View) (err error) {
+		if network, err = rd.networks.of(state, r, query); err == nil {
+			response, err = read(v, network.addresses)
 		}
 		return err
 	})
-	if err != nil {
-		return nil, index, err
+	if fallsBack && errors.Is(err, errUnknownNetwork) && info.StaleFor == api.UnknownAge {
+		return nil, cluster.ErrNotReady // The network may be newer than the snapshot.
+	} else if err != nil {
+		return nil, err
 	}
-	if body, err = json.Marshal(response); err == nil {
-		rd.cache.Put(q.resource, network, index, all, body)
+	if body, err = json.Marshal(response); err == nil && !fallsBack {
+		rd.cache.Put(key, network.name, info.Index, network.table, body)
 	}
-	return body, index, err
-}
-
-// cacheQuery identifies a cached response.
-type cacheQuery struct {
-	resource string // resource starts with a slash if the response covers the whole registry.
-	network  func(*networks) (string, error)
+	return body, err
 }
 
 // serveUncached responds with the JSON that read returns. Pass node.View as view, or scan for an expensive read.

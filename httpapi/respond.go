@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
@@ -23,7 +23,9 @@ type responder struct {
 	log       *slog.Logger
 	clientLog *logring.Throttle // clientLog is rate-limited. Use it for messages that any client can trigger.
 	metrics   *Metrics
+	clients   *clients.Recorder
 	leader    func() string
+	routes    *router
 }
 
 // fail writes an error response. nsqlookupd's routes get its format, and lookupd's own routes get an api.Error.
@@ -43,13 +45,12 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("Connection", "close")
 		w.Header().Set(api.HeaderError, apiErr.message)
 		rs.setLeaderHeader(w, "")
-		if r.URL.Path == api.PathLookup || r.URL.Path == api.PathNodes {
-			// Send no body, because the Ruby and PHP clients treat any JSON object as an empty list of nsqds.
+		if rs.routes.policyOf(r).empty503 {
 			w.WriteHeader(apiErr.status)
 			return
 		}
 	}
-	if !isOwn(r.URL.Path) {
+	if !rs.routes.policyOf(r).isOwn {
 		message := apiErr.message
 		if apiErr == errUnknownNetwork { // Add the details, because NSQ clients log only this field.
 			message = err.Error()
@@ -136,29 +137,26 @@ func (rs *responder) logRefusal(r *http.Request, e apiError) {
 }
 
 // limitConcurrency responds with 503 while limit requests are already in progress.
-func (rs *responder) limitConcurrency(limit int, next http.Handler) http.Handler {
-	places := make(chan struct{}, limit)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func limitConcurrency(limit int, next endpoint) endpoint {
+	slots := make(chan struct{}, limit)
+	return func(w http.ResponseWriter, r *http.Request, query url.Values) error {
 		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-			next.ServeHTTP(w, r)
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+			return next(w, r, query)
 		default:
-			rs.fail(w, r, fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, limit))
+			return fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, limit)
 		}
-	})
+	}
 }
 
 // endpoint is a handler that receives the parsed query and returns an error instead of writing it.
 type endpoint func(w http.ResponseWriter, r *http.Request, query url.Values) error
 
-// ignoresQuery lists the routes on which nsqlookupd accepts a malformed query string.
-var ignoresQuery = []string{api.PathInfo, api.PathTopics, api.PathNodes, api.PathDebug}
-
 func (rs *responder) endpoint(h endpoint) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)
-		if err != nil && !slices.Contains(ignoresQuery, r.URL.Path) {
+		if err != nil && !rs.routes.policyOf(r).lenientQuery {
 			err = errInvalidRequest
 		} else {
 			err = h(w, r, query)

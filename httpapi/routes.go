@@ -1,192 +1,151 @@
 package httpapi
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/pprof"
-	"net/url"
-	"strings"
-
-	"github.com/julienschmidt/httprouter"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/fallback"
 )
 
-const v1Prefix = "/v1/"
-
-// handler returns the routes wrapped in the middleware that applies to every request.
-func (s *Server) handler() http.Handler {
-	known := map[string]bool{} // known collects the registered paths, for metric labels.
-	own, legacy := s.ownRoutes(known), s.legacyRoutes(known)
-	routes := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isOwn(r.URL.Path) {
-			own.ServeHTTP(w, r)
-		} else {
-			legacy.ServeHTTP(w, r)
-		}
-	})
-	crossOrigin := http.NewCrossOriginProtection()
-	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.refuse(w, r, errCrossSite)
-	}))
-	return s.guard.observe(known,
-		s.guard.requireTLS(s.guard.keepReserve(known, crossOrigin.Handler(s.guard.limitRequest(routes)))))
+// route is one row of the route table. CONTRIBUTING.md says how to document a new one.
+type route struct {
+	method, path string
+	access       func(http.Handler) http.Handler
+	handler      http.Handler
+	policy       policy
 }
 
-// legacyRoutes returns nsqlookupd's routes. It uses the same router as nsqlookupd, so that redirects, Allow headers and
-// 405 responses are identical.
-func (s *Server) legacyRoutes(known map[string]bool) http.Handler {
-	router := httprouter.New()
-	router.NotFound = s.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error { return errNotFound })
-	router.MethodNotAllowed = s.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error {
-		return errMethodNotAllowed
-	})
-	route := func(method, path string, h http.Handler) {
-		known[path] = true
-		router.Handler(method, path, h)
-	}
-	read := func(path string, h endpoint) {
-		route(http.MethodGet, path, s.guard.withToken(s.auth.MayRead, s.endpoint(h)))
-	}
-	write := func(path string, h endpoint) {
-		route(http.MethodPost, path, s.guard.withToken(s.auth.MayWrite, s.endpoint(h)))
-	}
-
-	route(http.MethodGet, api.PathPing, http.HandlerFunc(ping))
-	route(http.MethodGet, api.PathInfo, s.endpoint(s.queries.info))
-	// nsqd calls this route and cannot send a token.
-	route(http.MethodGet, api.PathChannels, s.endpoint(s.queries.channels))
-	read(api.PathLookup, s.queries.lookup)
-	read(api.PathTopics, s.queries.topics)
-	read(api.PathNodes, s.queries.nodes)
-	route(http.MethodGet, api.PathDebug,
-		s.guard.withToken(s.auth.MayRead, s.limitConcurrency(maxDebugRequests, s.endpoint(s.queries.debug))))
-	write(api.PathTopicCreate, s.writer.createTopic)
-	write(api.PathTopicDelete, s.writer.deleteTopic)
-	write(api.PathTopicTombstone, s.writer.tombstone)
-	write(api.PathChannelCreate, s.writer.createChannel)
-	write(api.PathChannelDelete, s.writer.deleteChannel)
-	// nsqadmin 0.3.8 uses these older paths, because lookupd's version number is lower than NSQ's 0.2.29.
-	write("/create_topic", s.writer.createTopic)
-	write("/delete_topic", s.writer.deleteTopic)
-	write("/tombstone_topic_producer", s.writer.tombstone)
-	write("/create_channel", s.writer.createChannel)
-	write("/delete_channel", s.writer.deleteChannel)
-
-	profile := func(method, path string, h http.Handler) {
-		router.Handler(method, api.PathPprof+path, s.guard.admin(h))
-	}
-	profile(http.MethodGet, "/cmdline", http.HandlerFunc(pprof.Cmdline))
-	profile(http.MethodGet, "/profile", http.HandlerFunc(pprof.Profile))
-	profile(http.MethodGet, "/symbol", http.HandlerFunc(pprof.Symbol))
-	profile(http.MethodPost, "/symbol", http.HandlerFunc(pprof.Symbol))
-	for _, path := range []string{"", "/heap", "/goroutine", "/block", "/threadcreate"} {
-		profile(http.MethodGet, path, http.HandlerFunc(pprof.Index))
-	}
-	return router
+// policy says how the requests for a path differ from the default. It applies to every method, so rows with the same
+// path must have the same policy.
+type policy struct {
+	disabled     bool   // The configuration turns the route off.
+	group        string // All paths with this prefix share the policy, and have the prefix as their metric label.
+	plainHTTP    bool   // The route needs no TLS, even if the server has a certificate.
+	reserved     bool   // The route stays available at the connection limit.
+	takesBody    bool   // The handler reads the request body, which is otherwise discarded.
+	lenientQuery bool   // A malformed query string is accepted, as nsqlookupd does.
+	// empty503 omits the body of a 503, because the Ruby and PHP clients take any JSON object for an empty list.
+	empty503        bool
+	singleTopic     bool           // serveCached does not scan the registry, so it need not wait for other scans.
+	alwaysFallsBack bool           // Reads fall back to stale data even without Config.OnNoQuorumStale.
+	client          api.ClientKind // If set, callers appear in /v1/clients as this kind.
+	// evidence, if set, lets a peer fall back before it has caught up. It reports whether the peer knows anything about
+	// what the request asks for. An empty list would make some clients disconnect from their nsqds.
+	evidence func(v fallback.View, topic string) bool
 }
 
-func isOwn(path string) bool {
-	return strings.HasPrefix(path, uiPrefix) || path == api.PathLivez || path == api.PathReadyz ||
-		path == api.PathMetrics ||
-		strings.HasPrefix(path, v1Prefix)
+const get, post, put, del = http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete
+
+func anyone(next http.Handler) http.Handler { return next }
+
+// legacyRoutes returns nsqlookupd's routes.
+func (s *Server) legacyRoutes() []route {
+	e, q, wr := s.endpoint, s.queries, s.writer
+	read, write, admin := s.guard.reader, s.guard.writer, s.guard.admin
+	profiling, index := policy{group: api.PathPprof, takesBody: true}, http.HandlerFunc(pprof.Index)
+	return []route{
+		{get, api.PathPing, anyone, http.HandlerFunc(ping), policy{plainHTTP: true, reserved: true}},
+		{get, api.PathInfo, anyone, e(q.info), policy{lenientQuery: true}},
+		// nsqd calls this route. It cannot send a token and may not trust the certificate. After any error it would
+		// create the topic without its channels, which would then miss messages.
+		{get, api.PathChannels, anyone, e(q.channels), policy{
+			plainHTTP: true, alwaysFallsBack: true, evidence: checkedByHandler,
+		}},
+		{get, api.PathLookup, read, e(q.lookup), policy{
+			singleTopic: true, empty503: true, client: api.ClientConsumer, evidence: topicHasNSQDs,
+		}},
+		{get, api.PathTopics, read, e(q.topics), policy{
+			lenientQuery: true, client: api.ClientHTTP, evidence: hasTopics,
+		}},
+		{get, api.PathNodes, read, e(q.nodes), policy{
+			lenientQuery: true, empty503: true, client: api.ClientHTTP, evidence: hasNSQDs,
+		}},
+		{get, api.PathDebug, read, e(limitConcurrency(maxDebugRequests, q.debug)), policy{
+			lenientQuery: true, evidence: hasNSQDs,
+		}},
+		{post, api.PathTopicCreate, write, e(wr.createTopic), policy{}},
+		{post, api.PathTopicDelete, write, e(wr.deleteTopic), policy{}},
+		{post, api.PathTopicTombstone, write, e(wr.tombstone), policy{}},
+		{post, api.PathChannelCreate, write, e(wr.createChannel), policy{}},
+		{post, api.PathChannelDelete, write, e(wr.deleteChannel), policy{}},
+		// nsqadmin 0.3.8 uses these older paths, because lookupd's version number is lower than NSQ's 0.2.29.
+		{post, "/create_topic", write, e(wr.createTopic), policy{}},
+		{post, "/delete_topic", write, e(wr.deleteTopic), policy{}},
+		{post, "/tombstone_topic_producer", write, e(wr.tombstone), policy{}},
+		{post, "/create_channel", write, e(wr.createChannel), policy{}},
+		{post, "/delete_channel", write, e(wr.deleteChannel), policy{}},
+
+		{get, api.PathPprof, admin, index, profiling},
+		{get, api.PathPprof + "/block", admin, index, profiling},
+		{get, api.PathPprof + "/goroutine", admin, index, profiling},
+		{get, api.PathPprof + "/heap", admin, index, profiling},
+		{get, api.PathPprof + "/threadcreate", admin, index, profiling},
+		{get, api.PathPprof + "/cmdline", admin, http.HandlerFunc(pprof.Cmdline), profiling},
+		{get, api.PathPprof + "/profile", admin, http.HandlerFunc(pprof.Profile), profiling},
+		{get, api.PathPprof + "/symbol", admin, http.HandlerFunc(pprof.Symbol), profiling},
+		{post, api.PathPprof + "/symbol", admin, http.HandlerFunc(pprof.Symbol), profiling},
+	}
 }
 
-// ownRoutes returns the routes that nsqlookupd does not have. A new path outside /v1/ must also be added to isOwn, and
-// one with a {parameter} to routeOf. CONTRIBUTING.md says how to document a route.
-func (s *Server) ownRoutes(known map[string]bool) http.Handler {
-	mux := http.NewServeMux()
-	route := func(method, path string, h http.Handler) {
-		known[path] = true
-		mux.Handle(method+" "+path, h)
-		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
-			allow := method
-			if method == http.MethodGet {
-				allow = "GET, HEAD"
-			}
-			w.Header().Set("Allow", allow)
-			refusal := errMethodNotAllowed
-			refusal.hint = "use " + method
-			s.fail(w, r, fmt.Errorf("%w: %s is not possible here", refusal, r.Method))
-		})
-	}
-	get := func(path string, h endpoint) { route(http.MethodGet, path, s.endpoint(h)) }
-	read := func(path string, h endpoint) {
-		route(http.MethodGet, path, s.guard.withToken(s.auth.MayRead, s.endpoint(h)))
-	}
-	admin := func(method, path string, h http.Handler) { route(method, path, s.guard.admin(h)) }
-
+// ownRoutes returns the routes that nsqlookupd does not have.
+func (s *Server) ownRoutes() []route {
+	e, q, wr, limit := s.endpoint, s.queries, s.writer, limitConcurrency
+	read, admin := s.guard.reader, s.guard.admin
 	diagnosis := &diagnosis{responder: s.responder, node: s.cfg.Cluster, auth: s.auth, now: s.cfg.Now}
 	members := &membership{responder: s.responder, node: s.cfg.Cluster}
-	route(http.MethodGet, api.PathLivez, http.HandlerFunc(s.probes.livez))
-	route(http.MethodGet, api.PathReadyz, http.HandlerFunc(s.probes.readyz))
-	route(http.MethodGet, api.PathMetrics, s.cfg.Metrics)
-	get(api.PathStatus, diagnosis.status)
-	get(api.PathCheck, diagnosis.check)
-	get(api.PathAutopilot, members.autopilot)
-	read(api.PathProducers, s.queries.producers)
-	read(api.PathProducers+"/{producer}", s.queries.showProducer)
-	read(api.PathV1Topics, s.queries.listTopics)
-	read(api.PathV1Topics+"/{topic}", s.queries.showTopic)
-	read(api.PathNSQDs, s.queries.nsqds)
-	read(api.PathTargets, s.queries.targets)
-	read(api.PathHistory, s.queries.history)
-	read(api.PathEvents, s.polls.events)
-	admin(http.MethodPut, api.PathNSQDs+"/{nsqd}", s.endpoint(s.writer.setDrain))
-	read(api.PathAddresses, s.queries.listAddresses)
-	admin(http.MethodPut, api.PathAddresses+"/{nsqd}", s.endpoint(s.writer.setAddress))
-	admin(http.MethodDelete, api.PathPeers+"/{name}", s.endpoint(members.removePeer))
-	admin(http.MethodPost, api.PathLeaderTransfer, s.endpoint(members.transferLeader))
-	admin(http.MethodGet, api.PathSnapshot,
-		s.limitConcurrency(maxSnapshotDownloads, s.endpoint(s.queries.saveSnapshot)))
-	admin(http.MethodPost, api.PathSnapshotSaved, s.endpoint(s.queries.snapshotSaved))
-	admin(http.MethodPost, api.PathImport, s.endpoint(s.writer.importNames))
-	read(api.PathUnused, s.queries.listUnused)
-	admin(http.MethodPost, api.PathPrune, s.endpoint(s.writer.prune))
-	admin(http.MethodPost, api.PathAcknowledge, s.endpoint(s.writer.acknowledge))
-	if s.cfg.Process != nil {
-		process := &processHandlers{
-			responder: s.responder, process: s.cfg.Process, auth: s.auth, version: s.cfg.Version, closing: s.ctx.Done(),
-			name: func() string { return s.cfg.Cluster.ID().Name() },
-		}
-		bundle := &bundle{diagnosis: diagnosis, membership: members, process: process, metrics: s.cfg.Metrics}
-		admin(http.MethodGet, api.PathConfig, s.endpoint(process.showConfig))
-		admin(http.MethodPut, api.PathLogLevel, s.endpoint(process.setLogLevel))
-		admin(http.MethodGet, api.PathLogs, process.logs())
-		// Only one bundle is built at a time, because its heap profile briefly pauses the process.
-		admin(http.MethodGet, api.PathBundle, s.limitConcurrency(1, s.endpoint(bundle.serve)))
+	process := &processHandlers{
+		responder: s.responder, process: s.cfg.Process, auth: s.auth, version: s.cfg.Version, closing: s.ctx.Done(),
+		name: func() string { return s.cfg.Cluster.ID().Name() },
 	}
-	if s.cfg.UI {
-		page := &page{
-			responder: s.responder, auth: s.auth, https: s.guard.https,
-			takesToken: s.cfg.AdminTokenFile != "", nsqadminURL: s.cfg.NSQAdminURL,
-		}
-		page.register(mux)
+	bundle := &bundle{diagnosis: diagnosis, membership: members, process: process, metrics: s.cfg.Metrics}
+	page := &page{
+		responder: s.responder, auth: s.auth, https: s.guard.https,
+		takesToken: s.cfg.AdminTokenFile != "", nsqadminURL: s.cfg.NSQAdminURL,
 	}
-	mux.HandleFunc(v1Prefix, func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, r, fmt.Errorf("%w: there is no route %s", errNotFound, logring.Clip(r.URL.Path)))
-	})
-	return mux
-}
+	probe, ui := policy{plainHTTP: true, reserved: true}, policy{group: uiPrefix, disabled: !s.cfg.UI}
+	noProcess := s.cfg.Process == nil
+	return []route{
+		{get, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
+		{get, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
+		{get, api.PathMetrics, anyone, s.cfg.Metrics, probe},
+		{get, api.PathStatus, anyone, e(diagnosis.status), policy{reserved: true}},
+		{get, api.PathCheck, anyone, e(diagnosis.check), policy{reserved: true}},
+		{get, api.PathAutopilot, anyone, e(members.autopilot), policy{reserved: true}},
+		// The web page polls this route, which would flood the audit log.
+		{get, api.PathClients, s.guard.unaudited, e(limit(maxClientQueries, s.listClients)), policy{reserved: true}},
 
-// routeOf maps a path to one of a fixed set of route names, which keeps the number of metric labels bounded.
-func routeOf(path string, known map[string]bool) string {
-	if known[path] {
-		return path
+		{get, api.PathProducers, read, e(q.producers), policy{}},
+		{get, api.PathProducers + "/{producer}", read, e(q.showProducer), policy{}},
+		{get, api.PathV1Topics, read, e(q.listTopics), policy{}},
+		{get, api.PathV1Topics + "/{topic}", read, e(q.showTopic), policy{}},
+		{get, api.PathNSQDs, read, e(q.nsqds), policy{client: api.ClientHTTP, evidence: hasNSQDs}},
+		{get, api.PathTargets, read, e(q.targets), policy{}},
+		{get, api.PathHistory, read, e(q.history), policy{}},
+		{get, api.PathEvents, read, e(s.polls.events), policy{}},
+		{get, api.PathAddresses, read, e(q.listAddresses), policy{}},
+		{get, api.PathUnused, read, e(q.listUnused), policy{}},
+
+		{put, api.PathNSQDs + "/{nsqd}", admin, e(wr.setDrain), policy{}},
+		{put, api.PathAddresses + "/{nsqd}", admin, e(wr.setAddress), policy{}},
+		{del, api.PathPeers + "/{name}", admin, e(members.removePeer), policy{reserved: true}},
+		{post, api.PathLeaderTransfer, admin, e(members.transferLeader), policy{reserved: true}},
+		{get, api.PathSnapshot, admin, e(limit(maxSnapshotDownloads, q.saveSnapshot)), policy{}},
+		{post, api.PathSnapshotSaved, admin, e(q.snapshotSaved), policy{}},
+		{post, api.PathRestored, admin, e(wr.snapshotRestored), policy{}},
+		{post, api.PathImport, admin, e(wr.importNames), policy{takesBody: true}},
+		{post, api.PathPrune, admin, e(wr.prune), policy{takesBody: true}},
+		{post, api.PathAcknowledge, admin, e(wr.acknowledge), policy{takesBody: true}},
+
+		{get, api.PathConfig, admin, e(process.showConfig), policy{reserved: true, disabled: noProcess}},
+		{put, api.PathLogLevel, admin, e(process.setLogLevel), policy{reserved: true, disabled: noProcess}},
+		{get, api.PathLogs, admin, e(process.logs()), policy{reserved: true, disabled: noProcess}},
+		// Only one bundle is built at a time, because its heap profile briefly pauses the process.
+		{get, api.PathBundle, admin, e(limit(1, bundle.serve)), policy{disabled: noProcess}},
+
+		{get, uiPrefix, anyone, pageFiles(), ui},
+		{get, uiPrefix + "session", anyone, e(page.showSession), ui},
+		{post, uiPrefix + "session", anyone, e(page.signIn), ui},
+		{del, uiPrefix + "session", anyone, e(page.signOut), ui},
 	}
-	for _, all := range []struct{ prefix, route string }{
-		{api.PathPeers + "/", api.PathPeers},
-		{api.PathNSQDs + "/", api.PathNSQDs},
-		{api.PathAddresses + "/", api.PathAddresses},
-		{api.PathProducers + "/", api.PathProducers},
-		{api.PathV1Topics + "/", api.PathV1Topics},
-		{uiPrefix, uiPrefix},
-		{api.PathPprof, api.PathPprof},
-	} {
-		if strings.HasPrefix(path, all.prefix) {
-			return all.route
-		}
-	}
-	return "other"
 }

@@ -1,8 +1,11 @@
 package httpapi
 
 import (
+	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,23 +28,50 @@ func TestRoutesAreDocumented(t *testing.T) {
 	if err := yaml.Unmarshal(text, &document); err != nil {
 		t.Fatal(err)
 	}
-	s, known := New(Config{Process: struct{ process }{}}), map[string]bool{}
-	s.responder.leader = func() string { return "" }
-	own, legacy := s.ownRoutes(known), s.legacyRoutes(known)
-	if len(known) < 30 {
-		t.Fatalf("found only %d routes", len(known))
-	}
-	for path := range known {
-		router, w := legacy, httptest.NewRecorder()
-		if isOwn(path) {
-			router = own
+	for _, row := range allRoutes() {
+		if row.policy.group == "" && document.Paths[row.path][strings.ToLower(row.method)] == nil {
+			t.Errorf("%s lacks the route %s %s", openAPIPath, row.method, row.path)
 		}
-		router.ServeHTTP(w, httptest.NewRequest(http.MethodOptions, path, nil))
-		for method := range strings.SplitSeq(w.Header().Get("Allow"), ", ") {
-			implied := method == http.MethodHead || method == http.MethodOptions
-			if !implied && document.Paths[path][strings.ToLower(method)] == nil {
-				t.Errorf("%s lacks the route %s %s", openAPIPath, method, path)
-			}
+	}
+}
+
+func allRoutes() []route {
+	s := New(DefaultConfig())
+	return append(s.legacyRoutes(), s.ownRoutes()...)
+}
+
+// TestEachRouteGetsItsPolicy fails if a row is shadowed by another with the same path or prefix.
+func TestEachRouteGetsItsPolicy(t *testing.T) {
+	t.Parallel()
+	routes := New(DefaultConfig()).routes
+	for _, row := range allRoutes() {
+		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(row.path, "name")
+		got := routes.policyOf(httptest.NewRequest(row.method, path, nil))
+		if got.label == "other" || fmt.Sprint(got.policy) != fmt.Sprint(row.policy) { // == cannot compare functions.
+			t.Errorf("%s %s has the policy %+v, want %+v", row.method, path, got, row.policy)
+		}
+	}
+}
+
+// TestNewRouteIsOneRow adds a path outside /v1/ that has a parameter and two methods.
+func TestNewRouteIsOneRow(t *testing.T) {
+	t.Parallel()
+	s := New(DefaultConfig())
+	s.leader = func() string { return "" }
+	echo := s.endpoint(func(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+		body, err := io.ReadAll(r.Body)
+		writeText(w, http.StatusOK, r.PathValue("name")+string(body))
+		return err
+	})
+	s.routes = newRouter(s.responder, s.legacyRoutes(), append(s.ownRoutes(),
+		route{get, "/echo/{name}", anyone, echo, policy{takesBody: true}},
+		route{put, "/echo/{name}", anyone, echo, policy{takesBody: true}},
+	))
+	for method, want := range map[string]string{get: "ab", put: "ab", del: `"hint":"use GET or PUT"`} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(method, "/echo/a", strings.NewReader("b"))
+		s.Handler().ServeHTTP(w, r)
+		if label := s.routes.policyOf(r).label; !strings.Contains(w.Body.String(), want) || label != "/echo" {
+			t.Errorf("%s: got %s with the label %s, want %s", method, w.Body, label, want)
 		}
 	}
 }

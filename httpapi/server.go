@@ -21,6 +21,7 @@ import (
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
+	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/internal/periodic"
@@ -55,6 +56,7 @@ type statusSource interface {
 
 type registryReader interface {
 	Leader() string
+	NoQuorumSince() time.Duration
 	// Await returns once View reflects every write that was acknowledged before the call. For cluster.Stale it returns
 	// at once.
 	Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error)
@@ -145,6 +147,8 @@ type Config struct {
 	NSQAdminURL string
 	// Counters receives the server's metrics. If it is nil, they are discarded.
 	Counters *Metrics
+	// Clients, if set, records the lookups and refusals of clients.
+	Clients *clients.Recorder
 	// Overloaded, if set, reports whether memory is low. A new connection must then replace an idle one. It is called
 	// for each connection and must not block.
 	Overloaded func() bool
@@ -209,7 +213,7 @@ type Server struct {
 	running sync.WaitGroup
 
 	listener atomic.Pointer[limitedListener] // listener is the main listener, or nil before Open.
-	mu       sync.Mutex                      // mu serializes Open and Close, and guards server.
+	mu       sync.Mutex                      // mu is held during Open, and guards server.
 	server   *http.Server
 }
 
@@ -223,7 +227,7 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{cfg: cfg, limiter: newLimiter(cfg)}
 	s.responder = &responder{
-		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters,
+		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters, clients: cfg.Clients,
 		leader: func() string { return cfg.Cluster.Leader() },
 	}
 	s.auth = auth.New(auth.Config{
@@ -235,10 +239,10 @@ func New(cfg Config) *Server {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	reads := &reader{
 		responder: s.responder, node: cfg.Cluster, limits: cfg.limits, staleWithoutQuorum: cfg.OnNoQuorumStale,
-		fallbacks: &fallbacks{node: cfg.Cluster, local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime},
-		reads:     make(chan struct{}, cfg.limits.LinearizableReads),
-		scans:     make(chan struct{}, 1),
-		sends:     make(chan struct{}, maxLargeResponses),
+		local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime, networks: &networkCache{},
+		reads: make(chan struct{}, cfg.limits.LinearizableReads),
+		scans: make(chan struct{}, 1),
+		sends: make(chan struct{}, maxLargeResponses),
 	}
 	s.polls = &longPolls{
 		reader: reads, changes: cfg.Cluster, closing: s.ctx,
@@ -247,13 +251,14 @@ func New(cfg Config) *Server {
 	s.queries = &queries{reader: reads, polls: s.polls, sessions: cfg.Sessions, now: cfg.Now, version: cfg.Version}
 	s.writer = &writer{
 		responder: s.responder, node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, auth: s.auth,
-		sessions: cfg.Sessions, limits: cfg.Registry, timeout: cfg.limits.QuorumTimeout,
+		sessions: cfg.Sessions, limits: cfg.Registry, timeout: cfg.limits.QuorumTimeout, networks: reads.networks,
 		deletions: &deletions{node: cfg.Cluster, now: cfg.Now, byName: map[registry.Name]time.Time{}},
 	}
 	s.probes = &probes{
 		node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, filesUnusable: cfg.Closed,
 		staleWithoutQuorum: cfg.OnNoQuorumStale,
 	}
+	s.routes = newRouter(s.responder, s.legacyRoutes(), s.ownRoutes())
 	return s
 }
 
@@ -278,7 +283,7 @@ func (s *Server) Open() error {
 	s.listener.Store(listeners[0])
 	limits := s.cfg.limits
 	s.server = &http.Server{
-		Handler:           s.handler(),
+		Handler:           s.guard,
 		ReadHeaderTimeout: limits.HeaderTimeout,
 		ReadTimeout:       limits.ReadTimeout,
 		IdleTimeout:       limits.IdleTimeout,
@@ -339,19 +344,21 @@ func (s *Server) Connections() (inUse, fromOneAddress int) { return s.limiter.Ac
 // SetStopping makes /readyz fail from now on.
 func (s *Server) SetStopping() { s.probes.stopping.Store(true) }
 
-// Close waits for requests in flight until ctx is done, and then closes their connections.
+// Close waits for requests in flight until ctx is done, and then closes their connections. A concurrent call
+// with an earlier deadline cuts that wait short.
 func (s *Server) Close(ctx context.Context) error {
 	s.SetStopping()
 	s.stop()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.server == nil {
+	server := s.server
+	s.mu.Unlock()
+	if server == nil {
 		return nil
 	}
-	err := s.server.Shutdown(ctx)
+	err := server.Shutdown(ctx)
 	if err != nil && errors.Is(err, ctx.Err()) {
 		s.cfg.Logger.Warn("HTTP requests were cut off: they did not end in time")
-		err = s.server.Close()
+		err = server.Close()
 	}
 	s.running.Wait()
 	return err

@@ -10,9 +10,9 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 const maxSnapshotDownloads = 2 // Each download needs a temporary file.
@@ -53,15 +53,22 @@ func (q *queries) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) 
 	return nil
 }
 
-// importNames creates and deletes topics and channels atomically, in one log entry.
+// snapshotRestored adds a restore to the history. A restore takes many requests, so only the client knows its end.
+func (wr *writer) snapshotRestored(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	if err := wr.awaitFormat(store.ConditionFormat); err != nil {
+		return err
+	}
+	return wr.propose(w, r, nil, registry.RecordEvent{Kind: registry.SnapshotRestored})
+}
+
+// importNames creates and deletes topics and channels in one log entry. Only a deletion that conflicts with a
+// concurrent change follows in another.
 func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	commands, err := wr.importCommands(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
-	defer cancel()
-	results, index, err := wr.node.Propose(ctx, commands...)
+	results, index, err := wr.commit(w, r, nil, commands...)
 	if err != nil {
 		return err
 	}
@@ -72,7 +79,6 @@ func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Valu
 		}
 	}
 	done.Unchanged = len(results) - done.Changed
-	wr.setReadHeaders(w, cluster.ReadInfo{Index: index})
 	writeDocument(w, done)
 	return nil
 }
@@ -132,8 +138,10 @@ func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, 
 			fmt.Errorf("%w: the request has %d changes, but may have at most %d",
 				errTooManyChanges, len(commands), api.MaxImportChanges)
 	}
-	for i := range commands {
-		commands[i] = withClientAddress(r, commands[i])
+	if len(names.Delete) > 0 { // On a peer that lags, the deletions would conflict and need an entry of their own.
+		if _, err := wr.awaitQuorum(); err != nil {
+			return nil, err
+		}
 	}
 	return commands, wr.checkLimits(r, names.Create...)
 }

@@ -29,7 +29,8 @@ type page struct {
 	nsqadminURL       string
 }
 
-func (p *page) register(mux *http.ServeMux) {
+// pageFiles serves the embedded files.
+func pageFiles() http.Handler {
 	hash := sha256.New()
 	names, _ := fs.Glob(uiFiles, "ui/*") // The pattern is valid.
 	for _, name := range names {
@@ -37,16 +38,13 @@ func (p *page) register(mux *http.ServeMux) {
 		hash.Write(text)
 	}
 	tag, server := fmt.Sprintf("%q", hex.EncodeToString(hash.Sum(nil)[:8])), http.FileServerFS(uiFiles)
-	mux.HandleFunc("GET "+uiPrefix, func(w http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", uiPolicy)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-cache") // Browsers must revalidate, because an upgrade changes the files.
 		w.Header().Set("ETag", tag)
 		server.ServeHTTP(w, r)
 	})
-	mux.Handle("GET "+uiPrefix+"session", p.endpoint(p.showSession))
-	mux.Handle("POST "+uiPrefix+"session", p.endpoint(p.signIn))
-	mux.Handle("DELETE "+uiPrefix+"session", p.endpoint(p.signOut))
 }
 
 // showSession tells the page what its user may do.

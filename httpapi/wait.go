@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -11,7 +12,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/longpoll"
-	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -65,9 +65,9 @@ func (lp *longPolls) awaitChange(
 	w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waitParams,
 ) error {
 	info, err := lp.await(r, query)
-	if err == nil && !lp.fallbacks.applies(info, query) {
+	if err == nil && !lp.isFallback(info, query) {
 		err = lp.node.View(func(v *store.View) error {
-			_, err := networksOf(v).of(r, query)
+			_, err := lp.networks.of(v, r, query)
 			return err
 		})
 	}
@@ -133,13 +133,13 @@ func (lp *longPolls) lookupAndWait(w http.ResponseWriter, r *http.Request, query
 		})
 	}
 	history.lastIndex = 0
-	err = lp.serveCached(w, r, query, "wait "+topic, func(v discoveryView, network registry.Network) (any, error) {
-		found, _ := v.Topic(topic)
-		return seenTopic(found, network), nil
-	})
+	index, err := lp.serveTopic(w, r, query, topic)
+	if errors.Is(err, errTopicNotFound) {
+		outcomeOf(w).unknown, err = true, nil
+		writeJSON(w, http.StatusOK, registry.Topic{Channels: []string{}, Producers: []registry.ProducerInfo{}})
+	}
 	if err == nil {
-		// serveCached has just set this header.
-		history.lastIndex, _ = strconv.ParseUint(w.Header().Get(api.HeaderIndex), 10, 64)
+		history.lastIndex = index
 	}
 	return err
 }

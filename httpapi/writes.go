@@ -26,6 +26,7 @@ type writer struct {
 	sessions    sessions
 	limits      session.Limits
 	deletions   *deletions
+	networks    *networkCache
 	timeout     time.Duration
 }
 
@@ -37,7 +38,7 @@ func (wr *writer) createTopic(w http.ResponseWriter, r *http.Request, query url.
 	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic}); err != nil {
 		return err
 	}
-	return wr.propose(w, r, registry.CreateTopic{Topic: topic})
+	return wr.propose(w, r, nil, registry.CreateTopic{Topic: topic})
 }
 
 func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -48,7 +49,7 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
 		return err
 	}
-	return wr.propose(w, r, registry.CreateChannel{Topic: topic, Channel: channel})
+	return wr.propose(w, r, nil, registry.CreateChannel{Topic: topic, Channel: channel})
 }
 
 func (wr *writer) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -71,7 +72,7 @@ func (wr *writer) deleteChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err != nil {
 		return err
 	}
-	err = wr.propose(w, r, registry.DeleteChannel{Topic: topic, Channel: channel})
+	err = wr.propose(w, r, nil, registry.DeleteChannel{Topic: topic, Channel: channel})
 	if errors.Is(err, registry.ErrChannelNotFound) && wr.deletions.take(registry.Name{Topic: topic, Channel: channel}) {
 		writeDone(w)
 		return nil
@@ -91,7 +92,7 @@ func (wr *writer) proposeRemoval(
 	case topic == "*":
 		return errInvalidTopic
 	case registry.ValidName(topic):
-		return wr.propose(w, r, command)
+		return wr.propose(w, r, nil, command)
 	}
 	info, err := wr.awaitQuorum()
 	if err != nil {
@@ -104,14 +105,13 @@ func (wr *writer) proposeRemoval(
 
 // propose commits a command, logs who made the change and writes the response. It returns an error if the commit fails
 // or the state machine rejects the command.
-func (wr *writer) propose(w http.ResponseWriter, r *http.Request, c registry.Command) error {
+func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondition, c registry.Command) error {
 	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
 	defer cancel()
-	results, index, err := wr.node.Propose(ctx, withClientAddress(r, c))
+	results, index, err := wr.commit(w, r, check, c)
 	if err != nil {
 		return err
 	}
-	wr.setReadHeaders(w, cluster.ReadInfo{Index: index})
 	var attrs []slog.Attr
 	values := r.URL.Query()
 	for _, name := range []string{"topic", "channel", "node"} {
@@ -131,15 +131,6 @@ func (wr *writer) propose(w http.ResponseWriter, r *http.Request, c registry.Com
 	}
 	writeDone(w)
 	return nil
-}
-
-// withClientAddress adds the client's IP address to a command, for the change history.
-func withClientAddress(r *http.Request, c registry.Command) registry.Command {
-	address, known := auth.RemoteIP(r.RemoteAddr)
-	if !known {
-		return c
-	}
-	return registry.Asked{Command: c, By: address.String()}
 }
 
 // checkLimits returns an error if creating the names would exceed a registry limit or the client's rate limit. Admins

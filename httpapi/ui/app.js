@@ -4,13 +4,15 @@ import { $, el, link, shape, since, update } from './dom.js';
 import { follow, forget, read, refresh, request, state } from './live.js';
 import { overview, peers, toggleWithout } from './peers.js';
 import { producer, producers, topic, topics } from './lists.js';
+import { clients, readClients } from './clients.js';
 import { events, togglePause } from './events.js';
 import { ask, denied, find, signIn } from './dialogs.js';
 
-// A view draws itself from the state and, if its path says what to read, from that.
-const lists = new Map([['', overview], ['topics', topics], ['producers', producers], ['peers', peers], ['events', events]]);
+// A view draws itself from the state and, if its path says what to read, from that. A view with
+// a query for clients also gets those.
+const lists = new Map([['', overview], ['topics', topics], ['producers', producers], ['clients', clients], ['peers', peers], ['events', events]]);
 const items = new Map([['topics', topic], ['producers', producer]]);
-const names = [['', 'Overview'], ['topics', 'Topics'], ['producers', 'Producers'], ['peers', 'Peers'], ['events', 'Events']];
+const names = [['', 'Overview'], ['topics', 'Topics'], ['producers', 'nsqds'], ['clients', 'Clients'], ['peers', 'Peers'], ['events', 'Events']];
 
 let route; // what is shown, with data
 let wanted; // what the address asks for; route until that is read
@@ -31,6 +33,7 @@ async function load(next = route) {
   const path = next.view.path?.(next);
   const again = next === route || !state.status;
   const [, answer] = await Promise.allSettled([again && refresh(), path && read(path), again && who()]);
+  if (next.view.clients && !(state.lost && next.clients)) next.clients = await readClients(next.view.clients(next)); // This needs the result of who.
   if (next !== wanted) return; // the user went on
   if (answer.status === 'fulfilled') [next.data, next.error] = [answer.value, null];
   else if (!next.data || [401, 404].includes(answer.reason.status)) next.error = answer.reason;

@@ -25,9 +25,16 @@ const parameters = values => new URLSearchParams(values).toString();
 const again = thing => `An nsqd that still has the ${thing} registers it again when it reconnects.`;
 const part = encodeURIComponent;
 
+// factsOf returns what a decision about a topic depends on. Ephemeral channels come and go all the time.
+async function factsOf(topic) {
+  const { producers, channels } = await read(`/v1/topics/${part(topic)}`);
+  return JSON.stringify([producers.map(p => [p.id, p.tombstoned]), channels.filter(c => !c.endsWith('#ephemeral'))]);
+}
+
 // Each change says its title, what follows from it (text), the line for a terminal and the
 // request. With field, it wants a name first. With danger, the name must be typed. then is
-// where to go afterwards.
+// where to go afterwards. A dialog can stay open for hours, so a change with facts must be
+// confirmed again if they differ by then.
 const changes = {
   'create-topic': () => ({
     title: 'Create a topic', verb: 'Create', field: 'Name of the topic',
@@ -37,10 +44,10 @@ const changes = {
     then: name => link('topics', name),
   }),
   'delete-topic': topic => ({
-    title: `Delete ${topic}?`, verb: 'Delete', danger: topic,
+    title: `Delete ${topic}?`, verb: 'Delete', danger: topic, facts: () => factsOf(topic),
     async text() {
       const { producers, channels } = await read(`/v1/topics/${part(topic)}`);
-      return `This removes ${many(producers.length, 'producer')} and ${many(channels.length, 'channel')} from lookups. ${again('topic')}`;
+      return `This removes ${many(producers.length, 'nsqd')} and ${many(channels.length, 'channel')} from lookups. ${again('topic')}`;
     },
     command: () => `lookupctl topic delete ${operands(topic)}`,
     request: () => ['POST', `/topic/delete?${parameters({ topic })}`],
@@ -53,13 +60,13 @@ const changes = {
     request: name => ['POST', `/channel/create?${parameters({ topic, channel: name })}`],
   }),
   'delete-channel': (topic, channel) => ({
-    title: `Delete channel ${channel}?`, verb: 'Delete', danger: channel,
+    title: `Delete channel ${channel}?`, verb: 'Delete', danger: channel, facts: () => factsOf(topic),
     text: () => `New nsqds of ${topic} do not create it any more. ${again('channel')}`,
     command: () => `lookupctl channel delete ${operands(topic, channel)}`,
     request: () => ['POST', `/channel/delete?${parameters({ topic, channel })}`],
   }),
   tombstone: (topic, node) => ({
-    title: `Tombstone ${node}?`, verb: 'Tombstone',
+    title: `Tombstone ${node}?`, verb: 'Tombstone', facts: () => factsOf(topic),
     text: () => `For a while (-tombstone-lifetime), consumers of ${topic} do not find it. Consumers that are connected stay connected.`,
     command: () => `lookupctl topic tombstone ${operands(topic, node)}`,
     request: () => ['POST', `/topic/tombstone?${parameters({ topic, node })}`],
@@ -67,7 +74,7 @@ const changes = {
   drain: id => draining(id, true, `Drain ${id}?`, 'Drain', async () => {
     const { without } = await read(`/v1/topics?${parameters({ without: id, limit: 1 })}`);
     return 'Publishers that use the discovery package leave it. When it is empty, lookups leave it out, and you can stop it.'
-      + (without?.topics ? ` ${many(without.topics, 'topic')} would then have no producer: publish to another nsqd first.` : '');
+      + (without?.topics ? ` ${many(without.topics, 'topic')} would then have no nsqd: publish to another nsqd first.` : '');
   }),
   undrain: id => draining(id, false, `Stop draining ${id}?`, 'Stop draining', () => 'Lookups return it, and publishers use it again.'),
   lead: peer => ({
@@ -101,20 +108,29 @@ async function sentenceOf(method, path) {
 // ask shows a change and makes it. It returns whether this view is to be read again.
 export async function ask(name, of, second) {
   const change = changes[name](of, second), terminal = text => ['The same in a terminal ', copy(change.command(text || 'NAME'))];
-  let consequence, possible = true;
+  const consequence = el('p');
+  let facts, possible = true;
   try {
-    consequence = await change.text();
+    facts = await change.facts?.(); // The text must not be older than these.
+    update(consequence, await change.text());
   } catch (error) {
-    [consequence, possible] = [error.message + (error.hint ?? ''), false];
+    update(consequence, error.message + (error.hint ?? ''));
+    possible = false;
   }
   const typed = (change.field || change.danger) && el('label', {}, change.field || ['Type ', el('b', {}, change.danger), ' to confirm'],
     el('input', { name: 'typed', autocomplete: 'off', spellcheck: 'false', required: '' }));
   const same = el('p.same', {}, terminal());
   const cluster = state.status.cluster_name;
-  const done = await open(change.title, [cluster && el('p.faint', {}, 'In the cluster ', el('b', {}, cluster)), el('p', {}, consequence), possible && typed, possible && same], possible && change.verb, change.danger && 'danger', {
+  const done = await open(change.title, [cluster && el('p.faint', {}, 'In the cluster ', el('b', {}, cluster)), consequence, possible && typed, possible && same], possible && change.verb, change.danger && 'danger', {
     ready: text => !typed || (change.danger ? text === change.danger : text !== ''),
     typing: text => change.field && update(same, terminal(text)),
     async run(text) {
+      const now = await change.facts?.();
+      if (now !== facts) {
+        update(consequence, await change.text());
+        facts = now;
+        throw new Error("The topic's nsqds or channels have changed while this dialog was open. Confirm again.");
+      }
       await request(...change.request(text));
       if (change.then) location.hash = change.then(text);
     },
@@ -179,14 +195,14 @@ export function find() {
   const search = async () => {
     at = 0; // and not when the answer is there: the user may have gone down meanwhile
     const text = input.value.trim(), mine = ++asked, has = name => name.toLowerCase().includes(text.toLowerCase());
-    const { topics } = await read(`/v1/topics?${parameters({ part: text, limit: mostFound })}`).catch(() => ({ topics: [] }));
+    const { topics = [], error } = await read(`/v1/topics?${parameters({ part: text, limit: mostFound })}`).catch(error => ({ error }));
     if (mine !== asked) return; // the text has changed
     const found = [
       ...state.status.peers.filter(p => has(p.name)).map(p => [p.name, 'Peer', '#/peers']),
       ...topics.map(t => [t.name, 'Topic', link('topics', t.name)]),
-      ...state.producers.filter(p => has(p.id) || has(p.hostname)).map(p => [p.id, 'Producer', link('producers', p.id)]),
+      ...state.producers.filter(p => has(p.id) || has(p.hostname)).map(p => [p.id, 'nsqd', link('producers', p.id)]),
     ];
-    show(found.length ? found : [['Nothing is called so', '', location.hash]]);
+    show(found.length ? found : [[error ? `Topics cannot be searched. ${error.message}` : 'Nothing is called so', '', location.hash]]);
   };
   const choose = by => {
     const options = $$('li', list);

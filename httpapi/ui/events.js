@@ -29,6 +29,12 @@ const sentences = {
   peer_stuck: e => [shape('s-warn'), name(e.peer), ' is stuck'],
   peer_up: e => [shape('s-ok'), name(e.peer), ' is up'],
   leader: e => [name(e.peer), ' leads now'],
+  leader_elected: e => [name(e.member), ' became the leader'],
+  leadership_transferred: e => ['leadership transferred to ', name(e.member)],
+  peer_joined: e => ['peer ', name(e.member), ' joined'],
+  peer_removed: e => ['peer ', name(e.member), ' removed'],
+  snapshot_restored: () => 'snapshot restored',
+  cluster_recovered: e => ['cluster started from the recovered data of ', name(e.member)],
   reset: () => 'Some events are missing here',
 };
 const ofNewerRelease = e => [e.kind.replaceAll('_', ' '), ' ', name(e.nsqd || e.topic || '')];
@@ -37,7 +43,7 @@ const of = kinds => e => kinds.test(e.kind);
 const groups = [
   ['', 'All', () => true], ['people', 'By people', e => e.by], ['topics', 'Topics and channels', of(/^(topic|channels?)_/)],
   ['registrations', 'Registrations', of(/^producer_/)], ['tombstones', 'Tombstones', of(/^tombstone/)],
-  ['cluster', 'nsqds and peers', of(/^(nsqd_|peer_|leader)/)],
+  ['cluster', 'nsqds and peers', of(/^(nsqd_|peer_|leader|cluster_|snapshot_)/)],
 ];
 
 // time is the hour, and the day if it was another one.
@@ -73,7 +79,8 @@ export function feed(most, long, is = () => true) {
     el('time', {}, e.at ? time(e.at) : 'earlier'),
     long && el('small', {}, e.index ? `#${number(e.index)}` : ''),
     el('span', {}, (sentences[e.kind] || ofNewerRelease)(e), e.count > 1 && (e.nsqd || e.topic) && (e.topic ? ` and ${number(e.count - 1)} more` : ` (${number(e.count)} times)`), e.by && ` by ${e.by}`, long && e.index && e.peer && el('small', {}, `via ${e.peer}`)))),
-  !events.length && el('li.none', {}, long ? 'No such change is recorded.' : 'Nothing has changed yet.'));
+  state.historyError ? el('li.none', {}, state.historyError.status === 401 ? 'Events need a token.' : 'Earlier events could not be read.')
+    : !events.length && el('li.none', {}, long ? 'No such change is recorded.' : 'Nothing has changed yet.'));
 }
 
 export const events = {
@@ -82,7 +89,7 @@ export const events = {
     return [
       el('div.title', {}, el('h1', {}, 'Events'), el('p.actions', {}, pauseButton())),
       tools('events', query, 'Topic or nsqd', 'Events of a topic or an nsqd', groups.map(([key, name]) => [key, name])),
-      feed(200, true, e => is(e) && (!text || [e.topic, e.nsqd, e.peer, e.by].some(name => name?.includes(text)))),
+      feed(200, true, e => is(e) && (!text || [e.topic, e.nsqd, e.peer, e.member, e.by].some(name => name?.includes(text)))),
       el('p.note', {}, 'These are the latest 200 at most. ', state.reach > 0 && `The filters search back to ${time(state.reach)}; changes by people are kept longer. `,
         el('code', {}, 'lookupctl events'), ' shows more.'),
     ];

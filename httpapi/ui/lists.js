@@ -3,10 +3,11 @@
 import { commonPart, copy, el, link, many, number, operands, producerLink, quote, shape, since, style, until } from './dom.js';
 import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
 import { button, denied } from './dialogs.js';
+import { consumersOf } from './clients.js';
 
 // ---- Parts of all lists ----
 
-const mostRows = 500; // more make the page slow
+export const mostRows = 500; // more make the page slow
 
 // settled keeps rows where they were when the list was opened, whatever changes meanwhile.
 function settled(route, rows, key) {
@@ -27,13 +28,13 @@ export function tools(view, query, placeholder, label, tabs) {
 }
 
 // more follows a list that shows some rows and may have others.
-function more(rows, hasMore) {
+export function more(rows, hasMore) {
   if (rows === 0) return el('p.more-rows', {}, 'Nothing matches.');
   return hasMore && el('p.more-rows', {}, `The first ${number(rows)}`,
     rows < mostRows ? el('button', { type: 'button', 'data-do': 'more' }, 'Show 100 more') : '. Type a name to see others.');
 }
 
-const column = (name, kind = '') => el('th' + kind, { scope: 'col' }, name);
+export const column = (name, kind = '') => el('th' + kind, { scope: 'col' }, name);
 const section = (id, title, ...content) => el('section', { 'aria-labelledby': id }, el('h2', { id }, title), content);
 const zonesOf = producers => [...new Set(producers.map(p => p.topology_zone))].sort();
 const httpAddress = p => `${p.broadcast_address.includes(':') ? `[${p.broadcast_address}]` : p.broadcast_address}:${p.http_port}`;
@@ -57,10 +58,10 @@ export const topics = {
       denied(),
       without ? el('p.sentence', {}, wouldLose(route.query.get('without'), without), ' ', el('a', { href: '#/topics' }, 'Show all topics.'))
         : tools('topics', route.query, 'Part of the name', 'Topics whose name has',
-          [['', 'All', all], ['none', 'No producer'], ['lost', 'Lost', state.status.lost_topics], ['one', 'One producer'], ['tombstoned', 'Tombstoned']]),
+          [['', 'All', all], ['none', 'No nsqd'], ['lost', 'Lost', state.status.lost_topics], ['one', 'One nsqd'], ['tombstoned', 'Tombstoned']]),
       topics.length > 0 && el('table.list', {},
-        el('caption.sr', {}, 'Topics with the producers that consumers find'),
-        el('thead', {}, el('tr', {}, column('Topic'), column('Producers'), lanes.map(zone => column(zone, '.wide.lane')), column('Channels', '.wide'))),
+        el('caption.sr', {}, 'Topics with the nsqds that consumers find'),
+        el('thead', {}, el('tr', {}, column('Topic'), column('nsqds'), lanes.map(zone => column(zone, '.wide.lane')), column('Channels', '.wide'))),
         el('tbody', {}, settled(route, topics, t => t.name).map(t => topicRow(t, lanes)))),
       all ? (topics.length > 0 || !without) && more(topics.length, next) : el('p.sentence', {}, 'There is no topic yet. An nsqd creates one with its first message.'),
     ];
@@ -68,8 +69,8 @@ export const topics = {
 };
 
 // wouldLose says what would be if an nsqd, a host or a zone were gone.
-const wouldLose = (name, { nsqds, topics }) => `Without ${name}${nsqds > 1 ? ` (${nsqds} producers)` : ''}, ${topics
-  ? `consumers of ${many(topics, 'topic')} would find no producer.` : 'consumers would still find a producer for every topic that has one.'}`;
+const wouldLose = (name, { nsqds, topics }) => `Without ${name}${nsqds > 1 ? ` (${nsqds} nsqds)` : ''}, ${topics
+  ? `consumers of ${many(topics, 'topic')} would find no nsqd.` : 'consumers would still find an nsqd for every topic that has one.'}`;
 const ifItDied = name => name && el('a.what-if', { href: link('topics', '', new URLSearchParams({ without: name }).toString()) }, 'What if it died?');
 
 function topicRow(t, lanes) {
@@ -91,13 +92,14 @@ function noProducer(absence) {
 
 function squares(count) {
   const most = 6;
-  return count > 0 && el('span.cells', { role: 'img', 'aria-label': many(count, 'producer') },
+  return count > 0 && el('span.cells', { role: 'img', 'aria-label': many(count, 'nsqd') },
     Array.from({ length: Math.min(count, most) }, () => el('i.cell')), count > most && `+${count - most}`);
 }
 
 export const topic = {
   path: ({ item }) => `/v1/topics/${encodeURIComponent(item)}`,
-  draw(_, { name, channels, producers, hidden = [], absence }) {
+  clients: ({ item }) => ({ topic: item, limit: 20 }),
+  draw({ clients }, { name, channels, producers, hidden = [], absence }) {
     const found = producers.filter(p => !p.tombstoned);
     const peer = state.status.peers.find(p => p.name === state.status.seen_by);
     const url = `${location.protocol}//${peer?.http_address || location.host}/lookup?topic=${encodeURIComponent(name)}`;
@@ -105,19 +107,20 @@ export const topic = {
       el('p.up', {}, el('a', { href: '#/topics' }, 'Topics')),
       el('div.title', {},
         el('div', {}, el('h1', {}, name),
-          el('p.sentence', {}, foundOf(found, hidden, absence)), copy(`lookupctl why ${operands(name)}`),
+          el('p.sentence', {}, found.length > 0 && refusalOf(name) || foundOf(found, hidden, absence)), copy(`lookupctl why ${operands(name)}`),
           absence?.lost && ['gone', 'drained'].includes(absence.state) &&
             el('p.note', {}, 'If that is intended: ', copy(`lookupctl topic ack ${operands(name)}`))),
         el('p.actions', {}, inNSQAdmin(`topics/${encodeURIComponent(name)}`),
           button('create-channel', 'Create channel', name), button('delete-topic', 'Delete', name))),
       denied(),
       el('div.split', {},
-        section('producers-title', 'Producers', producers.length ? producersOf(name, producers)
+        section('producers-title', 'nsqds', producers.length ? producersOf(name, producers)
           : el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
           hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id }, shape(p.state === 'drained' ? 's-wait' : 's-warn'), ' ', producerLink(p.id), ` is ${p.state}: lookups leave it out.`))),
         section('channels-title', 'Channels',
           el('ul.plain', {}, channels.map(c => el('li', { 'data-key': c }, c, button('delete-channel', 'Delete', name, c, 'quiet')))),
           !channels.length && el('p.faint', {}, 'None yet. The first consumer creates one.'))),
+      section('consumers-title', 'Consumers', consumersOf(name, clients)),
       section('lookup-title', noQuorum() ? 'What consumers got last' : 'What consumers get',
         el('div.terminal', {}, copy(`curl ${quote(url)}`, 'button.copy.line'),
           el('pre', { tabindex: 0, 'aria-label': 'Answer' }, answerOf(channels, found)))),
@@ -125,12 +128,16 @@ export const topic = {
   },
 };
 
+// refusalOf says that consumers of a topic are refused, if they are.
+const refusalOf = topic => state.status.refusals?.some(r => r.topics?.includes(topic)) &&
+  [shape('s-warn'), 'lookupd keeps refusing consumers of this topic.'];
+
 // foundOf says whom consumers of a topic find and, if nobody, why.
 function foundOf(found, hidden, absence) {
   const zones = zonesOf(found).filter(Boolean).length, all = found.length + hidden.length;
-  if (noQuorum() && found.length) return `Consumers that ask get no answer. The last known producers are ${number(found.length)}.`;
-  if (found.length) return `Consumers find ${hidden.length ? `${found.length} of ` : ''}${many(all, 'producer')}${zones > 1 ? `, in ${zones} zones` : ''}.`;
-  if (!absence) return 'No nsqd has had this topic yet.';
+  if (noQuorum() && found.length) return `Consumers that ask get no answer. The last known nsqds are ${number(found.length)}.`;
+  if (found.length) return `Consumers find ${hidden.length ? `${found.length} of ` : ''}${many(all, 'nsqd')}${zones > 1 ? `, in ${zones} zones` : ''}.`;
+  if (!absence) return 'No nsqd has registered this topic.';
   const nsqd = absence.connected ? producerLink(absence.nsqd) : absence.nsqd;
   const ago = absence.at > 0 && [' ', since(Date.now() - state.ahead - absence.at), ' ago'];
   const reason = {
@@ -138,7 +145,7 @@ function foundOf(found, hidden, absence) {
     deleted: ['the topic was deleted', ago, ' on ', nsqd],
     drained: [nsqd, ' was drained', ago],
   }[absence.state] ?? [nsqd, ` is ${absence.state}`];
-  return [absence.lost && shape('s-warn'), 'Consumers find no producer: ', reason, '.', absence.acknowledged && ' That is acknowledged.'];
+  return [absence.lost && shape('s-warn'), 'Consumers find no nsqd: ', reason, '.', absence.acknowledged && ' That is acknowledged.'];
 }
 
 // producersOf is the table of a topic's producers, by zone.
@@ -150,8 +157,8 @@ function producersOf(topic, producers) {
     el('th', { scope: 'row' }, el('span.state', {}, p.tombstoned ? shape('s-wait') : el('i.cell'), producerLink(p.id))),
     el('td', {}, p.tombstoned && 'tombstoned'),
     el('td.num', {}, !p.tombstoned && button('tombstone', 'Tombstone', topic, httpAddress(p), 'quiet')));
-  return el('table.list.zoned', {}, el('caption.sr', {}, 'Producers of the topic, by zone'),
-    el('thead.sr', {}, el('tr', {}, ['Zone', 'Producer', 'State', 'Action'].map(name => column(name)))),
+  return el('table.list.zoned', {}, el('caption.sr', {}, 'nsqds of the topic, by zone'),
+    el('thead.sr', {}, el('tr', {}, ['Zone', 'nsqd', 'State', 'Action'].map(name => column(name)))),
     zones.map(zone => el('tbody', { 'data-key': zone }, producers.filter(p => p.topology_zone === zone).map(row))));
 }
 
@@ -184,19 +191,19 @@ function trouble(p) {
 
 export const producers = {
   draw(route) {
-    if (state.unseen) return [el('h1', {}, 'Producers'), el('p.sentence', {}, state.unseen.message), denied()];
+    if (state.unseen) return [el('h1', {}, 'nsqds'), el('p.sentence', {}, state.unseen.message), denied()];
     const { peers } = state.status, text = (route.query.get('q') || '').toLowerCase();
     const [, , is] = kinds.find(([key]) => key === route.query.get('state')) || kinds[0];
     const found = state.producers.filter(p => is(p) && [p.id, p.hostname].some(name => name.toLowerCase().includes(text)));
     const worstFirst = found.toSorted((a, b) => isAlone(b) - isAlone(a) || !!trouble(b) - !!trouble(a));
     const rows = settled(route, worstFirst, p => p.id).slice(0, Math.min(route.rows, mostRows));
     return [
-      el('h1', {}, 'Producers'),
-      tools('producers', route.query, 'Address or host name', 'Producers whose address or host name has',
+      el('h1', {}, 'nsqds'),
+      tools('producers', route.query, 'Address or host name', 'nsqds whose address or host name has',
         kinds.map(([key, name, is]) => [key, name, state.producers.filter(is).length])),
       rows.length > 0 && el('table.list', {},
-        el('caption.sr', {}, 'Producers with the peers that hold their sessions'),
-        el('thead', {}, el('tr', {}, column('Producer'), column('Host name', '.wide'), column('Zone', '.wide'),
+        el('caption.sr', {}, 'nsqds with the peers that hold their sessions'),
+        el('thead', {}, el('tr', {}, column('nsqd'), column('Host name', '.wide'), column('Zone', '.wide'),
           peers.map(p => column([p.health !== 'ok' && shape('s-warn'), p.name], '.peer')), column('State', '.wide'))),
         el('tbody', {}, rows.map(p => producerRow(p, peers)))),
       state.producers.length ? more(rows.length, found.length > rows.length)
@@ -225,7 +232,7 @@ export const producer = {
       ...Object.fromEntries((p.addresses ?? []).map(a => [`In ${a.network}`, a.address])),
     };
     return [
-      el('p.up', {}, el('a', { href: '#/producers' }, 'Producers')),
+      el('p.up', {}, el('a', { href: '#/producers' }, 'nsqds')),
       el('div.title', {},
         el('div', {}, el('h1', {}, p.id), el('p.sentence', {},
           trouble(p) ? [shape('s-warn'), 'State: ', trouble(p), '.'] : `It has ${many(p.topics.length, 'topic')}. It is connected to ${many(open, 'peer')}.`,

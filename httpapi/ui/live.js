@@ -15,6 +15,7 @@ export const state = {
   unseen: null, // the error if this user may not read them
   me: {}, // GET /ui/session
   events: [], // the newest first
+  historyError: null, // why the earlier events could not be read
   known: 0, // when the stale answers were true
   ahead: 0, // ms, of this browser's clock before the peer's
   lost: 0, // since when this peer has not answered, 0 if it does
@@ -83,13 +84,15 @@ async function readProducers() {
 let remembered = 0; // index of the last change in it
 let timeOf = () => 0; // of an earlier log entry, about
 async function readHistory() {
-  const { changes, reaches_back: reach } = await read('/v1/history').catch(() => ({ changes: [] })); // an older peer, or a user who may not
+  const { changes = [], reaches_back: reach, error = null } = await read('/v1/history').catch(error => ({ error }));
+  state.historyError = error;
   state.reach = reach && reach + state.ahead;
   for (const c of changes) c.at += state.ahead;
   remembered = changes[0]?.index ?? 0;
   timeOf = index => changes.findLast(c => c.index >= index)?.at ?? 0;
   const before = changes.map((c, i) => ({ ...c, key: `h${c.index}.${i}` }));
-  const told = state.events.filter(isNews);
+  const isRecorded = e => e.kind === 'leader' && changes.some(c => c.kind === 'leader_elected' && c.member === e.peer && Math.abs(c.at - e.at) < 10000);
+  const told = state.events.filter(e => isNews(e) && !isRecorded(e));
   state.events = [];
   add([...told, ...before]);
 }
@@ -117,7 +120,10 @@ export async function refresh() {
   cluster ||= status.cluster_id;
   if (status.cluster_id && status.cluster_id !== cluster) location.reload(); // nothing of before is true of another cluster
   if (state.status) compare(state.status, status);
-  if (status.lost_topics < state.status?.lost_topics) await readHistory(); // The stream has no acknowledgements.
+  // The stream has no acknowledgements, and no changes of the peers.
+  const members = s => String([s.leader, s.peers.map(p => p.id)]);
+  if (state.status && (status.lost_topics < state.status.lost_topics || members(status) !== members(state.status))) await readHistory();
+  else if (state.status && state.historyError && ![401, 404].includes(state.historyError.status)) await readHistory();
   Object.assign(state, { status, check, lost: 0 });
   if (!producers) return;
   // Only a leader knows orphans, and some seconds after their peer went down.

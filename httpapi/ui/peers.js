@@ -16,7 +16,7 @@ const withoutQuorum = () => servesStale() ? 'answers that may be stale' : 'no an
 // answer says whether consumers find their producers, and whether they still would if one
 // more peer died: shape, sentence and colour of each line.
 function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
-  if (state.lost) return [['s-wait', 'Nobody knows whether consumers find their producers.']];
+  if (state.lost) return [['s-wait', 'Nobody knows whether consumers find their nsqds.']];
   if (now === 'starting') return [['s-wait', 'This peer is starting.']];
   if (now === 'no_quorum') {
     const serving = peers.filter(p => p.serving && p.name !== state.status.seen_by).map(p => p.name).join(', ');
@@ -26,8 +26,8 @@ function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
     ];
   }
   if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=lost' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
-  if (!counts.producers) return [['s-wait', counts.topics ? 'No producer is connected.' : 'No producer has registered yet.']];
-  const found = lost ? ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their producers.'];
+  if (!counts.producers) return [['s-wait', counts.topics ? 'No nsqd is connected.' : 'No nsqd has registered yet.']];
+  const found = lost ? ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their nsqds.'];
   const more = peers.some(isDown) ? ' more' : '';
   if (peers.filter(isVoter).length === 1) return [found, ['s-wait', `${lost ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];
   if (tolerance === 0 && servesStale()) return [found, ['warn', `Answers could be stale if one${more} peer died.`, 'warn']];
@@ -36,13 +36,26 @@ function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
   return [found, ['ok', `${lost ? 'All others do, and' : 'They'} still would if ${failures}${more} peer${tolerance > 1 ? 's' : ''} died.`]];
 }
 
+const refusesConsumers = ({ refusals = [] }) => refusals.some(r => r.kind === 'consumer');
+
+// withRefusals puts the clients that keep being refused before the answer. If they are consumers, the lines that say
+// that all is well are not true, and are left out.
+function withRefusals(lines, { refusals = [] }) {
+  if (state.lost || noQuorum() || !refusals.length) return lines;
+  const count = of => of.reduce((sum, r) => sum + r.clients, 0), consumers = count(refusals.filter(r => r.kind === 'consumer'));
+  const others = count(refusals) - consumers;
+  const who = [consumers && many(consumers, 'consumer'), others && many(others, consumers ? 'other client' : 'client')].filter(Boolean).join(' and ');
+  const refused = ['warn', el('a', { href: link('clients', '', 'state=refused') }, `lookupd keeps refusing ${who}.`), 'warn'];
+  return [refused, ...consumers ? lines.slice(0, 1).filter(([mark]) => mark !== 'ok') : lines];
+}
+
 export const overview = {
   draw() {
     const { status, check } = state;
     return [
       el('div.hero', {},
         el('h1.answer', { 'aria-live': noQuorum() ? 'assertive' : 'polite' },
-          answer(status).map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
+          withRefusals(answer(status), status).map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
         el('p.sentence', {}, status.sentence),
         status.counts.producers || status.lost_topics ? counts(status) : !noQuorum() && firstStep(status)),
       attention(status, check),
@@ -61,7 +74,7 @@ export const overview = {
 function counts({ seen_by: peer, counts }) {
   const changed = state.events[0]?.at, of = (view, n, one) => el('a', { href: `#/${view}` }, el('b', {}, number(n)), ` ${one}${n === 1 ? '' : 's'}`);
   return el('p.counts', {}, noQuorum() && state.known > 0 && `What ${peer} knew ${age(Date.now() - state.known)} ago: `,
-    of('topics', counts.topics, 'topic'), ', ', of('producers', counts.producers, 'producer'), '.',
+    of('topics', counts.topics, 'topic'), ', ', of('producers', counts.producers, 'nsqd'), '.',
     changed > 0 && [' Last change ', since(Date.now() - changed), ' ago.'], !noQuorum() && ` As seen by ${peer}.`);
 }
 
@@ -77,7 +90,7 @@ function firstStep({ peers }) {
 function attention(status, check) {
   // The answer says already that one more failure is one too many. Without a quorum, one
   // article tells of all peers that are down.
-  const isSaid = f => noQuorum() ? f.rule === 'peers' : f.rule === 'quorum' && f.impact;
+  const isSaid = f => noQuorum() ? f.rule === 'peers' : f.rule === 'quorum' && f.impact && !refusesConsumers(status);
   const bad = check.findings.filter(f => ['warn', 'crit'].includes(f.level) && !isSaid(f));
   const bySubject = Object.values(Object.groupBy(bad, f => f.subject || f.what));
   return bad.length > 0 && el(`section.attention${bad[0].level === 'crit' ? '.crit' : ''}`, { 'aria-labelledby': 'attention-title' },
@@ -89,7 +102,7 @@ function headline({ rule, level, subject, what }, peers) {
   const down = peers.filter(p => p.health === 'down').map(p => p.name), failed = peers.find(p => p.name === subject && isDown(p));
   if (rule === 'quorum' && level === 'crit') return [down.length ? `${down.join(' and ')} ${down.length > 1 ? 'are' : 'is'} down` : 'This peer has no quorum'];
   if (rule === 'peers' && failed) return [`${subject} is ${failed.health}`, failed.error];
-  return [subject ? what : what[0].toUpperCase() + what.slice(1)]; // A name must keep its case.
+  return [subject || what.startsWith('lookupd') ? what : what[0].toUpperCase() + what.slice(1)]; // A name must keep its case.
 }
 
 function article({ peers }, [first, ...others]) {
@@ -102,11 +115,12 @@ function article({ peers }, [first, ...others]) {
       el('p', {}, sentence(why), sentence(impact),
         others.filter(f => f.rule !== 'orphans').map(f => sentence(f.what)), sentence(step)),
       (command || runbook || producer || lost.length > 0) && el('p.do', {}, command && copy(command), el('span', {},
-        producer && el('a', { href: link('producers', subject) }, 'Show the producer'),
-        lost.length > 0 && el('a', { href: link('producers', '', 'state=alone') }, 'Show the producers'),
+        producer && el('a', { href: link('producers', subject) }, 'Show the nsqd'),
+        lost.length > 0 && el('a', { href: link('producers', '', 'state=alone') }, 'Show the nsqds'),
+        first.rule === 'clients' && el('a', { href: link('clients', '', 'state=refused') }, 'Show the clients'),
         runbook && el('a', { href: runbook }, 'Open the runbook')))),
     lost.length > 0 && peer.orphans_end_ms > 0 && el('p.left', {}, until(peer.orphans_end_ms),
-      ` until consumers lose ${many(lost.length, 'producer').replace(' ', '\u00a0')}`));
+      ` until consumers lose ${many(lost.length, 'nsqd').replace(' ', '\u00a0')}`));
 }
 
 function passed({ findings }) {
@@ -139,7 +153,7 @@ function picture(status, full) {
   const { peers } = status, { rows, most } = sessionsByZone(peers), common = commonPart(rows.map(([zone]) => zone));
   const isGone = p => !full && p.id === without && !isDown(p);
   const mark = p => isDown(p) ? 's-warn' : isGone(p) || noQuorum() ? 's-wait' : p.role === 'leader' ? 's-lead' : 's-ok';
-  const table = el('table', {}, el('caption.sr', {}, 'Sessions of the producers, by zone and peer'),
+  const table = el('table', {}, el('caption.sr', {}, 'Sessions of the nsqds, by zone and peer'),
     el('colgroup', {}, el('col'), peers.map(() => el('col'))),
     el('thead', {}, el('tr', {}, el('td'), peers.map(p => el('th', { scope: 'col' }, shape(mark(p)), el('b', {}, p.name), role(p, isGone(p)))))),
     el('tbody', {}, rows.map(([zone, cells]) => el('tr', {},
@@ -196,9 +210,9 @@ function whatIf({ peers, tolerance, counts }) {
     return say(`Without ${peer.name} there is no quorum. Consumers that ask would get ${withoutQuorum()}. Those that are connected would stay connected.`);
   }
   const only = state.producers.filter(p => p.sessions.every(s => isAt(s, peer) || s.state === 'orphan')).length;
-  return say(`Without ${peer.name}, consumers would still find ${counts.producers === 1 ? 'the producer' : `all ${number(counts.producers)} producers`}. `,
+  return say(`Without ${peer.name}, consumers would still find ${counts.producers === 1 ? 'the nsqd' : `all ${number(counts.producers)} nsqds`}. `,
     isVoter(peer) && (tolerance > 1 ? `${tolerance - 1} more could fail then. ` : 'No other peer could fail then. '),
-    only > 0 && `${many(only, 'producer')} would have to connect to another peer within -inactive-producer-timeout.`);
+    only > 0 && `${many(only, 'nsqd')} would have to connect to another peer within -inactive-producer-timeout.`);
 }
 
 // ---- The view of the peers ----

@@ -1,0 +1,114 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/clients"
+)
+
+// maxClientQueries limits concurrent requests for the clients, each of which makes every peer scan its records.
+const maxClientQueries = 8
+
+// clientSource is not part of node, because a new method would break other implementations of that interface.
+type clientSource interface {
+	Clients(context.Context, clients.Query) api.Clients
+}
+
+var _ clientSource = (*cluster.Node)(nil)
+
+func (s *Server) listClients(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+	source, ok := s.cfg.Cluster.(clientSource)
+	if !ok {
+		return errNotFound
+	}
+	q := clients.Query{
+		Topic: query.Get("topic"), Part: query.Get("part"), Result: api.ClientResult(query.Get("result")),
+	}
+	if q.Result != "" && !slices.Contains(api.ClientResults, q.Result) {
+		return fmt.Errorf("%w: result=%.80q: want one of %v", errInvalidRequest, q.Result, api.ClientResults)
+	}
+	if q.Limit, err = pageLimit(query); err == nil {
+		writeDocument(w, source.Clients(r.Context(), q))
+	}
+	return err
+}
+
+// lookupOutcome is what the handler of /lookup knows about a request beyond its status code.
+type lookupOutcome struct {
+	topic   string // topic saves parsing the query a second time.
+	unknown bool   // unknown is true if a long poll returns empty lists in place of a 404.
+}
+
+// outcomeOf returns where the handler of /lookup notes its outcome.
+func outcomeOf(w http.ResponseWriter) *lookupOutcome {
+	if sw, ok := w.(*statusWriter); ok {
+		return &sw.lookup
+	}
+	return &lookupOutcome{}
+}
+
+// recordClient adds a finished request to the view of the clients, if it is one with which consumers or publishers
+// discover topics and nsqds.
+func (m *middleware) recordClient(w *statusWriter, r *http.Request, kind api.ClientKind) {
+	c, ok := r.Context().Value(connKey{}).(*limitedConn)
+	if !ok || m.clients == nil || r.Method != http.MethodGet {
+		return
+	}
+	id := api.ClientID{Kind: kind, Address: c.address, UserAgent: r.UserAgent()}
+	fromPage := strings.Contains(r.Referer(), uiPrefix)
+	switch {
+	case id.UserAgent == api.UserAgent:
+		return
+	case fromPage:
+	case kind == api.ClientConsumer:
+		if id.Topic = w.lookup.topic; id.Topic == "" {
+			id.Topic = r.URL.Query().Get("topic")
+		}
+		if id.Topic == "" {
+			return
+		}
+	case kind == "":
+		return
+	}
+	// The page counts here too, because browsers abort a handshake before they accept a certificate as an exception.
+	if !c.admitted && c.Shortage == "" && w.code() != http.StatusForbidden {
+		c.admitted = true
+		m.clients.Admit(api.ClientHTTP, c.address)
+	}
+	if !fromPage {
+		result, reason := resultOf(w, r, id.Kind)
+		m.clients.Record(id, result, reason)
+	}
+}
+
+// resultOf classifies the response to a request that recordClient records.
+func resultOf(w *statusWriter, r *http.Request, kind api.ClientKind) (api.ClientResult, api.RefusalReason) {
+	switch status := w.code(); {
+	case status == http.StatusNotFound || w.lookup.unknown:
+		return api.ResultUnknownTopic, ""
+	case status == http.StatusOK && kind == api.ClientConsumer:
+		return api.ResultFound, ""
+	case status == http.StatusOK:
+		return api.ResultServed, ""
+	case status == http.StatusUnauthorized:
+		if _, hasToken := auth.BearerToken(r); hasToken {
+			return api.ResultRefused, api.ReasonWrongToken
+		}
+		return api.ResultRefused, api.ReasonNoToken
+	case status == http.StatusForbidden: // Only refusePlainHTTP responds to these routes with 403.
+		return api.ResultRefused, api.ReasonPlainHTTP
+	case status == http.StatusTooManyRequests || w.Header().Get(api.HeaderError) == api.CodeOverloaded:
+		return api.ResultRefused, api.ReasonLimit
+	case status >= http.StatusInternalServerError:
+		return api.ResultUnavailable, ""
+	}
+	return api.ResultRefused, api.ReasonBadRequest
+}

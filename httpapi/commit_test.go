@@ -1,0 +1,211 @@
+package httpapi_test
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"runtime"
+	"sync"
+	"testing"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// pause blocks the first goroutine that reaches it, until resume is closed. A nil pause blocks nothing.
+type pause struct {
+	once            sync.Once
+	reached, resume chan struct{}
+}
+
+func newPause() *pause { return &pause{reached: make(chan struct{}), resume: make(chan struct{})} }
+
+func (p *pause) wait() {
+	if p != nil {
+		p.once.Do(func() { close(p.reached); <-p.resume })
+	}
+}
+
+// pausingNode is a peer that pauses before a request reads the state, or before it proposes.
+type pausingNode struct {
+	*fakeNode
+	beforeView, beforePropose *pause
+}
+
+func (n pausingNode) View(fn func(*store.View) error) error {
+	n.beforeView.wait()
+	return n.fakeNode.View(fn)
+}
+
+func (n pausingNode) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	n.beforePropose.wait()
+	return n.fakeNode.Propose(ctx, commands...)
+}
+
+func (n pausingNode) RemovePeer(context.Context, string, cluster.RemoveHow) (cluster.Removal, error) {
+	n.cluster.t.Error("a peer was removed")
+	return cluster.Removal{}, nil
+}
+
+func (n *pausingNode) install(c *httpapi.Config) {
+	n.fakeNode = c.Cluster.(*fakeNode)
+	n.cluster.propose(n.id, registry.RaiseFormat{Format: fsm.NewestFormat})
+	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
+	c.Cluster, c.Limits().QuorumTimeout = n, testutil.Timeout // A pause lasts as long as the test needs.
+}
+
+func (n *pausingNode) hash() (hash uint64) {
+	_ = n.fakeNode.View(func(v *store.View) error { hash = v.Hash(); return nil })
+	return hash
+}
+
+func send(t *testing.T, conn net.Conn, request, body string) {
+	t.Helper()
+	_, err := fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s",
+		request, len(body), body)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awaitIdle waits until the server has finished with all connections.
+func (p *peer) awaitIdle() {
+	p.t.Helper()
+	testutil.Eventually(p.t, func() error {
+		if inUse, _ := p.server.Connections(); inUse > 0 {
+			return fmt.Errorf("%d connections are in use", inUse)
+		}
+		return nil
+	})
+}
+
+func TestAbandonedWriteIsDropped(t *testing.T) {
+	t.Parallel()
+	for request, body := range map[string]string{
+		"POST /topic/delete?topic=t":                      "",
+		"POST /channel/delete?topic=t&channel=c":          "",
+		"POST /topic/tombstone?topic=t&node=n1:4151":      "",
+		"POST /channel/create?topic=t&channel=d":          "",
+		"PUT /v1/nsqds/n1:4150?drain=true":                "",
+		"PUT /v1/addresses/n1:4150?network=out&address=h": "",
+		"POST /v1/import":                                 `{"delete":[{"topic":"t"}]}`,
+	} {
+		t.Run(request, func(t *testing.T) {
+			n := &pausingNode{beforeView: newPause()}
+			p := serveOne(t, n.install)
+			before, conn := n.hash(), p.dial()
+			send(t, conn, request, body)
+			<-n.beforeView.reached
+			conn.Close()
+			close(n.beforeView.resume)
+			p.awaitIdle()
+			if n.hash() != before {
+				t.Error("the request has changed the state")
+			}
+		})
+	}
+}
+
+// The removal waits in the socket behind another request, as it would while the process is stopped.
+func TestAbandonedPeerRemovalIsDropped(t *testing.T) {
+	t.Parallel()
+	requireLinux(t)
+	n := &pausingNode{beforeView: newPause()}
+	p := serveOne(t, n.install)
+	conn := p.dial()
+	send(t, conn, "GET /topics", "")
+	send(t, conn, "DELETE /v1/peers/b", "")
+	<-n.beforeView.reached
+	conn.Close()
+	close(n.beforeView.resume)
+	p.awaitIdle()
+}
+
+func TestWritePausedBeforeItsCommit(t *testing.T) {
+	t.Parallel()
+	for name, clientWaits := range map[string]bool{"client waits": true, "client has left": false} {
+		t.Run(name, func(t *testing.T) {
+			n := &pausingNode{beforePropose: newPause()}
+			p := serveOne(t, n.install)
+			conn := p.dial()
+			defer conn.Close()
+			send(t, conn, "POST /topic/delete?topic=t", "")
+			<-n.beforePropose.reached
+			if !clientWaits {
+				conn.Close()
+			}
+			n.cluster.propose(n.id, registry.DeleteTopic{Topic: "t"})
+			n.producer(2, nsqd("n1"), [2]string{"t", "c"})
+			close(n.beforePropose.resume)
+			want := 200
+			if clientWaits {
+				if a := readResponse(t, conn, "POST"); a.status != 200 {
+					t.Errorf("delete: %d %s", a.status, a.body)
+				}
+				want = 404
+			}
+			p.awaitIdle()
+			if a := p.do("GET /lookup?topic=t"); a.status != want {
+				t.Errorf("lookup: %d, want %d", a.status, want)
+			}
+		})
+	}
+}
+
+func requireLinux(t *testing.T) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux reports the state of a socket")
+	}
+}
+
+// A client that has closed only its sending side cannot be told from one that has left, but it learns the outcome.
+func TestHalfClosedClientIsRefused(t *testing.T) {
+	t.Parallel()
+	requireLinux(t)
+	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := &pausingNode{beforeView: newPause()}
+			var conn, socket net.Conn
+			if secure {
+				p, roots, _ := serveTLS(t, n.install)
+				socket = p.dial()
+				conn = tls.Client(socket, &tls.Config{RootCAs: roots, ServerName: "peer.example"})
+			} else {
+				socket = serveOne(t, n.install).dial()
+				conn = socket
+			}
+			defer conn.Close()
+			before := n.hash()
+			send(t, conn, "POST /topic/delete?topic=t", "")
+			if err := socket.(*net.TCPConn).CloseWrite(); err != nil {
+				t.Fatal(err)
+			}
+			close(n.beforeView.resume)
+			if a := readResponse(t, conn, "POST"); a.status != 503 || n.hash() != before {
+				t.Errorf("delete: %d %s; the state has changed: %v", a.status, a.body, n.hash() != before)
+			}
+		})
+	}
+}
+
+func TestRestoreIsRecordedWithItsOperator(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	if a := p.do("POST /v1/snapshot/restored"); !contains(a.body, "OLD_PEERS") {
+		t.Errorf("in the first format: %d %s", a.status, a.body)
+	}
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat})
+	wantDone(t, p, "POST /v1/snapshot/restored")
+	var history httpapi.History
+	p.get(t, "/v1/history?people", &history)
+	if c := history.Changes; len(c) != 1 || c[0].Kind != registry.SnapshotRestored || c[0].By != "127.0.0.1" {
+		t.Errorf("%+v", c)
+	}
+}

@@ -1,0 +1,50 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// The test counts allocations, which do not depend on the load of the machine. It must not run in parallel with others.
+func TestPageCostDoesNotGrowWithTheRegistry(t *testing.T) {
+	measure := func(topics int, path string) float64 {
+		c := newFakeCluster(t, "a")
+		c.propose(c.peers[0].id, registry.RaiseFormat{Format: store.RetirementFormat})
+		var used [][2]string
+		var commands []registry.Command
+		for i := range topics / 2 {
+			name := fmt.Sprintf("t%05d", i)
+			used = append(used, [2]string{name})
+			commands = append(commands,
+				registry.Tombstone{Topic: name, Node: "n1:4151"}, registry.CreateTopic{Topic: name + "-unused"})
+		}
+		c.peers[0].producer(1, nsqd("n1"), used...)
+		c.propose(c.peers[0].id, commands...)
+		p := serve(t, c.peers[0])
+		return testing.AllocsPerRun(5, func() {
+			if a := p.do("GET " + path); a.status != 200 {
+				t.Fatalf("%s: %d %s", path, a.status, a.body)
+			}
+		})
+	}
+	for _, path := range []string{"/v1/topics?limit=10", "/v1/topics?prefix=t0000&part=x", "/v1/unused?limit=10"} {
+		if small, large := measure(100, path), measure(2000, path); large > 2*small {
+			t.Errorf("%s: %.0f allocations with 100 topics, and %.0f with 2000", path, small, large)
+		}
+	}
+}
+
+func TestPageMayStartAfterAnInvalidName(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.producer(1, nsqd("n1"), [2]string{"a", "c"}, [2]string{"b"})
+	var page httpapi.TopicsPage
+	p.get(t, "/v1/topics?after=a%00a", &page)
+	if len(page.Topics) != 1 || page.Topics[0].Name != "b" {
+		t.Errorf("got %+v, want only topic b", page.Topics)
+	}
+}

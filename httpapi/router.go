@@ -1,0 +1,93 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/julienschmidt/httprouter"
+
+	"github.com/lookupd/lookupd/internal/logring"
+)
+
+const v1Prefix = "/v1/"
+
+// router finds the handler and the policy of a request. It does not change after New.
+type router struct {
+	// nsqlookupd's routes use its router, so that redirects, Allow headers and 405 responses are identical.
+	legacy   *httprouter.Router
+	own      *http.ServeMux
+	exact    map[string]pathPolicy
+	prefixes []pathPolicy
+}
+
+// pathPolicy is what the route table says about a path.
+type pathPolicy struct {
+	policy
+	isOwn  bool   // isOwn is true unless the path is left to nsqlookupd's router and error format.
+	label  string // label is one of a fixed set of names, which keeps the number of metric labels bounded.
+	prefix string
+}
+
+func newRouter(rs *responder, legacy, own []route) *router {
+	rt := &router{legacy: httprouter.New(), own: http.NewServeMux(), exact: map[string]pathPolicy{}}
+	failWith := func(err error) http.Handler {
+		return rs.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error { return err })
+	}
+	rt.legacy.NotFound, rt.legacy.MethodNotAllowed = failWith(errNotFound), failWith(errMethodNotAllowed)
+	for _, row := range legacy {
+		if rt.addPolicy(row, false); !row.policy.disabled {
+			rt.legacy.Handler(row.method, row.path, row.access(row.handler))
+		}
+	}
+	methods := map[string][]string{}
+	for _, row := range own {
+		if rt.addPolicy(row, true); row.policy.disabled {
+			continue
+		}
+		rt.own.Handle(row.method+" "+row.path, row.access(row.handler))
+		if row.policy.group == "" { // In a group, the patterns below would conflict with that of its prefix.
+			methods[row.path] = append(methods[row.path], row.method)
+		}
+	}
+	for path, allowed := range methods {
+		rt.own.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Allow", strings.Replace(strings.Join(allowed, ", "), "GET", "GET, HEAD", 1))
+			refusal := errMethodNotAllowed
+			refusal.hint = "use " + strings.Join(allowed, " or ")
+			rs.fail(w, r, fmt.Errorf("%w: %s is not possible here", refusal, r.Method))
+		})
+	}
+	rt.own.HandleFunc(v1Prefix, func(w http.ResponseWriter, r *http.Request) {
+		rs.fail(w, r, fmt.Errorf("%w: there is no route %s", errNotFound, logring.Clip(r.URL.Path)))
+	})
+	return rt
+}
+
+func (rt *router) addPolicy(row route, isOwn bool) {
+	p := pathPolicy{policy: row.policy, isOwn: isOwn, prefix: row.policy.group}
+	p.label = cmp.Or(p.prefix, row.path)
+	if parent, _, hasParameter := strings.Cut(row.path, "/{"); hasParameter {
+		p.label, p.prefix = parent, parent+"/"
+	}
+	if p.prefix == "" {
+		rt.exact[row.path] = p
+	} else {
+		rt.prefixes = append(rt.prefixes, p)
+	}
+}
+
+// policyOf returns the policy for the path of a request, whether or not a handler exists for it.
+func (rt *router) policyOf(r *http.Request) pathPolicy {
+	if p, ok := rt.exact[r.URL.Path]; ok {
+		return p
+	}
+	for _, p := range rt.prefixes {
+		if strings.HasPrefix(r.URL.Path, p.prefix) {
+			return p
+		}
+	}
+	return pathPolicy{isOwn: strings.HasPrefix(r.URL.Path, v1Prefix), label: "other"}
+}
