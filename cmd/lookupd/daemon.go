@@ -23,9 +23,10 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/monitor"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/nsqapi"
-	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/periodic"
+	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -44,8 +45,10 @@ type daemon struct {
 	ctx        context.Context // ctx is canceled by stop and ends the periodic tasks.
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
+	ports      openPorts
 
 	pressure *pressure
+	clients  *clients.Recorder
 	dir      *datadir.Dir
 	node     *cluster.Node
 	sessions atomic.Pointer[session.Manager] // The node may request a status before this is set.
@@ -62,7 +65,7 @@ type daemon struct {
 func newDaemon(cfg *config.Config, log *logging.Logger, onFatal func(error)) *daemon {
 	d := &daemon{
 		cfg: cfg, log: log, onFatal: onFatal, logDropped: func() uint64 { return 0 }, files: monitor.NewFiles(cfg),
-		pressure: newPressure(cfg, log.Logger),
+		pressure: newPressure(cfg, log.Logger), clients: clients.NewRecorder(time.Now),
 	}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
@@ -110,26 +113,23 @@ func (d *daemon) start() (err error) {
 	d.every(monitor.FilePollInterval, d.files.Poll)
 	node := d.cfg.Node
 	node.Dir, node.Version, node.Logger = d.dir, version, d.log.Logger
-	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.diskLow.Load
+	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.isDiskLow
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
-	node.Metrics = cluster.NewMetrics(reg)
+	node.Metrics, node.Clients = cluster.NewMetrics(reg), d.clients
 	nsq := nsqapi.New(d.cfg.NSQDTLS.Config())
-	node.EmptyProbe, node.NSQDs = nsq.EmptyProbe, nsq
+	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {
 		d.node = nil // A failed Open has already closed the node.
 		return err
 	}
-	d.every(diskCheckInterval, func() {
-		var size int64
-		if err := d.node.View(func(v *store.View) error { size = v.FileSize(); return nil }); err == nil {
-			d.pressure.measureDisk(size)
-		}
-	})
+	d.ports.add(func(context.Context) error { return d.node.Disconnect() })
+	d.every(diskCheckInterval, d.checkDisk)
 	sessions := session.NewManager(session.Config{
 		Node: d.node.ID(), Epoch: d.node.Epoch(), InactiveTimeout: d.cfg.Node.InactiveTimeout,
 		Cluster: d.node, Logger: d.log.Logger, Verifier: nsq, WaitForCommit: session.WaitMode(d.cfg.WaitForCommit),
 		RepairChannels: d.cfg.RepairChannels, Limits: session.LimitsFor(d.cfg.MaxRegistrations),
+		FreeMemory: &d.pressure.freeMemory,
 	})
 	sessions.Start()
 	d.sessions.Store(sessions)
@@ -141,11 +141,39 @@ func (d *daemon) start() (err error) {
 	}
 	d.measureLimits()
 	d.every(limitsInterval, d.measureLimits)
-	d.every(monitor.NSQDPollInterval, func() { d.missing.Poll(nsq, d.node.View) })
+	d.every(monitor.NSQDPollInterval, func() {
+		if d.node.Serving() == nil { // An outdated registry lacks nsqds that are registered.
+			d.missing.Poll(nsq, d.node.View)
+		}
+	})
 	members := &metrics.Cluster{Status: d.node.Status, Sizes: d.node.Sizes, Sessions: sessions.Stats}
 	reg.MustRegister(metrics.Collector(d.collectMetrics), metrics.Collector(members.Collect))
 	d.announce()
 	return nil
+}
+
+func (d *daemon) reloadCertificate() {
+	if changed, err := d.certificate.Reload(); err != nil {
+		d.log.Error("cannot load the new HTTPS certificate, keeping the current one: correct the files", "err", err)
+	} else if changed {
+		d.log.Info("reloaded the HTTPS certificate", "ends", d.certificate.Current().Ends().UTC().Format(time.DateTime))
+	}
+}
+
+func (d *daemon) checkDisk() {
+	var (
+		size    int64
+		applied uint64
+	)
+	err := d.node.View(func(v *store.View) error {
+		size = v.FileSize()
+		applied, _ = v.Applied()
+		return nil
+	})
+	if err == nil { // View fails only during shutdown.
+		d.pressure.measureDisk(size)
+		d.pressure.checkSnapshot(d.dir, size, applied)
+	}
 }
 
 func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (err error) {
@@ -153,7 +181,7 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 	cfg.Version, cfg.Logger, cfg.Process = version, d.log.Logger, process{d.log, d.cfg}
 	cfg.Cluster, cfg.Sessions = d.node, sessions
 	cfg.Metrics = promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
-	cfg.Counters = httpapi.NewMetrics(reg)
+	cfg.Counters, cfg.Clients = httpapi.NewMetrics(reg), d.clients
 	cfg.AdminHosts = []string{d.cfg.TCP.BroadcastAddress, d.cfg.TCP.Hostname}
 	if d.certificate != nil {
 		cfg.Certificate = func() *tls.Certificate {
@@ -169,13 +197,14 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 	if err = d.http.Open(); err != nil {
 		return err
 	}
+	d.ports.add(d.http.Close)
 	d.httpAdvertised.Store(d.advertised(d.http.Addr()))
 	return nil
 }
 
 func (d *daemon) openTCP(sessions *session.Manager, counters *tcpproto.Metrics) error {
 	cfg := d.cfg.TCP
-	cfg.Version, cfg.Logger, cfg.Metrics = version, d.log.Logger, counters
+	cfg.Version, cfg.Logger, cfg.Metrics, cfg.Clients = version, d.log.Logger, counters, d.clients
 	cfg.HTTPPort, cfg.Overloaded = d.httpPort, d.pressure.memoryHigh.Load
 	cfg.Open = func(p registry.ProducerInfo) (tcpproto.Session, error) {
 		d.missing.Track(p)
@@ -184,6 +213,7 @@ func (d *daemon) openTCP(sessions *session.Manager, counters *tcpproto.Metrics) 
 	d.tcp = tcpproto.New(cfg)
 	err := d.tcp.Open()
 	if err == nil {
+		d.ports.add(d.tcp.Close)
 		d.tcpAdvertised.Store(d.advertised(d.tcp.Addr()))
 	}
 	return err
@@ -195,6 +225,13 @@ func (d *daemon) advertised(at net.Addr) string {
 
 func (d *daemon) httpPort() int { return d.http.Addr().(*net.TCPAddr).Port }
 
+func (d *daemon) lastPing(nsqd registry.ProducerID) (time.Time, bool) {
+	if sessions := d.sessions.Load(); sessions != nil {
+		return sessions.LastPing(nsqd)
+	}
+	return time.Time{}, false
+}
+
 // maxListedClients limits the length of PeerStatus.WithoutChannels and PeerStatus.Unverified.
 const maxListedClients = 10
 
@@ -203,14 +240,17 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	p.HTTPAddress, _ = d.httpAdvertised.Load().(string)
 	p.TCPAddress, _ = d.tcpAdvertised.Load().(string)
 	p.FreeDisk, p.Security = d.pressure.disk.Load(), d.security()
-	if low := d.pressure.diskLow.Load(); low || p.FreeDisk > 0 { // Otherwise the disk could not be measured.
+	if low := d.pressure.isDiskLow(); low || p.FreeDisk > 0 { // Otherwise the disk could not be measured.
 		p.DiskLow = &low
+	}
+	if problem := d.pressure.diskProblem.Load(); problem != nil {
+		p.DiskProblem = *problem
 	}
 	p.OnNoQuorum, p.RepairChannels = api.NoQuorumMode(d.cfg.OnNoQuorum), new(d.cfg.RepairChannels)
 	if sessions := d.sessions.Load(); sessions != nil {
 		stats := sessions.Stats()
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()
-		p.Refused = stats.Refused
+		p.Refused, p.Missing = stats.Refused, d.missing.List(d.node.View)
 		p.Shared = append(p.Shared, sessions.SharedAddresses()...)
 		without := sessions.WithoutChannels()
 		p.WithoutChannels = without[:min(len(without), maxListedClients)]
@@ -223,7 +263,6 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 	if limits := d.limits.Load(); limits != nil {
 		p.Limits = *limits
 	}
-	p.Missing = d.missing.List(d.node.View)
 }
 
 // announce logs the version, the listen addresses and any risky settings at startup.
@@ -304,12 +343,4 @@ func (d *daemon) stop() error {
 		errs = append(errs, d.dir.Close())
 	}
 	return errors.Join(errs...)
-}
-
-func (d *daemon) reloadCertificate() {
-	if changed, err := d.certificate.Reload(); err != nil {
-		d.log.Error("cannot load the new HTTPS certificate, keeping the current one: correct the files", "err", err)
-	} else if changed {
-		d.log.Info("reloaded the HTTPS certificate", "ends", d.certificate.Current().Ends().UTC().Format(time.DateTime))
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -124,9 +125,14 @@ func oddNames(t *testing.T, d *daemon) {
 	}
 }
 
+// paths lists the files under base without Raft's snapshots, which the peer takes on a timer.
 func paths(t *testing.T, base string) (found []string) {
 	t.Helper()
+	snapshot := regexp.MustCompile(`/raft/snapshots/\d+-\d+-\d+(\.tmp)?$`)
 	err := filepath.WalkDir(base, func(path string, _ fs.DirEntry, err error) error {
+		if snapshot.MatchString(path) {
+			return fs.SkipDir
+		}
 		found = append(found, path)
 		return err
 	})

@@ -48,8 +48,8 @@ var exits = []exitReason{
 	// The file system may be remounted read-write.
 	{
 		datadir.ErrReadOnly, exitFailed,
-		"mount the file system for writing. If systemd runs lookupd, all but /var/lib/lookupd is read-only: create " +
-			"the directory for lookupd's user, " +
+		"mount the file system for writing, or set -data-path to a writable directory. If systemd runs lookupd, " +
+			"all but /var/lib/lookupd is read-only: create the directory for lookupd's user, " +
 			"then add ReadWritePaths=DIR under [Service] with 'systemctl edit lookupd'",
 	},
 	// A restart cannot fix the remaining errors, because the data would be the same.
@@ -63,7 +63,9 @@ var exits = []exitReason{
 	{datadir.ErrOpenToOthers, exitRefused, "chmod 0700 the directory"},
 	{
 		datadir.ErrNotWritable, exitRefused,
-		"change the owner of the directory and its files to the user that runs lookupd",
+		"lookupd needs a directory for its data, which nsqlookupd did not. Set -data-path to one that lookupd's user " +
+			"can write to, or create DIR and make that user its owner. If it has data already, change the owner of " +
+			"the files too. Under systemd, use StateDirectory=lookupd and -data-path=/var/lib/lookupd",
 	},
 	{datadir.ErrNotDirectory, exitRefused, "choose another -data-path"},
 	{datadir.ErrSymlink, exitRefused, "replace the links by files and directories"},

@@ -134,3 +134,12 @@ func TestCertificateOutOfDate(t *testing.T) {
 		})
 	}
 }
+
+// A unit that was written for nsqlookupd has no writable directory, and its operator has never heard of -data-path.
+func TestAdviceForAnUnusableDirectoryNamesTheFlag(t *testing.T) {
+	for _, err := range []error{datadir.ErrNotWritable, datadir.ErrReadOnly, datadir.ErrNotDirectory} {
+		if next := exitFor(err).next; !strings.Contains(next, "-data-path") {
+			t.Errorf("%v: %s", err, next)
+		}
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -101,11 +102,18 @@ func run(args, environ []string, stdout, terminal io.Writer) int {
 			log.Error("next: " + strings.ReplaceAll(next, "DIR", cfg.DataPath))
 		}
 	}
+	var (
+		d       *daemon
+		exiting sync.Once // Closing the ports may cause further errors, but the first one determines the exit code.
+	)
 	exit := func(code int) { // This skips the clean shutdown, because the disk may be hanging or unsafe to write.
-		stderr.Close(logFlushTimeout)
-		os.Exit(code)
+		exiting.Do(func() {
+			d.ports.abort()
+			stderr.Close(logFlushTimeout)
+			os.Exit(code)
+		})
 	}
-	d := newDaemon(cfg, log, func(err error) {
+	d = newDaemon(cfg, log, func(err error) {
 		explain("fatal error, stopping", err)
 		exit(exitFor(err).code)
 	})

@@ -94,7 +94,7 @@ func TestInvalidSettingsAreRejectedByName(t *testing.T) {
 		},
 		{
 			name: "a name that no peer can have", args: []string{"-node-name=my host"},
-			want: []string{"-node-name (flag): invalid node name"},
+			want: []string{"-node-name (flag): invalid peer name"},
 		},
 		{
 			name: "off loopback without -insecure", args: []string{"-join=h1"},

@@ -20,7 +20,8 @@ func (d *daemon) collectMetrics(emit metrics.Emit) {
 	emit("lookupd_memory_live_bytes", "Memory in use, without garbage.", float64(memoryUse().inUse))
 	emit("lookupd_disk_free_bytes", "Free space at -data-path.", float64(d.pressure.disk.Load()))
 	emit("lookupd_disk_low", "1 while this peer rejects new topics and channels, "+
-		"because less than -min-free-disk is free.", metrics.Bool(d.pressure.diskLow.Load()))
+		"because less than -min-free-disk is free or the next snapshot would fail.",
+		metrics.Bool(d.pressure.isDiskLow()))
 	emit("lookupd_log_lines_dropped_total", "Log lines that were not written because nobody read the log.",
 		float64(d.logDropped()))
 	emit("lookupd_insecure", "1 if the peer or gossip port is reachable by others without certificates or a key.",
@@ -57,6 +58,14 @@ func (d *daemon) collectMetrics(emit metrics.Emit) {
 	}
 	if d.certificate != nil {
 		emit("lookupd_certificate_expiry_timestamp_seconds", expiry, float64(d.certificate.Current().Ends().Unix()),
+			"listener", "http")
+	}
+	const lifetime = "Validity period of the certificate of a listener; absent if a CA expires first."
+	if period := d.node.CertificateLifetime(); period > 0 {
+		emit("lookupd_certificate_lifetime_seconds", lifetime, period.Seconds(), "listener", "peer")
+	}
+	if d.certificate != nil {
+		emit("lookupd_certificate_lifetime_seconds", lifetime, d.certificate.Current().Lifetime().Seconds(),
 			"listener", "http")
 	}
 

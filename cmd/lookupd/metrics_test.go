@@ -62,12 +62,14 @@ memory_live_bytes
 snapshot_timestamp_seconds
 backup_timestamp_seconds
 certificate_expiry_timestamp_seconds listener
+certificate_lifetime_seconds listener
 disk_low
 file_errors setting
 nsqds_without_channels
 nsqds_missing
 channel_repairs_total result
 stuck_pauses
+refused_clients kind
 orphans
 states_differ
 insecure
@@ -157,6 +159,7 @@ func TestMetricsReportCertificateExpiry(t *testing.T) {
 	body, _ := getPath(t, d, "/metrics")
 	for _, want := range []string{
 		"\nlookupd_certificate_expiry_timestamp_seconds{listener=\"peer\"} 1.", "\nlookupd_insecure 0\n",
+		"\nlookupd_certificate_lifetime_seconds{listener=\"peer\"} ",
 	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in /metrics", want)

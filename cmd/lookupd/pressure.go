@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync/atomic"
@@ -18,8 +19,11 @@ const (
 	memoryCheckInterval = 100 * time.Millisecond
 	diskCheckInterval   = time.Second
 	gcTuneInterval      = time.Second
+	// memoryRecheckInterval is how often garbage is collected while memory is high. Only a collection shows that memory
+	// has become free, and a peer that refuses work would otherwise run one only every two minutes.
+	memoryRecheckInterval = 5 * time.Second
 
-	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections are refused.
+	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections and registrations are refused.
 	maxMemoryPercent = 90
 
 	// minGCHeadroom is how much the heap may always grow between collections. With Go's default and
@@ -38,8 +42,12 @@ type pressure struct {
 	minFreeDisk config.DiskThreshold
 
 	disk       atomic.Uint64 // The free disk space in bytes.
+	freeMemory atomic.Int64  // The bytes that are left below maxMemory.
 	memoryHigh atomic.Bool   // New connections must be refused.
-	diskLow    atomic.Bool   // New topics and channels must be refused.
+	diskLow    atomic.Bool   // Less than minFreeDisk is free.
+
+	diskProblem  atomic.Pointer[string] // Why the next snapshot would fail although bytes are free, or nil.
+	checkedIndex uint64                 // Only checkSnapshot uses this.
 }
 
 func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
@@ -61,6 +69,11 @@ func (p *pressure) start(every func(time.Duration, func())) {
 	}
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
+		every(memoryRecheckInterval, func() {
+			if p.memoryHigh.Load() {
+				runtime.GC()
+			}
+		})
 	}
 }
 
@@ -90,13 +103,17 @@ func memoryUse() use {
 }
 
 func (p *pressure) measureMemory() {
-	used := memoryUse().inUse
-	high := p.maxMemory > 0 && used > p.maxMemory
+	used, free := memoryUse().inUse, int64(math.MaxInt64)
+	if p.maxMemory > 0 {
+		free = int64(p.maxMemory) - int64(used)
+	}
+	p.freeMemory.Store(free)
+	high := free < 0
 	if p.memoryHigh.Swap(high) == high {
 		return
 	}
 	if high {
-		p.log.Warn("memory limit almost reached: rejecting new connections until memory use falls",
+		p.log.Warn("memory limit almost reached: rejecting new connections and registrations until memory use falls",
 			"in_use", used, "most", p.maxMemory)
 	} else {
 		p.log.Info("memory use is back to normal: accepting new connections", "in_use", used)
@@ -111,6 +128,9 @@ func gogcFor(live uint64) int {
 	const least = 4 << 20 // The live heap is reported as 0 until the first collection.
 	return max(minGOGC, int(minGCHeadroom*100/max(live, least)))
 }
+
+// isDiskLow reports whether new topics and channels must be refused.
+func (p *pressure) isDiskLow() bool { return p.diskLow.Load() || p.diskProblem.Load() != nil }
 
 func (p *pressure) measureDisk(stateSize int64) {
 	free, err := datadir.FreeDisk(p.dataPath)
@@ -129,5 +149,27 @@ func (p *pressure) measureDisk(stateSize int64) {
 			"path", p.dataPath, "free", values.Bytes(free).String(), "min-free-disk", threshold.String())
 	} else {
 		p.log.Info("enough free disk space again: accepting new topics and channels", "free", values.Bytes(free).String())
+	}
+}
+
+// checkSnapshot looks for reasons, other than free bytes, for which the next snapshot would fail. applied is the log
+// index of the state.
+func (p *pressure) checkSnapshot(dir *datadir.Dir, stateSize int64, applied uint64) {
+	if p.minFreeDisk.For(stateSize) == 0 { // The operator has turned the disk check off.
+		return
+	}
+	failing := p.diskProblem.Load() != nil
+	err := dir.CheckSnapshot(stateSize, failing || applied != p.checkedIndex) // An idle peer writes nothing.
+	p.checkedIndex = applied
+	switch {
+	case err != nil:
+		p.diskProblem.Store(new(err.Error()))
+		if !failing {
+			p.log.Warn("the next snapshot would fail: rejecting new topics and channels until you correct that",
+				"err", err)
+		}
+	case failing:
+		p.diskProblem.Store(nil)
+		p.log.Info("snapshots can be written again")
 	}
 }

@@ -16,10 +16,11 @@ func (d *daemon) security() *cluster.Security {
 		PeerTLS: d.cfg.Node.Certificates.Given(), GossipKey: d.cfg.Node.GossipKeyFile != "",
 	}
 	if ends, ok := d.node.CertificateEnds(); ok {
-		s.CertificateEnds = ends.Unix()
+		s.CertificateEnds, s.CertificateLifetimeMS = ends.Unix(), d.node.CertificateLifetime().Milliseconds()
 	}
 	if d.certificate != nil {
-		s.HTTPCertificateEnds = d.certificate.Current().Ends().Unix()
+		c := d.certificate.Current()
+		s.HTTPCertificateEnds, s.HTTPCertificateLifetimeMS = c.Ends().Unix(), c.Lifetime().Milliseconds()
 	}
 	s.FileErrors = d.files.Errors()
 	return s

@@ -33,7 +33,9 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 		"-peer-tls-cert=" + files.Certificate, "-peer-tls-key=" + files.Key,
 		"-peer-tls-root-ca-file=" + files.Authorities,
 	}
-	https := secretstest.WriteServer(t, dir, authority.Issue(t, secretstest.Host("localhost")))
+	https := secretstest.WriteServer(t, dir,
+		authority.Issue(t, secretstest.Host("localhost"), secretstest.Valid(-24*time.Hour, time.Hour)))
+	renewed := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("localhost")))
 	key := "-gossip-key-file=" + secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey())
 	for name, test := range map[string]struct {
 		flags            []string
@@ -60,6 +62,10 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 			[]string{"-http-tls-cert=" + https.Certificate, "-http-tls-key=" + https.Key},
 			"certificates",
 			"the certificate of the HTTP port of solo expires on ", httpapi.LevelCrit, false,
+		},
+		"a short-lived HTTP certificate": {
+			[]string{"-http-tls-cert=" + renewed.Certificate, "-http-tls-key=" + renewed.Key},
+			"certificates", "no certificate is due for renewal", httpapi.LevelOK, true,
 		},
 		"address that does not answer": {
 			[]string{"-broadcast-address=nowhere.invalid"},
@@ -108,7 +114,13 @@ func getInsecure(d *daemon, path string) (*http.Response, error) {
 }
 
 // healthyCheck waits until the cluster is healthy and returns the result of /v1/check.
-func healthyCheck(t *testing.T, d *daemon) (c httpapi.Check) {
+func healthyCheck(t *testing.T, d *daemon) httpapi.Check {
+	t.Helper()
+	return awaitCheck(t, d, "Healthy")
+}
+
+// awaitCheck returns the first check whose status begins with a prefix.
+func awaitCheck(t *testing.T, d *daemon, prefix string) (c httpapi.Check) {
 	t.Helper()
 	testutil.Eventually(t, func() error {
 		response, err := getInsecure(d, "/v1/check")
@@ -120,7 +132,7 @@ func healthyCheck(t *testing.T, d *daemon) (c httpapi.Check) {
 		if err := json.NewDecoder(response.Body).Decode(&c); err != nil {
 			return err
 		}
-		if !strings.HasPrefix(c.Status, "Healthy") {
+		if !strings.HasPrefix(c.Status, prefix) {
 			return errors.New(c.Status)
 		}
 		return nil
@@ -366,7 +378,8 @@ func TestStatusReportsLowDiskAndNoQuorumMode(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if f := healthyCheck(t, d).Findings[0]; f.Rule != "disk" || f.Level != httpapi.LevelCrit {
+	const degraded = "Degraded. 1 of 1 peers up; one more failure stops the cluster. The disk of"
+	if f := awaitCheck(t, d, degraded).Findings[0]; f.Rule != "disk" || f.Level != httpapi.LevelCrit {
 		t.Errorf("most severe finding: %+v", f)
 	}
 	if body, _ := getPath(t, d, "/v1/status"); !strings.Contains(body, `"serving":true,"on_no_quorum":"stale"`) {

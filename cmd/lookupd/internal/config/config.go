@@ -78,9 +78,9 @@ func newFlags(cfg *Config) *flag.FlagSet {
 		"the same for one IP address; raise it for clients behind a proxy or NAT")
 
 	add(fs, &cfg.Node.InactiveTimeout, values.Duration, "inactive-producer-timeout", 300*time.Second,
-		"how long lookups return a silent producer, or one whose peer is down")
+		"how long lookups return a silent nsqd, or one whose peer is down")
 	add(fs, &cfg.Node.TombstoneLifetime, values.Duration, "tombstone-lifetime", 45*time.Second,
-		"how long a tombstoned producer stays hidden from a topic")
+		"how long a tombstoned nsqd stays hidden from a topic")
 	add(fs, &cfg.OnNoQuorum, values.Text, "on-no-quorum", "error",
 		"answer to lookups without a quorum: error (503) or stale (last known data)")
 	add(fs, &cfg.WaitForCommit, values.Text, "wait-for-commit", "auto",
@@ -99,7 +99,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	fs.Var(values.NewListFlag(&cfg.Node.Join, values.Address("")), "join",
 		"peers to contact at start, as host[:4163]; comma-separated or repeated")
 	add(fs, &cfg.Node.BootstrapExpect, values.Int, "bootstrap-expect", 0,
-		"number of new peers that form the cluster, usually 3; ignored once it exists")
+		"number of new peers that form the cluster, usually 3; afterwards, checks expect as many voters")
 	add(fs, &cfg.Node.NonVoter, values.Switch, "non-voter", false,
 		"join as a non-voting peer; it still serves all clients")
 	add(fs, &cfg.Node.CleanupDeadPeers, values.Switch, "cleanup-dead-peers", false,
@@ -142,7 +142,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 		"networks from which nsqds may connect; comma-separated or repeated (default: all)")
 
 	add(fs, &cfg.Node.ClusterName, values.Text, "cluster-name", "",
-		"what people call the cluster: 'lookupctl status', its questions and the web page show it")
+		"name to show in 'lookupctl status' and on the page; a new peer ignores peers with another name")
 	add(fs, &cfg.HTTP.UI, values.Switch, "ui", true, "serve the operator's web page at /ui/")
 	add(fs, &cfg.HTTP.NSQAdminURL, values.Text, "nsqadmin-url", "",
 		"nsqadmin that the web page links to, for depths and rates")

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -40,21 +39,17 @@ func TestFlagsAreDocumented(t *testing.T) {
 }
 
 func TestOutdatedSettingsAreDocumented(t *testing.T) {
-	table, fixed := "\n| outdated | use | note |\n|---|---|---|\n", []string{}
+	table := "\n| outdated | use | note |\n|---|---|---|\n"
 	for _, row := range deprecated {
 		for _, name := range strings.Fields(row.names) {
 			use := "`-" + row.successor + "`"
 			if row.factor > 1 {
 				use += fmt.Sprintf(", %d times as high", row.factor)
 			}
-			if row.successor == "" {
-				fixed = append(fixed, "`"+name+"`")
-			} else {
+			if row.successor != "" {
 				table += fmt.Sprintf("| `%s` | %s | %s |\n", name, use, row.why)
 			}
 		}
 	}
-	slices.Sort(fixed)
-	table += "\nThese limits are fixed now, so remove them: " + strings.Join(fixed, ", ") + ".\n"
 	testutil.GeneratedSection(t, docs+"upgrade.md", table, *update)
 }

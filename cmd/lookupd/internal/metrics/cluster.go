@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/memo"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -50,7 +51,7 @@ func emitCluster(emit Emit, s cluster.Status, sizes cluster.Sizes, sessions sess
 	for _, p := range s.Peers {
 		orphans += p.Orphans
 		for _, other := range p.Foreign {
-			if other.InJoin {
+			if other.BelongsWith(s.Peers) {
 				foreign[other.ID] = true
 			}
 		}
@@ -79,7 +80,7 @@ func emitCluster(emit Emit, s cluster.Status, sizes cluster.Sizes, sessions sess
 	}
 	suffrage["foreign"] = len(foreign)
 	for name, n := range suffrage {
-		emit("lookupd_peers", "Known peers; the foreign ones are in -join, and belong to other clusters.", float64(n),
+		emit("lookupd_peers", "Known peers; the foreign ones belong here, but are in other clusters.", float64(n),
 			"suffrage", name)
 	}
 	emit("lookupd_healthy", "1 if the cluster is healthy, as this peer sees it.", Bool(s.State == cluster.StateHealthy))
@@ -90,6 +91,14 @@ func emitCluster(emit Emit, s cluster.Status, sizes cluster.Sizes, sessions sess
 	emit("lookupd_lost_topics", "Topics that had nsqds, and of which lookups return none now.", float64(s.LostTopics))
 	emit("lookupd_stuck_pauses", "Topics that channel repair may have paused on an nsqd, and cannot unpause yet.",
 		float64(s.StuckPauses))
+	refused := map[api.ClientKind]int{}
+	for _, r := range s.Refusals {
+		refused[r.Kind] += r.Clients
+	}
+	for _, kind := range api.ClientKinds {
+		emit("lookupd_refused_clients", "Clients that keep being refused, in the whole cluster.",
+			float64(refused[kind]), "kind", string(kind))
+	}
 	emit("lookupd_states_differ", "1 if another peer has different data at the same index.", Bool(s.StatesDifferAt > 0))
 	if s.Leader != s.SeenBy { // Only the leader reports orphans, so that a sum over all peers counts them once.
 		orphans = 0
@@ -99,7 +108,7 @@ func emitCluster(emit Emit, s cluster.Status, sizes cluster.Sizes, sessions sess
 		map[string]int{
 			"orphan": orphans, "open": sessions.Sessions - sessions.Suspended, "suspended": sessions.Suspended,
 		})
-	byState("lookupd_producers", "Producers in the registry by state; lookups leave out suspended ones.",
+	byState("lookupd_producers", "nsqds in the registry by state; lookups leave out suspended ones.",
 		map[string]int{"active": sizes.ActiveProducers, "suspended": sizes.SuspendedProducers})
 	byState("lookupd_gossip_members",
 		"Peers seen by gossip (alive), and peers of the cluster that it does not see (absent).",

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 )
@@ -24,11 +25,14 @@ func TestClusterExportsCachedStatus(t *testing.T) {
 		return cluster.Status{
 			SeenBy: "a", Leader: "a", State: cluster.StateDegraded, Tolerance: 1, StatesDifferAt: 7,
 			ChannelRepair: cluster.ChannelRepair{StuckPauses: 4},
+			RefusedClients: api.RefusedClients{Refusals: []api.Refusal{
+				{Kind: "consumer", Clients: 2}, {Kind: "consumer", Clients: 3}, {Kind: "nsqd", Clients: 1},
+			}},
 			Peers: []cluster.PeerStatus{
 				{
 					Name: "a", ID: "a-1", Role: cluster.RoleLeader, Health: cluster.HealthOK,
 					Foreign: []cluster.ForeignPeer{
-						{ID: "x-1", InJoin: true}, {ID: "y-1", InJoin: true}, {ID: "z-1"},
+						{ID: "x-1", InJoin: true}, {ID: "y-1", InJoin: true}, {ID: "z-1"}, {ID: "b-1"},
 					},
 					PeerSessions: cluster.PeerSessions{Missing: []registry.ProducerID{"n1:4150"}},
 				},
@@ -64,12 +68,16 @@ lookupd_peer_lag_entries{peer="c"} 0
 lookupd_peer_up{peer="b"} 0
 lookupd_peer_up{peer="b-2"} 1
 lookupd_peer_up{peer="c"} 1
-lookupd_peers{suffrage="foreign"} 2
+lookupd_peers{suffrage="foreign"} 3
 lookupd_peers{suffrage="joining"} 1
 lookupd_peers{suffrage="non-voter"} 1
 lookupd_peers{suffrage="voter"} 2
 lookupd_producers{state="active"} 5
 lookupd_producers{state="suspended"} 6
+lookupd_refused_clients{kind="consumer"} 5
+lookupd_refused_clients{kind="http"} 0
+lookupd_refused_clients{kind="nsqd"} 1
+lookupd_refused_clients{kind="peer"} 0
 lookupd_sessions{state="open"} 7
 lookupd_sessions{state="orphan"} 3
 lookupd_sessions{state="suspended"} 2
