@@ -23,6 +23,7 @@ const module = "github.com/lookupd/lookupd/"
 var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
+	"internal/clients":    {"internal/api", "registry"},
 	"internal/health":     {"internal/api", "internal/nsqstats", "internal/text", "registry"},
 	"internal/memo":       {},
 	"internal/fallback":   {"store", "registry"},
@@ -35,7 +36,7 @@ var arrows = map[string][]string{
 	"internal/rate":       {},
 	"internal/repair":     {"internal/logring", "internal/nsqstats", "store", "registry"},
 	"internal/secrets":    {"internal/files"},
-	"internal/supervisor": {"internal/v1"},
+	"internal/supervisor": {"internal/api", "internal/v1"},
 	"internal/tcp":        {},
 	"internal/text":       {},
 	"internal/testutil":   {"internal/supervisor"},
@@ -45,21 +46,26 @@ var arrows = map[string][]string{
 	"fsm":                 {"store", "registry"},
 	"cluster/peerpb":      {},
 	"cluster/transport":   {"cluster/peerpb", "registry", "internal/secrets", "internal/logring", "internal/tcp"},
-	"cluster/membership":  {"store", "registry", "internal/secrets", "internal/logring", "internal/tcp"},
 	"cluster/offline":     {"fsm", "store", "registry"},
 	"cluster/orphans":     {"store", "registry"},
+	"cluster/membership": {
+		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
+	},
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi",
-		"internal/periodic", "internal/repair", "internal/secrets",
+		"internal/clients", "internal/periodic", "internal/repair", "internal/secrets",
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
 		"internal/rate",
 	},
-	"tcpproto": {"session", "cluster", "fsm", "store", "registry", "internal/logring", "internal/rate", "internal/tcp"},
+	"tcpproto": {
+		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/clients", "internal/logring",
+		"internal/rate", "internal/tcp",
+	},
 	"httpapi": {
-		"internal/fallback", "internal/periodic",
+		"internal/clients", "internal/fallback", "internal/periodic",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
 		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/values",
 	},
@@ -67,7 +73,8 @@ var arrows = map[string][]string{
 	"cmd/lookupd": {
 		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
 		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
-		"internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp", "internal/values",
+		"internal/clients", "internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp",
+		"internal/values",
 	},
 	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
 	// backups and the data directories of stopped peers.

@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 func newAddress(e *env) *cobra.Command {
@@ -46,7 +47,8 @@ first label of what each announces. Without a port, it is the one that nsqd anno
   lookupctl nsqd address nsqd-1:4150 outside --remove`
 	cmd.Flags().IntVar(&httpPort, "http-port", 0, "nsqd's HTTP port in that network (default: the announced one)")
 	cmd.Flags().BoolVar(&remove, "remove", false, "remove the address")
-	cmd.Flags().BoolVar(&force, "force", false, "with --remove: also remove the last address of a named network")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"with --remove: remove a named network's last address even before all peers are upgraded")
 	return cmd
 }
 
@@ -123,8 +125,12 @@ func checkAddressChange(ctx context.Context, lookupd *client.Client, a registry.
 	case !slices.ContainsFunc(inNetwork, func(b registry.NetworkAddress) bool { return b.NSQD == a.NSQD }):
 		return fmt.Errorf("%s has no address in %s", a.NSQD, a.Network)
 	case len(inNetwork) == 1 && registry.ValidName(a.Network) && !force:
-		return fmt.Errorf("this is the last address in %s, so lookups with ?network= would fail. --force removes it",
-			a.Network)
+		status, _, err := lookupd.Status(ctx)
+		if err != nil || status.Format >= store.ConditionFormat {
+			return err
+		}
+		return fmt.Errorf("this is the last address in %s, and not all peers are upgraded, "+
+			"so lookups with ?network= would fail. --force removes it", a.Network)
 	}
 	return nil
 }

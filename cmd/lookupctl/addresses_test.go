@@ -13,6 +13,7 @@ func TestAddressDryRunRejectsWhatPeerWould(t *testing.T) {
 	stored := []registry.NetworkAddress{{NSQD: "n:1", Network: "out"}, {NSQD: "n:1", Network: "10.0.0.0/8"}}
 	p := newFakePeer(t, map[string]any{
 		"GET /v1/addresses": api.Addresses{Addresses: stored},
+		"GET /v1/status":    api.Status{Format: 4},
 		"PUT /v1/addresses/n:1?force=true&network=out&remove=true": struct{}{},
 	})
 	for args, want := range map[string]string{
@@ -31,6 +32,18 @@ func TestAddressDryRunRejectsWhatPeerWould(t *testing.T) {
 		if (code == exitOK) != (want == "") || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit code %d: %s", args, code, stderr)
 		}
+	}
+}
+
+func TestAddressDryRunAcceptsLastAddressAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/addresses": api.Addresses{Addresses: []registry.NetworkAddress{{NSQD: "n:1", Network: "out"}}},
+		"GET /v1/status":    api.Status{Format: 6},
+	})
+	code, _, stderr := call(t, nil, "nsqd", "address", "n:1", "out", "--remove", "--dry-run", "-a", p.address)
+	if code != exitOK {
+		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
 

@@ -37,17 +37,18 @@ func newCheck(e *env) *cobra.Command {
 			if format != "" && !slices.Contains(checkFormats, format) {
 				return usage.Errorf("--format %q: want one of %s", format, text.List(checkFormats))
 			}
-			check, _, err := client.Get[api.Check](ctx, e.lookupd, api.PathCheck)
+			lookupd := e.preferQuorum(ctx)
+			check, _, err := client.Get[api.Check](ctx, lookupd, api.PathCheck)
 			if err != nil {
 				return err
 			}
-			status, _, err := e.lookupd.Status(ctx)
+			status, _, err := lookupd.Status(ctx)
 			if err != nil {
 				return err
 			}
 			findings := health.CheckSize(status.Peers, expect)
 			if withProbe {
-				p := probe(ctx, e.lookupd.AllowStale(), e.nsq, status.Peers)
+				p := probe(ctx, lookupd.AllowStale(), e.nsq, status.Peers)
 				findings = append(findings, p.Findings()...)
 				if p.NSQDsErr == nil && p.Skipped == 0 { // Otherwise a registered nsqd could pass for a departed one.
 					departures := health.Departures(health.Evidence{Status: status, NSQDs: p.NSQDs})

@@ -137,9 +137,16 @@ func longOptions(args []string) []string {
 	return fixed
 }
 
-// aliases returns hidden commands under the names that operators know from Consul and etcd.
+// hidden keeps a command out of the help, because another one does the same.
+func hidden(cmd *cobra.Command) *cobra.Command {
+	cmd.Hidden = true
+	return cmd
+}
+
+// aliases returns hidden commands under the names that operators know from earlier releases, Consul and etcd.
 func aliases(e *env) []*cobra.Command {
 	all := []*cobra.Command{
+		newPeers(e, "peers"), newSessions(e, "producers"), group("producer", "Show an nsqd", newShowNSQD(e)),
 		group("operator", "Consul's commands",
 			group("raft", "Consul's commands", newPeers(e, "list-peers"), withID(newPeerRemove(e, "remove-peer NAME")),
 				withID(newTransfer(e, "transfer-leader [NAME]"))),
@@ -158,10 +165,7 @@ func aliases(e *env) []*cobra.Command {
 		instead("compaction", "not needed: lookupd compacts its data by itself"),
 		instead("leave", "a peer that is stopped stays a member; lookupctl peer remove NAME takes it out for good"),
 	}
-	for _, cmd := range all {
-		cmd.Hidden = true
-	}
-	return all
+	return mapped(all, hidden)
 }
 
 // withID also takes the peer as -id, as Consul does.

@@ -46,7 +46,7 @@ func candidates(ctx context.Context, c *client.Client, word string, args []strin
 		names, _, _ = c.Topics(ctx)
 	case "CHANNEL":
 		names, _, _ = c.Channels(ctx, args[0])
-	case "NODE":
+	case "HOST:PORT":
 		topic, _, _ := c.Lookup(ctx, args[0], "")
 		return mapped(topic.Producers, registry.ProducerInfo.HTTPAddress)
 	case "ADDRESS":

@@ -41,7 +41,7 @@ func newDev(e *env) *cobra.Command {
 		cmd.Flags().IntVar(&d.size.peers, "peers", 3, fmt.Sprintf("number of peers, 1 to %d", maxDevPeers))
 		cmd.Flags().IntVar(&d.size.nsqds, "nsqd",
 			1, fmt.Sprintf("number of nsqds, 0 to %d, if nsqd is on PATH", maxDevNSQDs))
-		cmd.Flags().IntVar(&d.size.load, "load", 0, fmt.Sprintf("number of simulated producers, 0 to %d", maxDevLoad))
+		cmd.Flags().IntVar(&d.size.load, "load", 0, fmt.Sprintf("number of simulated nsqds, 0 to %d", maxDevLoad))
 		return cmd
 	}
 	control := func(verb, short string) *cobra.Command { // These commands call the running dev process.
@@ -55,7 +55,7 @@ func newDev(e *env) *cobra.Command {
 	}
 	cmd := up("dev", "Run a test cluster on this machine")
 	cmd.Long = `Runs three real peers on loopback until you press Ctrl-C.
-Also starts nsqd and nsqadmin if they are on PATH. --load adds simulated producers: sessions as nsqds have them,
+Also starts nsqd and nsqadmin if they are on PATH. --load adds simulated nsqds: sessions as real ones have them,
 without messages. From another terminal, the sub-commands kill, start and restart one of the processes.`
 	cmd.PersistentFlags().StringVar(&d.dir, "dir", "",
 		"directory for data and logs; existing data is reused (default: a temporary directory)")

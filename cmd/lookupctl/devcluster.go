@@ -202,7 +202,7 @@ func (c *devCluster) start(ctx context.Context) error {
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
 		all, err := registrations(ctx, c.peers.Peers[0])
 		if err == nil && len(all) < c.size.load {
-			err = fmt.Errorf("only %d of %d simulated producers are registered", len(all), c.size.load)
+			err = fmt.Errorf("only %d of %d simulated nsqds are registered", len(all), c.size.load)
 		}
 		return err
 	})
@@ -236,7 +236,7 @@ func (c *devCluster) describe(ctx context.Context) string {
 		if n := supervisor.LoadTopics(c.size.load); n > 1 {
 			topics = fmt.Sprintf("topics %s to %s", supervisor.LoadTopic(0), supervisor.LoadTopic(n-1))
 		}
-		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.size.load, "producer"), topics)
+		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.size.load, "nsqd"), topics)
 	}
 	if len(c.nsqds) == 0 && c.size.nsqds > 0 {
 		line("-- nsqd is not on PATH, so it does not run")
@@ -251,7 +251,7 @@ func (c *devCluster) describe(ctx context.Context) string {
 	}
 	line("  curl '%s'     # asked %s", last.URL("/lookup?topic=orders"), last.Name())
 	if c.load != nil {
-		line("  lookupctl -a %s producers", last.HTTPAddress())
+		line("  lookupctl -a %s nsqd sessions", last.HTTPAddress())
 	}
 	if err == nil {
 		line("  lookupctl dev kill %s     # kills the leader", leader.Name())

@@ -107,6 +107,16 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 	return nil
 }
 
+// preferQuorum returns the client for a command that judges the whole cluster.
+func (e *env) preferQuorum(ctx context.Context) *client.Client {
+	lookupd, skipped := e.lookupd.PreferQuorum(ctx)
+	if len(skipped) > 0 {
+		e.out.Notef("This is the view of %s. Skipped because it is starting or has no quorum: %s.",
+			lookupd.Addresses[0], text.List(skipped))
+	}
+	return lookupd
+}
+
 // confirm asks before a change of the cluster. The prompt starts with the cluster's name, if it has one.
 func (e *env) confirm(ctx context.Context, format string, args ...any) error {
 	var status api.Status

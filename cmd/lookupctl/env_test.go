@@ -41,7 +41,7 @@ func TestReadFailsOver(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, out, stderr := call(t, how.env, append([]string{"lookup", "t"}, how.args...)...)
-			if code != exitOK || !strings.HasPrefix(out, "t: 1 producer, 2 channels: c d\n") ||
+			if code != exitOK || !strings.HasPrefix(out, "t: 1 nsqd, 2 channels: c d\n") ||
 				!strings.Contains(out, "[::1]:4150") {
 				t.Errorf("exit code %d\n%s%s", code, out, stderr)
 			}

@@ -56,29 +56,41 @@ func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, n
 	return slices.DeleteFunc(holders, func(h *holder) bool { return h == nil }), errors.Join(errs...)
 }
 
+// describeHolders says what deleting a name on its nsqds would destroy.
+func describeHolders(name registry.Name, holders []*holder, unreachable error) effect {
+	result := effect{text: fmt.Sprintf("%s is on %s.", health.Describe(name), text.Plural(len(holders), "nsqd"))}
+	for _, h := range holders {
+		result.text += fmt.Sprintf("\n  %s  %s unread", h.ID, text.Plural(h.unread, "message"))
+		for _, user := range h.users {
+			result.text += "\n    " + user + ", and may create it again"
+		}
+		inUse := h.unread > 0 || len(h.users) > 0
+		result.facts = append(result.facts, fmt.Sprint(h.ID, " ", inUse))
+	}
+	if unreachable != nil {
+		result.text += "\n" + unreachable.Error()
+	}
+	return result
+}
+
 // deleteEverywhere deletes a name in the registry, and then on each nsqd that has it. In the opposite
 // order, reconnecting consumers would create it again.
 func deleteEverywhere(ctx context.Context, e *env, name registry.Name) error {
-	nsqds, err := registeredNSQDs(ctx, e.lookupd)
-	if err != nil {
-		return err
-	}
-	holders, unreachable := findHolders(ctx, e.nsq, nsqds, name)
-	if _, _, err := e.lookupd.Lookup(ctx, name.Topic, ""); err != nil && len(holders) == 0 {
-		return errors.Join(err, unreachable)
+	var nsqds []nsqapi.NSQD
+	var holders []*holder
+	var unreachable error
+	inspect := func() (_ effect, err error) {
+		if nsqds, err = registeredNSQDs(ctx, e.lookupd); err != nil {
+			return effect{}, err
+		}
+		holders, unreachable = findHolders(ctx, e.nsq, nsqds, name)
+		if _, _, err := e.lookupd.Lookup(ctx, name.Topic, ""); err != nil && len(holders) == 0 {
+			return effect{}, err
+		}
+		return describeHolders(name, holders, unreachable), nil
 	}
 	what := health.Describe(name)
-	effect := fmt.Sprintf("%s is on %s.", what, text.Plural(len(holders), "nsqd"))
-	for _, h := range holders {
-		effect += fmt.Sprintf("\n  %s  %s unread", h.ID, text.Plural(h.unread, "message"))
-		for _, user := range h.users {
-			effect += "\n    " + user + ", and may create it again"
-		}
-	}
-	if unreachable != nil {
-		effect += "\n" + unreachable.Error()
-	}
-	if err := preview(ctx, e, effect, "delete "+what+", with its messages"); err != nil || e.dryRun {
+	if err := preview(ctx, e, "delete "+what+", with its messages", inspect); err != nil || e.dryRun {
 		return errors.Join(err, unreachable)
 	}
 	r, err := e.lookupd.Do(ctx, http.MethodPost, nsqapi.ChangePath("delete", name), nil)

@@ -112,8 +112,9 @@ func (p *fakePeer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	p.asked = append(p.asked, request)
 	p.tokens = append(p.tokens, r.Header.Get("Authorization"))
+	response := p.responses[request]
 	p.mu.Unlock()
-	switch body := p.responses[request].(type) {
+	switch body := response.(type) {
 	case nil:
 		w.WriteHeader(http.StatusTeapot)
 	case int:

@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
@@ -185,7 +186,31 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfConsumers(ctx)
 	return c.apply(ctx, s, afterCutover)
+}
+
+// warnOfConsumers lists the consumers that seem to use only the nsqlookupds. It does not stop the cutover, because
+// consumers that connect to nsqds directly, or that reach lookupd from another address, look the same.
+func (c *migrateCommand) warnOfConsumers(ctx context.Context) {
+	consumers, err := c.migration.UnmovedConsumers(ctx)
+	if err != nil {
+		c.out.Notef("Cannot tell whether all consumers use lookupd: %v", err)
+	}
+	if len(consumers) == 0 {
+		return
+	}
+	c.out.Notef("These consumers are connected to nsqds, but were not seen to find their topic through lookupd:")
+	for _, consumer := range consumers {
+		lookups := "no lookup seen"
+		if consumer.Refusal != "" {
+			lookups = "refused: " + health.DescribeRefusal(consumer.Refusal)
+		}
+		c.out.Notef("  %s/%s at %s (%.80q): %s",
+			consumer.Topic, consumer.Channel, consumer.Address, consumer.Hostname, lookups)
+	}
+	c.out.Notef("If they use the nsqlookupds, they find no nsqd after the cutover. " +
+		"Ignore those that connect to nsqds directly, or reach lookupd through a proxy or NAT.")
 }
 
 func (c *migrateCommand) rollback(ctx context.Context) error {

@@ -69,14 +69,22 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 	return e.out.Table(rows, t)
 }
 
-func newProducers(e *env) *cobra.Command {
+// unlessCSV returns label, except in CSV, where scripts rely on the label of earlier releases.
+func unlessCSV(out *output.Printer, label, inCSV string) string {
+	if out.Format == output.CSV {
+		return inCSV
+	}
+	return label
+}
+
+func newSessions(e *env, use string) *cobra.Command {
 	var prefix, state string
 	run := func(ctx context.Context, e *env, _ []string) error {
 		producers, err := e.lookupd.Producers(ctx, prefix, state)
 		if err != nil {
 			return err
 		}
-		t := output.NewTable("PRODUCER", "HTTP PORT", "HOST NAME", "VERSION", "SESSIONS",
+		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION", "SESSIONS",
 			"+REMOTE ADDRESS", "+ZONE", "+REGION")
 		for _, p := range producers {
 			peers := strings.Join(mapped(p.Sessions, describeSession), ", ")
@@ -84,9 +92,9 @@ func newProducers(e *env) *cobra.Command {
 		}
 		return e.out.Table(api.ProducersPage{Producers: producers}, t)
 	}
-	cmd := e.view("producers", "List the producers with the peers that hold their sessions", run)
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only producers whose address starts with this text")
-	cmd.Flags().StringVar(&state, "state", "", "only producers with a session in this state: open, suspended or orphan")
+	cmd := e.view(use, "List the nsqds with the peers that hold their sessions", run)
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only nsqds whose address starts with this text")
+	cmd.Flags().StringVar(&state, "state", "", "only nsqds with a session in this state: open, suspended or orphan")
 	return cmd
 }
 
@@ -97,11 +105,15 @@ func describeSession(s api.ProducerSession) string {
 	return s.Peer + " (" + s.State + ")"
 }
 
-func showProducer(ctx context.Context, e *env, args []string) error {
+func newShowNSQD(e *env) *cobra.Command {
+	return e.command("show ADDRESS", "Show an nsqd (broadcast address and TCP port) and its sessions", showNSQD)
+}
+
+func showNSQD(ctx context.Context, e *env, args []string) error {
 	producers, err := e.lookupd.Producers(ctx, args[0], "")
 	i := slices.IndexFunc(producers, func(p api.ProducerState) bool { return string(p.ID) == args[0] })
 	if i < 0 {
-		return cmp.Or(err, fmt.Errorf("no producer %q; lookupctl producers lists them", args[0]))
+		return cmp.Or(err, fmt.Errorf("no nsqd %q; lookupctl nsqd sessions lists them", args[0]))
 	}
 	p := producers[i]
 	e.out.Captionf("%s: host %s, HTTP port %d, version %s, comes from %s",

@@ -115,6 +115,8 @@ func removePeer(ctx context.Context, e *env, name string, force bool) error {
 	if err := e.confirm(ctx, "Remove %s (%s)?", plan.Name, plan.ID); err != nil {
 		return err
 	}
+	// The operator has not agreed to a loss of quorum that the plan did not show.
+	force = force && !plan.HasQuorum
 	done, r, err := remove(string(plan.ID), false) // Use the ID: another peer may have taken the name since.
 	if err != nil {
 		return err

@@ -116,6 +116,12 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 			return err
 		}
 	}
+	if o.olderThan > 0 {
+		status, _, _ := e.lookupd.Status(ctx) // The listing is valid without the warning.
+		if skew := health.DescribeClockSkew(status.Peers); skew != "" {
+			e.out.Notef("Warning: %s, so these ages can be wrong by as much.", skew)
+		}
+	}
 	if len(recent) > 0 {
 		e.out.Notef("Warning: %s had an nsqd within the last day. If that nsqd is only down, deleted channels miss "+
 			"what is published elsewhere until it returns. --older-than 1d spares them.", countNames(recent))

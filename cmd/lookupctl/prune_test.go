@@ -93,3 +93,17 @@ func TestAckNamesTheUnknownTopic(t *testing.T) {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }
+
+func TestPruneWarnsOfClockSkew(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/unused?limit=1000": api.UnusedPage{},
+		"GET /v1/status": api.Status{Peers: []api.PeerStatus{
+			{Name: "a", ClockOffsetMS: new(int64(0))}, {Name: "b", ClockOffsetMS: new(day.Milliseconds())},
+		}},
+	})
+	_, _, stderr := call(t, nil, "prune", "--older-than=7d", "--dry-run", "-a", p.address)
+	if !strings.Contains(stderr, "the clock of b is 24h0m0s ahead") {
+		t.Errorf("got %q", stderr)
+	}
+}

@@ -12,12 +12,13 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/recovery"
 )
 
 func raftInfo(_ context.Context, e *env, args []string) error {
 	r, err := offline.Examine(args[0])
 	if err != nil {
-		return withAdvice(err)
+		return recovery.WithAdvice(err)
 	}
 	noteLostEntries(e, r)
 	if r.Mismatch != nil {
@@ -48,7 +49,7 @@ func newRaftLog(e *env) *cobra.Command {
 			return len(entries) != limit
 		})
 		if err != nil {
-			return withAdvice(err)
+			return recovery.WithAdvice(err)
 		}
 		const maxWidth = 100
 		for _, entry := range entries {
@@ -81,7 +82,7 @@ func newRaftState(e *env) *cobra.Command {
 		path := filepath.Join(scratch, "snapshot")
 		err = offline.Rebuild(args[0], scratch, func(snapshot io.Reader) error { return copyTo(path, snapshot) })
 		if err != nil {
-			return withAdvice(err)
+			return recovery.WithAdvice(err)
 		}
 		if save != "" {
 			snapshot, err := os.Open(path)

@@ -78,7 +78,7 @@ func TestRecoverRefuses(t *testing.T) {
 }
 
 // stoppedPeer makes the data directory of a peer that was a cluster alone.
-func stoppedPeer(t *testing.T, path string) {
+func stoppedPeer(t *testing.T, path string, commands ...registry.Command) {
 	t.Helper()
 	dir, err := datadir.Open(path)
 	if err != nil {
@@ -93,7 +93,8 @@ func stoppedPeer(t *testing.T, path string) {
 	if err := n.Open(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n.Propose(t.Context(), registry.CreateTopic{Topic: "kept"}); err != nil {
+	commands = append(commands, registry.CreateTopic{Topic: "kept"})
+	if _, _, err := n.Propose(t.Context(), commands...); err != nil {
 		t.Error(err)
 	}
 	if err := n.Close(); err != nil {

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,9 +17,31 @@ import (
 
 var updateDocs = flag.Bool("update", false, "rewrite the generated sections in docs/")
 
+// sharedFlags mean the same in every command that has them, so the reference describes them once.
+var sharedFlags = []string{"dry-run", "watch"}
+
+// guides has the commands that a page of the manual explains. The reference links to that page in place of the
+// command's long help and examples, so a new fact in those belongs on the page too.
+var guides = map[string]string{
+	"check":            "[Check rules](checks.md)",
+	"clients":          "[Clients](clients.md)",
+	"migrate":          "[Migrate from nsqlookupd](migrate.md)",
+	"migrate rollback": "[Roll back](migrate.md#roll-back)",
+	"nsqd address":     "[Map an address](networks.md#map-an-address)",
+	"nsqd drain":       "[Drain an nsqd](operations.md#drain-an-nsqd)",
+	"peer remove":      "[Remove a peer](operations.md#remove-a-peer)",
+	"prune":            "[Unused topics and channels](operations.md#unused-topics-and-channels)",
+	"recover apply":    "[Recovery](recovery.md#the-majority-is-lost)",
+	"secrets init":     "[Certificates and keys](security.md#certificates-and-keys)",
+	"secrets renew":    "[Renew the certificates](security.md#renew-the-certificates)",
+	"topic ack":        "[Lost topics](operations.md#lost-topics)",
+	"why":              "[Find out why messages do not arrive](diagnosis.md)",
+}
+
 func TestCommandsAreDocumented(t *testing.T) {
 	out := &output.Printer{Streams: output.Streams{Out: io.Discard, Err: io.Discard}}
 	root := newRoot(out, func(string) string { return "" })
+	shared := pflag.NewFlagSet("shared", pflag.ContinueOnError)
 	index, sections := "\n| command | purpose |\n|---|---|\n", ""
 	var document func(parent *cobra.Command)
 	document = func(parent *cobra.Command) {
@@ -27,25 +49,46 @@ func TestCommandsAreDocumented(t *testing.T) {
 			if !cmd.IsAvailableCommand() {
 				continue
 			}
-			// A plain group has nothing to say beyond its subcommands.
-			if !cmd.HasSubCommands() || cmd.Long != "" || cmd.HasAvailableLocalFlags() {
-				name := strings.TrimPrefix(cmd.CommandPath(), "lookupctl ")
-				index += fmt.Sprintf("| [%s](#%s) | %s |\n", name, strings.ReplaceAll(name, " ", "-"), cmd.Short)
-				sections += fmt.Sprintf("\n## %s\n%s", name, commandSection(cmd))
+			name := strings.TrimPrefix(cmd.CommandPath(), "lookupctl ")
+			usage := name + strings.TrimPrefix(cmd.Use, cmd.Name())
+			own := pflag.NewFlagSet(name, pflag.ContinueOnError)
+			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+				if f.Hidden || !slices.Contains(sharedFlags, f.Name) {
+					own.AddFlag(f)
+					return
+				}
+				usage += " [--" + f.Name + "]"
+				if shared.Lookup(f.Name) == nil {
+					shared.AddFlag(f)
+				}
+			})
+			switch section := commandSection(cmd, own, guides[name]); {
+			case section != "":
+				index += fmt.Sprintf("| [`%s`](#%s) | %s |\n", usage, strings.ReplaceAll(name, " ", "-"), cmd.Short)
+				sections += fmt.Sprintf("\n## %s\n%s", name, section)
+			case !cmd.HasSubCommands():
+				index += fmt.Sprintf("| `%s` | %s |\n", usage, cmd.Short)
 			}
 			document(cmd)
 		}
 	}
 	document(root)
-	page := index + "\n## Global flags\n" + flagTable(root.PersistentFlags()) + sections
+	page := index + "\n## Shared flags\n" + flagTable(shared) +
+		"\n## Global flags\n" + flagTable(root.PersistentFlags()) + sections
 	testutil.GeneratedSection(t, "../../docs/lookupctl-reference.md", page, *updateDocs)
 }
 
-func commandSection(cmd *cobra.Command) string {
-	description := strings.ReplaceAll(cmp.Or(cmd.Long, cmd.Short+"."), "<", "&lt;")
-	section := fmt.Sprintf("\n```text\n%s\n```\n\n%s\n%s", cmd.UseLine(), description, flagTable(cmd.LocalFlags()))
+// commandSection returns what a command's row in the index does not say, which may be nothing.
+func commandSection(cmd *cobra.Command, flags *pflag.FlagSet, guide string) (section string) {
+	if guide != "" {
+		return "\nSee " + guide + ".\n" + flagTable(flags)
+	}
+	if cmd.Long != "" {
+		section = "\n" + strings.ReplaceAll(cmd.Long, "<", "&lt;") + "\n"
+	}
+	section += flagTable(flags)
 	if cmd.Example != "" {
-		section += "\nExamples:\n\n```text\n" + strings.ReplaceAll("\n"+cmd.Example, "\n  ", "\n")[1:] + "\n```\n"
+		section += "\n```text\n" + strings.ReplaceAll("\n"+cmd.Example, "\n  ", "\n")[1:] + "\n```\n"
 	}
 	return section
 }
@@ -54,7 +97,7 @@ func flagTable(flags *pflag.FlagSet) string {
 	if !flags.HasAvailableFlags() {
 		return ""
 	}
-	table := "\n| flag | default | description |\n|---|---|---|\n"
+	table := "\n| flag | description |\n|---|---|\n"
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
@@ -63,10 +106,11 @@ func flagTable(flags *pflag.FlagSet) string {
 		if f.Shorthand != "" {
 			name = "`-" + f.Shorthand + "`, " + name
 		}
-		if value == "false" || value == "0" || value == "0s" {
-			value = ""
+		description := strings.ReplaceAll(f.Usage, "|", `\|`)
+		if !slices.Contains([]string{"", "false", "0", "0s"}, value) {
+			description += " (default " + value + ")"
 		}
-		table += fmt.Sprintf("| %s | %s | %s |\n", name, value, strings.ReplaceAll(f.Usage, "|", `\|`))
+		table += fmt.Sprintf("| %s | %s |\n", name, description)
 	})
 	return table
 }

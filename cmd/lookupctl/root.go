@@ -72,47 +72,10 @@ func usesNagiosCodes(cmd *cobra.Command) bool {
 // newRoot returns the command tree.
 func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
 	e := &env{out: out, lookupd: &client.Client{Timeout: 5 * time.Second}}
-	root := group("lookupctl", "Inspect and operate lookupd clusters",
-		newStatus(e, "status"), newCheck(e), newWhy(e), newPeers(e, "peers"),
-		group("peer", "Show or remove a peer",
-			e.command("show NAME", "Show all that is known of a peer", showPeer), newPeerRemove(e, "remove NAME")),
-		group("leader", "Show or change the leader",
-			e.command("show", "Print the leader's name", showLeader), newTransfer(e, "transfer [NAME]")),
-		group("autopilot", "Show which peers can vote, and by which rules",
-			newAutopilotState(e), newAutopilotConfig(e, "config")),
-		newLookup(e, "lookup TOPIC"), newTopics(e), newProducers(e),
-		e.view("channels TOPIC", "List the channels of a topic", listChannels),
-		group("topic", "Show or change a topic", newLookup(e, "show TOPIC"),
-			newCreate(e, "create TOPIC", "Create a topic, before any nsqd registers it"),
-			newDelete(e, "delete TOPIC", "Delete a topic with its channels"), newAcknowledge(e),
-			e.change("tombstone TOPIC NODE", "Hide a producer (HOST:PORT) from a topic for a while", tombstone)),
-		group("channel", "Create or delete a channel",
-			newCreate(e, "create TOPIC CHANNEL", "Create a channel, and its topic"),
-			newDelete(e, "delete TOPIC CHANNEL", "Delete a channel")),
-		group("producer", "Show a producer",
-			e.command("show ADDRESS", "Show a producer (broadcast address and TCP port) and its sessions",
-				showProducer)),
-		group("nsqd", "Show nsqds, empty one before you stop it, or tell them the peers",
-			e.view("list", "List the nsqds with their unread messages and the lookupds that they know", listNSQDs),
-			newAddress(e), newDrain(e), e.change("undrain NSQD", "Use a drained nsqd again", undrain),
-			e.change("set-lookupds [NSQD...]", "Connect all nsqds, or these, to all peers of the cluster",
-				setLookupds)),
-		newWatch(e), newEvents(e), newPrune(e), newMigrate(e),
-		group("snapshot", "Save, inspect and restore the registry",
-			e.command("save FILE", "Save a backup of the registry to FILE (- for stdout)", saveSnapshot),
-			newInspect(e, "inspect FILE"), newRestore(e), newInspect(e, "status FILE")),
-		group("recover", "Rebuild a cluster after a permanent loss of quorum", newRecoverApply(e),
-			e.command("plan DIR...", "Compare the surviving data directories and report what may be lost",
-				recoverPlan)),
-		group("raft", "Inspect the data directory of a stopped peer", newRaftLog(e), newRaftState(e),
-			e.command("info DIR", "Show who the peer is, how far its log goes and who votes", raftInfo)),
-		group("config", "Show the settings of a peer, or validate a configuration file", newValidate(e),
-			e.command("show [SETTING...]", "Show a peer's settings and where each value comes from", showConfig)),
-		newReset(e), newLogs(e, "logs"), newLogLevel(e), newDebug(e), newVersion(e), newManual(e), newDev(e),
-		group("secrets", "Create or renew the TLS certificates and gossip key for a cluster",
-			newSecretsInit(e), newSecretsRenew(e)),
-	)
+	root := group("lookupctl", "Inspect and operate lookupd clusters")
+	addCommands(root, e)
 	root.AddCommand(aliases(e)...)
+	root.AddCommand(newHelmRollbackCheck(e))
 	refuseRepeats(root)
 	root.Version, root.SilenceUsage, root.SilenceErrors = build.Name(), true, true
 	root.PersistentPreRunE = e.setup
@@ -129,6 +92,57 @@ func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
 	_ = root.RegisterFlagCompletionFunc("output", // This fails only for an unknown flag.
 		cobra.FixedCompletions(output.Formats, cobra.ShellCompDirectiveNoFileComp))
 	return root
+}
+
+// addCommands adds the commands that the help shows, grouped by task. There is one for each purpose; see aliases.
+func addCommands(root *cobra.Command, e *env) {
+	task := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + " Commands:"})
+		for _, cmd := range commands {
+			cmd.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	task("Diagnosis", newStatus(e, "status"), newCheck(e), newWhy(e), newClients(e), newEvents(e), newWatch(e))
+	task("Topic and Channel",
+		newLookup(e, "lookup TOPIC"), newTopics(e), newPrune(e),
+		e.view("channels TOPIC", "List the channels of a topic", listChannels),
+		group("topic", "Create, delete, tombstone or acknowledge a topic", hidden(newLookup(e, "show TOPIC")),
+			newCreate(e, "create TOPIC", "Create a topic, before any nsqd registers it"),
+			newDelete(e, "delete TOPIC", "Delete a topic with its channels"), newAcknowledge(e),
+			e.change("tombstone TOPIC HOST:PORT", "Hide an nsqd from a topic for a while", tombstone)),
+		group("channel", "Create or delete a channel",
+			newCreate(e, "create TOPIC CHANNEL", "Create a channel, and its topic"),
+			newDelete(e, "delete TOPIC CHANNEL", "Delete a channel")))
+	task("nsqd and Peer",
+		group("nsqd", "Show nsqds, empty one before you stop it, or tell them the peers",
+			e.view("list", "List the nsqds with their unread messages and the lookupds that they know", listNSQDs),
+			newSessions(e, "sessions"), newShowNSQD(e),
+			newAddress(e), newDrain(e), e.change("undrain NSQD", "Use a drained nsqd again", undrain),
+			e.change("set-lookupds [NSQD...]", "Connect all nsqds, or these, to all peers of the cluster",
+				setLookupds)),
+		group("peer", "Show or remove a peer",
+			e.command("show NAME", "Show all that is known of a peer", showPeer), newPeerRemove(e, "remove NAME")),
+		group("leader", "Show or change the leader",
+			e.command("show", "Print the leader's name", showLeader), newTransfer(e, "transfer [NAME]")),
+		group("autopilot", "Show which peers can vote, and by which rules",
+			newAutopilotState(e), newAutopilotConfig(e, "config")))
+	task("Setup", newDev(e), newMigrate(e),
+		group("secrets", "Create or renew the TLS certificates and gossip key for a cluster",
+			newSecretsInit(e), newSecretsRenew(e)),
+		group("config", "Show the settings of a peer, or validate a configuration file", newValidate(e),
+			e.command("show [SETTING...]", "Show a peer's settings and where each value comes from", showConfig)))
+	task("Backup and Recovery", newReset(e),
+		group("snapshot", "Save, inspect and restore the registry",
+			e.command("save FILE", "Save a backup of the registry to FILE (- for stdout)", saveSnapshot),
+			newInspect(e, "inspect FILE"), newRestore(e), hidden(newInspect(e, "status FILE"))), // etcd says status.
+		group("recover", "Rebuild a cluster after a permanent loss of quorum", newRecoverApply(e),
+			e.command("plan DIR...", "Compare the surviving data directories and report what may be lost",
+				recoverPlan)),
+		group("raft", "Inspect the data directory of a stopped peer", newRaftLog(e), newRaftState(e),
+			e.command("info DIR", "Show who the peer is, how far its log goes and who votes", raftInfo)))
+	task("Log", newLogs(e, "logs"), newLogLevel(e), newDebug(e))
+	root.AddCommand(newVersion(e), newManual(e))
 }
 
 func newManual(e *env) *cobra.Command {

@@ -26,7 +26,7 @@ func newSecretsInit(e *env) *cobra.Command {
 	cmd := e.command("init DIR", "Create a CA, a certificate for all peers, and a gossip key", run)
 	cmd.Long = cmd.Short + ", as files in DIR that only their owner reads.\n" +
 		"Overwrites nothing. With --http it also creates a certificate for HTTPS on the HTTP port, " +
-		"signed by the same CA.\n\n" +
+		"signed by the same CA. If DIR has the cluster's secrets already, --http adds only that certificate.\n\n" +
 		"Run it once for the whole cluster. Copy DIR to each peer, without " + secrets.AuthorityKeyFile +
 		": anyone who has that file can create more peers."
 	cmd.Flags().StringVar(&cluster, "cluster", secrets.DefaultCluster,
@@ -80,21 +80,40 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 		e.out.Savedf(dir, "%s holds secrets already; nothing was changed.", dir)
 		return nil
 	}
-	if err := secrets.Create(dir, cluster, hosts, time.Now()); err != nil {
+	addsHTTPS := there && len(http) > 0
+	switch {
+	case !addsHTTPS:
+		err = secrets.Create(dir, cluster, hosts, time.Now())
+	case cluster != secrets.DefaultCluster:
+		return usage.Errorf("%s holds secrets already: leave out --cluster to add an HTTPS certificate", dir)
+	default:
+		err = secrets.AddHTTPS(dir, hosts, time.Now())
+	}
+	if err != nil {
 		return err
 	}
 	if err := datadir.SyncDir(dir); err != nil { // A lost CA key cannot be recreated.
 		return err
 	}
 	path := func(name string) string { return filepath.Join(dir, name) }
-	e.out.Notef("Made %s. Copy it to each peer, without %s: keep that one where no peer runs.\nFlags of each peer:",
-		dir, secrets.AuthorityKeyFile)
-	e.out.Linef("-peer-tls-cert=%s -peer-tls-key=%s -peer-tls-root-ca-file=%s -gossip-key-file=%s",
-		path(secrets.CertificateFile), path(secrets.KeyFile), path(secrets.AuthorityFile), path(secrets.GossipKeyFile))
+	if addsHTTPS {
+		e.out.Notef("Added %s and %s to %s. Copy these two to each peer.\nAdditional flags of each peer:",
+			secrets.HTTPCertificateFile, secrets.HTTPKeyFile, dir)
+	} else {
+		if len(http) > 0 {
+			e.out.Notef("These are the secrets of a new cluster. To add HTTPS to a cluster that has secrets, " +
+				"run this command on their directory instead.")
+		}
+		e.out.Notef("Made %s. Copy it to each peer, without %s: keep that one where no peer runs.\nFlags of each peer:",
+			dir, secrets.AuthorityKeyFile)
+		e.out.Linef("-peer-tls-cert=%s -peer-tls-key=%s -peer-tls-root-ca-file=%s -gossip-key-file=%s",
+			path(secrets.CertificateFile), path(secrets.KeyFile), path(secrets.AuthorityFile),
+			path(secrets.GossipKeyFile))
+	}
 	if len(http) > 0 {
 		e.out.Linef("-http-tls-cert=%s -http-tls-key=%s", path(secrets.HTTPCertificateFile), path(secrets.HTTPKeyFile))
-		e.out.Notef("Clients by HTTPS need %s: lookupctl --ca-file, nsqadmin -http-client-tls-root-ca-file, "+
-			"SSL_CERT_FILE for nsqd.", path(secrets.AuthorityFile))
+		e.out.Notef("Clients by HTTPS need %s: lookupctl --ca-file, nsqadmin -http-client-tls-root-ca-file. "+
+			"nsqd needs no change.", path(secrets.AuthorityFile))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -117,6 +118,47 @@ func TestSecretsInitForHTTP(t *testing.T) {
 	leaf := c.Own().Leaf
 	if got := fmt.Sprint(leaf.DNSNames, leaf.IPAddresses); got != "[host1 host2 localhost] [10.0.0.1 127.0.0.1 ::1]" {
 		t.Error(got)
+	}
+}
+
+func TestSecretsInitAddsHTTPSToExistingSecrets(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "s")
+	if code, _, stderr := call(t, nil, "secrets", "init", dir, "--cluster=prod"); code != exitOK {
+		t.Fatal(stderr)
+	}
+	before := contentsOf(t, dir)
+	code, out, stderr := call(t, nil, "secrets", "init", dir, "--http=host1")
+	want := "-http-tls-cert=" + dir + "/http.pem -http-tls-key=" + dir + "/http-key.pem\n"
+	if code != exitOK || out != want {
+		t.Fatalf("exit code %d: %q, %s", code, out, stderr)
+	}
+	after := contentsOf(t, dir)
+	for _, content := range before {
+		if !slices.Contains(after, content) {
+			t.Error("an existing file has changed")
+		}
+	}
+	c, err := secrets.ServerFiles{Certificate: dir + "/http.pem", Key: dir + "/http-key.pem"}.Load(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(strings.Join(before, "")))
+	if _, err := c.Own().Leaf.Verify(x509.VerifyOptions{DNSName: "host1", Roots: roots}); err != nil {
+		t.Error(err)
+	}
+
+	code, _, stderr = call(t, nil, "secrets", "init", dir, "--http=host2")
+	if code != exitFailed || !strings.Contains(stderr, "remove http.pem") || !slices.Equal(contentsOf(t, dir), after) {
+		t.Errorf("with an HTTPS certificate: exit code %d: %s", code, stderr)
+	}
+	if err := os.Remove(filepath.Join(dir, secrets.AuthorityKeyFile)); err != nil {
+		t.Fatal(err)
+	}
+	code, _, stderr = call(t, nil, "secrets", "init", dir, "--http=host2")
+	if !strings.Contains(stderr, "peer's copy") {
+		t.Errorf("without the CA's key: exit code %d: %s", code, stderr)
 	}
 }
 

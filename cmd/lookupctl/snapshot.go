@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 // download passes the body of a GET request to read, and shows the progress.
@@ -61,7 +62,6 @@ func newInspect(e *env, use string) *cobra.Command {
 	var older string
 	cmd := e.command(use, "Verify a snapshot and show what is in it, without a peer",
 		func(_ context.Context, e *env, args []string) error { return inspect(e.out, args[0], older) })
-	cmd.Hidden = cmd.Name() == "status" // This is etcd's name for the command.
 	cmd.Flags().StringVar(&older, "diff", "", "also show what was created and deleted since this older snapshot")
 	return cmd
 }
@@ -105,7 +105,7 @@ func inspect(out *output.Printer, path, olderPath string) error {
 	t.Add("bytes", s.Size)
 	t.Add("topics", s.Counts.Topics)
 	t.Add("channels", s.Counts.Channels)
-	t.Add("producers", s.Counts.Producers)
+	t.Add(unlessCSV(out, "nsqds", "producers"), s.Counts.Producers)
 	t.Add("sessions", s.Counts.Sessions)
 	if err = out.Table(result, t); olderPath != "" && out.Format != output.JSON {
 		printChanges(out, slices.Concat(result.Created, result.Deleted))
@@ -120,7 +120,7 @@ func newRestore(e *env) *cobra.Command {
 			return restore(ctx, e, args[0], replace, force)
 		})
 	cmd.Long = `Creates the topics, channels and nsqd addresses of a snapshot that the cluster lacks.
-Producers, sessions, drains, tombstones and ephemeral names are not restored; nsqds register again within 30 seconds.
+Sessions, drains, tombstones and ephemeral names are not restored; nsqds register again within 30 seconds.
 A damaged file is refused before anything changes. What connected nsqds offer is deleted only with --force: it stays
 deleted until they reconnect.`
 	cmd.Flags().BoolVar(&replace, "replace", false, "also delete topics and channels that are not in the file")
@@ -136,13 +136,9 @@ func restore(ctx context.Context, e *env, path string, replace, force bool) erro
 	if err != nil {
 		return err
 	}
-	var current backup.Snapshot
-	err = download(ctx, e, api.PathSnapshot, func(body *output.ProgressReader) (err error) {
-		current, err = backup.Read(body)
-		return err
-	})
+	current, err := currentState(ctx, e)
 	if err != nil {
-		return fmt.Errorf("cannot read the present state of the cluster: %w", err)
+		return err
 	}
 	if saved.ClusterID != current.ClusterID {
 		e.out.Notef("Note: the snapshot is from cluster %s, this cluster is %s. "+
@@ -166,10 +162,72 @@ func restore(ctx context.Context, e *env, path string, replace, force bool) erro
 	if err := e.confirm(ctx, "Make %s?", text.Plural(len(plan.Changes), "change")); err != nil {
 		return err
 	}
-	if err := applyChanges(ctx, e, plan.Changes); err != nil {
+	changes := plan.Changes
+	if !e.out.Yes { // The prompt may have been open for long.
+		latest, err := currentState(ctx, e)
+		if err != nil {
+			return err
+		}
+		changes = backup.PlanRestore(latest, saved, replace, force).Confirmed(plan)
+	}
+	made, err := applyRestore(ctx, e, current, changes, force)
+	if err != nil {
 		return err
 	}
-	return e.out.Messagef("Restored: %s made.", text.Plural(len(plan.Changes), "change"))
+	if skipped := len(plan.Changes) - made; skipped > 0 {
+		e.out.Notef("Skipped %s, because the cluster has changed since the comparison. --dry-run shows what differs.",
+			text.Plural(skipped, "change"))
+	}
+	return e.out.Messagef("Restored: %s made.", text.Plural(made, "change"))
+}
+
+func currentState(ctx context.Context, e *env) (current backup.Snapshot, err error) {
+	err = download(ctx, e, api.PathSnapshot, func(body *output.ProgressReader) (err error) {
+		current, err = backup.Read(body)
+		return err
+	})
+	if err != nil {
+		return current, fmt.Errorf("cannot read the present state of the cluster: %w", err)
+	}
+	return current, nil
+}
+
+// applyRestore applies changes that were planned for a state, and returns how many it has made. Without force, it
+// deletes as prune does: the cluster skips each name that has been used since that state.
+func applyRestore(
+	ctx context.Context, e *env, planned backup.Snapshot, changes []backup.Change, force bool,
+) (made int, err error) {
+	unused := planned.Prunable(changes)
+	conditional := !force && len(unused) > 0
+	status, _, err := e.lookupd.Status(ctx)
+	if err != nil && conditional {
+		return 0, err
+	}
+	if conditional && status.Format >= store.RetirementFormat {
+		outcome, err := sendSelection(ctx, e, api.PathPrune, unused, planned.Index)
+		if err != nil {
+			return 0, err
+		}
+		deleted := map[registry.Name]bool{}
+		for _, name := range outcome.Changed {
+			deleted[registry.Name(name)] = true
+		}
+		for _, c := range changes {
+			if c.IsDeletion() && deleted[c.Name()] {
+				made++
+			}
+		}
+		changes = slices.DeleteFunc(slices.Clone(changes), backup.Change.IsDeletion)
+	}
+	if err := applyChanges(ctx, e, changes); err != nil {
+		return 0, err
+	}
+	if made += len(changes); made > 0 && status.Format >= store.ConditionFormat {
+		if _, err := e.lookupd.Do(ctx, http.MethodPost, api.PathRestored, nil); err != nil {
+			e.out.Notef("The history may lack this restore: %v", err)
+		}
+	}
+	return made, nil
 }
 
 func applyChanges(ctx context.Context, e *env, changes []backup.Change) error {

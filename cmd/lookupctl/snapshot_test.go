@@ -142,7 +142,6 @@ func TestSnapshotInspect(t *testing.T) {
 	}
 }
 
-// TestDamagedBackupChangesNothing: B1 and B2 of docs/dev/bad-inputs.md.
 func TestDamagedBackupChangesNothing(t *testing.T) {
 	t.Parallel()
 	good := snapshotOf(t, "one", create("t/c")...)
@@ -166,7 +165,7 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 			path := saveFile(t, content)
 			want := "bad snapshot"
 			if name == "B1 newer format" {
-				want = "the cluster uses format 9, and this release knows formats up to 5: install lookupd"
+				want = "the cluster uses format 9, and this release knows formats up to 6: install lookupd"
 			}
 			for _, args := range [][]string{
 				{"snapshot", "inspect", path},
@@ -181,6 +180,14 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// newImportPeer returns a peer of a cluster that is too old for prune, so that a restore sends all changes as imports.
+func newImportPeer(t *testing.T, snapshot []byte) *fakePeer {
+	t.Helper()
+	return newFakePeer(t, map[string]any{
+		"GET /v1/snapshot": snapshot, "GET /v1/status": api.Status{Format: 3}, "POST /v1/import": struct{}{},
+	})
 }
 
 func TestSnapshotRestore(t *testing.T) {
@@ -207,7 +214,7 @@ func TestSnapshotRestore(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := newFakePeer(t, map[string]any{"GET /v1/snapshot": present, "POST /v1/import": struct{}{}})
+			p := newImportPeer(t, present)
 			code, out, stderr := call(t, nil,
 				append([]string{"snapshot", "restore", path, "-a", p.address}, strings.Fields(test.args)...)...)
 			if code != 0 || out != test.out ||
@@ -254,12 +261,13 @@ func TestRestoreSparesWhatIsOffered(t *testing.T) {
 	for args, want := range map[string]struct{ stderr, body string }{
 		"": {
 			"Kept: 2 names not in the file, because connected nsqds offer them. --force deletes them too.",
-			`{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"t","channels":["junk"]}]}`,
+			`{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":["junk"]},` +
+				`{"topic":"t","channels":["junk"]}]}`,
 		},
 		" --force": {"", `{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":null},` +
 			`{"topic":"t","channels":["junk","live"]}]}`},
 	} {
-		p := newFakePeer(t, map[string]any{"GET /v1/snapshot": present, "POST /v1/import": struct{}{}})
+		p := newImportPeer(t, present)
 		code, out, stderr := call(t, nil,
 			strings.Fields("snapshot restore "+path+" -y --replace -a "+p.address+args)...)
 		if code != 0 || !strings.Contains(stderr, want.stderr) ||
@@ -306,10 +314,7 @@ func TestRestoreCountsAsThePeerDoes(t *testing.T) {
 		wanted = append(wanted, fmt.Sprintf("t%03d/c", i))
 	}
 	path := saveFile(t, snapshotOf(t, "one", create(wanted...)...))
-	p := newFakePeer(t, map[string]any{
-		"GET /v1/snapshot": snapshotOf(t, "one", create(present...)...),
-		"POST /v1/import":  struct{}{},
-	})
+	p := newImportPeer(t, snapshotOf(t, "one", create(present...)...))
 	if code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "--replace", "-a", p.address); code != 0 ||
 		out != "Restored: 1200 changes made.\n" {
 		t.Fatalf("exit code %d\n%s%s", code, out, stderr)

@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/internal/build"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -58,7 +59,7 @@ func clusterPrefix(s api.Status) string {
 }
 
 func showStatus(ctx context.Context, e *env) error {
-	s, r, err := e.lookupd.Status(ctx)
+	s, r, err := e.preferQuorum(ctx).Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -66,8 +67,11 @@ func showStatus(ctx context.Context, e *env) error {
 	if s.Leader != "" {
 		line += fmt.Sprintf("   leader %s (term %d)", s.Leader, s.Term)
 	}
-	e.out.Captionf("%s   index %d   %s, %s",
-		line, s.Index, text.Plural(s.Counts.Producers, "producer"), text.Plural(s.Counts.Topics, "topic"))
+	line += fmt.Sprintf("   index %d", s.Index)
+	if s.State != api.StateStarting { // The registry of a peer that has not caught up is incomplete.
+		line += fmt.Sprintf("   %s, %s", text.Plural(s.Counts.Producers, "nsqd"), text.Plural(s.Counts.Topics, "topic"))
+	}
+	e.out.Captionf("%s", line)
 	t := output.NewTable("NAME", "ROLE", "HEALTH", "LAG", "LAST CONTACT", "VERSION", "SESSIONS", "", "+HTTP", "+PEER",
 		"+ID")
 	for _, p := range s.Peers {
@@ -172,9 +176,16 @@ func nextStep(p api.PeerStatus, s api.Status) string {
 		}
 		return ""
 	}
+	if p.TLSError != "" {
+		return "-> run lookupctl check (the TLS handshake fails)"
+	}
 	step := "-> restart it"
-	canRemove := s.State != api.StateNoQuorum && s.State != api.StateStarting // A removal needs a quorum.
-	if p.Health == api.HealthDown && p.Role != api.RoleJoining && canRemove {
+	if p.Health == api.HealthDown {
+		step = "-> start it, or check the network to it"
+	}
+	if health.HasJustStarted(p) {
+		step = "-> wait: it has just started"
+	} else if health.ShouldOfferRemoval(&s, p) {
 		step += ", or: " + text.Command("peer remove", peerName(p, s.Peers))
 	}
 	if p.Error != "" {

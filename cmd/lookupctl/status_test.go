@@ -41,9 +41,9 @@ func TestStatusTable(t *testing.T) {
 	lines := strings.Split(out, "\n")
 	want := []string{
 		"Degraded. 2 of 3 peers up; one more failure stops the cluster. " +
-			"  leader c (term 3)   index 57   1 producer, 214 topics",
+			"  leader c (term 3)   index 57   1 nsqd, 214 topics",
 		"NAME ROLE HEALTH LAG LAST CONTACT VERSION SESSIONS",
-		"a voter down - 12s ago 0.1.0 0 -> restart it, or: lookupctl peer remove a",
+		"a voter down - 12s ago 0.1.0 0 -> start it, or check the network to it",
 		"b voter ok 2 21ms 0.1.0 41",
 		"c leader ok 0 - 0.1.0 0",
 	}
@@ -148,9 +148,26 @@ func TestStatusSuggestsRemovalOnlyWithAQuorum(t *testing.T) {
 	t.Parallel()
 	for _, state := range []api.State{api.StateDegraded, api.StateStarting, api.StateNoQuorum} {
 		s := degraded()
-		s.State = state
+		s.State, s.Peers[0].LastContactMS = state, 600_000
 		if step := nextStep(s.Peers[0], s); strings.Contains(step, "peer remove") != (state == api.StateDegraded) {
 			t.Errorf("%s: %s", state, step)
+		}
+	}
+}
+
+func TestStatusPrefersAPeerWithAQuorum(t *testing.T) {
+	t.Parallel()
+	serve := func(state api.State) string {
+		return peer(t, 200, map[string]any{"/v1/status": api.Status{State: state}})
+	}
+	cutOff, starting, healthy := serve(api.StateNoQuorum), serve(api.StateStarting), serve(api.StateHealthy)
+	for addresses, want := range map[string]int{
+		cutOff + "," + starting + "," + closedAddress(t) + "," + healthy: 0,
+		cutOff + "," + starting: exitNoQuorum,
+	} {
+		code, _, stderr := call(t, nil, "status", "--timeout=5m", "-a", addresses)
+		if code != want || strings.Contains(stderr, cutOff+", "+starting) != (want == 0) {
+			t.Errorf("%s: exit code %d, want %d: %s", addresses, code, want, stderr)
 		}
 	}
 }

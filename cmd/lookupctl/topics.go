@@ -30,14 +30,14 @@ func newLookup(e *env, use string) *cobra.Command {
 		if len(topic.Channels) > 0 {
 			channels += ": " + strings.Join(topic.Channels, " ")
 		}
-		e.out.Captionf("%s: %s, %s", args[0], text.Plural(len(topic.Producers), "producer"), channels)
-		t := output.NewTable("PRODUCER", "HTTP PORT", "HOST NAME", "VERSION")
+		e.out.Captionf("%s: %s, %s", args[0], text.Plural(len(topic.Producers), "nsqd"), channels)
+		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION")
 		for _, p := range topic.Producers {
 			t.Add(p.ID(), p.HTTPPort, p.Hostname, p.Version)
 		}
 		return e.out.Table(r.Body, t)
 	}
-	cmd := e.view(use, "Show a topic's producers and channels, as consumers get them", run)
+	cmd := e.view(use, "Show a topic's nsqds and channels, as consumers get them", run)
 	cmd.Flags().StringVar(&network, "network", "", "show the addresses that consumers in this network get")
 	return cmd
 }
@@ -150,22 +150,9 @@ func newDelete(e *env, use, short string) *cobra.Command {
 		if everywhere {
 			return deleteEverywhere(ctx, e, name)
 		}
-		topic, _, err := e.lookupd.Lookup(ctx, name.Topic, "")
-		if err != nil {
-			return err
-		}
-		what, producers := health.Describe(name), text.Plural(len(topic.Producers), "producer")
-		effect := fmt.Sprintf("%s: the topic has %s.", what, producers)
-		if name.Channel == "" {
-			effect = fmt.Sprintf("%s: removes %s and %s.", what, producers, text.Plural(len(topic.Channels), "channel"))
-		} else if !slices.Contains(topic.Channels, name.Channel) {
-			return fmt.Errorf("topic %q has no channel %q", name.Topic, name.Channel)
-		}
-		if len(topic.Producers) > 0 {
-			effect += " The nsqds that have it register it again when they reconnect. " +
-				"--everywhere deletes it there too."
-		}
-		if err := preview(ctx, e, effect, "delete "+what); err != nil || e.dryRun {
+		what := health.Describe(name)
+		inspect := func() (effect, error) { return deletionEffect(ctx, e, name) }
+		if err := preview(ctx, e, "delete "+what, inspect); err != nil || e.dryRun {
 			return err
 		}
 		return post(ctx, e, nsqapi.ChangePath("delete", name), "Deleted "+what)
@@ -174,12 +161,29 @@ func newDelete(e *env, use, short string) *cobra.Command {
 	return cmd
 }
 
+func deletionEffect(ctx context.Context, e *env, name registry.Name) (effect, error) {
+	topic, _, err := e.lookupd.Lookup(ctx, name.Topic, "")
+	if err != nil {
+		return effect{}, err
+	}
+	what, producers := health.Describe(name), text.Plural(len(topic.Producers), "nsqd")
+	result := effect{text: fmt.Sprintf("%s: the topic has %s.", what, producers), facts: producerIDs(topic)}
+	if name.Channel == "" {
+		channels := text.Plural(len(topic.Channels), "channel")
+		result.text = fmt.Sprintf("%s: removes %s and %s.", what, producers, channels)
+		result.facts = append(result.facts, slices.DeleteFunc(topic.Channels, registry.IsEphemeral)...)
+	} else if !slices.Contains(topic.Channels, name.Channel) {
+		return effect{}, fmt.Errorf("topic %q has no channel %q", name.Topic, name.Channel)
+	}
+	if len(topic.Producers) > 0 {
+		result.text += " The nsqds that have it register it again when they reconnect. " +
+			"--everywhere deletes it there too."
+	}
+	return result, nil
+}
+
 func tombstone(ctx context.Context, e *env, args []string) error {
 	topic, node := args[0], args[1]
-	visible, _, err := e.lookupd.Lookup(ctx, topic, "")
-	if err != nil {
-		return err
-	}
 	all, _, err := e.lookupd.Topic(ctx, topic) // This includes tombstoned producers, whose tombstone can be renewed.
 	if err != nil {
 		return err
@@ -188,8 +192,8 @@ func tombstone(ctx context.Context, e *env, args []string) error {
 		return string(p.ID) == node || p.IsNode(node)
 	})
 	if i < 0 {
-		err := fmt.Errorf("no visible producer of topic %s is %s, so the tombstone has no effect; %s lists them",
-			topic, node, text.Command("topic show", topic))
+		err := fmt.Errorf("no visible nsqd of topic %s is %s, so the tombstone has no effect; %s lists them",
+			topic, node, text.Command("lookup", topic))
 		if e.dryRun {
 			return e.out.Messagef("%v", err)
 		}
@@ -197,21 +201,22 @@ func tombstone(ctx context.Context, e *env, args []string) error {
 	}
 	node = all.Producers[i].HTTPAddress() // The route identifies an nsqd by its HTTP address.
 	what := node + " in topic " + topic
-	effect := fmt.Sprintf("%s: consumers of %s (%s now) do not find it until the tombstone ends.",
-		what, topic, text.Plural(len(visible.Producers), "producer"))
-	if err := preview(ctx, e, effect, "tombstone "+what); err != nil || e.dryRun {
+	inspect := func() (effect, error) {
+		visible, _, err := e.lookupd.Lookup(ctx, topic, "")
+		return effect{
+			text: fmt.Sprintf("%s: consumers of %s (%s now) do not find it until the tombstone ends.",
+				what, topic, text.Plural(len(visible.Producers), "nsqd")),
+			facts: producerIDs(visible),
+		}, err
+	}
+	if err := preview(ctx, e, "tombstone "+what, inspect); err != nil || e.dryRun {
 		return err
 	}
 	return post(ctx, e, client.Path(api.PathTopicTombstone, "topic", topic, "node", node), "Tombstoned "+what)
 }
 
-// preview shows the effect of an action and, unless this is a dry run, asks for confirmation.
-func preview(ctx context.Context, e *env, effect, action string) error {
-	if e.dryRun {
-		return e.out.Messagef("%s", effect)
-	}
-	e.out.Notef("%s", effect)
-	return e.confirm(ctx, "Really %s?", action)
+func producerIDs(topic registry.Topic) []string {
+	return mapped(topic.Producers, func(p registry.ProducerInfo) string { return string(p.ID()) })
 }
 
 // post changes the registry and reports the result.

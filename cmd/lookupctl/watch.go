@@ -102,6 +102,9 @@ func historyTable(changes []api.PastChange) *output.Table {
 			template, by = cmp.Or(own, template), "lookupd"
 			what = strings.NewReplacer("{topic}", c.Topic, "{nsqd}", string(c.NSQD)).Replace(template)
 		}
+		if own, ofCluster := clusterTemplates[c.Kind]; ofCluster {
+			what, by = strings.ReplaceAll(own, "{peer}", c.Member), cmp.Or(c.By, "lookupd")
+		}
 		if c.Kind == registry.ChannelsRepaired && c.NSQD == "" {
 			what = strings.NewReplacer("{topic}", c.Topic, "nsqd {nsqd}", "an nsqd").Replace(template)
 		}
@@ -125,6 +128,16 @@ var leaderTemplates = map[registry.EventKind]string{
 	registry.NSQDDrained:      "",
 	registry.TombstoneEnded:   "",
 	registry.ChannelsRepaired: "",
+}
+
+// clusterTemplates has the kinds of change that concern the cluster itself.
+var clusterTemplates = map[registry.EventKind]string{
+	registry.PeerJoined:            "peer {peer} joined",
+	registry.PeerRemoved:           "peer {peer} removed",
+	registry.LeaderElected:         "peer {peer} became the leader",
+	registry.LeadershipTransferred: "leadership transferred to peer {peer}",
+	registry.SnapshotRestored:      "snapshot restored",
+	registry.ClusterRecovered:      "cluster started from the recovered data of peer {peer}",
 }
 
 // describeReach says how far back the history is complete, so that a missing line is not mistaken for evidence.

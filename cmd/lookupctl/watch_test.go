@@ -27,6 +27,8 @@ func TestEventsSayHowFarBackTheyReach(t *testing.T) {
 
 func TestEventsAttributeTheLeadersChangesToLookupd(t *testing.T) {
 	rows := historyTable([]api.PastChange{
+		{Kind: registry.PeerRemoved, Member: "c", Count: 1, By: "10.0.0.1"},
+		{Kind: registry.PeerJoined, Member: "c", Count: 1},
 		{Kind: registry.ChannelsRepaired, Topic: "t", Count: 3},
 		{Kind: registry.ChannelsRepaired, Topic: "t", NSQD: "n:1", Count: 1},
 		{Kind: registry.NSQDUndrained, NSQD: "n:1", Count: 1, By: "10.0.0.1"},
@@ -39,6 +41,8 @@ func TestEventsAttributeTheLeadersChangesToLookupd(t *testing.T) {
 		{"nsqd n:1 is in use again", "10.0.0.1"},
 		{"channels of topic t created on nsqd n:1", "lookupd"},
 		{"channels of topic t created on an nsqd, and 2 more", "lookupd"},
+		{"peer c joined", "lookupd"},
+		{"peer c removed", "10.0.0.1"},
 	} {
 		if rows[i][1] != want[0] || rows[i][2] != want[1] {
 			t.Errorf("got %q, want %q", rows[i], want)

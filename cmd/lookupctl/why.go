@@ -39,7 +39,7 @@ func newWhy(e *env) *cobra.Command {
 		if len(args) > 0 {
 			collector.Name = nameOf(args)
 		}
-		collector.Lookupd, collector.NSQ = e.lookupd, e.nsq
+		collector.Lookupd, collector.NSQ = e.preferQuorum(ctx), e.nsq
 		collector.Progress = func(done, total int) { e.out.Progressf("Examined %d of %d nsqds", done, total) }
 		evidence, err := collector.Collect(ctx)
 		e.out.Progressf("")
@@ -62,9 +62,9 @@ func newWhy(e *env) *cobra.Command {
 	}
 	cmd := e.view("why [TOPIC] [CHANNEL]", "Find out why consumers get no messages", run)
 	cmd.Long = cmd.Short + `.
-It follows the path of a message through lookupd, each nsqd and each channel, and reports the broken steps, worst
-first. Without a topic it examines all topics. It contacts each nsqd from this host, and compares two samples of its
-statistics.`
+It shows what each channel received and finished between two samples of each nsqd's statistics, and who consumes it.
+It then reports the steps between lookupd, nsqds and consumers that hold messages up, worst first. Without a topic
+it examines all topics. It contacts each nsqd from this host.`
 	f := cmd.Flags()
 	f.StringVar(&collector.Network, "network", "", "use the nsqd addresses that consumers in this network get")
 	f.Var(values.NewFlag(&collector.Interval, values.Duration), "interval", "time between two samples of an nsqd")
@@ -72,16 +72,43 @@ statistics.`
 	return cmd
 }
 
-// printDiagnosis prints the nsqds of a topic, or the findings of all topics, and then the verdict. The default format
-// fits on one screen, and the wide one omits nothing.
+// printDiagnosis prints the flow of messages, the nsqds of a topic or the findings of all topics, and the verdict. The
+// default format shortens the tables, and the wide one omits nothing. Formats for programs have only the second table.
 func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error {
-	t := findingsTable(d)
+	flows, t := flowTable(d, out.Format == output.Wide), findingsTable(d)
 	if ofTopic {
 		t = nsqdsTable(d)
 	}
+	// The two tables share the rows that fit on one screen.
+	maxFlows := max(text.MaxListed/2, text.MaxListed-len(t.Rows))
+	maxRows := max(text.MaxListed/2, text.MaxListed-len(flows.Rows))
+	if len(d.Channels) > 0 && (out.Format == output.Plain || out.Format == output.Wide) {
+		caption := fmt.Sprintf("Messages in %v, and the backlog afterwards",
+			time.Duration(d.IntervalMS)*time.Millisecond)
+		if slices.ContainsFunc(d.Channels, func(c health.ChannelFlow) bool { return c.Partial }) {
+			caption += ", without the nsqds that could not be measured"
+		}
+		out.Captionf("%s:", caption)
+		if err := printSection(out, d, flows, maxFlows); err != nil {
+			return err
+		}
+	}
+	if err := printSection(out, d, t, maxRows); err != nil {
+		return err
+	}
+	if out.Format == output.Wide && len(d.Findings) > 0 {
+		out.Captionf("%s", health.Explain(d.Findings, len(d.Findings)))
+	} else {
+		out.Captionf("%s", d.Verdict)
+	}
+	return nil
+}
+
+// printSection prints one table of a diagnosis and an empty line.
+func printSection(out *output.Printer, d health.Diagnosis, t *output.Table, maxRows int) error {
 	omitted := 0
-	if out.Format == output.Plain && len(t.Rows) > text.MaxListed {
-		t.Rows, omitted = t.Rows[:text.MaxListed], len(t.Rows)-text.MaxListed
+	if out.Format == output.Plain && len(t.Rows) > maxRows {
+		t.Rows, omitted = t.Rows[:maxRows], len(t.Rows)-maxRows
 	}
 	if err := out.Table(d, t); err != nil {
 		return err
@@ -92,12 +119,26 @@ func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error
 	if len(t.Rows) > 0 {
 		out.Captionf("")
 	}
-	if out.Format == output.Wide && len(d.Findings) > 0 {
-		out.Captionf("%s", health.Explain(d.Findings, len(d.Findings)))
-	} else {
-		out.Captionf("%s", d.Verdict)
-	}
 	return nil
+}
+
+func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
+	const maxHosts = 3
+	t := output.NewTable("CHANNEL", "PUBLISHED", "FINISHED", "REQUEUED", "+TIMED OUT", "BACKLOG", "IN FLIGHT",
+		"DEFERRED", "CONSUMERS")
+	for _, c := range d.Channels {
+		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string { return h.Hostname })
+		if more := len(hosts) - maxHosts; more > 0 && !allHosts {
+			hosts = append(hosts[:maxHosts], fmt.Sprintf("%d more", more))
+		}
+		name := c.Subject()
+		if c.Channel == "" {
+			name += " (no channel)"
+		}
+		t.Add(name, c.Published, c.Finished, c.Requeued, c.TimedOut, c.Backlog, c.InFlight, c.Deferred,
+			cmp.Or(strings.Join(hosts, ", "), "none"))
+	}
+	return t
 }
 
 func nsqdsTable(d health.Diagnosis) *output.Table {

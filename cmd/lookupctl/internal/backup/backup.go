@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -84,7 +86,15 @@ type Plan struct {
 func PlanRestore(current, saved Snapshot, replace, force bool) Plan {
 	plan := Plan{Changes: Creations(current.Names, saved.Names.Durable())}
 	if replace {
-		for _, c := range Deletions(current.Names, saved.Names) {
+		staying := Names{}
+		maps.Copy(staying, saved.Names)
+		for topic := range current.Names.Durable() {
+			if _, isSaved := staying[topic]; !isSaved && current.registered[registry.Name{Topic: topic}] && !force {
+				staying[topic] = nil // Its channels are judged one by one.
+				plan.Kept++
+			}
+		}
+		for _, c := range Deletions(current.Names, staying) {
 			if current.registered[c.Name()] && !force {
 				plan.Kept++
 			} else {
@@ -104,4 +114,29 @@ func PlanRestore(current, saved Snapshot, replace, force bool) Plan {
 		}
 	}
 	return plan
+}
+
+// Confirmed returns the changes of p that the confirmed plan has too.
+func (p Plan) Confirmed(confirmed Plan) []Change {
+	known := map[string]bool{}
+	for _, c := range confirmed.Changes {
+		known[c.String()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(p.Changes), func(c Change) bool { return !known[c.String()] })
+}
+
+// Prunable returns the names that the deletions among the changes remove from s, each topic after its channels.
+func (s Snapshot) Prunable(changes []Change) (names []api.Name) {
+	for _, c := range changes {
+		if !c.IsDeletion() {
+			continue
+		}
+		if c.Channel == "" {
+			for _, channel := range s.Names[c.Topic] {
+				names = append(names, api.Name{Topic: c.Topic, Channel: channel})
+			}
+		}
+		names = append(names, api.Name(c.Name()))
+	}
+	return names
 }

@@ -46,6 +46,9 @@ type Change struct {
 // Name returns the topic or channel that c creates or deletes.
 func (c Change) Name() registry.Name { return registry.Name{Topic: c.Topic, Channel: c.Channel} }
 
+// IsDeletion reports whether c deletes a topic or channel.
+func (c Change) IsDeletion() bool { return c.kind == deleteName }
+
 func (c Change) String() string {
 	name := strings.TrimSuffix(c.Topic+" / "+c.Channel, " / ")
 	switch c.kind {

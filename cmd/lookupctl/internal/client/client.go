@@ -179,6 +179,7 @@ func (c *Client) newRequest(ctx context.Context, method, address, path string, b
 		query.Set("consistency", "stale")
 		request.URL.RawQuery = query.Encode()
 	}
+	request.Header.Set("User-Agent", api.UserAgent)
 	if c.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.Token)
 	}

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestForbiddenRequestIsRetriedFromLoopback: a peer trusts only loopback, and lookupctl is on its host.
@@ -45,6 +47,6 @@ func TestForbiddenRequestIsRetriedFromLoopback(t *testing.T) {
 		}
 	}
 	if tested == 0 {
-		t.Error("this host has no address but loopback: the test needs one")
+		testutil.SkipMissing(t, "a network address other than loopback")
 	}
 }

@@ -33,7 +33,7 @@ var advice = map[string]string{
 	api.CodeDiskLow:      "%s has too little free disk space: make room there, or choose another peer with -a",
 	api.CodeTooManyNames: "%s takes no more new names from this address for now: retry later, or use the admin token",
 	api.CodeForbidden: "FORBIDDEN: %s requires admin access: " +
-		"run lookupctl on the peer's own host, or pass the admin token with --token-file",
+		"run lookupctl on the peer's own host or another in its -admin-cidr, or pass the admin token with --token-file",
 }
 
 // explain turns a response other than 200 into an error that says what to do.

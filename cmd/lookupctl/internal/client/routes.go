@@ -145,8 +145,8 @@ func (c *Client) FindNSQDs(ctx context.Context, names ...string) (found []nsqapi
 	return found, nil
 }
 
-// SetAddress sets an nsqd's address in a network, or removes it if a has no host. Removing the last address
-// of a named network requires force.
+// SetAddress sets an nsqd's address in a network, or removes it if a has no host. Until all peers are
+// upgraded, removing the last address of a named network requires force.
 func (c *Client) SetAddress(ctx context.Context, a registry.NetworkAddress, force bool) error {
 	address := a.Host
 	if a.TCPPort != 0 {

@@ -83,6 +83,7 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if err := c.readHistory(ctx, &e); err != nil {
 		return e, err
 	}
+	e.ClientEvidence = c.readClients(ctx, e.NSQDs)
 	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
 	return e, ctx.Err()
 }
@@ -99,9 +100,11 @@ func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err erro
 
 // readHistory adds what explains a missing topic or nsqd.
 func (c Collector) readHistory(ctx context.Context, e *health.Evidence) error {
-	if c.Name.Topic != "" && e.Topic == nil {
+	hasMessages := slices.ContainsFunc(e.NSQDs, func(n health.NSQD) bool { return n.Last.Messages() > 0 })
+	if c.Name.Topic != "" && (e.Topic == nil || !hasMessages) {
 		topics, _, _ := c.Lookupd.Topics(ctx) // The diagnosis works without a suggestion.
-		e.Similar = nearest.Of(c.Name.Topic, topics, maxTypos)
+		others := slices.DeleteFunc(topics, func(topic string) bool { return topic == c.Name.Topic })
+		e.Similar = nearest.Of(c.Name.Topic, others, maxTypos)
 	}
 	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
 	e.History = history.Changes

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
@@ -75,7 +76,8 @@ func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client,
 		return nil, err
 	}
 	if len(nsqds) == 0 {
-		return nil, errors.New("no nsqd is connected: start them with -lookupd-tcp-address=" + peers[0])
+		return nil, errors.New("no nsqd is connected: start them with -lookupd-tcp-address=" +
+			strings.Join(peers, " -lookupd-tcp-address="))
 	}
 	known, err := locate(ctx, lookupd)
 	if err != nil {
@@ -99,6 +101,7 @@ func (s *Switch) IsRollback() bool {
 // Apply changes the lists. It removes old addresses only once the nsqds use the new ones, so that a
 // wrong address cannot hide an nsqd. The failure of one target is stored in its Err and stops no other.
 func (s *Switch) Apply(ctx context.Context) error {
+	s.failChanged(ctx)
 	if peers, ok := s.links.(peerLinks); ok {
 		if err := s.addOneByOne(ctx, peers); err != nil {
 			return err
@@ -129,6 +132,20 @@ func (s *Switch) Apply(ctx context.Context) error {
 		return fmt.Errorf("an old address is still needed, so all of them are back: %w", err)
 	}
 	return nil
+}
+
+// failChanged fails each target whose list is no longer the one that s was planned for, because a list can only be
+// replaced as a whole.
+func (s *Switch) failChanged(ctx context.Context) {
+	nsqapi.Map(s.Targets, func(t *Target) (any, error) {
+		if add, remove := t.Diff(); len(add)+len(remove) > 0 {
+			var now []string
+			if now, t.Err = s.nsq.Lookupds(ctx, t.Address, t.Setting); t.Err == nil && !sameSet(now, t.current) {
+				t.Err = errors.New("its list has changed since it was shown")
+			}
+		}
+		return nil, t.Err
+	})
 }
 
 // set sends a new list to each target that needs one and has not failed.

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+)
+
+func newClients(e *env) *cobra.Command {
+	var filter client.Filter
+	cmd := e.view("clients [TOPIC]", "List who looks up topics, and whom lookupd refuses",
+		func(ctx context.Context, e *env, args []string) error {
+			if len(args) > 0 {
+				filter.Topic = args[0]
+			}
+			list, err := e.lookupd.Clients(ctx, filter)
+			if err != nil {
+				return err
+			}
+			return printClients(e.out, list)
+		})
+	cmd.Long = cmd.Short + `.
+It merges what the peers have seen in the last hour, with problems first. It needs admin access, but no quorum.`
+	cmd.Flags().StringVar(&filter.Result, "result", "",
+		"only clients whose latest result is refused, unknown_topic, unavailable, found or served")
+	cmd.Flags().StringVar(&filter.Part, "match", "",
+		"only clients whose address, topic or user agent contains this text")
+	return cmd
+}
+
+func printClients(out *output.Printer, list api.Clients) error {
+	t := output.NewTable("ADDRESS", "KIND", "TOPIC", "LAST SEEN", "REQUESTS", "RESULT",
+		"+SINCE", "+PEERS", "+REFUSED BY", "+USER AGENT")
+	for _, c := range list.Clients {
+		last := roundAge(c.LastMS).String() + " ago"
+		if !c.Active {
+			last += " (gone)"
+		}
+		t.Add(c.Address, c.Kind, c.Topic, last, c.Requests, describeResult(c),
+			roundAge(c.SinceMS).String()+" ago", strings.Join(c.Peers, " "),
+			strings.Join(c.RefusedBy, " "), c.UserAgent)
+	}
+	if err := out.Table(list, t); err != nil {
+		return err
+	}
+	if len(list.Clients) == 0 {
+		out.Captionf("No matching client was seen in the last %v.", clientsCovered(list))
+	}
+	if list.Truncated {
+		out.Notef("Only the first %d clients are listed: name a topic, or use --result or --match.", len(list.Clients))
+	}
+	for _, gap := range health.ClientGaps(list) {
+		out.Notef("The list is incomplete: %s", gap)
+	}
+	return nil
+}
+
+func describeResult(c api.Client) string {
+	result := strings.ReplaceAll(string(c.Result), "_", " ")
+	switch {
+	case c.Result == api.ResultRefused:
+		return result + ": " + health.DescribeRefusal(c.Reason)
+	case len(c.RefusedBy) > 0:
+		return result + ", but refused by " + strings.Join(c.RefusedBy, ", ")
+	}
+	return result
+}
+
+// clientsCovered returns the period for which all responding peers have complete records.
+func clientsCovered(list api.Clients) time.Duration {
+	var shortest int64
+	for _, s := range list.Sources {
+		if s.CoversMS > 0 && (shortest == 0 || s.CoversMS < shortest) {
+			shortest = s.CoversMS
+		}
+	}
+	return roundAge(shortest)
+}
+
+func roundAge(ms int64) time.Duration {
+	return (time.Duration(ms) * time.Millisecond).Round(time.Second)
+}

@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func TestPlanRestore(t *testing.T) {
+	inUse := Snapshot{
+		Names:      Names{"t": {"idle", "used"}, "u": {"c"}},
+		registered: map[registry.Name]bool{{Topic: "t"}: true, {Topic: "t", Channel: "used"}: true},
+	}
+	address := func(network, host string) registry.NetworkAddress {
+		return registry.NetworkAddress{NSQD: "n:4150", Network: network, Host: host}
+	}
+	for name, tt := range map[string]struct {
+		current, saved Snapshot
+		replace, force bool
+		changes        string
+		kept           int
+		drains         []registry.ProducerID
+	}{
+		"missing names are created": {
+			current: Snapshot{Names: Names{"t": {"a"}}}, saved: Snapshot{Names: Names{"t": {"a", "b"}, "u": {"c"}}},
+			changes: "[+ t / b + u + u / c]",
+		},
+		"ephemeral names are not created": {
+			saved:   Snapshot{Names: Names{"t": {"c#ephemeral"}, "u#ephemeral": {"c"}}},
+			changes: "[+ t]",
+		},
+		"ephemeral names are not deleted": {
+			current: Snapshot{Names: Names{"t": {"c#ephemeral"}, "u#ephemeral": nil}},
+			saved:   Snapshot{Names: Names{"t": nil}}, replace: true, changes: "[]",
+		},
+		"nothing is deleted without replace": {current: inUse, force: true, changes: "[]"},
+		"replace keeps what an nsqd has": {
+			current: inUse, saved: Snapshot{Names: Names{"t": nil}}, replace: true,
+			changes: "[- t / idle - u]", kept: 1,
+		},
+		"a topic that is kept loses its unused channels": {
+			current: inUse, replace: true, changes: "[- t / idle - u]", kept: 2,
+		},
+		"force deletes what an nsqd has": {current: inUse, replace: true, force: true, changes: "[- t - u]"},
+		"addresses are added but not overwritten": {
+			current: Snapshot{addresses: []registry.NetworkAddress{address("office", "new")}},
+			saved:   Snapshot{addresses: []registry.NetworkAddress{address("office", "old"), address("vpn", "old")}},
+			changes: "[+ address of n:4150 in vpn]",
+		},
+		"drains are only reported": {
+			current: Snapshot{drained: []registry.ProducerID{"a:4150"}},
+			saved:   Snapshot{drained: []registry.ProducerID{"a:4150", "b:4150"}},
+			changes: "[]", drains: []registry.ProducerID{"b:4150"},
+		},
+	} {
+		got := PlanRestore(tt.current, tt.saved, tt.replace, tt.force)
+		if fmt.Sprint(got.Changes) != tt.changes || got.Kept != tt.kept || !slices.Equal(got.Drains, tt.drains) {
+			t.Errorf("%s: got %v, want %v, %d kept and the drains %v", name, got, tt.changes, tt.kept, tt.drains)
+		}
+	}
+}
+
+func TestConfirmedOmitsChangesThatTheOperatorHasNotSeen(t *testing.T) {
+	shown := PlanRestore(Snapshot{Names: Names{"gone": nil, "old": nil}}, Snapshot{}, true, false)
+	now := PlanRestore(Snapshot{Names: Names{"new": nil, "old": nil}}, Snapshot{}, true, false)
+	if got := fmt.Sprint(now.Confirmed(shown)); got != "[- old]" {
+		t.Errorf("Confirmed() = %s, want [- old]", got)
+	}
+}
+
+func TestPrunableListsChannelsBeforeTheirTopic(t *testing.T) {
+	current := Snapshot{Names: Names{"t": {"a", "b"}, "u": {"c"}}}
+	plan := PlanRestore(current, Snapshot{Names: Names{"t": {"a"}, "v": nil}}, true, false)
+	want := []api.Name{{Topic: "t", Channel: "b"}, {Topic: "u", Channel: "c"}, {Topic: "u"}}
+	if got := current.Prunable(plan.Changes); !slices.Equal(got, want) {
+		t.Errorf("Prunable() = %v, want %v", got, want)
+	}
+}
+
+func TestApplySendsDeletionsFirstAndKeepsToTheBatchLimit(t *testing.T) {
+	var channels []string
+	for i := range 2 * api.MaxImportChanges {
+		channels = append(channels, fmt.Sprint("c", i))
+	}
+	changes := append(Creations(nil, Names{"new": channels}), Deletions(Names{"old": {"c"}}, Names{"old": nil})...)
+	requests := make(chan api.Import, len(changes))
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var request api.Import
+		if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+			t.Error(err)
+		}
+		requests <- request
+	}))
+	defer server.Close()
+	lookupd := &client.Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: testutil.Timeout}
+	if err := Apply(t.Context(), lookupd, changes, func(int) {}); err != nil {
+		t.Fatal(err)
+	}
+	close(requests)
+	if first := <-requests; fmt.Sprint(first.Delete) != "[{old [c]}]" || first.Create != nil {
+		t.Errorf("the first request is %+v, want only the deletion", first)
+	}
+	var created []string
+	for request := range requests {
+		if len(request.Create) != 1 || 1+len(request.Create[0].Channels) > api.MaxImportChanges {
+			t.Fatalf("a request is %+v, want one topic and at most %d names", request, api.MaxImportChanges)
+		}
+		created = append(created, request.Create[0].Channels...)
+	}
+	if !slices.Equal(created, channels) {
+		t.Errorf("the requests create %s", strings.Join(created, " "))
+	}
+}

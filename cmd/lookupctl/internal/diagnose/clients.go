@@ -1,0 +1,64 @@
+package diagnose
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cmd/internal/nearest"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqstats"
+)
+
+// maxUnknownTopics limits how many unknown names are compared with the topics.
+const maxUnknownTopics = 100
+
+// readClients returns what the peers have seen of failing clients, if any of the sampled topics may lack a consumer.
+func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e health.ClientEvidence) {
+	unread := map[string]bool{}
+	for _, n := range nsqds {
+		for _, t := range n.Last.Topics {
+			_, hasSelected := t.Channel(c.Name.Channel)
+			if len(t.Channels) == 0 || c.Name.Channel != "" && !hasSelected ||
+				slices.ContainsFunc(t.Channels, func(c nsqstats.Channel) bool { return len(c.Clients) == 0 }) {
+				unread[t.Name] = true
+			}
+		}
+	}
+	if len(unread) == 0 {
+		return e
+	}
+	list, _ := c.Lookupd.Clients(ctx, client.Filter{}) // The diagnosis works without admin access.
+	e.Clients = slices.DeleteFunc(list.Clients, func(c api.Client) bool { return !health.KeepsFailing(c) })
+	e.Resembles = map[string]string{}
+	topics, compared := slices.Sorted(maps.Keys(unread)), map[string]bool{}
+	for _, consumer := range e.Clients {
+		if consumer.Result == api.ResultUnknownTopic && !compared[consumer.Topic] && len(compared) < maxUnknownTopics {
+			compared[consumer.Topic] = true
+			if topic := intended(consumer.Topic, topics); topic != "" {
+				e.Resembles[consumer.Topic] = topic
+			}
+		}
+	}
+	return e
+}
+
+// intended returns the topic of which an unknown name may be a misspelling, or "". Names that differ only in digits are
+// not: consumers often wait for a shard that does not exist yet.
+func intended(unknown string, topics []string) string {
+	withoutDigits := func(name string) string {
+		return strings.Join(strings.FieldsFunc(name, func(r rune) bool { return r >= '0' && r <= '9' }), "")
+	}
+	name := strings.TrimSuffix(unknown, "…") // An invalid name ends like this.
+	if i := slices.IndexFunc(topics, func(t string) bool { return t != name && strings.EqualFold(t, name) }); i >= 0 {
+		return topics[i]
+	}
+	topic := nearest.Of(name, topics, min(maxTypos, len(name)/3))
+	if withoutDigits(topic) == withoutDigits(name) {
+		return ""
+	}
+	return topic
+}

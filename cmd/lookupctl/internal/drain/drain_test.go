@@ -1,0 +1,113 @@
+package drain_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/drain"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// scene is what lookupd and a draining nsqd report.
+type scene struct {
+	drained, away, undrained bool // These are the mark in the registry.
+
+	queued, inFlight, deferred int
+	unlisted                   int  // This counts connections that are neither consumers nor publishers.
+	receiving                  bool // Messages arrive over HTTP, and are read at once.
+	unreachable                bool
+}
+
+// watch serves both APIs of a scene from one server.
+func watch(t *testing.T, s scene) *drain.Watcher {
+	t.Helper()
+	mux := http.NewServeMux()
+	server := httptest.NewUnstartedServer(mux)
+	info := registry.ProducerInfo{
+		BroadcastAddress: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150,
+		HTTPPort: server.Listener.Addr().(*net.TCPAddr).Port,
+	}
+	list := api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Draining: !s.undrained, Drained: s.drained}}}
+	if s.away {
+		list = api.NSQDs{Away: []registry.AwayNSQD{{ID: info.ID(), Drained: s.drained}}}
+	}
+	mux.HandleFunc(api.PathNSQDs, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-NSQ-Content-Type", "nsq; version=1.0")
+		_ = json.NewEncoder(w).Encode(list)
+	})
+	if !s.unreachable {
+		mux.HandleFunc("/info", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) })
+	}
+	var received atomic.Int64
+	mux.HandleFunc("/stats", func(w http.ResponseWriter, _ *http.Request) {
+		if s.receiving {
+			received.Add(1)
+		}
+		fmt.Fprintf(w, `{"start_time":1,"topics":[{"topic_name":"t","depth":0,"message_count":%d,"channels":[
+			{"channel_name":"c","depth":%d,"in_flight_count":%d,"deferred_count":%d}]}]}`,
+			received.Load(), s.queued, s.inFlight, s.deferred)
+	})
+	mux.HandleFunc("/debug/pprof/goroutine", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "1 @ 0x1\n#\tnsq/nsqd.(*NSQD).Main\n\n%d @ 0x2\n#\tnsq/nsqd.(*protocolV2).IOLoop\n", s.unlisted)
+	})
+	server.Start()
+	t.Cleanup(server.Close)
+	lookupd := &client.Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: testutil.Timeout}
+	return &drain.Watcher{Lookupd: lookupd, NSQ: nsqapi.New(nil), ID: info.ID()}
+}
+
+func TestPollWaitsUntilItIsSafeToStopTheNSQD(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		scene
+		moved  bool
+		want   drain.State
+		reason string
+	}{
+		"drained":                    {scene: scene{drained: true}, want: drain.Drained},
+		"drained, then queued":       {scene: scene{drained: true, queued: 7}, reason: "7 messages unread"},
+		"drained, then in flight":    {scene: scene{drained: true, inFlight: 1}, reason: "1 message unread"},
+		"drained, then deferred":     {scene: scene{drained: true, deferred: 1}, reason: "1 message unread"},
+		"drained, then unreachable":  {scene: scene{drained: true, unreachable: true}, reason: "does not answer"},
+		"drained, then stopped":      {scene: scene{drained: true, away: true}, want: drain.Stopped},
+		"stopped before it is empty": {scene: scene{away: true}, reason: "is not connected"},
+		"messages are queued":        {scene: scene{queued: 7}, reason: "nobody reads channel c"},
+		"empty, but not confirmed":   {reason: "the leader confirms it"},
+		"a silent connection":        {scene: scene{unlisted: 1}, reason: "--publishers-moved"},
+
+		"moved":                    {scene: scene{unlisted: 1}, moved: true, want: drain.Empty},
+		"moved, but queued":        {scene: scene{unlisted: 1, queued: 7}, moved: true, reason: "7 messages unread"},
+		"moved, but receiving":     {scene: scene{unlisted: 1, receiving: true}, moved: true, reason: "HTTP API"},
+		"moved, but not confirmed": {moved: true, reason: "the leader confirms it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := watch(t, tt.scene)
+			w.PublishersMoved = tt.moved
+			if state, _, err := w.Poll(t.Context()); err != nil || state != drain.Waiting && state != tt.want {
+				t.Fatalf("the first Poll() = %v, %v", state, err)
+			}
+			state, reason, err := w.Poll(t.Context())
+			if err != nil || state != tt.want || !strings.Contains(reason, tt.reason) {
+				t.Errorf("Poll() = %v, %q, %v; want %v, %q", state, reason, err, tt.want, tt.reason)
+			}
+		})
+	}
+}
+
+func TestPollFailsOnceTheDrainIsCancelled(t *testing.T) {
+	t.Parallel()
+	if state, _, err := watch(t, scene{undrained: true}).Poll(t.Context()); err == nil || state != drain.Waiting {
+		t.Errorf("Poll() = %v, %v", state, err)
+	}
+}

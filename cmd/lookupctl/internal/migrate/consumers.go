@@ -1,0 +1,93 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/nsqstats"
+)
+
+// Consumer is a consumer that is connected to an nsqd, but that lookupd has not been seen to serve.
+type Consumer struct {
+	Topic, Channel    string
+	Address, Hostname string            // Address is the source IP address that the nsqd sees.
+	Refusal           api.RefusalReason // Refusal is set if the consumer polls lookupd and is refused.
+}
+
+// hostTopic is all that a consumer's connection to an nsqd has in common with its lookups.
+type hostTopic struct{ address, topic string }
+
+// UnmovedConsumers returns the consumers that would lose discovery at the cutover. It passes each reason why the
+// result may be wrong to Warn.
+func (m *Migration) UnmovedConsumers(ctx context.Context) ([]Consumer, error) {
+	connected, err := m.connectedConsumers(ctx)
+	if err != nil || len(connected) == 0 {
+		return nil, err
+	}
+	lookups := map[hostTopic]api.RefusalReason{} // The value is empty if lookupd serves the host.
+	read := func(topic string) (truncated bool, _ error) {
+		list, err := m.Lookupd.Clients(ctx, client.Filter{Topic: topic})
+		for _, c := range list.Clients {
+			key := hostTopic{c.Address, c.Topic}
+			if _, seen := lookups[key]; !seen || c.Result != api.ResultRefused {
+				lookups[key] = c.Reason
+			}
+		}
+		gaps := health.ClientGaps(list)
+		if list.Truncated && topic != "" {
+			gaps = append(gaps, "topic "+topic+" has more consumers than one response can list.")
+		}
+		for _, gap := range gaps {
+			m.Warn(fmt.Errorf("some lookups may not have been seen: %s", gap))
+		}
+		return list.Truncated, err
+	}
+	truncated, err := read("")
+	for i, c := range connected {
+		if truncated && err == nil && (i == 0 || c.Topic != connected[i-1].Topic) {
+			_, err = read(c.Topic)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	var unmoved []Consumer
+	for _, c := range connected {
+		if refusal, seen := lookups[hostTopic{c.Address, c.Topic}]; !seen || refusal != "" {
+			c.Refusal = refusal
+			unmoved = append(unmoved, c)
+		}
+	}
+	return unmoved, nil
+}
+
+// connectedConsumers returns the consumers of all nsqds, sorted by topic. Each is listed once.
+func (m *Migration) connectedConsumers(ctx context.Context) ([]Consumer, error) {
+	nsqds, err := m.Lookupd.FindNSQDs(ctx)
+	stats, errs := nsqapi.Map(nsqds, func(n nsqapi.NSQD) (nsqstats.Stats, error) { return m.NSQ.Stats(ctx, n, "") })
+	found := map[Consumer]bool{}
+	for i, s := range stats {
+		if errs[i] != nil {
+			m.Warn(fmt.Errorf("the consumers of nsqd %s are unknown: %w", nsqds[i].ID, errs[i]))
+		}
+		for _, topic := range s.Topics {
+			for _, channel := range topic.Channels {
+				for _, c := range channel.Clients {
+					address, _, _ := net.SplitHostPort(c.RemoteAddress) // It is empty for a Unix socket.
+					key := Consumer{Topic: topic.Name, Channel: channel.Name, Address: address, Hostname: c.Hostname}
+					found[key] = true
+				}
+			}
+		}
+	}
+	key := func(c Consumer) string { return strings.Join([]string{c.Topic, c.Channel, c.Address, c.Hostname}, " ") }
+	return slices.SortedFunc(maps.Keys(found), func(a, b Consumer) int { return strings.Compare(key(a), key(b)) }), err
+}
