@@ -69,8 +69,7 @@ func helpTree(t *testing.T, path ...string) *command {
 		c.flags[m[1]], c.flags[m[2]] = m[3] != "", m[3] != ""
 	}
 	c.passesOn = strings.Contains(out, "[-FLAG...]")
-	_, list, _ := strings.Cut(out, "Available Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
+	list := strings.Join(regexp.MustCompile(`Commands:\n(  .*\n)+`).FindAllString(out, -1), "")
 	for _, m := range regexp.MustCompile(`(?m)^  ([a-z]+) `).FindAllStringSubmatch(list, -1) {
 		if m[1] != "help" {
 			c.children[m[1]] = helpTree(t, append(slices.Clone(path), m[1])...)

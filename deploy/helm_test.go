@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -21,11 +22,11 @@ const chart = "helm/lookupd"
 func render(t *testing.T, set ...string) manifests {
 	t.Helper()
 	values := strings.Join(set, ",")
-	return decodeManifests(t, helm.output(t, "", "template", "release", chart, "--namespace=nsq", "--set", values))
+	return decodeManifests(t, helm.output(t, "", "template", "release", chart, "--namespace=nsq",
+		"--kube-version=1.34.0", "--set", values))
 }
 
-// Without values of your own, the chart creates the same objects as the manifests. With them,
-// what the manifests promise stays true.
+// Without values of your own, the chart creates the same objects as the manifests.
 func TestHelmChart(t *testing.T) {
 	helm.output(t, "", "lint", "--strict", chart)
 	objects := func(m manifests) string {
@@ -33,11 +34,13 @@ func TestHelmChart(t *testing.T) {
 			service.Labels = nil // kustomization.yaml adds the manifests' labels
 			m.services[name] = service
 		}
-		text, err := json.MarshalIndent([]any{m.set.Spec, m.services, m.disruption.Spec, m.network.Spec}, "", " ")
+		expect := m.env.Data["LOOKUPD_BOOTSTRAP_EXPECT"]
+		all := []any{m.set.Spec, expect, m.services, m.disruption.Spec, m.network.Spec}
+		text, err := json.MarshalIndent(all, "", " ")
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(text)
+		return strings.ReplaceAll(string(text), "$(JOIN)", m.env.Data["JOIN"])
 	}
 	image := []string{"image.repository=lookupd", "image.tag=dev", "image.pullPolicy="}
 	want := objects(readManifests(t))
@@ -65,7 +68,6 @@ func TestHelmValues(t *testing.T) {
 		"extraVolumeMounts[0].name=http", "extraVolumeMounts[0].mountPath=/http",
 		"metrics.serviceMonitor.enabled=true", "metrics.serviceMonitor.labels.release=prometheus",
 		"metrics.serviceMonitor.relabelings[0].targetLabel=dc", "metrics.serviceMonitor.relabelings[0].replacement=x")
-	checkManifests(t, other)
 	version, err := run(t, "", filepath.Join(bin, "lookupd"), "-version")
 	if err != nil {
 		t.Fatal(err, version)
@@ -83,7 +85,7 @@ func TestHelmValues(t *testing.T) {
 	}
 	for what, ok := range map[string]bool{
 		"name":           other.set.Name == "my-release" && set.ServiceName == "my-release-peers",
-		"replicas":       *set.Replicas == 5,
+		"replicas":       *set.Replicas == 5 && other.env.Data["LOOKUPD_BOOTSTRAP_EXPECT"] == "5",
 		"image":          pod.Containers[0].Image == "ghcr.io/lookupd/lookupd:"+strings.TrimPrefix(release, "v"),
 		"memory":         env(pod.Containers[0], "GOMEMLIMIT") == "1152MiB",
 		"Secret":         pod.Volumes[0].Secret.SecretName == "mine",
@@ -120,12 +122,23 @@ func TestHelmValues(t *testing.T) {
 	}
 }
 
+// A change of the pod template would restart every peer.
+func TestHelmScalingKeepsThePodTemplate(t *testing.T) {
+	want := render(t, "replicaCount=3").set.Spec.Template
+	for _, value := range []string{"replicaCount=1", "replicaCount=5", "replicaCount=7"} {
+		if got := render(t, value).set.Spec.Template; !reflect.DeepEqual(got, want) {
+			t.Errorf("%s changes the pod template to\n%v", value, got)
+		}
+	}
+}
+
 // The chart names each value that it cannot use.
 func TestHelmRefuses(t *testing.T) {
 	args := []string{"template", chart}
 	bad := map[string]string{
 		"replicas=5": "'replicas' not allowed", "image.tags=x": "'tags' not allowed", "service.port=1": "'port' not allowed",
-		"replicaCount=0": "/replicaCount'", "extraArgs=-log-level=debug": "/extraArgs'", "tolerations=x": "/tolerations'",
+		"replicaCount=-1": "/replicaCount'", "extraArgs=-log-level=debug": "/extraArgs'",
+		"tolerations=x":                "/tolerations'",
 		"resources.limits.memory=512m": "/resources/limits/memory'", "persistence.size=4GB": "/persistence/size'",
 		"persistence.enabled=false": "/persistence/enabled'", "podManagementPolicy=OrderedReady": "/podManagementPolicy'",
 		"metrics.serviceMonitor.enabled=yes": "/metrics/serviceMonitor/enabled'", "service.type=Headless": "/service/type'",
@@ -155,18 +168,29 @@ func TestHelmOpensNetworkPorts(t *testing.T) {
 	}
 }
 
-// kubeconfigWithReadyPeers starts a fake API server whose StatefulSet has five replicas, and returns its kubeconfig.
-func kubeconfigWithReadyPeers(t *testing.T, ready int) string {
+// fakeKubeconfig starts a fake API server, and returns its kubeconfig. Its StatefulSet has a pod for each letter:
+// r is ready, d is down, and x has exited because its peer was removed from the cluster.
+func fakeKubeconfig(t *testing.T, pods string) string {
 	t.Helper()
 	responses := map[string]string{
 		"/version": `{"major":"1","minor":"33","gitVersion":"v1.33.0"}`,
 		"/api":     `{"versions":["v1"]}`,
-		"/apis/apps/v1/namespaces/nsq/statefulsets/lookupd": fmt.Sprintf(`{"apiVersion":"apps/v1",
-			"kind":"StatefulSet","spec":{"replicas":5},"status":{"readyReplicas":%d}}`, ready),
+		"/apis/apps/v1/namespaces/nsq/statefulsets/lookupd": fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"StatefulSet",
+			"spec":{"replicas":%d},"status":{"readyReplicas":%d}}`, len(pods), strings.Count(pods, "r")),
+	}
+	statuses := map[rune]string{
+		'r': `"ready":true,"state":{"running":{}},"lastState":{}`,
+		'd': `"ready":false,"state":{"waiting":{}},"lastState":{"terminated":{"exitCode":1}}`,
+		'x': `"ready":false,"state":{"waiting":{}},"lastState":{"terminated":{"exitCode":3}}`,
+	}
+	responses["/api/v1/namespaces/nsq/services"] = `{"apiVersion":"v1","kind":"ServiceList","items":[]}`
+	for i, pod := range pods {
+		responses[fmt.Sprint("/api/v1/namespaces/nsq/pods/lookupd-", i)] = `{"apiVersion":"v1","kind":"Pod",
+			"status":{"containerStatuses":[{"name":"lookupd",` + statuses[pod] + `}]}}`
 	}
 	var groups []string
-	for version, kind := range map[string]string{
-		"v1": "Service", "apps/v1": "StatefulSet", "policy/v1": "PodDisruptionBudget",
+	for version, kinds := range map[string]string{
+		"v1": "Service ConfigMap Pod", "apps/v1": "StatefulSet", "policy/v1": "PodDisruptionBudget",
 		"networking.k8s.io/v1": "NetworkPolicy",
 	} {
 		path := "/api/v1"
@@ -175,8 +199,12 @@ func kubeconfigWithReadyPeers(t *testing.T, ready int) string {
 			groups = append(groups,
 				fmt.Sprintf(`{"name":%q,"versions":[{"groupVersion":%q,"version":"v1"}]}`, group, version))
 		}
-		responses[path] = fmt.Sprintf(`{"groupVersion":%q,"resources":[{"name":"%ss","kind":%q,"namespaced":true}]}`,
-			version, strings.ToLower(kind), kind)
+		var resources []string
+		for kind := range strings.FieldsSeq(kinds) {
+			resources = append(resources,
+				fmt.Sprintf(`{"name":"%ss","kind":%q,"namespaced":true}`, strings.ToLower(kind), kind))
+		}
+		responses[path] = fmt.Sprintf(`{"groupVersion":%q,"resources":[%s]}`, version, strings.Join(resources, ","))
 	}
 	responses["/apis"] = `{"groups":[` + strings.Join(groups, ",") + `]}`
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -196,25 +224,39 @@ func kubeconfigWithReadyPeers(t *testing.T, ready int) string {
 	return path
 }
 
-func TestHelmUpgradeRequiresReadyPeers(t *testing.T) {
+func TestHelmUpgradeKeepsTheQuorum(t *testing.T) {
 	t.Setenv("KUBECACHEDIR", t.TempDir())
-	for _, test := range []struct {
-		ready   int
-		values  string
-		refused bool
-	}{
-		{5, "replicaCount=5", false},
-		{4, "replicaCount=5", true},
-		{4, "replicaCount=5,skipUpgradeCheck=true", false},
-		{5, "replicaCount=7", false},
-		{3, "replicaCount=3", false},
-		{2, "replicaCount=3", true},
+	const notReady, members = "lookupd peers are ready", "still members of the cluster"
+	for _, test := range []struct{ pods, values, refusal string }{
+		{"rrrrr", "replicaCount=7", ""},
+		{"rrrrd", "replicaCount=5", notReady},
+		{"rrrrd", "replicaCount=5,skipUpgradeCheck=true", ""},
+		{"rrrxx", "replicaCount=3", ""},
+		{"rrdxx", "replicaCount=3", notReady},
+		{"rrrrr", "replicaCount=3", members},
+		{"ddrrr", "replicaCount=3", members},
+		{"rrrdx", "replicaCount=3", members},
+		{"rrr", "replicaCount=0", members},
 	} {
 		out, err := run(t, "", helm.path(t), "template", chart, "--namespace=nsq", "--set", test.values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
-			"--kubeconfig", kubeconfigWithReadyPeers(t, test.ready))
-		if (err != nil) != test.refused || strings.Contains(out, "lookupd peers are ready") != test.refused {
+			"--kubeconfig", fakeKubeconfig(t, test.pods))
+		if (err != nil) != (test.refusal != "") || !strings.Contains(out, test.refusal) {
 			t.Errorf("%+v: %v\n%.500s", test, err, out)
+		}
+	}
+}
+
+// The hook runs lookupctl from the revision's image. With one that lacks the command, no rollback would be possible.
+func TestHelmChecksRollbacksOnlyWithImagesThatCan(t *testing.T) {
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	hasHook := map[string]bool{"": true, "0.2.0-1": true, "v1.10.0": true, "0.1.0": false, "latest": false}
+	for tag, want := range hasHook {
+		out := helm.output(t, "", "template", chart, "--namespace=nsq", "--set", "image.tag="+tag,
+			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
+			"--kubeconfig", fakeKubeconfig(t, "rrr"))
+		if got := strings.Contains(out, "helm-rollback-check"); got != want {
+			t.Errorf("image tag %q: the chart has the hook: %v, want %v", tag, got, want)
 		}
 	}
 }

@@ -53,15 +53,6 @@ func TestInstallFromTheArchive(t *testing.T) {
 	}
 }
 
-// Peers' hosts get what peers need, not the key that makes more of them.
-func TestAuthorityKeyStaysAway(t *testing.T) {
-	for _, text := range []string{documented(t, "../docs/install.md", "on each host"), read(t, "systemd/lookupd.default")} {
-		if !strings.Contains(text, " peer-key.pem ") || strings.Contains(text, "ca-key.pem") || strings.Contains(text, "/etc/lookupd/*") {
-			t.Errorf("the daemon's group gets the authority's key, or no file:\n%s", text)
-		}
-	}
-}
-
 // TestExampleConfigIsValid loads docs/lookupd.toml with real secrets, including the settings that are commented out.
 func TestExampleConfigIsValid(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "secrets")

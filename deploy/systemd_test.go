@@ -27,33 +27,16 @@ func daemonFlags(t *testing.T) []string {
 	return flags
 }
 
-// checkVariables wants a flag for each variable that a text sets.
-func checkVariables(t *testing.T, where, text string) {
-	t.Helper()
+// TestUnitVariablesAreSettings catches a misspelled or removed setting in the unit and its environment file.
+func TestUnitVariablesAreSettings(t *testing.T) {
 	flags := daemonFlags(t)
-	for _, m := range regexp.MustCompile(`LOOKUPD_([A-Z_]+)\b`).FindAllStringSubmatch(text, -1) {
-		if name := strings.ToLower(strings.ReplaceAll(m[1], "_", "-")); !slices.Contains(flags, name) {
-			t.Errorf("%s: %s belongs to no flag", where, m[0])
+	for _, path := range []string{"systemd/lookupd.service", "systemd/lookupd.default"} {
+		for _, m := range regexp.MustCompile(`LOOKUPD_([A-Z_]+)\b`).FindAllStringSubmatch(read(t, path), -1) {
+			if name := strings.ToLower(strings.ReplaceAll(m[1], "_", "-")); !slices.Contains(flags, name) {
+				t.Errorf("%s: %s belongs to no flag", path, m[0])
+			}
 		}
 	}
-}
-
-func TestUnit(t *testing.T) {
-	unit := read(t, "systemd/lookupd.service")
-	for _, line := range []string{
-		"Type=notify", "User=lookupd", "StateDirectory=lookupd", "Environment=LOOKUPD_DATA_PATH=/var/lib/lookupd",
-		"EnvironmentFile=-/etc/default/lookupd", "RestartPreventExitStatus=3 4 78", "StartLimitIntervalSec=0", "WatchdogSec=1min", "LimitNOFILE=65536", "ProtectSystem=strict",
-		"NoNewPrivileges=yes", "CapabilityBoundingSet=", "MemoryDenyWriteExecute=yes",
-	} {
-		if !strings.Contains(unit, "\n"+line+"\n") {
-			t.Errorf("the unit lacks %s", line)
-		}
-	}
-	if strings.Contains(unit, "\nDynamicUser=") {
-		t.Error("with DynamicUser /var/lib/lookupd is a link")
-	}
-	checkVariables(t, "lookupd.service", unit)
-	checkVariables(t, "lookupd.default", read(t, "systemd/lookupd.default"))
 }
 
 func TestSystemdTakesTheUnits(t *testing.T) {

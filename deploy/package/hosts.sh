@@ -2,7 +2,7 @@
 # Does what docs/install.md, operations.md, security.md and recovery.md tell operators, on three
 # hosts with systemd, and waits only for what they name: replace each host, change to HTTPS, start
 # a peer with an old copy of its data, go on with one host. Meanwhile a consumer looks up, and
-# topics are created. Needs Docker, debootstrap and root.
+# topics are created. Needs the packages of dist/, Docker, debootstrap and root.
 . "$(dirname "$0")/lib.sh"
 
 # host N: a new host with lookupd installed and started.
@@ -45,8 +45,7 @@ whole() {
 	echo "$(wc -l <"$work/made") topics were created since the start, and are there. No lookup failed for 3 s"
 }
 
-step "build the package, an image and a network"
-deploy/dist.sh >/dev/null
+step "build an image and a network"
 cp dist/lookupd_*_"$arch".deb "$work/lookupd.deb"
 CGO_ENABLED=0 go build -o "$work/" ./cmd/lookupctl
 (cd test && CGO_ENABLED=0 go build -o "$work/" github.com/nsqio/nsq/apps/nsqd)

@@ -1,10 +1,19 @@
 # What the tests on Debian with systemd share. They need Docker, debootstrap and root.
 set -eu
 cd "$(dirname "$0")/../.."
-for need in docker debootstrap git; do
-	command -v $need >/dev/null || { echo "SKIPPED $0, NOT TESTED: needs $need"; exit 0; }
+step() { echo "== $*"; }
+fail() { echo "FAILED: $*" && exit 1; }
+# missing WHAT: skips the test. With LOOKUPD_FAULTS=require, which CI sets, it fails instead.
+missing() {
+	[ "${LOOKUPD_FAULTS:-}" != require ] || fail "$0 needs $1"
+	echo "SKIPPED $0, NOT TESTED: needs $1"
+	exit 0
+}
+for need in docker debootstrap git curl; do
+	command -v $need >/dev/null || missing $need
 done
-docker info >/dev/null || { echo "SKIPPED $0, NOT TESTED: needs a running Docker Engine"; exit 0; }
+[ "$(id -u)" = 0 ] || missing root
+docker info >/dev/null || missing "a running Docker Engine"
 
 work=$(mktemp -d)
 run=lookupd-package-test-$$ # begins the names of all that this run makes in Docker
@@ -17,16 +26,13 @@ cleanup() {
 	docker network rm "$run" >/dev/null 2>&1 || :
 	docker rmi "$run" >/dev/null 2>&1 || :
 	rm -rf "$work"
-	git worktree prune
 }
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 
-step() { echo "== $*"; }
-fail() { echo "FAILED: $*" && exit 1; }
-# image FILE...: Debian with systemd, with these files in /packages
+# image FILE...: Debian with systemd and rpm, with these files in /packages
 image() {
-	debootstrap --variant=minbase --include=systemd-sysv bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
+	debootstrap --variant=minbase --include=systemd-sysv,rpm bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
 	mkdir "$work/debian/packages"
 	cp "$@" "$work/debian/packages"
 	tar -C "$work/debian" -c . | docker import - "$run" >/dev/null

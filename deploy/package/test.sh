@@ -1,9 +1,11 @@
 #!/bin/sh
-# Installs the .deb on a Debian with systemd, in a container: start, reboot, upgrade from the
-# package of an older commit, each exit code, purge. Needs Docker, debootstrap and root.
+# Tests the packages of dist/ in containers with Debian and systemd. It upgrades the .deb and the RPM from an
+# earlier release and removes them. With the .deb, it also reboots and provokes each exit code.
+# Needs Docker, debootstrap and root.
 #
-#   deploy/package/test.sh [COMMIT]      the older commit, by default the one before HEAD
+#   deploy/package/test.sh COMMIT      COMMIT is the release to upgrade from
 . "$(dirname "$0")/lib.sh"
+release=${1:?give the commit of the release to upgrade from}
 
 # serves: the service runs the installed program, and has the registry.
 serves() {
@@ -31,34 +33,64 @@ down() {
 	serves
 }
 
-step "build the packages of $(git rev-parse --short HEAD) and of ${1:-HEAD~1}"
-git worktree add --quiet --detach "$work/old" "${1:-HEAD~1}"
+# start: starts the service that a package has just installed, and creates a topic.
+start() {
+	if inside systemctl is-active lookupd; then fail "the package started lookupd"; fi
+	inside systemctl enable --now lookupd
+	eventually 'lookupctl topic create kept'
+	serves
+}
+# upgrade COMMAND: the command installs the new version, keeps the settings, and leaves the restart to the operator.
+upgrade() {
+	inside sh -c 'echo LOOKUPD_LOG_LEVEL=debug >>/etc/default/lookupd'
+	before=$(inside systemctl show --property MainPID lookupd)
+	inside sh -c "$1" >"$work/log" 2>&1 || fail "$1: $(cat "$work/log")"
+	grep ": systemctl restart lookupd" "$work/log" || fail "the package did not ask for a restart: $(cat "$work/log")"
+	[ "$before" = "$(inside systemctl show --property MainPID lookupd)" ] || fail "the package restarted lookupd"
+	inside systemctl is-enabled --quiet lookupd || fail "the upgrade disabled lookupd"
+	inside sed -i -e '${/^LOOKUPD_LOG_LEVEL=debug$/!q1;d}' /etc/default/lookupd || fail "the upgrade replaced the settings"
+	inside systemctl restart lookupd
+	serves
+	inside lookupd -version | grep -E "^lookupd v$version([+ ]|\$)" || fail "the version is not $version"
+}
+
+step "build the packages of $release"
+git clone --quiet --no-checkout . "$work/old"
+git -C "$work/old" checkout --quiet --detach "$(git rev-parse "$release")"
 "$work/old/deploy/dist.sh" >/dev/null
-deploy/dist.sh >/dev/null
 
-step "start a Debian with systemd"
-cp "$work"/old/dist/lookupd_*_"$arch".deb "$work/old.deb"
-cp dist/lookupd_*_"$arch".deb "$work/new.deb"
-image "$work/old.deb" "$work/new.deb"
-machine host
+step "build a Debian with systemd"
+for format in deb rpm; do
+	case $format-$arch in rpm-amd64) name=x86_64 ;; rpm-arm64) name=aarch64 ;; *) name=$arch ;; esac
+	cp "$work"/old/dist/lookupd*"$name.$format" "$work/old.$format"
+	cp dist/lookupd*"$name.$format" "$work/new.$format"
+done
+version=$(dpkg-deb --field "$work/new.deb" Version)
+image "$work"/old.* "$work"/new.*
 
-step "install and start"
-inside dpkg --install /packages/old.deb
-if inside systemctl is-active lookupd; then fail "the package started lookupd"; fi
-inside systemctl enable --now lookupd
-eventually 'lookupctl topic create kept'
-serves
+step "RPM: install, upgrade and erase"
+machine rpm
+rpm="rpm --force-debian" # Without this option, Debian's rpm recommends another tool.
+inside $rpm --install /packages/old.rpm
+start
+upgrade "$rpm --upgrade /packages/new.rpm"
+[ "$(inside rpm --query --queryformat '%{VERSION}' lookupd)" = "$version" ] || fail "rpm does not list $version alone"
+inside $rpm --erase lookupd
+if inside systemctl is-active lookupd; then fail "lookupd still runs"; fi
+inside sh -c '[ ! -e /usr/bin/lookupd ] && [ -e /var/lib/lookupd/node.json ]' || fail "the program is left, or the data are gone"
+docker rm --force "$on" >/dev/null
+
+step ".deb: install and start"
+machine deb
+inside apt-get install --yes --quiet=2 /packages/old.deb
+start
 
 step "reboot"
 docker restart "$on" >/dev/null
 serves
 
 step "upgrade"
-before=$(inside systemctl show --property MainPID lookupd)
-inside sh -c 'dpkg --install /packages/new.deb | grep ": systemctl restart lookupd"'
-[ "$before" = "$(inside systemctl show --property MainPID lookupd)" ] || fail "the package restarted lookupd"
-inside systemctl restart lookupd
-serves
+upgrade 'apt install --yes /packages/new.deb'
 
 step "daily backup"
 if inside systemctl is-enabled lookupd-backup.timer; then fail "the package enabled the backup"; fi

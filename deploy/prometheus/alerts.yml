@@ -50,7 +50,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Peers that name each other in -join belong to different clusters. Lookups return different results on them.
+          summary: Peers that should form one cluster belong to different ones. Lookups return different results on them.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/SeparateClusters.md
       - alert: StateDiffers
         expr: max by (job) (lookupd_states_differ) == 1
@@ -128,12 +128,20 @@ groups:
         annotations:
           summary: lookupd may have paused {{ $value }} topics on nsqds to create channels, and cannot undo that yet. Their messages wait.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/TopicLeftPaused.md
+      - alert: ClientsRefused
+        # Each peer counts the clients of the whole cluster, hence max.
+        expr: max by (job, kind) (lookupd_refused_clients) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: lookupd keeps refusing {{ $value }} clients of the kind {{ $labels.kind }}. 'lookupctl clients' shows who and why.
+          runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/ClientsRefused.md
       - alert: DiskLow
         expr: lookupd_disk_low == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The disk of {{ $labels.instance }} is almost full. The peer rejects new topics and channels, and stops when a write fails.
+          summary: The disk of {{ $labels.instance }} is almost full, or cannot take a snapshot. The peer rejects new topics and channels, and stops when a write fails.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/DiskLow.md
       - alert: LimitNear
         expr: max by (job, limit) (lookupd_limit_used_ratio) >= 0.8
@@ -143,14 +151,18 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the limit on {{ $labels.limit }} are used. At the limit, new ones wait or are refused."
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/LimitNear.md
       - alert: CertificateEnds
-        expr: lookupd_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        expr: |
+          lookupd_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+          unless lookupd_certificate_expiry_timestamp_seconds - time() > lookupd_certificate_lifetime_seconds / 4
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. After that, other peers and clients reject it.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/CertificateEnds.md
       - alert: CertificateEnds
-        expr: lookupd_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: |
+          lookupd_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          unless lookupd_certificate_expiry_timestamp_seconds - time() > lookupd_certificate_lifetime_seconds / 10
         for: 10m
         labels: {severity: critical}
         annotations:

@@ -27,6 +27,7 @@ tests:
       - {series: 'lookupd_lost_topics{job="prod", instance="a"}', values: '0x10 2x3 0x25'}
       - {series: 'lookupd_nsqds_without_channels{job="prod", instance="a"}', values: '0x40'}
       - {series: 'lookupd_stuck_pauses{job="prod", instance="a"}', values: '0x10 1x3 0x25'}
+      - {series: 'lookupd_refused_clients{job="prod", instance="a", kind="consumer"}', values: '0x10 2x15 0x13'}
       - {series: 'lookupd_disk_low{job="prod", instance="a"}', values: '0x40'}
       - {series: 'lookupd_file_errors{job="prod", instance="a", setting="peer-tls-cert"}', values: '0x10 1x1 0x27'}
     promql_expr_test:
@@ -213,11 +214,16 @@ tests:
       - {series: 'lookupd_limit_used_ratio{job="prod", instance="b", limit="topics"}', values: '0.8x80'}
       - {series: 'lookupd_certificate_expiry_timestamp_seconds{job="prod", instance="a"}', values: '2500000x80'}
       - {series: 'lookupd_certificate_expiry_timestamp_seconds{job="prod", instance="b"}', values: '600000x80'}
+      # The certificate of c is short-lived, and not yet due for renewal.
+      - {series: 'lookupd_certificate_expiry_timestamp_seconds{job="prod", instance="c"}', values: '30000x80'}
+      - {series: 'lookupd_certificate_lifetime_seconds{job="prod", instance="c"}', values: '86400x80'}
       - {series: 'lookupd_peers{job="prod", instance="a", suffrage="foreign"}', values: '2x80'}
       - {series: 'lookupd_nsqds_missing{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_lost_topics{job="prod", instance="a"}', values: '2x80'}
       - {series: 'lookupd_nsqds_without_channels{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_stuck_pauses{job="prod", instance="a"}', values: '1x80'}
+      - {series: 'lookupd_refused_clients{job="prod", instance="a", kind="consumer"}', values: '2x80'}
+      - {series: 'lookupd_refused_clients{job="prod", instance="b", kind="consumer"}', values: '2x80'}
       - {series: 'lookupd_disk_low{job="prod", instance="a"}', values: '1x80'}
       - {series: 'lookupd_file_errors{job="prod", instance="a", setting="peer-tls-cert"}', values: '1x80'}
     promql_expr_test:
@@ -239,6 +245,7 @@ tests:
           - {labels: 'ALERTS{alertname="TopicWithoutNSQD", alertstate="firing", severity="warning", job="prod"}', value: 1}
           - {labels: 'ALERTS{alertname="NSQDWithoutChannels", alertstate="firing", severity="warning", job="prod", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="TopicLeftPaused", alertstate="firing", severity="critical", job="prod"}', value: 1}
+          - {labels: 'ALERTS{alertname="ClientsRefused", alertstate="firing", severity="warning", job="prod", kind="consumer"}', value: 1}
           - {labels: 'ALERTS{alertname="DiskLow", alertstate="firing", severity="critical", job="prod", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="FileUnusable", alertstate="firing", severity="critical", job="prod", instance="a", setting="peer-tls-cert"}', value: 1}
     alert_rule_test:

@@ -13,7 +13,7 @@ image:
 imagePullSecrets: []
 
 # Three, or five to survive the loss of two. Two peers lose their quorum when either fails: if you
-# cannot run three, set onNoQuorum to stale.
+# cannot run three, set onNoQuorum to stale. Remove a peer from the cluster before you lower this.
 replicaCount: 3
 
 # With "error", the default, lookups fail with 503 without a quorum and are never out of date.
@@ -25,7 +25,8 @@ onNoQuorum:
 # new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
 repairChannels: false
 
-# "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum.
+# "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum. It also
+# fails, as does "helm rollback", if it would delete a peer that is still a member of the cluster.
 # Set this to true for an upgrade that is the repair, and back to false afterwards.
 skipUpgradeCheck: false
 
@@ -39,13 +40,14 @@ existingSecret: lookupd
 extraArgs: []
 
 # What the flags need, for instance a Secret with tokens or with a certificate for HTTPS. These are
-# lists as in a pod: [{name: GOGC, value: "50"}], [{name: http, secret: {secretName: lookupd-http}}],
-# [{name: http, mountPath: /run/secrets/http, readOnly: true}].
+# lists as in a pod. lookupd refuses a key or token that everybody can read, so a Secret needs defaultMode:
+#   extraVolumes: [{name: http, secret: {secretName: lookupd-http, defaultMode: 0440}}]
+#   extraVolumeMounts: [{name: http, mountPath: /run/secrets/http, readOnly: true}]
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# The Service for nsqd, consumers and nsqadmin. The default type is ClusterIP.
+# The Service for consumers and nsqadmin. The default type is ClusterIP.
 service:
   type:
   annotations: {}
@@ -75,6 +77,7 @@ resources:
   limits: {memory: 512Mi}
 
 # The volume of each peer. Without storageClass, or with "-", Kubernetes uses the default class.
+# Kubernetes refuses to change these values later. To grow a volume, edit its claim.
 persistence:
   size: 4Gi
   storageClass:

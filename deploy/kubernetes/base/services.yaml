@@ -1,4 +1,4 @@
-# For nsqd, consumers and nsqadmin: lookupd:4160 and lookupd:4161, any ready peer.
+# For consumers and nsqadmin: any peer at which lookups work.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,8 +9,20 @@ spec:
     - {name: tcp, port: 4160, targetPort: tcp}
     - {name: http, port: 4161, targetPort: http}
 ---
-# For the peers, which find each other by it, and for nsqd: give it lookupd-0.lookupd-peers
-# and the next as --lookupd-tcp-address.
+# For nsqd: any peer, also without a quorum. An nsqd that reaches no peer creates topics without their channels.
+# Peers also find each other at this Service's fixed address while DNS still has the addresses of their old pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: lookupd-nsqd
+spec:
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: lookupd}
+  ports:
+    - {name: tcp, port: 4160, targetPort: tcp}
+    - {name: gossip, port: 4163, targetPort: gossip}
+---
+# Peers find each other through this Service. It also gives each peer a name for its clients.
 apiVersion: v1
 kind: Service
 metadata:

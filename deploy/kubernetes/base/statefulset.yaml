@@ -44,19 +44,24 @@ spec:
           # The pod's name is the node name. All addresses may change.
           command:
             - /lookupd
-            - -join=lookupd-peers
+            # To create a cluster of a single peer, leave out lookupd-nsqd.
+            - -join=lookupd-peers,lookupd-nsqd
             - -broadcast-address=$(POD_NAME).lookupd-peers.$(POD_NAMESPACE).svc
+            # DNS may still return the previous IP address for that name.
+            - -gossip-advertise-address=$(POD_IP)
             - -peer-tls-cert=/run/secrets/lookupd/peer.pem
             - -peer-tls-key=/run/secrets/lookupd/peer-key.pem
             - -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem
             - -gossip-key-file=/run/secrets/lookupd/gossip.key
+          envFrom:
+            - configMapRef: {name: lookupd-env}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # As many as replicas: new peers create a cluster once all of them see each other.
-            - {name: LOOKUPD_BOOTSTRAP_EXPECT, value: "3"}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: LOOKUPD_DATA_PATH, value: /data/lookupd}
             # Three quarters of the limit below.
             - {name: GOMEMLIMIT, value: 384MiB}
@@ -66,6 +71,8 @@ spec:
             - {name: peer, containerPort: 4162}
             - {name: gossip, containerPort: 4163}
             - {name: gossip-udp, containerPort: 4163, protocol: UDP}
+          # The peer keeps serving until every node has taken it out of the Services.
+          lifecycle: {preStop: {sleep: {seconds: 3}}}
           # So that "kubectl describe pod" shows why it ended.
           terminationMessagePolicy: FallbackToLogsOnError
           # The state is loaded before it listens.
@@ -78,7 +85,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Loss of quorum does not fail it: nsqds and stale reads still need the peers.
+          # Without a quorum this fails, unless -on-no-quorum is stale.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2

@@ -1,5 +1,27 @@
 {{- define "fullname" }}{{ tpl (.Values.fullnameOverride | default .Chart.Name) . }}{{ end }}
 {{- define "labels" }}{app.kubernetes.io/name: {{ include "fullname" . }}}{{ end }}
+{{- define "image" }}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}{{ end }}
+{{- define "podSecurityContext" }}
+{{- with .Values.podSecurityContext }}
+{{- toYaml . }}
+{{- else -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile: {type: RuntimeDefault}
+{{- end }}
+{{- end }}
+{{- define "securityContext" }}
+{{- with .Values.securityContext }}
+{{- toYaml . }}
+{{- else -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities: {drop: [ALL]}
+{{- end }}
+{{- end }}
 {{- /* Three quarters of a quantity such as 1Gi, as Go writes it. */}}
 {{- define "gomemlimit" }}
 {{- $unit := regexFind "[A-Za-z]*$" . }}

@@ -1,4 +1,4 @@
-# For nsqd, consumers and nsqadmin: any ready peer.
+# For consumers and nsqadmin: any peer at which lookups work.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,21 @@ spec:
     - {name: http-{{ $port }}, port: {{ $port }}}
     {{- end }}
 ---
-# Peers find each other through this Service. It also gives each peer a name for nsqd.
+# For nsqd: any peer, also without a quorum. An nsqd that reaches no peer creates topics without their channels.
+# Peers also find each other at this Service's fixed address while DNS still has the addresses of their old pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "fullname" . }}-nsqd
+  labels: {{ include "labels" . }}
+spec:
+  publishNotReadyAddresses: true
+  selector: {{ include "labels" . }}
+  ports:
+    - {name: tcp, port: 4160, targetPort: tcp}
+    - {name: gossip, port: 4163, targetPort: gossip}
+---
+# Peers find each other through this Service. It also gives each peer a name for its clients.
 apiVersion: v1
 kind: Service
 metadata:

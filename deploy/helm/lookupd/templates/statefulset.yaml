@@ -25,17 +25,7 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 15
-      securityContext:
-        {{- with .Values.podSecurityContext }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-        {{- end }}
+      securityContext: {{- include "podSecurityContext" . | nindent 8 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -48,12 +38,14 @@ spec:
           labelSelector: {matchLabels: {{ include "labels" . }}}
       containers:
         - name: lookupd
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" }}"
+          image: {{ include "image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command:
             - /lookupd
-            - -join={{ $name }}-peers
+            - -join=$(JOIN)
             - -broadcast-address=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc
+            # DNS may still return the previous IP address for that name.
+            - -gossip-advertise-address=$(POD_IP)
             - -peer-tls-cert=/run/secrets/lookupd/peer.pem
             - -peer-tls-key=/run/secrets/lookupd/peer-key.pem
             - -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem
@@ -70,12 +62,15 @@ spec:
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
             {{- end }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-env}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - {name: LOOKUPD_BOOTSTRAP_EXPECT, value: "{{ .Values.replicaCount }}"}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: LOOKUPD_DATA_PATH, value: /data/lookupd}
             {{- with ((.Values.resources).limits).memory }}
             - {name: GOMEMLIMIT, value: {{ include "gomemlimit" (toString .) }}}
@@ -89,6 +84,10 @@ spec:
             - {name: peer, containerPort: 4162}
             - {name: gossip, containerPort: 4163}
             - {name: gossip-udp, containerPort: 4163, protocol: UDP}
+          {{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
+          # The peer keeps serving until every node has taken it out of the Services.
+          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          {{- end }}
           # So that "kubectl describe pod" shows why it ended.
           terminationMessagePolicy: FallbackToLogsOnError
           # lookupd loads its state before it listens.
@@ -107,14 +106,7 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            {{- with .Values.securityContext }}
-            {{- toYaml . | nindent 12 }}
-            {{- else }}
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-            {{- end }}
+          securityContext: {{- include "securityContext" . | nindent 12 }}
           volumeMounts:
             # The group may write to the volume itself, so lookupd creates a private directory in it.
             - {name: data, mountPath: /data}

@@ -8,7 +8,14 @@ spec:
     spec:
       containers:
         - name: lookupd
-          env:
-            - {name: LOOKUPD_BOOTSTRAP_EXPECT, value: "5"} # as many as replicas
           resources:
             requests: {cpu: 500m}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: lookupd-env
+data:
+  LOOKUPD_BOOTSTRAP_EXPECT: "5"
+  # A new peer joins no cluster of another name, even if both use one Secret.
+  LOOKUPD_CLUSTER_NAME: nsq/lookupd
