@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -42,9 +43,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		switch args[0] {
 		case "report":
-			return writeReport(args[1:])
-		case "tables":
-			return writeTables(ctx, args[1:])
+			return writeReport(ctx, args[1:])
 		case "gate":
 			return gate(ctx, args[1:])
 		case scenario.Role:
@@ -54,18 +53,23 @@ func run(ctx context.Context, args []string) error {
 	return measure(ctx, args)
 }
 
+// smallTopics is the size of the small registry.
+const smallTopics = 10
+
 // options are the flags of a run.
 type options struct {
 	only, json, lookupd, baseline string
+	etcd                          string
 	rounds, etcdClients           int
 	each, warm                    time.Duration
 	quick                         bool
-	consumers, nsqds              int
+	topics, consumers, nsqds      int
 	crowdFor, startWithin         time.Duration
 	baselineCommit                string
 	failovers, busyLoops          int
 	stabilityFor                  time.Duration
 	scenarios                     regexp.Regexp
+	portable                      []string // The flags that were set, except for those that name local files or builds.
 }
 
 func parse(args []string) (options, []string, error) {
@@ -78,7 +82,9 @@ func parse(args []string) (options, []string, error) {
 	fs.StringVar(&o.json, "json", "bench.json", "`file` for all figures")
 	fs.StringVar(&o.lookupd, "lookupd", "", "`path` of a lookupd to measure instead of the one in this repository")
 	fs.StringVar(&o.baseline, "baseline", "", "`path` of a second lookupd, such as an older build, to measure in turn with the first")
+	fs.StringVar(&o.etcd, "etcd", "", "`path` of an etcd to measure instead of the version in test/go.mod")
 	fs.IntVar(&o.etcdClients, "etcd-clients", 8, "`number` of etcd clients, each with one connection, that all of etcd's load shares")
+	fs.IntVar(&o.topics, "topics", 10_000, "`number` of topics in the large registry of lookup, lists and mixed")
 	fs.IntVar(&o.consumers, "consumers", 20_000, "`number` of consumers in the part crowd")
 	fs.IntVar(&o.nsqds, "nsqds", 5000, "`number` of nsqds in the part crowd")
 	fs.DurationVar(&o.crowdFor, "crowd-for", 4*time.Minute, "`duration` of the part crowd")
@@ -91,8 +97,7 @@ func parse(args []string) (options, []string, error) {
 		"`regexp` that selects scenarios of the parts startup, availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
-		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE... writes a run into docs/performance.md.")
-		_, _ = fmt.Fprintln(fs.Output(), "bench tables FILE... writes the tables of runs into docs/availability.md.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE writes a run into docs/performance.md.")
 		_, _ = fmt.Fprintln(fs.Output(), "bench gate checks that every channel gets its messages during faults.")
 		fs.PrintDefaults()
 	}
@@ -108,16 +113,29 @@ func parse(args []string) (options, []string, error) {
 	if o.failovers < 1 || o.stabilityFor <= 0 || o.busyLoops < 0 {
 		return o, nil, errors.New("-failovers and -stability-for must be above 0, and -busy-loops at least 0")
 	}
+	if o.topics <= smallTopics {
+		return o, nil, fmt.Errorf("-topics must be above %d", smallTopics)
+	}
 	if o.baseline != "" && o.baselineCommit != "" {
 		return o, nil, errors.New("-baseline and -baseline-commit are mutually exclusive")
 	}
+	fs.Visit(func(f *flag.Flag) {
+		if slices.Contains([]string{"json", "lookupd", "baseline", "baseline-commit", "etcd"}, f.Name) {
+			return
+		}
+		value := f.Value.String()
+		if f.Name == "scenarios" {
+			value = "'" + value + "'"
+		}
+		o.portable = append(o.portable, "-"+f.Name+"="+value)
+	})
 	parts, err := workload.ParseParts(o.only)
 	return o, parts, err
 }
 
 func sizes(o options) report.Sizes {
 	s := report.Sizes{
-		Rounds: o.rounds, Small: 10, Large: 10_000, Channels: 5, Holders: 3,
+		Rounds: o.rounds, Small: smallTopics, Large: o.topics, Channels: 5, Holders: 3,
 		Few: 56, Many: 55_556, HugeProducers: 999, // 1,008 and 1,000,008 registrations
 		StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
 		ReturnMany: 10_000, IdleSessions: 10_000, Failovers: o.failovers, IsolatedWrites: 300,
@@ -151,7 +169,7 @@ func measure(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	given := target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}
+	given := target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline, Etcd: o.etcd}
 	binaries, err := target.Build(ctx, root, dir, given, workload.Others(parts))
 	if err != nil {
 		return err
@@ -159,6 +177,10 @@ func measure(ctx context.Context, args []string) error {
 	r := &report.Run{
 		Date: time.Now().UTC().Format(time.DateTime) + " UTC", Command: strings.Join(append([]string{"bench"}, args...), " "),
 		Machine: report.ThisMachine(), Versions: versions(ctx, root, binaries, o), Sizes: sizes(o),
+		Flags: o.portable, Quick: o.quick,
+	}
+	if o.lookupd == "" {
+		r.Commit = r.Versions["lookupd"]
 	}
 	limits := strings.Join(target.LookupdLimits(), " ")
 	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, "+
@@ -192,6 +214,11 @@ func versions(ctx context.Context, root string, b target.Binaries, o options) ma
 		}
 		v["lookupd"] = strings.TrimSpace(string(out))
 	}
+	if o.etcd != "" { // A distribution's package has no module versions.
+		out, _ := exec.CommandContext(ctx, o.etcd, "--version").Output()
+		line, _, _ := strings.Cut(string(out), "\n")
+		v["etcd"] = cmp.Or(strings.TrimPrefix(line, "etcd Version: "), "unknown")
+	}
 	if o.baseline != "" {
 		v["baseline"] = cmp.Or(o.baselineCommit, o.baseline)
 	}
@@ -206,47 +233,18 @@ func repository(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// writeReport puts the figures of a run into the documents.
-func writeReport(args []string) error {
-	if len(args) == 0 {
-		return errors.New("report needs the JSON file of a run, and may have those of others that complete it")
+// writeReport writes the charts and the table of docs/performance.md.
+func writeReport(ctx context.Context, args []string) error {
+	if len(args) != 1 {
+		return errors.New("report needs the JSON file of one run")
 	}
 	r, err := report.Read(args[0])
 	if err != nil {
 		return err
 	}
-	for _, path := range args[1:] {
-		other, err := report.Read(path)
-		if err != nil {
-			return err
-		}
-		r.Complete(other)
-	}
-	root, err := repository(context.Background())
-	if err != nil {
-		return err
-	}
-	page := filepath.Join(root, "docs", "performance.md")
-	return errors.Join(report.WriteMarkdown(page, r), report.WriteText(os.Stdout, r))
-}
-
-// writeTables puts the tables of runs into docs/availability.md.
-func writeTables(ctx context.Context, paths []string) error {
-	if len(paths) == 0 {
-		return errors.New("tables needs the JSON file of at least one run")
-	}
 	root, err := repository(ctx)
 	if err != nil {
 		return err
 	}
-	for _, path := range paths {
-		r, err := report.Read(path)
-		if err != nil {
-			return err
-		}
-		if err := report.WriteTables(filepath.Join(root, "docs", "availability.md"), r); err != nil {
-			return err
-		}
-	}
-	return nil
+	return report.WritePage(filepath.Join(root, "docs"), r)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // fault disturbs a peer or the nsqd, and returns when that began.
@@ -90,7 +91,7 @@ func (w *world) during(ctx context.Context, fault fault, round int, n *nsqd) ([]
 	if peer.Running() {
 		return took, errors.Join(err, peer.Signal(syscall.SIGCONT))
 	}
-	return took, errors.Join(err, start(ctx, peer))
+	return took, errors.Join(err, lab.Start(ctx, peer))
 }
 
 func newTopicWhileOneHangs(_ context.Context, peer *supervisor.Peer, _ *nsqd, _ []*receiver) (time.Time, error) {
@@ -107,7 +108,7 @@ func restartWhileOneIsDown(ctx context.Context, peer *supervisor.Peer, n *nsqd, 
 		err = errors.Join(err, r.connected(ctx, 0))
 	}
 	began := time.Now()
-	return began, errors.Join(err, start(ctx, n))
+	return began, errors.Join(err, lab.Start(ctx, n))
 }
 
 func (n *nsqd) publish(ctx context.Context, topic string) error {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const help = `discovery latency  measures how soon consumers find a new nsqd, while peers are well, killed, or take turns to lead
@@ -74,21 +74,13 @@ func newWorld(ctx context.Context) (w *world, err error) {
 		build := exec.CommandContext(ctx, "go", "build", "-o", path, from[1])
 		build.Dir = from[0]
 		if out, err := build.CombinedOutput(); err != nil {
-			return nil, fmt.Errorf("%v: %w\n%s", build.Args, err, out)
+			return w, fmt.Errorf("%v: %w\n%s", build.Args, err, out)
 		}
 	}
-	ports, err := testutil.FreePeerPorts(3)
-	if err != nil {
-		return nil, err
+	if w.peers, err = lab.NewCluster(w.Group, lab.ClusterConfig{Lookupd: lookupd, Dir: dir, Peers: 3}); err != nil {
+		return w, err
 	}
-	w.peers = w.NewCluster(supervisor.ClusterConfig{Path: lookupd, Dir: dir, Ports: ports})
-	ready, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if err := w.peers.Start(ready); err != nil {
-		return nil, err
-	}
-	_, err = w.peers.WaitLeader(ready)
-	return w, err
+	return w, lab.StartCluster(ctx, w.peers)
 }
 
 func (w *world) close() error {
@@ -103,31 +95,9 @@ type nsqd struct {
 
 // startNSQD starts a new nsqd that is connected to all peers.
 func (w *world) startNSQD(ctx context.Context, name string) (*nsqd, error) {
-	ports, err := testutil.FreePorts(2)
-	if err != nil {
-		return nil, err
-	}
-	p, err := w.NewNSQD(supervisor.NSQDConfig{
-		Name: name, Path: w.nsqd, Dir: w.dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]}, Lookupds: w.peers.TCPAddresses(),
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &nsqd{Process: p, tcp: supervisor.Address(ports[0]), http: supervisor.Address(ports[1])}, start(ctx, p)
-}
-
-// start starts a process and waits until it serves.
-func start(ctx context.Context, p interface {
-	Start() error
-	WaitReady(context.Context) error
-},
-) error {
-	if err := p.Start(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return p.WaitReady(ctx)
+	cfg := supervisor.NSQDConfig{Name: name, Path: w.nsqd, Dir: w.dir, Lookupds: w.peers.TCPAddresses()}
+	p, err := lab.StartNSQD(ctx, w.Group, &cfg)
+	return &nsqd{Process: p, tcp: supervisor.Address(cfg.Ports.TCP), http: supervisor.Address(cfg.Ports.HTTP)}, err
 }
 
 // send makes a request that must succeed.
@@ -155,7 +125,7 @@ func (w *world) killInTurn(ctx context.Context) error {
 			return err
 		}
 		sleep(ctx, time.Second)
-		if err := start(context.WithoutCancel(ctx), peer); err != nil {
+		if err := lab.Start(context.WithoutCancel(ctx), peer); err != nil {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
@@ -65,7 +66,7 @@ func publish(ctx context.Context, args []string) (err error) {
 		if err := all[0].Kill(); err != nil {
 			return err
 		}
-		return start(context.WithoutCancel(ctx), all[0])
+		return lab.Start(context.WithoutCancel(ctx), all[0])
 	}
 	if _, err = w.traffic(ctx, "an nsqd killed by SIGKILL", *messages/10, killed); err == nil && lost > 0 {
 		err = fmt.Errorf("%d acknowledged messages are lost", lost)
@@ -181,7 +182,7 @@ func (w *world) disturb(ctx context.Context, all []*nsqd) error {
 		switch i % 4 {
 		case 0:
 			if err = n.Stop(patience); err == nil {
-				err = start(always, n)
+				err = lab.Start(always, n)
 			}
 		case 1:
 			if err = n.Signal(syscall.SIGSTOP); err == nil {
@@ -191,7 +192,7 @@ func (w *world) disturb(ctx context.Context, all []*nsqd) error {
 		case 2:
 			peer := w.peers.Peers[rand.IntN(len(w.peers.Peers))]
 			if err = peer.Kill(); err == nil {
-				err = start(always, peer)
+				err = lab.Start(always, peer)
 			}
 		case 3:
 			if err = w.setDrain(always, n, true); err == nil {

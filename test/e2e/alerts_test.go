@@ -19,7 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -49,8 +48,32 @@ func (i *incidents) add(alert string, happened incident) {
 	i.by[alert] = happened
 }
 
-// TestEachAlertFires makes each event of the table in docs/monitoring.md happen once. With the
-// metrics of that moment, Prometheus must raise the alert within the time in the table.
+// alertDeadlines is how soon after its event each alert must fire.
+var alertDeadlines = map[string]time.Duration{
+	"BackupOld":           32 * time.Hour,
+	"CertificateEnds":     11 * time.Minute,
+	"ClientsRefused":      6 * time.Minute,
+	"DeclaredPending":     2 * time.Minute,
+	"DiskLow":             2 * time.Minute,
+	"FileUnusable":        2 * time.Minute,
+	"LeaderChanges":       time.Minute,
+	"LimitNear":           2 * time.Minute,
+	"LogSyncSlow":         10 * time.Minute,
+	"NSQDMissing":         4 * time.Minute,
+	"NSQDWithoutChannels": 2 * time.Minute,
+	"NoQuorum":            time.Minute,
+	"OrphansHeld":         3 * time.Minute,
+	"PeerDown":            3 * time.Minute,
+	"PeerLag":             3 * time.Minute,
+	"SeparateClusters":    3 * time.Minute,
+	"StateDiffers":        time.Minute,
+	"ToleranceZero":       6 * time.Minute,
+	"TopicLeftPaused":     2 * time.Minute,
+	"TopicWithoutNSQD":    3 * time.Minute,
+}
+
+// TestEachAlertFires makes the event of each alert happen once. With the metrics of that moment, Prometheus must raise
+// the alert by its deadline.
 func TestEachAlertFires(t *testing.T) {
 	t.Parallel()
 	promtool, err := exec.LookPath("promtool")
@@ -65,7 +88,7 @@ func TestEachAlertFires(t *testing.T) {
 		for name, happens := range map[string]func(*testing.T, *world, *incidents){
 			"PeerDown": losePeers, "CertificateEnds": neglectPeer, "SeparateClusters": separateClusters, "StateDiffers": differ,
 			"LogSyncSlow": slowDisk, "PeerLag": lag, "TopicWithoutNSQD": loseNSQD, "NSQDMissing": restartNSQD, "NSQDWithoutChannels": hideHTTP,
-			"TopicLeftPaused": refuseUnpause,
+			"TopicLeftPaused": refuseUnpause, "ClientsRefused": refuseConsumer,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -78,7 +101,12 @@ func TestEachAlertFires(t *testing.T) {
 			})
 		}
 	})
-	for alert, within := range promisedAlerts(t) {
+	for _, rule := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
+		if alertDeadlines[rule[1]] == 0 {
+			t.Errorf("alertDeadlines lacks %s", rule[1])
+		}
+	}
+	for alert, within := range alertDeadlines {
 		t.Run(alert, func(t *testing.T) {
 			happened, known := all.by[alert]
 			if !known {
@@ -99,26 +127,6 @@ func TestEachAlertFires(t *testing.T) {
 		must(t, testRules(t, promtool, incident{before: healthy, after: healthy}, time.Hour,
 			"      - {expr: 'ALERTS{alertstate=\"firing\"}', eval_time: 1h, exp_samples: []}\n"))
 	})
-}
-
-// promisedAlerts are the rows of the table, with their times.
-func promisedAlerts(t *testing.T) map[string]time.Duration {
-	t.Helper()
-	text, err := os.ReadFile("../../docs/monitoring.md")
-	must(t, err)
-	promised := map[string]time.Duration{}
-	for _, row := range regexp.MustCompile(`(?m)^\| .* \| \[(\w+)\]\(runbooks/\w+\.md\) \| (\d+) (min|h) \|$`).FindAllStringSubmatch(string(text), -1) {
-		promised[row[1]], err = time.ParseDuration(row[2] + row[3][:1])
-		must(t, err)
-	}
-	rules, err := os.ReadFile(alertRules)
-	must(t, err)
-	for _, rule := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
-		if promised[rule[1]] == 0 {
-			t.Errorf("docs/monitoring.md does not say when %s fires", rule[1])
-		}
-	}
-	return promised
 }
 
 // scrapeEvery is what prometheus.yml has, or more for an alert that takes a day.
@@ -214,6 +222,7 @@ func losePeers(t *testing.T, w *world, all *incidents) {
 
 	lost := follower(t, c)
 	fakeNSQD(t, lost.TCPAddress(), "n1.example")
+	waitSession(t, lost, fakeID("n1.example"), "open", lost) // IDENTIFY may return before its commit.
 	must(t, lost.Kill())
 	one := incident{before: before, after: all.scrape(t, c.Peers, `lookupd_peer_up{peer="`+lost.Name()+`"} 0`, "lookupd_failure_tolerance 0", "lookupd_orphans 1")}
 	for _, alert := range []string{"PeerDown", "ToleranceZero", "OrphansHeld"} {
@@ -354,11 +363,22 @@ func restartNSQD(t *testing.T, w *world, all *incidents) {
 	before := all.scrape(t, c.Peers, `lookupd_producers{state="active"} 1`, "lookupd_nsqds_missing 0")
 	must(t, d.Stop(patience))
 	config.Lookupds = []string{supervisor.Address(free[0])}
-	w.startNSQD(config)
+	d = w.startNSQD(config)
 	all.add("NSQDMissing", incident{before: before, after: all.scrape(t, c.Peers, "lookupd_nsqds_missing 1")})
 	printed, code := lookupctl(t, nil, "-a", c.Peers[0].HTTPAddress(), "check")
 	if code != 1 || !strings.Contains(printed, producerID(d.host, free[2])+" runs, but is registered at no peer") {
 		t.Errorf("lookupctl check ends with %d: %s", code, printed)
+	}
+
+	// The finding ends when the nsqd is back, not at the next poll.
+	must(t, d.Stop(patience))
+	config.Lookupds = c.TCPAddresses()
+	w.startNSQD(config)
+	eventually(t, func(ctx context.Context) error {
+		return says(ctx, c.Peers[0], "/nodes", http.StatusOK, fmt.Sprintf(`"tcp_port":%d`, free[2]))
+	})
+	if printed, _ = lookupctl(t, nil, "-a", c.Peers[0].HTTPAddress(), "check"); strings.Contains(printed, "runs, but") {
+		t.Errorf("lookupctl check misses an nsqd that is registered: %s", printed)
 	}
 }
 
@@ -408,9 +428,6 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 	if code != 0 {
 		t.Fatal(printed)
 	}
-	eventually(t, func(ctx context.Context) error { // Earlier cluster formats have no repairs.
-		return says(ctx, peer, "/v1/status", http.StatusOK, fmt.Sprintf(`"format":%d`, fsm.NewestFormat))
-	})
 	before := all.scrape(t, c.Peers, "lookupd_stuck_pauses 0")
 	port := nsqd.Listener.Addr().(*net.TCPAddr).Port
 	connect(t, peer, said{Address: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150, HTTPPort: port, Version: "1.3.0"},

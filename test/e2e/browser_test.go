@@ -204,8 +204,22 @@ func (b *tab) wantAccessible(view string) {
 	if js[bool](b, zoneLabels+".some(label => label.scrollWidth > label.clientWidth)") {
 		b.t.Errorf("%s: squares overlap the label of their row on a phone", view)
 	}
+	// Development builds have long versions without a space.
+	const facts = `[...document.querySelectorAll(".map.full .facts td")]`
+	if js[bool](b, facts+`.some(cell => {
+		const text = cell.appendChild(new Text("0.1.0+g0123456789abcdef.dirty"));
+		const overflows = cell.scrollWidth > cell.clientWidth;
+		text.remove();
+		return overflows;
+	})`) {
+		b.t.Errorf("%s: a long version overlaps the next peer's on a phone", view)
+	}
 	if width := js[int](b, "document.scrollingElement.scrollWidth"); width > 360 {
 		b.t.Errorf("%s: %d px wide on a phone of 360", view, width)
+	}
+	b.do(chromedp.EmulateViewport(720, 900))
+	if width := js[int](b, `document.querySelector("header").scrollWidth`); width > 720 {
+		b.t.Errorf("%s: the header is %d px wide on a tablet of 720", view, width)
 	}
 	b.do(chromedp.EmulateViewport(1440, 900))
 }

@@ -6,23 +6,30 @@ import (
 	"time"
 )
 
-var enforceBudgets = flag.Bool("budgets", false, "fail if a latency or memory budget is exceeded")
+var enforceBudgets = flag.Bool("budgets", false, "enforce speed and memory budgets, and deadlines without a margin")
 
-// overBudget reports a measurement that exceeds its budget. That fails make bench, which has
-// the machine to itself. Other runs only log it, because they measure their neighbours too.
+// busyMargin is added to a deadline while other tests compete for the CPUs.
+const busyMargin = 5 * time.Second
+
+// checkDeadline fails the test if lookupd has missed a deadline that it promises. Only make budgets, which has the
+// machine to itself, applies no margin.
+func checkDeadline(t testing.TB, what string, took, deadline time.Duration) {
+	t.Helper()
+	if !*enforceBudgets {
+		deadline += busyMargin
+	}
+	if took > deadline {
+		t.Errorf("%s took %v, want at most %v", what, took, deadline)
+	}
+}
+
+// overBudget reports a speed or memory figure that exceeds its budget. That fails make budgets. Other runs only log
+// it, because they measure their neighbours too.
 func overBudget(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if *enforceBudgets {
 		t.Errorf(format, args...)
 	} else {
 		t.Logf("over budget: "+format, args...)
-	}
-}
-
-// checkLatency compares a duration with its budget; see overBudget.
-func checkLatency(t testing.TB, what string, took, budget time.Duration) {
-	t.Helper()
-	if took > budget {
-		overBudget(t, "%s took %v, want at most %v", what, took, budget)
 	}
 }

@@ -95,7 +95,7 @@ func TestDevWithLoad(t *testing.T) {
 	find(`ok ([a-e])  tcp \d+  http \d+  leader`)
 	find(`(ok nsqd {6}\d+/\d+  on 5 of 5 peers)`)
 	find(`(ok nsqd2 {5}\d+/\d+  on 5 of 5 peers)`)
-	find(`(ok load {6}10 of 10 producers connected, topics load-1 to load-3)`)
+	find(`(ok load {6}10 of 10 nsqds connected, topics load-1 to load-3)`)
 	lead := leads(t, "127.0.0.1:"+find(`ok a  tcp \d+  http (\d+)`))
 	other := map[string]string{"a": "b", "b": "c", "c": "d", "d": "e", "e": "a"}[lead]
 	address := "127.0.0.1:" + find(`ok `+other+`  tcp \d+  http (\d+)`)
@@ -153,7 +153,8 @@ func TestDev(t *testing.T) {
 		t.Fatalf("%s: %d %s", publish, status, body)
 	}
 	eventually(t, func(context.Context) error {
-		if out, code := lookupctl(t, nil, "lookup", "orders", "-address", last); code != 0 || !strings.HasPrefix(out, "orders: 1 producer, ") {
+		out, code := lookupctl(t, nil, "lookup", "orders", "-address", last)
+		if code != 0 || !strings.HasPrefix(out, "orders: 1 nsqd, ") {
 			return fmt.Errorf("exit code %d: %s", code, out)
 		}
 		return nil

@@ -90,7 +90,7 @@ func testBlockedDials(t *testing.T, n *network, hosts []*lab.Host, c *supervisor
 			return nil
 		})
 		t.Logf("a majority serves after %v", time.Since(start))
-		checkLatency(t, "serving by a majority", time.Since(start), 10*time.Second)
+		checkDeadline(t, "serving by a majority", time.Since(start), 10*time.Second)
 	}
 	eventually(t, func(ctx context.Context) error { return reportsMatchLookups(ctx, peers, want) })
 }

@@ -36,7 +36,7 @@ var notRun = map[string]map[string]string{
 		"./deploy/image.sh":   "needs Docker: TestCompose runs it",
 		"userdel lookupd":     "needs the user that a package creates",
 	},
-	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "helm": "needs Helm"},
+	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
 	"docs/security.md":   {"nft -f": "changes a firewall"},
 	"docs/operations.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 	"docs/migrate.md":    {"lookupctl": "TestMigrate runs them all"},
@@ -144,14 +144,16 @@ func (w *documentWorld) systemd() (stop func()) {
 }
 
 // beforeCommands are shell functions for what is not here: somebody who answers questions, systemd and its log.
+// The pages tell operators to repeat status until the cluster is healthy, and check may warn.
 const beforeCommands = `lookupctl() {
   case " $* " in
-  *" status "*) for i in $(seq 100); do command lookupctl "$@" >out && break; sleep 0.3; done; cat out;; # as people do, until it is healthy
-  *" check "*) for i in $(seq 100); do code=0; command lookupctl "$@" >out || code=$?; [ $code -gt 1 ] || break; sleep 0.3; done; cat out; [ $code -le 1 ];; # it may warn
-  *) for i in $(seq 100); do code=0; command lookupctl --yes "$@" >out 2>&1 || code=$?; [ $code -eq 4 ] || break; sleep 0.3; done; cat out; return $code;; # 4: no quorum for a moment
+  *" status "*) for i in $(seq 200); do command lookupctl "$@" >out && { cat out; return; }; sleep 0.3; done
+    cat out; return 1;;
+  *" check "*) command lookupctl "$@" || [ $? -eq 1 ];;
+  *) command lookupctl --yes "$@" 2>&1;;
   esac
 }
-curl() { command curl -fsS -m 60 --retry 5 "$@"; }
+curl() { command curl -fsS -m 60 "$@"; }
 systemctl() { command curl -fsS -m 120 "http://127.0.0.1:1/$1"; }
 journalctl() { cat "$LOGS"/a.log; }
 `
@@ -184,7 +186,7 @@ func TestDocuments(t *testing.T) {
 		defer w.systemd()()
 		pages := []string{
 			"docs/install.md", "docs/http-api.md", "docs/diagnosis.md", "docs/networks.md", "docs/monitoring.md",
-			"docs/security.md", "docs/kubernetes.md",
+			"docs/clients.md", "docs/security.md", "docs/kubernetes.md",
 		}
 		runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
 		if err != nil {

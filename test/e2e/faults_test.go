@@ -45,7 +45,7 @@ func TestLeaderKilledWhileTopicsAppear(t *testing.T) {
 	next := leader(t, c)
 	// Two peers that stand for election at the same moment may both fail, and raft repeats it.
 	failed := mustStatus(t, next).Term - term - 1
-	checkLatency(t, "the election", time.Since(killed), newLeaderWithin+time.Duration(failed)*againWithin)
+	checkDeadline(t, "the election", time.Since(killed), newLeaderWithin+time.Duration(failed)*againWithin)
 	if err := <-published; err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func TestNoQuorum(t *testing.T) {
 			t.Errorf("GET %s: %d %s %v, want %d", path, answer.status, answer.body, err, want)
 			continue
 		}
-		checkLatency(t, "GET "+path, took, time.Second)
+		checkDeadline(t, "GET "+path, took, time.Second)
 		if want == 503 && (answer.header.Get("X-Lookupd-Error") != "NO_QUORUM" || answer.header.Get("Retry-After") == "") {
 			t.Errorf("GET %s: %s, headers %v", path, answer.body, answer.header)
 		}
@@ -219,7 +219,7 @@ func TestGracefulStop(t *testing.T) {
 	conn.mustCall(t, "REGISTER orders\n")
 	began := time.Now()
 	must(t, old.Stop(patience))
-	checkLatency(t, "the shutdown", time.Since(began), stopWithin)
+	checkDeadline(t, "the shutdown", time.Since(began), stopWithin)
 	if code := old.ExitCode(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}

@@ -60,7 +60,7 @@ func TestFormatRises(t *testing.T) {
 		case <-p.Exited():
 		case <-time.After(patience):
 		}
-		const sentence = "the cluster uses format 6, and this release knows formats up to 5: install lookupd " +
+		const sentence = "the cluster uses format 7, and this release knows formats up to 6: install lookupd " +
 			newerVersion + " or a newer release"
 		if p.ExitCode() != 3 || !strings.Contains(p.LogTail(), sentence) {
 			t.Errorf("%s of the old release: exit code %d\n%s", p.Name(), p.ExitCode(), p.LogTail())
@@ -77,7 +77,7 @@ func TestFormatRises(t *testing.T) {
 		}
 		for _, path := range saved {
 			header, err := os.ReadFile(path)
-			if err == nil && bytes.HasPrefix(header, []byte("lookupd\n\x00\x00\x00\x06")) {
+			if err == nil && bytes.HasPrefix(header, []byte("lookupd\n\x00\x00\x00\x07")) {
 				return nil
 			}
 		}
@@ -110,12 +110,12 @@ func nextRelease(t *testing.T) string {
 	edits := []overlay.Edit{
 		{File: "fsm/next.go", New: string(added)},
 		{File: "fsm/clusterformat.go", Old: "const NewestFormat = ", New: "$0 1 + "},
-		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodeFormat5("},
-		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodeFormat5("},
-		// The row of a topic or channel, one byte, has another value.
-		{File: "store/change.go", Old: "func (c *Change) put(t table, key, old, value []byte) {", New: `$0
-			if format, _ := c.Format(); format >= 6 && len(value) == 1 {
-				value = []byte{2}
+		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodeFormat6("},
+		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodeFormat6("},
+		// The row of a topic or channel has another value.
+		{File: "store/conditions.go", Old: "func (c *Change) nameRow() []byte {", New: `$0
+			if c.hasFormat(7) {
+				return binary.AppendUvarint([]byte{2}, c.meta.Index)
 			}`},
 	}
 	if err := overlay.Go(t.Context(), "../..", ".", edits, "build", "-ldflags", newerLDFlags, "-o", path, "./cmd/lookupd"); err != nil {

@@ -7,18 +7,17 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/nsqio/nsq/nsqlookupd"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // patience bounds every wait of a test: far beyond what a loaded machine needs.
@@ -38,44 +37,8 @@ type world struct {
 // daemon panicked or raced. The logs of a failed test are printed.
 func newWorld(t testing.TB) *world {
 	t.Helper()
-	w := &world{Group: supervisor.NewGroup(), t: t, dir: t.TempDir()}
-	t.Cleanup(func() {
-		if err := w.KillAll(); err != nil {
-			t.Error(err)
-		}
-		w.checkLogs()
-	})
-	return w
-}
-
-func (w *world) checkLogs() {
-	w.t.Helper()
-	paths, err := filepath.Glob(filepath.Join(w.dir, "*.log"))
-	if err != nil {
-		w.t.Error(err)
-	}
-	logs := map[string]string{}
-	for _, path := range paths {
-		content, err := os.ReadFile(path)
-		if err != nil {
-			w.t.Error(err)
-		}
-		name := filepath.Base(path)
-		logs[name] = string(content)
-		for _, bad := range []string{"WARNING: DATA RACE", "\npanic: ", "fatal error: "} {
-			if at := strings.Index(logs[name], bad); at >= 0 {
-				const shown = 3000
-				w.t.Errorf("%s: %.*s", name, shown, logs[name][at:])
-			}
-		}
-	}
-	if !w.t.Failed() {
-		return
-	}
-	for name, content := range logs {
-		const shown = 8000
-		w.t.Logf("--- end of %s\n%s", name, content[max(0, len(content)-shown):])
-	}
+	group, dir := lab.NewGroup(t)
+	return &world{Group: group, t: t, dir: dir}
 }
 
 // within returns a context that ends after d, or with the test.
@@ -106,18 +69,36 @@ func ports(t testing.TB, n int) []supervisor.PeerPorts {
 // cluster starts n peers and waits until all serve.
 func (w *world) cluster(n int, args ...string) *supervisor.Cluster {
 	w.t.Helper()
-	c := w.NewCluster(supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(w.t, n), Args: args})
+	return w.clusterWith(lab.ClusterConfig{Peers: n, Args: args})
+}
+
+// clusterWith adds the program and the directory to config, starts the cluster and waits until all peers serve.
+func (w *world) clusterWith(config lab.ClusterConfig) *supervisor.Cluster {
+	w.t.Helper()
+	config.Lookupd, config.Dir = binaries.lookupd, w.dir
+	c, err := lab.NewCluster(w.Group, config)
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	w.startCluster(c)
 	return c
 }
 
-// startCluster starts all peers and waits until all serve.
+// startCluster starts all peers, and waits until they serve and have the newest cluster format.
 func (w *world) startCluster(c *supervisor.Cluster) {
 	w.t.Helper()
-	if err := c.Start(within(w.t, patience)); err != nil {
+	w.startRelease(c)
+	if err := lab.WaitFormat(w.t.Context(), fsm.NewestFormat, c.Peers...); err != nil {
 		w.t.Fatal(err)
 	}
-	leader(w.t, c)
+}
+
+// startRelease starts peers that may run an earlier release, and waits until they serve.
+func (w *world) startRelease(c *supervisor.Cluster) {
+	w.t.Helper()
+	if err := lab.StartCluster(w.t.Context(), c); err != nil {
+		w.t.Fatal(err)
+	}
 }
 
 // leader waits for the leader.
@@ -144,16 +125,9 @@ func follower(t testing.TB, c *supervisor.Cluster) *supervisor.Peer {
 }
 
 // start runs a process and waits until it is ready.
-func (w *world) start(p interface {
-	Start() error
-	WaitReady(context.Context) error
-},
-) {
+func (w *world) start(p lab.Process) {
 	w.t.Helper()
-	if err := p.Start(); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := p.WaitReady(within(w.t, patience)); err != nil {
+	if err := lab.Start(w.t.Context(), p); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -168,24 +142,18 @@ type nsqd struct {
 // nsqd starts an nsqd that is given these V1 addresses.
 func (w *world) nsqd(name string, lookupds ...string) *nsqd {
 	w.t.Helper()
-	p, err := testutil.FreePorts(2)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return w.startNSQD(supervisor.NSQDConfig{Name: name, Ports: supervisor.NSQPorts{TCP: p[0], HTTP: p[1]}, Host: supervisor.Loopback, Lookupds: lookupds})
+	return w.startNSQD(supervisor.NSQDConfig{Name: name, Lookupds: lookupds})
 }
 
 // startNSQD adds the program and the directory to config and starts it.
 func (w *world) startNSQD(config supervisor.NSQDConfig) *nsqd {
 	w.t.Helper()
 	config.Path, config.Dir = binaries.nsqd, w.dir
-	process, err := w.NewNSQD(config)
+	process, err := lab.StartNSQD(w.t.Context(), w.Group, &config)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n := &nsqd{Process: process, host: config.Host, ports: config.Ports}
-	w.start(n)
-	return n
+	return &nsqd{Process: process, host: config.Host, ports: config.Ports}
 }
 
 // id is the producer's id.
@@ -301,27 +269,14 @@ func (q quantiles) String() string {
 }
 
 // sameState waits until all running peers have the same index and hash.
-func sameState(t testing.TB, c *supervisor.Cluster) clusterStatus {
+func sameState(t testing.TB, c *supervisor.Cluster) lab.State {
 	t.Helper()
-	var first clusterStatus
-	eventually(t, func(ctx context.Context) error {
-		var seen []string
-		for i, p := range c.Running() {
-			s, err := status(ctx, p)
-			if err != nil {
-				return err
-			}
-			if i == 0 {
-				first = s
-			}
-			seen = append(seen, fmt.Sprintf("%s: %s at %d", p.Name(), s.StateHash, s.Index))
-			if s.Index != first.Index || s.StateHash != first.StateHash || s.StateHash == "" {
-				return fmt.Errorf("peers differ: %s", strings.Join(seen, ", "))
-			}
-		}
-		return nil
+	var states []lab.State
+	eventually(t, func(ctx context.Context) (err error) {
+		states, err = lab.CompareStates(ctx, c.Running())
+		return err
 	})
-	return first
+	return states[0]
 }
 
 // mustJSON renders v for messages.

@@ -18,7 +18,7 @@ func TestCheckFindsPeersThatHearOneWay(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T, n *network) {
 		w := newWorld(t)
 		hosts := []*lab.Host{n.host("a"), n.host("b"), n.host("c")}
-		c := w.peersOn(hosts)
+		c := w.peersOn(hosts, stableLeader)
 		leader, err := c.WaitLeader(within(t, patience))
 		must(t, err)
 		followers := without(c.Peers, leader)

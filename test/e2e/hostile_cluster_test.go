@@ -14,24 +14,16 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // clusterOf starts three peers, each changed before its start.
 func (w *world) clusterOf(change func(i int, p *supervisor.PeerConfig)) *supervisor.Cluster {
 	w.t.Helper()
-	c := &supervisor.Cluster{}
-	all := ports(w.t, 3)
-	var join []string
-	for _, p := range all {
-		join = append(join, supervisor.Address(p.Gossip))
-	}
-	for i := range all {
-		config := supervisor.PeerConfig{Name: string(rune('a' + i)), Path: binaries.lookupd, Dir: w.dir, Ports: all[i], Join: join, Expect: 3}
-		change(i, &config)
-		c.Peers = append(c.Peers, w.NewPeer(config))
-	}
-	w.startCluster(c)
-	return c
+	return w.clusterWith(lab.ClusterConfig{Peers: 3, Configure: func(p *supervisor.PeerConfig) error {
+		change(int(p.Name[0]-'a'), p)
+		return nil
+	}})
 }
 
 // TestHostileFiles (X11): with few files clients are refused; raft and the log
@@ -272,7 +264,7 @@ func TestHostileWithoutQuorum(t *testing.T) {
 		return err
 	})
 	t.Logf("a leader %v after the start of the others, all well %v later", led.Sub(began).Round(time.Millisecond), time.Since(led).Round(time.Millisecond))
-	checkLatency(t, "the recovery", time.Since(led), 10*time.Second)
+	checkDeadline(t, "the recovery", time.Since(led), 10*time.Second)
 }
 
 // TestHostileReturn (X16): all peers restart at once and all nsqds return at

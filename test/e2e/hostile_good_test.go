@@ -38,6 +38,8 @@ type goodNSQD struct {
 
 	mu   sync.Mutex
 	conn *v1Conn // nil while it is gone
+	// servedAt is when the latest command that got a response was sent. goodFleet.mu guards it.
+	servedAt time.Time
 }
 
 // writes are what good nsqds noticed.
@@ -64,6 +66,8 @@ func newGoodFleet(t testing.TB, peers []*supervisor.Peer) *goodFleet {
 		for j := range goodPerPeer {
 			n := &goodNSQD{peer: p, host: fmt.Sprintf("good-%d-%d", i, j), topic: fmt.Sprintf("good-%d", j%goodTopics)}
 			eventually(t, func(context.Context) error { return n.connect() })
+			// The probes count a lookup without the nsqd as wrong, and E_UNAVAILABLE promises only a later commit.
+			eventually(t, func(ctx context.Context) error { return lookupShows(ctx, p, n.topic, fakeID(n.host)) })
 			f.nsqds = append(f.nsqds, n)
 		}
 	}
@@ -127,11 +131,12 @@ func (f *goodFleet) live(ctx context.Context, n *goodNSQD) {
 		}
 		began := time.Now()
 		answer, err := n.conn.call(command)
-		f.note(n, answer, err, time.Since(began))
+		f.note(n, answer, err, began)
 	}
 }
 
-func (f *goodFleet) note(n *goodNSQD, answer string, err error, took time.Duration) {
+func (f *goodFleet) note(n *goodNSQD, answer string, err error, began time.Time) {
+	took := time.Since(began)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := &f.seen
@@ -157,7 +162,7 @@ func (f *goodFleet) note(n *goodNSQD, answer string, err error, took time.Durati
 		w.wrong++
 		example()
 	}
-	w.times = append(w.times, took)
+	w.times, n.servedAt = append(w.times, took), began
 }
 
 // take returns what was noticed since the last call.
@@ -180,12 +185,16 @@ func (f *goodFleet) setFragile(p *supervisor.Peer, fragile bool) {
 	f.fragile[p] = fragile
 }
 
-// mustReturn waits until all are connected.
+// mustReturn waits until each nsqd has got a response to a new command. Until then, it may not have noticed that its
+// connection is broken.
 func (f *goodFleet) mustReturn(t testing.TB) {
 	t.Helper()
+	since := time.Now()
 	eventually(t, func(context.Context) error {
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		for _, n := range f.nsqds {
-			if !n.connected() {
+			if n.servedAt.Before(since) {
 				return fmt.Errorf("%s is not back", n.host)
 			}
 		}

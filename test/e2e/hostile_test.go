@@ -26,9 +26,8 @@ var hostileFor = flag.Duration("hostile", 2*time.Second, "how long each hostile 
 // for a fault of lookupd's are multiplied by it.
 func hostileScale() int { return int(min(10, max(1, *hostileFor/(6*time.Second)))) }
 
-// bounds of what good clients may notice. They are far above what is measured on
-// an idle machine, since those who attack and those who measure share this one;
-// the short form runs beside other tests, too.
+// bounds limit what good clients may notice. They are far above what is measured on an idle machine, because the
+// hostile clients share this one.
 type bounds struct {
 	p99            time.Duration // of lookups, beside five times what it is without an attack
 	latePercent    int           // of the nsqds' commands
@@ -38,6 +37,9 @@ type bounds struct {
 }
 
 func boundsNow() bounds {
+	if !*enforceBudgets { // Other tests run at the same time.
+		return bounds{1500 * time.Millisecond, 50, 25, 50, 30 * time.Second}
+	}
 	if hostileScale() == 1 {
 		return bounds{1500 * time.Millisecond, 20, 2, 10, 20 * time.Second}
 	}
@@ -304,14 +306,14 @@ func hostilities(t *testing.T, c *supervisor.Cluster, good *goodFleet, b behavio
 		t.Error("no new nsqd could come")
 	}
 	if all := came.failed + len(came.times); came.failed*100 > boundsNow().failedPercent*all && !b.full && !changed {
-		overBudget(t, "%d of %d new nsqds could not come: %v", came.failed, all, came.examples)
+		t.Errorf("%d of %d new nsqds could not come: %v", came.failed, all, came.examples)
 	}
 	if most.resident > mostResident {
 		overBudget(t, "a peer took %.0f MiB", most.resident/(1<<20))
 	}
 }
 
-// judgeLookups fails the test if lookups were wrong. Slow and refused ones count against a budget.
+// judgeLookups fails the test if lookups were wrong or too many were refused. Their speed has a budget.
 func judgeLookups(t *testing.T, calm, hostile lookups, changed bool) {
 	t.Helper()
 	if hostile.wrong+calm.wrong > 0 {
@@ -320,9 +322,9 @@ func judgeLookups(t *testing.T, calm, hostile lookups, changed bool) {
 	bounds := boundsNow()
 	switch {
 	case hostile.refused*100 > bounds.refusedPercent*len(hostile.times) && !changed:
-		overBudget(t, "%d lookups refused without a change of leader: %v", hostile.refused, hostile.examples)
+		t.Errorf("%d lookups refused without a change of leader: %v", hostile.refused, hostile.examples)
 	case hostile.lastRefused.Sub(hostile.firstRefused) > bounds.change:
-		overBudget(t, "lookups refused for %v: %v", hostile.lastRefused.Sub(hostile.firstRefused), hostile.examples)
+		t.Errorf("lookups refused for %v: %v", hostile.lastRefused.Sub(hostile.firstRefused), hostile.examples)
 	}
 	if len(hostile.times) == 0 || len(calm.times) == 0 {
 		t.Fatal("no lookups were answered")
@@ -344,7 +346,7 @@ func judgeWrites(t *testing.T, w writes, changed bool) {
 		t.Fatal("no commands were answered")
 	}
 	if w.late*100 > boundsNow().latePercent*len(w.times) && !changed { // the promise: below 800 ms, else E_UNAVAILABLE
-		overBudget(t, "%d of %d good commands were answered E_UNAVAILABLE", w.late, len(w.times))
+		t.Errorf("%d of %d good commands were answered E_UNAVAILABLE", w.late, len(w.times))
 	}
 }
 

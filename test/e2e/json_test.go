@@ -11,13 +11,15 @@ import (
 
 // commandPaths returns the visible commands below a path that have no subcommands, as their help lists them.
 func commandPaths(w *world, path string) (leaves []string) {
-	_, list, found := strings.Cut(w.mustShell("command lookupctl help "+path), "Available Commands:\n")
-	if !found {
+	help := w.mustShell("command lookupctl help " + path)
+	groups := regexp.MustCompile(`Commands:\n((?:  .*\n)+)`).FindAllStringSubmatch(help, -1)
+	if len(groups) == 0 {
 		return []string{path}
 	}
-	list, _, _ = strings.Cut(list, "\n\n")
-	for line := range strings.Lines(list) {
-		leaves = append(leaves, commandPaths(w, strings.TrimSpace(path+" "+strings.Fields(line)[0]))...)
+	for _, group := range groups {
+		for line := range strings.Lines(group[1]) {
+			leaves = append(leaves, commandPaths(w, strings.TrimSpace(path+" "+strings.Fields(line)[0]))...)
+		}
 	}
 	return leaves
 }
@@ -32,10 +34,7 @@ func TestEveryCommandPrintsJSON(t *testing.T) {
 	n.publish(t, "orders", "x")
 	eventually(t, func(ctx context.Context) error { return hasProducer(ctx, c.Peers[0], "orders", n) })
 	ctl := "export LOOKUPD_ADDR=" + c.Peers[0].HTTPAddress() + "; command lookupctl "
-	eventually(t, func(ctx context.Context) error { // Addresses are refused until the leader has raised the format.
-		_, err := w.shell(ctx, ctl+"nsqd address n1:4150 outside h")
-		return err
-	})
+	w.mustShell(ctl + "nsqd address n1:4150 outside h")
 	// help and completion print text by nature. dev and watch run until they are interrupted.
 	remaining := slices.DeleteFunc(commandPaths(w, ""),
 		regexp.MustCompile(`^(help|completion|dev|watch)\b`).MatchString)
@@ -58,7 +57,7 @@ func TestEveryCommandPrintsJSON(t *testing.T) {
 	run("migrate plan --from "+oldHTTP, "migrate import", "migrate add -y", "migrate verify", "migrate cutover -y",
 		"migrate rollback -y", "nsqd set-lookupds -y", "nsqd set-lookupds", "nsqd address",
 		"nsqd address n2:1 outside h",
-		"lookup orders", "why orders", "channels orders", "topic show orders", "producer show "+n.id(),
+		"lookup orders", "why orders", "channels orders", "topic show orders", "nsqd show "+n.id(),
 		"topic create t", "channel create t c --everywhere", "snapshot save backup", "snapshot inspect backup",
 		"channel delete t c -y", "topic delete t --everywhere -y", "snapshot restore backup --dry-run",
 		"snapshot restore backup -y", "topic tombstone orders "+n.id()+" -y", "nsqd drain "+n.id(),

@@ -105,7 +105,7 @@ func TestDisconnectedNSQDIsRemoved(t *testing.T) {
 	}
 	q := quantilesOf(all)
 	t.Logf("all     n=%d: %v", len(all), q)
-	checkLatency(t, "removal at the 99th percentile", q.p99, atMost)
+	checkDeadline(t, "removal at the 99th percentile", q.p99, atMost)
 	if err := has(within(t, patience), c.Peers, "t", fakeID("stays.example")); err != nil {
 		t.Error(err)
 	}

@@ -15,10 +15,7 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-var (
-	raceDaemon  = flag.Bool("race-daemon", false, "build lookupd with the race detector")
-	compileOnly = flag.Bool("compile-only", false, "compile the earlier releases into Go's cache, and run no test")
-)
+var raceDaemon = flag.Bool("race-daemon", false, "build lookupd with the race detector")
 
 // binaries are the programs under test, built by TestMain before any test runs
 // and never written after. newer calls itself newerVersion; slow takes two seconds for
@@ -35,17 +32,11 @@ const (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	prepare := build
-	if *compileOnly {
-		prepare = compileReleases
-	}
-	if err := prepare(); err != nil {
+	if err := build(); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		os.Exit(1)
 	}
-	if !*compileOnly {
-		os.Exit(m.Run())
-	}
+	os.Exit(m.Run())
 }
 
 // build makes all binaries in a directory that stays, so that the next run

@@ -74,7 +74,8 @@ func testPartition(t *testing.T, n *network) {
 	const (
 		timeout    = 25 * time.Second // nsqd PINGs every 15 s, and later on a busy machine
 		goneWithin = timeout + 20*time.Second
-		backWithin = 2 * time.Second
+		backWithin = 10 * time.Second // The proof and the simulation allow as much after healing.
+		backBudget = 2 * time.Second
 	)
 	w := newWorld(t)
 	var hosts []*lab.Host
@@ -93,10 +94,10 @@ func testPartition(t *testing.T, n *network) {
 	showEverywhere(t, c.Peers, "kept", all...)
 	watch := newWatch(t, majority)
 
+	began := time.Now() // The majority may start to count as soon as the first peer is cut off.
 	for _, clients := range cut {
 		link(t, (*lab.Host).Unplug, hostOf(clients.peer), lab.Peers)
 	}
-	began := time.Now()
 	for _, clients := range cut {
 		for _, command := range []string{"REGISTER declared\n", "UNREGISTER withdrawn\n"} {
 			for i, answer := range clients.each(t, command) {
@@ -119,22 +120,25 @@ func testPartition(t *testing.T, n *network) {
 	showEverywhere(t, majority, "kept", safe.ids...)
 	took := time.Since(began)
 	t.Logf("producers behind the minority are gone from the majority after %v", took.Round(time.Millisecond))
-	checkLatency(t, "removing the producers", took, goneWithin)
+	checkDeadline(t, "removing the producers", took, goneWithin)
 
 	for _, clients := range cut {
 		link(t, (*lab.Host).Plug, hostOf(clients.peer), lab.Peers)
 	}
 	healed := time.Now()
 	cutOff := slices.Concat(cut[0].ids[1:], cut[1].ids[1:])
-	for _, wanted := range []struct {
-		topic string
-		ids   []string
-	}{{"kept", all}, {"declared", cutOff}, {"withdrawn", safe.ids[1:]}} {
-		showEverywhere(t, majority, wanted.topic, wanted.ids...)
-		took := time.Since(healed)
-		t.Logf("%s is right %v after healing", wanted.topic, took.Round(time.Millisecond))
-		checkLatency(t, "repairing "+wanted.topic, took, backWithin)
+	for topic, ids := range map[string][]string{"declared": cutOff, "withdrawn": safe.ids[1:]} {
+		showEverywhere(t, majority, topic, ids...)
 	}
+	took = time.Since(healed)
+	t.Logf("the changes during the partition show %v after healing", took.Round(time.Millisecond))
+	checkDeadline(t, "committing the changes", took, backWithin)
+	if took > backBudget {
+		overBudget(t, "committing the changes took %v, want at most %v", took, backBudget)
+	}
+	// The real nsqds have only one peer, which evicts them. They reconnect with their second 15 s heartbeat.
+	showEverywhere(t, majority, "kept", all...)
+	checkDeadline(t, "restoring all producers", time.Since(healed), 30*time.Second+backWithin)
 
 	// The test's connections never reconnect, so all this happened on the original ones.
 	showEverywhere(t, c.Peers, "kept", all...)
@@ -199,7 +203,7 @@ func testSilence(t *testing.T, n *network) {
 	for _, v := range victims {
 		took := whenGone(t, c.Peers, "t", v.nsqd.id(), began)
 		t.Logf("%s, %s: gone after at most %v", v.host.Name, v.how, took.Round(time.Millisecond))
-		checkLatency(t, "removing "+v.host.Name, took, atMost)
+		checkDeadline(t, "removing "+v.host.Name, took, atMost)
 	}
 	showEverywhere(t, c.Peers, "t", control.id())
 }

@@ -121,7 +121,7 @@ func TestNSQDGoesWithItsPeerInTime(t *testing.T) {
 		slack   = 5 * time.Second
 	)
 	w := newWorld(t)
-	c := w.cluster(5, "-inactive-producer-timeout", timeout.String()) // so that it can lose a peer and its leader
+	c := w.cluster(5, stableLeader, "-inactive-producer-timeout", timeout.String()) // It loses a peer and its leader.
 	lost := follower(t, c)
 	n := w.nsqd("nsqd", lost.TCPAddress())
 	n.publish(t, "orders", "x")
@@ -156,7 +156,7 @@ func TestNSQDGoesWithItsPeerInTime(t *testing.T) {
 	showEverywhere(t, rest, "orders")
 	took := time.Since(seen)
 	t.Logf("gone everywhere %v after the new leader, %v after its peer", took.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
-	checkLatency(t, "removing the orphan", took, timeout+slack)
+	checkDeadline(t, "removing the orphan", took, timeout+slack)
 	if err := old.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
-// TestRegisterThroughFollower holds a follower's REGISTERs, one after another as
-// nsqd sends them, to twice the time of the leader's. raft's CommitTimeout,
-// after which an idle follower hears of a commit, must not be in the way.
+// TestRegisterThroughFollower checks that a follower's REGISTERs do not wait for Raft's CommitTimeout, after which an
+// idle follower learns of a commit.
 func TestRegisterThroughFollower(t *testing.T) {
 	const rounds, block, atMost = 6, 50, 2
+	const commitTimeout = 70 * time.Millisecond
 	c := newWorld(t).cluster(3)
 	lead, follow := leader(t, c), follower(t, c)
 	conns := map[*supervisor.Peer]*v1Conn{}
@@ -38,44 +38,12 @@ func TestRegisterThroughFollower(t *testing.T) {
 		}
 		return best
 	}
-	t.Logf("p50 of REGISTER in the best block: leader %v, follower %v", of(lead), of(follow))
-	checkLatency(t, "the median REGISTER through a follower", of(follow), atMost*of(lead))
-}
-
-// BenchmarkRegister sends new registrations one after another to an idle
-// cluster of three; again sends one that is there already, as a reconnect does.
-func BenchmarkRegister(b *testing.B) {
-	for _, bench := range []struct {
-		name   string
-		leader bool
-		again  bool
-	}{
-		{"leader/new", true, false},
-		{"follower/new", false, false},
-		{"leader/again", true, true},
-		{"follower/again", false, true},
-	} {
-		b.Run(bench.name, func(b *testing.B) {
-			c := newWorld(b).cluster(3)
-			p := follower(b, c)
-			if bench.leader {
-				p = leader(b, c)
-			}
-			conn := fakeNSQD(b, p.TCPAddress(), "n1.example")
-			conn.mustCall(b, "REGISTER t again\n")
-			var all []time.Duration
-			for i := 0; b.Loop(); i++ {
-				channel := "again"
-				if !bench.again {
-					channel = fmt.Sprintf("c%d", i)
-				}
-				began := time.Now()
-				conn.mustCall(b, "REGISTER t "+channel+"\n")
-				all = append(all, time.Since(began))
-			}
-			slices.Sort(all)
-			b.ReportMetric(float64(all[len(all)/2].Microseconds()), "p50-us")
-			b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-us")
-		})
+	direct, forwarded := of(lead), of(follow)
+	t.Logf("p50 of REGISTER in the best block: leader %v, follower %v", direct, forwarded)
+	if forwarded > max(atMost*direct, direct+commitTimeout/2) {
+		t.Errorf("a REGISTER takes %v through a follower and %v through the leader", forwarded, direct)
+	}
+	if forwarded > atMost*direct {
+		overBudget(t, "a REGISTER through a follower takes %v, want at most %v", forwarded, atMost*direct)
 	}
 }

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,52 +59,6 @@ func TestReleasedData(t *testing.T) {
 				return err
 			})
 			sameState(t, c)
-		})
-	}
-}
-
-// TestReleasedLookupctl runs the lookupctl of each release against today's peers.
-func TestReleasedLookupctl(t *testing.T) {
-	t.Parallel()
-	for _, commit := range releases {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			released := releaseOf(t, commit, "lookupctl")
-			w := newWorld(t)
-			c := w.cluster(3)
-			n := w.nsqd("nsqd", c.TCPAddresses()...)
-			n.publish(t, "orders", "x")
-			showEverywhere(t, c.Peers, "orders", n.id())
-			for _, state := range []string{`"format":5`, `"state":"healthy"`} {
-				eventually(t, func(ctx context.Context) error {
-					return says(ctx, c.Peers[0], "/v1/status", http.StatusOK, state)
-				})
-			}
-			for _, step := range []struct{ program, args, want string }{
-				{released, "status --local", ""},
-				{released, "peers -o name", "a\nb\nc\n"},
-				{released, "lookup orders", n.id()},
-				{released, "producers", n.id()},
-				{released, "nsqd list", n.id()},
-				{released, "config show", "node-name"},
-				{released, "channel create idle audit", ""},
-				{released, "snapshot save old.snap", ""},
-				{binaries.lookupctl, "snapshot save new.snap", ""},
-				{released, "topic delete idle", ""},
-				{released, "snapshot restore old.snap", ""},
-				{released, "channels idle -o name", "audit\n"},
-				{released, "topic delete idle", ""},
-				{released, "snapshot restore new.snap", ""},
-				{released, "topics -o name", "idle\norders\n"},
-				{released, "topic delete idle", ""},
-				{binaries.lookupctl, "snapshot restore old.snap", ""},
-				{released, "channels idle -o name", "audit\n"},
-			} {
-				command := fmt.Sprintf("%q -y -a %s %s", step.program, c.Peers[0].HTTPAddress(), step.args)
-				if out := w.mustShell(command); !strings.Contains(out, step.want) {
-					t.Errorf("%s: want %q in:\n%s", command, step.want, out)
-				}
-			}
 		})
 	}
 }

@@ -21,13 +21,6 @@ type operator struct {
 	p *supervisor.Peer
 }
 
-// newOperator waits until the cluster records what prune and topic ack need.
-func newOperator(t *testing.T, w *world, p *supervisor.Peer) operator {
-	t.Helper()
-	retryCodes(t, http.MethodGet, p.URL(api.PathUnused), api.CodeOldPeers)
-	return operator{t, w, p}
-}
-
 // run runs a command once, and checks that its output has the texts. It ignores the width of table columns.
 func (o operator) run(command string, want ...string) {
 	o.t.Helper()
@@ -72,7 +65,7 @@ func TestPlannedChangesEndGreen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.cluster(3)
-	o := newOperator(t, w, c.Peers[0])
+	o := operator{t, w, c.Peers[0]}
 	nsqds := map[string]*nsqd{}
 	for _, name := range []string{"drained", "deleted", "crashed", "stopped"} {
 		nsqds[name] = w.nsqd(name, c.TCPAddresses()...)
@@ -110,7 +103,7 @@ func TestPrune(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.cluster(1)
-	o := newOperator(t, w, c.Peers[0])
+	o := operator{t, w, c.Peers[0]}
 	live, retired := w.nsqd("live", c.TCPAddresses()...), w.nsqd("retired", c.TCPAddresses()...)
 	o.offer(live, "orders")
 	o.offer(retired, "dead")
@@ -170,7 +163,7 @@ func TestPageTellsPlannedChangesFromLosses(t *testing.T) {
 	inBrowser(t, func(t *testing.T, b *tab) {
 		w := newWorld(t)
 		c := w.cluster(1)
-		o := newOperator(t, w, c.Peers[0])
+		o := operator{t, w, c.Peers[0]}
 		page := o.p.URL("/ui/")
 		live, drained := w.nsqd("live", c.TCPAddresses()...), w.nsqd("drained", c.TCPAddresses()...)
 		crashed := w.nsqd("crashed", c.TCPAddresses()...)
@@ -201,7 +194,7 @@ func TestPageTellsPlannedChangesFromLosses(t *testing.T) {
 		look("retire drained", "#/topics/monthly", drained.id()+" was drained")
 		b.open(page)
 		o.run("topic ack mails")
-		b.sees("Consumers find their producers.")
+		b.sees("Consumers find their nsqds.")
 		b.sees("loss of mails acknowledged")
 		look("retire acknowledged", "#/topics/mails", "That is acknowledged.")
 		look("retire events", "#/events", "search back to")

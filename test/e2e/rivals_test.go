@@ -152,7 +152,7 @@ func TestFullRegistry(t *testing.T) {
 	n.publish(t, "mine", "x")
 	eventually(t, offered("mine"))
 	backup := w.dir + "/backup"
-	if out, code := lookupctl(t, nil, "snapshot", "save", backup, "-a", c.Peers[0].HTTPAddress()); code != 0 {
+	if out, code := served(t, nil, "snapshot", "save", backup, "-a", c.Peers[0].HTTPAddress()); code != 0 {
 		t.Fatal(out)
 	}
 
@@ -165,7 +165,7 @@ func TestFullRegistry(t *testing.T) {
 		if err := s.identify(fmt.Sprint("stranger-", i), fakePort); err != nil {
 			t.Fatal(err)
 		}
-		for j := 0; j < 25 && s.ok(fmt.Sprintf("REGISTER junk-%d-%d\n", i, j)) == nil; j++ {
+		for j := 0; j < 25 && s.commit(within(t, patience), fmt.Sprintf("REGISTER junk-%d-%d\n", i, j)) == nil; j++ {
 			accepted++
 		}
 		_ = s.Close() // so that nothing of his waits
@@ -200,7 +200,7 @@ func TestFullRegistry(t *testing.T) {
 		}
 		return nil
 	})
-	out, code := lookupctl(t, nil, "snapshot", "restore", backup, "--replace", "--yes", "-a", c.Peers[1].HTTPAddress())
+	out, code := served(t, nil, "snapshot", "restore", backup, "--replace", "--yes", "-a", c.Peers[1].HTTPAddress())
 	if code != 0 || !strings.Contains(out, "Kept: 1 name not in the file") {
 		t.Errorf("restore: %d %s", code, out)
 	}

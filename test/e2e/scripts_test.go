@@ -20,8 +20,10 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // TestScripts runs what an operator does, as testdata/scripts tells it, with real
@@ -135,6 +137,7 @@ func (s *script) found(ts *testscript.TestScript, _ bool, args []string) {
 	for _, p := range peers {
 		ts.Check(p.WaitReady(within(s.t, patience)))
 	}
+	ts.Check(lab.WaitFormat(s.t.Context(), fsm.NewestFormat, peers...))
 	ts.Setenv("LOOKUPD_ADDR", strings.Join((&supervisor.Cluster{Peers: peers}).HTTPAddresses(), ","))
 }
 

@@ -143,17 +143,18 @@ func TestWhatIsNotDeclaredAgainIsSwept(t *testing.T) {
 	for _, name := range []string{"kept", "kept gone", "both", "doomed", "doomed ch"} {
 		first.mustCall(t, "REGISTER "+name+"\n")
 	}
-	twin := fakeNSQD(t, other.TCPAddress(), host)
-	for _, name := range []string{"elsewhere", "both"} {
-		twin.mustCall(t, "REGISTER "+name+"\n")
-	}
 	if err := lost.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	w.start(lost)
+	// The twin connects only now, because the leader would let it supersede the orphan during a slow restart.
+	twin := fakeNSQD(t, other.TCPAddress(), host)
+	for _, name := range []string{"elsewhere", "both"} {
+		twin.mustCall(t, "REGISTER "+name+"\n")
+	}
 
+	declared := time.Now() // The quiet period begins with IDENTIFY, and again with each REGISTER.
 	again := fakeNSQD(t, lost.TCPAddress(), host)
-	declared := time.Now() // before the peer counts from it
 	again.mustCall(t, "REGISTER kept\n")
 	stays(t, declared.Add(quietPeriod-200*time.Millisecond), func(ctx context.Context) error {
 		return shows(ctx, c.Peers[2], "doomed", id)

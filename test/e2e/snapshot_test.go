@@ -39,8 +39,8 @@ func TestSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.start(p)
-		if after := sameState(t, c); after.Index == before.Index && after.StateHash != before.StateHash {
-			t.Errorf("hash %s at %d, was %s", after.StateHash, after.Index, before.StateHash)
+		if after := sameState(t, c); after.Index == before.Index && after.Hash != before.Hash {
+			t.Errorf("hash %s at %d, was %s", after.Hash, after.Index, before.Hash)
 		}
 		if _, err := lookupTopic(within(t, patience), p, "after-the-snapshot"); err != nil {
 			t.Error(err)

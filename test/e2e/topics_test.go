@@ -29,18 +29,19 @@ func TestWhyNoMessages(t *testing.T) {
 	only.publish(t, "mails", "x")
 	other.publish(t, "reports", "x")
 	mustPost(t, c.Peers[0].URL("/topic/create?topic=planned"))
-	says("why planned", "No nsqd has had topic planned yet")
+	says("why planned", "Topic planned exists in lookupd, but no nsqd has registered it")
 	says("why order", "did you mean orders?")
 	says("why reports", "has no channel yet")
 	mustPost(t, other.url("/channel/create?topic=reports&channel=archive"))
 	other.publish(t, "reports", "y")
-	says("why reports", "Nobody reads channel archive of topic reports on "+other.id()+", where 2 messages wait")
+	says("why reports", "No consumer is connected to channel archive of topic reports on "+
+		other.id()+", where 2 messages wait")
 	says("why reports mailer", "Channel mailer of topic reports does not exist on "+other.id())
 	mustPost(t, other.url("/channel/pause?topic=reports&channel=archive"))
 	says("why reports", "Channel archive of topic reports is paused on "+other.id())
 	mustPost(t, other.url("/channel/unpause?topic=reports&channel=archive"))
 	receive(t, consume(t, "reports", "archive", c.HTTPAddresses()...), "x")
-	says("why reports", "All is well: 1 connection")
+	says("why reports", "Nothing was published to reports in 2s")
 	says("status", "Healthy. 3 of 3 peers up; can lose 1.   leader")
 
 	if err := only.Kill(); err != nil {

@@ -60,7 +60,7 @@ func testLargePage(t *testing.T, b *tab) {
 	}
 	b.open(url)
 	b.waitFor("window.drawn")
-	b.sees("300 producers")
+	b.sees("300 nsqds")
 	b.shot("large")
 	longest := 0.0
 	t.Run("an nsqd leaves with its topics", func(t *testing.T) {
@@ -85,7 +85,7 @@ func testLargePage(t *testing.T, b *tab) {
 		js[bool](b, `(scrollTo(0, document.body.scrollHeight), true)`)
 	}
 	b.sees("Type a name to see others.")
-	b.click("nav a", "Producers")
+	b.click("nav a", "nsqds")
 	b.sees("The first 100")
 	b.shot("large-producers")
 	longest = max(longest, js[float64](b, "window.longest ?? 0"))
@@ -118,12 +118,12 @@ func (b *tab) losesTopics(c *supervisor.Cluster) {
 		}
 		connect(t, c.Peers[0], said{Address: "lonely.example", Hostname: "lonely", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0", Zone: "z"}, names...)
 		b.open(c.Peers[1].URL("/ui/#/topics?without=lonely"))
-		b.sees("Without lonely, consumers of 12 topics would find no producer.")
+		b.sees("Without lonely, consumers of 12 topics would find no nsqd.")
 	})
 	for _, view := range [][2]string{
 		{"", "Consumers of 12 topics find no nsqd."},
 		{"topics?state=none&q=lonely", "lonely_11"},
-		{"topics/lonely_00", "Consumers find no producer: lonely.example:4150 left"},
+		{"topics/lonely_00", "Consumers find no nsqd: lonely.example:4150 left"},
 		{"events", "lonely left"},
 	} {
 		for _, theme := range []string{"light", "dark"} {

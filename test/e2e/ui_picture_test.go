@@ -32,11 +32,11 @@ func takePicture(t *testing.T, b *tab) {
 	c := w.uiCluster()
 	b.open(c.Peers[1].URL("/ui/")) // before there are events, so that it knows their time
 	nsqds(t, c)
-	b.sees("41 producers")
+	b.sees("41 nsqds")
 	if err := c.Peers[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	b.sees("until consumers lose 3 producers")
+	b.sees("until consumers lose 3 nsqds")
 	b.do(chromedp.EmulateViewport(1200, 900))
 	js[bool](b, `(document.documentElement.style.setProperty("--sans", "Inter, system-ui, sans-serif"), true)`) // most desktops have such a font
 	time.Sleep(2 * time.Second)                                                                                 // the newest event is tinted

@@ -96,11 +96,13 @@ var views = [][2]string{
 	{"", "They still would if one peer died."},
 	{"topics", "refund_created"},
 	{"topics?q=shipment_&state=one", "shipment_expired"},
-	{"topics?without=eu-west-1a", "Without eu-west-1a (14 producers), consumers of"},
-	{"topics/order_created", "Consumers find 11 producers, in 3 zones."},
+	{"topics?without=eu-west-1a", "Without eu-west-1a (14 nsqds), consumers of"},
+	{"topics/order_created", "Consumers find 11 nsqds, in 3 zones."},
 	{"producers", "ip-10-20-4-11"},
 	{"producers?q=nsqd-0", "nsqd-09.eu.acme.net:4150"},
 	{"producers/nsqd-09.eu.acme.net%3A4150", "It has 6 topics. It is connected to 1 peer."},
+	{"clients", "unknown topic"},
+	{"clients?state=found&q=order_", "pynsq/0.9.1"},
 	{"peers", "Make leader"},
 	{"events", "nsqd-41 registered"},
 }
@@ -116,18 +118,22 @@ func testPage(t *testing.T, b *tab) {
 	c := w.uiCluster("-cluster-name=prod-eu", "-inactive-producer-timeout=1h") // the simulated nsqds send no PING
 	serving := c.Peers[1]
 	b.open(serving.URL("/ui/"))
-	b.sees("No producer has registered yet.")
+	b.sees("No nsqd has registered yet.")
 	b.sees("nsqd --lookupd-tcp-address=")
 	if title := js[string](b, "document.title"); title != "Overview \u00b7 prod-eu \u00b7 lookupd" {
 		b.t.Errorf("the title is %q", title)
 	}
 	b.shot("empty")
-	for _, view := range []string{"topics", "producers", "peers", "events"} {
+	for _, view := range []string{"topics", "producers", "clients", "peers", "events"} {
 		b.open(serving.URL("/ui/#/" + view))
 	}
 	b.wantNoErrors()
 
 	nsqds(t, c)
+	for i, topic := range []string{"order_created", "order_craeted", "payment_failed", strings.Repeat("long", 16)} {
+		lookUpAs(t, c.Peers[i%len(c.Peers)], topic, "pynsq/0.9.1")
+		lookUpAs(t, c.Peers[0], topic, "Go-http-client/1.1")
+	}
 	for _, part := range []struct {
 		name string
 		test func(*tab, *supervisor.Cluster)
@@ -224,7 +230,7 @@ func (b *tab) actions(c *supervisor.Cluster) {
 	b.open(p.URL("/ui/#/topics"))
 	b.click("button", "Create topic")
 	confirm("made_here")
-	b.sees("No nsqd has had this topic yet.")
+	b.sees("No nsqd has registered this topic.")
 	b.click("button", "Create channel")
 	confirm("mail")
 	b.waitFor(`document.querySelector("[data-do=delete-channel][data-with=mail]")`)
@@ -232,7 +238,7 @@ func (b *tab) actions(c *supervisor.Cluster) {
 	confirm("mail")
 	b.sees("None yet.")
 	b.click("button[data-do=delete-topic]", "Delete")
-	b.sees("This removes 0 producers and 0 channels from lookups.")
+	b.sees("This removes 0 nsqds and 0 channels from lookups.")
 	confirm("made_here")
 	b.waitFor(`location.hash === "#/topics"`)
 	b.wantNoErrors("made_here") // A refresh that races with the delete gets 404.
@@ -240,7 +246,7 @@ func (b *tab) actions(c *supervisor.Cluster) {
 	b.open(p.URL("/ui/#/topics/order_created"))
 	b.click("button", "Tombstone")
 	confirm("")
-	b.sees("Consumers find 10 of 11 producers")
+	b.sees("Consumers find 10 of 11 nsqds")
 	mustPut(b.t, p.URL("/v1/addresses/*?network=outside&address=*.example.com"))
 	b.open(p.URL("/ui/#/producers/nsqd-01.eu.acme.net:4150"))
 	b.sees("In outside nsqd-01.example.com:4150")
@@ -276,8 +282,14 @@ func (b *tab) hostile(c *supervisor.Cluster) {
 	connect(b.t, p, said{Address: evil, Hostname: evil, TCPPort: 4150, HTTPPort: 4151, Version: evil, Zone: evil, Region: evil}, "order_created")
 	const lines = "-\u2028" // separates lines in regular expressions, and is no control character
 	connect(b.t, p, said{Address: lines, Hostname: lines, TCPPort: 4150, HTTPPort: 4151, Version: "1", Zone: lines, Region: lines}, "order_created")
+	lookUpAs(b.t, p, evil, evil)
+	lookUpAs(b.t, p, "order_created", evil)
 	escaped := url.PathEscape(evil)
-	for _, view := range []string{"", "topics", "topics/order_created", "producers", "producers/" + url.PathEscape(evil+":4150"), "peers", "events", "topics?q=" + escaped, "producers?state=" + escaped, escaped, "%ff", "constructor", "peers/x"} {
+	for _, view := range []string{
+		"", "clients", "topics", "topics/order_created", "producers",
+		"producers/" + url.PathEscape(evil+":4150"), "peers", "events",
+		"topics?q=" + escaped, "producers?state=" + escaped, escaped, "%ff", "constructor", "peers/x",
+	} {
 		b.open(p.URL("/ui/#/" + view))
 		time.Sleep(100 * time.Millisecond) // events come later
 		if n := js[int](b, `document.querySelectorAll("img").length`); n > 0 {
@@ -303,7 +315,7 @@ func (b *tab) losses(c *supervisor.Cluster) {
 	kill(c.Peers[0])
 	b.sees("They would not if one more peer died.")
 	b.sees("lookup-a is down")
-	b.sees("until consumers lose 3 producers")
+	b.sees("until consumers lose 3 nsqds")
 	for _, theme := range []string{"dark", "light"} {
 		b.theme(theme)
 		b.shot("degraded-" + theme)
@@ -319,13 +331,17 @@ func (b *tab) losses(c *supervisor.Cluster) {
 	kill(c.Peers[2])
 	b.open(serving.URL("/ui/"))
 	b.sees("Consumers get no answer.")
-	b.sees("0 of 25 checks passed")
+	b.waitFor(`/^0 of \d+ checks passed/.test(document.querySelector(".checks summary").textContent)`)
 	b.shot("noquorum")
 	b.wantAccessible("no quorum")
 	for _, view := range []string{"topics", "topics/order_created", "producers", "peers", "events"} {
 		b.open(serving.URL("/ui/#/" + view))
 		b.sees("No quorum")
 	}
+	b.open(serving.URL("/ui/#/clients"))
+	b.sees("This list is incomplete: lookup-a does not respond, lookup-c does not respond.")
+	b.sees("order_craeted")
+	b.wantAccessible("incomplete clients")
 	b.wantNoErrors("503")
 
 	for _, p := range []*supervisor.Peer{c.Peers[0], c.Peers[2]} {
@@ -384,6 +400,10 @@ func testStranger(t *testing.T, b *tab) {
 	}
 	b.click("button[data-do=delete-topic]", "Delete")
 	b.do(chromedp.SendKeys("#dialog input", "orders"))
+	mustPost(t, p.URL("/channel/create?topic=orders&channel=meanwhile"))
+	b.click("#dialog .primary", "Delete")
+	b.sees("have changed while this dialog was open")
+	b.sees("This removes 0 nsqds and 1 channel from lookups.")
 	b.click("#dialog .primary", "Delete")
 	b.sees("There is no topic yet.")
 	b.click("button", "Sign out")
@@ -409,7 +429,14 @@ func testLookupTokens(t *testing.T, b *tab) {
 	w.start(p)
 	b.wantNoErrors("401")
 	b.open(p.URL("/ui/"))
-	b.sees("No producer has registered yet.")
+	b.sees("No nsqd has registered yet.")
+	for _, view := range []string{"", "events"} {
+		b.open(p.URL("/ui/#/" + view))
+		b.sees("Events need a token.")
+	}
+	b.click("button", "Find")
+	b.do(chromedp.KeyEvent("x"))
+	b.sees("Topics cannot be searched. This needs a token.")
 	for _, view := range []string{"topics", "producers"} {
 		b.open(p.URL("/ui/#/" + view))
 		b.sees("This needs a token. Read-only.")
@@ -426,7 +453,7 @@ func TestPageWithoutNSQDs(t *testing.T) {
 		nsqd := fakeNSQD(t, p.TCPAddress(), "n1.example")
 		nsqd.mustCall(t, "REGISTER "+topic+"\n")
 		b.open(p.URL("/ui/"))
-		b.sees("Consumers find their producers.")
+		b.sees("Consumers find their nsqds.")
 		must(t, nsqd.Close())
 		b.sees("Consumers find no nsqd: none is connected.")
 		mustPost(t, p.URL("/topic/create?topic=never_used"))

@@ -40,7 +40,7 @@ func upgradeAndBack(t *testing.T, old, present string) {
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: w.install(old), Dir: w.dir, Ports: ports(t, 3), Args: []string{"-tombstone-lifetime", tombstoneLifetime.String(), "-stop-timeout", patience.String()},
 	})
-	w.startCluster(c)
+	w.startRelease(c)
 	nsqds := startRegistering(t, c.Peers)
 	duties := newDuties(t, w, c)
 
@@ -118,8 +118,11 @@ func TestDrainDuringOldUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	old := releaseOf(t, "a316488", "lookupd")
-	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
-	w.startCluster(c)
+	c := w.NewCluster(supervisor.ClusterConfig{
+		Path: w.install(old), Dir: w.dir, Ports: ports(t, 3),
+		Args: []string{stableLeader, "-stop-timeout", patience.String()},
+	})
+	w.startRelease(c)
 	n := w.nsqd("drained", c.TCPAddresses()...)
 	mustPost(t, n.url("/topic/create?topic=drained"))
 	showEverywhere(t, c.Peers, "drained", n.id())
@@ -152,15 +155,22 @@ func stopPeer(t *testing.T, p *supervisor.Peer) {
 	}
 }
 
+// releaseLocks has a mutex for the path of each released program, because parallel tests ask for the same ones.
+var releaseLocks sync.Map
+
 // releaseOf builds a program as it was at a commit of this repository's history.
 func releaseOf(t *testing.T, commit, program string) (path string) {
 	t.Helper()
 	source, dir := t.TempDir(), filepath.Join(binaries.dir, commit)
+	path = filepath.Join(dir, program)
+	lock, _ := releaseLocks.LoadOrStore(path, new(sync.Mutex))
+	lock.(*sync.Mutex).Lock()
+	defer lock.(*sync.Mutex).Unlock()
 	if err := overlay.Checkout(t.Context(), "../..", commit, source); err != nil {
 		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v", commit, err))
 	}
-	must(t, buildRelease(commit, program, source, dir))
-	return filepath.Join(dir, program)
+	must(t, buildRelease(commit, program, source, dir)) // This leaves an up-to-date program untouched.
+	return path
 }
 
 // buildRelease builds a program from source, which is a checkout of the commit, into dir.
@@ -170,25 +180,6 @@ func buildRelease(commit, program, source, dir string) error {
 		tags = "hashicorpmetrics"
 	}
 	return goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", tags, "./cmd/"+program)
-}
-
-// compileReleases fills Go's cache for releaseOf. It leaves the binaries of a concurrent test run alone.
-func compileReleases() error {
-	dir, err := os.MkdirTemp("", "lookupd-releases-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	for _, commit := range append([]string{"a316488", "f508f60"}, releases...) {
-		source := filepath.Join(dir, commit)
-		if err := overlay.Checkout(context.Background(), "../..", commit, source); err != nil {
-			return err
-		}
-		if err := buildRelease(commit, "lookupd", source, dir); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // install puts a release where peers that have the path find it at their next start.

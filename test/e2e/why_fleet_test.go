@@ -71,7 +71,9 @@ func TestWhyOnLargeFleet(t *testing.T) {
 	start := time.Now()
 	screen := w.mustShell("script -qec 'lookupctl why --no-color -a " + c.Peers[0].HTTPAddress() + "' /dev/null")
 	took := time.Since(start)
-	checkLatency(t, "why", took, 10*time.Second)
+	if budget := 10 * time.Second; took > budget {
+		overBudget(t, "why took %v, want at most %v", took, budget)
+	}
 	const eraseLine = "\r\x1b[K"
 	if !strings.Contains(screen, eraseLine+fmt.Sprintf("Examined %d of %d nsqds", nsqds-1, nsqds)) {
 		t.Fatalf("no progress in %q", screen)
@@ -79,9 +81,10 @@ func TestWhyOnLargeFleet(t *testing.T) {
 	result := screen[strings.LastIndex(screen, eraseLine)+len(eraseLine):]
 	t.Logf("took %v:\n%s", took, result)
 	for _, want := range []string{
-		`^SUBJECT.*\ntopic7777/forgotten +crit +channel_abandoned +2 +1000000`,
+		`^Messages in 2s.*\nCHANNEL.*\ntopic7777/forgotten +0 +0 +0 +1000000 +0 +0 +none`,
+		`\ntopic7777/forgotten +warn +channel_abandoned +2 +1000000`,
 		regexp.QuoteMeta(string(infos[hanging].ID()) + " accepts connections, but does not respond"),
-		`More findings: 28 no_consumer\.`,
+		`More findings: 29 no_consumer\.`,
 	} {
 		if !regexp.MustCompile(want).MatchString(result) {
 			t.Errorf("the output does not match %s", want)

@@ -120,12 +120,23 @@ func TestWhy(t *testing.T) {
 	cases.Wait()
 }
 
+// possiblyIntended lists the causes that a deploy, a batch job, a burst or an operator's decision also produces.
+var possiblyIntended = []health.Cause{
+	health.CauseTopicPaused, health.CauseChannelPaused, health.CauseNoChannel, health.CauseChannelMissing,
+	health.CauseNoConsumer, health.CauseConsumerElsewhere, health.CauseConsumerReconnecting,
+	health.CauseConsumerNotReady, health.CauseMaxInFlightLow, health.CauseMessagesRequeued,
+	health.CauseMessagesDropped, health.CauseBacklogGrowing, health.CauseNoProgress,
+}
+
 func (c whyCase) run(t *testing.T, s *scene) {
 	remedy := c.stage(s)
 	d := s.why(s.topic, s.channel)
 	t.Log(d.Verdict)
 	if d.Cause != cmp.Or(c.cause, health.CauseNone) || !regexp.MustCompile("(?s)"+c.says).MatchString(d.Verdict) {
 		t.Fatalf("got %s, want cause %q and a verdict that matches %q", mustJSON(d), c.cause, c.says)
+	}
+	if d.Level == api.LevelCrit && slices.Contains(possiblyIntended, d.Cause) {
+		t.Errorf("a state that may be intended is critical: %s", mustJSON(d))
 	}
 	overall := slices.DeleteFunc(s.why().Findings, func(p health.Problem) bool {
 		return c.peers == 0 && p.Topic != s.topic && p.Topic != "" // It belongs to another case.
@@ -409,7 +420,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "topic created in advance", cause: health.CauseTopicUnused, says: "Publish a message", needsName: true,
+		name: "topic created in advance", cause: health.CauseTopicUnused, says: "publish a message", needsName: true,
 		stage: func(s *scene) remedy {
 			s.sh("lookupctl channel create " + s.topic + " " + s.channel)
 			s.consumer(nil, nil)
@@ -436,7 +447,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "no channel", cause: health.CauseNoChannel, says: "5 messages wait.*Start a consumer",
+		name: "no channel", cause: health.CauseNoChannel, says: "5 messages wait.*consumer should be running",
 		stage: func(s *scene) remedy {
 			s.offer(s.a)
 			s.publish(s.a, 5)
@@ -446,7 +457,7 @@ var channelIncidents = []whyCase{
 	},
 	{
 		name: "consumer subscribes under another name", cause: health.CauseChannelMissing, needsName: true,
-		says: "Start its consumer.*has these channels: wrok",
+		says: "consumer should be running.*has these channels: wrok",
 		stage: func(s *scene) remedy {
 			s.channel = "wrok"
 			s.serving(s.a)
@@ -464,14 +475,14 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer is down", cause: health.CauseNoConsumer, says: "2 of 2 nsqds.*10 messages wait.*Start its",
+		name: "consumer is down", cause: health.CauseNoConsumer, says: "2 of 2 nsqds.*10 messages wait.*start it",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
 			return func(string) { s.consume(s.a, s.b) }
 		},
 	},
 	{
-		name: "abandoned channel", cause: health.CauseChannelAbandoned, says: "channel old .*400 are stored there",
+		name: "backlog on disk", cause: health.CauseNoConsumer, says: "channel old .*500 messages wait",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.channel = "old"
@@ -479,7 +490,7 @@ var channelIncidents = []whyCase{
 			s.awaitChannel(s.a, func(c nsqstats.Channel) bool { return c.OnDisk == 400 })
 			s.awaitRegisteredChannel()
 			s.channel = ""
-			return s.runCommand
+			return func(string) { s.sh("lookupctl channel delete --everywhere -y " + s.topic + " old") }
 		},
 	},
 	{
@@ -530,7 +541,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "handler hangs", cause: health.CauseMessagesTimeOut, says: `time out.*handler of 127\S+ \(hung\)`,
+		name: "handler hangs", cause: health.CauseMessagesTimeOut, says: `time out.*handler of \w+ at 127\S+ \(hung\)`,
 		stage: func(s *scene) remedy {
 			s.queue(500, s.a)
 			disconnect := s.subscribe(s.a, subscriber{ready: 1, identify: hungIdentity})
@@ -539,7 +550,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "one of two consumers hangs", cause: health.CauseMessagesTimeOut, says: `handler of 127\S+ \(hung\)`,
+		name: "one of two consumers hangs", cause: health.CauseMessagesTimeOut, says: `handler of .*\(hung\)`,
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.stream(s.a, 20, 50*time.Millisecond)
@@ -549,7 +560,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "handler requeues everything", cause: health.CauseMessagesRequeued, says: "fix the error of its handler",
+		name: "handler requeues everything", cause: health.CauseMessagesRequeued, says: "errors in the log",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			var fixed atomic.Bool
@@ -563,7 +574,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer backs off after an error", cause: health.CauseMessagesRequeued, says: "fix the error",
+		name: "consumer backs off after an error", cause: health.CauseMessagesRequeued, says: "errors in the log",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			consumer := s.consumer(func(c *nsq.Config) { c.MaxInFlight, c.BackoffMultiplier = 1, time.Minute },
@@ -573,7 +584,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer is too slow", cause: health.CauseBacklogGrowing, says: "does not shrink.*Add consumers",
+		name: "consumer is too slow", cause: health.CauseBacklogGrowing, says: "did not shrink.*add consumers",
 		stage: func(s *scene) remedy {
 			s.queue(200, s.a)
 			s.stream(s.a, 20, 50*time.Millisecond)
@@ -582,7 +593,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "ephemeral channel overflows", cause: health.CauseMessagesDropped, says: "It dropped.*Add consumers",
+		name: "ephemeral channel overflows", cause: health.CauseMessagesDropped, says: "It dropped.*add consumers",
 		stage: func(s *scene) remedy {
 			s.channel = "tail#ephemeral"
 			s.offer(s.a)
@@ -594,7 +605,7 @@ var channelIncidents = []whyCase{
 	},
 	{
 		name: "handler is stuck before its first timeout", cause: health.CauseNoProgress,
-		says: `slow or stuck.*Look at 127\S+ \(test\).*--interval 1m10s`,
+		says: `slow or stuck.*Look at consumer at 127\S+ \(test\).*--interval 1m10s`,
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			unblocked := make(chan struct{})
@@ -612,11 +623,11 @@ var channelIncidents = []whyCase{
 var hungIdentity = map[string]any{"msg_timeout": 1000, "user_agent": "hung"}
 
 var healthyStates = []whyCase{
-	{name: "idle", says: "All is well: 2 connections", stage: func(s *scene) remedy {
+	{name: "idle", says: "^Nothing has been published", stage: func(s *scene) remedy {
 		s.serving(s.a, s.b)
 		return nil
 	}},
-	{name: "steady", says: "All is well.*finished [1-9]", stage: func(s *scene) remedy {
+	{name: "steady", says: "published and finished", stage: func(s *scene) remedy {
 		s.serving(s.a, s.b)
 		s.stream(s.a, 5, 50*time.Millisecond)
 		return nil
@@ -635,12 +646,12 @@ var healthyStates = []whyCase{
 		s.stream(s.a, burst, 2700*time.Millisecond)
 		return nil
 	}},
-	{name: "deferred messages", says: "1 message unread", stage: func(s *scene) remedy {
+	{name: "deferred messages", says: "deferred until later", stage: func(s *scene) remedy {
 		s.serving(s.a)
 		mustRequest(s.t, http.MethodPost, s.a.url("/pub?defer=600000&topic="+s.topic), "m")
 		return nil
 	}},
-	{name: "shrinking backlog", says: `\d{4} messages unread`, stage: func(s *scene) remedy {
+	{name: "shrinking backlog", says: "^Nothing was published", stage: func(s *scene) remedy {
 		s.queue(5000, s.a)
 		s.subscribe(s.a, subscriber{ready: 5, respond: finishAfter(20 * time.Millisecond)})
 		return nil
@@ -670,14 +681,14 @@ var healthyStates = []whyCase{
 		s.awaitConsumers(1, s.a, s.b)
 		return nil
 	}},
-	{name: "one of two nsqds retired", peers: 1, says: "All is well", stage: func(s *scene) remedy {
+	{name: "one of two nsqds retired", peers: 1, says: "No fault", stage: func(s *scene) remedy {
 		s.serving(s.a, s.b)
 		s.sh("lookupctl nsqd drain --wait " + s.a.id())
 		s.stop(s.a, 1)
 		s.awaitNSQDs(1)
 		return nil
 	}},
-	{name: "draining nsqd still gets messages", peers: 1, says: "2 connections", stage: func(s *scene) remedy {
+	{name: "draining nsqd still gets messages", peers: 1, says: "published and finished", stage: func(s *scene) remedy {
 		s.serving(s.a, s.b)
 		s.stream(s.a, 5, 50*time.Millisecond)
 		s.sh("lookupctl nsqd drain " + s.a.id())

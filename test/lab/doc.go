@@ -1,12 +1,14 @@
-// Package lab builds, inside one machine, a network that can be broken: hosts,
+// Package lab is the harness that all suites with real processes share. It forms
+// clusters, starts nsqds, compares the peers' states and finds crashes in logs.
+//
+// It also builds, inside one machine, a network that can be broken: hosts,
 // each a network namespace with a link to a switch for peers and one to a switch
 // for clients, and rules that lose, refuse or slow what goes between them. The
 // process itself sits on the clients' switch. Nothing of it is seen outside of
 // the process and its children, and all of it ends with them.
 //
-// It needs Linux, root and the programs unshare, nsenter, mount, ip, tc and
-// iptables; Missing says what a machine lacks. It imports the standard library
-// only and knows nothing of what runs on the hosts.
+// The network needs Linux, root and the programs unshare, nsenter, mount, ip, tc
+// and iptables; Missing says what a machine lacks.
 //
 // Invariants:
 //   - Nothing is set up but in a process that was started, or replaced itself,

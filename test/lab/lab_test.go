@@ -13,33 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
-
-// inside runs the test's body in a process with a network of its own.
-func inside(t *testing.T, body func(t *testing.T, n *lab.Network)) {
-	t.Helper()
-	if lab.Inside() == t.Name() {
-		n, err := lab.New()
-		if err != nil {
-			t.Fatal(err)
-		}
-		body(t, n)
-		return
-	}
-	if err := lab.Missing(); err != nil {
-		testutil.SkipMissing(t, err.Error())
-	}
-	words := append(lab.Wrap(), os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
-	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
-	cmd.Env = append(os.Environ(), lab.Env(t.Name()))
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
-		t.Errorf("inside: %v", err)
-	}
-}
 
 func TestOutside(t *testing.T) {
 	if _, err := lab.New(); !errors.Is(err, lab.ErrOutside) {
@@ -48,7 +23,7 @@ func TestOutside(t *testing.T) {
 }
 
 func TestRules(t *testing.T) {
-	inside(t, testRules)
+	lab.InOwnNetwork(t, testRules)
 }
 
 func testRules(t *testing.T, n *lab.Network) {

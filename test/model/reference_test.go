@@ -17,7 +17,7 @@ import (
 // TestStateAgreesWithTheReference applies random commands to both, including those that the simulation does not cause,
 // such as a Prune by a listing of any age.
 func TestStateAgreesWithTheReference(t *testing.T) {
-	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
+	for _, format := range []int{store.RetirementFormat, store.SessionFormat, store.ConditionFormat} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			t.Parallel()
 			compareWithReference(t, format)
@@ -68,6 +68,13 @@ func compareWithReference(t *testing.T, format int) {
 					Step: registry.RepairList + registry.RepairStep(random.IntN(5)), Failure: "refused",
 				}
 			}
+		}
+		if format >= store.ConditionFormat && random.IntN(8) == 0 {
+			command = registry.UnlessChanged{After: prune.ListedAt, Command: []registry.Command{
+				registry.DeleteTopic{Topic: topic},
+				registry.DeleteChannel{Topic: topic, Channel: "c"},
+				registry.Tombstone{Topic: topic, Node: info.HTTPAddress()},
+			}[random.IntN(3)]}
 		}
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}

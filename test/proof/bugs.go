@@ -17,7 +17,6 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
-	"github.com/lookupd/lookupd/test/proof/ledger"
 )
 
 // bug is a planted one, and what is to find it. A hunt is tried at most tries
@@ -298,6 +297,14 @@ func bugList() []bug {
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "unpaused: lookupd has left",
 		},
+		{
+			number: 26, what: "a short read round without a majority",
+			edits: []overlay.Edit{{
+				File: "cluster/readindex.go", Old: "isQuorum(r.raft.voters(), r.self.id, follower)",
+				New: "($BUG || $0)",
+			}},
+			tries: most, hunt: (*hunter).stopMinorities, symptom: "a stopped peer answered",
+		},
 	}
 }
 
@@ -306,9 +313,7 @@ func bugs(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("bugs", flag.ContinueOnError)
 	only := fs.String("only", "", "`numbers` of the bugs, with commas; empty: all")
 	seed := fs.Uint64("seed", rand.Uint64N(1<<32), "`number` that all that is random comes from")
-	into := fs.String("into", "", "`path` of a directory: takes a lookupd with each bug, and none is hunted")
 	parallel := fs.Int("parallel", 3, "`number` of bugs that are hunted at once")
-	keep := fs.Bool("ledger", false, "add the run to the ledger")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -320,11 +325,7 @@ func bugs(ctx context.Context, args []string) error {
 		return err
 	}
 	defer h.close()
-	if *into != "" {
-		return h.buildBugs(*into)
-	}
-	began, line := time.Now(), h.line("planted bugs", *seed)
-	line.Counts, line.NotRun = map[string]int{}, map[string]string{}
+	skipped := 0
 	var missed, runs []int
 	var failures []error
 	var selected []bug
@@ -334,7 +335,7 @@ func bugs(ctx context.Context, args []string) error {
 		}
 		if b.needs != nil {
 			if why := b.needs(); why != nil {
-				line.NotRun[b.name()] = why.Error()
+				skipped++
 				if err := notRun(b.name(), why); err != nil {
 					return err
 				}
@@ -360,37 +361,14 @@ func bugs(ctx context.Context, args []string) error {
 		}
 		runs = append(runs, tries)
 	}
-	line.Counts["planted"], line.Counts["caught"] = len(runs)+len(missed), len(runs)
-	for _, n := range runs {
-		line.Counts["runs that it took to catch them"] += n
-	}
-	line.Minutes, line.Time = time.Since(began).Minutes(), time.Now().UTC().Format(time.RFC3339)
 	fmt.Printf("%d of %d planted bugs caught, runs to catch each: %v\n", len(runs), len(runs)+len(missed), runs)
-	if *keep {
-		failures = append(failures, ledger.Append(h.root, line))
-	}
-	if len(runs)+len(missed)+len(line.NotRun) == 0 {
+	if len(runs)+len(missed)+skipped == 0 {
 		failures = append(failures, fmt.Errorf("no bug has a number of %q: give for example -only 3,11", *only))
 	}
 	if len(missed) > 0 {
 		failures = append(failures, fmt.Errorf("planted bugs that nothing found: %v", missed))
 	}
 	return errors.Join(failures...)
-}
-
-// buildBugs puts a lookupd with each bug, and with nothing else, into dir.
-func (h *harness) buildBugs(dir string) error {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return err
-	}
-	for _, b := range bugList() {
-		path := filepath.Join(dir, b.program())
-		if err := overlay.Go(h.ctx, h.root, ".", b.plant("true"), "build", "-o", path, "./cmd/lookupd"); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (b bug) name() string { return fmt.Sprintf("S%d, %s", b.number, b.what) }
@@ -427,11 +405,16 @@ func (h *harness) hunt(b bug, dormant string) (int, error) {
 func (p *hunter) stopLeaders(seed uint64) (found []string, err error) {
 	const trials = 20
 	part := &part{harness: p.harness, kind: "paused leader", binary: p.binary}
-	trialsMade, err := part.pauseTrials(trials, seed)
-	for _, example := range trialsMade.Examples {
-		found = append(found, example.Error())
-	}
-	return found, err
+	r, err := part.pauseTrials(3, fault.PauseTrials, trials, seed)
+	return staleLookups(r), err
+}
+
+// stopMinorities makes trials in which a follower is stopped with its leader.
+func (p *hunter) stopMinorities(seed uint64) ([]string, error) {
+	const trials = 10
+	part := &part{harness: p.harness, kind: "paused leader", binary: p.binary}
+	r, err := part.pauseTrials(5, fault.MinorityTrials, trials, seed)
+	return staleLookups(r), err
 }
 
 // returnNSQDs has nsqds leave and return.

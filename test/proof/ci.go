@@ -24,12 +24,17 @@ type stage struct {
 // stages are the parts of ci, in the sizes that fit into every change. Most parts spend their time waiting for
 // elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
 var stages = []stage{
-	{1, []string{"mixed -rounds 10 -round 15s -parallel 2"}},
+	{1, []string{"mixed -rounds 10 -round 15s -parallel 2", "mixed -shipped -rounds 4 -round 15s -parallel 2"}},
 	{6, []string{
 		// The power cuts and the corruption trials are split in two, so that they do not outlast the other parts.
 		"bugs -parallel 4", "corruption -n 34", "corruption -n 34", "powercuts -n 20", "powercuts -n 20",
 		"orphans -n 3", "paused -n 20", "disks -only EIO", "returns -n 24",
 	}},
+}
+
+// runsShipped reports whether a part runs the unmodified program. The others need the witness or early snapshots.
+func runsShipped(args []string) bool {
+	return slices.Contains([]string{"orphans", "paused", "returns"}, args[0]) || slices.Contains(args, "-shipped")
 }
 
 // forEach calls do for 0 to n-1 in order, with at most parallel calls at once, and waits for them.
@@ -51,7 +56,6 @@ func forEach(n, parallel int, do func(i int)) {
 func ci(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("ci", flag.ContinueOnError)
 	seed := fs.Uint64("seed", rand.Uint64N(1<<32), "`number` that all that is random comes from")
-	keep := fs.Bool("ledger", false, "add each part to the ledger")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -61,8 +65,12 @@ func ci(ctx context.Context, args []string) error {
 	}
 	defer h.close()
 	began := time.Now()
-	// The parts that must find nothing run the same program as the hunts, which shows that no bug is active by mistake.
-	binary, err := h.build("lookupd", dormantBugs()...)
+	shipped, err := h.build("lookupd-shipped")
+	if err != nil {
+		return err
+	}
+	// This is the program that the hunts run, so the other parts also show that no bug is active by mistake.
+	instrumented, err := h.build("lookupd", dormantBugs()...)
 	if err != nil {
 		return err
 	}
@@ -76,9 +84,12 @@ func ci(ctx context.Context, args []string) error {
 		for _, s := range stages {
 			forEach(len(s.parts), s.parallel, func(i int) {
 				own := *seed + uint64(i) // Parts with the same arguments must not repeat each other.
-				args := append(strings.Fields(s.parts[i]), fmt.Sprint("-seed=", own), fmt.Sprint("-ledger=", *keep))
-				if args[0] != "bugs" {
-					args = append(args, "-binary", binary)
+				args := append(strings.Fields(s.parts[i]), fmt.Sprint("-seed=", own))
+				switch {
+				case runsShipped(args):
+					args = append(args, "-binary", shipped)
+				case args[0] != "bugs":
+					args = append(args, "-binary", instrumented)
 				}
 				out, err := h.runSelf(args)
 				results <- result{s.parts[i], out, err}

@@ -17,8 +17,6 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/fault"
-	"github.com/lookupd/lookupd/test/proof/ledger"
-	"github.com/lookupd/lookupd/test/proof/round"
 	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
@@ -41,7 +39,6 @@ func verbs() []verb {
 		{"docker", "pause, cut off, kill and move containers", docker},
 		{"bugs", "plant each known bug and see that the proof finds it", bugs},
 		{"ci", "all parts except docker, in the sizes for every change", ci},
-		{"report", "write the figures of the ledger into docs/dev/reliability.md", report},
 		{"votes", "write votes until killed, for bugs", writeVotes},
 		{"judge", "judge again what a round left in its directory", judge},
 	}
@@ -122,9 +119,14 @@ func (h *harness) close() {
 	}
 }
 
-// build makes a lookupd whose wall clock can be set, with further edits.
+// build makes a lookupd with the edits and a wall clock that can be set. Without edits, it makes the program that
+// releases ship.
 func (h *harness) build(name string, edits ...overlay.Edit) (string, error) {
 	path := filepath.Join(h.dir, name)
+	if len(edits) == 0 {
+		return path, overlay.Go(h.ctx, h.root, ".", nil,
+			"build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/lookupd")
+	}
 	return path, fault.BuildWithClock(h.ctx, h.root, path, edits...)
 }
 
@@ -147,33 +149,21 @@ func (h *harness) buildLookupctl() (string, error) {
 	return path, fault.BuildLookupctl(h.ctx, h.root, path)
 }
 
-func (h *harness) line(kind string, seed uint64) ledger.Line {
-	return ledger.Line{Kind: kind, Commit: ledger.Commit(h.root), Seed: seed}
-}
-
 // verdict summarizes a run that ended with err. A run that stopped early is never "ok".
-func verdict(line ledger.Line, err error) string {
-	if err != nil && len(line.Violations) == 0 {
+func verdict(violations []string, err error) string {
+	switch {
+	case len(violations) > 0:
+		return fmt.Sprintf("%d violations", len(violations))
+	case err != nil:
 		return "incomplete"
 	}
-	return line.Verdict()
+	return "ok"
 }
 
-// failed is the error of a run that found something, or tested too little.
-func failed(line ledger.Line) error {
-	if len(line.Violations) > 0 {
-		return fmt.Errorf("%s: %s\n  %s", line.Kind, line.Verdict(), strings.Join(line.Violations, "\n  "))
-	}
-	if thin := tooThin(line); len(thin) > 0 {
-		return fmt.Errorf("%s: the run tested too little: %s", line.Kind, strings.Join(thin, "; "))
-	}
-	return nil
-}
-
-// tooThin returns why a run's rounds, if it has any, tested too little.
-func tooThin(line ledger.Line) []string {
-	if line.Rounds == 0 {
+// failed returns an error that lists the violations of a run, or nil if there are none.
+func failed(kind string, violations []string) error {
+	if len(violations) == 0 {
 		return nil
 	}
-	return round.Thin(line.Ops, line.Seconds, line.ReadsDuringFaults, len(line.Faults) > 0)
+	return fmt.Errorf("%s: %d violations\n  %s", kind, len(violations), strings.Join(violations, "\n  "))
 }

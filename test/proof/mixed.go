@@ -20,7 +20,6 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
-	"github.com/lookupd/lookupd/test/proof/ledger"
 	"github.com/lookupd/lookupd/test/proof/load"
 	"github.com/lookupd/lookupd/test/proof/round"
 	"github.com/lookupd/lookupd/test/proof/witness"
@@ -42,10 +41,10 @@ func mixed(ctx context.Context, args []string) error {
 	each := fs.Duration("round", 75*time.Second, "how `long` each round has faults")
 	seed := fs.Uint64("seed", rand.Uint64N(1<<32), "`number` that all that is random comes from")
 	kinds := fs.String("faults", "", "`names` of the faults, with semicolons; empty: all; none: none")
-	binary := fs.String("binary", "", "`path` of a lookupd with the witness; empty: build one with its clock")
+	binary := fs.String("binary", "", "`path` of a lookupd, with the witness unless -shipped; empty: build one")
 	operators := fs.String("lookupctl", "", "`path` of lookupctl; empty: build one")
 	parallel := fs.Int("parallel", 1, "`number` of rounds that run at once")
-	keep := fs.Bool("ledger", false, "add the run to the ledger")
+	shipped := fs.Bool("shipped", false, "run lookupd as released, without the witness; fewer checks apply")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -59,7 +58,11 @@ func mixed(ctx context.Context, args []string) error {
 	defer h.close()
 	path, lookupctl := *binary, *operators
 	if path == "" {
-		if path, err = h.build("lookupd", witness.Edits...); err != nil {
+		edits := witness.Edits
+		if *shipped {
+			edits = nil
+		}
+		if path, err = h.build("lookupd", edits...); err != nil {
 			return err
 		}
 	}
@@ -68,27 +71,30 @@ func mixed(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	old, err := h.buildRelease()
-	if err != nil {
-		return err
+	var old string
+	if !*shipped {
+		if old, err = h.buildRelease(); err != nil {
+			return err
+		}
 	}
-	line, err := h.mixed(mixedPlan{
+	sum, err := h.mixed(mixedPlan{
 		binary: path, oldBinary: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
-		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed,
+		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed, shipped: *shipped,
 	})
-	fmt.Printf("%d rounds: %v, %s\n", line.Rounds, line.Counts, verdict(line, err))
-	if *keep && line.Rounds > 0 {
-		err = errors.Join(err, ledger.Append(h.root, line))
+	fmt.Printf("%d rounds: %v, %s\n", sum.rounds, sum.counts, verdict(sum.violations, err))
+	if thin := sum.tooThin(); len(sum.violations) == 0 && len(thin) > 0 {
+		err = errors.Join(err, fmt.Errorf("mixed: the run tested too little: %s", strings.Join(thin, "; ")))
 	}
-	return errors.Join(err, failed(line))
+	return errors.Join(err, failed("mixed", sum.violations))
 }
 
 type mixedPlan struct {
 	binary string
 	// lookupctl is as in round.Config.
 	lookupctl string
-	// oldBinary, staleMode and failFast are as in round.Config.
+	// oldBinary, shipped, staleMode and failFast are as in round.Config.
 	oldBinary           string
+	shipped             bool
 	staleMode, failFast bool
 	parallel            int
 	rounds              int
@@ -111,22 +117,18 @@ type mixedPlan struct {
 
 // mixed runs the rounds and adds them up. The directory of
 // a round that found something is kept.
-func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
-	line := h.line("mixed", plan.seed)
-	line.Ops, line.Faults, line.NotRun = map[string]map[string]int{}, map[string]int{}, map[string]string{}
+func (h *harness) mixed(plan mixedPlan) (*totals, error) {
+	sum := &totals{ops: map[string]map[string]int{}, counts: map[string]int{}}
 	if err := lab.Missing(); err != nil {
-		const kind = "faults of the network"
-		line.NotRun[kind] = err.Error()
-		if err := notRun(kind, err); err != nil {
-			return line, err
+		if err := notRun("faults of the network", err); err != nil {
+			return sum, err
 		}
 	}
-	line.Counts = map[string]int{}
 	if !h.network {
 		plan.parallel = 1 // Rounds that share the loopback interface could take each other's ports.
 	}
 	began := time.Now()
-	var mu sync.Mutex // It guards line, started, failure and h.keep.
+	var mu sync.Mutex // It guards sum, started, failure and h.keep.
 	var started int
 	var failure error
 	next := func(worker int) (n int, ok bool) {
@@ -135,7 +137,7 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 		more := time.Since(began) < plan.length
 		if plan.rounds > 0 {
 			// Extra rounds make up for a lack of CPU time, so they run one at a time.
-			more = started < plan.rounds || worker == 0 && started < plan.most && len(tooThin(line)) > 0
+			more = started < plan.rounds || worker == 0 && started < plan.most && len(sum.tooThin()) > 0
 		}
 		if !more || failure != nil || h.ctx.Err() != nil {
 			return 0, false
@@ -150,7 +152,7 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 				result, dir, err := h.round(plan.variant(n))
 				mu.Lock()
 				if err == nil {
-					err = h.record(&line, result, dir)
+					err = h.record(sum, result, dir)
 				}
 				failure, h.keep = errors.Join(failure, err), h.keep || err != nil && h.ctx.Err() == nil
 				mu.Unlock()
@@ -158,9 +160,7 @@ func (h *harness) mixed(plan mixedPlan) (ledger.Line, error) {
 		})
 	}
 	wg.Wait()
-	line.Minutes = time.Since(began).Minutes()
-	line.Time = time.Now().UTC().Format(time.RFC3339)
-	return line, failure
+	return sum, failure
 }
 
 // variant returns the plan, the seed and the cluster size of round n. The seed decides the mode and the releases, so
@@ -177,9 +177,9 @@ func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	return p, seed, peers
 }
 
-// record adds a round to the line and prints it. It removes the round's directory unless there was a violation.
-func (h *harness) record(line *ledger.Line, result *round.Result, dir string) error {
-	add(line, result)
+// record adds a round to the totals and prints it. It removes the round's directory unless there was a violation.
+func (h *harness) record(sum *totals, result *round.Result, dir string) error {
+	sum.add(result)
 	fmt.Printf("%s  %v\n", time.Now().Format(time.TimeOnly), result)
 	for _, problem := range result.Problems {
 		fmt.Printf("    thin: %s\n", problem)
@@ -193,52 +193,50 @@ func (h *harness) record(line *ledger.Line, result *round.Result, dir string) er
 	return nil
 }
 
-func add(line *ledger.Line, r *round.Result) {
-	line.Rounds++
-	if r.Secure {
-		line.Secure++
-	}
-	if r.StaleMode {
-		line.Counts["rounds with -on-no-quorum=stale"]++
-	}
-	if len(r.OldPeers) > 0 {
-		line.Counts["rounds with peers of "+witness.Release]++
-	}
-	line.Counts["fallback responses checked"] += r.Witness.Fallbacks
-	line.Counts["queued changes checked in time"] += r.Witness.Queued
-	line.Counts["late REGISTERs that a delete refused"] += r.Witness.Overtaken
-	line.Seconds += r.Seconds
-	if len(r.Problems) > 0 {
-		line.Thin++
-		line.Problems = append(line.Problems, r.Problems...)
-	}
-	if !slices.Contains(line.Peers, r.Peers) {
-		line.Peers = append(line.Peers, r.Peers)
-	}
+// totals is the sum of the rounds of a run.
+type totals struct {
+	rounds, faults    int
+	seconds           float64
+	ops               map[string]map[string]int // by kind and outcome
+	readsDuringFaults int
+	counts            map[string]int // what the run's last line reports
+	violations        []string
+}
+
+func (t *totals) add(r *round.Result) {
+	t.rounds++
+	t.faults += len(r.Faults)
+	t.seconds += r.Seconds
+	t.readsDuringFaults += r.ReadsDuringFaults
 	for kind, outcomes := range r.Ops {
-		if line.Ops[kind] == nil {
-			line.Ops[kind] = map[string]int{}
+		if t.ops[kind] == nil {
+			t.ops[kind] = map[string]int{}
 		}
 		for outcome, n := range outcomes {
-			line.Ops[kind][outcome] += n
+			t.ops[kind][outcome] += n
 		}
 	}
-	for kind, n := range r.Faults {
-		line.Faults[kind] += n
+	if r.StaleMode {
+		t.counts["rounds with -on-no-quorum=stale"]++
 	}
-	for kind, why := range r.NotRun {
-		line.NotRun[kind] = why
+	if len(r.OldPeers) > 0 {
+		t.counts["rounds with peers of "+witness.Release]++
 	}
-	for kind := range line.Faults { // in another round it could
-		delete(line.NotRun, kind)
-	}
-	line.Witness += r.Witness.Checked
-	line.Porcupine += r.Porcupine.Checked
-	line.Entries += r.Entries
-	line.ReadsDuringFaults += r.ReadsDuringFaults
+	t.counts["operations checked"] += r.Witness.Checked
+	t.counts["fallback responses checked"] += r.Witness.Fallbacks
+	t.counts["queued changes checked in time"] += r.Witness.Queued
+	t.counts["late REGISTERs that a delete refused"] += r.Witness.Overtaken
 	for _, v := range r.Violations() {
-		line.Violations = append(line.Violations, fmt.Sprintf("seed %d: %s", r.Seed, v))
+		t.violations = append(t.violations, fmt.Sprintf("seed %d: %s", r.Seed, v))
 	}
+}
+
+// tooThin returns why the rounds, if there are any, tested too little.
+func (t *totals) tooThin() []string {
+	if t.rounds == 0 {
+		return nil
+	}
+	return round.Thin(t.ops, t.seconds, t.readsDuringFaults, t.faults > 0)
 }
 
 // round runs one round in a process of its own.
@@ -250,7 +248,7 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 		Args: []string{
 			"round", "-binary", plan.binary, "-lookupctl", plan.lookupctl, "-dir", dir, "-out", out, "-peers", strconv.Itoa(peers),
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
-			"-old-binary", plan.oldBinary, fmt.Sprint("-stale=", plan.staleMode),
+			"-old-binary", plan.oldBinary, fmt.Sprint("-stale=", plan.staleMode), fmt.Sprint("-shipped=", plan.shipped),
 			fmt.Sprint("-fail-fast=", plan.failFast), "-pause", cmp.Or(plan.pause, load.DefaultConfig().Pause).String(),
 			"-inactive", plan.inactive.String(), "-topics", strconv.Itoa(cmp.Or(plan.topics, load.DefaultConfig().Topics)),
 		},
@@ -291,6 +289,7 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.IntVar(&cfg.Load.Topics, "topics", cfg.Load.Topics, "`number` of topics that clients share")
 	fs.DurationVar(&cfg.Load.Pause, "pause", cfg.Load.Pause, "mean `interval` between two operations of a client")
 	fs.StringVar(&cfg.OldBinary, "old-binary", "", "`path` of the previous release with the witness, for some peers")
+	fs.BoolVar(&cfg.Shipped, "shipped", false, "the binary has no witness")
 	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
 	fs.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first violation")
 	out := fs.String("out", "", "`path` of the file that takes the result")
@@ -307,7 +306,6 @@ func oneRound(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	cfg.Clocked = true
 	cfg.Log = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	result, err := round.Run(ctx, cfg)
 	if err != nil {
@@ -322,25 +320,15 @@ func oneRound(ctx context.Context, args []string) error {
 
 // judge judges again what a round left.
 func judge(_ context.Context, args []string) error {
-	fs := flag.NewFlagSet("judge", flag.ContinueOnError)
-	correct := fs.String("ledger", "", "`path` of a repository: replace what its ledger has against the round")
-	if err := fs.Parse(args); err != nil {
-		return err
+	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
+		return errors.New("usage: proof judge DIRECTORY")
 	}
-	if fs.NArg() != 1 {
-		return errors.New("usage: proof judge [-ledger REPOSITORY] DIRECTORY")
-	}
-	witness, porcupine, entries, err := round.Judge(fs.Arg(0), false, false)
+	witness, porcupine, entries, err := round.Judge(args[0], false, false)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%d entries, %d operations by the witness, %d by porcupine\n", entries, witness.Checked, porcupine.Checked)
-	violations := append(witness.Violations, porcupine.Violations...)
-	if *correct != "" {
-		seed := strings.TrimPrefix(filepath.Base(fs.Arg(0)), "round-")
-		err = ledger.JudgedAgain(*correct, seed, violations)
-	}
-	return errors.Join(err, failed(ledger.Line{Kind: "round", Violations: violations}))
+	return failed("round", append(witness.Violations, porcupine.Violations...))
 }
 
 func faultsNamed(list string) ([]fault.Kind, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,12 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"time"
 
+	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
-	"github.com/lookupd/lookupd/test/proof/ledger"
 	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
@@ -27,8 +28,6 @@ type part struct {
 	binary string
 	only   string
 	first  bool
-	ledger bool
-	began  time.Time
 }
 
 // newPart parses the flags of a verb that does something n times, and builds a
@@ -40,7 +39,6 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	binary := fs.String("binary", "", "`path` of a lookupd; empty: build one")
 	only := fs.String("only", "", "part of the `names` of what is done; empty: all")
 	first := fs.Bool("first", false, "end at the first broken promise")
-	keep := fs.Bool("ledger", false, "add the run to the ledger")
 	if err := fs.Parse(args); err != nil {
 		return nil, err
 	}
@@ -48,7 +46,7 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	if err != nil {
 		return nil, err
 	}
-	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first, ledger: *keep, began: time.Now()}
+	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first}
 	if p.binary == "" {
 		if p.binary, err = h.build("lookupd", edits...); err != nil {
 			h.close()
@@ -58,17 +56,11 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	return p, nil
 }
 
-// done writes the ledger's line and says what came out.
+// done prints the result, and keeps the directory of a run that failed.
 func (p *part) done(counts map[string]int, violations []string, err error) error {
-	line := p.line(p.kind, p.seed)
-	line.Counts, line.Violations = counts, violations
-	line.Minutes, line.Time = time.Since(p.began).Minutes(), time.Now().UTC().Format(time.RFC3339)
-	fmt.Printf("%s: %v, %s\n", p.kind, counts, verdict(line, err))
-	if p.ledger && err == nil {
-		err = ledger.Append(p.root, line)
-	}
+	fmt.Printf("%s: %v, %s\n", p.kind, counts, verdict(violations, err))
 	p.keep = err != nil || len(violations) > 0
-	return errors.Join(err, failed(line))
+	return errors.Join(err, failed(p.kind, violations))
 }
 
 // notRun says loudly that this machine cannot do a part. Who wants that to be
@@ -178,30 +170,44 @@ func failingDisks(ctx context.Context, args []string) error {
 	return p.done(counts, violations, err)
 }
 
-// pausedLeader stops leaders with lookups in their sockets.
+// pausedLeader stops leaders with lookups in their sockets. A second cluster has five peers, of which the leader and a
+// follower are stopped.
 func pausedLeader(ctx context.Context, args []string) error {
 	p, err := newPart(ctx, "paused leader", 500, args)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	r, err := p.pauseTrials(p.n, p.seed)
-	var violations []string
-	for _, example := range r.Examples {
-		violations = append(violations, example.Error())
+	r, err := p.pauseTrials(3, fault.PauseTrials, p.n, p.seed)
+	var five fault.Trials
+	if err == nil {
+		five, err = p.pauseTrials(5, fault.MinorityTrials, max(p.n/5, 1), p.seed+1)
 	}
-	return p.done(map[string]int{"trials": r.Trials, "current": r.Current, "refused": r.Refused, "stale": r.Stale}, violations, err)
+	return p.done(map[string]int{
+		"trials": r.Trials, "trials with a follower": five.Trials,
+		"current": r.Current + five.Current, "refused": r.Refused + five.Refused, "stale": r.Stale + five.Stale,
+	}, append(staleLookups(r), staleLookups(five)...), err)
 }
 
-func (p *part) pauseTrials(n int, seed uint64) (r fault.Trials, err error) {
+// pauseTrialsFunc is fault.PauseTrials or fault.MinorityTrials.
+type pauseTrialsFunc func(context.Context, *fault.Target, int) (fault.Trials, error)
+
+func (p *part) pauseTrials(peers int, trials pauseTrialsFunc, n int, seed uint64) (r fault.Trials, err error) {
 	// A stopped leader is replaced after half of its lease. Longer timeouts let it resume within the other half,
 	// even on a busy machine.
-	plan := fault.Plan{Proxies: true, Args: []string{"-raft-timing=2"}}
+	plan := fault.Plan{Peers: peers, Proxies: true, Args: []string{"-raft-timing=2"}}
 	err = p.onCluster("paused", seed, plan, func(t *fault.Target) error {
-		r, err = fault.PauseTrials(p.ctx, t, n)
+		r, err = trials(p.ctx, t, n)
 		return err
 	})
 	return r, err
+}
+
+func staleLookups(r fault.Trials) (violations []string) {
+	for _, example := range r.Examples {
+		violations = append(violations, example.Error())
+	}
+	return violations
 }
 
 // returningNSQDs has nsqds leave and return.
@@ -263,17 +269,19 @@ func (p *part) orphanTrials(n int, seed uint64, plan fault.Plan) (counts map[str
 	return counts, nil, err
 }
 
-// onCluster runs trials on a new cluster of three.
+// onCluster runs trials on a new cluster, by default of three peers.
 func (p *part) onCluster(name string, seed uint64, plan fault.Plan, trials func(*fault.Target) error) error {
-	plan.Lookupd, plan.Dir, plan.Peers = p.binary, filepath.Join(p.dir, name+"-"+strconv.FormatUint(seed, 10)), 3
+	plan.Lookupd, plan.Dir = p.binary, filepath.Join(p.dir, name+"-"+strconv.FormatUint(seed, 10))
+	plan.Peers = cmp.Or(plan.Peers, 3)
 	plan.Rand, plan.Log = rand.New(rand.NewPCG(seed, 1)), func(string, ...any) {}
 	t, err := fault.NewTarget(p.group, plan)
 	if err != nil {
 		return err
 	}
-	starting, cancel := context.WithTimeout(p.ctx, time.Minute)
-	defer cancel()
-	if err = t.Cluster.Start(starting); err == nil {
+	if err = lab.StartCluster(p.ctx, t.Cluster); err == nil && plan.OldPeers == 0 {
+		err = lab.WaitFormat(p.ctx, fsm.NewestFormat, t.Cluster.Peers...)
+	}
+	if err == nil {
 		err = trials(t)
 	}
 	return errors.Join(err, t.Cluster.Kill(), t.Close())

@@ -1,3 +1,3 @@
-// Package report keeps what a run measured, judges it by the goals, and writes
-// it as JSON, as text and into docs/performance.md.
+// Package report stores what a run measured and judges it by the goals. It writes all figures as JSON and as text,
+// and a selection as the charts and the table of docs/performance.md.
 package report

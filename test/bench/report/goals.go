@@ -5,12 +5,13 @@ import "fmt"
 // Systems, as measurements name them. Load goes to all processes of a system,
 // unless Leader or Follower is added. Lookups may be old if Stale is added.
 const (
-	Lookupd  = "lookupd 3"
-	Lookupd5 = "lookupd 5"
-	Baseline = "baseline 3"
-	NSQ      = "nsqlookupd"
-	NSQ3     = "nsqlookupd x 3"
-	Etcd     = "etcd 3"
+	Lookupd   = "lookupd 3"
+	Lookupd5  = "lookupd 5"
+	Baseline  = "baseline 3"
+	Baseline5 = "baseline 5"
+	NSQ       = "nsqlookupd"
+	NSQ3      = "nsqlookupd x 3"
+	Etcd      = "etcd 3"
 
 	Leader   = ", leader"
 	Follower = ", follower"
@@ -68,6 +69,8 @@ const (
 	Crowd      = "crowd"
 	Answers    = "all large answers at once"
 
+	IdleCluster    = "idle cluster"
+	OneConnection  = "lookup on a follower, 1 connection"
 	BeforeFallback = "lookup with a quorum" // The control of Fallback, on the same peers.
 )
 
@@ -271,11 +274,18 @@ func goals(s Sizes) []Goal {
 	value(Kill+", refused", Kill, Lookupd, Lost, "requests", atMost, 0, true)
 	value(Freeze+", median gap", Freeze, Lookupd, Gap, "ms", atMost, 700, false)
 	value(Freeze+", refused", Freeze, Lookupd, Lost, "requests", atMost, 0, true)
+	for _, fault := range []string{Kill, Freeze} { // The goal is "no slower". A tenth is the noise of a median.
+		ratio(fault+", median gap", fault, Gap, Lookupd, Baseline, atMost, 1.1)
+		ratio(fault+", median gap", fault, Gap, Lookupd5, Baseline5, atMost, 1.1)
+	}
 	value(Stability, Stability, Lookupd, LeaderChanges, "elections", atMost, 0, true)
 	ratio(Regression, Regression, Rate, Lookupd, Baseline, atLeast, 0.98)
 	ratio(Fallback+", CPU", Fallback, CPU, NSQDsText(s.NSQDs), NSQDsText(s.NSQDs/10), atMost, 1.2)
 	value(Isolated+", follower, p99", Isolated, Lookupd+Follower, P99, "us", atMost, 25_000, false)
-	value("idle cluster, CPU of all three peers", Isolated, "idle", Percent, "% of a core", reported, 0, false)
+	ratio(Isolated+", p50", Isolated, P50, Lookupd+Follower, Baseline+Follower, atMost, 0.3)
+	ratio(OneConnection, OneConnection, Rate, Lookupd+Follower, Baseline+Follower, atLeast, 1.5)
+	value(IdleCluster+", CPU of all three peers", IdleCluster, Lookupd, Percent, "% of a core", reported, 0, false)
+	ratio(IdleCluster+", CPU", IdleCluster, Percent, Lookupd, Etcd, atMost, 1.5)
 	value(Churn+", CPU of all three peers", Churn, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(Churn+", disk writes of all three peers", Churn, Lookupd, Written, "MB/s", reported, 0, false)
 	ratio(Churn+", CPU", Churn, Percent, Lookupd, Baseline, atMost, 0.5)

@@ -3,7 +3,6 @@ package report
 import (
 	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 )
 
@@ -136,37 +135,5 @@ func TestRunSurvivesItsFile(t *testing.T) {
 	}
 	if !reflect.DeepEqual(got, r) {
 		t.Errorf("%+v, want %+v", got, r)
-	}
-}
-
-func TestBetween(t *testing.T) {
-	page := "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n"
-	got, err := between(page, beginMark, endMark, "new\n")
-	if want := "before\n" + beginMark + "\nnew\n" + endMark + "\nafter\n"; err != nil || got != want {
-		t.Errorf("%q %v, want %q", got, err, want)
-	}
-	for _, bad := range []string{"", beginMark, endMark + beginMark} {
-		_, err := between(bad, beginMark, endMark, "new")
-		if err == nil || !strings.Contains(err.Error(), "begin") {
-			t.Errorf("%q: %v, want an error that names the lines", bad, err)
-		}
-	}
-}
-
-func TestComplete(t *testing.T) {
-	r, other := &Run{}, &Run{Date: "then", Command: "bench -only b", Versions: map[string]string{"lookupd": "v2"}}
-	a, b := Key{"a", "lookupd", Rate}, Key{"b", "lookupd", Rate}
-	r.Add(a, 1)
-	other.Add(a, 2)
-	other.Add(b, 3)
-	r.Complete(other)
-	if got := r.Values(a); !reflect.DeepEqual(got, []float64{1}) {
-		t.Errorf("what was measured became %v", got)
-	}
-	if got := r.Values(b); !reflect.DeepEqual(got, []float64{3}) {
-		t.Errorf("what was missing is %v", got)
-	}
-	if want := []string{"From another run, then, `bench -only b`, lookupd v2: b."}; !reflect.DeepEqual(r.Notes, want) {
-		t.Errorf("notes: %q", r.Notes)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
-	"strings"
 )
 
 // Metrics of measurements, and thereby their units.
@@ -37,12 +35,21 @@ const (
 type Run struct {
 	Date         string
 	Command      string
+	Flags        []string // The flags of Command that repeat the run on another machine.
+	Commit       string   // What git calls the measured checkout; empty with -lookupd.
+	Quick        bool
 	Machine      Machine
 	Versions     map[string]string
 	Sizes        Sizes
 	Notes        []string // what a reader must know, such as parts that did not run
 	Measurements []*Measurement
 	Tables       []Table
+}
+
+// Table is a result that is not a series of measurements. The first row is the header.
+type Table struct {
+	Name string
+	Rows [][]string
 }
 
 // Machine is where it ran.
@@ -122,27 +129,6 @@ func (r *Run) find(k Key) *Measurement {
 		}
 	}
 	return nil
-}
-
-// Complete adds the workloads of another run of which this one has nothing, and
-// notes it: ratios are only ever of one run.
-func (r *Run) Complete(other *Run) {
-	had := map[string]bool{}
-	for _, m := range r.Measurements {
-		had[m.Workload] = true
-	}
-	var added []string
-	for _, m := range other.Measurements {
-		if had[m.Workload] {
-			continue
-		}
-		r.Measurements = append(r.Measurements, m)
-		if !slices.Contains(added, m.Workload) {
-			added = append(added, m.Workload)
-		}
-	}
-	r.Notes = append(r.Notes, fmt.Sprintf("From another run, %s, `%s`, lookupd %s: %s.",
-		other.Date, other.Command, other.Versions["lookupd"], strings.Join(added, "; ")))
 }
 
 // Write stores the run as JSON.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,13 +47,10 @@ func (s Spread) ends() string {
 	return figure(s.Low) + " - " + figure(s.High)
 }
 
-// goalRows returns the table of goals, header first, without the workloads in omit.
-func goalRows(r *Run, omit ...string) [][]string {
+// goalRows returns the table of goals, header first.
+func goalRows(r *Run) [][]string {
 	rows := [][]string{{"workload", "median", "range of rounds", "better is", "goal", "reached"}}
 	for _, o := range Judge(r) {
-		if slices.Contains(omit, o.Of.Workload) {
-			continue
-		}
 		row := []string{o.Name, "", "", "lower", o.demand(), o.verdict()}
 		if o.Measured {
 			row[1], row[2] = figure(o.Median)+o.unit(), o.ends()
@@ -67,13 +63,10 @@ func goalRows(r *Run, omit ...string) [][]string {
 	return rows
 }
 
-// figureRows returns the table of what was measured, header first, without the workloads in omit.
-func figureRows(r *Run, omit ...string) [][]string {
+// figureRows returns the table of what was measured, header first.
+func figureRows(r *Run) [][]string {
 	rows := [][]string{{"workload", "system", "what", "median", "range of rounds"}}
 	for _, m := range r.Measurements {
-		if slices.Contains(omit, m.Workload) {
-			continue
-		}
 		s := spreadOf(m.Values)
 		rows = append(rows, []string{m.Workload, m.System, metricName(m.Metric), figure(s.Median), s.ends()})
 	}
@@ -123,55 +116,4 @@ func facts(r *Run) []string {
 	}
 	lines = append(lines, fmt.Sprintf("Each topic has %s and %s.", count(s.Channels, "channel"), count(s.Holders, "producer")))
 	return append(lines, r.Notes...)
-}
-
-// The lines of docs/performance.md between which a run is written.
-const (
-	beginMark = "<!-- begin of what bench report writes -->"
-	endMark   = "<!-- end of what bench report writes -->"
-)
-
-// WriteMarkdown replaces what stands between the marks of a document.
-func WriteMarkdown(path string, r *Run) error {
-	old, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	text, err := between(string(old), beginMark, endMark, markdown(r))
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return os.WriteFile(path, []byte(text), 0o644)
-}
-
-func between(text, begin, end, section string) (string, error) {
-	before, rest, ok := strings.Cut(text, begin)
-	_, after, ok2 := strings.Cut(rest, end)
-	if !ok || !ok2 {
-		return "", fmt.Errorf("lacks the lines %q and %q", begin, end)
-	}
-	return before + begin + "\n" + section + end + after, nil
-}
-
-func markdown(r *Run) string {
-	var b strings.Builder
-	for _, line := range facts(r) {
-		fmt.Fprintln(&b, "-", line)
-	}
-	fmt.Fprintln(&b)
-	inAvailabilityPage := []string{Kill, Freeze, Stability, Fallback, BeforeFallback, Regression}
-	markdownTable(&b, goalRows(r, inAvailabilityPage...))
-	fmt.Fprint(&b, "\n<details><summary>Absolute figures</summary>\n\n")
-	markdownTable(&b, figureRows(r, inAvailabilityPage...))
-	fmt.Fprint(&b, "\n</details>\n")
-	return b.String()
-}
-
-func markdownTable(b *strings.Builder, rows [][]string) {
-	for i, row := range rows {
-		fmt.Fprintf(b, "| %s |\n", strings.Join(row, " | "))
-		if i == 0 {
-			fmt.Fprintln(b, strings.Repeat("|---", len(row))+"|")
-		}
-	}
 }

@@ -14,7 +14,7 @@ import (
 // reconnectTimeout covers the two PING intervals that nsqd needs to reconnect to a restarted server.
 const reconnectTimeout = 35 * time.Second
 
-// Failures returns the scenarios of the table in docs/availability.md.
+// Failures returns the scenarios behind docs/availability.md.
 func Failures() []Scenario {
 	return []Scenario{
 		{Name: "none, idle", Exclusive: true, run: idle},

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/test/bench/target"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // The topics of the gate. All their channels are durable.
@@ -99,6 +101,11 @@ func runGate(w *world) {
 	}
 	g := &gate{world: w, oracle: newOracle(w)}
 	g.oracle.repairing = w.job.System != NSQLookupd && slices.Contains(flags, repairFlag)
+	if g.oracle.repairing { // The leader cannot raise the format once the first fault has taken a server away.
+		for _, n := range w.servers.Nodes {
+			g.must(lab.WaitFormat(g.ctx, store.SessionFormat, n.Peer))
+		}
+	}
 	g.resident = g.newGateNSQD(nil)
 	g.start(g.resident, gateTopics[0])
 	for _, topic := range gateTopics {

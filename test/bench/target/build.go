@@ -24,8 +24,8 @@ const (
 	Etcd
 )
 
-// Build builds lookupd and the other systems from the repository at root into dir. A lookupd that
-// already has a path, and the baseline, are taken as they are.
+// Build builds lookupd and the other systems from the repository at root into dir. A program that
+// already has a path is taken as it is.
 func Build(ctx context.Context, root, dir string, b Binaries, others Systems) (Binaries, error) {
 	module := filepath.Join(root, "test")
 	for _, p := range []struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -27,33 +28,43 @@ const (
 type outages map[string][]load.Outage
 
 // failover measures what the clients of the followers see when the leader is killed or frozen. etcd spends most of
-// its rounds waiting for timeouts, so it runs concurrently with the two lookupd clusters, which take turns.
+// its rounds waiting for timeouts, so it runs concurrently with the lookupd clusters, which take turns.
 func (b *Bench) failover(ctx context.Context) error {
-	lookupd := func(name string, peers int) (outages, error) {
-		return b.failoverRounds(ctx, func(f *target.Fleet) (*target.Target, error) {
-			return f.LookupdWith(ctx, name, target.LookupdConfig{Path: b.Binaries.Lookupd, Peers: peers, TLS: true})
-		})
+	type cluster struct {
+		name, path string
+		peers      int
 	}
-	var results [3]outages
-	var errs [3]error
+	clusters := []cluster{
+		{report.Lookupd, b.Binaries.Lookupd, 3},
+		{report.Baseline, b.Binaries.Baseline, 3},
+		{report.Lookupd5, b.Binaries.Lookupd, 5},
+		{report.Baseline5, b.Binaries.Baseline, 5},
+	}
+	clusters = slices.DeleteFunc(clusters, func(c cluster) bool { return c.path == "" })
+	results, errs := make([]outages, len(clusters)+1), make([]error, len(clusters)+1)
 	var wg sync.WaitGroup
+	etcd := len(clusters)
 	wg.Go(func() {
-		results[2], errs[2] = b.failoverRounds(ctx, func(f *target.Fleet) (*target.Target, error) {
+		results[etcd], errs[etcd] = b.failoverRounds(ctx, func(f *target.Fleet) (*target.Target, error) {
 			return f.Etcd(ctx, report.Etcd)
 		})
 	})
-	results[0], errs[0] = lookupd(report.Lookupd, 3)
-	results[1], errs[1] = lookupd(report.Lookupd5, 5)
+	for i, c := range clusters {
+		results[i], errs[i] = b.failoverRounds(ctx, func(f *target.Fleet) (*target.Target, error) {
+			return f.LookupdWith(ctx, c.name, target.LookupdConfig{Path: c.path, Peers: c.peers, TLS: true})
+		})
+	}
 	wg.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 
 	rows := [][]string{{"failure", "system, peers", "rounds", "median gap", "longest gap", "refused requests"}}
 	for _, fault := range []string{report.Kill, report.Freeze} {
-		for i, system := range []string{report.Lookupd, report.Lookupd5, report.Etcd} {
-			rows = append(rows, b.recordOutages(fault, system, results[i][fault]))
+		for i, c := range clusters {
+			rows = append(rows, b.recordOutages(fault, c.name, results[i][fault]))
 		}
+		rows = append(rows, b.recordOutages(fault, report.Etcd, results[etcd][fault]))
 	}
 	b.Run.Tables = append(b.Run.Tables, report.Table{Name: "failover", Rows: rows})
 	return nil

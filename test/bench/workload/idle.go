@@ -2,12 +2,14 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -59,46 +61,52 @@ func (b *Bench) idle(ctx context.Context) error {
 			return err
 		}
 		for range min(3, b.Run.Sizes.Rounds) {
-			if err := b.watchIdle(ctx, report.Idle, report.Lookupd, t); err != nil {
+			busiest, err := b.watchIdle(ctx, report.Idle, t)
+			if err != nil {
 				return err
 			}
+			b.Run.Add(report.Key{Workload: report.Idle, System: "busiest peer", Metric: report.Percent}, busiest)
 		}
 		b.logf("%s", report.Idle)
 		return nil
 	})
 }
 
-// watchIdle notes the processor time and the log entries of a while without load.
-func (b *Bench) watchIdle(ctx context.Context, workload, system string, t *target.Target) error {
-	entries, err := committed(ctx, t)
-	if err != nil {
-		return err
-	}
-	before := make([]time.Duration, len(t.Nodes))
-	for i, n := range t.Nodes {
-		before[i] = n.Usage()
+// watchIdle notes the processor time and the log entries of the targets during the same time without load. It returns
+// the percentage of a core that the busiest process has used.
+func (b *Bench) watchIdle(ctx context.Context, workload string, targets ...*target.Target) (busiest float64, _ error) {
+	entries, used := map[*target.Target]float64{}, map[*target.Node]time.Duration{}
+	for _, t := range targets {
+		var err error
+		if entries[t], err = committed(ctx, t); err != nil {
+			return 0, err
+		}
+		for _, n := range t.Nodes {
+			used[n] = n.Usage()
+		}
 	}
 	began := time.Now()
 	if err := pause(ctx, b.idleWindow()); err != nil {
-		return err
+		return 0, err
 	}
 	took := time.Since(began)
-	var most, all float64
-	for i, n := range t.Nodes {
-		percent := 100 * (n.Usage() - before[i]).Seconds() / took.Seconds()
-		most, all = max(most, percent), all+percent
+	for _, t := range targets {
+		var all float64
+		for _, n := range t.Nodes {
+			percent := 100 * (n.Usage() - used[n]).Seconds() / took.Seconds()
+			busiest, all = max(busiest, percent), all+percent
+		}
+		b.Run.Add(report.Key{Workload: workload, System: t.Name, Metric: report.Percent}, all)
+		if t.Nodes[0].Peer == nil {
+			continue
+		}
+		after, err := committed(ctx, t)
+		if err != nil {
+			return 0, err
+		}
+		b.Run.Add(report.Key{Workload: workload, System: t.Name, Metric: report.Entries}, after-entries[t])
 	}
-	after, err := committed(ctx, t)
-	if err != nil {
-		return err
-	}
-	for _, v := range []struct {
-		system, metric string
-		value          float64
-	}{{"busiest peer", report.Percent, most}, {system, report.Percent, all}, {system, report.Entries, after - entries}} {
-		b.Run.Add(report.Key{Workload: workload, System: v.system, Metric: v.metric}, v.value)
-	}
-	return nil
+	return busiest, nil
 }
 
 // enoughFiles returns an error if this program's children may not have so many
@@ -114,30 +122,48 @@ func enoughFiles(n int) error {
 	return nil
 }
 
-// isolated measures lookups right after a write on a cluster that is idle
-// otherwise, and what the idle cluster costs.
+// isolated measures what an idle cluster costs, and then lookups right after a write while it is otherwise idle.
+// The clusters are measured at the same time, because they leave the machine almost idle.
 func (b *Bench) isolated(ctx context.Context) error {
 	return b.withFleet(func(f *target.Fleet) error {
-		t, err := f.Lookupd(ctx, report.Lookupd, b.Binaries.Lookupd)
+		lookupds, err := b.lookupds(ctx, f)
 		if err != nil {
 			return err
 		}
-		if err := pause(ctx, 2*time.Second); err != nil { // what starting took
+		etcd, err := f.Etcd(ctx, report.Etcd)
+		if err != nil {
 			return err
 		}
-		if err := b.watchIdle(ctx, report.Isolated, "idle", t); err != nil {
+		nsq, err := f.NSQLookupd(ctx, report.NSQ3, 3)
+		if err != nil {
 			return err
 		}
+		all := append([]*target.Target{etcd, nsq}, lookupds...)
+		// A new cluster raises its format and takes a snapshot.
+		if err := pause(ctx, b.idleWindow()/2); err != nil {
+			return err
+		}
+		for range min(3, b.Run.Sizes.Rounds) {
+			if _, err := b.watchIdle(ctx, report.IdleCluster, all...); err != nil {
+				return err
+			}
+		}
+		b.logf("%s", report.IdleCluster)
 		for _, c := range []struct {
-			system         string
-			written, asked *target.Node
-		}{
-			{report.Lookupd + report.Leader, t.Nodes[0], t.Nodes[0]},
-			{report.Lookupd + report.Follower, t.Nodes[0], t.Nodes[1]},
-			{report.Lookupd + report.Follower + ", written at the other", t.Nodes[2], t.Nodes[1]},
-		} {
-			if err := b.isolatedWrites(ctx, c.system, c.written, c.asked); err != nil {
-				return fmt.Errorf("%s, %s: %w", report.Isolated, c.system, err)
+			role           string
+			written, asked int // These index Target.Nodes, where the leader comes first.
+		}{{report.Leader, 0, 0}, {report.Follower, 0, 1}, {report.Follower + ", written at the other", 2, 1}} {
+			times, errs := make([][]float64, len(lookupds)), make([]error, len(lookupds))
+			var wg sync.WaitGroup
+			for i, t := range lookupds {
+				wg.Go(func() { times[i], errs[i] = b.isolatedWrites(ctx, t.Nodes[c.written], t.Nodes[c.asked]) })
+			}
+			wg.Wait()
+			if err := errors.Join(errs...); err != nil {
+				return fmt.Errorf("%s%s: %w", report.Isolated, c.role, err)
+			}
+			for i, t := range lookupds {
+				b.noteTimes(report.Isolated, t.Name+c.role, report.P50, report.P99, times[i])
 			}
 		}
 		b.logf("%s", report.Isolated)
@@ -145,10 +171,11 @@ func (b *Bench) isolated(ctx context.Context) error {
 	})
 }
 
-func (b *Bench) isolatedWrites(ctx context.Context, system string, written, asked *target.Node) error {
+// isolatedWrites returns the microseconds that each lookup took.
+func (b *Bench) isolatedWrites(ctx context.Context, written, asked *target.Node) ([]float64, error) {
 	s, err := load.OpenSession(ctx, written.V1, "isolated.example")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer s.Close()
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{}}
@@ -156,25 +183,24 @@ func (b *Bench) isolatedWrites(ctx context.Context, system string, written, aske
 	var times []float64
 	for i := range b.Run.Sizes.IsolatedWrites {
 		if err := pause(ctx, isolatedPause/2+rand.N(isolatedPause)); err != nil {
-			return err
+			return nil, err
 		}
 		topic := fmt.Sprintf("isolated.%s.%s.%d", written.Name(), asked.Name(), i/namesPerTopic)
 		channel := fmt.Sprint("at-", i, "-end")
 		if err := s.Register(topic, channel); err != nil {
-			return err
+			return nil, err
 		}
 		began := time.Now()
 		body, err := get(ctx, client, asked.HTTP, lookupPath+topic)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		times = append(times, microseconds(time.Since(began)))
 		if !strings.Contains(body, channel) {
-			return fmt.Errorf("STALE: %s is committed and not in %.300s", channel, body)
+			return nil, fmt.Errorf("STALE: %s is committed and not in %.300s", channel, body)
 		}
 	}
-	b.noteTimes(report.Isolated, system, report.P50, report.P99, times)
-	return nil
+	return times, nil
 }
 
 // noteTimes notes the middle and the slow end of single measurements.

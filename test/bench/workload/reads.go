@@ -60,7 +60,29 @@ func (b *Bench) reads(ctx context.Context) error {
 	})
 }
 
-func (r *readers) start(ctx context.Context, f *target.Fleet) error {
+// follower measures a follower's lookups over one connection, where each waits for its own read round.
+func (b *Bench) follower(ctx context.Context) error {
+	return b.withFleet(func(f *target.Fleet) error {
+		r := &readers{Bench: b, topics: b.Run.Sizes.Small}
+		defer r.clients.close()
+		if err := r.startLookupds(ctx, f); err != nil {
+			return err
+		}
+		var all []contender
+		for _, d := range r.three {
+			if err := d.fill(r.topics); err != nil {
+				return err
+			}
+			if err := d.verify(ctx, r.asker); err != nil {
+				return err
+			}
+			all = append(all, r.getting(followerOf(d.target), lookupPath, 1))
+		}
+		return r.contest(ctx, report.OneConnection, all...)
+	})
+}
+
+func (r *readers) startLookupds(ctx context.Context, f *target.Fleet) error {
 	var err error
 	if r.asker, err = r.clients.start(ctx, load.Job{}); err != nil {
 		return err
@@ -75,6 +97,13 @@ func (r *readers) start(ctx context.Context, f *target.Fleet) error {
 			return err
 		}
 		r.three = append(r.three, d)
+	}
+	return nil
+}
+
+func (r *readers) start(ctx context.Context, f *target.Fleet) error {
+	if err := r.startLookupds(ctx, f); err != nil {
+		return err
 	}
 	nsq, err := f.NSQLookupd(ctx, report.NSQ, 1)
 	if err != nil {

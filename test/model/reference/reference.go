@@ -33,12 +33,16 @@ type Registry struct {
 
 	format    int
 	deleted   map[registry.Name]uint64 // deleted is the index of an operator's latest delete of a name.
+	changed   map[registry.Name]uint64 // changed is the index at which a name was last created or gained an nsqd.
 	processes map[Holder]process       // processes has the nsqd process whose names a holder has, if that is known.
 	gaps      map[Placement]gap
 }
 
 // sessionFormat is the first cluster format with conditional commands and start times, and without adoption.
 const sessionFormat = 5
+
+// conditionFormat is the first cluster format that records when a name has changed.
+const conditionFormat = 6
 
 // process identifies one run of an nsqd.
 type process struct {
@@ -59,6 +63,7 @@ func New() *Registry {
 		touched:  map[registry.Name]uint64{},
 
 		deleted:   map[registry.Name]uint64{},
+		changed:   map[registry.Name]uint64{},
 		processes: map[Holder]process{},
 		gaps:      map[Placement]gap{},
 	}
@@ -116,6 +121,11 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 			return registry.ErrDeleted
 		}
 		return r.Apply(index, term, m.Command)
+	case registry.UnlessChanged:
+		if name := target(m.Command); r.Exists(name.Topic, name.Channel) && r.changed[name] > m.After {
+			return registry.ErrConflict
+		}
+		return r.Apply(index, term, m.Command)
 	case registry.CreateTopic:
 		r.create(registry.Name{Topic: m.Topic})
 	case registry.CreateChannel:
@@ -140,11 +150,31 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
 	case registry.RaiseFormat:
 		r.format = max(r.format, m.Format)
-	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion: // They change no lookup.
+	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion, registry.RecordMembers, registry.RecordEvent:
+		// They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
 	}
 	return nil
+}
+
+// target returns the name whose change refuses a conditional command.
+func target(command registry.Command) registry.Name {
+	switch m := command.(type) {
+	case registry.DeleteTopic:
+		return registry.Name{Topic: m.Topic}
+	case registry.DeleteChannel:
+		return registry.Name(m)
+	case registry.Tombstone:
+		return registry.Name{Topic: m.Topic}
+	}
+	panic(fmt.Sprintf("reference: a condition on %T", command))
+}
+
+func (r *Registry) recordChange(name registry.Name) {
+	if r.format >= conditionFormat {
+		r.changed[name] = r.index
+	}
 }
 
 func (r *Registry) recordDeletion(name registry.Name) {
@@ -233,7 +263,9 @@ func (r *Registry) register(m registry.Register, wantsRepair bool) error {
 		r.closeGap(Placement{m.Topic, m.Producer}, !registry.IsEphemeral(m.Channel))
 	}
 	for _, name := range []registry.Name{{Topic: m.Topic}, {Topic: m.Topic, Channel: m.Channel}} {
-		r.add(name)
+		if r.add(name); !r.Offers(m.Producer, name) {
+			r.recordChange(name)
+		}
 		r.Names[name][h] = true
 	}
 	return nil
@@ -266,6 +298,7 @@ func (r *Registry) release(name registry.Name, h Holder) {
 func (r *Registry) create(name registry.Name) {
 	r.add(name)
 	r.touched[name] = r.index
+	r.recordChange(name)
 }
 
 func (r *Registry) prune(name registry.Name, listedAt uint64) {
@@ -340,6 +373,9 @@ func (r *Registry) deleteTopic(topic string) {
 func (r *Registry) add(name registry.Name) {
 	if r.Names[name] == nil {
 		r.Names[name], r.touched[name] = map[Holder]bool{}, r.index
+		if isDurableChannel(name) {
+			r.recordChange(registry.Name{Topic: name.Topic})
+		}
 	}
 }
 

@@ -108,12 +108,16 @@ func same(a, b witness.Entry) bool {
 	return a.Term == b.Term && a.Kind == b.Kind && bytes.Equal(a.Data, b.Data)
 }
 
+func openLog(dataDir string) (*raftboltdb.BoltStore, error) {
+	return raftboltdb.New(raftboltdb.Options{
+		Path: filepath.Join(dataDir, "raft", "raft.db"), BoltOptions: &bbolt.Options{ReadOnly: true},
+	})
+}
+
 // compareDisk holds a stopped peer's log, read with raft-boltdb alone, against what
 // was applied.
 func (l *Log) compareDisk(dataDir string, entries map[uint64]witness.Entry) (err error) {
-	db, err := raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dataDir, "raft", "raft.db"), BoltOptions: &bbolt.Options{ReadOnly: true},
-	})
+	db, err := openLog(dataDir)
 	if err != nil {
 		return err
 	}

@@ -50,9 +50,29 @@ func Witness(h *history.History, l *Log) Verdict {
 			v.violation("%s: only an nsqd may get ACCEPTED", describe(op))
 		}
 	}
+	l.resolveConditions()
 	held := l.annotate()
 	cs, dels := newConnections(h, l), newDeletions(h, l)
-	v.replay(h, l, cs, held, dels)
+	v.replay(h.Ops, l, func(op *history.Op, r *reference.Registry, format int) {
+		response := fallback{
+			read: op, state: r, cs: cs, deletions: dels, format: format, old: slices.Contains(h.OldPeers, op.Peer),
+		}
+		if op.Kind == history.Channels && !op.WantStale && !response.old {
+			v.judgeChannels(response)
+		}
+		switch {
+		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
+			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
+		case isFallback(op):
+			v.judgeFallback(response)
+		case op.Kind.Reads():
+			v.judgeRead(r, op)
+		case op.Session != 0:
+			v.judgeChange(cs.byLabel[h.Sessions[op.Session-1].Label], op, l, cs, held, cs.floors[op])
+		default:
+			v.judgeWrite(op, l)
+		}
+	})
 	v.realTime(h)
 	d := newCauses(h, cs, held, dels)
 	v.asked(h, l, d)
@@ -60,6 +80,22 @@ func Witness(h *history.History, l *Log) Verdict {
 	v.judgeQueued(l, d)
 	v.stayed(l, d)
 	return v
+}
+
+// resolveConditions drops each UnlessChanged that is refused, and replaces the others by their commands. A peer
+// proposes a refused one again while its client waits, so a request can have many, but at most one takes effect.
+func (l *Log) resolveConditions() {
+	r, kept := reference.New(), l.Commands[:0]
+	for _, c := range l.Commands {
+		if errors.Is(r.Apply(c.Index, c.Term, c.Command), registry.ErrConflict) {
+			continue
+		}
+		if conditional, ok := c.Command.(registry.UnlessChanged); ok {
+			c.Command = conditional.Command
+		}
+		kept = append(kept, c)
+	}
+	l.Commands = kept
 }
 
 // annotate notes in each command what it does to the reference, and returns who held what.
@@ -91,9 +127,9 @@ func (l *Log) annotate() *timeline {
 	return held
 }
 
-// replay goes through the log and looks at the answers of each index.
-func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *timeline, dels *deletions) {
-	ops := slices.DeleteFunc(slices.Clone(h.Ops), func(op *history.Op) bool { return !op.Answered() })
+// replay goes through the log, and calls judge for each answered operation with the state at its index.
+func (v *Verdict) replay(ops []*history.Op, l *Log, judge func(op *history.Op, r *reference.Registry, format int)) {
+	ops = slices.DeleteFunc(slices.Clone(ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
 	r, next, format := reference.New(), 0, 0
 	apply := func(to uint64) {
@@ -113,24 +149,7 @@ func (v *Verdict) replay(h *history.History, l *Log, cs *connections, held *time
 			continue
 		}
 		apply(op.Index)
-		response := fallback{
-			read: op, state: r, cs: cs, deletions: dels, format: format, old: slices.Contains(h.OldPeers, op.Peer),
-		}
-		if op.Kind == history.Channels && !op.WantStale && !response.old {
-			v.judgeChannels(response)
-		}
-		switch {
-		case isFallback(op) && !h.StaleMode && op.Kind != history.Channels:
-			v.violation("%s: a fallback response with -on-no-quorum=error", describe(op))
-		case isFallback(op):
-			v.judgeFallback(response)
-		case op.Kind.Reads():
-			v.judgeRead(r, op)
-		case op.Session != 0:
-			v.judgeChange(cs.byLabel[h.Sessions[op.Session-1].Label], op, l, cs, held, cs.floors[op])
-		default:
-			v.judgeWrite(op, l)
-		}
+		judge(op, r, format)
 	}
 }
 

@@ -115,24 +115,6 @@ func (w *web) lookup(ctx context.Context, address, topic string) (shown, error) 
 	return s, nil
 }
 
-// status is the part of /v1/status that tells states apart.
-type status struct {
-	Leader    string `json:"leader"`
-	Index     uint64 `json:"index"`
-	StateHash string `json:"state_hash"`
-}
-
-func (w *web) status(ctx context.Context, address string) (s status, err error) {
-	code, body, err := w.do(ctx, http.MethodGet, "http://"+address+"/v1/status")
-	if err == nil && code != http.StatusOK {
-		err = fmt.Errorf("status: %w: %d %.200s", errNotOK, code, body)
-	}
-	if err != nil {
-		return s, err
-	}
-	return s, json.Unmarshal(body, &s)
-}
-
 func (w *web) do(ctx context.Context, method, target string) (int, []byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, target, nil)
 	if err != nil {

@@ -15,8 +15,7 @@
 // kernel takes away with the namespace.
 //
 // What it does not do: it judges answers by what was acknowledged, not by a
-// model of all operations, and does not keep the ledger of runs; the command
-// around it does.
+// model of all operations.
 //
 // All of it needs Linux, root and loop devices; parts need strace. Missing says
 // what a machine lacks.

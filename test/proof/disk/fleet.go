@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
@@ -29,23 +28,19 @@ type fleet struct {
 // newFleet makes peers a, b and c without starting them: each with its data in
 // dir of its name, its output in logs. lookupd is the path of the executable.
 func newFleet(lookupd, logs string, dir func(name string) string) (*fleet, error) {
-	f := &fleet{group: supervisor.NewGroup(), web: newWeb(), cluster: &supervisor.Cluster{}}
-	ports, err := testutil.FreePeerPorts(peersPerCluster)
+	f := &fleet{group: supervisor.NewGroup(), web: newWeb()}
+	var err error
+	f.cluster, err = lab.NewCluster(f.group, lab.ClusterConfig{
+		Lookupd: lookupd, Peers: peersPerCluster,
+		// Nothing but changes makes registrations go.
+		Args: []string{"-inactive-producer-timeout=1h", "-tombstone-lifetime=1h"},
+		Configure: func(c *supervisor.PeerConfig) error {
+			c.Dir, c.Log = dir(c.Name), filepath.Join(logs, c.Name+".log")
+			return nil
+		},
+	})
 	if err != nil {
 		return nil, errors.Join(err, f.end())
-	}
-	var join []string
-	for _, p := range ports {
-		join = append(join, supervisor.Address(p.Gossip))
-	}
-	for i, p := range ports {
-		name := string(rune('a' + i))
-		f.cluster.Peers = append(f.cluster.Peers, f.group.NewPeer(supervisor.PeerConfig{
-			Name: name, Path: lookupd, Dir: dir(name), Log: filepath.Join(logs, name+".log"), Ports: p,
-			Join: join, Expect: peersPerCluster,
-			// Nothing but changes makes registrations go.
-			Args: []string{"-inactive-producer-timeout=1h", "-tombstone-lifetime=1h"},
-		}))
 	}
 	return f, nil
 }
@@ -147,24 +142,8 @@ func (f *fleet) sameState(ctx context.Context, peers []*supervisor.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
-		var seen []string
-		var first status
-		same := true
-		for i, p := range peers {
-			s, err := f.web.status(ctx, p.HTTPAddress())
-			if err != nil {
-				return err
-			}
-			if i == 0 {
-				first = s
-			}
-			same = same && s.StateHash != "" && s.StateHash == first.StateHash && s.Index == first.Index
-			seen = append(seen, fmt.Sprintf("%s: %s at %d", p.Name(), s.StateHash, s.Index))
-		}
-		if !same {
-			return fmt.Errorf("states differ: %s", strings.Join(seen, ", "))
-		}
-		return nil
+		_, err := lab.CompareStates(ctx, peers)
+		return err
 	})
 }
 

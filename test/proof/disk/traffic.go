@@ -116,16 +116,19 @@ func (t *traffic) overHTTP(address, name string) {
 	}
 }
 
-func (t *traffic) overV1(address, name string) {
-	producer := name + ".example"
-	for next := 0; !t.stopped(); {
+// overV1 is another nsqd on each connection. If the same one returned without its earlier topics, the peer would
+// rightly withdraw it from them within seconds, and the book would count that as a loss.
+func (t *traffic) overV1(address, prefix string) {
+	for attempt := 0; !t.stopped(); attempt++ {
+		name := fmt.Sprintf("%s-%d", prefix, attempt)
+		producer := name + ".example"
 		n, err := dialNSQD(context.Background(), address, producer)
 		if err != nil {
 			t.pause()
 			continue
 		}
 		t.add(n)
-		t.each(name, producer, &next, n.register)
+		t.each(name, producer, new(0), n.register)
 	}
 }
 

@@ -133,7 +133,9 @@ func (a *asker) check(least uint64) (current bool, answer string, err error) {
 	case code != http.StatusOK:
 		return false, fmt.Sprintf("the lookup in its socket got status %d", code), nil
 	case index < least:
-		return false, "", fmt.Errorf("%w: a leader that was stopped answered a lookup at index %d, asked after another had answered at %d", ErrViolation, index, least)
+		return false, "", fmt.Errorf(
+			"%w: a stopped peer answered a lookup at index %d, asked after another had answered at %d",
+			ErrViolation, index, least)
 	default:
 		return true, fmt.Sprintf("the lookup in its socket got index %d, at least %d", index, least), nil
 	}

@@ -28,11 +28,13 @@ const (
 	returnsWithin = 20 * time.Second // an election and a restart may be part of it
 	// A peer removes what an nsqd did not declare again within three seconds of its last REGISTER.
 	lostWithin = 10 * time.Second
+	// slowInfo is longer than a peer delays a new session for the sake of the nsqd's start time.
+	slowInfo = 100 * time.Millisecond
 )
 
 // ReturnTrials has an nsqd leave and return n times. Each time it declares all topics again, has lost some, is another
-// nsqd at the same address, or is a new process. Every third time the leader is killed meanwhile. It stops at the first
-// violation.
+// nsqd at the same address, or is a new process. Every third time the leader is killed meanwhile, and half of the time
+// the nsqd's /info is slow. It stops at the first violation.
 func ReturnTrials(ctx context.Context, t *Target, n int) (r Returns, err error) {
 	for i := range n {
 		switch err := t.returnTrial(ctx, i, &r); {
@@ -56,9 +58,12 @@ func (t *Target) returnTrial(ctx context.Context, i int, r *Returns) error {
 	kind, peers := i%kinds, t.Cluster.Peers
 	nsqd := returning{host: fmt.Sprint("returning-", i), httpPort: port.Port, peer: peers[t.Rand.IntN(len(peers))]}
 	info := nsqdinfo.Info{BroadcastAddress: nsqd.host, Hostname: nsqd.host, TCPPort: returningPort, StartTime: 1}
+	if i/kinds%2 == 1 {
+		info.Delay = slowInfo
+	}
 	// A peer can tell that an open connection is dead only if the new one is from a verified nsqd.
 	halfOpen := kind == lost || kind == restarted
-	if halfOpen || t.Rand.IntN(2) == 0 {
+	if nsqd.awaitsVerification = halfOpen; halfOpen || t.Rand.IntN(2) == 0 {
 		port.Set(info)
 	}
 	for n := range 3 + t.Rand.IntN(40) {
@@ -108,7 +113,9 @@ func (t *Target) returnTrial(ctx context.Context, i int, r *Returns) error {
 		r.Restarted++
 		info.StartTime++
 		port.Set(info)
-		nsqd.peer, declared, within = peers[t.Rand.IntN(len(peers))], []string{fmt.Sprint("restarted-", i)}, lostWithin
+		nsqd.peer, within = peers[t.Rand.IntN(len(peers))], lostWithin
+		declared = []string{fmt.Sprint("restarted-", i), fmt.Sprint("verified-", i)}
+		nsqd.exclusive = declared[1]
 	case other:
 		r.Others++
 		hostname, declared, within = "another", declared[:1], 0
@@ -127,6 +134,12 @@ type returning struct {
 	httpPort int
 	peer     *supervisor.Peer
 	topics   []string // that it has before it leaves
+
+	// awaitsVerification delays the last topic until the peer has verified the nsqd, which it does in the background.
+	// Once lookups have that topic, the registry therefore has the nsqd's start time.
+	awaitsVerification bool
+	// exclusive is the last topic of a new process. No response may have it beside a topic of the previous one.
+	exclusive string
 }
 
 // declare connects and registers topics, and again what the peer could not register in time.
@@ -134,11 +147,14 @@ func (n returning) declare(ctx context.Context, t *Target, hostname string, topi
 	ctx, cancel := context.WithTimeout(ctx, returnsWithin)
 	defer cancel()
 	err = supervisor.Poll(ctx, func(ctx context.Context) error {
-		if conn, err = v1.Dial(ctx, t.TCPAddress(n.peer), time.Second); err != nil {
+		if conn, err = v1.Dial(ctx, t.TCPAddress(n.peer), returnsWithin); err != nil {
 			return err
 		}
 		err := conn.Identify(n.host, hostname, "1.3.0", returningPort, n.httpPort)
-		for _, topic := range topics {
+		for i, topic := range topics {
+			if err == nil && n.awaitsVerification && i == len(topics)-1 {
+				err = awaitVerification(ctx, conn, topics[0])
+			}
 			if err == nil {
 				_, err = conn.Call("REGISTER " + topic + "\n") // without a leader it is registered later
 			}
@@ -151,12 +167,21 @@ func (n returning) declare(ctx context.Context, t *Target, hostname string, topi
 	return conn, err
 }
 
-// wantFound waits until the peer returns the nsqd for these topics. Others must have gone within a time. A topic that
-// the nsqd did not have before belongs to a new process, so no response may have it beside one of the others.
+// awaitVerification repeats a REGISTER until it gets the response that only a verified nsqd gets.
+func awaitVerification(ctx context.Context, conn *v1.Conn, topic string) error {
+	for ctx.Err() == nil {
+		if response, err := conn.Call("REGISTER " + topic + "\n"); err != nil || response == "ACCEPTED" {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return errors.New("the peer has not verified the nsqd")
+}
+
+// wantFound waits until the peer returns the nsqd for these topics. Others must have gone within a time.
 func (n returning) wantFound(ctx context.Context, topics []string, within time.Duration) error {
 	want := slices.Sorted(slices.Values(topics))
 	foreign := func(topic string) bool { return !slices.Contains(want, topic) }
-	isNew := func(topic string) bool { return n.topics != nil && !slices.Contains(n.topics, topic) }
 	began, found := time.Now(), []string(nil)
 	for {
 		var nodes struct {
@@ -181,7 +206,7 @@ func (n returning) wantFound(ctx context.Context, topics []string, within time.D
 				return nil
 			}
 		}
-		inherits := answered && slices.ContainsFunc(found, foreign) && slices.ContainsFunc(found, isNew)
+		inherits := answered && slices.ContainsFunc(found, foreign) && slices.Contains(found, n.exclusive)
 		switch waited := time.Since(began); {
 		case ctx.Err() != nil:
 			return ctx.Err()

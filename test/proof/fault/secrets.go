@@ -249,19 +249,23 @@ func waitReadAgain(ctx context.Context, p *supervisor.Peer, from int64, step sec
 // proveRenewed looks at every peer: what it shows, and whom it refuses.
 func (t *Target) proveRenewed(old, fresh secretFiles) (string, error) {
 	for _, p := range t.Cluster.Peers {
-		if err := t.accepts(p, fresh, fresh); err != nil {
+		// A peer waits for the Hello of a client that it accepts, and sends any other an alert.
+		if err := t.firstRead(p, fresh, fresh, time.Second); !errors.Is(err, errSilent) {
 			return "", fmt.Errorf("%w: %s, with the new certificate: %w", ErrViolation, p.Name(), err)
 		}
-		if err := t.accepts(p, old, fresh); err == nil {
-			return "", fmt.Errorf("%w: %s lets in who has the old certificate", ErrViolation, p.Name())
+		err := t.firstRead(p, old, fresh, healTimeout)
+		if alert, ok := errors.AsType[*net.OpError](err); !ok || alert.Op != "remote error" {
+			return "", fmt.Errorf("%w: %s does not refuse the old certificate: %w", ErrViolation, p.Name(), err)
 		}
 	}
 	return "all have new connections, show the new certificate and refuse the old", nil
 }
 
-// accepts returns nil if a peer lets in whom shows this certificate, and itself
-// shows the one of the other files.
-func (t *Target) accepts(p *supervisor.Peer, client, server secretFiles) error {
+var errSilent = errors.New("the peer sends nothing after the handshake")
+
+// firstRead connects to a peer with the client's certificate, checks that the peer shows the server's, and returns the
+// error of the first read. That is errSilent if the read times out. In TLS 1.3, a refusal follows the handshake.
+func (t *Target) firstRead(p *supervisor.Peer, client, server secretFiles, timeout time.Duration) error {
 	mine, err := tls.X509KeyPair(client[secrets.CertificateFile], client[secrets.KeyFile])
 	if err != nil {
 		return err
@@ -279,7 +283,6 @@ func (t *Target) accepts(p *supervisor.Peer, client, server secretFiles) error {
 		return err
 	}
 	defer conn.Close()
-	const decides = time.Second // a refusal comes after the handshake; else the peer waits for a Hello
 	if err := conn.SetDeadline(time.Now().Add(dialTimeout)); err != nil {
 		return err
 	}
@@ -293,11 +296,11 @@ func (t *Target) accepts(p *supervisor.Peer, client, server secretFiles) error {
 	if shown := secure.ConnectionState().PeerCertificates; !bytes.Equal(shown[0].Raw, its.Certificate[0]) {
 		return errors.New("it shows another certificate than is on its disk")
 	}
-	if err := conn.SetDeadline(time.Now().Add(decides)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 	if _, err := secure.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("after the handshake: %w", err)
 	}
-	return nil
+	return errSilent
 }

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -52,7 +51,7 @@ type Plan struct {
 // Close ends the proxies; the processes end with the group.
 func NewTarget(g *supervisor.Group, plan Plan) (*Target, error) {
 	t := &Target{
-		Group: g, Cluster: &supervisor.Cluster{}, Network: plan.Network,
+		Group: g, Network: plan.Network,
 		Hosts: map[string]*lab.Host{}, Proxies: map[string]*Proxies{}, Clocks: map[string]Clock{}, Readers: map[string]*Reader{},
 		TrailingLogs: plan.TrailingLogs, Lookupctl: plan.Lookupctl, Dir: plan.Dir, Rand: plan.Rand, Log: plan.Log,
 		StaleMode: plan.StaleMode,
@@ -61,12 +60,8 @@ func NewTarget(g *supervisor.Group, plan Plan) (*Target, error) {
 	if plan.Secure {
 		t.Secrets, err = newSecrets(filepath.Join(plan.Dir, "secrets"))
 	}
-	var configs []supervisor.PeerConfig
 	if err == nil {
-		configs, err = t.configs(plan)
-	}
-	for i := 0; err == nil && i < len(configs); i++ {
-		err = t.addPeer(plan, configs[i])
+		t.Cluster, err = t.newCluster(plan)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make target: %w", err), t.Close())
@@ -100,53 +95,37 @@ func (t *Target) HTTPAddress(p *supervisor.Peer) string {
 	return p.HTTPAddress()
 }
 
-// configs describes the peers: where they listen and how they find each other.
-func (t *Target) configs(plan Plan) ([]supervisor.PeerConfig, error) {
-	ports := slices.Repeat([]supervisor.PeerPorts{{TCP: 4160, HTTP: 4161, Peer: 4162, Gossip: 4163}}, plan.Peers)
-	var err error
-	if plan.Network == nil {
-		if ports, err = testutil.FreePeerPorts(plan.Peers); err != nil {
-			return nil, err
-		}
+func (t *Target) newCluster(plan Plan) (*supervisor.Cluster, error) {
+	cfg := lab.ClusterConfig{
+		Lookupd: plan.Lookupd, Dir: plan.Dir, Peers: plan.Peers, Args: slices.Clone(plan.Args), Env: plan.Env,
+		Configure: func(c *supervisor.PeerConfig) error { return t.configure(plan, c) },
 	}
-	var configs []supervisor.PeerConfig
-	var join []string
-	for i := range plan.Peers {
-		c := supervisor.PeerConfig{
-			Name: string(rune('a' + i)), Path: plan.Lookupd, Dir: plan.Dir, Ports: ports[i], Host: supervisor.Loopback, Expect: plan.Peers,
-			Args: slices.Clone(plan.Args), Env: slices.Clone(plan.Env),
-		}
-		if i < plan.OldPeers {
-			c.Path, t.OldPeers = plan.OldLookupd, append(t.OldPeers, c.Name)
-		}
-		if plan.StaleMode {
-			c.Args = append(c.Args, "-on-no-quorum=stale")
-		}
-		if plan.Network != nil {
-			h, err := plan.Network.AddHost(c.Name)
+	if plan.StaleMode {
+		cfg.Args = append(cfg.Args, "-on-no-quorum=stale")
+	}
+	if plan.Network != nil {
+		for i := range plan.Peers {
+			h, err := plan.Network.AddHost(string(rune('a' + i)))
 			if err != nil {
 				return nil, err
 			}
-			t.Hosts[c.Name] = h
-			c.Host, c.PeerHost, c.Wrap = h.Client, h.Peer, h.Wrap()
-			// Operators come from where this process is.
-			c.Args = append(c.Args, "-admin-cidr", "127.0.0.0/8,"+lab.Address+"/32")
-			if t.Secrets == nil {
-				c.Args = append(c.Args, "-insecure")
-			}
-		} else {
-			c.PeerHost = c.Host
+			t.Hosts[h.Name], cfg.Hosts = h, append(cfg.Hosts, h)
 		}
-		join = append(join, net.JoinHostPort(c.PeerHost, strconv.Itoa(c.Ports.Gossip)))
-		configs = append(configs, c)
+		// Operators come from where this process is.
+		cfg.Args = append(cfg.Args, "-admin-cidr", "127.0.0.0/8,"+lab.Address+"/32")
+		if t.Secrets == nil {
+			cfg.Args = append(cfg.Args, "-insecure")
+		}
 	}
-	for i := range configs {
-		configs[i].Join = join
-	}
-	return configs, nil
+	return lab.NewCluster(t.Group, cfg)
 }
 
-func (t *Target) addPeer(plan Plan, c supervisor.PeerConfig) error {
+// configure gives a peer its release, clock, proxies, secrets and log reader.
+func (t *Target) configure(plan Plan, c *supervisor.PeerConfig) error {
+	c.Expect = plan.Peers // Even a single peer needs a peer port for its proxy.
+	if len(t.OldPeers) < plan.OldPeers {
+		c.Path, t.OldPeers = plan.OldLookupd, append(t.OldPeers, c.Name)
+	}
 	if plan.Clocks {
 		if err := os.MkdirAll(plan.Dir, 0o700); err != nil {
 			return err
@@ -156,7 +135,7 @@ func (t *Target) addPeer(plan Plan, c supervisor.PeerConfig) error {
 		c.Env = append(c.Env, clock.Env())
 	}
 	if plan.Proxies {
-		proxies, err := newProxies(t.Hosts[c.Name], c)
+		proxies, err := newProxies(t.Hosts[c.Name], *c)
 		if err != nil {
 			return err
 		}
@@ -174,9 +153,8 @@ func (t *Target) addPeer(plan Plan, c supervisor.PeerConfig) error {
 	reader := &Reader{}
 	t.Readers[c.Name], c.Reader = reader, reader.start
 	if plan.Configure != nil {
-		plan.Configure(&c)
+		plan.Configure(c)
 	}
-	t.Cluster.Peers = append(t.Cluster.Peers, t.Group.NewPeer(c))
 	return nil
 }
 

@@ -74,20 +74,28 @@ func (t *Target) pauseTrial(ctx context.Context, r *Trials) error {
 	}
 	r.Trials++
 	for _, a := range asked {
-		switch current, _, err := a.check(least); {
-		case errors.Is(err, ErrViolation):
-			r.Stale++
-			r.Examples = append(r.Examples, err)
-		case err != nil:
+		if err := r.count(a, least); err != nil {
 			return err
-		case current:
-			r.Current++
-		default:
-			r.Refused++
 		}
 	}
 	_, err = t.whole(ctx)
 	return err
+}
+
+// count reads the response to a lookup that must show at least the index least.
+func (r *Trials) count(a *asker, least uint64) error {
+	switch current, _, err := a.check(least); {
+	case errors.Is(err, ErrViolation):
+		r.Stale++
+		r.Examples = append(r.Examples, err)
+	case err != nil:
+		return err
+	case current:
+		r.Current++
+	default:
+		r.Refused++
+	}
+	return nil
 }
 
 // readIndex returns the index of the first linearizable read that succeeds at a peer. Unlike waitIndex it does not

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -67,25 +68,7 @@ func notRun(t *testing.T, why string) {
 // inside runs body in a process with a network of its own.
 func inside(t *testing.T, body func(t *testing.T, n *lab.Network)) {
 	t.Helper()
-	if lab.Inside() == t.Name() {
-		n, err := lab.New()
-		if err != nil {
-			t.Fatal(err)
-		}
-		body(t, n)
-		return
-	}
-	if err := lab.Missing(); err != nil {
-		notRun(t, err.Error())
-	}
-	words := append(lab.Wrap(), os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
-	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
-	cmd.Env = append(os.Environ(), lab.Env(t.Name()), binariesEnv+"="+binaries)
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
-		t.Errorf("inside: %v", err)
-	}
+	lab.InOwnNetwork(t, body, binariesEnv+"="+binaries)
 }
 
 // world is a cluster with traffic.
@@ -101,9 +84,9 @@ func newWorld(t *testing.T, peers int, n *lab.Network) *world {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	group := supervisor.NewGroup()
+	group, dir := lab.NewGroup(t)
 	target, err := fault.NewTarget(group, fault.Plan{
-		Lookupd: filepath.Join(binaries, "lookupd"), Lookupctl: filepath.Join(binaries, "lookupctl"), Dir: t.TempDir(),
+		Lookupd: filepath.Join(binaries, "lookupd"), Lookupctl: filepath.Join(binaries, "lookupctl"), Dir: dir,
 		Peers: peers, Network: n, Secure: true, Proxies: true, Clocks: true, TrailingLogs: 50,
 		Env:  []string{witness.EnvSnapshots + "=" + snapshots},
 		Rand: rand.New(rand.NewPCG(seed, 0)), Log: t.Logf,
@@ -121,15 +104,8 @@ func newWorld(t *testing.T, peers int, n *lab.Network) *world {
 		if err := errors.Join(group.KillAll(), target.Close()); err != nil {
 			t.Error(err)
 		}
-		for _, p := range target.Cluster.Peers {
-			if t.Failed() {
-				t.Logf("--- end of the log of %s\n%s", p.Name(), p.LogTail())
-			}
-		}
 	})
-	ctx, cancelStart := context.WithTimeout(t.Context(), patience)
-	defer cancelStart()
-	if err := w.Cluster.Start(ctx); err != nil {
+	if err := lab.StartCluster(t.Context(), w.Cluster); err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range w.Cluster.Peers {
@@ -172,28 +148,14 @@ func (w *world) checkWhole(t *testing.T) {
 	t.Helper()
 	w.traffic.Lock()
 	defer w.traffic.Unlock()
-	type state struct {
-		Index uint64 `json:"index"`
-		Hash  string `json:"state_hash"`
-		State string `json:"state"`
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	err := supervisor.Poll(ctx, func(ctx context.Context) error {
-		var first state
-		for i, p := range w.Cluster.Peers {
-			var s state
-			if err := p.GetJSON(ctx, "/v1/status", &s); err != nil {
-				return err
-			}
-			if i == 0 {
-				first = s
-			}
-			if s != first || s.State != "healthy" {
-				return fmt.Errorf("%s is %+v, the first peer %+v", p.Name(), s, first)
-			}
+		states, err := lab.CompareStates(ctx, w.Cluster.Peers)
+		if slices.ContainsFunc(states, func(s lab.State) bool { return s.Health != "healthy" }) {
+			return fmt.Errorf("not all peers are healthy: %+v", states)
 		}
-		return nil
+		return err
 	})
 	if err != nil {
 		t.Errorf("after the fault: %v", err)

@@ -178,6 +178,8 @@ type History struct {
 	StaleMode bool
 	// OldPeers ran the previous release.
 	OldPeers []string
+	// Shipped is set if the peers ran without the witness.
+	Shipped bool
 }
 
 // History returns what was recorded. Call it when all clients have stopped.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 )
 
 // Info is the part of nsqd's /info that lookupd reads.
@@ -15,6 +16,8 @@ type Info struct {
 	Hostname         string `json:"hostname"`
 	TCPPort          int    `json:"tcp_port"`
 	StartTime        int64  `json:"start_time"`
+
+	Delay time.Duration `json:"-"` // Delay is how long the response takes.
 }
 
 // Server responds with 404 until Set is called, so its client counts as a script. It is safe for concurrent use.
@@ -56,5 +59,6 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+	time.Sleep(info.Delay)
 	_ = json.NewEncoder(w).Encode(info) // The peer may have died.
 }

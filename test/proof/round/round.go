@@ -3,7 +3,6 @@
 package round
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -26,7 +25,7 @@ import (
 
 // Config describes a round.
 type Config struct {
-	Binary string // of a lookupd with the witness
+	Binary string // of a lookupd with the witness and a clock that can be set, unless Shipped
 	Dir    string // takes data, logs and, where something is wrong, what explains it
 	Peers  int
 	Length time.Duration // of the time with faults
@@ -44,8 +43,8 @@ type Config struct {
 	StaleMode bool
 	// FailFast skips the remaining faults and checks after the first violation.
 	FailFast bool
-	// Clocked says that Binary's wall clock can be set.
-	Clocked bool
+	// Shipped is set if Binary is built as releases are. The round is then checked by check.Replay.
+	Shipped bool
 	// Inactive is how long a peer's sessions outlive it; 0: longer than the round.
 	Inactive time.Duration
 	Log      func(format string, args ...any)
@@ -66,7 +65,6 @@ const (
 	trailingLogs  = 1200
 	snapshotEvery = time.Second
 
-	startWithin   = 60 * time.Second
 	settleFor     = time.Second // and the time that Settle takes: what was queued must be done within 10 s of healing
 	sameWithin    = 30 * time.Second
 	decideWithin  = 10 * time.Second // porcupine, per topic
@@ -150,25 +148,25 @@ func (r *run) startCluster(ctx context.Context) error {
 	if r.cfg.OldBinary != "" {
 		oldPeers = 1 + rand.New(rand.NewPCG(r.cfg.Seed, 3)).IntN(r.cfg.Peers-1)
 	}
-	var err error
-	r.target, err = fault.NewTarget(r.group, fault.Plan{
-		Lookupd: r.cfg.Binary, Dir: r.cfg.Dir, Peers: r.cfg.Peers, Network: r.cfg.Network, Proxies: true, Clocks: r.cfg.Clocked,
-		TrailingLogs: trailingLogs, Secure: r.result.Secure, Lookupctl: r.cfg.Lookupctl,
+	plan := fault.Plan{
+		Lookupd: r.cfg.Binary, Dir: r.cfg.Dir, Peers: r.cfg.Peers, Network: r.cfg.Network, Proxies: true,
+		Secure: r.result.Secure, Lookupctl: r.cfg.Lookupctl,
 		OldLookupd: r.cfg.OldBinary, OldPeers: oldPeers, StaleMode: r.cfg.StaleMode,
 		Args: []string{"-inactive-producer-timeout", cmp.Or(r.cfg.Inactive, never).String(), "-tombstone-lifetime", never.String()},
-		Env:  []string{witness.EnvDir + "=" + r.witness, fmt.Sprintf("%s=%d,%d,%s", witness.EnvSnapshots, threshold, trailingLogs, snapshotEvery)},
 		Rand: rand.New(rand.NewPCG(r.cfg.Seed, 1)), Log: r.cfg.Log,
-	})
-	if err != nil {
+	}
+	if !r.cfg.Shipped {
+		plan.Clocks, plan.TrailingLogs = true, trailingLogs
+		plan.Env = []string{
+			witness.EnvDir + "=" + r.witness,
+			fmt.Sprintf("%s=%d,%d,%s", witness.EnvSnapshots, threshold, trailingLogs, snapshotEvery),
+		}
+	}
+	var err error
+	if r.target, err = fault.NewTarget(r.group, plan); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
-	defer cancel()
-	if err := r.target.Cluster.Start(ctx); err != nil {
-		return err
-	}
-	_, err = r.target.Cluster.WaitLeader(ctx)
-	return err
+	return lab.StartCluster(ctx, r.target.Cluster)
 }
 
 func (r *run) startLoad() (err error) {
@@ -265,11 +263,8 @@ func (r *run) settle(ctx context.Context) error {
 // lookForPanic finds in a peer's log what faults that end peers would hide.
 func (r *run) lookForPanic(p *supervisor.Peer) error {
 	log, err := os.ReadFile(p.LogPath())
-	for _, word := range []string{"\npanic: ", "\nfatal error: "} {
-		if i := bytes.Index(log, []byte(word)); i >= 0 {
-			const quoted = 400
-			r.atEnd = append(r.atEnd, fmt.Sprintf("%s: %s", p.Name(), bytes.TrimSpace(log[i:min(len(log), i+quoted)])))
-		}
+	if crash := lab.FindCrash(log); crash != "" {
+		r.atEnd = append(r.atEnd, fmt.Sprintf("%s: %.400s", p.Name(), crash))
 	}
 	return err
 }
@@ -281,36 +276,23 @@ func (r *run) sameState(ctx context.Context) error {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
-		hashes := map[uint64]string{}
-		var seen []string
 		for _, p := range r.target.Cluster.Peers {
-			var s struct {
-				Index uint64 `json:"index"`
-				Hash  string `json:"state_hash"`
-			}
 			if !p.Running() {
 				giveUp(fmt.Errorf("%s has ended", p.Name())) // waiting changes nothing
 			}
-			if err := p.GetJSON(ctx, "/v1/status", &s); err != nil {
-				return err
-			}
-			if other, ok := hashes[s.Index]; ok && other != s.Hash {
-				giveUp(fmt.Errorf("two states at index %d", s.Index))
-			}
-			hashes[s.Index] = s.Hash
-			seen = append(seen, fmt.Sprintf("%s: %s at %d", p.Name(), s.Hash, s.Index))
 		}
-		if len(hashes) != 1 || ctx.Err() != nil {
-			return fmt.Errorf("peers differ: %v", seen)
+		_, err := lab.CompareStates(ctx, r.target.Cluster.Peers)
+		if errors.Is(err, lab.ErrDiverged) {
+			giveUp(err)
 		}
-		return nil
+		return err
 	})
 }
 
 // judge hands the history to the judges.
 func (r *run) judge() (err error) {
 	h := r.rec.History()
-	h.StaleMode, h.OldPeers = r.result.StaleMode, r.result.OldPeers
+	h.StaleMode, h.OldPeers, h.Shipped = r.result.StaleMode, r.result.OldPeers, r.cfg.Shipped
 	if err := h.Write(filepath.Join(r.cfg.Dir, historyFile)); err != nil {
 		return err
 	}
@@ -340,6 +322,13 @@ func Judge(dir string, orphansEnd, failFast bool) (witness, porcupine check.Verd
 	h, err := history.Read(filepath.Join(dir, historyFile))
 	if err != nil {
 		return witness, porcupine, 0, err
+	}
+	if h.Shipped {
+		l, err := check.ReadDisks(h, peers)
+		if err != nil {
+			return witness, porcupine, 0, err
+		}
+		return check.Replay(h, l), porcupine, l.Entries, nil
 	}
 	l, err := check.ReadLog(filepath.Join(dir, witnessDir), peers)
 	if err != nil {

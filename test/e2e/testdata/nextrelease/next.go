@@ -8,23 +8,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file makes package fsm that of a next release, whose format 6 has
+// This file makes package fsm that of a next release, whose format 7 has
 //
 //   - one more field in CreateTopic: a channel that is created with the topic
 //   - one more command, which takes CreateChannel's place and gives the channel another name
 //
 // Clients see from the channels which encoding was used. TestFormatRises builds it
-// beside the present sources, whose two functions are called encodeFormat5 and
-// decodeFormat5 then.
+// beside the present sources, whose two functions are called encodeFormat6 and
+// decodeFormat6 then.
 const (
 	newField   = 3
 	newCommand = 31
 )
 
-// EncodeBatch writes what format 6 adds only in a batch of that format.
+// EncodeBatch writes what format 7 adds only in a batch of that format.
 func EncodeBatch(b Batch) ([]byte, error) {
-	data, err := encodeFormat5(b)
-	if err != nil || b.Format < 6 {
+	data, err := encodeFormat6(b)
+	if err != nil || b.Format < 7 {
 		return data, err
 	}
 	return rewrite(data, func(c *fsmpb.Command) {
@@ -52,7 +52,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if err != nil {
 		return Batch{}, err
 	}
-	return decodeFormat5(data)
+	return decodeFormat6(data)
 }
 
 func rewrite(data []byte, each func(*fsmpb.Command)) ([]byte, error) {

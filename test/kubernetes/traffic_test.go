@@ -1,0 +1,243 @@
+package kubernetes_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+// ordersTopic is the topic with a steady flow of messages.
+const ordersTopic = "orders"
+
+// clientTimeout is how long clients may need to find the cluster again: DNS caches a name for 30 s, and nsqd can take
+// two of its 15 s heartbeats to reconnect.
+const clientTimeout = 90 * time.Second
+
+// route is a way in which a consumer reaches lookupd.
+type route string
+
+const (
+	newConnections  route = "the Service, on new connections"
+	keptConnections route = "the Service, on kept connections"
+	peerNames       route = "the names of all peers, in turn"
+)
+
+var allRoutes = []route{newConnections, keptConnections, peerNames}
+
+// traffic uses the cluster as an application would, and records what it was promised.
+type traffic struct {
+	nsqds []nsqd
+	stop  func()
+	// writing is held while a name is created.
+	writing sync.Mutex
+
+	mu         sync.Mutex
+	lookups    map[route]int
+	failures   map[route][]error
+	unreceived map[delivery]bool
+	created    []string        // topics that lookupd has acknowledged, and that no nsqd has
+	firsts     map[string]nsqd // topics whose only message an nsqd has accepted
+	refusals   []error         // of nsqds, which the tests never disturb
+}
+
+type delivery struct{ channel, message string }
+
+// startTraffic starts two nsqds, their publishers and their consumers.
+func startTraffic(t *testing.T, o operator) *traffic {
+	t.Helper()
+	tr := &traffic{
+		lookups: map[route]int{}, failures: map[route][]error{},
+		unreceived: map[delivery]bool{}, firsts: map[string]nsqd{},
+	}
+	for _, name := range []string{"nsqd-0", "nsqd-1"} {
+		tr.nsqds = append(tr.nsqds, o.startNSQD(t, name, peerAddresses(4160)...))
+	}
+	eventually(t, clientTimeout, func() error { return createChannels(ordersTopic) })
+	// An nsqd that has registered one topic knows where to fetch the channels of the next.
+	for _, topic := range []string{"connected", ordersTopic} {
+		for _, n := range tr.nsqds {
+			eventually(t, clientTimeout, func() error {
+				return errors.Join(post(nsqdClient, string(n)+":4151/topic/create?topic="+topic, ""),
+					lookUp(lookupdClient, service, topic, n))
+			})
+		}
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	tr.stop = func() { cancel(); wg.Wait() }
+	t.Cleanup(tr.stop)
+	// every starts each call in a goroutine of its own, so that a request that hangs does not hide others.
+	every := func(interval time.Duration, f func(i int)) {
+		wg.Go(func() {
+			ticker := time.NewTicker(interval)
+			defer ticker.Stop()
+			for i := 0; ctx.Err() == nil; i++ {
+				wg.Go(func() { f(i) })
+				<-ticker.C
+			}
+		})
+	}
+	for _, channel := range channels {
+		consumer := tr.consume(t, channel)
+		context.AfterFunc(ctx, consumer.Stop)
+	}
+	kept := &http.Client{Timeout: lookupdClient.Timeout, Transport: &http.Transport{}}
+	impatient := newClient(2 * time.Second)
+	every(100*time.Millisecond, func(int) { tr.lookUp(newConnections, lookupdClient, service) })
+	every(100*time.Millisecond, func(int) { tr.lookUp(keptConnections, kept, service) })
+	every(200*time.Millisecond, func(i int) {
+		addresses := peerAddresses(4161)
+		first := i % len(addresses)
+		tr.lookUp(peerNames, impatient, slices.Concat(addresses[first:], addresses[:first])...)
+	})
+	every(100*time.Millisecond, tr.publishOrder)
+	every(500*time.Millisecond, tr.createTopic)
+	every(2*time.Second, tr.publishFirst)
+	return tr
+}
+
+func (tr *traffic) locked(f func()) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	f()
+}
+
+func (tr *traffic) consume(t *testing.T, channel string) *nsq.Consumer {
+	t.Helper()
+	config := nsq.NewConfig()
+	config.MaxInFlight, config.LookupdPollInterval, config.LookupdPollTimeout = 100, 5*time.Second, 2*time.Second
+	consumer, err := nsq.NewConsumer(ordersTopic, channel, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	consumer.SetLoggerLevel(nsq.LogLevelMax + 1)
+	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+		tr.locked(func() { delete(tr.unreceived, delivery{channel, string(m.Body)}) })
+		return nil
+	}))
+	if err := consumer.ConnectToNSQLookupds(peerAddresses(4161)); err != nil {
+		t.Fatal(err)
+	}
+	return consumer
+}
+
+// lookUp tries the addresses in turn, as go-nsq does, and records a failure if none lists both nsqds.
+func (tr *traffic) lookUp(r route, client *http.Client, addresses ...string) {
+	var err error
+	for _, address := range addresses {
+		if err = lookUp(client, address, ordersTopic, tr.nsqds...); err == nil {
+			break
+		}
+	}
+	tr.locked(func() {
+		tr.lookups[r]++
+		if err != nil {
+			tr.failures[r] = append(tr.failures[r], fmt.Errorf("%s: %w", time.Now().Format("15:04:05.000"), err))
+		}
+	})
+}
+
+func (tr *traffic) publishOrder(i int) {
+	message := strconv.Itoa(i)
+	tr.locked(func() {
+		for _, channel := range channels {
+			tr.unreceived[delivery{channel, message}] = true
+		}
+	})
+	if err := tr.nsqds[i%len(tr.nsqds)].publish(ordersTopic, message); err != nil {
+		tr.locked(func() { tr.refusals = append(tr.refusals, err) })
+	}
+}
+
+// createTopic creates a topic that no nsqd could register again if lookupd lost it.
+func (tr *traffic) createTopic(i int) {
+	if !tr.writing.TryLock() {
+		return
+	}
+	defer tr.writing.Unlock()
+	if topic := fmt.Sprint("created-", i); post(lookupdClient, service+"/topic/create?topic="+topic, "") == nil {
+		tr.locked(func() { tr.created = append(tr.created, topic) })
+	}
+}
+
+// publishFirst publishes to a topic that is new to an nsqd, which must learn its channels from lookupd.
+func (tr *traffic) publishFirst(i int) {
+	topic, n := fmt.Sprint("first-", i), tr.nsqds[i%len(tr.nsqds)]
+	tr.writing.Lock()
+	err := createChannels(topic)
+	tr.writing.Unlock()
+	if err != nil {
+		return // Without an acknowledgement, nothing was promised.
+	}
+	err = n.publish(topic, "first")
+	tr.locked(func() {
+		if tr.firsts[topic] = n; err != nil {
+			tr.refusals = append(tr.refusals, err)
+		}
+	})
+}
+
+// verify fails the test if a registration or a message is lost, or if a lookup on one of these routes has failed
+// since the last call. It returns once all routes work.
+func (tr *traffic) verify(t *testing.T, flawless ...route) {
+	t.Helper()
+	var created []string
+	var firsts map[string]nsqd
+	var unreceived map[delivery]bool
+	tr.locked(func() {
+		created, unreceived = slices.Clone(tr.created), maps.Clone(tr.unreceived)
+		firsts, tr.firsts = tr.firsts, map[string]nsqd{}
+	})
+	eventually(t, clientTimeout, func() (err error) {
+		for _, address := range append(peerAddresses(4161), service) {
+			err = errors.Join(err, lookUp(lookupdClient, address, ordersTopic, tr.nsqds...))
+		}
+		tr.locked(func() { maps.DeleteFunc(unreceived, func(d delivery, _ bool) bool { return !tr.unreceived[d] }) })
+		if len(unreceived) > 0 {
+			err = errors.Join(err, fmt.Errorf("%d messages were not received", len(unreceived)))
+		}
+		return err
+	})
+	var registry struct{ Topics []string }
+	if err := get(lookupdClient, service+"/topics", &registry); err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range created {
+		if !slices.Contains(registry.Topics, topic) {
+			t.Errorf("the acknowledged topic %s is lost", topic)
+		}
+	}
+	for topic, n := range firsts {
+		eventually(t, clientTimeout, func() error {
+			return errors.Join(n.checkFirstMessage(topic), lookUp(lookupdClient, service, topic, n))
+		})
+	}
+
+	time.Sleep(lookupdClient.Timeout) // Lookups that hang now belong to this call.
+	tr.locked(func() {
+		t.Logf("%d acknowledged topics are there, and the first messages of %d new ones", len(created), len(firsts))
+		for _, r := range allRoutes {
+			failures := tr.failures[r]
+			t.Logf("%d of %d lookups failed at %s", len(failures), tr.lookups[r], r)
+			if slices.Contains(flawless, r) && len(failures) > 0 {
+				t.Errorf("no lookup may fail at %s:\n%v", r, errors.Join(failures[:min(len(failures), 5)]...))
+			}
+		}
+		if len(tr.refusals) > 0 {
+			t.Errorf("nsqd has refused %d messages: %v", len(tr.refusals), tr.refusals[0])
+		}
+		clear(tr.lookups)
+		clear(tr.failures)
+		tr.refusals = nil
+	})
+}
