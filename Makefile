@@ -8,7 +8,7 @@ GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
 RELEASE     := b2002c6
-MODULES     := . discovery test test/apidiff deploy
+MODULES     := . discovery test test/apidiff test/kubernetes deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
 export GOFLAGS += -trimpath
@@ -24,20 +24,17 @@ endif
 # These tests build the programs themselves, so Go's test cache would miss a change.
 # Each runs several processes, and too many at once starve each other into timeouts.
 E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
-# The end-to-end tests of make test, and those with a latency or memory budget.
+# The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|WhyOnLargeFleet)
-# The tests that run Helm or kustomize, and what they test. The chart's image tag must be the version of the programs.
-CHARTS       := ^Test(Helm.*|Kustomize)$$
-CHART_INPUTS := deploy/helm deploy/kubernetes cmd/internal/build
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
-.PHONY: all build run dev test product test-all test-e2e test-deploy test-tools test-faults e2e race \
-	test-charts test-charts-if-changed compile-e2e check apidiff linters format vet vet-darwin lint arrows gate proof proof-long bench budgets seeded record fuzz \
-	generate image dist package-test up down clean help
+.PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
+	gate proof proof-long bench budgets check apidiff linters format vet lint record fuzz generate \
+	image dist package-test up down clean
 
 all: build
 
@@ -57,38 +54,31 @@ dev: build
 	./bin/lookupctl dev --load 4
 
 ## test: unit and integration tests, and a short suite with real NSQ programs; RACE=1 adds the race detector (gcc)
-test: product
-	$(E2E) -run '$(SMOKE)'
-
-product:
+test:
 	$(UNIT) ./...
 	cd discovery && $(UNIT) ./...
 	cd test && $(UNIT) ./model/... ./released/...
+	$(E2E) -run '$(SMOKE)'
 
-## test-all: every Go test, once; some need root, Docker and what .ci/install installs
-test-all: test test-tools test-deploy test-charts test-e2e test-faults
+## test-all: every Go test but those of test-kubernetes, once; some need root, Docker and what .ci/install installs
+test-all: test test-tools test-deploy test-e2e test-faults
 
 ## test-e2e: the end-to-end tests that make test leaves out
 test-e2e:
 	$(E2E) -skip '$(SMOKE)'
 
-# This compiles the earlier releases that test-e2e runs. CI does it in the background.
-compile-e2e:
-	$(E2E) -timeout 0 -compile-only
-
-## test-deploy: packages, manifests and documents
+## test-deploy: packages, manifests, the Helm chart and documents; the first run compiles Helm, which takes minutes
 test-deploy:
-	cd deploy && $(TEST) -count=1 -skip '$(CHARTS)' ./...
+	cd deploy && $(TEST) -count=1 ./...
 
-## test-charts: the Helm chart and the kustomize overlays; the first run compiles both tools, which takes minutes
-test-charts:
-	cd deploy && $(TEST) -count=1 -run '$(CHARTS)' .
-
-# A chart that passed with the latest release stays valid, because later releases keep every flag and route.
-test-charts-if-changed:
-	@if git diff --quiet $(RELEASE) -- $(CHART_INPUTS); then \
-	  echo "test-charts is not run: $(CHART_INPUTS) are unchanged since $(RELEASE)"; \
-	else $(MAKE) test-charts; fi
+## test-kubernetes: the chart, the manifests and their documentation on a real cluster; needs root, Docker and containerd
+# The first run compiles Kubernetes, which is much quicker without optimization. Its components refuse to start without a version.
+test-kubernetes: KUBE_VERSION := $(foreach package,component-base/version client-go/pkg/version, \
+	$(addprefix -X=k8s.io/$(package).,gitVersion=v1.34.4 gitMajor=1 gitMinor=34))
+test-kubernetes:
+	$(GO) build -C test/kubernetes/kube -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w $(KUBE_VERSION)' -o "$(CURDIR)/bin/kubernetes/" .
+	GOBIN="$(CURDIR)/bin/kubernetes" $(GO) install $(patsubst %,github.com/containernetworking/plugins/plugins/%@v1.8.0,main/ptp main/loopback ipam/host-local)
+	cd test/kubernetes && $(GO) test -count=1 -v -timeout 1h $(KUBERNETES) . -release $(RELEASE)
 
 ## test-tools: the code of the proof, the benchmarks and the API check
 test-tools:
@@ -103,15 +93,22 @@ test-faults:
 gate:
 	cd test && $(GO) run ./bench gate $(GATE)
 
-## proof: try to break every promise, about 6 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 7 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
-## proof-long: an hour and a half of mixed rounds, and what else goes into the ledger
+## proof-long: an hour and a half of mixed rounds, and longer runs of the other parts
 proof-long:
-	cd test && $(GO) build -o ../bin/proof ./proof && ../bin/proof mixed -for 95m -ledger && \
-	  ../bin/proof powercuts -n 200 -ledger && ../bin/proof corruption -n 300 -ledger && ../bin/proof disks -ledger && ../bin/proof paused -n 500 -ledger && \
-	  ../bin/proof orphans -ledger && ../bin/proof docker -ledger && ../bin/proof bugs -ledger && ../bin/proof report
+	cd test && $(GO) build -o ../bin/proof ./proof
+	bin/proof mixed -for 95m
+	bin/proof mixed -shipped -for 20m -round 15s
+	bin/proof powercuts -n 200
+	bin/proof corruption -n 300
+	bin/proof disks
+	bin/proof paused -n 500
+	bin/proof orphans
+	bin/proof docker
+	bin/proof bugs
 
 ## bench: measure lookupd beside nsqlookupd and etcd, over an hour on a machine that does nothing else
 bench:
@@ -126,8 +123,8 @@ budgets:
 	cd discovery && $(TEST) -run '^$$' -bench . .
 	$(E2E) -parallel 1 -run '$(BUDGETS)' -budgets
 
-## check: API compatibility, formatting, vet, linters and import rules
-check: apidiff format vet lint arrows
+## check: API compatibility, formatting, vet and linters
+check: apidiff format vet lint
 
 apidiff:
 	.ci/apidiff $(RELEASE)
@@ -142,29 +139,10 @@ format: linters
 
 vet:
 	for module in $(MODULES); do $(GO) vet -C $$module ./... || exit; done
-	$(GO) run -C test ./typecheck .. darwin arm64 ./cmd/lookupd ./cmd/lookupctl
-
-# This compiles every dependency a second time, so it runs nightly.
-vet-darwin:
 	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl
 
 lint: linters
 	for module in $(MODULES); do (cd $$module && $(STATICCHECK) ./... && $(GOLANGCI) run) || exit; done
-
-## arrows: imports go one way
-arrows:
-	$(TEST) -count=1 -run TestImports .
-
-race:
-	$(MAKE) product RACE=1
-
-## e2e: only the tests with real programs
-e2e:
-	$(E2E)
-
-## seeded: lookupd with each of the planted bugs, which the proof must catch, into ./bin/seeded
-seeded:
-	cd test && $(GO) run ./proof bugs -into ../bin/seeded
 
 ## record: what this commit stores, for the tests of the releases after it
 record: build
@@ -186,9 +164,9 @@ image:
 dist:
 	./deploy/dist.sh
 
-## package-test: the .deb on hosts with systemd, and what the documents tell operators to do; needs root, Docker and debootstrap
-package-test:
-	./deploy/package/test.sh
+## package-test: the .deb and the RPM on hosts with systemd, and what the documents tell operators to do; needs root, Docker and debootstrap
+package-test: dist
+	./deploy/package/test.sh $(RELEASE)
 	./deploy/package/hosts.sh
 
 ## up: three peers in containers        down: stop them, keep their data

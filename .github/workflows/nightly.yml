@@ -8,4 +8,4 @@ jobs:
   long:
     uses: ./.github/workflows/test.yml
     with:
-      targets: '["proof-long", "test-faults", "fuzz FUZZTIME=5m", "vet-darwin"]'
+      targets: '["proof-long", "test-faults", "test-kubernetes", "fuzz FUZZTIME=5m", "budgets", "package-test"]'

@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 publishes the packages and the image of that version.
+# A tag such as v0.2.0 publishes the packages and the image of that version.
 name: release
 on:
   push: {tags: ["v*"]}

@@ -19,7 +19,7 @@ jobs:
       matrix:
         target: >-
           ${{ fromJSON(inputs.targets ||
-          '["check", "test RACE=1", "test-tools", "test-deploy", "test-charts", "test-e2e", "fuzz", "gate", "proof"]') }}
+          '["check", "test RACE=1", "test-tools", "test-deploy", "test-e2e", "fuzz", "gate", "proof"]') }}
     env: {LOOKUPD_FAULTS: require}
     steps:
       # The upgrade tests, apidiff and the linter need the commits of earlier releases.
@@ -30,3 +30,9 @@ jobs:
       - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
       - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
+      # A round that finds a violation leaves its logs, data and history behind.
+      - if: failure() && startsWith(matrix.target, 'proof')
+        run: sudo tar czf proof.tgz /tmp/lookupd-proof-*
+      - if: failure() && startsWith(matrix.target, 'proof')
+        uses: actions/upload-artifact@v4
+        with: {name: "${{ matrix.target }}", path: proof.tgz}
