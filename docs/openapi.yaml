@@ -726,8 +726,8 @@ paths:
       tags: [Cluster]
       summary: Run the check rules
       description: |
-        [checks.md](checks.md) lists the rules. The status is 200 whatever they find, and the response is cached for up
-        to a second. With `-lookup-token-file`, it names nsqds and topics only if the request has a token.
+        [checks.md](checks.md) lists the rules. The status is 200 whatever they find. The findings are cached for up
+        to two seconds, except for admins. With `-lookup-token-file`, it names nsqds and topics only if the request has a token.
       responses:
         "200":
           description: The findings. This example shows two of them.

@@ -44,12 +44,17 @@ func (d *diagnosis) cachedStatus(maxAge time.Duration) (api.Status, error) {
 	})
 }
 
-func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	age := maxStatusAge
+// maxAge returns how old a cached result may be. Admins bypass the caches, so that they see the effect of their own
+// changes.
+func (d *diagnosis) maxAge(r *http.Request) time.Duration {
 	if d.auth.AdminBy(r) != "" {
-		age = 0 // Admins bypass the cache, so that they see the effect of their own changes.
+		return 0
 	}
-	status, err := d.cachedStatus(age)
+	return maxStatusAge
+}
+
+func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	status, err := d.cachedStatus(d.maxAge(r))
 	if err != nil {
 		return err
 	}
@@ -67,15 +72,23 @@ type checkResult struct {
 	at    cluster.ReadInfo
 }
 
-// check serves the findings of all health rules.
-func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	last, err := d.checks.Get(d.now, maxStatusAge, func() (checkResult, error) {
-		f, err := d.facts(context.WithoutCancel(r.Context()))
+func (d *diagnosis) cachedCheck(ctx context.Context, maxAge time.Duration) (checkResult, error) {
+	load := func() (checkResult, error) {
+		f, err := d.facts(ctx, maxAge)
 		if err != nil {
 			return checkResult{}, err
 		}
 		return checkResult{health.Check(f), cluster.ReadInfo{Index: f.Status.Index, Leader: f.Status.Leader}}, nil
-	})
+	}
+	if maxAge == 0 { // A check that is in progress is too old, and takes seconds while a peer hangs.
+		return load()
+	}
+	return d.checks.Get(d.now, maxAge, load)
+}
+
+// check serves the findings of all health rules.
+func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	last, err := d.cachedCheck(context.WithoutCancel(r.Context()), d.maxAge(r))
 	if err != nil {
 		return err
 	}
@@ -88,9 +101,9 @@ func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) 
 }
 
 // facts collects the input of health.Check.
-func (d *diagnosis) facts(ctx context.Context) (f health.Facts, err error) {
+func (d *diagnosis) facts(ctx context.Context, maxAge time.Duration) (f health.Facts, err error) {
 	f.Now = d.now()
-	if f.Status, err = d.cachedStatus(maxStatusAge); err != nil {
+	if f.Status, err = d.cachedStatus(maxAge); err != nil {
 		return f, err
 	}
 	err = d.node.View(func(v *store.View) error {

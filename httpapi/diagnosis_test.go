@@ -181,10 +181,10 @@ func TestCheckFindsProducersThatAnnounceLoopback(t *testing.T) {
 	}
 }
 
-func TestCheckIsCached(t *testing.T) {
+func TestCheckIsCachedExceptForAdmins(t *testing.T) {
 	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
-	p := serve(t, n)
+	p := serve(t, n, func(c *httpapi.Config) { c.AdminCIDR, c.AdminTokenFile = nil, tokenFile(t, goodToken) })
 	n.status = healthy(p.addr)
 	first := checkOf(t, p)
 	n.status.Sentence = "Degraded."
@@ -194,6 +194,10 @@ func TestCheckIsCached(t *testing.T) {
 	p.clock.advance(2 * time.Second)
 	if later := checkOf(t, p); later.Sentence != "Degraded." {
 		t.Errorf("not made anew: %s", later.Sentence)
+	}
+	n.status.Sentence = "Repaired."
+	if a := p.do("GET /v1/check", "Authorization: Bearer "+goodToken); !contains(a.body, "Repaired.") {
+		t.Errorf("an admin got the cached findings: %s", a.body)
 	}
 }
 
