@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -97,7 +98,7 @@ func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error
 		return err
 	}
 	if out.Format == output.Wide && len(d.Findings) > 0 {
-		out.Captionf("%s", health.Explain(d.Findings, len(d.Findings)))
+		out.Captionf("%s", d.Explain(math.MaxInt))
 	} else {
 		out.Captionf("%s", d.Verdict)
 	}

@@ -52,6 +52,10 @@ const (
 	ReasonBadProtocol  RefusalReason = "bad_protocol"
 )
 
+// IsNoise reports whether healthy installations have refusals with this reason. Port scans and TCP health checks do not
+// speak a port's protocol, and peers keep dialing the address of a peer that is being replaced.
+func (r RefusalReason) IsNoise() bool { return r == ReasonBadProtocol || r == ReasonWrongPeer }
+
 // ClientID holds all that lookupd knows to tell clients apart. Processes that agree in all fields count as one client.
 type ClientID struct {
 	Kind      ClientKind `json:"kind"`

@@ -102,7 +102,7 @@ func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.R
 			old.requests, old.last, old.interval = old.requests+1, now, max(old.interval, now-old.last)
 			p.records.MoveToFront(e)
 			return
-		case isNoise(reason) && !isNoise(old.reason):
+		case reason.IsNoise() && !old.reason.IsNoise():
 			return // A health check must not hide a real client on the same host.
 		}
 		r.removeLocked(e)
@@ -168,12 +168,6 @@ func safeTopic(topic string) string {
 		}
 	}
 	return topic
-}
-
-// isNoise reports whether healthy installations have refusals with this reason. Port scans and TCP health checks do not
-// speak a port's protocol, and peers keep dialing the address of a peer that is being replaced.
-func isNoise(reason api.RefusalReason) bool {
-	return reason == api.ReasonBadProtocol || reason == api.ReasonWrongPeer
 }
 
 // HandshakeReason classifies the error of a TLS handshake on the server's side. A client that does not trust the

@@ -111,7 +111,7 @@ func (c record) describe(now time.Duration) api.Client {
 	return api.Client{
 		ClientID: c.id, Result: c.result, Reason: c.reason, Requests: c.requests,
 		SinceMS: (now - c.first).Milliseconds(), LastMS: (now - c.last).Milliseconds(), Active: active,
-		Persistent: c.result == api.ResultRefused && !isNoise(c.reason) && established && active,
+		Persistent: c.result == api.ResultRefused && !c.reason.IsNoise() && established && active,
 	}
 }
 

@@ -66,7 +66,7 @@ func TestWhyUsesWhatThePeersHaveSeen(t *testing.T) {
 		"refused before its request":    {persistent(api.ClientHTTP), unread, "consumer_refused no_consumer"},
 		"unrelated HTTP client":         {persistent(api.ClientHTTP), read, ""},
 		"refused nsqd":                  {persistent(api.ClientNSQD), nil, "nsqd_refused topic_unknown"},
-		"unrelated host":                {persistent(api.ClientNSQD), read, ""},
+		"refused beside a working nsqd": {persistent(api.ClientNSQD), read, "nsqd_refused"},
 		"misspelling":                   {typo, unread, "topic_misspelled no_consumer"},
 		"similar topic of its own":      {typo, read, ""},
 	} {

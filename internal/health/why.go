@@ -23,7 +23,8 @@ type Evidence struct {
 	Check    api.Check
 	NoQuorum bool             // NoQuorum is true if the registry could only be read as stale data.
 	Topic    *api.TopicState  // Topic is the selected topic, or nil if the registry has none.
-	Similar  string           // Similar is an existing topic whose name resembles that of a missing or unused one.
+	Similar  string           // Similar is an existing topic whose name resembles that of a missing or idle one.
+	Networks []string         // Networks lists the networks in which one of the selected nsqds has another address.
 	History  []api.PastChange // History holds the changes that the registry remembers, newest first.
 
 	// NoRegistry is true if the registry could not even be read as stale data. Only Status and Check are valid then.
@@ -45,6 +46,9 @@ type Diagnosis struct {
 	Cause    Cause           `json:"cause"`
 	Findings []Problem       `json:"findings"` // Findings is sorted with the worst first.
 	NSQDs    []DiagnosedNSQD `json:"nsqds"`
+
+	// Observations holds facts that are normal in some setups and the incident in others. They do not affect Level.
+	Observations []string `json:"observations"`
 
 	IntervalMS int64         `json:"interval_ms"` // IntervalMS is the time that the counts of Channels cover.
 	Channels   []ChannelFlow `json:"channels"`
@@ -103,18 +107,41 @@ func Why(e Evidence) Diagnosis {
 	d := Diagnosis{Level: api.LevelOK, Cause: CauseNone, Findings: append([]Problem{}, findings...)}
 	d.NSQDs = e.summarize(nsqds, departures, findings)
 	d.IntervalMS, d.Channels = e.Interval.Milliseconds(), measured.flows(findings)
+	d.Observations = append([]string{}, e.observe(nsqds, measured, findings)...)
 	switch retired := e.retirement(nsqds); {
 	case len(findings) > 0:
-		d.Level, d.Cause, d.Verdict = findings[0].Level, findings[0].Cause, Explain(findings, maxExplained)
+		d.Level, d.Cause, d.Verdict = findings[0].Level, findings[0].Cause, d.Explain(maxExplained)
 	case retired != "":
-		d.Cause, d.Verdict = CauseTopicRetired, retired
+		d.Cause, d.Verdict = CauseTopicRetired, strings.Join(append([]string{retired}, d.Observations...), "\n")
 	default:
-		d.Verdict = e.verdictWithoutFindings(nsqds, measured)
-	}
-	if len(findings) == 0 && compareLevels(e.Check.Level, api.LevelOK) > 0 {
-		d.Verdict += "\nThe cluster has other findings: " + text.Command[string]("check")
+		d.Verdict = e.verdictWithoutFindings(measured, d.Observations)
 	}
 	return d
+}
+
+// verdictWithoutFindings says that all is well only if messages were published and finished in every channel, and
+// nothing else is worth knowing. Otherwise it says what was seen, since only the operator knows what is normal.
+func (e Evidence) verdictWithoutFindings(all measurements, observations []string) string {
+	flowing := all.where(func(m *measurement) bool { return m.Published > 0 && m.Finished > 0 })
+	channels := fmt.Sprintf("%d of %d channels", len(flowing), len(all))
+	if len(all) == 1 && len(flowing) == 1 {
+		channels = flowing[0].Subject()
+	}
+	var before, after []string
+	switch {
+	case len(e.NSQDs) == 0:
+		before = []string{"There is nothing to examine: " + noNSQDConnected + ".", "  -> " + connectNSQDs}
+	case len(all) == 0:
+		before = []string{"There is nothing to examine: no nsqd in use has a channel."}
+	case len(observations) == 0:
+		return "All is well: messages were published and finished in " + channels + "."
+	default:
+		if len(flowing) > 0 {
+			before = []string{"Messages were published and finished in " + channels + "."}
+		}
+		after = []string{"No fault was proven. Check whether you expect what is listed above."}
+	}
+	return strings.Join(slices.Concat(before, observations, after), "\n")
 }
 
 // compareProblems puts the worst problem first. At one level, a fault of the cluster or of an nsqd precedes those of
@@ -130,13 +157,13 @@ func compareProblems(a, b Problem) int {
 		cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 }
 
-// Explain states the first findings, up to a limit, each with its advice, and counts the rest. It also states the
+// Explain states the first findings and observations, up to a limit for each, and counts the rest. It also states the
 // worst finding about an nsqd or the cluster, which those of many channels would otherwise hide.
-func Explain(findings []Problem, limit int) string {
+func (d Diagnosis) Explain(limit int) string {
 	var lines, rest []string
 	omitted := map[Cause]int{}
-	upstream := slices.IndexFunc(findings, func(p Problem) bool { return p.Cause.isUpstream() })
-	for i, p := range findings {
+	upstream := slices.IndexFunc(d.Findings, func(p Problem) bool { return p.Cause.isUpstream() })
+	for i, p := range d.Findings {
 		if i < limit || i == upstream {
 			lines = append(lines, p.What+".", "  -> "+p.advice())
 		} else {
@@ -147,6 +174,10 @@ func Explain(findings []Problem, limit int) string {
 		if omitted[cause] > 0 {
 			rest = append(rest, fmt.Sprintf("%d %s", omitted[cause], cause))
 		}
+	}
+	lines = append(lines, d.Observations[:min(len(d.Observations), limit)]...)
+	if more := len(d.Observations) - limit; more > 0 {
+		rest = append(rest, text.Plural(more, "observation"))
 	}
 	if len(rest) > 0 {
 		lines = append(lines, fmt.Sprintf("More findings: %s. -o wide shows all.", text.List(rest)))

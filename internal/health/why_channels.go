@@ -2,13 +2,11 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
-	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -43,17 +41,19 @@ func (c ChannelFlow) Subject() string { return strings.TrimSuffix(c.Topic+"/"+c.
 // measurement is a ChannelFlow with the details that only the verdict needs.
 type measurement struct {
 	ChannelFlow
-	hosts     map[string]hostUse
+	processes map[process]processUse
 	growth    int64  // growth is the change of the backlog.
 	everUsed  bool   // everUsed is true if the topic has received a message since one of the nsqds started.
 	isSampled bool   // isSampled is true if a consumer has a sample rate.
 	holder    string // holder describes a connection that kept its messages, and responded to none.
 }
 
-// hostUse sums up a channel's connections from one host name.
-type hostUse struct {
-	connections int
-	finished    int64
+// processUse sums up the connections of one consumer to a channel.
+type processUse struct {
+	host, program string
+	connections   int
+	finished      int64
+	wasReady      bool // wasReady is true if one of the connections had a RDY count in one of the samples.
 }
 
 // publishedBetween returns the number of messages that a topic received between two samples.
@@ -74,8 +74,11 @@ func (m *measurement) add(before, topic nsqstats.Topic, flow nsqstats.Flow) {
 	m.Deferred += flow.After.Deferred
 	m.growth += topic.Depth + flow.After.Unread() - before.Depth - flow.Before.Unread()
 	for _, c := range flow.Consumers {
-		use := m.hosts[c.Host()]
-		m.hosts[c.Host()] = hostUse{use.connections + 1, use.finished + c.Finished - c.Before.Finished}
+		use := m.processes[processOf(c.Client)]
+		m.processes[processOf(c.Client)] = processUse{
+			host: c.Host(), program: c.Program(), connections: use.connections + 1,
+			finished: use.finished + c.Finished - c.Before.Finished, wasReady: use.wasReady || !isUnready(c),
+		}
 		m.isSampled = m.isSampled || c.SampleRate > 0
 		if isHolding(c) {
 			m.holder = c.String()
@@ -93,7 +96,7 @@ func measure(nsqds []NSQD, channel string) measurements {
 		name := registry.Name{Topic: topic, Channel: channel}
 		if all[name] == nil {
 			all[name] = &measurement{
-				ChannelFlow: ChannelFlow{Topic: topic, Channel: channel}, hosts: map[string]hostUse{},
+				ChannelFlow: ChannelFlow{Topic: topic, Channel: channel}, processes: map[process]processUse{},
 			}
 		}
 		return all[name]
@@ -120,8 +123,12 @@ func measure(nsqds []NSQD, channel string) measurements {
 	}
 	for _, m := range all {
 		m.Partial, m.Consumers = partial[m.Topic], []ConsumerHost{}
-		for _, host := range slices.Sorted(maps.Keys(m.hosts)) {
-			m.Consumers = append(m.Consumers, ConsumerHost{Hostname: host, Connections: m.hosts[host].connections})
+		connections := map[string]int{}
+		for _, use := range m.processes {
+			connections[use.host] += use.connections
+		}
+		for _, host := range slices.Sorted(maps.Keys(connections)) {
+			m.Consumers = append(m.Consumers, ConsumerHost{Hostname: host, Connections: connections[host]})
 		}
 	}
 	return all
@@ -154,138 +161,4 @@ func (all measurements) where(holds func(*measurement) bool) []*measurement {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 	})
 	return found
-}
-
-// verdictWithoutFindings says that all is well only if messages were published and finished in every channel, and
-// nothing else is worth knowing. Otherwise it says what was seen, since only the operator knows what is normal.
-func (e Evidence) verdictWithoutFindings(nsqds []NSQD, all measurements) string {
-	switch {
-	case len(e.NSQDs) == 0:
-		return "There is nothing to examine: " + noNSQDConnected + ".\n  -> " + connectNSQDs
-	case len(all) == 0:
-		return "There is nothing to examine: no nsqd in use has a channel."
-	}
-	seen := slices.Concat(e.describeSilence(all), e.describeOddities(all), e.describeSharing(all),
-		e.describeDrains(nsqds))
-	flowing := all.where(func(m *measurement) bool { return m.Published > 0 && m.Finished > 0 })
-	channels := fmt.Sprintf("%d of %d channels", len(flowing), len(all))
-	if len(all) == 1 && len(flowing) == 1 {
-		channels = flowing[0].Subject()
-	}
-	if len(seen) == 0 {
-		return "All is well: messages were published and finished in " + channels + "."
-	}
-	if len(flowing) > 0 {
-		seen = slices.Insert(seen, 0, "Messages were published and finished in "+channels+".")
-	}
-	return strings.Join(append(seen, "No fault was found between the nsqds and the consumers."), "\n")
-}
-
-// describeSilence returns the lines about the topics to which nothing was published.
-func (e Evidence) describeSilence(all measurements) (lines []string) {
-	active, used := map[string]bool{}, map[string]bool{}
-	for _, m := range all {
-		active[m.Topic], used[m.Topic] = active[m.Topic] || m.Published > 0, used[m.Topic] || m.everUsed
-	}
-	var idle, unused []string
-	for _, topic := range slices.Sorted(maps.Keys(active)) {
-		if !used[topic] {
-			unused = append(unused, topic)
-		} else if !active[topic] {
-			idle = append(idle, topic)
-		}
-	}
-	if len(idle) > 0 {
-		lines = append(lines, fmt.Sprintf("Nothing was published to %s in %v.", text.List(idle), e.Interval))
-	}
-	if len(unused) > 0 {
-		lines = append(lines,
-			"Nothing has been published to "+text.List(unused)+" since the nsqds created it, or last started.")
-		if e.Similar != "" {
-			lines = append(lines, "A topic with a similar name exists: "+e.Similar+".")
-		}
-	}
-	if len(lines) > 0 {
-		lines = append(lines, "  -> If you expect messages, check the publishers: their logs, the topic's name, "+
-			"and whether their nsqds are in "+text.Command[string]("nsqd list"))
-	}
-	return lines
-}
-
-// describeOddities returns a line for each observation that is normal in some setups, and the incident in others.
-func (e Evidence) describeOddities(all measurements) (lines []string) {
-	for _, oddity := range []struct {
-		format string
-		holds  func(*measurement) bool
-	}{
-		{"No message was finished in %s, although some were published.", func(m *measurement) bool {
-			return m.Published > 0 && m.Finished == 0
-		}},
-		{"The backlog grew in %s.", func(m *measurement) bool { return m.growth > max(noise, m.Published/10) }},
-		{"Messages were requeued in %s.", func(m *measurement) bool { return m.Requeued > 0 }},
-		{"Messages timed out in %s.", func(m *measurement) bool { return m.TimedOut > 0 }},
-		{"Messages are deferred until later in %s.", func(m *measurement) bool { return m.Deferred > 0 }},
-		{"nsqd discards messages in %s, because a consumer has a sample_rate.", func(m *measurement) bool {
-			return m.isSampled
-		}},
-	} {
-		var names []string
-		for _, m := range all.where(oddity.holds) {
-			names = append(names, m.Subject())
-		}
-		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf(oddity.format, text.List(names)))
-		}
-	}
-	if held := all.where(func(m *measurement) bool { return m.holder != "" }); len(held) > 0 {
-		lines = append(lines,
-			fmt.Sprintf("%s held messages of %s and finished none.", held[0].holder, held[0].Subject()),
-			"  -> To tell slow from stuck, run: "+e.rerun(e.Name))
-	}
-	return lines
-}
-
-// describeSharing says how the hosts of a selected topic's consumers divided its messages. That a channel flows does
-// not mean that the consumer in question gets anything.
-func (e Evidence) describeSharing(all measurements) (lines []string) {
-	if e.Name.Topic == "" {
-		return nil
-	}
-	shared := all.where(func(m *measurement) bool { return len(m.hosts) > 1 && m.Finished > 0 })
-	for _, m := range shared[:min(len(shared), maxExplained)] {
-		shares := slices.SortedFunc(maps.Keys(m.hosts), func(a, b string) int {
-			return cmp.Or(cmp.Compare(m.hosts[b].finished, m.hosts[a].finished), cmp.Compare(a, b))
-		})
-		for i, host := range shares {
-			shares[i] = fmt.Sprintf("%s finished %d", host, m.hosts[host].finished)
-		}
-		lines = append(lines, fmt.Sprintf("Each message of %s goes to only one of its consumers: %s.",
-			m.Subject(), text.List(shares)))
-	}
-	return lines
-}
-
-// describeDrains names the nsqds whose drain has not finished. Their messages flow, but not for much longer.
-func (e Evidence) describeDrains(nsqds []NSQD) []string {
-	var draining []string
-	var published int64
-	for _, n := range nsqds {
-		if !n.Draining || n.State == registry.IsDrained {
-			continue
-		}
-		draining = append(draining, string(n.ID))
-		before := n.First.ByName()
-		for _, topic := range n.Last.Topics {
-			published += publishedBetween(before[topic.Name], topic)
-		}
-	}
-	if len(draining) == 0 {
-		return nil
-	}
-	return []string{
-		fmt.Sprintf("The drain of %s has not finished. In %v, publishers sent %s there.",
-			text.List(draining), e.Interval, text.Plural(int(published), "message")),
-		"  -> Move any remaining publishers. If the drain is not intended, end it: " +
-			text.Command("nsqd undrain", draining[0]),
-	}
 }

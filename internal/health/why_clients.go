@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,7 +23,7 @@ type ClientEvidence struct {
 // KeepsFailing reports whether a client is refused or asks for an unknown topic, and has retried. A single request is
 // more likely an operator's than a consumer's.
 func KeepsFailing(c api.Client) bool {
-	refusedByAll := c.Result == api.ResultRefused && len(c.RefusedBy) == len(c.Peers)
+	refusedByAll := c.Result == api.ResultRefused && !c.Reason.IsNoise() && len(c.RefusedBy) == len(c.Peers)
 	return c.Active && c.Requests > 1 && (refusedByAll || c.Result == api.ResultUnknownTopic)
 }
 
@@ -34,8 +35,9 @@ var (
 	nsqdIsMissing = []Cause{CauseNSQDUnregistered, CauseNSQDGone, CauseTopicUnknown, CauseTopicUnused}
 )
 
-// clientProblems explains the other findings with what the peers have seen. A consumer that keeps being refused is a
-// problem in any case. Weaker evidence counts only where a consumer or an nsqd is in fact missing.
+// clientProblems explains the other findings with what the peers have seen. A consumer or an nsqd that keeps being
+// refused is a problem in any case: the registry cannot miss an nsqd that it has never had. Weaker evidence counts only
+// where a consumer is in fact missing.
 func (e Evidence) clientProblems(others []Problem) []Problem {
 	// unread has the topics that lack a consumer. Their problems get the same backlog, so that they are sorted first.
 	unread, lacksNSQD := map[string]int64{}, len(e.NSQDs) == 0 && !e.NoRegistry
@@ -47,11 +49,15 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 	}
 	found := slices.Concat(e.refusedConsumers(unread), e.misspellings(unread))
 	for _, r := range e.Status.Refusals {
-		p := refusalProblem(r.Reason, "lookupd keeps refusing "+countRefused(r))
+		from := e.listClients(func(c api.Client) bool { return c.Kind == r.Kind && c.Reason == r.Reason })
+		p := refusalProblem(r.Reason, "lookupd keeps refusing "+countRefused(r), from)
 		switch {
 		case r.Kind == api.ClientNSQD && lacksNSQD:
 			p.Cause = CauseNSQDRefused
 			p.What += ". This may be why an nsqd is missing"
+		case r.Kind == api.ClientNSQD:
+			p.Cause = CauseNSQDRefused
+			p.What += ". If that is an nsqd, consumers do not find its messages, and this diagnosis omits them"
 		case r.Kind == api.ClientHTTP && len(unread) > 0: // Such a client was refused before it named a topic.
 			p.Topic, p.Waiting = e.Name.Topic, slices.Max(slices.Collect(maps.Values(unread)))
 			p.What += ". This may be why a consumer is missing"
@@ -63,7 +69,11 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 	return found
 }
 
-func refusalProblem(reason api.RefusalReason, what string) Problem {
+// refusalProblem describes a refusal. from lists the clients, and is empty if they are unknown.
+func refusalProblem(reason api.RefusalReason, what, from string) Problem {
+	if from != "" {
+		what += " from " + from
+	}
 	next := refusalAdvice(reason)
 	return Problem{
 		Cause: CauseConsumerRefused, Level: api.LevelWarn, What: what + ": " + DescribeRefusal(reason),
@@ -87,11 +97,8 @@ func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(reasons)) {
-		what := "lookupd refuses lookups of topic " + topic
-		if from := e.addresses(topic, reasons[topic]); from != "" {
-			what += " from " + from
-		}
-		p := refusalProblem(reasons[topic], what)
+		from := e.listClients(func(c api.Client) bool { return c.Topic == topic && c.Reason == reasons[topic] })
+		p := refusalProblem(reasons[topic], "lookupd refuses lookups of topic "+topic, from)
 		p.Topic, p.Waiting = topic, unread[topic]
 		found = append(found, p)
 	}
@@ -103,10 +110,11 @@ func (e Evidence) misspellings(unread map[string]int64) (found []Problem) {
 	for _, asked := range slices.Sorted(maps.Keys(e.Resembles)) {
 		topic := e.Resembles[asked]
 		if waiting, lacksConsumer := unread[topic]; lacksConsumer {
+			from := e.listClients(func(c api.Client) bool { return c.Topic == asked && c.Reason == "" })
 			found = append(found, Problem{
 				Cause: CauseTopicMisspelled, Level: api.LevelWarn, Topic: topic, Waiting: waiting,
 				What: fmt.Sprintf("Topic %s lacks a consumer, while %s keeps looking up %q, which does not exist",
-					topic, e.addresses(asked, ""), asked),
+					topic, from, asked),
 				Next:    "If both mean the same topic, correct one of the names. To see who asks",
 				Command: "lookupctl clients --result=unknown_topic",
 			})
@@ -115,13 +123,60 @@ func (e Evidence) misspellings(unread map[string]int64) (found []Problem) {
 	return found
 }
 
-// addresses lists the hosts that ask for a topic and are refused for a reason, or for none if it is empty.
-func (e Evidence) addresses(topic string, reason api.RefusalReason) string {
+// listClients names the failing clients that match. The user agent tells a consumer from a monitoring script.
+func (e Evidence) listClients(matches func(api.Client) bool) string {
 	var all []string
 	for _, c := range e.Clients {
-		if c.Topic == topic && c.Reason == reason && !slices.Contains(all, c.Address) {
-			all = append(all, c.Address)
+		if matches(c) {
+			all = append(all, describeClient(c))
 		}
 	}
-	return text.List(all)
+	slices.Sort(all)
+	return text.List(slices.Compact(all))
+}
+
+func describeClient(c api.Client) string {
+	if c.UserAgent == "" {
+		return c.Address
+	}
+	return c.Address + " (" + c.UserAgent + ")"
+}
+
+// describeFailingClients returns an observation for each failing client of the selected topics that no finding covers.
+// A consumer that has never connected leaves no trace on any nsqd, so this is the only evidence of it.
+func (e Evidence) describeFailingClients(findings []Problem) (observations []string) {
+	reported := func(cause Cause, topic string) bool {
+		return slices.ContainsFunc(findings, func(p Problem) bool { return p.Cause == cause && p.Topic == topic })
+	}
+	var refused, unknown []string
+	for _, c := range e.Clients {
+		similar := e.Resembles[c.Topic]
+		switch {
+		case c.Kind == api.ClientPeer:
+		case e.Name.Topic != "" && c.Topic != "" && c.Topic != e.Name.Topic && similar != e.Name.Topic:
+		case c.Result == api.ResultUnknownTopic && similar == "":
+			unknown = append(unknown, fmt.Sprintf("%q by %s", c.Topic, describeClient(c)))
+		case c.Result == api.ResultUnknownTopic:
+			if !reported(CauseTopicMisspelled, similar) {
+				unknown = slices.Insert(unknown, 0,
+					fmt.Sprintf("%q, which resembles %s, by %s", c.Topic, similar, describeClient(c)))
+			}
+		case c.Kind == api.ClientNSQD:
+			if !reported(CauseNSQDRefused, "") {
+				refused = append(refused, c.Address+" at the port for nsqds ("+DescribeRefusal(c.Reason)+")")
+			}
+		case !reported(CauseConsumerRefused, cmp.Or(c.Topic, e.Name.Topic)):
+			refused = append(refused, describeClient(c)+" at the HTTP port ("+DescribeRefusal(c.Reason)+")")
+		}
+	}
+	if len(refused) > 0 {
+		slices.Sort(refused)
+		observations = append(observations, "lookupd has repeatedly refused "+text.List(slices.Compact(refused))+
+			".\n  -> To see the details: "+listRefused)
+	}
+	if len(unknown) > 0 {
+		observations = append(observations,
+			"Topics that do not exist keep being looked up: "+text.List(unknown)+".")
+	}
+	return observations
 }

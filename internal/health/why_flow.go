@@ -30,7 +30,6 @@ func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 		return !slices.ContainsFunc(f.Consumers, func(c nsqstats.ConsumerFlow) bool { return !holds(c) })
 	}
 	isNew := func(c nsqstats.ConsumerFlow) bool { return c.Before.RemoteAddress == "" }
-	isUnready := func(c nsqstats.ConsumerFlow) bool { return c.Ready == 0 && c.Before.Ready == 0 }
 	isUnsampled := func(c nsqstats.ConsumerFlow) bool { return c.SampleRate == 0 }
 	idle, cause := f.Finished == 0, CauseNone
 	switch {
@@ -81,6 +80,9 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	}
 	return CauseNone, nsqstats.ConsumerFlow{}
 }
+
+// isUnready reports whether a connection had RDY 0 in both samples.
+func isUnready(c nsqstats.ConsumerFlow) bool { return c.Ready == 0 && c.Before.Ready == 0 }
 
 // isHolding reports whether a connection had messages in both samples, and responded to none in between.
 func isHolding(c nsqstats.ConsumerFlow) bool {

@@ -43,7 +43,7 @@ type channelUse struct {
 // process identifies a consumer across its connections, as well as nsqd's statistics allow.
 type process struct{ hostname, id, userAgent string }
 
-func processOf(c nsqstats.Client) process { return process{c.Hostname, c.ID, c.UserAgent} }
+func processOf(c nsqstats.Client) process { return process{c.Host(), c.ID, c.UserAgent} }
 
 type faultKey struct {
 	cause Cause

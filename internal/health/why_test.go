@@ -86,7 +86,6 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 		{"a shared address", evidence{Check: check("shared", "a:1", api.LevelWarn)}, "address_shared"},
 		{"a loopback address", evidence{Check: check("producers", "a:1", api.LevelWarn)}, "address_loopback"},
 		{"skipped channels", evidence{Check: check("channels", "a:1", api.LevelCrit)}, "channels_skipped"},
-		{"a warning off the path", evidence{Check: check("quorum", "", api.LevelWarn)}, ""},
 		{"a departure", evidence{History: history(left)}, "nsqd_left"},
 		{
 			"an old departure",
@@ -393,32 +392,6 @@ func TestEveryCauseIsListedAndDocumented(t *testing.T) {
 		}
 		if !slices.Equal(found, health.Causes) {
 			t.Errorf("%s has\n%v, but Causes is\n%v", path, found, health.Causes)
-		}
-	}
-}
-
-func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
-	t.Parallel()
-	shared := func(byProd, byStaging int64) nsqstats.Channel {
-		c := consumed(0, byProd+byStaging)
-		c.Clients = []nsqstats.Client{
-			{RemoteAddress: "p:1", Hostname: "prod", Ready: 1, Delivered: byProd, Finished: byProd},
-			{RemoteAddress: "s:1", Hostname: "staging", Ready: 1, Delivered: byStaging, Finished: byStaging},
-		}
-		return c
-	}
-	draining := sampled("a:1", consumed(0, 5), consumed(0, 9))
-	draining.Draining = true
-	for says, nsqd := range map[string]health.NSQD{
-		"staging finished 30, prod finished 1.":                   sampled("a:1", shared(50, 5), shared(51, 35)),
-		"a:1 has not finished. In 2s, publishers sent 4 messages": draining,
-	} {
-		d := health.Why(health.Evidence{
-			Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{Channels: []string{"c"}},
-			Interval: 2 * time.Second, NSQDs: []health.NSQD{nsqd},
-		})
-		if d.Level != api.LevelOK || !strings.Contains(d.Verdict, says) || strings.Contains(d.Verdict, "All is well") {
-			t.Errorf("got %s, %q; want %q", d.Level, d.Verdict, says)
 		}
 	}
 }

@@ -64,6 +64,12 @@ type (
 // Host returns the host name that the client has reported, or else its address. A client can report any text.
 func (c Client) Host() string { return oneLine(cmp.Or(c.Hostname, c.RemoteAddress)) }
 
+// Program returns the first product name of the client's user agent, without its version.
+func (c Client) Program() string {
+	name, _, _ := strings.Cut(c.UserAgent, "/")
+	return oneLine(name)
+}
+
 // String describes the client on one line, whatever host name and user agent it has chosen.
 func (c Client) String() string {
 	description := c.RemoteAddress + " (" + oneLine(c.UserAgent) + ")"

@@ -170,13 +170,41 @@ func TestWhyNamesARefusedConsumerAndAMisspelledTopic(t *testing.T) {
 	pollWithToken(t, p, "ordres", newLookupToken)
 	pollWithToken(t, p, "payments", oldLookupToken)
 	for topic, want := range map[string]string{
-		"orders":   `while 127.0.0.1 keeps looking up "ordres", which does not exist`,
-		"payments": "lookupd refuses lookups of topic payments from 127.0.0.1: wrong token",
+		"orders":   `while 127.0.0.1 (Go-http-client/1.1) keeps looking up "ordres", which does not exist`,
+		"payments": "lookupd refuses lookups of topic payments from 127.0.0.1 (Go-http-client/1.1): wrong token",
 	} {
 		eventually(t, func(context.Context) error {
 			printed, _ := lookupctl(t, nil, "-a", p.HTTPAddress(), "--token-file", file, "why", "--interval=1s", topic)
 			if before, _, found := strings.Cut(printed, want); !found || strings.Contains(before, "->") {
 				return fmt.Errorf("%q is not the first finding: %s", want, printed)
+			}
+			return nil
+		})
+	}
+}
+
+func TestWhyShowsConsumersThatNoNSQDHasSeen(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	p, file := startWithToken(t, w)
+	d := w.nsqd("nsqd", p.TCPAddress())
+	d.publish(t, "orders", "x")
+	d.publish(t, "orderz2", "x")
+	d.publish(t, "payments", "x")
+	pollWithToken(t, p, "orders", newLookupToken)
+	pollWithToken(t, p, "ordres", newLookupToken)
+	ctl := "lookupctl -y -a " + p.HTTPAddress() + " --token-file " + file
+	w.mustShell(ctl + " nsqd address '*' outside 127.0.0.2")
+	for topic, wants := range map[string][]string{
+		"orders":   {`"ordres", which resembles orders, by 127.0.0.1`, "A topic with a similar name exists: orderz2"},
+		"payments": {"lookupctl why --network outside"},
+	} {
+		eventually(t, func(context.Context) error {
+			printed := w.mustShell(ctl + " why --interval=1s " + topic)
+			for _, want := range wants {
+				if !strings.Contains(printed, want) {
+					return fmt.Errorf("no %q in %s", want, printed)
+				}
 			}
 			return nil
 		})

@@ -10,31 +10,23 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
-	"github.com/lookupd/lookupd/internal/nsqstats"
 )
 
 // maxUnknownTopics limits how many unknown names are compared with the topics.
 const maxUnknownTopics = 100
 
-// readClients returns what the peers have seen of failing clients, if any of the sampled topics may lack a consumer.
+// readClients returns what the peers have seen of failing clients.
 func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e health.ClientEvidence) {
-	unread := map[string]bool{}
+	sampled := map[string]bool{}
 	for _, n := range nsqds {
 		for _, t := range n.Last.Topics {
-			_, hasSelected := t.Channel(c.Name.Channel)
-			if len(t.Channels) == 0 || c.Name.Channel != "" && !hasSelected ||
-				slices.ContainsFunc(t.Channels, func(c nsqstats.Channel) bool { return len(c.Clients) == 0 }) {
-				unread[t.Name] = true
-			}
+			sampled[t.Name] = true
 		}
-	}
-	if len(unread) == 0 {
-		return e
 	}
 	list, _ := c.Lookupd.Clients(ctx, client.Filter{}) // The diagnosis works without admin access.
 	e.Clients = slices.DeleteFunc(list.Clients, func(c api.Client) bool { return !health.KeepsFailing(c) })
 	e.Resembles = map[string]string{}
-	topics, compared := slices.Sorted(maps.Keys(unread)), map[string]bool{}
+	topics, compared := slices.Sorted(maps.Keys(sampled)), map[string]bool{}
 	for _, consumer := range e.Clients {
 		if consumer.Result == api.ResultUnknownTopic && !compared[consumer.Topic] && len(compared) < maxUnknownTopics {
 			compared[consumer.Topic] = true

@@ -83,7 +83,7 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if err := c.readHistory(ctx, &e); err != nil {
 		return e, err
 	}
-	e.ClientEvidence = c.readClients(ctx, e.NSQDs)
+	e.ClientEvidence, e.Networks = c.readClients(ctx, e.NSQDs), c.readNetworks(ctx, e.NSQDs)
 	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
 	return e, ctx.Err()
 }
@@ -98,10 +98,26 @@ func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err erro
 	return err
 }
 
+// readNetworks returns the networks in which an nsqd with one of the selected topics has another address.
+func (c Collector) readNetworks(ctx context.Context, nsqds []health.NSQD) (networks []string) {
+	selected := map[registry.ProducerID]bool{registry.AllNSQDs: true}
+	for _, n := range nsqds {
+		selected[n.ID] = len(n.Topics) > 0
+	}
+	list, _, _ := client.Get[api.Addresses](ctx, c.Lookupd, api.PathAddresses) // The diagnosis works without them.
+	for _, a := range list.Addresses {
+		if selected[a.NSQD] {
+			networks = append(networks, a.Network)
+		}
+	}
+	slices.Sort(networks)
+	return slices.Compact(networks)
+}
+
 // readHistory adds what explains a missing topic or nsqd.
 func (c Collector) readHistory(ctx context.Context, e *health.Evidence) error {
-	hasMessages := slices.ContainsFunc(e.NSQDs, func(n health.NSQD) bool { return n.Last.Messages() > 0 })
-	if c.Name.Topic != "" && (e.Topic == nil || !hasMessages) {
+	received := func(n health.NSQD) bool { return n.Last.Messages() > n.First.Messages() }
+	if c.Name.Topic != "" && (e.Topic == nil || !slices.ContainsFunc(e.NSQDs, received)) {
 		topics, _, _ := c.Lookupd.Topics(ctx) // The diagnosis works without a suggestion.
 		others := slices.DeleteFunc(topics, func(topic string) bool { return topic == c.Name.Topic })
 		e.Similar = nearest.Of(c.Name.Topic, others, maxTypos)

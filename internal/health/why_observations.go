@@ -1,0 +1,202 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// This file has the observations of a diagnosis: facts that may or may not be the cause, and that Why only shows.
+
+// observe returns the observations that the findings do not cover. One topic's finding must not hide another's
+// incident, so they are made with or without findings.
+func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Problem) []string {
+	explained := map[registry.Name]bool{}
+	for _, p := range findings {
+		explained[registry.Name{Topic: p.Topic, Channel: p.Channel}] = true
+	}
+	unexplained := maps.Clone(measured)
+	maps.DeleteFunc(unexplained, func(name registry.Name, m *measurement) bool {
+		return m.Partial || explained[name] || explained[registry.Name{Topic: name.Topic}]
+	})
+	var silence []string
+	if len(findings) == 0 || e.Name.Topic != "" { // Among many topics some are always idle, and the table shows which.
+		silence = e.describeSilence(unexplained)
+	}
+	return slices.Concat(
+		e.describeFailingClients(findings), e.describeSharing(measured), e.describeDrains(nsqds),
+		e.describeOddities(unexplained), silence, e.describeCheck(findings), e.describeNetworks(findings))
+}
+
+// describeSilence returns the observations about the topics to which nothing was published.
+func (e Evidence) describeSilence(all measurements) []string {
+	active, used := map[string]bool{}, map[string]bool{}
+	for _, m := range all {
+		active[m.Topic], used[m.Topic] = active[m.Topic] || m.Published > 0, used[m.Topic] || m.everUsed
+	}
+	var idle, unused []string
+	for _, topic := range slices.Sorted(maps.Keys(active)) {
+		if !used[topic] {
+			unused = append(unused, topic)
+		} else if !active[topic] {
+			idle = append(idle, topic)
+		}
+	}
+	var silence string
+	if len(idle) > 0 {
+		silence += fmt.Sprintf("Nothing was published to %s in %v.\n", text.List(idle), e.Interval)
+	}
+	if len(unused) > 0 {
+		silence += "Nothing has been published to " + text.List(unused) +
+			" since the nsqds created it, or last started.\n"
+	}
+	if silence == "" {
+		return nil
+	}
+	if e.Similar != "" {
+		silence += "A topic with a similar name exists: " + e.Similar + ".\n"
+	}
+	return []string{silence + "  -> If you expect messages, check the publishers: their logs, the topic's name, " +
+		"and whether their nsqds are in " + text.Command[string]("nsqd list")}
+}
+
+// describeOddities returns the observations about the ways in which messages do not simply get finished.
+func (e Evidence) describeOddities(all measurements) (observations []string) {
+	for _, oddity := range []struct {
+		format string
+		holds  func(*measurement) bool
+	}{
+		{"No message was finished in %s, although some were published.", func(m *measurement) bool {
+			return m.Published > 0 && m.Finished == 0
+		}},
+		{"The backlog grew in %s.", func(m *measurement) bool { return m.growth > max(noise, m.Published/10) }},
+		{"Messages were requeued in %s.", func(m *measurement) bool { return m.Requeued > 0 }},
+		{"Messages timed out in %s.", func(m *measurement) bool { return m.TimedOut > 0 }},
+		{"Messages are deferred until later in %s.", func(m *measurement) bool { return m.Deferred > 0 }},
+		{"nsqd discards messages in %s, because a consumer has a sample_rate.", func(m *measurement) bool {
+			return m.isSampled
+		}},
+	} {
+		var names []string
+		for _, m := range all.where(oddity.holds) {
+			names = append(names, m.Subject())
+		}
+		if len(names) > 0 {
+			observations = append(observations, fmt.Sprintf(oddity.format, text.List(names)))
+		}
+	}
+	if held := all.where(func(m *measurement) bool { return m.holder != "" }); len(held) > 0 {
+		observations = append(observations,
+			fmt.Sprintf("%s held messages of %s and finished none.\n  -> To tell slow from stuck, run: %s",
+				held[0].holder, held[0].Subject(), e.rerun(e.Name)))
+	}
+	return observations
+}
+
+// describeSharing says how the consumers of a channel divided its messages. That a channel flows does not mean that
+// the consumer in question gets anything.
+func (e Evidence) describeSharing(all measurements) (observations []string) {
+	shared := all.where(func(m *measurement) bool {
+		return m.Finished > 0 && (m.hasUnlikeConsumers() || e.Name.Topic != "" && len(m.Consumers) > 1)
+	})
+	for _, m := range shared[:min(len(shared), maxExplained)] {
+		var shares []string
+		for _, use := range slices.SortedFunc(maps.Values(m.processes), func(a, b processUse) int {
+			return cmp.Or(cmp.Compare(b.finished, a.finished), cmp.Compare(a.host, b.host),
+				cmp.Compare(a.program, b.program))
+		}) {
+			shares = append(shares, use.String())
+		}
+		observations = append(observations, fmt.Sprintf("Each message of %s goes to only one of its consumers: %s.",
+			m.Subject(), text.List(shares)))
+	}
+	return observations
+}
+
+// hasUnlikeConsumers reports whether different programs consume a channel, or one of its consumers accepts nothing.
+func (m *measurement) hasUnlikeConsumers() bool {
+	programs, hasIdle := map[string]bool{}, false
+	for _, use := range m.processes {
+		programs[use.program], hasIdle = true, hasIdle || use.isIdle()
+	}
+	return len(programs) > 1 || hasIdle
+}
+
+func (u processUse) isIdle() bool { return !u.wasReady && u.finished == 0 }
+
+// String names the consumer and says what it did.
+func (u processUse) String() string {
+	name := u.host
+	if u.program != "" {
+		name += " (" + u.program + ")"
+	}
+	if u.isIdle() {
+		return name + " is not ready (RDY 0)"
+	}
+	return fmt.Sprintf("%s finished %d", name, u.finished)
+}
+
+// describeDrains names the nsqds whose drain has not finished. Their messages flow, but not for much longer.
+func (e Evidence) describeDrains(nsqds []NSQD) []string {
+	var draining []string
+	var published int64
+	for _, n := range nsqds {
+		if !n.Draining || n.State == registry.IsDrained {
+			continue
+		}
+		draining = append(draining, string(n.ID))
+		before := n.First.ByName()
+		for _, topic := range n.Last.Topics {
+			published += publishedBetween(before[topic.Name], topic)
+		}
+	}
+	if len(draining) == 0 {
+		return nil
+	}
+	return []string{
+		fmt.Sprintf("The drain of %s has not finished. In %v, publishers sent %s there.\n",
+			text.List(draining), e.Interval, text.Plural(int(published), "message")) +
+			"  -> Move any remaining publishers. If the drain is not intended, end it: " +
+			text.Command("nsqd undrain", draining[0]),
+	}
+}
+
+// describeCheck repeats the problems that Check has found. Next to findings it keeps only those of peers that do not
+// serve, because a client that knows only such a peer is missing without a trace. It drops these too without a quorum.
+func (e Evidence) describeCheck(findings []Problem) []string {
+	var problems []string
+	for _, f := range e.Check.Findings {
+		if compareLevels(f.Level, api.LevelWarn) >= 0 && (len(findings) == 0 || f.Rule == "peers" && !e.NoQuorum) {
+			problems = append(problems, f.What)
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	observation := "The cluster's checks report: " + problems[0]
+	if len(problems) > 1 {
+		observation += fmt.Sprintf(", and %d more", len(problems)-1)
+	}
+	if len(findings) > 0 {
+		observation += ". A consumer or an nsqd that knows no other peer is cut off"
+	}
+	return []string{observation + ".\n  -> To see what to do: " + text.Command[string]("check")}
+}
+
+// describeNetworks names the addresses that were not tried, if a consumer is missing.
+func (e Evidence) describeNetworks(findings []Problem) []string {
+	lacksConsumer := slices.ContainsFunc(findings, func(p Problem) bool {
+		return slices.Contains(consumerIsMissing, p.Cause)
+	})
+	if !lacksConsumer || e.Network != "" || len(e.Networks) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("lookupd gives other nsqd addresses to consumers in these networks: %s.\n"+
+		"  -> If the consumer is in one of them, run this where it runs: lookupctl why --network %s",
+		text.List(e.Networks), text.Quote(e.Networks[0]))}
+}
