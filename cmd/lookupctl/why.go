@@ -128,7 +128,12 @@ func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
 	t := output.NewTable("CHANNEL", "PUBLISHED", "FINISHED", "REQUEUED", "+TIMED OUT", "BACKLOG", "IN FLIGHT",
 		"DEFERRED", "CONSUMERS")
 	for _, c := range d.Channels {
-		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string { return h.Hostname })
+		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string {
+			if len(c.Consumers) == 1 {
+				return h.Hostname
+			}
+			return fmt.Sprintf("%s finished %d", h.Hostname, h.Finished)
+		})
 		if more := len(hosts) - maxHosts; more > 0 && !allHosts {
 			hosts = append(hosts[:maxHosts], fmt.Sprintf("%d more", more))
 		}

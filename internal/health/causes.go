@@ -90,6 +90,9 @@ func compareCauses(a, b Cause) int {
 // isUpstream reports whether the cause lies with the cluster or an nsqd, and so may explain problems of channels.
 func (c Cause) isUpstream() bool { return compareCauses(c, CauseTopicUnknown) < 0 }
 
+// isFailedLookup reports whether the cause is something that lookupd itself has told a consumer.
+func (c Cause) isFailedLookup() bool { return c == CauseConsumerRefused || c == CauseTopicMisspelled }
+
 var levelOrder = []api.Level{api.LevelOK, api.LevelUnknown, api.LevelWarn, api.LevelCrit}
 
 func compareLevels(a, b api.Level) int {

@@ -89,3 +89,14 @@ func TestWhyPutsALostNSQDBeforeARefusedHost(t *testing.T) {
 		t.Errorf("got %q: %s", causesOf(d), d.Verdict)
 	}
 }
+
+func TestWhyPutsAFailedLookupBeforeTheBacklogOfAnotherTopic(t *testing.T) {
+	backlog := nsqstats.Channel{Depth: 2000}
+	for _, refusal := range []api.Refusal{{Kind: api.ClientConsumer, Topics: []string{"u"}}, {Kind: api.ClientHTTP}} {
+		e := health.Evidence{NSQDs: []health.NSQD{sampled("a:1", backlog, backlog)}}
+		e.Status.Refusals = []api.Refusal{refusal}
+		if d := health.Why(e); causesOf(d) != "consumer_refused no_consumer" || d.Findings[0].Waiting != 0 {
+			t.Errorf("%s: got %+v", refusal.Kind, d.Findings)
+		}
+	}
+}

@@ -23,7 +23,8 @@ type Evidence struct {
 	Check    api.Check
 	NoQuorum bool             // NoQuorum is true if the registry could only be read as stale data.
 	Topic    *api.TopicState  // Topic is the selected topic, or nil if the registry has none.
-	Similar  string           // Similar is an existing topic whose name resembles that of a missing or idle one.
+	Similar  string           // Similar is an existing topic whose name resembles that of the selected one.
+	Strays   []Stray          // Strays lists the topics that may be publishers' misspellings of the selected ones.
 	Networks []string         // Networks lists the networks in which one of the selected nsqds has another address.
 	History  []api.PastChange // History holds the changes that the registry remembers, newest first.
 
@@ -38,6 +39,9 @@ type Evidence struct {
 
 	ClientEvidence
 }
+
+// Stray is a topic that has nsqds but no channel, and nearly the name of a topic with channels.
+type Stray struct{ Topic, Resembles string }
 
 // Diagnosis is the result of Why, and the JSON output of 'lookupctl why'.
 type Diagnosis struct {
@@ -119,39 +123,47 @@ func Why(e Evidence) Diagnosis {
 	return d
 }
 
-// verdictWithoutFindings says that all is well only if messages were published and finished in every channel, and
-// nothing else is worth knowing. Otherwise it says what was seen, since only the operator knows what is normal.
+// blindSpots ends a verdict without findings. Messages that flow do not prove that all of them do.
+const blindSpots = "If messages are missing, compare the table with what you expect. This command cannot see\n" +
+	"publishes that fail or go to an nsqd that lookupd does not know, and cannot tell who should be consuming."
+
+// verdictWithoutFindings says what was seen, since only the operator knows what is normal.
 func (e Evidence) verdictWithoutFindings(all measurements, observations []string) string {
-	flowing := all.where(func(m *measurement) bool { return m.Published > 0 && m.Finished > 0 })
-	channels := fmt.Sprintf("%d of %d channels", len(flowing), len(all))
-	if len(all) == 1 && len(flowing) == 1 {
-		channels = flowing[0].Subject()
-	}
 	var before, after []string
-	switch {
+	switch flowing := all.where(func(m *measurement) bool { return m.Published > 0 && m.Finished > 0 }); {
 	case len(e.NSQDs) == 0:
 		before = []string{"There is nothing to examine: " + noNSQDConnected + ".", "  -> " + connectNSQDs}
 	case len(all) == 0:
 		before = []string{"There is nothing to examine: no nsqd in use has a channel."}
-	case len(observations) == 0:
-		return "All is well: messages were published and finished in " + channels + "."
-	default:
-		if len(flowing) > 0 {
-			before = []string{"Messages were published and finished in " + channels + "."}
+	case len(all) == 1 && len(flowing) == 1:
+		before = []string{"Messages were published and finished in " + flowing[0].Subject() + "."}
+	case len(flowing) > 0:
+		before = []string{
+			fmt.Sprintf("Messages were published and finished in %d of %d channels.", len(flowing), len(all)),
 		}
-		after = []string{"No fault was proven. Check whether you expect what is listed above."}
+	}
+	if len(all) > 0 && len(observations) > 0 {
+		after = []string{"No fault is proven. " + blindSpots}
+	} else if len(all) > 0 {
+		after = []string{"No fault was found. " + blindSpots}
 	}
 	return strings.Join(slices.Concat(before, observations, after), "\n")
 }
 
 // compareProblems puts the worst problem first. At one level, a fault of the cluster or of an nsqd precedes those of
-// channels, which it may have caused.
+// channels, which it may have caused, and so does a client whose lookups fail.
 func compareProblems(a, b Problem) int {
 	if c := compareLevels(b.Level, a.Level); c != 0 {
 		return c
 	}
 	if a.Cause.isUpstream() || b.Cause.isUpstream() {
 		return compareCauses(a.Cause, b.Cause)
+	}
+	if aFails, bFails := a.Cause.isFailedLookup(), b.Cause.isFailedLookup(); aFails != bFails {
+		if aFails {
+			return -1
+		}
+		return 1
 	}
 	return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), compareCauses(a.Cause, b.Cause),
 		cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))

@@ -29,10 +29,11 @@ type ChannelFlow struct {
 	Partial   bool           `json:"partial"` // Partial is true if an nsqd with the topic could not be measured.
 }
 
-// ConsumerHost counts a channel's connections from one host name, as the consumers report it.
+// ConsumerHost sums up a channel's connections from one host name, as the consumers report it.
 type ConsumerHost struct {
 	Hostname    string `json:"hostname"`
 	Connections int    `json:"connections"`
+	Finished    int64  `json:"finished"`
 }
 
 // Subject returns "TOPIC/CHANNEL", or the topic alone.
@@ -123,12 +124,13 @@ func measure(nsqds []NSQD, channel string) measurements {
 	}
 	for _, m := range all {
 		m.Partial, m.Consumers = partial[m.Topic], []ConsumerHost{}
-		connections := map[string]int{}
+		hosts := map[string]ConsumerHost{}
 		for _, use := range m.processes {
-			connections[use.host] += use.connections
+			sum := hosts[use.host]
+			hosts[use.host] = ConsumerHost{use.host, sum.Connections + use.connections, sum.Finished + use.finished}
 		}
-		for _, host := range slices.Sorted(maps.Keys(connections)) {
-			m.Consumers = append(m.Consumers, ConsumerHost{Hostname: host, Connections: connections[host]})
+		for _, name := range slices.Sorted(maps.Keys(hosts)) {
+			m.Consumers = append(m.Consumers, hosts[name])
 		}
 	}
 	return all

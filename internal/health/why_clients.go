@@ -6,9 +6,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // This file has the steps of Why for which the evidence is what the peers have seen of their clients.
@@ -16,6 +18,7 @@ import (
 // ClientEvidence is the part of Evidence that needs admin access. It is empty without it.
 type ClientEvidence struct {
 	Clients []api.Client // Clients holds the clients for which KeepsFailing is true.
+	Served  []api.Client // Served holds the clients for which KeepsPolling is true.
 	// Resembles maps unknown topics that consumers ask for to existing topics with nearly the same name.
 	Resembles map[string]string
 }
@@ -25,6 +28,11 @@ type ClientEvidence struct {
 func KeepsFailing(c api.Client) bool {
 	refusedByAll := c.Result == api.ResultRefused && !c.Reason.IsNoise() && len(c.RefusedBy) == len(c.Peers)
 	return c.Active && c.Requests > 1 && (refusedByAll || c.Result == api.ResultUnknownTopic)
+}
+
+// KeepsPolling reports whether a client looks up an existing topic repeatedly, as a consumer does.
+func KeepsPolling(c api.Client) bool {
+	return c.Active && c.Requests > 1 && c.Result == api.ResultFound
 }
 
 // These are the findings that a refused or mistaken client can explain.
@@ -39,7 +47,7 @@ var (
 // refused is a problem in any case: the registry cannot miss an nsqd that it has never had. Weaker evidence counts only
 // where a consumer is in fact missing.
 func (e Evidence) clientProblems(others []Problem) []Problem {
-	// unread has the topics that lack a consumer. Their problems get the same backlog, so that they are sorted first.
+	// unread has the topics that lack a consumer. Their problems get the same backlog.
 	unread, lacksNSQD := map[string]int64{}, len(e.NSQDs) == 0 && !e.NoRegistry
 	for _, p := range others {
 		if slices.Contains(consumerIsMissing, p.Cause) {
@@ -59,7 +67,7 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 			p.Cause = CauseNSQDRefused
 			p.What += ". If that is an nsqd, consumers do not find its messages, and this diagnosis omits them"
 		case r.Kind == api.ClientHTTP && len(unread) > 0: // Such a client was refused before it named a topic.
-			p.Topic, p.Waiting = e.Name.Topic, slices.Max(slices.Collect(maps.Values(unread)))
+			p.Topic, p.Waiting = e.Name.Topic, unread[e.Name.Topic]
 			p.What += ". This may be why a consumer is missing"
 		default:
 			continue
@@ -179,4 +187,37 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 			"Topics that do not exist keep being looked up: "+text.List(unknown)+".")
 	}
 	return observations
+}
+
+// describeUnconnected names the clients that find a topic in lookupd, but have no connection to any of its nsqds. An
+// nsqd keeps no trace of a consumer that it rejects or that cannot reach it.
+func (e Evidence) describeUnconnected(nsqds []NSQD) []string {
+	type topicHost struct{ topic, address string }
+	connected, listed, unsampled := map[topicHost]bool{}, map[string]bool{}, map[string]bool{}
+	for _, n := range nsqds {
+		for topic, state := range n.Topics {
+			listed[topic] = listed[topic] || state == registry.IsFound
+			unsampled[topic] = unsampled[topic] || n.HTTPErr != nil
+		}
+		for _, topic := range n.Last.Topics {
+			for _, channel := range topic.Channels {
+				for _, c := range channel.Clients {
+					connected[topicHost{topic.Name, c.IP()}] = true
+				}
+			}
+		}
+	}
+	var unconnected []string
+	for _, c := range e.Served {
+		if listed[c.Topic] && !unsampled[c.Topic] && !connected[topicHost{c.Topic, c.Address}] {
+			unconnected = append(unconnected, fmt.Sprintf("%s found %s %v ago",
+				describeClient(c), c.Topic, fromMillis(c.LastMS).Round(time.Second)))
+		}
+	}
+	if len(unconnected) == 0 {
+		return nil
+	}
+	return []string{"Some addresses poll lookupd, but no nsqd of their topic has a consumer from them: " +
+		text.List(unconnected) + ".\n  -> That is normal for a proxy, a monitor or a consumer that has just stopped. " +
+		"Otherwise see its log: it may not reach the nsqds, or be rejected by them (TLS, auth, a limit)"}
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
-	"github.com/lookupd/lookupd/registry"
 )
 
 const (
@@ -37,7 +36,7 @@ func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 		cause = CauseConsumerReconnecting
 	case idle && all(isUnready):
 		cause = CauseConsumerNotReady
-	case registry.IsEphemeral(f.After.Name) && all(isUnsampled) && dropped(f) > max(noise, f.Arrived/10):
+	case all(isUnsampled) && dropped(f) > max(noise, f.Arrived/10, f.Finished/10):
 		cause = CauseMessagesDropped
 	case idle && (f.After.Depth > 0 || f.Before.InFlight > 0 && f.After.InFlight > 0):
 		cause = CauseNoProgress

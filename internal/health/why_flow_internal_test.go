@@ -14,6 +14,8 @@ func TestJudgeFlowIgnoresNoise(t *testing.T) {
 	}{
 		"an ephemeral channel drops nothing": {"c#ephemeral", 100, 100, 0, CauseNone},
 		"an ephemeral channel drops half":    {"c#ephemeral", 100, 50, 0, CauseMessagesDropped},
+		"a durable channel is emptied":       {"c", 100, 50, 0, CauseMessagesDropped},
+		"the counters are read apart":        {"c", 10000, 9900, 0, CauseNone},
 		"two retries of one message":         {"c", 1, 1, 2, CauseNone},
 		"many retries of one message":        {"c", 1, 1, 20, CauseMessagesRequeued},
 	} {

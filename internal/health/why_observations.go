@@ -29,7 +29,8 @@ func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Proble
 		silence = e.describeSilence(unexplained)
 	}
 	return slices.Concat(
-		e.describeFailingClients(findings), e.describeSharing(measured), e.describeDrains(nsqds),
+		e.describeFailingClients(findings), e.describeStrays(), e.describeUnconnected(nsqds),
+		describeSharing(measured), e.describeDrains(nsqds), e.describeRetired(),
 		e.describeOddities(unexplained), silence, e.describeCheck(findings), e.describeNetworks(findings))
 }
 
@@ -98,12 +99,24 @@ func (e Evidence) describeOddities(all measurements) (observations []string) {
 	return observations
 }
 
-// describeSharing says how the consumers of a channel divided its messages. That a channel flows does not mean that
+// describeStrays names the topics to which a publisher may be writing by mistake.
+func (e Evidence) describeStrays() []string {
+	var strays []string
+	for _, s := range e.Strays {
+		strays = append(strays, s.Topic+" instead of "+s.Resembles)
+	}
+	if len(strays) == 0 {
+		return nil
+	}
+	return []string{
+		"A publisher may be writing to a misspelled topic, which has no channel: " + text.List(strays) + ".",
+	}
+}
+
+// describeSharing says how unlike consumers of a channel divided its messages. That a channel flows does not mean that
 // the consumer in question gets anything.
-func (e Evidence) describeSharing(all measurements) (observations []string) {
-	shared := all.where(func(m *measurement) bool {
-		return m.Finished > 0 && (m.hasUnlikeConsumers() || e.Name.Topic != "" && len(m.Consumers) > 1)
-	})
+func describeSharing(all measurements) (observations []string) {
+	shared := all.where(func(m *measurement) bool { return m.Finished > 0 && m.hasUnlikeConsumers() })
 	for _, m := range shared[:min(len(shared), maxExplained)] {
 		var shares []string
 		for _, use := range slices.SortedFunc(maps.Values(m.processes), func(a, b processUse) int {
@@ -164,6 +177,24 @@ func (e Evidence) describeDrains(nsqds []NSQD) []string {
 			"  -> Move any remaining publishers. If the drain is not intended, end it: " +
 			text.Command("nsqd undrain", draining[0]),
 	}
+}
+
+// describeRetired names the nsqds that were drained and have left recently. They were empty, but a publisher that
+// uses HTTP may not have been moved.
+func (e Evidence) describeRetired() []string {
+	var retired []string
+	for i, c := range e.recentHistory() {
+		isBack := func(n NSQD) bool { return n.ID == c.NSQD }
+		if c.Kind == registry.NSQDRemoved && c.NSQD != "" && wasDrained(c.NSQD, e.History[i:]) &&
+			!slices.ContainsFunc(e.NSQDs, isBack) && !slices.Contains(retired, string(c.NSQD)) {
+			retired = append(retired, string(c.NSQD))
+		}
+	}
+	if len(retired) == 0 {
+		return nil
+	}
+	return []string{"Within the last hour, " + text.List(retired) +
+		" left after a drain. A publisher that has not been moved now fails."}
 }
 
 // describeCheck repeats the problems that Check has found. Next to findings it keeps only those of peers that do not

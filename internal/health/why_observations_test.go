@@ -9,6 +9,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // sharedBy returns an nsqd on which each of two consumers finishes its Finished count between the samples.
@@ -32,6 +33,11 @@ func failing(id api.ClientID, reason api.RefusalReason) health.ClientEvidence {
 	return e
 }
 
+func polling(address, topic string) health.ClientEvidence {
+	id := api.ClientID{Address: address, Topic: topic}
+	return health.ClientEvidence{Served: []api.Client{{ClientID: id, LastMS: 3000}}}
+}
+
 func warning(rule, what string) api.Check {
 	return api.Check{Level: api.LevelWarn, Findings: []api.Finding{{Rule: rule, Level: api.LevelWarn, What: what}}}
 }
@@ -46,14 +52,12 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 	staging := nsqstats.Client{Hostname: "staging", UserAgent: "billing/3", Ready: 1, Finished: 30}
 	unready := nsqstats.Client{Hostname: "spare", UserAgent: "billing/2"}
 	type evidence = health.Evidence
-	// An empty text means that all is well.
+	// An empty text means that there is no observation.
 	for name, test := range map[string]struct {
 		evidence        evidence
 		ofAll, ofTopicT string
 	}{
-		"two hosts of one program": {
-			evidence{NSQDs: sharedBy(prod, staging)}, "", "staging (billing) finished 30, prod (billing) finished 1.",
-		},
+		"two hosts of one program": {evidence{NSQDs: sharedBy(prod, staging)}, "", ""},
 		"two programs on one host": {
 			evidence{NSQDs: sharedBy(prod, tail)}, "prod (nsq_tail) finished 30", "prod (billing) finished 1",
 		},
@@ -79,6 +83,20 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 		"an unrelated unknown topic": {
 			evidence{ClientEvidence: failing(api.ClientID{Topic: "other"}, "")}, `"other" by 10.0.0.9`, "",
 		},
+		"a misspelling by a publisher": {
+			evidence{Strays: []health.Stray{{Topic: "T", Resembles: "t"}}}, "T instead of t", "T instead of t",
+		},
+		"a client that polls and is connected": {evidence{ClientEvidence: polling("c", "t")}, "", ""},
+		"a client that only polls": {
+			evidence{ClientEvidence: polling("10.0.0.9", "t")}, "10.0.0.9 found t 3s ago", "10.0.0.9 found t 3s ago",
+		},
+		"a client that polls for a topic without nsqds": {evidence{ClientEvidence: polling("10.0.0.9", "u")}, "", ""},
+		"a retired nsqd": {
+			evidence{History: []api.PastChange{
+				{Kind: registry.NSQDRemoved, NSQD: "x:1"}, {Kind: registry.NSQDDrained, NSQD: "x:1"},
+			}},
+			"x:1 left after a drain", "x:1 left after a drain",
+		},
 		"another network": {evidence{Networks: []string{"outside"}}, "", ""},
 	} {
 		for topic, says := range map[string]string{"": test.ofAll, "t": test.ofTopicT} {
@@ -89,7 +107,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			}
 			d := health.Why(e)
 			if d.Level != api.LevelOK || !strings.Contains(d.Verdict, says) ||
-				strings.Contains(d.Verdict, "All is well") != (says == "") {
+				(len(d.Observations) == 0) != (says == "") {
 				t.Errorf("%s, topic %q: got %s, %q; want %q", name, topic, d.Level, d.Verdict, says)
 			}
 		}

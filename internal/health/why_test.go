@@ -127,7 +127,7 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 				e.NSQDs = []health.NSQD{well}
 			}
 			d := health.Why(e)
-			if causesOf(d) != test.want || strings.Contains(d.Verdict, "All is well") != (test.want == "") {
+			if causesOf(d) != test.want || strings.Contains(d.Verdict, "No fault") != (test.want == "") {
 				t.Errorf("%s, topic %q: got %q, want %q\n%s", test.name, topic, causesOf(d), test.want, d.Verdict)
 			}
 		}
@@ -170,22 +170,23 @@ func TestWhySumsTheFlowOfEachChannel(t *testing.T) {
 	got := health.Why(health.Evidence{NSQDs: []health.NSQD{a, b, unreachable}}).Channels
 	want := []health.ChannelFlow{{
 		Topic: "t", Channel: "c", Published: 28, Finished: 30, Requeued: 2, Backlog: 118, InFlight: 4, Deferred: 6,
-		Consumers: []health.ConsumerHost{{Hostname: "worker 1", Connections: 2}}, Partial: true,
+		Consumers: []health.ConsumerHost{{Hostname: "worker 1", Connections: 2, Finished: 30}}, Partial: true,
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-func TestWhySaysWhatItSawUnlessMessagesFlow(t *testing.T) {
+func TestWhyWithoutFindingsSaysWhatItSaw(t *testing.T) {
 	t.Parallel()
 	with := func(c nsqstats.Channel, change func(*nsqstats.Channel)) nsqstats.Channel {
 		change(&c)
 		return c
 	}
+	const flowing = "published and finished in t/c.\nNo fault"
 	start := consumed(0, 5)
 	for says, samples := range map[string][2]nsqstats.Channel{
-		"All is well":                           {start, consumed(0, 9)},
+		flowing:                                 {start, consumed(0, 9)},
 		"Nothing was published to t in 2s":      {start, start},
 		"Nothing was published":                 {consumed(50, 5), consumed(5, 50)},
 		"Nothing has been published to t since": {consumed(0, 0), consumed(0, 0)},
@@ -202,7 +203,7 @@ func TestWhySaysWhatItSawUnlessMessagesFlow(t *testing.T) {
 		nsqds := []health.NSQD{sampled("a:1", samples[0], samples[1])}
 		d := health.Why(health.Evidence{Interval: 2 * time.Second, NSQDs: nsqds})
 		if d.Level != api.LevelOK || d.Cause != health.CauseNone || !strings.Contains(d.Verdict, says) ||
-			strings.Contains(d.Verdict, "All is well") != (says == "All is well") {
+			(len(d.Observations) == 0) != (says == flowing) || !strings.Contains(d.Verdict, "publishes that fail") {
 			t.Errorf("got %s, %s, %q; want %q", d.Level, d.Cause, d.Verdict, says)
 		}
 	}
@@ -286,7 +287,7 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 		"they have just timed out":   {0, hung{5, 5}, hung{10, 0}, timeOut, "10 timed out and 0 finished"},
 		"both samples fall in a gap": {0, hung{10, 0}, hung{15, 0}, timeOut, "15 timed out and 0 finished"},
 		"it used to work":            {1000, hung{7, 1}, hung{8, 1}, timeOut, "1 timed out and 0 finished on one"},
-		"its timeouts are past":      {0, hung{10, 0}, hung{10, 0}, none, "All is well"},
+		"its timeouts are past":      {0, hung{10, 0}, hung{10, 0}, none, "in t/c.\nNo fault"},
 		"nothing has timed out yet": {
 			1000,
 			hung{0, 5},

@@ -4,6 +4,7 @@ package nsqstats
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 )
@@ -63,6 +64,12 @@ type (
 
 // Host returns the host name that the client has reported, or else its address. A client can report any text.
 func (c Client) Host() string { return oneLine(cmp.Or(c.Hostname, c.RemoteAddress)) }
+
+// IP returns the client's source address without the port, or "" for a Unix socket.
+func (c Client) IP() string {
+	ip, _, _ := net.SplitHostPort(c.RemoteAddress)
+	return ip
+}
 
 // Program returns the first product name of the client's user agent, without its version.
 func (c Client) Program() string {

@@ -183,24 +183,25 @@ func TestWhyNamesARefusedConsumerAndAMisspelledTopic(t *testing.T) {
 	}
 }
 
-func TestWhyShowsConsumersThatNoNSQDHasSeen(t *testing.T) {
+func TestWhyShowsWhatNoNSQDHasSeen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	p, file := startWithToken(t, w)
+	p := w.cluster(1).Peers[0]
 	d := w.nsqd("nsqd", p.TCPAddress())
-	d.publish(t, "orders", "x")
-	d.publish(t, "orderz2", "x")
-	d.publish(t, "payments", "x")
-	pollWithToken(t, p, "orders", newLookupToken)
-	pollWithToken(t, p, "ordres", newLookupToken)
-	ctl := "lookupctl -y -a " + p.HTTPAddress() + " --token-file " + file
+	for _, topic := range []string{"orders", "Orders", "payments"} {
+		d.publish(t, topic, "x")
+	}
+	pollWithToken(t, p, "orders", "")
+	pollWithToken(t, p, "ordres", "")
+	ctl := "lookupctl -y -a " + p.HTTPAddress()
 	w.mustShell(ctl + " nsqd address '*' outside 127.0.0.2")
 	for topic, wants := range map[string][]string{
-		"orders":   {`"ordres", which resembles orders, by 127.0.0.1`, "A topic with a similar name exists: orderz2"},
-		"payments": {"lookupctl why --network outside"},
+		"orders":   {`"ordres", which resembles orders, by 127.0.0.1`, "Orders instead of orders"},
+		"payments": {"lookupctl why --network outside", "a consumer from them: 127.0.0.1 (monitor) found payments"},
 	} {
 		eventually(t, func(context.Context) error {
-			printed := w.mustShell(ctl + " why --interval=1s " + topic)
+			lookUpAs(t, p, "payments", "monitor")
+			printed := w.mustShell(ctl + " why -o wide --interval=1s " + topic)
 			for _, want := range wants {
 				if !strings.Contains(printed, want) {
 					return fmt.Errorf("no %q in %s", want, printed)

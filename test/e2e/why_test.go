@@ -604,6 +604,22 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
+		name: "a job empties the channel", cause: health.CauseMessagesDropped, says: "did not finish.*/channel/empty",
+		stage: func(s *scene) remedy {
+			s.offer(s.a)
+			// The consumer finishes nothing, because nsqd can panic if FIN races with emptying the channel.
+			disconnect := s.subscribe(s.a, subscriber{ready: 1})
+			s.stream(s.a, 20, 50*time.Millisecond)
+			stop := s.every(100*time.Millisecond, func(ctx context.Context) {
+				path := "/channel/empty?topic=" + s.topic + "&channel=" + s.channel
+				if _, err := withQuorum(ctx, http.MethodPost, s.a.url(path), ""); err != nil && ctx.Err() == nil {
+					s.t.Error(err)
+				}
+			})
+			return func(string) { stop(); disconnect(); s.consume(s.a) }
+		},
+	},
+	{
 		name: "handler is stuck before its first timeout", cause: health.CauseNoProgress,
 		says: `slow or stuck.*Look at consumer at 127\S+ \(test\).*--interval 1m10s`,
 		stage: func(s *scene) remedy {

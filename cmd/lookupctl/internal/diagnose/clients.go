@@ -15,7 +15,7 @@ import (
 // maxUnknownTopics limits how many unknown names are compared with the topics.
 const maxUnknownTopics = 100
 
-// readClients returns what the peers have seen of failing clients.
+// readClients returns what the peers have seen of their clients.
 func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e health.ClientEvidence) {
 	sampled := map[string]bool{}
 	for _, n := range nsqds {
@@ -24,7 +24,13 @@ func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e heal
 		}
 	}
 	list, _ := c.Lookupd.Clients(ctx, client.Filter{}) // The diagnosis works without admin access.
-	e.Clients = slices.DeleteFunc(list.Clients, func(c api.Client) bool { return !health.KeepsFailing(c) })
+	for _, seen := range list.Clients {
+		if health.KeepsFailing(seen) {
+			e.Clients = append(e.Clients, seen)
+		} else if health.KeepsPolling(seen) {
+			e.Served = append(e.Served, seen)
+		}
+	}
 	e.Resembles = map[string]string{}
 	topics, compared := slices.Sorted(maps.Keys(sampled)), map[string]bool{}
 	for _, consumer := range e.Clients {
@@ -36,6 +42,28 @@ func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e heal
 		}
 	}
 	return e
+}
+
+// findStrays returns the topics without channels that may be misspellings of the selected topic, or of any if the
+// name is empty.
+func findStrays(topics []api.TopicCounts, selected string) (strays []health.Stray) {
+	var consumed, unconsumed []string
+	for _, t := range topics {
+		if t.Channels > 0 && (selected == "" || t.Name == selected) {
+			consumed = append(consumed, t.Name)
+		} else if t.Channels == 0 && t.Producers > 0 {
+			unconsumed = append(unconsumed, t.Name)
+		}
+	}
+	if selected == "" {
+		unconsumed = unconsumed[:min(len(unconsumed), maxUnknownTopics)]
+	}
+	for _, name := range unconsumed {
+		if topic := intended(name, consumed); topic != "" {
+			strays = append(strays, health.Stray{Topic: name, Resembles: topic})
+		}
+	}
+	return strays
 }
 
 // intended returns the topic of which an unknown name may be a misspelling, or "". Names that differ only in digits are

@@ -80,9 +80,12 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if err := c.readHealth(ctx, &e); err != nil {
 		return e, err
 	}
-	if err := c.readHistory(ctx, &e); err != nil {
+	c.readTopics(ctx, &e)
+	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
+	if err != nil {
 		return e, err
 	}
+	e.History = history.Changes
 	e.ClientEvidence, e.Networks = c.readClients(ctx, e.NSQDs), c.readNetworks(ctx, e.NSQDs)
 	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
 	return e, ctx.Err()
@@ -114,28 +117,23 @@ func (c Collector) readNetworks(ctx context.Context, nsqds []health.NSQD) (netwo
 	return slices.Compact(networks)
 }
 
-// readHistory adds what explains a missing topic or nsqd.
-func (c Collector) readHistory(ctx context.Context, e *health.Evidence) error {
-	received := func(n health.NSQD) bool { return n.Last.Messages() > n.First.Messages() }
-	if c.Name.Topic != "" && (e.Topic == nil || !slices.ContainsFunc(e.NSQDs, received)) {
-		topics, _, _ := c.Lookupd.Topics(ctx) // The diagnosis works without a suggestion.
-		others := slices.DeleteFunc(topics, func(topic string) bool { return topic == c.Name.Topic })
-		e.Similar = nearest.Of(c.Name.Topic, others, maxTypos)
-	}
-	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
-	e.History = history.Changes
-	isAcknowledgement := func(c api.PastChange) bool { return c.Kind == registry.TopicAcknowledged }
-	if !slices.ContainsFunc(e.History, isAcknowledgement) {
-		return err
-	}
-	page, err := c.Lookupd.TopicCounts(ctx, "none", "") // The history does not say whose loss was acknowledged.
-	e.Acknowledged = map[registry.ProducerID]bool{}
+// readTopics adds what the other topics reveal: similar names, and the losses that an operator has acknowledged. The
+// history does not say whose loss that was.
+func (c Collector) readTopics(ctx context.Context, e *health.Evidence) {
+	page, _ := c.Lookupd.TopicCounts(ctx, "", "") // The diagnosis works without them.
+	e.Strays, e.Acknowledged = findStrays(page.Topics, c.Name.Topic), map[registry.ProducerID]bool{}
+	var others []string
 	for _, topic := range page.Topics {
 		if topic.Absence != nil && topic.Absence.Acknowledged {
 			e.Acknowledged[topic.Absence.NSQD] = true
 		}
+		if topic.Name != c.Name.Topic {
+			others = append(others, topic.Name)
+		}
 	}
-	return err
+	if c.Name.Topic != "" {
+		e.Similar = nearest.Of(c.Name.Topic, others, maxTypos)
+	}
 }
 
 // registrations holds the state of each selected topic on each nsqd. A single topic is listed by the nsqds' IDs.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 
@@ -81,8 +80,7 @@ func (m *Migration) connectedConsumers(ctx context.Context) ([]Consumer, error) 
 		for _, topic := range s.Topics {
 			for _, channel := range topic.Channels {
 				for _, c := range channel.Clients {
-					address, _, _ := net.SplitHostPort(c.RemoteAddress) // It is empty for a Unix socket.
-					key := Consumer{Topic: topic.Name, Channel: channel.Name, Address: address, Hostname: c.Hostname}
+					key := Consumer{Topic: topic.Name, Channel: channel.Name, Address: c.IP(), Hostname: c.Hostname}
 					found[key] = true
 				}
 			}
