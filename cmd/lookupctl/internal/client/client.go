@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -162,8 +163,11 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 	if failed != nil {
 		return failed, nil
 	}
-	return nil, fmt.Errorf("no peer answers: %w; is lookupd running there? -a names other addresses",
-		errors.Join(errs...))
+	err, advice := errors.Join(errs...), "is lookupd running there? -a names other addresses"
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+		advice = "renew the certificate, or correct this host's clock: docs/runbooks/CertificateEnds.md"
+	}
+	return nil, fmt.Errorf("no peer answers: %w; %s", err, advice)
 }
 
 func (c *Client) newRequest(ctx context.Context, method, address, path string, body []byte) (*http.Request, error) {

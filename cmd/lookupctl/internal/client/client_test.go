@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,5 +49,18 @@ func TestForbiddenRequestIsRetriedFromLoopback(t *testing.T) {
 	}
 	if tested == 0 {
 		testutil.SkipMissing(t, "a network address other than loopback")
+	}
+}
+
+func TestExpiredCertificateIsNotMistakenForAStoppedPeer(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	transport := server.Client().Transport.(*http.Transport)
+	transport.TLSClientConfig.Time = func() time.Time { return server.Certificate().NotAfter.Add(time.Hour) }
+	c := &Client{Addresses: []string{server.URL}, Timeout: time.Minute, Transport: transport}
+	_, err := c.Do(t.Context(), http.MethodGet, "/", nil)
+	if got := fmt.Sprint(err); !strings.Contains(got, "renew the certificate") || strings.Contains(got, "running") {
+		t.Errorf("got %s", got)
 	}
 }
