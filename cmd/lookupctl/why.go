@@ -129,7 +129,7 @@ func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
 		"DEFERRED", "CONSUMERS")
 	for _, c := range d.Channels {
 		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string {
-			if len(c.Consumers) == 1 {
+			if len(c.Consumers) == 1 || !c.HasShares() {
 				return h.Hostname
 			}
 			return fmt.Sprintf("%s finished %d", h.Hostname, h.Finished)

@@ -9,7 +9,7 @@ import (
 
 func TestFlowTableListsAllHostsOnlyOnRequest(t *testing.T) {
 	var d health.Diagnosis
-	d.Channels = make([]health.ChannelFlow, 1)
+	d.Channels = []health.ChannelFlow{{Finished: 35}}
 	for _, host := range []string{"a", "b", "c", "d", "e"} {
 		d.Channels[0].Consumers = append(d.Channels[0].Consumers, health.ConsumerHost{Hostname: host, Finished: 7})
 	}
@@ -21,5 +21,14 @@ func TestFlowTableListsAllHostsOnlyOnRequest(t *testing.T) {
 		if got := fmt.Sprint(row[len(row)-1]); got != want {
 			t.Errorf("allHosts=%t: the consumers are %q, want %q", allHosts, got, want)
 		}
+	}
+}
+
+func TestFlowTableOmitsSharesThatClosedConnectionsHaveFalsified(t *testing.T) {
+	consumers := []health.ConsumerHost{{Hostname: "a"}, {Hostname: "b", Finished: 30}}
+	d := health.Diagnosis{Channels: []health.ChannelFlow{{Finished: 80, Consumers: consumers}}}
+	row := flowTable(d, true).Rows[0]
+	if got := fmt.Sprint(row[len(row)-1]); got != "a, b" {
+		t.Errorf("the consumers are %q", got)
 	}
 }

@@ -115,7 +115,8 @@ var rules = []rule{
 	},
 	{
 		name: "missing", run: checkMissingNSQDs, lacks: lacksQuorum, runbook: "NSQDMissing",
-		passed: "no nsqd runs without being registered", redacted: "an nsqd runs, but is registered at no peer",
+		passed:   "no peer has found an unregistered nsqd running",
+		redacted: "an nsqd runs, but is registered at no peer",
 	},
 	clientsRule,
 	{name: "limits", run: checkLimits, lacks: lacksQuorum, runbook: "LimitNear", passed: "no limit is used to 80 %"},

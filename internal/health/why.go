@@ -124,8 +124,8 @@ func Why(e Evidence) Diagnosis {
 }
 
 // blindSpots ends a verdict without findings. Messages that flow do not prove that all of them do.
-const blindSpots = "If messages are missing, compare the table with what you expect. This command cannot see\n" +
-	"publishes that fail or go to an nsqd that lookupd does not know, and cannot tell who should be consuming."
+const blindSpots = "If messages are missing, compare the table with what you expect.\n" +
+	"This command cannot see earlier losses, publishes that fail or go to an unknown nsqd, or who should be consuming."
 
 // verdictWithoutFindings says what was seen, since only the operator knows what is normal.
 func (e Evidence) verdictWithoutFindings(all measurements, observations []string) string {
@@ -143,9 +143,9 @@ func (e Evidence) verdictWithoutFindings(all measurements, observations []string
 		}
 	}
 	if len(all) > 0 && len(observations) > 0 {
-		after = []string{"No fault is proven. " + blindSpots}
+		after = []string{fmt.Sprintf("No fault is proven by these %v. %s", e.Interval, blindSpots)}
 	} else if len(all) > 0 {
-		after = []string{"No fault was found. " + blindSpots}
+		after = []string{fmt.Sprintf("No fault showed in these %v. %s", e.Interval, blindSpots)}
 	}
 	return strings.Join(slices.Concat(before, observations, after), "\n")
 }

@@ -39,6 +39,15 @@ type ConsumerHost struct {
 // Subject returns "TOPIC/CHANNEL", or the topic alone.
 func (c ChannelFlow) Subject() string { return strings.TrimSuffix(c.Topic+"/"+c.Channel, "/") }
 
+// HasShares reports whether the Finished counts of Consumers are complete. nsqd forgets that of a closed connection.
+func (c ChannelFlow) HasShares() bool {
+	var sum int64
+	for _, host := range c.Consumers {
+		sum += host.Finished
+	}
+	return sum == c.Finished
+}
+
 // measurement is a ChannelFlow with the details that only the verdict needs.
 type measurement struct {
 	ChannelFlow

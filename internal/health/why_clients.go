@@ -43,6 +43,10 @@ var (
 	nsqdIsMissing = []Cause{CauseNSQDUnregistered, CauseNSQDGone, CauseTopicUnknown, CauseTopicUnused}
 )
 
+func lacksConsumer(findings []Problem) bool {
+	return slices.ContainsFunc(findings, func(p Problem) bool { return slices.Contains(consumerIsMissing, p.Cause) })
+}
+
 // clientProblems explains the other findings with what the peers have seen. A consumer or an nsqd that keeps being
 // refused is a problem in any case: the registry cannot miss an nsqd that it has never had. Weaker evidence counts only
 // where a consumer is in fact missing.
@@ -93,7 +97,7 @@ func refusalProblem(reason api.RefusalReason, what, from string) Problem {
 func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
 	reasons := map[string]api.RefusalReason{}
 	for _, c := range e.Clients {
-		if _, lacksConsumer := unread[c.Topic]; lacksConsumer && c.Result == api.ResultRefused {
+		if _, isUnread := unread[c.Topic]; isUnread && c.Result == api.ResultRefused {
 			reasons[c.Topic] = c.Reason
 		}
 	}
@@ -117,7 +121,7 @@ func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
 func (e Evidence) misspellings(unread map[string]int64) (found []Problem) {
 	for _, asked := range slices.Sorted(maps.Keys(e.Resembles)) {
 		topic := e.Resembles[asked]
-		if waiting, lacksConsumer := unread[topic]; lacksConsumer {
+		if waiting, isUnread := unread[topic]; isUnread {
 			from := e.listClients(func(c api.Client) bool { return c.Topic == asked && c.Reason == "" })
 			found = append(found, Problem{
 				Cause: CauseTopicMisspelled, Level: api.LevelWarn, Topic: topic, Waiting: waiting,
@@ -156,19 +160,23 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 	reported := func(cause Cause, topic string) bool {
 		return slices.ContainsFunc(findings, func(p Problem) bool { return p.Cause == cause && p.Topic == topic })
 	}
+	// A missing consumer may be asking for any name, such as that of its channel.
+	showsAllUnknown := e.Name.Topic == "" || lacksConsumer(findings)
 	var refused, unknown []string
 	for _, c := range e.Clients {
 		similar := e.Resembles[c.Topic]
 		switch {
 		case c.Kind == api.ClientPeer:
-		case e.Name.Topic != "" && c.Topic != "" && c.Topic != e.Name.Topic && similar != e.Name.Topic:
 		case c.Result == api.ResultUnknownTopic && similar == "":
-			unknown = append(unknown, fmt.Sprintf("%q by %s", c.Topic, describeClient(c)))
+			if showsAllUnknown || c.Topic == e.Name.Topic {
+				unknown = append(unknown, fmt.Sprintf("%q by %s", c.Topic, describeClient(c)))
+			}
 		case c.Result == api.ResultUnknownTopic:
 			if !reported(CauseTopicMisspelled, similar) {
 				unknown = slices.Insert(unknown, 0,
 					fmt.Sprintf("%q, which resembles %s, by %s", c.Topic, similar, describeClient(c)))
 			}
+		case e.Name.Topic != "" && c.Topic != "" && c.Topic != e.Name.Topic:
 		case c.Kind == api.ClientNSQD:
 			if !reported(CauseNSQDRefused, "") {
 				refused = append(refused, c.Address+" at the port for nsqds ("+DescribeRefusal(c.Reason)+")")

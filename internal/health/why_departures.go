@@ -119,7 +119,8 @@ func (e Evidence) departureProblems(departures []Departure) []Problem {
 		switch {
 		case e.Running[d.ID] || slices.Contains(e.missing(), d.ID):
 			p.Cause, p.Next = CauseNSQDUnregistered, registerAgain
-			p.What = fmt.Sprintf("%s runs, but is registered at no peer, so consumers do not find it", d.ID)
+			p.What = fmt.Sprintf("%s runs, but is registered at no peer under this address. "+
+				"Unless it now announces another, consumers do not find it", d.ID)
 		case d.Lost.Topics > 0:
 			p.Cause, p.Command = CauseNSQDGone, e.acknowledge(d.ID)
 			p.What = fmt.Sprintf("%s: the last one, %s, left at %s", findNoNSQD(d.Lost), d.ID, e.ago(d.At))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
@@ -12,6 +13,9 @@ import (
 )
 
 // This file has the observations of a diagnosis: facts that may or may not be the cause, and that Why only shows.
+
+// longDelay is the time in a queue from which a message counts as late.
+const longDelay = time.Minute
 
 // observe returns the observations that the findings do not cover. One topic's finding must not hide another's
 // incident, so they are made with or without findings.
@@ -25,13 +29,14 @@ func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Proble
 		return m.Partial || explained[name] || explained[registry.Name{Topic: name.Topic}]
 	})
 	var silence []string
-	if len(findings) == 0 || e.Name.Topic != "" { // Among many topics some are always idle, and the table shows which.
+	if len(findings) == 0 || e.Name.Topic != "" || len(measured) <= text.MaxListed { // Of many, some are always idle.
 		silence = e.describeSilence(unexplained)
 	}
 	return slices.Concat(
 		e.describeFailingClients(findings), e.describeStrays(), e.describeUnconnected(nsqds),
-		describeSharing(measured), e.describeDrains(nsqds), e.describeRetired(),
-		e.describeOddities(unexplained), silence, e.describeCheck(findings), e.describeNetworks(findings))
+		describeSharing(measured), e.describeDrains(nsqds), e.describeRecentDepartures(nsqds),
+		e.describeOddities(unexplained), silence, e.describeDelays(unexplained),
+		e.describeCheck(findings), e.describeNetworks(findings))
 }
 
 // describeSilence returns the observations about the topics to which nothing was published.
@@ -116,7 +121,7 @@ func (e Evidence) describeStrays() []string {
 // describeSharing says how unlike consumers of a channel divided its messages. That a channel flows does not mean that
 // the consumer in question gets anything.
 func describeSharing(all measurements) (observations []string) {
-	shared := all.where(func(m *measurement) bool { return m.Finished > 0 && m.hasUnlikeConsumers() })
+	shared := all.where(func(m *measurement) bool { return m.Finished > 0 && m.HasShares() && m.hasUnlikeConsumers() })
 	for _, m := range shared[:min(len(shared), maxExplained)] {
 		var shares []string
 		for _, use := range slices.SortedFunc(maps.Values(m.processes), func(a, b processUse) int {
@@ -179,22 +184,57 @@ func (e Evidence) describeDrains(nsqds []NSQD) []string {
 	}
 }
 
-// describeRetired names the nsqds that were drained and have left recently. They were empty, but a publisher that
-// uses HTTP may not have been moved.
-func (e Evidence) describeRetired() []string {
+// describeRecentDepartures names the nsqds that have left recently and are no finding, because they were drained or are
+// back. Samples that are taken afterwards show no trace of either.
+func (e Evidence) describeRecentDepartures(nsqds []NSQD) (observations []string) {
+	isConnected, isSelected := map[registry.ProducerID]bool{}, map[registry.ProducerID]bool{}
+	for _, n := range e.NSQDs {
+		isConnected[n.ID] = true
+	}
+	for _, n := range nsqds {
+		isSelected[n.ID] = true
+	}
 	var retired []string
+	returns := map[registry.ProducerID]int{}
 	for i, c := range e.recentHistory() {
-		isBack := func(n NSQD) bool { return n.ID == c.NSQD }
-		if c.Kind == registry.NSQDRemoved && c.NSQD != "" && wasDrained(c.NSQD, e.History[i:]) &&
-			!slices.ContainsFunc(e.NSQDs, isBack) && !slices.Contains(retired, string(c.NSQD)) {
+		if c.Kind != registry.NSQDRemoved || c.NSQD == "" {
+			continue
+		}
+		if drained := wasDrained(c.NSQD, e.History[i:]); !drained && isSelected[c.NSQD] {
+			returns[c.NSQD] += c.Count
+		} else if drained && !isConnected[c.NSQD] && !slices.Contains(retired, string(c.NSQD)) {
 			retired = append(retired, string(c.NSQD))
 		}
 	}
-	if len(retired) == 0 {
+	var returned []string
+	for _, id := range slices.Sorted(maps.Keys(returns)) {
+		returned = append(returned, fmt.Sprintf("%s (%s)", id, text.Plural(returns[id], "time")))
+	}
+	if len(returned) > 0 {
+		observations = append(observations, "These nsqds have recently left and returned: "+text.List(returned)+
+			". One that crashes or is killed loses the messages in its memory.\n  -> To see when: "+
+			text.Command[string]("events"))
+	}
+	if len(retired) > 0 {
+		observations = append(observations, "Within the last hour, "+text.List(retired)+
+			" left after a drain. A publisher that has not been moved now fails.")
+	}
+	return observations
+}
+
+// describeDelays names the channels whose queue delays new messages, even if it shrinks.
+func (e Evidence) describeDelays(all measurements) []string {
+	var delays []string
+	for _, m := range all.where(func(m *measurement) bool { return m.Finished > 0 }) {
+		queued := float64(m.Backlog - m.InFlight - m.Deferred)
+		if seconds := queued / float64(m.Finished) * e.Interval.Seconds(); seconds >= longDelay.Seconds() {
+			delays = append(delays, fmt.Sprintf("%.0f min in %s", seconds/60, m.Subject()))
+		}
+	}
+	if len(delays) == 0 {
 		return nil
 	}
-	return []string{"Within the last hour, " + text.List(retired) +
-		" left after a drain. A publisher that has not been moved now fails."}
+	return []string{"At the measured rate, a new message waits behind the backlog for " + text.List(delays) + "."}
 }
 
 // describeCheck repeats the problems that Check has found. Next to findings it keeps only those of peers that do not
@@ -221,10 +261,7 @@ func (e Evidence) describeCheck(findings []Problem) []string {
 
 // describeNetworks names the addresses that were not tried, if a consumer is missing.
 func (e Evidence) describeNetworks(findings []Problem) []string {
-	lacksConsumer := slices.ContainsFunc(findings, func(p Problem) bool {
-		return slices.Contains(consumerIsMissing, p.Cause)
-	})
-	if !lacksConsumer || e.Network != "" || len(e.Networks) == 0 {
+	if !lacksConsumer(findings) || e.Network != "" || len(e.Networks) == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("lookupd gives other nsqd addresses to consumers in these networks: %s.\n"+

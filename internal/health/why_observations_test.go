@@ -97,6 +97,10 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			}},
 			"x:1 left after a drain", "x:1 left after a drain",
 		},
+		"an nsqd that keeps crashing": {
+			evidence{History: []api.PastChange{{Kind: registry.NSQDRemoved, NSQD: "a:1", Count: 5}}},
+			"left and returned: a:1 (5 times)", "left and returned: a:1 (5 times)",
+		},
 		"another network": {evidence{Networks: []string{"outside"}}, "", ""},
 	} {
 		for topic, says := range map[string]string{"": test.ofAll, "t": test.ofTopicT} {
@@ -164,5 +168,28 @@ func TestHealthChecksAreNoFailingClients(t *testing.T) {
 		if got := health.KeepsFailing(c); got != want {
 			t.Errorf("%s: got %t", reason, got)
 		}
+	}
+}
+
+func TestWhyShowsAStoppedPublisherNextToAnotherTopicsFinding(t *testing.T) {
+	t.Parallel()
+	forgotten := sampled("b:1", nsqstats.Channel{Depth: 5}, nsqstats.Channel{Depth: 5})
+	forgotten.First.Topics[0].Name, forgotten.Last.Topics[0].Name = "u", "u"
+	forgotten.Topics = map[string]registry.NSQDState{"u": registry.IsFound}
+	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", consumed(0, 5), consumed(0, 5)), forgotten}})
+	if causesOf(d) != "no_consumer" || !strings.Contains(d.Verdict, "Nothing was published to t in") {
+		t.Errorf("got %q: %s", causesOf(d), d.Verdict)
+	}
+}
+
+func TestWhyShowsAnyUnknownTopicIfAConsumerIsMissing(t *testing.T) {
+	t.Parallel()
+	d := health.Why(health.Evidence{
+		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
+		NSQDs:          []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})},
+		ClientEvidence: failing(api.ClientID{Topic: "c"}, ""),
+	})
+	if !strings.Contains(d.Verdict, `"c" by 10.0.0.9`) {
+		t.Error(d.Verdict)
 	}
 }

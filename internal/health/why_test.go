@@ -194,6 +194,7 @@ func TestWhyWithoutFindingsSaysWhatItSaw(t *testing.T) {
 		"The backlog grew": {
 			start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Messages, c.InFlight = 509, 500 }),
 		},
+		"for 46 min in t/c":    {consumed(150_039, 5), consumed(150_000, 114)},
 		"were requeued":        {start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Requeued = 1 })},
 		"deferred until later": {start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Deferred = 4 })},
 		"has a sample_rate": {
