@@ -10,7 +10,8 @@ import (
 
 var clientsRule = rule{
 	name: "clients", run: checkRefusals, lacks: lacksClients, runbook: "ClientsRefused",
-	passed: "no client keeps being refused", redacted: "lookupd keeps refusing clients",
+	passed:   "no address keeps getting only refusals for a topic or port",
+	redacted: "lookupd keeps refusing clients",
 }
 
 // refusalTexts has, for each reason, a short description and what to do about it.

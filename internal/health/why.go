@@ -169,14 +169,27 @@ func compareProblems(a, b Problem) int {
 		cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
 }
 
-// Explain states the first findings and observations, up to a limit for each, and counts the rest. It also states the
-// worst finding about an nsqd or the cluster, which those of many channels would otherwise hide.
+// Explain states the worst findings and the first observations, up to a limit for each, and counts the rest. It prefers
+// findings with different causes, and always states the worst one about an nsqd or the cluster, so that many channels
+// with one problem do not hide another.
 func (d Diagnosis) Explain(limit int) string {
+	var firsts, repeats []int
+	seen := map[Cause]bool{}
+	for i, p := range d.Findings {
+		if seen[p.Cause] {
+			repeats = append(repeats, i)
+		} else {
+			seen[p.Cause], firsts = true, append(firsts, i)
+		}
+	}
+	stated := map[int]bool{slices.IndexFunc(d.Findings, func(p Problem) bool { return p.Cause.isUpstream() }): true}
+	for _, i := range slices.Concat(firsts, repeats)[:min(limit, len(d.Findings))] {
+		stated[i] = true
+	}
 	var lines, rest []string
 	omitted := map[Cause]int{}
-	upstream := slices.IndexFunc(d.Findings, func(p Problem) bool { return p.Cause.isUpstream() })
 	for i, p := range d.Findings {
-		if i < limit || i == upstream {
+		if stated[i] {
 			lines = append(lines, p.What+".", "  -> "+p.advice())
 		} else {
 			omitted[p.Cause]++
@@ -218,7 +231,11 @@ func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Pro
 		rows = append(rows, row)
 	}
 	for _, d := range departures {
-		rows = append(rows, DiagnosedNSQD{ID: d.ID, Lookups: "left " + e.ago(d.At)})
+		row := DiagnosedNSQD{ID: d.ID, Lookups: "left"}
+		if d.At != 0 {
+			row.Lookups += " " + e.ago(d.At)
+		}
+		rows = append(rows, row)
 	}
 	rank := map[registry.ProducerID]int{} // An nsqd without findings has rank 0.
 	for i, p := range slices.Backward(findings) {

@@ -188,16 +188,16 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 		problem.Next = fmt.Sprintf("Unless it postpones messages on purpose, look for errors in the log of %s",
 			f.consumer)
 	case CauseMessagesDropped:
-		if !registry.IsEphemeral(f.Channel) {
+		if !registry.IsEphemeral(f.Topic) && !registry.IsEphemeral(f.Channel) {
 			problem.What = fmt.Sprintf("Messages disappear from %s on %s. In %v, %d left that its connected "+
 				"consumers did not finish", channel, where, p.Interval, f.dropped)
 			problem.Next = "Search nsqd's log for /channel/empty, and for consumers that connect only briefly"
 			return
 		}
-		problem.What = fmt.Sprintf("Ephemeral %s discards messages on %s. It dropped %d of %d in %v",
+		problem.What = fmt.Sprintf("nsqd discards messages of %s on %s. It dropped %d of %d in %v",
 			channel, where, f.dropped, f.arrived, p.Interval)
-		problem.Next = "nsqd drops what exceeds its -mem-queue-size. If every message matters, " +
-			"add consumers, or use a channel that is not ephemeral"
+		problem.Next = "An ephemeral topic or channel drops what exceeds nsqd's -mem-queue-size. " +
+			"If every message matters, add consumers, raise that flag, or use names that are not ephemeral"
 	case CauseBacklogGrowing:
 		problem.What = fmt.Sprintf("The backlog of %s did not shrink on %s. In %v, %d arrived and %d finished",
 			channel, where, p.Interval, f.arrived, f.finished)

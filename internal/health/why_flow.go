@@ -108,7 +108,7 @@ func Inconclusive(first, last nsqstats.Stats, channel string) bool {
 			}
 			earlier, _ := before[topic.Name].Channel(c.Name)
 			switch cause, _ := judgeFlow(nsqstats.FlowBetween(earlier, c)); cause {
-			case CauseNoProgress, CauseBacklogGrowing, CauseConsumerReconnecting:
+			case CauseNoProgress, CauseBacklogGrowing, CauseConsumerReconnecting, CauseMessagesDropped:
 				return true
 			case CauseNoConsumer, CauseConsumerNotReady:
 				if len(earlier.Clients) != len(c.Clients) {

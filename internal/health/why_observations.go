@@ -35,8 +35,8 @@ func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Proble
 	return slices.Concat(
 		e.describeFailingClients(findings), e.describeStrays(), e.describeUnconnected(nsqds),
 		describeSharing(measured), e.describeDrains(nsqds), e.describeRecentDepartures(nsqds),
-		e.describeOddities(unexplained), silence, e.describeDelays(unexplained),
-		e.describeCheck(findings), e.describeNetworks(findings))
+		describeMissedShares(measured, unexplained), e.describeOddities(unexplained), silence,
+		e.describeDelays(unexplained), e.describeCheck(findings), e.describeNetworks(findings))
 }
 
 // describeSilence returns the observations about the topics to which nothing was published.
@@ -220,6 +220,23 @@ func (e Evidence) describeRecentDepartures(nsqds []NSQD) (observations []string)
 			" left after a drain. A publisher that has not been moved now fails.")
 	}
 	return observations
+}
+
+// describeMissedShares names the channels that got fewer messages than others of their topic. For an ephemeral channel
+// that is no finding, because tools such as nsq_tail often read only one nsqd.
+func describeMissedShares(all, unexplained measurements) []string {
+	most := map[string]int64{}
+	for _, m := range all {
+		most[m.Topic] = max(most[m.Topic], m.Published)
+	}
+	var missed []string
+	for _, m := range unexplained.where(func(m *measurement) bool { return m.Published < most[m.Topic] }) {
+		missed = append(missed, fmt.Sprintf("%s got %d of %d", m.Subject(), m.Published, most[m.Topic]))
+	}
+	if len(missed) == 0 {
+		return nil
+	}
+	return []string{"A channel misses the messages of nsqds on which it does not exist: " + text.List(missed) + "."}
 }
 
 // describeDelays names the channels whose queue delays new messages, even if it shrinks.

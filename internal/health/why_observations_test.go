@@ -47,6 +47,11 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 	flowing := sampled("a:1", consumed(0, 5), consumed(0, 9))
 	draining := flowing
 	draining.Draining = true
+	tailed := sampled("b:1", consumed(0, 5), consumed(0, 7))
+	for _, topic := range []*nsqstats.Topic{&tailed.First.Topics[0], &tailed.Last.Topics[0]} {
+		topic.Channels = append(topic.Channels, topic.Channels[0])
+		topic.Channels[1].Name = "tail#ephemeral"
+	}
 	prod := nsqstats.Client{Hostname: "prod", UserAgent: "billing/2", Ready: 1, Finished: 1}
 	tail := nsqstats.Client{Hostname: "prod", UserAgent: "nsq_tail/1.3.0 go-nsq/1.1.0", Ready: 1, Finished: 30}
 	staging := nsqstats.Client{Hostname: "staging", UserAgent: "billing/3", Ready: 1, Finished: 30}
@@ -101,6 +106,10 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			evidence{History: []api.PastChange{{Kind: registry.NSQDRemoved, NSQD: "a:1", Count: 5}}},
 			"left and returned: a:1 (5 times)", "left and returned: a:1 (5 times)",
 		},
+		"an ephemeral channel on one of two nsqds": {
+			evidence{NSQDs: []health.NSQD{flowing, tailed}}, "t/tail#ephemeral got 2 of 6", "got 2 of 6",
+		},
+		"no admin access": {evidence{ClientEvidence: health.ClientEvidence{ClientsUnknown: true}}, "", ""},
 		"another network": {evidence{Networks: []string{"outside"}}, "", ""},
 	} {
 		for topic, says := range map[string]string{"": test.ofAll, "t": test.ofTopicT} {
@@ -182,14 +191,18 @@ func TestWhyShowsAStoppedPublisherNextToAnotherTopicsFinding(t *testing.T) {
 	}
 }
 
-func TestWhyShowsAnyUnknownTopicIfAConsumerIsMissing(t *testing.T) {
+func TestWhySaysMoreAboutClientsIfAConsumerIsMissing(t *testing.T) {
 	t.Parallel()
-	d := health.Why(health.Evidence{
-		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
-		NSQDs:          []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})},
-		ClientEvidence: failing(api.ClientID{Topic: "c"}, ""),
-	})
-	if !strings.Contains(d.Verdict, `"c" by 10.0.0.9`) {
-		t.Error(d.Verdict)
+	for says, clients := range map[string]health.ClientEvidence{
+		`"c" by 10.0.0.9`:    failing(api.ClientID{Topic: "c"}, ""),
+		"needs admin access": {ClientsUnknown: true},
+	} {
+		d := health.Why(health.Evidence{
+			Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
+			NSQDs: []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})}, ClientEvidence: clients,
+		})
+		if !strings.Contains(d.Verdict, says) {
+			t.Errorf("no %q in %s", says, d.Verdict)
+		}
 	}
 }

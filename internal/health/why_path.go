@@ -172,7 +172,11 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			if existed && p.lacksInRegistry(channel) {
 				p.add(CauseChannelUnregistered, name, n, 0)
 			}
-			p.traceChannel(n, name, nsqstats.FlowBetween(earlier, c))
+			flow := nsqstats.FlowBetween(earlier, c)
+			if existed && registry.IsEphemeral(topic.Name) { // The channel does not count what its topic discards.
+				flow.Arrived = max(flow.Arrived, publishedBetween(before, topic)+before.Depth-topic.Depth)
+			}
+			p.traceChannel(n, name, flow)
 		} else if p.Name.Channel != "" || p.channels[name].consumers > 0 && !registry.IsEphemeral(channel) {
 			lacksChannel = true
 			p.add(CauseChannelMissing, name, n, topic.Depth)

@@ -344,12 +344,15 @@ func TestWhyAgreesWithClusterOnLostTopics(t *testing.T) {
 
 func TestBurstBeforeSecondSampleIsInconclusive(t *testing.T) {
 	t.Parallel()
+	uncounted := consumed(0, 20) // nsqd reads the counters of the consumers before those of the channel.
+	uncounted.Messages = 100
 	for _, test := range []struct {
 		first, last nsqstats.Channel
 		want        bool
 	}{
 		{consumed(0, 0), consumed(5000, 0), true},
 		{consumed(0, 0), consumed(5000, 20), true},
+		{consumed(0, 0), uncounted, true},
 		{consumed(5000, 20), consumed(4000, 1020), false},
 		{consumed(0, 0), consumed(300, 900), false},
 	} {
@@ -409,5 +412,33 @@ func TestWhyNamesTheOtherChannelsThatHaveConsumers(t *testing.T) {
 	})
 	if d.Cause != health.CauseNoConsumer || !strings.Contains(d.Verdict, "have consumers: cc.") {
 		t.Errorf("got %s, %q", d.Cause, d.Verdict)
+	}
+}
+
+func TestWhyCountsWhatAnEphemeralTopicDiscards(t *testing.T) {
+	t.Parallel()
+	const topic = "t#ephemeral"
+	for depth, want := range map[int64]string{0: "messages_dropped", 343: ""} {
+		n := sampled("a:1", consumed(0, 0), consumed(0, 7))
+		n.Topics = map[string]registry.NSQDState{topic: registry.IsFound}
+		first, last := &n.First.Topics[0], &n.Last.Topics[0]
+		first.Name, last.Name, last.Messages, last.Depth = topic, topic, 350, depth
+		d := health.Why(health.Evidence{NSQDs: []health.NSQD{n}})
+		if causesOf(d) != want || strings.Contains(d.Verdict, "dropped 343 of 350") != (want != "") {
+			t.Errorf("depth %d: got %q, want %q: %s", depth, causesOf(d), want, d.Verdict)
+		}
+	}
+}
+
+func TestExplainPrefersDifferentCauses(t *testing.T) {
+	t.Parallel()
+	var d health.Diagnosis
+	for _, what := range []string{"a", "b", "c", "d"} {
+		d.Findings = append(d.Findings, health.Problem{Cause: health.CauseNoConsumer, What: what})
+	}
+	d.Findings = append(d.Findings, health.Problem{Cause: health.CauseChannelPaused, What: "paused"})
+	const want = "a. b. paused. More findings: 2 no_consumer. -o wide shows all."
+	if got := strings.ReplaceAll(d.Explain(3), "\n  -> \n", " "); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

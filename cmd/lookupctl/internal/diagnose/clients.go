@@ -23,7 +23,8 @@ func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e heal
 			sampled[t.Name] = true
 		}
 	}
-	list, _ := c.Lookupd.Clients(ctx, client.Filter{}) // The diagnosis works without admin access.
+	list, err := c.Lookupd.Clients(ctx, client.Filter{})
+	e.ClientsUnknown = err != nil
 	for _, seen := range list.Clients {
 		if health.KeepsFailing(seen) {
 			e.Clients = append(e.Clients, seen)
@@ -73,7 +74,10 @@ func intended(unknown string, topics []string) string {
 		return strings.Join(strings.FieldsFunc(name, func(r rune) bool { return r >= '0' && r <= '9' }), "")
 	}
 	name := strings.TrimSuffix(unknown, "…") // An invalid name ends like this.
-	if i := slices.IndexFunc(topics, func(t string) bool { return t != name && strings.EqualFold(t, name) }); i >= 0 {
+	if i := slices.IndexFunc(topics, func(t string) bool {
+		const suffix = "#ephemeral"
+		return t != name && strings.EqualFold(strings.TrimSuffix(t, suffix), strings.TrimSuffix(name, suffix))
+	}); i >= 0 {
 		return topics[i]
 	}
 	topic := nearest.Of(name, topics, min(maxTypos, len(name)/3))
