@@ -91,7 +91,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 		"a misspelling by a publisher": {
 			evidence{Strays: []health.Stray{{Topic: "T", Resembles: "t"}}}, "T instead of t", "T instead of t",
 		},
-		"a client that polls and is connected": {evidence{ClientEvidence: polling("c", "t")}, "", ""},
+		"a client that polls and is connected": {evidence{ClientEvidence: polling("10.0.0.1", "t")}, "", ""},
 		"a client that only polls": {
 			evidence{ClientEvidence: polling("10.0.0.9", "t")}, "10.0.0.9 found t 3s ago", "10.0.0.9 found t 3s ago",
 		},

@@ -33,7 +33,7 @@ func sampled(id registry.ProducerID, first, last nsqstats.Channel) health.NSQD {
 
 // consumed returns a channel with one ready consumer.
 func consumed(depth, finished int64) nsqstats.Channel {
-	consumer := nsqstats.Client{RemoteAddress: "c:1", Ready: 1, Delivered: finished, Finished: finished}
+	consumer := nsqstats.Client{RemoteAddress: "10.0.0.1:1", Ready: 1, Delivered: finished, Finished: finished}
 	return nsqstats.Channel{Depth: depth, Messages: depth + finished, Clients: []nsqstats.Client{consumer}}
 }
 

@@ -4,7 +4,7 @@ package nsqstats
 import (
 	"cmp"
 	"fmt"
-	"net"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -67,8 +67,11 @@ func (c Client) Host() string { return oneLine(cmp.Or(c.Hostname, c.RemoteAddres
 
 // IP returns the client's source address without the port, or "" for a Unix socket.
 func (c Client) IP() string {
-	ip, _, _ := net.SplitHostPort(c.RemoteAddress)
-	return ip
+	address, err := netip.ParseAddrPort(c.RemoteAddress)
+	if err != nil {
+		return ""
+	}
+	return address.Addr().String()
 }
 
 // Program returns the first product name of the client's user agent, without its version.
