@@ -39,7 +39,8 @@ type ConsumerHost struct {
 // Subject returns "TOPIC/CHANNEL", or the topic alone.
 func (c ChannelFlow) Subject() string { return strings.TrimSuffix(c.Topic+"/"+c.Channel, "/") }
 
-// HasShares reports whether the Finished counts of Consumers are complete. nsqd forgets that of a closed connection.
+// HasShares reports whether the Finished counts of Consumers add up to the total. They do not if a connection was
+// closed between the samples, because nsqd forgets its counters.
 func (c ChannelFlow) HasShares() bool {
 	var sum int64
 	for _, host := range c.Consumers {
