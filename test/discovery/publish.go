@@ -2,12 +2,12 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -26,17 +26,7 @@ const (
 	nsqds        = 5
 )
 
-// traffic is numbered messages, and what became of them.
-type traffic struct {
-	acknowledged []atomic.Bool
-	arrived      []atomic.Uint32
-	next         atomic.Int64
-	failed       atomic.Int64
-	longest      atomic.Int64 // Publish, in nanoseconds
-	received     atomic.Int64
-}
-
-// publish sends numbered messages while nsqds and peers fail, and counts what is lost.
+// publish sends messages while nsqds and peers fail, and counts what is lost.
 func publish(ctx context.Context, args []string) (err error) {
 	fs := flag.NewFlagSet("publish", flag.ContinueOnError)
 	messages := fs.Int("messages", 1_000_000, "`number` of messages")
@@ -76,22 +66,14 @@ func publish(ctx context.Context, args []string) (err error) {
 
 // traffic publishes and consumes messages while disturb runs, which is ended with the last one.
 func (w *world) traffic(ctx context.Context, what string, messages int, disturb func(context.Context) error) (lost int, err error) {
-	t := &traffic{acknowledged: make([]atomic.Bool, messages), arrived: make([]atomic.Uint32, messages)}
-	config := nsq.NewConfig()
-	config.MaxInFlight = 1000
-	consumer, err := nsq.NewConsumer(publishTopic, fmt.Sprint("c", messages), config)
+	consumer, err := lab.NewConsumer(lab.ConsumerConfig{
+		Topic: publishTopic, Channel: fmt.Sprint("c", messages), PollInterval: time.Minute,
+		Configure: func(c *nsq.Config) { c.MaxInFlight = 1000 },
+	})
 	if err != nil {
 		return 0, err
 	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
-	consumer.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {
-		if n := binary.BigEndian.Uint64(m.Body); n < uint64(messages) {
-			t.arrived[n].Add(1)
-			t.received.Add(1)
-		}
-		return nil
-	}), 8)
-	if err := discovery.Connect(consumer, publishTopic, w.peers.HTTPAddresses()...); err != nil {
+	if err := discovery.Connect(consumer.Consumer, publishTopic, w.peers.HTTPAddresses()...); err != nil {
 		return 0, err
 	}
 	defer consumer.Stop()
@@ -106,12 +88,17 @@ func (w *world) traffic(ctx context.Context, what string, messages int, disturb 
 	go func() { disturbed <- disturb(during) }()
 	began := time.Now()
 	var running sync.WaitGroup
-	for range publishers {
-		running.Add(1)
-		go func() {
-			defer running.Done()
-			t.publish(ctx, producer)
-		}()
+	var traffic lab.Traffic
+	var started atomic.Int64
+	var slowest [publishers]time.Duration
+	for i := range publishers {
+		running.Go(func() {
+			for ctx.Err() == nil && started.Add(1) <= int64(messages) {
+				start := time.Now()
+				traffic.Publish(1, func(bodies []string) error { return producer.Publish(publishTopic, []byte(bodies[0])) })
+				slowest[i] = max(slowest[i], time.Since(start))
+			}
+		})
 	}
 	running.Wait()
 	took := time.Since(began)
@@ -119,58 +106,19 @@ func (w *world) traffic(ctx context.Context, what string, messages int, disturb 
 	if err := <-disturbed; err != nil {
 		return 0, err
 	}
-	duplicates := 0
-	for before := int64(-1); ; { // until nothing more comes for 15 s
-		if now := t.received.Load(); now == before || ctx.Err() != nil {
-			break
-		} else {
-			before = now
-		}
-		if t.missing() == 0 {
-			break
-		}
-		sleep(ctx, 15*time.Second)
+	delivery := traffic.DeliveryTo(consumer)
+	for before := (lab.Delivery{}); delivery.Missing > 0 && delivery != before && sleep(ctx, 15*time.Second); {
+		before, delivery = delivery, traffic.DeliveryTo(consumer)
 	}
-	for i := range t.arrived {
-		duplicates += max(0, int(t.arrived[i].Load())-1)
-	}
-	lost = t.missing()
+	lost, longest := delivery.Missing, slices.Max(slowest[:])
 	fmt.Printf("%s: %d messages in %v, %d not acknowledged, %d acknowledged and lost, %d duplicates, longest Publish %v of at most %v\n",
-		what, messages, took.Round(time.Second), t.failed.Load(), lost, duplicates, time.Duration(t.longest.Load()).Round(time.Millisecond), discovery.PublishTimeout)
+		what, messages, took.Round(time.Second), len(traffic.Errors()), lost, delivery.Duplicates,
+		longest.Round(time.Millisecond), discovery.PublishTimeout)
 	const machine = time.Second // what a busy one may add
-	if longest := time.Duration(t.longest.Load()); longest > discovery.PublishTimeout+machine {
+	if longest > discovery.PublishTimeout+machine {
 		return lost, fmt.Errorf("a Publish took %v", longest)
 	}
 	return lost, ctx.Err()
-}
-
-func (t *traffic) publish(ctx context.Context, producer *discovery.Producer) {
-	for ctx.Err() == nil {
-		n := t.next.Add(1) - 1
-		if n >= int64(len(t.acknowledged)) {
-			return
-		}
-		began := time.Now()
-		err := producer.Publish(publishTopic, binary.BigEndian.AppendUint64(nil, uint64(n)))
-		took := int64(time.Since(began))
-		for old := t.longest.Load(); took > old && !t.longest.CompareAndSwap(old, took); old = t.longest.Load() {
-		}
-		if err == nil {
-			t.acknowledged[n].Store(true)
-		} else {
-			t.failed.Add(1)
-		}
-	}
-}
-
-// missing counts acknowledged messages that have not arrived.
-func (t *traffic) missing() (n int) {
-	for i := range t.acknowledged {
-		if t.acknowledged[i].Load() && t.arrived[i].Load() == 0 {
-			n++
-		}
-	}
-	return n
 }
 
 // disturb does one thing after another to the nsqds and peers until ctx ends, and heals it.

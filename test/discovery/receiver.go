@@ -8,6 +8,7 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/discovery"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // consumers are the ways to look for nsqds that are measured.
@@ -39,21 +40,22 @@ type receiver struct {
 func (w *world) newReceivers(topicOf func(i int) string) ([]*receiver, error) {
 	var all []*receiver
 	for i, kind := range consumers {
-		config := nsq.NewConfig()
-		config.LookupdPollInterval, config.LookupdPollTimeout = kind.pollEvery, 1500*time.Millisecond
 		r := &receiver{name: kind.name, topic: topicOf(i), arrived: make(chan time.Time, 1)}
-		var err error
-		if r.Consumer, err = nsq.NewConsumer(r.topic, "c", config); err != nil {
+		c, err := lab.NewConsumer(lab.ConsumerConfig{
+			Topic: r.topic, Channel: "c", PollInterval: kind.pollEvery,
+			Configure: func(c *nsq.Config) { c.LookupdPollTimeout = 1500 * time.Millisecond },
+			Handle: func(*nsq.Message) error {
+				select {
+				case r.arrived <- time.Now():
+				default: // The message is a duplicate.
+				}
+				return nil
+			},
+		})
+		if err != nil {
 			return all, err
 		}
-		r.SetLogger(nil, nsq.LogLevelMax)
-		r.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error {
-			select {
-			case r.arrived <- time.Now():
-			default: // again
-			}
-			return nil
-		}))
+		r.Consumer = c.Consumer
 		if err := kind.connect(r.Consumer, r.topic, w.peers.HTTPAddresses()); err != nil {
 			return all, err
 		}

@@ -5,14 +5,11 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +17,7 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // TestWaitForCommit shows which response a real nsqd gets to REGISTER, and what check says about it.
@@ -44,8 +42,8 @@ func TestWaitForCommit(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			peer := w.cluster(1, "-wait-for-commit="+test.mode).Peers[0]
-			tap := newResponseTap(t, peer.TCPAddress())
-			id, createTopic := test.nsqd.start(t, w, tap.address)
+			proxy := lab.NewV1Proxy(t, peer.TCPAddress(), nil)
+			id, createTopic := test.nsqd.start(t, w, proxy.Address)
 
 			// A commit can be faster than the verification, so the first responses may be OK in any mode.
 			const wanted = 20
@@ -57,13 +55,13 @@ func TestWaitForCommit(t *testing.T) {
 					last = fmt.Sprint("topic", created)
 					createTopic(last)
 				}
-				if got := tap.count(test.response); got < wanted {
+				if got := proxy.Count(test.response); got < wanted {
 					return fmt.Errorf("nsqd got %s %d times, want at least %d", test.response, got, wanted)
 				}
 				return nil
 			})
 			showEverywhere(t, []*supervisor.Peer{peer}, last, id)
-			if got := tap.count("ACCEPTED"); test.response == "OK" && got > 0 {
+			if got := proxy.Count("ACCEPTED"); test.response == "OK" && got > 0 {
 				t.Errorf("nsqd got ACCEPTED %d times", got)
 			}
 			eventually(t, func(ctx context.Context) error {
@@ -207,67 +205,3 @@ func (v nsqdVariant) start(t *testing.T, w *world, lookupd string) (id string, c
 	testutil.Eventually(t, func() error { return create("first") }) // This waits for nsqd to listen.
 	return id, func(topic string) { must(t, create(topic)) }
 }
-
-// responseTap forwards connections to a peer's TCP port and counts the responses, which nsqd does not log.
-type responseTap struct {
-	address string
-
-	mu     sync.Mutex
-	counts map[string]int
-}
-
-func newResponseTap(t *testing.T, peer string) *responseTap {
-	t.Helper()
-	listener, err := net.Listen("tcp", supervisor.Address(0))
-	must(t, err)
-	tap := &responseTap{address: listener.Addr().String(), counts: map[string]int{}}
-	var wg sync.WaitGroup
-	t.Cleanup(func() { _ = listener.Close(); wg.Wait() })
-	wg.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			wg.Go(func() { tap.forward(t.Context(), client, peer) })
-		}
-	})
-	return tap
-}
-
-func (tap *responseTap) forward(ctx context.Context, client net.Conn, peer string) {
-	defer client.Close()
-	server, err := net.Dial("tcp", peer)
-	if err != nil {
-		return
-	}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	go func() {
-		_, _ = io.Copy(server, client)
-		_ = server.Close()
-	}()
-	responses := newV1Conn(teeConn{server, client})
-	for {
-		response, err := responses.frame()
-		if err != nil {
-			return
-		}
-		tap.mu.Lock()
-		tap.counts[response]++
-		tap.mu.Unlock()
-	}
-}
-
-func (tap *responseTap) count(response string) int {
-	tap.mu.Lock()
-	defer tap.mu.Unlock()
-	return tap.counts[response]
-}
-
-// teeConn copies all that is read from a connection to a writer.
-type teeConn struct {
-	net.Conn
-	to io.Writer
-}
-
-func (c teeConn) Read(p []byte) (int, error) { return io.TeeReader(c.Conn, c.to).Read(p) }

@@ -21,52 +21,8 @@ import (
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
-
-// inbox is a consumer of a topic, and what has arrived.
-type inbox struct {
-	*nsq.Consumer
-	mu      sync.Mutex
-	arrived map[string]int
-}
-
-// newInbox returns a consumer whose own polls come too late for any test.
-func newInbox(t *testing.T, topic string) *inbox {
-	t.Helper()
-	config := nsq.NewConfig()
-	config.LookupdPollInterval = 5 * time.Minute
-	config.MaxInFlight = 100
-	c, err := nsq.NewConsumer(topic, "c", config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.SetLogger(nil, nsq.LogLevelMax)
-	in := &inbox{Consumer: c, arrived: map[string]int{}}
-	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		in.arrived[string(m.Body)]++
-		return nil
-	}))
-	t.Cleanup(func() {
-		c.Stop()
-		<-c.StopChan
-	})
-	return in
-}
-
-func (in *inbox) has(messages ...string) func(context.Context) error {
-	return func(context.Context) error {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		for _, m := range messages {
-			if in.arrived[m] == 0 {
-				return fmt.Errorf("%s has not arrived, of %d messages", m, len(messages))
-			}
-		}
-		return nil
-	}
-}
 
 // TestConnect: a consumer hears of a new nsqd from whichever peer is there.
 func TestConnect(t *testing.T) {
@@ -83,7 +39,7 @@ func TestConnect(t *testing.T) {
 		}
 		name := fmt.Sprint("nsqd-", i)
 		w.nsqd(name, c.TCPAddresses()...).publish(t, "orders", name)
-		eventually(t, in.has(name))
+		awaitMessages(t, in, name)
 		w.start(p)
 	}
 }
@@ -105,7 +61,7 @@ func TestConnectToNSQLookupd(t *testing.T) {
 	if err := discovery.Connect(in.Consumer, "orders", http); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, in.has("x"))
+	awaitMessages(t, in, "x")
 	producer, err := discovery.NewProducer(nsq.NewConfig(), http)
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +70,7 @@ func TestConnectToNSQLookupd(t *testing.T) {
 	if err := producer.Publish("orders", []byte("y")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, in.has("y"))
+	awaitMessages(t, in, "y")
 }
 
 // messages returns how many of the topic orders an nsqd ever got.
@@ -252,7 +208,7 @@ func TestProducer(t *testing.T) {
 		}
 		w.start(n)
 	}
-	eventually(t, in.has(sent...))
+	awaitMessages(t, in, sent...)
 	for _, bad := range []error{
 		producer.Publish("no topic", []byte("x")), producer.Publish("orders", nil), producer.Publish("orders", make([]byte, 2<<20)),
 		producer.MultiPublish("orders", nil), producer.MultiPublish("orders", [][]byte{make([]byte, 1<<20), make([]byte, 1<<20), make([]byte, 1<<20), make([]byte, 1<<20), make([]byte, 1<<20)}),
@@ -267,7 +223,7 @@ func TestProducer(t *testing.T) {
 	if err := producer.DeferredPublish("orders", 10*time.Millisecond, []byte("later")); err != nil {
 		t.Error(err)
 	}
-	eventually(t, in.has("a", "b", "later"))
+	awaitMessages(t, in, "a", "b", "later")
 	producer.Stop()
 	if err := producer.Publish("orders", []byte("x")); !errors.Is(err, discovery.ErrStopped) {
 		t.Errorf("after Stop: %v", err)
@@ -291,19 +247,18 @@ func TestStopConsumers(t *testing.T) {
 		for range 50 {
 			running.Go(func() {
 				for range 20 {
-					consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
+					consumer, err := lab.NewConsumer(lab.ConsumerConfig{
+						Topic: "orders", Channel: "c", Handle: func(*nsq.Message) error { return errors.New("requeue") },
+					})
 					if err != nil {
 						t.Error(err)
 						return
 					}
-					consumer.SetLogger(nil, nsq.LogLevelMax)
-					consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error { return errors.New("for the next one") }))
-					if err := discovery.Connect(consumer, "orders", c.HTTPAddresses()...); err != nil {
+					if err := discovery.Connect(consumer.Consumer, "orders", c.HTTPAddresses()...); err != nil {
 						t.Error(err)
 					}
 					time.Sleep(rand.N(300 * time.Millisecond))
-					consumer.Stop()
-					<-consumer.StopChan
+					consumer.Close()
 				}
 			})
 		}

@@ -76,7 +76,7 @@ func testDrainsOfOneAddress(t *testing.T, c *supervisor.Cluster, topic string, r
 		if err := discovery.Connect(in.Consumer, topic, c.HTTPAddresses()...); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, in.has(sent...))
+		awaitMessages(t, in, sent...)
 		if err := <-drained; err != nil {
 			t.Fatal(err)
 		}

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqio/go-nsq"
-
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -117,7 +115,7 @@ func TestChangeToHTTPS(t *testing.T) {
 	roots.AddCert(authority.Leaf)
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	t.Cleanup(client.CloseIdleConnections)
-	messages := consumeBy(t, "orders", "billing", nsq.NewConfig(), client, p.HTTPAddress(), "https://"+p.HTTPAddress())
+	messages := consumeBy(t, "orders", "billing", "", client, p.HTTPAddress(), "https://"+p.HTTPAddress())
 	w.nsqd("before", p.TCPAddress()).publish(t, "orders", "by HTTP")
 	receive(t, messages, "by HTTP")
 
@@ -148,9 +146,7 @@ func TestConsumersWithATokenOverHTTPS(t *testing.T) {
 
 	d := w.nsqd("nsqd", p.TCPAddress())
 	d.publish(t, "orders", "hello")
-	config := nsq.NewConfig()
-	config.AuthSecret = token
-	receive(t, consumeBy(t, "orders", "with", config, client, "https://"+p.HTTPAddress()), "hello")
+	receive(t, consumeBy(t, "orders", "with", token, client, "https://"+p.HTTPAddress()), "hello")
 
 	for path, want := range map[string]int{"/lookup?topic=orders": 401, "/topics": 401, "/channels?topic=orders": 200, "/ping": 200} {
 		response, err := client.Get("https://" + p.HTTPAddress() + path)

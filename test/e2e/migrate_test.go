@@ -20,6 +20,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // shell runs commands in the world's directory. lookupctl asks nothing.
@@ -68,61 +69,32 @@ func (w *world) nsqlookupd(name string) (p *supervisor.Process, tcp, http string
 	return p, tcp, http
 }
 
-// traffic publishes to each nsqd until it is stopped.
-type traffic struct {
-	stop context.CancelFunc
-	wait sync.WaitGroup
-	mu   sync.Mutex
-	sent []string
-	err  error
-}
-
-func (w *world) traffic(topic string, nsqds []*nsqd) *traffic {
-	w.t.Helper()
-	ctx, stop := context.WithCancel(w.t.Context())
-	tr := &traffic{stop: stop}
-	for i, n := range nsqds {
-		connect := func() *nsq.Producer {
-			p, err := nsq.NewProducer(n.id(), nsq.NewConfig())
-			if err != nil { // the settings are valid
-				panic(err)
-			}
-			p.SetLogger(nil, nsq.LogLevelMax)
-			return p
-		}
-		tr.wait.Go(func() {
-			p := connect()
-			defer func() { p.Stop() }()
-			for k := 0; ctx.Err() == nil; k++ {
-				body := fmt.Sprintf("%d-%d", i, k)
-				err := p.Publish(topic, []byte(body))
-				if err != nil { // go-nsq has a data race when it connects again
-					p.Stop()
-					p = connect()
+// publishSteadily publishes to each nsqd, over a connection that stays open, until stop is called.
+func publishSteadily(t *testing.T, topic string, nsqds []*nsqd) (_ *lab.Traffic, stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var traffic lab.Traffic
+	var wg sync.WaitGroup
+	for _, n := range nsqds {
+		wg.Go(func() {
+			for ctx.Err() == nil { // go-nsq has a data race when it reconnects, so each error gets a new producer.
+				p, err := nsq.NewProducer(n.id(), nsq.NewConfig())
+				if err != nil {
+					t.Error(err)
+					return
 				}
-				tr.mu.Lock()
-				tr.sent, tr.err = append(tr.sent, body), errors.Join(tr.err, err)
-				tr.mu.Unlock()
-				select {
-				case <-ctx.Done():
-				case <-time.After(time.Millisecond):
+				p.SetLogger(nil, nsq.LogLevelMax)
+				for ; err == nil && ctx.Err() == nil; time.Sleep(time.Millisecond) {
+					traffic.Publish(1, func(bodies []string) error {
+						err = p.Publish(topic, []byte(bodies[0]))
+						return err
+					})
 				}
+				p.Stop()
 			}
 		})
 	}
-	w.t.Cleanup(stop)
-	return tr
-}
-
-// end returns what was published.
-func (tr *traffic) end(t *testing.T) []string {
-	t.Helper()
-	tr.stop()
-	tr.wait.Wait()
-	if tr.err != nil {
-		t.Error("publishing failed:", tr.err)
-	}
-	return tr.sent
+	t.Cleanup(wg.Wait)
+	return &traffic, func() { cancel(); wg.Wait() }
 }
 
 // nsqStats is the part of nsqd's /stats that the tests read.
@@ -203,7 +175,7 @@ func TestMigrate(t *testing.T) {
 				}
 				return nil
 			})
-			traffic := w.traffic("orders", nsqds)
+			traffic, stopPublishing := publishSteadily(t, "orders", nsqds)
 			before := make([][]string, len(nsqds))
 			eventually(t, func(context.Context) error {
 				for i, n := range nsqds {
@@ -295,7 +267,9 @@ func TestMigrate(t *testing.T) {
 					t.Errorf("%s: channels and connections are %v, were %v", n.Name(), got, before[i])
 				}
 			}
-			eventually(t, in.has(traffic.end(t)...))
+			stopPublishing()
+			must(t, errors.Join(traffic.Errors()...))
+			awaitMessages(t, in, traffic.Acknowledged()...)
 		})
 	}
 }

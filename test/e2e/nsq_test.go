@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // adminAnswer is the part of nsqadmin's answers that the tests read.
@@ -70,38 +71,45 @@ func mustAskAdmin(t *testing.T, method, url string, body any) adminAnswer {
 	return answer
 }
 
+// newConsumer returns a consumer that is not connected yet, and stops with the test.
+func newConsumer(t *testing.T, cfg lab.ConsumerConfig) *lab.Consumer {
+	t.Helper()
+	consumer, err := lab.NewConsumer(cfg)
+	must(t, err)
+	t.Cleanup(consumer.Close)
+	return consumer
+}
+
+// newInbox is newConsumer for the channel c, with the default settings.
+func newInbox(t *testing.T, topic string) *lab.Consumer {
+	t.Helper()
+	return newConsumer(t, lab.ConsumerConfig{Topic: topic, Channel: "c"})
+}
+
+// awaitMessages waits until a consumer has received messages, in any order.
+func awaitMessages(t *testing.T, c *lab.Consumer, bodies ...string) {
+	t.Helper()
+	eventually(t, func(context.Context) error { return c.Expect(bodies...) })
+}
+
 // consume starts a go-nsq consumer that knows the given HTTP addresses and
 // sends the bodies it receives.
 func consume(t *testing.T, topic, channel string, lookupds ...string) <-chan string {
 	t.Helper()
-	return consumeBy(t, topic, channel, nsq.NewConfig(), nil, lookupds...)
+	return consumeBy(t, topic, channel, "", nil, lookupds...)
 }
 
-// consumeBy is consume with settings, and a client for lookups unless that is nil.
-func consumeBy(t *testing.T, topic, channel string, config *nsq.Config, client *http.Client, lookupds ...string) <-chan string {
+// consumeBy is consume with a token and a client for lookups. Both are optional.
+func consumeBy(t *testing.T, topic, channel, token string, client *http.Client, lookupds ...string) <-chan string {
 	t.Helper()
-	config.LookupdPollInterval = 50 * time.Millisecond
-	config.LookupdPollJitter = 0
-	consumer, err := nsq.NewConsumer(topic, channel, config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	consumer.SetLogger(silent{}, nsq.LogLevelError)
-	if client != nil {
-		consumer.SetLookupdHttpClient(client)
-	}
 	bodies := make(chan string, 100)
-	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		bodies <- string(m.Body)
-		return nil
-	}))
-	if err := consumer.ConnectToNSQLookupds(lookupds); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		consumer.Stop()
-		<-consumer.StopChan
+	consumer := newConsumer(t, lab.ConsumerConfig{
+		Topic: topic, Channel: channel, PollInterval: 50 * time.Millisecond,
+		Configure: func(c *nsq.Config) { c.AuthSecret = token },
+		Handle:    func(m *nsq.Message) error { bodies <- string(m.Body); return nil },
 	})
+	consumer.SetLookupdHttpClient(client)
+	must(t, consumer.ConnectToNSQLookupds(lookupds))
 	return bodies
 }
 

@@ -121,7 +121,7 @@ func TestDrain(t *testing.T) {
 		return err
 	})
 	stop()
-	eventually(t, in.has(slices.Concat(sent, <-published)...))
+	awaitMessages(t, in, slices.Concat(sent, <-published)...)
 }
 
 // TestDeleteEverywhere: programs that use a topic bring it back, and lookupctl says which.
@@ -144,8 +144,8 @@ func TestDeleteEverywhere(t *testing.T) {
 	if err := in.ConnectToNSQLookupds(c.HTTPAddresses()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, in.has("x"))
-	traffic := w.traffic("orders", nsqds[:1])
+	awaitMessages(t, in, "x")
+	_, stopPublishing := publishSteadily(t, "orders", nsqds[:1])
 	deleteAll := "lookupctl -a " + c.Peers[0].HTTPAddress() + " topic delete orders --everywhere"
 	eventually(t, func(ctx context.Context) error { // until the publisher has published
 		out, err := w.shell(ctx, deleteAll)
@@ -157,10 +157,8 @@ func TestDeleteEverywhere(t *testing.T) {
 		t.Log(out)
 		return nil
 	})
-	traffic.stop()
-	traffic.wait.Wait() // some of its messages went with the topic
-	in.Stop()
-	<-in.StopChan
+	stopPublishing() // Some of its messages went with the topic.
+	in.Close()
 	if out, err := w.shell(within(t, patience), deleteAll); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

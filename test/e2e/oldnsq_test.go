@@ -88,7 +88,7 @@ func TestMigrateAndDrainWithOlderNSQ(t *testing.T) {
 			if err := in.ConnectToNSQLookupd(peer.HTTPAddress()); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, in.has("queued"))
+			awaitMessages(t, in, "queued")
 			waitsFor("neither read nor have published yet: 1")
 			_ = publisher.Close()
 			if out := w.mustShell(ctl + "nsqd drain --wait " + n.id()); !strings.Contains(out, "You can stop it") {

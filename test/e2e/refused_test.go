@@ -15,6 +15,7 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
@@ -36,16 +37,12 @@ func startWithToken(t *testing.T, w *world) (*supervisor.Peer, string) {
 }
 
 // pollWithToken runs a go-nsq consumer that polls the peer every second until the test ends.
-func pollWithToken(t *testing.T, p *supervisor.Peer, topic, token string) *nsq.Consumer {
+func pollWithToken(t *testing.T, p *supervisor.Peer, topic, token string) *lab.Consumer {
 	t.Helper()
-	config := nsq.NewConfig()
-	config.LookupdPollInterval, config.AuthSecret = time.Second, token
-	consumer, err := nsq.NewConsumer(topic, "c", config)
-	must(t, err)
-	consumer.SetLogger(nil, nsq.LogLevelError)
-	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
+	consumer := newConsumer(t, lab.ConsumerConfig{
+		Topic: topic, Channel: "c", PollInterval: time.Second, Configure: func(c *nsq.Config) { c.AuthSecret = token },
+	})
 	must(t, consumer.ConnectToNSQLookupd(p.HTTPAddress()))
-	t.Cleanup(consumer.Stop)
 	return consumer
 }
 
@@ -64,8 +61,7 @@ func refuseConsumer(t *testing.T, w *world, all *incidents) {
 			t.Errorf("lookupctl %s: no %q in %s", command, want, printed)
 		}
 	}
-	consumer.Stop()
-	<-consumer.StopChan
+	consumer.Close()
 	pollWithToken(t, p, "orders", newLookupToken)
 	all.scrape(t, peers, fmt.Sprintf(gauge, 0))
 }

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -26,6 +25,7 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
@@ -73,48 +73,18 @@ func deadEnd(t *testing.T) int {
 func cutOff(t *testing.T, lookupds ...string) (proxies []string) {
 	t.Helper()
 	httpPort := deadEnd(t)
+	rewrite := func(response string) string {
+		var identity map[string]any
+		if json.Unmarshal([]byte(response), &identity) != nil {
+			return response
+		}
+		identity["http_port"] = httpPort
+		return mustJSON(identity)
+	}
 	for _, lookupd := range lookupds {
-		listener, err := net.Listen("tcp", supervisor.Address(0))
-		must(t, err)
-		var wg sync.WaitGroup
-		t.Cleanup(func() { _ = listener.Close(); wg.Wait() })
-		wg.Go(func() {
-			for {
-				client, err := listener.Accept()
-				if err != nil {
-					return
-				}
-				wg.Go(func() { forwardWithHTTPPort(t.Context(), client, lookupd, httpPort) })
-			}
-		})
-		proxies = append(proxies, listener.Addr().String())
+		proxies = append(proxies, lab.NewV1Proxy(t, lookupd, rewrite).Address)
 	}
 	return proxies
-}
-
-func forwardWithHTTPPort(ctx context.Context, client net.Conn, lookupd string, httpPort int) {
-	defer client.Close()
-	server, err := net.Dial("tcp", lookupd)
-	if err != nil {
-		return
-	}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	go func() {
-		_, _ = io.Copy(server, client)
-		_ = server.Close()
-	}()
-	for responses := newV1Conn(server); ; {
-		response, err := responses.frame()
-		if err != nil {
-			return
-		}
-		var identity map[string]any
-		if json.Unmarshal([]byte(response), &identity) == nil {
-			identity["http_port"] = httpPort
-			response = mustJSON(identity)
-		}
-		_, _ = client.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(response))), response...))
-	}
 }
 
 // newNSQD returns an nsqd that has not been started. The caller may set the name, the program, lookupds and arguments.
@@ -201,23 +171,18 @@ func (n *nsqd) wantBacklog(t *testing.T, name string) {
 // subscribeAll starts a long-polling consumer for each channel. The result waits until each has the whole backlog.
 func subscribeAll(t *testing.T, topic string, lookupds ...string) (waitForBacklog func()) {
 	t.Helper()
-	received := make([]atomic.Int64, len(repairedChannels))
+	consumers := make([]*lab.Consumer, len(repairedChannels))
 	for i, channel := range repairedChannels {
-		config := nsq.NewConfig()
-		config.MaxInFlight, config.LookupdPollInterval = backlogSize, 5*time.Minute
-		config.TlsV1, config.TlsConfig = true, &tls.Config{InsecureSkipVerify: true} // An nsqd without TLS declines.
-		consumer, err := nsq.NewConsumer(topic, channel, config)
-		must(t, err)
-		consumer.SetLogger(nil, nsq.LogLevelMax)
-		consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { received[i].Add(1); return nil }))
-		must(t, discovery.Connect(consumer, topic, lookupds...))
-		t.Cleanup(func() { consumer.Stop(); <-consumer.StopChan })
+		consumers[i] = newConsumer(t, lab.ConsumerConfig{Topic: topic, Channel: channel, Configure: func(c *nsq.Config) {
+			c.TlsV1, c.TlsConfig = true, &tls.Config{InsecureSkipVerify: true} // An nsqd without TLS declines.
+		}})
+		must(t, discovery.Connect(consumers[i].Consumer, topic, lookupds...))
 	}
 	return func() {
 		t.Helper()
 		testutil.Eventually(t, func() error {
 			for i, channel := range repairedChannels {
-				if got := received[i].Load(); got < backlogSize {
+				if got := consumers[i].Count("m"); got < backlogSize {
 					return fmt.Errorf("channel %s of %s has %d of %d messages", channel, topic, got, backlogSize)
 				}
 			}

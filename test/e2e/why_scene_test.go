@@ -25,6 +25,7 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
@@ -223,20 +224,18 @@ func (s *scene) stream(n *nsqd, batch int, interval time.Duration) {
 }
 
 // consumer starts a go-nsq consumer that discovers its nsqds through the cluster. Both arguments may be nil.
-func (s *scene) consumer(configure func(*nsq.Config), handle nsq.HandlerFunc) *nsq.Consumer {
+func (s *scene) consumer(configure func(*nsq.Config), handle nsq.HandlerFunc) *lab.Consumer {
 	s.t.Helper()
-	config := nsq.NewConfig()
-	config.MaxInFlight, config.LookupdPollInterval, config.LookupdPollJitter = 200, 250*time.Millisecond, 0
-	if configure != nil {
-		configure(config)
-	}
-	if handle == nil {
-		handle = func(*nsq.Message) error { return nil }
-	}
-	consumer, err := nsq.NewConsumer(s.topic, s.channel, config)
+	consumer, err := lab.NewConsumer(lab.ConsumerConfig{
+		Topic: s.topic, Channel: s.channel, PollInterval: 250 * time.Millisecond, Handle: handle,
+		Configure: func(c *nsq.Config) {
+			c.MaxInFlight, c.LookupdPollJitter = 200, 0
+			if configure != nil {
+				configure(c)
+			}
+		},
+	})
 	must(s.t, err)
-	consumer.SetLogger(silent{}, nsq.LogLevelError)
-	consumer.AddHandler(handle)
 	must(s.t, consumer.ConnectToNSQLookupds(s.cluster.HTTPAddresses()))
 	s.t.Cleanup(consumer.Stop)
 	return consumer

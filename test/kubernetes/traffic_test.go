@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // ordersTopic is the topic with a steady flow of messages.
@@ -35,29 +35,25 @@ var allRoutes = []route{newConnections, keptConnections, peerNames}
 
 // traffic uses the cluster as an application would, and records what it was promised.
 type traffic struct {
-	nsqds []nsqd
-	stop  func()
+	nsqds     []nsqd
+	orders    lab.Traffic
+	consumers []*lab.Consumer
+	stop      func()
 	// writing is held while a name is created.
 	writing sync.Mutex
 
-	mu         sync.Mutex
-	lookups    map[route]int
-	failures   map[route][]error
-	unreceived map[delivery]bool
-	created    []string        // topics that lookupd has acknowledged, and that no nsqd has
-	firsts     map[string]nsqd // topics whose only message an nsqd has accepted
-	refusals   []error         // of nsqds, which the tests never disturb
+	mu       sync.Mutex
+	lookups  map[route]int
+	failures map[route][]error
+	created  []string        // topics that lookupd has acknowledged, and that no nsqd has
+	firsts   map[string]nsqd // topics whose only message an nsqd has accepted
+	refusals []error         // of nsqds, which the tests never disturb
 }
-
-type delivery struct{ channel, message string }
 
 // startTraffic starts two nsqds, their publishers and their consumers.
 func startTraffic(t *testing.T, o operator) *traffic {
 	t.Helper()
-	tr := &traffic{
-		lookups: map[route]int{}, failures: map[route][]error{},
-		unreceived: map[delivery]bool{}, firsts: map[string]nsqd{},
-	}
+	tr := &traffic{lookups: map[route]int{}, failures: map[route][]error{}, firsts: map[string]nsqd{}}
 	for _, name := range []string{"nsqd-0", "nsqd-1"} {
 		tr.nsqds = append(tr.nsqds, o.startNSQD(t, name, peerAddresses(4160)...))
 	}
@@ -88,7 +84,8 @@ func startTraffic(t *testing.T, o operator) *traffic {
 		})
 	}
 	for _, channel := range channels {
-		consumer := tr.consume(t, channel)
+		consumer := consume(t, channel)
+		tr.consumers = append(tr.consumers, consumer)
 		context.AfterFunc(ctx, consumer.Stop)
 	}
 	kept := &http.Client{Timeout: lookupdClient.Timeout, Transport: &http.Transport{}}
@@ -112,19 +109,15 @@ func (tr *traffic) locked(f func()) {
 	f()
 }
 
-func (tr *traffic) consume(t *testing.T, channel string) *nsq.Consumer {
+func consume(t *testing.T, channel string) *lab.Consumer {
 	t.Helper()
-	config := nsq.NewConfig()
-	config.MaxInFlight, config.LookupdPollInterval, config.LookupdPollTimeout = 100, 5*time.Second, 2*time.Second
-	consumer, err := nsq.NewConsumer(ordersTopic, channel, config)
+	consumer, err := lab.NewConsumer(lab.ConsumerConfig{
+		Topic: ordersTopic, Channel: channel, PollInterval: 5 * time.Second,
+		Configure: func(c *nsq.Config) { c.LookupdPollTimeout = 2 * time.Second },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelMax + 1)
-	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		tr.locked(func() { delete(tr.unreceived, delivery{channel, string(m.Body)}) })
-		return nil
-	}))
 	if err := consumer.ConnectToNSQLookupds(peerAddresses(4161)); err != nil {
 		t.Fatal(err)
 	}
@@ -148,15 +141,7 @@ func (tr *traffic) lookUp(r route, client *http.Client, addresses ...string) {
 }
 
 func (tr *traffic) publishOrder(i int) {
-	message := strconv.Itoa(i)
-	tr.locked(func() {
-		for _, channel := range channels {
-			tr.unreceived[delivery{channel, message}] = true
-		}
-	})
-	if err := tr.nsqds[i%len(tr.nsqds)].publish(ordersTopic, message); err != nil {
-		tr.locked(func() { tr.refusals = append(tr.refusals, err) })
-	}
+	tr.orders.Publish(1, func(bodies []string) error { return tr.nsqds[i%len(tr.nsqds)].publish(ordersTopic, bodies[0]) })
 }
 
 // createTopic creates a topic that no nsqd could register again if lookupd lost it.
@@ -193,18 +178,17 @@ func (tr *traffic) verify(t *testing.T, flawless ...route) {
 	t.Helper()
 	var created []string
 	var firsts map[string]nsqd
-	var unreceived map[delivery]bool
+	orders := tr.orders.Acknowledged()
 	tr.locked(func() {
-		created, unreceived = slices.Clone(tr.created), maps.Clone(tr.unreceived)
+		created = slices.Clone(tr.created)
 		firsts, tr.firsts = tr.firsts, map[string]nsqd{}
 	})
 	eventually(t, clientTimeout, func() (err error) {
 		for _, address := range append(peerAddresses(4161), service) {
 			err = errors.Join(err, lookUp(lookupdClient, address, ordersTopic, tr.nsqds...))
 		}
-		tr.locked(func() { maps.DeleteFunc(unreceived, func(d delivery, _ bool) bool { return !tr.unreceived[d] }) })
-		if len(unreceived) > 0 {
-			err = errors.Join(err, fmt.Errorf("%d messages were not received", len(unreceived)))
+		for _, consumer := range tr.consumers {
+			err = errors.Join(err, consumer.Expect(orders...))
 		}
 		return err
 	})
@@ -233,8 +217,8 @@ func (tr *traffic) verify(t *testing.T, flawless ...route) {
 				t.Errorf("no lookup may fail at %s:\n%v", r, errors.Join(failures[:min(len(failures), 5)]...))
 			}
 		}
-		if len(tr.refusals) > 0 {
-			t.Errorf("nsqd has refused %d messages: %v", len(tr.refusals), tr.refusals[0])
+		if refusals := append(tr.orders.Errors(), tr.refusals...); len(refusals) > 0 {
+			t.Errorf("nsqd has refused %d messages: %v", len(refusals), refusals[0])
 		}
 		clear(tr.lookups)
 		clear(tr.failures)

@@ -91,7 +91,7 @@ func majorityDown(w *world) {
 	c := w.connectConsumer(d, "a")
 	w.killOthers()
 	d.publish("t", "m")
-	w.reportDelay("a connected consumer gets messages after", effectTimeout, c.received("m"))
+	w.reportDelay("a connected consumer gets messages after", effectTimeout, received(c, "m"))
 	w.measureNewConsumer(d)
 	w.measureNewNSQD(c)
 	w.reportDelay("the first publish to a new topic takes", effectTimeout, func() bool {
@@ -202,12 +202,12 @@ func (d *nsqd) createChannels(n int) {
 func (w *world) measureNewConsumer(d *nsqd, servers ...string) {
 	d.publish("t", "backlog")
 	c := w.startConsumer("t", "b", servers...)
-	w.reportDelay("a new consumer gets messages after", effectTimeout, c.received("backlog"))
+	w.reportDelay("a new consumer gets messages after", effectTimeout, received(c, "backlog"))
 }
 
-func (w *world) measureNewNSQD(c *consumer) {
+func (w *world) measureNewNSQD(c *lab.Consumer) {
 	w.startNSQD().publish("t", "new nsqd")
-	w.reportDelay("a new nsqd's messages arrive after", effectTimeout, c.received("new nsqd"))
+	w.reportDelay("a new nsqd's messages arrive after", effectTimeout, received(c, "new nsqd"))
 }
 
 func (w *world) measureStoppedNSQD(d *nsqd) {
@@ -228,6 +228,6 @@ func (w *world) measureNewChannel(d, other *nsqd) {
 func (w *world) measureLoss(d *nsqd, channel string) {
 	w.connectConsumer(d, "a")
 	c := w.connectConsumer(d, channel)
-	w.poll(2*time.Second, c.received("m"))
-	w.reportCount("of another nsqd's first 100 messages, a channel loses", batchSize-c.count("m"))
+	w.poll(2*time.Second, received(c, "m"))
+	w.reportCount("of another nsqd's first 100 messages, a channel loses", batchSize-c.Count("m"))
 }

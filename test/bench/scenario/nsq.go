@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -17,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/bench/target"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // batchSize is how many messages nsqd.publish publishes.
@@ -162,52 +162,30 @@ func (d *nsqd) unlisted() bool {
 	return ok && !listed
 }
 
-// consumer is a go-nsq consumer that polls the servers every second.
-type consumer struct {
-	mu     sync.Mutex
-	counts map[string]int // Received messages by body.
-}
-
-// newConsumer returns a consumer and its client, which is not connected yet.
-func (w *world) newConsumer(topic, channel string, cfg *nsq.Config) (*consumer, *nsq.Consumer) {
-	cfg.LookupdPollInterval = time.Second
-	cfg.MaxInFlight = 20_000 // With less, go-nsq may leave a new connection without messages for 5 s.
-	client, err := nsq.NewConsumer(topic, channel, cfg)
-	w.must(err)
-	client.SetLogger(nil, nsq.LogLevelError)
-	c := &consumer{counts: map[string]int{}}
-	client.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.counts[string(m.Body)]++
-		return nil
-	}))
-	return c, client
-}
-
 // startConsumer starts a consumer that queries the given servers, or all of them if there are none.
-func (w *world) startConsumer(topic, channel string, servers ...string) *consumer {
-	c, client := w.newConsumer(topic, channel, nsq.NewConfig())
+func (w *world) startConsumer(topic, channel string, servers ...string) *lab.Consumer {
+	c, err := lab.NewConsumer(lab.ConsumerConfig{Topic: topic, Channel: channel, PollInterval: time.Second})
+	w.must(err)
 	if len(servers) == 0 {
 		servers = w.servers.HTTP()
 	}
 	// Connecting includes the first lookup, whose duration belongs to what the caller measures.
 	connected := make(chan error, 1)
-	go func() { connected <- client.ConnectToNSQLookupds(servers) }()
+	go func() { connected <- c.ConnectToNSQLookupds(servers) }()
 	w.cleanups = append(w.cleanups, func() error {
-		defer client.Stop()
+		defer c.Stop()
 		return <-connected
 	})
 	return c
 }
 
 // connectConsumer returns a consumer of topic t that has received messages from the nsqd.
-func (w *world) connectConsumer(d *nsqd, channel string) *consumer {
+func (w *world) connectConsumer(d *nsqd, channel string) *lab.Consumer {
 	c := w.startConsumer("t", channel)
 	body := fmt.Sprint("hello ", channel, d.port)
 	w.await("a consumer of channel "+channel+" receives messages", func() bool {
 		d.post("/pub?topic=t", body)
-		return c.count(body) > 0
+		return c.Count(body) > 0
 	})
 	return c
 }
@@ -215,25 +193,21 @@ func (w *world) connectConsumer(d *nsqd, channel string) *consumer {
 // drain subscribes to a channel, which creates it if necessary, and returns how many of its messages have the body.
 // The consumer takes a moment to disconnect, and then closes stopped.
 func (d *nsqd) drain(ch channel, body string) (count int, stopped <-chan int) {
-	cfg := nsq.NewConfig()
-	cfg.OutputBufferTimeout = 25 * time.Millisecond
-	c, client := d.w.newConsumer(ch.topic, ch.name, cfg)
-	d.w.must(client.ConnectToNSQD(supervisor.Address(d.tcpPort)))
+	c, err := lab.NewConsumer(lab.ConsumerConfig{
+		Topic: ch.topic, Channel: ch.name,
+		Configure: func(cfg *nsq.Config) { cfg.OutputBufferTimeout = 25 * time.Millisecond },
+	})
+	d.w.must(err)
+	d.w.must(c.ConnectToNSQD(supervisor.Address(d.tcpPort)))
 	topic, end := url.QueryEscape(ch.topic), fmt.Sprint("end ", time.Now().UnixNano())
 	d.w.await("the consumer has subscribed", func() bool { return d.hasChannel(topic, ch.name) })
 	d.post("/pub?topic="+topic, end)
-	d.w.await("the consumer has drained "+ch.String(), func() bool { return c.count(end) > 0 })
-	client.Stop()
-	return c.count(body), client.StopChan
-}
-
-func (c *consumer) count(body string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.counts[body]
+	d.w.await("the consumer has drained "+ch.String(), func() bool { return c.Count(end) > 0 })
+	c.Stop()
+	return c.Count(body), c.StopChan
 }
 
 // received returns a condition that holds once a whole batch has arrived.
-func (c *consumer) received(body string) func() bool {
-	return func() bool { return c.count(body) >= batchSize }
+func received(c *lab.Consumer, body string) func() bool {
+	return func() bool { return c.Count(body) >= batchSize }
 }
