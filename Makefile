@@ -7,7 +7,7 @@ STATICCHECK := "$(TOOLS)/staticcheck"
 GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
-RELEASE     := b2002c6
+RELEASE     := b9a0fdb
 MODULES     := . discovery test test/apidiff test/kubernetes deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0

@@ -20,14 +20,15 @@ import (
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
 // lookupctl works with today's peers.
-var releases = []string{"c8ce488", "9cabeae", "b2002c6"}
+var releases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb"}
 
 // TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
 // look up. In each mixture of releases each peer leads. With the third peer the cluster format may
 // rise, after which there is no way back.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, commit := range append([]string{"f508f60"}, releases...) { // f508f60 is the first recording of format 3.
+	// f508f60 is the first recording of format 3, and no release has format 5, which e8627d5 writes.
+	for _, commit := range append([]string{"f508f60", "e8627d5"}, releases...) {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), binaries.newer)
