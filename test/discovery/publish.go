@@ -95,7 +95,9 @@ func (w *world) traffic(ctx context.Context, what string, messages int, disturb 
 		running.Go(func() {
 			for ctx.Err() == nil && started.Add(1) <= int64(messages) {
 				start := time.Now()
-				traffic.Publish(1, func(bodies []string) error { return producer.Publish(publishTopic, []byte(bodies[0])) })
+				traffic.Publish(1, func(bodies []string) error {
+					return producer.Publish(publishTopic, []byte(bodies[0]))
+				})
 				slowest[i] = max(slowest[i], time.Since(start))
 			}
 		})

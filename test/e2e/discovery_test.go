@@ -248,7 +248,8 @@ func TestStopConsumers(t *testing.T) {
 			running.Go(func() {
 				for range 20 {
 					consumer, err := lab.NewConsumer(lab.ConsumerConfig{
-						Topic: "orders", Channel: "c", Handle: func(*nsq.Message) error { return errors.New("requeue") },
+						Topic: "orders", Channel: "c",
+						Handle: func(*nsq.Message) error { return errors.New("requeue") },
 					})
 					if err != nil {
 						t.Error(err)

@@ -141,7 +141,8 @@ func (tr *traffic) lookUp(r route, client *http.Client, addresses ...string) {
 }
 
 func (tr *traffic) publishOrder(i int) {
-	tr.orders.Publish(1, func(bodies []string) error { return tr.nsqds[i%len(tr.nsqds)].publish(ordersTopic, bodies[0]) })
+	n := tr.nsqds[i%len(tr.nsqds)]
+	tr.orders.Publish(1, func(bodies []string) error { return n.publish(ordersTopic, bodies[0]) })
 }
 
 // createTopic creates a topic that no nsqd could register again if lookupd lost it.

@@ -40,7 +40,8 @@ func TestTrafficReportsOneDroppedMessage(t *testing.T) {
 	must(t, put("end"))
 	testutil.Eventually(t, func() error { return consumer.Expect("end") })
 
-	if got, want := traffic.DeliveryTo(consumer), (lab.Delivery{Received: 999, Missing: 1, Duplicates: 1}); got != want {
+	want := lab.Delivery{Received: 999, Missing: 1, Duplicates: 1}
+	if got := traffic.DeliveryTo(consumer); got != want {
 		t.Errorf("delivery is %+v, want %+v", got, want)
 	}
 	if consumer.Expect(traffic.Acknowledged()...) == nil {
