@@ -29,7 +29,7 @@ var arrows = map[string][]string{
 	"internal/fallback":   {"store", "registry"},
 	"internal/files":      {},
 	"internal/logring":    {},
-	"internal/nsqapi":     {"internal/secrets", "internal/nsqstats", "registry"},
+	"internal/nsqapi":     {"internal/rate", "internal/secrets", "internal/nsqstats", "registry"},
 	"internal/nsqstats":   {"registry"},
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},

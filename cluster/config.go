@@ -105,11 +105,12 @@ func (c Config) withDefaults() Config {
 	c.DeletionDelay = cmp.Or(c.DeletionDelay, 10*time.Second)
 	c.DrainInterval = cmp.Or(c.DrainInterval, 5*time.Second)
 	c.DrainRetention = cmp.Or(c.DrainRetention, 24*time.Hour)
+	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: c.Logger})
 	if c.NSQDs == nil {
-		c.NSQDs = nsqapi.New(nil)
+		c.NSQDs = locator
 	}
 	if c.EmptyProbe == nil {
-		c.EmptyProbe = nsqapi.New(nil).EmptyProbe
+		c.EmptyProbe = locator.EmptyProbe
 	}
 	if c.LastPing == nil {
 		c.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }

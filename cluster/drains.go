@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -89,8 +90,7 @@ func (d *drainer) observe(v *store.View) error {
 		}
 		nsqd, sessions, connected := v.Producer(id)
 		mark.suspended = !slices.ContainsFunc(sessions, func(s registry.SessionState) bool { return !s.Suspended })
-		nsqd.RemoteAddress = "" // It changes with each connection.
-		if nsqd != mark.nsqd {
+		if withoutSourcePort(nsqd) != withoutSourcePort(mark.nsqd) {
 			mark.nsqd, mark.probe = nsqd, nil
 		}
 		if connected {
@@ -99,6 +99,12 @@ func (d *drainer) observe(v *store.View) error {
 		mark.finished, d.marks[id] = setAt == 0, mark
 	}
 	return nil
+}
+
+// withoutSourcePort removes the part of an nsqd's data that changes with each connection.
+func withoutSourcePort(nsqd registry.ProducerInfo) registry.ProducerInfo {
+	nsqd.RemoteAddress, _, _ = net.SplitHostPort(nsqd.RemoteAddress) // It is empty if the nsqd is not connected.
+	return nsqd
 }
 
 // check removes a mark whose nsqd is gone or has been replaced, and probes the nsqd otherwise.

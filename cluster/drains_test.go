@@ -34,7 +34,7 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 				case <-all:
 				case <-ctx.Done():
 				}
-				if nsqd.BroadcastAddress == "unreachable" {
+				if nsqd.BroadcastAddress == "unreachable" || nsqd.RemoteAddress == "" {
 					return false, io.EOF
 				}
 				return nsqd.BroadcastAddress == "empty" && calls > 1, nil
@@ -43,7 +43,9 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 	})[0]
 	var drains []registry.Command
 	for i, host := range hosts {
-		info := registry.ProducerInfo{BroadcastAddress: host, TCPPort: 4150, HTTPPort: 4151}
+		info := registry.ProducerInfo{
+			RemoteAddress: "127.0.0.1:5000", BroadcastAddress: host, TCPPort: 4150, HTTPPort: 4151,
+		}
 		session := registry.SessionID{Node: p.ID(), Epoch: p.Epoch(), Seq: uint64(i + 1)}
 		p.propose(registry.OpenSession{Session: session, Producer: info})
 		drains = append(drains, registry.SetDrain{Producer: info.ID(), On: true})

@@ -116,7 +116,10 @@ func (d *daemon) start() (err error) {
 	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.isDiskLow
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics, node.Clients = cluster.NewMetrics(reg), d.clients
-	nsq := nsqapi.New(d.cfg.NSQDTLS.Config())
+	nsq := nsqapi.NewLocator(nsqapi.LocatorConfig{
+		TLS: d.cfg.NSQDTLS.Config(), Allow: d.cfg.TCP.Allow, Logger: d.log.Logger,
+		LoopbackOnly: !config.IsExposed(d.cfg.TCP.Address) && !config.IsExposed(node.PeerAddress),
+	})
 	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {

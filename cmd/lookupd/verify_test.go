@@ -43,8 +43,8 @@ func TestStatusListsUnverifiedClients(t *testing.T) {
 			return err
 		}
 		listed := status.Peers[0].Unverified
-		const reason = `/info: belongs to another nsqd, "other:4150" on host "\x1b[2J\n"`
-		if len(listed) != maxListedClients || !strings.HasSuffix(listed[0].Reason, reason) {
+		const reason = `/info: belongs to another nsqd, "other:4150" on host "\x1b[2J\n"; announced address impostor`
+		if len(listed) != maxListedClients || !strings.Contains(listed[0].Reason, reason) {
 			return fmt.Errorf("got %+v, want %d clients with the reason %s", listed, maxListedClients, reason)
 		}
 		return nil

@@ -37,9 +37,8 @@ const (
 // Like NSQ's own programs it ignores proxy variables, which Docker may set in every container. It
 // follows redirects only within one host, so that an nsqd cannot send a peer elsewhere.
 type Client struct {
-	direct     *http.Client
-	upgraded   *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
-	upgradeTLS *tls.Config
+	direct   *http.Client
+	upgraded *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
 }
 
 // New returns a Client. config may be nil.
@@ -47,11 +46,13 @@ type Client struct {
 // Unless config has RootCAs, the client accepts any certificate after an upgrade from HTTP. nsqds
 // often use a private CA, and the plain response that named the HTTPS port was unauthenticated too.
 func New(config *tls.Config) *Client {
+	return &Client{direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgradeConfig(config))}
+}
+
+func upgradeConfig(config *tls.Config) *tls.Config {
 	upgraded := cmp.Or(config, &tls.Config{}).Clone()
 	upgraded.InsecureSkipVerify = upgraded.InsecureSkipVerify || upgraded.RootCAs == nil
-	return &Client{
-		direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgraded.Clone()), upgradeTLS: upgraded,
-	}
+	return upgraded
 }
 
 func newHTTPClient(config *tls.Config) *http.Client {

@@ -44,13 +44,20 @@ func (c *Client) Sample(ctx context.Context, n NSQD) (Sample, error) {
 // ErrNoSample means that a probe got no statistics from an nsqd, which may well be dead.
 var ErrNoSample = errors.New("this peer must reach its HTTP port")
 
-// EmptyProbe returns a function that samples an nsqd at its announced address. The function returns
-// true once two consecutive calls have found the nsqd idle beyond doubt, and an error if it cannot tell.
-func (c *Client) EmptyProbe(announced registry.ProducerInfo) func(context.Context) (bool, error) {
+// EmptyProbe returns a function that locates and samples a draining nsqd. The function returns true once two
+// consecutive calls have found the nsqd idle beyond doubt, and an error if it cannot tell.
+//
+// A drain belongs to one host, and a sample of another would hide messages, so the host name must match too.
+func (l *Locator) EmptyProbe(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
 	var last Sample
-	return func(ctx context.Context) (empty bool, err error) {
+	return func(ctx context.Context) (empty bool, _ error) {
 		previous := last
-		if last, err = c.Sample(ctx, Resolver{}.Resolve(announced)); err != nil {
+		last = Sample{}
+		found, err := l.find(ctx, nsqd, policy{byOperator: true})
+		if err == nil {
+			last, err = l.Sample(ctx, NSQD{ID: nsqd.ID(), Hostname: nsqd.Hostname, Address: found.url})
+		}
+		if err != nil {
 			return false, fmt.Errorf("%w: %w", ErrNoSample, err)
 		}
 		if last.Doubt != nil {

@@ -30,7 +30,9 @@ func fakeNSQD(t *testing.T, bodies map[string]string) registry.ProducerInfo {
 		bodies["/info"] = `{"broadcast_address":"127.0.0.1","hostname":"h","tcp_port":4150}`
 	}
 	port := server.Listener.Addr().(*net.TCPAddr).Port
-	return registry.ProducerInfo{BroadcastAddress: "127.0.0.1", Hostname: "h", TCPPort: 4150, HTTPPort: port}
+	return registry.ProducerInfo{
+		RemoteAddress: "127.0.0.1:5000", BroadcastAddress: "127.0.0.1", Hostname: "h", TCPPort: 4150, HTTPPort: port,
+	}
 }
 
 // stats returns a /stats response with one channel, which has two consumers.
@@ -65,7 +67,7 @@ func TestEmptyProbeNeedsTwoIdleSamples(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bodies := map[string]string{}
-			probe := nsqapi.New(nil).EmptyProbe(fakeNSQD(t, bodies))
+			probe := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, bodies))
 			sample := func(stats, profile string, want bool, wantErr string) {
 				t.Helper()
 				bodies["/stats"], bodies["/debug/pprof/goroutine"] = stats, profile
@@ -92,7 +94,7 @@ func TestEmptyProbeTellsAMissingSampleFromADoubt(t *testing.T) {
 		"no statistics":       {map[string]string{}, true},
 		"unlisted connection": {map[string]string{statsPath: stats(0, 0), profilePath: profile(3)}, false},
 	} {
-		_, err := nsqapi.New(nil).EmptyProbe(fakeNSQD(t, tt.bodies))(t.Context())
+		_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, tt.bodies))(t.Context())
 		if err == nil || errors.Is(err, nsqapi.ErrNoSample) != tt.noSample {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -1,49 +1,14 @@
 package nsqapi_test
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
-
-func TestLocate(t *testing.T) {
-	t.Parallel()
-	genuine := strings.Replace(infoBody, "nsqd.invalid", "localhost", 1)
-	other := strings.Replace(genuine, `"host"`, `"other"`, 1)
-	for name, test := range map[string]struct {
-		atSource, atAnnounced string
-		wantHost              string // This is empty if the nsqd is not found.
-	}{
-		"at the source address":  {genuine, genuine, "127.0.0.1"},
-		"on another peer's host": {other, genuine, "localhost"},
-		"nowhere":                {other, other, ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				info := test.atSource
-				if strings.HasPrefix(r.Host, "localhost") {
-					info = test.atAnnounced
-				}
-				infoHandler(info, respondWith(http.StatusBadRequest, ""))(w, r)
-			}))
-			defer server.Close()
-			claim := claimAt(server.Listener)
-			claim.BroadcastAddress = "localhost"
-			got, err := nsqapi.New(nil).Locate(t.Context(), claim)
-			if want := fmt.Sprint(test.wantHost, ":", claim.HTTPPort); (err == nil) != (test.wantHost != "") ||
-				err == nil && got != want {
-				t.Errorf("got %q, %v; want the host %q", got, err, test.wantHost)
-			}
-		})
-	}
-}
 
 func TestTopic(t *testing.T) {
 	t.Parallel()

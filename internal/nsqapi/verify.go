@@ -15,55 +15,59 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// maxVerifyBytes limits the headers and the body of a response to Verify. nsqd's /info has about 300 bytes.
+// maxVerifyBytes limits the headers and the body of a response to a probe. nsqd's /info has about 300 bytes.
 const maxVerifyBytes = 8 << 10
 
-// Verify checks that a client of the TCP port is the nsqd that it claims to be, and returns that nsqd's start time in
-// Unix seconds. It requests /info from the announced HTTP port of the client's host.
-//
-// Any client can cause this call, so it uses no DNS and no proxy, follows no redirect, and leaves no connection open.
-// The caller limits its duration with ctx. Errors are short enough to show to an operator.
-func (c *Client) Verify(ctx context.Context, client registry.ProducerInfo) (startTime int64, err error) {
-	address, err := SourceHTTPAddress(client)
-	if err != nil {
-		return 0, err
-	}
+// probe checks that the nsqd at an address announces the client's broadcast address and TCP port. serverName is the
+// host name that the address was resolved from, if any. Any client can cause this call, so it sends at most three fixed
+// GET requests, and leaves no connection open.
+func (l *Locator) probe(
+	ctx context.Context, client registry.ProducerInfo, address netip.AddrPort, serverName string,
+) (location, error) {
+	transport := l.transport.newPool(serverName)
+	defer transport.CloseIdleConnections() // This also aborts a dial or a handshake, which would outlive ctx.
 	var info struct {
 		registry.ProducerInfo
 		StartTime int64 `json:"start_time"`
 	}
 	target := url.URL{Scheme: "http", Host: address.String(), Path: "/info"}
-	err = c.getUntrusted(ctx, target, &info)
+	if serverName != "" {
+		target.User = url.User(serverName)
+	}
+	err := getUntrusted(ctx, transport, target, &info)
 	if refusal, ok := errors.AsType[StatusError](err); ok && isPort(refusal.HTTPSPort) { // nsqd has -tls-required.
 		target.Scheme, target.Host = "https", netip.AddrPortFrom(address.Addr(), uint16(refusal.HTTPSPort)).String()
-		err = c.getUntrusted(ctx, target, &info)
+		err = getUntrusted(ctx, transport, target, &info)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%s: %s", &target, describeFailure(err))
+		return location{}, fmt.Errorf("%s: %s", &target, describeFailure(err))
 	}
 	if info.BroadcastAddress == "" {
-		return 0, fmt.Errorf("%s: %w", &target, errNotNSQD)
+		return location{}, fmt.Errorf("%s: %w", &target, errNotNSQD)
 	}
-	sameHost := info.BroadcastAddress == client.BroadcastAddress && info.Hostname == client.Hostname
-	if sameHost && info.TCPPort != client.TCPPort {
+	// A host can be renamed while nsqd runs, so another host name is only a reason to confirm the port.
+	sameHost := info.BroadcastAddress == client.BroadcastAddress
+	if sameHost && (info.TCPPort != client.TCPPort || info.Hostname != client.Hostname) {
 		// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
 		// versions reject the request for that setting.
 		setting := target
 		setting.Path = "/config/broadcast_tcp_port"
-		err := c.getUntrusted(ctx, setting, &info.TCPPort)
+		err := getUntrusted(ctx, transport, setting, &info.TCPPort)
 		if err != nil && !HasStatus(err, http.StatusBadRequest) {
-			return 0, fmt.Errorf("%s: %s", &setting, describeFailure(err))
+			return location{}, fmt.Errorf("%s: %s", &setting, describeFailure(err))
 		}
 	}
 	if !sameHost || info.TCPPort != client.TCPPort {
-		return 0, fmt.Errorf("%s: belongs to another nsqd, %.80q on host %.64q", &target, info.ID(), info.Hostname)
+		return location{}, fmt.Errorf("%s: belongs to another nsqd, %.80q on host %.64q",
+			&target, info.ID(), info.Hostname)
 	}
-	return info.StartTime, nil
+	target.Path = ""
+	return location{url: target.String(), startTime: info.StartTime}, nil
 }
 
-// SourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can
+// sourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can
 // announce any broadcast address, so that address is used only to choose between loopback addresses.
-func SourceHTTPAddress(client registry.ProducerInfo) (netip.AddrPort, error) {
+func sourceHTTPAddress(client registry.ProducerInfo) (netip.AddrPort, error) {
 	remote, err := netip.ParseAddrPort(client.RemoteAddress)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("source address: %w", err)
@@ -83,19 +87,14 @@ func isPort(n int) bool { return n > 0 && n <= math.MaxUint16 }
 
 var errNotNSQD = errors.New("the response is not an nsqd's")
 
-// getUntrusted sends one request on a connection of its own, and decodes the JSON response into document.
-func (c *Client) getUntrusted(ctx context.Context, target url.URL, document any) error {
+// getUntrusted sends one request, and decodes the size-limited JSON response into document.
+func getUntrusted(ctx context.Context, transport *http.Transport, target url.URL, document any) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
 		return err
 	}
 	request.Header.Set("Accept", acceptV1)
-	transport := &http.Transport{
-		DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxVerifyBytes,
-		TLSClientConfig: c.upgradeTLS,
-	}
-	defer transport.CloseIdleConnections() // This also aborts a dial or a handshake, which would outlive ctx.
-	response, err := transport.RoundTrip(request)
+	response, err := transport.RoundTrip(withHostHeader(request))
 	if err != nil {
 		return err
 	}

@@ -80,14 +80,17 @@ func TestVerify(t *testing.T) {
 		wantErr  string // This is empty if the client is verified.
 	}{
 		"genuine":             {genuine, 1, ""},
+		"renamed host":        {changed(`"host"`, `"renamed"`, noSetting), 2, ""},
 		"mapped port":         {mapped, 2, ""},
 		"TLS required":        {overTLS(genuine), 1, ""},
 		"TLS and mapped port": {overTLS(mapped), 1, ""},
 
 		"other address": {changed("nsqd.invalid", "b", noSetting), 1, `another nsqd, "b:4150" on host "host"`},
-		"other host":    {changed(`"host"`, `"b\n"`, noSetting), 1, `on host "b\n"`},
-		"long host":     {changed(`"host"`, `"`+strings.Repeat("b", 4000)+`"`, noSetting), 1, "another nsqd"},
-		"other port":    {changed("4150", "5000", noSetting), 2, `another nsqd, "nsqd.invalid:5000"`},
+		"other host":    {changed(`"host"`, `"b\n"`, respondWith(http.StatusOK, "6000")), 2, `:6000" on host "b\n"`},
+		"long host": {
+			changed(`"host"`, `"`+strings.Repeat("b", 4000)+`"`, respondWith(http.StatusOK, "6000")), 2, "another nsqd",
+		},
+		"other port": {changed("4150", "5000", noSetting), 2, `another nsqd, "nsqd.invalid:5000"`},
 		"other mapped port": {
 			changed("4150", "5000", respondWith(http.StatusOK, "6000")), 2, `another nsqd, "nsqd.invalid:6000"`,
 		},
@@ -118,7 +121,7 @@ func TestVerify(t *testing.T) {
 				requests.Add(1)
 				test.handler(w, r)
 			}))
-			started, err := nsqapi.New(nil).Verify(t.Context(), claimAt(server.Listener))
+			started, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(t.Context(), claimAt(server.Listener))
 			if test.wantErr == "" && (err != nil || started != 1700000000) {
 				t.Errorf("got %d, %v; want the start time", started, err)
 			}
@@ -136,7 +139,7 @@ func TestVerifyNamesClosedPort(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(nil)
 	server.Close()
-	_, err := nsqapi.New(nil).Verify(t.Context(), claimAt(server.Listener))
+	_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(t.Context(), claimAt(server.Listener))
 	if want := server.URL + "/info: connection refused"; fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -186,7 +189,7 @@ func TestVerifyClosesConnection(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
 			defer cancel()
-			_, err = nsqapi.New(nil).Verify(ctx, claim)
+			_, err = nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(ctx, claim)
 			got := fmt.Sprint(err)
 			if !strings.Contains(got, test.wantErr) || len(got) > 200 || strings.Contains(got, "\x1b") {
 				t.Errorf("got %q, want a short, printable error with %q", got, test.wantErr)
@@ -203,7 +206,7 @@ func TestVerifyClosesConnection(t *testing.T) {
 func BenchmarkVerify(b *testing.B) {
 	server := httptest.NewServer(respondWith(http.StatusOK, infoBody))
 	defer server.Close()
-	client := nsqapi.New(nil)
+	client := nsqapi.NewLocator(nsqapi.LocatorConfig{})
 	for b.Loop() {
 		if _, err := client.Verify(b.Context(), claimAt(server.Listener)); err != nil {
 			b.Fatal(err)

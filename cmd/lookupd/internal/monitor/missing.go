@@ -40,7 +40,7 @@ func (m *MissingNSQDs) Track(p registry.ProducerInfo) {
 }
 
 // Poll probes the nsqds that have been absent from the registry for two polls in a row.
-func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) error) error) {
+func (m *MissingNSQDs) Poll(nsq *nsqapi.Locator, view func(func(*store.View) error) error) {
 	var gone []registry.ProducerInfo
 	_ = view(func(v *store.View) error { // The view fails only during shutdown.
 		m.mu.Lock()
@@ -64,16 +64,10 @@ func (m *MissingNSQDs) Poll(nsq *nsqapi.Client, view func(func(*store.View) erro
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	found, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (registry.ProducerInfo, error) {
-		address, err := nsqapi.SourceHTTPAddress(p)
-		if err != nil {
-			return registry.ProducerInfo{}, err
-		}
-		return nsq.AnnouncedInfo(ctx, address.String())
-	})
+	_, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (string, error) { return nsq.Locate(ctx, p) })
 	missing := []registry.ProducerID{}
 	for i, p := range gone {
-		if errs[i] == nil && found[i].ID() == p.ID() {
+		if errs[i] == nil {
 			missing = append(missing, p.ID())
 		}
 	}
