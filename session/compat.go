@@ -36,6 +36,22 @@ func (a leaderAvailability) Serving() error {
 
 func (leaderAvailability) UnavailableFor() time.Duration { return 0 }
 
+// reacher is a Verifier that also tries the address that a client announces. It is not part of Verifier because a new
+// method would break other implementations of that interface.
+type reacher interface {
+	// Reach returns an error unless the nsqd exists that the client claims to be. If atSource is true, the result is as
+	// good as that of Verify.
+	Reach(ctx context.Context, client registry.ProducerInfo) (startTime int64, atSource bool, err error)
+}
+
+func reach(ctx context.Context, v Verifier, client registry.ProducerInfo) (startTime int64, atSource bool, err error) {
+	if r, ok := v.(reacher); ok {
+		return r.Reach(ctx, client)
+	}
+	startTime, err = v.Verify(ctx, client)
+	return startTime, true, err
+}
+
 // nameLister is the type of the deprecated Config.NSQDs.
 type nameLister interface {
 	ListNames(ctx context.Context, nsqd registry.ProducerInfo) (map[string][]string, error)

@@ -108,6 +108,8 @@ type Manager struct {
 	quota    quota
 	pending  pendingNames
 	requests channelRequests
+	// retryProbes counts the verifications in flight that follow a failed one.
+	retryProbes int
 }
 
 // NewManager returns a Manager that does nothing until Start or Open.

@@ -35,7 +35,7 @@ func (s *session) doubtLocked(now time.Time) {
 // the connection up long ago and withdrawn names since, so that needs a sign of life if nsqd has another connection.
 func (s *session) mayRestoreLocked(c *Connection) bool {
 	newest := s.newestLocked()
-	isOnlySource := !s.row.elsewhere && (c == newest || !newest.isNSQD)
+	isOnlySource := !s.row.elsewhere && (c == newest || !newest.supersedes(c))
 	return (isOnlySource || !c.aliveAt.Before(c.doubtedAt)) && s.m.queued < maxRestoring
 }
 
@@ -74,7 +74,7 @@ func (s *session) replaceOlderLocked(c *Connection) {
 
 // replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
 func (c *Connection) replaces(older *Connection) bool {
-	return c.isNSQD && older.awaited == nil && !older.lastCommand.After(c.opened) &&
+	return c.supersedes(older) && older.awaited == nil && !older.lastCommand.After(c.opened) &&
 		older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
 }
 

@@ -106,6 +106,7 @@ func (s *session) checkLocked(now time.Time, retries int) {
 			c.aliveAt, c.checked = c.checked, c.lastCommand
 		}
 		c.establishIfQuietLocked(now)
+		c.retryVerificationLocked(now)
 		if c.phase == evicted && now.Sub(c.lastCommand) >= reconnectTimeout {
 			c.leaveLocked(closed)
 		}

@@ -28,13 +28,27 @@ type Verifier interface {
 const (
 	verifyTimeout = 2 * time.Second // This includes the wait for a slot.
 	maxProbes     = 256
+	// maxRetryProbes leaves slots for new connections while many nsqds are behind a firewall.
+	maxRetryProbes = maxProbes / 2
+
+	minVerifyBackoff, maxVerifyBackoff = 250 * time.Millisecond, 30 * time.Second
 )
 
 // verification is what is known about a client beyond its IDENTIFY.
 type verification struct {
-	isNSQD    bool
+	// isNSQD is set if the client is treated as an nsqd. That may only mean that the nsqd exists that it claims to be.
+	isNSQD bool
+	// ownsAddress is set if the client is also taken to be that nsqd, so that it may replace other connections.
+	ownsAddress bool
+	// startTime is when the client's process started, or 0. Only the first attempt sets it: by the time of a retry the
+	// connection may be half open, and the response may come from a later process.
 	startTime int64
-	verifyErr error
+	// seenStartTime is the start time from any attempt. It belongs to the client's process or to a later one.
+	seenStartTime int64
+
+	verifyErr error     // verifyErr is the result of the latest attempt.
+	retryAt   time.Time // retryAt is zero during an attempt, and after a successful one.
+	backoff   time.Duration
 	waited    time.Duration // waited is the total wait for commits during the initial registration.
 }
 
@@ -42,6 +56,7 @@ type verification struct {
 func (c *Connection) startVerificationLocked() *batch {
 	if c.m.cfg.WaitForCommit == WaitNever {
 		c.trustLocked()
+		c.ownsAddress = true
 	}
 	if c.m.cfg.Verifier == nil {
 		return c.s.scheduleLocked(immediately)
@@ -51,28 +66,50 @@ func (c *Connection) startVerificationLocked() *batch {
 	return c.s.scheduleLocked(afterVerification)
 }
 
-// verify calls the Verifier. id is the session ID under which the connection is being opened.
+// retryVerificationLocked starts another attempt if the latest one failed and its backoff has passed.
+func (c *Connection) retryVerificationLocked(now time.Time) {
+	if c.retryAt.IsZero() || now.Before(c.retryAt) || c.phase > established || c.m.retryProbes == maxRetryProbes {
+		return
+	}
+	c.retryAt = time.Time{}
+	c.m.retryProbes++
+	id := c.s.id
+	c.m.startLocked(func() { c.verify(id) })
+}
+
+// verify makes one attempt to reach the client's nsqd. id is the session ID at the start of the attempt.
 func (c *Connection) verify(id registry.SessionID) {
 	m := c.m
-	ctx, cancel := context.WithTimeout(m.ctx, verifyTimeout)
-	defer cancel()
-	startTime, err := int64(0), context.DeadlineExceeded
-	select {
-	case m.probes <- struct{}{}:
-		startTime, err = m.cfg.Verifier.Verify(ctx, c.info)
-		<-m.probes
-	case <-ctx.Done():
-	}
+	var startTime int64
+	var atSource bool
+	err := m.probe(func(ctx context.Context) (err error) {
+		startTime, atSource, err = reach(ctx, m.cfg.Verifier, c.info)
+		return err
+	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := c.s
-	if c.verifyErr = err; c.phase > established {
+	s, isRetry := c.s, c.verifyErr != nil
+	if isRetry {
+		m.retryProbes--
+	}
+	if c.verifyErr = err; err != nil {
+		c.backoff = min(max(2*c.backoff, minVerifyBackoff), maxVerifyBackoff)
+		c.retryAt = time.Now().Add(c.backoff)
+	}
+	if c.phase > established {
 		return
 	}
 	if err == nil {
 		c.trustLocked()
-		if c.startTime = startTime; startTime != s.connections[0].startTime || c.phase == established {
+		c.seenStartTime, c.ownsAddress = startTime, c.ownsAddress || atSource
+		if !isRetry {
+			c.startTime = startTime
+		}
+		if startTime != s.connections[0].seenStartTime || c.phase == established {
 			s.replaceOlderLocked(c)
+		}
+		if !c.ownsAddress && c != s.connections[0] {
+			m.startLocked(c.verifySource)
 		}
 	}
 	if c.startTime != 0 && s.proposedID == id {
@@ -83,6 +120,40 @@ func (c *Connection) verify(id registry.SessionID) {
 	if s.presence == opening {
 		s.scheduleLocked(c.priorityLocked(registry.Name{}))
 	}
+}
+
+// verifySource lets the client replace older connections if its nsqd responds at the source address too. On a host
+// with two interfaces, the announced address may only have been faster.
+func (c *Connection) verifySource() {
+	m := c.m
+	err := m.probe(func(ctx context.Context) error {
+		_, err := m.cfg.Verifier.Verify(ctx, c.info)
+		return err
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c.ownsAddress = err == nil; c.ownsAddress && c.phase == established {
+		c.s.replaceOlderLocked(c)
+	}
+}
+
+// probe calls the Verifier through fn, within the limits on time and concurrency.
+func (m *Manager) probe(fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(m.ctx, verifyTimeout)
+	defer cancel()
+	select {
+	case m.probes <- struct{}{}:
+		defer func() { <-m.probes }()
+		return fn(ctx)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// supersedes reports whether c is evidence against an older connection. A later start time is, whoever the client may
+// be: the nsqd itself has reported that the process of the older connection has exited.
+func (c *Connection) supersedes(older *Connection) bool {
+	return c.ownsAddress || older.seenStartTime != 0 && older.seenStartTime < c.seenStartTime
 }
 
 // trustLocked treats the client as an nsqd.

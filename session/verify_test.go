@@ -100,8 +100,13 @@ func TestConcurrentVerificationsAreBounded(t *testing.T) {
 		if synctest.Wait(); port.inFlight.Load() != 256 {
 			t.Errorf("%d requests at once", port.inFlight.Load())
 		}
-		if time.Sleep(3 * time.Second); port.inFlight.Load() != 0 {
+		if time.Sleep(2100 * time.Millisecond); port.inFlight.Load() != 0 {
 			t.Errorf("%d requests after the timeout", port.inFlight.Load())
+		}
+		for range 5 {
+			if time.Sleep(time.Second); port.inFlight.Load() > 128 {
+				t.Errorf("%d retries at once", port.inFlight.Load())
+			}
 		}
 	})
 }
