@@ -74,6 +74,8 @@ type Config struct {
 	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
 	// LastPing, if set, returns when an nsqd last sent a command to this peer, or false if it is not connected here.
 	LastPing func(registry.ProducerID) (time.Time, bool)
+	// RepairChannels makes this peer create the channels that nsqds lack while it is the leader.
+	RepairChannels bool
 	// NSQDs is the client with which the leader repairs channels. The default has no client certificate.
 	NSQDs repair.NSQDs
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.

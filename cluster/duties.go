@@ -177,6 +177,7 @@ func (d *duties) repairChannels(ctx context.Context) {
 	}{d.proposer, d.reader}
 	repair.Duty{
 		Term: d.raft.CurrentTerm(), Cluster: node, NSQDs: d.cfg.NSQDs, Log: d.log, OnFinish: d.cfg.Metrics.repairEnded,
+		Enabled: d.cfg.RepairChannels, DeletionDelay: d.cfg.DeletionDelay,
 	}.Run(ctx)
 }
 

@@ -175,7 +175,15 @@ paths:
       summary: Create a channel and its topic
       description: It succeeds if the channel already exists.
       security: [{write: []}, {}]
-      parameters: [{$ref: "#/components/parameters/newTopic"}, {$ref: "#/components/parameters/channel"}]
+      parameters:
+        - $ref: "#/components/parameters/newTopic"
+        - $ref: "#/components/parameters/channel"
+        - name: required
+          in: query
+          description: >-
+            Whether every nsqd with the topic [should have the channel](channel-repair.md#which-channels-an-nsqd-gets).
+            Set it to false for a per-host channel.
+          schema: {type: boolean, default: true}
       responses: *changeResponses
   /topic/tombstone:
     post:

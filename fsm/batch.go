@@ -80,7 +80,8 @@ func DecodeBatch(data []byte) (Batch, error) {
 		return b, fmt.Errorf("%w: it is of format %d and says when or who, which are of %d", ErrBadBatch, b.Format, store.PastFormat)
 	}
 	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) ||
-		b.Format < store.ConditionFormat && slices.ContainsFunc(pb.GetCommands(), needsConditionFormat) {
+		b.Format < store.ConditionFormat && slices.ContainsFunc(pb.GetCommands(), needsConditionFormat) ||
+		b.Format < store.RepairFormat && slices.ContainsFunc(pb.GetCommands(), needsRepairFormat) {
 		return b, fmt.Errorf("%w: it is of format %d and has fields of a later one", ErrBadBatch, b.Format)
 	}
 	_, err := b.message() // which has the checks
@@ -93,6 +94,10 @@ func needsSessionFormat(c *fsmpb.Command) bool {
 }
 
 func needsConditionFormat(c *fsmpb.Command) bool { return c.UnlessChangedAfter != nil }
+
+func needsRepairFormat(c *fsmpb.Command) bool {
+	return c.GetRequireChannel() != nil || c.GetAdvanceRepair().GetMovable()
+}
 
 // unknownField names a field, of the message or of one in it, that this release
 // does not know: left out, it would have another effect here than on newer peers.

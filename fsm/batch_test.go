@@ -18,7 +18,7 @@ import (
 func everyCommand() fsm.Batch {
 	id, p := registry.SessionID{Node: nodeA, Epoch: 2, Seq: 3}, info("p1")
 	p.TopologyZone, p.TopologyRegion = "zone", "region"
-	return fsm.Batch{Format: 6, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
+	return fsm.Batch{Format: 7, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
 		registry.OpenSession{Session: id, Producer: p, StartTime: 1_766_000_000},
 		registry.CloseSession{Session: id, Producer: p.ID()},
 		registry.SuspendSession{Session: id, Producer: p.ID()},
@@ -43,13 +43,15 @@ func everyCommand() fsm.Batch {
 		registry.Release{Session: id, Producer: p.ID(), Topic: "t", Channel: "c"},
 		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"},
 		registry.AdvanceRepair{
-			Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairFailed,
-			Failure: "timeout",
+			Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairMove,
+			Failure: "timeout", Movable: true, To: "p2:4150",
 		},
 		registry.RecordMembers{
 			Members: registry.Members{ClusterID: "c", Leader: nodeA, Peers: []registry.NodeID{nodeA}}, Term: 4,
 		},
 		registry.RecordEvent{Kind: registry.LeadershipTransferred, Member: nodeA},
+		registry.RequireChannel{Topic: "t", Channel: "c"},
+		registry.ConfirmOptOut{Name: registry.Name{Topic: "t", Channel: "c"}, Producer: p.ID(), UnregisteredAt: 5},
 	}}
 }
 
@@ -152,6 +154,7 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
 		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
 		"confirm_deletion", "release", "register_and_repair", "advance_repair", "record_members", "record_event",
+		"require_channel", "confirm_opt_out",
 	} {
 		number := i + 1
 		if number > 17 {

@@ -14,8 +14,8 @@ import (
 //
 // Format 2 brought drains, and format 3 the history and network addresses. Format 4 records since when a name is
 // unused and why a topic has no nsqd, archives operators' changes, and has the commands Prune, Acknowledge and
-// ConfirmDeletion. store.SessionFormat describes format 5, and store.ConditionFormat format 6.
-const NewestFormat = store.ConditionFormat
+// ConfirmDeletion. store.SessionFormat describes format 5, store.ConditionFormat 6, and store.RepairFormat 7.
+const NewestFormat = store.RepairFormat
 
 // DrainFormat is the first format with registry.SetDrain and registry.FinishDrain.
 const DrainFormat = 2

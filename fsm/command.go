@@ -48,10 +48,16 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 			return registry.ResultTermEnded
 		}
 		return c.AdvanceRepair(m)
+	case registry.RequireChannel:
+		return c.RequireChannel(m.Topic, m.Channel)
+	case registry.ConfirmOptOut:
+		return c.ConfirmOptOut(m)
 	case registry.UnlessDeleted:
 		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
 			return registry.ResultDeleted
 		}
+		c.ReceivedAfter = m.After
+		defer func() { c.ReceivedAfter = 0 }()
 		return apply(c, origin, m.Command)
 	case registry.UnlessChanged:
 		if c.LastChange(m.Command) > m.After {
@@ -154,13 +160,16 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		}
 		w.Kind = &fsmpb.Command_RegisterAndRepair{RegisterAndRepair: e.declaration(register)}
 	case registry.AdvanceRepair:
-		e.since(store.SessionFormat)
-		e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairFailed, "invalid step")
-		e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
-		w.Kind = &fsmpb.Command_AdvanceRepair{AdvanceRepair: &fsmpb.AdvanceRepair{
-			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term,
-			Step:    uint32(c.Step),
-			Failure: c.Failure,
+		w.Kind = &fsmpb.Command_AdvanceRepair{AdvanceRepair: e.advanceRepair(c)}
+	case registry.RequireChannel:
+		if w = e.command(registry.CreateChannel(c)); e.format >= store.RepairFormat {
+			w.Kind = &fsmpb.Command_RequireChannel{RequireChannel: w.GetCreateChannel()}
+		}
+	case registry.ConfirmOptOut:
+		e.since(store.RepairFormat)
+		w.Kind = &fsmpb.Command_ConfirmOptOut{ConfirmOptOut: &fsmpb.ConfirmOptOut{
+			Topic: e.name(c.Name.Topic), Channel: e.name(c.Name.Channel), Producer: e.producer(c.Producer),
+			Index: c.UnregisteredAt,
 		}}
 	case registry.UnlessDeleted:
 		_, creates := registry.Creates(c.Command)
@@ -240,6 +249,19 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		e.check(false, "no command")
 	}
 	return w
+}
+
+func (e *encoder) advanceRepair(c registry.AdvanceRepair) *fsmpb.AdvanceRepair {
+	if e.since(store.SessionFormat); c.Step > registry.RepairFailed {
+		e.since(store.RepairFormat)
+	}
+	e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairMove, "invalid step")
+	e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
+	e.check((c.To != "") == (c.Step == registry.RepairMove) && len(c.To) <= maxProducer, "invalid new address")
+	return &fsmpb.AdvanceRepair{
+		Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term, Step: uint32(c.Step),
+		Failure: c.Failure, Movable: c.Movable && e.format >= store.RepairFormat, To: string(c.To),
+	}
 }
 
 func (e *encoder) check(ok bool, problem string) {
@@ -350,6 +372,15 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return registry.AdvanceRepair{
 			Topic: m.GetTopic(), Producer: registry.ProducerID(m.GetProducer()), Index: m.GetIndex(), Term: m.GetTerm(),
 			Step: registry.RepairStep(min(m.GetStep(), math.MaxUint8)), Failure: m.GetFailure(),
+			Movable: m.GetMovable(), To: registry.ProducerID(m.GetTo()),
+		}
+	case *fsmpb.Command_RequireChannel:
+		return registry.RequireChannel{Topic: kind.RequireChannel.GetTopic(), Channel: kind.RequireChannel.GetChannel()}
+	case *fsmpb.Command_ConfirmOptOut:
+		m := kind.ConfirmOptOut
+		return registry.ConfirmOptOut{
+			Name:     registry.Name{Topic: m.GetTopic(), Channel: m.GetChannel()},
+			Producer: registry.ProducerID(m.GetProducer()), UnregisteredAt: m.GetIndex(),
 		}
 	case *fsmpb.Command_CreateTopic:
 		return registry.CreateTopic{Topic: kind.CreateTopic.GetTopic()}

@@ -42,9 +42,9 @@ func (f *FSM) Save() (file *os.File, info SnapshotInfo, err error) {
 		return nil, info, err
 	}
 	defer s.Release()
-	// Formats 3 to 6 only add rows, and bytes that no older reader of a backup decodes. A reader of format 2 includes
+	// Formats 3 to 7 only add rows, and bytes that no older reader of a backup decodes. A reader of format 2 includes
 	// them in the hash and otherwise skips them, and later readers find them whatever the label says.
-	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.ConditionFormat {
+	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.RepairFormat {
 		s.state.SetFormat(DrainFormat)
 	}
 	if file, err = os.CreateTemp(f.config.Dir, "snapshot-"); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 func (p *peer) get(t *testing.T, path string, into any) {
@@ -88,5 +89,25 @@ func TestTopicAndProducerDetailsAreComplete(t *testing.T) {
 	if !slices.Equal(producer.Topics, []string{"orders", "users"}) || len(producer.Sessions) != 1 ||
 		producer.ID != "n1:4150" {
 		t.Errorf("%+v", producer)
+	}
+}
+
+func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose("", registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
+	p.producer(1, nsqd("n1"), [2]string{"orders", "mail"})
+	p.producer(2, nsqd("n2"), [2]string{"orders"})
+	for query, want := range map[string]int{"all": 200, "local&required=false": 200, "bad&required=maybe": 400} {
+		if got := p.do("POST /channel/create?topic=orders&channel=" + query); got.status != want {
+			t.Errorf("%s: status %d, want %d", query, got.status, want)
+		}
+	}
+	var topic httpapi.TopicState
+	p.get(t, "/v1/topics/orders", &topic)
+	if !slices.Equal(topic.Channels, []string{"all", "local", "mail"}) ||
+		!slices.Equal(topic.Producers[0].MissingChannels, []string{"all"}) ||
+		!slices.Equal(topic.Producers[1].MissingChannels, []string{"all", "mail"}) {
+		t.Errorf("got %+v", topic)
 	}
 }

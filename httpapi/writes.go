@@ -46,10 +46,27 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err != nil {
 		return err
 	}
+	required, err := boolParam(query, "required")
+	if err != nil {
+		return err
+	}
 	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
 		return err
 	}
-	return wr.propose(w, r, nil, registry.CreateChannel{Topic: topic, Channel: channel})
+	create := registry.CreateChannel{Topic: topic, Channel: channel}
+	if required || !query.Has("required") {
+		return wr.propose(w, r, nil, registry.RequireChannel(create))
+	}
+	// As with a REGISTER, the index keeps the channel from the nsqds that have the topic already.
+	info, err := wr.awaitQuorum()
+	if err != nil {
+		return err
+	}
+	err = wr.propose(w, r, nil, registry.UnlessDeleted{Command: create, After: info.Index})
+	if errors.Is(err, registry.ErrDeleted) { // The deletion overlapped this request, so it may take effect first.
+		return wr.createChannel(w, r, query)
+	}
+	return err
 }
 
 func (wr *writer) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {

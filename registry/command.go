@@ -210,6 +210,8 @@ func Creates(c Command) (Name, bool) {
 		return Name{Topic: c.Topic}, true
 	case CreateChannel:
 		return Name(c), true
+	case RequireChannel:
+		return Name(c), true
 	}
 	return Name{}, false
 }

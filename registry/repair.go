@@ -1,14 +1,16 @@
 package registry
 
-// ChannelGap is a topic that has durable channels in the registry, but none on one of its nsqds. The first consumer to
-// subscribe there takes all waiting messages, and the other channels miss them.
+// ChannelGap is a topic that lacks a wanted channel on one of its nsqds. If it has no channel there, the first consumer
+// to subscribe takes all waiting messages, and the other channels miss them.
 type ChannelGap struct {
 	Topic string     `json:"topic"`
 	NSQD  ProducerID `json:"nsqd"`
-	At    int64      `json:"at"` // At is when the nsqd registered the topic, in Unix milliseconds.
+	At    int64      `json:"at"` // At is when the gap was opened, in Unix milliseconds.
+	// Channel is one of the missing channels if the topic has other durable channels on the nsqd, and otherwise empty.
+	Channel string `json:"channel,omitempty"`
 	// Failure says why a repair has failed. It is empty if none was attempted.
 	Failure string `json:"failure,omitempty"`
-	// Repairing is set while the leader still tries to close the gap.
+	// Repairing is set while the gap has a Repair.
 	Repairing bool `json:"repairing,omitempty"`
 }
 
@@ -23,6 +25,10 @@ type Repair struct {
 	// Pausing is set if lookupd may have paused the topic on the nsqd. PausingAt is since when, in Unix milliseconds.
 	Pausing   bool
 	PausingAt int64
+	// Filling is set if lookupd may have created only some of the topic's first channels. Pausing implies that too.
+	Filling bool
+	// Movable is set if the nsqd's hostname and ports identify it, so that its pause can follow it to a new address.
+	Movable bool
 }
 
 // RepairStep is what an AdvanceRepair does. The numbers are stored and never change.
@@ -32,9 +38,12 @@ type RepairStep uint8
 const (
 	RepairList     RepairStep = 1 // Lookups return the nsqd from now on. The repair continues.
 	RepairPause    RepairStep = 2 // The leader is about to pause the topic, so some leader must unpause it.
-	RepairDone     RepairStep = 3 // The channels were created. This and the following steps end the repair.
-	RepairUnneeded RepairStep = 4 // The nsqd has a channel of its own, or no longer has the topic.
-	RepairFailed   RepairStep = 5
+	RepairDone     RepairStep = 3 // The channels were created, which ends the repair.
+	RepairUnneeded RepairStep = 4 // The nsqd lacks no channel or no longer has the topic, which ends the repair.
+	RepairFailed   RepairStep = 5 // lookupd has no pause to undo. From cluster format 7 on, the leader retries later.
+	// The following steps need cluster format 7.
+	RepairFill RepairStep = 6 // The leader is about to create the first channels of a topic that someone else paused.
+	RepairMove RepairStep = 7 // The nsqd has returned under a new address with the topic paused.
 )
 
 // MaxRepairFailure is the maximum length of AdvanceRepair.Failure in bytes.
@@ -48,14 +57,26 @@ type (
 		Producer ProducerID
 		Topic    string
 	}
-	// AdvanceRepair is the leader's step in the repair that was requested at log index Index. It is refused unless it
-	// is applied in Term, because a later leader may have paused the topic again. It needs cluster format 5.
+	// AdvanceRepair is the leader's step in a repair, as that was at log index Index. It is refused unless it is
+	// applied in Term, because a later leader may have paused the topic again. It needs cluster format 5.
 	AdvanceRepair struct {
 		Topic       string
 		Producer    ProducerID
 		Index, Term uint64
 		Step        RepairStep
-		Failure     string // Failure is the reason for RepairFailed.
+		Failure     string     // Failure is the reason for RepairFailed.
+		Movable     bool       // Movable is the value that RepairPause gives to Repair.Movable from format 7 on.
+		To          ProducerID // To is the nsqd's new ID for RepairMove.
+	}
+	// RequireChannel is a CreateChannel after which every nsqd with the topic should have the channel. Before cluster
+	// format 7 it is stored as a CreateChannel.
+	RequireChannel CreateChannel
+	// ConfirmOptOut is proposed by the leader: the channel that an nsqd unregistered at log index UnregisteredAt was
+	// deleted there, and the nsqd was not shutting down. It needs cluster format 7.
+	ConfirmOptOut struct {
+		Name           Name
+		Producer       ProducerID
+		UnregisteredAt uint64
 	}
 )
 
@@ -64,3 +85,9 @@ func (c RegisterAndRepair) Owner() NodeID { return c.Session.Node }
 
 // Owner returns "", because any peer may be the leader.
 func (AdvanceRepair) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (RequireChannel) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may be the leader.
+func (ConfirmOptOut) Owner() NodeID { return "" }

@@ -17,6 +17,9 @@ type Change struct {
 	*View
 	// By is the address of who asked for the next command over HTTP, "" for nobody.
 	By string
+	// ReceivedAfter is the log index that a peer had applied when it received the name that the next command creates.
+	// It is 0 if that is unknown.
+	ReceivedAfter uint64
 
 	origin    registry.NodeID // of the entry, as at
 	at        int64
@@ -28,6 +31,8 @@ type Change struct {
 	removed []indexed
 	// released are the names whose registration the current command has released.
 	released []Name
+	// reviews has the placements whose gap the entry may have changed.
+	reviews map[placement]effect
 }
 
 // Entry begins the log entry at index. origin is the peer that proposed it, and at is that
@@ -80,6 +85,7 @@ func (c *Change) noteShown(topic string, p registry.ProducerID, before, after bo
 
 // finish writes the meta row, once: what follows would not be in it.
 func (c *Change) finish() error {
+	c.updateGaps() // A caller that needs no history may omit EndEntry.
 	if c.err != nil {
 		return c.err
 	}

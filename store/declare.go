@@ -21,10 +21,13 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 	peer := c.number(id.Node)
 	c.declaring = p
 	defer func() { c.declaring = "" }()
-	if channel == "" {
-		c.openGap(peer, p, topic, wantsRepair)
-	} else {
-		c.closeGap(topic, p, isDurable(channel))
+	switch {
+	case channel != "":
+		c.closeLegacyGap(topic, p, isDurable(channel))
+	case !c.hasFormat(RepairFormat):
+		c.openLegacyGap(peer, p, topic, wantsRepair)
+	case wantsRepair:
+		c.requestRepair(placement{topic, p})
 	}
 	changed := c.addName(Name{Topic: topic})
 	changed = c.hold(peer, p, Name{Topic: topic}) || changed
@@ -54,8 +57,12 @@ func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name N
 		return registry.ResultSessionNotOpen
 	}
 	peer := sessions[i].peer
+	if why == causeUnregistered && c.tracksChannel(name) && c.Holds(id.Node, p, name.Topic, name.Channel) {
+		c.optOut(peer, name, p)
+	}
 	changed := false
 	if name.Channel == "" {
+		c.lapseTopicOptOuts(name.Topic, p)
 		changed = c.releaseChannels(peer, p, name.Topic)
 	}
 	changed = c.release(peer, p, name) || changed
@@ -63,7 +70,7 @@ func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name N
 	absence := absenceRow{cause: why, producer: p}
 	if why == causeUnregistered {
 		if absence = unregisteredIn(sessions[i], p); name.Channel == "" {
-			c.closeGap(name.Topic, p, true)
+			c.closeLegacyGap(name.Topic, p, true)
 		} else if changed {
 			c.noteChannelDeletedOnNSQD(id.Node, name, p)
 		}
@@ -84,6 +91,9 @@ func (c *Change) hold(peer uint32, p registry.ProducerID, name Name) bool {
 	h.peers = slices.Insert(h.peers, i, peer)
 	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
 	c.putRegistration(key, name, p, old, h)
+	if c.tracksChannel(name) {
+		c.optIn(name, p)
+	}
 	return true
 }
 
@@ -113,6 +123,9 @@ func (c *Change) release(peer uint32, p registry.ProducerID, name Name) bool {
 	if len(h.peers) == 0 {
 		c.removeRegistration(key, name, p, old, h)
 		c.released = append(c.released, name)
+		if c.tracksChannel(name) && c.optOutIndex(name, p) == 0 {
+			c.review(placement{name.Topic, p}, mayBeBare)
+		}
 	} else {
 		c.putRegistration(key, name, p, old, h)
 	}
@@ -160,6 +173,9 @@ func (c *Change) putRegistration(key []byte, name Name, p registry.ProducerID, o
 		if name.Channel == "" {
 			c.index.add(p, name.Topic)
 			c.endAbsence(name.Topic, p)
+			c.review(placement{name.Topic, p}, mayBeBare)
+		} else if isDurable(name.Channel) {
+			c.review(placement{name.Topic, p}, mayClose)
 		}
 	}
 	c.put(topicsTable, key, old, h.encode())
@@ -172,7 +188,8 @@ func (c *Change) removeRegistration(key []byte, name Name, p registry.ProducerID
 	if name.Channel == "" {
 		c.removed = append(c.removed, indexed{p, name.Topic})
 		c.departed(name.Topic, p)
-		c.closeGap(name.Topic, p, false)
+		c.closeLegacyGap(name.Topic, p, false)
+		c.review(placement{name.Topic, p}, mayClose)
 	}
 	if h.tombstonedAt != 0 {
 		c.remove(tombstonesTable, tombstoneKey(name.Topic, p), []byte(noFlags))

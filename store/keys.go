@@ -26,8 +26,13 @@ type table uint8
 //	            'k' network                    -> flags; a network whose last address was removed
 //	            'm' topic                      -> absence; why it has no undrained nsqd
 //	            'u' topic 0 channel            -> unused; one per name without registrations
-//	            'p' topic 0 producer           -> gap; the nsqd has none of the topic's channels
-//	            'r' topic 0 producer           -> repair; the leader is to create them
+//	            'p' topic 0 producer           -> legacy gap; only in formats 5 and 6
+//	            'r' topic 0 producer           -> repair; the leader is closing the gap
+//	            'B' topic 0 producer           -> bare; the topic awaits its first durable channels there
+//	            'G' topic 0 producer           -> gap; the nsqd lacks a wanted channel
+//	            'C' topic 0 channel            -> channel; which nsqds should have it
+//	            'O' topic 0 channel 0 producer -> opt-out; the channel was deleted on the nsqd
+//	            'U' producer 0 topic 0 channel -> number; the peer that reported an unconfirmed opt-out
 //	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
 //	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
 //	            'w' hash of a key (2 bytes)    -> setting; when an operator last set such a drain or address
@@ -72,14 +77,20 @@ const (
 	absenceTag = 'm'
 	unusedTag  = 'u'
 	// These rows of peers exist since SessionFormat.
-	gapTag      = 'p'
-	repairTag   = 'r'
-	processTag  = 's'
-	deletionTag = 'x'
+	legacyGapTag = 'p'
+	repairTag    = 'r'
+	processTag   = 's'
+	deletionTag  = 'x'
 	// These rows of peers exist since ConditionFormat.
 	membersTag = 'c'
 	networkTag = 'k'
 	settingTag = 'w'
+	// These rows of peers exist since RepairFormat.
+	bareTag        = 'B'
+	channelRowTag  = 'C'
+	gapTag         = 'G'
+	optOutTag      = 'O'
+	unconfirmedTag = 'U'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
 	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.
 	archiveTag = 'z'
@@ -99,12 +110,36 @@ func absenceKey(topic string) []byte { return append([]byte{absenceTag}, topic..
 
 func unusedKey(n Name) []byte { return []byte(string(unusedTag) + n.Topic + "\x00" + n.Channel) }
 
-func gapKey(topic string, p registry.ProducerID) []byte {
-	return []byte(string(gapTag) + topic + "\x00" + string(p))
+func placementKey(tag byte, at placement) []byte {
+	return []byte(string(tag) + at.topic + "\x00" + string(at.nsqd))
+}
+
+// parsePlacement reads a placementKey without its tag.
+func parsePlacement(key []byte) placement {
+	topic, p := splitKey(key)
+	return placement{string(topic), registry.ProducerID(p)}
+}
+
+func legacyGapKey(topic string, p registry.ProducerID) []byte {
+	return placementKey(legacyGapTag, placement{topic, p})
 }
 
 func repairKey(topic string, p registry.ProducerID) []byte {
-	return []byte(string(repairTag) + topic + "\x00" + string(p))
+	return placementKey(repairTag, placement{topic, p})
+}
+
+func channelKey(n Name) []byte { return []byte(string(channelRowTag) + n.Topic + "\x00" + n.Channel) }
+
+func optOutKey(n Name, p registry.ProducerID) []byte {
+	return []byte(string(optOutTag) + n.Topic + "\x00" + n.Channel + "\x00" + string(p))
+}
+
+func unconfirmedPrefix(p registry.ProducerID) []byte {
+	return []byte(string(unconfirmedTag) + string(p) + "\x00")
+}
+
+func unconfirmedKey(n Name, p registry.ProducerID) []byte {
+	return append(unconfirmedPrefix(p), n.Topic+"\x00"+n.Channel...)
 }
 
 func processKey(p registry.ProducerID, peer uint32) []byte {

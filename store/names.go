@@ -67,6 +67,9 @@ func (c *Change) addName(name Name) bool {
 		if isDurable(name.Channel) {
 			c.touchName(Name{Topic: name.Topic})
 		}
+		if c.tracksChannel(name) {
+			c.introduceChannel(name)
+		}
 	}
 	return true
 }
@@ -107,6 +110,9 @@ func (c *Change) dropChannel(name Name) {
 	c.discard(topicsTable, nameKey(name))
 	c.discard(peersTable, unusedKey(name))
 	c.meta.Channels--
+	if c.tracksChannel(name) {
+		c.forgetChannel(name)
+	}
 }
 
 // dropTopic removes a topic with all that belongs to it. p is as in dropIfUnused, or "".
@@ -118,7 +124,7 @@ func (c *Change) dropTopic(topic string, p registry.ProducerID) {
 	}
 	c.dropRegistrations(Name{Topic: topic})
 	c.discard(topicsTable, nameKey(Name{Topic: topic}))
-	c.dropGaps(topic)
+	c.dropLegacyGaps(topic)
 	c.discard(peersTable, departureKey(topic))
 	c.discard(peersTable, absenceKey(topic))
 	c.discard(peersTable, unusedKey(Name{Topic: topic}))

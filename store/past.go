@@ -62,8 +62,9 @@ func isNamed(p registry.Past) bool {
 		p.Kind != registry.TopicAcknowledged
 }
 
-// EndEntry stores what the entry's commands did for View.Past.
+// EndEntry updates the gaps, and stores what the entry's commands did for View.Past.
 func (c *Change) EndEntry() {
+	c.updateGaps()
 	for _, now := range c.past {
 		c.store(now)
 	}

@@ -1,72 +1,40 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/lookupd/lookupd/registry"
 )
 
-// gapRow exists while an nsqd has registered a topic without any of the channels that the registry had for it.
-type gapRow struct {
-	at int64
-	// intended is set if the nsqd's last durable channel was deleted there. Such a row outlives the registration,
-	// so that a restart of the nsqd does not lead to a repair.
-	intended bool
-	failure  string
-}
-
-func (g gapRow) encode() []byte {
-	return append(appendBool(binary.AppendUvarint(nil, uint64(g.at)), g.intended), g.failure...)
-}
-
-func (v *View) decodeGap(key, row []byte) gapRow {
-	r := reader{rest: row}
-	g := gapRow{at: int64(r.uvarint()), intended: r.byte() != 0, failure: string(r.rest)}
-	if r.failed {
-		v.damaged(peersTable, key)
-	}
-	return g
-}
-
-func (v *View) gap(topic string, p registry.ProducerID) (_ gapRow, found bool) {
-	key := gapKey(topic, p)
-	if row := v.get(peersTable, key); row != nil {
-		return v.decodeGap(key, row), true
-	}
-	return gapRow{}, false
-}
-
-// ChannelGaps returns up to limit gaps that were opened before a time in Unix milliseconds, by topic and nsqd. It omits
-// those that are intended, and those that consumers cannot find because they await a repair.
-func (v *View) ChannelGaps(before int64, limit int) (gaps []registry.ChannelGap) {
-	for key, row := range v.rows(peersTable, []byte{gapTag}) {
-		first, rest := splitKey(key)
-		topic, p, g := string(first), registry.ProducerID(rest), v.decodeGap(key, row)
-		repair, repairing := v.repair(topic, p)
-		if g.intended || g.at >= before || repair.Hidden || !v.hasDurableChannel(topic) {
-			continue
-		}
-		gaps = append(gaps, registry.ChannelGap{
-			Topic: topic, NSQD: p, At: g.at, Failure: g.failure, Repairing: repairing,
-		})
-		if len(gaps) >= limit {
-			break
-		}
-	}
-	return gaps
-}
+// These are the flags of a repair row. Before RepairFormat, only pausingFlag is ever set.
+const (
+	pausingFlag = 1 << iota
+	fillingFlag
+	movableFlag
+)
 
 func encodeRepair(r registry.Repair) []byte {
 	b := binary.AppendUvarint(binary.AppendUvarint(nil, r.Index), uint64(r.PausingAt))
-	return append(appendBool(appendBool(b, r.Hidden), r.Pausing), encodeProducer(nil, r.NSQD)...)
+	var flags byte
+	if r.Pausing {
+		flags |= pausingFlag
+	}
+	if r.Filling {
+		flags |= fillingFlag
+	}
+	if r.Movable {
+		flags |= movableFlag
+	}
+	return append(append(appendBool(b, r.Hidden), flags), encodeProducer(nil, r.NSQD)...)
 }
 
 func (v *View) decodeRepair(topic string, row []byte) registry.Repair {
 	r := reader{rest: row}
-	repair := registry.Repair{
-		Topic: topic, Index: r.uvarint(), PausingAt: int64(r.uvarint()), Hidden: r.byte() != 0, Pausing: r.byte() != 0,
-	}
+	repair := registry.Repair{Topic: topic, Index: r.uvarint(), PausingAt: int64(r.uvarint()), Hidden: r.byte() != 0}
+	flags := r.byte()
+	repair.Pausing, repair.Filling = flags&pausingFlag != 0, flags&fillingFlag != 0
+	repair.Movable = flags&movableFlag != 0
 	_, rest, _ := decodeSessions(r.rest)
 	var ok bool
 	if repair.NSQD, ok = decodeInfo(rest); !ok {
@@ -101,74 +69,52 @@ func (v *View) Repairs() (repairs []registry.Repair) {
 	return repairs
 }
 
+// RepairTask is a repair, or a gap that has none yet. In that case its Index is 0.
+type RepairTask struct {
+	registry.Repair
+	// Version is the log index of the latest change that the leader must act on. It goes into AdvanceRepair.Index.
+	Version uint64
+	// Failure is the reason of the gap's latest RepairFailed.
+	Failure string
+}
+
+// RepairTasks returns the leader's work. Before RepairFormat, that includes no gap without a repair.
+func (v *View) RepairTasks() (tasks []RepairTask) {
+	for _, repair := range v.Repairs() {
+		g, _ := v.gap(placement{repair.Topic, repair.NSQD.ID()})
+		tasks = append(tasks, RepairTask{Repair: repair, Version: max(repair.Index, g.index), Failure: g.failure})
+	}
+	for at, g := range v.gaps() {
+		if v.get(peersTable, repairKey(at.topic, at.nsqd)) == nil {
+			_, info, _ := v.sessions(at.nsqd)
+			repair := registry.Repair{Topic: at.topic, NSQD: v.info(at.nsqd, info), Connected: true}
+			tasks = append(tasks, RepairTask{Repair: repair, Version: g.index, Failure: g.failure})
+		}
+	}
+	return tasks
+}
+
 // RegisterAndRepair is Register for a topic alone, and requests a repair if the nsqd lacks the topic's channels.
 func (c *Change) RegisterAndRepair(id registry.SessionID, p registry.ProducerID, topic string) registry.Result {
 	return c.register(id, p, Name{Topic: topic}, true)
 }
 
-// openGap is called before a peer registers a topic without a channel.
-func (c *Change) openGap(peer uint32, p registry.ProducerID, topic string, wantsRepair bool) {
-	if !c.hasFormat(SessionFormat) || !c.hasDurableChannel(topic) {
+// requestRepair is called before a peer with -repair-channels registers a topic without a channel.
+func (c *Change) requestRepair(at placement) {
+	repair, running := c.repair(at.topic, at.nsqd)
+	if c.isRegistered(at, "") {
+		// A peer without the flag may have been first. Consumers may then know the nsqd, so hiding it is pointless.
+		g, open := c.gap(at)
+		if running || g.failure != "" || !open && c.reviews[at] == mayClose {
+			return
+		}
+	} else if repair.Hidden = true; c.firstMissing(at, c.meta.Index) == "" {
 		return
 	}
-	h, _, registered := c.registration(registrationKey(topic, "", p))
-	g, found := c.gap(topic, p)
-	if g.intended || slices.Contains(h.peers, peer) || c.offersChannel(p, topic) {
-		return
-	}
-	if !found {
-		c.put(peersTable, gapKey(topic, p), nil, gapRow{at: c.at}.encode())
-	}
-	// Another peer may have registered the topic first, without requesting a repair. Consumers may then know the nsqd
-	// already, so hiding it would be pointless.
-	if repair, running := c.repair(topic, p); wantsRepair && g.failure == "" && (!registered || !running) {
-		_, info, _ := c.sessions(p)
-		repair.Index, repair.Hidden, repair.NSQD = c.meta.Index, !registered, c.info(p, info)
-		c.replace(peersTable, repairKey(topic, p), encodeRepair(repair))
-	}
-}
-
-// offersChannel reports whether p has registered a channel of the topic.
-func (v *View) offersChannel(p registry.ProducerID, topic string) bool {
-	return slices.ContainsFunc(v.Channels(topic), func(channel string) bool {
-		return v.get(topicsTable, registrationKey(topic, channel, p)) != nil
-	})
-}
-
-// noteChannelDeletedOnNSQD records that a gap is intended if the nsqd has deleted its last durable channel of a topic.
-// Only the names of the reporting peer count, because another peer may have failed and never get that UNREGISTER.
-func (c *Change) noteChannelDeletedOnNSQD(node registry.NodeID, name Name, p registry.ProducerID) {
-	remains := func(channel string) bool { return isDurable(channel) && c.Holds(node, p, name.Topic, channel) }
-	if c.hasFormat(SessionFormat) && isDurable(name.Channel) && !slices.ContainsFunc(c.Channels(name.Topic), remains) {
-		c.replace(peersTable, gapKey(name.Topic, p), gapRow{at: c.at, intended: true}.encode())
-	}
-}
-
-// closeGap removes a gap, and cancels its repair unless the topic may have to be unpaused. An intended gap is removed
-// only if evenIntended is set.
-func (c *Change) closeGap(topic string, p registry.ProducerID, evenIntended bool) {
-	g, found := c.gap(topic, p)
-	if !found {
-		return
-	}
-	if evenIntended || !g.intended {
-		c.discard(peersTable, gapKey(topic, p))
-	}
-	if repair, found := c.repair(topic, p); found {
-		repair.Hidden = false
-		c.updateRepair(repair, repair.Pausing)
-	}
-}
-
-// dropGaps removes the intended gaps of a deleted topic. The others have gone with their registrations.
-func (c *Change) dropGaps(topic string) {
-	var producers []registry.ProducerID
-	for p := range c.rows(peersTable, gapKey(topic, "")) {
-		producers = append(producers, registry.ProducerID(p))
-	}
-	for _, p := range producers {
-		c.closeGap(topic, p, true)
-	}
+	_, info, _ := c.sessions(at.nsqd)
+	repair.Index, repair.NSQD = c.meta.Index, c.info(at.nsqd, info)
+	c.replace(peersTable, repairKey(at.topic, at.nsqd), encodeRepair(repair))
+	c.review(at, mayClose)
 }
 
 // updateRepair writes or removes a repair, and notes what that changes for lookups.
@@ -187,31 +133,70 @@ func (c *Change) updateRepair(repair registry.Repair, keep bool) {
 // AdvanceRepair applies a step of a repair. The caller checks its term. The result is ResultUnchanged if the repair was
 // requested again, or if it has ended and the step is not RepairDone.
 func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
-	repair, found := c.repair(step.Topic, step.Producer)
-	if !found && step.Step == registry.RepairDone {
-		// If an operator had paused the topic, the repair has ended with the REGISTER of the first channel it created.
-		c.remember(registry.ChannelsRepaired, Name{Topic: step.Topic}, step.Producer)
-		return registry.ResultChanged
+	if !c.hasFormat(RepairFormat) {
+		return c.advanceLegacyRepair(step)
 	}
-	if !found || repair.Index != step.Index {
+	at := placement{step.Topic, step.Producer}
+	g, open := c.gap(at)
+	repair, found := c.repair(at.topic, at.nsqd)
+	if repair.Index > step.Index {
 		return registry.ResultUnchanged
 	}
+	if step.Step == registry.RepairDone { // The REGISTERs of the new channels may have closed the gap already.
+		c.remember(registry.ChannelsRepaired, Name{Topic: at.topic}, at.nsqd)
+	}
+	if !found {
+		nsqd, _, connected := c.Producer(at.nsqd)
+		if !open || !connected || step.Step == registry.RepairList {
+			return result(step.Step == registry.RepairDone)
+		}
+		repair = registry.Repair{Topic: at.topic, NSQD: nsqd, Index: step.Index}
+	}
+
+	keep := true
 	switch step.Step {
 	case registry.RepairList:
 		repair.Hidden = false
 	case registry.RepairPause:
-		repair.Pausing, repair.PausingAt = true, c.at
-	case registry.RepairFailed:
-		if g, found := c.gap(step.Topic, step.Producer); found {
-			g.failure = step.Failure
-			c.replace(peersTable, gapKey(step.Topic, step.Producer), g.encode())
+		repair.Pausing, repair.PausingAt, repair.Movable = true, cmp.Or(repair.PausingAt, c.at), step.Movable
+	case registry.RepairFill:
+		repair.Filling = true
+	case registry.RepairMove:
+		if keep = false; !c.movePause(repair, step.To) {
+			return registry.ResultUnchanged
 		}
-	case registry.RepairDone:
-		c.remember(registry.ChannelsRepaired, Name{Topic: step.Topic}, step.Producer)
-		fallthrough
-	case registry.RepairUnneeded:
-		c.closeGap(step.Topic, step.Producer, false)
+	case registry.RepairFailed:
+		if g.failure = step.Failure; open {
+			c.putGap(at, g)
+		}
+		keep = repair.Pausing || repair.Filling
+		repair = registry.Repair{Topic: at.topic, NSQD: repair.NSQD, Index: repair.Index, Filling: keep}
+	case registry.RepairDone, registry.RepairUnneeded:
+		isCurrent := g.index <= step.Index // Otherwise a channel may be missing that the leader did not look for.
+		if isCurrent {
+			c.discard(peersTable, placementKey(gapTag, at))
+		}
+		keep = !isCurrent && repair.Hidden && step.Step == registry.RepairUnneeded
 	}
-	c.updateRepair(repair, step.Step < registry.RepairDone)
+	c.updateRepair(repair, keep)
+	c.review(at, mayClose)
 	return registry.ResultChanged
+}
+
+// movePause gives the pause of an nsqd that has left to its new ID, and reports whether that is still possible.
+func (c *Change) movePause(from registry.Repair, to registry.ProducerID) bool {
+	_, _, returned := c.sessions(from.NSQD.ID())
+	nsqd, _, connected := c.Producer(to)
+	own, _ := c.repair(from.Topic, to)
+	if !from.Movable || returned || !connected || own.Pausing {
+		return false
+	}
+	at := placement{from.Topic, to}
+	if since := c.bareSince(placement{from.Topic, from.NSQD.ID()}); since > c.bareSince(at) {
+		c.setBareSince(at, since)
+	}
+	from.NSQD, from.Index, from.Hidden = nsqd, c.meta.Index, own.Hidden
+	c.updateRepair(from, true)
+	c.review(at, mayOpen)
+	return true
 }

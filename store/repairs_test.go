@@ -19,9 +19,9 @@ func registerAndRepair(node registry.NodeID, seq uint64, host, topic string) op 
 // advance applies a step to the first repair.
 func advance(step registry.RepairStep) op {
 	return func(c *store.Change) registry.Result {
-		for _, r := range c.Repairs() {
+		for _, r := range c.RepairTasks() {
 			return c.AdvanceRepair(registry.AdvanceRepair{
-				Topic: r.Topic, Producer: r.NSQD.ID(), Index: r.Index, Step: step, Failure: "timeout",
+				Topic: r.Topic, Producer: r.NSQD.ID(), Index: r.Version, Step: step, Failure: "timeout",
 			})
 		}
 		return registry.ResultUnchanged
@@ -57,7 +57,7 @@ func (w *world) repairState() string {
 	return strings.Join(words, " ")
 }
 
-func TestGapsAndRepairs(t *testing.T) {
+func TestLegacyGapsAndRepairs(t *testing.T) {
 	var (
 		plain, request = register(nodeA, 1, "p1", "t", ""), registerAndRepair(nodeA, 1, "p1", "t")
 		openB, fromB   = open(nodeB, 1, "p1"), registerAndRepair(nodeB, 1, "p1", "t")
@@ -208,9 +208,11 @@ func TestEventsFollowRepairs(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 3))
 			w, m, known, hidden := newWorld(t), newModel(), lookups{"": {}}, 0
 			w.must(raiseTo(store.SessionFormat))
-			for range 1000 {
+			for i := range 2000 {
 				o, what := advance(registry.RepairStep(1+random.IntN(5))), "advance"
 				switch n := random.IntN(20); {
+				case i == 1000:
+					o, what = raiseTo(store.RepairFormat), "raise"
 				case n < 5:
 					host, topic := fmt.Sprint("p", 1+random.IntN(4)), []string{"t", "u", "e#ephemeral"}[random.IntN(3)]
 					o, what = registerAndRepair(nodeA, m.sessions[holder{host, nodeA}].seq, host, topic), "request"
@@ -219,6 +221,7 @@ func TestEventsFollowRepairs(t *testing.T) {
 				}
 				w.do(func(c *store.Change) registry.Result {
 					result := o(c)
+					c.EndEntry()
 					if err := known.follow(c.Events()); err != nil {
 						t.Errorf("%s: %v", what, err)
 					}

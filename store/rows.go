@@ -24,8 +24,11 @@ import (
 //	departure     v index, v time, producer
 //	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
 //	unused        v index, v time, one byte: 1 if an nsqd had the name
-//	gap           v time, one byte: 1 if intended, failure
-//	repair        v index, v time, one byte: 1 if hidden, one byte: 1 if pausing, producer without sessions
+//	channel       one byte: 1 if required, v index, text: the nsqd that retired it
+//	bare, opt-out v index
+//	gap           v index, v time, text: failure
+//	legacy gap    v time, one byte: 1 if intended, failure
+//	repair        v index, v time, one byte: 1 if hidden, one byte: flags, producer without sessions
 //	process       v start time, v HTTP port, hostname
 //	deletion      v index
 //	address       v TCP port, v HTTP port, text
@@ -265,9 +268,13 @@ func (c *Change) RaiseFormat(format int, release string) registry.Result {
 	if now, _ := c.Format(); format <= now {
 		return registry.ResultUnchanged
 	}
+	hadLegacyGaps := c.hasLegacyGaps()
 	c.format = append(binary.BigEndian.AppendUint32(nil, uint32(format)), release...)
 	if err := c.tx.Bucket([]byte(metaBucket)).Put([]byte(formatRow), c.format); err != nil {
 		c.fail(fmt.Errorf("write format: %w", err))
+	}
+	if hadLegacyGaps && !c.hasLegacyGaps() {
+		c.migrateGaps()
 	}
 	return registry.ResultChanged
 }

@@ -37,6 +37,11 @@ func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) 
 	c.putProducer(p, sessions, info)
 	if before != nil {
 		c.noteHeard(p, before, sessions)
+		c.lapseSessionOptOuts(peer, p)
+	}
+	// A new process may have lost channels that the leader saw before they were registered.
+	for _, topic := range c.topicsOf(p) {
+		c.review(placement{topic, p}, mayOpen)
 	}
 	if !c.hasFormat(SessionFormat) {
 		c.adopt(peer, p)
@@ -87,6 +92,7 @@ func (c *Change) closeSession(id registry.SessionID, p registry.ProducerID, orph
 			c.dropIfUnused(name, p)
 		}
 	}
+	c.lapseSessionOptOuts(peer, p)
 	c.discard(peersTable, processKey(p, peer))
 	sessions = slices.Delete(sessions, i, i+1)
 	if orphan && len(sessions) > 0 {

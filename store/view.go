@@ -235,6 +235,7 @@ func (v *View) info(p registry.ProducerID, row []byte) registry.ProducerInfo {
 //   - a name that is marked as unused exists and has no registration
 //   - a topic with an absence exists and has no undrained nsqd
 //   - a gap has its registration unless it is intended, and a repair has its gap unless it is pausing
+//   - a gap lacks a wanted channel, and the rows that say which are wanted belong to names that exist
 //
 // Only tests call it.
 func (v *View) Check() error {
@@ -265,16 +266,7 @@ func (v *View) Check() error {
 		report(v.Exists(string(topic), "") && !v.hasUndrainedNSQD(string(topic)),
 			"topic %q has an absence, but is deleted or has an nsqd", topic)
 	}
-	for key, row := range v.rows(peersTable, []byte{gapTag}) {
-		topic, p := splitKey(key)
-		registered := v.get(topicsTable, registrationKey(string(topic), "", registry.ProducerID(p))) != nil
-		report(registered || v.decodeGap(key, row).intended && v.Exists(string(topic), ""), "gap %q is outdated", key)
-	}
-	for _, repair := range v.Repairs() {
-		_, found := v.gap(repair.Topic, repair.NSQD.ID())
-		report(found || repair.Pausing && !repair.Hidden, "the repair of %q on %s is outdated", repair.Topic,
-			repair.NSQD.ID())
-	}
+	v.checkGaps(report)
 	tombstones := 0
 	for key, row := range v.rows(topicsTable, nil) {
 		first, rest := splitKey(key)
@@ -311,4 +303,38 @@ func (v *View) Check() error {
 	}
 	report(len(v.Tombstones()) == tombstones, "tombstones has %d rows for %d tombstones", len(v.Tombstones()), tombstones)
 	return errors.Join(append(errs, v.err)...)
+}
+
+// checkGaps is the part of Check that concerns channel repair.
+func (v *View) checkGaps(report func(ok bool, format string, args ...any)) {
+	for key, row := range v.rows(peersTable, []byte{legacyGapTag}) {
+		at, intended := parsePlacement(key), v.decodeLegacyGap(key, row).intended
+		report(v.isRegistered(at, "") || intended && v.Exists(at.topic, ""), "gap %q is outdated", key)
+	}
+	for at := range v.gaps() {
+		report(v.isRegistered(at, "") && v.firstMissing(at, v.bareSince(at)) != "", "gap %v is outdated", at)
+	}
+	for _, repair := range v.Repairs() {
+		at := placement{repair.Topic, repair.NSQD.ID()}
+		_, open := v.gap(at)
+		open = open || v.get(peersTable, legacyGapKey(at.topic, at.nsqd)) != nil
+		report(open || repair.Pausing && !repair.Hidden, "the repair of %v is outdated", at)
+	}
+	for key := range v.rows(peersTable, []byte{bareTag}) {
+		at := parsePlacement(key)
+		repair, _ := v.repair(at.topic, at.nsqd)
+		report(v.isRegistered(at, "") && !v.offersDurableChannel(at) || repair.Pausing || repair.Filling,
+			"%v is not bare", at)
+	}
+	for _, tag := range []byte{channelRowTag, optOutTag} {
+		for key := range v.rows(peersTable, []byte{tag}) {
+			topic, rest := splitKey(key)
+			channel, _ := splitKey(rest)
+			report(v.Exists(string(topic), string(channel)), "row %c %q has no channel", tag, key)
+		}
+	}
+	for _, o := range v.UnconfirmedOptOuts() {
+		_, _, connected := v.sessions(o.Producer)
+		report(connected && o.UnregisteredAt != 0, "the opt-out %+v is outdated", o)
+	}
 }

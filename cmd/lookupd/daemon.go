@@ -114,6 +114,7 @@ func (d *daemon) start() (err error) {
 	node := d.cfg.Node
 	node.Dir, node.Version, node.Logger = d.dir, version, d.log.Logger
 	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.isDiskLow
+	node.RepairChannels = d.cfg.RepairChannels
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics, node.Clients = cluster.NewMetrics(reg), d.clients
 	nsq := nsqapi.NewLocator(nsqapi.LocatorConfig{

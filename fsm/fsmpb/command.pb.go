@@ -143,6 +143,8 @@ type Command struct {
 	//	*Command_AdvanceRepair
 	//	*Command_RecordMembers
 	//	*Command_RecordEvent
+	//	*Command_RequireChannel
+	//	*Command_ConfirmOptOut
 	Kind               isCommand_Kind `protobuf_oneof:"kind"`
 	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
 	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
@@ -422,6 +424,24 @@ func (x *Command) GetRecordEvent() *RecordEvent {
 	return nil
 }
 
+func (x *Command) GetRequireChannel() *Name {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RequireChannel); ok {
+			return x.RequireChannel
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfirmOptOut() *ConfirmOptOut {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ConfirmOptOut); ok {
+			return x.ConfirmOptOut
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
@@ -551,6 +571,14 @@ type Command_RecordEvent struct {
 	RecordEvent *RecordEvent `protobuf:"bytes,29,opt,name=record_event,json=recordEvent,proto3,oneof"` // since format 6
 }
 
+type Command_RequireChannel struct {
+	RequireChannel *Name `protobuf:"bytes,30,opt,name=require_channel,json=requireChannel,proto3,oneof"` // since format 7
+}
+
+type Command_ConfirmOptOut struct {
+	ConfirmOptOut *ConfirmOptOut `protobuf:"bytes,31,opt,name=confirm_opt_out,json=confirmOptOut,proto3,oneof"` // since format 7
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -602,6 +630,10 @@ func (*Command_AdvanceRepair) isCommand_Kind() {}
 func (*Command_RecordMembers) isCommand_Kind() {}
 
 func (*Command_RecordEvent) isCommand_Kind() {}
+
+func (*Command_RequireChannel) isCommand_Kind() {}
+
+func (*Command_ConfirmOptOut) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -1366,6 +1398,8 @@ type AdvanceRepair struct {
 	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Step          uint32                 `protobuf:"varint,5,opt,name=step,proto3" json:"step,omitempty"`
 	Failure       string                 `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	Movable       bool                   `protobuf:"varint,7,opt,name=movable,proto3" json:"movable,omitempty"` // since format 7
+	To            string                 `protobuf:"bytes,8,opt,name=to,proto3" json:"to,omitempty"`            // since format 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1442,6 +1476,88 @@ func (x *AdvanceRepair) GetFailure() string {
 	return ""
 }
 
+func (x *AdvanceRepair) GetMovable() bool {
+	if x != nil {
+		return x.Movable
+	}
+	return false
+}
+
+func (x *AdvanceRepair) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+type ConfirmOptOut struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Producer      string                 `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmOptOut) Reset() {
+	*x = ConfirmOptOut{}
+	mi := &file_command_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmOptOut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmOptOut) ProtoMessage() {}
+
+func (x *ConfirmOptOut) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmOptOut.ProtoReflect.Descriptor instead.
+func (*ConfirmOptOut) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ConfirmOptOut) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ConfirmOptOut) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *ConfirmOptOut) GetProducer() string {
+	if x != nil {
+		return x.Producer
+	}
+	return ""
+}
+
+func (x *ConfirmOptOut) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type RecordMembers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1454,7 +1570,7 @@ type RecordMembers struct {
 
 func (x *RecordMembers) Reset() {
 	*x = RecordMembers{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1466,7 +1582,7 @@ func (x *RecordMembers) String() string {
 func (*RecordMembers) ProtoMessage() {}
 
 func (x *RecordMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1479,7 +1595,7 @@ func (x *RecordMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMembers.ProtoReflect.Descriptor instead.
 func (*RecordMembers) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecordMembers) GetClusterId() string {
@@ -1520,7 +1636,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1648,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1661,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordEvent) GetKind() string {
@@ -1570,7 +1686,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1698,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1711,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 // RaiseFormat must be understood by all releases: it tells those that are too
@@ -1610,7 +1726,7 @@ type RaiseFormat struct {
 
 func (x *RaiseFormat) Reset() {
 	*x = RaiseFormat{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1738,7 @@ func (x *RaiseFormat) String() string {
 func (*RaiseFormat) ProtoMessage() {}
 
 func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1751,7 @@ func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormat.ProtoReflect.Descriptor instead.
 func (*RaiseFormat) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RaiseFormat) GetFormat() uint32 {
@@ -1663,7 +1779,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xa6\x0e\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\xb0\x0f\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1695,7 +1811,9 @@ const file_command_proto_rawDesc = "" +
 	"\x13register_and_repair\x18\x19 \x01(\v2\x1b.lookupd.fsm.v1.DeclarationH\x00R\x11registerAndRepair\x12F\n" +
 	"\x0eadvance_repair\x18\x1a \x01(\v2\x1d.lookupd.fsm.v1.AdvanceRepairH\x00R\radvanceRepair\x12F\n" +
 	"\x0erecord_members\x18\x1c \x01(\v2\x1d.lookupd.fsm.v1.RecordMembersH\x00R\rrecordMembers\x12@\n" +
-	"\frecord_event\x18\x1d \x01(\v2\x1b.lookupd.fsm.v1.RecordEventH\x00R\vrecordEvent\x12\x0e\n" +
+	"\frecord_event\x18\x1d \x01(\v2\x1b.lookupd.fsm.v1.RecordEventH\x00R\vrecordEvent\x12?\n" +
+	"\x0frequire_channel\x18\x1e \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\x0erequireChannel\x12G\n" +
+	"\x0fconfirm_opt_out\x18\x1f \x01(\v2\x1d.lookupd.fsm.v1.ConfirmOptOutH\x00R\rconfirmOptOut\x12\x0e\n" +
 	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
 	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01\x125\n" +
 	"\x14unless_changed_after\x18\x1b \x01(\x04H\x02R\x12unlessChangedAfter\x88\x01\x01B\x06\n" +
@@ -1755,14 +1873,21 @@ const file_command_proto_rawDesc = "" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x19\n" +
 	"\btcp_port\x18\x04 \x01(\rR\atcpPort\x12\x1b\n" +
-	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\x99\x01\n" +
+	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\xc3\x01\n" +
 	"\rAdvanceRepair\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\tR\bproducer\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04step\x18\x05 \x01(\rR\x04step\x12\x18\n" +
-	"\afailure\x18\x06 \x01(\tR\afailure\"p\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\x12\x18\n" +
+	"\amovable\x18\a \x01(\bR\amovable\x12\x0e\n" +
+	"\x02to\x18\b \x01(\tR\x02to\"q\n" +
+	"\rConfirmOptOut\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x1a\n" +
+	"\bproducer\x18\x03 \x01(\tR\bproducer\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"p\n" +
 	"\rRecordMembers\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -1789,7 +1914,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_command_proto_goTypes = []any{
 	(*Batch)(nil),         // 0: lookupd.fsm.v1.Batch
 	(*Command)(nil),       // 1: lookupd.fsm.v1.Command
@@ -1806,10 +1931,11 @@ var file_command_proto_goTypes = []any{
 	(*FinishDrain)(nil),   // 12: lookupd.fsm.v1.FinishDrain
 	(*SetAddress)(nil),    // 13: lookupd.fsm.v1.SetAddress
 	(*AdvanceRepair)(nil), // 14: lookupd.fsm.v1.AdvanceRepair
-	(*RecordMembers)(nil), // 15: lookupd.fsm.v1.RecordMembers
-	(*RecordEvent)(nil),   // 16: lookupd.fsm.v1.RecordEvent
-	(*Noop)(nil),          // 17: lookupd.fsm.v1.Noop
-	(*RaiseFormat)(nil),   // 18: lookupd.fsm.v1.RaiseFormat
+	(*ConfirmOptOut)(nil), // 15: lookupd.fsm.v1.ConfirmOptOut
+	(*RecordMembers)(nil), // 16: lookupd.fsm.v1.RecordMembers
+	(*RecordEvent)(nil),   // 17: lookupd.fsm.v1.RecordEvent
+	(*Noop)(nil),          // 18: lookupd.fsm.v1.Noop
+	(*RaiseFormat)(nil),   // 19: lookupd.fsm.v1.RaiseFormat
 }
 var file_command_proto_depIdxs = []int32{
 	1,  // 0: lookupd.fsm.v1.Batch.commands:type_name -> lookupd.fsm.v1.Command
@@ -1825,9 +1951,9 @@ var file_command_proto_depIdxs = []int32{
 	7,  // 10: lookupd.fsm.v1.Command.delete_channel:type_name -> lookupd.fsm.v1.Name
 	9,  // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
 	10, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
-	17, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
+	18, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
 	3,  // 14: lookupd.fsm.v1.Command.end_orphan:type_name -> lookupd.fsm.v1.EndOrphan
-	18, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
+	19, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
 	11, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
 	12, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
 	13, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
@@ -1837,17 +1963,19 @@ var file_command_proto_depIdxs = []int32{
 	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
 	6,  // 23: lookupd.fsm.v1.Command.register_and_repair:type_name -> lookupd.fsm.v1.Declaration
 	14, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
-	15, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
-	16, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
-	2,  // 27: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 28: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 29: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 30: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	16, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
+	17, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
+	7,  // 27: lookupd.fsm.v1.Command.require_channel:type_name -> lookupd.fsm.v1.Name
+	15, // 28: lookupd.fsm.v1.Command.confirm_opt_out:type_name -> lookupd.fsm.v1.ConfirmOptOut
+	2,  // 29: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 30: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 31: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 32: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -1882,6 +2010,8 @@ func file_command_proto_init() {
 		(*Command_AdvanceRepair)(nil),
 		(*Command_RecordMembers)(nil),
 		(*Command_RecordEvent)(nil),
+		(*Command_RequireChannel)(nil),
+		(*Command_ConfirmOptOut)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1889,7 +2019,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

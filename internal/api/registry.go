@@ -110,6 +110,8 @@ type TopicProducer struct {
 	registry.ProducerInfo
 	Tombstoned bool `json:"tombstoned"` // Lookups of the topic omit a tombstoned nsqd.
 	Draining   bool `json:"draining"`   // Publishers should stop using a draining nsqd.
+	// MissingChannels has the channels that the nsqd should have and lacks.
+	MissingChannels []string `json:"missing_channels,omitempty"`
 }
 
 // HiddenNSQD is an nsqd that has a topic but is omitted from its lookups. State gives the reason.

@@ -5,8 +5,8 @@ import "github.com/lookupd/lookupd/registry"
 // ChannelRepair is the part of the status that concerns topics without their channels. Each list has at most ten
 // entries.
 type ChannelRepair struct {
-	// ChannelGaps counts the topics that have had none of their channels on an nsqd for more than 5 s, once for each
-	// such nsqd and up to 10,000. It omits those that are being repaired. Gaps groups them by nsqd, the oldest first.
+	// ChannelGaps counts the topics that have lacked a channel on an nsqd for more than 5 s, once for each such nsqd
+	// and up to 10,000. Gaps groups them by nsqd and by whether they have other channels there, the oldest first.
 	ChannelGaps int        `json:"channel_gaps,omitempty"`
 	Gaps        []GapGroup `json:"gaps,omitempty"`
 	// StuckPauses counts the topics in the state PauseStuck. Pauses is sorted by state, in the order of the constants.
@@ -14,15 +14,17 @@ type ChannelRepair struct {
 	Pauses      []PauseGroup `json:"pauses,omitempty"`
 }
 
-// GapGroup lists the topics that have durable channels in the registry, but no channel on one nsqd.
+// GapGroup lists the topics that lack channels on one nsqd.
 type GapGroup struct {
 	NSQD   registry.ProducerID `json:"nsqd"`
 	At     int64               `json:"at"` // At is when the oldest gap began, in Unix milliseconds.
 	Topics int                 `json:"topics"`
 	First  []string            `json:"first"` // First names up to 100 of the topics.
+	// Channel is one that the first topic lacks. It is empty if the topics have no durable channel on the nsqd.
+	Channel string `json:"channel,omitempty"`
 	// Failure says why the repair of one of the topics failed. It may quote the nsqd's HTTP response.
 	Failure string `json:"failure,omitempty"`
-	// Repairing is set while the leader still tries to repair one of the topics.
+	// Repairing is set if the repair of one of the topics has begun and not ended.
 	Repairing bool `json:"repairing,omitempty"`
 }
 

@@ -45,12 +45,14 @@ func SummarizeRepairs(source RepairSource, now time.Time) api.ChannelRepair {
 func groupGaps(gaps []registry.ChannelGap) (groups []api.GapGroup) {
 	slices.SortStableFunc(gaps, func(a, b registry.ChannelGap) int { return cmp.Compare(a.At, b.At) })
 	for _, gap := range gaps {
-		i := slices.IndexFunc(groups, func(g api.GapGroup) bool { return g.NSQD == gap.NSQD })
+		i := slices.IndexFunc(groups, func(g api.GapGroup) bool {
+			return g.NSQD == gap.NSQD && (g.Channel == "") == (gap.Channel == "")
+		})
 		if i < 0 {
 			if len(groups) == maxGroups {
 				continue
 			}
-			i, groups = len(groups), append(groups, api.GapGroup{NSQD: gap.NSQD, At: gap.At})
+			i, groups = len(groups), append(groups, api.GapGroup{NSQD: gap.NSQD, At: gap.At, Channel: gap.Channel})
 		}
 		g := &groups[i]
 		g.Repairing = g.Repairing || gap.Repairing
@@ -131,10 +133,11 @@ func expectsRepair(s *api.Status, id registry.ProducerID) bool {
 func whyNotRepaired(s *api.Status, g api.GapGroup) string {
 	with, without := repairSettings(s)
 	switch unverified := verificationFailure(s, g.NSQD); {
+	case g.Failure != "" && with != "":
+		return fmt.Sprintf("the repair failed (%s), and the leader retries", g.Failure)
 	case g.Failure != "":
 		return fmt.Sprintf("the repair failed (%s)", g.Failure)
 	case g.Repairing:
-		return "the repair has not succeeded yet; check that the leader reaches the nsqd's HTTP port"
 	case with == "":
 		return "set -repair-channels on the peers to prevent this"
 	case unverified != "":
@@ -142,7 +145,7 @@ func whyNotRepaired(s *api.Status, g api.GapGroup) string {
 	case without != "":
 		return "set -repair-channels on " + without + " too, to prevent this"
 	}
-	return "it was not repaired, because the peers could not verify the nsqd, or -repair-channels was set only later"
+	return "the repair has not succeeded yet; check that the leader reaches the nsqd's HTTP port"
 }
 
 const (
@@ -154,12 +157,22 @@ func checkGaps(f Facts, report reportFunc) {
 	rest := f.Status.ChannelGaps
 	for _, g := range f.Status.Gaps {
 		rest -= g.Topics
-		report(api.Finding{
+		finding := api.Finding{
 			Subject: string(g.NSQD), SinceMS: new(f.Now.UnixMilli() - g.At),
-			What: fmt.Sprintf("%s has none of the channels of %s; %s",
-				g.NSQD, nameTopics(g.Topics, g.First), whyNotRepaired(&f.Status, g)),
+			What:   fmt.Sprintf("%s has none of the channels of %s", g.NSQD, nameTopics(g.Topics, g.First)),
 			Impact: gapImpact, Next: gapAdvice + ". For the commands, see", Command: text.Command("why", g.First[0]),
-		})
+		}
+		if g.Channel != "" {
+			finding.What = fmt.Sprintf("%s lacks channel %s of topic %s", g.NSQD, g.Channel, g.First[0])
+			if g.Topics > 1 {
+				finding.What += ", and channels of " + text.Plural(g.Topics-1, "more topic")
+			}
+			finding.Impact = "the channel misses what is published on that nsqd until a consumer subscribes there"
+			finding.Next = "start the channel's consumer, or run"
+			finding.Command = text.Command("channel create --nsqd="+text.Quote(string(g.NSQD)), g.First[0], g.Channel)
+		}
+		finding.What += "; " + whyNotRepaired(&f.Status, g)
+		report(finding)
 	}
 	if rest > 0 {
 		report(api.Finding{What: "and " + text.Plural(rest, "more topic") + ", on other nsqds"})

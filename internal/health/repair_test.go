@@ -69,7 +69,7 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 		"failure":               {flags: all, failure: "status 500", want: "the repair failed (status 500)"},
 		"slow repair":           {flags: all, repairing: true, want: "the repair has not succeeded yet"},
 		"unverified":            {flags: all, unverified: "n:1", want: "b cannot verify that it is an nsqd (timeout)"},
-		"another is unverified": {flags: all, unverified: "x:1", want: "the peers could not verify the nsqd, or"},
+		"another is unverified": {flags: all, unverified: "x:1", want: "the repair has not succeeded yet"},
 	} {
 		g := gap("t", "n:1", time.Minute)
 		g.Failure, g.Repairing = test.failure, test.repairing
@@ -82,6 +82,18 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 			!strings.Contains(f.Next, "pause the topic") || f.Command != "lookupctl why t" {
 			t.Errorf("%s: got %+v, want one warning with %q", name, found, test.want)
 		}
+	}
+}
+
+func TestGapBesideOtherChannelsHasItsOwnFinding(t *testing.T) {
+	t.Parallel()
+	partial := gap("u", "n:1", time.Minute)
+	partial.Channel = "c"
+	source := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Hour), partial}}
+	found := findingsOf(source.status(false, false, false), "gaps")
+	if len(found) != 2 || !strings.HasPrefix(found[1].What, "n:1 lacks channel c of topic u; set -repair-channels") ||
+		found[1].Command != "lookupctl channel create --nsqd=n:1 u c" {
+		t.Errorf("got %+v", found)
 	}
 }
 

@@ -96,8 +96,8 @@ var rules = []rule{
 	},
 	{
 		name: "gaps", run: checkGaps, lacks: lacksQuorum, readsRegistry: true, runbook: "NSQDWithoutChannels",
-		passed:   "no nsqd lacks all channels that a topic had when it got the topic",
-		redacted: "an nsqd has none of the channels of a topic",
+		passed:   "no nsqd lacks a channel that it should have",
+		redacted: "an nsqd lacks channels of a topic",
 	},
 	{
 		name: "pauses", run: checkPauses, lacks: lacksQuorum, runbook: "TopicLeftPaused",

@@ -53,13 +53,13 @@ func (e Evidence) pauseProblems() (found []Problem) {
 }
 
 // findGap returns one of the nsqds that has none of the topic's channels although lookupd knows some, and the index of
-// its gaps in the status. That index is -1 if the status has none, as when the channels were created after the topic.
+// its gaps in the status. That index is -1 if the status has none, as when consumers created the channels later.
 func (p *paths) findGap(f *fault) (_ *NSQD, group int) {
 	durable := len(p.durableChannels(f.Topic))
 	for _, n := range f.nsqds {
 		i := slices.IndexFunc(p.Status.Gaps, func(g api.GapGroup) bool {
 			mayBeUnlisted := g.Topics > len(g.First) && durable > 0
-			return g.NSQD == n.ID && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
+			return g.NSQD == n.ID && g.Channel == "" && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
 		})
 		if (i >= 0 || durable > 1) && len(n.Last.ByName()[f.Topic].Channels) == 0 {
 			return &n, i
@@ -85,7 +85,13 @@ func (p *paths) adviseOnGap(problem *Problem, f *fault) {
 		return
 	}
 	var urls []string
-	for _, channel := range p.durableChannels(f.Topic) {
+	channels := p.durableChannels(f.Topic)
+	for _, producer := range p.Topic.Producers {
+		if producer.ID == n.ID && len(producer.MissingChannels) > 0 { // These exclude deleted and per-host channels.
+			channels = producer.MissingChannels
+		}
+	}
+	for _, channel := range channels {
 		urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
 	}
 	if name := (registry.Name{Topic: f.Topic}); n.Last.ByName()[f.Topic].Paused {

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/lookupd/lookupd/registry"
 )
 
 // Healthy is the value of Stats.Health while nsqd can write to its disk.
@@ -139,4 +141,9 @@ func (s Stats) Channels(name string) (channels []Channel) {
 		channels = append(channels, t.Channels...)
 	}
 	return slices.DeleteFunc(channels, func(c Channel) bool { return name != "" && c.Name != name })
+}
+
+// HasDurableChannel reports whether the topic has a channel that is not ephemeral.
+func (t Topic) HasDurableChannel() bool {
+	return slices.ContainsFunc(t.Channels, func(c Channel) bool { return !registry.IsEphemeral(c.Name) })
 }

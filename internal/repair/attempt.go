@@ -1,12 +1,11 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/logring"
@@ -20,80 +19,242 @@ const (
 	pauseDeadline = 3 * time.Second
 	// settleTime is how long a topic must stay unpaused if a pause request may still be on its way.
 	settleTime = pauseDeadline + time.Second
-	// minFailures is how many attempts must fail before a repair is given up. Listing the nsqd does not end it, because
-	// most consumers take up to a minute to find it.
+	// minFailures is how many attempts must fail before the registry records the failure.
 	minFailures = 3
 	// maxCreateErrors limits how long a topic stays paused for the sake of channels that could not be created yet.
 	maxCreateErrors = 4
-	// stopGrace is how long an attempt that has paused a topic continues after the end of the term.
-	stopGrace = time.Second
 )
 
 var (
 	errCanceled  = errors.New("the repair was canceled")
 	errOvertaken = errors.New("another client has created a channel first")
+	errUnpaused  = errors.New("the topic was unpaused or deleted during the repair")
 )
 
-// progress is what this leader has learned in its attempts at a repair.
+// progress is what this leader has learned in its attempts at a task.
 type progress struct {
-	index         uint64    // index identifies the repair, which a restart of the nsqd requests again.
 	uncertain     bool      // uncertain is set if a pause request has an unknown outcome.
 	unpausedSince time.Time // unpausedSince is zero while lookupd may have the topic paused.
+	pauseErrors   int       // pauseErrors counts the pause requests that have failed since the intent was committed.
 	createErrors  int       // createErrors counts the attempts that failed to create the channels.
 	failures      int       // failures counts all attempts that failed.
 	failure       error     // failure is the latest error.
 	created       bool      // created is set if an attempt has created all channels.
+	overtaken     bool      // overtaken is set if the topic had only some of its first channels and was not paused.
 }
 
-// advance makes one attempt, and ends the repair unless it needs another. began is when this leader first saw it.
-func (d Duty) advance(ctx context.Context, p *progress, r registry.Repair, began time.Time) {
-	if p.index != r.Index {
-		*p = progress{index: r.Index, uncertain: r.Pausing}
+// attempt is one pass over the steps of a repair: prepare, complete and end. It resumes wherever an earlier one has
+// stopped. Its batch owns it until ended is set.
+type attempt struct {
+	Duty
+	progress
+	task     store.RepairTask
+	began    time.Time // began is when this leader first saw the task.
+	readOnly bool
+
+	address     string
+	topic       nsqstats.Topic
+	readAt      time.Time // readAt is when topic was requested from the nsqd.
+	filling     bool      // filling is set if the topic is to get its first channels.
+	maybePaused bool      // maybePaused is set unless the topic is known not to be paused by lookupd.
+	succeeded   bool
+	ended       atomic.Bool
+}
+
+// prepare reads the topic, and pauses it if it is to get its first channels. It reports whether complete must follow.
+// late outlasts ctx, which ends with the term.
+func (a *attempt) prepare(ctx, late context.Context, isUnique func() bool) (more bool, err error) {
+	early, cancel := context.WithTimeout(ctx, pauseDeadline)
+	defer cancel()
+	if found, err := a.read(early); !found {
+		return false, err
 	}
+	bare := !a.topic.HasDurableChannel()
+	a.filling = bare || a.task.Pausing || a.task.Filling
+	missing, err := a.missing()
+	switch {
+	case err != nil, len(missing) == 0 && !a.maybePaused:
+		return false, err
+	case a.readOnly:
+		return false, errCanceled
+	case bare && !a.topic.Paused: // An existing pause may be an operator's, which must stay.
+		err = a.pause(early, late, isUnique())
+	case bare && !a.task.Pausing && !a.task.Filling && a.hasRepairFormat():
+		err = a.commit(early, a.step(a.task, registry.RepairFill))
+	default:
+		a.overtaken = a.overtaken || a.task.Pausing && !a.topic.Paused && !a.created
+		_, err = a.Cluster.ReadBarrier(early) // Like the commits above, this makes every deletion so far visible.
+	}
+	return err == nil, err
+}
+
+func (a *attempt) read(ctx context.Context) (found bool, err error) {
 	start := time.Now()
-	isHopeless := func() bool { return p.failures >= minFailures && time.Since(began) >= hideTimeout }
-	a := attempt{Duty: d, progress: p, repair: r, maybePaused: r.Pausing, givingUp: isHopeless()}
-	err := a.run(ctx)
-	if ctx.Err() != nil || errors.Is(err, errCanceled) {
+	if a.topic, found, err = a.NSQDs.Topic(ctx, a.address, a.task.Topic); err != nil {
+		return false, fmt.Errorf("read the topic: %w", err)
+	}
+	a.readAt, a.maybePaused = start, a.maybePaused && a.topic.Paused
+	return found, nil
+}
+
+// missing returns the channels to create.
+func (a *attempt) missing() (names []registry.Name, err error) {
+	err = a.Cluster.View(func(v *store.View) error {
+		for _, channel := range v.Channels(a.task.Topic) {
+			name := registry.Name{Topic: a.task.Topic, Channel: channel}
+			if _, exists := a.topic.Channel(channel); !exists && v.ShouldCreate(a.task.NSQD.ID(), name, a.filling) {
+				names = append(names, name)
+			}
+		}
+		return nil
+	})
+	return names, err
+}
+
+func (a *attempt) hasRepairFormat() bool {
+	var format int
+	_ = a.Cluster.View(func(v *store.View) error { format, _ = v.Format(); return nil })
+	return format >= store.RepairFormat
+}
+
+// pause commits the intent and pauses the topic.
+func (a *attempt) pause(early, late context.Context, movable bool) error {
+	if a.pauseErrors >= minFailures || a.pauseErrors > 0 && a.task.Failure != "" {
+		return a.failure // The intent can be withdrawn only once the earlier requests have had time to arrive.
+	}
+	intent := a.step(a.task, registry.RepairPause)
+	intent.Movable = movable
+	if err := a.commit(early, intent); err != nil {
+		return err
+	}
+	a.task.Pausing = true
+	if err := early.Err(); err != nil {
+		return err
+	}
+	// The end of the term does not cancel the request. Undoing it could undo the next leader's pause.
+	deadline, _ := early.Deadline()
+	ctx, cancel := context.WithDeadline(late, deadline)
+	defer cancel()
+	a.maybePaused = true
+	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, true); err != nil {
+		a.uncertain, a.pauseErrors = true, a.pauseErrors+1
+		return fmt.Errorf("pause the topic: %w", err)
+	}
+	return nil
+}
+
+// complete creates the missing channels, and undoes a pause of lookupd.
+func (a *attempt) complete(ctx context.Context) error {
+	if a.maybePaused || a.topic.Paused { // The nsqd may have restarted while the batch paused its other topics.
+		if _, err := a.read(ctx); err != nil {
+			return err
+		}
+		if !a.topic.Paused {
+			return errUnpaused
+		}
+	}
+	err := a.create(ctx)
+	if err == nil && a.maybePaused {
+		err = a.create(ctx) // Channels that were added meanwhile share the pause.
+	}
+	if err != nil {
+		if a.createErrors++; a.createErrors < maxCreateErrors {
+			return err
+		}
+	}
+	return errors.Join(err, a.unpause(ctx))
+}
+
+// create creates the missing channels, except for those that are deleted in the meantime.
+func (a *attempt) create(ctx context.Context) error {
+	missing, err := a.missing()
+	for _, name := range missing {
+		var wanted bool
+		err := a.Cluster.View(func(v *store.View) error {
+			wanted = v.ShouldCreate(a.task.NSQD.ID(), name, a.filling)
+			return nil
+		})
+		if err == nil && wanted {
+			err = a.NSQDs.CreateChannel(ctx, a.address, name)
+			a.topic.Channels = append(a.topic.Channels, nsqstats.Channel{Name: name.Channel})
+		}
+		if err != nil {
+			return fmt.Errorf("create channel %s: %w", name.Channel, err)
+		}
+	}
+	a.created = a.created || len(missing) > 0
+	return err
+}
+
+// unpause undoes a pause of lookupd, if there may be one.
+func (a *attempt) unpause(ctx context.Context) error {
+	if !a.maybePaused {
+		return nil
+	}
+	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, false); err != nil {
+		return fmt.Errorf("unpause the topic: %w", err)
+	}
+	a.maybePaused, a.unpausedSince = false, time.Now()
+	return nil
+}
+
+// end records the outcome of the attempt, and commits it unless the topic may be paused now or later.
+func (a *attempt) end(ctx context.Context, err error) {
+	defer a.ended.Store(true)
+	if ctx.Err() != nil || errors.Is(err, errCanceled) || a.readOnly && err != nil {
 		return
 	}
-	log := d.Log.With("nsqd", logring.Clip(r.NSQD.ID()), "topic", r.Topic)
+	log := a.Log.With("nsqd", logring.Clip(a.task.NSQD.ID()), "topic", a.task.Topic)
 	if err != nil {
-		if p.failure, p.failures = err, p.failures+1; p.failures == 1 {
+		if a.failure, a.failures = err, a.failures+1; a.failures == 1 {
 			log.Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
 				"err", logring.Clip(err.Error()))
 		}
 	}
 	if a.maybePaused {
-		p.unpausedSince = time.Time{}
+		a.unpausedSince = time.Time{}
 		return
 	}
-	if p.unpausedSince.IsZero() {
-		p.unpausedSince = time.Now()
+	if a.unpausedSince.IsZero() {
+		a.unpausedSince = time.Now()
 	}
-	if p.uncertain && start.Sub(p.unpausedSince) < settleTime || err != nil && !isHopeless() {
+	if a.uncertain && a.readAt.Sub(a.unpausedSince) < settleTime {
 		return
 	}
 
-	end := d.step(r, registry.RepairUnneeded)
-	switch {
-	case p.created:
-		end.Step = registry.RepairDone
-	case err != nil || len(a.missing) > 0:
-		text := strings.ReplaceAll(cmp.Or(p.failure, errOvertaken).Error(), "\n", "; ")
-		end.Step = registry.RepairFailed
-		end.Failure = strings.ToValidUTF8(text[:min(len(text), registry.MaxRepairFailure)], "")
-	case r.Pausing && len(a.topic.Channels) > 0: // An earlier leader has created them, or a response was lost.
-		end.Step = registry.RepairDone
-	}
-	if d.commit(ctx, end) != nil {
+	step, isNews := a.outcome(err)
+	if !isNews || a.commit(ctx, step) != nil {
 		return
 	}
-	if d.OnFinish(end.Step); end.Step == registry.RepairDone {
-		log.Info("created the channels of a topic on an nsqd")
-	} else if end.Step == registry.RepairFailed {
-		log.Warn("gave up creating the channels of a topic on an nsqd", "err", logring.Clip(end.Failure))
+	a.progress = progress{failures: a.failures, createErrors: a.createErrors}
+	if a.succeeded = err == nil; !a.readOnly && (a.succeeded || a.task.Failure == "") {
+		a.OnFinish(step.Step)
 	}
+	if step.Step == registry.RepairDone {
+		log.Info("created the channels of a topic on an nsqd")
+	} else if step.Step == registry.RepairFailed && a.task.Failure == "" {
+		log.Warn("channels of a topic may miss messages of an nsqd", "err", logring.Clip(step.Failure))
+	}
+}
+
+// outcome returns the step that ends the attempt, and whether the registry should record it.
+func (a *attempt) outcome(err error) (step registry.AdvanceRepair, isNews bool) {
+	step = a.step(a.task, registry.RepairFailed)
+	switch {
+	case err != nil:
+		text := strings.ReplaceAll(err.Error(), "\n", "; ")
+		step.Failure = strings.ToValidUTF8(text[:min(len(text), registry.MaxRepairFailure)], "")
+		persists := a.failures >= minFailures && time.Since(a.began) >= hideTimeout
+		return step, persists && (a.task.Failure == "" || a.task.Pausing)
+	case a.overtaken:
+		step.Failure = errOvertaken.Error()
+	// With an intent, an earlier leader may have created the channels, or a response may have been lost.
+	case a.created, a.task.Pausing && a.topic.HasDurableChannel():
+		step.Step = registry.RepairDone
+	default:
+		step.Step = registry.RepairUnneeded
+	}
+	return step, true
 }
 
 // commit returns nil once a step has taken effect, and this peer has applied it.
@@ -106,118 +267,4 @@ func (d Duty) commit(ctx context.Context, step registry.AdvanceRepair) error {
 		return errCanceled
 	}
 	return d.Cluster.WaitApplied(ctx, index)
-}
-
-// attempt is one pass over the steps of a repair. It resumes wherever an earlier one has stopped.
-type attempt struct {
-	Duty
-	*progress
-	repair   registry.Repair
-	givingUp bool // givingUp is set if the attempt must not pause the topic again.
-
-	address     string
-	topic       nsqstats.Topic // topic is what the nsqd had at the start.
-	missing     []string       // missing has the channels that a repair would create.
-	maybePaused bool           // maybePaused is set unless the topic is known not to be paused by lookupd.
-}
-
-func (a *attempt) run(ctx context.Context) (err error) {
-	early, cancel := context.WithTimeout(ctx, pauseDeadline)
-	defer cancel()
-	if a.address, err = a.NSQDs.Locate(early, a.repair.NSQD); err != nil {
-		return err
-	}
-	var found bool
-	if a.topic, found, err = a.NSQDs.Topic(early, a.address, a.repair.Topic); err != nil {
-		return fmt.Errorf("read the topic: %w", err)
-	}
-	a.maybePaused = a.repair.Pausing && a.topic.Paused
-	if !found || len(a.topic.Channels) > 0 && !a.repair.Pausing {
-		return nil
-	}
-
-	// Stopping halfway would leave the topic paused, or give its messages to only some of its channels.
-	late, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, stop) })()
-	err = a.findMissing(early)
-	if len(a.missing) > 0 && (a.maybePaused || len(a.topic.Channels) == 0 && !a.givingUp) {
-		if err := a.pause(early, late); err != nil {
-			return errors.Join(err, a.unpause(late))
-		}
-		err = a.create(late)
-	}
-	if err != nil && ctx.Err() == nil {
-		if a.createErrors++; a.createErrors < maxCreateErrors {
-			return err
-		}
-	}
-	return errors.Join(err, a.unpause(late))
-}
-
-// findMissing finds the durable channels that the registry has and the nsqd lacks.
-func (a *attempt) findMissing(ctx context.Context) error {
-	if _, err := a.Cluster.ReadBarrier(ctx); err != nil {
-		return err
-	}
-	return a.Cluster.View(func(v *store.View) error {
-		a.missing = slices.DeleteFunc(v.Channels(a.repair.Topic), func(channel string) bool {
-			_, exists := a.topic.Channel(channel)
-			return exists || registry.IsEphemeral(channel)
-		})
-		return nil
-	})
-}
-
-// pause commits the intent and pauses the topic. It does neither if the topic is paused, so an operator's pause stays.
-func (a *attempt) pause(early, late context.Context) error {
-	if a.topic.Paused {
-		return nil
-	}
-	if !a.repair.Pausing {
-		if err := a.commit(early, a.step(a.repair, registry.RepairPause)); err != nil {
-			return err
-		}
-	}
-	if err := early.Err(); err != nil {
-		return err
-	}
-	// The end of the term does not cancel the request. Undoing it could undo the next leader's pause.
-	deadline, _ := early.Deadline()
-	ctx, cancel := context.WithDeadline(late, deadline)
-	defer cancel()
-	a.maybePaused = true
-	if err := a.NSQDs.SetPaused(ctx, a.address, a.repair.Topic, true); err != nil {
-		a.uncertain = true
-		return fmt.Errorf("pause the topic: %w", err)
-	}
-	return nil
-}
-
-// create creates the missing channels, except for those that are deleted in the meantime.
-func (a *attempt) create(ctx context.Context) error {
-	for _, channel := range a.missing {
-		var exists bool
-		err := a.Cluster.View(func(v *store.View) error { exists = v.Exists(a.repair.Topic, channel); return nil })
-		if err == nil && exists {
-			err = a.NSQDs.CreateChannel(ctx, a.address, registry.Name{Topic: a.repair.Topic, Channel: channel})
-		}
-		if err != nil {
-			return fmt.Errorf("create channel %s: %w", channel, err)
-		}
-	}
-	a.created = true
-	return nil
-}
-
-// unpause undoes a pause of lookupd, if there may be one.
-func (a *attempt) unpause(ctx context.Context) error {
-	if !a.maybePaused {
-		return nil
-	}
-	if err := a.NSQDs.SetPaused(ctx, a.address, a.repair.Topic, false); err != nil {
-		return fmt.Errorf("unpause the topic: %w", err)
-	}
-	a.maybePaused, a.unpausedSince = false, time.Now()
-	return nil
 }

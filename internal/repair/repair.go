@@ -1,12 +1,14 @@
-// Package repair creates the channels that an nsqd lacks for a topic, before consumers find it.
+// Package repair creates the channels that nsqds lack. The registry says which those are, and the leader retries until
+// it has seen them on the nsqd.
 //
-// An nsqd that cannot request /channels creates a topic without channels. Its messages then wait in the topic, and the
-// first channel to be created takes them all. So the leader pauses the topic, creates all channels, and unpauses it.
-// Lookups omit the nsqd for that topic meanwhile.
+// In a topic without channels the messages wait, and the first channel to be created takes them all. So the leader
+// pauses such a topic, creates all channels, and unpauses it. If the topic is new, lookups omit the nsqd meanwhile.
 //
 // A pause survives a restart of nsqd. The leader therefore commits its intent before it pauses a topic, and the repair
-// stays in the registry until some leader has seen the topic unpaused. A leader carries out every repair that it finds
-// there, whatever its own settings are.
+// stays in the registry until some leader has seen the topic unpaused.
+//
+// Duty.Run keeps a job for each topic and nsqd. The jobs of an nsqd that are due together run as a batch, which makes
+// one attempt at each.
 package repair
 
 import (
@@ -23,22 +25,14 @@ import (
 
 const (
 	pollInterval = 50 * time.Millisecond
-	// startDelay gives an nsqd that has requested its channels the time to register them, which cancels the repair.
-	startDelay = 250 * time.Millisecond
-	// hideTimeout is how long lookups omit an nsqd. With the polls and the commit, it stays below 2 s.
-	hideTimeout = 1700 * time.Millisecond
+	maxProposal  = 256
 
-	// A failed attempt is retried after retryInterval. That is slower after hideTimeout, and slower still for an nsqd
-	// that has been away for awayAfter.
-	retryInterval     = 250 * time.Millisecond
-	slowRetryInterval = time.Second
-	awayRetryInterval = 15 * time.Second
-	awayAfter         = time.Minute
-
-	// These limits on concurrent attempts keep an nsqd with many topics from delaying the others.
-	maxAttemptsPerNSQD = 4
-	maxAttempts        = 256
-	maxProposal        = 256
+	// These limits on concurrent work are separate, so that neither unreachable nsqds nor the creation of many channels
+	// can delay a pause.
+	maxLocating   = 128
+	maxRelocating = 32
+	maxPreparing  = 256
+	maxCompleting = 128
 )
 
 // Cluster is the leader's node. cluster.Node documents the methods.
@@ -65,110 +59,124 @@ type Duty struct {
 	Cluster Cluster
 	NSQDs   NSQDs
 	Log     *slog.Logger
-	// OnFinish is called with the last step of each repair that this leader ends.
+	// Enabled is the leader's -repair-channels. Without it, the leader only finishes the repairs that other peers have
+	// requested or begun. It compares the other gaps with their nsqds, because registrations can lag.
+	Enabled bool
+	// DeletionDelay is how long an nsqd that cannot be read must stay connected to confirm an opt-out.
+	DeletionDelay time.Duration
+	// OnFinish is called with the outcome of each repair. A repair that keeps failing is reported once.
 	OnFinish func(registry.RepairStep)
 }
 
-type key struct {
-	topic string
-	nsqd  registry.ProducerID
-}
+// controller is a running Duty.
+type controller struct {
+	Duty
+	workers                                     sync.WaitGroup
+	locating, relocating, preparing, completing semaphore
 
-// job schedules the attempts at a repair.
-type job struct {
-	key
-	index              uint64
-	began, lastAttempt time.Time
-	running            bool
-	progress           progress // Only the running attempt uses this field, and only Duty.Run uses the others.
-}
-
-func (j *job) isDue(r registry.Repair) bool {
-	age, interval := time.Since(j.began), retryInterval
-	switch {
-	case !r.Connected && age > awayAfter:
-		interval = awayRetryInterval
-	case age > hideTimeout:
-		interval = slowRetryInterval
-	}
-	return !j.running && (r.Pausing || age >= startDelay) && time.Since(j.lastAttempt) >= interval
+	// Only Run uses the remaining fields.
+	index   uint64 // index is the log index of the latest scan.
+	jobs    map[key]*job
+	optOuts map[registry.ConfirmOptOut]bool
 }
 
 // Run carries out repairs until ctx is done. It then waits for the attempts that have paused a topic.
 func (d Duty) Run(ctx context.Context) {
-	var attempts sync.WaitGroup
-	defer attempts.Wait()
-	jobs, finished := map[key]*job{}, make(chan *job, maxAttempts)
+	c := &controller{
+		Duty: d, jobs: map[key]*job{},
+		locating: make(semaphore, maxLocating), relocating: make(semaphore, maxRelocating),
+		preparing: make(semaphore, maxPreparing), completing: make(semaphore, maxCompleting),
+	}
+	defer c.workers.Wait()
 	for ctx.Err() == nil {
-		var repairs []registry.Repair
-		var index uint64
-		// An attempt returns only after its commits are applied, so this view shows them for every job that is idle.
-		err := d.Cluster.View(func(v *store.View) error {
-			var term uint64
-			if index, term = v.Applied(); term == d.Term { // An older state may lack the previous leader's steps.
-				repairs = v.Repairs()
-			}
+		start := time.Now()
+		c.scan(ctx)
+		idle := c.dispatch(ctx)
+		// Thousands of gaps that cannot be closed must not keep a busy leader scanning.
+		interval := max(pollInterval, min(4*time.Since(start), startDelay))
+		c.listOverdue(ctx)
+		if sleep(ctx, interval); idle > interval {
+			wait, cancel := context.WithTimeout(ctx, idle-interval)
+			_ = d.Cluster.WaitApplied(wait, c.index+1)
+			cancel()
+		}
+	}
+}
+
+// scan updates the jobs from the registry, if that has changed.
+func (c *controller) scan(ctx context.Context) {
+	// An attempt ends only after its commits are applied, so the view below shows them for every job that is idle.
+	for _, j := range c.jobs {
+		j.collect()
+	}
+	err := c.Cluster.View(func(v *store.View) error {
+		index, term := v.Applied()
+		if index == c.index {
 			return nil
-		})
-		jobs = track(jobs, repairs)
-		running, total := map[registry.ProducerID]int{}, 0
-		for _, j := range jobs {
-			if j.running {
-				running[j.nsqd], total = running[j.nsqd]+1, total+1
+		}
+		if c.index = index; term != c.Term { // An older state may lack the previous leader's steps.
+			return nil
+		}
+		for _, task := range v.RepairTasks() {
+			k := key{task.Topic, task.NSQD.ID()}
+			if c.jobs[k] == nil {
+				c.jobs[k] = &job{}
 			}
+			c.jobs[k].update(task, index)
 		}
-		var overdue []registry.Command
-		for _, r := range repairs {
-			j, nsqd := jobs[key{r.Topic, r.NSQD.ID()}], r.NSQD.ID()
-			if r.Hidden && time.Since(j.began) >= hideTimeout {
-				overdue = append(overdue, d.step(r, registry.RepairList))
-			}
-			if j.isDue(r) && running[nsqd] < maxAttemptsPerNSQD && total < maxAttempts {
-				j.running, running[nsqd], total = true, running[nsqd]+1, total+1
-				began := j.began
-				attempts.Go(func() { d.advance(ctx, &j.progress, r, began); finished <- j })
-			}
-		}
-		for part := range slices.Chunk(overdue, maxProposal) {
-			_, _, _ = d.Cluster.Propose(ctx, part...) // After an error, the next poll finds the same repairs.
-		}
-		if err == nil && len(jobs) == 0 {
-			_ = d.Cluster.WaitApplied(ctx, index+1)
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
-		case j := <-finished:
-			j.running, j.lastAttempt = false, time.Now()
-		}
-		for range len(finished) { // A scan of all repairs for each attempt would take quadratic time.
-			j := <-finished
-			j.running, j.lastAttempt = false, time.Now()
+		c.scanOptOuts(ctx, v)
+		return nil
+	})
+	if err != nil {
+		c.Log.Error("cannot read the registry to repair channels", "err", err)
+	}
+	for k, j := range c.jobs {
+		if j.scanned != c.index && j.running == nil {
+			delete(c.jobs, k)
 		}
 	}
 }
 
-// track returns the jobs of the current repairs, and those whose attempt is still running.
-func track(previous map[key]*job, repairs []registry.Repair) map[key]*job {
-	jobs := make(map[key]*job, len(repairs))
-	for k, j := range previous {
-		if j.running {
-			jobs[k] = j
+// dispatch starts the jobs that are due. It returns how long there is nothing to do unless the registry changes.
+func (c *controller) dispatch(ctx context.Context) (idle time.Duration) {
+	idle = never
+	batches := map[registry.ProducerInfo][]*attempt{}
+	for _, j := range c.jobs {
+		readOnly := !c.Enabled && !j.isRequested()
+		delay := j.delay(readOnly)
+		if delay <= 0 {
+			batches[j.task.NSQD] = append(batches[j.task.NSQD], j.start(c.Duty, readOnly))
+		}
+		if idle = min(idle, delay); j.running != nil || j.task.Hidden {
+			idle = 0
 		}
 	}
-	for _, r := range repairs {
-		k := key{r.Topic, r.NSQD.ID()}
-		j := previous[k]
-		if j == nil {
-			j = &job{key: k}
-		}
-		if jobs[k] = j; j.index != r.Index {
-			j.index, j.began = r.Index, time.Now()
-		}
+	for nsqd, batch := range batches {
+		c.workers.Go(func() { c.runBatch(ctx, nsqd, batch) })
 	}
-	return jobs
+	return idle
 }
 
-func (d Duty) step(r registry.Repair, step registry.RepairStep) registry.AdvanceRepair {
-	return registry.AdvanceRepair{Topic: r.Topic, Producer: r.NSQD.ID(), Index: r.Index, Term: d.Term, Step: step}
+// listOverdue has lookups return the nsqds whose repair takes too long.
+func (c *controller) listOverdue(ctx context.Context) {
+	var overdue []registry.Command
+	for _, j := range c.jobs {
+		if j.scanned == c.index && j.task.Hidden && time.Since(j.began) >= hideTimeout {
+			overdue = append(overdue, c.step(j.task, registry.RepairList))
+		}
+	}
+	for part := range slices.Chunk(overdue, maxProposal) {
+		_, _, _ = c.Cluster.Propose(ctx, part...) // After an error, the next poll finds the same repairs.
+	}
+}
+
+func (d Duty) step(t store.RepairTask, step registry.RepairStep) registry.AdvanceRepair {
+	return registry.AdvanceRepair{Topic: t.Topic, Producer: t.NSQD.ID(), Index: t.Version, Term: d.Term, Step: step}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
 }

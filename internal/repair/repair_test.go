@@ -100,7 +100,9 @@ func TestUnneededRepairChangesNothing(t *testing.T) {
 				n := w.startNSQD("n", "t")
 				time.Sleep(500 * time.Millisecond)
 				w.wantListed("t", n)
-				w.wantResult(registry.RepairUnneeded)
+				if name != "all durable channels were deleted" { // The registry ends that repair by itself.
+					w.wantResult(registry.RepairUnneeded)
+				}
 				if got := w.count("pause", "create", "unpause"); got > 0 {
 					t.Errorf("%d requests have changed the nsqd", got)
 				}
@@ -230,8 +232,8 @@ func TestTopicIsUnpausedWithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestNSQDThatCannotBeRepairedIsListed(t *testing.T) {
-	for _, kind := range []string{"locate", "read", "barrier", "pause", "create"} {
+func TestFailedRepairListsTheNSQDAndIsRetried(t *testing.T) {
+	for _, kind := range []string{"locate", "read", "pause", "create"} {
 		for how, f := range map[string]fault{"refused": {drop: true}, "hangs": {delay: time.Hour}} {
 			t.Run(kind+" "+how, func(t *testing.T) {
 				run(t, func(w *world) {
@@ -247,6 +249,14 @@ func TestNSQDThatCannotBeRepairedIsListed(t *testing.T) {
 							t.Errorf("the gaps do not say why: %+v", gaps)
 						}
 					})
+					time.Sleep(time.Hour)
+					w.wantResult(registry.RepairFailed)
+					if got := w.count(kind); got > 2*int(time.Hour/(15*time.Second)) {
+						t.Errorf("%d requests in an hour", got)
+					}
+					w.setFaults(func(request) fault { return fault{} })
+					time.Sleep(35 * time.Second)
+					n.wantBacklog("t", allChannels...)
 				})
 			})
 		}
@@ -308,14 +318,14 @@ func TestRepairThatAConsumerHasOvertakenIsNotReportedAsDone(t *testing.T) {
 		}})
 		n := w.startNSQD("n", "t")
 		time.Sleep(time.Minute)
-		n.wantBacklog("t", "a")
+		n.wantMessages("t", map[string]int{"a": backlog, "b": 0, "c": 0})
 		w.wantResult(registry.RepairFailed)
 	})
 }
 
 // leader.CreateChannel fails the test if it is called for a deleted channel.
 func TestDeletedChannelIsNotCreated(t *testing.T) {
-	for _, kind := range []string{"locate", "read", "barrier", "commit", "pause", "create"} {
+	for _, kind := range []string{"locate", "read", "commit", "pause", "create"} {
 		run(t, func(w *world) {
 			w.failAt(kind, fault{after: func(w *world) {
 				w.applyLocked(func(c *store.Change) { c.DeleteChannel("t", "b") })

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +25,7 @@ const (
 	backlog        = 500
 	latency        = 5 * time.Millisecond
 	requestTimeout = 5 * time.Second
+	deletionDelay  = 10 * time.Second
 	maxHidden      = 2 * time.Second
 )
 
@@ -36,11 +39,13 @@ type world struct {
 	t     *testing.T
 	state *store.State
 	tasks sync.WaitGroup
+	views atomic.Int64 // views counts how often a leader has read the registry.
 
 	mu          sync.Mutex
 	index, term uint64
 	applied     chan struct{} // applied is closed by the next log entry.
 	leader      *leader       // leader is nil while there is none.
+	disabled    bool          // disabled is set if the next leader and the peers lack -repair-channels.
 	nsqds       map[string]*nsqd
 	hiddenSince map[[2]string]time.Time // The key is the host and the topic.
 	inject      func(request) fault
@@ -74,7 +79,7 @@ func run(t *testing.T, test func(w *world)) {
 			}
 		}()
 		w.do(func() {
-			w.applyLocked(func(c *store.Change) { c.RaiseFormat(store.SessionFormat, "test") })
+			w.applyLocked(func(c *store.Change) { c.RaiseFormat(store.RepairFormat, "test") })
 			w.electLocked()
 		})
 		test(w)
@@ -153,6 +158,7 @@ func (w *world) electLocked() {
 		w.hiddenSince[key] = time.Now()
 	}
 	duty := repair.Duty{
+		Enabled: !w.disabled, DeletionDelay: deletionDelay,
 		Term: w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.DiscardHandler),
 		OnFinish: func(step registry.RepairStep) { w.do(func() { w.results = append(w.results, step) }) },
 	}
@@ -235,7 +241,10 @@ func (l *leader) call(ctx context.Context, kind, host string, effect func() erro
 	return errors.Join(err, wait(latency))
 }
 
-func (l *leader) View(fn func(*store.View) error) error { return l.w.state.View(fn) }
+func (l *leader) View(fn func(*store.View) error) error {
+	l.w.views.Add(1)
+	return l.w.state.View(fn)
+}
 
 func (l *leader) WaitApplied(ctx context.Context, index uint64) error {
 	for {
@@ -261,7 +270,7 @@ func (l *leader) Propose(ctx context.Context, commands ...registry.Command) ([]r
 	var results []registry.Result
 	var index uint64
 	kind := "commit"
-	if commands[0].(registry.AdvanceRepair).Step == registry.RepairList {
+	if step, _ := commands[0].(registry.AdvanceRepair); step.Step == registry.RepairList {
 		kind = "list"
 	}
 	err := l.call(ctx, kind, "", func() error {
@@ -271,7 +280,9 @@ func (l *leader) Propose(ctx context.Context, commands ...registry.Command) ([]r
 		l.w.applyLocked(func(c *store.Change) {
 			for _, command := range commands {
 				result := registry.ResultTermEnded
-				if step := command.(registry.AdvanceRepair); step.Term == l.w.term {
+				if confirm, ok := command.(registry.ConfirmOptOut); ok {
+					result = c.ConfirmOptOut(confirm)
+				} else if step := command.(registry.AdvanceRepair); step.Term == l.w.term {
 					result = c.AdvanceRepair(step)
 				}
 				results = append(results, result)
@@ -300,7 +311,7 @@ func (l *leader) callNSQD(ctx context.Context, kind, host, name string, effect f
 }
 
 func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (string, error) {
-	return p.Hostname, l.callNSQD(ctx, "locate", p.Hostname, "", func(*nsqd, *topic) error { return nil })
+	return p.BroadcastAddress, l.callNSQD(ctx, "locate", p.BroadcastAddress, "", func(*nsqd, *topic) error { return nil })
 }
 
 func (l *leader) Topic(ctx context.Context, host, name string) (nsqstats.Topic, bool, error) {
@@ -352,7 +363,7 @@ func (l *leader) CreateChannel(ctx context.Context, host string, name registry.N
 // nsqd keeps its topics, their messages and their pauses across a restart. world.mu guards it.
 type nsqd struct {
 	w         *world
-	host      string
+	host      string // host is the address. Its part before the first dot is the hostname.
 	topics    map[string]*topic
 	session   registry.SessionID
 	stopped   bool
@@ -394,7 +405,8 @@ func (w *world) startNSQD(host string, topics ...string) *nsqd {
 }
 
 func (n *nsqd) info() registry.ProducerInfo {
-	return registry.ProducerInfo{Hostname: n.host, BroadcastAddress: n.host, TCPPort: 4150, HTTPPort: 4151}
+	hostname, _, _ := strings.Cut(n.host, ".")
+	return registry.ProducerInfo{Hostname: hostname, BroadcastAddress: n.host, TCPPort: 4150, HTTPPort: 4151}
 }
 
 func (n *nsqd) startLocked() {
@@ -406,7 +418,9 @@ func (n *nsqd) startLocked() {
 	n.w.applyLocked(func(c *store.Change) {
 		c.OpenSession(n.session, n.info())
 		for name, t := range n.topics {
-			if len(t.channels) == 0 {
+			if n.w.disabled {
+				c.Register(n.session, n.info().ID(), name, "")
+			} else if len(t.channels) == 0 {
 				c.RegisterAndRepair(n.session, n.info().ID(), name)
 				n.w.hiddenSince[[2]string{n.host, name}] = time.Now()
 			}
@@ -464,6 +478,12 @@ func (n *nsqd) wantBacklog(name string, channels ...string) {
 	for _, channel := range channels {
 		want[channel] = backlog
 	}
+	n.wantMessages(name, want)
+}
+
+// wantMessages requires that a topic has exactly these channels and numbers of messages.
+func (n *nsqd) wantMessages(name string, want map[string]int) {
+	n.w.t.Helper()
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	if got := n.topics[name].channels; !maps.Equal(got, want) {

@@ -86,7 +86,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	add(fs, &cfg.WaitForCommit, values.Text, "wait-for-commit", "auto",
 		"whether REGISTER waits for the commit: always, never, or auto (unless the client is a verified nsqd)")
 	add(fs, &cfg.RepairChannels, values.Switch, "repair-channels", false,
-		"create a topic's channels on an nsqd that registers it without them, before lookups return that nsqd")
+		"create the channels that nsqds lack; for a new topic, before lookups return the nsqd")
 	add(fs, &cfg.MaxRegistrations, values.Int, "max-registrations", session.DefaultRegistrations,
 		"maximum number of registrations in the cluster, at least 1000")
 

@@ -1,0 +1,107 @@
+package repair
+
+import (
+	"math"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+const (
+	// startDelay gives an nsqd that has requested its channels the time to register them, which cancels the repair.
+	startDelay = 250 * time.Millisecond
+	// hideTimeout is how long lookups omit an nsqd. With the polls and the commit, it stays below 2 s.
+	hideTimeout = 1700 * time.Millisecond
+	// The repair of a listed nsqd starts once no channel has been added for debounceDelay, or after maxDebounceDelay.
+	// Channels that are created together thus share one pause.
+	debounceDelay    = 500 * time.Millisecond
+	maxDebounceDelay = time.Second
+	// readOnlyDelay lets most gaps close by themselves. The status reports a gap only after a longer time.
+	readOnlyDelay = 3 * time.Second
+
+	// The backoff is a quarter of a job's age, within these limits. maxPausedBackoff applies if the topic may be
+	// paused, unless its nsqd is disconnected and the job is older than awayAge.
+	minBackoff       = 250 * time.Millisecond
+	maxPausedBackoff = time.Second
+	maxBackoff       = 15 * time.Second
+	awayAge          = time.Minute
+
+	never = time.Duration(math.MaxInt32) * time.Second
+)
+
+type key struct {
+	topic string
+	nsqd  registry.ProducerID
+}
+
+// job schedules the attempts at a task. Only Duty.Run uses it.
+type job struct {
+	task    store.RepairTask
+	scanned uint64 // scanned is the log index of the latest scan that found the task.
+
+	began, changed, lastAttempt time.Time
+	attempted                   uint64 // attempted is the task's version at the latest attempt.
+	progress                    progress
+	running                     *attempt
+}
+
+// update records that a scan at a log index has found the task.
+func (j *job) update(task store.RepairTask, index uint64) {
+	if task.Version != j.task.Version {
+		j.changed = time.Now()
+	}
+	if j.began.IsZero() || task.Hidden && task.Index != j.task.Index { // A restart of the nsqd hides it anew.
+		j.began, j.progress = time.Now(), progress{uncertain: task.Pausing}
+	}
+	j.task, j.scanned = task, index
+}
+
+// isRequested reports whether a leader without -repair-channels must carry out the job too.
+func (j *job) isRequested() bool {
+	return j.task.Hidden || j.task.Pausing || j.task.Index != 0 && j.task.Failure == ""
+}
+
+// delay returns the time until the next attempt.
+func (j *job) delay(readOnly bool) time.Duration {
+	var delay time.Duration
+	age, backoff := time.Since(j.began), min(max(j.lastAttempt.Sub(j.began)/4, minBackoff), maxBackoff)
+	switch {
+	case j.running != nil, readOnly && j.attempted == j.task.Version:
+		return never
+	case readOnly:
+		delay = readOnlyDelay - time.Since(j.changed)
+	case j.task.Pausing && (j.task.Connected || age < awayAge):
+		backoff = min(backoff, maxPausedBackoff)
+	case j.task.Hidden:
+		delay = startDelay - age
+	default:
+		delay = min(debounceDelay-time.Since(j.changed), maxDebounceDelay-age)
+	}
+	return max(delay, backoff-time.Since(j.lastAttempt))
+}
+
+func (j *job) start(d Duty, readOnly bool) *attempt {
+	j.attempted = j.task.Version
+	j.running = &attempt{
+		Duty: d, progress: j.progress, task: j.task, began: j.began, readOnly: readOnly, maybePaused: j.task.Pausing,
+	}
+	return j.running
+}
+
+// collect takes the outcome of the running attempt if that has ended.
+func (j *job) collect() {
+	a := j.running
+	if a == nil || !a.ended.Load() {
+		return
+	}
+	j.running, j.lastAttempt = nil, time.Now()
+	switch {
+	case !a.began.Equal(j.began): // The nsqd has restarted meanwhile.
+		j.progress.uncertain = j.progress.uncertain || a.uncertain
+	case a.succeeded && !j.task.Hidden: // If the gap is still open, it is for a channel that was added meanwhile.
+		j.began, j.progress = time.Now(), progress{}
+	default:
+		j.progress = a.progress
+	}
+}

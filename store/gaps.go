@@ -1,0 +1,172 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// gapRow exists while an nsqd lacks a wanted channel of a topic. It ends when the nsqd has registered them all, or when
+// the leader has seen them there: an nsqd with an unreachable lookup server registers only one name per second.
+type gapRow struct {
+	index   uint64 // index is the latest log entry that may have added a missing channel.
+	at      int64
+	failure string
+}
+
+func (c *Change) putGap(at placement, g gapRow) {
+	b := binary.AppendUvarint(binary.AppendUvarint(nil, g.index), uint64(g.at))
+	c.replace(peersTable, placementKey(gapTag, at), appendText(b, g.failure))
+}
+
+func (v *View) decodeGap(at placement, row []byte) gapRow {
+	r := reader{rest: row}
+	g := gapRow{index: r.uvarint(), at: int64(r.uvarint()), failure: r.text()}
+	if r.failed {
+		v.damaged(peersTable, placementKey(gapTag, at))
+	}
+	return g
+}
+
+func (v *View) gap(at placement) (_ gapRow, open bool) {
+	if row := v.get(peersTable, placementKey(gapTag, at)); row != nil {
+		return v.decodeGap(at, row), true
+	}
+	return gapRow{}, false
+}
+
+// gaps yields all gaps, by topic and nsqd.
+func (v *View) gaps() iter.Seq2[placement, gapRow] {
+	return func(yield func(placement, gapRow) bool) {
+		for key, row := range v.rows(peersTable, []byte{gapTag}) {
+			if at := parsePlacement(key); !yield(at, v.decodeGap(at, row)) {
+				return
+			}
+		}
+	}
+}
+
+// ChannelGaps returns up to limit gaps that were opened before a time in Unix milliseconds, by topic and nsqd. It omits
+// those that consumers cannot find because they await a repair.
+func (v *View) ChannelGaps(before int64, limit int) (gaps []registry.ChannelGap) {
+	all := v.gaps()
+	if !v.hasFormat(RepairFormat) {
+		all = v.legacyGaps()
+	}
+	for at, g := range all {
+		repair, repairing := v.repair(at.topic, at.nsqd)
+		if g.at >= before || repair.Hidden {
+			continue
+		}
+		gap := registry.ChannelGap{Topic: at.topic, NSQD: at.nsqd, At: g.at, Failure: g.failure, Repairing: repairing}
+		if v.offersDurableChannel(at) {
+			gap.Channel = v.firstMissing(at, v.bareSince(at))
+		}
+		if gaps = append(gaps, gap); len(gaps) >= limit {
+			break
+		}
+	}
+	return gaps
+}
+
+func (v *View) offersDurableChannel(at placement) bool {
+	for channel := range v.rows(topicsTable, []byte(at.topic+"\x00c")) {
+		if isDurable(string(channel)) && v.isRegistered(at, string(channel)) {
+			return true
+		}
+	}
+	return false
+}
+
+// effect is what a command may have done to the gap of a placement. Each value includes the ones before it.
+type effect int
+
+const (
+	mayClose  effect = iota // Fewer channels may be missing.
+	mayOpen                 // More channels may be missing.
+	mayBeBare               // The topic is new on the nsqd, or has lost a channel that nobody deleted.
+)
+
+// review has EndEntry update the gap of a placement. That happens once, however many of its channels the entry changes.
+func (c *Change) review(at placement, e effect) {
+	if !c.hasFormat(RepairFormat) {
+		return
+	}
+	if c.reviews == nil {
+		c.reviews = map[placement]effect{}
+	}
+	c.reviews[at] = max(c.reviews[at], e)
+}
+
+// reviewGapsOf is called when a channel of the topic is no longer wanted.
+func (c *Change) reviewGapsOf(topic string) {
+	for _, at := range c.placements(gapTag, topic) {
+		c.review(at, mayClose)
+	}
+}
+
+// openGapsFor is called when more nsqds may want a channel.
+func (c *Change) openGapsFor(name Name) {
+	candidates := c.rows(peersTable, placementKey(bareTag, placement{topic: name.Topic}))
+	if c.channelRow(name).required {
+		candidates = c.rows(topicsTable, registrationKey(name.Topic, "", ""))
+	}
+	for p := range candidates {
+		at := placement{name.Topic, registry.ProducerID(p)}
+		if !c.isRegistered(at, name.Channel) && c.wants(at, name.Channel, c.bareSince(at)) {
+			c.review(at, mayOpen)
+		}
+	}
+}
+
+// updateGaps carries out the reviews of the entry.
+func (c *Change) updateGaps() {
+	byKey := func(a, b placement) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.nsqd, b.nsqd)) }
+	for _, at := range slices.SortedFunc(maps.Keys(c.reviews), byKey) {
+		c.updateGap(at, c.reviews[at])
+	}
+	c.reviews = nil
+}
+
+// updateGap derives the bare, gap and repair rows of a placement from its registrations and the wanted channels.
+func (c *Change) updateGap(at placement, e effect) {
+	since := c.bareSince(at)
+	g, open := c.gap(at)
+	repair, repairing := c.repair(at.topic, at.nsqd)
+	if e == mayClose && since == 0 && !open && !repairing {
+		return
+	}
+	registered := c.isRegistered(at, "")
+	bare := registered && (since > 0 || e == mayBeBare) && !c.offersDurableChannel(at)
+	switch {
+	case bare && e == mayBeBare:
+		since = c.meta.Index
+		c.setBareSince(at, since)
+	case !bare && !repair.Pausing && !repair.Filling:
+		since = 0
+	}
+
+	switch {
+	case !open && e == mayClose:
+	case !registered || c.firstMissing(at, since) == "":
+		open = false
+		c.discard(peersTable, placementKey(gapTag, at))
+	case e > mayClose:
+		open = true
+		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
+	}
+
+	// The first channel that a repair creates must not keep it from creating the others.
+	underWay := repair.Pausing || repair.Filling && open
+	if !bare && !underWay {
+		c.discard(peersTable, placementKey(bareTag, at))
+	}
+	if repairing && (!bare || !open) {
+		repair.Hidden = false
+		c.updateRepair(repair, underWay)
+	}
+}

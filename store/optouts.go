@@ -1,0 +1,119 @@
+package store
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// An opt-out records that a durable channel was deleted on an nsqd, so that no repair creates it there again. nsqd can
+// send the same UNREGISTER when it shuts down or deletes the whole topic. An opt-out therefore lapses with the session
+// or the topic, unless the leader has confirmed it.
+
+// optOutIndex returns the log index at which p opted out of a channel, or 0.
+func (v *View) optOutIndex(name Name, p registry.ProducerID) uint64 {
+	return v.indexRow(optOutKey(name, p))
+}
+
+// optOut is called when a peer reports the UNREGISTER of a channel that it holds.
+func (c *Change) optOut(peer uint32, name Name, p registry.ProducerID) {
+	if c.optOutIndex(name, p) != 0 {
+		return
+	}
+	c.put(peersTable, optOutKey(name, p), nil, binary.AppendUvarint(nil, c.meta.Index))
+	c.put(peersTable, unconfirmedKey(name, p), nil, binary.AppendUvarint(nil, uint64(peer)))
+	// A registration can outlast its opt-out, because other peers get the UNREGISTER later or never.
+	for other := range c.rows(topicsTable, registrationKey(name.Topic, name.Channel, "")) {
+		if c.optOutIndex(name, registry.ProducerID(other)) == 0 {
+			return
+		}
+	}
+	row := c.channelRow(name)
+	row.retiredBy = p
+	c.putChannelRow(name, row)
+	c.reviewGapsOf(name.Topic)
+}
+
+// optIn is called when a peer begins to hold a channel for p.
+func (c *Change) optIn(name Name, p registry.ProducerID) {
+	if index := c.optOutIndex(name, p); index != 0 {
+		isLate := c.ReceivedAfter != 0 && c.ReceivedAfter < index
+		if isLate && c.get(peersTable, unconfirmedKey(name, p)) == nil {
+			return // The peer was cut off with a REGISTER from before the deletion.
+		}
+		c.dropOptOut(name, p)
+	}
+	if c.channelRow(name).retiredBy != "" {
+		c.introduceChannel(name)
+	}
+}
+
+func (c *Change) dropOptOut(name Name, p registry.ProducerID) {
+	c.discard(peersTable, optOutKey(name, p))
+	c.discard(peersTable, unconfirmedKey(name, p))
+}
+
+// dropOptOuts removes all opt-outs of a channel.
+func (c *Change) dropOptOuts(name Name) {
+	var nsqds []registry.ProducerID
+	for p := range c.rows(peersTable, optOutKey(name, "")) {
+		nsqds = append(nsqds, registry.ProducerID(p))
+	}
+	for _, p := range nsqds {
+		c.dropOptOut(name, p)
+	}
+}
+
+// unconfirmed returns the unconfirmed opt-outs whose keys have a prefix.
+func (v *View) unconfirmed(prefix []byte) (all []registry.ConfirmOptOut) {
+	for suffix := range v.rows(peersTable, prefix) {
+		nsqd, rest := splitKey(slices.Concat(prefix[1:], suffix))
+		topic, channel := splitKey(rest)
+		name, p := Name{Topic: string(topic), Channel: string(channel)}, registry.ProducerID(nsqd)
+		all = append(all, registry.ConfirmOptOut{Name: name, Producer: p, UnregisteredAt: v.optOutIndex(name, p)})
+	}
+	return all
+}
+
+// UnconfirmedOptOuts returns a command for each durable channel that an nsqd has unregistered in an open session.
+func (v *View) UnconfirmedOptOuts() []registry.ConfirmOptOut {
+	return v.unconfirmed([]byte{unconfirmedTag})
+}
+
+// ConfirmOptOut makes an opt-out last until the channel is created again. It does nothing if the opt-out has ended.
+func (c *Change) ConfirmOptOut(o registry.ConfirmOptOut) registry.Result {
+	key := unconfirmedKey(o.Name, o.Producer)
+	if c.optOutIndex(o.Name, o.Producer) != o.UnregisteredAt || c.get(peersTable, key) == nil {
+		return registry.ResultUnchanged
+	}
+	c.discard(peersTable, key)
+	return registry.ResultChanged
+}
+
+// lapseSessionOptOuts is called when the session of p on a peer ends or is replaced.
+func (c *Change) lapseSessionOptOuts(peer uint32, p registry.ProducerID) {
+	for _, o := range c.unconfirmed(unconfirmedPrefix(p)) {
+		if c.indexRow(unconfirmedKey(o.Name, p)) == uint64(peer) {
+			c.lapse(o.Name, p)
+		}
+	}
+}
+
+// lapseTopicOptOuts is called when p unregisters a topic.
+func (c *Change) lapseTopicOptOuts(topic string, p registry.ProducerID) {
+	for _, o := range c.unconfirmed(unconfirmedKey(Name{Topic: topic}, p)) {
+		c.lapse(o.Name, p)
+	}
+}
+
+// lapse undoes optOut.
+func (c *Change) lapse(name Name, p registry.ProducerID) {
+	c.dropOptOut(name, p)
+	c.review(placement{name.Topic, p}, mayBeBare)
+	if row := c.channelRow(name); row.retiredBy == p {
+		row.retiredBy = ""
+		c.putChannelRow(name, row)
+		c.openGapsFor(name)
+	}
+}

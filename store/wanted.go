@@ -1,0 +1,166 @@
+package store
+
+import (
+	"encoding/binary"
+	"iter"
+	"slices"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// RepairFormat is the first cluster format in which the state records which channels each nsqd should have, and derives
+// the gaps from that. ADR 30 describes its rows.
+const RepairFormat = 7
+
+// placement is a topic on an nsqd.
+type placement struct {
+	topic string
+	nsqd  registry.ProducerID
+}
+
+func (v *View) isRegistered(at placement, channel string) bool {
+	return v.get(topicsTable, registrationKey(at.topic, channel, at.nsqd)) != nil
+}
+
+// placements returns the placements of a topic that have a row with a tag.
+func (v *View) placements(tag byte, topic string) (all []placement) {
+	for p := range v.rows(peersTable, placementKey(tag, placement{topic: topic})) {
+		all = append(all, placement{topic, registry.ProducerID(p)})
+	}
+	return all
+}
+
+// channelRow says which nsqds should have a durable channel. The zero value is not stored.
+type channelRow struct {
+	// required is set if an operator has created the channel for every nsqd that has its topic.
+	required bool
+	// receivedAfter is a log index. An nsqd that had the topic by then could not have fetched the channel.
+	receivedAfter uint64
+	// retiredBy is set if the channel was deleted on the last nsqd that had it.
+	retiredBy registry.ProducerID
+}
+
+func (v *View) channelRow(name Name) channelRow {
+	row := v.get(peersTable, channelKey(name))
+	if row == nil {
+		return channelRow{}
+	}
+	r := reader{rest: row}
+	channel := channelRow{required: r.byte() != 0, receivedAfter: r.uvarint(), retiredBy: registry.ProducerID(r.text())}
+	if r.failed {
+		v.damaged(peersTable, channelKey(name))
+	}
+	return channel
+}
+
+func (c *Change) putChannelRow(name Name, channel channelRow) {
+	if channel == (channelRow{}) {
+		c.discard(peersTable, channelKey(name))
+		return
+	}
+	b := binary.AppendUvarint(appendBool(nil, channel.required), channel.receivedAfter)
+	c.replace(peersTable, channelKey(name), appendText(b, string(channel.retiredBy)))
+}
+
+// tracksChannel reports whether the state records where a name is wanted.
+func (v *View) tracksChannel(name Name) bool {
+	return name.Channel != "" && isDurable(name.Channel) && v.hasFormat(RepairFormat)
+}
+
+// bareSince returns the log index since which the topic has awaited its first durable channels on the nsqd, or 0.
+func (v *View) bareSince(at placement) uint64 { return v.indexRow(placementKey(bareTag, at)) }
+
+func (c *Change) setBareSince(at placement, index uint64) {
+	c.replace(peersTable, placementKey(bareTag, at), binary.AppendUvarint(nil, index))
+}
+
+// wants decides whether an nsqd should have a channel that exists in the registry. A bare topic gets the channels that
+// its nsqd could have fetched, and every topic gets the required ones. Neither rule overrides a deletion.
+func (v *View) wants(at placement, channel string, bareSince uint64) bool {
+	name := Name{Topic: at.topic, Channel: channel}
+	row := v.channelRow(name)
+	return isDurable(channel) && (row.required || row.receivedAfter < bareSince) &&
+		row.retiredBy == "" && v.optOutIndex(name, at.nsqd) == 0
+}
+
+// missing yields the wanted channels that the nsqd has not registered.
+func (v *View) missing(at placement, bareSince uint64) iter.Seq[string] {
+	candidates := v.rows(topicsTable, []byte(at.topic+"\x00c"))
+	if bareSince == 0 { // Only a channel with a channelRow can be required.
+		candidates = v.rows(peersTable, channelKey(Name{Topic: at.topic}))
+	}
+	return func(yield func(string) bool) {
+		for key := range candidates {
+			channel := string(key)
+			if !v.isRegistered(at, channel) && v.wants(at, channel, bareSince) && !yield(channel) {
+				return
+			}
+		}
+	}
+}
+
+// firstMissing returns the first channel that missing yields, or "".
+func (v *View) firstMissing(at placement, bareSince uint64) string {
+	for channel := range v.missing(at, bareSince) {
+		return channel
+	}
+	return ""
+}
+
+// MissingChannels returns the channels of a topic that an nsqd should have and lacks. It returns nil if there is none,
+// and before RepairFormat.
+func (v *View) MissingChannels(topic string, p registry.ProducerID) []string {
+	at := placement{topic, p}
+	if _, open := v.gap(at); !open {
+		return nil
+	}
+	return slices.Collect(v.missing(at, v.bareSince(at)))
+}
+
+// ShouldCreate reports whether a repair should create a channel that it has not found on an nsqd. filling is set if
+// the topic had no durable channel there when the repair began.
+func (v *View) ShouldCreate(p registry.ProducerID, name Name, filling bool) bool {
+	at := placement{name.Topic, p}
+	switch since := v.bareSince(at); {
+	case !v.Exists(name.Topic, name.Channel):
+		return false
+	case !v.hasFormat(RepairFormat):
+		return filling && isDurable(name.Channel)
+	case filling && since > 0:
+		return v.wants(at, name.Channel, since)
+	}
+	// If the channel is still registered, it has just been deleted on the nsqd.
+	return !v.isRegistered(at, name.Channel) && v.wants(at, name.Channel, 0)
+}
+
+// RequireChannel is CreateChannel, and makes the channel wanted on every nsqd that has the topic. That includes those
+// on which it was deleted.
+func (c *Change) RequireChannel(topic, channel string) registry.Result {
+	created, name := c.CreateChannel(topic, channel), Name{Topic: topic, Channel: channel}
+	if c.tracksChannel(name) {
+		c.dropOptOuts(name)
+		c.putChannelRow(name, channelRow{required: true})
+		c.openGapsFor(name)
+	}
+	return created
+}
+
+// introduceChannel is called when a channel is created, and when an nsqd registers one that was retired.
+func (c *Change) introduceChannel(name Name) {
+	row := channelRow{required: c.channelRow(name).required}
+	for p := range c.rows(peersTable, placementKey(bareTag, placement{topic: name.Topic})) {
+		if registry.ProducerID(p) != c.declaring { // The index matters only to topics that are bare already.
+			row.receivedAfter = c.ReceivedAfter
+			break
+		}
+	}
+	c.putChannelRow(name, row)
+	c.openGapsFor(name)
+}
+
+// forgetChannel is called when a channel is deleted in the registry.
+func (c *Change) forgetChannel(name Name) {
+	c.dropOptOuts(name)
+	c.putChannelRow(name, channelRow{})
+	c.reviewGapsOf(name.Topic)
+}
