@@ -44,6 +44,7 @@ type batch struct {
 type change struct {
 	after        uint64 // after was applied when the REGISTER arrived. A later deletion takes precedence.
 	unregistered bool   // The name was unregistered, and possibly registered again since.
+	transient    bool   // The name is a durable channel that was unregistered while its REGISTER was queued.
 	replay       bool   // No REGISTER has arrived. The name is only restored.
 	unconfirmed  bool   // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
 	charged      bool   // The name has been counted against the rate limit for new names.
@@ -104,6 +105,19 @@ func (s *session) queueLocked(name registry.Name, ch change) {
 	s.dequeueLocked(name)
 	s.next.changes[name] = ch
 	s.m.queued++
+}
+
+// withdrawalLocked returns the change for the UNREGISTER of a declared channel.
+func (s *session) withdrawalLocked(name registry.Name) change {
+	for _, b := range []*batch{s.next, s.inFlight} {
+		if b == nil || !isDurable(name) {
+			continue
+		}
+		if ch, queued := b.changes[name]; queued && !ch.replay {
+			return change{after: ch.after, unregistered: true, transient: true, charged: ch.charged}
+		}
+	}
+	return change{unregistered: true}
 }
 
 func (s *session) dequeueLocked(name registry.Name) {

@@ -161,7 +161,7 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 			name, _ := registry.Creates(registry.Unwrap(p.commands[i]))
 			for _, name := range []registry.Name{name, {Topic: name.Topic}} {
 				if ch, found := b.changes[name]; found {
-					ch.unregistered = false
+					ch.unregistered, ch.transient = false, false
 					retry[name] = ch
 				}
 			}

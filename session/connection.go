@@ -166,6 +166,8 @@ func (c *Connection) Unregister(topic, channel string) error {
 		case s.declaresLocked(n): // Another connection still has the name.
 		case full:
 			s.dequeueLocked(n)
+		case channel != "" && c.declared.names < before:
+			s.queueLocked(n, s.withdrawalLocked(n))
 		default:
 			s.queueLocked(n, change{unregistered: true})
 		}

@@ -116,6 +116,7 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 	names, room := make([]nameState, 0, len(sorted)), cfg.Limits.Room(v)
 	isUnconfirmed := func(name registry.Name) bool { return b.changes[name].unconfirmed }
 	elsewhere := slices.ContainsFunc(sorted, isUnconfirmed) && readProducerRow(v, cfg.Node, s.producer).elsewhere
+	format, _ := v.Format()
 	for _, name := range slices.Compact(sorted) {
 		n := nameState{Name: name, change: b.changes[name]}
 		n.held = v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)
@@ -128,6 +129,7 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
 		n.obsolete = n.replay && (createsDurable || wasRemoved)
 		n.postponed = n.unconfirmed && !n.held && elsewhere
+		n.transient = n.transient && !n.held && !n.deleted && format >= store.RepairFormat
 		switch {
 		case n.held, n.obsolete, n.postponed:
 		case createsDurable && diskLow:
@@ -147,7 +149,10 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 		return
 	}
 	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && s.newestLocked().mayRepairLocked(n.Topic)
-	if n.declared = !n.obsolete && s.declaresLocked(n.Name); !n.declared || n.exists {
+	n.declared = !n.obsolete && s.declaresLocked(n.Name)
+	n.transient = n.transient && !n.declared && n.refusal == nil && s.declaresLocked(registry.Name{Topic: n.Topic}) &&
+		(n.exists || n.charged || s.m.quota.mayCreate(s.newestLocked().address, n.Name))
+	if !n.declared || n.exists {
 		return
 	}
 	awaits := func(c *Connection) bool {
@@ -177,7 +182,10 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 		return n.declared && n.refusal == nil && (!n.held || n.Topic == released)
 	}
 	for i, n := range names {
-		if removal := p.removal(n, sweep); removal != nil && n.Topic != released {
+		if n.transient && n.Topic != released {
+			// The registry must learn that the channel was deleted on the nsqd, or a repair would create it again.
+			p.commands = append(p.commands, p.register(n), p.unregister(n.Name))
+		} else if removal := p.removal(n, sweep); removal != nil && n.Topic != released {
 			if p.commands = append(p.commands, removal); n.Channel == "" {
 				released = n.Topic
 			}

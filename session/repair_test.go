@@ -3,6 +3,7 @@ package session_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -85,4 +86,44 @@ func TestRepairSurvivesALateVerification(t *testing.T) {
 			t.Errorf("the repairs are %+v, want one that hides the nsqd", repairs)
 		}
 	})
+}
+
+func TestChannelDeletedBeforeItsCommitIsAnOptOut(t *testing.T) {
+	for what, tt := range map[string]struct {
+		withdrawn name
+		meanwhile []registry.Command
+		want      int
+	}{
+		"channel": {withdrawn: name{"t", "c"}, want: 1},
+		"topic":   {withdrawn: name{"t", ""}},
+		"deleted in lookupd too": {withdrawn: name{"t", "c"}, meanwhile: []registry.Command{
+			registry.CreateChannel{Topic: "t", Channel: "c"}, registry.DeleteChannel{Topic: "t", Channel: "c"},
+		}},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeInFormat(t, store.RepairFormat)
+				c := openSession(t, startManager(t, session.Config{Cluster: f, WaitForCommit: session.WaitNever}), "h")
+				time.Sleep(time.Second)
+				accept(t, c, name{"t", "c"})
+				for _, command := range tt.meanwhile {
+					f.commit(command)
+				}
+				if err := c.Unregister(tt.withdrawn.topic, tt.withdrawn.channel); !errors.Is(err, session.ErrAccepted) {
+					t.Fatal(err)
+				}
+				time.Sleep(5 * time.Second)
+				err := f.View(func(v *store.View) error {
+					got := v.UnconfirmedOptOuts()
+					if len(got) != tt.want || v.IsOffered("t", "c") || v.Exists("t", "c") != (tt.meanwhile == nil) {
+						t.Errorf("the opt-outs are %+v after %+v", got, f.committed())
+					}
+					return nil
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+			})
+		})
+	}
 }
