@@ -82,6 +82,17 @@ func (v *View) offersDurableChannel(at placement) bool {
 	return false
 }
 
+// noteFoundBare is called when the leader has found a topic without a durable channel. If one is still registered and
+// was not deleted, the registrations are those of an earlier process.
+func (c *Change) noteFoundBare(at placement) {
+	if slices.ContainsFunc(c.Channels(at.topic), func(channel string) bool {
+		name := Name{Topic: at.topic, Channel: channel}
+		return isDurable(channel) && c.isRegistered(at, channel) && c.optOutIndex(name, at.nsqd) == 0
+	}) {
+		c.setBareSince(at, c.meta.Index)
+	}
+}
+
 // effect is what a command may have done to the gap of a placement. Each value includes the ones before it.
 type effect int
 
@@ -160,8 +171,8 @@ func (c *Change) updateGap(at placement, e effect) {
 		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
 	}
 
-	// The first channel that a repair creates must not keep it from creating the others.
-	underWay := repair.Pausing || repair.Filling && open
+	// The first channel that a repair creates must not keep it from creating the others, even after a restart.
+	underWay := repair.Pausing || repair.Filling && (open || !registered && g.failure == "")
 	if !bare && !underWay {
 		c.discard(peersTable, placementKey(bareTag, at))
 	}

@@ -93,7 +93,8 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"deleted and registered again": {[]op{has, drop, confirm, has, leave, back, bare}, "c"},
 		"deleted, fetched by another":  {[]op{require, has, drop, confirm, other}, ""},
 		"deleted on its last nsqd":     {[]op{other, remove("p2", "c"), confirm, closing(nodeA, 1, "p2"), bare}, ""},
-		"deleted there later":          {[]op{other, bare, remove("p2", "c")}, ""},
+		"deleted there later":          {[]op{other, bare, remove("p2", "c"), confirm}, ""},
+		"deletion there unconfirmed":   {[]op{other, bare, remove("p2", "c")}, "c"},
 		"deleted on one of two":        {[]op{other, add("p3", "c"), remove("p2", "c"), bare}, "c"},
 		"back on its last nsqd":        {[]op{other, remove("p2", "c"), confirm, other, bare}, "c"},
 
@@ -110,6 +111,9 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"failed":                   {[]op{own, require, advance(registry.RepairFailed)}, "c"},
 		"half repaired":            {[]op{other, bare, pause, own}, "c"},
 		"half repaired, restarted": {[]op{other, bare, pause, own, leave, back, own}, "c"},
+		"half filled, restarted":   {[]op{other, bare, advance(registry.RepairFill), own, leave, back, own}, "c"},
+		"found bare by the leader": {[]op{other, own, requireChannel("t", "d"), pause}, "c d"},
+		"paused after a deletion":  {[]op{other, own, remove("p1", "own"), requireChannel("t", "d"), pause}, "d"},
 		"half repaired, failed":    {[]op{other, bare, pause, own, advance(registry.RepairFailed)}, "c"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -32,11 +32,12 @@ func (c *Change) optOut(peer uint32, name Name, p registry.ProducerID) {
 	row := c.channelRow(name)
 	row.retiredBy = p
 	c.putChannelRow(name, row)
-	c.reviewGapsOf(name.Topic)
 }
 
 // optIn is called when a peer begins to hold a channel for p.
 func (c *Change) optIn(name Name, p registry.ProducerID) {
+	row := c.channelRow(name)
+	wasRetired := c.isRetired(name, row)
 	if index := c.optOutIndex(name, p); index != 0 {
 		isLate := c.ReceivedAfter != 0 && c.ReceivedAfter < index
 		if isLate && c.get(peersTable, unconfirmedKey(name, p)) == nil {
@@ -44,8 +45,11 @@ func (c *Change) optIn(name Name, p registry.ProducerID) {
 		}
 		c.dropOptOut(name, p)
 	}
-	if c.channelRow(name).retiredBy != "" {
+	if wasRetired {
 		c.introduceChannel(name)
+	} else if row.retiredBy != "" {
+		row.retiredBy = ""
+		c.putChannelRow(name, row)
 	}
 }
 
@@ -88,6 +92,7 @@ func (c *Change) ConfirmOptOut(o registry.ConfirmOptOut) registry.Result {
 		return registry.ResultUnchanged
 	}
 	c.discard(peersTable, key)
+	c.reviewGapsOf(o.Name.Topic)
 	return registry.ResultChanged
 }
 
@@ -114,6 +119,5 @@ func (c *Change) lapse(name Name, p registry.ProducerID) {
 	if row := c.channelRow(name); row.retiredBy == p {
 		row.retiredBy = ""
 		c.putChannelRow(name, row)
-		c.openGapsFor(name)
 	}
 }

@@ -81,6 +81,9 @@ type RepairTask struct {
 // RepairTasks returns the leader's work. Before RepairFormat, that includes no gap without a repair.
 func (v *View) RepairTasks() (tasks []RepairTask) {
 	for _, repair := range v.Repairs() {
+		if !repair.Connected && !repair.Pausing {
+			continue
+		}
 		g, _ := v.gap(placement{repair.Topic, repair.NSQD.ID()})
 		tasks = append(tasks, RepairTask{Repair: repair, Version: max(repair.Index, g.index), Failure: g.failure})
 	}
@@ -158,8 +161,10 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 	case registry.RepairList:
 		repair.Hidden = false
 	case registry.RepairPause:
+		c.noteFoundBare(at)
 		repair.Pausing, repair.PausingAt, repair.Movable = true, cmp.Or(repair.PausingAt, c.at), step.Movable
 	case registry.RepairFill:
+		c.noteFoundBare(at)
 		repair.Filling = true
 	case registry.RepairMove:
 		if keep = false; !c.movePause(repair, step.To) {
@@ -169,7 +174,7 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 		if g.failure = step.Failure; open {
 			c.putGap(at, g)
 		}
-		keep = repair.Pausing || repair.Filling
+		keep = open && (repair.Pausing || repair.Filling)
 		repair = registry.Repair{Topic: at.topic, NSQD: repair.NSQD, Index: repair.Index, Filling: keep}
 	case registry.RepairDone, registry.RepairUnneeded:
 		isCurrent := g.index <= step.Index // Otherwise a channel may be missing that the leader did not look for.

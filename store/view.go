@@ -318,7 +318,7 @@ func (v *View) checkGaps(report func(ok bool, format string, args ...any)) {
 		at := placement{repair.Topic, repair.NSQD.ID()}
 		_, open := v.gap(at)
 		open = open || v.get(peersTable, legacyGapKey(at.topic, at.nsqd)) != nil
-		report(open || repair.Pausing && !repair.Hidden, "the repair of %v is outdated", at)
+		report(open || (repair.Pausing || repair.Filling) && !repair.Hidden, "the repair of %v is outdated", at)
 	}
 	for key := range v.rows(peersTable, []byte{bareTag}) {
 		at := parsePlacement(key)

@@ -80,7 +80,13 @@ func (v *View) wants(at placement, channel string, bareSince uint64) bool {
 	name := Name{Topic: at.topic, Channel: channel}
 	row := v.channelRow(name)
 	return isDurable(channel) && (row.required || row.receivedAfter < bareSince) &&
-		row.retiredBy == "" && v.optOutIndex(name, at.nsqd) == 0
+		!v.isRetired(name, row) && v.optOutIndex(name, at.nsqd) == 0
+}
+
+// isRetired reports whether a channel was deleted on its last nsqd. Until that is confirmed, the nsqd may be shutting
+// down, and a repair elsewhere that omitted the channel would cost it messages.
+func (v *View) isRetired(name Name, row channelRow) bool {
+	return row.retiredBy != "" && v.get(peersTable, unconfirmedKey(name, row.retiredBy)) == nil
 }
 
 // missing yields the wanted channels that the nsqd has not registered.

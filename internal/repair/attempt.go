@@ -192,6 +192,7 @@ func (a *attempt) unpause(ctx context.Context) error {
 		return nil
 	}
 	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, false); err != nil {
+		a.createErrors = 0 // The nsqd refuses everything, so the channels deserve more attempts once it recovers.
 		return fmt.Errorf("unpause the topic: %w", err)
 	}
 	a.maybePaused, a.unpausedSince = false, time.Now()
