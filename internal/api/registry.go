@@ -119,6 +119,8 @@ type HiddenNSQD struct {
 	ID registry.ProducerID `json:"id"`
 	registry.ProducerInfo
 	State registry.NSQDState `json:"state"`
+	// MissingChannels has the channels that the nsqd should have and lacks.
+	MissingChannels []string `json:"missing_channels,omitempty"`
 }
 
 // LastNSQD identifies the last nsqd that had a topic, and when it left in Unix milliseconds.
