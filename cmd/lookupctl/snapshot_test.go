@@ -165,7 +165,8 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 			path := saveFile(t, content)
 			want := "bad snapshot"
 			if name == "B1 newer format" {
-				want = "the cluster uses format 9, and this release knows formats up to 6: install lookupd"
+				want = fmt.Sprintf("the cluster uses format 9, and this release knows formats up to %d: "+
+					"install lookupd", fsm.NewestFormat)
 			}
 			for _, args := range [][]string{
 				{"snapshot", "inspect", path},

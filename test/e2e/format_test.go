@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,9 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/overlay"
 )
+
+const nextFormat = fsm.NewestFormat + 1
 
 // TestFormatRises upgrades a cluster to a release with a new cluster format. With the last peer
 // the format rises: the new release writes what it adds, and the present one refuses to take part.
@@ -60,8 +64,8 @@ func TestFormatRises(t *testing.T) {
 		case <-p.Exited():
 		case <-time.After(patience):
 		}
-		const sentence = "the cluster uses format 7, and this release knows formats up to 6: install lookupd " +
-			newerVersion + " or a newer release"
+		sentence := fmt.Sprintf("the cluster uses format %d, and this release knows formats up to %d: "+
+			"install lookupd %s or a newer release", nextFormat, fsm.NewestFormat, newerVersion)
 		if p.ExitCode() != 3 || !strings.Contains(p.LogTail(), sentence) {
 			t.Errorf("%s of the old release: exit code %d\n%s", p.Name(), p.ExitCode(), p.LogTail())
 		}
@@ -77,7 +81,7 @@ func TestFormatRises(t *testing.T) {
 		}
 		for _, path := range saved {
 			header, err := os.ReadFile(path)
-			if err == nil && bytes.HasPrefix(header, []byte("lookupd\n\x00\x00\x00\x07")) {
+			if err == nil && bytes.HasPrefix(header, binary.BigEndian.AppendUint32([]byte("lookupd\n"), nextFormat)) {
 				return nil
 			}
 		}
@@ -110,11 +114,11 @@ func nextRelease(t *testing.T) string {
 	edits := []overlay.Edit{
 		{File: "fsm/next.go", New: string(added)},
 		{File: "fsm/clusterformat.go", Old: "const NewestFormat = ", New: "$0 1 + "},
-		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodeFormat6("},
-		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodeFormat6("},
+		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodePresent("},
+		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodePresent("},
 		// The row of a topic or channel has another value.
 		{File: "store/conditions.go", Old: "func (c *Change) nameRow() []byte {", New: `$0
-			if c.hasFormat(7) {
+			if c.hasFormat(` + fmt.Sprint(nextFormat) + `) {
 				return binary.AppendUvarint([]byte{2}, c.meta.Index)
 			}`},
 	}

@@ -75,6 +75,7 @@ var changedExitCodes = map[string]map[string]int{
 		"stopped: raft state a": 1, "stopped: recover apply a": 1,
 		"healthy: nsqd address $nsqd outside --remove": 0, // Its own server refuses to remove the last address.
 	},
+	"b9a0fdb": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
 }
 
 // TestReleasedLookupctl runs every command of each released lookupctl against the peers of its own release and

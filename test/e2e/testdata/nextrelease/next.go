@@ -8,30 +8,30 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file makes package fsm that of a next release, whose format 7 has
+// This file makes package fsm that of a next release, whose new format has
 //
 //   - one more field in CreateTopic: a channel that is created with the topic
-//   - one more command, which takes CreateChannel's place and gives the channel another name
+//   - one more command, which takes RequireChannel's place and gives the channel another name
 //
 // Clients see from the channels which encoding was used. TestFormatRises builds it
-// beside the present sources, whose two functions are called encodeFormat6 and
-// decodeFormat6 then.
+// beside the present sources, whose two functions are called encodePresent and
+// decodePresent then.
 const (
 	newField   = 3
-	newCommand = 31
+	newCommand = 1000
 )
 
-// EncodeBatch writes what format 7 adds only in a batch of that format.
+// EncodeBatch writes what the new format adds only in a batch of that format.
 func EncodeBatch(b Batch) ([]byte, error) {
-	data, err := encodeFormat6(b)
-	if err != nil || b.Format < 7 {
+	data, err := encodePresent(b)
+	if err != nil || b.Format < NewestFormat {
 		return data, err
 	}
 	return rewrite(data, func(c *fsmpb.Command) {
 		if topic := c.GetCreateTopic(); topic != nil {
 			add(topic, newField, "by-new-field")
 		}
-		if channel := c.GetCreateChannel(); channel != nil {
+		if channel := c.GetRequireChannel(); channel != nil {
 			c.Kind = nil
 			add(c, newCommand, channel.GetTopic()+"/"+channel.GetChannel()+"-by-new-command")
 		}
@@ -52,7 +52,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if err != nil {
 		return Batch{}, err
 	}
-	return decodeFormat6(data)
+	return decodePresent(data)
 }
 
 func rewrite(data []byte, each func(*fsmpb.Command)) ([]byte, error) {
