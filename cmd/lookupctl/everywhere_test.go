@@ -24,6 +24,10 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 		},
 	}}}
 	p.responses["GET /info"] = registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 4150}
+	p.responses["GET /v1/topics/orders"] = api.TopicState{Name: "orders"}
+	p.responses["GET /stats?format=json&include_clients=false&include_mem=false&topic=orders"] = nsqstats.Stats{
+		Topics: []nsqstats.Topic{{Name: "orders", Channels: []nsqstats.Channel{{Name: "fetched"}}}},
+	}
 	create := []string{"channel", "create", "orders", "c1", "--everywhere", "-a", p.address}
 	code, out, stderr := call(t, nil, create...)
 	const topic, channel = "POST /topic/create?topic=orders", "POST /channel/create?channel=c1&topic=orders"

@@ -28,6 +28,7 @@ var guides = map[string]string{
 	"migrate":          "[Migrate from nsqlookupd](migrate.md)",
 	"migrate rollback": "[Roll back](migrate.md#roll-back)",
 	"nsqd address":     "[Map an address](networks.md#map-an-address)",
+	"channel create":   "[Create channels](operations.md#create-channels)",
 	"nsqd drain":       "[Drain an nsqd](operations.md#drain-an-nsqd)",
 	"peer remove":      "[Remove a peer](operations.md#remove-a-peer)",
 	"prune":            "[Unused topics and channels](operations.md#unused-topics-and-channels)",

@@ -112,7 +112,7 @@ func addCommands(root *cobra.Command, e *env) {
 			newDelete(e, "delete TOPIC", "Delete a topic with its channels"), newAcknowledge(e),
 			e.change("tombstone TOPIC HOST:PORT", "Hide an nsqd from a topic for a while", tombstone)),
 		group("channel", "Create or delete a channel",
-			newCreate(e, "create TOPIC CHANNEL", "Create a channel, and its topic"),
+			newCreate(e, "create TOPIC CHANNEL...", "Create channels, and their topic"),
 			newDelete(e, "delete TOPIC CHANNEL", "Delete a channel")))
 	task("nsqd and Peer",
 		group("nsqd", "Show nsqds, empty one before you stop it, or tell them the peers",

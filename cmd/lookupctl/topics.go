@@ -15,7 +15,6 @@ import (
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
-	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -112,33 +111,6 @@ func nameOf(args []string) registry.Name {
 	return registry.Name{Topic: args[0], Channel: strings.Join(args[1:], "")}
 }
 
-func newCreate(e *env, use, short string) *cobra.Command {
-	var everywhere bool
-	var selected []string
-	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) (err error) {
-		if slices.Contains(mapped(args, registry.ValidName), false) {
-			return client.ErrInvalidName
-		}
-		name := nameOf(args)
-		var nsqds []nsqapi.NSQD
-		if everywhere || len(selected) > 0 {
-			if nsqds, err = e.lookupd.FindNSQDs(ctx, selected...); err != nil {
-				return err
-			}
-		}
-		if e.dryRun {
-			return e.out.Messagef("Would create %s.", health.Describe(name))
-		}
-		if err := post(ctx, e, nsqapi.ChangePath("create", name), "Created "+health.Describe(name)); err != nil {
-			return err
-		}
-		return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error { return e.nsq.Create(ctx, n, name) })
-	})
-	cmd.Flags().BoolVar(&everywhere, "everywhere", false, "create it on all nsqds as well")
-	cmd.Flags().Var(values.NewListFlag(&selected, values.Text), "nsqd", "create it on this nsqd as well; repeatable")
-	return cmd
-}
-
 func newDelete(e *env, use, short string) *cobra.Command {
 	var everywhere bool
 	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) error {
@@ -221,12 +193,18 @@ func producerIDs(topic registry.Topic) []string {
 
 // post changes the registry and reports the result.
 func post(ctx context.Context, e *env, path, result string) error {
-	r, err := e.lookupd.Do(ctx, http.MethodPost, path, nil)
+	index, err := commit(ctx, e, path)
 	if err != nil {
 		return err
 	}
-	if r.Index == "" { // nsqd and nsqlookupd have the same routes.
-		return fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
+	return e.out.Messagef("%s (index %s).", result, index)
+}
+
+// commit changes the registry and returns the log index of the change.
+func commit(ctx context.Context, e *env, path string) (index string, _ error) {
+	r, err := e.lookupd.Do(ctx, http.MethodPost, path, nil)
+	if err == nil && r.Index == "" { // nsqd and nsqlookupd have the same routes.
+		err = fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
 	}
-	return e.out.Messagef("%s (index %s).", result, r.Index)
+	return r.Index, err
 }

@@ -123,7 +123,8 @@ func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
 		problem.What = fmt.Sprintf("%s exists on %s, but not in lookupd, so it misses the first messages of "+
 			"other nsqds that get the topic", subject, where)
 		problem.Next = "If it was deleted on purpose, delete it on the nsqds too. To keep it"
-		problem.Command = text.Command("channel create", f.Topic, f.Channel)
+		// Without --nsqd, a channel that belongs to one host would become required on all.
+		problem.Command = text.Command("channel create --nsqd "+text.Quote(string(f.nsqds[0].ID)), f.Topic, f.Channel)
 	case CauseChannelPaused:
 		problem.What = fmt.Sprintf("%s is paused on %s", subject, where)
 		problem.Next, problem.Command = unpause(f)

@@ -252,7 +252,8 @@ func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
 	t.Parallel()
 	n := sampled("a:1", consumed(0, 5), consumed(0, 9))
 	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}, NSQDs: []health.NSQD{n}})
-	if d.Cause != health.CauseChannelUnregistered || d.Findings[0].Command != "lookupctl channel create t c" {
+	if d.Cause != health.CauseChannelUnregistered ||
+		d.Findings[0].Command != "lookupctl channel create --nsqd a:1 t c" {
 		t.Errorf("got %+v", d)
 	}
 }

@@ -231,10 +231,12 @@ type proxiedNSQD struct {
 	hold     *heldRequest
 }
 
-// repairStep is a point at which the proxy holds a request. The sender never gets a response.
+// repairStep is a point at which the proxy holds a request.
 type repairStep struct {
-	path   string
-	effect string // effect says when the nsqd gets the request: "before" it is held, "late", or "never".
+	path string
+	// effect says when the nsqd gets the request: "before" it is held, "late", or "never". The sender gets no response,
+	// except with "delayed", which is otherwise like "late".
+	effect string
 }
 
 type heldRequest struct {
@@ -273,13 +275,16 @@ func (n *proxiedNSQD) forward(ctx context.Context, w http.ResponseWriter, r *htt
 		return
 	}
 	deliver := func() (httpAnswer, error) { return send(ctx, r.Method, n.url(r.RequestURI), "", "") }
-	if !held {
+	respond := func() {
 		response, err := deliver()
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
 		w.WriteHeader(response.status)
 		_, _ = io.WriteString(w, response.body)
+	}
+	if !held {
+		respond()
 		return
 	}
 	defer close(hold.done)
@@ -291,7 +296,11 @@ func (n *proxiedNSQD) forward(ctx context.Context, w http.ResponseWriter, r *htt
 	case <-hold.released:
 	case <-ctx.Done():
 	}
-	if hold.effect == "late" {
+	switch hold.effect {
+	case "delayed":
+		respond()
+		return
+	case "late":
 		_, _ = deliver()
 	}
 	panic(http.ErrAbortHandler)

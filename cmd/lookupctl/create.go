@@ -1,0 +1,113 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/channels"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/internal/values"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// newCreate returns a command with the arguments TOPIC [CHANNEL...].
+func newCreate(e *env, use, short string) *cobra.Command {
+	var everywhere bool
+	var selected []string
+	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) (err error) {
+		if slices.Contains(mapped(args, registry.ValidName), false) {
+			return client.ErrInvalidName
+		}
+		topic, names := args[0], slices.Compact(slices.Sorted(slices.Values(args[1:])))
+		var nsqds []nsqapi.NSQD
+		if everywhere || len(selected) > 0 {
+			if nsqds, err = e.lookupd.FindNSQDs(ctx, selected...); err != nil {
+				return err
+			}
+		}
+		if e.dryRun {
+			return e.out.Messagef("Would create %s.", describeChannels(topic, names))
+		}
+		if len(names) == 0 {
+			return createTopic(ctx, e, registry.Name{Topic: topic}, nsqds)
+		}
+		if err := createChannels(ctx, e, topic, names, len(selected) == 0); err != nil || len(nsqds) == 0 {
+			return err
+		}
+		return createChannelsOnNSQDs(ctx, e, topic, names, nsqds)
+	})
+	cmd.Flags().BoolVar(&everywhere, "everywhere", false, "create it on all nsqds as well")
+	cmd.Flags().Var(values.NewListFlag(&selected, values.Text), "nsqd", "create it on this nsqd as well; repeatable")
+	return cmd
+}
+
+// describeChannels is health.Describe for any number of channels.
+func describeChannels(topic string, names []string) string {
+	if len(names) > 1 {
+		return "channels " + text.List(names) + " of topic " + topic
+	}
+	return health.Describe(registry.Name{Topic: topic, Channel: cmp.Or(names...)})
+}
+
+func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi.NSQD) error {
+	if err := post(ctx, e, nsqapi.ChangePath("create", name), "Created "+health.Describe(name)); err != nil {
+		return err
+	}
+	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error { return e.nsq.Create(ctx, n, name) })
+}
+
+// createChannels creates channels in the registry. The requests are concurrent, so that they are committed together and
+// share one pause of a repair. The leader creates a required channel on every nsqd that has the topic.
+func createChannels(ctx context.Context, e *env, topic string, names []string, required bool) error {
+	indexes, errs := nsqapi.Map(names, func(channel string) (uint64, error) {
+		path := nsqapi.ChangePath("create", registry.Name{Topic: topic, Channel: channel})
+		if !required {
+			path += "&required=false"
+		}
+		index, err := commit(ctx, e, path)
+		if err != nil {
+			return 0, err
+		}
+		return strconv.ParseUint(index, 10, 64)
+	})
+	var created []string
+	for i, channel := range names {
+		if errs[i] == nil {
+			created = append(created, channel)
+		}
+	}
+	switch err := cmp.Or(errs...); {
+	case len(created) == 0:
+		return err
+	case err != nil:
+		return fmt.Errorf("created only %s: %w", describeChannels(topic, created), err)
+	}
+	return e.out.Messagef("Created %s (index %d).", describeChannels(topic, names), slices.Max(indexes))
+}
+
+func createChannelsOnNSQDs(ctx context.Context, e *env, topic string, names []string, nsqds []nsqapi.NSQD) error {
+	status, _, err := e.lookupd.Status(ctx)
+	wanted := channels.Wanted{Format: status.Format}
+	if err == nil {
+		wanted.Topic, _, err = e.lookupd.Topic(ctx, topic)
+	}
+	if err != nil {
+		return fmt.Errorf("no nsqd was changed, because the topic's other channels are unknown: %w", err)
+	}
+	creation := channels.Creation{NSQ: e.nsq, Wanted: wanted, Channels: names}
+	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error {
+		warning, err := creation.Run(ctx, n)
+		if warning != "" {
+			e.out.Notef("%s", warning)
+		}
+		return err
+	})
+}
