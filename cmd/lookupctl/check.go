@@ -50,6 +50,7 @@ func newCheck(e *env) *cobra.Command {
 			if withProbe {
 				p := probe(ctx, lookupd.AllowStale(), e.nsq, status.Peers)
 				findings = append(findings, p.Findings()...)
+				findings = append(findings, diagnose.MovedPauses(ctx, lookupd.AllowStale(), e.nsq, status)...)
 				if p.NSQDsErr == nil && p.Skipped == 0 { // Otherwise a registered nsqd could pass for a departed one.
 					departures := health.Departures(health.Evidence{Status: status, NSQDs: p.NSQDs})
 					health.CorrectAdvice(check, diagnose.StillRunning(ctx, departures))

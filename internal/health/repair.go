@@ -194,6 +194,8 @@ func checkPauses(f Facts, report reportFunc) {
 	}
 }
 
+const pauseImpact = "messages wait on that nsqd, and consumers get none of them"
+
 // describePause returns the finding for pauses that are stuck or away.
 func describePause(g api.PauseGroup, now time.Time) api.Finding {
 	var urls []string
@@ -204,13 +206,13 @@ func describePause(g api.PauseGroup, now time.Time) api.Finding {
 		Level: api.LevelCrit, Subject: string(g.NSQD), SinceMS: new(now.UnixMilli() - g.At),
 		What: fmt.Sprintf("lookupd may have paused %s on %s to create channels, and cannot undo that yet",
 			nameTopics(g.Topics, g.First), g.NSQD),
-		Impact:  "messages wait on that nsqd, and consumers get none of them",
+		Impact:  pauseImpact,
 		Next:    "let the leader reach the nsqd's HTTP port",
 		Command: "curl -X POST " + strings.Join(urls, " "),
 	}
 	if !g.Connected {
 		finding.What += ", because the nsqd is not connected"
-		finding.Next = "start the nsqd, and let it connect to the peers"
+		finding.Next = "start the nsqd, and let it connect to the peers (lookupctl check finds it at a new address)"
 	}
 	if g.State == api.PauseAway {
 		finding.Level, finding.Impact = api.LevelOK, "lookupd still undoes the pause if the nsqd returns"
