@@ -86,6 +86,7 @@ type conn struct {
 	inFlight, received  []command
 	readable, responded signal
 	responses           int
+	openedAt            time.Duration
 	closedAt            time.Duration // When nsqd closed its end, or 0.
 	failed              bool          // The peer's end is gone.
 }
@@ -104,7 +105,7 @@ func dial(p *process, to *peer) *conn {
 	p.changedAt = w.now()
 	c := &conn{
 		link: l, name: fmt.Sprintf("%s#%d at %s", p.address, p.dials, to.id), node: to.node, info: p.info,
-		readable: newSignal(), responded: newSignal(),
+		readable: newSignal(), responded: newSignal(), openedAt: w.now(),
 	}
 	c.info.RemoteAddress = fmt.Sprintf("%s:%d", p.ip, 40000+p.dials)
 	l.conns = append(l.conns, c)

@@ -211,6 +211,7 @@ func (w *world) elect() {
 	w.goroutines.Go(func() { duty.Run(ctx) })
 	repairs := repair.Duty{
 		Term: w.term, Cluster: leader, NSQDs: nsqdClient{leader}, Log: duty.Log, OnFinish: func(registry.RepairStep) {},
+		Enabled: leader.repairs, DeletionDelay: deletionDelay,
 	}
 	w.goroutines.Go(func() { repairs.Run(ctx) })
 }

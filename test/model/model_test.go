@@ -3,7 +3,7 @@
 // The state machine, the sessions, the leader's orphan handling and channel repair, and the computation of /channels
 // are the product's. Raft, the network and the NSQ programs are simulated. The loop is closed: nsqds create the
 // channels that /channels names, and consumers create what they subscribe to on the nsqds that lookups return.
-// oracle_test.go and repair_oracle_test.go judge the outcome.
+// The files named *oracle_test.go judge the outcome.
 package model_test
 
 import (
@@ -28,21 +28,28 @@ func TestSimulation(t *testing.T) {
 	// The live heap is tiny, so the default setting would collect garbage several times in each history.
 	previous := debug.SetGCPercent(1000)
 	t.Cleanup(func() { debug.SetGCPercent(previous) })
-	var started, entries atomic.Uint64
-	var failed atomic.Bool
+	maxFailures := setting(t, "LOOKUPD_MODEL_FAILURES", 1)
+	var started, entries, failures atomic.Uint64
 	for worker := range runtime.GOMAXPROCS(0) {
 		t.Run(fmt.Sprint("worker ", worker), func(t *testing.T) {
 			t.Parallel()
 			dir := stateDir(t)
-			for !failed.Load() {
+			for failures.Load() < maxFailures {
 				n := started.Add(1)
 				if n > runs {
 					return
 				}
+				var failure string
 				synctest.Test(t, func(t *testing.T) {
-					defer func() { failed.CompareAndSwap(false, t.Failed()) }()
-					entries.Add(runHistory(t, first+n-1, dir))
+					w := runHistory(t, first+n-1, dir)
+					if entries.Add(w.index()); w.failure != "" {
+						failure = fmt.Sprintf("seed %d: %s\n%s", w.seed, w.failure, w.story())
+					}
 				})
+				if failure != "" { // A failure inside the bubble would end this worker.
+					failures.Add(1)
+					t.Error(failure)
+				}
 			}
 		})
 	}
@@ -73,8 +80,8 @@ func stateDir(t *testing.T) string {
 	return dir
 }
 
-// runHistory runs the history of a seed and returns the length of its log.
-func runHistory(t *testing.T, seed uint64, parent string) uint64 {
+// runHistory runs the history of a seed and returns the stopped world.
+func runHistory(t *testing.T, seed uint64, parent string) *world {
 	t.Helper()
 	dir, err := os.MkdirTemp(parent, "")
 	if err != nil {
@@ -88,8 +95,5 @@ func runHistory(t *testing.T, seed uint64, parent string) uint64 {
 	if err := w.run(newScript(w).run); err != nil {
 		t.Error(err)
 	}
-	if w.failure != "" {
-		t.Errorf("seed %d: %s\n%s", seed, w.failure, w.story())
-	}
-	return w.index()
+	return w
 }

@@ -18,17 +18,19 @@ const (
 
 // nsqd is a host that runs nsqd, with what outlasts a restart.
 type nsqd struct {
-	w           *world
-	address, ip string
-	links       map[*peer]*link
+	w                 *world
+	host, address, ip string
+	links             map[*peer]*link
 	// servers has one element for each -lookupd-tcp-address. An element with several peers is a load balancer.
 	servers         [][]*peer
-	httpBlocked     bool // The peers cannot reach its HTTP port.
+	httpBlocks      int // The number of faults that keep the peers from reaching its HTTP port.
+	httpChangedAt   time.Duration
 	channelsBlocked bool // It cannot reach the HTTP ports of the peers.
 	legacy          bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
 
 	process  *process // It is nil while nsqd is down.
 	disk     []registry.Name
+	topics   map[string]*topic
 	pauses   map[string]*pause // The paused topics. A pause is on the disk if its topic is.
 	hardware int               // It counts the replacements of the host, each of which has a new host name.
 	dials    int
@@ -37,11 +39,27 @@ type nsqd struct {
 }
 
 func (n *nsqd) id() registry.ProducerID {
-	return registry.ProducerInfo{BroadcastAddress: n.address, TCPPort: 4150}.ID()
+	return registry.ProducerID(n.address + ":4150")
 }
 
 func (w *world) nsqd(id registry.ProducerID) *nsqd {
-	return w.nsqds[slices.IndexFunc(w.nsqds, func(n *nsqd) bool { return n.id() == id })]
+	all := w.allNSQDs()
+	return all[slices.IndexFunc(all, func(n *nsqd) bool { return n.id() == id })]
+}
+
+func (w *world) allNSQDs() []*nsqd { return slices.Concat(w.nsqds, w.moved) }
+
+func (n *nsqd) has(name registry.Name) bool { return n.process != nil && n.process.names[name] != nil }
+
+// move gives a stopped nsqd a new address, and returns its successor. That has the same host name and disk.
+func (n *nsqd) move() *nsqd {
+	w, next := n.w, *n
+	w.nsqds[slices.Index(w.nsqds, n)], w.moved = &next, append(w.moved, n)
+	next.address, next.ip = fmt.Sprint(n.host, "-", len(w.moved)), fmt.Sprint("198.51.100.", len(w.moved))
+	next.httpBlocks, n.topics, n.pauses = 0, nil, nil
+	w.notef("%s moves to %s", n.address, next.address)
+	w.oracle.moved(&next)
+	return &next
 }
 
 // process is one run of nsqd. It follows nsqd/lookup.go, nsqd/lookup_peer.go and GetTopic of NSQ 1.3.0.
@@ -49,11 +67,12 @@ type process struct {
 	*nsqd
 	info      registry.ProducerInfo
 	startTime int64
+	exiting   bool // It has closed its ports.
 	exited    bool
 	changedAt time.Duration // When it last connected, or created or deleted a name.
 
 	names    map[registry.Name]*object
-	expected map[string]expectation // What the oracle expects of new topics.
+	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.
 	clients  []*lookupClient
 	greeted  bool // It has tried each server once. Until then, it creates topics without asking for their channels.
 
@@ -64,8 +83,9 @@ type process struct {
 
 // object is a topic or channel. A name that is deleted and created again is a new object.
 type object struct {
-	name    registry.Name
-	deleted bool
+	name      registry.Name
+	createdAt time.Duration
+	deleted   bool
 }
 
 // lookupClient is nsqd's client for one server.
@@ -75,14 +95,14 @@ type lookupClient struct {
 	http  *peer // The peer that responded to the latest IDENTIFY.
 }
 
-// start starts nsqd with the names on its disk, unless it is running.
+// start starts nsqd with the names on its disk, unless it is running or has moved.
 func (n *nsqd) start() {
-	if n.process != nil {
+	if n.process != nil || slices.Contains(n.w.moved, n) {
 		return
 	}
 	p := &process{nsqd: n, startTime: time.Now().Unix(), names: map[registry.Name]*object{}, wake: newSignal()}
 	p.info = registry.ProducerInfo{
-		Hostname: fmt.Sprint(n.address, ".", n.hardware), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
+		Hostname: fmt.Sprint(n.host, ".", n.hardware), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
 		Version: "1.3.0",
 	}
 	if n.legacy {
@@ -91,11 +111,18 @@ func (n *nsqd) start() {
 	for _, peers := range n.servers {
 		p.clients = append(p.clients, &lookupClient{peers: peers})
 	}
-	n.process, p.expected = p, map[string]expectation{}
+	n.process, p.expected = p, map[string]time.Duration{}
 	n.w.notef("%s starts as %s", n.address, p.info.Hostname)
+	maps.DeleteFunc(n.topics, func(topic string, _ *topic) bool {
+		return !slices.Contains(n.disk, registry.Name{Topic: topic})
+	})
+	by := byDisk
+	if len(n.topics) == 0 {
+		by = byClient // These names are from before the history.
+	}
 	for _, name := range n.disk {
-		p.add(registry.Name{Topic: name.Topic})
-		p.add(name)
+		p.add(registry.Name{Topic: name.Topic}, by)
+		p.add(name, by)
 		if name.Channel != "" {
 			delete(p.expected, name.Topic) // Only a topic without any channel is repaired.
 		}
@@ -111,7 +138,7 @@ func (n *nsqd) stop(crash bool) {
 		return
 	}
 	n.w.notef("%s stops", n.address)
-	n.process, p.exited = nil, true
+	n.process, p.exiting, p.exited = nil, true, true
 	n.disk = slices.DeleteFunc(p.sortedNames(), func(name registry.Name) bool {
 		return registry.IsEphemeral(name.Topic) || registry.IsEphemeral(name.Channel)
 	})
@@ -119,6 +146,16 @@ func (n *nsqd) stop(crash bool) {
 		if client.conn != nil {
 			client.conn.close(crash)
 		}
+	}
+	p.wake.notify()
+}
+
+// beginExit closes the ports. nsqd then sends UNREGISTER for the names whose notifications are still pending.
+func (p *process) beginExit(pending []registry.Name) {
+	p.w.notef("%s shuts down, and unregisters %v", p.address, pending)
+	p.exiting, p.changedAt = true, p.w.now()
+	for _, name := range pending {
+		p.notifications = append(p.notifications, &object{name: name, deleted: true})
 	}
 	p.wake.notify()
 }
@@ -140,8 +177,9 @@ func (p *process) hasChannels(topic string) bool {
 // create creates a name as PUB or SUB does. A new topic gets the durable channels that any server names.
 func (p *process) create(name registry.Name) {
 	topic := registry.Name{Topic: name.Topic}
-	if p.add(topic) && p.greeted && !p.channelsBlocked {
-		created := p.names[topic]
+	if p.add(topic, byClient) && p.greeted && !p.channelsBlocked {
+		created, queue := p.names[topic], p.topics[name.Topic]
+		queue.fetching = true
 		for _, client := range p.clients {
 			p.w.sleep(p.w.between(100*time.Microsecond, time.Millisecond, "channels"))
 			if client.http == nil || client.http.node == nil || !p.links[client.http].up() {
@@ -149,12 +187,13 @@ func (p *process) create(name registry.Name) {
 			}
 			for _, channel := range client.http.node.channels(name.Topic) {
 				if !registry.IsEphemeral(channel) && !created.deleted {
-					p.add(registry.Name{Topic: name.Topic, Channel: channel})
+					p.add(registry.Name{Topic: name.Topic, Channel: channel}, byClient)
 				}
 			}
 		}
+		queue.fetching = false
 	}
-	if p.names[topic] == nil || !p.add(name) {
+	if p.publish(name.Topic); p.names[topic] == nil || !p.add(name, byClient) {
 		return
 	}
 	if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
@@ -163,15 +202,21 @@ func (p *process) create(name registry.Name) {
 }
 
 // add reports whether the name is new.
-func (p *process) add(name registry.Name) bool {
-	if p.exited || p.names[name] != nil {
+func (p *process) add(name registry.Name, by actor) bool {
+	if p.exiting || p.names[name] != nil {
 		return false
 	}
 	p.w.notef("%s creates %v", p.address, name)
-	p.names[name], p.changedAt = &object{name: name}, p.w.now()
+	p.names[name], p.changedAt = &object{name: name, createdAt: p.w.now()}, p.w.now()
+	if p.topics[name.Topic] == nil {
+		p.topics[name.Topic] = &topic{createdAt: p.w.now(), entitlement: p.w.oracle.entitle(p.nsqd, name.Topic)}
+	}
 	if name.Channel == "" {
 		p.w.oracle.expectChannels(p, name)
+	} else if isDurableChannel(name) {
+		p.w.oracle.channelAdded(p, name, by)
 	}
+	p.pump(name.Topic, by)
 	p.notifications = append(p.notifications, p.names[name])
 	p.wake.notify()
 	return true
@@ -180,7 +225,7 @@ func (p *process) add(name registry.Name) bool {
 // delete deletes a channel, or a topic with its channels. An ephemeral topic goes with its last channel.
 func (p *process) delete(name registry.Name) {
 	o := p.names[name]
-	if p.exited || o == nil {
+	if p.exiting || o == nil {
 		return
 	}
 	p.w.notef("%s deletes %v", p.address, name)
@@ -190,8 +235,12 @@ func (p *process) delete(name registry.Name) {
 	p.deletedFrom[name.Topic] = true
 	p.notifications = append(p.notifications, o)
 	p.wake.notify()
+	if isDurableChannel(name) && p.topics[name.Topic] != nil {
+		p.w.oracle.channelDeleted(p, name)
+	}
 	if name.Channel == "" {
 		delete(p.pauses, name.Topic)
+		delete(p.topics, name.Topic)
 		for _, other := range p.sortedNames() {
 			if other.Topic == name.Topic {
 				p.delete(other)

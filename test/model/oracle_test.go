@@ -34,6 +34,11 @@ type oracle struct {
 	deletions     []deletion
 	streams       []*stream // One for each connection that is open at a peer.
 	healthySince  map[*node]time.Duration
+
+	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
+	channels     map[registry.Name]*channelHistory
+	placements   map[reference.Placement]placed
+	entitlements map[reference.Placement]entitlement // That of the latest topic with each name on each nsqd.
 }
 
 // stream is what a peer has received on a connection.
@@ -42,6 +47,7 @@ type stream struct {
 	declared map[registry.Name]*registration
 	aliveAt  time.Duration // The first command since the peer has recovered from its last fault, or 0.
 	evicted  bool
+	undated  bool // The peer has opened its session without the start time of the process.
 
 	lastAt, previousAt time.Duration   // When the last two commands arrived.
 	last               []*registration // What the last command has registered.
@@ -85,6 +91,8 @@ func newOracle(w *world) oracle {
 	return oracle{
 		w: w, reference: reference.New(),
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
+		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
+		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
 	}
 }
 
@@ -206,14 +214,23 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 	if !fresh || w.failure != "" {
 		return
 	}
+	o.reference.Repairs = repairsOf(w.head.View)
 	for i, c := range b.Commands {
-		o.checkListing(c, proposedAt, e.result.Results[i])
+		// No lookup sees a name that the same entry registers and unregisters.
+		if r, ok := unguarded(c).(registry.Register); !ok ||
+			!slices.Contains(b.Commands[i:], registry.Command(registry.Unregister(r))) {
+			o.checkListing(c, proposedAt, e.result.Results[i])
+		}
 		err := o.reference.Apply(e.Index, e.Term, c)
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
 			w.failf("reference: %s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
 		}
-		o.trackRepair(c, proposedAt)
+		if o.trackRepair(c, proposedAt); err == nil {
+			o.trackChannels(c, e.result.Results[i])
+		}
 		switch c := c.(type) {
+		case registry.OpenSession:
+			o.trackVerification(c)
 		case registry.DeleteTopic:
 			o.deletions = append(o.deletions, deletion{registry.Name{Topic: c.Topic}, e.Index, w.now(), err == nil})
 		case registry.DeleteChannel:
@@ -232,8 +249,22 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 	o.checkRepaired()
 }
 
+// trackVerification is called after an OpenSession. A session without a start time may still hold the names of an
+// earlier process, so the first peer to verify the new one may close it. It is restored after the next command.
+func (o *oracle) trackVerification(c registry.OpenSession) {
+	for _, s := range o.streams {
+		switch _, open := o.reference.Sessions[holderOf(s.info.ID(), s.node.id)]; {
+		case s.info.ID() != c.Producer.ID():
+		case s.node.id == c.Session.Node:
+			s.undated = c.StartTime == 0
+		case s.undated && !open && c.StartTime != 0:
+			s.aliveAt = 0
+		}
+	}
+}
+
 // staysDeleted reports whether an acknowledged delete up to an index is still in force for a name. It is until an nsqd
-// registers the name again, or if the REGISTER was still waiting for its response.
+// registers the name again or an operator creates it, or if the REGISTER was still waiting for its response.
 //
 // The boundary is where a peer cannot know whether a REGISTER or a delete came first, and so cannot both keep the
 // delete and serve the name:
@@ -248,6 +279,9 @@ func (o *oracle) staysDeleted(name registry.Name, index uint64) (deletion, bool)
 	for _, d := range slices.Backward(o.deletions) {
 		if d.index > index || !d.acknowledged || !covers(d.name, name) {
 			continue
+		}
+		if o.creations[name] >= d.index {
+			return d, false
 		}
 		for registered, registrations := range o.registrations {
 			revives := func(r *registration) bool {
@@ -381,7 +415,7 @@ func (o *oracle) checkRegistered() {
 // that an operator deleted in lookupd alone may be missing until nsqd registers it again.
 func (o *oracle) checkConverged() {
 	w, nodes := o.w, o.reference.Nodes()
-	for _, n := range w.nsqds {
+	for _, n := range w.allNSQDs() {
 		id, p := n.id(), n.process
 		i := slices.IndexFunc(nodes, func(node registry.Node) bool { return node.ID() == id })
 		if (i >= 0) != (p != nil) || p != nil && nodes[i].Hostname != p.info.Hostname {

@@ -46,6 +46,7 @@ type node struct {
 	ctx         context.Context
 	cancel      context.CancelFunc
 	dead        bool
+	repairs     bool   // It runs with -repair-channels.
 	ledUntil    uint64 // The last index of the log when it lost leadership.
 
 	state        *version
@@ -84,16 +85,16 @@ func (p *peer) start() {
 	for _, e := range w.log[p.snapshot.index:p.logged] {
 		n.unapplied.Add(&e.Log)
 	}
-	repairs := w.repairMode == repairOn || w.repairMode == repairMixed && w.oneIn(2, string(p.id))
+	n.repairs = w.repairMode == repairOn || w.repairMode == repairMixed && w.oneIn(2, string(p.id))
 	n.manager = session.NewManager(session.Config{
 		Node: p.id, Epoch: n.epoch, InactiveTimeout: inactiveTimeout, Cluster: n,
-		Verifier: n, WaitForCommit: w.waitMode, RepairChannels: repairs,
+		Verifier: n, WaitForCommit: w.waitMode, RepairChannels: n.repairs,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	n.manager.Start()
 	p.node = n
 	w.notef("%s starts with a snapshot at %d and a log up to %d, -repair-channels=%t",
-		p.id, p.snapshot.index, p.logged, repairs)
+		p.id, p.snapshot.index, p.logged, n.repairs)
 	w.spawn(n.runProposer)
 	w.clusterChanged()
 }
@@ -218,10 +219,10 @@ func (n *node) Verify(ctx context.Context, client registry.ProducerInfo) (int64,
 	target := w.nsqd(client.ID())
 	w.sleep(w.between(200*time.Microsecond, 5*time.Millisecond, "verify"))
 	switch p := target.process; {
-	case target.httpBlocked || !target.links[n.peer].up():
+	case target.httpBlocks > 0 || !target.links[n.peer].up():
 		w.outside(func() { <-ctx.Done() })
 		return 0, ctx.Err()
-	case p == nil || p.info.Hostname != client.Hostname:
+	case p == nil || p.exiting || p.info.Hostname != client.Hostname:
 		return 0, errors.New("no such nsqd")
 	default:
 		return p.startTime, nil

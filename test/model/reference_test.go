@@ -17,7 +17,7 @@ import (
 // TestStateAgreesWithTheReference applies random commands to both, including those that the simulation does not cause,
 // such as a Prune by a listing of any age.
 func TestStateAgreesWithTheReference(t *testing.T) {
-	for _, format := range []int{store.RetirementFormat, store.SessionFormat, store.ConditionFormat} {
+	for format := store.RetirementFormat; format <= fsm.NewestFormat; format++ {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			t.Parallel()
 			compareWithReference(t, format)
@@ -76,6 +76,9 @@ func compareWithReference(t *testing.T, format int) {
 				registry.Tombstone{Topic: topic, Node: info.HTTPAddress()},
 			}[random.IntN(3)]}
 		}
+		if format >= store.RepairFormat && random.IntN(20) == 0 {
+			command = registry.RequireChannel{Topic: topic, Channel: pick("c", "d", "e#ephemeral")}
+		}
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}
 		}
@@ -97,7 +100,12 @@ func compareWithReference(t *testing.T, format int) {
 		} else if command == prune && existed {
 			pruned++
 		}
-		err = f.View(func(v *store.View) error { return checkAgainstReference(v, model) })
+		err = f.View(func(v *store.View) error {
+			if format >= store.RepairFormat {
+				model.Repairs = repairsOf(v)
+			}
+			return checkAgainstReference(v, model)
+		})
 		if err != nil {
 			t.Fatalf("after %#v at index %d: %v", command, index, err)
 		}

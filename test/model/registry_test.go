@@ -55,6 +55,15 @@ func answersOfModel(r *reference.Registry) answers {
 	return a
 }
 
+func repairsOf(v *store.View) map[reference.Placement]reference.Repair {
+	repairs := map[reference.Placement]reference.Repair{}
+	for _, r := range v.Repairs() {
+		at := reference.Placement{Topic: r.Topic, Producer: r.NSQD.ID()}
+		repairs[at] = reference.Repair{Index: r.Index, Hidden: r.Hidden, Pausing: r.Pausing}
+	}
+	return repairs
+}
+
 // answersOf asks the state.
 func answersOf(v *store.View) answers {
 	a := answers{Topics: v.Topics(), Lookups: map[string]registry.Topic{}, Nodes: v.Nodes()}
@@ -67,11 +76,7 @@ func answersOf(v *store.View) answers {
 		}
 	}
 	slices.Sort(a.Holders)
-	a.Repairs = map[reference.Placement]reference.Repair{}
-	for _, r := range v.Repairs() {
-		at := reference.Placement{Topic: r.Topic, Producer: r.NSQD.ID()}
-		a.Repairs[at] = reference.Repair{Index: r.Index, Hidden: r.Hidden, Pausing: r.Pausing}
-	}
+	a.Repairs = repairsOf(v)
 	for _, s := range v.Sessions() {
 		a.Sessions = append(a.Sessions, fmt.Sprint(holderOf(s.Producer, s.ID.Node), " ", s.SessionState))
 	}

@@ -8,39 +8,26 @@ import (
 	"github.com/lookupd/lookupd/test/model/reference"
 )
 
-// This file has the rules of channel repair, as docs/channel-repair.md states them.
+// This file has the rules for the steps of a repair: hiding an nsqd, pausing a topic and unpausing it.
 
 // maxHiddenTime is how long lookups may omit an nsqd for a repair while there is one healthy leader.
 const maxHiddenTime = 2 * time.Second
-
-// expectation is what a new topic on an nsqd must have before consumers can take its messages.
-type expectation struct {
-	channels []registry.Name // The durable channels in the registry when the nsqd created the topic.
-	index    uint64          // The last index of the log at that moment.
-	at       time.Duration
-}
 
 // expectChannels is called when an nsqd has created a topic. Nothing is promised if consumers may know the nsqd
 // already, or if someone has deleted the topic or its channels there.
 func (o *oracle) expectChannels(p *process, topic registry.Name) {
 	w := o.w
 	declared := func(r *registration) bool { return r.info.ID() == p.id() && r.declaredSince(w.now()-time.Second) }
-	if w.repairMode != repairOn || p.httpBlocked || p.deletedFrom[topic.Topic] || o.reference.Offers(p.id(), topic) ||
-		slices.ContainsFunc(o.registrations[topic], declared) {
+	if w.repairMode != repairOn || p.httpBlocks > 0 || p.deletedFrom[topic.Topic] ||
+		o.reference.Offers(p.id(), topic) || slices.ContainsFunc(o.registrations[topic], declared) {
 		return
 	}
-	e := expectation{index: w.index(), at: w.now()}
-	for name := range o.reference.Names {
-		if name.Topic == topic.Topic && name.Channel != "" && !registry.IsEphemeral(name.Channel) {
-			e.channels = append(e.channels, name)
-		}
-	}
-	p.expected[topic.Topic] = e
+	p.expected[topic.Topic] = w.now()
 }
 
 // faultlessSince reports whether all peers, and their links to an nsqd, have been healthy since a time.
 func (o *oracle) faultlessSince(n *nsqd, t time.Duration) bool {
-	return !slices.ContainsFunc(o.w.peers, func(p *peer) bool {
+	return n.httpChangedAt <= t && !slices.ContainsFunc(o.w.peers, func(p *peer) bool {
 		since, healthy := o.healthySince[p.node]
 		return !healthy || since > t || !n.links[p].up() || n.links[p].changedAt > t
 	})
@@ -51,17 +38,16 @@ func (o *oracle) checkRepaired() {
 	w := o.w
 	for _, n := range w.nsqds {
 		p := n.process
-		if p == nil {
+		if p == nil || p.exiting {
 			continue
 		}
-		for topic, e := range p.expected {
+		for topic, at := range p.expected {
 			if p.pauses[topic] != nil || !o.reference.Lists(n.id(), topic) {
 				continue
 			}
 			delete(p.expected, topic)
-			for _, name := range e.channels {
-				if p.names[name] == nil && !o.deletedBetween(name, e.index, w.index()) &&
-					o.faultlessSince(n, e.at-settleTime) {
+			for name, since := range p.topics[topic].owed {
+				if !p.has(name) && since <= at && o.faultlessSince(n, at-settleTime) {
 					w.failf("repaired: lookups return %s, which lacks %v", n.address, name)
 				}
 			}
@@ -103,8 +89,9 @@ func (o *oracle) checkHiddenLater(at reference.Placement, index uint64) {
 
 // operatorPause returns the pause that an operator begins now.
 func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
-	repair := o.reference.Repairs[reference.Placement{Topic: topic, Producer: n.id()}]
-	return &pause{byOperator: true, ambiguous: repair.Pausing}
+	return &pause{byOperator: true, ambiguous: slices.ContainsFunc(o.w.allNSQDs(), func(other *nsqd) bool {
+		return other.host == n.host && o.reference.Repairs[placementOf(other, topic)].Pausing
+	})}
 }
 
 // checkUnpause checks a request of lookupd to unpause a topic.
@@ -127,12 +114,15 @@ func (o *oracle) checkUnpaused() {
 
 // checkCreation checks a request to create a channel when it is sent. A leader that was deposed in the middle of a
 // repair cannot know the deletes of its successor.
-func (o *oracle) checkCreation(c nsqdClient, name registry.Name) {
+func (o *oracle) checkCreation(c nsqdClient, n *nsqd, name registry.Name) {
 	index := o.w.index()
 	if c.node != o.w.leader {
 		index = c.ledUntil
 	}
 	if d, stays := o.staysDeleted(name, index); stays && !c.dead {
 		o.w.failf("recreated: %s creates %v after the delete in entry %d", c.id, name, d.index)
+	}
+	if c.node == o.w.leader && n.has(registry.Name{Topic: name.Topic}) && !n.has(name) {
+		o.checkSpread(n.process, name)
 	}
 }

@@ -52,11 +52,11 @@ func (c nsqdClient) request(ctx context.Context, address string, handle func(*pr
 	travel := func() bool {
 		w.repairTraffic.notify()
 		w.sleep(w.between(100*time.Microsecond, 3*time.Millisecond, address))
-		return !target.httpBlocked && target.links[c.peer].up()
+		return target.httpBlocks == 0 && target.links[c.peer].up()
 	}
 	if travel() {
 		p := target.process
-		if p == nil {
+		if p == nil || p.exiting {
 			return errRefused
 		}
 		if err := handle(p); travel() {
@@ -94,6 +94,9 @@ func (c nsqdClient) Topic(ctx context.Context, address, topic string) (nsqstats.
 				stats.Name = topic
 			}
 		}
+		if stats.Name != "" && !p.hasDurableChannel(topic) {
+			p.topics[topic].mayFill = true
+		}
 		if pause := p.pauses[topic]; pause != nil {
 			if stats.Paused = true; pause.seenAt == 0 {
 				pause.seenAt = c.w.now()
@@ -109,6 +112,7 @@ func (c nsqdClient) Topic(ctx context.Context, address, topic string) (nsqstats.
 
 func (c nsqdClient) SetPaused(ctx context.Context, address, topic string, paused bool) error {
 	return c.request(ctx, address, func(p *process) error {
+		c.w.oracle.checkWrite(c, address)
 		if p.names[registry.Name{Topic: topic}] == nil {
 			return errNoTopic
 		}
@@ -116,6 +120,7 @@ func (c nsqdClient) SetPaused(ctx context.Context, address, topic string, paused
 		if !paused {
 			c.w.oracle.checkUnpause(p, topic)
 			delete(p.pauses, topic)
+			p.pump(topic, byLookupd)
 			c.w.oracle.checkRepaired()
 		} else if p.pauses[topic] == nil {
 			p.pauses[topic] = &pause{}
@@ -126,14 +131,15 @@ func (c nsqdClient) SetPaused(ctx context.Context, address, topic string, paused
 
 func (c nsqdClient) CreateChannel(ctx context.Context, address string, name registry.Name) error {
 	c.w.mu.Lock()
-	c.w.oracle.checkCreation(c, name)
+	c.w.oracle.checkWrite(c, address)
+	c.w.oracle.checkCreation(c, c.w.nsqd(registry.ProducerID(address)), name)
 	c.w.mu.Unlock()
 	return c.request(ctx, address, func(p *process) error {
 		if p.names[registry.Name{Topic: name.Topic}] == nil {
 			return errNoTopic
 		}
 		c.w.notef("%s requests %v on %s", c.id, name, p.address)
-		p.add(name)
+		p.add(name, byLookupd)
 		return nil
 	})
 }

@@ -46,7 +46,8 @@ func (s *script) run() {
 		actions = append(actions, pick(s,
 			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
-			s.startEagerly, s.startEagerly, s.togglePause,
+			s.startEagerly, s.startEagerly, s.togglePause, s.createInLookupd, s.createInLookupd, s.blockHTTP,
+			s.deleteOnNSQD, s.shutDownNSQD,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -88,7 +89,8 @@ func (s *script) setUp() {
 	for i := range 2 + s.rng.IntN(2) {
 		n := &nsqd{
 			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
-			httpBlocked: s.chance(4), channelsBlocked: s.chance(6), legacy: s.chance(4),
+			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
+			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4),
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
@@ -100,7 +102,7 @@ func (s *script) setUp() {
 			n.disk = append(n.disk, registry.Name{Topic: pick(s, "t", "t", "u"), Channel: pick(s, "", "a", "b")})
 		}
 		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t",
-			n.address, len(n.servers), n.httpBlocked, n.channelsBlocked, n.legacy)
+			n.address, len(n.servers), n.httpBlocks > 0, n.channelsBlocked, n.legacy)
 		s.nsqds = append(s.nsqds, n)
 	}
 	for _, p := range s.peers {
@@ -133,12 +135,18 @@ func (s *script) converge() {
 	s.sleep(deadline - s.now())
 	s.oracle.checkConverged()
 	s.oracle.checkUnpaused()
+	s.oracle.checkComplete()
 }
 
-// probe requests /channels from all peers, which has the oracle check the responses.
+// probe requests /channels from all peers and publishes to all nsqds, which has the oracle check the outcome.
 func (s *script) probe(topics ...string) {
 	s.oracle.checkRegistered()
 	s.oracle.checkWithdrawn()
+	for _, n := range s.nsqds {
+		if n.process != nil {
+			n.process.publish(topics[0])
+		}
+	}
 	for _, p := range s.peers {
 		for _, topic := range topics {
 			if p.node != nil {
@@ -172,9 +180,12 @@ func (s *script) fault(what string, set func(delta int)) {
 	})
 }
 
-// create is a publisher or a consumer that connects to one nsqd.
+// create is a publisher or a consumer that connects to one nsqd, perhaps with a channel for that host alone.
 func (s *script) create() {
 	if p, name := pick(s, s.nsqds...).process, s.name(); p != nil {
+		if s.chance(10) {
+			name.Channel = "only-" + p.host
+		}
 		s.spawn(func() { p.create(name) })
 		if registry.IsEphemeral(name.Channel) {
 			s.later(s.upTo(100*time.Millisecond, 2*time.Second, 20*time.Second), func() { p.delete(name) })
@@ -240,6 +251,13 @@ func (s *script) adminDelete() {
 	s.admin(command, name, pick(s, producers, producers, producers, nil))
 }
 
+// createInLookupd is an operator who creates a channel, or imports it from a backup or from nsqlookupd.
+func (s *script) createInLookupd() {
+	name := registry.Name{Topic: pick(s, s.topics...), Channel: pick(s, "a", "b", "c")}
+	create := registry.RequireChannel(name)
+	s.admin(pick[registry.Command](s, create, create, registry.CreateChannel(name)), name, nil)
+}
+
 func (s *script) tombstone() {
 	n, topic := pick(s, s.nsqds...), pick(s, s.topics...)
 	s.admin(registry.Tombstone{Topic: topic, Node: n.address + ":4151"}, registry.Name{Topic: topic}, []*nsqd{n})
@@ -271,11 +289,27 @@ func (s *script) admin(command registry.Command, name registry.Name, nsqds []*ns
 	})
 }
 
-// restartNSQD stops an nsqd. It returns with its data, without it, on another host with the same address, or never.
 func (s *script) restartNSQD() {
 	n := pick(s, s.nsqds...)
 	n.stop(s.chance(3))
-	switch s.rng.IntN(6) {
+	s.bringBack(n)
+}
+
+// shutDownNSQD restarts an nsqd that unregisters some of its names on the way out.
+func (s *script) shutDownNSQD() {
+	n := pick(s, s.nsqds...)
+	if p := n.process; p != nil {
+		p.beginExit(slices.DeleteFunc(p.sortedNames(), func(registry.Name) bool { return s.chance(2) }))
+		s.sleep(s.upTo(10*time.Millisecond, 2*time.Second))
+	}
+	n.stop(false)
+	s.bringBack(n)
+}
+
+// bringBack has a stopped nsqd return with its data, without it, on another host with the same address, with its data
+// under a new address, or never.
+func (s *script) bringBack(n *nsqd) {
+	switch s.rng.IntN(7) {
 	case 0:
 		return
 	case 1:
@@ -283,6 +317,8 @@ func (s *script) restartNSQD() {
 	case 2:
 		n.disk = nil
 		n.hardware++
+	case 3:
+		n = n.move()
 	}
 	s.later(pick(s, s.upTo(2*time.Second), s.duration()), n.start)
 }
@@ -296,7 +332,8 @@ func (s *script) startEagerly() {
 	s.sleep(s.upTo(time.Second, 5*time.Second))
 	n.start()
 	p := n.process
-	p.add(registry.Name{Topic: topic})
+	p.add(registry.Name{Topic: topic}, byClient)
+	p.publish(topic)
 	if s.chance(5) {
 		s.setPaused(p, topic, true)
 	}
@@ -324,7 +361,10 @@ func (s *script) startEagerly() {
 		func() { s.isolate(leader) },
 		func() { s.fault("the leader cannot reach "+n.address, n.links[leader].disconnect) },
 		func() { n.stop(s.chance(2)); s.later(s.duration(), n.start) },
+		func() { n.stop(s.chance(2)); s.later(s.duration(), n.move().start) },
 		func() { s.setPaused(p, topic, true) },
+		func() { p.create(channel) },
+		s.createInLookupd,
 		func() { s.admin(registry.DeleteChannel(channel), channel, s.lookup(topic)) },
 		s.disturbCluster,
 	)()
@@ -338,7 +378,7 @@ func (s *script) togglePause() {
 }
 
 func (s *script) setPaused(p *process, topic string, paused bool) {
-	if p.exited || p.names[registry.Name{Topic: topic}] == nil {
+	if p.exiting || p.names[registry.Name{Topic: topic}] == nil {
 		return
 	}
 	s.notef("an operator sets %s on %s to paused: %t", topic, p.address, paused)
@@ -347,6 +387,8 @@ func (s *script) setPaused(p *process, topic string, paused bool) {
 	} else {
 		delete(p.pauses, topic)
 		delete(p.expected, topic) // The operator may have interrupted a repair.
+		p.topics[topic].interrupted = true
+		p.pump(topic, byClient)
 	}
 }
 
@@ -383,6 +425,13 @@ func (s *script) disturbLink() {
 	} else {
 		s.fault(what+"broken", n.links[p].disconnect)
 	}
+}
+
+func (s *script) blockHTTP() {
+	n := pick(s, s.nsqds...)
+	s.fault("the HTTP port of "+n.address+" is blocked", func(delta int) {
+		n.httpBlocks, n.httpChangedAt = n.httpBlocks+delta, s.now()
+	})
 }
 
 func (s *script) disturbCluster() {

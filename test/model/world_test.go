@@ -30,6 +30,7 @@ type world struct {
 	waitMode session.WaitMode
 	peers    []*peer
 	nsqds    []*nsqd
+	moved    []*nsqd // The former addresses of nsqds.
 	failure  string
 	events   []event
 

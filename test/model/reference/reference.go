@@ -26,7 +26,9 @@ type Registry struct {
 	Names    map[registry.Name]map[Holder]bool // a topic has Channel ""
 	Tombs    map[string]map[registry.ProducerID]uint64
 	Batches  map[registry.NodeID][2]uint64 // epoch and number of each origin's last one
-	Repairs  map[Placement]Repair
+	// Repairs is an input from repairFormat on, which the caller sets if any peer repairs channels. The simulation
+	// judges those repairs by their effect on the nsqds.
+	Repairs map[Placement]Repair
 
 	index   uint64                   // index is that of the current command.
 	touched map[registry.Name]uint64 // touched is the index at which a name was created or last lost a holder.
@@ -43,6 +45,9 @@ const sessionFormat = 5
 
 // conditionFormat is the first cluster format that records when a name has changed.
 const conditionFormat = 6
+
+// repairFormat is the first cluster format that derives repairs from the wanted channels.
+const repairFormat = 7
 
 // process identifies one run of an nsqd.
 type process struct {
@@ -131,6 +136,8 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 	case registry.CreateChannel:
 		r.create(registry.Name{Topic: m.Topic})
 		r.create(registry.Name(m))
+	case registry.RequireChannel:
+		return r.Apply(index, term, registry.CreateChannel(m))
 	case registry.DeleteTopic:
 		r.deleteTopic(m.Topic)
 		r.recordDeletion(registry.Name{Topic: m.Topic})
@@ -150,7 +157,8 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
 	case registry.RaiseFormat:
 		r.format = max(r.format, m.Format)
-	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion, registry.RecordMembers, registry.RecordEvent:
+	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion, registry.RecordMembers, registry.RecordEvent,
+		registry.ConfirmOptOut:
 		// They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here

@@ -21,11 +21,13 @@ func isDurableChannel(name registry.Name) bool {
 	return name.Channel != "" && !registry.IsEphemeral(name.Channel)
 }
 
+func (r *Registry) derivesRepairs() bool { return sessionFormat <= r.format && r.format < repairFormat }
+
 // openGap is called before h registers a topic without a channel.
 func (r *Registry) openGap(h Holder, topic string, wantsRepair bool) {
 	at, name := Placement{topic, h.Producer}, registry.Name{Topic: topic}
 	g := r.gaps[at]
-	if r.format < sessionFormat || !r.hasDurableChannel(topic) || g.intended || r.Names[name][h] {
+	if !r.derivesRepairs() || !r.hasDurableChannel(topic) || g.intended || r.Names[name][h] {
 		return
 	}
 	for other := range r.Names {
@@ -43,7 +45,7 @@ func (r *Registry) openGap(h Holder, topic string, wantsRepair bool) {
 // closeGap ends a gap, and its repair unless the topic may be paused.
 func (r *Registry) closeGap(at Placement, evenIntended bool) {
 	g, found := r.gaps[at]
-	if !found {
+	if !found || !r.derivesRepairs() {
 		return
 	}
 	if evenIntended || !g.intended {
@@ -62,7 +64,7 @@ func (r *Registry) noteUnregistered(h Holder, name registry.Name, held bool) {
 	if name.Channel == "" {
 		r.closeGap(at, true)
 	}
-	if r.format < sessionFormat || !held || !isDurableChannel(name) {
+	if !r.derivesRepairs() || !held || !isDurableChannel(name) {
 		return
 	}
 	for other, holders := range r.Names {
@@ -76,7 +78,7 @@ func (r *Registry) noteUnregistered(h Holder, name registry.Name, held bool) {
 func (r *Registry) advanceRepair(step registry.AdvanceRepair) {
 	at := Placement{step.Topic, step.Producer}
 	repair, found := r.Repairs[at]
-	if !found || repair.Index != step.Index {
+	if !found || !r.derivesRepairs() || repair.Index != step.Index {
 		return
 	}
 	switch step.Step {

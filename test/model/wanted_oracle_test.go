@@ -1,0 +1,274 @@
+package model_test
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/test/model/reference"
+)
+
+// This file says which channels an nsqd must get, and which messages they must receive. spread_oracle_test.go says
+// which channels it must not get. Between the two lie the cases that lookupd cannot decide.
+
+const (
+	// deletionDelay is how long a session must outlast an UNREGISTER to show that nsqd was not shutting down.
+	deletionDelay = 10 * time.Second
+	// creationTime is how long a healthy cluster may take to create an operator's channel on the nsqds.
+	creationTime = 2 * time.Second
+)
+
+// channelHistory is what has happened to a durable channel.
+type channelHistory struct {
+	// These are 0 unless an operator has done so since the channel was last deleted in lookupd.
+	importedAt, requiredAt time.Duration
+
+	removals []*removal
+	// lookupd may consider the channel deleted on these nsqds since these times, and on all of them since retiredAt.
+	optedOutAt map[registry.ProducerID]time.Duration
+	retiredAt  time.Duration
+	required   bool // It was created by an operator, and not retired since.
+}
+
+// entitlement is what the first rule gives to a topic on an nsqd.
+type entitlement struct {
+	owed map[registry.Name]time.Duration // The channels that it must get, and since when.
+	// servedAt is when it first got a durable channel from anyone but lookupd, or 0.
+	servedAt   time.Duration
+	hadChannel bool // It has had a durable channel.
+	mayFill    bool // A repair may have begun while it had no durable channel.
+	removals   []*removal
+	// interrupted is set if messages may flow before a repair is complete, through no fault of lookupd.
+	interrupted bool
+}
+
+func (o *oracle) history(name registry.Name) *channelHistory {
+	if o.channels[name] == nil {
+		o.channels[name] = &channelHistory{optedOutAt: map[registry.ProducerID]time.Duration{}}
+	}
+	return o.channels[name]
+}
+
+// isWanted reports whether lookupd has a channel, and no reason to consider it deleted for an nsqd.
+func (o *oracle) isWanted(n *nsqd, name registry.Name) bool {
+	h := o.history(name)
+	return o.reference.Exists(name.Topic, name.Channel) && h.retiredAt == 0 && h.optedOutAt[n.id()] == 0
+}
+
+// entitle returns the entitlement of a topic that an nsqd creates now.
+func (o *oracle) entitle(n *nsqd, topic string) entitlement {
+	e := entitlement{owed: map[registry.Name]time.Duration{}}
+	at := placementOf(n, topic)
+	_, e.mayFill = o.reference.Repairs[at] // The leader cannot tell this topic from the one that it was repairing.
+	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
+	_, isPlaced := o.placements[at]
+	inherits := e.mayFill || isPlaced && !o.offersDurableChannel(at)
+	for name := range o.channels {
+		if name.Topic == topic && o.isWanted(n, name) && (!inherits || o.entitlements[at].owed[name] > 0) {
+			e.owed[name] = o.w.now()
+		}
+	}
+	o.entitlements[at] = e
+	return e
+}
+
+func (o *oracle) offersDurableChannel(at reference.Placement) bool {
+	for name := range o.channels {
+		if name.Topic == at.Topic && o.reference.Offers(at.Producer, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// moved is called when an nsqd has got a new address. lookupd recognizes it there only by a pause of its own.
+func (o *oracle) moved(n *nsqd) {
+	for name, t := range n.topics {
+		o.entitlements[placementOf(n, name)] = t.entitlement
+		if pause := n.pauses[name]; t.hadChannel && (pause == nil || pause.byOperator) {
+			clear(t.owed)
+		}
+	}
+}
+
+// channelAdded is called when a durable channel was created on an nsqd.
+func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
+	o.history(name).endRemovals(p.nsqd)
+	t := p.topics[name.Topic]
+	if t.hadChannel = true; by == byClient {
+		t.servedAt = cmp.Or(t.servedAt, o.w.now())
+		if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
+			clear(t.owed) // Under lookupd's pause, the channel has taken no message yet.
+		}
+	}
+}
+
+// excuse notes that lookupd may consider a channel deleted on an nsqd, and everywhere unless it knows another with it.
+func (o *oracle) excuse(id registry.ProducerID, name registry.Name) {
+	w, h := o.w, o.history(name)
+	h.optedOutAt[id] = w.now()
+	if !slices.ContainsFunc(w.nsqds, func(n *nsqd) bool {
+		return n.id() != id && n.has(name) && h.optedOutAt[n.id()] == 0 && o.reference.Offers(n.id(), name)
+	}) {
+		h.retiredAt, h.required = w.now(), false
+	}
+	o.forgive(name)
+}
+
+// forgive ends the entitlements to a channel where it is no longer wanted.
+func (o *oracle) forgive(name registry.Name) {
+	for _, n := range o.w.nsqds {
+		if !o.isWanted(n, name) {
+			delete(o.entitlements[placementOf(n, name.Topic)].owed, name)
+		}
+	}
+}
+
+// trackChannels is called after a command has succeeded. The log says when lookupd has learned of an event, but only
+// the world says what the event was.
+func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
+	_, isFromNSQD := c.(registry.UnlessDeleted) // A peer also creates the names of nsqds that have left.
+	switch c := unguarded(c).(type) {
+	case registry.CreateChannel:
+		if !isFromNSQD && result == registry.ResultChanged {
+			o.createdInLookupd(registry.Name(c), false)
+		}
+	case registry.RequireChannel:
+		o.createdInLookupd(registry.Name(c), true)
+	case registry.DeleteChannel:
+		o.trackStaleChannel(registry.Name(c))
+	case registry.Register:
+		o.trackRegister(c)
+	case registry.Unregister:
+		o.trackUnregister(c)
+	}
+	for name, h := range o.channels {
+		if !o.reference.Exists(name.Topic, name.Channel) {
+			h.importedAt, h.requiredAt, h.required = 0, 0, false
+			o.forgive(name)
+		}
+	}
+	o.trackPlacements()
+}
+
+// createdInLookupd records an operator's create, or an import if required is false.
+func (o *oracle) createdInLookupd(name registry.Name, required bool) {
+	w, h := o.w, o.history(name)
+	o.creations[name], o.creations[registry.Name{Topic: name.Topic}] = w.index(), w.index()
+	if required {
+		h.requiredAt, h.required, h.retiredAt = w.now(), true, 0
+		clear(h.optedOutAt)
+	} else {
+		h.importedAt = w.now()
+	}
+	for _, r := range h.removals {
+		r.here, r.everywhere = false, false
+	}
+	for _, n := range w.nsqds {
+		t := n.topics[name.Topic]
+		if t != nil && !t.hadChannel && o.isWanted(n, name) {
+			t.owed[name] = cmp.Or(t.owed[name], w.now())
+		}
+	}
+}
+
+// trackStaleChannel is called when a channel was deleted. If the registry had it from an nsqd's earlier topic, the new
+// topic looks like one whose last channel was deleted.
+func (o *oracle) trackStaleChannel(name registry.Name) {
+	for _, n := range o.w.nsqds {
+		at, t := placementOf(n, name.Topic), n.topics[name.Topic]
+		placed, found := o.placements[at]
+		if found && t != nil && placed.at < t.createdAt && !o.offersDurableChannel(at) {
+			clear(t.owed)
+		}
+	}
+}
+
+// trackRegister ends the deletions of a channel that an nsqd has created again.
+func (o *oracle) trackRegister(c registry.Register) {
+	name, n := registry.Name{Topic: c.Topic, Channel: c.Channel}, o.w.nsqd(c.Producer)
+	if !isDurableChannel(name) {
+		return
+	}
+	h := o.history(name)
+	if !n.has(name) {
+		return
+	}
+	createdAt := n.process.names[name].createdAt
+	if createdAt > h.retiredAt {
+		h.retiredAt = 0
+	}
+	if createdAt > h.optedOutAt[c.Producer] {
+		delete(h.optedOutAt, c.Producer)
+	}
+}
+
+// trackUnregister excuses a channel if lookupd may take an UNREGISTER for its deletion.
+func (o *oracle) trackUnregister(c registry.Unregister) {
+	name := registry.Name{Topic: c.Topic, Channel: c.Channel}
+	if !isDurableChannel(name) {
+		return
+	}
+	if slices.ContainsFunc(o.history(name).removals, func(r *removal) bool { return r.process.id() == c.Producer }) {
+		o.excuse(c.Producer, name)
+		o.trackStaleChannel(name)
+		return
+	}
+	// The nsqd is shutting down, or deleting the topic. lookupd cannot know that if a fault hides what follows.
+	o.w.after(deletionDelay, func() {
+		h := holderOf(c.Producer, c.Session.Node)
+		if o.reference.Sessions[h].ID == c.Session && o.reference.Names[registry.Name{Topic: c.Topic}][h] {
+			o.excuse(c.Producer, name)
+		}
+	})
+}
+
+// checkComplete checks that each nsqd has the channels that the two rules ask for, if the leader repairs channels.
+func (o *oracle) checkComplete() {
+	w := o.w
+	for _, n := range w.nsqds {
+		if !w.leader.repairs || n.process == nil || n.httpBlocks > 0 {
+			continue
+		}
+		for name, h := range o.channels {
+			t := n.topics[name.Topic]
+			switch {
+			case t == nil || n.has(name) || !o.reference.Offers(n.id(), registry.Name{Topic: name.Topic}):
+			case h.required && o.isWanted(n, name):
+				w.failf("required: %s lacks %v, which an operator created at %v", n.address, name, h.requiredAt)
+			case t.owed[name] > 0:
+				w.failf("complete: %s lacks %v, which it is owed since %v", n.address, name, t.owed[name])
+			}
+		}
+	}
+}
+
+// checkDelivery is called when a message goes to the channels that a topic has. If lookupd has caused that, they must
+// include all that the topic is owed. In a healthy cluster, they must include those that an operator has created.
+func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Duration, by actor) {
+	w, t := o.w, p.topics[topic]
+	for name, h := range o.channels {
+		if name.Topic != topic || p.has(name) {
+			continue
+		}
+		since, owed := t.owed[name]
+		dropped := owed && by == byLookupd && !t.interrupted && (since == t.createdAt || since+creationTime < w.now())
+		late := h.required && o.isWanted(p.nsqd, name) && w.repairMode == repairOn && p.httpBlocks == 0 &&
+			h.requiredAt+creationTime < publishedAt && o.isSteady(p, topic, h.requiredAt-settleTime)
+		if dropped || late {
+			w.failf("delivered: %v on %s misses the message of %v", name, p.address, publishedAt)
+		}
+	}
+}
+
+// isSteady reports whether a process has had a topic, and the cluster has known that, without any fault since a time.
+func (o *oracle) isSteady(p *process, topic string, since time.Duration) bool {
+	name := registry.Name{Topic: topic}
+	placed, found := o.placements[placementOf(p.nsqd, topic)]
+	connected := !slices.ContainsFunc(p.clients, func(c *lookupClient) bool {
+		return c.conn == nil || c.conn.failed || c.conn.openedAt > since
+	})
+	return !p.exiting && p.has(name) && p.names[name].createdAt < since && found && placed.at < since && connected &&
+		o.faultlessSince(p.nsqd, since)
+}
