@@ -305,6 +305,14 @@ func bugList() []bug {
 			}},
 			tries: most, hunt: (*hunter).stopMinorities, symptom: "a stopped peer answered",
 		},
+		{
+			number: 27, what: "a repair that unpauses before it creates the last channel",
+			edits: []overlay.Edit{{
+				File: "internal/repair/attempt.go", Old: "err = a.NSQDs.CreateChannel(",
+				New: "if $BUG && len(missing) > 1 && name == missing[len(missing)-1] { _ = a.unpause(ctx) }; $0",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "delivered: .* misses the message",
+		},
 	}
 }
 

@@ -183,6 +183,9 @@ func (l *Log) decode(entries map[uint64]witness.Entry) error {
 			if asked, is := c.(registry.Asked); is {
 				c = asked.Command
 			}
+			if required, is := c.(registry.RequireChannel); is { // The two differ only for channel repair.
+				c = registry.CreateChannel(required)
+			}
 			l.Commands = append(l.Commands, Command{Index: index, Term: e.Term, Origin: b.Origin, Command: c})
 			if open, ok := c.(registry.OpenSession); ok {
 				l.Labels[open.Session] = open.Producer.Version
