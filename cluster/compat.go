@@ -33,12 +33,14 @@ type (
 	PeerSessions      = api.PeerSessions
 	PeerStatus        = api.PeerStatus
 	Removal           = api.Removal
+	RepairCoverage    = api.RepairCoverage
 	Role              = api.Role
 	Security          = api.Security
 	SharedAddress     = api.SharedAddress
 	State             = api.State
 	Status            = api.Status
 	Transfer          = api.Transfer
+	UnreachableNSQD   = api.UnreachableNSQD
 	UnverifiedClient  = api.UnverifiedClient
 	Voters            = api.Voters
 )

@@ -117,7 +117,7 @@ func healthy(address string) *cluster.Status {
 		s.Peers = append(s.Peers, cluster.PeerStatus{
 			Name: name, ID: registry.NodeID(name + "-00000001"), Role: cluster.RoleVoter, Health: cluster.HealthOK,
 			Version: "0.1.0", HTTPAddress: address,
-			UptimeMS: 60_000,
+			UptimeMS: 60_000, WaitForCommit: "auto", RepairChannels: new(false),
 			Contacts: []cluster.PeerContact{
 				{ID: "a-00000001", AgeMS: 9000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 25_000},
 			},

@@ -3,6 +3,7 @@ package session_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -120,6 +121,33 @@ func TestOnlyTheFirstAttemptCommitsTheStartTime(t *testing.T) {
 			}
 			if got != want {
 				t.Errorf("refused at first = %t: the start time is %d, want %d", refused, got, want)
+			}
+		})
+	}
+}
+
+func TestWaitingListsVerifiedClientsThatWait(t *testing.T) {
+	for what, tt := range map[string]struct {
+		mode  session.WaitMode
+		delay time.Duration
+		want  []session.Unverified
+	}{
+		"verified at once": {session.WaitAuto, time.Millisecond, nil},
+		"never":            {session.WaitNever, time.Hour, nil},
+		"verified late": {
+			session.WaitAuto, time.Second / 2, []session.Unverified{{Producer: "h:4150", Waited: time.Second / 2}},
+		},
+		"always": {session.WaitAlways, 0, []session.Unverified{{Producer: "h:4150", Waited: time.Second, Names: 2}}},
+	} {
+		run(t, func(t *testing.T, f *fake) {
+			f.set(true, false)
+			port := &httpPort{delay: tt.delay}
+			m := startManager(t, session.Config{Cluster: f, WaitForCommit: tt.mode, Verifier: port})
+			if err := openSession(t, m, "h").Register("t", "c"); err == nil {
+				t.Errorf("%s: got OK without a commit", what)
+			}
+			if time.Sleep(3 * time.Second); !slices.Equal(m.Waiting(), tt.want) {
+				t.Errorf("%s: got %+v, want %+v", what, m.Waiting(), tt.want)
 			}
 		})
 	}

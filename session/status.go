@@ -131,14 +131,44 @@ type Unverified struct {
 	Producer registry.ProducerID
 	Reason   string
 	Waited   time.Duration // Waited is its total wait during the initial registration.
+	Names    int           // Names counts the names whose commits it would wait for if it connected again.
+}
+
+// minReportedWait exceeds the wait of a client whose first verification succeeds promptly.
+const minReportedWait = 200 * time.Millisecond
+
+// Verification returns the result of the latest attempt to reach an nsqd. known is false if the nsqd is not connected
+// to this peer, or if no attempt has finished.
+func (m *Manager) Verification(p registry.ProducerID) (known bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if s := m.sessions[p]; s != nil && len(s.connections) > 0 {
+		c := s.newestLocked()
+		return c.attempted, c.verifyErr
+	}
+	return false, nil
 }
 
 // Unverified returns the unverified clients, the longest wait first. There are none except with WaitAuto.
-func (m *Manager) Unverified() (list []Unverified) {
+func (m *Manager) Unverified() []Unverified {
+	return slices.DeleteFunc(m.Waiting(), func(c Unverified) bool { return c.Reason == "" })
+}
+
+// Waiting returns the clients that wait for commits, or did so until a late verification, the longest wait first. Only
+// those that wait because their verification fails have a Reason.
+func (m *Manager) Waiting() (list []Unverified) {
 	m.forEach(func(s *session) {
-		if c := s.newestLocked(); c.verifyErr != nil && cmp.Or(m.cfg.WaitForCommit, WaitAuto) == WaitAuto {
-			list = append(list, Unverified{Producer: s.producer, Reason: c.verifyErr.Error(), Waited: c.waited})
+		c := s.newestLocked()
+		client := Unverified{Producer: s.producer, Waited: c.waited}
+		switch {
+		case m.cfg.WaitForCommit == WaitAlways:
+			client.Names = c.declared.names
+		case c.verifyErr != nil && !c.isAccepted():
+			client.Names, client.Reason = c.declared.names, c.verifyErr.Error()
+		case c.waited < minReportedWait:
+			return
 		}
+		list = append(list, client)
 	})
 	slices.SortFunc(list, func(a, b Unverified) int {
 		return cmp.Or(cmp.Compare(b.Waited, a.Waited), cmp.Compare(a.Producer, b.Producer))

@@ -46,6 +46,7 @@ type verification struct {
 	// seenStartTime is the start time from any attempt. It belongs to the client's process or to a later one.
 	seenStartTime int64
 
+	attempted bool      // attempted is set once an attempt has finished.
 	verifyErr error     // verifyErr is the result of the latest attempt.
 	retryAt   time.Time // retryAt is zero during an attempt, and after a successful one.
 	backoff   time.Duration
@@ -88,11 +89,11 @@ func (c *Connection) verify(id registry.SessionID) {
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s, isRetry := c.s, c.verifyErr != nil
+	s, isRetry := c.s, c.attempted
 	if isRetry {
 		m.retryProbes--
 	}
-	if c.verifyErr = err; err != nil {
+	if c.attempted, c.verifyErr = true, err; err != nil {
 		c.backoff = min(max(2*c.backoff, minVerifyBackoff), maxVerifyBackoff)
 		c.retryAt = time.Now().Add(c.backoff)
 	}

@@ -51,7 +51,8 @@ type daemon struct {
 	clients  *clients.Recorder
 	dir      *datadir.Dir
 	node     *cluster.Node
-	sessions atomic.Pointer[session.Manager] // The node may request a status before this is set.
+	sessions atomic.Pointer[session.Manager]  // The node may request a status before this is set.
+	coverage atomic.Pointer[monitor.Coverage] // coverage is nil without -repair-channels.
 	// These hold the advertised addresses as strings, once the listeners are open.
 	httpAdvertised, tcpAdvertised atomic.Value
 	limits                        atomic.Pointer[[]cluster.LimitUse] // limits is nil until the first measurement.
@@ -137,6 +138,11 @@ func (d *daemon) start() (err error) {
 	})
 	sessions.Start()
 	d.sessions.Store(sessions)
+	if d.cfg.RepairChannels {
+		coverage := &monitor.Coverage{View: d.node.View, Locate: nsq.Locate, Verification: sessions.Verification}
+		d.coverage.Store(coverage)
+		d.every(monitor.CoverageInterval, func() { coverage.Poll(d.ctx) })
+	}
 	if err = d.openHTTP(reg, sessions); err != nil {
 		return err
 	}
@@ -236,8 +242,12 @@ func (d *daemon) lastPing(nsqd registry.ProducerID) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// maxListedClients limits the length of PeerStatus.WithoutChannels and PeerStatus.Unverified.
-const maxListedClients = 10
+const (
+	// maxListedClients limits the length of PeerStatus.WithoutChannels.
+	maxListedClients = 10
+	// maxListedUnprotected limits the lists of clients that wait for commits, and of nsqds that repair does not cover.
+	maxListedUnprotected = 100
+)
 
 // describe adds to this peer's status what the node does not know.
 func (d *daemon) describe(p *cluster.PeerStatus) {
@@ -251,6 +261,7 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 		p.DiskProblem = *problem
 	}
 	p.OnNoQuorum, p.RepairChannels = api.NoQuorumMode(d.cfg.OnNoQuorum), new(d.cfg.RepairChannels)
+	p.WaitForCommit = d.cfg.WaitForCommit
 	if sessions := d.sessions.Load(); sessions != nil {
 		stats := sessions.Stats()
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()
@@ -258,11 +269,20 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 		p.Shared = append(p.Shared, sessions.SharedAddresses()...)
 		without := sessions.WithoutChannels()
 		p.WithoutChannels = without[:min(len(without), maxListedClients)]
-		unverified := sessions.Unverified()
-		for _, c := range unverified[:min(len(unverified), maxListedClients)] {
-			p.Unverified = append(p.Unverified,
-				api.UnverifiedClient{Producer: c.Producer, Reason: c.Reason, WaitedMS: c.Waited.Milliseconds()})
+		for _, c := range sessions.Waiting() {
+			list := &p.Unverified
+			if c.Reason == "" {
+				list = &p.Waiting
+			}
+			if len(*list) < maxListedUnprotected {
+				*list = append(*list, api.UnverifiedClient{
+					Producer: c.Producer, Reason: c.Reason, WaitedMS: c.Waited.Milliseconds(), Names: c.Names,
+				})
+			}
 		}
+	}
+	if coverage := d.coverage.Load(); coverage != nil {
+		p.Coverage = coverage.Report(maxListedUnprotected)
 	}
 	if limits := d.limits.Load(); limits != nil {
 		p.Limits = *limits

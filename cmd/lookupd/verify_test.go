@@ -22,7 +22,7 @@ func TestStatusListsUnverifiedClients(t *testing.T) {
 	defer other.Close()
 	p := startOutagePeer(t, t.TempDir()+"/data")
 	testutil.Eventually(t, p.node.Serving)
-	for i := range maxListedClients + 1 {
+	for i := range maxListedUnprotected + 1 {
 		c, err := dialV1(p.daemon, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestStatusListsUnverifiedClients(t *testing.T) {
 		}
 	}
 	testutil.Eventually(t, func() error {
-		if got := len(p.sessions.Load().Unverified()); got <= maxListedClients {
+		if got := len(p.sessions.Load().Unverified()); got <= maxListedUnprotected {
 			return fmt.Errorf("only %d verifications have failed", got)
 		}
 		var status api.Status
@@ -44,8 +44,8 @@ func TestStatusListsUnverifiedClients(t *testing.T) {
 		}
 		listed := status.Peers[0].Unverified
 		const reason = `/info: belongs to another nsqd, "other:4150" on host "\x1b[2J\n"; announced address impostor`
-		if len(listed) != maxListedClients || !strings.Contains(listed[0].Reason, reason) {
-			return fmt.Errorf("got %+v, want %d clients with the reason %s", listed, maxListedClients, reason)
+		if len(listed) != maxListedUnprotected || !strings.Contains(listed[0].Reason, reason) {
+			return fmt.Errorf("got %+v, want %d clients with the reason %s", listed, maxListedUnprotected, reason)
 		}
 		return nil
 	})

@@ -185,7 +185,13 @@ function trouble(p) {
     return ['not connected', ends > 0 && [', found for ', until(ends * 1000), ' more']];
   }
   const found = state.check.findings.find(f => f.subject === p.id && f.level !== 'ok');
-  if (found) return { producers: `loopback address of ${p.hostname}`, shared: 'address of two nsqds' }[found.rule] || found.what;
+  const labels = {
+    producers: `loopback address of ${p.hostname}`, shared: 'address of two nsqds',
+    verified: 'waits long for commits', coverage: 'not covered by channel repair',
+  };
+  if (found) return labels[found.rule] || found.what;
+  const misses = peer => ['leader', 'voter'].includes(peer.role) && peer.coverage?.first?.some(n => n.producer === p.id);
+  if (state.status.peers.some(misses)) return labels.coverage; // Only the first few have a finding of their own.
   return p.sessions.every(s => s.state === 'suspended') ? 'silent, not found by consumers' : null;
 }
 

@@ -92,9 +92,21 @@ function attention(status, check) {
   // article tells of all peers that are down.
   const isSaid = f => noQuorum() ? f.rule === 'peers' : f.rule === 'quorum' && f.impact && !refusesConsumers(status);
   const bad = check.findings.filter(f => ['warn', 'crit'].includes(f.level) && !isSaid(f));
-  const bySubject = Object.values(Object.groupBy(bad, f => f.subject || f.what));
+  const bySubject = Object.values(Object.groupBy(bad, f => fleetTitles[f.rule] || f.subject || f.what));
   return bad.length > 0 && el(`section.attention${bad[0].level === 'crit' ? '.crit' : ''}`, { 'aria-labelledby': 'attention-title' },
-    el('h2.sr', { id: 'attention-title' }, 'Needs attention'), bySubject.map(findings => article(status, findings)));
+    el('h2.sr', { id: 'attention-title' }, 'Needs attention'),
+    bySubject.map(findings => fleetTitles[findings[0].rule] ? fleetArticle(findings) : article(status, findings)));
+}
+
+// The findings of these rules share one article, because one cause usually affects many nsqds.
+const fleetTitles = { verified: 'Some nsqds wait long for commits', coverage: 'Channel repair does not cover some nsqds' };
+
+function fleetArticle(findings) {
+  const { rule, level, impact, next } = findings[0];
+  return el('article', { 'data-key': fleetTitles[rule] }, shape(level),
+    el('div', {}, el('h3', {}, fleetTitles[rule]), el('p', {}, sentence(impact), sentence(next)),
+      el('ul', {}, findings.map(f => el('li', {}, described(f)))),
+      el('p.do', {}, el('a', { href: link('producers') }, 'Show the nsqds'))));
 }
 
 // headline returns the title of a finding and an optional explanation. Text from the server is never taken apart.
@@ -105,6 +117,9 @@ function headline({ rule, level, subject, what }, peers) {
   return [subject || what.startsWith('lookupd') ? what : what[0].toUpperCase() + what.slice(1)]; // A name must keep its case.
 }
 
+// described returns a finding as a sentence. A name at its start keeps its case.
+const described = ({ subject, what }) => subject && what.startsWith(subject) ? what[0] + sentence(what).slice(1) : sentence(what);
+
 function article({ peers }, [first, ...others]) {
   const { subject, level, impact, next, advice, command, runbook } = first;
   const [title, why] = headline(first, peers), step = advice ? `${advice}:` : next;
@@ -113,7 +128,7 @@ function article({ peers }, [first, ...others]) {
   return el('article', { 'data-key': subject || first.what }, shape(level),
     el('div', {}, el('h3', {}, title),
       el('p', {}, sentence(why), sentence(impact),
-        others.filter(f => f.rule !== 'orphans').map(f => sentence(f.what)), sentence(step)),
+        others.filter(f => f.rule !== 'orphans').map(described), sentence(step)),
       (command || runbook || producer || lost.length > 0) && el('p.do', {}, command && copy(command), el('span', {},
         producer && el('a', { href: link('producers', subject) }, 'Show the nsqd'),
         lost.length > 0 && el('a', { href: link('producers', '', 'state=alone') }, 'Show the nsqds'),
@@ -126,9 +141,10 @@ function article({ peers }, [first, ...others]) {
 function passed({ findings }) {
   const ok = findings.filter(f => f.level === 'ok'), rules = new Set(findings.map(f => f.rule));
   const unknown = findings.filter(f => f.level === 'unknown');
-  return el('details.checks', {}, el('summary', {}, shape(ok.length === rules.size ? 's-ok' : 's-wait'),
-    `${ok.length} of ${rules.size} checks passed${unknown.length ? `, ${unknown.length} could not run` : ''}`),
-    el('ul', {}, ok.map(f => el('li', {}, sentence(f.what))), unknown.map(f => el('li', {}, sentence(`${f.rule} ${f.what}`)))));
+  const count = rules.size - new Set(findings.filter(f => f.level !== 'ok').map(f => f.rule)).size; // A rule can have several notes.
+  return el('details.checks', {}, el('summary', {}, shape(count === rules.size ? 's-ok' : 's-wait'),
+    `${count} of ${rules.size} checks passed${unknown.length ? `, ${unknown.length} could not run` : ''}`),
+    el('ul', {}, ok.map(f => el('li', {}, described(f), f.rule === 'verified' && sentence(f.next))), unknown.map(f => el('li', {}, sentence(`${f.rule} ${f.what}`)))));
 }
 
 // ---- The picture ----

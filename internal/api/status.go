@@ -98,6 +98,10 @@ type PeerStatus struct {
 	OnNoQuorum    NoQuorumMode `json:"on_no_quorum,omitempty"`
 	// RepairChannels is the peer's -repair-channels. It is nil if that is unknown.
 	RepairChannels *bool `json:"repair_channels,omitempty"`
+	// Coverage says which nsqds the peer could not repair. It is nil without -repair-channels, or if that is unknown.
+	Coverage *RepairCoverage `json:"coverage,omitempty"`
+	// WaitForCommit is the peer's -wait-for-commit. It is empty if that is unknown.
+	WaitForCommit string `json:"wait_for_commit,omitempty"`
 	// BootstrapExpect is the peer's -bootstrap-expect, which may be outdated if the cluster has been scaled.
 	BootstrapExpect int `json:"bootstrap_expect,omitempty"`
 	// ClockOffsetMS is how far the peer's clock is at least ahead of the reporting peer's, or behind if it is
@@ -156,6 +160,8 @@ type PeerSessions struct {
 	Refused int `json:"refused,omitempty"`
 	// Unverified is sorted with the longest wait first. It is empty unless -wait-for-commit is auto.
 	Unverified []UnverifiedClient `json:"unverified,omitempty"`
+	// Waiting has the other clients that wait for commits, or did so until they were verified. They have no Reason.
+	Waiting []UnverifiedClient `json:"waiting,omitempty"`
 }
 
 // UnverifiedClient is a connected client that waits for each commit, because the peer could not verify that it is an
@@ -164,6 +170,21 @@ type UnverifiedClient struct {
 	Producer registry.ProducerID `json:"producer"`
 	Reason   string              `json:"reason"`    // Reason may quote the client's HTTP response.
 	WaitedMS int64               `json:"waited_ms"` // WaitedMS is its total wait during the initial registration.
+	// Names counts the topics and channels whose commits the client would wait for if it connected again.
+	Names int `json:"names,omitempty"`
+}
+
+// RepairCoverage describes the registered nsqds whose HTTP API a peer has not reached since they connected.
+type RepairCoverage struct {
+	Unchecked   int               `json:"unchecked"`       // Unchecked counts those for which no attempt has finished.
+	Unreachable int               `json:"unreachable"`     // Unreachable counts those whose latest attempt failed.
+	First       []UnreachableNSQD `json:"first,omitempty"` // First lists some of the unreachable ones, sorted by ID.
+}
+
+// UnreachableNSQD is an nsqd whose HTTP API a peer cannot reach.
+type UnreachableNSQD struct {
+	Producer registry.ProducerID `json:"producer"`
+	Reason   string              `json:"reason"` // Reason may quote the HTTP response from the nsqd's source address.
 }
 
 // PeerContact records how long ago the peer with this ID last responded to a status request.

@@ -51,7 +51,9 @@ func eachPeer(check func(Facts, api.PeerStatus, reportFunc)) func(Facts, reportF
 }
 
 // Check runs all rules. Every rule contributes at least one finding.
-func Check(f Facts) api.Check {
+func Check(f Facts) api.Check { return runRules(f, rules) }
+
+func runRules(f Facts, rules []rule) api.Check {
 	c := api.Check{SeenBy: f.Status.SeenBy, Status: f.Status.Sentence}
 	for _, r := range rules {
 		before := len(c.Findings)
@@ -116,7 +118,7 @@ func RedactCheck(c api.Check) api.Check {
 	replaced := map[string]bool{}
 	for _, f := range c.Findings {
 		i := slices.IndexFunc(rules, func(r rule) bool { return r.name == f.Rule && r.redacted != "" })
-		if i < 0 || f.What == rules[i].passed || f.Level == api.LevelUnknown {
+		if i < 0 || f.What == rules[i].passed || f.What == repairOff || f.Level == api.LevelUnknown {
 			redacted.Add(f)
 		} else if !replaced[f.Rule] {
 			replaced[f.Rule] = true
@@ -139,6 +141,7 @@ func RedactStatus(s api.Status) api.Status {
 	for i := range s.Peers {
 		p := &s.Peers[i]
 		p.Shared, p.WithoutChannels, p.Missing, p.Unverified = []api.SharedAddress{}, nil, nil, nil
+		p.Waiting, p.Coverage = nil, nil
 	}
 	return s
 }

@@ -21,7 +21,6 @@ const (
 	certificateCrit = 7 * 24 * time.Hour
 	limitWarnShare  = 0.8
 	maxPendingAge   = 10 * time.Second
-	unverifiedWarn  = time.Second
 	slowWritesWarn  = 3 // A single slow write may only mean that the whole host paused.
 )
 
@@ -104,11 +103,8 @@ var rules = []rule{
 		passed:   "channel repair has left no topic paused",
 		redacted: "lookupd may have paused a topic to create channels, and cannot undo that yet",
 	},
-	{
-		name: "verified", run: checkUnverified, lacks: lacksPeers,
-		passed:   "no nsqd registers name by name because its HTTP port cannot be verified",
-		redacted: "a client registers name by name, because it cannot be verified as an nsqd",
-	},
+	verifiedRule,
+	coverageRule,
 	{
 		name: "drained", run: checkDrained, lacks: lacksQuorum, readsRegistry: true,
 		passed: "no drained nsqd is still connected", redacted: "a drained nsqd is still connected",
@@ -540,43 +536,6 @@ func checkChannels(f Facts, report reportFunc) {
 		}
 		report(finding)
 	}
-}
-
-// checkUnverified reports the client that has waited longest, because one firewall usually affects all nsqds. Scripts
-// are legitimate clients that cannot be verified, so the finding is only a note unless the wait was long.
-func checkUnverified(f Facts, report reportFunc) {
-	var worst api.UnverifiedClient
-	var peer string
-	clients := map[registry.ProducerID]bool{}
-	for _, p := range f.Status.Peers {
-		for _, c := range p.Unverified {
-			if len(clients) == 0 || c.WaitedMS > worst.WaitedMS {
-				worst, peer = c, p.Name
-			}
-			clients[c.Producer] = true
-		}
-	}
-	if len(clients) == 0 {
-		return
-	}
-	finding := api.Finding{
-		Level: api.LevelOK, Subject: string(worst.Producer),
-		What: fmt.Sprintf("%s registers name by name, because %s cannot verify that it is an nsqd (%s)",
-			worst.Producer, peer, worst.Reason),
-		Impact: "until an nsqd has registered all its names, it creates new topics without their channels",
-		Next: "if it is an nsqd, open its HTTP port to the peers; they verify it again when it reconnects. " +
-			"Or start the peers with -wait-for-commit=never, which ends the wait but allows no channel repair",
-	}
-	if waited := fromMillis(worst.WaitedMS); waited >= unverifiedWarn {
-		finding.Level = api.LevelWarn
-		finding.What += fmt.Sprintf("; its initial registration waited for %v", waited.Round(100*time.Millisecond))
-	} else if lacksPeers(&f.Status) != "" {
-		return // A note would count as a pass, although a peer that is down may have a client that waited long.
-	}
-	if others := len(clients) - 1; others > 0 { // Each peer lists only some of its clients.
-		finding.What += "; verification also failed for at least " + text.Plural(others, "other client")
-	}
-	report(finding)
 }
 
 func checkDrained(f Facts, report reportFunc) {

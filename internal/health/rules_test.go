@@ -263,49 +263,6 @@ func TestRulesIgnoreHarmlessStates(t *testing.T) {
 	}
 }
 
-func TestUnverifiedClients(t *testing.T) {
-	client := func(id registry.ProducerID, waitedMS int64) api.UnverifiedClient {
-		return api.UnverifiedClient{Producer: id, Reason: "timeout", WaitedMS: waitedMS}
-	}
-	const because = " registers name by name, because b cannot verify that it is an nsqd (timeout)"
-	for name, test := range map[string]struct {
-		atA, atB []api.UnverifiedClient
-		level    api.Level
-		what     string
-	}{
-		"no wait": {nil, []api.UnverifiedClient{client("n1:4150", 0)}, api.LevelOK, "n1:4150" + because},
-		"short waits": {
-			[]api.UnverifiedClient{client("n1:4150", 5)},
-			[]api.UnverifiedClient{client("n1:4150", 999)},
-			api.LevelOK, "n1:4150" + because,
-		},
-		"long wait": {
-			[]api.UnverifiedClient{client("n1:4150", 5), client("n2:4150", 4)},
-			[]api.UnverifiedClient{client("n2:4150", 1000), client("n3:4150", 3)},
-			api.LevelWarn, "n2:4150" + because +
-				"; its initial registration waited for 1s; verification also failed for at least 2 other clients",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := healthyStatus()
-			s.Peers[0].Unverified, s.Peers[1].Unverified = test.atA, test.atB
-			c := checkStatus(s)
-			if redacted := health.RedactCheck(c); c.Level != test.level || redacted.Level != test.level {
-				t.Errorf("got level %s, and %s if redacted; want %s", c.Level, redacted.Level, test.level)
-			}
-			found := slices.DeleteFunc(c.Findings, func(f api.Finding) bool { return f.Rule != "verified" })
-			if len(found) != 1 || found[0].What != test.what {
-				t.Fatalf("got %+v, want one finding %q", found, test.what)
-			}
-			for _, remedy := range []string{"open its HTTP port", "-wait-for-commit=never"} {
-				if !strings.Contains(found[0].Next, remedy) {
-					t.Errorf("%q lacks %q", found[0].Next, remedy)
-				}
-			}
-		})
-	}
-}
-
 func TestSharedAddressIsReportedOnce(t *testing.T) {
 	s := healthyStatus()
 	shared := []api.SharedAddress{{Producer: "n1:4150", First: "h1", Second: "h2"}}

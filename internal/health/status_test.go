@@ -16,6 +16,7 @@ func healthyStatus() *api.Status {
 		s.Peers = append(s.Peers, api.PeerStatus{
 			Name: name, ID: registry.NodeID(name + "-1"), Role: api.RoleVoter, Health: api.HealthOK, Version: "0.1.0",
 			Serving: new(true), DiskLow: new(false), FreeDisk: 1 << 30, UptimeMS: 60_000,
+			WaitForCommit: "auto", Coverage: &api.RepairCoverage{},
 			Contacts: []api.PeerContact{{ID: "a-1"}, {ID: "b-1"}, {ID: "c-1"}},
 		})
 	}

@@ -1,0 +1,118 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// CoverageInterval is the time between two calls of Coverage.Poll.
+const CoverageInterval = time.Second
+
+const (
+	locateTimeout    = 2 * time.Second
+	maxLocateBackoff = 30 * time.Second
+)
+
+// Coverage finds the nsqds that this peer could not repair if it became the leader. For an nsqd that is connected here
+// it uses the result of the verification. It locates any other nsqd itself, until that succeeds once, so an idle fleet
+// causes no requests. It is safe for concurrent use.
+type Coverage struct {
+	View   func(func(*store.View) error) error
+	Locate func(context.Context, registry.ProducerInfo) (address string, err error)
+	// Verification returns the latest result for an nsqd that is connected to this peer, if there is one.
+	Verification func(registry.ProducerID) (known bool, err error)
+
+	mu    sync.Mutex
+	index uint64 // index is the log index at which nsqds was read.
+	// nsqds has the source address in its key, so an nsqd that reconnects is checked again.
+	nsqds map[registry.ProducerInfo]*reachability
+}
+
+type reachability struct {
+	reached bool
+	err     error // err is nil if the nsqd was reached, or if no attempt has finished.
+	backoff time.Duration
+	retryAt time.Time
+}
+
+// Poll locates the nsqds for which an attempt is due. Calls must not overlap.
+func (c *Coverage) Poll(ctx context.Context) {
+	var due []registry.ProducerInfo
+	c.mu.Lock()
+	_ = c.refreshLocked() // The view fails only during shutdown.
+	for nsqd, r := range c.nsqds {
+		if !r.reached && !time.Now().Before(r.retryAt) {
+			due = append(due, nsqd)
+		}
+	}
+	c.mu.Unlock()
+	nsqapi.Map(due, func(nsqd registry.ProducerInfo) (string, error) {
+		ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+		defer cancel()
+		address, err := c.Locate(ctx, nsqd)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if r := c.nsqds[nsqd]; r != nil && !r.reached {
+			r.backoff = min(max(2*r.backoff, CoverageInterval), maxLocateBackoff)
+			r.reached, r.err, r.retryAt = err == nil, err, time.Now().Add(r.backoff)
+		}
+		return address, err
+	})
+}
+
+// Report returns the current coverage, with at most limit nsqds listed. It returns nil during shutdown.
+func (c *Coverage) Report(limit int) *api.RepairCoverage {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.refreshLocked() != nil {
+		return nil
+	}
+	var report api.RepairCoverage
+	for nsqd, r := range c.nsqds {
+		if r.err != nil {
+			report.First = append(report.First, api.UnreachableNSQD{Producer: nsqd.ID(), Reason: r.err.Error()})
+		} else if !r.reached {
+			report.Unchecked++
+		}
+	}
+	slices.SortFunc(report.First, func(a, b api.UnreachableNSQD) int { return cmp.Compare(a.Producer, b.Producer) })
+	report.Unreachable = len(report.First)
+	report.First = report.First[:min(report.Unreachable, limit)]
+	return &report
+}
+
+// refreshLocked reads the nsqds that are not silent from the registry, and adopts the results of their verification.
+func (c *Coverage) refreshLocked() error {
+	err := c.View(func(v *store.View) error {
+		index, _ := v.Applied()
+		if index == c.index {
+			return nil
+		}
+		nsqds := make(map[registry.ProducerInfo]*reachability, len(c.nsqds))
+		v.ProducersAfter("", "", func(nsqd registry.ProducerInfo, sessions []registry.SessionState) bool {
+			if slices.ContainsFunc(sessions, func(s registry.SessionState) bool { return !s.Suspended }) {
+				nsqds[nsqd] = cmp.Or(c.nsqds[nsqd], &reachability{})
+			}
+			return true
+		})
+		c.index, c.nsqds = index, nsqds
+		return nil
+	})
+	for nsqd, r := range c.nsqds {
+		if r.reached {
+			continue
+		}
+		if known, err := c.Verification(nsqd.ID()); known { // The session does the retries while it lasts.
+			r.reached, r.err, r.retryAt = err == nil, err, time.Now().Add(maxLocateBackoff)
+		}
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package health_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/registry"
+)
+
+func TestUnprotectedNSQDs(t *testing.T) {
+	type peers = []api.PeerStatus
+	client := func(reason string, waitedMS int64, names int) []api.UnverifiedClient {
+		return []api.UnverifiedClient{{Producer: "nsqd0:4150", Reason: reason, WaitedMS: waitedMS, Names: names}}
+	}
+	unreachable := func(listed, count int) *api.RepairCoverage {
+		c := &api.RepairCoverage{Unreachable: count}
+		for i := range listed {
+			id := registry.ProducerID(fmt.Sprintf("nsqd%d:4150", i))
+			c.First = append(c.First, api.UnreachableNSQD{Producer: id, Reason: "timeout"})
+		}
+		return c
+	}
+	const never = "-wait-for-commit=never"
+	for name, tt := range map[string]struct {
+		change func(peers)
+		rule   string
+		level  api.Level
+		want   []string
+	}{
+		"short wait": {
+			func(p peers) { p[1].Unverified = client("timeout", 999, 999) }, "verified", api.LevelOK,
+			[]string{"nsqd0:4150", "b cannot verify that it is an nsqd (timeout)", never, "open its HTTP port"},
+		},
+		"waits add up": {
+			func(p peers) { p[0].Unverified, p[1].Unverified = client("timeout", 500, 1), client("timeout", 500, 1) },
+			"verified", api.LevelWarn,
+			[]string{"nsqd0:4150", "waited for 1s", never},
+		},
+		"grown since its start": {
+			func(p peers) { p[0].Unverified, p[1].Unverified = client("timeout", 0, 500), client("timeout", 0, 500) },
+			"verified", api.LevelWarn,
+			[]string{"nsqd0:4150", "1000 commits", never},
+		},
+		"always": {
+			func(p peers) { p[0].WaitForCommit, p[0].Waiting = "always", client("", 1000, 1) },
+			"verified", api.LevelWarn,
+			[]string{"nsqd0:4150", "a has -wait-for-commit=always", never},
+		},
+		"verified late": {
+			func(p peers) { p[0].Waiting = client("", 1000, 0) },
+			"verified", api.LevelWarn,
+			[]string{"nsqd0:4150", "when it connected", never},
+		},
+		"a note hides no missing report": {
+			func(p peers) { p[0].WaitForCommit, p[1].Unverified = "", client("timeout", 0, 0) },
+			"verified", api.LevelUnknown,
+			[]string{"not reported by a"},
+		},
+		"a follower cannot reach it": {
+			func(p peers) { p[2].Coverage = unreachable(1, 1) },
+			"coverage", api.LevelWarn,
+			[]string{"nsqd0:4150", "from c,", "(timeout)", "-broadcast-http-port"},
+		},
+		"a non-voter cannot reach it": {
+			func(p peers) { p[2].Role, p[2].Coverage = api.RoleNonVoter, unreachable(1, 1) },
+			"coverage", api.LevelOK,
+			[]string{"every voter"},
+		},
+		"many nsqds": {
+			func(p peers) { p[2].Coverage = unreachable(5, 12) }, "coverage", api.LevelWarn,
+			[]string{"nsqd0:", "nsqd1:", "nsqd2:", "nsqd3:", "nsqd4:", "7 more nsqds"},
+		},
+		"not tried yet": {
+			func(p peers) { p[0].Coverage.Unchecked = 1 }, "coverage", api.LevelUnknown, []string{"yet by a"},
+		},
+		"earlier release": {
+			func(p peers) { p[0].Coverage = nil }, "coverage", api.LevelUnknown, []string{"not reported by a"},
+		},
+		"repair is off": {
+			func(p peers) {
+				for i := range p {
+					p[i].RepairChannels, p[i].Coverage = new(false), nil
+				}
+			},
+			"coverage", api.LevelOK,
+			[]string{"-repair-channels is off"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := healthyStatus()
+			tt.change(s.Peers)
+			c := checkStatus(s)
+			redacted := health.RedactCheck(c)
+			public, err := json.Marshal([]any{redacted, health.RedactStatus(*s)})
+			if err != nil || redacted.Level != c.Level || strings.Contains(string(public), ":4150") {
+				t.Errorf("without a token, got %s, %v; want the level %s and no nsqd", public, err, c.Level)
+			}
+			found := slices.DeleteFunc(c.Findings, func(f api.Finding) bool { return f.Rule != tt.rule })
+			for _, want := range tt.want {
+				if found[0].Level != tt.level || !strings.Contains(fmt.Sprint(found), want) {
+					t.Errorf("got %+v, want %s with %q", found, tt.level, want)
+				}
+			}
+		})
+	}
+}
