@@ -16,26 +16,15 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
 )
 
-const (
-	noQuorumChoice = `
-By default (-on-no-quorum=error), lookups fail while a majority of the peers is down: consumers keep their
-connections, but find no new nsqds. Start the peers with -on-no-quorum=stale if any surviving peer should keep
-serving lookups, as one nsqlookupd does, with responses that may be out of date.
-`
-	repairChoice = `
-An nsqd that gets a message while it is starting can create the topic without its channels, which then miss
-messages. Start the peers with -repair-channels to have lookupd create them. That protects a topic once all its
-consumers use only lookupd.
-`
-	afterCutover = "The nsqds use lookupd alone. You can stop the nsqlookupds once no consumer asks them. " +
-		"To go back: lookupctl migrate rollback"
-)
+const afterCutover = "The nsqds use lookupd alone. You can stop the nsqlookupds once no consumer asks them. " +
+	"To go back: lookupctl migrate rollback"
 
 // migrateCommand holds the flags of the migrate commands, and the migration that they run.
 type migrateCommand struct {
@@ -129,6 +118,10 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	if err := c.save(ctx); err != nil {
 		return err
 	}
+	status, _, err := c.lookupd.Status(ctx)
+	if err != nil {
+		return err
+	}
 	nsqds := "no nsqd"
 	if len(s.NSQDs) > 0 {
 		nsqds = text.Plural(len(s.NSQDs), "nsqd") + " (" + text.List(s.NSQDs) + ")"
@@ -137,7 +130,11 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	c.out.Linef("add      connects %s to %s as well", nsqds, text.List(s.Peers))
 	c.out.Linef("verify   compares %s", text.Plural(s.Topics, "topic"))
 	c.out.Linef("cutover  disconnects the nsqds from %s\n%s", text.List(c.migration.FromTCP),
-		noQuorumChoice+repairChoice)
+		migrate.Advice(status.Peers))
+	if len(s.NSQDs) > 0 {
+		c.out.Linef("Whether the peers reach the nsqds is unknown until add has connected them. verify reports it.")
+	}
+	c.warnOfUnprotected(ctx)
 	return c.out.Messagef("Nothing is changed yet. %s has the plan. Next: lookupctl migrate import", c.migration.File)
 }
 
@@ -161,7 +158,11 @@ func (c *migrateCommand) add(ctx context.Context) error {
 		return err
 	}
 	done := fmt.Sprintf("lookupd knows all nsqds: %d. Next: lookupctl migrate verify", len(c.migration.NSQDs))
-	return c.apply(ctx, s, done)
+	if err := c.apply(ctx, s, done); err != nil {
+		return err
+	}
+	c.warnOfUnprotected(ctx)
+	return nil
 }
 
 func (c *migrateCommand) verify(ctx context.Context) error {
@@ -169,6 +170,7 @@ func (c *migrateCommand) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfUnprotected(ctx)
 	if c.migration.IsCutOver(ctx) {
 		return c.out.Messagef(afterCutover)
 	}
@@ -186,8 +188,28 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfUnprotected(ctx)
 	c.warnOfConsumers(ctx)
 	return c.apply(ctx, s, afterCutover)
+}
+
+// warnOfUnprotected names the nsqds that wait for commits, or that channel repair does not cover.
+func (c *migrateCommand) warnOfUnprotected(ctx context.Context) {
+	status, _, err := c.lookupd.Status(ctx)
+	if err != nil {
+		c.out.Notef("Cannot tell whether the peers reach all nsqds: %v", err)
+		return
+	}
+	for _, f := range health.Unprotected(status) {
+		if f.Level == api.LevelUnknown {
+			c.out.NoteOnce(f.What, fmt.Sprintf("Cannot tell whether the peers reach all nsqds (%s).", f.What))
+			continue
+		}
+		c.out.Notef("Warning: %s", f.What)
+		if f.Next != "" {
+			c.out.NoteOnce(f.Next, "  -> "+f.Next)
+		}
+	}
 }
 
 // warnOfConsumers lists the consumers that seem to use only the nsqlookupds. It does not stop the cutover, because

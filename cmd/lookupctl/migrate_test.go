@@ -111,3 +111,46 @@ func TestMigratePlanPresentsNoQuorumChoice(t *testing.T) {
 		t.Error(out, stderr)
 	}
 }
+
+func TestMigratePlanAdvisesOnlyMissingSettings(t *testing.T) {
+	t.Parallel()
+	old, current, file := newMigration(t)
+	peer := func(name, wait string) api.PeerStatus {
+		return api.PeerStatus{
+			Name: name, Role: api.RoleVoter, Health: api.HealthOK, TCPAddress: "127.0.0.1:1",
+			OnNoQuorum: api.NoQuorumStale, RepairChannels: new(true), WaitForCommit: wait,
+		}
+	}
+	peers := []api.PeerStatus{peer("a", "never"), peer("b", "auto"), peer("c", "")}
+	current.responses["GET /v1/status"] = api.Status{Peers: peers}
+	_, out, stderr := call(t, nil, "migrate", "plan", "--file", file, "--from", old.address, "--from-tcp", "old1")
+	for part, want := range map[string]bool{
+		"-on-no-quorum": false, "-repair-channels": false, "-wait-for-commit=never": true,
+		"Not set on: b\nUnknown for: c\n": true,
+	} {
+		if strings.Contains(out, part) != want {
+			t.Errorf("want %q to appear = %t:\n%s%s", part, want, out, stderr)
+		}
+	}
+}
+
+func TestMigrateNamesUnprotectedNSQDs(t *testing.T) {
+	t.Parallel()
+	old, current, file := newMigration(t)
+	old.responses["GET /topics"] = []byte(`{"topics":[]}`)
+	current.responses["GET /v1/producers?limit=1000&state=open"] = api.ProducersPage{}
+	peer := api.PeerStatus{
+		Name: "a", Role: api.RoleLeader, Health: api.HealthOK, TCPAddress: "127.0.0.1:1", WaitForCommit: "auto",
+		Coverage: &api.RepairCoverage{Unreachable: 1, First: []api.UnreachableNSQD{{Producer: "hidden:4150"}}},
+	}
+	peer.Unverified = []api.UnverifiedClient{{Producer: "slow:4150", Reason: "timeout"}}
+	current.responses["GET /v1/status"] = api.Status{State: api.StateHealthy, Peers: []api.PeerStatus{peer}}
+	for _, step := range []string{"add", "verify", "cutover"} {
+		code, _, stderr := call(t, nil, "migrate", step, "--file", file)
+		for _, want := range []string{"hidden:4150", "-broadcast-http-port", "slow:4150", "-wait-for-commit=never"} {
+			if code != exitOK || !strings.Contains(stderr, want) {
+				t.Errorf("%s: exit code %d, want %q in: %s", step, code, want, stderr)
+			}
+		}
+	}
+}
