@@ -63,7 +63,7 @@ func TestHelmValues(t *testing.T) {
 	other := render(t, "fullnameOverride=my-{{ .Release.Name }}", "replicaCount=5", "resources.limits.memory=1.5Gi", "existingSecret=mine",
 		"extraArgs={-log-level=debug}", "persistence.size=8Gi", "persistence.storageClass=fast", "nodeSelector.disk=ssd",
 		"service.type=LoadBalancer", "service.annotations.a=b", "serviceAccountName=account", "onNoQuorum=stale",
-		"repairChannels=true",
+		"repairChannels=true", "waitForCommit=never",
 		"extraEnv[0].name=GOGC", "extraEnv[0].value=fifty", "extraVolumes[0].name=http", "extraVolumes[0].secret.secretName=http",
 		"extraVolumeMounts[0].name=http", "extraVolumeMounts[0].mountPath=/http",
 		"metrics.serviceMonitor.enabled=true", "metrics.serviceMonitor.labels.release=prometheus",
@@ -91,6 +91,7 @@ func TestHelmValues(t *testing.T) {
 		"Secret":         pod.Volumes[0].Secret.SecretName == "mine",
 		"extraArgs":      slices.Contains(pod.Containers[0].Command, "-log-level=debug"),
 		"onNoQuorum":     slices.Contains(pod.Containers[0].Command, "-on-no-quorum=stale"),
+		"waitForCommit":  slices.Contains(pod.Containers[0].Command, "-wait-for-commit=never"),
 		"repairChannels": slices.Contains(pod.Containers[0].Command, "-repair-channels"),
 		"extraEnv":       env(pod.Containers[0], "GOGC") == "fifty",
 		"extraVolumes":   pod.Volumes[1].Secret.SecretName == "http" && pod.Containers[0].VolumeMounts[2].MountPath == "/http",
@@ -143,6 +144,7 @@ func TestHelmRefuses(t *testing.T) {
 		"persistence.enabled=false": "/persistence/enabled'", "podManagementPolicy=OrderedReady": "/podManagementPolicy'",
 		"metrics.serviceMonitor.enabled=yes": "/metrics/serviceMonitor/enabled'", "service.type=Headless": "/service/type'",
 		"onNoQuorum=guess": "/onNoQuorum'", "repairChannels=yes": "/repairChannels'",
+		"waitForCommit=no": "/waitForCommit'",
 	}
 	for value := range bad {
 		args = append(args, "--set", value)

@@ -21,6 +21,10 @@ replicaCount: 3
 # that are not connected to it.
 onNoQuorum:
 
+# Set this to "never" in a new cluster. With "auto", the default, an nsqd whose HTTP port the peers
+# cannot reach waits for a commit for each name when it starts. With "always", every nsqd does.
+waitForCommit:
+
 # Create a topic's channels on an nsqd that registers it without them, so that no channel misses a
 # new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
 repairChannels: false

@@ -53,6 +53,9 @@ spec:
             {{- with .Values.onNoQuorum }}
             - -on-no-quorum={{ . }}
             {{- end }}
+            {{- with .Values.waitForCommit }}
+            - -wait-for-commit={{ . }}
+            {{- end }}
             {{- if .Values.repairChannels }}
             - -repair-channels
             {{- end }}

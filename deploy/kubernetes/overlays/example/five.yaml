@@ -19,3 +19,5 @@ data:
   LOOKUPD_BOOTSTRAP_EXPECT: "5"
   # A new peer joins no cluster of another name, even if both use one Secret.
   LOOKUPD_CLUSTER_NAME: nsq/lookupd
+  # No nsqd waits for commits when it starts, even if the peers cannot reach its HTTP port.
+  LOOKUPD_WAIT_FOR_COMMIT: never
