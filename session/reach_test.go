@@ -65,9 +65,11 @@ func TestRetriesEndWithTheConnection(t *testing.T) {
 func TestAnnouncedAddressAloneReplacesNoConnection(t *testing.T) {
 	for what, tt := range map[string]struct {
 		atSource, restarted, refusedAtFirst bool
+		mode                                session.WaitMode
 		replaced                            bool
 	}{
 		"another client claims the address": {},
+		"the same, and no client waits":     {mode: session.WaitNever},
 		"the source address responds later": {atSource: true, replaced: true},
 		"the nsqd has restarted":            {restarted: true, replaced: true},
 		"a retry shows the restart":         {restarted: true, refusedAtFirst: true, replaced: true},
@@ -78,7 +80,7 @@ func TestAnnouncedAddressAloneReplacesNoConnection(t *testing.T) {
 				if tt.atSource {
 					port.delay = 10 * time.Millisecond
 				}
-				m := startManager(t, session.Config{Cluster: f, Verifier: port})
+				m := startManager(t, session.Config{Cluster: f, Verifier: port, WaitForCommit: tt.mode})
 				old := openSession(t, m, "h")
 				accept(t, old, name{"old", ""})
 				if time.Sleep(5 * time.Second); tt.restarted {

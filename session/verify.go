@@ -38,7 +38,7 @@ const (
 type verification struct {
 	// isNSQD is set if the client is treated as an nsqd. That may only mean that the nsqd exists that it claims to be.
 	isNSQD bool
-	// ownsAddress is set if the client is also taken to be that nsqd, so that it may replace other connections.
+	// ownsAddress is set if the client has connected from the host of that nsqd, so it may replace connections.
 	ownsAddress bool
 	// startTime is when the client's process started, or 0. Only the first attempt sets it: by the time of a retry the
 	// connection may be half open, and the response may come from a later process.
@@ -57,7 +57,6 @@ type verification struct {
 func (c *Connection) startVerificationLocked() *batch {
 	if c.m.cfg.WaitForCommit == WaitNever {
 		c.trustLocked()
-		c.ownsAddress = true
 	}
 	if c.m.cfg.Verifier == nil {
 		return c.s.scheduleLocked(immediately)
@@ -102,7 +101,7 @@ func (c *Connection) verify(id registry.SessionID) {
 	}
 	if err == nil {
 		c.trustLocked()
-		c.seenStartTime, c.ownsAddress = startTime, c.ownsAddress || atSource
+		c.seenStartTime, c.ownsAddress = startTime, atSource
 		if !isRetry {
 			c.startTime = startTime
 		}
@@ -154,7 +153,10 @@ func (m *Manager) probe(fn func(context.Context) error) error {
 // supersedes reports whether c is evidence against an older connection. A later start time is, whoever the client may
 // be: the nsqd itself has reported that the process of the older connection has exited.
 func (c *Connection) supersedes(older *Connection) bool {
-	return c.ownsAddress || older.seenStartTime != 0 && older.seenStartTime < c.seenStartTime
+	if older.seenStartTime == 0 { // WaitNever also serves nsqds behind a firewall, for which there is no evidence.
+		return c.ownsAddress || c.m.cfg.WaitForCommit == WaitNever
+	}
+	return c.ownsAddress || older.seenStartTime < c.seenStartTime
 }
 
 // trustLocked treats the client as an nsqd.
