@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +18,6 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -55,18 +53,12 @@ func (w *world) mustShell(commands string) (out string) {
 // nsqlookupd starts an nsqlookupd 1.3.0 of its own process.
 func (w *world) nsqlookupd(name string) (p *supervisor.Process, tcp, http string) {
 	w.t.Helper()
-	ports, err := testutil.FreePorts(2)
+	l, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{Name: name, Path: binaries.nsqlookupd, Dir: w.dir})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	tcp, http = supervisor.Address(ports[0]), supervisor.Address(ports[1])
-	p = w.NewProcess(supervisor.Spec{
-		Name: name, Path: binaries.nsqlookupd, Log: filepath.Join(w.dir, name+".log"),
-		Args:  []string{"-tcp-address", tcp, "-http-address", http, "-broadcast-address", supervisor.Loopback},
-		Ready: func(ctx context.Context) error { return supervisor.WantOK(ctx, "http://"+http+"/ping") },
-	})
-	w.start(p)
-	return p, tcp, http
+	w.start(l)
+	return l.Process, l.TCPAddress, l.HTTPAddress
 }
 
 // publishSteadily publishes to each nsqd, over a connection that stays open, until stop is called.

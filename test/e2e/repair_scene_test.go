@@ -18,8 +18,6 @@ import (
 	"testing"
 	"time"
 
-	nsq "github.com/nsqio/go-nsq"
-
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
@@ -173,12 +171,7 @@ func subscribeAll(t *testing.T, topic string, lookupds ...string) (waitForBacklo
 	t.Helper()
 	consumers := make([]*lab.Consumer, len(repairedChannels))
 	for i, channel := range repairedChannels {
-		consumers[i] = newConsumer(t, lab.ConsumerConfig{
-			Topic: topic, Channel: channel,
-			Configure: func(c *nsq.Config) {
-				c.TlsV1, c.TlsConfig = true, &tls.Config{InsecureSkipVerify: true} // An nsqd without TLS declines.
-			},
-		})
+		consumers[i] = newConsumer(t, lab.ConsumerConfig{Topic: topic, Channel: channel})
 		must(t, discovery.Connect(consumers[i].Consumer, topic, lookupds...))
 	}
 	return func() {

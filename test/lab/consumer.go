@@ -2,6 +2,7 @@ package lab
 
 import (
 	"cmp"
+	"crypto/tls"
 	"fmt"
 	"sync"
 	"time"
@@ -34,6 +35,8 @@ func NewConsumer(cfg ConsumerConfig) (*Consumer, error) {
 	config := nsq.NewConfig()
 	config.LookupdPollInterval = cmp.Or(cfg.PollInterval, 5*time.Minute)
 	config.MaxInFlight = 20_000 // With less, go-nsq may leave a new connection without messages for 5 s.
+	// An nsqd without a certificate declines TLS.
+	config.TlsV1, config.TlsConfig = true, &tls.Config{InsecureSkipVerify: true}
 	if cfg.Configure != nil {
 		cfg.Configure(config)
 	}

@@ -6,10 +6,11 @@
 // each a network namespace with a link to a switch for peers and one to a switch
 // for clients, and rules that lose, refuse or slow what goes between them. The
 // process itself sits on the clients' switch. Nothing of it is seen outside of
-// the process and its children, and all of it ends with them.
+// the process and its children, and all of it ends with them. Fleet adds latency
+// to that network, and real nsqds behind NAT, with TLS or with changing addresses.
 //
-// The network needs Linux, root and the programs unshare, nsenter, mount, ip, tc
-// and iptables; Missing says what a machine lacks.
+// The network needs Linux, root and the programs unshare, nsenter, mount, hostname,
+// ip, tc and iptables; Missing says what a machine lacks.
 //
 // Invariants:
 //   - Nothing is set up but in a process that was started, or replaced itself,

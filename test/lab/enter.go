@@ -29,19 +29,20 @@ const commandTimeout = 30 * time.Second
 // and otherwise an ErrMissing that says what it lacks. It tries it out, in a
 // process of its own.
 func Missing() error {
-	for _, program := range []string{"unshare", "nsenter", "mount", "ip", "tc", "iptables"} {
+	for _, program := range []string{"unshare", "nsenter", "mount", "hostname", "ip", "tc", "iptables"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return fmt.Errorf("%w: the program %s is not there", ErrMissing, program)
 		}
 	}
 	const try = `mount -t tmpfs none /run && ip link add name sw0 type bridge &&
-		ip link add name v0 type veth peer name v1 &&
+		ip link add name v0 type veth peer name v1 && ip tuntap add dev t0 mode tap &&
+		iptables -w -t nat -A POSTROUTING -j SNAT --to 127.0.0.1 &&
 		iptables -w -I INPUT -m statistic --mode random --probability 0.3 -m comment --comment x -j DROP &&
 		iptables -w -I INPUT -p tcp -j REJECT --reject-with tcp-reset &&
 		tc qdisc add dev v0 root tbf rate 1mbit burst 16kbit latency 400ms`
 	wrap := Wrap()
 	if err := run(wrap[0], append(wrap[1:], "sh", "-c", try)...); err != nil {
-		return fmt.Errorf("%w: needs root, and namespaces with bridges, veth, iptables and tbf: %w", ErrMissing, err)
+		return fmt.Errorf("%w: needs root and namespaces with bridge, veth, tun, iptables and tbf: %w", ErrMissing, err)
 	}
 	return nil
 }

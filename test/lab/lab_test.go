@@ -94,6 +94,7 @@ const (
 const (
 	modeEnv, addressEnv    = "LAB_TEST_MODE", "LAB_TEST_ADDRESS"
 	modeListen, modeDial   = "listen", "dial"
+	modeRoundTrip          = "round trip"
 	dialTimeout, sentBytes = 2 * time.Second, 128 << 10
 )
 
@@ -104,6 +105,8 @@ func TestMain(m *testing.M) {
 		err = listen(address)
 	case modeDial:
 		err = dial(address)
+	case modeRoundTrip:
+		err = printRoundTrip(address)
 	default:
 		os.Exit(m.Run())
 	}

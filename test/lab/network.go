@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 )
 
 // A Switch joins one link of each host.
@@ -20,15 +21,17 @@ const (
 // Address is the process's own, on the clients' switch.
 const Address = "10.88.2.254"
 
-// maxHosts is bound by the addresses.
-const maxHosts = 250
+// maxAddresses is how many addresses a switch has for hosts.
+const maxAddresses = 250
 
 // Network is the network of this process.
 type Network struct {
-	mu    sync.Mutex
-	hosts []*Host
-	rules []*Rule // those in force
-	made  int     // rules ever made, for their names
+	mu        sync.Mutex
+	hosts     []*Host
+	rules     []*Rule         // those in force
+	addresses int             // addresses is how many have been assigned.
+	delays    []time.Duration // New hosts get these in turn.
+	made      int             // rules ever made, for their names
 }
 
 // New sets up the network of a process that is inside: two switches, no host.
@@ -48,6 +51,8 @@ func New() (*Network, error) {
 			[]string{"ip", "link", "set", "dev", string(s), "addrgenmode", "none"},
 			[]string{"ip", "link", "set", "dev", string(s), "up"})
 	}
+	// By default a bridge takes the lowest MAC address of its ports, so a new host could invalidate all ARP caches.
+	commands = append(commands, []string{"ip", "link", "set", "dev", string(Clients), "address", "02:00:00:00:00:01"})
 	commands = append(commands, []string{"ip", "addr", "add", Address + "/24", "dev", string(Clients)})
 	if err := runAll(commands); err != nil {
 		return nil, fmt.Errorf("set up network: %w", err)
@@ -68,6 +73,8 @@ func runAll(commands [][]string) error {
 type Host struct {
 	Name         string // at most 7 letters: it is part of the links' names
 	Peer, Client string // its addresses on the two switches
+	// Delay is added to each packet that the host sends. It is zero unless the network has a Fleet.
+	Delay time.Duration
 
 	network *Network
 }
@@ -78,13 +85,15 @@ func (n *Network) AddHost(name string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("add host %q: %w", name, err)
 	}
-	commands := [][]string{
-		{"ip", "netns", "add", name},
-		{"ip", "-n", name, "link", "set", "dev", "lo", "up"},
+	if err := run("ip", "netns", "add", name); err != nil {
+		return nil, fmt.Errorf("add host %q: %w", name, err)
 	}
+	commands := [][]string{{"ip", "-n", name, "link", "set", "dev", "lo", "up"}}
 	for s, address := range map[Switch]string{Peers: h.Peer, Clients: h.Client} {
+		if err := h.createLink(s); err != nil {
+			return nil, fmt.Errorf("add host %q: %w", name, err)
+		}
 		commands = append(commands,
-			[]string{"ip", "link", "add", "name", h.port(s), "type", "veth", "peer", "name", string(s), "netns", name},
 			[]string{"ip", "-n", name, "addr", "add", address + "/24", "dev", string(s)},
 			[]string{"ip", "-n", name, "link", "set", "dev", string(s), "up"},
 			[]string{"ip", "link", "set", "dev", h.port(s), "up"},
@@ -103,16 +112,40 @@ func (n *Network) newHost(name string) (*Host, error) {
 	if name == "" || len(name) > longest {
 		return nil, fmt.Errorf("a name has 1 to %d letters", longest)
 	}
-	if len(n.hosts) == maxHosts {
-		return nil, fmt.Errorf("there are %d already", maxHosts)
-	}
 	if slices.ContainsFunc(n.hosts, func(h *Host) bool { return h.Name == name }) {
 		return nil, errors.New("there is one of that name")
 	}
-	number := strconv.Itoa(len(n.hosts) + 1)
+	number, err := n.nextAddressLocked()
+	if err != nil {
+		return nil, err
+	}
 	h := &Host{Name: name, Peer: "10.88.1." + number, Client: "10.88.2." + number, network: n}
+	if len(n.delays) > 0 {
+		h.Delay = n.delays[len(n.hosts)%len(n.delays)]
+	}
 	n.hosts = append(n.hosts, h)
 	return h, nil
+}
+
+// nextAddressLocked returns the last byte of an unused address.
+func (n *Network) nextAddressLocked() (string, error) {
+	if n.addresses == maxAddresses {
+		return "", fmt.Errorf("all %d addresses are in use", maxAddresses)
+	}
+	n.addresses++
+	return strconv.Itoa(n.addresses), nil
+}
+
+// addAddress gives the host another address on the clients' switch. Its connections still come from the first one.
+func (h *Host) addAddress() (string, error) {
+	h.network.mu.Lock()
+	number, err := h.network.nextAddressLocked()
+	h.network.mu.Unlock()
+	if err != nil {
+		return "", err
+	}
+	address := "10.88.2." + number
+	return address, run("ip", "-n", h.Name, "addr", "add", address+"/24", "dev", string(Clients))
 }
 
 // Hosts returns all hosts, in the order in which they were added.
