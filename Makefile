@@ -89,7 +89,7 @@ test-tools:
 test-faults:
 	cd test && $(TEST) -count=1 -p 1 -run '$(FAULTS)' ./proof/fault ./proof/disk
 
-## gate: check that every channel gets its messages while servers and nsqds fail, under a minute; needs root and strace
+## gate: check that every channel gets its messages while servers and nsqds fail, about 2 minutes; needs root and strace
 gate:
 	cd test && $(GO) run ./bench gate $(GATE)
 

@@ -14,7 +14,7 @@ import (
 	"github.com/lookupd/lookupd/test/bench/target"
 )
 
-// gate runs one schedule of faults against nsqlookupd and lookupd at the same time. It fails if lookupd has caused a
+// gate runs each of its scenarios against nsqlookupd and lookupd at the same time. It fails if lookupd has caused a
 // violation. nsqlookupd's figures are only printed.
 func gate(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("bench gate", flag.ContinueOnError)
@@ -44,19 +44,9 @@ func gate(ctx context.Context, args []string) error {
 	}
 	fmt.Println("seed", *seed)
 
-	var results [2][]scenario.Observation
-	var errs [2]error
-	var wg sync.WaitGroup
-	for i, system := range []scenario.System{scenario.NSQLookupd, scenario.Lookupd} {
-		wg.Go(func() {
-			results[i], errs[i] = scenario.Run(ctx, scenario.Job{
-				Scenario: scenario.Gate().Name, System: system, Binaries: binaries, Dir: dir, Seed: *seed,
-			})
-		})
-	}
-	wg.Wait()
-	if err = errors.Join(errs[:]...); err == nil {
-		err = judgeGate(results[0], results[1])
+	for _, s := range scenario.Gate() {
+		job := scenario.Job{Scenario: s.Name, Binaries: binaries, Dir: dir, Seed: *seed}
+		err = errors.Join(err, runGateJob(ctx, job))
 	}
 	if err != nil {
 		return fmt.Errorf("%w; repeat the schedule with make gate GATE=-seed=%d", err, *seed)
@@ -64,14 +54,30 @@ func gate(ctx context.Context, args []string) error {
 	return nil
 }
 
+func runGateJob(ctx context.Context, job scenario.Job) error {
+	var results [2][]scenario.Observation
+	var errs [2]error
+	var wg sync.WaitGroup
+	for i, system := range []scenario.System{scenario.NSQLookupd, scenario.Lookupd} {
+		own := job
+		own.System = system
+		wg.Go(func() { results[i], errs[i] = scenario.Run(ctx, own) })
+	}
+	wg.Wait()
+	if err := errors.Join(errs[:]...); err != nil {
+		return err
+	}
+	return judgeGate(job.Scenario, results[0], results[1])
+}
+
 // judgeGate prints the observations side by side, and returns an error if lookupd has a violation.
-func judgeGate(nsqlookupd, lookupd []scenario.Observation) (err error) {
+func judgeGate(name string, nsqlookupd, lookupd []scenario.Observation) (err error) {
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\tnsqlookupd\tlookupd\t")
+	fmt.Fprintf(w, "\n%s\tnsqlookupd\tlookupd\t\n", name)
 	for i, o := range lookupd {
 		verdict := ""
 		if o.Violation && o.Count > 0 {
-			verdict, err = "FAIL", errors.New("lookupd has failed the delivery gate")
+			verdict, err = "FAIL", fmt.Errorf("%s: lookupd has failed the delivery gate", name)
 		} else if o.Violation {
 			verdict = "ok"
 		}

@@ -7,17 +7,18 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
 // fleetSharedTopics is how many topics a fleet has in all.
 const fleetSharedTopics = 1000
 
-// run starts the nsqds. They stay connected until ctx ends.
-func (f *Fleet) run(ctx context.Context) Result {
+// run starts the nsqds. They stay connected until ctx ends, and count the HTTP requests that they get.
+func (f *Fleet) run(ctx context.Context, requests *atomic.Int64) Result {
 	start := time.Now()
 	tallies := each(f.NSQDs, func(i int, t *tally) {
-		err := f.startNSQD(ctx, i, t)
+		err := f.startNSQD(ctx, i, t, requests)
 		t.add(time.Since(start), err)
 	})
 	return sum(tallies, time.Since(start))
@@ -25,7 +26,7 @@ func (f *Fleet) run(ctx context.Context) Result {
 
 // startNSQD serves /info and greets the servers in turn. Unlike nsqd it does not give up after a second, because the
 // result would then show only nsqd's retry interval. It counts such responses as retries.
-func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally) error {
+func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic.Int64) error {
 	from, host := ownAddress(i), ProducerHost("fleet", i)
 	info := identity(host)
 	info["start_time"] = time.Now().Unix()
@@ -35,7 +36,10 @@ func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally) error {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /info", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) })
-	server := &http.Server{Handler: mux}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		mux.ServeHTTP(w, r)
+	})}
 	go func() { _ = server.Serve(listener) }()
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 

@@ -15,6 +15,8 @@ type Job struct {
 	Poll     *Poll     `json:",omitempty"`
 	Herd     *Herd     `json:",omitempty"`
 	Fleet    *Fleet    `json:",omitempty"`
+	// CountRequests returns in Result.Ops how many HTTP requests the nsqds of Fleet jobs have received.
+	CountRequests bool `json:",omitempty"`
 }
 
 // Window says when a closed loop counts: for For, after Warm.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 )
 
 // errNothingOpen: a job needs what no job before it has opened.
@@ -23,6 +24,7 @@ type child struct {
 	pool     *pool
 	stopPing context.CancelFunc
 	etcd     *etcdClients
+	requests atomic.Int64 // See Job.CountRequests.
 }
 
 // Serve does jobs from in until it ends.
@@ -68,7 +70,9 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 	case job.Herd != nil:
 		return job.Herd.run(ctx), nil
 	case job.Fleet != nil:
-		return job.Fleet.run(ctx), nil
+		return job.Fleet.run(ctx, &c.requests), nil
+	case job.CountRequests:
+		return Result{Ops: int(c.requests.Load())}, nil
 	case job.Connect != nil:
 		return c.connect(ctx, job.Connect), nil
 	case job.Dial != nil:

@@ -18,6 +18,7 @@ const (
 	Stale    = ", stale"
 
 	NeverWaits = ", -wait-for-commit=never"
+	Repairs    = ", -repair-channels"
 )
 
 // LookupWorkload names lookups on so many topics through so many connections.
@@ -69,6 +70,7 @@ const (
 	Crowd      = "crowd"
 	Answers    = "all large answers at once"
 
+	IdleFleet      = "idle nsqds"
 	IdleCluster    = "idle cluster"
 	OneConnection  = "lookup on a follower, 1 connection"
 	BeforeFallback = "lookup with a quorum" // The control of Fallback, on the same peers.
@@ -81,10 +83,12 @@ const (
 	Startup          = "start-up window, 2,000 channels"
 	StartupSlowDisks = Startup + ", each fsync 5 ms slower"
 	StartupBlocked   = Startup + ", HTTP port blocked"
+	StartupPublished = Startup + ", published ports"
+	StartupDistant   = StartupPublished + " and latency"
 	FleetRestart     = "fleet restart"
 )
 
-// FleetTopics is how many topics each nsqd has in FleetRestart.
+// FleetTopics is how many topics each nsqd has in FleetRestart and IdleFleet.
 const FleetTopics = 10
 
 // Who asks in a crowd.
@@ -244,7 +248,7 @@ func goals(s Sizes) []Goal {
 	value(RepeatWorkload(64)+", log entries", RepeatWorkload(64), Lookupd, Entries, "entries", atMost, 0, true)
 	ratio(RepeatWorkload(64), RepeatWorkload(64), Rate, Lookupd, NSQ, atLeast, 0.5)
 
-	for _, window := range []string{Startup, StartupSlowDisks} {
+	for _, window := range []string{Startup, StartupSlowDisks, StartupPublished, StartupDistant} {
 		ratio(window, window, Milliseconds, Lookupd, NSQ3, atMost, 1.25)
 		ratio(window, window, Milliseconds, Lookupd, Baseline, reported, 0)
 	}
@@ -272,6 +276,10 @@ func goals(s Sizes) []Goal {
 	idle := number(s.IdleSessions) + " " + Idle
 	value(idle+", CPU, busiest peer", Idle, "busiest peer", Percent, "% of a core", atMost, 3, false)
 	value(idle+", log entries", Idle, Lookupd, Entries, "entries", atMost, 0, true)
+	idle = number(s.IdleNSQDs) + " " + IdleFleet + Repairs
+	value(idle+", "+Requests, IdleFleet, Lookupd+Repairs, Requests, "requests", atMost, 0, true)
+	value(idle+", log entries", IdleFleet, Lookupd+Repairs, Entries, "entries", atMost, 0, true)
+	value(idle+", disk writes", IdleFleet, Lookupd+Repairs, BytesWritten, "bytes", atMost, 0, false)
 	value(Kill+", median gap", Kill, Lookupd, Gap, "ms", atMost, 100, false)
 	ratio(Kill+", median gap", Kill, Gap, Lookupd, Etcd, atMost, 0.1)
 	value(Kill+", refused", Kill, Lookupd, Lost, "requests", atMost, 0, true)

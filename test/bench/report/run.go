@@ -28,6 +28,9 @@ const (
 	Milliseconds  = "ms"
 	Lag           = "lag, ms"
 	Accepted      = "% of REGISTERs ACCEPTED"
+	Requests      = "requests to nsqds"
+	StartRequests = "requests to nsqds at their start"
+	BytesWritten  = "bytes written to disk"
 	Longest       = "longest, ms"
 )
 
@@ -72,6 +75,7 @@ type Sizes struct {
 	ReturnTopics      int // of an nsqd that restarts
 	ReturnChannels    int // of each
 	ReturnMany        int // topics with a channel, of another one
+	IdleNSQDs         int
 	IdleSessions      int
 	Failovers         int
 	IsolatedWrites    int

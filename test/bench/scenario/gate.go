@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/lab"
 )
@@ -27,6 +25,9 @@ var gateTopics = []string{"orders", "events", "live#ephemeral"}
 var optionalFlags = []string{"-on-no-quorum=stale", repairFlag}
 
 const repairFlag = "-repair-channels"
+
+// repairTimeout is how long the gate waits for a repair. It covers the leader's longest backoff twice.
+const repairTimeout = 30 * time.Second
 
 // failure is what goes wrong in one episode.
 type failure struct {
@@ -56,6 +57,8 @@ type episode struct {
 	changeTopic string // Another topic, which gains a channel and loses its oldest one.
 	// visitor is set if the new channel exists only on an nsqd that stops again before the fault ends.
 	visitor bool
+	// kind is that of the nsqds that start. The resident has the kind of the first episode.
+	kind lab.Kind
 }
 
 // drawSchedule returns flags for lookupd and an episode for each fault. The same seed gives the same schedule.
@@ -71,6 +74,10 @@ func drawSchedule(seed uint64) (flags []string, episodes []episode) {
 		e.visitor = r.IntN(2) == 0 && !strings.HasSuffix(e.changeTopic, "#ephemeral")
 		episodes = append(episodes, e)
 	}
+	kinds := lab.Kinds()
+	for i, n := range r.Perm(len(episodes)) {
+		episodes[i].kind = kinds[n%len(kinds)]
+	}
 	// The flags come last, so that a new one does not change the episodes of a seed.
 	for _, flag := range optionalFlags {
 		if r.IntN(2) == 0 {
@@ -80,9 +87,15 @@ func drawSchedule(seed uint64) (flags []string, episodes []episode) {
 	return flags, episodes
 }
 
-// Gate returns the scenario that checks whether every channel gets every message while servers and nsqds fail.
-// Job.Seed selects its schedule.
-func Gate() Scenario { return Scenario{Name: "delivery gate", run: runGate} }
+// Gate returns the scenarios that check whether every channel gets every message in an ordinary fleet. Job.Seed selects
+// the schedule of the faults.
+func Gate() []Scenario {
+	return []Scenario{
+		{Name: "faults", run: runGate},
+		{Name: "waiting publishers", run: fewStarts},
+		{Name: "new and deleted channels", run: func(w *world) { channelsSpread(w, repairTimeout) }},
+	}
+}
 
 // gate runs the episodes. Its oracle judges them.
 type gate struct {
@@ -95,18 +108,13 @@ type gate struct {
 
 func runGate(w *world) {
 	flags, episodes := drawSchedule(w.job.Seed)
-	w.startServers(target.LookupdConfig{Args: flags})
+	w.startOrdinaryFleet(flags...)
 	if w.job.System != NSQLookupd {
 		fmt.Fprintf(os.Stderr, "%s: flags %v\n", w.job.System, flags)
 	}
 	g := &gate{world: w, oracle: newOracle(w)}
 	g.oracle.repairing = w.job.System != NSQLookupd && slices.Contains(flags, repairFlag)
-	if g.oracle.repairing { // The leader cannot raise the format once the first fault has taken a server away.
-		for _, n := range w.servers.Nodes {
-			g.must(lab.WaitFormat(g.ctx, store.SessionFormat, n.Peer))
-		}
-	}
-	g.resident = g.newGateNSQD(nil)
+	g.resident = g.newFleetNSQD(episodes[0].kind, nil)
 	g.start(g.resident, gateTopics[0])
 	for _, topic := range gateTopics {
 		g.resident.post("/topic/create?topic="+url.QueryEscape(topic), "")
@@ -117,9 +125,9 @@ func runGate(w *world) {
 	g.heal()
 	for _, e := range episodes {
 		start := time.Now()
-		g.oracle.episode = e.name
+		g.oracle.episode = fmt.Sprintf("%s (%s)", e.name, e.kind)
 		g.run(e)
-		fmt.Fprintf(os.Stderr, "%s: %s: %.1f s\n", w.job.System, e.name, time.Since(start).Seconds())
+		fmt.Fprintf(os.Stderr, "%s: %s: %.1f s\n", w.job.System, g.oracle.episode, time.Since(start).Seconds())
 	}
 	g.oracle.report()
 }
@@ -130,7 +138,7 @@ func (g *gate) run(e episode) {
 	g.oracle.checkServers()
 	d := g.resident
 	if d.Running() {
-		d = g.newGateNSQD(nil)
+		d = g.newFleetNSQD(e.kind, nil)
 	}
 	g.start(d, e.firstTopic)
 	causes := g.oracle.explainLosses(d, e.firstTopic)
@@ -139,7 +147,7 @@ func (g *gate) run(e episode) {
 	if d != g.resident {
 		g.deleteChannel(e.changeTopic, start)
 		if e.visitor {
-			visitorChannels = append(visitorChannels, g.visit(e.changeTopic))
+			visitorChannels = append(visitorChannels, g.visit(e.kind, e.changeTopic))
 		} else {
 			g.createChannel(e.changeTopic)
 		}
@@ -147,7 +155,7 @@ func (g *gate) run(e episode) {
 	g.oracle.checkServers()
 	for _, topic := range gateTopics {
 		if topic != e.firstTopic {
-			d.publish(url.QueryEscape(topic), "m")
+			d.publish(topic, "m")
 			maps.Copy(causes, g.oracle.explainLosses(d, topic))
 		}
 	}
@@ -174,31 +182,19 @@ func (g *gate) run(e episode) {
 // awaitRepairs gives lookupd the time to create the channels that it owes an nsqd. A fault can delay that until after
 // lookups have returned the nsqd. checkDelivery reports a channel that does not appear.
 func (g *gate) awaitRepairs(d *nsqd, causes map[channel]finding) {
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(repairTimeout)
 	for _, c := range g.oracle.channels {
-		topic := url.QueryEscape(c.topic)
-		for causes[c] == lostUnrepaired && !d.hasChannel(topic, c.name) && time.Now().Before(deadline) {
+		for causes[c] == lostUnrepaired && !d.hasChannel(c.topic, c.name) && time.Now().Before(deadline) {
 			g.sleep(20 * time.Millisecond)
 		}
 	}
-}
-
-// newGateNSQD returns an nsqd that keeps all messages in memory, where they keep their order.
-func (g *gate) newGateNSQD(topics map[string][]string) *nsqd {
-	return g.newNSQD(topics, "-mem-queue-size=10000")
 }
 
 // start starts an nsqd. If topic is set, a publisher is already waiting for it.
 func (g *gate) start(d *nsqd, topic string) {
 	d.start()
 	if topic != "" {
-		for deadline := time.Now().Add(setupTimeout); time.Now().Before(deadline); g.sleep(time.Millisecond) {
-			if conn, err := net.Dial("tcp", supervisor.Address(d.port)); err == nil {
-				g.must(conn.Close())
-				break
-			}
-		}
-		d.publish(url.QueryEscape(topic), "m")
+		d.publish(topic, "m")
 	}
 	d.awaitGreeting()
 	g.oracle.checkGreeting(d)
@@ -243,9 +239,9 @@ func (g *gate) createChannel(topic string) {
 }
 
 // visit starts an nsqd that has a new channel, and stops it again.
-func (g *gate) visit(topic string) channel {
+func (g *gate) visit(kind lab.Kind, topic string) channel {
 	c := g.newChannel(topic)
-	d := g.newGateNSQD(map[string][]string{topic: {c.name}})
+	d := g.newFleetNSQD(kind, map[string][]string{topic: {c.name}})
 	g.start(d, "")
 	g.must(d.Stop(setupTimeout))
 	g.oracle.channels = append(g.oracle.channels, c)
@@ -349,6 +345,6 @@ func (g *gate) stopResident() {
 
 func (g *gate) wipeResident(episode) {
 	g.stopResident()
-	g.must(os.RemoveAll(g.resident.data))
-	g.must(os.Mkdir(g.resident.data, 0o700))
+	g.must(os.RemoveAll(g.resident.Data))
+	g.must(os.Mkdir(g.resident.Data, 0o700))
 }

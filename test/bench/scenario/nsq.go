@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/bench/target"
@@ -24,12 +24,9 @@ const batchSize = 100
 
 // nsqd is a real nsqd that is configured with all servers.
 type nsqd struct {
-	*supervisor.Process
-	w       *world
-	port    int // The HTTP port.
-	tcpPort int
-	data    string   // The data directory.
-	parsed  *nsqdLog // The log since the last start.
+	*lab.NSQD
+	w      *world
+	parsed *nsqdLog // The log since the last start.
 }
 
 // launchNSQD starts an nsqd that has the given channels by topic. It returns as soon as the nsqd accepts messages.
@@ -46,13 +43,16 @@ func (w *world) newNSQD(topics map[string][]string, args ...string) *nsqd {
 	w.must(err)
 	dir, err := os.MkdirTemp(w.dir, "nsqd-")
 	w.must(err)
-	p, err := w.group.NewNSQD(supervisor.NSQDConfig{
+	cfg := supervisor.NSQDConfig{
 		Name: "nsqd", Path: w.job.Binaries.NSQD, Dir: dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]},
 		Lookupds: w.servers.V1(), Args: append([]string{"-mem-queue-size=200"}, args...),
-	})
+	}
+	p, err := w.group.NewNSQD(cfg)
 	w.must(err)
-	d := &nsqd{Process: p, w: w, port: ports[1], tcpPort: ports[0], data: filepath.Join(dir, "nsqd")}
-	w.must(target.WriteNSQDMetadata(d.data, topics))
+	d := &nsqd{w: w, NSQD: &lab.NSQD{
+		Process: p, Host: supervisor.Loopback, Ports: cfg.Ports, Data: filepath.Join(dir, cfg.Name),
+	}}
+	w.must(target.WriteNSQDMetadata(d.Data, topics))
 	return d
 }
 
@@ -106,30 +106,23 @@ func (d *nsqd) awaitRegistration() {
 	d.w.sleep(time.Second)
 }
 
-func (d *nsqd) post(path, body string) {
-	if status := d.w.post(supervisor.Address(d.port), path, body); status != http.StatusOK {
-		d.w.must(fmt.Errorf("nsqd: POST %s: status %d", path, status))
-	}
+func (d *nsqd) post(path, body string) { d.w.must(d.Post(d.w.ctx, path, body)) }
+
+// publish publishes a batch of messages that all have the given body, as soon as the nsqd accepts connections.
+func (d *nsqd) publish(topic, body string) {
+	d.w.must(d.Publish(d.w.ctx, topic, slices.Repeat([]string{body}, batchSize)...))
 }
 
-// publish publishes a batch of messages that all have the given body.
-func (d *nsqd) publish(topic, body string) {
-	d.post("/mpub?topic="+topic, strings.Repeat(body+"\n", batchSize))
+func (d *nsqd) topics() map[string]nsqstats.Topic {
+	topics, err := d.Topics(d.w.ctx)
+	d.w.must(err)
+	return topics
 }
 
 // hasChannel reports whether the nsqd has created a channel.
 func (d *nsqd) hasChannel(topic, channel string) bool {
-	endpoint := fmt.Sprintf("http://%s/stats?format=json&include_mem=false&topic=%s", supervisor.Address(d.port), topic)
-	_, body, err := supervisor.Get(d.w.ctx, endpoint)
-	d.w.must(err)
-	type channelStats struct {
-		Name string `json:"channel_name"`
-	}
-	var stats struct {
-		Topics []struct{ Channels []channelStats }
-	}
-	d.w.must(json.Unmarshal(body, &stats))
-	return len(stats.Topics) > 0 && slices.Contains(stats.Topics[0].Channels, channelStats{channel})
+	_, ok := d.topics()[topic].Channel(channel)
+	return ok
 }
 
 // listed reports whether a lookup on the survivor returns the nsqd. ok is false if the lookup fails.
@@ -149,11 +142,12 @@ func (d *nsqd) listedOn(server *target.Node, topic string) (listed, ok bool) {
 		return false, status == http.StatusNotFound
 	}
 	type producer struct {
-		Port int `json:"http_port"`
+		Host string `json:"broadcast_address"`
+		Port int    `json:"http_port"`
 	}
 	var lookup struct{ Producers []producer }
 	d.w.must(json.Unmarshal(body, &lookup))
-	return slices.Contains(lookup.Producers, producer{d.port}), true
+	return slices.Contains(lookup.Producers, producer{d.Host, d.Ports.HTTP}), true
 }
 
 // unlisted reports whether a lookup of topic t succeeds and does not return the nsqd.
@@ -182,7 +176,7 @@ func (w *world) startConsumer(topic, channel string, servers ...string) *lab.Con
 // connectConsumer returns a consumer of topic t that has received messages from the nsqd.
 func (w *world) connectConsumer(d *nsqd, channel string) *lab.Consumer {
 	c := w.startConsumer("t", channel)
-	body := fmt.Sprint("hello ", channel, d.port)
+	body := fmt.Sprint("hello ", channel, d.Ports.HTTP)
 	w.await("a consumer of channel "+channel+" receives messages", func() bool {
 		d.post("/pub?topic=t", body)
 		return c.Count(body) > 0
@@ -190,17 +184,17 @@ func (w *world) connectConsumer(d *nsqd, channel string) *lab.Consumer {
 	return c
 }
 
+// flushQuickly makes nsqd send messages after its shortest delay instead of 250 ms.
+func flushQuickly(cfg *nsq.Config) { cfg.OutputBufferTimeout = 25 * time.Millisecond }
+
 // drain subscribes to a channel, which creates it if necessary, and returns how many of its messages have the body.
 // The consumer takes a moment to disconnect, and then closes stopped.
 func (d *nsqd) drain(ch channel, body string) (count int, stopped <-chan int) {
-	c, err := lab.NewConsumer(lab.ConsumerConfig{
-		Topic: ch.topic, Channel: ch.name,
-		Configure: func(cfg *nsq.Config) { cfg.OutputBufferTimeout = 25 * time.Millisecond },
-	})
+	c, err := lab.NewConsumer(lab.ConsumerConfig{Topic: ch.topic, Channel: ch.name, Configure: flushQuickly})
 	d.w.must(err)
-	d.w.must(c.ConnectToNSQD(supervisor.Address(d.tcpPort)))
+	d.w.must(c.ConnectToNSQD(d.TCPAddress()))
 	topic, end := url.QueryEscape(ch.topic), fmt.Sprint("end ", time.Now().UnixNano())
-	d.w.await("the consumer has subscribed", func() bool { return d.hasChannel(topic, ch.name) })
+	d.w.await("the consumer has subscribed", func() bool { return d.hasChannel(ch.topic, ch.name) })
 	d.post("/pub?topic="+topic, end)
 	d.w.await("the consumer has drained "+ch.String(), func() bool { return c.Count(end) > 0 })
 	c.Stop()

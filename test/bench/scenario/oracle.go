@@ -132,7 +132,7 @@ func (o *oracle) readLogs() {
 }
 
 // getChannels requests /channels with nsqd's timeout. ok is false unless the status is 200.
-func (o *oracle) getChannels(n *target.Node, topic, parameters string) (names []string, stale, ok bool) {
+func (w *world) getChannels(n *target.Node, topic, parameters string) (names []string, stale, ok bool) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Get("http://" + n.HTTP + "/channels?topic=" + url.QueryEscape(topic) + parameters)
 	if err != nil {
@@ -143,7 +143,7 @@ func (o *oracle) getChannels(n *target.Node, topic, parameters string) (names []
 		return nil, false, false
 	}
 	var body struct{ Channels []string }
-	o.w.must(json.NewDecoder(response.Body).Decode(&body))
+	w.must(json.NewDecoder(response.Body).Decode(&body))
 	return body.Channels, response.Header.Get(api.HeaderStale) != "", true
 }
 
@@ -153,7 +153,7 @@ func (o *oracle) checkServers() {
 	for _, n := range o.responsive() {
 		for _, topic := range gateTopics {
 			// An error is no finding. If it costs a channel messages, checkDelivery reports that.
-			if names, stale, ok := o.getChannels(n, topic, ""); ok {
+			if names, stale, ok := o.w.getChannels(n, topic, ""); ok {
 				o.checkResponse(n, topic, names, stale)
 			}
 		}
@@ -183,7 +183,7 @@ func (o *oracle) checkResponse(n *target.Node, topic string, names []string, sta
 func (o *oracle) catchUp() bool {
 	for _, n := range o.w.servers.Nodes {
 		for _, topic := range gateTopics {
-			names, _, ok := o.getChannels(n, topic, "&consistency=linearizable")
+			names, _, ok := o.w.getChannels(n, topic, "&consistency=linearizable")
 			if !ok {
 				return false
 			}
@@ -238,7 +238,7 @@ func (o *oracle) explainLosses(d *nsqd, topic string) map[channel]finding {
 // checkDeletions checks that an nsqd has not created a deleted channel, which would fill up without a consumer.
 func (o *oracle) checkDeletions(d *nsqd) {
 	for c, applied := range o.deleted {
-		if !d.hasChannel(url.QueryEscape(c.topic), c.name) {
+		if !d.hasChannel(c.topic, c.name) {
 			continue
 		}
 		// A server that has missed the delete may have returned the channel. The nsqd then really has it again.

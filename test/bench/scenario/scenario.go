@@ -47,7 +47,7 @@ type Observation struct {
 	Text      string        // The value with its unit.
 	Count     int           // The value, if the effect is a count.
 	Duration  time.Duration // The value, if the effect is a duration that benchmarks compare.
-	Violation bool          // The gate fails if lookupd's Count is not zero.
+	Violation bool          // The run fails if lookupd's Count is not zero.
 }
 
 // Job selects a scenario and the system to run it against.
@@ -95,7 +95,7 @@ func Main(ctx context.Context) error {
 	if err := json.NewDecoder(os.Stdin).Decode(&job); err != nil {
 		return err
 	}
-	all := slices.Concat(Failures(), Disturbances(), Startups(), []Scenario{Gate()})
+	all := slices.Concat(Failures(), Disturbances(), Startups(), Deliveries(), Gate())
 	i := slices.IndexFunc(all, func(s Scenario) bool { return s.Name == job.Scenario })
 	if i < 0 {
 		return fmt.Errorf("unknown scenario %q", job.Scenario)

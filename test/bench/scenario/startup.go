@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -8,9 +9,11 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/bench/load"
 	"github.com/lookupd/lookupd/test/bench/report"
 	"github.com/lookupd/lookupd/test/bench/target"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // Startups returns the scenarios that measure a starting nsqd. They are named after their workloads in package report,
@@ -22,6 +25,8 @@ func Startups() []Scenario {
 		{Name: report.Startup, run: startOnFastDisks},
 		{Name: report.StartupSlowDisks, run: startOnSlowDisks},
 		{Name: report.StartupBlocked, run: startWithBlockedPort},
+		{Name: report.StartupPublished, run: func(w *world) { startPublished(w, lab.FleetConfig{NoDelay: true}) }},
+		{Name: report.StartupDistant, run: func(w *world) { startPublished(w, lab.FleetConfig{}) }},
 	}
 }
 
@@ -40,7 +45,19 @@ func startOnSlowDisks(w *world) {
 }
 
 func startWithBlockedPort(w *world) {
-	largeNSQDStarts(w, target.LookupdConfig{}, 200, fmt.Sprint("-broadcast-http-port=", w.unresponsivePort()))
+	port := w.unresponsivePort(supervisor.Loopback)
+	largeNSQDStarts(w, target.LookupdConfig{}, 200, fmt.Sprint("-broadcast-http-port=", port))
+}
+
+// startPublished is largeNSQDStarts for an nsqd behind published ports.
+func startPublished(w *world, cfg lab.FleetConfig) {
+	w.startFleet(cfg)
+	d := w.newFleetNSQD(lab.Published, target.Topics("large", w.size(200), 10))
+	w.sleep(time.Second) // The servers finish their own start.
+	d.start()
+	// If the nsqd waits for each commit, it needs more than setupTimeout.
+	w.poll(5*time.Minute, func() bool { return d.log().greeting() != nil })
+	w.reportDuration("it creates topics without their channels for", d.awaitGreeting(), time.Second)
 }
 
 // largeNSQDStarts measures the window in which a starting nsqd creates topics without fetching their channels.
@@ -93,8 +110,8 @@ func longPollFindsNSQD(w *world) {
 // longPoll returns as soon as a topic has a producer. Any goroutine may call it.
 func (w *world) longPoll(server *target.Node, topic string) error {
 	client := http.Client{Timeout: setupTimeout}
-	for index, start := "0", time.Now(); time.Since(start) < effectTimeout; {
-		response, err := client.Get("http://" + server.HTTP + "/lookup?wait=1s&topic=" + topic + "&index=" + index)
+	for index, start := "0", time.Now(); time.Since(start) < setupTimeout; {
+		response, err := client.Get("http://" + server.HTTP + "/lookup?wait=30s&topic=" + topic + "&index=" + index)
 		if err != nil {
 			return err
 		}
@@ -104,9 +121,9 @@ func (w *world) longPoll(server *target.Node, topic string) error {
 		if err != nil || len(lookup.Producers) > 0 {
 			return err
 		}
-		index = response.Header.Get(api.HeaderIndex)
+		index = cmp.Or(response.Header.Get(api.HeaderIndex), index)
 	}
-	return fmt.Errorf("no long poll has returned an nsqd for %s within %v", topic, effectTimeout)
+	return fmt.Errorf("no long poll has returned an nsqd for %s within %v", topic, setupTimeout)
 }
 
 // reportMedian runs trials one after the other and reports their median.

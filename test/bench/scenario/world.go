@@ -40,6 +40,8 @@ type world struct {
 	group   *supervisor.Group // Processes other than the servers.
 	fleet   *target.Fleet
 	servers *target.Target
+	nsqds   *lab.Fleet // nsqds is nil until startFleet.
+	topics  int        // How many topic names have been generated.
 	// survivor is the server that outlives the failure. If the servers have a leader, it is a follower.
 	survivor *target.Node
 
@@ -110,6 +112,11 @@ func (w *world) reportCount(effect string, n int) {
 	w.observations = append(w.observations, Observation{Effect: effect, Text: fmt.Sprint(n), Count: n})
 }
 
+// reportViolations reports a count that must be zero for lookupd.
+func (w *world) reportViolations(effect string, n int) {
+	w.observations = append(w.observations, Observation{Effect: effect, Text: fmt.Sprint(n), Count: n, Violation: true})
+}
+
 // reportDuration reports a duration in the given unit, which is time.Second or time.Millisecond.
 func (w *world) reportDuration(effect string, d, unit time.Duration) {
 	text := fmt.Sprintf("%.1f %s", float64(d)/float64(unit), strings.TrimPrefix(unit.String(), "1"))
@@ -129,7 +136,14 @@ func (w *world) reportDelay(effect string, timeout time.Duration, done func() bo
 func (w *world) startServers(cfg target.LookupdConfig) {
 	var err error
 	if w.job.System == NSQLookupd {
-		w.servers, err = w.fleet.NSQLookupd(w.ctx, "servers", cmp.Or(cfg.Peers, 3))
+		hosts := make([]*lab.Host, cmp.Or(cfg.Peers, 3))
+		if w.nsqds != nil {
+			for i := range hosts {
+				hosts[i], err = w.network.AddHost(fmt.Sprint("server", i))
+				w.must(err)
+			}
+		}
+		w.servers, err = w.fleet.NSQLookupdOn(w.ctx, "servers", hosts)
 	} else {
 		cfg.Path, cfg.Args = w.job.Binaries.Lookupd, append(strings.Fields(string(w.job.System))[1:], cfg.Args...)
 		if w.job.System == Baseline {
@@ -164,6 +178,12 @@ func (w *world) reportExits() {
 	w.reportCount("servers that exit", len(slices.DeleteFunc(slices.Clone(w.servers.Nodes), (*target.Node).Running)))
 }
 
+// newTopic returns a name that has not been used.
+func (w *world) newTopic() string {
+	w.topics++
+	return fmt.Sprint("topic", w.topics)
+}
+
 // post returns the status code of a POST request.
 func (w *world) post(address, path, body string) int {
 	client := http.Client{Timeout: setupTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -174,8 +194,8 @@ func (w *world) post(address, path, body string) int {
 }
 
 // unresponsivePort returns a port on which requests time out, as they do behind a firewall that drops packets.
-func (w *world) unresponsivePort() int {
-	l, err := net.Listen("tcp", supervisor.Address(0))
+func (w *world) unresponsivePort(host string) int {
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	w.must(err)
 	w.cleanups = append(w.cleanups, l.Close)
 	return l.Addr().(*net.TCPAddr).Port

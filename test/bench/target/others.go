@@ -15,28 +15,31 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // NSQLookupd starts so many nsqlookupds that know nothing of each other. They
 // do not write a line for each request and registration, as they do by default.
 func (f *Fleet) NSQLookupd(ctx context.Context, name string, daemons int) (*Target, error) {
+	return f.NSQLookupdOn(ctx, name, make([]*lab.Host, daemons))
+}
+
+// NSQLookupdOn starts an nsqlookupd on each host. A nil host stands for loopback.
+func (f *Fleet) NSQLookupdOn(ctx context.Context, name string, hosts []*lab.Host) (*Target, error) {
 	dir, err := f.place(name)
 	if err != nil {
 		return nil, err
 	}
-	ports, err := testutil.FreePorts(2 * daemons)
-	if err != nil {
-		return nil, err
-	}
 	t := &Target{Name: name}
-	for i := range daemons {
-		n := &Node{V1: supervisor.Address(ports[2*i]), HTTP: supervisor.Address(ports[2*i+1])}
-		n.Process = f.group.NewProcess(supervisor.Spec{
-			Name: fmt.Sprint(name, i), Path: f.binaries.NSQLookupd, Log: filepath.Join(dir, fmt.Sprint(i, ".log")),
-			Args:  []string{"-tcp-address", n.V1, "-http-address", n.HTTP, "-broadcast-address", supervisor.Loopback, "-log-level", "warn"},
-			Ready: func(ctx context.Context) error { return supervisor.WantOK(ctx, "http://"+n.HTTP+"/ping") },
+	for i, h := range hosts {
+		l, err := lab.NewNSQLookupd(f.group, lab.NSQLookupdConfig{
+			Name: fmt.Sprint(name, i), Path: f.binaries.NSQLookupd, Dir: dir, Host: h,
+			Args: []string{"-log-level=warn"},
 		})
-		t.Nodes = append(t.Nodes, n)
+		if err != nil {
+			return nil, err
+		}
+		t.Nodes = append(t.Nodes, &Node{Process: l.Process, V1: l.TCPAddress, HTTP: l.HTTPAddress, Host: h})
 	}
 	return t, t.start(ctx)
 }

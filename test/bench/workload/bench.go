@@ -31,7 +31,7 @@ type Bench struct {
 	Quick       bool        // waits are short too
 	// CrowdFor is how long the part crowd takes, StartWithin when all its nsqds have started.
 	CrowdFor, StartWithin time.Duration
-	// Scenarios selects the scenarios of the parts startup, availability and stability by name.
+	// Scenarios selects the scenarios of the parts startup, delivery, availability and stability by name.
 	Scenarios *regexp.Regexp
 	// StabilityFor is how long each disturbance of the part stability lasts.
 	StabilityFor time.Duration
@@ -60,12 +60,14 @@ func groups() []group {
 		{[]string{"isolated"}, (*Bench).isolated, target.NSQ | target.Etcd},
 		{[]string{"follower"}, (*Bench).follower, 0},
 		{[]string{"idle"}, (*Bench).idle, 0},
+		{[]string{"idle-repair"}, (*Bench).idleRepair, 0},
 		{[]string{"churn"}, (*Bench).churn, target.NSQ},
 		{[]string{"regression"}, (*Bench).regression, 0},
 		{[]string{"fallback"}, (*Bench).fallback, 0},
 		{[]string{"failover"}, (*Bench).failover, target.Etcd},
 		{[]string{"stability"}, (*Bench).stability, 0},
 		{[]string{"availability"}, (*Bench).availability, target.NSQ},
+		{[]string{"delivery"}, (*Bench).delivery, target.NSQ},
 		{[]string{"huge"}, (*Bench).huge, 0},
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},

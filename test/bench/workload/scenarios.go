@@ -18,13 +18,38 @@ const maxScenarios = 6
 func (b *Bench) availability(ctx context.Context) error {
 	systems := []scenario.System{scenario.NSQLookupd, scenario.Lookupd, scenario.LookupdStale}
 	runs, err := b.runScenarios(ctx, scenario.Failures(), systems...)
-	if len(runs) == 0 {
-		return err
+	b.addTable("availability", []string{"failure", "effect", "nsqlookupd", "lookupd", "lookupd with `stale`"}, runs)
+	return err
+}
+
+// delivery runs the scenarios of the ordinary fleet against nsqlookupd and lookupd. It fails on lookupd's violations.
+func (b *Bench) delivery(ctx context.Context) error {
+	systems := []scenario.System{scenario.NSQLookupd, scenario.Lookupd}
+	header := []string{"scenario", "effect", "nsqlookupd", "lookupd"}
+	if b.Binaries.Baseline != "" {
+		systems, header = append(systems, scenario.Baseline), append(header, "baseline")
 	}
-	rows := [][]string{{"failure", "effect", "nsqlookupd", "lookupd", "lookupd with `stale`"}}
+	runs, err := b.runScenarios(ctx, scenario.Deliveries(), systems...)
+	b.addTable("delivery", header, runs)
+	for _, r := range runs {
+		for _, o := range r.observations {
+			if r.system == scenario.Lookupd && o.Violation && o.Count > 0 {
+				err = errors.Join(err, fmt.Errorf("%s: %d %s", r.Name, o.Count, o.Effect))
+			}
+		}
+	}
+	return err
+}
+
+// addTable adds a row for each effect of each scenario. The header names these two columns, and then the systems.
+func (b *Bench) addTable(title string, header []string, runs []*scenarioRun) {
+	if len(runs) == 0 {
+		return
+	}
+	rows, systems := [][]string{header}, header[2:]
 	for group := range slices.Chunk(runs, len(systems)) {
 		if slices.ContainsFunc(group, func(r *scenarioRun) bool { return r.err != nil }) {
-			rows = append(rows, []string{group[0].Name, "FAILED TO RUN", "", "", ""})
+			rows = append(rows, append([]string{group[0].Name, "FAILED TO RUN"}, make([]string, len(systems))...))
 			continue
 		}
 		name := group[0].Name
@@ -36,8 +61,7 @@ func (b *Bench) availability(ctx context.Context) error {
 			rows, name = append(rows, row), ""
 		}
 	}
-	b.Run.Tables = append(b.Run.Tables, report.Table{Name: "availability", Rows: rows})
-	return err
+	b.Run.Tables = append(b.Run.Tables, report.Table{Name: title, Rows: rows})
 }
 
 // stability counts the elections under disturbances that should not cause any. Each has its own cluster.
@@ -68,6 +92,7 @@ func (b *Bench) stability(ctx context.Context) error {
 // scenarioRun is the outcome of one scenario for one system.
 type scenarioRun struct {
 	scenario.Scenario
+	system       scenario.System
 	observations []scenario.Observation
 	err          error
 }
@@ -77,7 +102,7 @@ func (b *Bench) runScenarios(
 	ctx context.Context, scenarios []scenario.Scenario, systems ...scenario.System,
 ) ([]*scenarioRun, error) {
 	if err := scenario.Missing(); err != nil {
-		b.note("NOT RUN: the parts availability and stability: " + err.Error())
+		b.note("NOT RUN: the parts delivery, availability and stability: " + err.Error())
 		return nil, nil
 	}
 	var runs []*scenarioRun
@@ -88,12 +113,12 @@ func (b *Bench) runScenarios(
 			continue
 		}
 		for _, system := range systems {
-			r := &scenarioRun{Scenario: s}
+			r := &scenarioRun{Scenario: s, system: system}
 			runs = append(runs, r)
 			run := func() {
 				r.observations, r.err = scenario.Run(ctx, scenario.Job{
 					Scenario: s.Name, System: system, Binaries: b.Binaries, Dir: b.Dir,
-					Duration: b.StabilityFor, BusyLoops: b.BusyLoops,
+					Duration: b.StabilityFor, BusyLoops: b.BusyLoops, Quick: b.Quick,
 				})
 				b.logf("%s: %s", s.Name, system)
 			}
