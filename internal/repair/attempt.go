@@ -66,8 +66,10 @@ type attempt struct {
 func (a *attempt) prepare(ctx, late context.Context, isUnique func() bool) (more bool, err error) {
 	early, cancel := context.WithTimeout(ctx, pauseDeadline)
 	defer cancel()
-	if found, err := a.read(early); !found {
+	if found, err := a.read(early); err != nil {
 		return false, err
+	} else if !found {
+		return false, a.checkGone()
 	}
 	bare := !a.topic.HasDurableChannel()
 	a.filling = bare || a.task.Pausing || a.task.Filling
@@ -95,6 +97,20 @@ func (a *attempt) read(ctx context.Context) (found bool, err error) {
 	}
 	a.readAt, a.maybePaused = start, a.maybePaused && a.topic.Paused
 	return found, nil
+}
+
+// checkGone is called if the nsqd lacks the topic. It returns an error while the registry has a gap for it: the
+// registration may be that of an earlier process, and nothing would open the gap again when the topic is created.
+func (a *attempt) checkGone() error {
+	return a.Cluster.View(func(v *store.View) error {
+		switch {
+		case len(v.MissingChannels(a.task.Topic, a.task.NSQD.ID())) == 0:
+			return nil
+		case a.task.Pausing: // Unlike a cancellation, a failure withdraws the intent to pause.
+			return errUnpaused
+		}
+		return errCanceled
+	})
 }
 
 // missing returns the channels to create.

@@ -87,7 +87,6 @@ func TestNSQDThatFetchedItsChannelsGetsNoRequest(t *testing.T) {
 func TestUnneededRepairChangesNothing(t *testing.T) {
 	for name, change := range map[string]func(w *world){
 		"the nsqd has an unregistered channel": func(w *world) { w.nsqds["n"].topics["t"].channels["a"] = 0 },
-		"the nsqd has deleted the topic":       func(w *world) { delete(w.nsqds["n"].topics, "t") },
 		"all durable channels were deleted": func(w *world) {
 			for _, channel := range allChannels {
 				w.applyLocked(func(c *store.Change) { c.DeleteChannel("t", channel) })

@@ -219,3 +219,18 @@ func TestPauseFollowsAnNSQDOnlyIfItsIdentityIsCertain(t *testing.T) {
 		})
 	}
 }
+
+func TestGapStaysWhileARegisteredTopicIsMissingOnTheNSQD(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.startNSQD("n", "t")
+		w.do(func() { delete(n.topics, "t") })
+		time.Sleep(5 * time.Second)
+		w.wantRequests(0, "pause", "create", "unpause")
+		w.wantGaps(1)
+
+		// The registry has the topic already, so its REGISTER changes nothing.
+		w.do(func() { n.topics["t"] = &topic{depth: backlog, channels: map[string]int{}} })
+		time.Sleep(5 * time.Second)
+		n.wantBacklog("t", allChannels...)
+	})
+}
