@@ -35,7 +35,9 @@ type nsqd struct {
 	hardware int               // It counts the replacements of the host, each of which has a new host name.
 	dials    int
 
-	deletedFrom map[string]bool // The topics that were ever deleted here, or had a channel deleted.
+	readAt      map[string]time.Duration // When a leader last read each topic.
+	hasNamesake bool                     // At the last read, the registry still had an earlier address of this host.
+	deletedFrom map[string]bool          // The topics that were ever deleted here, or had a channel deleted.
 }
 
 func (n *nsqd) id() registry.ProducerID {

@@ -13,6 +13,9 @@ import (
 // maxHiddenTime is how long lookups may omit an nsqd for a repair while there is one healthy leader.
 const maxHiddenTime = 2 * time.Second
 
+// followTime is how long a pause may take to follow an nsqd once the sessions of its old address have timed out.
+const followTime = 30 * time.Second
+
 // expectChannels is called when an nsqd has created a topic. Nothing is promised if consumers may know the nsqd
 // already, or if someone has deleted the topic or its channels there.
 func (o *oracle) expectChannels(p *process, topic registry.Name) {
@@ -99,6 +102,17 @@ func (o *oracle) checkUnpause(p *process, topic string) {
 	if pause := p.pauses[topic]; pause != nil && pause.byOperator && !pause.ambiguous {
 		o.w.failf("operator: lookupd has undone an operator's pause of %s on %s", topic, p.address)
 	}
+}
+
+// isFollowingPause reports whether a repair may have paused a topic of a host that has changed its address.
+func (o *oracle) isFollowingPause() bool {
+	for at, repair := range o.reference.Repairs {
+		host := o.w.nsqd(at.Producer).host
+		if repair.Pausing && slices.ContainsFunc(o.w.moved, func(n *nsqd) bool { return n.host == host }) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkUnpaused checks that lookupd has left no topic paused on a running nsqd.

@@ -33,6 +33,8 @@ type pause struct {
 	seenAt     time.Duration // When a leader first read it, or 0.
 	// ambiguous is set if an operator's pause fell within a repair's own, so that no leader can tell them apart.
 	ambiguous bool
+	// anonymous is set if lookupd knew another nsqd with the same host name, and so cannot follow it to a new address.
+	anonymous bool
 }
 
 // nsqdClient is a leader's HTTP client. The address of an nsqd is its ID.
@@ -94,9 +96,7 @@ func (c nsqdClient) Topic(ctx context.Context, address, topic string) (nsqstats.
 				stats.Name = topic
 			}
 		}
-		if stats.Name != "" && !p.hasDurableChannel(topic) {
-			p.topics[topic].mayFill = true
-		}
+		c.w.oracle.topicRead(p, topic)
 		if pause := p.pauses[topic]; pause != nil {
 			if stats.Paused = true; pause.seenAt == 0 {
 				pause.seenAt = c.w.now()
@@ -123,7 +123,7 @@ func (c nsqdClient) SetPaused(ctx context.Context, address, topic string, paused
 			p.pump(topic, byLookupd)
 			c.w.oracle.checkRepaired()
 		} else if p.pauses[topic] == nil {
-			p.pauses[topic] = &pause{}
+			p.pauses[topic] = &pause{anonymous: p.hasNamesake}
 		}
 		return nil
 	})

@@ -91,7 +91,7 @@ func (s *script) setUp() {
 			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
 			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
 			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4),
-			pauses: map[string]*pause{}, deletedFrom: map[string]bool{},
+			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			n.links[s.peers[i]] = &link{w: s.world}
@@ -134,6 +134,9 @@ func (s *script) converge() {
 	}
 	s.sleep(deadline - s.now())
 	s.oracle.checkConverged()
+	if s.oracle.isFollowingPause() {
+		s.sleep(followTime)
+	}
 	s.oracle.checkUnpaused()
 	s.oracle.checkComplete()
 }

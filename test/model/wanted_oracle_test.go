@@ -86,9 +86,26 @@ func (o *oracle) offersDurableChannel(at reference.Placement) bool {
 func (o *oracle) moved(n *nsqd) {
 	for name, t := range n.topics {
 		o.entitlements[placementOf(n, name)] = t.entitlement
-		if pause := n.pauses[name]; t.hadChannel && (pause == nil || pause.byOperator) {
+		pause := n.pauses[name]
+		if pause != nil && pause.anonymous {
+			pause.byOperator, pause.ambiguous = true, true // It is left to the operator.
+		}
+		if t.hadChannel && (pause == nil || pause.byOperator) {
 			clear(t.owed)
 		}
+	}
+}
+
+// topicRead is called when a leader reads a topic on an nsqd.
+func (o *oracle) topicRead(p *process, topic string) {
+	p.readAt[topic], p.hasNamesake = o.w.now(), false
+	for h := range o.reference.Sessions {
+		if h.Producer != p.id() && o.reference.Infos[h.Producer].Hostname == p.info.Hostname {
+			p.hasNamesake = true
+		}
+	}
+	if t := p.topics[topic]; t != nil && !p.hasDurableChannel(topic) {
+		t.mayFill = true
 	}
 }
 
@@ -96,6 +113,9 @@ func (o *oracle) moved(n *nsqd) {
 func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
 	o.history(name).endRemovals(p.nsqd)
 	t := p.topics[name.Topic]
+	if readAt := p.readAt[name.Topic]; by == byLookupd && 0 < readAt && readAt < t.createdAt {
+		clear(t.owed) // The request was meant for an earlier topic, and nsqd has no conditional create.
+	}
 	if t.hadChannel = true; by == byClient {
 		t.servedAt = cmp.Or(t.servedAt, o.w.now())
 		if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
@@ -142,6 +162,14 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		o.trackRegister(c)
 	case registry.Unregister:
 		o.trackUnregister(c)
+	case registry.ConfirmOptOut:
+		// The leader may have missed the channel in a later topic than the one that the registry has.
+		n := o.w.nsqd(c.Producer)
+		t, placed := n.topics[c.Name.Topic], o.placements[placementOf(n, c.Name.Topic)]
+		if result == registry.ResultChanged && t != nil && placed.at < t.createdAt {
+			o.excuse(c.Producer, c.Name)
+			o.trackStaleChannel(c.Name)
+		}
 	}
 	for name, h := range o.channels {
 		if !o.reference.Exists(name.Topic, name.Channel) {
