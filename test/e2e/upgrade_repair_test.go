@@ -45,9 +45,15 @@ func TestUpgradeDuringRepairs(t *testing.T) {
 		for _, h := range held {
 			h.wait(t)
 		}
+		// If a held request times out just after the handover, 0.2.0 undoes the next leader's pause. No later release
+		// can prevent that. TestFormerLeaderLeavesThePause shows that today's leader does not do it.
+		for _, n := range nsqds {
+			n.noUnpause.Store(true)
+		}
 		stopPeer(t, p)
-		for _, h := range held {
+		for i, h := range held {
 			h.release()
+			nsqds[i].noUnpause.Store(false)
 		}
 		w.start(p)
 		for _, n := range nsqds {
