@@ -51,6 +51,7 @@ type Connection struct {
 	opened    time.Time
 	openIndex uint64        // openIndex was applied when the connection was opened.
 	accepted  chan struct{} // accepted is closed once the client no longer waits for commits.
+	number    uint16        // number tells the connection from the previous ones of its session. It may wrap around.
 	redundant bool          // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
 
 	// Manager.mu guards the remaining fields.
@@ -167,9 +168,11 @@ func (c *Connection) Unregister(topic, channel string) error {
 		case full:
 			s.dequeueLocked(n)
 		case channel != "" && c.declared.names < before:
-			s.queueLocked(n, s.withdrawalLocked(n))
+			withdrawal := s.withdrawalLocked(n)
+			withdrawal.connection = c.number
+			s.queueLocked(n, withdrawal)
 		default:
-			s.queueLocked(n, change{unregistered: true})
+			s.queueLocked(n, change{unregistered: true, connection: c.number})
 		}
 	}
 	if full {

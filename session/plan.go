@@ -33,6 +33,7 @@ type nameState struct {
 	obsolete  bool  // obsolete is set if a replay would create a durable name.
 	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
 	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
+	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered a channel.
 	refusal   error // refusal says why the name cannot be registered now.
 }
 
@@ -129,6 +130,7 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
 		n.obsolete = n.replay && (createsDurable || wasRemoved)
 		n.postponed = n.unconfirmed && !n.held && elsewhere
+		n.inherited = n.unregistered && name.Channel != "" && isDurable(name) && format >= store.RepairFormat
 		n.transient = n.transient && !n.held && !n.deleted && format >= store.RepairFormat
 		switch {
 		case n.held, n.obsolete, n.postponed:
@@ -144,6 +146,8 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 
 // completeLocked adds the connections' side to a name. index is the log index of the registry's side.
 func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
+	n.inherited = n.inherited && n.connection != s.newestLocked().number
+	n.transient = n.transient && !n.inherited
 	if n.postponed {
 		s.doubtLocked(time.Now())
 		return
@@ -212,6 +216,9 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 // removal returns the command that makes this peer give up a name, or nil.
 func (p *plan) removal(n nameState, sweep bool) registry.Command {
 	switch {
+	// In the new session, an Unregister would be confirmed as a deletion.
+	case n.inherited && n.held && !n.declared:
+		return registry.Release(p.unregister(n.Name))
 	// A topic is unregistered even if it is declared again, because that ends its tombstone.
 	case n.unregistered && n.held && (!n.declared || n.Channel == ""):
 		return p.unregister(n.Name)

@@ -127,3 +127,29 @@ func TestChannelDeletedBeforeItsCommitIsAnOptOut(t *testing.T) {
 		})
 	}
 }
+
+func TestUnregisterOfAnEarlierConnectionIsNoOptOut(t *testing.T) {
+	for what, delay := range map[string]time.Duration{"queued": 0, "committed": time.Second} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeInFormat(t, store.RepairFormat)
+				m := startManager(t, session.Config{Cluster: f, WaitForCommit: session.WaitNever})
+				old := openSession(t, m, "h")
+				time.Sleep(time.Second)
+				accept(t, old, name{"t", "c"})
+				time.Sleep(delay)
+				accept(t, openSession(t, m, "h"), name{"t", ""})
+				if err := old.Unregister("t", "c"); !errors.Is(err, session.ErrAccepted) {
+					t.Fatal(err)
+				}
+				old.Close()
+				time.Sleep(5 * time.Second)
+				f.look(func(v *store.View) {
+					if got := v.UnconfirmedOptOuts(); len(got) > 0 || v.IsOffered("t", "c") || !v.Exists("t", "c") {
+						t.Errorf("the opt-outs are %+v, and the registrations %+v", got, v.Registrations())
+					}
+				})
+			})
+		})
+	}
+}
