@@ -21,7 +21,7 @@ const (
 	settleTime = pauseDeadline + time.Second
 	// minFailures is how many attempts must fail before the registry records the failure.
 	minFailures = 3
-	// maxCreateErrors limits how long a topic stays paused for the sake of channels that could not be created yet.
+	// maxCreateErrors limits how long a topic stays paused if none of its channels can be created.
 	maxCreateErrors = 4
 )
 
@@ -174,7 +174,11 @@ func (a *attempt) complete(ctx context.Context) error {
 		err = a.create(ctx) // Channels that were added meanwhile share the pause.
 	}
 	if err != nil {
-		if a.createErrors++; a.createErrors < maxCreateErrors {
+		if a.createErrors++; a.createErrors < maxCreateErrors || !a.maybePaused {
+			return err
+		}
+		// If some channels exist, the pause must stay, or the others would miss the waiting messages.
+		if _, readErr := a.read(ctx); readErr != nil || a.topic.HasDurableChannel() {
 			return err
 		}
 	}
@@ -208,7 +212,6 @@ func (a *attempt) unpause(ctx context.Context) error {
 		return nil
 	}
 	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, false); err != nil {
-		a.createErrors = 0 // The nsqd refuses everything, so the channels deserve more attempts once it recovers.
 		return fmt.Errorf("unpause the topic: %w", err)
 	}
 	a.maybePaused, a.unpausedSince = false, time.Now()

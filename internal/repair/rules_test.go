@@ -234,3 +234,16 @@ func TestGapStaysWhileARegisteredTopicIsMissingOnTheNSQD(t *testing.T) {
 		n.wantBacklog("t", allChannels...)
 	})
 }
+
+func TestHalfRepairedTopicStaysPaused(t *testing.T) {
+	run(t, func(w *world) {
+		w.setFaults(func(r request) fault {
+			return fault{drop: r.kind == "create" && len(w.nsqds["n"].topics["t"].channels) > 0}
+		})
+		n := w.startNSQD("n", "t")
+		time.Sleep(time.Minute)
+		w.setFaults(func(request) fault { return fault{} })
+		time.Sleep(2 * time.Second)
+		n.wantBacklog("t", allChannels...)
+	})
+}
