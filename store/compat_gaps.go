@@ -156,7 +156,7 @@ func (v *View) legacyGaps() iter.Seq2[placement, gapRow] {
 }
 
 // migrateGaps converts the gaps when the cluster reaches RepairFormat. An intended gap does not say which channels were
-// deleted, so the nsqd opts out of all that exist.
+// deleted, so the nsqd opts out of all that it may have had.
 func (c *Change) migrateGaps() {
 	var all []placement
 	for key := range c.rows(peersTable, []byte{legacyGapTag}) {
@@ -174,8 +174,21 @@ func (c *Change) migrateGaps() {
 			continue
 		}
 		for _, channel := range slices.DeleteFunc(c.Channels(at.topic), registry.IsEphemeral) {
-			key := optOutKey(Name{Topic: at.topic, Channel: channel}, at.nsqd)
-			c.replace(peersTable, key, binary.AppendUvarint(nil, c.meta.Index))
+			if name := (Name{Topic: at.topic, Channel: channel}); !c.awaitsFirstNSQD(name) {
+				c.putOptOut(name, at.nsqd)
+			}
+		}
+	}
+	// The earlier formats opened no gap for a channel that was created after an nsqd had got its topic.
+	reviewed := ""
+	for key := range c.rows(peersTable, []byte{unusedTag}) {
+		topic, channel := splitKey(key)
+		name := Name{Topic: string(topic), Channel: string(channel)}
+		if name.Topic != reviewed && c.awaitsFirstNSQD(name) {
+			reviewed = name.Topic
+			for _, p := range c.producersOf(Name{Topic: name.Topic}) {
+				c.review(placement{name.Topic, p}, mayBeBare)
+			}
 		}
 	}
 	for _, repair := range c.Repairs() {
@@ -184,4 +197,10 @@ func (c *Change) migrateGaps() {
 			c.review(at, mayOpen)
 		}
 	}
+}
+
+// awaitsFirstNSQD reports whether a durable channel was created in lookupd, and no nsqd has had it since.
+func (v *View) awaitsFirstNSQD(name Name) bool {
+	unused, found := v.unusedRow(name)
+	return v.tracksChannel(name) && found && !unused.used
 }

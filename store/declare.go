@@ -21,6 +21,9 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 	peer := c.number(id.Node)
 	c.declaring = p
 	defer func() { c.declaring = "" }()
+	if at := (placement{topic, p}); !c.isRegistered(at, "") {
+		c.dropForeignOptOuts(at)
+	}
 	switch {
 	case channel != "":
 		c.closeLegacyGap(topic, p, isDurable(channel))

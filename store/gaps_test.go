@@ -60,6 +60,11 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		done    = advance(registry.RepairDone)
 		pause   = advance(registry.RepairPause)
 	)
+	replaced := func(c *store.Change) registry.Result {
+		nsqd := info("p1")
+		nsqd.Hostname = "replacement"
+		return c.OpenSession(sid(nodeA, 1), nsqd)
+	}
 	release := func(c *store.Change) registry.Result { return c.Release(sid(nodeA, 1), id("p1"), "t", "c") }
 	for name, tt := range map[string]struct {
 		ops  []op
@@ -84,6 +89,7 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"deleted in lookupd":           {[]op{bare, require, deleteChannel("t", "c")}, ""},
 		"required before its deletion": {[]op{own, require, deleteChannel("t", "c"), other}, ""},
 		"deleted here":                 {[]op{require, other, has, drop, confirm, leave, back, bare}, ""},
+		"deleted on another host":      {[]op{other, has, drop, confirm, leave, replaced, bare}, "c"},
 		"only that one is deleted":     {[]op{has, drop, confirm, leave, createChannel("t", "d"), back, bare}, "d"},
 		"deleted, one peer missed it":  {[]op{require, has, openB, viaB, drop, closing(nodeB, 1, "p1")}, ""},
 		"deleted, a REGISTER is late": {
@@ -142,17 +148,19 @@ func TestRepairsInTheNewFormatAndAcrossItsRise(t *testing.T) {
 		ops           []op
 		want, missing string
 	}{
-		"without the flag":     {[]op{plain}, "listed gap", "c d"},
-		"with the flag":        {[]op{request, openB, fromB}, "repair", "c d"},
-		"only the second peer": {[]op{plain, openB, fromB}, "listed exposed repair", "c d"},
-		"channel cancels":      {[]op{request, channel}, "listed", ""},
-		"overdue":              {[]op{request, advance(registry.RepairList)}, "listed exposed repair", "c d"},
-		"failed":               {[]op{request, advance(registry.RepairFailed)}, "listed gap timeout", "c d"},
-		"half done":            {[]op{request, pause, channel}, "listed exposed repair pausing", "d"},
-		"done":                 {[]op{request, pause, advance(registry.RepairDone)}, "listed repaired", ""},
-		"away":                 {[]op{request, pause, leave}, "repair pausing away", ""},
-		"back":                 {[]op{request, pause, leave, back, request}, "repair pausing", "c d"},
-		"topic deleted":        {[]op{request, pause, deleteTopic("t")}, "repair pausing", ""},
+		"without the flag":        {[]op{plain}, "listed gap", "c d"},
+		"with the flag":           {[]op{request, openB, fromB}, "repair", "c d"},
+		"only the second peer":    {[]op{plain, openB, fromB}, "listed exposed repair", "c d"},
+		"channel cancels":         {[]op{request, channel}, "listed", ""},
+		"overdue":                 {[]op{request, advance(registry.RepairList)}, "listed exposed repair", "c d"},
+		"failed":                  {[]op{request, advance(registry.RepairFailed)}, "listed gap timeout", "c d"},
+		"half done":               {[]op{request, pause, channel}, "listed exposed repair pausing", "d"},
+		"done":                    {[]op{request, pause, channel, advance(registry.RepairDone)}, "listed repaired", ""},
+		"away":                    {[]op{request, pause, leave}, "repair pausing away", ""},
+		"back":                    {[]op{request, pause, leave, back, request}, "repair pausing", "c d"},
+		"topic deleted":           {[]op{request, pause, deleteTopic("t")}, "repair pausing", ""},
+		"created later":           {[]op{deleteTopic("t"), plain, requireChannel("t", "c")}, "listed gap", "c"},
+		"another channel deleted": {[]op{channel, remove, confirmOptOuts, leave, back, plain}, "listed gap", "d"},
 		"only channel deleted": {
 			[]op{deleteChannel("t", "d"), channel, remove, confirmOptOuts, leave, back, request}, "listed", "",
 		},

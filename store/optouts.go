@@ -16,12 +16,38 @@ func (v *View) optOutIndex(name Name, p registry.ProducerID) uint64 {
 	return v.indexRow(optOutKey(name, p))
 }
 
+// putOptOut writes an opt-out. Its hostname is empty if p is not connected.
+func (c *Change) putOptOut(name Name, p registry.ProducerID) {
+	nsqd, _, _ := c.Producer(p)
+	c.replace(peersTable, optOutKey(name, p), appendText(binary.AppendUvarint(nil, c.meta.Index), nsqd.Hostname))
+}
+
+// dropForeignOptOuts is called before an nsqd gets a topic. It must not inherit the opt-outs of another host that had
+// its address.
+func (c *Change) dropForeignOptOuts(at placement) {
+	var foreign []Name
+	for key, row := range c.rows(peersTable, placementKey(optOutTag, placement{topic: at.topic})) {
+		channel, p := splitKey(key)
+		if string(p) != string(at.nsqd) {
+			continue
+		}
+		r := reader{rest: row}
+		nsqd, _, _ := c.Producer(at.nsqd)
+		if _, hostname := r.uvarint(), r.text(); hostname != "" && hostname != nsqd.Hostname {
+			foreign = append(foreign, Name{Topic: at.topic, Channel: string(channel)})
+		}
+	}
+	for _, name := range foreign {
+		c.dropOptOut(name, at.nsqd)
+	}
+}
+
 // optOut is called when a peer reports the UNREGISTER of a channel that it holds.
 func (c *Change) optOut(peer uint32, name Name, p registry.ProducerID) {
 	if c.optOutIndex(name, p) != 0 {
 		return
 	}
-	c.put(peersTable, optOutKey(name, p), nil, binary.AppendUvarint(nil, c.meta.Index))
+	c.putOptOut(name, p)
 	c.put(peersTable, unconfirmedKey(name, p), nil, binary.AppendUvarint(nil, uint64(peer)))
 	// A registration can outlast its opt-out, because other peers get the UNREGISTER later or never.
 	for other := range c.rows(topicsTable, registrationKey(name.Topic, name.Channel, "")) {

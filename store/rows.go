@@ -25,7 +25,8 @@ import (
 //	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
 //	unused        v index, v time, one byte: 1 if an nsqd had the name
 //	channel       one byte: 1 if required, v index, text: the nsqd that retired it
-//	bare, opt-out v index
+//	bare          v index
+//	opt-out       v index, text: hostname
 //	gap           v index, v time, text: failure
 //	legacy gap    v time, one byte: 1 if intended, failure
 //	repair        v index, v time, one byte: 1 if hidden, one byte: flags, producer without sessions
