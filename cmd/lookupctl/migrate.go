@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
@@ -193,9 +195,18 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 	return c.apply(ctx, s, afterCutover)
 }
 
+// coverageTimeout exceeds the time in which peers give up on an nsqd that drops their packets.
+const coverageTimeout = 5 * time.Second
+
 // warnOfUnprotected names the nsqds that wait for commits, or that channel repair does not cover.
 func (c *migrateCommand) warnOfUnprotected(ctx context.Context) {
+	isChecking := func(p api.PeerStatus) bool { return p.Coverage != nil && p.Coverage.Unchecked > 0 }
+	deadline := time.Now().Add(coverageTimeout)
 	status, _, err := c.lookupd.Status(ctx)
+	for err == nil && slices.ContainsFunc(status.Peers, isChecking) && time.Now().Before(deadline) {
+		client.Sleep(ctx, pollInterval)
+		status, _, err = c.lookupd.Status(ctx)
+	}
 	if err != nil {
 		c.out.Notef("Cannot tell whether the peers reach all nsqds: %v", err)
 		return
