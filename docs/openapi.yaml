@@ -178,6 +178,10 @@ paths:
       parameters:
         - $ref: "#/components/parameters/newTopic"
         - $ref: "#/components/parameters/channel"
+        - name: also
+          in: query
+          description: Another channel to create in the same commit. Repeat it for up to 99.
+          schema: {type: string}
         - name: required
           in: query
           description: >-

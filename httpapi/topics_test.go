@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
@@ -98,16 +99,19 @@ func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 	p.cluster.propose("", registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
 	p.producer(1, nsqd("n1"), [2]string{"orders", "mail"})
 	p.producer(2, nsqd("n2"), [2]string{"orders"})
-	for query, want := range map[string]int{"all": 200, "local&required=false": 200, "bad&required=maybe": 400} {
+	for query, want := range map[string]int{
+		"all&also=too": 200, "local&required=false": 200, "bad&required=maybe": 400, "bad&also=": 400,
+		"bad" + strings.Repeat("&also=c", 100): 400,
+	} {
 		if got := p.do("POST /channel/create?topic=orders&channel=" + query); got.status != want {
 			t.Errorf("%s: status %d, want %d", query, got.status, want)
 		}
 	}
 	var topic httpapi.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
-	if !slices.Equal(topic.Channels, []string{"all", "local", "mail"}) ||
-		!slices.Equal(topic.Producers[0].MissingChannels, []string{"all"}) ||
-		!slices.Equal(topic.Producers[1].MissingChannels, []string{"all", "mail"}) {
+	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "too"}) ||
+		!slices.Equal(topic.Producers[0].MissingChannels, []string{"all", "too"}) ||
+		!slices.Equal(topic.Producers[1].MissingChannels, []string{"all", "mail", "too"}) {
 		t.Errorf("got %+v", topic)
 	}
 }

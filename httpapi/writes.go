@@ -3,9 +3,11 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -50,19 +52,32 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err != nil {
 		return err
 	}
-	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic, Channels: []string{channel}}); err != nil {
+	// nsqlookupd ignores a repeated "channel", so further channels have a parameter of their own.
+	channels := append([]string{channel}, query["also"]...)
+	if len(channels) > api.MaxCreatedChannels {
+		return fmt.Errorf("%w: a request can create at most %d channels", errInvalidRequest, api.MaxCreatedChannels)
+	}
+	if slices.ContainsFunc(channels, func(name string) bool { return !registry.ValidName(name) }) {
+		return errInvalidChannel
+	}
+	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic, Channels: channels}); err != nil {
 		return err
 	}
-	create := registry.CreateChannel{Topic: topic, Channel: channel}
-	if required || !query.Has("required") {
-		return wr.propose(w, r, nil, registry.RequireChannel(create))
+	var seen cluster.ReadInfo
+	if required = required || !query.Has("required"); !required {
+		if seen, err = wr.awaitQuorum(); err != nil {
+			return err
+		}
 	}
-	// As with a REGISTER, the index keeps the channel from the nsqds that have the topic already.
-	info, err := wr.awaitQuorum()
-	if err != nil {
-		return err
+	commands := make([]registry.Command, len(channels))
+	for i, channel := range channels {
+		if create := (registry.CreateChannel{Topic: topic, Channel: channel}); required {
+			commands[i] = registry.RequireChannel(create)
+		} else { // As with a REGISTER, the index keeps the channel from the nsqds that have the topic already.
+			commands[i] = registry.UnlessDeleted{Command: create, After: seen.Index}
+		}
 	}
-	err = wr.propose(w, r, nil, registry.UnlessDeleted{Command: create, After: info.Index})
+	err = wr.propose(w, r, nil, commands...)
 	if errors.Is(err, registry.ErrDeleted) { // The deletion overlapped this request, so it may take effect first.
 		return wr.createChannel(w, r, query)
 	}
@@ -120,15 +135,16 @@ func (wr *writer) proposeRemoval(
 	return nil
 }
 
-// propose commits a command, logs who made the change and writes the response. It returns an error if the commit fails
-// or the state machine rejects the command.
-func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondition, c registry.Command) error {
+// propose commits commands, logs who made the change and writes the response. It returns an error if the commit fails
+// or the state machine rejects one of them.
+func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondition, c ...registry.Command) error {
 	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
 	defer cancel()
-	results, index, err := wr.commit(w, r, check, c)
+	results, index, err := wr.commit(w, r, check, c...)
 	if err != nil {
 		return err
 	}
+	result := slices.Max(results) // A refusal ranks above a change, and that above no change.
 	var attrs []slog.Attr
 	values := r.URL.Query()
 	for _, name := range []string{"topic", "channel", "node"} {
@@ -136,10 +152,10 @@ func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondi
 			attrs = append(attrs, slog.String(name, logring.Clip(value)))
 		}
 	}
-	attrs = append(attrs, slog.Uint64("index", index), slog.Bool("changed", results[0] == registry.ResultChanged),
+	attrs = append(attrs, slog.Uint64("index", index), slog.Bool("changed", result == registry.ResultChanged),
 		slog.String("remote", r.RemoteAddr))
 	wr.log.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
-	if refusal := results[0].Err(); refusal != nil {
+	if refusal := result.Err(); refusal != nil {
 		// Catch up first, so that the caller can see what caused the rejection, such as a deletion at another peer.
 		if err := wr.node.WaitApplied(ctx, index); err != nil {
 			return err

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/channels"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
@@ -22,11 +23,15 @@ import (
 func newCreate(e *env, use, short string) *cobra.Command {
 	var everywhere bool
 	var selected []string
-	cmd := e.change(use, short, func(ctx context.Context, e *env, args []string) (err error) {
+	var cmd *cobra.Command
+	cmd = e.change(use, short, func(ctx context.Context, e *env, args []string) (err error) {
 		if slices.Contains(mapped(args, registry.ValidName), false) {
 			return client.ErrInvalidName
 		}
 		topic, names := args[0], slices.Compact(slices.Sorted(slices.Values(args[1:])))
+		if everywhere && len(selected) > 0 {
+			e.out.Notef("--nsqd limits --everywhere to %s.", text.List(selected))
+		}
 		var nsqds []nsqapi.NSQD
 		if everywhere || len(selected) > 0 {
 			if nsqds, err = e.lookupd.FindNSQDs(ctx, selected...); err != nil {
@@ -39,7 +44,8 @@ func newCreate(e *env, use, short string) *cobra.Command {
 		if len(names) == 0 {
 			return createTopic(ctx, e, registry.Name{Topic: topic}, nsqds)
 		}
-		if err := createChannels(ctx, e, topic, names, len(selected) == 0); err != nil || len(nsqds) == 0 {
+		required := !cmd.Flags().Changed("nsqd") // An empty value, as of an unset variable, must not mean all nsqds.
+		if err := createChannels(ctx, e, topic, names, required); err != nil || len(nsqds) == 0 {
 			return err
 		}
 		return createChannelsOnNSQDs(ctx, e, topic, names, nsqds)
@@ -64,33 +70,25 @@ func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi
 	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error { return e.nsq.Create(ctx, n, name) })
 }
 
-// createChannels creates channels in the registry. The requests are concurrent, so that they are committed together and
-// share one pause of a repair. The leader creates a required channel on every nsqd that has the topic.
-func createChannels(ctx context.Context, e *env, topic string, names []string, required bool) error {
-	indexes, errs := nsqapi.Map(names, func(channel string) (uint64, error) {
-		path := nsqapi.ChangePath("create", registry.Name{Topic: topic, Channel: channel})
-		if !required {
-			path += "&required=false"
-		}
-		index, err := commit(ctx, e, path)
-		if err != nil {
-			return 0, err
-		}
-		return strconv.ParseUint(index, 10, 64)
-	})
-	var created []string
+// createChannels creates channels in the registry. The first request names them all, so that they are committed
+// together and share one pause of a repair. The other requests are for peers before 0.3.0, which ignore "also".
+func createChannels(ctx context.Context, e *env, topic string, names []string, required bool) (err error) {
+	var index string
 	for i, channel := range names {
-		if errs[i] == nil {
-			created = append(created, channel)
+		query := url.Values{"topic": {topic}, "channel": {channel}}
+		if i == 0 {
+			query["also"] = names[1:]
+		}
+		if !required {
+			query.Set("required", "false")
+		}
+		if index, err = commit(ctx, e, api.PathChannelCreate+"?"+query.Encode()); err != nil && i > 0 {
+			return fmt.Errorf("created at least %s: %w", describeChannels(topic, names[:i]), err)
+		} else if err != nil {
+			return err
 		}
 	}
-	switch err := cmp.Or(errs...); {
-	case len(created) == 0:
-		return err
-	case err != nil:
-		return fmt.Errorf("created only %s: %w", describeChannels(topic, created), err)
-	}
-	return e.out.Messagef("Created %s (index %d).", describeChannels(topic, names), slices.Max(indexes))
+	return e.out.Messagef("Created %s (index %s).", describeChannels(topic, names), index)
 }
 
 func createChannelsOnNSQDs(ctx context.Context, e *env, topic string, names []string, nsqds []nsqapi.NSQD) error {
@@ -103,11 +101,15 @@ func createChannelsOnNSQDs(ctx context.Context, e *env, topic string, names []st
 		return fmt.Errorf("no nsqd was changed, because the topic's other channels are unknown: %w", err)
 	}
 	creation := channels.Creation{NSQ: e.nsq, Wanted: wanted, Channels: names}
-	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error {
+	err = onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error {
 		warning, err := creation.Run(ctx, n)
 		if warning != "" {
 			e.out.Notef("%s", warning)
 		}
 		return err
 	})
+	if err != nil {
+		return fmt.Errorf("%w. That unpauses no topic, so first run any command that is shown above", err)
+	}
+	return nil
 }

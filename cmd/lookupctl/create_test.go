@@ -15,12 +15,14 @@ func TestCreateSeveralChannels(t *testing.T) {
 		{"c1 -o json", exitOK, 1, `{"message":"Created channel c1 of topic orders (index 17)."}`},
 		{"c2 c1 c2", exitOK, 2, "Created channels c1, c2 of topic orders (index 17).\n"},
 		{"c1 c2 --dry-run", exitOK, 0, "Would create channels c1, c2 of topic orders.\n"},
-		{"c1 refused", exitFailed, 2, "created only channel c1 of topic orders: "},
+		{"c1 refused", exitFailed, 2, "created at least channel c1 of topic orders: "},
 		{"c1 bad!", exitFailed, 0, "invalid name"},
 		{"", exitUsage, 0, "TOPIC CHANNEL..."},
 	} {
 		p := newClusterPeer(t)
-		p.responses["POST /channel/create?channel=c2&topic=orders"] = struct{}{}
+		for _, query := range []string{"also=c2&channel=c1", "channel=c2", "also=refused&channel=c1"} {
+			p.responses["POST /channel/create?"+query+"&topic=orders"] = struct{}{}
+		}
 		code, out, stderr := call(t, nil, strings.Fields("-a "+p.address+" channel create orders "+c.args)...)
 		if code != c.code || len(p.changes()) != c.requests || !strings.Contains(out+stderr, c.want) {
 			t.Errorf("%s: exit code %d after %q: %s%s", c.args, code, p.changes(), out, stderr)

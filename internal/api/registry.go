@@ -173,3 +173,6 @@ type PastChange struct {
 	Peer    string              `json:"peer"`
 	Member  string              `json:"member,omitempty"` // Member names the peer that the change concerns.
 }
+
+// MaxCreatedChannels is the maximum number of channels in one request to /channel/create.
+const MaxCreatedChannels = 100
