@@ -68,8 +68,8 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 			"certificates", "no certificate is due for renewal", httpapi.LevelOK, true,
 		},
 		"address that does not answer": {
-			[]string{"-broadcast-address=nowhere.invalid"},
-			"addresses", "solo does not answer at nowhere.invalid:",
+			[]string{"-broadcast-address=127.0.0.9"},
+			"addresses", "solo does not answer at 127.0.0.9:",
 			httpapi.LevelWarn, false,
 		},
 	} {
