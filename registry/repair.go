@@ -27,6 +27,8 @@ type Repair struct {
 	PausingAt int64
 	// Filling is set if lookupd may have created only some of the topic's first channels. Pausing implies that too.
 	Filling bool
+	// PausedByOther is set if Filling began under a pause of someone else, so that the messages may still be waiting.
+	PausedByOther bool
 	// Movable is set if the nsqd's hostname and ports identify it, so that its pause can follow it to a new address.
 	Movable bool
 }

@@ -172,7 +172,7 @@ func (c *Change) updateGap(at placement, e effect) {
 	}
 
 	// The first channel that a repair creates must not keep it from creating the others, even after a restart.
-	underWay := repair.Pausing || repair.Filling && (open || !registered && g.failure == "")
+	underWay := repair.Pausing || repair.Filling && (open || !registered && repair.PausedByOther)
 	if !bare && !underWay {
 		c.discard(peersTable, placementKey(bareTag, at))
 	}

@@ -121,6 +121,9 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"found bare by the leader": {[]op{other, own, requireChannel("t", "d"), pause}, "c d"},
 		"paused after a deletion":  {[]op{other, own, remove("p1", "own"), requireChannel("t", "d"), pause}, "d"},
 		"half repaired, failed":    {[]op{other, bare, pause, own, advance(registry.RepairFailed)}, "c"},
+		"half filled, crashed": {
+			[]op{other, bare, advance(registry.RepairFill), own, advance(registry.RepairFailed), leave, back, own}, "c",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -12,6 +12,7 @@ const (
 	pausingFlag = 1 << iota
 	fillingFlag
 	movableFlag
+	pausedByOtherFlag
 )
 
 func encodeRepair(r registry.Repair) []byte {
@@ -22,6 +23,9 @@ func encodeRepair(r registry.Repair) []byte {
 	}
 	if r.Filling {
 		flags |= fillingFlag
+	}
+	if r.PausedByOther {
+		flags |= pausedByOtherFlag
 	}
 	if r.Movable {
 		flags |= movableFlag
@@ -34,7 +38,7 @@ func (v *View) decodeRepair(topic string, row []byte) registry.Repair {
 	repair := registry.Repair{Topic: topic, Index: r.uvarint(), PausingAt: int64(r.uvarint()), Hidden: r.byte() != 0}
 	flags := r.byte()
 	repair.Pausing, repair.Filling = flags&pausingFlag != 0, flags&fillingFlag != 0
-	repair.Movable = flags&movableFlag != 0
+	repair.Movable, repair.PausedByOther = flags&movableFlag != 0, flags&pausedByOtherFlag != 0
 	_, rest, _ := decodeSessions(r.rest)
 	var ok bool
 	if repair.NSQD, ok = decodeInfo(rest); !ok {
@@ -165,7 +169,7 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 		repair.Pausing, repair.PausingAt, repair.Movable = true, cmp.Or(repair.PausingAt, c.at), step.Movable
 	case registry.RepairFill:
 		c.noteFoundBare(at)
-		repair.Filling = true
+		repair.Filling, repair.PausedByOther = true, true
 	case registry.RepairMove:
 		if keep = false; !c.movePause(repair, step.To) {
 			return registry.ResultUnchanged
@@ -175,7 +179,9 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 			c.putGap(at, g)
 		}
 		keep = open && (repair.Pausing || repair.Filling)
-		repair = registry.Repair{Topic: at.topic, NSQD: repair.NSQD, Index: repair.Index, Filling: keep}
+		repair = registry.Repair{
+			Topic: at.topic, NSQD: repair.NSQD, Index: repair.Index, Filling: keep, PausedByOther: repair.PausedByOther,
+		}
 	case registry.RepairDone, registry.RepairUnneeded:
 		isCurrent := g.index <= step.Index // Otherwise a channel may be missing that the leader did not look for.
 		if isCurrent {
