@@ -51,7 +51,9 @@ func (o *oracle) trackPlacements() {
 // channelDeleted is called when a durable channel was deleted on an nsqd.
 func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	w, h := o.w, o.history(name)
-	r := &removal{process: p, at: w.now(), index: w.index(), here: o.reference.Exists(name.Topic, name.Channel)}
+	r := &removal{process: p, at: w.now(), index: w.index()}
+	// A delete in lookupd alone removes the registration, after which no peer commits the UNREGISTER.
+	r.here = o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
 	r.everywhere = r.here && !slices.ContainsFunc(w.allNSQDs(), func(n *nsqd) bool {
 		return n != p.nsqd && (n.has(name) || o.reference.Offers(n.id(), name))
 	})
@@ -79,7 +81,7 @@ func (o *oracle) checkWrite(c nsqdClient, address string) {
 func (o *oracle) checkSpread(p *process, name registry.Name) {
 	w, h, t := o.w, o.history(name), p.topics[name.Topic]
 	for _, r := range h.removals {
-		here := r.here && r.process.nsqd == p.nsqd
+		here := r.here && r.process.info == p.info
 		// Until a deletion is confirmed, other nsqds get the channel, as they would by fetching it.
 		known := r.confirmed || o.isSteady(r.process, name.Topic, r.at-settleTime) && r.at+noticeTime < w.now() &&
 			(here || r.process.httpBlocks == 0)

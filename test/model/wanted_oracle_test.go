@@ -60,10 +60,13 @@ func (o *oracle) isWanted(n *nsqd, name registry.Name) bool {
 func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 	e := entitlement{owed: map[registry.Name]time.Duration{}}
 	at := placementOf(n, topic)
-	_, e.mayFill = o.reference.Repairs[at] // The leader cannot tell this topic from the one that it was repairing.
+	for other := range o.reference.Repairs { // The leader cannot tell this topic from the one that it was repairing.
+		e.mayFill = e.mayFill || other.Topic == topic && o.w.nsqd(other.Producer).host == n.host
+	}
 	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
 	_, isPlaced := o.placements[at]
-	inherits := e.mayFill || isPlaced && !o.offersDurableChannel(at)
+	_, isRepairing := o.reference.Repairs[at]
+	inherits := isRepairing || isPlaced && !o.offersDurableChannel(at)
 	for name := range o.channels {
 		if name.Topic == topic && o.isWanted(n, name) && (!inherits || o.entitlements[at].owed[name] > 0) {
 			e.owed[name] = o.w.now()
@@ -284,7 +287,8 @@ func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Durati
 		dropped := owed && by == byLookupd && !t.interrupted && (since == t.createdAt || since+creationTime < w.now())
 		late := h.required && o.isWanted(p.nsqd, name) && w.repairMode == repairOn && p.httpBlocks == 0 &&
 			h.requiredAt+creationTime < publishedAt && o.isSteady(p, topic, h.requiredAt-settleTime)
-		if dropped || late {
+		// While the registry has an earlier topic of this name, it may have that topic's channels too.
+		if dropped || late && o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt {
 			w.failf("delivered: %v on %s misses the message of %v", name, p.address, publishedAt)
 		}
 	}
