@@ -110,8 +110,8 @@ func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 	var topic httpapi.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
 	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "too"}) ||
-		!slices.Equal(topic.Producers[0].MissingChannels, []string{"all", "too"}) ||
-		!slices.Equal(topic.Producers[1].MissingChannels, []string{"all", "mail", "too"}) {
+		!slices.Equal(topic.MissingChannels["n1:4150"], []string{"all", "too"}) ||
+		!slices.Equal(topic.MissingChannels["n2:4150"], []string{"all", "mail", "too"}) {
 		t.Errorf("got %+v", topic)
 	}
 }

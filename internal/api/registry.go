@@ -102,6 +102,8 @@ type TopicState struct {
 	Last      *LastNSQD       `json:"last,omitempty"` // Last is set only if the topic has lost all of its nsqds.
 	// Absence is set if the topic has had an nsqd and lookups return none now.
 	Absence *registry.Absence `json:"absence,omitempty"`
+	// MissingChannels has the channels that each nsqd should have and lacks.
+	MissingChannels map[registry.ProducerID][]string `json:"missing_channels,omitempty"`
 }
 
 // TopicProducer is an nsqd that has registered a topic.
@@ -110,8 +112,6 @@ type TopicProducer struct {
 	registry.ProducerInfo
 	Tombstoned bool `json:"tombstoned"` // Lookups of the topic omit a tombstoned nsqd.
 	Draining   bool `json:"draining"`   // Publishers should stop using a draining nsqd.
-	// MissingChannels has the channels that the nsqd should have and lacks.
-	MissingChannels []string `json:"missing_channels,omitempty"`
 }
 
 // HiddenNSQD is an nsqd that has a topic but is omitted from its lookups. State gives the reason.
@@ -119,8 +119,6 @@ type HiddenNSQD struct {
 	ID registry.ProducerID `json:"id"`
 	registry.ProducerInfo
 	State registry.NSQDState `json:"state"`
-	// MissingChannels has the channels that the nsqd should have and lacks.
-	MissingChannels []string `json:"missing_channels,omitempty"`
 }
 
 // LastNSQD identifies the last nsqd that had a topic, and when it left in Unix milliseconds.

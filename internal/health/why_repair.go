@@ -85,11 +85,9 @@ func (p *paths) adviseOnGap(problem *Problem, f *fault) {
 		return
 	}
 	var urls []string
-	channels := p.durableChannels(f.Topic)
-	for _, producer := range p.Topic.Producers {
-		if producer.ID == n.ID && len(producer.MissingChannels) > 0 { // These exclude deleted and per-host channels.
-			channels = producer.MissingChannels
-		}
+	channels := p.Topic.MissingChannels[n.ID] // These exclude deleted and per-host channels.
+	if len(channels) == 0 {
+		channels = p.durableChannels(f.Topic)
 	}
 	for _, channel := range channels {
 		urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))

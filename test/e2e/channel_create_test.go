@@ -251,8 +251,7 @@ func waitNoRepairs(t *testing.T, p *supervisor.Peer) {
 		var topic api.TopicState
 		var status api.Status
 		err := errors.Join(getJSON(ctx, p, "/v1/topics/orders", &topic), getJSON(ctx, p, api.PathStatus, &status))
-		lacks := func(p api.TopicProducer) bool { return len(p.MissingChannels) > 0 }
-		if err == nil && (len(status.Pauses)+len(topic.Hidden) > 0 || slices.ContainsFunc(topic.Producers, lacks)) {
+		if err == nil && len(status.Pauses)+len(topic.Hidden)+len(topic.MissingChannels) > 0 {
 			err = fmt.Errorf("pauses %+v, topic %+v", status.Pauses, topic)
 		}
 		return err

@@ -35,8 +35,8 @@ func TestReleasedBackupOfRepairs(t *testing.T) {
 			}
 			var topic api.TopicState
 			must(t, getJSON(within(t, patience), target, "/v1/topics/orders", &topic))
-			if len(topic.Producers) != 1 || len(topic.Producers[0].MissingChannels) > 0 {
-				t.Errorf("got %+v, want one nsqd that lacks nothing", topic.Producers)
+			if len(topic.Producers) != 1 || len(topic.MissingChannels) > 0 {
+				t.Errorf("got %+v, want one nsqd that lacks nothing", topic)
 			}
 		})
 	}

@@ -22,17 +22,10 @@ type Wanted struct {
 // cannot tell, and they are those that the nsqd would fetch for a new topic.
 func (w Wanted) Missing(id registry.ProducerID, topic nsqstats.Topic) []string {
 	channels := w.Topic.Channels
-	if w.Format >= store.RepairFormat && !topic.HasDurableChannel() {
-		for _, p := range w.Topic.Producers {
-			if p.ID == id {
-				channels = p.MissingChannels
-			}
-		}
-		for _, h := range w.Topic.Hidden {
-			if h.ID == id {
-				channels = h.MissingChannels
-			}
-		}
+	registered := slices.ContainsFunc(w.Topic.Producers, func(p api.TopicProducer) bool { return p.ID == id }) ||
+		slices.ContainsFunc(w.Topic.Hidden, func(h api.HiddenNSQD) bool { return h.ID == id })
+	if registered && w.Format >= store.RepairFormat && !topic.HasDurableChannel() {
+		channels = w.Topic.MissingChannels[id]
 	}
 	return slices.DeleteFunc(slices.Clone(channels), func(channel string) bool {
 		_, exists := topic.Channel(channel)

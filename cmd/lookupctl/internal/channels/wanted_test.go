@@ -13,9 +13,10 @@ import (
 func TestMissing(t *testing.T) {
 	t.Parallel()
 	topic := api.TopicState{
-		Channels:  []string{"a", "b", "c#ephemeral"},
-		Producers: []api.TopicProducer{{ID: "listed:1", MissingChannels: []string{"a"}}, {ID: "opted-out:1"}},
-		Hidden:    []api.HiddenNSQD{{ID: "hidden:1", MissingChannels: []string{"b"}}},
+		Channels:        []string{"a", "b", "c#ephemeral"},
+		Producers:       []api.TopicProducer{{ID: "listed:1"}, {ID: "opted-out:1"}},
+		Hidden:          []api.HiddenNSQD{{ID: "hidden:1"}},
+		MissingChannels: map[registry.ProducerID][]string{"listed:1": {"a"}, "hidden:1": {"b"}},
 	}
 	for _, c := range []struct {
 		format int
