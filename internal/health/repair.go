@@ -118,6 +118,11 @@ func verificationFailure(s *api.Status, id registry.ProducerID) string {
 				return fmt.Sprintf("%s cannot verify that it is an nsqd (%s)", p.Name, c.Reason)
 			}
 		}
+		for _, n := range cmp.Or(p.Coverage, &api.RepairCoverage{}).First {
+			if n.Producer == id {
+				return fmt.Sprintf("%s cannot reach it (%s)", p.Name, n.Reason)
+			}
+		}
 	}
 	return ""
 }

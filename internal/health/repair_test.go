@@ -85,6 +85,16 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 	}
 }
 
+// With -wait-for-commit=never, only the coverage shows that an nsqd is unreachable.
+func TestGapFindingNamesThePeerThatCannotReachTheNSQD(t *testing.T) {
+	t.Parallel()
+	s := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Hour)}}.status(true, true, true)
+	s.Peers[1].Coverage = &api.RepairCoverage{First: []api.UnreachableNSQD{{Producer: "n:1", Reason: "timeout"}}}
+	if found := findingsOf(s, "gaps"); len(found) != 1 || !strings.Contains(found[0].What, "b cannot reach it") {
+		t.Errorf("got %+v", found)
+	}
+}
+
 func TestGapBesideOtherChannelsHasItsOwnFinding(t *testing.T) {
 	t.Parallel()
 	partial := gap("u", "n:1", time.Minute)
