@@ -107,9 +107,10 @@ func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 			t.Errorf("%s: status %d, want %d", query, got.status, want)
 		}
 	}
+	p.do("POST /channel/create?topic=orders&channel=old", "User-Agent: lookupctl") // This is release 0.2.0.
 	var topic httpapi.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
-	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "too"}) ||
+	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "old", "too"}) ||
 		!slices.Equal(topic.MissingChannels["n1:4150"], []string{"all", "too"}) ||
 		!slices.Equal(topic.MissingChannels["n2:4150"], []string{"all", "mail", "too"}) {
 		t.Errorf("got %+v", topic)

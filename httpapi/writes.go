@@ -48,7 +48,7 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err != nil {
 		return err
 	}
-	required, err := boolParam(query, "required")
+	required, err := isRequired(r, query)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 		return err
 	}
 	var seen cluster.ReadInfo
-	if required = required || !query.Has("required"); !required {
+	if !required {
 		if seen, err = wr.awaitQuorum(); err != nil {
 			return err
 		}
@@ -82,6 +82,15 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 		return wr.createChannel(w, r, query)
 	}
 	return err
+}
+
+// isRequired reports whether a request creates its channels for every nsqd that has the topic.
+func isRequired(r *http.Request, query url.Values) (bool, error) {
+	if query.Has("required") {
+		return boolParam(query, "required")
+	}
+	// The lookupctl of 0.2.0 sends the same request with and without --nsqd, and its per-host channels must not spread.
+	return r.UserAgent() != api.UserAgent, nil
 }
 
 func (wr *writer) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -75,12 +76,9 @@ func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi
 func createChannels(ctx context.Context, e *env, topic string, names []string, required bool) (err error) {
 	var index string
 	for i, channel := range names {
-		query := url.Values{"topic": {topic}, "channel": {channel}}
+		query := url.Values{"topic": {topic}, "channel": {channel}, "required": {strconv.FormatBool(required)}}
 		if i == 0 {
 			query["also"] = names[1:]
-		}
-		if !required {
-			query.Set("required", "false")
 		}
 		if index, err = commit(ctx, e, api.PathChannelCreate+"?"+query.Encode()); err != nil && i > 0 {
 			return fmt.Errorf("created at least %s: %w", describeChannels(topic, names[:i]), err)

@@ -21,7 +21,7 @@ func TestCreateSeveralChannels(t *testing.T) {
 	} {
 		p := newClusterPeer(t)
 		for _, query := range []string{"also=c2&channel=c1", "channel=c2", "also=refused&channel=c1"} {
-			p.responses["POST /channel/create?"+query+"&topic=orders"] = struct{}{}
+			p.responses["POST /channel/create?"+query+"&required=true&topic=orders"] = struct{}{}
 		}
 		code, out, stderr := call(t, nil, strings.Fields("-a "+p.address+" channel create orders "+c.args)...)
 		if code != c.code || len(p.changes()) != c.requests || !strings.Contains(out+stderr, c.want) {

@@ -29,9 +29,11 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 		Topics: []nsqstats.Topic{{Name: "orders", Channels: []nsqstats.Channel{{Name: "fetched"}}}},
 	}
 	create := []string{"channel", "create", "orders", "c1", "--everywhere", "-a", p.address}
-	code, out, stderr := call(t, nil, create...)
 	const topic, channel = "POST /topic/create?topic=orders", "POST /channel/create?channel=c1&topic=orders"
-	if changes := p.changes(); code != exitOK || !slices.Equal(changes, []string{channel, topic, channel}) {
+	p.responses[channel] = struct{}{}
+	code, out, stderr := call(t, nil, create...)
+	const inLookupd = "POST /channel/create?channel=c1&required=true&topic=orders"
+	if changes := p.changes(); code != exitOK || !slices.Equal(changes, []string{inLookupd, topic, channel}) {
 		t.Errorf("exit code %d after %q: %s%s", code, changes, out, stderr)
 	}
 	p.responses[topic] = http.StatusNotFound

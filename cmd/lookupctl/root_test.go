@@ -133,7 +133,7 @@ func newClusterPeer(t *testing.T) *fakePeer {
 		"GET /lookup?topic=orders":                          lookup,
 		"POST /topic/create?topic=orders":                   struct{}{},
 		"POST /topic/delete?topic=orders":                   struct{}{},
-		"POST /channel/create?channel=c1&topic=orders":      struct{}{},
+		"POST /channel/create?channel=c1&required=true&topic=orders":      struct{}{},
 		"POST /channel/delete?channel=c1&topic=orders":      struct{}{},
 		"POST /topic/tombstone?node=n1%3A4151&topic=orders": struct{}{},
 		"GET /v1/producers?limit=1000": api.ProducersPage{Producers: []api.ProducerState{{
@@ -229,7 +229,7 @@ func TestCommandsSendRequestsAndPrintResults(t *testing.T) {
 		{"topic tombstone orders n2:4151 -y", 1, "the tombstone has no effect", nil},
 		{
 			"channel create orders c1", 0, "Created channel c1 of topic orders",
-			[]string{"POST /channel/create?channel=c1&topic=orders"},
+			[]string{"POST /channel/create?channel=c1&required=true&topic=orders"},
 		},
 		{
 			"channel delete orders c1 -y", 0, "Deleted channel c1 of topic orders",
