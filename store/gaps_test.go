@@ -66,6 +66,11 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		return c.OpenSession(sid(nodeA, 1), nsqd)
 	}
 	release := func(c *store.Change) registry.Result { return c.Release(sid(nodeA, 1), id("p1"), "t", "c") }
+	doneBeforeImport := func(c *store.Change) registry.Result {
+		return c.AdvanceRepair(registry.AdvanceRepair{
+			Topic: "t", Producer: id("p1"), Index: c.Repairs()[0].Index, Step: registry.RepairDone,
+		})
+	}
 	for name, tt := range map[string]struct {
 		ops  []op
 		want string
@@ -121,6 +126,7 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"found bare by the leader": {[]op{other, own, requireChannel("t", "d"), pause}, "c d"},
 		"paused after a deletion":  {[]op{other, own, remove("p1", "own"), requireChannel("t", "d"), pause}, "d"},
 		"half repaired, failed":    {[]op{other, bare, pause, own, advance(registry.RepairFailed)}, "c"},
+		"imported during a repair": {[]op{add("p2", "own"), bare, pause, imports, own, doneBeforeImport}, "c"},
 		"half filled, crashed": {
 			[]op{other, bare, advance(registry.RepairFill), own, advance(registry.RepairFailed), leave, back, own}, "c",
 		},

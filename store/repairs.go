@@ -179,19 +179,25 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 			c.putGap(at, g)
 		}
 		keep = open && (repair.Pausing || repair.Filling)
-		repair = registry.Repair{
-			Topic: at.topic, NSQD: repair.NSQD, Index: repair.Index, Filling: keep, PausedByOther: repair.PausedByOther,
-		}
+		repair = stillFilling(repair)
 	case registry.RepairDone, registry.RepairUnneeded:
 		isCurrent := g.index <= step.Index // Otherwise a channel may be missing that the leader did not look for.
 		if isCurrent {
 			c.discard(peersTable, placementKey(gapTag, at))
 		}
 		keep = !isCurrent && repair.Hidden && step.Step == registry.RepairUnneeded
+		if !isCurrent && !keep && (repair.Pausing || repair.Filling) {
+			repair, keep = stillFilling(repair), true
+		}
 	}
 	c.updateRepair(repair, keep)
 	c.review(at, mayClose)
 	return registry.ResultChanged
+}
+
+// stillFilling returns what remains of a repair that has no pause to undo, but may have more first channels to create.
+func stillFilling(r registry.Repair) registry.Repair {
+	return registry.Repair{Topic: r.Topic, NSQD: r.NSQD, Index: r.Index, Filling: true, PausedByOther: r.PausedByOther}
 }
 
 // movePause gives the pause of an nsqd that has left to its new ID, and reports whether that is still possible.
