@@ -75,7 +75,8 @@ func (w *world) measureCreation(nsqds []*nsqd, timeout time.Duration, names ...s
 	lacking := slices.Clone(nsqds)
 	if w.poll(timeout-time.Since(start), func() bool {
 		lacking = slices.DeleteFunc(lacking, func(d *nsqd) bool {
-			lacks := func(name string) bool { return !d.hasChannel("t", name) }
+			topic := d.topics()["t"]
+			lacks := func(name string) bool { _, ok := topic.Channel(name); return !ok }
 			return !slices.ContainsFunc(names, lacks) && time.Since(start) <= timeout
 		})
 		return len(lacking) == 0

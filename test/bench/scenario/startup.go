@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -55,8 +54,7 @@ func startPublished(w *world, cfg lab.FleetConfig) {
 	d := w.newFleetNSQD(lab.Published, target.Topics("large", w.size(200), 10))
 	w.sleep(time.Second) // The servers finish their own start.
 	d.start()
-	// If the nsqd waits for each commit, it needs more than setupTimeout.
-	w.poll(5*time.Minute, func() bool { return d.log().greeting() != nil })
+	w.poll(largeGreetingTimeout, func() bool { return d.log().greeting() != nil })
 	w.reportDuration("it creates topics without their channels for", d.awaitGreeting(), time.Second)
 }
 
@@ -95,7 +93,7 @@ func longPollFindsNSQD(w *world) {
 		var found time.Time
 		done := make(chan error, 1)
 		go func() {
-			err := w.longPoll(w.servers.Nodes[trial%len(w.servers.Nodes)], topic)
+			err := w.longPoll(w.servers.Nodes[trial%len(w.servers.Nodes)], topic, effectTimeout)
 			found = time.Now()
 			done <- err
 		}()
@@ -107,13 +105,18 @@ func longPollFindsNSQD(w *world) {
 	})
 }
 
-// longPoll returns as soon as a topic has a producer. Any goroutine may call it.
-func (w *world) longPoll(server *target.Node, topic string) error {
+// longPoll returns as soon as a topic has a producer. It retries while there is no quorum. Any goroutine may call it.
+func (w *world) longPoll(server *target.Node, topic string, timeout time.Duration) error {
 	client := http.Client{Timeout: setupTimeout}
-	for index, start := "0", time.Now(); time.Since(start) < setupTimeout; {
+	for index, start := "0", time.Now(); time.Since(start) < timeout; {
 		response, err := client.Get("http://" + server.HTTP + "/lookup?wait=30s&topic=" + topic + "&index=" + index)
 		if err != nil {
 			return err
+		}
+		if response.StatusCode == http.StatusServiceUnavailable {
+			response.Body.Close()
+			time.Sleep(100 * time.Millisecond)
+			continue
 		}
 		var lookup struct{ Producers []struct{} }
 		err = json.NewDecoder(response.Body).Decode(&lookup)
@@ -121,9 +124,9 @@ func (w *world) longPoll(server *target.Node, topic string) error {
 		if err != nil || len(lookup.Producers) > 0 {
 			return err
 		}
-		index = cmp.Or(response.Header.Get(api.HeaderIndex), index)
+		index = response.Header.Get(api.HeaderIndex)
 	}
-	return fmt.Errorf("no long poll has returned an nsqd for %s within %v", topic, setupTimeout)
+	return fmt.Errorf("no long poll has returned an nsqd for %s within %v", topic, timeout)
 }
 
 // reportMedian runs trials one after the other and reports their median.

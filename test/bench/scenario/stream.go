@@ -80,7 +80,7 @@ func (w *world) subscribe(streams []*stream, pollInterval time.Duration) {
 		go func() {
 			var err error
 			if server.Peer != nil {
-				err = w.longPoll(server, s.topic)
+				err = w.longPoll(server, s.topic, largeGreetingTimeout)
 			}
 			for _, c := range s.consumers {
 				err = errors.Join(err, c.ConnectToNSQLookupds(w.servers.HTTP()))

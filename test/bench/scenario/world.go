@@ -24,6 +24,8 @@ import (
 const (
 	// setupTimeout limits each step that a scenario depends on but does not measure.
 	setupTimeout = 90 * time.Second
+	// largeGreetingTimeout replaces it for an nsqd that registers thousands of names, one round trip at a time.
+	largeGreetingTimeout = 5 * time.Minute
 	// effectTimeout is how long a scenario waits for an effect before it reports that there was none.
 	effectTimeout = 10 * time.Second
 	// detectionTime is long enough for the servers to notice a failure.
