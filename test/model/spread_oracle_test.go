@@ -26,8 +26,9 @@ type removal struct {
 
 // placed says since when the registry has had a topic on an nsqd.
 type placed struct {
-	at    time.Duration
-	index uint64
+	at         time.Duration
+	index      uint64
+	hasChannel bool // The registry has a durable channel there.
 }
 
 func placementOf(n *nsqd, topic string) reference.Placement {
@@ -42,9 +43,18 @@ func (o *oracle) trackPlacements() {
 		for h := range holders {
 			at := reference.Placement{Topic: name.Topic, Producer: h.Producer}
 			if _, found := o.placements[at]; !found {
-				o.placements[at] = placed{o.w.now(), o.w.index()}
+				o.placements[at] = placed{at: o.w.now(), index: o.w.index()}
 			}
 		}
+	}
+	for at, p := range o.placements {
+		// During a repair, a topic whose last channel goes with a peer's session looks like a new one.
+		has := o.offersDurableChannel(at)
+		if _, isRepairing := o.reference.Repairs[at]; isRepairing && p.hasChannel && !has {
+			p.index = o.w.index()
+		}
+		p.hasChannel = has
+		o.placements[at] = p
 	}
 }
 
