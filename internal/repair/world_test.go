@@ -311,7 +311,8 @@ func (l *leader) callNSQD(ctx context.Context, kind, host, name string, effect f
 }
 
 func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (string, error) {
-	return p.BroadcastAddress, l.callNSQD(ctx, "locate", p.BroadcastAddress, "", func(*nsqd, *topic) error { return nil })
+	host := p.BroadcastAddress
+	return host, l.callNSQD(ctx, "locate", host, "", func(*nsqd, *topic) error { return nil })
 }
 
 func (l *leader) Topic(ctx context.Context, host, name string) (nsqstats.Topic, bool, error) {
