@@ -26,8 +26,8 @@ var optionalFlags = []string{"-on-no-quorum=stale", repairFlag}
 
 const repairFlag = "-repair-channels"
 
-// repairTimeout is how long the gate waits for a repair. It covers the leader's longest backoff twice.
-const repairTimeout = 30 * time.Second
+// repairTimeout is how long the gate waits for a repair.
+const repairTimeout = 10 * time.Second
 
 // failure is what goes wrong in one episode.
 type failure struct {
