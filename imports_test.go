@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
-		"internal/rate",
+		"internal/nsqapi", "internal/rate",
 	},
 	"tcpproto": {
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/clients", "internal/logring",

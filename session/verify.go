@@ -2,8 +2,10 @@ package session
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -176,8 +178,16 @@ func (c *Connection) isAccepted() bool {
 	}
 }
 
+// reachErrLocked returns why the latest attempt did not reach the client's nsqd, or nil.
+func (c *Connection) reachErrLocked() error {
+	if errors.Is(c.verifyErr, nsqapi.ErrOtherHostname) {
+		return nil
+	}
+	return c.verifyErr
+}
+
 // mayRepairLocked reports whether the client has no channel of a topic, and may be an nsqd. The verification need not
 // have finished, because the leader repeats it.
 func (c *Connection) mayRepairLocked(topic string) bool {
-	return c.m.cfg.Verifier != nil && c.verifyErr == nil && len(c.declared.topics[topic]) == 0
+	return c.m.cfg.Verifier != nil && c.reachErrLocked() == nil && len(c.declared.topics[topic]) == 0
 }

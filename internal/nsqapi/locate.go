@@ -78,6 +78,18 @@ type location struct {
 	url       string
 	startTime int64 // startTime is in Unix seconds.
 	atSource  bool  // atSource is set if the response came from the host that the client has connected from.
+	otherHost bool  // otherHost is set if the nsqd reports another host name than the client.
+}
+
+// ErrOtherHostname means that the nsqd has responded, but with another host name than the client's. Either the host was
+// renamed, or the client is a script that uses the nsqd's address. The nsqd can be repaired in both cases.
+var ErrOtherHostname = errors.New("the nsqd at its address reports another host name")
+
+func (l location) checkHostname() error {
+	if l.otherHost {
+		return ErrOtherHostname
+	}
+	return nil
 }
 
 // Locate returns a URL at which an nsqd with this ID has just responded. The URL has an IP address and, if the nsqd
@@ -92,7 +104,7 @@ func (l *Locator) Locate(ctx context.Context, nsqd registry.ProducerInfo) (addre
 // atSource is true, that does not show that the client is this nsqd.
 func (l *Locator) Reach(ctx context.Context, client registry.ProducerInfo) (startTime int64, atSource bool, err error) {
 	found, err := l.find(ctx, client, l.clientPolicy())
-	return found.startTime, found.atSource, err
+	return found.startTime, found.atSource, cmp.Or(err, found.checkHostname())
 }
 
 // Verify is like Reach, but tries only the host that the client has connected from.
@@ -102,7 +114,7 @@ func (l *Locator) Verify(ctx context.Context, client registry.ProducerInfo) (sta
 		return 0, err
 	}
 	found, err := l.probe(ctx, client, source, "")
-	return found.startTime, err
+	return found.startTime, cmp.Or(err, found.checkHostname())
 }
 
 func (l *Locator) clientPolicy() policy {

@@ -62,7 +62,7 @@ func (l *Locator) probe(
 			&target, info.ID(), info.Hostname)
 	}
 	target.Path = ""
-	return location{url: target.String(), startTime: info.StartTime}, nil
+	return location{url: target.String(), startTime: info.StartTime, otherHost: info.Hostname != client.Hostname}, nil
 }
 
 // sourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can

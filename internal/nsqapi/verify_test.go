@@ -80,7 +80,7 @@ func TestVerify(t *testing.T) {
 		wantErr  string // This is empty if the client is verified.
 	}{
 		"genuine":             {genuine, 1, ""},
-		"renamed host":        {changed(`"host"`, `"renamed"`, noSetting), 2, ""},
+		"renamed host":        {changed(`"host"`, `"renamed"`, noSetting), 2, "another host name"},
 		"mapped port":         {mapped, 2, ""},
 		"TLS required":        {overTLS(genuine), 1, ""},
 		"TLS and mapped port": {overTLS(mapped), 1, ""},
