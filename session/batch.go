@@ -42,13 +42,13 @@ type batch struct {
 
 // change describes what has happened to a name. Whether it is declared is looked up when the batch is proposed.
 type change struct {
-	after        uint64 // after was applied when the REGISTER arrived. A later deletion takes precedence.
-	connection   uint16 // connection is the number of the connection on which a channel was unregistered.
-	unregistered bool   // The name was unregistered, and possibly registered again since.
-	transient    bool   // The name is a durable channel that was unregistered while its REGISTER was queued.
-	replay       bool   // No REGISTER has arrived. The name is only restored.
-	unconfirmed  bool   // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
-	charged      bool   // The name has been counted against the rate limit for new names.
+	after        uint64      // after was applied when the REGISTER arrived. A later deletion takes precedence.
+	from         *Connection // from has unregistered the name.
+	unregistered bool        // The name was unregistered, and possibly registered again since.
+	transient    bool        // The name is a durable channel that was unregistered while its REGISTER was queued.
+	replay       bool        // No REGISTER has arrived. The name is only restored.
+	unconfirmed  bool        // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
+	charged      bool        // The name has been counted against the rate limit for new names.
 }
 
 // priorityLocked returns the priority of the client's change of a name.

@@ -51,7 +51,6 @@ type Connection struct {
 	opened    time.Time
 	openIndex uint64        // openIndex was applied when the connection was opened.
 	accepted  chan struct{} // accepted is closed once the client no longer waits for commits.
-	number    uint16        // number tells the connection from the previous ones of its session. It may wrap around.
 	redundant bool          // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
 
 	// Manager.mu guards the remaining fields.
@@ -169,10 +168,10 @@ func (c *Connection) Unregister(topic, channel string) error {
 			s.dequeueLocked(n)
 		case channel != "" && c.declared.names < before:
 			withdrawal := s.withdrawalLocked(n)
-			withdrawal.connection = c.number
+			withdrawal.from = c
 			s.queueLocked(n, withdrawal)
 		default:
-			s.queueLocked(n, change{unregistered: true, connection: c.number})
+			s.queueLocked(n, change{unregistered: true, from: c})
 		}
 	}
 	if full {

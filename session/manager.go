@@ -171,8 +171,6 @@ func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 		c.address = remote.Addr().Unmap()
 	}
 	s.doubtLocked(now) // Opening the session again would hide that the leader has closed it.
-	s.opens++
-	c.number = s.opens
 	s.connections, s.silent = append(s.connections, c), false
 	s.reopenLocked()
 	_ = c.awaitLocked(c.startVerificationLocked(), serving, identifyTimeout, maxIdentifyWaiters)

@@ -146,7 +146,8 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 
 // completeLocked adds the connections' side to a name. index is the log index of the registry's side.
 func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
-	n.inherited = n.inherited && n.connection != s.newestLocked().number
+	// A client that waits for its response is alive, and its OK must stand for an Unregister.
+	n.inherited = n.inherited && n.from != nil && n.from != s.newestLocked() && n.from.awaited != b
 	n.transient = n.transient && !n.inherited
 	if n.postponed {
 		s.doubtLocked(time.Now())

@@ -157,3 +157,20 @@ func TestUnregisterOfAnEarlierConnectionIsNoOptOut(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitingClientOptsOutOnAnEarlierConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeInFormat(t, store.RepairFormat)
+		m := startManager(t, session.Config{Cluster: f})
+		old := openSession(t, m, "h")
+		openSession(t, m, "h")
+		if err := errors.Join(old.Register("t", "c"), old.Unregister("t", "c")); err != nil {
+			t.Fatal(err)
+		}
+		f.look(func(v *store.View) {
+			if got := v.UnconfirmedOptOuts(); len(got) != 1 {
+				t.Errorf("the opt-outs are %+v, want one", got)
+			}
+		})
+	})
+}

@@ -32,7 +32,6 @@ type session struct {
 	wake     chan struct{} // wake interrupts the waits of the session's goroutine.
 
 	connections    []*Connection // The newest connection is the last.
-	opens          uint16        // opens is the number of the latest connection.
 	id, proposedID registry.SessionID
 	presence       presence
 	openedAt       uint64 // openedAt is the log index of the last OpenSession, or 0 if it was closed since.
