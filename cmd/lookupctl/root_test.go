@@ -128,14 +128,16 @@ func newClusterPeer(t *testing.T) *fakePeer {
 				Healthy: true,
 			}}, Settings: api.AutopilotSettings{MinQuorum: 3},
 		},
-		"GET /topics":                                                map[string]any{"topics": []string{"orders", "payments"}},
-		"GET /channels?topic=orders":                                 map[string]any{"channels": []string{"c1", "c2"}},
-		"GET /lookup?topic=orders":                                   lookup,
-		"POST /topic/create?topic=orders":                            struct{}{},
-		"POST /topic/delete?topic=orders":                            struct{}{},
+		"GET /topics":                     map[string]any{"topics": []string{"orders", "payments"}},
+		"GET /channels?topic=orders":      map[string]any{"channels": []string{"c1", "c2"}},
+		"GET /lookup?topic=orders":        lookup,
+		"POST /topic/create?topic=orders": struct{}{},
+		"POST /topic/delete?topic=orders": struct{}{},
+
 		"POST /channel/create?channel=c1&required=true&topic=orders": struct{}{},
-		"POST /channel/delete?channel=c1&topic=orders":               struct{}{},
-		"POST /topic/tombstone?node=n1%3A4151&topic=orders":          struct{}{},
+
+		"POST /channel/delete?channel=c1&topic=orders":      struct{}{},
+		"POST /topic/tombstone?node=n1%3A4151&topic=orders": struct{}{},
 		"GET /v1/producers?limit=1000": api.ProducersPage{Producers: []api.ProducerState{{
 			ID: "n1:4150", ProducerInfo: registry.ProducerInfo{
 				Hostname: "h", BroadcastAddress: "n1", TCPPort: 4150,
