@@ -97,8 +97,13 @@ func (m *Metrics) batchDone(commands []registry.Command, results []registry.Resu
 
 // kindOf returns the label for a command, such as "open_session" for registry.OpenSession.
 func kindOf(c registry.Command) string {
-	if _, ok := registry.Unwrap(c).(registry.RequireChannel); ok {
-		return "create_channel" // Dashboards know /channel/create by this label.
+	switch registry.Unwrap(c).(type) { // Dashboards know the HTTP routes by these labels.
+	case registry.RequireChannel:
+		return "create_channel"
+	case registry.DeletePendingChannel:
+		return "delete_channel"
+	case registry.RelistTopic:
+		return "create_topic"
 	}
 	return strings.ToLower(nextWord.ReplaceAllString(reflect.TypeOf(registry.Unwrap(c)).Name(), "${1}_${2}"))
 }

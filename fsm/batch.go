@@ -96,7 +96,8 @@ func needsSessionFormat(c *fsmpb.Command) bool {
 func needsConditionFormat(c *fsmpb.Command) bool { return c.UnlessChangedAfter != nil }
 
 func needsRepairFormat(c *fsmpb.Command) bool {
-	return c.GetRequireChannel() != nil || c.GetAdvanceRepair().GetMovable()
+	return c.GetRequireChannel() != nil || c.GetAdvanceRepair().GetMovable() ||
+		c.GetDeletePendingChannel() != nil || c.GetRelistTopic() != nil || c.UnlessCreatedAfter != nil
 }
 
 // unknownField names a field, of the message or of one in it, that this release

@@ -52,6 +52,8 @@ func everyCommand() fsm.Batch {
 		registry.RecordEvent{Kind: registry.LeadershipTransferred, Member: nodeA},
 		registry.RequireChannel{Topic: "t", Channel: "c"},
 		registry.ConfirmOptOut{Name: registry.Name{Topic: "t", Channel: "c"}, Producer: p.ID(), UnregisteredAt: 5},
+		registry.UnlessCreated{Command: registry.DeletePendingChannel{Topic: "t", Channel: "c", Listed: true}, After: 3},
+		registry.RelistTopic{Topic: "t"},
 	}}
 }
 
@@ -154,7 +156,7 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
 		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
 		"confirm_deletion", "release", "register_and_repair", "advance_repair", "record_members", "record_event",
-		"require_channel", "confirm_opt_out",
+		"require_channel", "confirm_opt_out", "delete_pending_channel", "relist_topic",
 	} {
 		number := i + 1
 		if number > 17 {

@@ -64,6 +64,11 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 			return registry.ResultConflict
 		}
 		return apply(c, origin, m.Command)
+	case registry.UnlessCreated:
+		if name, _ := registry.Target(m.Command); c.CreatedAt(name) > m.After {
+			return registry.ResultConflict
+		}
+		return apply(c, origin, m.Command)
 	case registry.RecordMembers:
 		if _, term := c.Applied(); m.Term != term {
 			return registry.ResultTermEnded
@@ -79,6 +84,10 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		return c.CreateChannel(m.Topic, m.Channel)
 	case registry.DeleteChannel:
 		return c.DeleteChannel(m.Topic, m.Channel)
+	case registry.DeletePendingChannel:
+		return c.DeletePendingChannel(m)
+	case registry.RelistTopic:
+		return c.RelistTopic(m.Topic)
 	case registry.Tombstone:
 		return c.Tombstone(m.Topic, m.Node)
 	case registry.EndTombstone:
@@ -182,6 +191,14 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		if w = e.command(c.Command); e.format >= store.ConditionFormat {
 			w.UnlessChangedAfter = &c.After
 		}
+	case registry.UnlessCreated:
+		if e.format < store.RepairFormat {
+			return e.command(registry.UnlessChanged(c))
+		}
+		_, hasTarget := registry.Target(c.Command)
+		e.check(hasTarget, "a condition on a command that takes none")
+		w = e.command(c.Command)
+		w.UnlessCreatedAfter = &c.After
 	case registry.RecordMembers:
 		e.since(store.ConditionFormat)
 		m := &fsmpb.RecordMembers{ClusterId: c.ClusterID, Leader: e.node(c.Leader), Term: c.Term}
@@ -205,6 +222,17 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		w.Kind = &fsmpb.Command_CreateChannel{CreateChannel: &fsmpb.Name{Topic: e.name(c.Topic), Channel: e.name(c.Channel)}}
 	case registry.DeleteChannel:
 		w.Kind = &fsmpb.Command_DeleteChannel{DeleteChannel: &fsmpb.Name{Topic: e.name(c.Topic), Channel: e.name(c.Channel)}}
+	case registry.DeletePendingChannel:
+		if e.format < store.RepairFormat {
+			return e.command(registry.DeleteChannel{Topic: c.Topic, Channel: c.Channel})
+		}
+		w.Kind = &fsmpb.Command_DeletePendingChannel{DeletePendingChannel: &fsmpb.DeletePendingChannel{
+			Topic: e.name(c.Topic), Channel: e.name(c.Channel), Listed: c.Listed,
+		}}
+	case registry.RelistTopic:
+		if w = e.command(registry.CreateTopic(c)); e.format >= store.RepairFormat {
+			w.Kind = &fsmpb.Command_RelistTopic{RelistTopic: w.GetCreateTopic()}
+		}
 	case registry.Tombstone:
 		w.Kind = &fsmpb.Command_Tombstone{Tombstone: &fsmpb.Tombstone{Topic: e.name(c.Topic), Node: []byte(c.Node)}}
 	case registry.EndTombstone:
@@ -332,6 +360,9 @@ func decode(w *fsmpb.Command) registry.Command {
 	if command != nil && w.UnlessChangedAfter != nil {
 		command = registry.UnlessChanged{Command: command, After: w.GetUnlessChangedAfter()}
 	}
+	if command != nil && w.UnlessCreatedAfter != nil {
+		command = registry.UnlessCreated{Command: command, After: w.GetUnlessCreatedAfter()}
+	}
 	if command != nil && w.GetBy() != "" {
 		return registry.Asked{Command: command, By: w.GetBy()}
 	}
@@ -390,6 +421,11 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return registry.CreateChannel{Topic: kind.CreateChannel.GetTopic(), Channel: kind.CreateChannel.GetChannel()}
 	case *fsmpb.Command_DeleteChannel:
 		return registry.DeleteChannel{Topic: kind.DeleteChannel.GetTopic(), Channel: kind.DeleteChannel.GetChannel()}
+	case *fsmpb.Command_DeletePendingChannel:
+		m := kind.DeletePendingChannel
+		return registry.DeletePendingChannel{Topic: m.GetTopic(), Channel: m.GetChannel(), Listed: m.GetListed()}
+	case *fsmpb.Command_RelistTopic:
+		return registry.RelistTopic{Topic: kind.RelistTopic.GetTopic()}
 	case *fsmpb.Command_Tombstone:
 		return registry.Tombstone{Topic: kind.Tombstone.GetTopic(), Node: string(kind.Tombstone.GetNode())}
 	case *fsmpb.Command_EndTombstone:

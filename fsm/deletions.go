@@ -28,6 +28,8 @@ func (d *Deletions) Add(log *raft.Log) {
 			(*d)[registry.Name{Topic: c.Topic}] = true
 		case registry.DeleteChannel:
 			(*d)[registry.Name(c)] = true
+		case registry.DeletePendingChannel:
+			(*d)[registry.Name{Topic: c.Topic, Channel: c.Channel}] = true
 		case registry.Prune:
 			(*d)[registry.Name{Topic: c.Topic, Channel: c.Channel}] = true
 		}

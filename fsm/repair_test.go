@@ -46,6 +46,11 @@ func TestRepairCommandsInFormat6(t *testing.T) {
 	name := registry.Name{Topic: "t", Channel: "c"}
 	for _, tt := range []struct{ command, want registry.Command }{
 		{registry.RequireChannel(name), registry.CreateChannel(name)},
+		{registry.RelistTopic{Topic: "t"}, registry.CreateTopic{Topic: "t"}},
+		{
+			registry.UnlessCreated{Command: registry.DeletePendingChannel{Topic: "t", Channel: "c"}, After: 3},
+			registry.UnlessChanged{Command: registry.DeleteChannel(name), After: 3},
+		},
 		{step(registry.RepairPause, true), step(registry.RepairPause, false)},
 		{step(registry.RepairFill, false), nil},
 		{registry.ConfirmOptOut{Name: name, Producer: "p:1"}, nil},

@@ -79,6 +79,9 @@ type (
 		Command
 		After uint64
 	}
+	// UnlessCreated is a weaker UnlessChanged, which refuses the command only if its topic or channel came into existence
+	// after log index After. Before cluster format 7 it is stored as an UnlessChanged.
+	UnlessCreated UnlessChanged
 	// CreateTopic, DeleteTopic, CreateChannel and DeleteChannel are HTTP writes.
 	CreateTopic struct{ Topic string }
 	// DeleteTopic removes the topic with its channels and registrations.
@@ -87,6 +90,16 @@ type (
 	CreateChannel struct{ Topic, Channel string }
 	// DeleteChannel is refused with ErrChannelNotFound if there is none.
 	DeleteChannel struct{ Topic, Channel string }
+	// DeletePendingChannel is a DeleteChannel that also overrides the uncommitted REGISTERs of a channel that does not
+	// exist yet. Before cluster format 7 it is stored as a DeleteChannel.
+	DeletePendingChannel struct {
+		Topic, Channel string
+		// Listed is set if a peer is known to have such a REGISTER. The command then succeeds as if the channel existed.
+		Listed bool
+	}
+	// RelistTopic is a CreateTopic that also undoes deletions: peers register the topic and its channels again for the
+	// connected nsqds that still have them. Before cluster format 7 it is stored as a CreateTopic.
+	RelistTopic CreateTopic
 	// Tombstone hides from Topic the producers whose broadcast address and HTTP
 	// port are Node. Setting it again starts its time anew.
 	Tombstone struct{ Topic, Node string }
@@ -125,7 +138,8 @@ type (
 		ListedAt uint64
 	}
 	// ConfirmDeletion is proposed by the leader: the topic's last nsqd gave it up at log index UnregisteredAt and
-	// has stayed connected, so it was not shutting down. It needs cluster format 4.
+	// has stayed connected, so it was not shutting down. It needs cluster format 4. From format 7 on, it can remove an
+	// ephemeral topic.
 	ConfirmDeletion struct {
 		Topic          string
 		UnregisteredAt uint64
@@ -183,6 +197,12 @@ func (Acknowledge) Owner() NodeID { return "" }
 // Owner returns "", because any peer may propose the command.
 func (ConfirmDeletion) Owner() NodeID { return "" }
 
+// Owner returns "", because any peer may propose the command.
+func (DeletePendingChannel) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (RelistTopic) Owner() NodeID { return "" }
+
 // Owner returns the peer that has the session.
 func (c Release) Owner() NodeID { return c.Session.Node }
 
@@ -194,6 +214,8 @@ func Unwrap(c Command) Command {
 	case UnlessDeleted:
 		return c.Command
 	case UnlessChanged:
+		return c.Command
+	case UnlessCreated:
 		return c.Command
 	}
 	return c
@@ -208,6 +230,8 @@ func Creates(c Command) (Name, bool) {
 		return Name{Topic: c.Topic}, true
 	case CreateTopic:
 		return Name{Topic: c.Topic}, true
+	case RelistTopic:
+		return Name{Topic: c.Topic}, true
 	case CreateChannel:
 		return Name(c), true
 	case RequireChannel:
@@ -216,11 +240,26 @@ func Creates(c Command) (Name, bool) {
 	return Name{}, false
 }
 
+// Target returns the name that a command deletes or tombstones unless a condition refuses it, and false if there is none.
+func Target(c Command) (Name, bool) {
+	switch c := c.(type) {
+	case DeleteTopic:
+		return Name{Topic: c.Topic}, true
+	case DeleteChannel:
+		return Name(c), true
+	case DeletePendingChannel:
+		return Name{Topic: c.Topic, Channel: c.Channel}, true
+	case Tombstone:
+		return Name{Topic: c.Topic}, true
+	}
+	return Name{}, false
+}
+
 // IsDestructive reports whether a command can undo a change that its sender has not seen, unless it is wrapped in an
 // UnlessChanged. Commands with a condition of their own, such as Prune, cannot.
 func IsDestructive(c Command) bool {
 	switch c.(type) {
-	case DeleteTopic, DeleteChannel, Tombstone, SetDrain, SetAddress:
+	case DeleteTopic, DeleteChannel, DeletePendingChannel, Tombstone, SetDrain, SetAddress:
 		return true
 	}
 	return false
@@ -238,7 +277,7 @@ var (
 	ErrTermEnded = errors.New("the term of the leader that decided this has ended")
 	// ErrDeleted means that the condition of an UnlessDeleted does not hold.
 	ErrDeleted = errors.New("the name has been deleted meanwhile")
-	// ErrConflict means that the condition of an UnlessChanged does not hold.
+	// ErrConflict means that the condition of an UnlessChanged or UnlessCreated does not hold.
 	ErrConflict = errors.New("the target has changed meanwhile")
 )
 

@@ -241,5 +241,6 @@ func (c *Change) ConfirmDeletion(topic string, unregisteredAt uint64) registry.R
 	row.cause, row.session = causeDeleted, session{}
 	c.replace(peersTable, absenceKey(topic), row.encode())
 	c.remember(registry.TopicWithdrawn, Name{Topic: topic}, row.producer)
+	c.dropSpentTopic(topic)
 	return registry.ResultChanged
 }

@@ -202,5 +202,5 @@ func (c *Change) migrateGaps() {
 // awaitsFirstNSQD reports whether a durable channel was created in lookupd, and no nsqd has had it since.
 func (v *View) awaitsFirstNSQD(name Name) bool {
 	unused, found := v.unusedRow(name)
-	return v.tracksChannel(name) && found && !unused.used
+	return v.tracksChannel(name) && found && unused.use == neverUsed
 }

@@ -146,14 +146,23 @@ func (c *Change) recordReleased(a absenceRow) {
 	}
 	// Ephemeral names may have been deleted with their last registration.
 	released = slices.DeleteFunc(released, func(name Name) bool { return !c.Exists(name.Topic, name.Channel) })
-	for _, name := range released {
-		if name.Channel == "" {
-			c.beginAbsence(name.Topic, a)
-		}
+	isWithdrawn := func(name Name) bool {
+		return a.cause == causeUnregistered && c.tracksWithdrawals(name.Topic) && !c.IsOffered(name.Topic, name.Channel)
 	}
 	for _, name := range released {
-		if !c.IsOffered(name.Topic, name.Channel) {
-			c.markUnused(name, true)
+		if name.Channel != "" {
+			continue
+		}
+		if isWithdrawn(name) { // If the nsqd is drained, an earlier absence would keep this one from being confirmed.
+			c.discard(peersTable, absenceKey(name.Topic))
+		}
+		c.beginAbsence(name.Topic, a)
+	}
+	for _, name := range released {
+		if isWithdrawn(name) {
+			c.markUnused(name, wasWithdrawn)
+		} else if !c.IsOffered(name.Topic, name.Channel) {
+			c.markUnused(name, wasUsed)
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package store
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/lookupd/lookupd/registry"
+)
 
 // The state records the log index of deletions under a 16-bit hash of the name. That bounds the number of rows, so none
 // has to expire. The price is that DeletedAfter can be true because another name with the same hash was deleted.
@@ -21,3 +25,37 @@ func (v *View) DeletedAfter(name Name, index uint64) bool {
 }
 
 func (v *View) lastDeletion(name Name) uint64 { return v.indexRow(deletionKey(name)) }
+
+// RelistTopic is CreateTopic, and asks the peers to undo what deletions have done to the topic's registrations.
+func (c *Change) RelistTopic(topic string) registry.Result {
+	created := c.CreateTopic(topic)
+	key := nameKey(Name{Topic: topic})
+	old := c.get(topicsTable, key)
+	indexes := c.decodeName(key, old)
+	indexes.relisted = c.meta.Index
+	c.putName(key, old, indexes)
+	c.recordListingChange()
+	return created
+}
+
+func (c *Change) recordListingChange() {
+	if c.hasFormat(RepairFormat) {
+		c.replace(peersTable, []byte{listingTag}, binary.AppendUvarint(nil, c.meta.Index))
+	}
+}
+
+// LastListingChange returns the log index at which any topic was last deleted or relisted, from RepairFormat on.
+func (v *View) LastListingChange() uint64 { return v.indexRow([]byte{listingTag}) }
+
+// ListingChanges returns the log indexes at which a topic or channel may last have been deleted by its own name, and at
+// which it was last relisted. relisted is 0 for a channel, and for a topic that has been deleted since.
+func (v *View) ListingChanges(name Name) (deleted, relisted uint64) {
+	return v.lastDeletion(name), v.nameIndexes(name).relisted
+}
+
+// RecreatedAfter reports whether a topic exists, was deleted after a log index, and has not been relisted since.
+func (v *View) RecreatedAfter(topic string, index uint64) bool {
+	name := Name{Topic: topic}
+	indexes := v.nameIndexes(name)
+	return indexes.created > index && indexes.relisted == 0 && v.lastDeletion(name) > index
+}

@@ -15,7 +15,7 @@
 //     number, no order of a map. Peers that applied the same log therefore have the same
 //     rows, byte for byte. View.Hash is updated with every row, so that peers can compare.
 //   - The applied index and term are in the transaction that applied them.
-//   - A refused command changed nothing.
+//   - A refused command changed nothing, except that DeletePendingChannel always records its deletion.
 //
 // The package does not check limits: they would have to be the same on every peer for
 // ever. Whoever proposes a command checks them before. It does not encode commands, and of

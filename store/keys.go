@@ -33,14 +33,15 @@ type table uint8
 //	            'C' topic 0 channel            -> channel; which nsqds should have it
 //	            'O' topic 0 channel 0 producer -> opt-out; the channel was deleted on the nsqd
 //	            'U' producer 0 topic 0 channel -> number; the peer that reported an unconfirmed opt-out
+//	            'T'                            -> index; the latest deletion or relisting of any topic
 //	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
 //	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
 //	            'w' hash of a key (2 bytes)    -> setting; when an operator last set such a drain or address
 //	            'c'                            -> members; the cluster as a leader last recorded it
 //	            'z' number (8 bytes)           -> past; operators' changes that were evicted from 'e'
 //	producers   producer                       -> sessions, info
-//	topics      topic 0                        -> flags, last change
-//	            topic 0 'c' channel            -> flags, last change
+//	topics      topic 0                        -> name
+//	            topic 0 'c' channel            -> name
 //	            topic 0 'p' producer           -> registration
 //	            topic 0 'r' channel 0 producer -> registration
 //	tombstones  topic 0 producer               -> nothing; one per registration with a tombstone
@@ -90,6 +91,7 @@ const (
 	channelRowTag  = 'C'
 	gapTag         = 'G'
 	optOutTag      = 'O'
+	listingTag     = 'T'
 	unconfirmedTag = 'U'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
 	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.

@@ -24,21 +24,39 @@ func (c *Change) DeleteTopic(topic string) registry.Result {
 		return registry.ResultUnchanged
 	}
 	c.dropTopic(topic, "")
+	c.recordListingChange()
 	return registry.ResultChanged
 }
 
-// DeleteChannel removes the channel and its registrations; an ephemeral topic
-// stays. It is refused if there is no such channel.
+// DeleteChannel removes the channel and its registrations. It is refused if there is no such channel. An ephemeral topic
+// stays, unless it was kept only for the sake of its channels.
 func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 	if !c.Exists(topic, channel) {
 		return registry.ResultChannelNotFound
 	}
-	name := Name{Topic: topic, Channel: channel}
+	c.deleteChannel(Name{Topic: topic, Channel: channel})
+	c.dropSpentTopic(topic)
+	return registry.ResultChanged
+}
+
+// DeletePendingChannel is DeleteChannel, but records the deletion even if there is no such channel.
+func (c *Change) DeletePendingChannel(m registry.DeletePendingChannel) registry.Result {
+	name := Name{Topic: m.Topic, Channel: m.Channel}
+	if c.Exists(name.Topic, name.Channel) {
+		return c.DeleteChannel(name.Topic, name.Channel)
+	}
+	if c.recordDeletion(name); !m.Listed {
+		return registry.ResultChannelNotFound
+	}
+	c.note(registry.ChannelDeleted, name, "")
+	return registry.ResultChanged
+}
+
+func (c *Change) deleteChannel(name Name) {
 	c.recordDeletion(name)
 	c.dropRegistrations(name)
 	c.dropChannel(name)
 	c.note(registry.ChannelDeleted, name, "")
-	return registry.ResultChanged
 }
 
 // create adds a name on request. If it exists without an nsqd, it counts as created anew, so that prune spares it.
@@ -46,7 +64,7 @@ func (c *Change) create(name Name) bool {
 	added := c.addName(name)
 	c.touchName(name)
 	if added || !c.IsOffered(name.Topic, name.Channel) {
-		c.markUnused(name, false)
+		c.markUnused(name, neverUsed)
 	}
 	return added
 }
@@ -57,7 +75,7 @@ func (c *Change) addName(name Name) bool {
 	if c.get(topicsTable, key) != nil {
 		return false
 	}
-	c.put(topicsTable, key, nil, c.nameRow())
+	c.putName(key, nil, nameIndexes{created: c.meta.Index})
 	if name.Channel == "" {
 		c.meta.Topics++
 		c.note(registry.TopicCreated, name, "")

@@ -15,6 +15,7 @@ import (
 // which protobuf does not promise. v is a uvarint, text is v length and bytes.
 //
 //	flags         one byte, 0
+//	name          flags, v last change (from format 6 on), v creation, v last relisting (both from format 7 on)
 //	number        v number
 //	registration  v set-at, v peer, v peer, ...             (peers rising, at least one)
 //	producer      v count, count x session, 6 x text, 2 x v (info, see encodeProducer)
@@ -23,7 +24,7 @@ import (
 //	past          v first, v last, v began, v ended, v count, 6 x text
 //	departure     v index, v time, producer
 //	absence       v index, v time, one byte: cause, one byte: 1 if acknowledged, v peer, v epoch, v seq, producer
-//	unused        v index, v time, one byte: 1 if an nsqd had the name
+//	unused        v index, v time, one byte: 1 if an nsqd had the name, 2 if it withdrew it
 //	channel       one byte: 1 if required, v index, text: the nsqd that retired it
 //	bare          v index
 //	opt-out       v index, text: hostname

@@ -19,12 +19,23 @@ func (v *View) hasFormat(format int) bool {
 type unusedRow struct {
 	index uint64 // index is the log entry that last asked to create the name, or removed its last registration.
 	at    int64
-	used  bool
+	use   use
 }
+
+// use says how a name came to have no nsqd. The numbers are stored and never change.
+type use byte
+
+const (
+	neverUsed use = 0
+	wasUsed   use = 1
+	// wasWithdrawn means that the last nsqd has unregistered the name. It is stored from RepairFormat on, and only for
+	// an ephemeral topic and its channels.
+	wasWithdrawn use = 2
+)
 
 func (u unusedRow) encode() []byte {
 	b := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 16), u.index), uint64(u.at))
-	return appendBool(b, u.used)
+	return append(b, byte(u.use))
 }
 
 func (v *View) unusedRow(name Name) (u unusedRow, found bool) {
@@ -33,7 +44,7 @@ func (v *View) unusedRow(name Name) (u unusedRow, found bool) {
 		return u, false
 	}
 	r := reader{rest: row}
-	u = unusedRow{index: r.uvarint(), at: int64(r.uvarint()), used: r.byte() != 0}
+	u = unusedRow{index: r.uvarint(), at: int64(r.uvarint()), use: use(r.byte())}
 	if r.failed || len(r.rest) > 0 {
 		v.damaged(peersTable, unusedKey(name))
 	}
@@ -41,9 +52,9 @@ func (v *View) unusedRow(name Name) (u unusedRow, found bool) {
 }
 
 // markUnused records that no nsqd has the name from this entry on.
-func (c *Change) markUnused(name Name, used bool) {
+func (c *Change) markUnused(name Name, u use) {
 	if c.hasFormat(RetirementFormat) {
-		c.replace(peersTable, unusedKey(name), unusedRow{index: c.meta.Index, at: c.at, used: used}.encode())
+		c.replace(peersTable, unusedKey(name), unusedRow{index: c.meta.Index, at: c.at, use: u}.encode())
 	}
 }
 
@@ -57,7 +68,7 @@ func (v *View) Unused(topic string) []registry.UnusedName {
 		name := registry.UnusedName{Name: Name{Topic: topic, Channel: channel}, Use: registry.UseUnknown}
 		if u, found := v.unusedRow(name.Name); found {
 			name.Use, name.Since = registry.UseNever, u.at
-			if u.used {
+			if u.use != neverUsed {
 				name.Use = registry.UseEnded
 			}
 		}
@@ -73,7 +84,8 @@ func (c *Change) Prune(name Name, listedAt uint64) registry.Result {
 	case !c.Exists(name.Topic, name.Channel), c.IsOffered(name.Topic, name.Channel), u.index > listedAt:
 		return registry.ResultUnchanged
 	case name.Channel != "":
-		return c.DeleteChannel(name.Topic, name.Channel)
+		c.deleteChannel(name) // The topic is left to a Prune of its own.
+		return registry.ResultChanged
 	case len(c.Channels(name.Topic)) > 0:
 		return registry.ResultUnchanged
 	}

@@ -141,6 +141,9 @@ func describe(l *raft.Log) Entry {
 			if conditional, is := c.(registry.UnlessChanged); is {
 				c, by = conditional.Command, fmt.Sprintf("%s unless changed after %d", by, conditional.After)
 			}
+			if conditional, is := c.(registry.UnlessCreated); is {
+				c, by = conditional.Command, fmt.Sprintf("%s unless created after %d", by, conditional.After)
+			}
 			e.What += fmt.Sprintf(" %s%+v", strings.TrimPrefix(fmt.Sprintf("%T", c), "registry."), c) + by
 		}
 	case raft.LogConfiguration:

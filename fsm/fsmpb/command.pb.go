@@ -145,10 +145,13 @@ type Command struct {
 	//	*Command_RecordEvent
 	//	*Command_RequireChannel
 	//	*Command_ConfirmOptOut
+	//	*Command_DeletePendingChannel
+	//	*Command_RelistTopic
 	Kind               isCommand_Kind `protobuf_oneof:"kind"`
 	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
 	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
 	UnlessChangedAfter *uint64        `protobuf:"varint,27,opt,name=unless_changed_after,json=unlessChangedAfter,proto3,oneof" json:"unless_changed_after,omitempty"` // a log index; since format 6
+	UnlessCreatedAfter *uint64        `protobuf:"varint,34,opt,name=unless_created_after,json=unlessCreatedAfter,proto3,oneof" json:"unless_created_after,omitempty"` // a log index; since format 7
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -442,6 +445,24 @@ func (x *Command) GetConfirmOptOut() *ConfirmOptOut {
 	return nil
 }
 
+func (x *Command) GetDeletePendingChannel() *DeletePendingChannel {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeletePendingChannel); ok {
+			return x.DeletePendingChannel
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRelistTopic() *Name {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RelistTopic); ok {
+			return x.RelistTopic
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
@@ -459,6 +480,13 @@ func (x *Command) GetUnlessDeletedAfter() uint64 {
 func (x *Command) GetUnlessChangedAfter() uint64 {
 	if x != nil && x.UnlessChangedAfter != nil {
 		return *x.UnlessChangedAfter
+	}
+	return 0
+}
+
+func (x *Command) GetUnlessCreatedAfter() uint64 {
+	if x != nil && x.UnlessCreatedAfter != nil {
+		return *x.UnlessCreatedAfter
 	}
 	return 0
 }
@@ -579,6 +607,14 @@ type Command_ConfirmOptOut struct {
 	ConfirmOptOut *ConfirmOptOut `protobuf:"bytes,31,opt,name=confirm_opt_out,json=confirmOptOut,proto3,oneof"` // since format 7
 }
 
+type Command_DeletePendingChannel struct {
+	DeletePendingChannel *DeletePendingChannel `protobuf:"bytes,32,opt,name=delete_pending_channel,json=deletePendingChannel,proto3,oneof"` // since format 7
+}
+
+type Command_RelistTopic struct {
+	RelistTopic *Name `protobuf:"bytes,33,opt,name=relist_topic,json=relistTopic,proto3,oneof"` // since format 7
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -634,6 +670,10 @@ func (*Command_RecordEvent) isCommand_Kind() {}
 func (*Command_RequireChannel) isCommand_Kind() {}
 
 func (*Command_ConfirmOptOut) isCommand_Kind() {}
+
+func (*Command_DeletePendingChannel) isCommand_Kind() {}
+
+func (*Command_RelistTopic) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -1098,6 +1138,66 @@ func (x *NameAt) GetIndex() uint64 {
 	return 0
 }
 
+type DeletePendingChannel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Listed        bool                   `protobuf:"varint,3,opt,name=listed,proto3" json:"listed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletePendingChannel) Reset() {
+	*x = DeletePendingChannel{}
+	mi := &file_command_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletePendingChannel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletePendingChannel) ProtoMessage() {}
+
+func (x *DeletePendingChannel) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletePendingChannel.ProtoReflect.Descriptor instead.
+func (*DeletePendingChannel) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DeletePendingChannel) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeletePendingChannel) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *DeletePendingChannel) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
+}
+
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1108,7 +1208,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1220,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[9]
+	mi := &file_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1233,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{9}
+	return file_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Tombstone) GetTopic() string {
@@ -1161,7 +1261,7 @@ type EndTombstone struct {
 
 func (x *EndTombstone) Reset() {
 	*x = EndTombstone{}
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1273,7 @@ func (x *EndTombstone) String() string {
 func (*EndTombstone) ProtoMessage() {}
 
 func (x *EndTombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[10]
+	mi := &file_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1286,7 @@ func (x *EndTombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTombstone.ProtoReflect.Descriptor instead.
 func (*EndTombstone) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{10}
+	return file_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EndTombstone) GetTopic() string {
@@ -1220,7 +1320,7 @@ type SetDrain struct {
 
 func (x *SetDrain) Reset() {
 	*x = SetDrain{}
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1332,7 @@ func (x *SetDrain) String() string {
 func (*SetDrain) ProtoMessage() {}
 
 func (x *SetDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[11]
+	mi := &file_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1345,7 @@ func (x *SetDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDrain.ProtoReflect.Descriptor instead.
 func (*SetDrain) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{11}
+	return file_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetDrain) GetProducer() string {
@@ -1272,7 +1372,7 @@ type FinishDrain struct {
 
 func (x *FinishDrain) Reset() {
 	*x = FinishDrain{}
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1384,7 @@ func (x *FinishDrain) String() string {
 func (*FinishDrain) ProtoMessage() {}
 
 func (x *FinishDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[12]
+	mi := &file_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1397,7 @@ func (x *FinishDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishDrain.ProtoReflect.Descriptor instead.
 func (*FinishDrain) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{12}
+	return file_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FinishDrain) GetProducer() string {
@@ -1327,7 +1427,7 @@ type SetAddress struct {
 
 func (x *SetAddress) Reset() {
 	*x = SetAddress{}
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1439,7 @@ func (x *SetAddress) String() string {
 func (*SetAddress) ProtoMessage() {}
 
 func (x *SetAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[13]
+	mi := &file_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1452,7 @@ func (x *SetAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAddress.ProtoReflect.Descriptor instead.
 func (*SetAddress) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{13}
+	return file_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetAddress) GetProducer() string {
@@ -1406,7 +1506,7 @@ type AdvanceRepair struct {
 
 func (x *AdvanceRepair) Reset() {
 	*x = AdvanceRepair{}
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1518,7 @@ func (x *AdvanceRepair) String() string {
 func (*AdvanceRepair) ProtoMessage() {}
 
 func (x *AdvanceRepair) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[14]
+	mi := &file_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1531,7 @@ func (x *AdvanceRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRepair.ProtoReflect.Descriptor instead.
 func (*AdvanceRepair) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{14}
+	return file_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AdvanceRepair) GetTopic() string {
@@ -1502,7 +1602,7 @@ type ConfirmOptOut struct {
 
 func (x *ConfirmOptOut) Reset() {
 	*x = ConfirmOptOut{}
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1614,7 @@ func (x *ConfirmOptOut) String() string {
 func (*ConfirmOptOut) ProtoMessage() {}
 
 func (x *ConfirmOptOut) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[15]
+	mi := &file_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1627,7 @@ func (x *ConfirmOptOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmOptOut.ProtoReflect.Descriptor instead.
 func (*ConfirmOptOut) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{15}
+	return file_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ConfirmOptOut) GetTopic() string {
@@ -1570,7 +1670,7 @@ type RecordMembers struct {
 
 func (x *RecordMembers) Reset() {
 	*x = RecordMembers{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1682,7 @@ func (x *RecordMembers) String() string {
 func (*RecordMembers) ProtoMessage() {}
 
 func (x *RecordMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1695,7 @@ func (x *RecordMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMembers.ProtoReflect.Descriptor instead.
 func (*RecordMembers) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordMembers) GetClusterId() string {
@@ -1636,7 +1736,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1748,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1761,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecordEvent) GetKind() string {
@@ -1686,7 +1786,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1798,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1811,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 // RaiseFormat must be understood by all releases: it tells those that are too
@@ -1726,7 +1826,7 @@ type RaiseFormat struct {
 
 func (x *RaiseFormat) Reset() {
 	*x = RaiseFormat{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1838,7 @@ func (x *RaiseFormat) String() string {
 func (*RaiseFormat) ProtoMessage() {}
 
 func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1851,7 @@ func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormat.ProtoReflect.Descriptor instead.
 func (*RaiseFormat) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RaiseFormat) GetFormat() uint32 {
@@ -1779,7 +1879,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xb0\x0f\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\x99\x11\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1813,13 +1913,17 @@ const file_command_proto_rawDesc = "" +
 	"\x0erecord_members\x18\x1c \x01(\v2\x1d.lookupd.fsm.v1.RecordMembersH\x00R\rrecordMembers\x12@\n" +
 	"\frecord_event\x18\x1d \x01(\v2\x1b.lookupd.fsm.v1.RecordEventH\x00R\vrecordEvent\x12?\n" +
 	"\x0frequire_channel\x18\x1e \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\x0erequireChannel\x12G\n" +
-	"\x0fconfirm_opt_out\x18\x1f \x01(\v2\x1d.lookupd.fsm.v1.ConfirmOptOutH\x00R\rconfirmOptOut\x12\x0e\n" +
+	"\x0fconfirm_opt_out\x18\x1f \x01(\v2\x1d.lookupd.fsm.v1.ConfirmOptOutH\x00R\rconfirmOptOut\x12\\\n" +
+	"\x16delete_pending_channel\x18  \x01(\v2$.lookupd.fsm.v1.DeletePendingChannelH\x00R\x14deletePendingChannel\x129\n" +
+	"\frelist_topic\x18! \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\vrelistTopic\x12\x0e\n" +
 	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
 	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01\x125\n" +
-	"\x14unless_changed_after\x18\x1b \x01(\x04H\x02R\x12unlessChangedAfter\x88\x01\x01B\x06\n" +
+	"\x14unless_changed_after\x18\x1b \x01(\x04H\x02R\x12unlessChangedAfter\x88\x01\x01\x125\n" +
+	"\x14unless_created_after\x18\" \x01(\x04H\x03R\x12unlessCreatedAfter\x88\x01\x01B\x06\n" +
 	"\x04kindB\x17\n" +
 	"\x15_unless_deleted_afterB\x17\n" +
-	"\x15_unless_changed_after\"a\n" +
+	"\x15_unless_changed_afterB\x17\n" +
+	"\x15_unless_created_after\"a\n" +
 	"\aSession\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
@@ -1853,7 +1957,11 @@ const file_command_proto_rawDesc = "" +
 	"\x06NameAt\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"5\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"^\n" +
+	"\x14DeletePendingChannel\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
+	"\x06listed\x18\x03 \x01(\bR\x06listed\"5\n" +
 	"\tTombstone\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\fR\x04node\"W\n" +
@@ -1914,28 +2022,29 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_command_proto_goTypes = []any{
-	(*Batch)(nil),         // 0: lookupd.fsm.v1.Batch
-	(*Command)(nil),       // 1: lookupd.fsm.v1.Command
-	(*Session)(nil),       // 2: lookupd.fsm.v1.Session
-	(*EndOrphan)(nil),     // 3: lookupd.fsm.v1.EndOrphan
-	(*Producer)(nil),      // 4: lookupd.fsm.v1.Producer
-	(*OpenSession)(nil),   // 5: lookupd.fsm.v1.OpenSession
-	(*Declaration)(nil),   // 6: lookupd.fsm.v1.Declaration
-	(*Name)(nil),          // 7: lookupd.fsm.v1.Name
-	(*NameAt)(nil),        // 8: lookupd.fsm.v1.NameAt
-	(*Tombstone)(nil),     // 9: lookupd.fsm.v1.Tombstone
-	(*EndTombstone)(nil),  // 10: lookupd.fsm.v1.EndTombstone
-	(*SetDrain)(nil),      // 11: lookupd.fsm.v1.SetDrain
-	(*FinishDrain)(nil),   // 12: lookupd.fsm.v1.FinishDrain
-	(*SetAddress)(nil),    // 13: lookupd.fsm.v1.SetAddress
-	(*AdvanceRepair)(nil), // 14: lookupd.fsm.v1.AdvanceRepair
-	(*ConfirmOptOut)(nil), // 15: lookupd.fsm.v1.ConfirmOptOut
-	(*RecordMembers)(nil), // 16: lookupd.fsm.v1.RecordMembers
-	(*RecordEvent)(nil),   // 17: lookupd.fsm.v1.RecordEvent
-	(*Noop)(nil),          // 18: lookupd.fsm.v1.Noop
-	(*RaiseFormat)(nil),   // 19: lookupd.fsm.v1.RaiseFormat
+	(*Batch)(nil),                // 0: lookupd.fsm.v1.Batch
+	(*Command)(nil),              // 1: lookupd.fsm.v1.Command
+	(*Session)(nil),              // 2: lookupd.fsm.v1.Session
+	(*EndOrphan)(nil),            // 3: lookupd.fsm.v1.EndOrphan
+	(*Producer)(nil),             // 4: lookupd.fsm.v1.Producer
+	(*OpenSession)(nil),          // 5: lookupd.fsm.v1.OpenSession
+	(*Declaration)(nil),          // 6: lookupd.fsm.v1.Declaration
+	(*Name)(nil),                 // 7: lookupd.fsm.v1.Name
+	(*NameAt)(nil),               // 8: lookupd.fsm.v1.NameAt
+	(*DeletePendingChannel)(nil), // 9: lookupd.fsm.v1.DeletePendingChannel
+	(*Tombstone)(nil),            // 10: lookupd.fsm.v1.Tombstone
+	(*EndTombstone)(nil),         // 11: lookupd.fsm.v1.EndTombstone
+	(*SetDrain)(nil),             // 12: lookupd.fsm.v1.SetDrain
+	(*FinishDrain)(nil),          // 13: lookupd.fsm.v1.FinishDrain
+	(*SetAddress)(nil),           // 14: lookupd.fsm.v1.SetAddress
+	(*AdvanceRepair)(nil),        // 15: lookupd.fsm.v1.AdvanceRepair
+	(*ConfirmOptOut)(nil),        // 16: lookupd.fsm.v1.ConfirmOptOut
+	(*RecordMembers)(nil),        // 17: lookupd.fsm.v1.RecordMembers
+	(*RecordEvent)(nil),          // 18: lookupd.fsm.v1.RecordEvent
+	(*Noop)(nil),                 // 19: lookupd.fsm.v1.Noop
+	(*RaiseFormat)(nil),          // 20: lookupd.fsm.v1.RaiseFormat
 }
 var file_command_proto_depIdxs = []int32{
 	1,  // 0: lookupd.fsm.v1.Batch.commands:type_name -> lookupd.fsm.v1.Command
@@ -1949,33 +2058,35 @@ var file_command_proto_depIdxs = []int32{
 	7,  // 8: lookupd.fsm.v1.Command.delete_topic:type_name -> lookupd.fsm.v1.Name
 	7,  // 9: lookupd.fsm.v1.Command.create_channel:type_name -> lookupd.fsm.v1.Name
 	7,  // 10: lookupd.fsm.v1.Command.delete_channel:type_name -> lookupd.fsm.v1.Name
-	9,  // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
-	10, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
-	18, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
+	10, // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
+	11, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
+	19, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
 	3,  // 14: lookupd.fsm.v1.Command.end_orphan:type_name -> lookupd.fsm.v1.EndOrphan
-	19, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
-	11, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
-	12, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
-	13, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
+	20, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
+	12, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
+	13, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
+	14, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
 	8,  // 19: lookupd.fsm.v1.Command.prune:type_name -> lookupd.fsm.v1.NameAt
 	8,  // 20: lookupd.fsm.v1.Command.acknowledge:type_name -> lookupd.fsm.v1.NameAt
 	8,  // 21: lookupd.fsm.v1.Command.confirm_deletion:type_name -> lookupd.fsm.v1.NameAt
 	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
 	6,  // 23: lookupd.fsm.v1.Command.register_and_repair:type_name -> lookupd.fsm.v1.Declaration
-	14, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
-	16, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
-	17, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
+	15, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
+	17, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
+	18, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
 	7,  // 27: lookupd.fsm.v1.Command.require_channel:type_name -> lookupd.fsm.v1.Name
-	15, // 28: lookupd.fsm.v1.Command.confirm_opt_out:type_name -> lookupd.fsm.v1.ConfirmOptOut
-	2,  // 29: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 30: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 31: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 32: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	16, // 28: lookupd.fsm.v1.Command.confirm_opt_out:type_name -> lookupd.fsm.v1.ConfirmOptOut
+	9,  // 29: lookupd.fsm.v1.Command.delete_pending_channel:type_name -> lookupd.fsm.v1.DeletePendingChannel
+	7,  // 30: lookupd.fsm.v1.Command.relist_topic:type_name -> lookupd.fsm.v1.Name
+	2,  // 31: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 32: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 33: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 34: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2012,6 +2123,8 @@ func file_command_proto_init() {
 		(*Command_RecordEvent)(nil),
 		(*Command_RequireChannel)(nil),
 		(*Command_ConfirmOptOut)(nil),
+		(*Command_DeletePendingChannel)(nil),
+		(*Command_RelistTopic)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2019,7 +2132,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

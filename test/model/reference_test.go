@@ -79,6 +79,24 @@ func compareWithReference(t *testing.T, format int) {
 		if format >= store.RepairFormat && random.IntN(20) == 0 {
 			command = registry.RequireChannel{Topic: topic, Channel: pick("c", "d", "e#ephemeral")}
 		}
+		if format >= store.RepairFormat && random.IntN(8) == 0 {
+			pending := registry.DeletePendingChannel{Topic: topic, Channel: pick("c", "d"), Listed: random.IntN(2) == 0}
+			commands := []registry.Command{
+				pending,
+				registry.UnlessCreated{Command: pending, After: prune.ListedAt},
+				registry.UnlessCreated{Command: registry.DeleteTopic{Topic: topic}, After: prune.ListedAt},
+				registry.RelistTopic{Topic: topic},
+				registry.EndOrphan{Session: session, Producer: info.ID(), Term: 1, Lost: random.IntN(2) == 0},
+				registry.Unregister{Session: session, Producer: info.ID(), Topic: "e#ephemeral"},
+			}
+			_ = f.View(func(v *store.View) error {
+				for _, confirm := range v.UnconfirmedDeletions() {
+					commands = append(commands, confirm, confirm, confirm)
+				}
+				return nil
+			})
+			command = commands[random.IntN(len(commands))]
+		}
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}
 		}

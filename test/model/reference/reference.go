@@ -38,6 +38,10 @@ type Registry struct {
 	changed   map[registry.Name]uint64 // changed is the index at which a name was last created or gained an nsqd.
 	processes map[Holder]process       // processes has the nsqd process whose names a holder has, if that is known.
 	gaps      map[Placement]gap
+	created   map[registry.Name]uint64 // created is the index at which a name came into existence.
+	// ends says how each name lost its last holder, until it gets another.
+	ends  map[registry.Name]end
+	peers []registry.NodeID // peers is in the order of their first sessions.
 }
 
 // sessionFormat is the first cluster format with conditional commands and start times, and without adoption.
@@ -71,6 +75,8 @@ func New() *Registry {
 		changed:   map[registry.Name]uint64{},
 		processes: map[Holder]process{},
 		gaps:      map[Placement]gap{},
+		created:   map[registry.Name]uint64{},
+		ends:      map[registry.Name]end{},
 	}
 }
 
@@ -96,7 +102,7 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		if m.Term != term {
 			return registry.ErrTermEnded
 		}
-		r.close(m.Session, m.Producer)
+		r.endOrphan(m)
 	case registry.SuspendSession:
 		return r.suspend(m.Session, m.Producer, true)
 	case registry.ResumeSession:
@@ -112,11 +118,12 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.advanceRepair(m)
 	case registry.Unregister:
 		h, name := Holder{m.Producer, m.Session.Node}, registry.Name{Topic: m.Topic, Channel: m.Channel}
-		held := r.Names[name][h]
+		held, before := r.Names[name][h], r.Held(h)
 		if err := r.unregister(m.Session, m.Producer, m.Topic, m.Channel); err != nil {
 			return err
 		}
 		r.noteUnregistered(h, name, held)
+		r.noteWithdrawn(before, h)
 	case registry.Release:
 		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.UnlessDeleted:
@@ -131,7 +138,14 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 			return registry.ErrConflict
 		}
 		return r.Apply(index, term, m.Command)
+	case registry.UnlessCreated:
+		if name := target(m.Command); r.Exists(name.Topic, name.Channel) && r.created[name] > m.After {
+			return registry.ErrConflict
+		}
+		return r.Apply(index, term, m.Command)
 	case registry.CreateTopic:
+		r.create(registry.Name{Topic: m.Topic})
+	case registry.RelistTopic:
 		r.create(registry.Name{Topic: m.Topic})
 	case registry.CreateChannel:
 		r.create(registry.Name{Topic: m.Topic})
@@ -147,6 +161,15 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		}
 		delete(r.Names, registry.Name(m))
 		r.recordDeletion(registry.Name(m))
+		r.dropIfSpent(m.Topic)
+	case registry.DeletePendingChannel:
+		name := target(m)
+		r.recordDeletion(name)
+		if err := r.Apply(index, term, registry.DeleteChannel(name)); !m.Listed {
+			return err
+		}
+	case registry.ConfirmDeletion:
+		r.confirmDeletion(m)
 	case registry.Tombstone:
 		r.tombstone(m.Topic, m.Node, index)
 	case registry.EndTombstone:
@@ -157,8 +180,7 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
 	case registry.RaiseFormat:
 		r.format = max(r.format, m.Format)
-	case registry.Noop, registry.Acknowledge, registry.ConfirmDeletion, registry.RecordMembers, registry.RecordEvent,
-		registry.ConfirmOptOut:
+	case registry.Noop, registry.Acknowledge, registry.RecordMembers, registry.RecordEvent, registry.ConfirmOptOut:
 		// They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
@@ -173,6 +195,8 @@ func target(command registry.Command) registry.Name {
 		return registry.Name{Topic: m.Topic}
 	case registry.DeleteChannel:
 		return registry.Name(m)
+	case registry.DeletePendingChannel:
+		return registry.Name{Topic: m.Topic, Channel: m.Channel}
 	case registry.Tombstone:
 		return registry.Name{Topic: m.Topic}
 	}
@@ -193,6 +217,9 @@ func (r *Registry) recordDeletion(name registry.Name) {
 
 func (r *Registry) open(id registry.SessionID, info registry.ProducerInfo, startTime int64) error {
 	h := Holder{info.ID(), id.Node}
+	if !slices.Contains(r.peers, id.Node) {
+		r.peers = append(r.peers, id.Node)
+	}
 	if s, ok := r.Sessions[h]; ok && s.ID.Newer(id) {
 		return registry.ErrSessionNotOpen
 	}
@@ -275,6 +302,7 @@ func (r *Registry) register(m registry.Register, wantsRepair bool) error {
 			r.recordChange(name)
 		}
 		r.Names[name][h] = true
+		delete(r.ends, name)
 	}
 	return nil
 }
@@ -297,6 +325,9 @@ func (r *Registry) release(name registry.Name, h Holder) {
 	if r.Names[name][h] {
 		delete(r.Names[name], h)
 		r.touched[name] = r.index
+		if len(r.Names[name]) == 0 {
+			r.ends[name] = end{index: r.index, producer: h.Producer}
+		}
 		if name.Channel == "" && !r.Offers(h.Producer, name) {
 			r.closeGap(Placement{name.Topic, h.Producer}, false)
 		}
@@ -306,6 +337,10 @@ func (r *Registry) release(name registry.Name, h Holder) {
 func (r *Registry) create(name registry.Name) {
 	r.add(name)
 	r.touched[name] = r.index
+	if e, found := r.ends[name]; found {
+		e.recreated = true
+		r.ends[name] = e
+	}
 	r.recordChange(name)
 }
 
@@ -381,6 +416,9 @@ func (r *Registry) deleteTopic(topic string) {
 func (r *Registry) add(name registry.Name) {
 	if r.Names[name] == nil {
 		r.Names[name], r.touched[name] = map[Holder]bool{}, r.index
+		if delete(r.ends, name); r.format >= repairFormat {
+			r.created[name] = r.index
+		}
 		if isDurableChannel(name) {
 			r.recordChange(registry.Name{Topic: name.Topic})
 		}
