@@ -164,7 +164,7 @@ paths:
       summary: Create a topic
       description: It succeeds if the topic already exists.
       security: [{write: []}, {}]
-      parameters: [{$ref: "#/components/parameters/newTopic"}]
+      parameters: [{$ref: "#/components/parameters/newTopic"}, {$ref: "#/components/parameters/relist"}]
       responses: &changeResponses
         "200": {$ref: "#/components/responses/Committed"}
         default: {$ref: "#/components/responses/NSQError"}
@@ -178,6 +178,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/newTopic"
         - $ref: "#/components/parameters/channel"
+        - $ref: "#/components/parameters/relist"
         - name: also
           in: query
           description: Another channel to create in the same commit. Repeat it for up to 99.
@@ -1066,6 +1067,11 @@ components:
     topic:
       {name: topic, in: query, required: true, schema: {type: string}, description: Name of the topic., example: orders}
     # The examples that change the registry use a topic of their own.
+    relist:
+      name: relist
+      in: query
+      description: Whether to undo deletions, so that lookups return the connected nsqds that still have the topic.
+      schema: {type: boolean, default: false}
     newTopic:
       {name: topic, in: query, required: true, schema: {type: string}, description: Name of the topic., example: refunds}
     channel:

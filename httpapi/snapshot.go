@@ -117,7 +117,7 @@ func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, 
 		}
 	}
 	for _, t := range names.Create {
-		commands = append(commands, registry.CreateTopic{Topic: t.Topic})
+		commands = append(commands, registry.RelistTopic{Topic: t.Topic})
 		for _, channel := range t.Channels {
 			commands = append(commands, registry.CreateChannel{Topic: t.Topic, Channel: channel})
 		}

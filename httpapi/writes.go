@@ -37,8 +37,15 @@ func (wr *writer) createTopic(w http.ResponseWriter, r *http.Request, query url.
 	if err != nil {
 		return err
 	}
+	relist, err := boolParam(query, "relist")
+	if err != nil {
+		return err
+	}
 	if err := wr.checkLimits(r, api.ImportTopic{Topic: topic}); err != nil {
 		return err
+	}
+	if relist {
+		return wr.propose(w, r, nil, registry.RelistTopic{Topic: topic})
 	}
 	return wr.propose(w, r, nil, registry.CreateTopic{Topic: topic})
 }
@@ -49,6 +56,10 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 		return err
 	}
 	required, err := isRequired(r, query)
+	if err != nil {
+		return err
+	}
+	relist, err := boolParam(query, "relist")
 	if err != nil {
 		return err
 	}
@@ -76,6 +87,9 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 		} else { // As with a REGISTER, the index keeps the channel from the nsqds that have the topic already.
 			commands[i] = registry.UnlessDeleted{Command: create, After: seen.Index}
 		}
+	}
+	if relist {
+		commands = append(commands, registry.RelistTopic{Topic: topic})
 	}
 	err = wr.propose(w, r, nil, commands...)
 	if errors.Is(err, registry.ErrDeleted) { // The deletion overlapped this request, so it may take effect first.

@@ -108,6 +108,13 @@ func (s *session) queueLocked(name registry.Name, ch change) {
 	s.m.queued++
 }
 
+// queueOnceLocked has a change proposed at once, unless the next batch has one for the name.
+func (s *session) queueOnceLocked(name registry.Name, ch change) {
+	if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
+		s.queueLocked(name, ch)
+	}
+}
+
 // withdrawalLocked returns the change for the UNREGISTER of a declared channel.
 func (s *session) withdrawalLocked(name registry.Name) change {
 	for _, b := range []*batch{s.next, s.inFlight} {

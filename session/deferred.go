@@ -55,12 +55,15 @@ func (s *session) retryDeferredLocked(limit int) {
 		if limit--; limit < 0 {
 			return
 		}
-		keeps := func(c *Connection) bool { return c.declared.has(name) && c.aliveAt.Sub(d.since) >= deletionGrace }
+		keeps := func(c *Connection) bool { return c.keepsLocked(name, d.since) }
 		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
 			d.after = d.index // A deletion after that starts the wait again.
 		}
-		if _, queued := s.scheduleLocked(immediately).changes[name]; !queued {
-			s.queueLocked(name, d.change)
-		}
+		s.queueOnceLocked(name, d.change)
 	}
+}
+
+// keepsLocked reports whether nsqd has shown that it keeps a name whose deletion this peer noticed at a time.
+func (c *Connection) keepsLocked(name registry.Name, noticed time.Time) bool {
+	return c.declared.has(name) && c.aliveAt.Sub(noticed) >= deletionGrace
 }

@@ -95,6 +95,8 @@ type Manager struct {
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 	probes chan struct{} // probes is a semaphore for calls of the Verifier.
+	// listingsChecked is the log index up to which check has handled deleted and relisted topics. Only check uses it.
+	listingsChecked uint64
 
 	mu       sync.Mutex
 	seq      uint64 // seq is the number of the latest session ID.
@@ -221,9 +223,10 @@ func (m *Manager) check(now time.Time) {
 		deferring += min(len(s.deferred), 1)
 	}
 	m.mu.Unlock()
-	var applied uint64
+	var applied, lastListingChange uint64
 	err := m.cfg.Cluster.View(func(v *store.View) error {
 		applied, _ = v.Applied()
+		lastListingChange = v.LastListingChange()
 		for _, s := range sessions {
 			if s.row.index != applied {
 				s.row = readProducerRow(v, m.cfg.Node, s.producer)
@@ -235,10 +238,11 @@ func (m *Manager) check(now time.Time) {
 		return // The peer is stopping.
 	}
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.applied = max(m.applied, applied)
 	m.pending.removeApplied(applied)
 	for _, s := range sessions {
 		s.checkLocked(now, 1+maxRetries/deferring)
 	}
+	m.mu.Unlock()
+	m.checkListings(now, lastListingChange)
 }

@@ -42,13 +42,15 @@ type session struct {
 	inFlight, next *batch // The session has a goroutine while either is set.
 	pace           *rate.Limiter
 	deferred       map[registry.Name]deferral
+	unlisted       map[string]unlistedTopic
 }
 
 func newSession(m *Manager, producer registry.ProducerID) *session {
 	return &session{
 		m: m, producer: producer, wake: make(chan struct{}, 1), deferred: map[registry.Name]deferral{},
-		log:  m.log.With("producer", logring.Clip(producer)),
-		pace: rate.NewLimiter(rate.Every(batchInterval), batchBurst),
+		unlisted: map[string]unlistedTopic{},
+		log:      m.log.With("producer", logring.Clip(producer)),
+		pace:     rate.NewLimiter(rate.Every(batchInterval), batchBurst),
 	}
 }
 

@@ -1,0 +1,143 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// A deletion in lookupd removes the registrations of nsqds that still have the name, and nsqd sends them again only
+// when it reconnects. This file keeps track of such topics, and registers them again when an operator relists them.
+
+// unlistedTopic is a topic that the nsqd declares, and that this peer has not held since a deletion.
+type unlistedTopic struct {
+	deleted uint64    // deleted is the log index of the latest deletion.
+	since   time.Time // since is when this peer noticed that deletion.
+}
+
+// listing is what the registry says about a topic that a session declares.
+type listing struct {
+	s                 *session
+	topic             string
+	deleted, relisted uint64
+	held              bool
+	// recreated has the channels that were deleted and exist again, but that this peer does not hold for the nsqd.
+	recreated []string
+}
+
+// Unlisted returns the nsqds of this peer that lookups of a topic omit because it was deleted in lookupd, although they
+// still have it. The nsqds of each topic are sorted.
+func (m *Manager) Unlisted() map[string][]registry.ProducerID {
+	all := map[string][]registry.ProducerID{}
+	m.forEach(func(s *session) {
+		for topic := range s.unlisted {
+			if s.declaresLocked(registry.Name{Topic: topic}) {
+				all[topic] = append(all[topic], s.producer)
+			}
+		}
+	})
+	for _, nsqds := range all {
+		slices.Sort(nsqds)
+	}
+	return all
+}
+
+// checkListings updates the unlisted topics of all sessions, and undoes deletions. lastChange is the result of
+// store.View.LastListingChange. While that stays the same, only the topics that are unlisted already are read.
+func (m *Manager) checkListings(now time.Time, lastChange uint64) {
+	var changed []string
+	if lastChange > m.listingsChecked {
+		changed = m.changedTopics()
+	}
+	listings := m.listingsOf(changed)
+	err := m.cfg.Cluster.View(func(v *store.View) error {
+		for i := range listings {
+			listings[i].read(v)
+		}
+		return nil
+	})
+	if err != nil {
+		return // The peer is stopping.
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range listings {
+		l.updateLocked(now)
+	}
+	m.listingsChecked = lastChange
+}
+
+// changedTopics returns the declared topics that were deleted or relisted since the previous check.
+func (m *Manager) changedTopics() []string {
+	m.mu.Lock()
+	topics := slices.Collect(maps.Keys(m.byTopic))
+	m.mu.Unlock()
+	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		topics = slices.DeleteFunc(topics, func(topic string) bool {
+			deleted, relisted := v.ListingChanges(registry.Name{Topic: topic})
+			return max(deleted, relisted) <= m.listingsChecked
+		})
+		return nil
+	})
+	return topics
+}
+
+// listingsOf returns an unread listing for each session that declares one of the topics, and for each unlisted topic.
+func (m *Manager) listingsOf(topics []string) (listings []listing) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, topic := range topics {
+		for _, c := range m.byTopic[topic] {
+			listings = append(listings, listing{s: c.s, topic: topic})
+		}
+	}
+	for _, s := range m.sessions {
+		for topic := range s.unlisted {
+			listings = append(listings, listing{s: s, topic: topic})
+		}
+	}
+	return listings
+}
+
+func (l *listing) read(v *store.View) {
+	m := l.s.m
+	l.deleted, l.relisted = v.ListingChanges(registry.Name{Topic: l.topic})
+	if l.held = v.Holds(m.cfg.Node, l.s.producer, l.topic, ""); !l.held || l.relisted <= m.listingsChecked {
+		return
+	}
+	l.recreated = slices.DeleteFunc(v.Channels(l.topic), func(channel string) bool {
+		deleted, _ := v.ListingChanges(registry.Name{Topic: l.topic, Channel: channel})
+		return max(deleted, l.deleted) == 0 || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
+	})
+}
+
+func (l listing) updateLocked(now time.Time) {
+	s, topic := l.s, registry.Name{Topic: l.topic}
+	for _, channel := range l.recreated {
+		if name := (registry.Name{Topic: l.topic, Channel: channel}); s.declaresLocked(name) {
+			s.queueOnceLocked(name, change{after: l.relisted, replay: true})
+		}
+	}
+	if l.held || l.deleted == 0 || !s.declaresLocked(topic) {
+		delete(s.unlisted, l.topic)
+		return
+	}
+	if s.unlisted[l.topic].deleted != l.deleted {
+		s.unlisted[l.topic] = unlistedTopic{deleted: l.deleted, since: now}
+	}
+	if l.relisted == 0 || s.m.queued >= maxRestoring {
+		return
+	}
+	for _, c := range s.connections {
+		// The topic may have been deleted on the nsqd as well, and be meant to start without its old channels.
+		if !c.keepsLocked(topic, s.unlisted[l.topic].since) {
+			continue
+		}
+		for _, channel := range append([]string{""}, c.declared.topics[l.topic]...) {
+			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, change{after: l.relisted})
+		}
+	}
+}
