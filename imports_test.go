@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
-		"internal/nsqapi", "internal/rate",
+		"internal/nsqapi", "internal/rate", "internal/tcp",
 	},
 	"tcpproto": {
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/clients", "internal/logring",
@@ -67,7 +67,7 @@ var arrows = map[string][]string{
 	"httpapi": {
 		"internal/clients", "internal/fallback", "internal/periodic",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
-		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/values",
+		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/tcp", "internal/values",
 	},
 	"cmd/internal": {},
 	"cmd/lookupd": {
@@ -88,7 +88,7 @@ var arrows = map[string][]string{
 // standardOnly lists the folders that import the standard library alone.
 var standardOnly = []string{
 	"registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets",
-	"internal/supervisor", "internal/tcp", "internal/v1", "internal/values",
+	"internal/supervisor", "internal/v1", "internal/values",
 }
 
 // forbidden lists imports from outside that a folder must not have.

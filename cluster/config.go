@@ -63,6 +63,8 @@ type Config struct {
 	Describe func(*PeerStatus)
 	// Clients holds the records of this peer's clients, which the Node shares with other peers. It may be nil.
 	Clients *clients.Recorder
+	// HasPendingChannel, if set, reports whether this peer lists a channel whose REGISTER is not committed yet.
+	HasPendingChannel func(registry.Name) bool
 	// OnFatal is called when this peer cannot safely continue. It must exit the process.
 	OnFatal func(error)
 	// Metrics receives the Node's measurements. It may be nil.
@@ -116,6 +118,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.LastPing == nil {
 		c.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
+	}
+	if c.HasPendingChannel == nil {
+		c.HasPendingChannel = func(registry.Name) bool { return false }
 	}
 	if c.Clients == nil {
 		c.Clients = clients.NewRecorder(time.Now)

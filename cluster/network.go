@@ -42,6 +42,10 @@ func (h handler) Answer(ctx context.Context, request proto.Message) proto.Messag
 		if len(req.ClientsQuery) > 0 {
 			return n.handleClients(req.ClientsQuery)
 		}
+		if req.PendingChannel != "" {
+			pending := n.cfg.HasPendingChannel(registry.Name{Topic: req.PendingTopic, Channel: req.PendingChannel})
+			return &peerpb.StatusResponse{HasPendingChannel: &pending}
+		}
 		return n.handleStatus(ctx)
 	case *peerpb.AgreeRequest:
 		return n.joiner.handleAgree(req)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/tcp"
 )
 
 // requireClient returns an error if the client has closed the connection. Every change must pass it, because a peer
@@ -13,10 +14,10 @@ import (
 func (rs *responder) requireClient(r *http.Request) error {
 	// net/http cancels the context in the background, which is too late for a request that was already waiting.
 	conn, ok := r.Context().Value(connKey{}).(*limitedConn)
-	if !ok || r.Context().Err() == nil && !isClosedByClient(conn.socket) {
+	if !ok || r.Context().Err() == nil && !tcp.StateOf(conn.socket).Closed {
 		return nil
 	}
 	rs.clientLog.Warn("HTTP write dropped: its client has closed the connection",
 		"uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
-	return fmt.Errorf("%w: the change was dropped, because the connection was closed first", errOverloaded)
+	return fmt.Errorf("%w: the change was dropped", errConnectionClosed)
 }

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -14,6 +13,9 @@ import (
 // precondition returns an error if a request must not be carried out in a state.
 type precondition func(*store.View) error
 
+// maxCommitAttempts bounds the retries of a command whose target keeps changing.
+const maxCommitAttempts = 10
+
 // commit commits commands in one log entry, sets the index header, and returns the results. check may be nil.
 //
 // A proposal can be committed long after its client has given up, because a peer can pause at any point and retries a
@@ -21,34 +23,34 @@ type precondition func(*store.View) error
 // the client was known to wait. If the client is still waiting then, the refused commands are proposed again.
 func (wr *writer) commit(
 	w http.ResponseWriter, r *http.Request, check precondition, commands ...registry.Command,
-) (results []registry.Result, index uint64, err error) {
-	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
-	defer cancel()
-	results = make([]registry.Result, len(commands))
+) ([]registry.Result, uint64, error) {
+	results := make([]registry.Result, len(commands))
 	pending := make([]int, len(commands)) // These are the positions of the commands that have no result yet.
 	for i := range pending {
 		pending[i] = i
 	}
-	for {
-		seen, err := wr.admit(r, check)
+	for attempt := range maxCommitAttempts {
+		seen, format, err := wr.admit(r, check)
 		if err != nil {
 			return nil, 0, err
 		}
 		proposal := make([]registry.Command, len(pending))
 		for i, position := range pending {
-			command := commands[position]
-			if registry.IsDestructive(command) {
-				command = registry.UnlessChanged{Command: command, After: seen}
-			}
-			proposal[i] = withClientAddress(r, command)
+			proposal[i] = withCondition(commands[position], seen, attempt > 0 && format >= store.RepairFormat)
 		}
-		attempt, index, err := wr.node.Propose(ctx, proposal...)
+		outcomes, index, err := wr.proposeOnce(r, proposal)
 		if err != nil {
 			return nil, 0, err
 		}
 		var refused []int
 		for i, position := range pending {
-			if results[position] = attempt[i]; attempt[i] == registry.ResultConflict {
+			_, isWeak := proposal[i].(registry.UnlessCreated)
+			switch {
+			case outcomes[i] != registry.ResultConflict:
+				results[position] = outcomes[i]
+			case isWeak: // The name was created during this request, which therefore took effect just before.
+				results[position] = registry.ResultUnchanged
+			default:
 				refused = append(refused, position)
 			}
 		}
@@ -56,10 +58,41 @@ func (wr *writer) commit(
 			wr.setReadHeaders(w, cluster.ReadInfo{Index: index})
 			return results, index, nil
 		}
-		if wr.node.WaitApplied(ctx, index) != nil || ctx.Err() != nil {
-			return nil, 0, fmt.Errorf("%w: %w", errOverloaded, registry.ErrConflict)
+		if err := wr.awaitApplied(index); err != nil {
+			return nil, 0, err
 		}
 	}
+	return nil, 0, errConflict
+}
+
+// withCondition keeps a destructive command from undoing what happens after a log index. With weak, a deletion or
+// tombstone only spares a name that is created again, so that other clients cannot make it fail.
+func withCondition(command registry.Command, after uint64, weak bool) registry.Command {
+	if _, hasTarget := registry.Target(command); hasTarget && weak {
+		return registry.UnlessCreated{Command: command, After: after}
+	}
+	if registry.IsDestructive(command) {
+		return registry.UnlessChanged{Command: command, After: after}
+	}
+	return command
+}
+
+// proposeOnce waits for the results even if the client leaves, so that a timeout always means a lack of quorum.
+func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]registry.Result, uint64, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), wr.timeout)
+	defer cancel()
+	asked := make([]registry.Command, len(commands))
+	for i, command := range commands {
+		asked[i] = withClientAddress(r, command)
+	}
+	return wr.node.Propose(ctx, asked...)
+}
+
+// awaitApplied waits until this peer's state covers a committed index.
+func (wr *writer) awaitApplied(index uint64) error {
+	ctx, cancel := context.WithTimeout(context.Background(), wr.timeout)
+	defer cancel()
+	return wr.node.WaitApplied(ctx, index)
 }
 
 // awaitFormat catches up with the cluster, and fails unless it has reached a format. Formats never go back.
@@ -75,18 +108,20 @@ func (wr *writer) awaitFormat(needed int) error {
 	})
 }
 
-// admit returns the index of a state that meets the precondition, and after which the client was still waiting.
-func (wr *writer) admit(r *http.Request, check precondition) (index uint64, err error) {
+// admit returns the index and format of a state that meets the precondition, and after which the client was still
+// waiting.
+func (wr *writer) admit(r *http.Request, check precondition) (index uint64, format int, err error) {
 	err = wr.node.View(func(v *store.View) error {
-		if index, _ = v.Applied(); check == nil {
+		index, _ = v.Applied()
+		if format, _ = v.Format(); check == nil {
 			return nil
 		}
 		return check(v)
 	})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return index, wr.requireClient(r)
+	return index, format, wr.requireClient(r)
 }
 
 // withClientAddress adds the client's IP address to a command, for the change history.

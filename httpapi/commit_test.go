@@ -188,7 +188,7 @@ func TestHalfClosedClientIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			close(n.beforeView.resume)
-			if a := readResponse(t, conn, "POST"); a.status != 503 || n.hash() != before {
+			if a := readResponse(t, conn, "POST"); !contains(a.body, "CONNECTION_CLOSED") || n.hash() != before {
 				t.Errorf("delete: %d %s; the state has changed: %v", a.status, a.body, n.hash() != before)
 			}
 		})

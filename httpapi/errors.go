@@ -112,6 +112,12 @@ var (
 		http.StatusConflict, api.CodeLastAddress,
 		"finish the upgrade first, or move the consumers and then add ?force (lookupctl: --force)",
 	}
+	errConflict = apiError{
+		http.StatusConflict, api.CodeConflict, "other clients keep changing the same thing; stop them, or ask again",
+	}
+	errConnectionClosed = apiError{
+		http.StatusBadRequest, api.CodeConnectionClosed, "keep the connection open until the response has arrived",
+	}
 	errLimit = apiError{
 		http.StatusInsufficientStorage, api.CodeLimitReached, "raise the limit (docs/configuration.md), or import less",
 	}
@@ -202,7 +208,7 @@ func toAPIError(err error) (apiErr apiError, known bool) {
 		{store.ErrDiskLow, errDiskLow},
 		{cluster.ErrNoQuorum, errNoQuorum},
 		{context.DeadlineExceeded, errNoQuorum},
-		{context.Canceled, errNoQuorum}, // The client has disconnected and will not see the response.
+		{context.Canceled, errNoQuorum}, // A change of leader cancels the calls to the old one.
 	} {
 		if errors.Is(err, row.is) {
 			return row.apiErr, true

@@ -26,7 +26,7 @@ type membership struct {
 }
 
 func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	ctx, cancel := context.WithTimeout(r.Context(), statusTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), statusTimeout)
 	defer cancel()
 	state, err := m.node.AutopilotState(ctx)
 	if err != nil {
@@ -57,6 +57,14 @@ func (m *membership) changeContext(r *http.Request, query url.Values) (context.C
 	return ctx, cancel, nil
 }
 
+// changeError tells a change that was canceled because its client has left from one that found no quorum.
+func changeError(ctx context.Context, err error) error {
+	if apiErr, _ := toAPIError(err); apiErr == errNoQuorum && errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%w: the change may still take effect", errConnectionClosed)
+	}
+	return err
+}
+
 func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
 	how := cluster.RemoveHow{By: clientAddress(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
@@ -71,7 +79,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 	}
 	defer cancel()
 	removal, err := m.node.RemovePeer(ctx, r.PathValue("name"), how)
-	if err != nil && removal.Sentence != "" {
+	if err = changeError(ctx, err); err != nil && removal.Sentence != "" {
 		return fmt.Errorf("%w (%s)", err, removal.Sentence)
 	}
 	if err != nil {
@@ -96,7 +104,7 @@ func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, quer
 	defer cancel()
 	transfer, err := m.node.TransferLeadership(ctx, how)
 	if err != nil {
-		return err
+		return changeError(ctx, err)
 	}
 	leader := transfer.New
 	if transfer.DryRun {

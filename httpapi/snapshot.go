@@ -23,7 +23,7 @@ func (q *queries) saveSnapshot(w http.ResponseWriter, r *http.Request, query url
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), q.limits.QuorumTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), q.limits.QuorumTimeout)
 	defer cancel()
 	saved, info, err := q.node.Save(ctx, consistency)
 	if err != nil {
@@ -127,7 +127,7 @@ func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, 
 			commands = append(commands, registry.DeleteTopic{Topic: t.Topic})
 		}
 		for _, channel := range t.Channels {
-			commands = append(commands, registry.DeleteChannel{Topic: t.Topic, Channel: channel})
+			commands = append(commands, registry.DeletePendingChannel{Topic: t.Topic, Channel: channel})
 		}
 	}
 	if len(commands) == 0 {

@@ -127,12 +127,35 @@ func (wr *writer) deleteChannel(w http.ResponseWriter, r *http.Request, query ur
 	if err != nil {
 		return err
 	}
-	err = wr.propose(w, r, nil, registry.DeleteChannel{Topic: topic, Channel: channel})
-	if errors.Is(err, registry.ErrChannelNotFound) && wr.deletions.take(registry.Name{Topic: topic, Channel: channel}) {
+	name := registry.Name{Topic: topic, Channel: channel}
+	err = wr.propose(w, r, nil, registry.DeleteChannel(name))
+	if peers, ok := wr.node.(pendingSource); ok && errors.Is(err, registry.ErrChannelNotFound) {
+		err = wr.deletePendingChannel(w, r, peers, name)
+	}
+	if errors.Is(err, registry.ErrChannelNotFound) && wr.deletions.take(name) {
 		writeDone(w)
 		return nil
 	}
 	return err
+}
+
+// pendingSource is not part of node, because a new method would break other implementations of that interface.
+type pendingSource interface {
+	FindPendingChannel(context.Context, registry.Name) (found, certain bool)
+}
+
+var _ pendingSource = (*cluster.Node)(nil)
+
+// deletePendingChannel deletes a channel that was not in the registry, because a peer may have listed it while its
+// REGISTER was queued. If no peer has, the deletion leaves no trace: that would hold back a concurrent REGISTER.
+func (wr *writer) deletePendingChannel(
+	w http.ResponseWriter, r *http.Request, peers pendingSource, name registry.Name,
+) error {
+	if found, certain := peers.FindPendingChannel(context.WithoutCancel(r.Context()), name); found || !certain {
+		return wr.propose(w, r, nil,
+			registry.DeletePendingChannel{Topic: name.Topic, Channel: name.Channel, Listed: found})
+	}
+	return wr.propose(w, r, nil, registry.DeleteChannel(name)) // The REGISTER may have been committed meanwhile.
 }
 
 // proposeRemoval handles a topic deletion or a tombstone, which succeed even if the topic does not exist. It rejects
@@ -161,8 +184,6 @@ func (wr *writer) proposeRemoval(
 // propose commits commands, logs who made the change and writes the response. It returns an error if the commit fails
 // or the state machine rejects one of them.
 func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondition, c ...registry.Command) error {
-	ctx, cancel := context.WithTimeout(r.Context(), wr.timeout)
-	defer cancel()
 	results, index, err := wr.commit(w, r, check, c...)
 	if err != nil {
 		return err
@@ -177,10 +198,10 @@ func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondi
 	}
 	attrs = append(attrs, slog.Uint64("index", index), slog.Bool("changed", result == registry.ResultChanged),
 		slog.String("remote", r.RemoteAddr))
-	wr.log.LogAttrs(ctx, slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
+	wr.log.LogAttrs(r.Context(), slog.LevelInfo, "HTTP write "+r.URL.Path, attrs...)
 	if refusal := result.Err(); refusal != nil {
 		// Catch up first, so that the caller can see what caused the rejection, such as a deletion at another peer.
-		if err := wr.node.WaitApplied(ctx, index); err != nil {
+		if err := wr.awaitApplied(index); err != nil {
 			return err
 		}
 		return refusal

@@ -601,9 +601,14 @@ type StatusRequest struct {
 	PollTerm uint64 `protobuf:"varint,1,opt,name=poll_term,json=pollTerm,proto3" json:"poll_term,omitempty"`
 	// clients_query, if set, is a clients.Query as JSON. The response then needs
 	// only clients. Older peers ignore it, and respond with their status.
-	ClientsQuery  []byte `protobuf:"bytes,8,opt,name=clients_query,json=clientsQuery,proto3" json:"clients_query,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClientsQuery []byte `protobuf:"bytes,8,opt,name=clients_query,json=clientsQuery,proto3" json:"clients_query,omitempty"`
+	// pending_topic and pending_channel, if set, ask whether a REGISTER of that
+	// channel is queued. The response then needs only has_pending_channel. Older
+	// peers ignore them, and respond with their status.
+	PendingTopic   string `protobuf:"bytes,9,opt,name=pending_topic,json=pendingTopic,proto3" json:"pending_topic,omitempty"`
+	PendingChannel string `protobuf:"bytes,10,opt,name=pending_channel,json=pendingChannel,proto3" json:"pending_channel,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
@@ -650,6 +655,20 @@ func (x *StatusRequest) GetClientsQuery() []byte {
 	return nil
 }
 
+func (x *StatusRequest) GetPendingTopic() string {
+	if x != nil {
+		return x.PendingTopic
+	}
+	return ""
+}
+
+func (x *StatusRequest) GetPendingChannel() string {
+	if x != nil {
+		return x.PendingChannel
+	}
+	return ""
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -664,15 +683,16 @@ type StatusResponse struct {
 	Orphans       []*OrphanGroup         `protobuf:"bytes,20,rep,name=orphans,proto3" json:"orphans,omitempty"`                                       // on the leader
 	// removed: the asking peer is in no configuration that this one knows, and
 	// this one follows a leader.
-	Removed          bool   `protobuf:"varint,21,opt,name=removed,proto3" json:"removed,omitempty"`
-	RemovalCommitted bool   `protobuf:"varint,22,opt,name=removal_committed,json=removalCommitted,proto3" json:"removal_committed,omitempty"` // no later change can take it back
-	Format           uint32 `protobuf:"varint,30,opt,name=format,proto3" json:"format,omitempty"`                                             // the newest cluster format that it knows
-	About            []byte `protobuf:"bytes,31,opt,name=about,proto3" json:"about,omitempty"`                                                // what GET /v1/status says about this peer, as JSON
-	SupportsElection bool   `protobuf:"varint,32,opt,name=supports_election,json=supportsElection,proto3" json:"supports_election,omitempty"` // See StatusRequest.poll_term.
-	Unavailable      bool   `protobuf:"varint,33,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                   // The peer knows that it cannot serve.
-	Clients          []byte `protobuf:"bytes,40,opt,name=clients,proto3" json:"clients,omitempty"`                                            // A clients.Report as JSON. See StatusRequest.clients_query.
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Removed           bool   `protobuf:"varint,21,opt,name=removed,proto3" json:"removed,omitempty"`
+	RemovalCommitted  bool   `protobuf:"varint,22,opt,name=removal_committed,json=removalCommitted,proto3" json:"removal_committed,omitempty"`            // no later change can take it back
+	Format            uint32 `protobuf:"varint,30,opt,name=format,proto3" json:"format,omitempty"`                                                        // the newest cluster format that it knows
+	About             []byte `protobuf:"bytes,31,opt,name=about,proto3" json:"about,omitempty"`                                                           // what GET /v1/status says about this peer, as JSON
+	SupportsElection  bool   `protobuf:"varint,32,opt,name=supports_election,json=supportsElection,proto3" json:"supports_election,omitempty"`            // See StatusRequest.poll_term.
+	Unavailable       bool   `protobuf:"varint,33,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                              // The peer knows that it cannot serve.
+	Clients           []byte `protobuf:"bytes,40,opt,name=clients,proto3" json:"clients,omitempty"`                                                       // A clients.Report as JSON. See StatusRequest.clients_query.
+	HasPendingChannel *bool  `protobuf:"varint,41,opt,name=has_pending_channel,json=hasPendingChannel,proto3,oneof" json:"has_pending_channel,omitempty"` // See StatusRequest.pending_channel.
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -822,6 +842,13 @@ func (x *StatusResponse) GetClients() []byte {
 		return x.Clients
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetHasPendingChannel() bool {
+	if x != nil && x.HasPendingChannel != nil {
+		return *x.HasPendingChannel
+	}
+	return false
 }
 
 // OrphanGroup is the sessions of a peer from before epoch, or all if that is 0,
@@ -1872,10 +1899,13 @@ const file_peer_proto_rawDesc = "" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
-	"not_leader\x18\x03 \x01(\bR\tnotLeader\"Q\n" +
+	"not_leader\x18\x03 \x01(\bR\tnotLeader\"\x9f\x01\n" +
 	"\rStatusRequest\x12\x1b\n" +
 	"\tpoll_term\x18\x01 \x01(\x04R\bpollTerm\x12#\n" +
-	"\rclients_query\x18\b \x01(\fR\fclientsQuery\"\xe3\x04\n" +
+	"\rclients_query\x18\b \x01(\fR\fclientsQuery\x12#\n" +
+	"\rpending_topic\x18\t \x01(\tR\fpendingTopic\x12'\n" +
+	"\x0fpending_channel\x18\n" +
+	" \x01(\tR\x0ependingChannel\"\xb0\x05\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
@@ -1894,7 +1924,9 @@ const file_peer_proto_rawDesc = "" +
 	"\x05about\x18\x1f \x01(\fR\x05about\x12+\n" +
 	"\x11supports_election\x18  \x01(\bR\x10supportsElection\x12 \n" +
 	"\vunavailable\x18! \x01(\bR\vunavailable\x12\x18\n" +
-	"\aclients\x18( \x01(\fR\aclients\"Z\n" +
+	"\aclients\x18( \x01(\fR\aclients\x123\n" +
+	"\x13has_pending_channel\x18) \x01(\bH\x00R\x11hasPendingChannel\x88\x01\x01B\x16\n" +
+	"\x14_has_pending_channel\"Z\n" +
 	"\vOrphanGroup\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1c\n" +
@@ -2081,6 +2113,7 @@ func file_peer_proto_init() {
 	if File_peer_proto != nil {
 		return
 	}
+	file_peer_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -123,6 +124,7 @@ func (d *daemon) start() (err error) {
 		LoopbackOnly: !config.IsExposed(d.cfg.TCP.Address) && !config.IsExposed(node.PeerAddress),
 	})
 	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
+	node.HasPendingChannel = d.hasPendingChannel
 	d.node = cluster.New(node)
 	if err = d.node.Open(); err != nil {
 		d.node = nil // A failed Open has already closed the node.
@@ -240,6 +242,11 @@ func (d *daemon) lastPing(nsqd registry.ProducerID) (time.Time, bool) {
 		return sessions.LastPing(nsqd)
 	}
 	return time.Time{}, false
+}
+
+func (d *daemon) hasPendingChannel(name registry.Name) bool {
+	sessions := d.sessions.Load()
+	return sessions != nil && slices.Contains(sessions.Local().WaitingChannels(name.Topic), name.Channel)
 }
 
 const (

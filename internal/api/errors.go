@@ -14,6 +14,8 @@ const (
 	CodeAmbiguousName         = "AMBIGUOUS_NAME"
 	CodeBodyTooBig            = "BODY_TOO_BIG"
 	CodeChannelNotFound       = "CHANNEL_NOT_FOUND"
+	CodeConflict              = "CONFLICT"
+	CodeConnectionClosed      = "CONNECTION_CLOSED"
 	CodeCrossSiteRequest      = "CROSS_SITE_REQUEST"
 	CodeDiskLow               = "DISK_LOW"
 	CodeForbidden             = "FORBIDDEN"

@@ -1,0 +1,28 @@
+package tcp
+
+import (
+	"net"
+	"time"
+)
+
+// defaultRTO is assumed where the kernel does not report its retransmission timeout.
+const defaultRTO = 250 * time.Millisecond
+
+// State is what the kernel knows about a connection. Only Linux reports it. Elsewhere every connection appears to be
+// open and idle.
+type State struct {
+	// Closed is set if the other side has closed at least its sending side, even if data is still unread.
+	Closed bool
+	// Unacknowledged is set while the other side has not acknowledged all data that was sent.
+	Unacknowledged bool
+	// RTO is the retransmission timeout, which exceeds a round trip.
+	RTO time.Duration
+}
+
+// StateOf returns the state of a connection.
+func StateOf(c net.Conn) State {
+	if conn, ok := c.(*net.TCPConn); ok {
+		return readState(conn)
+	}
+	return State{RTO: defaultRTO}
+}

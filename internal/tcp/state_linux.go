@@ -1,0 +1,26 @@
+package tcp
+
+import (
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+func readState(conn *net.TCPConn) State {
+	state := State{RTO: defaultRTO}
+	raw, err := conn.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) {
+			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+				state = State{
+					Closed:         info.State != unix.BPF_TCP_ESTABLISHED, // Package unix has only the BPF name.
+					Unacknowledged: info.Unacked > 0,
+					RTO:            time.Duration(info.Rto) * time.Microsecond,
+				}
+			}
+		})
+	}
+	state.Closed = state.Closed || err != nil // These calls fail only if this side has closed the connection.
+	return state
+}
