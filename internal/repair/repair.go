@@ -75,9 +75,10 @@ type controller struct {
 	locating, relocating, preparing, completing semaphore
 
 	// Only Run uses the remaining fields.
-	index   uint64 // index is the log index of the latest scan.
-	jobs    map[key]*job
-	optOuts map[registry.ConfirmOptOut]bool
+	index     uint64 // index is the log index of the latest scan.
+	jobs      map[key]*job
+	optOuts   map[registry.ConfirmOptOut]bool
+	deletions map[registry.ConfirmDeletion]registry.ProducerID
 }
 
 // Run carries out repairs until ctx is done. It then waits for the attempts that have paused a topic.
@@ -125,6 +126,7 @@ func (c *controller) scan(ctx context.Context) {
 			c.jobs[k].update(task, index)
 		}
 		c.scanOptOuts(ctx, v)
+		c.scanEphemeralTopics(ctx, v)
 		return nil
 	})
 	if err != nil {
