@@ -20,7 +20,7 @@ const (
 const (
 	lazyDelay         = time.Second
 	verificationDelay = 20 * time.Millisecond
-	// minDelay lets a topic's channels join its batch, and a connection that nsqd has given up reach its end.
+	// minDelay lets a topic's channels join its batch.
 	minDelay = 2 * time.Millisecond
 	// After batchBurst batches in quick succession, a session proposes one per batchInterval.
 	batchBurst    = 4
@@ -94,9 +94,12 @@ func (s *session) scheduleLocked(p priority) *batch {
 }
 
 // notify wakes the session's goroutine.
-func (s *session) notify() {
+func (s *session) notify() { signal(s.wake) }
+
+// signal fills a channel with a buffer of one, unless it is full already.
+func signal(ch chan<- struct{}) {
 	select {
-	case s.wake <- struct{}{}:
+	case ch <- struct{}{}:
 	default:
 	}
 }
@@ -126,6 +129,12 @@ func (s *session) withdrawalLocked(name registry.Name) change {
 		}
 	}
 	return change{unregistered: true}
+}
+
+// isTransientLocked reports whether the session is about to propose a channel's REGISTER together with its UNREGISTER.
+func (s *session) isTransientLocked(name registry.Name) bool {
+	return s.presence != lost &&
+		(s.next != nil && s.next.changes[name].transient || s.inFlight != nil && s.inFlight.changes[name].transient)
 }
 
 func (s *session) dequeueLocked(name registry.Name) {

@@ -90,7 +90,7 @@ func (s *session) commit(b *batch) error {
 			continue
 		}
 		// What is proposed without a leader would be outdated by the time there is one.
-		if needsBarrier = needsBarrier || !s.m.cfg.Cluster.HasLeader(); needsBarrier && !s.barrier() {
+		if needsBarrier = needsBarrier || !s.m.cfg.Cluster.HasLeader(); needsBarrier && !s.m.barrier() {
 			if s.m.ctx.Err() != nil {
 				return ErrStopped
 			}
@@ -110,10 +110,10 @@ func (s *session) commit(b *batch) error {
 	}
 }
 
-func (s *session) barrier() (ok bool) {
-	ctx, cancel := context.WithTimeout(s.m.ctx, barrierTimeout)
+func (m *Manager) barrier() (ok bool) {
+	ctx, cancel := context.WithTimeout(m.ctx, barrierTimeout)
 	defer cancel()
-	_, err := s.m.cfg.Cluster.ReadBarrier(ctx)
+	_, err := m.cfg.Cluster.ReadBarrier(ctx)
 	return err == nil
 }
 
@@ -144,6 +144,7 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	case slices.Contains(results, registry.ResultSessionNotOpen):
 		if isCurrent {
 			s.loseLocked(now)
+			signal(s.m.behind)
 		}
 		return false
 	case p.opens:

@@ -1,10 +1,12 @@
 package session
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -19,8 +21,6 @@ const (
 	maxIdentifyWaiters, maxRegisterWaiters = 100, 500
 	// quietPeriod without a REGISTER ends the initial registration. nsqd does not pause between its REGISTERs.
 	quietPeriod = 1500 * time.Millisecond
-	// A connection that ends within lateCommandWindow of a command may have been given up long before it was read.
-	lateCommandWindow = 100 * time.Millisecond
 )
 
 // phase is the state of a Connection.
@@ -51,7 +51,9 @@ type Connection struct {
 	opened    time.Time
 	openIndex uint64        // openIndex was applied when the connection was opened.
 	accepted  chan struct{} // accepted is closed once the client no longer waits for commits.
-	redundant bool          // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
+	// socket returns the state of the connection's socket.
+	socket    func() tcp.State
+	redundant bool // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
 
 	// Manager.mu guards the remaining fields.
 	s        *session
@@ -62,6 +64,9 @@ type Connection struct {
 	awaited  *batch // awaited is the batch that the client is waiting for, or nil.
 	// uncommitted has change.after for the names that were not committed yet when the connection was replaced.
 	uncommitted map[registry.Name]uint64
+	// suspects has the names whose REGISTER may predate a deletion, each with the log index of its arrival. It is not
+	// nil while a goroutine is confirming them.
+	suspects map[registry.Name]uint64
 	activity
 	verification
 	newTopic  newTopic
@@ -71,9 +76,9 @@ type Connection struct {
 // activity is the evidence that a connection is alive.
 type activity struct {
 	lastCommand, lastRegister time.Time
-	lastName                  registry.Name // lastName is the argument of the last command if that was a REGISTER.
-	// index and previousIndex were applied when the last command and the one before it arrived.
-	index, previousIndex uint64
+	// index was applied when the last command arrived. The client is known to have had the connection open after
+	// aliveIndex was applied. Only the goroutine that calls the Connection's methods uses these two.
+	index, aliveIndex uint64
 	// aliveAt is the time of a command that the connection has outlived by a check interval. A command alone proves
 	// nothing, because nsqd may have sent it long ago and closed the connection. checked is lastCommand at the last
 	// check.
@@ -87,10 +92,11 @@ type activity struct {
 func (c *Connection) Register(topic, channel string) error {
 	m, name, parent := c.m, registry.Name{Topic: topic, Channel: channel}, registry.Name{Topic: topic}
 	var index uint64
-	var exists bool
+	var exists, isSuspect bool
 	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		index, _ = v.Applied()
 		exists = v.Exists(topic, channel)
+		isSuspect = !exists && c.mayPredateDeletion(v, name)
 		return nil
 	})
 	serving := m.availability.Serving() == nil
@@ -100,11 +106,15 @@ func (c *Connection) Register(topic, channel string) error {
 	if !c.receiveLocked(registering) {
 		return ErrUnavailable
 	}
-	c.lastRegister, c.lastName = c.lastCommand, name
+	c.lastRegister = c.lastCommand
 	isNew := !exists || !serving // The state of a peer that cannot serve may be outdated.
+	after := index
+	if isSuspect {
+		after = c.aliveIndex
+	}
 	switch missing := c.declared.missing(name); {
 	case missing > 0 && m.headroomLocked() <= 0:
-		return c.dropLocked(name, isNew, index)
+		return c.dropLocked(name, isNew && !isSuspect, index)
 	case !m.quota.take(c, missing):
 		return ErrLimit
 	}
@@ -116,24 +126,39 @@ func (c *Connection) Register(topic, channel string) error {
 		}
 	}
 	c.declared.add(name)
-	b := c.s.scheduleLocked(priority)
-	for _, n := range []registry.Name{parent, name} { // The topic stays registered if the channel is withdrawn.
-		c.s.queueLocked(n, change{after: index, unregistered: b.changes[n].unregistered})
-	}
-	if isNew {
+	b := c.queueRegisterLocked(name, after, priority)
+	if isNew && !isSuspect {
 		c.addPendingLocked(name, index)
 	}
-	if err := c.respondLocked(b, serving); err != nil {
-		return err
+	err := c.respondLocked(b, serving, registerTimeout)
+	switch {
+	case err == nil && errors.Is(b.refused[name], registry.ErrDeleted):
+		return c.overrideDeletionLocked(name)
+	case err == nil:
+		return b.refused[name]
+	case isSuspect:
+		c.suspectLocked(name, index)
 	}
-	return b.refused[name]
+	return err
+}
+
+// queueRegisterLocked queues a declared name, which yields to any deletion after a log index. The topic is queued too,
+// because it stays registered if the channel is withdrawn.
+func (c *Connection) queueRegisterLocked(name registry.Name, after uint64, p priority) *batch {
+	b := c.s.scheduleLocked(p)
+	for _, n := range []registry.Name{{Topic: name.Topic}, name} {
+		queued := b.changes[n]
+		c.s.queueLocked(n, change{after: max(after, queued.after), unregistered: queued.unregistered})
+	}
+	return b
 }
 
 // addPendingLocked records that a name and its topic were registered at a log index.
 func (c *Connection) addPendingLocked(name registry.Name, index uint64) {
 	for _, n := range []registry.Name{{Topic: name.Topic}, name} {
-		earlier, _ := c.m.pending.uncommitted(n)
-		c.m.pending.add(n, pendingName{after: index, earlier: earlier, from: c.address})
+		if later, _ := c.m.pending.uncommitted(n); later <= index {
+			c.m.pending.add(n, pendingName{after: index, producer: c.s.producer, from: c.address})
+		}
 	}
 }
 
@@ -142,9 +167,11 @@ func (c *Connection) addPendingLocked(name registry.Name, index uint64) {
 // leaves the change to a sweep.
 func (c *Connection) Unregister(topic, channel string) error {
 	m, name := c.m, registry.Name{Topic: topic, Channel: channel}
-	serving := m.availability.Serving() == nil
+	// The UNREGISTER may follow a deletion in lookupd. With a current index, the name's next REGISTER is not suspect.
+	index, serving := m.appliedIndex(), m.availability.Serving() == nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.applied = max(m.applied, index)
 	if !c.receiveLocked(established) {
 		return ErrUnavailable
 	}
@@ -162,15 +189,16 @@ func (c *Connection) Unregister(topic, channel string) error {
 		}
 	}
 	for _, n := range gone {
+		delete(c.suspects, n)
 		switch {
 		case s.declaresLocked(n): // Another connection still has the name.
 		case full:
 			s.dequeueLocked(n)
-		case channel != "" && c.declared.names < before:
+		case c.declared.names < before && n.Channel != "" && (channel != "" || registry.IsEphemeral(topic)):
 			withdrawal := s.withdrawalLocked(n)
 			withdrawal.from = c
 			s.queueLocked(n, withdrawal)
-		default:
+		case !b.changes[n].transient: // nsqd unregisters the channels of a deleted topic again, one by one.
 			s.queueLocked(n, change{unregistered: true, from: c})
 		}
 	}
@@ -178,7 +206,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 		s.needsSweep = true
 		return ErrLimit
 	}
-	return c.respondLocked(b, serving)
+	return c.respondLocked(b, serving, registerTimeout)
 }
 
 // Ping notes that nsqd is alive. It does not wait for the cluster.
@@ -192,7 +220,7 @@ func (c *Connection) Ping() {
 // returns false if the connection has ended.
 func (c *Connection) receiveLocked(next phase) bool {
 	now := time.Now()
-	c.lastCommand, c.lastName, c.index, c.previousIndex = now, registry.Name{}, c.m.applied, c.index
+	c.lastCommand, c.index = now, c.m.applied
 	switch c.phase {
 	case evicted, closed:
 		return false
@@ -201,6 +229,9 @@ func (c *Connection) receiveLocked(next phase) bool {
 	}
 	if c.establishIfQuietLocked(now); c.phase+1 == next {
 		c.enterLocked(next)
+	}
+	if next == established { // nsqd sends these commands over each of its connections.
+		c.s.standby = nil
 	}
 	if s := c.s; s.silent {
 		s.silent = false
@@ -223,11 +254,11 @@ func (c *Connection) enterLocked(next phase) {
 }
 
 // respondLocked returns nil once the batch of a REGISTER or UNREGISTER is committed, and otherwise the response.
-func (c *Connection) respondLocked(b *batch, serving bool) error {
+func (c *Connection) respondLocked(b *batch, serving bool, timeout time.Duration) error {
 	if c.s.presence == lost && !c.isAccepted() {
 		c.s.reopenLocked()
 	}
-	return c.awaitLocked(b, serving, registerTimeout, maxRegisterWaiters)
+	return c.awaitLocked(b, serving, timeout, maxRegisterWaiters)
 }
 
 // awaitLocked waits until b is committed, and releases Manager.mu meanwhile. A peer that cannot serve does not wait:
@@ -271,16 +302,12 @@ func (c *Connection) Close() {
 	if c.phase == evicted || c.phase == closed {
 		return
 	}
-	if c.isAccepted() && time.Since(c.lastRegister) < lateCommandWindow {
-		// All that is known about the last REGISTER is that nsqd sent it after the command before it.
-		m.pending.backdate(c.lastName, c.previousIndex)
-	}
 	if c.phase != replaced {
 		// nsqd may have given up a connection without a REGISTER before it opened one that this peer has read earlier.
 		if c.phase != identified {
 			c.s.replaceOlderLocked(c)
 		}
-		if len(c.s.connections) == 1 {
+		if len(c.s.connections) == 1 && !c.s.resumeStandbyLocked(c) {
 			m.departed[c.s.producer] = time.Now()
 		}
 	}
@@ -295,6 +322,7 @@ func (c *Connection) leaveLocked(next phase) {
 		m.reserved -= c.reserved
 	}
 	if previous == replaced {
+		s.standby = slices.DeleteFunc(s.standby, func(other *Connection) bool { return other == c })
 		return
 	}
 	for topic := range c.declared.topics {
@@ -302,7 +330,7 @@ func (c *Connection) leaveLocked(next phase) {
 	}
 	s.connections = slices.DeleteFunc(s.connections, func(other *Connection) bool { return other == c })
 	if s.needsSweep = true; len(s.connections) == 0 {
-		s.silent = false
+		s.silent, s.standby = false, nil
 		s.scheduleLocked(immediately)
 		s.log.Info("nsqd disconnected from this peer", "remote", c.info.RemoteAddress)
 	}

@@ -22,6 +22,16 @@ func (d *declared) has(name registry.Name) bool {
 	return found
 }
 
+// includes reports whether d has all names of other.
+func (d *declared) includes(other *declared) bool {
+	for name := range other.all {
+		if !d.has(name) {
+			return false
+		}
+	}
+	return true
+}
+
 // missing returns how many names add would add.
 func (d *declared) missing(name registry.Name) (n int) {
 	if !d.has(registry.Name{Topic: name.Topic}) {

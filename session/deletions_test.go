@@ -153,6 +153,7 @@ func TestRegisterOfAnAbandonedConnectionDoesNotHideAnother(t *testing.T) {
 		accept(t, live, name{"t", "c"})
 		accept(t, abandoned, name{"t", "c"})
 		abandoned.Close()
+		time.Sleep(time.Second)
 		wantChannels(t, f, m, "c")
 	})
 }

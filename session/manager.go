@@ -95,6 +95,8 @@ type Manager struct {
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 	probes chan struct{} // probes is a semaphore for calls of the Verifier.
+	// behind signals that this peer's state may lack the closing of a session, and caughtUp that it no longer does.
+	behind, caughtUp chan struct{}
 	// listingsChecked is the log index up to which check has handled deleted and relisted topics. Only check uses it.
 	listingsChecked uint64
 
@@ -127,6 +129,7 @@ func NewManager(cfg Config) *Manager {
 		byTopic: map[string][]*Connection{}, departed: map[registry.ProducerID]time.Time{}, quota: newQuota(cfg.Limits),
 		pending:  pendingNames{capacity: cfg.Limits.FromAddress, topics: map[string]map[string]pendingName{}},
 		requests: channelRequests{seen: map[channelRequest]bool{}}, refusals: logring.NewThrottle(cfg.Logger),
+		behind: make(chan struct{}, 1), caughtUp: make(chan struct{}, 1),
 	}
 }
 
@@ -135,6 +138,7 @@ func (m *Manager) Start() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.startLocked(m.checkPeriodically)
+	m.startLocked(m.catchUp)
 	m.startLocked(func() { periodic.Run(m.ctx, maxCheckInterval, m.createAbandoned) })
 }
 
@@ -160,15 +164,18 @@ func (m *Manager) Close() {
 func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 	m.log.Info("nsqd connected to this peer", "producer", logring.Clip(info.ID()),
 		"hostname", logring.Clip(info.Hostname), "version", logring.Clip(info.Version), "remote", info.RemoteAddress)
-	serving := m.availability.Serving() == nil
+	index, serving := m.appliedIndex(), m.availability.Serving() == nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ctx.Err() != nil {
 		return nil, ErrStopped
 	}
+	m.applied = max(m.applied, index)
 	now, s := time.Now(), m.sessionLocked(info.ID())
-	c := &Connection{m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{})}
-	c.activity = activity{lastCommand: now, lastRegister: now, index: m.applied}
+	c := &Connection{
+		m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{}), socket: unknownSocket,
+		activity: activity{lastCommand: now, lastRegister: now, index: m.applied, aliveIndex: m.applied},
+	}
 	if remote, err := netip.ParseAddrPort(info.RemoteAddress); err == nil {
 		c.address = remote.Addr().Unmap()
 	}
@@ -197,6 +204,9 @@ func (m *Manager) checkPeriodically() {
 		select {
 		case <-m.ctx.Done():
 			return
+		case <-m.caughtUp:
+			m.visitSessions(func(s *session) { s.reconcileLocked(time.Now()) })
+			continue
 		case <-ticker.C:
 		}
 		// A peer that was paused has not read its sockets either, so its clients only seem silent. It skips one check
@@ -211,22 +221,49 @@ func (m *Manager) checkPeriodically() {
 	}
 }
 
-// check reads what the registry says about each nsqd, and then checks its session.
+// catchUp has the sessions compared with the registry as soon as an outage ends, instead of at the next check.
+func (m *Manager) catchUp() {
+	for {
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-m.behind:
+		}
+		if m.barrier() {
+			signal(m.caughtUp)
+		}
+	}
+}
+
+// check does the periodic work of all sessions.
 func (m *Manager) check(now time.Time) {
-	outage := m.availability.UnavailableFor()
+	outage, serving := m.availability.UnavailableFor(), m.availability.Serving() == nil
 	m.mu.Lock()
 	maps.DeleteFunc(m.departed, func(_ registry.ProducerID, at time.Time) bool { // Only fallback responses need these.
 		return now.Sub(at) > max(outage, departedTTL)
 	})
-	sessions, deferring := slices.Collect(maps.Values(m.sessions)), 1
-	for _, s := range sessions {
+	deferring := 1
+	for _, s := range m.sessions {
 		deferring += min(len(s.deferred), 1)
 	}
+	if !serving && len(m.sessions) > 0 {
+		signal(m.behind)
+	}
 	m.mu.Unlock()
-	var applied, lastListingChange uint64
+	m.visitSessions(func(s *session) { s.checkLocked(now, 1+maxRetries/deferring) })
+	var lastListingChange uint64
+	_ = m.cfg.Cluster.View(func(v *store.View) error { lastListingChange = v.LastListingChange(); return nil })
+	m.checkListings(now, lastListingChange)
+}
+
+// visitSessions reads what the registry says about each nsqd, and then calls visit for its session under the mutex.
+func (m *Manager) visitSessions(visit func(*session)) {
+	m.mu.Lock()
+	sessions := slices.Collect(maps.Values(m.sessions))
+	m.mu.Unlock()
+	var applied uint64
 	err := m.cfg.Cluster.View(func(v *store.View) error {
 		applied, _ = v.Applied()
-		lastListingChange = v.LastListingChange()
 		for _, s := range sessions {
 			if s.row.index != applied {
 				s.row = readProducerRow(v, m.cfg.Node, s.producer)
@@ -238,11 +275,10 @@ func (m *Manager) check(now time.Time) {
 		return // The peer is stopping.
 	}
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.applied = max(m.applied, applied)
 	m.pending.removeApplied(applied)
 	for _, s := range sessions {
-		s.checkLocked(now, 1+maxRetries/deferring)
+		visit(s)
 	}
-	m.mu.Unlock()
-	m.checkListings(now, lastListingChange)
 }

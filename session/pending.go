@@ -20,8 +20,8 @@ type pendingNames struct {
 
 type pendingName struct {
 	after     uint64 // after was applied when the REGISTER arrived.
-	earlier   uint64 // earlier is the value of after for the previous REGISTER of the name, or 0.
 	settledAt uint64 // settledAt is the log index from which the state decides whether the name exists, or 0.
+	producer  registry.ProducerID
 	from      netip.Addr
 }
 
@@ -50,17 +50,6 @@ func (p *pendingNames) settle(name registry.Name, after, index uint64) {
 	if entry, found := p.topics[name.Topic][name.Channel]; found && entry.after <= after {
 		entry.settledAt = index
 		p.add(name, entry)
-	}
-}
-
-// backdate treats the latest REGISTER of a name as if it had arrived at an earlier log index. The one before it,
-// which may be another nsqd's, still counts.
-func (p *pendingNames) backdate(name registry.Name, index uint64) {
-	for _, name := range []registry.Name{name, {Topic: name.Topic}} {
-		if entry, found := p.topics[name.Topic][name.Channel]; found {
-			entry.after = min(entry.after, max(index, entry.earlier))
-			p.add(name, entry)
-		}
 	}
 }
 
@@ -137,7 +126,10 @@ func (m *Manager) abandoned() (names []abandonedName) {
 		for channel, entry := range channels {
 			name := registry.Name{Topic: topic, Channel: channel}
 			declares := func(c *Connection) bool { return c.declared.has(name) }
-			if entry.settledAt == 0 && !slices.ContainsFunc(m.byTopic[topic], declares) {
+			if entry.settledAt != 0 || slices.ContainsFunc(m.byTopic[topic], declares) {
+				continue
+			}
+			if s := m.sessions[entry.producer]; s == nil || !s.isTransientLocked(name) {
 				names = append(names, abandonedName{name, entry})
 			}
 		}

@@ -18,7 +18,7 @@ type plan struct {
 	opens     bool
 	partial   bool            // partial is set if the batch's names are left to the next plan.
 	presence  presence        // presence is that of the session after the commands.
-	registers []registry.Name // registers has the declared names that the plan settles, with a command or without.
+	registers []registry.Name // registers has the names whose REGISTER the plan settles, with a command or without.
 	index     uint64          // index is the log index up to which the plan's outcome is known.
 }
 
@@ -34,6 +34,7 @@ type nameState struct {
 	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
 	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
 	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered a channel.
+	topicGone bool  // topicGone is set if the topic of a transient channel is not declared either.
 	refusal   error // refusal says why the name cannot be registered now.
 }
 
@@ -76,7 +77,7 @@ func (s *session) plan(b *batch, fresh bool) (*plan, error) {
 	}
 	sweep := b.sweep && s.isCompleteLocked()
 	for i := range names {
-		s.completeLocked(b, &names[i], p.index)
+		s.completeLocked(b, &names[i])
 	}
 	if certain := p.addNames(names, sweep); !certain && !fresh {
 		return nil, nil
@@ -144,8 +145,8 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 	return names
 }
 
-// completeLocked adds the connections' side to a name. index is the log index of the registry's side.
-func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
+// completeLocked adds the connections' side to a name.
+func (s *session) completeLocked(b *batch, n *nameState) {
 	// A client that waits for its response is alive, and its OK must stand for an Unregister.
 	n.inherited = n.inherited && n.from != nil && n.from != s.newestLocked() && n.from.awaited != b
 	n.transient = n.transient && !n.inherited
@@ -155,20 +156,15 @@ func (s *session) completeLocked(b *batch, n *nameState, index uint64) {
 	}
 	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && s.newestLocked().mayRepairLocked(n.Topic)
 	n.declared = !n.obsolete && s.declaresLocked(n.Name)
-	n.transient = n.transient && !n.declared && n.refusal == nil && s.declaresLocked(registry.Name{Topic: n.Topic}) &&
+	n.topicGone = n.transient && !s.declaresLocked(registry.Name{Topic: n.Topic})
+	n.transient = n.transient && !n.declared && n.refusal == nil && (!n.topicGone || registry.IsEphemeral(n.Topic)) &&
 		(n.exists || n.charged || s.m.quota.mayCreate(s.newestLocked().address, n.Name))
 	if !n.declared || n.exists {
 		return
 	}
-	awaits := func(c *Connection) bool {
-		return c.awaited == b && c.lastName.Topic == n.Topic && (n.Channel == "" || c.lastName == n.Name)
-	}
 	mayCreate := func(c *Connection) bool { return c.declared.has(n.Name) && s.m.quota.mayCreate(c.address, n.Name) }
-	switch {
-	case n.deleted && !slices.ContainsFunc(s.connections, awaits):
+	if n.deleted {
 		n.refusal = registry.ErrDeleted
-	case n.deleted:
-		n.after = index // The REGISTER has no response yet, so it may take effect after the deletion.
 	}
 	if n.refusal == nil && !n.charged {
 		if n.charged = slices.ContainsFunc(s.connections, mayCreate); !n.charged {
@@ -187,9 +183,13 @@ func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
 		return n.declared && n.refusal == nil && (!n.held || n.Topic == released)
 	}
 	for i, n := range names {
-		if n.transient && n.Topic != released {
-			// The registry must learn that the channel was deleted on the nsqd, or a repair would create it again.
+		if n.transient && (n.Topic != released || registry.IsEphemeral(n.Topic)) {
+			// The registry must learn that the channel was deleted on the nsqd. Otherwise a repair would create it
+			// again, and an ephemeral topic would be kept for its sake.
 			p.commands = append(p.commands, p.register(n), p.unregister(n.Name))
+			if p.registers = append(p.registers, n.Name); n.topicGone {
+				p.commands = append(p.commands, p.unregister(registry.Name{Topic: n.Topic}))
+			}
 		} else if removal := p.removal(n, sweep); removal != nil && n.Topic != released {
 			if p.commands = append(p.commands, removal); n.Channel == "" {
 				released = n.Topic

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -67,7 +68,9 @@ func (s *session) replaceOlderLocked(c *Connection) {
 			older.leaveLocked(closed)
 		case c.replaces(older):
 			s.saveUncommittedLocked(older)
-			older.leaveLocked(replaced)
+			if older.leaveLocked(replaced); older.seenStartTime != 0 && older.seenStartTime == c.seenStartTime {
+				s.standby = append(s.standby, older)
+			}
 		}
 	}
 }
@@ -101,8 +104,9 @@ func (s *session) saveUncommittedLocked(c *Connection) {
 }
 
 // rejoinLocked makes a replaced connection the oldest one of its nsqd's session.
-func (c *Connection) rejoinLocked(now time.Time) {
-	c.s, c.phase, c.doubtedAt = c.m.sessionLocked(c.info.ID()), established, now
+func (c *Connection) rejoinLocked(doubtedAt time.Time) {
+	c.s.standby = slices.DeleteFunc(c.s.standby, func(other *Connection) bool { return other == c })
+	c.s, c.phase, c.doubtedAt = c.m.sessionLocked(c.info.ID()), established, doubtedAt
 	c.s.connections = slices.Insert(c.s.connections, 0, c)
 	for topic := range c.declared.topics {
 		c.m.byTopic[topic] = append(c.m.byTopic[topic], c)
@@ -111,4 +115,38 @@ func (c *Connection) rejoinLocked(now time.Time) {
 		c.s.reopenLocked()
 		c.s.scheduleLocked(immediately)
 	}
+}
+
+// resumeStandbyLocked lets a replaced connection take over from the last one, which is closing, and reports whether one
+// did. An nsqd with two addresses for this peer has two live connections, and the older one is idle between PINGs.
+func (s *session) resumeStandbyLocked(closing *Connection) bool {
+	for _, c := range slices.Backward(s.standby) {
+		// A connection that has missed an UNREGISTER is dead.
+		if c.seenStartTime == closing.seenStartTime && closing.declared.includes(&c.declared) {
+			c.rejoinLocked(closing.doubtedAt)
+			idleSince := c.lastCommand
+			s.m.startLocked(func() { c.verifyStandby(idleSince) })
+			return true
+		}
+	}
+	return false
+}
+
+// verifyStandby takes a resumed connection out of its session again if the nsqd has exited.
+func (c *Connection) verifyStandby(idleSince time.Time) {
+	m := c.m
+	var startTime int64
+	err := m.probe(func(ctx context.Context) (err error) {
+		startTime, _, err = reach(ctx, m.cfg.Verifier, c.info)
+		return err
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil && startTime == c.seenStartTime || c.phase != established || c.lastCommand.After(idleSince) {
+		return
+	}
+	if len(c.s.connections) == 1 {
+		m.departed[c.s.producer] = time.Now()
+	}
+	c.leaveLocked(replaced)
 }

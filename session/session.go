@@ -28,10 +28,11 @@ type session struct {
 	m        *Manager
 	log      *slog.Logger
 	producer registry.ProducerID
-	row      producerRow   // Only Manager.check uses row, without the mutex.
+	row      producerRow   // Only Manager.checkPeriodically uses row, without the mutex.
 	wake     chan struct{} // wake interrupts the waits of the session's goroutine.
 
 	connections    []*Connection // The newest connection is the last.
+	standby        []*Connection // standby has the replaced connections that the nsqd may still have open.
 	id, proposedID registry.SessionID
 	presence       presence
 	openedAt       uint64 // openedAt is the log index of the last OpenSession, or 0 if it was closed since.
@@ -121,20 +122,29 @@ func (s *session) checkLocked(now time.Time, retries int) {
 		s.scheduleLocked(immediately)
 		s.log.Info("nsqd is silent: lookups leave it out until it returns", "silent", silence)
 	}
-	if isOpen := s.presence == active || s.presence == suspended; isOpen && s.row.index >= s.openedAt {
-		if s.row.id == s.id {
-			s.checkSharingLocked(now)
-		} else {
-			s.loseLocked(now)
-		}
+	if s.rowIsCurrentLocked() && s.row.id == s.id {
+		s.checkSharingLocked(now)
 	}
 	s.retryDeferredLocked(retries)
+	s.reconcileLocked(now)
+	if s.needsSweep && s.presence != lost && s.isCompleteLocked() {
+		s.scheduleLocked(immediately).sweep, s.needsSweep = true, false
+	}
+}
+
+// rowIsCurrentLocked reports whether the session was opened, and s.row was read after that.
+func (s *session) rowIsCurrentLocked() bool {
+	return (s.presence == active || s.presence == suspended) && s.row.index >= s.openedAt
+}
+
+// reconcileLocked notices that the leader has closed the session, and restores the names that the registry may lack.
+func (s *session) reconcileLocked(now time.Time) {
+	if len(s.connections) > 0 && s.rowIsCurrentLocked() && s.row.id != s.id {
+		s.loseLocked(now)
+	}
 	for _, c := range s.connections {
 		if !c.doubtedAt.IsZero() && s.mayRestoreLocked(c) {
 			s.restoreLocked(c)
 		}
-	}
-	if s.needsSweep && s.presence != lost && s.isCompleteLocked() {
-		s.scheduleLocked(immediately).sweep, s.needsSweep = true, false
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -110,7 +111,7 @@ func TestLaggingStateIsNotBelieved(t *testing.T) {
 		check(t, "register", func() error { return s.Register("t", "") }, nil, 0)
 		f.lag(true)
 		f.commit(registry.DeleteTopic{Topic: "t"})
-		check(t, "deleted meanwhile", func() error { return s.Register("t", "") }, nil, 0)
+		check(t, "deleted meanwhile", func() error { return s.Register("t", "") }, nil, tcp.StateOf(nil).RTO)
 		wantHeld(t, f, s.Producer(), name{"t", ""})
 		check(t, "register unseen", func() error { return s.Register("u", "") }, nil, 0)
 		check(t, "unregister unseen", func() error { return s.Unregister("u", "") }, nil, 0)

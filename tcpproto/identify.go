@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 )
@@ -47,6 +48,9 @@ func (c *conn) identify() ([]byte, error) {
 		opened, err := c.s.cfg.Open(info)
 		if err != nil {
 			return nil, err
+		}
+		if w, ok := opened.(socketWatcher); ok {
+			w.WatchSocket(func() tcp.State { return tcp.StateOf(c.nc) })
 		}
 		c.session = opened
 		c.s.cfg.Clients.Admit(api.ClientNSQD, c.address.String())

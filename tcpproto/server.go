@@ -33,9 +33,13 @@ type Session interface {
 // is closed without a response.
 type evicter interface{ Evict() bool }
 
+// socketWatcher is a Session that needs to know whether its client has given up the connection.
+type socketWatcher interface{ WatchSocket(state func() tcp.State) }
+
 var (
-	_ Session = (*session.Connection)(nil)
-	_ evicter = (*session.Connection)(nil)
+	_ socketWatcher = (*session.Connection)(nil)
+	_ Session       = (*session.Connection)(nil)
+	_ evicter       = (*session.Connection)(nil)
 )
 
 // Config is what a Server needs.
