@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 )
@@ -13,10 +15,15 @@ import (
 // keepAliveTimeout is how long TCP keepalive takes at most to end a connection whose other end is unreachable.
 const keepAliveTimeout = 30 * time.Second
 
+// minRTO is what Linux adds to the round-trip time for its retransmission timeout.
+const minRTO = 200 * time.Millisecond
+
 // link is the network between one nsqd and one peer.
 type link struct {
 	w     *world
 	conns []*conn // The connections that are open at the peer.
+	// rtt is the round-trip time. It delays only what follows a retransmitted segment.
+	rtt time.Duration
 	// These count the faults in progress. A frozen link accepts connections and data, like the kernel of a stopped
 	// process, and delivers them later. A broken link drops all packets.
 	freezes, breaks int
@@ -30,7 +37,7 @@ func (l *link) up() bool { return l.freezes == 0 && l.breaks == 0 }
 func (l *link) freeze(delta int) {
 	l.freezes += delta
 	l.changedAt = l.w.now()
-	l.retransmit(5 * time.Millisecond)
+	l.retransmit(5*time.Millisecond, 0)
 }
 
 // disconnect starts a fault if delta is 1, and ends it if delta is -1.
@@ -49,13 +56,14 @@ func (l *link) disconnect(delta int) {
 	}
 	l.breaks += delta
 	l.changedAt = w.now()
-	l.retransmit(3 * time.Second)
+	l.retransmit(3*time.Second, l.rtt)
 }
 
-func (l *link) retransmit(maxDelay time.Duration) {
+// retransmit delivers what a fault has held up. The first segment on each connection arrives gap before the others.
+func (l *link) retransmit(maxDelay, gap time.Duration) {
 	for _, c := range l.conns {
-		if l.up() && len(c.inFlight) > 0 {
-			l.w.after(l.w.between(0, maxDelay, c.name), c.deliver)
+		if l.up() {
+			l.w.after(l.w.between(0, maxDelay, c.name), func() { c.resume(gap) })
 		}
 	}
 }
@@ -89,6 +97,14 @@ type conn struct {
 	openedAt            time.Duration
 	closedAt            time.Duration // When nsqd closed its end, or 0.
 	failed              bool          // The peer's end is gone.
+	halfOpen            bool          // nsqd's end is gone, and has not told the peer.
+
+	// These are the state of the peer's socket. The product reads them from any goroutine.
+	finReceived, unacknowledged atomic.Bool
+}
+
+func (c *conn) socket() tcp.State {
+	return tcp.State{Closed: c.finReceived.Load(), Unacknowledged: c.unacknowledged.Load(), RTO: minRTO + c.rtt}
 }
 
 // dial connects a process to a peer. It returns nil if that fails.
@@ -125,16 +141,35 @@ func (c *conn) send(cmd command) {
 	if c.closedAt > 0 {
 		return
 	}
-	if c.inFlight = append(c.inFlight, cmd); len(c.inFlight) == 1 {
-		c.deliver()
+	if c.inFlight = append(c.inFlight, cmd); len(c.inFlight) == 1 && c.up() {
+		c.arrive(c.inFlight...)
+		c.inFlight = nil
 	}
 }
 
-func (c *conn) deliver() {
-	if c.up() {
-		c.received, c.inFlight = append(c.received, c.inFlight...), nil
-		c.readable.notify()
+// resume delivers the segments that are in flight, unless the link has failed again.
+func (c *conn) resume(gap time.Duration) {
+	if !c.up() {
+		return
 	}
+	held := c.inFlight
+	if c.inFlight = nil; c.closedAt == 0 {
+		c.unacknowledged.Store(false)
+	}
+	if len(held) > 1 && gap > 0 {
+		c.w.after(gap, func() { c.arrive(held[1:]...) })
+		c.arrive(held[0])
+	} else {
+		c.arrive(held...)
+	}
+}
+
+func (c *conn) arrive(commands ...command) {
+	if slices.Contains(commands, command{verb: eof}) {
+		c.finReceived.Store(true)
+	}
+	c.received = append(c.received, commands...)
+	c.readable.notify()
 }
 
 // close closes nsqd's end. If the host has crashed, or gives up on a broken link, the connection stays half-open.
@@ -145,7 +180,7 @@ func (c *conn) close(crashed bool) {
 	}
 	if crashed || c.breaks > 0 && w.oneIn(2, c.name) {
 		w.notef("%s is half-open", c.name)
-		c.inFlight = nil
+		c.inFlight, c.halfOpen = nil, true
 		w.after(w.between(keepAliveTimeout/2, keepAliveTimeout, c.name), c.reset)
 	} else {
 		c.send(command{verb: eof})
@@ -156,6 +191,7 @@ func (c *conn) close(crashed bool) {
 // reset ends the connection at the peer. Commands that it has not read are lost.
 func (c *conn) reset() {
 	c.failed = true
+	c.finReceived.Store(true)
 	c.readable.notify()
 	c.responded.notify()
 }
@@ -178,7 +214,7 @@ func (c *conn) serve() {
 		if s == nil || errors.Is(err, errEvicted) {
 			break
 		}
-		if c.up() {
+		if c.unacknowledged.Store(!c.up() || c.closedAt > 0); c.up() {
 			c.responses++
 			c.responded.notify()
 		}
@@ -198,7 +234,11 @@ var errEvicted = errors.New("evicted")
 func (c *conn) execute(s *session.Connection, cmd command) (*session.Connection, error) {
 	switch cmd.verb {
 	case identify:
-		return c.node.manager.Open(c.info)
+		opened, err := c.node.manager.Open(c.info)
+		if err == nil {
+			opened.WatchSocket(c.socket)
+		}
+		return opened, err
 	case register:
 		return s, s.Register(cmd.name.Topic, cmd.name.Channel)
 	case unregister:

@@ -234,7 +234,7 @@ func (p *process) delete(name registry.Name) {
 	o.deleted, p.changedAt = true, p.w.now()
 	delete(p.names, name)
 	delete(p.expected, name.Topic)
-	p.deletedFrom[name.Topic] = true
+	p.deletedFrom[name.Topic], p.w.oracle.deletedOnNSQD[name] = true, true
 	p.notifications = append(p.notifications, o)
 	p.wake.notify()
 	if isDurableChannel(name) && p.topics[name.Topic] != nil {

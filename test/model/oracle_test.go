@@ -20,8 +20,8 @@ const (
 	settleTime = 4 * time.Second
 	// confirmationDelay is how long nsqadmin has to delete a name on the nsqds after it has deleted it in lookupd.
 	confirmationDelay = 5 * time.Second
-	// abandonedWithin is how soon after a command a connection must end to suggest that nsqd had given it up before.
-	abandonedWithin = 100 * time.Millisecond
+	// suspicionTime is how long a peer may take to find out whether the client of a REGISTER is still there.
+	suspicionTime = 2 * time.Second
 )
 
 // oracle judges what users can observe. It knows what the nsqds have, which commands reached which peer, and what
@@ -32,6 +32,7 @@ type oracle struct {
 
 	registrations map[registry.Name][]*registration
 	deletions     []deletion
+	deletedOnNSQD map[registry.Name]bool
 	streams       []*stream // One for each connection that is open at a peer.
 	healthySince  map[*node]time.Duration
 
@@ -49,8 +50,7 @@ type stream struct {
 	evicted  bool
 	undated  bool // The peer has opened its session without the start time of the process.
 
-	lastAt, previousAt time.Duration   // When the last two commands arrived.
-	last               []*registration // What the last command has registered.
+	lastAt time.Duration // When the last command arrived.
 
 	pending   command // The command that waits for its response, if any.
 	effective bool    // The registry has reflected the pending command at some moment since it arrived.
@@ -60,8 +60,10 @@ type stream struct {
 type registration struct {
 	*stream
 	receivedAt time.Duration
-	// These are the last index of the log and of the peer's state at that moment.
-	committed, applied uint64
+	committed  uint64 // The last index of the log at that moment.
+	// The peer knows that the REGISTER overrides the deletions up to this index. See the boundary at staysDeleted.
+	applied uint64
+	late    bool // nsqd had closed the connection before the peer read the REGISTER.
 
 	responded      bool
 	respondedIndex uint64        // The last index of the log when the peer responded.
@@ -89,7 +91,7 @@ func isEphemeral(name registry.Name) bool {
 
 func newOracle(w *world) oracle {
 	return oracle{
-		w: w, reference: reference.New(),
+		w: w, reference: reference.New(), deletedOnNSQD: map[registry.Name]bool{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
@@ -121,7 +123,7 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 	switch cmd.verb {
 	case register:
 		for _, name := range slices.Compact([]registry.Name{{Topic: cmd.name.Topic}, cmd.name}) {
-			r := &registration{stream: s, receivedAt: w.now(), committed: w.index(), applied: c.node.state.index}
+			r := o.newRegistration(s)
 			s.withdraw(func(other registry.Name) bool { return other == name })
 			s.declared[name], o.registrations[name], added = r, append(o.registrations[name], r), append(added, r)
 		}
@@ -139,7 +141,7 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 	if since, healthy := o.healthySince[c.node]; healthy && s.aliveAt < since+settleTime {
 		s.aliveAt = w.now()
 	}
-	s.lastAt, s.previousAt, s.last = w.now(), s.lastAt, added
+	s.lastAt = w.now()
 	s.pending, s.effective = cmd, false
 	o.trackPending(s)
 	return func(err error) {
@@ -149,6 +151,23 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 		s.pending, s.evicted = command{}, errors.Is(err, errEvicted)
 		o.checkResponse(s, cmd, err)
 	}
+}
+
+// newRegistration returns the record of a REGISTER that has just arrived. At first the peer knows only that nsqd has
+// sent it after the previous command. A peer notices its own progress within a second.
+func (o *oracle) newRegistration(s *stream) *registration {
+	w, applied, sentAfter := o.w, s.node.state.index, s.lastAt
+	r := &registration{stream: s, receivedAt: w.now(), committed: w.index(), late: s.closedAt > 0 && !s.halfOpen}
+	if socket := s.socket(); socket.Closed || socket.Unacknowledged {
+		sentAfter = s.openedAt
+	}
+	r.applied = s.node.appliedAt(sentAfter - time.Second)
+	w.after(suspicionTime, func() {
+		if s.closedAt == 0 && !s.failed && r.withdrawnAt == 0 && s.changedAt < r.receivedAt {
+			r.applied = applied
+		}
+	})
+	return r
 }
 
 func (s *stream) withdraw(matches func(registry.Name) bool) {
@@ -163,11 +182,6 @@ func (s *stream) withdraw(matches func(registry.Name) bool) {
 // closed records the end of a connection at its peer. An eviction is the peer's own doing, and withdraws nothing.
 func (o *oracle) closed(c *conn) {
 	s := o.streamOf(c)
-	if o.w.now()-s.lastAt < abandonedWithin {
-		for _, r := range s.last { // See the boundary at staysDeleted. A peer notices its own progress within a second.
-			r.applied = c.node.appliedAt(s.previousAt - time.Second)
-		}
-	}
 	if !s.evicted {
 		s.withdraw(func(registry.Name) bool { return true })
 	}
@@ -199,6 +213,10 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	case err == nil:
 	case errors.Is(err, session.ErrAccepted) && w.waitMode != session.WaitAlways:
 	case errors.Is(err, session.ErrUnavailable) && (!healthy || w.now() < since+2*settleTime):
+	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register &&
+		o.deletedBetween(cmd.name, s.declared[cmd.name].applied, w.index()) &&
+		(s.closedAt > 0 || s.changedAt > s.openedAt || s.rtt > minRTO):
+		// The peer could not make sure in time that the client is still there.
 	default:
 		w.failf("response: %s got %q for %v", s.name, err, cmd)
 	}
@@ -231,10 +249,9 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		switch c := c.(type) {
 		case registry.OpenSession:
 			o.trackVerification(c)
-		case registry.DeleteTopic:
-			o.deletions = append(o.deletions, deletion{registry.Name{Topic: c.Topic}, e.Index, w.now(), err == nil})
-		case registry.DeleteChannel:
-			o.deletions = append(o.deletions, deletion{registry.Name(c), e.Index, w.now(), err == nil})
+		case registry.DeleteTopic, registry.DeleteChannel, registry.DeletePendingChannel:
+			name, _ := registry.Target(c)
+			o.deletions = append(o.deletions, deletion{name, e.Index, w.now(), err == nil})
 		}
 		for _, s := range o.streams {
 			o.trackPending(s)
@@ -264,14 +281,15 @@ func (o *oracle) trackVerification(c registry.OpenSession) {
 }
 
 // staysDeleted reports whether an acknowledged delete up to an index is still in force for a name. It is until an nsqd
-// registers the name again or an operator creates it, or if the REGISTER was still waiting for its response.
+// registers the name again or an operator creates it, or if the REGISTER was still waiting for its response. A REGISTER
+// that arrives after nsqd has closed the connection undoes no delete since then.
 //
 // The boundary is where a peer cannot know whether a REGISTER or a delete came first, and so cannot both keep the
 // delete and serve the name:
 //   - The REGISTER had not taken effect yet when the delete did. An ephemeral name is always in doubt, because it also
 //     disappears when the leader closes a session.
-//   - The REGISTER was the last command on a connection that then ended at once, so nsqd may have sent it at any time
-//     after the previous command.
+//   - The connection has not outlived the REGISTER by suspicionTime, so nsqd may have sent it at any time after the
+//     previous command.
 //
 // The delete must then stay, unless nsqd shows that it still has the name: by another command, confirmationDelay or
 // more after the delete, without having withdrawn the name. Until then, /channels and lookups may omit the name.
@@ -285,6 +303,9 @@ func (o *oracle) staysDeleted(name registry.Name, index uint64) (deletion, bool)
 		}
 		for registered, registrations := range o.registrations {
 			revives := func(r *registration) bool {
+				if r.late && r.closedAt < d.at {
+					return false
+				}
 				inDoubt := r.settledIndex == 0 || r.settledIndex >= d.index || isEphemeral(name)
 				return !r.responded || r.respondedIndex >= d.index || inDoubt && r.confirmedAt >= d.at+confirmationDelay
 			}
@@ -317,6 +338,9 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 			if d, stays := o.staysDeleted(name, n.logged); stays {
 				w.failf("channels: %s names %v, though it has applied the delete in entry %d", n.id, name, d.index)
 			}
+			continue
+		}
+		if registry.IsEphemeral(topic) && o.deletedOnNSQD[name] { // The channel may have gone with its topic.
 			continue
 		}
 		for _, r := range registrations {

@@ -211,6 +211,29 @@ func (n *node) channels(topic string) []string {
 	return channels
 }
 
+// withPending extends the deletion of an unknown channel to the REGISTERs that peers have queued, as package httpapi
+// does. It returns any other command unchanged.
+func (n *node) withPending(command registry.Command) registry.Command {
+	w := n.w
+	d, ok := command.(registry.DeleteChannel)
+	if !ok || w.head.Exists(d.Topic, d.Channel) {
+		return command
+	}
+	listed, certain := false, true
+	for _, p := range w.peers {
+		if !p.connected() {
+			certain = false
+			continue
+		}
+		local := p.node.manager.Local()
+		w.outside(func() { listed = listed || slices.Contains(local.WaitingChannels(d.Topic), d.Channel) })
+	}
+	if !listed && certain {
+		return command
+	}
+	return registry.DeletePendingChannel{Topic: d.Topic, Channel: d.Channel, Listed: listed}
+}
+
 // Verify requests /info from the nsqd that has the client's address now.
 func (n *node) Verify(ctx context.Context, client registry.ProducerInfo) (int64, error) {
 	w := n.w

@@ -38,7 +38,7 @@ func compareWithReference(t *testing.T, format int) {
 	model, random := reference.New(), rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
 	pruned, spared := 0, 0
-	for index := uint64(1); index <= 5000; index++ {
+	for index := uint64(1); index <= 7000; index++ {
 		node := registry.NodeID(pick("a-00000001", "b-00000002"))
 		info := registry.ProducerInfo{
 			BroadcastAddress: pick("p1", "p2"), Hostname: pick("h", "h", "i"), TCPPort: 4150, HTTPPort: 4151,

@@ -47,7 +47,7 @@ func (s *script) run() {
 			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
 			s.startEagerly, s.startEagerly, s.togglePause, s.createInLookupd, s.createInLookupd, s.blockHTTP,
-			s.deleteOnNSQD, s.shutDownNSQD,
+			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -94,7 +94,7 @@ func (s *script) setUp() {
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
-			n.links[s.peers[i]] = &link{w: s.world}
+			n.links[s.peers[i]] = &link{w: s.world, rtt: s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)}
 			n.servers = append(n.servers, s.peers[i:i+1])
 		}
 		n.servers = pick(s, n.servers, n.servers, n.servers, n.servers[:1], n.servers[:1], [][]*peer{s.peers})
@@ -246,12 +246,34 @@ func (s *script) adminDelete() {
 	if p := pick(s, s.nsqds...).process; p != nil && len(p.names) > 0 {
 		name = pick(s, p.sortedNames()...)
 	}
-	var command registry.Command = registry.DeleteChannel(name)
-	if name.Channel == "" {
-		command = registry.DeleteTopic{Topic: name.Topic}
-	}
 	producers := s.lookup(name.Topic)
-	s.admin(command, name, pick(s, producers, producers, producers, nil))
+	s.admin(deletionOf(name), name, pick(s, producers, producers, producers, nil))
+}
+
+// delayRegister holds up a REGISTER on its way to one peer, until nsqd has given up and the name has been deleted.
+// Random faults would rarely have that order.
+func (s *script) delayRegister() {
+	n, p, name := pick(s, s.nsqds...), pick(s, s.peers...), s.name()
+	process, set := n.process, pick(s, n.links[p].disconnect, n.links[p].freeze)
+	if process == nil {
+		return
+	}
+	s.notef("begin: the link from %s to %s holds up a REGISTER", n.address, p.id)
+	set(1)
+	s.spawn(func() { process.create(name) })
+	s.sleep(nsqdTimeout + s.upTo(3*time.Second))
+	s.admin(deletionOf(name), name, []*nsqd{n})
+	s.later(s.upTo(time.Second, 5*time.Second), func() {
+		s.notef("end: the link from %s to %s holds up a REGISTER", n.address, p.id)
+		set(-1)
+	})
+}
+
+func deletionOf(name registry.Name) registry.Command {
+	if name.Channel == "" {
+		return registry.DeleteTopic{Topic: name.Topic}
+	}
+	return registry.DeleteChannel(name)
 }
 
 // createInLookupd is an operator who creates a channel, or imports it from a backup or from nsqlookupd.
@@ -279,7 +301,8 @@ func (s *script) admin(command registry.Command, name registry.Name, nsqds []*ns
 			if n := p.node; n != nil {
 				ctx, cancel := context.WithTimeout(s.ctx, timeout)
 				var err error
-				s.outside(func() { _, _, err = n.Propose(ctx, command) })
+				proposal := n.withPending(command)
+				s.outside(func() { _, _, err = n.Propose(ctx, proposal) })
 				cancel()
 				responded = responded || err == nil
 			}
