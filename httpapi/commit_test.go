@@ -12,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -154,6 +155,90 @@ func TestWritePausedBeforeItsCommit(t *testing.T) {
 				t.Errorf("lookup: %d, want %d", a.status, want)
 			}
 		})
+	}
+}
+
+// contendedNode is a peer at which other clients commit something before each proposal.
+type contendedNode struct {
+	*fakeNode
+	interfere func(attempt int) []registry.Command
+	attempts  int
+}
+
+func (n *contendedNode) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	n.attempts++
+	n.cluster.propose(n.id, n.interfere(n.attempts)...)
+	return n.fakeNode.Propose(ctx, commands...)
+}
+
+func TestOtherClientsCannotStarveADelete(t *testing.T) {
+	t.Parallel()
+	const (
+		deleteTopic   = "POST /topic/delete?topic=t"
+		deleteChannel = "POST /channel/delete?topic=t&channel=c"
+		tombstone     = "POST /topic/tombstone?topic=t&node=n1:4151"
+	)
+	create := func(int) []registry.Command {
+		return []registry.Command{registry.CreateTopic{Topic: "t"}, registry.CreateChannel{Topic: "t", Channel: "c"}}
+	}
+	recreate := func(attempt int) []registry.Command {
+		return append([]registry.Command{registry.DeleteTopic{Topic: "t"}}, create(attempt)...)
+	}
+	for name, tt := range map[string]struct {
+		request   string
+		format    int
+		interfere func(attempt int) []registry.Command
+		status    int
+		lookup    string // lookup is part of the response to a later lookup.
+	}{
+		"topic":             {deleteTopic, store.RepairFormat, create, 200, "TOPIC_NOT_FOUND"},
+		"channel":           {deleteChannel, store.RepairFormat, create, 200, `"channels":[]`},
+		"tombstone":         {tombstone, store.RepairFormat, create, 200, `"producers":[]`},
+		"recreated topic":   {deleteTopic, store.RepairFormat, recreate, 200, `"channels":["c"]`},
+		"recreated channel": {deleteChannel, store.RepairFormat, recreate, 200, `"channels":["c"]`},
+		"during an upgrade": {deleteTopic, store.ConditionFormat, create, 409, `"channels":["c"]`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := serveOne(t, func(c *httpapi.Config) {
+				n := &contendedNode{fakeNode: c.Cluster.(*fakeNode), interfere: tt.interfere}
+				n.cluster.propose(n.id, registry.RaiseFormat{Format: tt.format})
+				n.producer(1, nsqd("n1"), [2]string{"t", "c"})
+				c.Cluster = n
+			})
+			if a := p.do(tt.request); a.status != tt.status {
+				t.Errorf("%s: %d %s", tt.request, a.status, a.body)
+			}
+			if a := p.do("GET /lookup?topic=t"); !contains(a.body, tt.lookup) {
+				t.Errorf("lookup: %s, want %s", a.body, tt.lookup)
+			}
+		})
+	}
+}
+
+// leavingNode is a peer whose client leaves while a change of leadership is in progress.
+type leavingNode struct {
+	*fakeNode
+	started chan struct{}
+}
+
+func (n leavingNode) TransferLeadership(ctx context.Context, _ cluster.TransferHow) (cluster.Transfer, error) {
+	close(n.started)
+	<-ctx.Done()
+	return cluster.Transfer{}, cluster.ErrNoQuorum
+}
+
+func TestCanceledMembershipChangeIsNoLackOfQuorum(t *testing.T) {
+	t.Parallel()
+	started := make(chan struct{})
+	conn := serveOne(t, func(c *httpapi.Config) { c.Cluster = leavingNode{c.Cluster.(*fakeNode), started} }).dial()
+	defer func() { _ = conn.Close() }()
+	send(t, conn, "POST "+api.PathLeaderTransfer, "")
+	<-started
+	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if a := readResponse(t, conn, "POST"); !contains(a.body, "CONNECTION_CLOSED") {
+		t.Errorf("%d %s", a.status, a.body)
 	}
 }
 

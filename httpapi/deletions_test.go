@@ -1,11 +1,14 @@
 package httpapi_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 func TestChannelDeleteSucceedsOncePerPeer(t *testing.T) {
@@ -121,5 +124,46 @@ func TestDeletionUnderAnOlderIDCountsAsLocal(t *testing.T) {
 	p.cluster.propose("a-0000beef", registry.DeleteChannel{Topic: "t", Channel: "c"})
 	if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 404 {
 		t.Errorf("%d %s", a.status, a.body)
+	}
+}
+
+// queueingNode is a peer whose cluster may have the REGISTER of a channel queued.
+type queueingNode struct {
+	*fakeNode
+	find func(*fakeNode) (found, certain bool)
+}
+
+func (n queueingNode) FindPendingChannel(context.Context, registry.Name) (found, certain bool) {
+	return n.find(n.fakeNode)
+}
+
+func TestChannelDeleteOverridesAQueuedRegister(t *testing.T) {
+	t.Parallel()
+	name := registry.Name{Topic: "t", Channel: "c"}
+	for what, tt := range map[string]struct {
+		find      func(*fakeNode) (found, certain bool)
+		status    int
+		overrides bool
+	}{
+		"a peer lists it":         {func(*fakeNode) (bool, bool) { return true, true }, 200, true},
+		"a peer does not respond": {func(*fakeNode) (bool, bool) { return false, false }, 404, true},
+		"no peer lists it":        {func(*fakeNode) (bool, bool) { return false, true }, 404, false},
+		"it is committed meanwhile": {func(n *fakeNode) (bool, bool) {
+			n.cluster.propose(n.id, registry.CreateChannel(name))
+			return false, true
+		}, 200, true},
+	} {
+		t.Run(what, func(t *testing.T) {
+			p := serveOne(t, func(c *httpapi.Config) { c.Cluster = queueingNode{c.Cluster.(*fakeNode), tt.find} })
+			_, received := p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RepairFormat})
+			if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != tt.status {
+				t.Errorf("delete: %d %s", a.status, a.body)
+			}
+			results, _ := p.cluster.propose(p.id,
+				registry.UnlessDeleted{Command: registry.CreateChannel(name), After: received})
+			if overrides := results[0] == registry.ResultDeleted; overrides != tt.overrides {
+				t.Errorf("the queued REGISTER has the result %v", results[0])
+			}
+		})
 	}
 }

@@ -56,6 +56,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.SuspendSession(m.Session, m.Producer)
 	case registry.ResumeSession:
 		return c.ResumeSession(m.Session, m.Producer)
+	case registry.ConfirmDeletion:
+		return c.ConfirmDeletion(m.Topic, m.UnregisteredAt)
 	case registry.Tombstone:
 		return c.Tombstone(m.Topic, m.Node)
 	case registry.Register:

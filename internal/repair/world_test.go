@@ -282,6 +282,8 @@ func (l *leader) Propose(ctx context.Context, commands ...registry.Command) ([]r
 				result := registry.ResultTermEnded
 				if confirm, ok := command.(registry.ConfirmOptOut); ok {
 					result = c.ConfirmOptOut(confirm)
+				} else if confirm, ok := command.(registry.ConfirmDeletion); ok {
+					result = c.ConfirmDeletion(confirm.Topic, confirm.UnregisteredAt)
 				} else if step := command.(registry.AdvanceRepair); step.Term == l.w.term {
 					result = c.AdvanceRepair(step)
 				}

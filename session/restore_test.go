@@ -1,0 +1,95 @@
+package session_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/session"
+	"github.com/lookupd/lookupd/store"
+)
+
+// An nsqd has a second connection for a while, and then closes it. Whether the first one is alive is unknown.
+func TestOlderConnectionTakesOverWhileItMayBeAlive(t *testing.T) {
+	both := []name{{"t", ""}, {"t", "c"}}
+	for what, tt := range map[string]struct {
+		registers []name
+		then      func(second conn, port *httpPort)
+		want      []name
+	}{
+		"nsqd runs":             {both, func(conn, *httpPort) {}, both},
+		"nsqd has restarted":    {both, func(_ conn, port *httpPort) { port.startTime.Add(1) }, nil},
+		"nsqd does not respond": {both, func(_ conn, port *httpPort) { port.delay = time.Hour }, nil},
+		"it has missed a PING":  {both, func(second conn, _ *httpPort) { second.Ping() }, nil},
+		"it has outdated names": {both[:1], func(conn, *httpPort) {}, nil},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				port := &httpPort{}
+				m := startManager(t, session.Config{Cluster: f, Verifier: port})
+				first := openSession(t, m, "h")
+				accept(t, first, both...)
+				time.Sleep(5 * time.Second)
+				second := openSession(t, m, "h")
+				accept(t, second, tt.registers...)
+				time.Sleep(5 * time.Second)
+				tt.then(second, port)
+				if second.Close(); tt.want != nil {
+					wantHeld(t, f, first.Producer(), tt.want...)
+				}
+				time.Sleep(3 * time.Second)
+				wantHeld(t, f, first.Producer(), tt.want...)
+				first.Close()
+				wantHeld(t, f, first.Producer())
+			})
+		})
+	}
+}
+
+func TestSessionIsRestoredAsSoonAsAPartitionHeals(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		p := &partitioned{fake: f}
+		c := openSession(t, startManager(t, session.Config{Cluster: p}), "h")
+		check(t, "register", func() error { return c.Register("t", "") }, nil, 0)
+		p.cut()
+		f.lag(true)
+		closeIt(f, c.Producer())
+		time.Sleep(25*time.Second + 100*time.Millisecond) // The next check is 900 ms away.
+		f.lag(false)
+		p.heal()
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+	})
+}
+
+// The nsqd creates and deletes an ephemeral topic before its REGISTERs are committed. The registry must learn that the
+// channel was deleted there, or it would keep the topic for the channel's sake.
+func TestShortLivedEphemeralTopicIsNotKept(t *testing.T) {
+	const topic = "e#ephemeral"
+	for what, order := range map[string][]string{"topic first": {"", "c"}, "channel first": {"c", ""}} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFakeInFormat(t, store.RepairFormat)
+				m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+				c := openSession(t, m, "h")
+				time.Sleep(5 * time.Second)
+				accept(t, c, name{topic, ""}, name{topic, "c"})
+				for _, channel := range order {
+					check(t, "unregister", func() error { return c.Unregister(topic, channel) }, session.ErrAccepted, 0)
+				}
+				time.Sleep(100 * time.Millisecond)
+				var deletions []registry.ConfirmDeletion
+				f.look(func(v *store.View) { deletions = v.UnconfirmedDeletions() })
+				for _, deletion := range deletions {
+					f.commit(deletion)
+				}
+				time.Sleep(time.Minute)
+				f.look(func(v *store.View) {
+					if topics, waiting := v.Topics(), m.Local().WaitingChannels(topic); len(topics)+len(waiting) > 0 {
+						t.Errorf("the topics are %v, and the waiting channels %v", topics, waiting)
+					}
+				})
+			})
+		})
+	}
+}
