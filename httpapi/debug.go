@@ -28,7 +28,7 @@ func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values
 	}
 	d := dump{sessions: q.sessions, out: []byte("{"), encoded: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
-	if q.isFallback(info, query) {
+	if info.mode.isCorrected() {
 		err := q.readFallback(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values
 			panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 		}
 		if isFirst {
-			q.setReadHeaders(w, info)
+			q.setReadHeaders(w, info.ReadInfo)
 			w.Header()[headerType], w.Header()[headerNSQ] = typeJSON, nsqOne
 		}
 		if _, err := w.Write(d.out); err != nil {

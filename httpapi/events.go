@@ -37,7 +37,7 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 		}
 	}
 	return lp.hold(w, r, kindEvents, math.MaxInt64, func(ctx context.Context) {
-		lp.setReadHeaders(w, info)
+		lp.setReadHeaders(w, info.ReadInfo)
 		w.Header().Set(headerType, "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		out := eventStream{w: w, topics: query["topic"]}
@@ -48,7 +48,7 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 			out.send("", api.Changes{Index: since})
 		}
 		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
-			if !info.Stale && lp.changes.NoQuorumSince() > 0 {
+			if info.mode == modeCurrent && lp.changes.NoQuorumSince() > 0 {
 				return
 			}
 			events, last, ok := lp.changes.Feed().Since(since)

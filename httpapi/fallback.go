@@ -5,7 +5,6 @@ import (
 	"net/url"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -31,26 +30,18 @@ type deletionSource interface {
 
 var _ deletionSource = (*cluster.Node)(nil)
 
-// isFallback reports whether a read has fallen back, as opposed to having requested stale data. Such reads bypass the
-// response cache, because their results change while the log index does not.
-func (rd *reader) isFallback(info cluster.ReadInfo, query url.Values) bool {
-	return info.Stale && !query.Has("consistency") && rd.local != nil
-}
-
 // readState calls fn with what the discovery routes see and with the stored state, and sets info.Index.
 func (rd *reader) readState(
-	r *http.Request, query url.Values, info *cluster.ReadInfo, fn func(discoveryView, *store.View) error,
+	r *http.Request, query url.Values, info *readInfo, fn func(discoveryView, *store.View) error,
 ) error {
-	if rd.isFallback(*info, query) {
+	if info.mode.isCorrected() {
 		return rd.readFallback(r, query, info, func(v fallback.View) error { return fn(v, v.State) })
 	}
 	return rd.node.View(func(v *store.View) error { info.Index, _ = v.Applied(); return fn(v, v) })
 }
 
 // readFallback calls fn with the corrected state, and sets info.Index.
-func (rd *reader) readFallback(
-	r *http.Request, query url.Values, info *cluster.ReadInfo, fn func(fallback.View) error,
-) error {
+func (rd *reader) readFallback(r *http.Request, query url.Values, info *readInfo, fn func(fallback.View) error) error {
 	v := fallback.View{Local: rd.local, TombstonesExpired: rd.node.NoQuorumSince() > rd.tombstoneLifetime}
 	if node, ok := rd.node.(deletionSource); ok {
 		v.Deleted = node.UnappliedDeletions()
@@ -59,7 +50,7 @@ func (rd *reader) readFallback(
 		info.Index, _ = state.Applied()
 		v.State = state
 		evidence := rd.routes.policyOf(r).evidence
-		if info.StaleFor == api.UnknownAge && (evidence == nil || !evidence(v, query.Get("topic"))) {
+		if info.mode == modeRestarted && (evidence == nil || !evidence(v, query.Get("topic"))) {
 			return cluster.ErrNotReady
 		}
 		return fn(v)
@@ -80,7 +71,7 @@ func checkedByHandler(fallback.View, string) bool { return true }
 // readChannels returns the channels of a topic, including those that this peer has not applied yet. nsqd creates only
 // the channels that it is told about, and any other one would miss the topic's first messages. It updates info to
 // match the result.
-func (rd *reader) readChannels(r *http.Request, query url.Values, info *cluster.ReadInfo) ([]string, error) {
+func (rd *reader) readChannels(r *http.Request, query url.Values, info *readInfo) ([]string, error) {
 	topic := query.Get("topic")
 	var channels, waiting []string
 	if rd.local != nil && !query.Has("consistency") {
@@ -91,7 +82,7 @@ func (rd *reader) readChannels(r *http.Request, query url.Values, info *cluster.
 		return nil
 	})
 	channels, added := fallback.Merge(channels, waiting)
-	if info.Stale = info.Stale || added; err == nil && info.StaleFor == api.UnknownAge && len(channels) == 0 {
+	if info.Stale = info.Stale || added; err == nil && info.mode == modeRestarted && len(channels) == 0 {
 		err = cluster.ErrNotReady
 	}
 	return channels, err

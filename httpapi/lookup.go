@@ -67,7 +67,7 @@ func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Val
 	}
 	channels, err := q.readChannels(r, query, &info)
 	if err == nil {
-		q.setReadHeaders(w, info)
+		q.setReadHeaders(w, info.ReadInfo)
 		writeJSON(w, http.StatusOK, map[string][]string{"channels": channels})
 	}
 	return err

@@ -32,6 +32,25 @@ type reader struct {
 	reads, scans, sends chan struct{}
 }
 
+// readMode says which data a read gets. reader.await chooses it.
+type readMode int
+
+const (
+	modeCurrent   readMode = iota // The state has every change that was acknowledged before the request.
+	modeStale                     // The state is used as it is, however old.
+	modeFallback                  // There is no quorum, and this peer's connections correct the state.
+	modeRestarted                 // This is modeFallback on a peer that has not caught up since its start.
+)
+
+// isCorrected reports whether results can change while the log index does not, so that they must not be cached.
+func (m readMode) isCorrected() bool { return m == modeFallback || m == modeRestarted }
+
+// readInfo describes the state that a read uses.
+type readInfo struct {
+	cluster.ReadInfo
+	mode readMode
+}
+
 // parseConsistency reads the ?consistency= parameter, which defaults to linearizable.
 func parseConsistency(query url.Values) (cluster.Consistency, error) {
 	switch word := query.Get("consistency"); {
@@ -54,7 +73,7 @@ func (rd *reader) serveCached(
 	}
 	body, err := rd.render(r, query, key, &info, read)
 	if !errors.Is(err, cluster.ErrNotReady) {
-		rd.setReadHeaders(w, info)
+		rd.setReadHeaders(w, info.ReadInfo)
 	}
 	if err == nil {
 		err = rd.send(w, body)
@@ -99,19 +118,22 @@ func (rd *reader) scan(fn func(*store.View) error) error {
 }
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
-func (rd *reader) await(r *http.Request, query url.Values) (cluster.ReadInfo, error) {
+func (rd *reader) await(r *http.Request, query url.Values) (readInfo, error) {
 	consistency, err := parseConsistency(query)
 	if err != nil {
-		return cluster.ReadInfo{}, err
+		return readInfo{}, err
 	}
 	if consistency == cluster.Stale {
-		return rd.awaitStale(r.Context(), "asked")
+		return rd.awaitStale(r.Context(), modeStale, "asked")
 	}
 	info, err := rd.awaitQuorum()
 	policy := rd.routes.policyOf(r)
 	fallsBack := !query.Has("consistency") && (rd.staleWithoutQuorum || policy.alwaysFallsBack)
 	if apiErr, _ := toAPIError(err); fallsBack && err != nil && apiErr == errNoQuorum {
-		return rd.awaitStale(r.Context(), "no_quorum")
+		if rd.local == nil {
+			return rd.awaitStale(r.Context(), modeStale, "no_quorum")
+		}
+		return rd.awaitStale(r.Context(), modeFallback, "no_quorum")
 	}
 	// The state of a peer that has not caught up since its start may be very old. It falls back only where its
 	// connections correct that, and only without a leader: with one, it is about to catch up.
@@ -120,8 +142,9 @@ func (rd *reader) await(r *http.Request, query url.Values) (cluster.ReadInfo, er
 		rd.metrics.staleReads.WithLabelValues("no_quorum").Inc()
 		info.Stale, info.StaleFor = true, api.UnknownAge
 		err = rd.node.View(func(v *store.View) error { info.Index, _ = v.Applied(); return nil })
+		return readInfo{info, modeRestarted}, err
 	}
-	return info, err
+	return readInfo{info, modeCurrent}, err
 }
 
 // awaitQuorum waits for a read barrier. It ignores a client's disconnect, because its timeout is short anyway.
@@ -140,19 +163,19 @@ func (rd *reader) awaitQuorum() (cluster.ReadInfo, error) {
 	return rd.node.Await(ctx, cluster.Linearizable)
 }
 
-func (rd *reader) awaitStale(ctx context.Context, reason string) (cluster.ReadInfo, error) {
+func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) (readInfo, error) {
 	info, err := rd.node.Await(ctx, cluster.Stale)
 	if err == nil {
 		rd.metrics.staleReads.WithLabelValues(reason).Inc()
 	}
-	return info, err
+	return readInfo{info, mode}, err
 }
 
 // render returns the body for serveCached, and sets info.Index.
 func (rd *reader) render(
-	r *http.Request, query url.Values, key string, info *cluster.ReadInfo, read discoveryRead,
+	r *http.Request, query url.Values, key string, info *readInfo, read discoveryRead,
 ) (body []byte, err error) {
-	fallsBack := rd.isFallback(*info, query)
+	fallsBack := info.mode.isCorrected()
 	isCached := func() bool {
 		var index uint64
 		body, index = rd.cache.Get(key, info.Index, func(n *networks) (string, error) { return n.of(r, query) })
@@ -182,7 +205,7 @@ func (rd *reader) render(
 		}
 		return err
 	})
-	if fallsBack && errors.Is(err, errUnknownNetwork) && info.StaleFor == api.UnknownAge {
+	if info.mode == modeRestarted && errors.Is(err, errUnknownNetwork) {
 		return nil, cluster.ErrNotReady // The network may be newer than the snapshot.
 	} else if err != nil {
 		return nil, err
@@ -205,7 +228,7 @@ func (rd *reader) serveUncached(
 	var response any
 	err = view(func(v *store.View) (err error) {
 		info.Index, _ = v.Applied()
-		rd.setReadHeaders(w, info)
+		rd.setReadHeaders(w, info.ReadInfo)
 		response, err = read(v)
 		return err
 	})

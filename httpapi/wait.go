@@ -65,7 +65,7 @@ func (lp *longPolls) awaitChange(
 	w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waitParams,
 ) error {
 	info, err := lp.await(r, query)
-	if err == nil && !lp.isFallback(info, query) {
+	if err == nil && !info.mode.isCorrected() {
 		err = lp.node.View(func(v *store.View) error {
 			_, err := lp.networks.of(v, r, query)
 			return err
