@@ -17,6 +17,8 @@ const (
 	IsGone       NSQDState = "gone"
 	// IsDeleted means that the nsqd gave up the topic while it stayed connected.
 	IsDeleted NSQDState = "deleted"
+	// IsRepairing means that lookups omit the nsqd for a moment, while the leader creates the topic's channels on it.
+	IsRepairing NSQDState = "repairing"
 )
 
 // SoonestBack sorts hidden nsqds by how soon lookups return them again, if nobody does anything.
@@ -35,7 +37,7 @@ type Departure struct {
 // Absence explains why lookups return no nsqd for a topic that has had one.
 type Absence struct {
 	NSQD  ProducerID `json:"nsqd"`  // NSQD is the last nsqd that served the topic.
-	State NSQDState  `json:"state"` // State says what became of it. It is never IsFound.
+	State NSQDState  `json:"state"` // State says what became of it. It is never IsFound or IsRepairing.
 	// At is the start of the absence in Unix milliseconds, or 0 if that is unknown.
 	At int64 `json:"at"`
 	// Connected reports whether the nsqd is connected now. With IsGone, it has come back without the topic.

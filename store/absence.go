@@ -110,41 +110,17 @@ func (c *Change) endAbsence(topic string, p registry.ProducerID) {
 }
 
 // Absence explains why lookups return no nsqd for the topic. It returns false if they return one, or if the topic is
-// not known to have had one.
-func (v *View) Absence(topic string) (registry.Absence, bool) {
-	return v.absence(topic, nsqdCache{})
-}
-
-// nsqdCache saves a scan of all topics from reading the rows of an nsqd once for each of its topics.
-type nsqdCache map[registry.ProducerID]cachedNSQD
-
-type cachedNSQD struct {
-	producerRow
-	drained bool
-}
-
-func (cache nsqdCache) get(v *View, p registry.ProducerID) cachedNSQD {
-	n, cached := cache[p]
-	if !cached {
-		n.sessions, _, _ = v.sessions(p)
-		n.drained = v.IsDrained(p)
-		cache[p] = n
-	}
-	return n
-}
+// not known to have had one. It ignores repairs, which are brief and no incident.
+func (v *View) Absence(topic string) (registry.Absence, bool) { return v.absence(topic, nil) }
 
 func (v *View) absence(topic string, cache nsqdCache) (registry.Absence, bool) {
 	var hidden []registry.Absence
-	for id, row := range v.rows(topicsTable, registrationKey(topic, "", "")) {
-		p, h := registry.ProducerID(id), v.decodeRegistration(id, row)
-		switch n := cache.get(v, p); {
-		case n.drained:
-		case h.tombstonedAt != 0:
-			hidden = append(hidden, registry.Absence{NSQD: p, State: registry.IsTombstoned, Connected: n.active()})
-		case !h.activeIn(n.sessions):
-			hidden = append(hidden, registry.Absence{NSQD: p, State: registry.IsSilent, Connected: n.active()})
-		default:
+	for l := range v.listings(cache, ByRepair, topic) {
+		if l.Hidden == 0 {
 			return registry.Absence{}, false
+		}
+		if l.Hidden&ByDrain == 0 { // The absence row covers drained nsqds.
+			hidden = append(hidden, registry.Absence{NSQD: l.NSQD, State: l.Hidden.state(), Connected: l.rows.active()})
 		}
 	}
 	if len(hidden) > 0 {
@@ -156,14 +132,14 @@ func (v *View) absence(topic string, cache nsqdCache) (registry.Absence, bool) {
 	if !known {
 		return registry.Absence{}, false
 	}
-	n := cache.get(v, row.producer)
+	n := cache.get(v, []byte(row.producer))
 	a := registry.Absence{NSQD: row.producer, At: row.at, Connected: n.active(), Acknowledged: row.acknowledged}
 	switch {
 	case row.cause == causeDeleted, v.isUnconfirmedDeletion(row):
 		a.State = registry.IsDeleted
 	case row.cause == causeDrained:
 		a.State = registry.IsDrained
-	case n.drained: // The topic reached the nsqd after its drain, or the drain predates RetirementFormat.
+	case n.drain.finished: // The topic reached the nsqd after its drain, or the drain predates RetirementFormat.
 		a.State, a.Lost = registry.IsDrained, !a.Acknowledged
 	default:
 		// An ephemeral topic is meant to go with its last nsqd. It still exists only for the sake of its channels.

@@ -169,11 +169,7 @@ func (c *Change) recordReleased(a absenceRow) {
 
 // isShown reports whether a lookup returns p because of h. No lookup shows who offers a channel.
 func (c *Change) isShown(name Name, p registry.ProducerID, h registration) bool {
-	if name.Channel != "" || c.hides(name.Topic, p, h) {
-		return false
-	}
-	sessions, _, _ := c.sessions(p)
-	return h.activeIn(sessions)
+	return name.Channel == "" && c.hiddenBy(name.Topic, c.nsqd(p), h, 0) == 0
 }
 
 // putRegistration writes a registration.

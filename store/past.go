@@ -231,21 +231,8 @@ type TopicNSQD struct {
 // NSQDsOf returns all nsqds that have the topic, also those that lookups leave out.
 func (v *View) NSQDsOf(topic string) []TopicNSQD {
 	all := make([]TopicNSQD, 0, 4) // Most topics have a few nsqds.
-	for id, row := range v.rows(topicsTable, registrationKey(topic, "", "")) {
-		p := registry.ProducerID(id)
-		h := v.decodeRegistration(id, row)
-		sessions, info, _ := v.sessions(p)
-		drain := v.drain(p)
-		one := TopicNSQD{ProducerInfo: v.info(p, info), Draining: drain.setAt != 0, State: registry.IsFound}
-		switch {
-		case h.tombstonedAt != 0:
-			one.State = registry.IsTombstoned
-		case drain.finished:
-			one.State = registry.IsDrained
-		case !h.activeIn(sessions):
-			one.State = registry.IsSilent
-		}
-		all = append(all, one)
+	for l := range v.Listings(0, topic) {
+		all = append(all, TopicNSQD{ProducerInfo: l.Info(), State: l.Hidden.state(), Draining: l.rows.drain.setAt != 0})
 	}
 	return all
 }

@@ -54,12 +54,6 @@ func (v *View) repair(topic string, p registry.ProducerID) (_ registry.Repair, f
 	return registry.Repair{}, false
 }
 
-// awaitsRepair reports whether lookups of the topic omit p until its channels are created.
-func (v *View) awaitsRepair(topic string, p registry.ProducerID) bool {
-	repair, _ := v.repair(topic, p)
-	return repair.Hidden
-}
-
 // Repairs returns the unfinished repairs, by topic and nsqd.
 func (v *View) Repairs() (repairs []registry.Repair) {
 	for key, row := range v.rows(peersTable, []byte{repairTag}) {

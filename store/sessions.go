@@ -140,11 +140,11 @@ func (c *Change) suspend(id registry.SessionID, p registry.ProducerID, suspended
 
 // noteHeard notes what a session that is suspended, or no longer, changes for the topics of p.
 func (c *Change) noteHeard(p registry.ProducerID, before, after []session) {
+	mark := c.drain(p)
+	was, is := nsqdRows{producerRow{sessions: before}, p, mark}, nsqdRows{producerRow{sessions: after}, p, mark}
 	for _, topic := range c.topicsOf(p) {
 		h, _, _ := c.registration(registrationKey(topic, "", p))
-		if !c.hides(topic, p, h) {
-			c.noteShown(topic, p, h.activeIn(before), h.activeIn(after))
-		}
+		c.noteShown(topic, p, c.hiddenBy(topic, was, h, 0) == 0, c.hiddenBy(topic, is, h, 0) == 0)
 	}
 }
 

@@ -115,8 +115,10 @@ export const topic = {
       denied(),
       el('div.split', {},
         section('producers-title', 'nsqds', producers.length ? producersOf(name, producers)
-          : el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
-          hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id }, shape(p.state === 'drained' ? 's-wait' : 's-warn'), ' ', producerLink(p.id), ` is ${p.state}: lookups leave it out.`))),
+          : !hidden.some(isRepairing) && el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
+          hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id },
+            shape(p.state === 'drained' || isRepairing(p) ? 's-wait' : 's-warn'),
+            ' ', producerLink(p.id), ` is ${isRepairing(p) ? 'being repaired' : p.state}: lookups leave it out.`))),
         section('channels-title', 'Channels',
           el('ul.plain', {}, channels.map(c => el('li', { 'data-key': c }, c, button('delete-channel', 'Delete', name, c, 'quiet')))),
           !channels.length && el('p.faint', {}, 'None yet. The first consumer creates one.'))),
@@ -132,11 +134,14 @@ export const topic = {
 const refusalOf = topic => state.status.refusals?.some(r => r.topics?.includes(topic)) &&
   [shape('s-warn'), 'lookupd keeps refusing consumers of this topic.'];
 
+const isRepairing = p => p.state === 'repairing';
+
 // foundOf says whom consumers of a topic find and, if nobody, why.
 function foundOf(found, hidden, absence) {
   const zones = zonesOf(found).filter(Boolean).length, all = found.length + hidden.length;
   if (noQuorum() && found.length) return `Consumers that ask get no answer. The last known nsqds are ${number(found.length)}.`;
   if (found.length) return `Consumers find ${hidden.length ? `${found.length} of ` : ''}${many(all, 'nsqd')}${zones > 1 ? `, in ${zones} zones` : ''}.`;
+  if (hidden.some(isRepairing)) return 'Consumers find no nsqd for a moment, while lookupd creates missing channels.';
   if (!absence) return 'No nsqd has registered this topic.';
   const nsqd = absence.connected ? producerLink(absence.nsqd) : absence.nsqd;
   const ago = absence.at > 0 && [' ', since(Date.now() - state.ahead - absence.at), ' ago'];

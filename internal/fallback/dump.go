@@ -21,7 +21,10 @@ func (v View) Dump() *Dump {
 	var offers []store.Offer
 	tombstoned := map[store.Offer]bool{}
 	v.State.OffersAfter(store.Offer{}, func(offer store.Offer) bool {
-		if offer.Tombstoned && !v.TombstonesExpired {
+		if v.isDeleted(offer.Topic, offer.Channel) {
+			return true
+		}
+		if offer.Tombstoned = offer.Tombstoned && !v.TombstonesExpired; offer.Tombstoned {
 			tombstoned[store.Offer{Name: offer.Name, Producer: offer.Producer}] = true
 		}
 		channels, declared := local[offer.Producer].Topics[offer.Topic]

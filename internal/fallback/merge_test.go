@@ -127,6 +127,16 @@ func TestViewCorrectsTheStateWithConnections(t *testing.T) {
 			local: &fallback.NSQD{Info: nsqd, Complete: true, Topics: same}, tombstoned: true, expired: true,
 			want: responses{true, both, both, "t", "t", stored, 1},
 		},
+		"tombstone expired at another peer": {
+			tombstoned: true, expired: true, want: responses{true, both, both, "t", "t", stored, 1},
+		},
+		"channel deleted at another peer before a restart": {
+			deleted: registry.Name{Topic: "t", Channel: "c"},
+			want:    responses{true, "e#ephemeral", "e#ephemeral", "t", "t", "t t/e#ephemeral", 1},
+		},
+		"topic deleted at another peer before a restart": {
+			deleted: registry.Name{Topic: "t"}, want: responses{nsqds: 1},
+		},
 		"channel deleted before a restart": {
 			local:   &fallback.NSQD{Info: nsqd, Complete: true, Topics: topics{"t": nil}},
 			deleted: registry.Name{Topic: "t", Channel: "c"},

@@ -4,6 +4,7 @@
 package fallback
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -53,18 +54,40 @@ type View struct {
 	Deleted map[registry.Name]bool
 }
 
+// listings returns what the state says about the nsqds of the topics. It ignores repairs and expired tombstones,
+// because only a leader can end them.
+func (v View) listings(topics ...string) iter.Seq[store.Listing] {
+	ignored := store.ByRepair
+	if v.TombstonesExpired {
+		ignored |= store.ByTombstone
+	}
+	topics = slices.DeleteFunc(topics, func(topic string) bool { return v.isDeleted(topic, "") })
+	return v.State.Listings(ignored, topics...)
+}
+
+// merge decides whether an nsqd has a topic, and whether lookups omit it all the same. If isStored is set, the state
+// has that registration, and stored are the reasons that hide it. A connection overrules the state's silence.
+func (v View) merge(local TopicNSQD, stored store.Reasons, isStored bool) (has, hidden bool) {
+	if !isStored {
+		return local.Declared, v.State.IsDrained(local.ID)
+	}
+	return local.Declared || !local.Complete && stored&store.BySilence == 0, stored&^store.BySilence != 0
+}
+
+func (v View) isDeleted(topic, channel string) bool {
+	return v.Deleted[registry.Name{Topic: topic}] || v.Deleted[registry.Name{Topic: topic, Channel: channel}]
+}
+
 // Topic returns the channels and nsqds of a topic, and whether it exists.
 func (v View) Topic(name string) (registry.Topic, bool) {
 	if !registry.ValidName(name) {
 		return v.State.Topic(name)
 	}
-	stored, channels, exists := v.State.NSQDsOf(name), v.storedChannels(name), v.State.Exists(name, "")
-	if v.Deleted[registry.Name{Topic: name}] {
-		stored, exists = nil, false
-	}
+	stored, channels := slices.AppendSeq(make([]store.Listing, 0, 4), v.listings(name)), v.storedChannels(name)
+	exists := v.State.Exists(name, "") && !v.isDeleted(name, "")
 	ids := make([]registry.ProducerID, len(stored))
-	for i, nsqd := range stored {
-		ids[i] = nsqd.ID()
+	for i, l := range stored {
+		ids[i] = l.NSQD
 	}
 	local := v.Local.Topic(name, ids)
 
@@ -80,28 +103,24 @@ func (v View) Topic(name string) (registry.Topic, bool) {
 	}
 	producers := make([]registry.ProducerInfo, 0, len(local))
 	for _, nsqd := range local {
-		var row store.TopicNSQD
-		if i, isStored := slices.BinarySearch(ids, nsqd.ID); isStored {
+		var row store.Listing
+		i, isStored := slices.BinarySearch(ids, nsqd.ID)
+		if isStored {
 			row = stored[i]
 		}
 		channels, exists = append(channels, nsqd.Channels...), exists || nsqd.Declared
-		if nsqd.Declared && !v.hides(nsqd.ID, row.State == registry.IsTombstoned) {
+		if has, hidden := v.merge(nsqd, row.Hidden, isStored); has && !hidden {
+			if !nsqd.Declared {
+				nsqd.Info = row.Info()
+			}
 			producers = append(producers, nsqd.Info)
-		} else if !nsqd.Complete && row.State == registry.IsFound {
-			producers = append(producers, row.ProducerInfo)
 		}
 	}
 	return registry.Topic{Channels: sortedSet(channels), Producers: producers}, exists
 }
 
-func (v View) hides(id registry.ProducerID, tombstoned bool) bool {
-	return tombstoned && !v.TombstonesExpired || v.State.IsDrained(id)
-}
-
 func (v View) storedChannels(topic string) []string {
-	return slices.DeleteFunc(v.State.Channels(topic), func(channel string) bool {
-		return v.Deleted[registry.Name{Topic: topic}] || v.Deleted[registry.Name{Topic: topic, Channel: channel}]
-	})
+	return slices.DeleteFunc(v.State.Channels(topic), func(channel string) bool { return v.isDeleted(topic, channel) })
 }
 
 // Channels returns the channels of a topic, except for those of Source.WaitingChannels. A durable channel that a
@@ -121,7 +140,7 @@ func Merge(channels, waiting []string) (merged []string, added bool) {
 // Topics returns the names of all topics.
 func (v View) Topics() []string {
 	topics := slices.DeleteFunc(v.State.Topics(), func(name string) bool {
-		if !registry.IsEphemeral(name) && !v.Deleted[registry.Name{Topic: name}] {
+		if !registry.IsEphemeral(name) && !v.isDeleted(name, "") {
 			return false
 		}
 		_, exists := v.Topic(name)
@@ -135,31 +154,37 @@ func (v View) Topics() []string {
 
 // Nodes returns all nsqds with their topics.
 func (v View) Nodes() []registry.Node {
-	nodes := byID(v.State.Nodes())
-	for id, nsqd := range v.Local.All() {
-		stored := nodes[id]
-		delete(nodes, id)
-		if nsqd.Gone {
-			continue
+	stored := map[registry.ProducerID]map[string]store.Reasons{}
+	for l := range v.listings(v.State.Topics()...) {
+		if stored[l.NSQD] == nil {
+			stored[l.NSQD] = map[string]store.Reasons{}
 		}
-		topics := slices.AppendSeq([]string{}, maps.Keys(nsqd.Topics))
-		if !nsqd.Complete {
-			topics = append(topics, stored.Topics...)
-		}
-		node := registry.Node{ProducerInfo: nsqd.Info, Topics: sortedSet(topics), Tombstones: []bool{}}
-		for _, topic := range node.Topics {
-			i, found := slices.BinarySearch(stored.Topics, topic)
-			node.Tombstones = append(node.Tombstones, v.hides(id, found && stored.Tombstones[i]))
-		}
-		nodes[id] = node
+		stored[l.NSQD][l.Topic] = l.Hidden
 	}
-	return sortedValues(nodes)
+	nodes, local := []registry.Node{}, v.Local.All()
+	for _, nsqd := range v.nsqds(local) {
+		id := nsqd.ID()
+		node, own := registry.Node{ProducerInfo: nsqd.ProducerInfo, Topics: []string{}, Tombstones: []bool{}}, local[id]
+		topics := slices.AppendSeq(slices.Collect(maps.Keys(stored[id])), maps.Keys(own.Topics))
+		for _, topic := range sortedSet(topics) {
+			reasons, isStored := stored[id][topic]
+			_, declared := own.Topics[topic]
+			one := TopicNSQD{ID: id, Complete: own.Complete, Declared: declared}
+			if has, hidden := v.merge(one, reasons, isStored); has {
+				node.Topics, node.Tombstones = append(node.Topics, topic), append(node.Tombstones, hidden)
+			}
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes
 }
 
 // NSQDs returns all nsqds with their drain state.
-func (v View) NSQDs() []registry.NSQD {
+func (v View) NSQDs() []registry.NSQD { return v.nsqds(v.Local.All()) }
+
+func (v View) nsqds(local map[registry.ProducerID]NSQD) []registry.NSQD {
 	nsqds := byID(v.State.NSQDs())
-	for id, nsqd := range v.Local.All() {
+	for id, nsqd := range local {
 		if nsqd.Gone {
 			delete(nsqds, id)
 			continue

@@ -1,6 +1,7 @@
 package fallback_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"reflect"
 	"testing"
@@ -34,7 +35,7 @@ func (c connection) Topic(string, []registry.ProducerID) []fallback.TopicNSQD {
 func (connection) WaitingChannels(string) []string { return nil }
 
 // drainedState returns a state in which the nsqd has the topic "orders", and its drain has come this far.
-func drainedState(t *testing.T, draining, drained bool) *store.State {
+func drainedState(t *testing.T, draining, drained, tombstoned bool) *store.State {
 	t.Helper()
 	state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
 	if err != nil {
@@ -52,6 +53,9 @@ func drainedState(t *testing.T, draining, drained bool) *store.State {
 		if drained {
 			c.FinishDrain(nsqd.ID(), index)
 		}
+		if tombstoned && c.Tombstone("orders", nsqd.HTTPAddress()) != registry.ResultChanged {
+			t.Error("no tombstone was set")
+		}
 		return nil
 	})
 	if err != nil {
@@ -60,7 +64,8 @@ func drainedState(t *testing.T, draining, drained bool) *store.State {
 	return state
 }
 
-// Consumers must find a draining nsqd until they have read all its messages.
+// Consumers must find a draining nsqd until they have read all its messages. An expired tombstone does not change
+// that, and its expiry does not end a drain.
 func TestViewHidesAnNSQDOnlyOnceItIsDrained(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -74,24 +79,28 @@ func TestViewHidesAnNSQDOnlyOnceItIsDrained(t *testing.T) {
 		"draining at another peer": {draining: true},
 		"drained at another peer":  {draining: true, drained: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			err := drainedState(t, tt.draining, tt.drained).View(func(state *store.View) error {
-				v := fallback.View{State: state, Local: tt.connected, TombstonesExpired: true}
-				if topic, _ := v.Topic("orders"); (len(topic.Producers) == 0) != tt.drained {
-					t.Errorf("Topic() has the producers %v", topic.Producers)
+		for _, tombstoned := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/tombstoned=%v", name, tombstoned), func(t *testing.T) {
+				t.Parallel()
+				err := drainedState(t, tt.draining, tt.drained, tombstoned).View(func(state *store.View) error {
+					v := fallback.View{State: state, Local: tt.connected, TombstonesExpired: tombstoned}
+					if topic, _ := v.Topic("orders"); (len(topic.Producers) == 0) != tt.drained {
+						t.Errorf("Topic() has the producers %v", topic.Producers)
+					}
+					nodes := v.Nodes()
+					if len(nodes) != 1 || !reflect.DeepEqual(nodes[0].Tombstones, []bool{tt.drained}) {
+						t.Errorf("Nodes() = %+v", nodes)
+					}
+					all := v.NSQDs()
+					if len(all) != 1 || all[0].Draining != tt.draining || all[0].Drained != tt.drained {
+						t.Errorf("NSQDs() = %+v", all)
+					}
+					return nil
+				})
+				if err != nil {
+					t.Fatal(err)
 				}
-				if nodes := v.Nodes(); len(nodes) != 1 || !reflect.DeepEqual(nodes[0].Tombstones, []bool{tt.drained}) {
-					t.Errorf("Nodes() = %+v", nodes)
-				}
-				if all := v.NSQDs(); len(all) != 1 || all[0].Draining != tt.draining || all[0].Drained != tt.drained {
-					t.Errorf("NSQDs() = %+v", all)
-				}
-				return nil
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
-		})
+		}
 	}
 }
