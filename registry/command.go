@@ -79,8 +79,8 @@ type (
 		Command
 		After uint64
 	}
-	// UnlessCreated is a weaker UnlessChanged, which refuses the command only if its topic or channel came into existence
-	// after log index After. Before cluster format 7 it is stored as an UnlessChanged.
+	// UnlessCreated is a weaker UnlessChanged, which refuses the command only if its topic or channel came into
+	// existence after log index After. Before cluster format 7 it is stored as an UnlessChanged.
 	UnlessCreated UnlessChanged
 	// CreateTopic, DeleteTopic, CreateChannel and DeleteChannel are HTTP writes.
 	CreateTopic struct{ Topic string }
@@ -240,7 +240,7 @@ func Creates(c Command) (Name, bool) {
 	return Name{}, false
 }
 
-// Target returns the name that a command deletes or tombstones unless a condition refuses it, and false if there is none.
+// Target returns the name that a command deletes or tombstones, and false if there is none.
 func Target(c Command) (Name, bool) {
 	switch c := c.(type) {
 	case DeleteTopic:

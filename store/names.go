@@ -28,8 +28,8 @@ func (c *Change) DeleteTopic(topic string) registry.Result {
 	return registry.ResultChanged
 }
 
-// DeleteChannel removes the channel and its registrations. It is refused if there is no such channel. An ephemeral topic
-// stays, unless it was kept only for the sake of its channels.
+// DeleteChannel removes the channel and its registrations. It is refused if there is no such channel. An ephemeral
+// topic stays, unless it was kept only for the sake of its channels.
 func (c *Change) DeleteChannel(topic, channel string) registry.Result {
 	if !c.Exists(topic, channel) {
 		return registry.ResultChannelNotFound

@@ -94,7 +94,8 @@ func (s *script) setUp() {
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
-			n.links[s.peers[i]] = &link{w: s.world, rtt: s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)}
+			rtt := s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)
+			n.links[s.peers[i]] = &link{w: s.world, rtt: rtt}
 			n.servers = append(n.servers, s.peers[i:i+1])
 		}
 		n.servers = pick(s, n.servers, n.servers, n.servers, n.servers[:1], n.servers[:1], [][]*peer{s.peers})

@@ -69,6 +69,7 @@ var hiddenAdvice = map[registry.NSQDState]string{
 	registry.IsDrained:    "Stop a drained nsqd, or use it again with 'lookupctl nsqd undrain'.",
 	registry.IsTombstoned: "A tombstone expires after -tombstone-lifetime: retry then.",
 	registry.IsSilent:     "A silent nsqd sends no pings: check its host and its network.",
+	registry.IsRepairing:  "A channel repair hides an nsqd for 2 s at most: retry.",
 }
 
 func (p topicPair) gaps() (gaps []gap) {
