@@ -77,6 +77,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.CreateChannel(m.Topic, m.Channel)
 	case registry.CreateTopic:
 		return c.CreateTopic(m.Topic)
+	case registry.RelistTopic:
+		return c.RelistTopic(m.Topic)
 	case registry.DeleteTopic:
 		return c.DeleteTopic(m.Topic)
 	case registry.DeleteChannel:

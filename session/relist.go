@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -14,8 +15,11 @@ import (
 
 // unlistedTopic is a topic that the nsqd declares, and that this peer has not held since a deletion.
 type unlistedTopic struct {
-	deleted uint64    // deleted is the log index of the latest deletion.
-	since   time.Time // since is when this peer noticed that deletion.
+	deleted  uint64    // deleted is the log index of the latest deletion.
+	since    time.Time // since is when this peer noticed that deletion.
+	relisted bool      // relisted is set if the topic has been relisted since.
+	// elsewhere is set if lookups return the nsqd all the same, because it has registered the topic with another peer.
+	elsewhere bool
 }
 
 // listing is what the registry says about a topic that a session declares.
@@ -23,26 +27,42 @@ type listing struct {
 	s                 *session
 	topic             string
 	deleted, relisted uint64
-	held              bool
+	held, elsewhere   bool
 	// recreated has the channels that were deleted and exist again, but that this peer does not hold for the nsqd.
 	recreated []string
 }
 
-// Unlisted returns the nsqds of this peer that lookups of a topic omit because it was deleted in lookupd, although they
-// still have it. The nsqds of each topic are sorted.
-func (m *Manager) Unlisted() map[string][]registry.ProducerID {
-	all := map[string][]registry.ProducerID{}
+// UnlistedTopic is a topic whose lookups omit nsqds of this peer, because it was deleted in lookupd but not on them.
+type UnlistedTopic struct {
+	Topic string
+	NSQDs int
+	First registry.ProducerID // First is the lowest ID of those nsqds.
+	Age   time.Duration       // Age is the time since this peer noticed the deletion.
+	// Recent is set while nsqadmin may still be deleting the topic on the nsqds.
+	Recent bool
+	// Relisted is set if the deletion is being undone, which waits for a PING of each nsqd.
+	Relisted bool
+}
+
+// Unlisted returns the unlisted topics, the oldest deletion first. It ignores silent nsqds, which lookups omit anyway.
+func (m *Manager) Unlisted() []UnlistedTopic {
+	now, all := time.Now(), map[string]UnlistedTopic{}
 	m.forEach(func(s *session) {
-		for topic := range s.unlisted {
-			if s.declaresLocked(registry.Name{Topic: topic}) {
-				all[topic] = append(all[topic], s.producer)
+		for topic, u := range s.unlisted {
+			if s.silent || u.elsewhere || !s.declaresLocked(registry.Name{Topic: topic}) {
+				continue
+			}
+			sum := all[topic]
+			age := max(sum.Age, now.Sub(u.since))
+			all[topic] = UnlistedTopic{
+				Topic: topic, NSQDs: sum.NSQDs + 1, First: min(cmp.Or(sum.First, s.producer), s.producer),
+				Age: age, Recent: age < deletionGrace, Relisted: u.relisted,
 			}
 		}
 	})
-	for _, nsqds := range all {
-		slices.Sort(nsqds)
-	}
-	return all
+	return slices.SortedFunc(maps.Values(all), func(a, b UnlistedTopic) int {
+		return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.Topic, b.Topic))
+	})
 }
 
 // checkListings updates the unlisted topics of all sessions, and undoes deletions. lastChange is the result of
@@ -105,7 +125,9 @@ func (m *Manager) listingsOf(topics []string) (listings []listing) {
 func (l *listing) read(v *store.View) {
 	m := l.s.m
 	l.deleted, l.relisted = v.ListingChanges(registry.Name{Topic: l.topic})
-	if l.held = v.Holds(m.cfg.Node, l.s.producer, l.topic, ""); !l.held || l.relisted <= m.listingsChecked {
+	l.held = v.Holds(m.cfg.Node, l.s.producer, l.topic, "")
+	l.elsewhere = !l.held && v.HasRegistered(l.s.producer, l.topic)
+	if !l.held || l.relisted <= m.listingsChecked {
 		return
 	}
 	l.recreated = slices.DeleteFunc(v.Channels(l.topic), func(channel string) bool {
@@ -125,15 +147,17 @@ func (l listing) updateLocked(now time.Time) {
 		delete(s.unlisted, l.topic)
 		return
 	}
-	if s.unlisted[l.topic].deleted != l.deleted {
-		s.unlisted[l.topic] = unlistedTopic{deleted: l.deleted, since: now}
+	u := s.unlisted[l.topic]
+	if u.deleted != l.deleted {
+		u.deleted, u.since = l.deleted, now
 	}
-	if l.relisted == 0 || s.m.queued >= maxRestoring {
+	u.relisted, u.elsewhere = l.relisted != 0, l.elsewhere
+	if s.unlisted[l.topic] = u; !u.relisted || s.m.queued >= maxRestoring {
 		return
 	}
 	for _, c := range s.connections {
 		// The topic may have been deleted on the nsqd as well, and be meant to start without its old channels.
-		if !c.keepsLocked(topic, s.unlisted[l.topic].since) {
+		if !c.keepsLocked(topic, u.since) {
 			continue
 		}
 		for _, channel := range append([]string{""}, c.declared.topics[l.topic]...) {

@@ -53,9 +53,8 @@ func (v *View) ListingChanges(name Name) (deleted, relisted uint64) {
 	return v.lastDeletion(name), v.nameIndexes(name).relisted
 }
 
-// RecreatedAfter reports whether a topic exists, was deleted after a log index, and has not been relisted since.
-func (v *View) RecreatedAfter(topic string, index uint64) bool {
-	name := Name{Topic: topic}
-	indexes := v.nameIndexes(name)
-	return indexes.created > index && indexes.relisted == 0 && v.lastDeletion(name) > index
+// HasRegistered reports whether any peer holds a topic for an nsqd.
+func (v *View) HasRegistered(p registry.ProducerID, topic string) bool {
+	_, _, found := v.registration(registrationKey(topic, "", p))
+	return found
 }
