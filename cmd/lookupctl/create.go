@@ -51,6 +51,8 @@ func newCreate(e *env, use, short string) *cobra.Command {
 		}
 		return createChannelsOnNSQDs(ctx, e, topic, names, nsqds)
 	})
+	cmd.Long = short + `.
+After a deletion in lookupd alone, lookups return the connected nsqds that still have the topic within 30 seconds.`
 	cmd.Flags().BoolVar(&everywhere, "everywhere", false, "create it on all nsqds as well")
 	cmd.Flags().Var(values.NewListFlag(&selected, values.Text), "nsqd", "create it on this nsqd as well; repeatable")
 	return cmd
@@ -64,21 +66,24 @@ func describeChannels(topic string, names []string) string {
 	return health.Describe(registry.Name{Topic: topic, Channel: cmp.Or(names...)})
 }
 
+// createTopic creates a topic, and undoes its deletion. Peers before 0.3.0 ignore "relist".
 func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi.NSQD) error {
-	if err := post(ctx, e, nsqapi.ChangePath("create", name), "Created "+health.Describe(name)); err != nil {
+	path := nsqapi.ChangePath("create", name) + "&relist=true"
+	if err := post(ctx, e, path, "Created "+health.Describe(name)); err != nil {
 		return err
 	}
 	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error { return e.nsq.Create(ctx, n, name) })
 }
 
 // createChannels creates channels in the registry. The first request names them all, so that they are committed
-// together and share one pause of a repair. The other requests are for peers before 0.3.0, which ignore "also".
+// together and share one pause of a repair. The other requests are for peers before 0.3.0, which ignore "also" and
+// "relist".
 func createChannels(ctx context.Context, e *env, topic string, names []string, required bool) (err error) {
 	var index string
 	for i, channel := range names {
 		query := url.Values{"topic": {topic}, "channel": {channel}, "required": {strconv.FormatBool(required)}}
 		if i == 0 {
-			query["also"] = names[1:]
+			query["also"], query["relist"] = names[1:], []string{"true"}
 		}
 		if index, err = commit(ctx, e, api.PathChannelCreate+"?"+query.Encode()); err != nil && i > 0 {
 			return fmt.Errorf("created at least %s: %w", describeChannels(topic, names[:i]), err)

@@ -20,7 +20,9 @@ func TestCreateSeveralChannels(t *testing.T) {
 		{"", exitUsage, 0, "TOPIC CHANNEL..."},
 	} {
 		p := newClusterPeer(t)
-		for _, query := range []string{"also=c2&channel=c1", "channel=c2", "also=refused&channel=c1"} {
+		for _, query := range []string{
+			"also=c2&channel=c1&relist=true", "channel=c2", "also=refused&channel=c1&relist=true",
+		} {
 			p.responses["POST /channel/create?"+query+"&required=true&topic=orders"] = struct{}{}
 		}
 		code, out, stderr := call(t, nil, strings.Fields("-a "+p.address+" channel create orders "+c.args)...)

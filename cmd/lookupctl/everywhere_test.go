@@ -32,7 +32,7 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 	const topic, channel = "POST /topic/create?topic=orders", "POST /channel/create?channel=c1&topic=orders"
 	p.responses[channel] = struct{}{}
 	code, out, stderr := call(t, nil, create...)
-	const inLookupd = "POST /channel/create?channel=c1&required=true&topic=orders"
+	const inLookupd = "POST /channel/create?channel=c1&relist=true&required=true&topic=orders"
 	if changes := p.changes(); code != exitOK || !slices.Equal(changes, []string{inLookupd, topic, channel}) {
 		t.Errorf("exit code %d after %q: %s%s", code, changes, out, stderr)
 	}

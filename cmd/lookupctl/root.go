@@ -108,7 +108,7 @@ func addCommands(root *cobra.Command, e *env) {
 		newLookup(e, "lookup TOPIC"), newTopics(e), newPrune(e),
 		e.view("channels TOPIC", "List the channels of a topic", listChannels),
 		group("topic", "Create, delete, tombstone or acknowledge a topic", hidden(newLookup(e, "show TOPIC")),
-			newCreate(e, "create TOPIC", "Create a topic, before any nsqd registers it"),
+			newCreate(e, "create TOPIC", "Create a topic, or undo its deletion"),
 			newDelete(e, "delete TOPIC", "Delete a topic with its channels"), newAcknowledge(e),
 			e.change("tombstone TOPIC HOST:PORT", "Hide an nsqd from a topic for a while", tombstone)),
 		group("channel", "Create or delete a channel",

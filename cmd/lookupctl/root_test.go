@@ -76,7 +76,9 @@ func TestErrorsSayWhatNext(t *testing.T) {
 		},
 		{[]string{
 			"topic", "create", "t", "-a",
-			peer(t, 503, map[string]any{"/topic/create?topic=t": map[string]string{"message": "NO_QUORUM"}}),
+			peer(t, 503, map[string]any{
+				"/topic/create?topic=t&relist=true": map[string]string{"message": "NO_QUORUM"},
+			}),
 		}, "The change may or may not have been applied"},
 		{[]string{"status", "-a", closedAddress(t)}, "is lookupd running"},
 		{[]string{"dev", "kill", "a", "-dir", t.TempDir()}, "lookupctl dev"},
@@ -128,13 +130,14 @@ func newClusterPeer(t *testing.T) *fakePeer {
 				Healthy: true,
 			}}, Settings: api.AutopilotSettings{MinQuorum: 3},
 		},
-		"GET /topics":                     map[string]any{"topics": []string{"orders", "payments"}},
-		"GET /channels?topic=orders":      map[string]any{"channels": []string{"c1", "c2"}},
-		"GET /lookup?topic=orders":        lookup,
-		"POST /topic/create?topic=orders": struct{}{},
-		"POST /topic/delete?topic=orders": struct{}{},
+		"GET /topics":                                 map[string]any{"topics": []string{"orders", "payments"}},
+		"GET /channels?topic=orders":                  map[string]any{"channels": []string{"c1", "c2"}},
+		"GET /lookup?topic=orders":                    lookup,
+		"POST /topic/create?topic=orders":             struct{}{},
+		"POST /topic/create?topic=orders&relist=true": struct{}{},
+		"POST /topic/delete?topic=orders":             struct{}{},
 
-		"POST /channel/create?channel=c1&required=true&topic=orders": struct{}{},
+		"POST /channel/create?channel=c1&relist=true&required=true&topic=orders": struct{}{},
 
 		"POST /channel/delete?channel=c1&topic=orders":      struct{}{},
 		"POST /topic/tombstone?node=n1%3A4151&topic=orders": struct{}{},
@@ -212,7 +215,10 @@ func TestCommandsSendRequestsAndPrintResults(t *testing.T) {
 		{"topics -output json", 0, `{"topics":["orders","payments"]}`, nil},
 		{"channels orders -o csv", 0, "CHANNEL\nc1\nc2\n", nil},
 		{"topic show orders", 0, "orders: 1 nsqd, 2 channels: c1 c2\n", nil},
-		{"topic create orders", 0, "Created topic orders (index 17).\n", []string{"POST /topic/create?topic=orders"}},
+		{
+			"topic create orders", 0, "Created topic orders (index 17).\n",
+			[]string{"POST /topic/create?topic=orders&relist=true"},
+		},
 		{"topic create orders --dry-run", 0, "Would create topic orders.\n", nil},
 		{"topic delete orders --dry-run", 0, "removes 1 nsqd and 2 channels", nil},
 		{"topic delete orders", 2, "--yes", nil},
@@ -231,7 +237,7 @@ func TestCommandsSendRequestsAndPrintResults(t *testing.T) {
 		{"topic tombstone orders n2:4151 -y", 1, "the tombstone has no effect", nil},
 		{
 			"channel create orders c1", 0, "Created channel c1 of topic orders",
-			[]string{"POST /channel/create?channel=c1&required=true&topic=orders"},
+			[]string{"POST /channel/create?channel=c1&relist=true&required=true&topic=orders"},
 		},
 		{
 			"channel delete orders c1 -y", 0, "Deleted channel c1 of topic orders",
@@ -354,7 +360,7 @@ func TestOldPeerIsReportedAsTooOld(t *testing.T) {
 
 func TestWriteToAnotherProgramIsAnError(t *testing.T) {
 	t.Parallel()
-	nsqd := peer(t, 200, map[string]any{"/topic/create?topic=t": ""})
+	nsqd := peer(t, 200, map[string]any{"/topic/create?topic=t&relist=true": ""})
 	code, _, stderr := call(t, nil, "topic", "create", "t", "-a", nsqd)
 	if code != exitFailed || !strings.Contains(stderr, "not a lookupd") {
 		t.Error(code, stderr)

@@ -120,9 +120,10 @@ func newRestore(e *env) *cobra.Command {
 			return restore(ctx, e, args[0], replace, force)
 		})
 	cmd.Long = `Creates the topics, channels and nsqd addresses of a snapshot that the cluster lacks.
-Sessions, drains, tombstones and ephemeral names are not restored; nsqds register again within 30 seconds.
+Within 30 seconds, lookups return the connected nsqds that still have a topic that was deleted since.
+Sessions, drains, tombstones and ephemeral names are not restored.
 A damaged file is refused before anything changes. What connected nsqds offer is deleted only with --force: it stays
-deleted until they reconnect.`
+deleted until they reconnect or you create it again.`
 	cmd.Flags().BoolVar(&replace, "replace", false, "also delete topics and channels that are not in the file")
 	cmd.Flags().BoolVar(&force, "force", false, "with --replace, also delete what connected nsqds offer")
 	return cmd

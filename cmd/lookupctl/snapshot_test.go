@@ -229,6 +229,27 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 }
 
+func TestRestoreRelistsATopicThatWasCreatedAgain(t *testing.T) {
+	t.Parallel()
+	path := saveFile(t, snapshotOf(t, "one", create("kept", "recreated", "relisted", "partial/c")...))
+	commands := append([]registry.Command{registry.RaiseFormat{Format: fsm.NewestFormat}}, create("kept")...)
+	for _, topic := range []string{"recreated", "relisted", "partial", "unsaved"} {
+		commands = append(commands, registry.DeleteTopic{Topic: topic}, registry.CreateTopic{Topic: topic})
+	}
+	commands = append(commands, registry.RelistTopic{Topic: "relisted"})
+	const partial = `{"create":[{"topic":"partial","channels":["c"]}],"delete":null}`
+	for cluster, want := range map[string]string{
+		"one": partial, // The deletions have the log index of the backup, so they are not later.
+		"two": partial + `{"create":[{"topic":"recreated","channels":null}],"delete":null}`,
+	} {
+		p := newImportPeer(t, snapshotOf(t, cluster, commands...))
+		code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address)
+		if got := strings.Join(p.bodies, ""); code != exitOK || got != want {
+			t.Errorf("cluster %s: exit code %d, sent %s, want %s\n%s%s", cluster, code, got, want, out, stderr)
+		}
+	}
+}
+
 // TestRestoreNamesDrainedNSQDs: they are offered to publishers again.
 func TestRestoreNamesDrainedNSQDs(t *testing.T) {
 	t.Parallel()

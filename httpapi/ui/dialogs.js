@@ -22,7 +22,7 @@ export function denied() {
 // ---- Changes ----
 
 const parameters = values => new URLSearchParams(values).toString();
-const again = thing => `An nsqd that still has the ${thing} registers it again when it reconnects.`;
+const again = thing => `An nsqd that still has the ${thing} registers it again when it reconnects, or when you create the ${thing} here.`;
 const part = encodeURIComponent;
 
 // factsOf returns what a decision about a topic depends on. Ephemeral channels come and go all the time.
@@ -40,7 +40,7 @@ const changes = {
     title: 'Create a topic', verb: 'Create', field: 'Name of the topic',
     text: () => 'nsqds create topics on their own. Create one here if it must have channels before the first message.',
     command: name => `lookupctl topic create ${operands(name)}`,
-    request: name => ['POST', `/topic/create?${parameters({ topic: name })}`],
+    request: name => ['POST', `/topic/create?${parameters({ topic: name, relist: true })}`],
     then: name => link('topics', name),
   }),
   'delete-topic': topic => ({
@@ -57,7 +57,7 @@ const changes = {
     title: 'Create a channel', verb: 'Create', field: 'Name of the channel',
     text: () => `An nsqd that creates ${topic} from now on also creates the channel.`,
     command: name => `lookupctl channel create ${operands(topic, name)}`,
-    request: name => ['POST', `/channel/create?${parameters({ topic, channel: name })}`],
+    request: name => ['POST', `/channel/create?${parameters({ topic, channel: name, relist: true })}`],
   }),
   'delete-channel': (topic, channel) => ({
     title: `Delete channel ${channel}?`, verb: 'Delete', danger: channel, facts: () => factsOf(topic),

@@ -33,8 +33,10 @@ type Snapshot struct {
 	Names  Names
 
 	registered map[registry.Name]bool // names that a connected nsqd had registered
-	addresses  []registry.NetworkAddress
-	drained    []registry.ProducerID
+	// recreated has the log index of the deletion for each topic that exists again, but has not been relisted.
+	recreated map[string]uint64
+	addresses []registry.NetworkAddress
+	drained   []registry.ProducerID
 }
 
 // Read parses and verifies a snapshot. It rejects invalid topic and channel names.
@@ -43,11 +45,16 @@ func Read(r io.Reader) (s Snapshot, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.Names, s.registered = Names{}, map[registry.Name]bool{}
+	s.Names, s.registered, s.recreated = Names{}, map[registry.Name]bool{}, map[string]uint64{}
 	err = fsm.ReadSnapshot(r, dir, func(info fsm.SnapshotInfo, v *store.View) error {
 		s.SnapshotInfo, s.Counts, s.addresses, s.drained = info, v.Counts(), v.Addresses(), v.Drained()
 		for _, topic := range v.Topics() {
 			s.Names[topic] = v.Channels(topic)
+			// A deletion after the topic's creation is that of another name with the same hash.
+			deleted, relisted := v.ListingChanges(registry.Name{Topic: topic})
+			if deleted = min(deleted, v.CreatedAt(registry.Name{Topic: topic})); deleted > 0 && relisted == 0 {
+				s.recreated[topic] = deleted
+			}
 			for _, channel := range append([]string{""}, s.Names[topic]...) {
 				if name := cmp.Or(channel, topic); !registry.ValidName(name) {
 					return fmt.Errorf("%w: it contains the invalid name %.80q", fsm.ErrBadSnapshot, name)
@@ -85,6 +92,7 @@ type Plan struct {
 // deletes names that the backup lacks; with force, even those that a connected nsqd has.
 func PlanRestore(current, saved Snapshot, replace, force bool) Plan {
 	plan := Plan{Changes: Creations(current.Names, saved.Names.Durable())}
+	plan.Changes = append(plan.Changes, relistings(current, saved, plan.Changes)...)
 	if replace {
 		staying := Names{}
 		maps.Copy(staying, saved.Names)
@@ -114,6 +122,25 @@ func PlanRestore(current, saved Snapshot, replace, force bool) Plan {
 		}
 	}
 	return plan
+}
+
+// relistings returns a change for each saved topic that was deleted after the backup and exists again, because its
+// lookups may still omit nsqds. A topic that has one of the creations is relisted by that.
+func relistings(current, saved Snapshot, creations []Change) (changes []Change) {
+	after := saved.Index
+	if saved.ClusterID != current.ClusterID {
+		after = 0 // The log indexes of two clusters cannot be compared.
+	}
+	topics := saved.Names.Durable()
+	for _, c := range creations {
+		delete(topics, c.Topic)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(topics)) {
+		if current.recreated[topic] > after {
+			changes = append(changes, Change{Topic: topic, kind: relistTopic})
+		}
+	}
+	return changes
 }
 
 // Confirmed returns the changes of p that the confirmed plan has too.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -41,6 +42,13 @@ func TestPlanRestore(t *testing.T) {
 		"ephemeral names are not deleted": {
 			current: Snapshot{Names: Names{"t": {"c#ephemeral"}, "u#ephemeral": nil}},
 			saved:   Snapshot{Names: Names{"t": nil}}, replace: true, changes: "[]",
+		},
+		"topics that were deleted after the backup are relisted": {
+			current: Snapshot{
+				Names: Names{"before": nil, "after": nil}, recreated: map[string]uint64{"before": 7, "after": 8},
+			},
+			saved:   Snapshot{SnapshotInfo: fsm.SnapshotInfo{Index: 7}, Names: Names{"before": nil, "after": nil}},
+			changes: "[+ nsqds that still have after]",
 		},
 		"nothing is deleted without replace": {current: inUse, force: true, changes: "[]"},
 		"replace keeps what an nsqd has": {

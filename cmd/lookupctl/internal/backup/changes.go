@@ -32,10 +32,11 @@ func (n Names) Durable() Names {
 const (
 	deleteName = iota
 	createName
+	relistTopic
 	setAddress
 )
 
-// Change creates or deletes a topic or channel, or sets the address of an nsqd.
+// Change creates or deletes a topic or channel, relists a topic, or sets the address of an nsqd.
 type Change struct {
 	Topic   string `json:"topic"`
 	Channel string `json:"channel,omitempty"`
@@ -54,6 +55,8 @@ func (c Change) String() string {
 	switch c.kind {
 	case setAddress:
 		return fmt.Sprintf("+ address of %s in %s", c.address.NSQD, c.address.Network)
+	case relistTopic:
+		return "+ nsqds that still have " + name
 	case deleteName:
 		return "- " + name
 	}
@@ -124,7 +127,7 @@ func applyBatch(ctx context.Context, c *client.Client, changes []Change) (n int,
 			count++
 		}
 	}
-	request := api.Import{Create: topics}
+	request := api.Import{Create: topics} // An import relists each topic that it creates, even if the topic exists.
 	if kind == deleteName {
 		request = api.Import{Delete: topics}
 	}
