@@ -274,6 +274,7 @@ func (d *daemon) describe(p *cluster.PeerStatus) {
 		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()
 		p.Refused, p.Missing = stats.Refused, d.missing.List(d.node.View)
 		p.Shared = append(p.Shared, sessions.SharedAddresses()...)
+		p.UnlistedTopics, p.Unlisted = describeUnlisted(sessions.Unlisted())
 		without := sessions.WithoutChannels()
 		p.WithoutChannels = without[:min(len(without), maxListedClients)]
 		for _, c := range sessions.Waiting() {

@@ -27,13 +27,23 @@ function answer({ state: now, tolerance, peers, counts, lost_topics: lost }) {
   }
   if (!counts.producers && lost) return [['crit', el('a', { href: '#/topics?state=lost' }, 'Consumers find no nsqd: none is connected.'), 'crit']];
   if (!counts.producers) return [['s-wait', counts.topics ? 'No nsqd is connected.' : 'No nsqd has registered yet.']];
-  const found = lost ? ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'] : ['ok', 'Consumers find their nsqds.'];
+  const problems = [lost > 0 && ['warn', el('a', { href: '#/topics?state=lost' }, `Consumers of ${many(lost, 'topic')} find no nsqd.`), 'warn'], unlisted(peers)].filter(Boolean);
+  const some = problems.length > 0, found = some ? problems : [['ok', 'Consumers find their nsqds.']];
   const more = peers.some(isDown) ? ' more' : '';
-  if (peers.filter(isVoter).length === 1) return [found, ['s-wait', `${lost ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];
-  if (tolerance === 0 && servesStale()) return [found, ['warn', `Answers could be stale if one${more} peer died.`, 'warn']];
-  if (tolerance === 0) return [found, ['warn', `${lost ? 'All others do. They would not' : 'They would not'} if one${more} peer died.`, 'warn']];
+  if (peers.filter(isVoter).length === 1) return [...found, ['s-wait', `${some ? 'All others do. They' : 'They'} would not if this peer died: it is the only one.`]];
+  if (tolerance === 0 && servesStale()) return [...found, ['warn', `Answers could be stale if one${more} peer died.`, 'warn']];
+  if (tolerance === 0) return [...found, ['warn', `${some ? 'All others do. They would not' : 'They would not'} if one${more} peer died.`, 'warn']];
   const failures = ['', 'one', 'two', 'three'][tolerance] || tolerance;
-  return [found, ['ok', `${lost ? 'All others do, and' : 'They'} still would if ${failures}${more} peer${tolerance > 1 ? 's' : ''} died.`]];
+  return [...found, ['ok', `${some ? 'All others do, and' : 'They'} still would if ${failures}${more} peer${tolerance > 1 ? 's' : ''} died.`]];
+}
+
+// unlisted returns the line about the topics that were deleted in lookupd while nsqds still have them, if there are any.
+// A recent deletion is no warning, because nsqadmin deletes a topic in lookupd first and then on the nsqds.
+function unlisted(peers) {
+  const listed = peers.flatMap(p => p.unlisted ?? []);
+  const count = Math.max(new Set(listed.map(u => u.topic)).size, ...peers.map(p => p.unlisted_topics ?? 0));
+  const text = `Consumers of ${many(count, 'deleted topic')} do not find their nsqds.`;
+  return count > 0 && (listed.length > 0 && listed.every(u => u.recent) ? ['s-wait', text] : ['warn', text, 'warn']);
 }
 
 const refusesConsumers = ({ refusals = [] }) => refusals.some(r => r.kind === 'consumer');

@@ -162,6 +162,22 @@ type PeerSessions struct {
 	Unverified []UnverifiedClient `json:"unverified,omitempty"`
 	// Waiting has the other clients that wait for commits, or did so until they were verified. They have no Reason.
 	Waiting []UnverifiedClient `json:"waiting,omitempty"`
+	// UnlistedTopics counts the topics whose lookups omit nsqds of the peer because of a deletion. Unlisted has at most
+	// ten of them, the oldest deletion first.
+	UnlistedTopics int             `json:"unlisted_topics,omitempty"`
+	Unlisted       []UnlistedTopic `json:"unlisted,omitempty"`
+}
+
+// UnlistedTopic is a topic that was deleted in lookupd, but that connected nsqds still have.
+type UnlistedTopic struct {
+	Topic string              `json:"topic"`
+	NSQDs int                 `json:"nsqds"`
+	First registry.ProducerID `json:"first"`  // First is the lowest ID of those nsqds.
+	AgeMS int64               `json:"age_ms"` // AgeMS is the time since the peer noticed the deletion.
+	// Recent is true while nsqadmin may still be deleting the topic on the nsqds.
+	Recent bool `json:"recent"`
+	// Relisted is true if the deletion is being undone, which waits for a PING of each nsqd.
+	Relisted bool `json:"relisted"`
 }
 
 // UnverifiedClient is a connected client that waits for each commit, because the peer could not verify that it is an

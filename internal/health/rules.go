@@ -78,7 +78,7 @@ var rules = []rule{
 	},
 	{
 		name: "topics", run: checkLostTopics, lacks: lacksQuorum, readsRegistry: true, runbook: "TopicWithoutNSQD",
-		passed: "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their last nsqd",
+		passed: "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their nsqds",
 	},
 	{
 		name: "shared", run: checkSharedAddresses, lacks: lacksQuorum,
@@ -480,6 +480,7 @@ func checkLostTopics(f Facts, report reportFunc) {
 	if rest := f.Status.LostTopics - named; rest > 0 {
 		report(api.Finding{What: fmt.Sprintf("and %d more topics, of other nsqds", rest)})
 	}
+	checkUnlistedTopics(f, report)
 }
 
 func checkSharedAddresses(f Facts, report reportFunc) {

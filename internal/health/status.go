@@ -98,7 +98,7 @@ func dropOutdated(s *api.Status, local LocalPeer) {
 	}
 	for i, p := range s.Peers {
 		if isUnavailable(p) {
-			s.Peers[i].Missing = nil
+			s.Peers[i].Missing, s.Peers[i].UnlistedTopics, s.Peers[i].Unlisted = nil, 0, nil
 		}
 	}
 }
