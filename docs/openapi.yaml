@@ -581,7 +581,8 @@ paths:
       summary: Create and delete topics and channels at once
       description: |
         A request may have up to 256 changes and 64 KiB. They are committed together, except that a deletion
-        follows a moment later if its name has just been created or registered.
+        follows a moment later if its name has just been created or registered. Each topic under `create` is
+        relisted, as with the `relist` parameter of `/topic/create`.
       security: [{admin: []}, {}]
       requestBody:
         required: true
