@@ -251,9 +251,7 @@ func (m *Manager) check(now time.Time) {
 	}
 	m.mu.Unlock()
 	m.visitSessions(func(s *session) { s.checkLocked(now, 1+maxRetries/deferring) })
-	var lastListingChange uint64
-	_ = m.cfg.Cluster.View(func(v *store.View) error { lastListingChange = v.LastListingChange(); return nil })
-	m.checkListings(now, lastListingChange)
+	m.checkListings(now)
 }
 
 // visitSessions reads what the registry says about each nsqd, and then calls visit for its session under the mutex.

@@ -65,9 +65,14 @@ func (m *Manager) Unlisted() []UnlistedTopic {
 	})
 }
 
-// checkListings updates the unlisted topics of all sessions, and undoes deletions. lastChange is the result of
-// store.View.LastListingChange. While that stays the same, only the topics that are unlisted already are read.
-func (m *Manager) checkListings(now time.Time, lastChange uint64) {
+// checkListings updates the unlisted topics of all sessions, and undoes deletions. Unless a topic has been deleted or
+// relisted since the previous call, it reads only the topics that are unlisted already.
+func (m *Manager) checkListings(now time.Time) {
+	var lastChange uint64
+	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		lastChange = v.LastListingChange()
+		return nil
+	})
 	var changed []string
 	if lastChange > m.listingsChecked {
 		changed = m.changedTopics()

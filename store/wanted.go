@@ -9,7 +9,7 @@ import (
 )
 
 // RepairFormat is the first cluster format in which the state records which channels each nsqd should have, and derives
-// the gaps from that. ADR 30 describes its rows.
+// the gaps from that. ADR 30 describes its rows, and ADR 37 what it adds for deletions.
 const RepairFormat = 7
 
 // placement is a topic on an nsqd.
