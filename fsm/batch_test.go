@@ -52,7 +52,9 @@ func everyCommand() fsm.Batch {
 		registry.RecordEvent{Kind: registry.LeadershipTransferred, Member: nodeA},
 		registry.RequireChannel{Topic: "t", Channel: "c"},
 		registry.ConfirmOptOut{Name: registry.Name{Topic: "t", Channel: "c"}, Producer: p.ID(), UnregisteredAt: 5},
-		registry.UnlessCreated{Command: registry.DeletePendingChannel{Topic: "t", Channel: "c", Listed: true}, After: 3},
+		registry.UnlessCreated{
+			Command: registry.DeletePendingChannel{Topic: "t", Channel: "c", Listed: true}, After: 3,
+		},
 		registry.RelistTopic{Topic: "t"},
 	}}
 }

@@ -94,7 +94,7 @@ type (
 	// exist yet. Before cluster format 7 it is stored as a DeleteChannel.
 	DeletePendingChannel struct {
 		Topic, Channel string
-		// Listed is set if a peer is known to have such a REGISTER. The command then succeeds as if the channel existed.
+		// Listed is set if a peer has such a REGISTER. The command then succeeds as if the channel existed.
 		Listed bool
 	}
 	// RelistTopic is a CreateTopic that also undoes deletions: peers register the topic and its channels again for the
