@@ -72,6 +72,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
 			return registry.ResultDeleted
 		}
+		c.ReceivedAfter = m.After
+		defer func() { c.ReceivedAfter = 0 }()
 		return applyCommand(c, m.Command)
 	case registry.CreateChannel:
 		return c.CreateChannel(m.Topic, m.Channel)

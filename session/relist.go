@@ -165,8 +165,9 @@ func (l listing) updateLocked(now time.Time) {
 		if !c.keepsLocked(topic, u.since) {
 			continue
 		}
+		// The names date from the deletion, so that a repair gives them to an nsqd that has created the topic since.
 		for _, channel := range append([]string{""}, c.declared.topics[l.topic]...) {
-			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, change{after: l.relisted})
+			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, change{after: l.deleted})
 		}
 	}
 }

@@ -2,6 +2,7 @@ package session_test
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -227,5 +228,23 @@ func TestUnlistedCountsNSQDsAndBeginsWithTheOldestDeletion(t *testing.T) {
 		if got, want := s.m.Unlisted()[0].Age, 6500*time.Millisecond; got != want {
 			s.t.Errorf("the age is %v, want %v", got, want)
 		}
+	})
+}
+
+// Another nsqd creates the topic while it is deleted, and so without its channels.
+func TestRelistedChannelsAreWantedOnAnNSQDThatMissedThem(t *testing.T) {
+	runRelist(t, func(s relistScene) {
+		s.commit(registry.DeleteTopic{Topic: "t"})
+		id, late := registry.SessionID{Node: other, Epoch: 1, Seq: 1}, producer("late")
+		s.commit(registry.OpenSession{Session: id, Producer: late},
+			registry.Register{Session: id, Producer: late.ID(), Topic: "t"})
+		s.commit(registry.RelistTopic{Topic: "t"})
+		s.ping()
+		s.wantAllHeld()
+		s.f.look(func(v *store.View) {
+			if gaps := v.ChannelGaps(math.MaxInt64, 10); len(gaps) != 1 {
+				t.Errorf("the gaps are %+v, want one", gaps)
+			}
+		})
 	})
 }

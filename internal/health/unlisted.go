@@ -31,13 +31,10 @@ func checkUnlistedTopics(f Facts, report reportFunc) {
 	})
 	named = named[:min(len(named), text.MaxListed)]
 	for _, u := range named {
-		holders := fmt.Sprintf("the nsqd %s still has it", u.First)
-		if u.NSQDs > 1 {
-			holders = fmt.Sprintf("%d nsqds, such as %s, still have it", u.NSQDs, u.First)
-		}
 		finding := api.Finding{
-			What: fmt.Sprintf("topic %s was deleted in lookupd, but %s", u.Topic, holders), Impact: impact,
-			SinceMS: &u.AgeMS,
+			What: fmt.Sprintf("topic %s was deleted in lookupd, but is still on at least %s, such as %s",
+				u.Topic, text.Plural(u.NSQDs, "nsqd"), u.First),
+			Impact: impact, SinceMS: &u.AgeMS,
 		}
 		if u.Relisted {
 			finding.Next = "wait up to 30 s: the deletion is being undone"

@@ -37,20 +37,23 @@ func TestUnlistedTopicIsReportedWithTheCommandThatUndoesIt(t *testing.T) {
 		"nsqadmin may still be at work": {[][]api.UnlistedTopic{{recent}, {recent}}, passed},
 		"every peer reports it": {
 			[][]api.UnlistedTopic{{one}, {one}, {one}},
-			"warn topic orders was deleted in lookupd, but the nsqd n:1 still has it [lookupctl topic create orders]",
+			"warn topic orders was deleted in lookupd, but is still on at least 1 nsqd, such as n:1 " +
+				"[lookupctl topic create orders]",
 		},
 		"the peers have different nsqds": {
 			[][]api.UnlistedTopic{{one}, {two}, {recent}},
-			"warn topic orders was deleted in lookupd, but 2 nsqds, such as n:1, still have it " +
+			"warn topic orders was deleted in lookupd, but is still on at least 2 nsqds, such as n:1 " +
 				"[lookupctl topic create orders]",
 		},
 		"it is being undone": {
 			[][]api.UnlistedTopic{{relisted}},
-			"warn topic orders was deleted in lookupd, but the nsqd n:1 still has it []",
+			"warn topic orders was deleted in lookupd, but is still on at least 1 nsqd, such as n:1 " +
+				"[]",
 		},
 		"the name looks like a flag": {
 			[][]api.UnlistedTopic{{dashed}},
-			"warn topic -t was deleted in lookupd, but the nsqd n:1 still has it [lookupctl topic create -- -t]",
+			"warn topic -t was deleted in lookupd, but is still on at least 1 nsqd, such as n:1 " +
+				"[lookupctl topic create -- -t]",
 		},
 	} {
 		var got []string

@@ -55,7 +55,8 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		problem.What = fmt.Sprintf("Topic %s was deleted in lookupd %s, but still exists on %s",
 			f.Topic, deletion, where)
 		problem.Next = fmt.Sprintf("If that was intended, delete it on the nsqds too. "+
-			"To keep it, make %s register it again", f.repairTarget())
+			"To keep it, make %s register it again ('%s' does that within 30 s)",
+			f.repairTarget(), text.Command("topic create", f.Topic))
 		problem.Command = reconnect(f.nsqds[0])
 	case CauseTopicUnregistered:
 		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
