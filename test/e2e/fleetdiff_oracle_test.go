@@ -204,6 +204,11 @@ func (d *diffTopic) allowsMissing(f diffFact, got map[diffFact]bool) int {
 		if registry.IsEphemeral(d.name) && d.withdrawn[""] && d.withdrawn[f.name] && !d.isRegistered(f.name) {
 			return 3
 		}
+		// A name is never created if its nsqd deletes it while the REGISTER is queued.
+		if d.withdrawn[f.name] && !d.isRegistered(f.name) && !d.committed[f.name] && !d.requested[f.name] &&
+			!registry.IsEphemeral(f.name) {
+			return 5
+		}
 	case factTombstone:
 		// A tombstone applies only to a registration that is committed.
 		if p := d.placement(f.name); p != nil && !p.tombstoneIsFirm && got[diffFact{factNSQD, f.name}] {

@@ -57,6 +57,7 @@ type diffTopic struct {
 	wanted    map[string]bool // wanted has what a step has created, and none has deleted everywhere since.
 	requested map[string]bool // requested is the part of wanted that was created in the lookup servers.
 	withdrawn map[string]bool // withdrawn has what an nsqd has deleted at any time.
+	committed map[string]bool // committed is the part of wanted that a peer has shown in /lookup.
 
 	trace       []string
 	failures    []diffMismatch // failures were noticed during the steps.
@@ -86,6 +87,7 @@ func drawDiffTopics(f *diffFleet, seed uint64) (topics []*diffTopic) {
 		d := &diffTopic{
 			fleet: f, seed: seed, name: fmt.Sprintf("s%d-%d%s", seed, i, []string{"", "#ephemeral"}[i%2]),
 			wanted: map[string]bool{}, requested: map[string]bool{}, withdrawn: map[string]bool{},
+			committed: map[string]bool{},
 		}
 		for _, n := range random.Perm(len(f.nsqds))[:nsqdsPerTopic] {
 			d.nsqds = append(d.nsqds, &diffPlacement{diffNSQD: f.nsqds[n], consumers: map[string]*lab.Consumer{}})
@@ -425,6 +427,7 @@ func (d *diffTopic) deleteEverywhere(ctx context.Context, s diffStep, channel st
 	isDeleted := func(name string, _ bool) bool { return channel == "" || name == channel }
 	maps.DeleteFunc(d.wanted, isDeleted)
 	maps.DeleteFunc(d.requested, isDeleted)
+	maps.DeleteFunc(d.committed, isDeleted)
 	for _, p := range d.nsqds {
 		if err := d.deleteOnNSQD(ctx, p, channel); err != nil {
 			return err
@@ -437,12 +440,16 @@ func (d *diffTopic) deleteEverywhere(ctx context.Context, s diffStep, channel st
 func (d *diffTopic) tombstone(ctx context.Context, s diffStep, p *diffPlacement) error {
 	reader := d.fleet.cluster.Peers[s.reader]
 	var listed diffLookup
-	if _, err := d.fleet.get(ctx, reader.URL("/lookup"+d.query()), &listed); err != nil {
+	found, err := d.fleet.get(ctx, reader.URL("/lookup"+d.query()), &listed)
+	if err != nil {
 		return err
+	}
+	for _, name := range append(listed.Channels, "") {
+		d.committed[name] = d.committed[name] || found
 	}
 	isListed := slices.ContainsFunc(listed.Producers, func(e diffProducer) bool { return e.node() == p.node() })
 	d.tracef("  peer %s lists the nsqd: %t", reader.Name(), isListed)
 	p.tombstoneIsFirm = p.tombstoneIsFirm || isListed && !p.recreated
-	_, err := d.write(ctx, s, "/topic/tombstone"+d.query()+"&node="+url.QueryEscape(p.node()))
+	_, err = d.write(ctx, s, "/topic/tombstone"+d.query()+"&node="+url.QueryEscape(p.node()))
 	return err
 }
