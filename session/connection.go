@@ -167,8 +167,15 @@ func (c *Connection) addPendingLocked(name registry.Name, index uint64) {
 // leaves the change to a sweep.
 func (c *Connection) Unregister(topic, channel string) error {
 	m, name := c.m, registry.Name{Topic: topic, Channel: channel}
-	// The UNREGISTER may follow a deletion in lookupd. With a current index, the name's next REGISTER is not suspect.
-	index, serving := m.appliedIndex(), m.availability.Serving() == nil
+	var index, tombstonedAt uint64
+	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		// The UNREGISTER may follow a deletion in lookupd. With a current index, the next REGISTER is not suspect.
+		if index, _ = v.Applied(); channel == "" {
+			tombstonedAt = v.TombstonedAt(topic, c.info.ID())
+		}
+		return nil
+	})
+	serving := m.availability.Serving() == nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.applied = max(m.applied, index)
@@ -180,6 +187,9 @@ func (c *Connection) Unregister(topic, channel string) error {
 	m.quota.release(c, before-c.declared.names)
 	if channel == "" {
 		c.unindexLocked(topic)
+	}
+	if tombstonedAt != 0 && !s.declaresLocked(name) {
+		s.spentTombstones[topic] = spentTombstone{setAt: tombstonedAt, since: c.lastCommand}
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
 	if c.declared.names == before { // The name was not declared, so the change frees no memory.

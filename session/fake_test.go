@@ -58,6 +58,8 @@ func applyCommand(c *store.Change, command registry.Command) registry.Result {
 		return c.ResumeSession(m.Session, m.Producer)
 	case registry.ConfirmDeletion:
 		return c.ConfirmDeletion(m.Topic, m.UnregisteredAt)
+	case registry.EndTombstone:
+		return c.EndTombstone(m.Topic, m.Producer, m.SetAt)
 	case registry.Tombstone:
 		return c.Tombstone(m.Topic, m.Node)
 	case registry.Register:

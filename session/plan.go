@@ -84,6 +84,7 @@ func (s *session) plan(b *batch, fresh bool) (*plan, error) {
 	}
 	s.proposedID, s.needsSweep = s.id, s.needsSweep || b.sweep && !sweep
 	s.deferRefusedLocked(b, names, p.index)
+	s.endTombstonesLocked(p, names)
 	return p, nil
 }
 
