@@ -195,8 +195,8 @@ func bugList() []bug {
 		{
 			number: 13, what: "a change that was answered E_UNAVAILABLE forgotten",
 			edits: []overlay.Edit{{
-				File: "session/connection.go", Old: "case !serving:",
-				New: "$0 if $BUG { c.declared.remove(c.lastName) };",
+				File: "session/connection.go", Old: "err := c.respondLocked(b, serving, registerTimeout)",
+				New: "$0; if $BUG && !serving && err == ErrUnavailable { c.declared.remove(name) }",
 			}},
 			tries: most, hunt: round(mixedPlan{each: 12 * time.Second, topics: 400},
 				"kill leader", "isolate leader", "kill majority"),
@@ -284,7 +284,10 @@ func bugList() []bug {
 		{
 			number: 24, what: "a late REGISTER that undoes a delete",
 			edits: []overlay.Edit{
-				{File: "store/names.go", Old: "c.recordDeletion(name)", New: "if !$BUG { $0 }"},
+				{
+					File: "store/deletions.go", Old: "recordDeletion(name Name) {",
+					New: `$0 if $BUG && name.Channel != "" { return };`,
+				},
 				{File: "fsm/command.go", Old: "w.UnlessDeletedAfter = &c.After", New: "if !$BUG { $0 }"},
 			},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none), symptom: "undoes",
