@@ -47,6 +47,7 @@ type change struct {
 	unregistered bool        // The name was unregistered, and possibly registered again since.
 	transient    bool        // The name is a durable channel that was unregistered while its REGISTER was queued.
 	replay       bool        // No REGISTER has arrived. The name is only restored.
+	relisted     bool        // The replay undoes the deletions up to after, so it may create the name.
 	unconfirmed  bool        // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
 	charged      bool        // The name has been counted against the rate limit for new names.
 }

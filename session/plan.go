@@ -30,7 +30,7 @@ type nameState struct {
 	exists    bool
 	held      bool  // held is set if this peer holds the name for the nsqd.
 	deleted   bool  // deleted is set if the name was deleted after change.after.
-	obsolete  bool  // obsolete is set if a replay would create a durable name.
+	obsolete  bool  // obsolete is set if a replay would create a name that must stay deleted.
 	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
 	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
 	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered a channel.
@@ -130,7 +130,9 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		n.deleted = !n.exists && v.DeletedAfter(name, n.after)
 		// Before format 5, a durable channel may be missing only because it went with its ephemeral topic.
 		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
-		n.obsolete = n.replay && (createsDurable || wasRemoved)
+		if n.obsolete = n.replay && (createsDurable || wasRemoved); n.relisted {
+			n.obsolete = n.deleted
+		}
 		n.postponed = n.unconfirmed && !n.held && elsewhere
 		n.inherited = n.unregistered && name.Channel != "" && isDurable(name) && format >= store.RepairFormat
 		n.transient = n.transient && !n.held && !n.deleted && format >= store.RepairFormat

@@ -143,9 +143,10 @@ func (l *listing) read(v *store.View) {
 
 func (l listing) updateLocked(now time.Time) {
 	s, topic := l.s, registry.Name{Topic: l.topic}
+	replay := change{after: l.relisted, replay: true, relisted: true}
 	for _, channel := range l.recreated {
 		if name := (registry.Name{Topic: l.topic, Channel: channel}); s.declaresLocked(name) {
-			s.queueOnceLocked(name, change{after: l.relisted, replay: true})
+			s.queueOnceLocked(name, replay)
 		}
 	}
 	if l.held || l.deleted == 0 || !s.declaresLocked(topic) {
@@ -166,8 +167,9 @@ func (l listing) updateLocked(now time.Time) {
 			continue
 		}
 		// The names date from the deletion, so that a repair gives them to an nsqd that has created the topic since.
+		replay.after = l.deleted
 		for _, channel := range append([]string{""}, c.declared.topics[l.topic]...) {
-			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, change{after: l.deleted})
+			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, replay)
 		}
 	}
 }

@@ -174,6 +174,20 @@ func TestRelistDoesNotUndoALaterDeletion(t *testing.T) {
 	})
 }
 
+// The channel is deleted while the peer still waits for nsqd to show that it keeps the relisted topic.
+func TestRelistDoesNotUndoALaterDeletionOfAChannel(t *testing.T) {
+	runRelist(t, func(s relistScene) {
+		s.commit(registry.DeleteTopic{Topic: "t"})
+		s.commit(registry.RelistTopic{Topic: "t"}, registry.CreateChannel{Topic: "t", Channel: "c"})
+		s.commit(registry.DeleteChannel{Topic: "t", Channel: "c"})
+		for range 3 {
+			s.ping()
+		}
+		s.wantHeld(name{"t", ""}, name{"u", ""})
+		wantChannels(s.t, s.f, s.m)
+	})
+}
+
 func TestRelistRegistersOnlyTheDeletedChannelsThatExistAgain(t *testing.T) {
 	runRelist(t, func(s relistScene) {
 		accept(s.t, s.c, name{"t", "unwanted"})
