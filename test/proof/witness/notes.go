@@ -30,6 +30,8 @@ type Answer struct {
 	Label string
 	N     int
 	Index uint64
+	// Arrived is the index that the peer had applied when the change arrived. The previous release leaves it 0.
+	Arrived uint64
 }
 
 // files are the process's own, opened at the first note.
@@ -58,8 +60,11 @@ func Applied(index, term uint64, kind uint8, data []byte) {
 // Answered notes the response to the n-th change on the connection whose IDENTIFY gave label as its version. For OK,
 // index is the log index that the response rests on. Otherwise the peer had applied index when the change arrived.
 func Answered(label string, n int, index uint64) {
-	write(files().answered, Answer{label, n, index})
+	Note(Answer{Label: label, N: n, Index: index})
 }
+
+// Note is Answered with all fields. The witness of the previous release calls Answered.
+func Note(a Answer) { write(files().answered, a) }
 
 // write hands one note to the kernel in one call: O_APPEND keeps notes of
 // several goroutines whole.
