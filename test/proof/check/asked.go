@@ -14,12 +14,7 @@ import (
 // and each cause to have no more commands than it can; and every live session to be
 // left alone.
 func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
-	cs, writes := d.cs, map[write]int{}
-	for _, op := range h.Ops {
-		if op.Session == 0 && !op.Kind.Reads() && op.Outcome != history.Failed {
-			writes[write{op.Peer, commandOf(op)}]++
-		}
-	}
+	cs, writes := d.cs, newWrites(h)
 	open := map[reference.Holder]registry.SessionID{}
 	// A session may be opened again if the registry has lost it, or has had the IDENTIFY data of another connection.
 	lost, announced := map[registry.SessionID]bool{}, map[reference.Holder]string{}
@@ -34,10 +29,9 @@ func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
 			lost[id] = true
 		}
 		switch m := c.plain().(type) {
-		case registry.CreateTopic, registry.DeleteTopic, registry.CreateChannel, registry.DeleteChannel, registry.Tombstone:
-			if w := (write{c.Origin.Name(), c.Command}); writes[w] > 0 {
-				writes[w]--
-			} else if !d.takeAbandoned(c) {
+		case registry.CreateTopic, registry.RelistTopic, registry.DeleteTopic, registry.CreateChannel,
+			registry.DeleteChannel, registry.DeletePendingChannel, registry.Tombstone:
+			if !writes.take(c) && !d.takeAbandoned(c) {
 				v.violation("index %d: %T %v from %s: nobody asked for it, or not so often", c.Index, m, m, c.Origin)
 			}
 		case registry.OpenSession:
@@ -76,6 +70,59 @@ type write struct {
 	command registry.Command
 }
 
+// budget counts the commands that the requests for one write may still cause.
+type budget struct {
+	final   int // Each request has one command that decides its outcome.
+	relists int // relists is how many of those may be a RelistTopic.
+	// The delete of a channel may begin with a DeleteChannel that finds nothing. probes is how many of those are left,
+	// and probed is how many no DeletePendingChannel has followed.
+	probes, probed int
+}
+
+// writes has the budget of each HTTP write.
+type writes map[write]budget
+
+func newWrites(h *history.History) writes {
+	all := writes{}
+	for _, op := range h.Ops {
+		if op.Session != 0 || op.Kind.Reads() || op.Outcome == history.Failed {
+			continue
+		}
+		w := write{op.Peer, commandOf(op)}
+		b := all[w]
+		if b.final++; op.Relist {
+			b.relists++
+		}
+		if op.Kind == history.DeleteChannel && !slices.Contains(h.OldPeers, op.Peer) {
+			b.probes++
+		}
+		all[w] = b
+	}
+	return all
+}
+
+// take uses up a request for a command, and returns false if there is none.
+func (all writes) take(c Command) bool {
+	w := write{c.Origin.Name(), c.request()}
+	b := all[w]
+	b.final--
+	switch c.plain().(type) {
+	case registry.RelistTopic:
+		b.relists--
+	case registry.DeletePendingChannel:
+		b.probed--
+	case registry.DeleteChannel:
+		if errors.Is(c.Refused, registry.ErrChannelNotFound) && c.answers == nil && b.probes > 0 {
+			b.final, b.probes, b.probed = b.final+1, b.probes-1, b.probed+1
+		}
+	}
+	if min(b.final, b.relists, b.probed) < 0 {
+		return false
+	}
+	all[w] = b
+	return true
+}
+
 func (v *Verdict) ended(cs *connections, id registry.SessionID, p registry.ProducerID, c Command) {
 	for _, s := range cs.at[seating{p, id.Node.Name()}] {
 		if s.Alive && s.opened > 0 && s.opened < c.Index && s.in(id) {
@@ -90,7 +137,7 @@ func describeSession(s *history.Session) string {
 
 // causes are what a peer may propose a command about a name for. It compares the name with the registry, and proposes
 // the difference, once for each change that a client asked for, when it restores a connection after it has opened a
-// session, and once when it removes what nsqd has not declared.
+// session, when an operator has relisted a topic, and once when it removes what nsqd has not declared.
 // It answers OK when all that was to be compared before is done.
 type causes struct {
 	cs        *connections
@@ -109,7 +156,8 @@ type cause struct {
 	opened   uint64      // index of the OpenSession before: a refused command is sent again after the next
 	place    place
 	restored *connection // restored is the connection whose names are registered again after the OpenSession.
-	// confirmed is set for the second restore, which follows if the first one had no evidence that nsqd is alive.
+	// confirmed is set for a second restore, or the second command for a suspect REGISTER. It follows if the first one
+	// had no evidence that nsqd is alive.
 	confirmed bool
 }
 
@@ -146,6 +194,8 @@ func (d *causes) wrong(c Command, said declared) string {
 		return "nobody had declared it at that time"
 	case errors.Is(c.Refused, registry.ErrDeleted): // It has no effect, and may be proposed again.
 		return ""
+	case said.kind == history.Register && d.deletions.relisting(c, said.name) != 0:
+		return "" // The peer repeats it until its own state shows it.
 	case sweeps && sweepDue(list, c.Index, by), d.take(c.Index, by, at, list):
 		return ""
 	case said.kind == history.Unregister && d.takeOver(by, at):
@@ -166,8 +216,14 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 				continue
 			}
 			known = known || op.Kind == history.Register
-			if d.mayBeQueued(s, op, at.name, index) && d.use(cause{op: op, opened: opened, place: at}) {
+			if !d.mayBeQueued(s, op, at.name, index) {
+				continue
+			}
+			if d.use(cause{op: op, opened: opened, place: at}) {
 				return true
+			}
+			if d.cs.suspect[op] {
+				restores = append(restores, cause{op: op, opened: opened, place: at, confirmed: true})
 			}
 		}
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
@@ -219,6 +275,9 @@ func (d *causes) mayRestore(s *connection, opened, index uint64) bool {
 func (d *causes) takeAbandoned(c Command) bool {
 	name, creates := registry.Creates(c.plain())
 	_, conditional := c.Command.(registry.UnlessDeleted)
+	if _, relists := c.plain().(registry.RelistTopic); relists {
+		return false
+	}
 	if !creates || !isDurable(name) || !conditional && c.format >= sessionFormat {
 		return false
 	}

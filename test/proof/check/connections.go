@@ -14,6 +14,8 @@ import (
 const (
 	// sessionFormat is the first cluster format that records deletions, and in which a new session adopts nothing.
 	sessionFormat = 5
+	// pendingFormat is the first cluster format in which a delete reaches a channel whose REGISTER is still queued.
+	pendingFormat = 7
 	// quietPeriod without a REGISTER ends the initial registration. This repeats the documented guarantee, so that a
 	// change in package session cannot weaken the check.
 	quietPeriod = int64(1500 * time.Millisecond)
@@ -50,6 +52,9 @@ type connections struct {
 	// settled has, for each change, the index by which its peer must have processed it: that of the connection's next
 	// OK, or the change's deadline. Only a REGISTER that has met a delete may be committed later.
 	settled map[*history.Op]uint64
+	// suspect has the REGISTERs of a name that was deleted since the previous change on their connection had arrived.
+	// Their client may have given up before that delete, so the peer first waits a retransmission timeout.
+	suspect map[*history.Op]bool
 }
 
 type peerName struct {
@@ -62,11 +67,12 @@ type seating struct {
 	peer     string // its name
 }
 
-func newConnections(h *history.History, l *Log) *connections {
+func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 	cs := &connections{
 		byLabel: map[string]*connection{}, at: map[seating][]*connection{},
 		registered: map[peerName][]register{}, channels: map[string][]registry.Name{},
 		deadlines: newDeadlines(h, l), floors: h.Floors(), settled: map[*history.Op]uint64{},
+		suspect: map[*history.Op]bool{},
 	}
 	for _, s := range h.Sessions {
 		c := &connection{Session: s, topics: map[string][]*history.Op{}, old: slices.Contains(h.OldPeers, s.Peer)}
@@ -96,7 +102,14 @@ func newConnections(h *history.History, l *Log) *connections {
 			if op.Outcome == history.OK {
 				by = op.Index
 			}
-			if cs.settled[op] = by; op.Queued {
+			previous := l.Arrived[AnswerKey{c.Label, op.N - 1}]
+			cs.suspect[op] = op.Kind == history.Register && !c.old && dels.between(nameOf(op), previous, op.Index)
+			switch {
+			case !op.Queued:
+				cs.settled[op] = by
+			case cs.suspect[op]: // Later changes do not wait for it.
+				cs.settled[op] = cs.deadlines.of(c, op, cs.floors[op])
+			default:
 				cs.settled[op] = min(by, cs.deadlines.of(c, op, cs.floors[op]))
 			}
 		}

@@ -17,28 +17,35 @@ type deletions struct {
 	indexes map[registry.Name][]uint64      // indexes has those that the log has applied, in order.
 	ops     map[registry.Name][]*history.Op // ops has those that may have been applied.
 	since   uint64                          // since is the first index of sessionFormat, or never.
+	// drops has the indexes at which each ephemeral topic went because its channels had been deleted, and relists
+	// those at which an operator undid the deletions of a topic.
+	drops, relists map[string][]uint64
 }
 
 func newDeletions(h *history.History, l *Log) *deletions {
-	d := &deletions{indexes: map[registry.Name][]uint64{}, ops: map[registry.Name][]*history.Op{}, since: never}
+	d := &deletions{
+		indexes: map[registry.Name][]uint64{}, ops: map[registry.Name][]*history.Op{}, since: never,
+		drops: map[string][]uint64{}, relists: map[string][]uint64{},
+	}
 	for _, c := range l.Commands {
 		if c.format >= sessionFormat {
 			d.since = min(d.since, c.Index)
 		}
-		var name registry.Name
-		switch m := c.Command.(type) {
-		case registry.DeleteTopic:
-			name.Topic = m.Topic
-		case registry.DeleteChannel:
-			name = registry.Name(m)
-		}
-		if name.Topic != "" && c.Refused == nil {
+		if name, deletes := c.deletes(); deletes {
 			d.indexes[name] = append(d.indexes[name], c.Index)
+		}
+		if c.drops != "" {
+			d.drops[c.drops] = append(d.drops[c.drops], c.Index)
+		}
+		if m, relists := c.Command.(registry.RelistTopic); relists {
+			d.relists[m.Topic] = append(d.relists[m.Topic], c.Index)
 		}
 	}
 	for _, op := range h.Ops {
 		deletes := op.Kind == history.DeleteTopic || op.Kind == history.DeleteChannel
-		if deletes && (op.Outcome == history.OK || op.Outcome == history.Unknown) {
+		// A peer that cannot ask all others for pending channels records the deletion although it responds with 404.
+		recorded := op.Outcome == history.NotFound && slices.Contains(d.indexes[nameOf(op)], op.Index)
+		if deletes && (op.Outcome == history.OK || op.Outcome == history.Unknown || recorded) {
 			d.ops[nameOf(op)] = append(d.ops[nameOf(op)], op)
 		}
 	}
@@ -50,9 +57,34 @@ func withTopic(name registry.Name) []registry.Name { return []registry.Name{name
 // between reports whether the name was deleted after one index, and at or before another.
 func (d *deletions) between(name registry.Name, after, upTo uint64) bool {
 	return slices.ContainsFunc(withTopic(name), func(name registry.Name) bool {
-		i, _ := slices.BinarySearch(d.indexes[name], after+1)
-		return i < len(d.indexes[name]) && d.indexes[name][i] <= upTo
+		return anyBetween(d.indexes[name], after, upTo)
 	})
+}
+
+// removed is like between, but also counts the end of an ephemeral topic whose channels have been deleted.
+func (d *deletions) removed(name registry.Name, after, upTo uint64) bool {
+	return d.between(name, after, upTo) || anyBetween(d.drops[name.Topic], after, upTo)
+}
+
+func anyBetween(sorted []uint64, after, upTo uint64) bool {
+	i, _ := slices.BinarySearch(sorted, after+1)
+	return i < len(sorted) && sorted[i] <= upTo
+}
+
+// relisting returns the index of the RelistTopic for which a peer has proposed a command, or 0. Such a command yields
+// to every deletion after the RelistTopic, and is about a name that was deleted before.
+func (d *deletions) relisting(c Command, name registry.Name) uint64 {
+	m, ok := c.Command.(registry.UnlessDeleted)
+	if ok && m.After < c.Index && slices.Contains(d.relists[name.Topic], m.After) && d.between(name, 0, m.After) {
+		return m.After
+	}
+	return 0
+}
+
+// isUndone reports whether a topic was relisted after its last deletion.
+func (d *deletions) isUndone(topic string) bool {
+	relists := d.relists[topic]
+	return len(relists) > 0 && !d.between(registry.Name{Topic: topic}, relists[len(relists)-1]-1, never)
 }
 
 // mayFollow reports whether a peer can have known, during a read, of a delete that follows the read's index.
@@ -77,6 +109,17 @@ func (d *deletions) lastAcknowledged(name registry.Name, matches func(*history.O
 	return last
 }
 
+// mayRelist reports whether a command that had taken effect at by may create a deleted name for a RelistTopic. The
+// nsqds must have had time to delete the topic as well. A durable channel that was deleted alone is not created.
+func (d *deletions) mayRelist(c Command, name registry.Name, by int64) bool {
+	relisted, topic := d.relisting(c, name), registry.Name{Topic: name.Topic}
+	if relisted == 0 || !isDurable(name) && name.Channel != "" {
+		return relisted != 0
+	}
+	deleted := d.lastAcknowledged(topic, func(op *history.Op) bool { return op.Index < relisted })
+	return d.between(topic, 0, relisted) && (deleted == nil || by-deleted.Call >= deletionGrace)
+}
+
 // judgeDeletions checks that no peer undoes an acknowledged delete on behalf of its clients.
 func (v *Verdict) judgeDeletions(l *Log, d *causes) {
 	for _, c := range l.Commands {
@@ -99,7 +142,11 @@ func (v *Verdict) judgeDeletions(l *Log, d *causes) {
 				return false
 			case !r.RepliedBefore(deleted.Call): // The REGISTER may have come after the delete.
 				return true
-			case !registers || by-deleted.Call < deletionGrace || !d.cs.mayDeclare(r.by, name, c.Index, by):
+			case !registers || !d.cs.mayDeclare(r.by, name, c.Index, by):
+				return false
+			case d.deletions.mayRelist(c, name, by):
+				return true
+			case by-deleted.Call < deletionGrace:
 				return false
 			}
 			// The nsqd has kept the name, so the operator has not deleted it there. Even then, the peer may create a
@@ -110,4 +157,81 @@ func (v *Verdict) judgeDeletions(l *Log, d *causes) {
 			v.violation("index %d: %T of %v from %s undoes %s", c.Index, c.plain(), name, c.Origin, describe(deleted))
 		}
 	}
+}
+
+// judgeChannelDeletes checks the responses to the deletes of channels that are not in the registry. A client can delete
+// what /channels has shown it, and gets 200 only for a channel that a peer may have listed.
+func (v *Verdict) judgeChannelDeletes(h *history.History, l *Log, d *causes) {
+	listings, reads := map[registry.Name][]*history.Op{}, map[string][]*history.Op{}
+	for _, op := range h.Ops {
+		if op.Kind.Reads() && op.Answered() {
+			reads[op.Peer] = append(reads[op.Peer], op)
+		}
+		if op.Kind == history.Channels {
+			for _, channel := range op.Shown.Channels {
+				name := registry.Name{Topic: op.Topic, Channel: channel}
+				listings[name] = append(listings[name], op)
+			}
+		}
+	}
+	for _, op := range h.Ops {
+		if op.Kind != history.DeleteChannel {
+			continue
+		}
+		c := l.behind(op)
+		if c == nil || c.format < pendingFormat {
+			continue
+		}
+		switch c.Command.(type) {
+		case registry.DeleteChannel:
+			if read := d.stillListed(op, listings[nameOf(op)]); read != nil && c.Refused != nil {
+				v.violation("%s: it misses the channel that %s has listed", describe(op), describe(read))
+			}
+		case registry.DeletePendingChannel:
+			if c.vacuous && !d.mayBeListed(op, reads) {
+				v.violation("%s: no peer can have listed the channel", describe(op))
+			}
+		}
+	}
+}
+
+// stillListed returns one of the reads that have shown a durable channel before its delete was called, if the peer
+// of that read still had a REGISTER of it that nothing had overridden. Otherwise it returns nil.
+func (d *causes) stillListed(del *history.Op, reads []*history.Op) *history.Op {
+	name := nameOf(del)
+	for _, read := range reads {
+		if !isDurable(name) || read.Return >= del.Call || d.deletions.removed(name, read.Index, del.Index) {
+			continue
+		}
+		for _, r := range d.cs.registers(read.Peer, name, read.Call) {
+			if r.isQueuedDuring(del) && !d.deletions.removed(name, r.Index, del.Index) {
+				return read
+			}
+		}
+	}
+	return nil
+}
+
+// mayBeListed reports whether any peer can have had, during a delete, a REGISTER of its channel that no earlier delete
+// had overtaken there. reads has the answered reads of each peer, by call.
+func (d *causes) mayBeListed(del *history.Op, reads map[string][]*history.Op) bool {
+	name := nameOf(del)
+	for at := range d.cs.registered {
+		if at.name != name {
+			continue
+		}
+		var applied uint64
+		for _, read := range reads[at.peer] {
+			if read.Return < del.Call {
+				applied = read.Index
+			}
+		}
+		deleted := d.deletions.lastAcknowledged(name, func(op *history.Op) bool { return op.Index <= applied })
+		if slices.ContainsFunc(d.cs.registers(at.peer, name, del.Return), func(r register) bool {
+			return deleted == nil || !r.RepliedBefore(deleted.Call)
+		}) {
+			return true
+		}
+	}
+	return false
 }

@@ -103,7 +103,7 @@ func (f fallback) mayBePending(name registry.Name) bool {
 }
 
 // judgeChannels checks that a response of /channels, stale or not, has each durable channel that a connected client has
-// registered with that peer, unless the channel may have been deleted since.
+// registered with that peer, unless the channel may have been deleted since, or the peer may be holding it back.
 func (v *Verdict) judgeChannels(f fallback) {
 	if registry.IsEphemeral(f.read.Topic) && f.format < sessionFormat {
 		return // The channels go with the topic's last nsqd.
@@ -113,13 +113,31 @@ func (v *Verdict) judgeChannels(f fallback) {
 			continue
 		}
 		for _, r := range f.cs.registers(f.read.Peer, name, f.read.Call) {
-			if r.Queued && r.RepliedBefore(f.read.Call) && r.by.End >= f.read.Return &&
-				!f.deletions.between(name, r.Index, f.read.Index) && !f.deletions.mayFollow(name, f.read) {
+			if r.isQueuedDuring(f.read) && !f.deletions.removed(name, r.Index, f.read.Index) &&
+				!f.deletions.mayFollow(name, f.read) && !f.cs.mayHoldBack(r, f.read.Index) {
 				v.violation("%s: it lacks the channel of %s", describe(f.read), describe(r.Op))
 				break
 			}
 		}
 	}
+}
+
+// isQueuedDuring reports whether the peer had queued the REGISTER before an operation, which its connection outlived.
+func (r register) isQueuedDuring(op *history.Op) bool {
+	return r.Queued && r.RepliedBefore(op.Call) && r.by.End >= op.Return
+}
+
+// mayHoldBack reports whether a suspect REGISTER may be without effect at an index, because it is not due yet or was
+// withdrawn before it was.
+func (cs *connections) mayHoldBack(r register, index uint64) bool {
+	if !cs.suspect[r.Op] {
+		return false
+	}
+	due := cs.settled[r.Op]
+	return index < due || slices.ContainsFunc(r.by.topics[r.Topic], func(op *history.Op) bool {
+		withdraws := op.Kind == history.Unregister && concerns(op.Kind, nameOf(op), nameOf(r.Op))
+		return withdraws && op.N > r.N && cs.floors[op] < due
+	})
 }
 
 // addConnection adds the facts that one connection had surely registered during the read, those that it may have

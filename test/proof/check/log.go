@@ -7,7 +7,8 @@
 // indices with the order in which things happened. Porcupine is given the
 // answers alone, without any index, and looks for one order of all operations
 // on a topic that explains them; the log only tells it which of the changes
-// with an unknown outcome took place, and in which order.
+// with an unknown outcome took place, and in which order, which deletes had
+// nothing to delete, and which changes ended an ephemeral topic.
 package check
 
 import (
@@ -23,6 +24,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/test/proof/history"
 	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
@@ -38,12 +40,44 @@ type Command struct {
 	format  int   // format is the cluster format in which the command is applied.
 	creates bool  // creates is set if the name of a Register, CreateTopic or CreateChannel is new.
 	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
-	closes  []registry.SessionID
-	answers bool // a write that Witness has found it for
+	closes []registry.SessionID
+	// vacuous is set if a delete or tombstone counts as done although it changes nothing: its name was created during
+	// the request, or its channel was only pending.
+	vacuous bool
+	drops   string      // drops is the ephemeral topic that goes because no channel needs it any more, if any.
+	answers *history.Op // answers is the HTTP write whose response rests on the command, if any.
 }
 
 // plain returns the command without its condition.
 func (c *Command) plain() registry.Command { return registry.Unwrap(c.Command) }
+
+// request returns the command as commandOf gives it for the HTTP write that has caused it.
+func (c *Command) request() registry.Command {
+	command := c.Command
+	if weak, ok := command.(registry.UnlessCreated); ok {
+		command = weak.Command
+	}
+	switch m := command.(type) {
+	case registry.DeletePendingChannel:
+		return registry.DeleteChannel{Topic: m.Topic, Channel: m.Channel}
+	case registry.RelistTopic:
+		return registry.CreateTopic(m)
+	}
+	return command
+}
+
+// deletes returns the name whose deletion the command records, and false if there is none.
+func (c *Command) deletes() (registry.Name, bool) {
+	switch m := c.Command.(type) {
+	case registry.DeleteTopic:
+		return registry.Name{Topic: m.Topic}, true
+	case registry.DeleteChannel:
+		return registry.Name(m), c.Refused == nil
+	case registry.DeletePendingChannel: // It overrides queued REGISTERs even if it finds no channel.
+		return registry.Name{Topic: m.Topic, Channel: m.Channel}, true
+	}
+	return registry.Name{}, false
+}
 
 // Log is what a cluster committed.
 type Log struct {
@@ -52,6 +86,8 @@ type Log struct {
 	Commands []Command // in order
 	// Answered has the index that was noted with each response over V1; see witness.Answered.
 	Answered map[AnswerKey]uint64
+	// Arrived has the index that the peer had applied when each change over V1 arrived.
+	Arrived map[AnswerKey]uint64
 	// Labels tells whose session is whose, by what IDENTIFY gave.
 	Labels map[registry.SessionID]string
 	// OrphansEnd: sessions of a peer that is cut off for long may end in the round.
@@ -69,7 +105,9 @@ type AnswerKey struct {
 // ReadLog reads the witnesses' notes, and the logs on the disks of peers that
 // do not run, and puts them together.
 func ReadLog(witnessDir string, dataDirs []string) (*Log, error) {
-	l := &Log{Answered: map[AnswerKey]uint64{}, Labels: map[registry.SessionID]string{}}
+	l := &Log{
+		Answered: map[AnswerKey]uint64{}, Arrived: map[AnswerKey]uint64{}, Labels: map[registry.SessionID]string{},
+	}
 	entries := map[uint64]witness.Entry{}
 	err := witness.ReadApplied(witnessDir, func(file string, e witness.Entry) error {
 		if old, ok := entries[e.Index]; !ok {
@@ -91,7 +129,8 @@ func ReadLog(witnessDir string, dataDirs []string) (*Log, error) {
 		}
 	}
 	err = witness.ReadAnswered(witnessDir, func(a witness.Answer) error {
-		l.Answered[AnswerKey{a.Label, a.N}] = a.Index
+		key := AnswerKey{a.Label, a.N}
+		l.Answered[key], l.Arrived[key] = a.Index, a.Arrived
 		return nil
 	})
 	if err != nil {

@@ -39,6 +39,7 @@ type state struct {
 	exists   bool
 	tombs    uint32 // producers
 	channels uint8
+	awaited  uint8     // awaited has the durable channels of an ephemeral topic that were created for its next nsqd.
 	open     holderSet // holders whose newest session is open
 	holders  holderSet // of the topic
 	channel  [maxChannels]holderSet
@@ -56,8 +57,10 @@ type action struct {
 	producers uint32    // that a tombstone names
 	logged    uint32    // which change it is of those that only the log knows, from 1; 0: none of them
 	closes    holderSet // the holders whose sessions an OpenSession closes, because they are of an earlier process
-	topic     *topic
-	op        *history.Op // for messages; nil if only the log knows it
+	// vacuous and drops are as in Command.
+	vacuous, drops bool
+	topic          *topic
+	op             *history.Op // for messages; nil if only the log knows it
 }
 
 type actionKind uint8
@@ -73,6 +76,7 @@ const (
 	doDeleteChannel
 	doTombstone
 	doRaiseFormat
+	doConfirmDeletion
 	askLookup
 	askChannels
 	askExists // a projection of /topics
@@ -128,6 +132,9 @@ func (s state) step(a *action, got answer) (bool, state) {
 		}
 		s.logged = a.logged
 	}
+	if a.vacuous { // It must take effect while its name does not exist.
+		return !s.exists || a.channel >= 0 && s.channels&(1<<a.channel) == 0, s
+	}
 	switch a.kind {
 	case doIdentify:
 		s.identify(a)
@@ -150,6 +157,10 @@ func (s state) step(a *action, got answer) (bool, state) {
 	case doCreateChannel:
 		s.exists = true
 		s.channels |= 1 << a.channel
+		if a.topic.ephemeral && s.channel[a.channel].empty() {
+			s.awaited |= 1 << a.channel &^ a.topic.ephemeralChannels
+		}
+	case doConfirmDeletion: // It can only drop the topic.
 	case doDeleteTopic:
 		s.drop()
 	case doDeleteChannel:
@@ -162,6 +173,12 @@ func (s state) step(a *action, got answer) (bool, state) {
 		s.tombs |= a.producers & a.topic.producers(s.holders)
 	default:
 		return s.shows(a, got), s
+	}
+	if a.drops {
+		if !a.topic.ephemeral || !s.holders.empty() || s.awaited != 0 {
+			return false, s
+		}
+		s.drop()
 	}
 	return true, s
 }
@@ -236,6 +253,7 @@ func (s *state) register(a *action) {
 	s.holders.add(a.holder)
 	if a.channel >= 0 {
 		s.channels |= 1 << a.channel
+		s.awaited &^= 1 << a.channel
 		s.channel[a.channel].add(a.holder)
 	}
 }
@@ -275,6 +293,7 @@ func (s *state) dropIfLeft(t *topic) {
 
 func (s *state) dropChannel(c int) {
 	s.channels &^= 1 << c
+	s.awaited &^= 1 << c
 	s.channel[c] = holderSet{}
 }
 

@@ -17,6 +17,7 @@ func TestModelAgreesWithReference(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		l := randomLog(r, 300)
+		l.resolveConditions()
 		l.annotate()
 		n, err := newNumbers(&history.History{Sessions: sessionsOf(l)}, l)
 		if err != nil {
@@ -50,7 +51,8 @@ func compareTopic(t *testing.T, seed uint64, name string, l *Log, n *numbers) {
 		refused := ref.Apply(c.Index, c.Term, c.Command)
 		if a, _, about := p.actionOfCommand(c, all); about {
 			ok, next := s.step(a, answer{found: refused == nil})
-			if _, isDelete := c.Command.(registry.DeleteChannel); isDelete && !ok {
+			_, isDelete := c.request().(registry.DeleteChannel)
+			if _, spares := c.Command.(registry.UnlessCreated); (isDelete && !spares || c.drops != "") && !ok {
 				t.Errorf("seed %d, command %d %+v: the model refuses what the reference answers with %v", seed, i, c.Command, refused)
 			}
 			if ok {
@@ -77,10 +79,11 @@ func randomLog(r *rand.Rand, commands int) *Log {
 	l := &Log{Labels: map[registry.SessionID]string{}, Answered: map[AnswerKey]uint64{}}
 	nodes := []registry.NodeID{"a-00000000", "b-00000000"}
 	open := map[reference.Holder]registry.SessionID{}
+	var unregisteredAt uint64 // This is the index at which the ephemeral topic was last unregistered.
 	seq, raisedAt := uint64(0), r.Uint64N(uint64(commands))
 	for index := uint64(1); index <= uint64(commands); index++ {
 		if index == raisedAt {
-			raise := registry.RaiseFormat{Format: sessionFormat}
+			raise := registry.RaiseFormat{Format: []int{sessionFormat, pendingFormat}[r.IntN(2)]}
 			l.Commands = append(l.Commands, Command{Index: index, Term: 1, Command: raise})
 			continue
 		}
@@ -89,7 +92,7 @@ func randomLog(r *rand.Rand, commands int) *Log {
 		id, topic := open[h], logTopics[r.IntN(2)]
 		channel := append(slices.Clone(logChannels), "")[r.IntN(3)]
 		var c registry.Command
-		switch r.IntN(12) {
+		switch r.IntN(14) {
 		case 0, 1:
 			seq++
 			id = registry.SessionID{Node: h.Node, Epoch: 1, Seq: seq}
@@ -106,12 +109,21 @@ func randomLog(r *rand.Rand, commands int) *Log {
 			c = registry.Register{Session: id, Producer: h.Producer, Topic: topic, Channel: channel}
 		case 6, 7:
 			c = registry.Unregister{Session: id, Producer: h.Producer, Topic: topic, Channel: channel}
+			if channel == "" && registry.IsEphemeral(topic) {
+				unregisteredAt = index
+			}
 		case 8:
-			c = registry.CreateTopic{Topic: topic}
+			if c = (registry.CreateTopic{Topic: topic}); r.IntN(2) == 0 {
+				c = registry.RelistTopic{Topic: topic}
+			}
 		case 9:
 			c = registry.CreateChannel{Topic: topic, Channel: logChannels[r.IntN(2)]}
 		case 10:
 			c = registry.Tombstone{Topic: topic, Node: fmt.Sprintf("n%d:2", r.IntN(3))}
+		case 11:
+			c = registry.ConfirmDeletion{Topic: logTopics[1], UnregisteredAt: unregisteredAt}
+		case 12:
+			c = registry.DeletePendingChannel{Topic: topic, Channel: logChannels[r.IntN(2)], Listed: r.IntN(2) == 0}
 		default:
 			c = registry.DeleteChannel{Topic: topic, Channel: logChannels[r.IntN(2)]}
 			if r.IntN(3) == 0 {
@@ -123,6 +135,9 @@ func randomLog(r *rand.Rand, commands int) *Log {
 		}
 		if _, creates := registry.Creates(c); creates && r.IntN(2) == 0 {
 			c = registry.UnlessDeleted{Command: c, After: r.Uint64N(index)}
+		}
+		if _, destroys := registry.Target(c); destroys && r.IntN(2) == 0 {
+			c = registry.UnlessCreated{Command: c, After: r.Uint64N(index)}
 		}
 		if unregister, ok := c.(registry.Unregister); ok && r.IntN(2) == 0 {
 			c = registry.Release(unregister)

@@ -193,6 +193,8 @@ func (p *partition) actionOf(op *history.Op) *action {
 	if op.Session != 0 {
 		at := p.numbers.seats[p.connectionOf(op).id]
 		a.holder, a.session = uint8(at.holder), at.number
+	} else if c := p.log.behind(op); c != nil {
+		a.vacuous, a.drops = c.vacuous, c.drops != ""
 	}
 	return a
 }
@@ -363,6 +365,7 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 	}
 	write := func(kind actionKind, topic, channel, node string) (*action, asked, bool) {
 		a := &action{kind: kind, channel: p.channelOf(registry.Name{Topic: topic, Channel: channel}), producers: p.numbers.nodes[node], topic: p.topic}
+		a.vacuous, a.drops = c.vacuous, c.drops != ""
 		return a, asked{index: c.Index, kind: kind, peer: c.Origin.Name(), channel: channel, node: node}, topic == p.topic.name
 	}
 	switch m := c.plain().(type) {
@@ -382,6 +385,12 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 		}
 	case registry.CreateTopic:
 		return write(doCreateTopic, m.Topic, "", "")
+	case registry.RelistTopic:
+		return write(doCreateTopic, m.Topic, "", "")
+	case registry.ConfirmDeletion:
+		return write(doConfirmDeletion, m.Topic, "", "")
+	case registry.DeletePendingChannel:
+		return write(doDeleteChannel, m.Topic, m.Channel, "")
 	case registry.DeleteTopic:
 		return write(doDeleteTopic, m.Topic, "", "")
 	case registry.CreateChannel:

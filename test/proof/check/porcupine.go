@@ -28,7 +28,7 @@ func Porcupine(h *history.History, l *Log, limit time.Duration, dir string) (Ver
 	if err != nil {
 		return v, err
 	}
-	cs, bounds := newConnections(h, l), newBounds(h)
+	cs, bounds := newConnections(h, l, newDeletions(h, l)), newBounds(h)
 	model := porcupine.Model{
 		Init: func() any { return state{} },
 		Step: func(s, input, output any) (bool, any) {

@@ -127,7 +127,7 @@ func (v *Verdict) judgeQueued(l *Log, d *causes) {
 }
 
 // stayed looks at the connections that were alive to the end, all being healed: what was declared last must be in
-// effect, whatever the response was, unless an operator has deleted it.
+// effect, whatever the response was, unless an operator has deleted it and not undone that.
 func (v *Verdict) stayed(l *Log, d *causes) {
 	cs := d.cs
 	for _, s := range cs.byLabel {
@@ -156,6 +156,8 @@ func (v *Verdict) stayed(l *Log, d *causes) {
 			case !registered:
 			case s.old: // After each OpenSession, that release registers all names again.
 				from = max(from, d.opened[s.holder()])
+			case name.Channel == "" && isDurable(name) && d.deletions.isUndone(name.Topic):
+				from = l.Last
 			case d.deletions.between(name, from, l.Last):
 				continue
 			default:

@@ -24,11 +24,12 @@ func Replay(h *history.History, l *Log) Verdict {
 	})
 	l.resolveConditions()
 	l.annotate()
+	floors := h.Floors()
 	v.replay(ops, l, func(op *history.Op, r *reference.Registry, _ int) {
 		if op.Kind.Reads() {
 			v.judgeRead(r, op)
 		} else {
-			v.judgeWrite(op, l)
+			v.judgeWrite(op, l, floors[op])
 		}
 	})
 	v.realTime(h)

@@ -63,6 +63,8 @@ func (t *timeline) note(r *reference.Registry, c Command) {
 		places = slices.Clone(t.topics[m.Topic])
 	case registry.DeleteChannel:
 		places = slices.Clone(t.topics[m.Topic])
+	case registry.DeletePendingChannel:
+		places = slices.Clone(t.topics[m.Topic])
 	}
 	for _, at := range places {
 		turns := t.turns[at]

@@ -52,7 +52,8 @@ func Witness(h *history.History, l *Log) Verdict {
 	}
 	l.resolveConditions()
 	held := l.annotate()
-	cs, dels := newConnections(h, l), newDeletions(h, l)
+	dels := newDeletions(h, l)
+	cs := newConnections(h, l, dels)
 	v.replay(h.Ops, l, func(op *history.Op, r *reference.Registry, format int) {
 		response := fallback{
 			read: op, state: r, cs: cs, deletions: dels, format: format, old: slices.Contains(h.OldPeers, op.Peer),
@@ -70,28 +71,36 @@ func Witness(h *history.History, l *Log) Verdict {
 		case op.Session != 0:
 			v.judgeChange(cs.byLabel[h.Sessions[op.Session-1].Label], op, l, cs, held, cs.floors[op])
 		default:
-			v.judgeWrite(op, l)
+			v.judgeWrite(op, l, cs.floors[op])
 		}
 	})
 	v.realTime(h)
 	d := newCauses(h, cs, held, dels)
 	v.asked(h, l, d)
 	v.judgeDeletions(l, d)
+	v.judgeChannelDeletes(h, l, d)
 	v.judgeQueued(l, d)
 	v.stayed(l, d)
 	return v
 }
 
-// resolveConditions drops each UnlessChanged that is refused, and replaces the others by their commands. A peer
-// proposes a refused one again while its client waits, so a request can have many, but at most one takes effect.
+// resolveConditions replaces each UnlessChanged and UnlessCreated whose condition holds by its command. It drops a
+// refused UnlessChanged, which the peer proposes again while its client waits. A refused UnlessCreated ends its
+// request, so it stays.
 func (l *Log) resolveConditions() {
 	r, kept := reference.New(), l.Commands[:0]
 	for _, c := range l.Commands {
-		if errors.Is(r.Apply(c.Index, c.Term, c.Command), registry.ErrConflict) {
-			continue
-		}
-		if conditional, ok := c.Command.(registry.UnlessChanged); ok {
+		conflicts := errors.Is(r.Apply(c.Index, c.Term, c.Command), registry.ErrConflict)
+		switch conditional := c.Command.(type) {
+		case registry.UnlessChanged:
+			if conflicts {
+				continue
+			}
 			c.Command = conditional.Command
+		case registry.UnlessCreated:
+			if !conflicts {
+				c.Command = conditional.Command
+			}
 		}
 		kept = append(kept, c)
 	}
@@ -107,6 +116,8 @@ func (l *Log) annotate() *timeline {
 		existed := r.Exists(name.Topic, name.Channel)
 		var sessions map[reference.Holder]registry.SessionState
 		var opener reference.Holder
+		var spendable string // This is the topic that the command may drop.
+		var onlyPending bool
 		switch m := c.Command.(type) {
 		case registry.OpenSession:
 			sessions, opener = maps.Clone(r.Sessions), reference.Holder{Producer: m.Producer.ID(), Node: m.Session.Node}
@@ -114,8 +125,19 @@ func (l *Log) annotate() *timeline {
 			sessions = maps.Clone(r.Sessions)
 		case registry.RaiseFormat:
 			format = max(format, m.Format)
+		case registry.DeleteChannel:
+			spendable = m.Topic
+		case registry.DeletePendingChannel:
+			spendable, onlyPending = m.Topic, m.Listed && !r.Exists(m.Topic, m.Channel)
+		case registry.ConfirmDeletion:
+			spendable = m.Topic
 		}
-		c.Refused, c.format, c.closes, c.answers = r.Apply(c.Index, c.Term, c.Command), format, nil, false
+		hadTopic := r.Exists(spendable, "")
+		c.Refused, c.format, c.closes, c.answers = r.Apply(c.Index, c.Term, c.Command), format, nil, nil
+		c.vacuous, c.drops = onlyPending || errors.Is(c.Refused, registry.ErrConflict), ""
+		if hadTopic && !r.Exists(spendable, "") {
+			c.drops = spendable
+		}
 		c.creates = mayCreate && !existed && c.Refused == nil
 		for holder, s := range sessions {
 			if _, open := r.Sessions[holder]; !open || holder == opener && held.lost(r, holder) {
@@ -230,14 +252,20 @@ func (l *Log) does(s *connection, op *history.Op) *Command {
 	return nil
 }
 
-// judgeWrite wants the entry at the index to hold the command, once for each answer.
-func (v *Verdict) judgeWrite(op *history.Op, l *Log) {
+// judgeWrite wants the entry at the index to hold the command, once for each answer. floor is the highest index that
+// was answered before the call.
+func (v *Verdict) judgeWrite(op *history.Op, l *Log, floor uint64) {
 	list, other := l.at(op.Index), -1
 	for i, c := range list {
+		explains := (c.Refused != nil) == (op.Outcome == history.NotFound)
+		if weak, spares := c.Command.(registry.UnlessCreated); spares {
+			// A request may spare only a name that was created after its call, because it can then have come first.
+			explains = op.Outcome == history.OK && weak.After >= floor
+		}
 		switch {
-		case c.answers || c.Command != commandOf(op) || c.Origin.Name() != op.Peer:
-		case (c.Refused != nil) == (op.Outcome == history.NotFound):
-			list[i].answers = true
+		case c.answers != nil || c.request() != commandOf(op) || c.Origin.Name() != op.Peer:
+		case explains:
+			list[i].answers = op
 			return
 		default:
 			other = i
@@ -248,6 +276,15 @@ func (v *Verdict) judgeWrite(op *history.Op, l *Log) {
 		return
 	}
 	v.violation("%s: the entry at that index does not hold it", describe(op))
+}
+
+// behind returns the command that judgeWrite has found for an HTTP write, or nil.
+func (l *Log) behind(op *history.Op) *Command {
+	list := l.at(op.Index)
+	if i := slices.IndexFunc(list, func(c Command) bool { return c.answers == op }); i >= 0 {
+		return &list[i]
+	}
+	return nil
 }
 
 // at returns the commands of one entry.

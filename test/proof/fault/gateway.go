@@ -112,7 +112,7 @@ func importOps(body []byte) (ops []*history.Op, err error) {
 		return nil, err
 	}
 	for _, t := range names.Create {
-		ops = append(ops, &history.Op{Kind: history.CreateTopic, Topic: t.Topic})
+		ops = append(ops, &history.Op{Kind: history.CreateTopic, Topic: t.Topic, Relist: true})
 		for _, channel := range t.Channels {
 			ops = append(ops, &history.Op{Kind: history.CreateChannel, Topic: t.Topic, Channel: channel})
 		}

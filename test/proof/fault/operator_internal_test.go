@@ -50,7 +50,7 @@ func TestImportOps(t *testing.T) {
 		got = append(got, strings.TrimSpace(op.Kind.String()+" "+op.Topic+" "+op.Channel))
 	}
 	want := []string{"create-topic t", "create-topic u", "create-channel u c", "create-channel u d"}
-	if !slices.Equal(got, want) || ops[0].Kind != history.CreateTopic {
+	if !slices.Equal(got, want) || ops[0].Kind != history.CreateTopic || !ops[0].Relist {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

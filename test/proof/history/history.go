@@ -77,6 +77,8 @@ type Op struct {
 	Topic, Channel string
 	Node           string // of a tombstone
 	Call, Return   int64
+	// Relist is set if the creation of a topic also asks to undo its deletion, as an import does.
+	Relist bool `json:",omitempty"`
 
 	// Index is the log index that the answer rests on, 0 if none is known.
 	Index uint64

@@ -49,7 +49,7 @@ func (w *web) write(context.Context) {
 	peer := w.load.pick(w.rand)
 	switch w.rand.IntN(10) {
 	case 0, 1:
-		op.Kind = history.CreateTopic
+		op.Kind, op.Relist = history.CreateTopic, w.rand.IntN(4) == 0
 	case 2:
 		op.Kind = history.DeleteTopic
 	case 3, 4, 5:
@@ -81,6 +81,9 @@ func changePath(op *history.Op) string {
 	}
 	if op.Node != "" {
 		q.Set("node", op.Node)
+	}
+	if op.Relist {
+		q.Set("relist", "true")
 	}
 	path := map[history.Kind]string{
 		history.CreateTopic: "/topic/create", history.DeleteTopic: "/topic/delete", history.Tombstone: "/topic/tombstone",
