@@ -49,8 +49,8 @@ func (v *Verdict) judgeFallback(f fallback) {
 		}
 	}
 	for fact := range stored {
-		if restarted := f.read.Age == api.UnknownAge; restarted && !f.old && f.deletions.mayFollow(fact.name, f.read) {
-			continue // The peer leaves out what the rest of its log deletes.
+		if f.mayLeaveOut(fact.name) {
+			continue
 		}
 		// Only an nsqd that has talked to this peer can have taken something out of the state.
 		ephemeral := registry.IsEphemeral(fact.name.Topic) || registry.IsEphemeral(fact.name.Channel)
@@ -75,6 +75,12 @@ func (v *Verdict) judgeFallback(f fallback) {
 			v.violation("%s: the fallback response has %v, which was withdrawn", describe(f.read), fact)
 		}
 	}
+}
+
+// mayLeaveOut reports whether the peer may ignore what its state says about a name. After a restart it leaves out what
+// the rest of its log deletes.
+func (f fallback) mayLeaveOut(name registry.Name) bool {
+	return f.read.Age == api.UnknownAge && !f.old && f.deletions.mayFollow(name, f.read)
 }
 
 // adjustForChannels applies the rules of /channels, from which nsqd creates channels. It must not name a durable
@@ -158,6 +164,9 @@ func (f fallback) addConnection(c *connection, required, allowed, withdrawn map[
 		}
 		fact, relevant := f.factOf(name, c.Producer)
 		if last == nil || !relevant {
+			if may && f.read.Kind != history.Channels && fact.producer != "" && f.mayLeaveOut(name) {
+				allowed[fact] = true // The tombstone has gone with the topic.
+			}
 			continue
 		}
 		allowed[fact] = allowed[fact] || may

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/test/proof/history"
 )
@@ -290,6 +291,33 @@ func TestFallbackGuarantee(t *testing.T) {
 				}
 				t.request(lookup)
 				s.Alive, s.End, t.h.StaleMode = false, t.now, c.staleMode
+			}, c.want)
+		})
+	}
+}
+
+func TestFallbackDropsTheTombstoneOfADeletedTopic(t *testing.T) {
+	for name, c := range map[string]struct {
+		age     time.Duration
+		deleted bool
+		want    string
+	}{
+		"restarted":     {api.UnknownAge, true, ""},
+		"not restarted": {time.Minute, true, "not registered"},
+		"not deleted":   {api.UnknownAge, false, "not registered"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			judgeTale(t, func(t *tale) {
+				s := t.start()
+				t.write(history.Op{Kind: history.Tombstone, Topic: "t", Node: "n1:2"})
+				applied := t.l.Last
+				if c.deleted {
+					t.write(history.Op{Kind: history.DeleteTopic, Topic: "t"})
+				}
+				shown := registry.Topic{Producers: []registry.ProducerInfo{nsqd}}
+				t.request(history.Op{Kind: history.Lookup, Topic: "t", Stale: true, Age: c.age, Shown: shown})
+				t.h.Ops[len(t.h.Ops)-1].Index = applied
+				s.Alive, s.End, t.h.StaleMode = false, t.now, true
 			}, c.want)
 		})
 	}
