@@ -71,12 +71,17 @@ func anyBetween(sorted []uint64, after, upTo uint64) bool {
 	return i < len(sorted) && sorted[i] <= upTo
 }
 
-// relisting returns the index of the RelistTopic for which a peer has proposed a command, or 0. Such a command yields
-// to every deletion after the RelistTopic, and is about a name that was deleted before.
+// relisting returns the index of the RelistTopic for which a peer has proposed a command, or 0. Such a command is about
+// a name that was deleted before, and yields to every deletion after the RelistTopic or after that of the topic.
 func (d *deletions) relisting(c Command, name registry.Name) uint64 {
 	m, ok := c.Command.(registry.UnlessDeleted)
-	if ok && m.After < c.Index && slices.Contains(d.relists[name.Topic], m.After) && d.between(name, 0, m.After) {
-		return m.After
+	relists := d.relists[name.Topic]
+	i, exact := slices.BinarySearch(relists, m.After)
+	if !ok || i == len(relists) || relists[i] >= c.Index || !d.between(name, 0, m.After) {
+		return 0
+	}
+	if exact || slices.Contains(d.indexes[registry.Name{Topic: name.Topic}], m.After) {
+		return relists[i]
 	}
 	return 0
 }

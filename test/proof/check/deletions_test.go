@@ -317,6 +317,19 @@ func TestRelistUndoesEarlierDeletes(t *testing.T) {
 			t.listChannels("t", false, "c")
 			s.Alive = true
 		}, ""},
+		"registered again as of the delete": {func(t *tale, s *history.Session) {
+			deleted := undo(t, s, deleteT) - 1
+			t.wait(6 * time.Second)
+			t.log(registerAfter("t", "c", deleted))
+		}, ""},
+		"registered again after a plain create": {func(t *tale, s *history.Session) {
+			undo(t, s, deleteT)
+			t.write(deleteT)
+			deleted := t.l.Last
+			t.write(createT)
+			t.wait(6 * time.Second)
+			t.log(registerAfter("t", "c", deleted))
+		}, "undoes"},
 		"never registered again": {func(t *tale, s *history.Session) {
 			undo(t, s, deleteT)
 			s.Alive = true
