@@ -53,6 +53,11 @@ func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
 			if announced[holder] = label; previous != m.Session {
 				open[holder], d.openedBefore[holder], d.opened[holder] = m.Session, d.opened[holder], c.Index
 			}
+		case registry.EndTombstone: // No tombstone expires during a round.
+			if !d.hasRecreated(l, c, m) {
+				v.violation("index %d: %s ends the tombstone of %s in %s, which has not created that topic again",
+					c.Index, c.Origin, m.Producer, m.Topic)
+			}
 		case registry.CloseSession:
 			v.ended(cs, m.Session, m.Producer, c)
 			delete(open, reference.Holder{Producer: m.Producer, Node: m.Session.Node})
@@ -283,6 +288,32 @@ func (d *causes) takeAbandoned(c Command) bool {
 	}
 	return slices.ContainsFunc(d.cs.registers(c.Origin.Name(), name, d.bounds.doneBy(c.Index)), func(r register) bool {
 		return !r.by.old && r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
+	})
+}
+
+// hasRecreated reports whether the nsqd has unregistered the topic with the command's peer since the tombstone was
+// requested, and has then registered it again.
+func (d *causes) hasRecreated(l *Log, c Command, m registry.EndTombstone) bool {
+	requested, by := int64(history.Forever), d.bounds.doneBy(c.Index)
+	for _, set := range l.at(m.SetAt) {
+		switch tombstone, ok := set.Command.(registry.Tombstone); {
+		case !ok || tombstone.Topic != m.Topic:
+		case set.answers == nil:
+			requested = 0
+		default:
+			requested = min(requested, set.answers.Call)
+		}
+	}
+	var ops []*history.Op
+	for _, s := range d.cs.at[seating{m.Producer, c.Origin.Name()}] {
+		ops = append(ops, s.topics[m.Topic]...)
+	}
+	return slices.ContainsFunc(ops, func(left *history.Op) bool {
+		returns := func(op *history.Op) bool {
+			return op.Kind == history.Register && op.Call <= by && !op.RepliedBefore(left.Call)
+		}
+		return left.Kind == history.Unregister && left.Channel == "" && left.Call <= by &&
+			!left.RepliedBefore(requested) && slices.ContainsFunc(ops, returns)
 	})
 }
 

@@ -441,3 +441,31 @@ func TestOnlyAnUnneededEphemeralTopicIsDropped(t *testing.T) {
 		}
 	}
 }
+
+func TestTombstoneEndsWhenItsTopicIsCreatedAgain(t *testing.T) {
+	const yes, no = history.Register, history.Unregister
+	// end has the nsqd send changes of the topic before and after a tombstone, which its peer then ends.
+	end := func(before, after []history.Kind) func(*tale, *history.Session) {
+		return func(t *tale, s *history.Session) {
+			for _, kind := range before {
+				t.accept(s, kind, "t")
+			}
+			t.logRegister("t")
+			t.write(history.Op{Kind: history.Tombstone, Topic: "t", Node: "n1:2"})
+			for _, kind := range after {
+				t.accept(s, kind, "t")
+			}
+			t.log(registry.EndTombstone{Topic: "t", Producer: nsqd.ID(), SetAt: t.l.Last})
+			info := nsqd
+			info.Version = s.Label
+			shown := registry.Topic{Producers: []registry.ProducerInfo{info}}
+			t.request(history.Op{Kind: history.Lookup, Topic: "t", Shown: shown})
+		}
+	}
+	judgeStories(t, map[string]deletionStory{
+		"created again":        {end([]history.Kind{yes}, []history.Kind{no, yes}), ""},
+		"only unregistered":    {end([]history.Kind{yes}, []history.Kind{no}), "ends the tombstone"},
+		"only registered":      {end([]history.Kind{yes}, []history.Kind{yes}), "ends the tombstone"},
+		"created again before": {end([]history.Kind{yes, no, yes}, nil), "ends the tombstone"},
+	})
+}

@@ -41,6 +41,7 @@ type Command struct {
 	creates bool  // creates is set if the name of a Register, CreateTopic or CreateChannel is new.
 	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
 	closes []registry.SessionID
+	lifts  bool // lifts is set if an EndTombstone finds its tombstone.
 	// vacuous is set if a delete or tombstone counts as done although it changes nothing: its name was created during
 	// the request, or its channel was only pending.
 	vacuous bool

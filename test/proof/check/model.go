@@ -75,6 +75,7 @@ const (
 	doCreateChannel
 	doDeleteChannel
 	doTombstone
+	doEndTombstone
 	doRaiseFormat
 	doConfirmDeletion
 	askLookup
@@ -171,6 +172,8 @@ func (s state) step(a *action, got answer) (bool, state) {
 		s.dropChannel(int(a.channel))
 	case doTombstone:
 		s.tombs |= a.producers & a.topic.producers(s.holders)
+	case doEndTombstone:
+		s.tombs &^= a.producers
 	default:
 		return s.shows(a, got), s
 	}

@@ -399,6 +399,10 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 		return write(doDeleteChannel, m.Topic, m.Channel, "")
 	case registry.Tombstone:
 		return write(doTombstone, m.Topic, "", m.Node)
+	case registry.EndTombstone:
+		a, as, about := write(doEndTombstone, m.Topic, "", "")
+		a.producers = 1 << p.numbers.producers[m.Producer]
+		return a, as, about && c.lifts
 	}
 	return nil, asked{}, false
 }

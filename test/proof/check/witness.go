@@ -131,6 +131,8 @@ func (l *Log) annotate() *timeline {
 			spendable, onlyPending = m.Topic, m.Listed && !r.Exists(m.Topic, m.Channel)
 		case registry.ConfirmDeletion:
 			spendable = m.Topic
+		case registry.EndTombstone:
+			c.lifts = r.Tombs[m.Topic][m.Producer] == m.SetAt
 		}
 		hadTopic := r.Exists(spendable, "")
 		c.Refused, c.format, c.closes, c.answers = r.Apply(c.Index, c.Term, c.Command), format, nil, nil
