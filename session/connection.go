@@ -12,7 +12,9 @@ import (
 )
 
 const (
-	// registerTimeout is how long REGISTER and UNREGISTER wait for their commit. nsqd gives up after 1 s.
+	// nsqdTimeout is how long nsqd waits for a response before it gives up the connection.
+	nsqdTimeout = time.Second
+	// registerTimeout is how long REGISTER and UNREGISTER wait for their commit. It is below nsqdTimeout.
 	registerTimeout = 800 * time.Millisecond
 	// identifyTimeout is short because the response to IDENTIFY promises no commit.
 	identifyTimeout = 200 * time.Millisecond
@@ -85,6 +87,7 @@ type activity struct {
 	aliveAt, checked time.Time
 	// doubtedAt is set if the registry may have lost the declared names. They are restored if nsqd is alive after that.
 	doubtedAt time.Time
+	resolving bool // resolving is set while a goroutine finds out whether a doubted connection is alive.
 }
 
 // Register declares a topic, and a channel of it unless that is "". It returns nil once that is committed, and
@@ -240,6 +243,7 @@ func (c *Connection) receiveLocked(next phase) bool {
 	if c.establishIfQuietLocked(now); c.phase+1 == next {
 		c.enterLocked(next)
 	}
+	c.resolveDoubtLocked()
 	if next == established { // nsqd sends these commands over each of its connections.
 		c.s.standby = nil
 	}

@@ -29,7 +29,32 @@ func (s *session) loseLocked(now time.Time) {
 func (s *session) doubtLocked(now time.Time) {
 	for _, c := range s.connections {
 		c.doubtedAt = now
+		c.resolveDoubtLocked()
 	}
+}
+
+// resolveDoubtLocked restores a doubted connection as soon as its socket confirms the latest command, instead of at a
+// check. That command may precede the doubt by less than nsqdTimeout, because nsqd cannot have given up by then.
+func (c *Connection) resolveDoubtLocked() {
+	m, commandAt := c.m, c.lastCommand
+	isEvidence := func() bool { return !c.doubtedAt.IsZero() && c.doubtedAt.Sub(commandAt) < nsqdTimeout }
+	if c.resolving || c.phase > established || !isEvidence() {
+		return
+	}
+	c.resolving = true
+	m.startLocked(func() {
+		alive := c.confirmAlive(nil)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		switch c.resolving = false; {
+		case !alive || c.phase > established || m.queued >= maxRestoring:
+		case isEvidence():
+			c.aliveAt, c.doubtedAt = commandAt, commandAt
+			c.s.restoreLocked(c)
+		default: // There may be a new doubt, and a later command.
+			c.resolveDoubtLocked()
+		}
+	})
 }
 
 // mayRestoreLocked reports whether the names of a doubted connection are to be registered again. nsqd may have given

@@ -62,6 +62,49 @@ func TestSessionIsRestoredAsSoonAsAPartitionHeals(t *testing.T) {
 	})
 }
 
+// Another peer has the nsqd, so this one needs evidence that its own connection is not outdated.
+func TestSecondSessionIsRestoredOnceItsSocketShowsLife(t *testing.T) {
+	const rto = 200 * time.Millisecond
+	for what, tt := range map[string]struct {
+		idle                            time.Duration // idle is the time from a PING to the end of the partition.
+		pings, unacknowledged, restored bool
+	}{
+		"a recent command":     {idle: 900 * time.Millisecond, restored: true},
+		"a command afterwards": {idle: 10 * time.Second, pings: true, restored: true},
+		"no recent command":    {idle: 1100 * time.Millisecond},
+		"a late command":       {idle: 10 * time.Second, pings: true, unacknowledged: true},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				p, s := &partitioned{fake: f}, &socket{rto: rto}
+				c := openSession(t, startManager(t, session.Config{Cluster: p}), "h")
+				c.WatchSocket(s.state)
+				check(t, "register", func() error { return c.Register("t", "") }, nil, 0)
+				p.cut()
+				f.lag(true)
+				closeIt(f, c.Producer())
+				f.commit(registry.OpenSession{
+					Session: registry.SessionID{Node: other, Epoch: 1, Seq: 1}, Producer: producer("h"),
+				})
+				time.Sleep(10*time.Second + 300*time.Millisecond)
+				c.Ping()
+				time.Sleep(tt.idle)
+				f.lag(false)
+				p.heal()
+				wantHeld(t, f, c.Producer())
+				if s.unacknowledged.Store(tt.unacknowledged); tt.pings {
+					c.Ping()
+				}
+				if time.Sleep(rto); tt.restored {
+					wantHeld(t, f, c.Producer(), name{"t", ""})
+				} else {
+					wantHeld(t, f, c.Producer())
+				}
+			})
+		})
+	}
+}
+
 // The nsqd creates and deletes an ephemeral topic before its REGISTERs are committed. The registry must learn that the
 // channel was deleted there, or it would keep the topic for the channel's sake.
 func TestShortLivedEphemeralTopicIsNotKept(t *testing.T) {
