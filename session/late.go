@@ -80,7 +80,8 @@ func (c *Connection) suspectLocked(name registry.Name, index uint64) {
 		c.suspects = map[registry.Name]uint64{}
 		c.m.startLocked(c.confirmSuspects)
 	}
-	c.suspects[name] = index
+	// The topic stays declared if the channel is withdrawn.
+	c.suspects[name], c.suspects[registry.Name{Topic: name.Topic}] = index, index
 }
 
 // confirmSuspects runs until the connection has no suspect REGISTER left, or has ended.

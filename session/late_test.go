@@ -138,3 +138,14 @@ func TestWithdrawnSuspectIsNotCreated(t *testing.T) {
 		wantChannels(t, f, m)
 	})
 }
+
+func TestTopicOfAWithdrawnSuspectIsRegistered(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		_, c := connectBeforeDeletion(t, f, session.WaitAuto, &socket{rto: 200 * time.Millisecond})
+		f.commit(registry.DeleteTopic{Topic: "t"})
+		accept(t, c, name{"t", "c"})
+		check(t, "unregister", func() error { return c.Unregister("t", "c") }, session.ErrAccepted, 0)
+		time.Sleep(time.Second)
+		wantHeld(t, f, c.Producer(), name{"t", ""})
+	})
+}

@@ -33,7 +33,7 @@ type nameState struct {
 	obsolete  bool  // obsolete is set if a replay would create a name that must stay deleted.
 	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
 	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
-	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered a channel.
+	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered the name.
 	topicGone bool  // topicGone is set if the topic of a transient channel is not declared either.
 	refusal   error // refusal says why the name cannot be registered now.
 }
@@ -134,7 +134,10 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 			n.obsolete = n.deleted
 		}
 		n.postponed = n.unconfirmed && !n.held && elsewhere
-		n.inherited = n.unregistered && name.Channel != "" && isDurable(name) && format >= store.RepairFormat
+		// A confirmed deletion of these names keeps channels from nsqds.
+		isDurableChannel := name.Channel != "" && isDurable(name)
+		isEphemeralTopic := name.Channel == "" && !isDurable(name)
+		n.inherited = n.unregistered && (isDurableChannel || isEphemeralTopic) && format >= store.RepairFormat
 		n.transient = n.transient && !n.held && !n.deleted && format >= store.RepairFormat
 		switch {
 		case n.held, n.obsolete, n.postponed:

@@ -1,6 +1,7 @@
 package session_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,4 +136,30 @@ func TestShortLivedEphemeralTopicIsNotKept(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An exiting nsqd unregisters an ephemeral topic during an outage, and its next process takes over the session.
+func TestUnregisterOfAnEarlierProcessDeletesNoEphemeralTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const topic = "e#ephemeral"
+		f, port := newFakeInFormat(t, store.RepairFormat), &httpPort{}
+		m := startManager(t, session.Config{Cluster: f, Verifier: port})
+		c := openSession(t, m, "h")
+		accept(t, c, name{topic, "c"})
+		time.Sleep(5 * time.Second)
+		f.set(false, false)
+		check(t, "unregister", func() error { return c.Unregister(topic, "") }, session.ErrAccepted, 0)
+		c.Close()
+		port.err = errors.New("connection refused")
+		openSession(t, m, "h")
+		time.Sleep(5 * time.Second)
+		f.set(true, true)
+		time.Sleep(5 * time.Second)
+		wantHeld(t, f, c.Producer())
+		f.look(func(v *store.View) {
+			if deletions := v.UnconfirmedDeletions(); len(deletions) > 0 {
+				t.Errorf("the leader would confirm %v", deletions)
+			}
+		})
+	})
 }

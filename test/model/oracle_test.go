@@ -213,13 +213,22 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	case err == nil:
 	case errors.Is(err, session.ErrAccepted) && w.waitMode != session.WaitAlways:
 	case errors.Is(err, session.ErrUnavailable) && (!healthy || w.now() < since+2*settleTime):
-	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register &&
-		o.deletedBetween(cmd.name, s.declared[cmd.name].applied, w.index()) &&
-		(s.closedAt > 0 || s.changedAt > s.openedAt || s.rtt > minRTO):
-		// The peer could not make sure in time that the client is still there.
+	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register && o.cannotConfirm(s, cmd.name):
 	default:
 		w.failf("response: %s got %q for %v", s.name, err, cmd)
 	}
+}
+
+// cannotConfirm reports whether a peer may be unable to make sure in time that the client is still there, whose
+// REGISTER must override deletions. That takes a retransmission timeout for each of them.
+func (o *oracle) cannotConfirm(s *stream, name registry.Name) bool {
+	var needed time.Duration
+	for _, d := range o.deletions {
+		if d.index > s.declared[name].applied && covers(d.name, name) {
+			needed += s.socket().RTO
+		}
+	}
+	return needed > nsqdTimeout/2 || needed > 0 && (s.closedAt > 0 || s.changedAt > s.openedAt)
 }
 
 // committed judges a new log entry.
