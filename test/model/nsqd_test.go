@@ -158,6 +158,7 @@ func (p *process) beginExit(pending []registry.Name) {
 	p.exiting, p.changedAt = true, p.w.now()
 	for _, name := range pending {
 		p.notifications = append(p.notifications, &object{name: name, deleted: true})
+		p.w.oracle.unregisteredAtExit[name] = true
 	}
 	p.wake.notify()
 }

@@ -32,9 +32,10 @@ type oracle struct {
 
 	registrations map[registry.Name][]*registration
 	deletions     []deletion
-	deletedOnNSQD map[registry.Name]bool
 	streams       []*stream // One for each connection that is open at a peer.
 	healthySince  map[*node]time.Duration
+
+	deletedOnNSQD, unregisteredAtExit map[registry.Name]bool
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory
@@ -91,7 +92,8 @@ func isEphemeral(name registry.Name) bool {
 
 func newOracle(w *world) oracle {
 	return oracle{
-		w: w, reference: reference.New(), deletedOnNSQD: map[registry.Name]bool{},
+		w: w, reference: reference.New(),
+		deletedOnNSQD: map[registry.Name]bool{}, unregisteredAtExit: map[registry.Name]bool{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
@@ -349,7 +351,7 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 			}
 			continue
 		}
-		if registry.IsEphemeral(topic) && o.deletedOnNSQD[name] { // The channel may have gone with its topic.
+		if o.mayHaveGoneWithTopic(name) {
 			continue
 		}
 		for _, r := range registrations {
@@ -359,6 +361,14 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 			}
 		}
 	}
+}
+
+// mayHaveGoneWithTopic reports whether lookupd may have removed a durable channel together with its ephemeral topic. An
+// UNREGISTER at a shutdown looks like a deletion once an nsqd really deletes the topic.
+func (o *oracle) mayHaveGoneWithTopic(name registry.Name) bool {
+	topic := registry.Name{Topic: name.Topic}
+	unregistered := o.unregisteredAtExit[name] || o.unregisteredAtExit[topic]
+	return registry.IsEphemeral(name.Topic) && (o.deletedOnNSQD[name] || unregistered && o.deletedOnNSQD[topic])
 }
 
 // checkListing checks, before a command is applied to the reference, that a peer does not guess. It may begin to list
