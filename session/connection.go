@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/tcp"
@@ -53,9 +54,9 @@ type Connection struct {
 	opened    time.Time
 	openIndex uint64        // openIndex was applied when the connection was opened.
 	accepted  chan struct{} // accepted is closed once the client no longer waits for commits.
-	// socket returns the state of the connection's socket.
-	socket    func() tcp.State
-	redundant bool // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
+	redundant bool          // redundant is set if nsqd had another peer during the current outage. Only Evict uses it.
+
+	socketState atomic.Pointer[func() tcp.State] // socketState is nil until WatchSocket.
 
 	// Manager.mu guards the remaining fields.
 	s        *session

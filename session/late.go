@@ -16,9 +16,14 @@ import (
 
 // WatchSocket sets the function that returns the state of the connection's socket. Any goroutine may call that
 // function. Call WatchSocket before the first Register. Without it, only Close shows that the client has left.
-func (c *Connection) WatchSocket(state func() tcp.State) { c.socket = state }
+func (c *Connection) WatchSocket(state func() tcp.State) { c.socketState.Store(&state) }
 
-func unknownSocket() tcp.State { return tcp.StateOf(nil) }
+func (c *Connection) socket() tcp.State {
+	if state := c.socketState.Load(); state != nil {
+		return (*state)()
+	}
+	return tcp.StateOf(nil)
+}
 
 // mayPredateDeletion reports whether the client may have sent the current command, and given up, before a name was
 // deleted. A client that has acknowledged all responses was still there after its previous command had arrived.

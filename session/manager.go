@@ -173,7 +173,7 @@ func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 	m.applied = max(m.applied, index)
 	now, s := time.Now(), m.sessionLocked(info.ID())
 	c := &Connection{
-		m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{}), socket: unknownSocket,
+		m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{}),
 		activity: activity{lastCommand: now, lastRegister: now, index: m.applied, aliveIndex: m.applied},
 	}
 	if remote, err := netip.ParseAddrPort(info.RemoteAddress); err == nil {
