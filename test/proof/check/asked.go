@@ -291,8 +291,8 @@ func (d *causes) takeAbandoned(c Command) bool {
 	})
 }
 
-// hasRecreated reports whether the nsqd has unregistered the topic with the command's peer since the tombstone was
-// requested, and has then registered it again.
+// hasRecreated reports whether the nsqd has unregistered the topic with the command's peer and registered it again,
+// and had not finished that when the tombstone was requested.
 func (d *causes) hasRecreated(l *Log, c Command, m registry.EndTombstone) bool {
 	requested, by := int64(history.Forever), d.bounds.doneBy(c.Index)
 	for _, set := range l.at(m.SetAt) {
@@ -312,8 +312,12 @@ func (d *causes) hasRecreated(l *Log, c Command, m registry.EndTombstone) bool {
 		returns := func(op *history.Op) bool {
 			return op.Kind == history.Register && op.Call <= by && !op.RepliedBefore(left.Call)
 		}
+		returnedEarlier := func(op *history.Op) bool {
+			return op.Kind == history.Register && (op.Outcome == history.OK || op.Outcome == history.Accepted) &&
+				left.RepliedBefore(op.Call) && op.RepliedBefore(requested)
+		}
 		return left.Kind == history.Unregister && left.Channel == "" && left.Call <= by &&
-			!left.RepliedBefore(requested) && slices.ContainsFunc(ops, returns)
+			slices.ContainsFunc(ops, returns) && !slices.ContainsFunc(ops, returnedEarlier)
 	})
 }
 

@@ -467,5 +467,7 @@ func TestTombstoneEndsWhenItsTopicIsCreatedAgain(t *testing.T) {
 		"only unregistered":    {end([]history.Kind{yes}, []history.Kind{no}), "ends the tombstone"},
 		"only registered":      {end([]history.Kind{yes}, []history.Kind{yes}), "ends the tombstone"},
 		"created again before": {end([]history.Kind{yes, no, yes}, nil), "ends the tombstone"},
+		"unregistered before":  {end([]history.Kind{yes, no}, []history.Kind{yes}), ""},
+		"registered twice":     {end([]history.Kind{yes, no, yes}, []history.Kind{yes}), "ends the tombstone"},
 	})
 }
