@@ -44,6 +44,7 @@ type batch struct {
 type change struct {
 	after        uint64      // after was applied when the REGISTER arrived. A later deletion takes precedence.
 	from         *Connection // from has unregistered the name.
+	spentUpTo    uint64      // The topic was created again, which ends a tombstone that was set up to this log index.
 	unregistered bool        // The name was unregistered, and possibly registered again since.
 	transient    bool        // The name is a durable channel that was unregistered while its REGISTER was queued.
 	replay       bool        // No REGISTER has arrived. The name is only restored.

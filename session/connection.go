@@ -131,6 +131,7 @@ func (c *Connection) Register(topic, channel string) error {
 	}
 	c.declared.add(name)
 	b := c.queueRegisterLocked(name, after, priority)
+	c.s.markSpentTombstoneLocked(topic, index)
 	if isNew && !isSuspect {
 		c.addPendingLocked(name, index)
 	}
@@ -152,7 +153,9 @@ func (c *Connection) queueRegisterLocked(name registry.Name, after uint64, p pri
 	b := c.s.scheduleLocked(p)
 	for _, n := range []registry.Name{{Topic: name.Topic}, name} {
 		queued := b.changes[n]
-		c.s.queueLocked(n, change{after: max(after, queued.after), unregistered: queued.unregistered})
+		c.s.queueLocked(n, change{
+			after: max(after, queued.after), unregistered: queued.unregistered, spentUpTo: queued.spentUpTo,
+		})
 	}
 	return b
 }
@@ -192,8 +195,8 @@ func (c *Connection) Unregister(topic, channel string) error {
 	if channel == "" {
 		c.unindexLocked(topic)
 	}
-	if tombstonedAt != 0 && !s.declaresLocked(name) {
-		s.spentTombstones[topic] = spentTombstone{setAt: tombstonedAt, since: c.lastCommand}
+	if channel == "" && (c.declared.names < before || tombstonedAt != 0) && !s.declaresLocked(name) {
+		s.withdrawn[topic] = withdrawnTopic{at: c.lastCommand, tombstonedAt: tombstonedAt}
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
 	if c.declared.names == before { // The name was not declared, so the change frees no memory.

@@ -36,6 +36,8 @@ type nameState struct {
 	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered the name.
 	topicGone bool  // topicGone is set if the topic of a transient channel is not declared either.
 	refusal   error // refusal says why the name cannot be registered now.
+
+	tombstonedAt uint64 // tombstonedAt is the log index of the topic's tombstone. It is read only if spentUpTo is set.
 }
 
 // plan compares a batch with the registry. It returns nil if it needs a read barrier first and fresh is false.
@@ -84,7 +86,7 @@ func (s *session) plan(b *batch, fresh bool) (*plan, error) {
 	}
 	s.proposedID, s.needsSweep = s.id, s.needsSweep || b.sweep && !sweep
 	s.deferRefusedLocked(b, names, p.index)
-	s.endTombstonesLocked(p, names)
+	p.endSpentTombstones(names)
 	return p, nil
 }
 
@@ -124,6 +126,9 @@ func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []name
 		n := nameState{Name: name, change: b.changes[name]}
 		n.held = v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)
 		n.exists = n.held || v.Exists(name.Topic, name.Channel)
+		if n.spentUpTo != 0 {
+			n.tombstonedAt = v.TombstonedAt(name.Topic, s.producer)
+		}
 		// An ephemeral name is new whenever its only nsqd reconnects, and needs no space once that has left.
 		createsDurable := !n.exists && !registry.IsEphemeral(name.Topic) &&
 			(!registry.IsEphemeral(name.Channel) || !v.Exists(name.Topic, ""))

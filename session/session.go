@@ -2,7 +2,6 @@ package session
 
 import (
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
@@ -41,17 +40,17 @@ type session struct {
 	needsSweep     bool   // needsSweep is set if this peer may hold names that no connection declares.
 	sharing        sharing
 
-	inFlight, next  *batch // The session has a goroutine while either is set.
-	pace            *rate.Limiter
-	deferred        map[registry.Name]deferral
-	unlisted        map[string]unlistedTopic
-	spentTombstones map[string]spentTombstone // The key is the topic.
+	inFlight, next *batch // The session has a goroutine while either is set.
+	pace           *rate.Limiter
+	deferred       map[registry.Name]deferral
+	unlisted       map[string]unlistedTopic
+	withdrawn      map[string]withdrawnTopic
 }
 
 func newSession(m *Manager, producer registry.ProducerID) *session {
 	return &session{
 		m: m, producer: producer, wake: make(chan struct{}, 1), deferred: map[registry.Name]deferral{},
-		unlisted: map[string]unlistedTopic{}, spentTombstones: map[string]spentTombstone{},
+		unlisted: map[string]unlistedTopic{}, withdrawn: map[string]withdrawnTopic{},
 		log:  m.log.With("producer", logring.Clip(producer)),
 		pace: rate.NewLimiter(rate.Every(batchInterval), batchBurst),
 	}
@@ -127,9 +126,7 @@ func (s *session) checkLocked(now time.Time, retries int) {
 	if s.rowIsCurrentLocked() && s.row.id == s.id {
 		s.checkSharingLocked(now)
 	}
-	maps.DeleteFunc(s.spentTombstones, func(_ string, t spentTombstone) bool { // No peer holds the topic any longer.
-		return now.Sub(t.since) > s.m.cfg.InactiveTimeout
-	})
+	s.expireWithdrawnLocked(now)
 	s.retryDeferredLocked(retries)
 	s.reconcileLocked(now)
 	if s.needsSweep && s.presence != lost && s.isCompleteLocked() {
