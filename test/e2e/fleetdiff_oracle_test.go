@@ -174,6 +174,12 @@ func (d *diffTopic) allowsExtra(f diffFact, got, want map[diffFact]bool) int {
 	for channel := range d.requested {
 		isKept = isKept || registry.IsEphemeral(d.name) && got[diffFact{factChannel, channel}]
 	}
+	// They do keep a topic that an operator has created again, until an nsqd has registered it. An nsqd that lags sends
+	// UNREGISTER in place of the REGISTER of a name that it has deleted meanwhile.
+	for channel := range d.withdrawn {
+		isKept = isKept || registry.IsEphemeral(d.name) && d.requested[""] && d.awaitsNSQD &&
+			!registry.IsEphemeral(channel) && got[diffFact{factChannel, channel}]
+	}
 	switch f.kind {
 	case factTopic, factLookup:
 		if isKept {

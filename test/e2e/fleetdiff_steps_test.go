@@ -58,6 +58,8 @@ type diffTopic struct {
 	requested map[string]bool // requested is the part of wanted that was created in the lookup servers.
 	withdrawn map[string]bool // withdrawn has what an nsqd has deleted at any time.
 	committed map[string]bool // committed is the part of wanted that a peer has shown in /lookup.
+	// awaitsNSQD is set if no nsqd has registered the topic since it was created in the lookup servers.
+	awaitsNSQD bool
 
 	trace       []string
 	failures    []diffMismatch // failures were noticed during the steps.
@@ -362,6 +364,7 @@ func (d *diffTopic) awaitDelivery(ctx context.Context) error {
 		var texts []string
 		for _, c := range commands[len(p.sent):] {
 			texts = append(texts, strings.TrimSpace(c.verb+" "+c.Channel))
+			d.awaitsNSQD = d.awaitsNSQD && c.verb != "REGISTER"
 		}
 		if p.sent = commands; len(texts) > 0 {
 			d.tracef("  %s has sent %s", p.Name(), strings.Join(texts, ", "))
@@ -389,6 +392,7 @@ func (d *diffTopic) write(ctx context.Context, s diffStep, path string) (missed 
 // createEverywhere creates a name as nsqadmin does: in the lookup servers, and a channel also on the topic's nsqds.
 func (d *diffTopic) createEverywhere(ctx context.Context, s diffStep, channel string) error {
 	d.wanted[""], d.wanted[channel], d.requested[""], d.requested[channel] = true, true, true, true
+	d.awaitsNSQD = true
 	if _, err := d.write(ctx, s, d.path("create", channel)); err != nil {
 		return err
 	}
