@@ -17,13 +17,13 @@ func TestTombstoneEndsWhenNSQDCreatesItsTopicAgain(t *testing.T) {
 		before, between, after bool
 		recreates, stays       bool
 	}{
-		"at once":                    {before: true, recreates: true},
-		"after the commit":           {before: true, pause: 10 * time.Second, recreates: true},
-		"not at all":                 {before: true, stays: true},
-		"and is hidden again":        {before: true, recreates: true, after: true, stays: true},
-		"after a late tombstone":     {between: true, recreates: true},
-		"after a repeated tombstone": {before: true, between: true, recreates: true},
-		"first at another peer":      {before: true, pause: 10 * time.Second, between: true, recreates: true, stays: true},
+		"at once":                {before: true, recreates: true},
+		"after the commit":       {before: true, pause: 10 * time.Second, recreates: true},
+		"not at all":             {before: true, stays: true},
+		"and is hidden again":    {before: true, recreates: true, after: true, stays: true},
+		"after a late tombstone": {between: true, recreates: true},
+		"after two tombstones":   {before: true, between: true, recreates: true},
+		"first at another peer":  {before: true, pause: 10 * time.Second, between: true, recreates: true, stays: true},
 	} {
 		t.Run(what, func(t *testing.T) {
 			run(t, func(t *testing.T, f *fake) {
