@@ -395,6 +395,9 @@ func (s hidingScene) checkStoredRoutes(tt hidingCase) {
 		producer: inTopic, counted: inTopic, target: markOf(tt.stored.nsqds != no, false),
 		registered: true, announced: tt.stored.lookup == yes,
 	}
+	if tt.state == registry.IsRepairing { // A released lookupctl refuses to tombstone an nsqd that is not a producer.
+		want.producer = yes
+	}
 	if got != want {
 		s.Errorf("\n got %+v\nwant %+v", got, want)
 	}

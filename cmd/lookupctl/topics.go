@@ -162,11 +162,6 @@ func tombstone(ctx context.Context, e *env, args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range all.Hidden {
-		if p.State == registry.IsRepairing { // Lookups are about to return it.
-			all.Producers = append(all.Producers, api.TopicProducer{ID: p.ID, ProducerInfo: p.ProducerInfo})
-		}
-	}
 	i := slices.IndexFunc(all.Producers, func(p api.TopicProducer) bool {
 		return string(p.ID) == node || p.IsNode(node)
 	})

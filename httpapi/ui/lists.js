@@ -100,6 +100,7 @@ export const topic = {
   path: ({ item }) => `/v1/topics/${encodeURIComponent(item)}`,
   clients: ({ item }) => ({ topic: item, limit: 20 }),
   draw({ clients }, { name, channels, producers, hidden = [], absence }) {
+    producers = producers.filter(p => !hidden.some(h => h.id === p.id && isRepairing(h)));
     const found = producers.filter(p => !p.tombstoned);
     const peer = state.status.peers.find(p => p.name === state.status.seen_by);
     const url = `${location.protocol}//${peer?.http_address || location.host}/lookup?topic=${encodeURIComponent(name)}`;
