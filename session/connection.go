@@ -70,6 +70,8 @@ type Connection struct {
 	// suspects has the names whose REGISTER may predate a deletion, each with the log index of its arrival. It is not
 	// nil while a goroutine is confirming them.
 	suspects map[registry.Name]uint64
+	// unregistered has the topics that were unregistered before the first REGISTER. It is nil once established.
+	unregistered map[string]bool
 	activity
 	verification
 	newTopic  newTopic
@@ -195,6 +197,9 @@ func (c *Connection) Unregister(topic, channel string) error {
 	if channel == "" {
 		c.unindexLocked(topic)
 	}
+	if channel == "" && c.phase == identified {
+		c.unregistered[topic] = true
+	}
 	if channel == "" && (c.declared.names < before || tombstonedAt != 0) && !s.declaresLocked(name) {
 		s.withdrawn[topic] = withdrawnTopic{at: c.lastCommand, tombstonedAt: tombstonedAt}
 	}
@@ -267,6 +272,7 @@ func (c *Connection) establishIfQuietLocked(now time.Time) {
 
 func (c *Connection) enterLocked(next phase) {
 	if c.phase = next; next == established {
+		c.unregistered = nil
 		c.s.replaceOlderLocked(c)
 	}
 }

@@ -25,14 +25,15 @@ func (l localSource) All() map[registry.ProducerID]fallback.NSQD {
 	l.m.mu.Unlock()
 	nsqds := make(map[registry.ProducerID]fallback.NSQD, len(ids))
 	for _, id := range ids {
-		topics := map[string][]string{}
+		topics, unregistered := map[string][]string{}, map[string]bool{}
 		nsqd, known := l.describe(id, func(c *Connection) {
+			maps.Copy(unregistered, c.unregistered)
 			for topic, channels := range c.declared.topics {
 				topics[topic] = append(topics[topic], channels...)
 			}
 		})
 		if known {
-			nsqd.Topics = topics
+			nsqd.Topics, nsqd.Unregistered = topics, unregistered
 			nsqds[id] = nsqd
 		}
 	}
@@ -54,8 +55,9 @@ func (l localSource) Topic(topic string, also []registry.ProducerID) []fallback.
 		nsqd, _ := l.describe(id, func(c *Connection) {
 			channels, declared := c.declared.topics[topic]
 			one.Channels, one.Declared = append(one.Channels, channels...), one.Declared || declared
+			one.Complete = one.Complete || c.unregistered[topic]
 		})
-		one.ID, one.Info, one.Complete = id, nsqd.Info, nsqd.Complete
+		one.ID, one.Info, one.Complete = id, nsqd.Info, one.Complete || nsqd.Complete
 	}
 	return nsqds
 }

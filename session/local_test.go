@@ -137,3 +137,33 @@ func BenchmarkFallbackLookup(b *testing.B) {
 		})
 	}
 }
+
+// An nsqd that connects without topics can send an UNREGISTER first, before its connection counts as complete.
+func TestFallbackOmitsATopicThatIsUnregisteredFirst(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		id, nsqd := registry.SessionID{Node: other, Epoch: 1, Seq: 1}, producer("h")
+		f.commit(registry.OpenSession{Session: id, Producer: nsqd},
+			registry.Register{Session: id, Producer: nsqd.ID(), Topic: "t", Channel: "c"},
+			registry.Register{Session: id, Producer: nsqd.ID(), Topic: "u"})
+		c := openSession(t, m, "h")
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		f.look(func(v *store.View) {
+			view := fallback.View{State: v, Local: m.Local()}
+			for topic, want := range map[string]int{"t": 0, "u": 1} {
+				if got, _ := view.Topic(topic); len(got.Producers) != want {
+					t.Errorf("%s has the nsqds %v, want %d", topic, got.Producers, want)
+				}
+			}
+			if got := view.Nodes()[0].Topics; len(got) != 1 || got[0] != "u" {
+				t.Errorf("/nodes has the topics %v", got)
+			}
+			view.Dump().OffersAfter(store.Offer{}, func(offer store.Offer) bool {
+				if offer.Topic != "u" {
+					t.Errorf("/debug has %v", offer)
+				}
+				return true
+			})
+		})
+	})
+}

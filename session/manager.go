@@ -174,7 +174,8 @@ func (m *Manager) Open(info registry.ProducerInfo) (*Connection, error) {
 	now, s := time.Now(), m.sessionLocked(info.ID())
 	c := &Connection{
 		m: m, s: s, info: info, opened: now, openIndex: m.applied, accepted: make(chan struct{}),
-		activity: activity{lastCommand: now, lastRegister: now, index: m.applied, aliveIndex: m.applied},
+		unregistered: map[string]bool{},
+		activity:     activity{lastCommand: now, lastRegister: now, index: m.applied, aliveIndex: m.applied},
 	}
 	if remote, err := netip.ParseAddrPort(info.RemoteAddress); err == nil {
 		c.address = remote.Addr().Unmap()

@@ -29,7 +29,7 @@ func (v View) Dump() *Dump {
 		}
 		channels, declared := local[offer.Producer].Topics[offer.Topic]
 		declared = declared && (offer.Channel == "" || slices.Contains(channels, offer.Channel))
-		if !declared && !local[offer.Producer].Complete {
+		if !declared && !local[offer.Producer].IsCompleteFor(offer.Topic) {
 			offers = append(offers, offer)
 		}
 		return true

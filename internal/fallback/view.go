@@ -21,13 +21,18 @@ type NSQD struct {
 	// does a name that is missing from Topics count as withdrawn.
 	Complete bool
 	Topics   map[string][]string // The channels of each topic.
+	// Unregistered has the topics that the nsqd has withdrawn before it was Complete.
+	Unregistered map[string]bool
 }
+
+// IsCompleteFor reports whether Topics overrules what the state says about the nsqd in a topic.
+func (n NSQD) IsCompleteFor(topic string) bool { return n.Complete || n.Unregistered[topic] }
 
 // TopicNSQD is what this peer's own connections say about one topic of an nsqd.
 type TopicNSQD struct {
 	ID       registry.ProducerID
 	Info     registry.ProducerInfo
-	Complete bool // See NSQD.Complete. It is false for an nsqd that this peer does not know first-hand.
+	Complete bool // See NSQD.IsCompleteFor. It is false for an nsqd that this peer does not know first-hand.
 	Declared bool // The nsqd has the topic.
 	Channels []string
 }
@@ -169,7 +174,7 @@ func (v View) Nodes() []registry.Node {
 		for _, topic := range sortedSet(topics) {
 			reasons, isStored := stored[id][topic]
 			_, declared := own.Topics[topic]
-			one := TopicNSQD{ID: id, Complete: own.Complete, Declared: declared}
+			one := TopicNSQD{ID: id, Complete: own.IsCompleteFor(topic), Declared: declared}
 			if has, hidden := v.merge(one, reasons, isStored); has {
 				node.Topics, node.Tombstones = append(node.Topics, topic), append(node.Tombstones, hidden)
 			}
