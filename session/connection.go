@@ -70,6 +70,8 @@ type Connection struct {
 	// suspects has the names whose REGISTER may predate a deletion, each with the log index of its arrival. It is not
 	// nil while a goroutine is confirming them.
 	suspects map[registry.Name]uint64
+	// overriding is the name that overrideDeletionLocked is retrying, so that checks do not retry it too.
+	overriding registry.Name
 	// unregistered has the topics that were unregistered before the first REGISTER. It is nil once established.
 	unregistered map[string]bool
 	activity

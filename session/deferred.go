@@ -55,6 +55,9 @@ func (s *session) retryDeferredLocked(limit int) {
 		if limit--; limit < 0 {
 			return
 		}
+		if slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.overriding == name }) {
+			continue
+		}
 		keeps := func(c *Connection) bool { return c.keepsLocked(name, d.since) }
 		if errors.Is(d.reason, registry.ErrDeleted) && slices.ContainsFunc(s.connections, keeps) {
 			d.after = d.index // A deletion after that starts the wait again.

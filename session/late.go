@@ -59,6 +59,8 @@ func (c *Connection) confirmAlive(timeout <-chan time.Time) bool {
 // response. If the client is really still there, its REGISTER overlaps the deletion and may take effect after it.
 func (c *Connection) overrideDeletionLocked(name registry.Name) error {
 	m, deadline := c.m, c.lastRegister.Add(registerTimeout)
+	c.overriding = name
+	defer func() { c.overriding = registry.Name{} }()
 	for {
 		m.mu.Unlock()
 		index := m.appliedIndex()

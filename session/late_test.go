@@ -149,3 +149,28 @@ func TestTopicOfAWithdrawnSuspectIsRegistered(t *testing.T) {
 		wantHeld(t, f, c.Producer(), name{"t", ""})
 	})
 }
+
+// Another client creates the name while the REGISTER waits, and the peer is slow to apply its own commands.
+func TestWaitingRegisterIsProposedOnce(t *testing.T) {
+	for _, offset := range []time.Duration{0, 500 * time.Millisecond} { // A check falls into one of the waits.
+		run(t, func(t *testing.T, f *fake) {
+			_, c := connectBeforeDeletion(t, f, session.WaitAlways, &socket{rto: 700 * time.Millisecond})
+			time.Sleep(offset)
+			before := len(f.committed())
+			time.AfterFunc(10*time.Millisecond, func() {
+				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+				f.lag(true)
+			})
+			check(t, "register", func() error { return c.Register("t", "c") }, nil, 700*time.Millisecond)
+			registers := 0
+			for _, command := range f.committed()[before:] {
+				if r, ok := registry.Unwrap(command).(registry.Register); ok && r.Channel == "c" {
+					registers++
+				}
+			}
+			if registers != 1 {
+				t.Errorf("after %v, the channel was registered %d times", offset, registers)
+			}
+		})
+	}
+}
