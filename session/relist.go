@@ -137,7 +137,8 @@ func (l *listing) read(v *store.View) {
 	}
 	l.recreated = slices.DeleteFunc(v.Channels(l.topic), func(channel string) bool {
 		deleted, _ := v.ListingChanges(registry.Name{Topic: l.topic, Channel: channel})
-		return max(deleted, l.deleted) == 0 || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
+		isUndone := max(deleted, l.deleted) != 0 && deleted <= l.relisted // A later deletion stands.
+		return !isUndone || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
 	})
 }
 
