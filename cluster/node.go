@@ -113,11 +113,6 @@ func (n *Node) Open() (err error) {
 // wire creates the parts that need Raft, and returns their background loops.
 func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	cfg, id, leader, timeouts := n.cfg, n.ID(), n.leaderWatch, n.timeouts
-	n.proposer = &proposer{
-		self: n.identity, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, diskLow: cfg.DiskLow,
-		timeouts: timeouts, raft: n.raft, fsm: n.fsm, net: n.net, leader: leader, overdue: &n.availability.writes,
-		stopping: n.ctx.Done(), queue: make(chan *proposal),
-	}
 	n.reader = &reader{
 		metrics: cfg.Metrics, timeouts: timeouts, fsm: n.fsm, leader: leader, availability: n.availability,
 		lifetime: n.ctx,
@@ -125,6 +120,11 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 			self: n.identity, metrics: cfg.Metrics, timeouts: timeouts, raft: n.raft, net: n.net, leader: leader,
 			wake: make(chan struct{}, 1), next: newRound(),
 		},
+	}
+	n.proposer = &proposer{
+		self: n.identity, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, diskLow: cfg.DiskLow,
+		timeouts: timeouts, raft: n.raft, fsm: n.fsm, net: n.net, leader: leader, reader: n.reader,
+		availability: n.availability, stopping: n.ctx.Done(), queue: make(chan *proposal),
 	}
 	n.failover = &failover{
 		id: id, log: n.log, timeouts: timeouts, raft: n.raft, net: n.net, leader: leader, availability: n.availability,

@@ -39,19 +39,20 @@ const (
 // proposer batches this peer's commands and commits them through the leader. On the leader, it
 // also appends the batches that followers forward.
 type proposer struct {
-	self     *identity
-	log      *slog.Logger
-	metrics  *Metrics
-	onFatal  func(error)
-	diskLow  func() bool
-	timeouts *timeouts
-	raft     *replica
-	fsm      *fsm.FSM
-	net      *transport.Network
-	leader   *leaderWatch
-	overdue  *condition // Set while the batch in flight exceeds timeouts.commit.
-	stopping <-chan struct{}
-	queue    chan *proposal
+	self         *identity
+	log          *slog.Logger
+	metrics      *Metrics
+	onFatal      func(error)
+	diskLow      func() bool
+	timeouts     *timeouts
+	raft         *replica
+	fsm          *fsm.FSM
+	net          *transport.Network
+	leader       *leaderWatch
+	reader       *reader
+	availability *availability
+	stopping     <-chan struct{}
+	queue        chan *proposal
 
 	// The watchdog reads these fields.
 	attempts     atomic.Uint64 // Incremented before and after each attempt, so it is odd during one.
@@ -118,7 +119,6 @@ func (p *proposer) run(ctx context.Context) {
 	b := fsm.Batch{Origin: p.self.id, Epoch: p.self.epoch}
 	for proposals := p.collect(ctx); len(proposals) > 0; proposals = p.collect(ctx) {
 		start := time.Now()
-		b.Format, _ = p.fsm.Format()
 		b.Number, b.At = b.Number+1, start.UnixMilli()
 		p.commit(ctx, proposals, &b)
 		if len(proposals) > 1 {
@@ -132,11 +132,14 @@ func (p *proposer) run(ctx context.Context) {
 // applies each batch number only once. For the same reason, the content must not change once an
 // attempt may have reached a log.
 func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Batch) {
-	defer p.overdue.setAfter(p.timeouts.commit, errCommitTimeout)()
+	defer p.availability.writes.setAfter(p.timeouts.commit, errCommitTimeout)()
 	start := time.Now()
 	var data []byte
 	for maybeLogged := false; ; {
 		if !maybeLogged {
+			if p.awaitFormat(ctx) != nil {
+				return // The peer is stopping.
+			}
 			if proposals, data = p.encode(proposals, b); len(proposals) == 0 {
 				return
 			}
@@ -162,6 +165,16 @@ func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Bat
 			"number", b.Number, "commands", len(b.Commands), "code", resp.GetCode(), "err", err)
 		p.leader.sleep(ctx, backoff)
 	}
+}
+
+// awaitFormat catches up with the log if this peer may have missed a rise of the cluster format, because it is starting
+// or was cut off. A batch in an outdated format would lose the conditions that keep late commands from doing harm.
+func (p *proposer) awaitFormat(ctx context.Context) error {
+	if format, _ := p.fsm.Format(); format == fsm.NewestFormat || p.availability.Serving() == nil {
+		return nil
+	}
+	_, err := p.reader.ReadBarrier(ctx)
+	return err
 }
 
 // forward sends a batch to the current leader, which may be this peer.
@@ -238,6 +251,7 @@ func (p *proposer) sessionWeight(nsqd registry.ProducerID) (n int) {
 // encode drops canceled proposals, puts the commands of the others into b, and encodes it. It
 // returns the proposals that remain.
 func (p *proposer) encode(proposals []*proposal, b *fsm.Batch) ([]*proposal, []byte) {
+	b.Format, _ = p.fsm.Format()
 	b.Commands = nil
 	proposals = slices.DeleteFunc(proposals, func(one *proposal) bool {
 		if one.ctx.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
@@ -78,5 +79,37 @@ func TestForwardedBatches(t *testing.T) {
 		if topics, _ := p.topics(); len(topics) != 0 {
 			t.Errorf("%s has %v", p.cfg.Name, topics)
 		}
+	}
+}
+
+// A peer without a snapshot starts in the first format, in which commands have no conditions. It learns of the leader
+// before it has replayed the log.
+func TestStartingPeerKeepsTheConditionsOfItsCommands(t *testing.T) {
+	t.Parallel()
+	noSnapshots := func(cfg *cluster.Config) { cfg.Snapshots.Interval = time.Hour }
+	restart := func(p *testPeer) *testPeer {
+		p.stop()
+		p.start()
+		return p
+	}
+	join := func(p *testPeer) *testPeer {
+		return startPeer(p.t, "new", func(cfg *cluster.Config) { cfg.Join = []string{p.GossipAddr()} })
+	}
+	for name, start := range map[string]func(*testPeer) *testPeer{"restarted leader": restart, "new follower": join} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			first := startCluster(t, 1, noSnapshots)[0]
+			first.waitFormat()
+			_, before := first.propose(registry.CreateTopic{Topic: "deleted"})
+			first.propose(registry.DeleteTopic{Topic: "deleted"}, registry.CreateTopic{Topic: "created"})
+
+			p := start(first)
+			results, _ := p.propose(
+				registry.UnlessDeleted{Command: registry.CreateTopic{Topic: "deleted"}, After: before},
+				registry.UnlessChanged{Command: registry.DeleteTopic{Topic: "created"}, After: before})
+			if topics, _ := p.topics(); !slices.Equal(topics, []string{"created"}) {
+				t.Errorf("late commands had the results %v, and left the topics %v", results, topics)
+			}
+		})
 	}
 }
