@@ -77,7 +77,7 @@ func withCondition(command registry.Command, after uint64, weak bool) registry.C
 	return command
 }
 
-// proposeOnce waits for the results even if the client leaves, so that a timeout always means a lack of quorum.
+// proposeOnce waits for the results even if the client leaves, so that only a timeout ends the wait.
 func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]registry.Result, uint64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wr.timeout)
 	defer cancel()
@@ -85,14 +85,24 @@ func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]r
 	for i, command := range commands {
 		asked[i] = withClientAddress(r, command)
 	}
-	return wr.node.Propose(ctx, asked...)
+	results, index, err := wr.node.Propose(ctx, asked...)
+	return results, index, wr.explainTimeout(ctx, err)
 }
 
 // awaitApplied waits until this peer's state covers a committed index.
 func (wr *writer) awaitApplied(index uint64) error {
 	ctx, cancel := context.WithTimeout(context.Background(), wr.timeout)
 	defer cancel()
-	return wr.node.WaitApplied(ctx, index)
+	return wr.explainTimeout(ctx, wr.node.WaitApplied(ctx, index))
+}
+
+// explainTimeout returns ErrNotReady if a call has timed out while this peer was still catching up with its leader,
+// because that does not mean that the quorum is lost. Otherwise it returns err.
+func (wr *writer) explainTimeout(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil && wr.node.Ready() != nil && wr.node.Leader() != "" {
+		return cluster.ErrNotReady
+	}
+	return err
 }
 
 // awaitFormat catches up with the cluster, and fails unless it has reached a format. Formats never go back.

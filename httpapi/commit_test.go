@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
@@ -210,6 +211,53 @@ func TestOtherClientsCannotStarveADelete(t *testing.T) {
 			}
 			if a := p.do("GET /lookup?topic=t"); !contains(a.body, tt.lookup) {
 				t.Errorf("lookup: %s, want %s", a.body, tt.lookup)
+			}
+		})
+	}
+}
+
+// laggingNode is a peer that applies nothing. With forwards, its proposals are committed all the same.
+type laggingNode struct {
+	*fakeNode
+	ready    error
+	leader   string
+	forwards bool
+}
+
+func (n laggingNode) Ready() error   { return n.ready }
+func (n laggingNode) Leader() string { return n.leader }
+
+func (n laggingNode) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	if n.forwards {
+		return n.fakeNode.Propose(ctx, commands...)
+	}
+	<-ctx.Done()
+	return nil, 0, cluster.ErrNoQuorum
+}
+
+func (n laggingNode) WaitApplied(ctx context.Context, _ uint64) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestCatchingUpIsNoLackOfQuorum(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		node laggingNode
+		want string
+	}{
+		"before the commit": {laggingNode{ready: cluster.ErrNotReady, leader: "b"}, api.CodeNotReady},
+		"after a refusal":   {laggingNode{ready: cluster.ErrNotReady, leader: "b", forwards: true}, api.CodeNotReady},
+		"without a leader":  {laggingNode{ready: cluster.ErrNotReady}, api.CodeNoQuorum},
+		"after the start":   {laggingNode{leader: "b"}, api.CodeNoQuorum},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := serveOne(t, func(c *httpapi.Config) {
+				tt.node.fakeNode = c.Cluster.(*fakeNode)
+				c.Cluster, c.Limits().QuorumTimeout = tt.node, 10*time.Millisecond
+			})
+			if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 503 || !contains(a.body, tt.want) {
+				t.Errorf("got %d %s, want %s", a.status, a.body, tt.want)
 			}
 		})
 	}

@@ -66,6 +66,8 @@ type registryReader interface {
 }
 
 type registryWriter interface {
+	Leader() string
+	Ready() error
 	// Propose returns once the leader has applied the commands. After an error, they are applied at most once.
 	Propose(ctx context.Context, cmds ...registry.Command) ([]registry.Result, uint64, error)
 	WaitApplied(ctx context.Context, index uint64) error
