@@ -188,6 +188,16 @@ func TestRelistDoesNotUndoALaterDeletionOfAChannel(t *testing.T) {
 	})
 }
 
+// The channel is deleted and created again before the peer notices the relisting.
+func TestRelistDoesNotRegisterAChannelThatWasReplacedSince(t *testing.T) {
+	runRelist(t, func(s relistScene) {
+		s.f.commit(registry.RelistTopic{Topic: "t"})
+		s.commit(registry.DeleteChannel{Topic: "t", Channel: "c"}, registry.CreateChannel{Topic: "t", Channel: "c"})
+		s.ping()
+		s.wantHeld(name{"t", ""}, name{"u", ""})
+	})
+}
+
 func TestRelistRegistersOnlyTheDeletedChannelsThatExistAgain(t *testing.T) {
 	runRelist(t, func(s relistScene) {
 		accept(s.t, s.c, name{"t", "unwanted"})
