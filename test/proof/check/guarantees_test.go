@@ -101,6 +101,37 @@ func TestAcceptedChangesTakeEffectInOrder(t *testing.T) {
 	}
 }
 
+// Before sessionFormat, a new session adopts what another peer still holds, even if the nsqd has just withdrawn it.
+func TestAdoptionExcusesOnlyAnUnregisterThatTookEffect(t *testing.T) {
+	withdraw := func(t *tale, s *history.Session) { t.say(s, history.Unregister, "t", 0) }
+	commit := func(t *tale, _ *history.Session) { t.logUnregister("t") }
+	reopen := func(t *tale, _ *history.Session) {
+		t.connect("s3", registry.SessionID{Node: peerA, Epoch: 1, Seq: 2})
+		t.look("t")
+	}
+	type steps []func(*tale, *history.Session)
+	for name, c := range map[string]struct {
+		steps steps
+		want  string
+	}{
+		"adopted afterwards":  {steps{withdraw, commit, reopen}, ""},
+		"lost":                {steps{withdraw, reopen}, "it is not in effect"},
+		"lost after adoption": {steps{withdraw, commit, reopen, withdraw}, "it is not in effect"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			judgeTale(t, func(t *tale) {
+				s := t.start()
+				t.connect("s2", sessionB)
+				for _, step := range c.steps {
+					step(t, s)
+				}
+				t.stayHealthy()
+				s.Alive, s.End = false, t.now
+			}, c.want)
+		})
+	}
+}
+
 func TestOnlyAnNSQDGetsAccepted(t *testing.T) {
 	judgeTale(t, func(t *tale) {
 		s := t.startNSQD()

@@ -101,7 +101,7 @@ func (d *deadlines) lost(c *connection, from, to uint64) bool {
 
 // judgeQueued checks that changes without an OK take effect in time and in order. Once a change is due, the registry
 // must agree with it, unless the client has sent another one for the name or has left, or an operator has deleted the
-// name.
+// name. A withdrawn name that a new session has adopted since is left to the sweep, which stayed checks.
 func (v *Verdict) judgeQueued(l *Log, d *causes) {
 	for _, s := range d.cs.byLabel {
 		for _, ops := range s.topics {
@@ -118,7 +118,8 @@ func (v *Verdict) judgeQueued(l *Log, d *causes) {
 					!registers && d.cs.shared(s, name, due) {
 					continue
 				}
-				if v.Queued++; !d.held.was(place{s.holder(), name}, registers, due, due) {
+				at := place{s.holder(), name}
+				if v.Queued++; !d.held.was(at, registers, due, due) && !d.held.adopted(at, d.cs.floors[op], due) {
 					v.violation("%s: it is not in effect at index %d, by which it was due", describe(op), due)
 				}
 			}

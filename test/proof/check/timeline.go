@@ -22,6 +22,8 @@ type place struct {
 type turn struct {
 	index uint64
 	held  bool
+	// adopted is set if a new session has taken the name from another peer, as it does before sessionFormat.
+	adopted bool
 }
 
 func newTimeline() *timeline {
@@ -75,7 +77,8 @@ func (t *timeline) note(r *reference.Registry, c Command) {
 		if len(turns) == 0 {
 			t.topics[at.name.Topic] = append(t.topics[at.name.Topic], at)
 		}
-		t.turns[at] = append(turns, turn{c.Index, held})
+		_, opens := c.Command.(registry.OpenSession)
+		t.turns[at] = append(turns, turn{c.Index, held, held && opens})
 	}
 }
 
@@ -84,6 +87,16 @@ func (t *timeline) lost(r *reference.Registry, h reference.Holder) bool {
 	for at, turns := range t.turns {
 		if at.holder == h && turns[len(turns)-1].held && !r.Names[at.name][h] {
 			return true
+		}
+	}
+	return false
+}
+
+// adopted reports whether a name is held at an index only because a session has adopted it after an earlier index.
+func (t *timeline) adopted(at place, after, index uint64) bool {
+	for _, turn := range slices.Backward(t.turns[at]) {
+		if turn.index <= index {
+			return turn.adopted && turn.index > after
 		}
 	}
 	return false
