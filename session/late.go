@@ -37,10 +37,12 @@ func (c *Connection) mayPredateDeletion(v *store.View, name registry.Name) bool 
 	return v.DeletedAfter(name, c.aliveIndex)
 }
 
-// confirmAlive reports whether the client still has the socket open, and has acknowledged all responses. That takes at
-// least a retransmission timeout. It returns false if timeout fires first.
+// confirmAlive reports whether the client still has the socket open. It must have acknowledged all responses, or one
+// that was written after the call, because a busy client always has one in flight. That takes at least a retransmission
+// timeout. It returns false if timeout fires first.
 func (c *Connection) confirmAlive(timeout <-chan time.Time) bool {
-	for state := c.socket(); !state.Closed; {
+	first := c.socket()
+	for state := first; !state.Closed; {
 		select {
 		case <-time.After(state.RTO):
 		case <-timeout:
@@ -48,7 +50,7 @@ func (c *Connection) confirmAlive(timeout <-chan time.Time) bool {
 		case <-c.m.ctx.Done():
 			return false
 		}
-		if state = c.socket(); !state.Closed && !state.Unacknowledged {
+		if state = c.socket(); !state.Closed && (!state.Unacknowledged || state.BytesAcked > first.BytesWritten) {
 			return true
 		}
 	}

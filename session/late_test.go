@@ -15,10 +15,14 @@ import (
 type socket struct {
 	rto                    time.Duration
 	closed, unacknowledged atomic.Bool
+	written, acked         atomic.Uint64
 }
 
 func (s *socket) state() tcp.State {
-	return tcp.State{Closed: s.closed.Load(), Unacknowledged: s.unacknowledged.Load(), RTO: s.rto}
+	return tcp.State{
+		Closed: s.closed.Load(), Unacknowledged: s.unacknowledged.Load(), RTO: s.rto,
+		BytesWritten: s.written.Load(), BytesAcked: s.acked.Load(),
+	}
 }
 
 // connectBeforeDeletion opens a connection, and then deletes channel c of topic t through another peer.
@@ -92,6 +96,25 @@ func TestRegisterWaitsUntilItsResponseIsAcknowledged(t *testing.T) {
 		time.Sleep(2 * s.rto)
 		wantChannels(t, f, m, "c")
 	})
+}
+
+// A busy client always has a response in flight. Only the acknowledgement of a recent one shows that it is alive.
+func TestBusyClientRegistersADeletedNameAgain(t *testing.T) {
+	const earlier = 100 // These bytes were written before the REGISTER arrived.
+	for acked, want := range map[uint64][]string{earlier: nil, earlier + 1: {"c"}} {
+		run(t, func(t *testing.T, f *fake) {
+			s := &socket{rto: 200 * time.Millisecond}
+			m, c := connectBeforeDeletion(t, f, session.WaitAuto, s)
+			s.unacknowledged.Store(true)
+			s.written.Store(earlier)
+			accept(t, c, name{"t", "c"})
+			time.Sleep(s.rto / 2)
+			s.written.Store(2 * earlier)
+			s.acked.Store(acked)
+			time.Sleep(s.rto)
+			wantChannels(t, f, m, want...)
+		})
+	}
 }
 
 // A client that does not wait for responses has left several commands behind.

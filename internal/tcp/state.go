@@ -15,6 +15,9 @@ type State struct {
 	Closed bool
 	// Unacknowledged is set while the other side has not acknowledged all data that was sent.
 	Unacknowledged bool
+	// BytesWritten counts what this side has written, and BytesAcked what the other side has acknowledged of that.
+	// BytesWritten can be too high while acknowledgements arrive.
+	BytesWritten, BytesAcked uint64
 	// RTO is the retransmission timeout, which exceeds a round trip.
 	RTO time.Duration
 }

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"math"
 	"net"
 	"time"
 
@@ -12,10 +13,17 @@ func readState(conn *net.TCPConn) State {
 	raw, err := conn.SyscallConn()
 	if err == nil {
 		err = raw.Control(func(fd uintptr) {
+			// The queue is read first, so that bytes that are acknowledged between the two calls are not missed.
+			queued, err := unix.IoctlGetUint32(int(fd), unix.SIOCOUTQ)
+			if err != nil {
+				queued = math.MaxUint32
+			}
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 				state = State{
 					Closed:         info.State != unix.BPF_TCP_ESTABLISHED, // Package unix has only the BPF name.
 					Unacknowledged: info.Unacked > 0,
+					BytesWritten:   info.Bytes_acked + uint64(queued),
+					BytesAcked:     info.Bytes_acked,
 					RTO:            time.Duration(info.Rto) * time.Microsecond,
 				}
 			}

@@ -2,6 +2,8 @@ package tcp_test
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"testing"
 
@@ -9,25 +11,60 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-func TestStateShowsACloseBehindUnreadData(t *testing.T) {
+func socketPair(t *testing.T) (client, server net.Conn) {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = listener.Close() }()
-	client, err := net.Dial("tcp", listener.Addr().String())
+	client, err = net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, err := listener.Accept()
+	t.Cleanup(func() { _ = client.Close() })
+	server, err = listener.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = server.Close() }()
+	t.Cleanup(func() { _ = server.Close() })
+	return client, server
+}
+
+func TestStateCountsWrittenAndAcknowledgedBytes(t *testing.T) {
+	client, server := socketPair(t)
+	if err := client.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
+		t.Fatal(err)
+	}
+	const size = 1 << 20 // This exceeds the client's buffer, so some of it stays queued until the client reads.
+	written := make(chan error, 1)
+	go func() {
+		_, err := server.Write(make([]byte, size))
+		written <- err
+	}()
+	await := func(holds func(tcp.State) bool) {
+		t.Helper()
+		testutil.Eventually(t, func() error {
+			if state := tcp.StateOf(server); !holds(state) {
+				return fmt.Errorf("the state is %+v", state)
+			}
+			return nil
+		})
+	}
+	await(func(s tcp.State) bool { return s.BytesWritten > s.BytesAcked })
+	_, err := io.CopyN(io.Discard, client, size)
+	if err := errors.Join(err, <-written); err != nil {
+		t.Fatal(err)
+	}
+	await(func(s tcp.State) bool { return s.BytesWritten == size && s.BytesAcked == size })
+}
+
+func TestStateShowsACloseBehindUnreadData(t *testing.T) {
+	client, server := socketPair(t)
 	if state := tcp.StateOf(server); state.Closed || state.Unacknowledged || state.RTO <= 0 {
 		t.Errorf("a new connection has the state %+v", state)
 	}
-	_, err = client.Write([]byte("REGISTER t\n"))
+	_, err := client.Write([]byte("REGISTER t\n"))
 	if err := errors.Join(err, client.Close()); err != nil {
 		t.Fatal(err)
 	}
