@@ -105,6 +105,12 @@ func TestDeleteOfAPendingChannel(t *testing.T) {
 	}
 	judgeStories(t, map[string]deletionStory{
 		"unknown": {func(t *tale, _ *history.Session) { t.respond(deleteC, history.NotFound, probe, probe) }, ""},
+		"unknown, deleted by two requests that share an entry": {func(t *tale, _ *history.Session) {
+			t.respond(deleteC, history.NotFound, probe, probe)
+			t.l.Commands = append(t.l.Commands, Command{Index: t.l.Last, Term: 1, Origin: peerA, Command: unlisted})
+			t.now -= 3 * ms
+			t.respond(deleteC, history.NotFound, unlisted)
+		}, ""},
 		"unknown, proposed three times": {func(t *tale, _ *history.Session) {
 			t.respond(deleteC, history.NotFound, probe, probe, probe)
 		}, "not so often"},

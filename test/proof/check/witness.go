@@ -257,21 +257,28 @@ func (l *Log) does(s *connection, op *history.Op) *Command {
 // judgeWrite wants the entry at the index to hold the command, once for each answer. floor is the highest index that
 // was answered before the call.
 func (v *Verdict) judgeWrite(op *history.Op, l *Log, floor uint64) {
-	list, other := l.at(op.Index), -1
+	list, probe, other := l.at(op.Index), -1, -1
 	for i, c := range list {
 		explains := (c.Refused != nil) == (op.Outcome == history.NotFound)
 		if weak, spares := c.Command.(registry.UnlessCreated); spares {
 			// A request may spare only a name that was created after its call, because it can then have come first.
 			explains = op.Outcome == history.OK && weak.After >= floor
 		}
+		_, deletesChannel := c.Command.(registry.DeleteChannel)
 		switch {
 		case c.answers != nil || c.request() != commandOf(op) || c.Origin.Name() != op.Peer:
+		case explains && deletesChannel && c.Refused != nil:
+			probe = i // This may be the first command of another request, so a DeletePendingChannel takes precedence.
 		case explains:
 			list[i].answers = op
 			return
 		default:
 			other = i
 		}
+	}
+	if probe >= 0 {
+		list[probe].answers = op
+		return
 	}
 	if other >= 0 {
 		v.violation("%s: but there its command gives: %v", describe(op), list[other].Refused)
