@@ -55,7 +55,7 @@ func (s *session) retryDeferredLocked(limit int) {
 		if limit--; limit < 0 {
 			return
 		}
-		if slices.ContainsFunc(s.connections, func(c *Connection) bool { return c.overriding == name }) {
+		if s.isRetryingLocked(name) {
 			continue
 		}
 		keeps := func(c *Connection) bool { return c.keepsLocked(name, d.since) }
@@ -64,6 +64,20 @@ func (s *session) retryDeferredLocked(limit int) {
 		}
 		s.queueOnceLocked(name, d.change)
 	}
+}
+
+// isRetryingLocked reports whether a name is in flight, or will be queued once its client is confirmed to be alive.
+// A second retry would remain after the first one is committed, and could undo a later deletion.
+func (s *session) isRetryingLocked(name registry.Name) bool {
+	if s.inFlight != nil {
+		if _, found := s.inFlight.changes[name]; found {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.connections, func(c *Connection) bool {
+		_, isSuspect := c.suspects[name]
+		return isSuspect || c.overriding == name
+	})
 }
 
 // keepsLocked reports whether nsqd has shown that it keeps a name whose deletion this peer noticed at a time.

@@ -97,6 +97,29 @@ func TestSecondDeletionRestartsTheWait(t *testing.T) {
 	})
 }
 
+// The retry of a refused REGISTER waits for a read barrier during several checks. Once it is committed, no second retry
+// may be left that would undo the next deletion.
+func TestSlowRetryDoesNotUndoALaterDeletion(t *testing.T) {
+	create, remove := registry.CreateChannel{Topic: "t", Channel: "c"}, registry.DeleteChannel{Topic: "t", Channel: "c"}
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		time.Sleep(10500 * time.Millisecond)
+		accept(t, c, name{"t", "c"})
+		f.commit(create, remove)
+		time.Sleep(time.Second)
+		f.be(func() { f.deaf = true })
+		time.Sleep(3 * time.Second)
+		f.commit(create)
+		f.be(func() { f.deaf, f.mute = false, true })
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})
+		f.commit(remove)
+		f.deliver()
+		pingFor(c, time.Minute)
+		wantChannels(t, f, m)
+	})
+}
+
 // Only a REGISTER that still waits for its response is concurrent with a deletion. An UNREGISTER in its batch is not.
 func TestWaitingUnregisterDoesNotUndoADeletion(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {

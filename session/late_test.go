@@ -179,21 +179,38 @@ func TestWaitingRegisterIsProposedOnce(t *testing.T) {
 		run(t, func(t *testing.T, f *fake) {
 			_, c := connectBeforeDeletion(t, f, session.WaitAlways, &socket{rto: 700 * time.Millisecond})
 			time.Sleep(offset)
-			before := len(f.committed())
 			time.AfterFunc(10*time.Millisecond, func() {
 				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
 				f.lag(true)
 			})
 			check(t, "register", func() error { return c.Register("t", "c") }, nil, 700*time.Millisecond)
-			registers := 0
-			for _, command := range f.committed()[before:] {
-				if r, ok := registry.Unwrap(command).(registry.Register); ok && r.Channel == "c" {
-					registers++
-				}
-			}
-			if registers != 1 {
-				t.Errorf("after %v, the channel was registered %d times", offset, registers)
-			}
+			wantRegisteredOnce(t, f)
 		})
+	}
+}
+
+// The client is too far away to get its OK, so its REGISTER is confirmed in the background.
+func TestSuspectRegisterIsProposedOnce(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		_, c := connectBeforeDeletion(t, f, session.WaitAlways, &socket{rto: 2 * time.Second})
+		check(t, "register", func() error { return c.Register("t", "c") }, session.ErrUnavailable, 800*time.Millisecond)
+		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+		f.lag(true)
+		time.Sleep(3 * time.Second)
+		wantRegisteredOnce(t, f)
+	})
+}
+
+// wantRegisteredOnce checks that the log has exactly one Register of channel c.
+func wantRegisteredOnce(t *testing.T, f *fake) {
+	t.Helper()
+	registers := 0
+	for _, command := range f.committed() {
+		if r, ok := command.(registry.Register); ok && r.Channel == "c" {
+			registers++
+		}
+	}
+	if registers != 1 {
+		t.Errorf("the channel was registered %d times", registers)
 	}
 }
