@@ -133,6 +133,18 @@ func (s *session) withdrawalLocked(name registry.Name) change {
 	return change{unregistered: true}
 }
 
+// settleTransientLocked notes that the REGISTER that arrived at log index after is committed, so that an UNREGISTER in
+// the next batch does not repeat it.
+func (s *session) settleTransientLocked(name registry.Name, after uint64) {
+	if s.next == nil {
+		return
+	}
+	if ch := s.next.changes[name]; ch.transient && ch.after <= after {
+		ch.transient = false
+		s.next.changes[name] = ch
+	}
+}
+
 // isTransientLocked reports whether the session is about to propose a channel's REGISTER together with its UNREGISTER.
 func (s *session) isTransientLocked(name registry.Name) bool {
 	return s.presence != lost &&

@@ -171,6 +171,7 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	for _, name := range p.registers {
 		if _, again := retry[name]; !again {
 			s.m.pending.settle(name, b.changes[name].after, p.index)
+			s.settleTransientLocked(name, b.changes[name].after)
 		}
 	}
 	s.setChangesLocked(b, retry)

@@ -300,3 +300,23 @@ func TestCommittedNameIsNotCreatedAgain(t *testing.T) {
 		}
 	})
 }
+
+// nsqd deletes a channel while its REGISTER is in flight, and the peer is slow to apply its own commands.
+func TestWithdrawalDoesNotRepeatACommittedRegister(t *testing.T) {
+	for withdrawn, held := range map[name][]name{{"t", "c"}: {{"t", ""}}, {"e#ephemeral", ""}: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeInFormat(t, store.RepairFormat)
+			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+			time.Sleep(10 * time.Second)
+			f.be(func() { f.slow, f.lagging = true, true })
+			accept(t, c, name{withdrawn.topic, "c"})
+			time.Sleep(100 * time.Millisecond)
+			unregister := func() error { return c.Unregister(withdrawn.topic, withdrawn.channel) }
+			check(t, "unregister", unregister, session.ErrAccepted, 0)
+			f.be(func() { f.slow = false })
+			time.Sleep(time.Second)
+			wantRegisteredOnce(t, f)
+			wantHeld(t, f, c.Producer(), held...)
+		})
+	}
+}
