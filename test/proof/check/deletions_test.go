@@ -121,6 +121,13 @@ func TestDeleteOfAPendingChannel(t *testing.T) {
 		"unknown, but deleted": {func(t *tale, _ *history.Session) {
 			t.respond(deleteC, history.OK, probe, listed)
 		}, "no peer can have listed"},
+		"existing, deleted by a request that timed out and shares the entry": {func(t *tale, _ *history.Session) {
+			t.write(createC)
+			t.respond(deleteC, history.Unknown, probe)
+			t.h.Ops[len(t.h.Ops)-1].Return = history.Forever
+			t.l.Commands = append(t.l.Commands, Command{Index: t.l.Last, Term: 1, Origin: peerA, Command: probe})
+			t.respond(deleteC, history.NotFound)
+		}, ""},
 		"existing, deleted twice": {func(t *tale, _ *history.Session) {
 			t.write(createC)
 			t.respond(deleteC, history.NotFound, probe, probe)

@@ -309,10 +309,12 @@ type asked struct {
 	producer      registry.ProducerID // of a change over V1
 	peer          string
 	channel, node string
+	notFound      bool // notFound tells apart two deletes of a channel in one entry.
 }
 
 func (p *partition) askedOf(op *history.Op) asked {
 	as := asked{index: op.Index, kind: actionKinds[op.Kind], peer: op.Peer, channel: op.Channel, node: op.Node}
+	as.notFound = op.Outcome == history.NotFound
 	if op.Session != 0 {
 		as.producer = p.connectionOf(op).Producer
 	}
@@ -366,7 +368,9 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 	write := func(kind actionKind, topic, channel, node string) (*action, asked, bool) {
 		a := &action{kind: kind, channel: p.channelOf(registry.Name{Topic: topic, Channel: channel}), producers: p.numbers.nodes[node], topic: p.topic}
 		a.vacuous, a.drops = c.vacuous, c.drops != ""
-		return a, asked{index: c.Index, kind: kind, peer: c.Origin.Name(), channel: channel, node: node}, topic == p.topic.name
+		as := asked{index: c.Index, kind: kind, peer: c.Origin.Name(), channel: channel, node: node}
+		as.notFound = errors.Is(c.Refused, registry.ErrChannelNotFound)
+		return a, as, topic == p.topic.name
 	}
 	switch m := c.plain().(type) {
 	case registry.RaiseFormat:
