@@ -1,6 +1,8 @@
 package target
 
 import (
+	"os"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -17,15 +19,19 @@ func TestMetricValue(t *testing.T) {
 	}
 }
 
-func TestUsageOf(t *testing.T) {
-	const stat = "42 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 150 50 13 14 15 16\n"
-	if got, err := usageOf(stat); err != nil || got != 2*time.Second {
-		t.Errorf("%v %v, want 2s", got, err)
+func TestCPUTime(t *testing.T) {
+	before := cpuTime(os.Getpid())
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
 	}
-	for _, bad := range []string{"", "42 (a) S 1 2", "42 (a) S 1 2 3 4 5 6 7 8 9 10 x 50"} {
-		if got, err := usageOf(bad); err == nil {
-			t.Errorf("%q: %v, want an error", bad, got)
-		}
+	after := cpuTime(os.Getpid())
+	want := time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	if want < before-time.Millisecond || want > after+time.Millisecond {
+		t.Errorf("got %v and %v, but getrusage reported %v in between", before, after, want)
+	}
+	if got := cpuTime(0); got != 0 {
+		t.Errorf("got %v without a process, want 0", got)
 	}
 }
 

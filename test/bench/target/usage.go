@@ -10,41 +10,21 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// clockTick is the unit of /proc/PID/stat; Linux has had no other for user space.
-const clockTick = time.Second / 100
+// Usage returns the processor time that the process has used, 0 if it is gone. It reads the CPU clock of the process,
+// which counts nanoseconds, whereas /proc counts ticks of 10 ms.
+func (n *Node) Usage() time.Duration { return cpuTime(n.PID()) }
 
-// Usage returns the processor time that the process has used, 0 if it is gone.
-func (n *Node) Usage() time.Duration {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
-	if err != nil {
+func cpuTime(pid int) time.Duration {
+	clock := int32(^pid<<3 | 2) // This is what clock_getcpuclockid(3) returns on Linux.
+	var used unix.Timespec
+	if pid <= 0 || unix.ClockGettime(clock, &used) != nil {
 		return 0
 	}
-	used, err := usageOf(string(text))
-	if err != nil {
-		return 0
-	}
-	return used
-}
-
-// usageOf reads user and system time out of /proc/PID/stat: fields 14 and 15,
-// counted after the name, which may hold anything.
-func usageOf(stat string) (time.Duration, error) {
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
-	const user, system = 11, 12
-	if len(fields) <= system {
-		return 0, errors.New("/proc/PID/stat is too short")
-	}
-	var ticks int64
-	for _, f := range []string{fields[user], fields[system]} {
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return 0, err
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * clockTick, nil
+	return time.Duration(used.Nano())
 }
 
 // Memory returns bytes of /proc/PID/status: VmRSS is all that is resident,
