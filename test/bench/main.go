@@ -94,7 +94,7 @@ func parse(args []string) (options, []string, error) {
 	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")
 	fs.IntVar(&o.busyLoops, "busy-loops", 4*runtime.NumCPU(), "`number` of busy loops in the part stability")
 	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
-		"`regexp` that selects scenarios of the parts startup, delivery, availability and stability")
+		"`regexp` that selects scenarios of the parts fleet, startup, delivery, availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
 		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE writes a run into docs/performance.md.")
@@ -139,11 +139,12 @@ func sizes(o options) report.Sizes {
 		Few: 56, Many: 55_556, HugeProducers: 999, // 1,008 and 1,000,008 registrations
 		StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
 		ReturnMany: 10_000, IdleSessions: 10_000, Failovers: o.failovers, IsolatedWrites: 300,
-		Consumers: o.consumers, NSQDs: o.nsqds, IdleNSQDs: 2000,
+		Consumers: o.consumers, NSQDs: o.nsqds, IdleNSQDs: 2000, FleetNSQDs: [3]int{20, 200, 2000},
 	}
 	if o.quick {
 		s.Large, s.Many, s.HugeProducers = 50, 500, 99
 		s.StormProducers, s.StormTopics, s.IdleSessions, s.IsolatedWrites = 50, 10, 200, 10
+		s.FleetNSQDs = [3]int{5, 20, 50}
 		s.Failovers = min(s.Failovers, 2)
 		s.ReturnTopics, s.ReturnMany, s.Consumers, s.NSQDs, s.IdleNSQDs = 20, 100, 200, 50, 50
 	}

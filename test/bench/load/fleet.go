@@ -24,6 +24,22 @@ func (f *Fleet) run(ctx context.Context, requests *atomic.Int64) Result {
 	return sum(tallies, time.Since(start))
 }
 
+// topic returns the n-th topic of nsqd i.
+func (f *Fleet) topic(i, n int) string {
+	if f.Groups == 0 {
+		return sharedTopic(i, n, fleetSharedTopics)
+	}
+	return Topic(i%f.Groups*f.Topics + n)
+}
+
+// Hosts returns the sorted host names of the nsqds that have a topic. The fleet must have groups.
+func (f *Fleet) Hosts(topic int) (hosts []string) {
+	for i := topic / f.Topics; i < f.NSQDs; i += f.Groups {
+		hosts = append(hosts, ProducerHost("fleet", i))
+	}
+	return hosts
+}
+
 // startNSQD serves /info and greets the servers in turn. Unlike nsqd it does not give up after a second, because the
 // result would then show only nsqd's retry interval. It counts such responses as retries.
 func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic.Int64) error {
@@ -61,7 +77,7 @@ func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic
 		}
 		for n := range f.Topics {
 			// nsqd does not read the response, so ACCEPTED and E_UNAVAILABLE are as good as OK.
-			err := timed(func() error { return s.Register(sharedTopic(i, n, fleetSharedTopics), Channel(0)) })
+			err := timed(func() error { return s.Register(f.topic(i, n), Channel(0)) })
 			if errors.Is(err, errAccepted) {
 				t.accepted++
 			} else if err != nil && !errors.Is(err, ErrNotOK) {

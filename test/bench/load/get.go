@@ -76,6 +76,9 @@ func (g *getter) ask(topic []byte) error {
 	if status := g.response.StatusCode(); status != fasthttp.StatusOK {
 		return fmt.Errorf("GET %s: status %d: %.100s", g.target, status, body)
 	}
+	if g.job.Length != 0 && len(body) != g.job.Length {
+		return fmt.Errorf("GET %s: %d bytes, want %d", g.target, len(body), g.job.Length)
+	}
 	if g.job.Want == 0 {
 		return nil
 	}

@@ -32,6 +32,8 @@ type Get struct {
 	// Want is how often Contains must be in an answer; 0 looks at the status alone.
 	Contains string
 	Want     int
+	// Length is the size in bytes that every body must have, if it is not 0. Unlike Want, it costs nothing per byte.
+	Length int
 	// Once asks for each topic once, whatever the Window.
 	Once bool
 }
@@ -125,6 +127,9 @@ type Fleet struct {
 	Addresses []string
 	NSQDs     int
 	Topics    int // Of each nsqd, with one channel each.
+	// Groups, if it is not 0, divides the nsqds into groups. All nsqds of a group have the same topics of the data set
+	// (see Topic), which no other group has.
+	Groups int
 }
 
 // Result is what came of a job.

@@ -92,6 +92,14 @@ func (s *Session) Register(topic, channel string) error {
 	return s.okLocked()
 }
 
+// Unregister withdraws a topic with its channels, and returns nil when the response is OK.
+func (s *Session) Unregister(topic string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.out = fmt.Appendf(s.out[:0], "UNREGISTER %s\n", topic)
+	return s.okLocked()
+}
+
 // Ping tells that the nsqd is alive.
 func (s *Session) Ping() error {
 	s.mu.Lock()

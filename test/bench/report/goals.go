@@ -54,6 +54,21 @@ func ReturnWorkload(topics, channels int) string {
 	return fmt.Sprintf("an nsqd with %s of %s restarts", count(topics, "topic"), count(channels, "channel"))
 }
 
+// Condition is what happens to the registry during the lookups of a FleetWorkload.
+type Condition string
+
+// The conditions of a FleetWorkload.
+const (
+	Quiet  Condition = "quiet"
+	Writes Condition = "unrelated writes"
+	Misses Condition = "cache misses"
+)
+
+// FleetWorkload names lookups of topics that have the given number of nsqds each.
+func FleetWorkload(nsqds int, c Condition) string {
+	return fmt.Sprintf("fleet lookup, %s, %s", NSQDsText(nsqds), c)
+}
+
 // Workloads of one kind only.
 const (
 	Storm      = "reconnect storm"
@@ -238,6 +253,15 @@ func goals(s Sizes) []Goal {
 	ratio(nodes, nodes, Rate, Lookupd+Leader, NSQ, atLeast, 20)
 	ratio(nodes, nodes, Rate, Lookupd+Follower, NSQ, atLeast, 20)
 	ratio(topics, topics, Rate, Lookupd+Leader, NSQ, reported, 0)
+
+	for i, limit := range []float64{0.9, 1.4, 2} {
+		quiet, writes := FleetWorkload(s.FleetNSQDs[i], Quiet), FleetWorkload(s.FleetNSQDs[i], Writes)
+		ratio(quiet, quiet, Rate, Lookupd+Follower, NSQ, reported, 0)
+		ratio(writes, writes, Rate, Lookupd+Follower, NSQ, atLeast, limit)
+		ratio(writes, writes, Rate, Lookupd+Follower, Baseline+Follower, atLeast, 1-noise)
+	}
+	misses := FleetWorkload(s.FleetNSQDs[1], Misses)
+	ratio(misses+", CPU", misses, CPU, Lookupd+Follower, NSQ, atMost, 1)
 
 	one, many, most := RegisterWorkload(1), RegisterWorkload(64), RegisterWorkload(256)
 	ratio(many, many, Rate, Lookupd, Etcd, atLeast, 1)

@@ -92,7 +92,7 @@ func TestFailedOperationsSpoilAGoal(t *testing.T) {
 func TestGoalsAreEachOnce(t *testing.T) {
 	seen := map[string]bool{}
 	for _, g := range goals(Sizes{
-		NSQDs: 5000,
+		NSQDs: 5000, FleetNSQDs: [3]int{20, 200, 2000},
 		Small: 10, Large: 10_000, Channels: 5, Holders: 3, Few: 56, Many: 55_556,
 	}) {
 		if seen[g.Name] || g.Of == g.Over {

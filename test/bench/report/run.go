@@ -31,6 +31,7 @@ const (
 	Requests      = "requests to nsqds"
 	StartRequests = "requests to nsqds at their start"
 	BytesWritten  = "bytes written to disk"
+	WriteRate     = "writes per second"
 	Longest       = "longest, ms"
 )
 
@@ -79,7 +80,8 @@ type Sizes struct {
 	IdleSessions      int
 	Failovers         int
 	IsolatedWrites    int
-	Consumers, NSQDs  int // of the crowd
+	Consumers, NSQDs  int    // of the crowd
+	FleetNSQDs        [3]int // The nsqds on each topic of a small, a medium and a large fleet.
 }
 
 // Registrations returns how many registrations so many topics make: a producer

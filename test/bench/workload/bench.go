@@ -31,7 +31,7 @@ type Bench struct {
 	Quick       bool        // waits are short too
 	// CrowdFor is how long the part crowd takes, StartWithin when all its nsqds have started.
 	CrowdFor, StartWithin time.Duration
-	// Scenarios selects the scenarios of the parts startup, delivery, availability and stability by name.
+	// Scenarios selects scenarios by name, in the parts that have them.
 	Scenarios *regexp.Regexp
 	// StabilityFor is how long each disturbance of the part stability lasts.
 	StabilityFor time.Duration

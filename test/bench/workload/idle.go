@@ -212,7 +212,12 @@ func (b *Bench) noteTimes(workload, system, p50, p99 string, times []float64) {
 
 // get returns the body of a good answer.
 func get(ctx context.Context, client *http.Client, address, path string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	return send(ctx, client, http.MethodGet, address, path)
+}
+
+// send makes a request without a body. It returns the body of the response, and an error unless the status is 200.
+func send(ctx context.Context, client *http.Client, method, address, path string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, nil)
 	if err != nil {
 		return "", err
 	}
@@ -223,7 +228,7 @@ func get(ctx context.Context, client *http.Client, address, path string) (string
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: status %d: %.200s", path, response.StatusCode, body)
+		err = fmt.Errorf("%s %s: status %d: %.200s", method, path, response.StatusCode, body)
 	}
 	return string(body), err
 }

@@ -57,8 +57,8 @@ func (b *Bench) startup(ctx context.Context) error {
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// fleet measures simulated nsqds that all stop, and then all start at once with the topics that they had.
-func (b *Bench) fleet(ctx context.Context) error {
+// fleetRestart measures simulated nsqds that all stop, and then all start at once with the topics that they had.
+func (b *Bench) fleetRestart(ctx context.Context) error {
 	return b.withFleet(func(f *target.Fleet) error {
 		targets, err := b.besideNSQ(ctx, f, report.NSQ3, 3)
 		if err != nil {
