@@ -67,7 +67,7 @@ type options struct {
 	crowdFor, startWithin         time.Duration
 	baselineCommit                string
 	failovers, busyLoops          int
-	stabilityFor                  time.Duration
+	stabilityFor, rollingFor      time.Duration
 	scenarios                     regexp.Regexp
 	portable                      []string // The flags that were set, except for those that name local files or builds.
 }
@@ -85,16 +85,17 @@ func parse(args []string) (options, []string, error) {
 	fs.StringVar(&o.etcd, "etcd", "", "`path` of an etcd to measure instead of the version in test/go.mod")
 	fs.IntVar(&o.etcdClients, "etcd-clients", 8, "`number` of etcd clients, each with one connection, that all of etcd's load shares")
 	fs.IntVar(&o.topics, "topics", 10_000, "`number` of topics in the large registry of lookup, lists and mixed")
-	fs.IntVar(&o.consumers, "consumers", 20_000, "`number` of consumers in the part crowd")
+	fs.IntVar(&o.consumers, "consumers", 20_000, "`number` of consumers in the parts crowd and rolling")
 	fs.IntVar(&o.nsqds, "nsqds", 5000, "`number` of nsqds in the part crowd")
 	fs.DurationVar(&o.crowdFor, "crowd-for", 4*time.Minute, "`duration` of the part crowd")
 	fs.DurationVar(&o.startWithin, "start-within", 0, "`duration` in which the nsqds of the part crowd start; 0 is all at once")
+	fs.DurationVar(&o.rollingFor, "rolling-for", 2*time.Minute, "`duration` of each restart in the part rolling")
 	fs.StringVar(&o.baselineCommit, "baseline-commit", "", "`commit` from which to build the baseline")
 	fs.IntVar(&o.failovers, "failovers", 50, "`number` of kills, and of freezes, in the part failover")
 	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")
 	fs.IntVar(&o.busyLoops, "busy-loops", 4*runtime.NumCPU(), "`number` of busy loops in the part stability")
 	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
-		"`regexp` that selects scenarios of the parts fleet, startup, delivery, availability and stability")
+		"`regexp` that selects scenarios of the parts fleet, rolling, startup, delivery, availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
 		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE writes a run into docs/performance.md.")
@@ -112,6 +113,9 @@ func parse(args []string) (options, []string, error) {
 	}
 	if o.failovers < 1 || o.stabilityFor <= 0 || o.busyLoops < 0 {
 		return o, nil, errors.New("-failovers and -stability-for must be above 0, and -busy-loops at least 0")
+	}
+	if o.rollingFor <= 0 {
+		return o, nil, errors.New("-rolling-for must be above 0")
 	}
 	if o.topics <= smallTopics {
 		return o, nil, fmt.Errorf("-topics must be above %d", smallTopics)
@@ -185,14 +189,14 @@ func measure(ctx context.Context, args []string) error {
 	}
 	limits := strings.Join(target.LookupdLimits(), " ")
 	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, "+
-		"but not for startup on loopback, idle-repair, crowd, failover, stability and availability: "+limits)
+		"but not for startup on loopback, idle-repair, crowd, rolling, failover, stability and availability: "+limits)
 	if o.quick {
 		r.Notes = append(r.Notes, "QUICK: small sizes, the figures mean nothing")
 	}
 	b := &workload.Bench{
 		Window: load.Window{Warm: o.warm, For: o.each}, Dir: dir, Binaries: binaries, EtcdClients: o.etcdClients,
 		Run: r, Log: os.Stderr, Quick: o.quick, CrowdFor: o.crowdFor, StartWithin: o.startWithin,
-		Scenarios: &o.scenarios, StabilityFor: o.stabilityFor, BusyLoops: o.busyLoops,
+		Scenarios: &o.scenarios, StabilityFor: o.stabilityFor, BusyLoops: o.busyLoops, RollingFor: o.rollingFor,
 	}
 	began := time.Now()
 	err = b.Do(ctx, parts, func() error { return r.Write(o.json) })

@@ -14,14 +14,43 @@ import (
 // fleetSharedTopics is how many topics a fleet has in all.
 const fleetSharedTopics = 1000
 
-// run starts the nsqds. They stay connected until ctx ends, and count the HTTP requests that they get.
-func (f *Fleet) run(ctx context.Context, requests *atomic.Int64) Result {
+// runningFleet is the nsqds of a Fleet job.
+type runningFleet struct {
+	*Fleet
+	requests *atomic.Int64 // Counts the HTTP requests that the nsqds get.
+	cleanups [][]func()    // For each nsqd, the functions that stop it.
+}
+
+// start starts the nsqds. They stay connected until they are stopped.
+func (f *Fleet) start(ctx context.Context, requests *atomic.Int64) (*runningFleet, Result) {
+	running := &runningFleet{Fleet: f, requests: requests, cleanups: make([][]func(), f.NSQDs)}
 	start := time.Now()
 	tallies := each(f.NSQDs, func(i int, t *tally) {
-		err := f.startNSQD(ctx, i, t, requests)
+		err := running.startNSQD(ctx, i, t)
 		t.add(time.Since(start), err)
 	})
+	return running, sum(tallies, time.Since(start))
+}
+
+// restart keeps to its schedule even if earlier nsqds are not back yet, so that slow servers do not get less load.
+func (f *runningFleet) restart(ctx context.Context, job *Restart) Result {
+	start := time.Now()
+	tallies := each(f.NSQDs, func(i int, t *tally) {
+		time.Sleep(job.For * time.Duration(i) / time.Duration(f.NSQDs))
+		f.stopNSQD(i)
+		time.Sleep(job.Downtime)
+		started := time.Now()
+		err := f.startNSQD(ctx, i, t)
+		t.add(time.Since(started), err)
+	})
 	return sum(tallies, time.Since(start))
+}
+
+func (f *runningFleet) stopNSQD(i int) {
+	for _, cleanup := range f.cleanups[i] {
+		cleanup()
+	}
+	f.cleanups[i] = nil
 }
 
 // topic returns the n-th topic of nsqd i.
@@ -42,7 +71,7 @@ func (f *Fleet) Hosts(topic int) (hosts []string) {
 
 // startNSQD serves /info and greets the servers in turn. Unlike nsqd it does not give up after a second, because the
 // result would then show only nsqd's retry interval. It counts such responses as retries.
-func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic.Int64) error {
+func (f *runningFleet) startNSQD(ctx context.Context, i int, t *tally) error {
 	from, host := ownAddress(i), ProducerHost("fleet", i)
 	info := identity(host)
 	info["start_time"] = time.Now().Unix()
@@ -53,11 +82,12 @@ func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /info", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) })
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
+		f.requests.Add(1)
 		mux.ServeHTTP(w, r)
 	})}
 	go func() { _ = server.Serve(listener) }()
-	context.AfterFunc(ctx, func() { _ = server.Close() })
+	ctx, cancel := context.WithCancel(ctx)
+	f.cleanups[i] = append(f.cleanups[i], cancel, func() { _, _ = server.Close(), listener.Close() })
 
 	timed := func(request func() error) error {
 		start := time.Now()
@@ -71,7 +101,7 @@ func (f *Fleet) startNSQD(ctx context.Context, i int, t *tally, requests *atomic
 	for _, address := range f.Addresses {
 		s := &Session{address: address, host: host, from: from}
 		sessions = append(sessions, s)
-		context.AfterFunc(ctx, s.Close)
+		f.cleanups[i] = append(f.cleanups[i], s.Close)
 		if err := timed(func() error { return s.reopen(ctx) }); err != nil {
 			return fmt.Errorf("identify: %w", err)
 		}

@@ -15,6 +15,8 @@ type Job struct {
 	Poll     *Poll     `json:",omitempty"`
 	Herd     *Herd     `json:",omitempty"`
 	Fleet    *Fleet    `json:",omitempty"`
+	Restart  *Restart  `json:",omitempty"`
+	LongPoll *LongPoll `json:",omitempty"`
 	// CountRequests returns in Result.Ops how many HTTP requests the nsqds of Fleet jobs have received.
 	CountRequests bool `json:",omitempty"`
 }
@@ -130,6 +132,24 @@ type Fleet struct {
 	// Groups, if it is not 0, divides the nsqds into groups. All nsqds of a group have the same topics of the data set
 	// (see Topic), which no other group has.
 	Groups int
+}
+
+// Restart restarts the nsqds of the last Fleet job one after another. The latency of an operation is the time from an
+// nsqd's start until it has registered its topics with all addresses.
+type Restart struct {
+	For      time.Duration // The stops are spread evenly over this time.
+	Downtime time.Duration // How long each nsqd stays down.
+}
+
+// LongPoll is consumers that follow a topic as package discovery does, but do not decode the responses. The latency of
+// an operation includes the wait for a change.
+type LongPoll struct {
+	Addresses []string
+	First     int // As in Poll.
+	Consumers int
+	Topics    int
+	Ramp      time.Duration // The consumers start evenly over this first part of For.
+	For       time.Duration
 }
 
 // Result is what came of a job.

@@ -24,6 +24,7 @@ type child struct {
 	pool     *pool
 	stopPing context.CancelFunc
 	etcd     *etcdClients
+	fleet    *runningFleet
 	requests atomic.Int64 // See Job.CountRequests.
 }
 
@@ -70,7 +71,14 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 	case job.Herd != nil:
 		return job.Herd.run(ctx), nil
 	case job.Fleet != nil:
-		return job.Fleet.run(ctx, &c.requests), nil
+		c.close()
+		fleet, result := job.Fleet.start(ctx, &c.requests)
+		c.fleet = fleet
+		return result, nil
+	case job.Restart != nil && c.fleet != nil:
+		return c.fleet.restart(ctx, job.Restart), nil
+	case job.LongPoll != nil:
+		return job.LongPoll.run(ctx), nil
 	case job.CountRequests:
 		return Result{Ops: int(c.requests.Load())}, nil
 	case job.Connect != nil:
@@ -105,6 +113,12 @@ func (c *child) connect(ctx context.Context, job *Connect) Result {
 }
 
 func (c *child) close() {
+	if c.fleet != nil {
+		for i := range c.fleet.NSQDs {
+			c.fleet.stopNSQD(i)
+		}
+		c.fleet = nil
+	}
 	if c.pool != nil {
 		c.stopPing()
 		for _, s := range c.pool.sessions {

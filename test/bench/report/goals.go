@@ -113,6 +113,16 @@ const (
 	Operators = "health checks and operators"
 )
 
+// The rolling restarts, and who takes part in them besides Polls.
+const (
+	RollingTenth = "rolling restart, a tenth of the nsqds on each topic"
+	RollingAll   = "rolling restart, all nsqds on each topic"
+
+	LongPolls   = "consumers' long polls"
+	Restarting  = "nsqds that restart"
+	BusiestPeer = "busiest peer"
+)
+
 // bound says what a goal demands.
 type bound int
 
@@ -335,5 +345,12 @@ func goals(s Sizes) []Goal {
 	value(crowd+", all nsqds there", Crowd, Starting, Seconds, "s", reported, 0, false)
 	value(crowd+", CPU of all three peers", Crowd, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(crowd+", memory of a peer", Crowd, Lookupd, MB, "MB", reported, 0, false)
+	for _, w := range []string{RollingTenth, RollingAll} {
+		value(w+", lookups that failed", w, Lookupd, Lost, "lookups", atMost, 0, true)
+		value(w+", elections", w, Lookupd, LeaderChanges, "elections", atMost, 0, true)
+		value(w+", polls, p99", w, Polls, P99, "us", reported, 0, false)
+		value(w+", CPU, busiest peer", w, BusiestPeer, Percent, "% of a core", reported, 0, false)
+		value(w+", peak memory of a peer", w, BusiestPeer, PeakResident, "MB", reported, 0, false)
+	}
 	return all
 }

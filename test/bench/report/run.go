@@ -14,13 +14,15 @@ const (
 	CPU     = "cpu"  // microseconds of processor time of the measured processes per operation
 	Seconds = "seconds"
 	// CPUSeconds is processor time of the measured processes.
-	CPUSeconds = "CPU time, s"
-	Gap        = "gap, ms" // see load.Outage
-	Percent    = "% of a core"
-	MB         = "MB" // 1,000,000 bytes
-	Written    = "MB/s written to disk"
-	Entries    = "entries" // of the raft log
-	Failed     = "failed"  // operations
+	CPUSeconds    = "CPU time, s"
+	Gap           = "gap, ms" // see load.Outage
+	Percent       = "% of a core"
+	MB            = "MB" // 1,000,000 bytes
+	PeakResident  = "peak VmRSS, MB"
+	PeakAnonymous = "peak RssAnon, MB"
+	Written       = "MB/s written to disk"
+	Entries       = "entries" // of the raft log
+	Failed        = "failed"  // operations
 	// Lost is failed operations where their number is the figure.
 	Lost          = "lost"
 	Retried       = "attempts that failed"

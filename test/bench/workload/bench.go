@@ -31,6 +31,8 @@ type Bench struct {
 	Quick       bool        // waits are short too
 	// CrowdFor is how long the part crowd takes, StartWithin when all its nsqds have started.
 	CrowdFor, StartWithin time.Duration
+	// RollingFor is the time over which the part rolling spreads its restarts.
+	RollingFor time.Duration
 	// Scenarios selects scenarios by name, in the parts that have them.
 	Scenarios *regexp.Regexp
 	// StabilityFor is how long each disturbance of the part stability lasts.
@@ -71,6 +73,7 @@ func groups() []group {
 		{[]string{"huge"}, (*Bench).huge, 0},
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},
+		{[]string{"rolling"}, (*Bench).rolling, 0},
 	}
 }
 
