@@ -114,7 +114,6 @@ proof-long:
 bench:
 	cd test && $(GO) build -o ../bin/bench ./bench
 	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit $(RELEASE)) $(BENCH)
-	$(if $(findstring -only,$(BENCH)),,cd test && $(GO) run ./discovery latency && $(GO) run ./discovery publish)
 	$(if $(findstring -only,$(BENCH)),,$(MAKE) budgets)
 
 ## budgets: the part of bench that fails if latency or memory exceeds its budget

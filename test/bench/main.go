@@ -68,6 +68,7 @@ type options struct {
 	baselineCommit                string
 	failovers, busyLoops          int
 	stabilityFor, rollingFor      time.Duration
+	trials, faults, messages      int
 	scenarios                     regexp.Regexp
 	portable                      []string // The flags that were set, except for those that name local files or builds.
 }
@@ -94,6 +95,9 @@ func parse(args []string) (options, []string, error) {
 	fs.IntVar(&o.failovers, "failovers", 50, "`number` of kills, and of freezes, in the part failover")
 	fs.DurationVar(&o.stabilityFor, "stability-for", time.Minute, "`duration` of the part stability")
 	fs.IntVar(&o.busyLoops, "busy-loops", 4*runtime.NumCPU(), "`number` of busy loops in the part stability")
+	fs.IntVar(&o.trials, "trials", 100, "`number` of new nsqds for each condition of the part discovery-latency")
+	fs.IntVar(&o.faults, "faults", 12, "`number` of times that the part discovery-faults injects each fault")
+	fs.IntVar(&o.messages, "messages", 1_000_000, "`number` of messages in the part discovery-publish")
 	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
 		"`regexp` that selects scenarios of the parts fleet, rolling, startup, delivery, availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
@@ -114,8 +118,8 @@ func parse(args []string) (options, []string, error) {
 	if o.failovers < 1 || o.stabilityFor <= 0 || o.busyLoops < 0 {
 		return o, nil, errors.New("-failovers and -stability-for must be above 0, and -busy-loops at least 0")
 	}
-	if o.rollingFor <= 0 {
-		return o, nil, errors.New("-rolling-for must be above 0")
+	if o.rollingFor <= 0 || o.trials < 1 || o.faults < 1 || o.messages < 1 {
+		return o, nil, errors.New("-rolling-for, -trials, -faults and -messages must be above 0")
 	}
 	if o.topics <= smallTopics {
 		return o, nil, fmt.Errorf("-topics must be above %d", smallTopics)
@@ -144,11 +148,13 @@ func sizes(o options) report.Sizes {
 		StormProducers: 1000, StormTopics: 100, ReturnTopics: 200, ReturnChannels: 10,
 		ReturnMany: 10_000, IdleSessions: 10_000, Failovers: o.failovers, IsolatedWrites: 300,
 		Consumers: o.consumers, NSQDs: o.nsqds, IdleNSQDs: 2000, FleetNSQDs: [3]int{20, 200, 2000},
+		Trials: o.trials, Faults: o.faults, Messages: o.messages,
 	}
 	if o.quick {
 		s.Large, s.Many, s.HugeProducers = 50, 500, 99
 		s.StormProducers, s.StormTopics, s.IdleSessions, s.IsolatedWrites = 50, 10, 200, 10
 		s.FleetNSQDs = [3]int{5, 20, 50}
+		s.Trials, s.Faults, s.Messages = min(s.Trials, 2), 1, min(s.Messages, 20_000)
 		s.Failovers = min(s.Failovers, 2)
 		s.ReturnTopics, s.ReturnMany, s.Consumers, s.NSQDs, s.IdleNSQDs = 20, 100, 200, 50, 50
 	}
@@ -189,7 +195,8 @@ func measure(ctx context.Context, args []string) error {
 	}
 	limits := strings.Join(target.LookupdLimits(), " ")
 	r.Notes = append(r.Notes, "lookupd's limits were raised, since all clients have one address, "+
-		"but not for startup on loopback, idle-repair, crowd, rolling, failover, stability and availability: "+limits)
+		"but not for startup on loopback, idle-repair, crowd, rolling, failover, stability, availability "+
+		"and discovery: "+limits)
 	if o.quick {
 		r.Notes = append(r.Notes, "QUICK: small sizes, the figures mean nothing")
 	}

@@ -83,6 +83,8 @@ type Sizes struct {
 	Failovers         int
 	IsolatedWrites    int
 	Consumers, NSQDs  int    // of the crowd
+	Trials, Faults    int    // Of the parts discovery-latency and discovery-faults.
+	Messages          int    // Of the part discovery-publish.
 	FleetNSQDs        [3]int // The nsqds on each topic of a small, a medium and a large fleet.
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/test/bench/load"
+	"github.com/lookupd/lookupd/test/bench/push"
 	"github.com/lookupd/lookupd/test/bench/report"
 	"github.com/lookupd/lookupd/test/bench/target"
 )
@@ -70,6 +71,9 @@ func groups() []group {
 		{[]string{"stability"}, (*Bench).stability, 0},
 		{[]string{"availability"}, (*Bench).availability, target.NSQ},
 		{[]string{"delivery"}, (*Bench).delivery, target.NSQ},
+		{[]string{"discovery-latency"}, discovery("discovery-latency", push.Latency), target.NSQ},
+		{[]string{"discovery-faults"}, discovery("discovery-faults", push.Faults), target.NSQ},
+		{[]string{"discovery-publish"}, discovery("discovery-publish", push.Publish), target.NSQ},
 		{[]string{"huge"}, (*Bench).huge, 0},
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},

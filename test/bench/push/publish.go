@@ -1,9 +1,8 @@
-package main
+package push
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -26,60 +25,85 @@ const (
 	nsqds        = 5
 )
 
-// publish sends messages while nsqds and peers fail, and counts what is lost.
-func publish(ctx context.Context, args []string) (err error) {
-	fs := flag.NewFlagSet("publish", flag.ContinueOnError)
-	messages := fs.Int("messages", 1_000_000, "`number` of messages")
-	if err := fs.Parse(args); err != nil {
-		return err
-	}
-	w, err := newWorld(ctx)
+// Publish sends messages while nsqds and peers fail, and counts what is lost.
+// It returns a table whose first row is the header.
+func Publish(ctx context.Context, cfg Config) (rows [][]string, err error) {
+	w, err := newWorld(ctx, cfg)
 	if err != nil {
-		return err
+		return rows, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	var all []*nsqd
 	for i := range nsqds {
 		n, err := w.startNSQD(ctx, fmt.Sprint("nsqd-", i))
 		if err != nil {
-			return err
+			return rows, err
 		}
 		all = append(all, n)
 	}
-	lost, err := w.traffic(ctx, "restarted, frozen and drained nsqds, killed peers", *messages, func(ctx context.Context) error { return w.disturb(ctx, all) })
-	if err != nil {
-		return err
-	}
-	// What nsqd holds in memory goes with a kill.
-	killed := func(ctx context.Context) error {
+	kill := func(ctx context.Context) error {
 		sleep(ctx, time.Second)
 		if err := all[0].Kill(); err != nil {
 			return err
 		}
 		return lab.Start(context.WithoutCancel(ctx), all[0])
 	}
-	if _, err = w.traffic(ctx, "an nsqd killed by SIGKILL", *messages/10, killed); err == nil && lost > 0 {
-		err = fmt.Errorf("%d acknowledged messages are lost", lost)
+	disturb := func(ctx context.Context) error { return w.disturb(ctx, all) }
+	rows = [][]string{
+		{"faults", "messages", "duration", "not acknowledged", "lost", "duplicates", "longest Publish"},
 	}
-	return err
+	var violations error
+	for _, phase := range []struct {
+		name     string
+		messages int
+		disturb  func(context.Context) error
+		mayLose  bool // A killed nsqd loses the messages that it has in memory.
+	}{
+		{"restarted, frozen and drained nsqds, killed peers", cfg.Messages, disturb, false},
+		{"an nsqd killed by SIGKILL", cfg.Messages / 10, kill, true},
+	} {
+		r, err := w.traffic(ctx, phase.messages, phase.disturb)
+		if err != nil {
+			return rows, errors.Join(violations, err)
+		}
+		rows = append(rows, []string{
+			phase.name, fmt.Sprint(phase.messages), milliseconds(r.took), fmt.Sprint(r.unacknowledged),
+			fmt.Sprint(r.Missing), fmt.Sprint(r.Duplicates), milliseconds(r.longest),
+		})
+		if r.Missing > 0 && !phase.mayLose {
+			violations = errors.Join(violations, fmt.Errorf("%d acknowledged messages are lost", r.Missing))
+		}
+		if r.longest > discovery.PublishTimeout+time.Second { // A busy machine may add a second.
+			violations = errors.Join(violations, fmt.Errorf("a Publish took %v", r.longest))
+		}
+	}
+	return rows, violations
+}
+
+// trafficResult is what became of the messages of one phase.
+type trafficResult struct {
+	lab.Delivery
+	unacknowledged int
+	took           time.Duration
+	longest        time.Duration // The duration of the slowest Publish.
 }
 
 // traffic publishes and consumes messages while disturb runs, which is ended with the last one.
-func (w *world) traffic(ctx context.Context, what string, messages int, disturb func(context.Context) error) (lost int, err error) {
+func (w *world) traffic(ctx context.Context, messages int, disturb func(context.Context) error) (trafficResult, error) {
 	consumer, err := lab.NewConsumer(lab.ConsumerConfig{
 		Topic: publishTopic, Channel: fmt.Sprint("c", messages), PollInterval: time.Minute,
 		Configure: func(c *nsq.Config) { c.MaxInFlight = 1000 },
 	})
 	if err != nil {
-		return 0, err
+		return trafficResult{}, err
 	}
 	if err := discovery.Connect(consumer.Consumer, publishTopic, w.peers.HTTPAddresses()...); err != nil {
-		return 0, err
+		return trafficResult{}, err
 	}
 	defer consumer.Stop()
 	producer, err := discovery.NewProducer(nsq.NewConfig(), w.peers.HTTPAddresses()...)
 	if err != nil {
-		return 0, err
+		return trafficResult{}, err
 	}
 	defer producer.Stop()
 	during, end := context.WithCancel(ctx)
@@ -106,21 +130,15 @@ func (w *world) traffic(ctx context.Context, what string, messages int, disturb 
 	took := time.Since(began)
 	end()
 	if err := <-disturbed; err != nil {
-		return 0, err
+		return trafficResult{}, err
 	}
 	delivery := traffic.DeliveryTo(consumer)
 	for before := (lab.Delivery{}); delivery.Missing > 0 && delivery != before && sleep(ctx, 15*time.Second); {
 		before, delivery = delivery, traffic.DeliveryTo(consumer)
 	}
-	lost, longest := delivery.Missing, slices.Max(slowest[:])
-	fmt.Printf("%s: %d messages in %v, %d not acknowledged, %d acknowledged and lost, %d duplicates, longest Publish %v of at most %v\n",
-		what, messages, took.Round(time.Second), len(traffic.Errors()), lost, delivery.Duplicates,
-		longest.Round(time.Millisecond), discovery.PublishTimeout)
-	const machine = time.Second // what a busy one may add
-	if longest > discovery.PublishTimeout+machine {
-		return lost, fmt.Errorf("a Publish took %v", longest)
-	}
-	return lost, ctx.Err()
+	return trafficResult{
+		Delivery: delivery, unacknowledged: len(traffic.Errors()), took: took, longest: slices.Max(slowest[:]),
+	}, ctx.Err()
 }
 
 // disturb does one thing after another to the nsqds and peers until ctx ends, and heals it.

@@ -1,4 +1,4 @@
-package main
+package push
 
 import (
 	"context"
@@ -70,7 +70,8 @@ func (r *receiver) connected(ctx context.Context, connections int) error {
 	defer cancel()
 	for r.Stats().Connections != connections {
 		if !sleep(ctx, 5*time.Millisecond) {
-			return fmt.Errorf("%s: the consumer has %d connections instead of %d", r.name, r.Stats().Connections, connections)
+			return fmt.Errorf("%s: the consumer has %d connections instead of %d",
+				r.name, r.Stats().Connections, connections)
 		}
 	}
 	return nil

@@ -1,9 +1,8 @@
-package main
+package push
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -17,34 +16,30 @@ import (
 )
 
 // fault disturbs a peer or the nsqd, and returns when that began.
-type fault func(ctx context.Context, peer *supervisor.Peer, n *nsqd, consumers []*receiver) (began time.Time, err error)
+type fault func(ctx context.Context, peer *supervisor.Peer, n *nsqd, consumers []*receiver) (time.Time, error)
 
-// faults measures how soon consumers reach an nsqd while a peer hangs or is down.
-func faults(ctx context.Context, args []string) (err error) {
-	fs := flag.NewFlagSet("faults", flag.ContinueOnError)
-	rounds := fs.Int("rounds", 12, "`number` of times that each happens")
-	if err := fs.Parse(args); err != nil {
-		return err
-	}
-	w, err := newWorld(ctx)
+// Faults measures how soon consumers reach an nsqd while a peer hangs or is down.
+// It returns a table whose first row is the header.
+func Faults(ctx context.Context, cfg Config) (rows [][]string, err error) {
+	w, err := newWorld(ctx, cfg)
 	if err != nil {
-		return err
+		return rows, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	n, err := w.startNSQD(ctx, "nsqd")
 	if err != nil {
-		return err
+		return rows, err
 	}
-	fmt.Println("| consumer | | p50 | max |\n|---|---|---|---|")
+	rows = [][]string{{"consumer", "fault", "p50", "max"}}
 	for name, fault := range map[string]fault{
 		"a new topic while a peer hangs":        newTopicWhileOneHangs,
 		"an nsqd restarts while a peer is down": restartWhileOneIsDown,
 	} {
 		found := make([][]time.Duration, len(consumers))
-		for round := range *rounds {
+		for round := range cfg.Faults {
 			took, err := w.during(ctx, fault, round, n)
 			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
+				return rows, fmt.Errorf("%s: %w", name, err)
 			}
 			for i := range consumers {
 				found[i] = append(found[i], took[i])
@@ -52,10 +47,11 @@ func faults(ctx context.Context, args []string) (err error) {
 		}
 		for i, c := range consumers {
 			slices.Sort(found[i])
-			fmt.Printf("| %s | %s | %v | %v |\n", c.name, name, found[i][*rounds/2].Round(time.Millisecond), found[i][*rounds-1].Round(time.Millisecond))
+			median, longest := found[i][cfg.Faults/2], found[i][cfg.Faults-1]
+			rows = append(rows, []string{c.name, name, milliseconds(median), milliseconds(longest)})
 		}
 	}
-	return nil
+	return rows, nil
 }
 
 // during returns how long after the fault began each consumer was connected.
@@ -98,7 +94,9 @@ func newTopicWhileOneHangs(_ context.Context, peer *supervisor.Peer, _ *nsqd, _ 
 	return time.Now(), peer.Signal(syscall.SIGSTOP)
 }
 
-func restartWhileOneIsDown(ctx context.Context, peer *supervisor.Peer, n *nsqd, consumers []*receiver) (time.Time, error) {
+func restartWhileOneIsDown(
+	ctx context.Context, peer *supervisor.Peer, n *nsqd, consumers []*receiver,
+) (time.Time, error) {
 	err := n.publish(ctx, consumers[0].topic)
 	for _, r := range consumers {
 		err = errors.Join(err, r.connected(ctx, 1))

@@ -1,9 +1,8 @@
-package main
+package push
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,19 +11,15 @@ import (
 	"time"
 )
 
-// latency measures the time from a new nsqd's first message to its arrival at a consumer.
-func latency(ctx context.Context, args []string) (err error) {
-	fs := flag.NewFlagSet("latency", flag.ContinueOnError)
-	trials := fs.Int("trials", 100, "`number` of new nsqds for each condition")
-	if err := fs.Parse(args); err != nil {
-		return err
-	}
-	w, err := newWorld(ctx)
+// Latency measures the time from a new nsqd's first message to its arrival at a consumer.
+// It returns a table whose first row is the header.
+func Latency(ctx context.Context, cfg Config) (rows [][]string, err error) {
+	w, err := newWorld(ctx, cfg)
 	if err != nil {
-		return err
+		return rows, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	fmt.Println("| consumer | peers | p50 | p99 | max | above 150 ms | above 1 s | Stop, max |\n|---|---|---|---|---|---|---|---|")
+	rows = [][]string{{"consumer", "peers", "p50", "p99", "max", "above 150 ms", "above 1 s", "Stop, max"}}
 	for _, condition := range []struct {
 		name string
 		run  func(context.Context) error
@@ -38,11 +33,11 @@ func latency(ctx context.Context, args []string) (err error) {
 		go func() { ended <- condition.run(during) }()
 		found, stopped := make([][]time.Duration, len(consumers)), make([][]time.Duration, len(consumers))
 		results := make(chan result)
-		for first := 0; first < *trials && err == nil; first += atOnce {
-			for i := first; i < min(first+atOnce, *trials); i++ {
+		for first := 0; first < cfg.Trials && err == nil; first += atOnce {
+			for i := first; i < min(first+atOnce, cfg.Trials); i++ {
 				go func() { results <- w.trial(ctx, fmt.Sprintf("%s-%d", strings.Fields(condition.name)[0], i)) }()
 			}
-			for range min(atOnce, *trials-first) {
+			for range min(atOnce, cfg.Trials-first) {
 				r := <-results
 				err = errors.Join(err, r.err)
 				for i := range consumers {
@@ -52,7 +47,7 @@ func latency(ctx context.Context, args []string) (err error) {
 		}
 		end()
 		if err := errors.Join(err, <-ended); err != nil {
-			return err
+			return rows, err
 		}
 		for i, c := range consumers {
 			slices.Sort(found[i])
@@ -60,14 +55,14 @@ func latency(ctx context.Context, args []string) (err error) {
 				n, _ := slices.BinarySearch(found[i], limit+1)
 				return len(found[i]) - n
 			}
-			at := func(percent int) time.Duration {
-				return found[i][(len(found[i])-1)*percent/100].Round(time.Millisecond)
-			}
-			fmt.Printf("| %s | %s | %v | %v | %v | %d | %d | %v |\n", c.name, condition.name, at(50), at(99), at(100),
-				above(150*time.Millisecond), above(time.Second), slices.Max(stopped[i]).Round(time.Millisecond))
+			at := func(percent int) string { return milliseconds(found[i][(len(found[i])-1)*percent/100]) }
+			rows = append(rows, []string{
+				c.name, condition.name, at(50), at(99), at(100), fmt.Sprint(above(150 * time.Millisecond)),
+				fmt.Sprint(above(time.Second)), milliseconds(slices.Max(stopped[i])),
+			})
 		}
 	}
-	return nil
+	return rows, nil
 }
 
 // atOnce is how many trials run side by side, since most of each is waiting.
