@@ -33,7 +33,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	gate proof proof-long bench budgets check apidiff linters format vet lint record fuzz generate \
+	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
 	image dist package-test up down clean
 
 all: build
@@ -116,11 +116,16 @@ bench:
 	bin/bench -json bin/bench.json $(if $(findstring -baseline,$(BENCH)),,-baseline-commit $(RELEASE)) $(BENCH)
 	$(if $(findstring -only,$(BENCH)),,$(MAKE) budgets)
 
-## budgets: the part of bench that fails if latency or memory exceeds its budget
+## budgets: the part of bench that fails if latency or memory exceeds its budget, or if compare fails
 budgets:
 	$(TEST) -p 1 -run '^$$' -bench . ./...
 	cd discovery && $(TEST) -run '^$$' -bench . .
 	$(E2E) -parallel 1 -run '$(BUDGETS)' -budgets
+	$(MAKE) compare
+
+## compare: fail if the checkout is slower than the latest release, about 6 minutes on a machine that does nothing else
+compare:
+	cd test && $(GO) run ./bench compare $(if $(findstring -baseline,$(COMPARE)),,-baseline-commit $(RELEASE)) $(COMPARE)
 
 ## check: API compatibility, formatting, vet and linters
 check: apidiff format vet lint

@@ -46,6 +46,8 @@ func run(ctx context.Context, args []string) error {
 			return writeReport(ctx, args[1:])
 		case "gate":
 			return gate(ctx, args[1:])
+		case "compare":
+			return compare(ctx, args[1:])
 		case scenario.Role:
 			return scenario.Main(ctx)
 		}
@@ -104,6 +106,7 @@ func parse(args []string) (options, []string, error) {
 	fs.Usage = func() {
 		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE writes a run into docs/performance.md.")
 		_, _ = fmt.Fprintln(fs.Output(), "bench gate checks that every channel gets its messages during faults.")
+		_, _ = fmt.Fprintln(fs.Output(), "bench compare fails if lookupd is slower than a baseline.")
 		fs.PrintDefaults()
 	}
 	if err := fs.Parse(args); err != nil {

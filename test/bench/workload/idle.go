@@ -75,6 +75,13 @@ func (b *Bench) idle(ctx context.Context) error {
 // watchIdle notes the processor time and the log entries of the targets during the same time without load. It returns
 // the percentage of a core that the busiest process has used.
 func (b *Bench) watchIdle(ctx context.Context, workload string, targets ...*target.Target) (busiest float64, _ error) {
+	return b.watchIdleFor(ctx, workload, b.idleWindow(), targets...)
+}
+
+// watchIdleFor is watchIdle with a window of the given length.
+func (b *Bench) watchIdleFor(
+	ctx context.Context, workload string, window time.Duration, targets ...*target.Target,
+) (busiest float64, _ error) {
 	entries, used := map[*target.Target]float64{}, map[*target.Node]time.Duration{}
 	for _, t := range targets {
 		var err error
@@ -86,7 +93,7 @@ func (b *Bench) watchIdle(ctx context.Context, workload string, targets ...*targ
 		}
 	}
 	began := time.Now()
-	if err := pause(ctx, b.idleWindow()); err != nil {
+	if err := pause(ctx, window); err != nil {
 		return 0, err
 	}
 	took := time.Since(began)
