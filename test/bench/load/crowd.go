@@ -49,7 +49,7 @@ func (p *Poll) ask(client *http.Client, i, turn int, t *tally) (err error) {
 	const attempts = 3
 	for n := range attempts {
 		began := time.Now()
-		if _, err = lookup(client, p.Addresses[(turn+n)%len(p.Addresses)], "topic="+Topic(i%p.Topics)); err == nil {
+		if err = lookup(client, p.Addresses[(turn+n)%len(p.Addresses)], Topic(i%p.Topics)); err == nil {
 			return nil
 		}
 		err = fmt.Errorf("%w, after %v", err, time.Since(began).Round(time.Millisecond))
@@ -70,22 +70,26 @@ func consumer(from net.Addr) *http.Client {
 // bodyBuffers has larger buffers than io.Discard, which would take 40 system calls for a response of 300 KB.
 var bodyBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// lookup sends a query to /lookup, discards the body, and returns the index of the response.
-func lookup(client *http.Client, address, query string) (index string, _ error) {
-	response, err := client.Get("http://" + address + "/lookup?" + query)
+func lookup(client *http.Client, address, topic string) error {
+	response, err := client.Get("http://" + address + "/lookup?topic=" + topic)
 	if err != nil {
-		return "", err
+		return err
 	}
+	return discardLookup(response, topic)
+}
+
+// discardLookup reads and closes the body of a response. It returns an error unless that is a complete 200.
+func discardLookup(response *http.Response, query string) error {
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(response.Body)
-		return "", fmt.Errorf("lookup of %s: status %d: %.100s", query, response.StatusCode, body)
+		return fmt.Errorf("lookup of %s: status %d: %.100s", query, response.StatusCode, body)
 	}
 	buffer := bodyBuffers.Get().(*[64 << 10]byte)
 	defer bodyBuffers.Put(buffer)
 	// The wrapper hides the ReadFrom method of io.Discard, which would ignore the buffer.
-	_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, response.Body, buffer[:])
-	return response.Header.Get("X-Lookupd-Index"), err
+	_, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, response.Body, buffer[:])
+	return err
 }
 
 func (h *Herd) run(ctx context.Context) Result {

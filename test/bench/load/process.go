@@ -65,6 +65,9 @@ func (p *Process) Must(job Job) (Result, error) {
 	return r, err
 }
 
+// PID returns the ID of the process. It may be called during a job.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
+
 // Close ends the process and what it had open.
 func (p *Process) Close() error {
 	_ = p.in.Close()

@@ -120,6 +120,7 @@ const (
 
 	LongPolls   = "consumers' long polls"
 	Restarting  = "nsqds that restart"
+	AllClients  = "all clients"
 	BusiestPeer = "busiest peer"
 )
 

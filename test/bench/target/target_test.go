@@ -20,17 +20,17 @@ func TestMetricValue(t *testing.T) {
 }
 
 func TestCPUTime(t *testing.T) {
-	before := cpuTime(os.Getpid())
+	before := CPUTime(os.Getpid())
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 		t.Fatal(err)
 	}
-	after := cpuTime(os.Getpid())
+	after := CPUTime(os.Getpid())
 	want := time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	if want < before-time.Millisecond || want > after+time.Millisecond {
 		t.Errorf("got %v and %v, but getrusage reported %v in between", before, after, want)
 	}
-	if got := cpuTime(0); got != 0 {
+	if got := CPUTime(0); got != 0 {
 		t.Errorf("got %v without a process, want 0", got)
 	}
 }

@@ -16,9 +16,10 @@ import (
 
 // Usage returns the processor time that the process has used, 0 if it is gone. It reads the CPU clock of the process,
 // which counts nanoseconds, whereas /proc counts ticks of 10 ms.
-func (n *Node) Usage() time.Duration { return cpuTime(n.PID()) }
+func (n *Node) Usage() time.Duration { return CPUTime(n.PID()) }
 
-func cpuTime(pid int) time.Duration {
+// CPUTime is Node.Usage for any process.
+func CPUTime(pid int) time.Duration {
 	clock := int32(^pid<<3 | 2) // This is what clock_getcpuclockid(3) returns on Linux.
 	var used unix.Timespec
 	if pid <= 0 || unix.ClockGettime(clock, &used) != nil {

@@ -122,6 +122,14 @@ func (c *clients) start(ctx context.Context, first load.Job) (*load.Process, err
 	return p, err
 }
 
+// usage returns the processor time that the load processes have used.
+func (c *clients) usage() (sum time.Duration) {
+	for _, p := range c.processes {
+		sum += target.CPUTime(p.PID())
+	}
+	return sum
+}
+
 func (c *clients) close() {
 	for _, p := range c.processes {
 		_ = p.Close() // what a job missed, it has told

@@ -94,7 +94,7 @@ func (b *Bench) rollingRestart(ctx context.Context, name string, t *target.Targe
 	if err := pause(ctx, rollingMargin); err != nil {
 		return err
 	}
-	restarts := b.watchPeers(name, t, inBackground(nsqds, load.Job{Restart: &restart}))
+	restarts := b.watchPeers(name, t, &c, inBackground(nsqds, load.Job{Restart: &restart}))
 	result := rollingResult{restarts: restarts, polls: <-polls, longPolls: <-longPolls}
 
 	var verifyErr error
@@ -134,11 +134,12 @@ func highestTerm(ctx context.Context, t *target.Target) (highest int, _ error) {
 }
 
 // watchPeers waits for the outcome of a job, and records the highest CPU time and memory of any peer until then.
-func (b *Bench) watchPeers(workload string, t *target.Target, job <-chan outcome) (o outcome) {
+func (b *Bench) watchPeers(workload string, t *target.Target, c *clients, job <-chan outcome) (o outcome) {
 	start, before := time.Now(), map[*target.Node]time.Duration{}
 	for _, n := range t.Nodes {
 		before[n] = n.Usage()
 	}
+	clientsBefore := c.usage()
 	peak := map[string]int64{"VmRSS": 0, "RssAnon": 0}
 	for done := false; !done; {
 		select {
@@ -164,6 +165,7 @@ func (b *Bench) watchPeers(workload string, t *target.Target, job <-chan outcome
 		b.Run.Add(report.Key{Workload: workload, System: system, Metric: metric}, value)
 	}
 	elapsed := time.Since(start).Seconds()
+	add(report.AllClients, report.Percent, 100*(c.usage()-clientsBefore).Seconds()/elapsed)
 	add(t.Name, report.Percent, 100*all/elapsed)
 	add(report.BusiestPeer, report.Percent, 100*busiest/elapsed)
 	add(report.BusiestPeer, report.CPUSeconds, busiest)
