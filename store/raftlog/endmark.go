@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 )
 
@@ -49,11 +50,30 @@ func readEndMark(logPath string, owner Stable) uint64 {
 	return index
 }
 
-// raiseEndMark records that the log is durable up to index. If it fails, the previous mark is still a lower bound.
-func raiseEndMark(logPath string, owner Stable, index uint64) {
-	if file, err := openEndMark(logPath, os.O_WRONLY|os.O_CREATE); err == nil {
-		_, _ = file.WriteString(encodeEndMark(owner, index))
-		_ = file.Close()
+// endMarkWriter keeps the file open, because every append raises the mark.
+type endMarkWriter struct {
+	mu   sync.Mutex
+	file *os.File
+}
+
+// raise records that the log is durable up to index. If it fails, the previous mark is still a lower bound.
+func (w *endMarkWriter) raise(logPath string, owner Stable, index uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.file == nil {
+		var err error
+		if w.file, err = openEndMark(logPath, os.O_WRONLY|os.O_CREATE); err != nil {
+			return
+		}
+	}
+	_, _ = w.file.WriteAt([]byte(encodeEndMark(owner, index)), 0)
+}
+
+func (w *endMarkWriter) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.file != nil {
+		_ = w.file.Close()
 	}
 }
 

@@ -72,6 +72,7 @@ type Log struct {
 	stored  func(time.Duration)
 	path    string
 	found   Contents
+	endMark endMarkWriter
 	saved   uint64 // index of the snapshot that the log continues
 
 	mu       sync.Mutex // held while the stable store is written; OnFatal may be called with it
@@ -130,6 +131,7 @@ func (l *Log) Close() error {
 	if l.guard.failure.Load() != nil {
 		return nil
 	}
+	defer l.endMark.close()
 	return l.guard.run("close log", l.backend.Close)
 }
 
@@ -194,7 +196,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	err := l.guard.run("store log entries", func() error {
 		err := l.backend.StoreLogs(entries)
 		if err == nil && len(entries) > 0 {
-			raiseEndMark(l.path, owner, entries[len(entries)-1].Index)
+			l.endMark.raise(l.path, owner, entries[len(entries)-1].Index)
 		}
 		return err
 	})
@@ -373,10 +375,10 @@ func guarded(op func() error) (err error) {
 // no more than one counts. A disk is not hung because nobody could look.
 func startWatch(limit time.Duration, late func()) (stop func()) {
 	stopped := make(chan struct{})
-	go func() {
+	first := time.AfterFunc(limit/10, func() { // Nearly all operations end before this starts a goroutine.
 		step := time.NewTicker(limit / 10)
 		defer step.Stop()
-		for range 10 {
+		for range 9 {
 			select {
 			case <-step.C:
 			case <-stopped:
@@ -384,6 +386,6 @@ func startWatch(limit time.Duration, late func()) (stop func()) {
 			}
 		}
 		late()
-	}()
-	return func() { close(stopped) }
+	})
+	return func() { first.Stop(); close(stopped) }
 }

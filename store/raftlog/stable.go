@@ -70,7 +70,7 @@ func (l *Log) SetOwner(id registry.NodeID, epoch uint64) error {
 	return l.guard.run("mark the end of the log", func() error {
 		end, err := l.backend.LastIndex()
 		if err == nil {
-			raiseEndMark(l.path, Stable{NodeID: id, Epoch: epoch}, end)
+			l.endMark.raise(l.path, Stable{NodeID: id, Epoch: epoch}, end)
 		}
 		return err
 	})
