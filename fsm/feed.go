@@ -72,7 +72,7 @@ func (f *Feed) publish(events []registry.Event) {
 	f.kept = append(f.kept, events...)
 	if gone := len(f.kept) - FeedLength; gone > FeedLength { // half of them at once, so that few are copied
 		f.floor = f.kept[gone-1].Index
-		f.kept = slices.Clone(f.kept[gone:])
+		f.kept = append(make([]registry.Event, 0, cap(f.kept)), f.kept[gone:]...)
 	}
 	f.last = events[len(events)-1].Index
 	f.wakeLocked()

@@ -21,8 +21,9 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 	peer := c.number(id.Node)
 	c.declaring = p
 	defer func() { c.declaring = "" }()
-	if at := (placement{topic, p}); !c.isRegistered(at, "") {
-		c.dropForeignOptOuts(at)
+	ofTopic, _, registered := c.registration(registrationKey(topic, "", p))
+	if !registered {
+		c.dropForeignOptOuts(placement{topic, p})
 	}
 	switch {
 	case channel != "":
@@ -32,8 +33,11 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 	case wantsRepair:
 		c.requestRepair(placement{topic, p})
 	}
-	changed := c.addName(Name{Topic: topic})
-	changed = c.hold(peer, p, Name{Topic: topic}) || changed
+	changed := !slices.Contains(ofTopic.peers, peer)
+	if changed {
+		c.addName(Name{Topic: topic})
+		c.hold(peer, p, Name{Topic: topic})
+	}
 	if channel != "" {
 		changed = c.addName(Name{Topic: topic, Channel: channel}) || changed
 		changed = c.hold(peer, p, Name{Topic: topic, Channel: channel}) || changed

@@ -18,10 +18,8 @@ func (c *Change) recordDeletion(name Name) {
 // DeletedAfter reports whether the name does not exist, and may have been deleted by an operator after a log index,
 // alone or with its topic. It knows no deletion from before SessionFormat.
 func (v *View) DeletedAfter(name Name, index uint64) bool {
-	if v.Exists(name.Topic, name.Channel) {
-		return false
-	}
-	return v.lastDeletion(name) > index || name.Channel != "" && v.lastDeletion(Name{Topic: name.Topic}) > index
+	deleted := v.lastDeletion(name) > index || name.Channel != "" && v.lastDeletion(Name{Topic: name.Topic}) > index
+	return deleted && !v.Exists(name.Topic, name.Channel)
 }
 
 func (v *View) lastDeletion(name Name) uint64 { return v.indexRow(deletionKey(name)) }
