@@ -109,6 +109,7 @@ func (c *Change) put(t table, key, old, value []byte) {
 	if b == nil {
 		return
 	}
+	c.invalidate(t, key, old != nil)
 	b.FillPercent = fillPercent
 	if err := b.Put(key, value); err != nil {
 		c.fail(fmt.Errorf("write %s %q: %w", t, key, err))
@@ -126,6 +127,7 @@ func (c *Change) remove(t table, key, old []byte) {
 	if b == nil {
 		return
 	}
+	c.invalidate(t, key, false)
 	c.meta.Hash -= c.hasher.row(t, key, old)
 	if err := b.Delete(key); err != nil {
 		c.fail(fmt.Errorf("delete %s %q: %w", t, key, err))

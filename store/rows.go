@@ -56,14 +56,15 @@ func (h registration) encode() []byte {
 	return b
 }
 
-func decodeRegistration(value []byte) (registration, bool) {
+// decode replaces h with the content of a row, and reports whether that is valid. It reuses h.peers.
+func (h *registration) decode(value []byte) bool {
 	r := reader{rest: value}
-	// Room for the peer that is most likely added next.
-	h := registration{tombstonedAt: r.uvarint(), peers: make([]uint32, 0, 4)}
+	// The capacity leaves room for the peer that is most likely added next.
+	h.tombstonedAt, h.peers = r.uvarint(), slices.Grow(h.peers[:0], 4)
 	for len(r.rest) > 0 && !r.failed {
 		h.peers = append(h.peers, r.number())
 	}
-	return h, !r.failed && len(h.peers) > 0 && slices.IsSorted(h.peers)
+	return !r.failed && len(h.peers) > 0 && slices.IsSorted(h.peers)
 }
 
 // session is a registry.SessionState with the peer's number.
@@ -115,18 +116,26 @@ func appendText(b []byte, text string) []byte {
 
 // decodeSessions reads a producer's sessions and returns the rest of the row for decodeInfo.
 func decodeSessions(value []byte) (sessions []session, info []byte, ok bool) {
-	r := reader{rest: value}
-	count := r.uvarint()
+	var row producerRow
+	ok = row.decode(value)
+	return row.sessions, row.info, ok
+}
+
+// decode replaces r with the content of a row, and reports whether that is valid. It reuses r.sessions.
+func (r *producerRow) decode(value []byte) bool {
+	in := reader{rest: value}
+	count := in.uvarint()
 	if count > uint64(len(value)) { // a session takes more than a byte
-		return nil, nil, false
+		return false
 	}
-	sessions = make([]session, 0, count+1)
+	r.sessions = slices.Grow(r.sessions[:0], int(count)+1)
 	for range count {
-		sessions = append(sessions, session{
-			peer: r.number(), epoch: r.uvarint(), seq: r.uvarint(), suspended: r.byte() != 0,
+		r.sessions = append(r.sessions, session{
+			peer: in.number(), epoch: in.uvarint(), seq: in.uvarint(), suspended: in.byte() != 0,
 		})
 	}
-	return sessions, r.rest, !r.failed
+	r.info = in.rest
+	return !in.failed
 }
 
 func decodeInfo(value []byte) (registry.ProducerInfo, bool) {
@@ -249,14 +258,29 @@ type meta struct {
 	Registrations uint64
 }
 
+func (m *meta) fields() [9]*uint64 {
+	return [...]*uint64{
+		&m.Index, &m.Term, &m.Configuration, &m.Hash,
+		&m.Topics, &m.Channels, &m.Producers, &m.Sessions, &m.Registrations,
+	}
+}
+
 func (m meta) encode() []byte {
-	b, _ := binary.Append(nil, binary.BigEndian, m) // fails for types without a size alone
+	b := make([]byte, 0, 8*len(m.fields()))
+	for _, field := range m.fields() {
+		b = binary.BigEndian.AppendUint64(b, *field)
+	}
 	return b
 }
 
 func decodeMeta(value []byte) (m meta, ok bool) {
-	n, err := binary.Decode(value, binary.BigEndian, &m)
-	return m, err == nil && n == len(value)
+	if len(value) != 8*len(m.fields()) {
+		return m, false
+	}
+	for i, field := range m.fields() {
+		*field = binary.BigEndian.Uint64(value[8*i:])
+	}
+	return m, true
 }
 
 // Format returns the cluster format, in which rows are written, and the release

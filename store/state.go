@@ -37,9 +37,10 @@ const (
 //
 // Any number of Views run beside one write transaction. Methods may be called from any goroutine.
 type State struct {
-	db     *bbolt.DB
-	index  topicIndex
-	update sync.Mutex // held until index is up to date
+	db       *bbolt.DB
+	index    topicIndex
+	versions versions
+	update   sync.Mutex // held until index is up to date
 }
 
 // CreateState makes an empty state at path, where no file is yet.
@@ -72,7 +73,7 @@ func ReadState(path string, r io.Reader) (s *State, err error) {
 	return s, nil
 }
 
-// fillIndex verifies all rows and fills the index.
+// fillIndex verifies all rows and initializes the index and the versions.
 func (s *State) fillIndex(v *View) error {
 	index, _ := v.Applied()
 	if at := v.ConfigurationIndex(); at > index {
@@ -81,6 +82,7 @@ func (s *State) fillIndex(v *View) error {
 	if err := v.checkSums(); err != nil { // the counts, too, which others trust
 		return err
 	}
+	s.versions.addresses.Store(index)
 	for _, topic := range v.Topics() {
 		for p := range v.rows(topicsTable, registrationKey(topic, "", "")) {
 			s.index.add(registry.ProducerID(p), topic)

@@ -17,12 +17,14 @@ import (
 // rows that belong to its answer; all lists are sorted and never nil. What it
 // returns stays valid afterwards.
 type View struct {
-	tx     *bbolt.Tx
-	index  *topicIndex
-	tables [lastTable + 1]*bbolt.Bucket // opened at first use
-	meta   meta
-	format []byte // its row
-	err    error  // the first row that could not be read
+	tx       *bbolt.Tx
+	index    *topicIndex
+	versions *versions
+	tables   [lastTable + 1]*bbolt.Bucket // opened at first use
+	cursors  [lastTable + 1]*bbolt.Cursor // Only get uses these.
+	meta     meta
+	format   []byte // its row
+	err      error  // the first row that could not be read
 }
 
 func (s *State) newView(tx *bbolt.Tx) (*View, error) {
@@ -35,7 +37,7 @@ func (s *State) newView(tx *bbolt.Tx) (*View, error) {
 	if !ok || len(format) < 4 {
 		return nil, fmt.Errorf("%w: bad meta", ErrStateDamaged)
 	}
-	return &View{tx: tx, index: &s.index, meta: m, format: format}, nil
+	return &View{tx: tx, index: &s.index, versions: &s.versions, meta: m, format: format}, nil
 }
 
 // Applied returns index and term of the last entry applied, 0 and 0 if none was.
@@ -136,7 +138,14 @@ func (v *View) get(t table, key []byte) []byte {
 	if b == nil || len(key) == 0 {
 		return nil
 	}
-	return b.Get(key)
+	// Bucket.Get would allocate a new cursor stack for each row.
+	if v.cursors[t] == nil {
+		v.cursors[t] = b.Cursor()
+	}
+	if found, value := v.cursors[t].Seek(key); bytes.Equal(found, key) {
+		return value
+	}
+	return nil
 }
 
 // rows walks the rows whose keys begin with prefix and gives what follows it.
@@ -194,8 +203,8 @@ func (v *View) registration(key []byte) (h registration, value []byte, found boo
 }
 
 func (v *View) decodeRegistration(key, value []byte) registration {
-	h, ok := decodeRegistration(value)
-	if !ok {
+	var h registration
+	if !h.decode(value) {
 		v.damaged(topicsTable, key)
 	}
 	return h
