@@ -20,8 +20,8 @@ type discoveryView interface {
 	DrainsAway() []registry.AwayNSQD
 }
 
-// discoveryRead builds the response of a discovery route for a client's network.
-type discoveryRead func(discoveryView, registry.Network) (any, error)
+// discoveryRead builds the response of a discovery route for a client's network. A json.RawMessage is sent as it is.
+type discoveryRead func(discoveryView, clientNetwork) (any, error)
 
 // deletionSource is not part of node, because a new method would break other implementations of that interface.
 type deletionSource interface {

@@ -80,9 +80,37 @@ type limitedConn struct {
 	writeTimeout time.Duration
 	history      connHistory
 	socket       *net.TCPConn
+
+	// While corked is set, Write only appends to unsent, which the next Write sends along. net/http would otherwise
+	// use up to three system calls and packets for a response of more than 4 KB.
+	corked bool
+	unsent *[]byte
 }
 
+// maxCorkedBody is the size up to which copying a response is cheaper than the system calls that it saves.
+const maxCorkedBody = 64 << 10
+
+var corkBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 func (c *limitedConn) Write(b []byte) (int, error) {
+	if c.corked && c.unsent == nil {
+		c.unsent = corkBuffers.Get().(*[]byte)
+	}
+	buffer := c.unsent
+	if buffer == nil {
+		return c.write(b)
+	}
+	earlier := len(*buffer)
+	if *buffer = append(*buffer, b...); c.corked {
+		return len(b), nil
+	}
+	n, err := c.write(*buffer)
+	*buffer, c.unsent = (*buffer)[:0], nil
+	corkBuffers.Put(buffer)
+	return max(0, n-earlier), err
+}
+
+func (c *limitedConn) write(b []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
 		return 0, err
 	}

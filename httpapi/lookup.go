@@ -1,8 +1,11 @@
 package httpapi
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
@@ -44,13 +47,34 @@ func (q *queries) lookup(w http.ResponseWriter, r *http.Request, query url.Value
 
 // serveTopic responds with a topic's channels and nsqds, or returns errTopicNotFound. It returns the log index too.
 func (rd *reader) serveTopic(w http.ResponseWriter, r *http.Request, query url.Values, topic string) (uint64, error) {
-	return rd.serveCached(w, r, query, topic, func(v discoveryView, network registry.Network) (any, error) {
+	return rd.serveCached(w, r, query, topic, func(v discoveryView, network clientNetwork) (any, error) {
+		if state, ok := v.(*store.View); ok && state.Exists(topic, "") {
+			return encodeTopic(state, topic, network), nil
+		}
 		found, ok := v.Topic(topic)
 		if !ok {
 			return nil, errTopicNotFound
 		}
-		return seenTopic(found, network), nil
+		return seenTopic(found, network.addresses), nil
 	})
+}
+
+// encodeTopic returns the JSON of a registry.Topic, but encodes each nsqd only once for all topics and requests.
+func encodeTopic(v *store.View, topic string, network clientNetwork) json.RawMessage {
+	head := slices.Concat([]byte(`{"channels":`), mustMarshal(v.Channels(topic)), []byte(`,"producers":[`))
+	parts := v.AppendListed(append(make([][]byte, 0, 256), head), topic)
+	nsqds := parts[1:]
+	network.table.nsqds.Replace(nsqds, network.name, func(row []byte) []byte {
+		info, ok := v.DecodeInfo(row)
+		if !ok {
+			return nil // The View fails the request.
+		}
+		return append([]byte(","), mustMarshal(network.addresses.Seen(info))...)
+	})
+	if len(nsqds) > 0 {
+		nsqds[0] = bytes.TrimPrefix(nsqds[0], []byte(","))
+	}
+	return bytes.Join(append(parts, []byte("]}")), nil)
 }
 
 func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Values) error {
@@ -74,17 +98,17 @@ func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Val
 }
 
 func (q *queries) topics(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	_, err := q.serveCached(w, r, query, "/topics", func(v discoveryView, _ registry.Network) (any, error) {
+	_, err := q.serveCached(w, r, query, "/topics", func(v discoveryView, _ clientNetwork) (any, error) {
 		return map[string][]string{"topics": v.Topics()}, nil
 	})
 	return err
 }
 
 func (q *queries) nodes(w http.ResponseWriter, r *http.Request, query url.Values) error {
-	_, err := q.serveCached(w, r, query, api.PathNodes, func(v discoveryView, network registry.Network) (any, error) {
+	_, err := q.serveCached(w, r, query, api.PathNodes, func(v discoveryView, network clientNetwork) (any, error) {
 		all := v.Nodes()
 		for i := range all {
-			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)
+			all[i].ProducerInfo = network.addresses.Seen(all[i].ProducerInfo)
 		}
 		return map[string][]registry.Node{"producers": all}, nil
 	})

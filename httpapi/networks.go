@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/netmap"
 	"github.com/lookupd/lookupd/registry"
@@ -20,7 +21,8 @@ import (
 // networks indexes the networks in which nsqds have been given addresses.
 type networks struct {
 	names   map[string]bool
-	clients []netip.Prefix // clients holds the address ranges, with the most specific first.
+	clients []netip.Prefix  // clients holds the address ranges, with the most specific first.
+	nsqds   cache.Fragments // nsqds has the JSON of each nsqd with these addresses.
 }
 
 func networksOf(v *store.View) *networks {
@@ -66,10 +68,10 @@ func (n *networks) of(r *http.Request, query url.Values) (string, error) {
 	return "", nil
 }
 
-// networkCache holds the networks of one log index, because loading them reads the addresses of all nsqds.
+// networkCache holds the networks until they change, because loading them reads the addresses of all nsqds.
 type networkCache struct {
 	mu        sync.Mutex
-	index     uint64
+	index     uint64 // index is where table was loaded.
 	table     *networks
 	addresses map[string]registry.Network
 }
@@ -85,7 +87,8 @@ type clientNetwork struct {
 func (c *networkCache) of(v *store.View, r *http.Request, query url.Values) (clientNetwork, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if index, _ := v.Applied(); c.table == nil || index != c.index {
+	index, _ := v.Applied()
+	if c.table == nil || index < c.index || index > c.index && v.AddressesChangedAfter(c.index) {
 		c.index, c.table, c.addresses = index, networksOf(v), map[string]registry.Network{}
 	}
 	name, err := c.table.of(r, query)

@@ -155,10 +155,10 @@ func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values
 		}
 		return 1
 	}
-	list := func(v discoveryView, network registry.Network) (any, error) {
+	list := func(v discoveryView, network clientNetwork) (any, error) {
 		all := v.NSQDs()
 		for i := range all {
-			all[i].ProducerInfo = network.Seen(all[i].ProducerInfo)
+			all[i].ProducerInfo = network.addresses.Seen(all[i].ProducerInfo)
 		}
 		slices.SortStableFunc(all, func(a, b registry.NSQD) int { return isFar(a) - isFar(b) })
 		return api.NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil

@@ -76,13 +76,13 @@ func (rd *reader) serveCached(
 		rd.setReadHeaders(w, info.ReadInfo)
 	}
 	if err == nil {
-		err = rd.send(w, body)
+		err = rd.send(w, r, body)
 	}
 	return info.Index, err
 }
 
 // send writes a response. It limits how many large ones are in flight, because each may pin its own copy in memory.
-func (rd *reader) send(w http.ResponseWriter, body []byte) error {
+func (rd *reader) send(w http.ResponseWriter, r *http.Request, body []byte) error {
 	const large = 1 << 20
 	if len(body) > large {
 		release, err := rd.acquire(rd.sends)
@@ -90,6 +90,11 @@ func (rd *reader) send(w http.ResponseWriter, body []byte) error {
 			return err
 		}
 		defer release()
+	}
+	// With HTTP/1.1, net/http ends the response with another write after the handler has returned.
+	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok && r.ProtoAtLeast(1, 1) && len(body) <= maxCorkedBody {
+		c.corked = true
+		defer func() { c.corked = false }()
 	}
 	writeBytes(w, http.StatusOK, body)
 	return nil
@@ -175,34 +180,42 @@ func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) 
 func (rd *reader) render(
 	r *http.Request, query url.Values, key string, info *readInfo, read discoveryRead,
 ) (body []byte, err error) {
-	fallsBack := info.mode.isCorrected()
-	isCached := func() bool {
-		var index uint64
-		body, index = rd.cache.Get(key, info.Index, func(n *networks) (string, error) { return n.of(r, query) })
-		if body != nil {
-			info.Index = index
-		}
-		return body != nil
+	var cachedAt uint64
+	cacheable := !info.mode.isCorrected()
+	isCurrent := func() bool {
+		body, cachedAt = rd.cache.Get(key, func(n *networks) (string, error) { return n.of(r, query) })
+		info.Index = max(info.Index, cachedAt)
+		return body != nil && cachedAt == info.Index
 	}
-	if !fallsBack && isCached() {
+	if cacheable && isCurrent() {
 		return body, nil
 	}
-	if !rd.routes.policyOf(r).singleTopic {
+	singleTopic := rd.routes.policyOf(r).singleTopic
+	if !singleTopic {
 		release, err := rd.acquire(rd.scans)
 		if err != nil {
 			return nil, err
 		}
 		defer release()
-		if !fallsBack && isCached() { // Another request may have filled the cache while this one waited.
-			return body, nil
-		}
+	} else if cacheable {
+		fill := rd.cache.FillLock(key)
+		fill.Lock()
+		defer fill.Unlock()
+	}
+	if cacheable && isCurrent() { // Another request may have filled the cache while this one waited.
+		return body, nil
 	}
 	var response any
 	var network clientNetwork
 	err = rd.readState(r, query, info, func(v discoveryView, state *store.View) (err error) {
-		if network, err = rd.networks.of(state, r, query); err == nil {
-			response, err = read(v, network.addresses)
+		if network, err = rd.networks.of(state, r, query); err != nil {
+			return err
 		}
+		if singleTopic && body != nil && !state.LookupChangedAfter(key, cachedAt) {
+			response = json.RawMessage(body)
+			return nil
+		}
+		response, err = read(v, network)
 		return err
 	})
 	if info.mode == modeRestarted && errors.Is(err, errUnknownNetwork) {
@@ -210,10 +223,14 @@ func (rd *reader) render(
 	} else if err != nil {
 		return nil, err
 	}
-	if body, err = json.Marshal(response); err == nil && !fallsBack {
+	body, isEncoded := response.(json.RawMessage)
+	if !isEncoded {
+		body = mustMarshal(response)
+	}
+	if cacheable {
 		rd.cache.Put(key, network.name, info.Index, network.table, body)
 	}
-	return body, err
+	return body, nil
 }
 
 // serveUncached responds with the JSON that read returns. Pass node.View as view, or scan for an expensive read.

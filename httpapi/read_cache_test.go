@@ -1,9 +1,13 @@
 package httpapi_test
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -104,4 +108,103 @@ func TestDebugIsLimited(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// bodyAddress records where a response body is in memory, which shows whether it was rendered again.
+type bodyAddress struct {
+	http.ResponseWriter
+	first *byte
+}
+
+func (w *bodyAddress) Write(b []byte) (int, error) {
+	w.first = &b[0]
+	return len(b), nil
+}
+
+func (p *peer) lookupAddress(topic string) *byte {
+	w := &bodyAddress{ResponseWriter: httptest.NewRecorder()}
+	p.server.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/lookup?topic="+topic, nil))
+	return w.first
+}
+
+func TestUnrelatedWritesKeepALookupCached(t *testing.T) {
+	t.Parallel()
+	p, other := serveOne(t), nsqd("other")
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
+	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+	p.producer(1, nsqd("n"), [2]string{"t", ""})
+	first, id := p.lookupAddress("t"), registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}
+	for _, command := range []registry.Command{
+		registry.Register{Session: id, Producer: nsqd("n").ID(), Topic: "t", Channel: "c"},
+		registry.Register{Session: id, Producer: nsqd("n").ID(), Topic: "u"},
+		registry.OpenSession{Session: id, Producer: other},
+		registry.Register{Session: id, Producer: other.ID(), Topic: "u", Channel: "c"},
+		registry.Tombstone{Topic: "u", Node: nsqd("n").HTTPAddress()},
+		registry.SetDrain{Producer: other.ID(), On: true},
+		registry.CloseSession{Session: id, Producer: other.ID()},
+		registry.DeleteTopic{Topic: "u"},
+	} {
+		if results, _ := p.cluster.propose(p.id, command); results[0] != registry.ResultChanged {
+			t.Fatalf("%#v: %v", command, results)
+		}
+		if p.lookupAddress("t") != first {
+			t.Fatalf("the lookup was rendered again after %#v", command)
+		}
+	}
+}
+
+func TestConcurrentMissesShareOneLookup(t *testing.T) {
+	t.Parallel()
+	const readers = 8
+	p, held := serveHeld(t)
+	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+	p.slow = make(chan struct{})
+	bodies := make(chan *byte, readers)
+	for range readers {
+		go func() { bodies <- p.lookupAddress("t") }()
+	}
+	for range readers {
+		p.slow <- struct{}{} // This lets one reader pass its barrier.
+	}
+	<-held.opened
+	close(held.letGo)
+	first := <-bodies
+	for range readers - 1 {
+		if <-bodies != first {
+			t.Error("a reader has rendered its own response")
+		}
+	}
+}
+
+func TestLowMemoryEmptiesTheCache(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Overloaded = func() bool { return true } })
+	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+	first := p.lookupAddress("t")
+	testutil.Eventually(t, func() error {
+		if p.lookupAddress("t") == first {
+			return errors.New("the response is still cached")
+		}
+		return nil
+	})
+}
+
+// The connection holds back the first parts of a response. The sizes cross net/http's buffers and that limit.
+func TestLookupsOfAnySizeArriveWhole(t *testing.T) {
+	t.Parallel()
+	p, registered := serveOne(t), 0
+	for _, nsqds := range []int{1, 15, 23, 24, 25, 50, 350, 450} {
+		for ; registered < nsqds; registered++ {
+			p.producer(1, nsqd(fmt.Sprint("n", registered)), [2]string{"t", ""})
+		}
+		want := plainLookup(t, p.fakeNode, "t", "")
+		for _, version := range []string{"HTTP/1.0", "HTTP/1.1"} {
+			for _, connection := range []string{"close", "keep-alive"} {
+				request := "GET /lookup?topic=t " + version + "\r\nHost: a\r\nConnection: " + connection + "\r\n\r\n"
+				if got := p.raw(request, "GET").body; got != want {
+					t.Errorf("%d nsqds, %s, %s: got %d bytes, want %d", nsqds, version, connection, len(got), len(want))
+				}
+			}
+		}
+	}
 }

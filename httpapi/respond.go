@@ -90,12 +90,14 @@ func (rs *responder) setReadHeaders(w http.ResponseWriter, info cluster.ReadInfo
 	}
 }
 
-func writeJSON(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) { writeBytes(w, status, mustMarshal(body)) }
+
+func mustMarshal(body any) []byte {
 	b, err := json.Marshal(body)
 	if err != nil { // Only a programming error can cause this.
 		panic(err)
 	}
-	writeBytes(w, status, b)
+	return b
 }
 
 // writeDocument writes a successful /v1/ response. People read it, so unlike writeJSON it escapes only <, which is

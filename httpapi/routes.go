@@ -27,7 +27,7 @@ type policy struct {
 	lenientQuery bool   // A malformed query string is accepted, as nsqlookupd does.
 	// empty503 omits the body of a 503, because the Ruby and PHP clients take any JSON object for an empty list.
 	empty503        bool
-	singleTopic     bool           // serveCached does not scan the registry, so it need not wait for other scans.
+	singleTopic     bool           // serveCached reads only the topic that its key names.
 	alwaysFallsBack bool           // Reads fall back to stale data even without Config.OnNoQuorumStale.
 	client          api.ClientKind // If set, callers appear in /v1/clients as this kind.
 	// evidence, if set, lets a peer fall back before it has caught up. It reports whether the peer knows anything about

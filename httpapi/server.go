@@ -299,6 +299,7 @@ func (s *Server) Open() error {
 	s.running.Go(func() { s.writer.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.polls.notifier.Run(s.ctx, s.cfg.Cluster.Feed()) })
 	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.polls.wakeIfUnavailable) })
+	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.shedCache) })
 	for _, listener := range listeners {
 		s.running.Go(func() {
 			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -307,6 +308,13 @@ func (s *Server) Open() error {
 		})
 	}
 	return nil
+}
+
+// shedCache empties the response cache while memory is low, so that the cache never keeps a peer refusing work.
+func (s *Server) shedCache(context.Context) {
+	if s.cfg.Overloaded != nil && s.cfg.Overloaded() {
+		s.queries.cache.Clear()
+	}
 }
 
 func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {

@@ -1,49 +1,96 @@
-// Package cache keeps encoded responses until the registry changes. A cached lookup takes about a third of the time.
+// Package cache keeps encoded responses, each with the log index at which it was last known to be current. The caller
+// decides whether a response from an earlier index is still valid.
 package cache
 
-import "sync"
+import (
+	"hash/crc32"
+	"sync"
+)
 
 const (
-	maxBytes      = 32 << 20
-	entryOverhead = 200 // This is the approximate size of a map entry, in bytes.
+	maxBytes      = 64 << 20 // This holds the lookups of 150 topics with 2,000 nsqds each.
+	entryOverhead = 200      // This is the approximate size of a map entry, in bytes.
+	lockStripes   = 256
 )
 
 type key struct{ resource, network string }
 
-// Responses holds the responses of one log index, by resource and client network. Which network a client belongs to
-// also depends on the registry, so the network table N of the same index is stored with them. The zero value is ready
-// for concurrent use.
-type Responses[N any] struct {
+type entry struct {
+	body  []byte
+	index uint64
+}
+
+func sizeOf(k key, body []byte) int {
+	return len(k.resource) + len(k.network) + cap(body) + entryOverhead
+}
+
+// Responses holds responses by resource and client network. Which network a client belongs to also depends on the
+// registry, so the network table N that all entries were made with is stored with them. The zero value is ready for
+// concurrent use.
+type Responses[N comparable] struct {
+	fills [lockStripes]sync.Mutex
+
 	mu       sync.Mutex
-	index    uint64
+	index    uint64 // index is the highest one that was stored.
 	networks N
-	bodies   map[key][]byte
+	entries  map[key]entry
 	size     int
 }
 
-// Get returns a response and its log index, which is at least minIndex. The body is nil if there is no such response,
-// or if networkOf cannot determine the client's network.
-func (c *Responses[N]) Get(resource string, minIndex uint64, networkOf func(N) (string, error)) ([]byte, uint64) {
+// FillLock returns the lock to hold from a miss until the Put, so that concurrent misses share one rendering.
+func (c *Responses[N]) FillLock(resource string) sync.Locker {
+	return &c.fills[crc32.ChecksumIEEE([]byte(resource))%lockStripes]
+}
+
+// Get returns a response and its log index. The body is nil if there is no such response, or if networkOf cannot
+// determine the client's network.
+func (c *Responses[N]) Get(resource string, networkOf func(N) (string, error)) (body []byte, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.index < minIndex || c.bodies == nil {
+	if c.entries == nil {
 		return nil, 0
 	}
 	network, err := networkOf(c.networks)
 	if err != nil {
 		return nil, 0
 	}
-	return c.bodies[key{resource, network}], c.index
+	e := c.entries[key{resource, network}]
+	return e.body, e.index
 }
 
-// Put stores a response, unless the cache is full or already has a newer index. A newer index evicts all entries.
+// Put stores a response that is current at a log index. A newer network table evicts all entries. A full cache evicts
+// arbitrary ones: consumers poll their topics in a cycle, in which the least recently used entry is needed next.
 func (c *Responses[N]) Put(resource, network string, index uint64, networks N, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if index > c.index || c.bodies == nil {
-		c.index, c.networks, c.bodies, c.size = index, networks, map[key][]byte{}, 0
+	if c.entries == nil || networks != c.networks && index >= c.index {
+		c.networks, c.entries, c.size = networks, map[key]entry{}, 0
 	}
-	if size := c.size + len(resource) + len(network) + len(body) + entryOverhead; index == c.index && size <= maxBytes {
-		c.bodies[key{resource, network}], c.size = body, size
+	k := key{resource, network}
+	size := sizeOf(k, body)
+	if networks != c.networks || index < c.entries[k].index || size > maxBytes {
+		return
 	}
+	c.removeLocked(k)
+	for other := range c.entries {
+		if c.size+size <= maxBytes {
+			break
+		}
+		c.removeLocked(other)
+	}
+	c.entries[k], c.size, c.index = entry{body, index}, c.size+size, max(c.index, index)
+}
+
+func (c *Responses[N]) removeLocked(k key) {
+	if e, found := c.entries[k]; found {
+		delete(c.entries, k)
+		c.size -= sizeOf(k, e.body)
+	}
+}
+
+// Clear evicts all entries.
+func (c *Responses[N]) Clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries, c.size = nil, 0
 }

@@ -1,39 +1,87 @@
 package cache
 
-import "testing"
+import (
+	"bytes"
+	"fmt"
+	"testing"
+)
 
-func wantBody(t *testing.T, c *Responses[string], resource string, minIndex uint64, want string) {
+// In these tests, the network table is simply the name of the client's network.
+func networkOf(table string) (string, error) { return table, nil }
+
+func wantEntry(t *testing.T, c *Responses[string], resource, want string, wantIndex uint64) {
 	t.Helper()
-	// In these tests, the network table is simply the name of the client's network.
-	body, _ := c.Get(resource, minIndex, func(network string) (string, error) { return network, nil })
-	if string(body) != want {
-		t.Errorf("%s at index %d: got %.20q, want %q", resource, minIndex, body, want)
+	if body, index := c.Get(resource, networkOf); string(body) != want || index != wantIndex {
+		t.Errorf("%s: got %.20q at index %d, want %q at %d", resource, body, index, want, wantIndex)
 	}
 }
 
-func TestOnlyTheNewestIndexIsServed(t *testing.T) {
+func TestEachResourceKeepsItsNewestResponse(t *testing.T) {
 	var c Responses[string]
 	c.Put("a", "", 1, "", []byte("a1"))
-	wantBody(t, &c, "a", 1, "a1")
-	wantBody(t, &c, "a", 2, "")
 	c.Put("b", "", 2, "", []byte("b2"))
 	c.Put("b", "", 1, "", []byte("b1"))
-	wantBody(t, &c, "a", 1, "")
-	wantBody(t, &c, "b", 1, "b2")
+	wantEntry(t, &c, "a", "a1", 1)
+	wantEntry(t, &c, "b", "b2", 2)
+	c.Clear()
+	wantEntry(t, &c, "b", "", 0)
 }
 
 func TestNetworksDoNotShareResponses(t *testing.T) {
 	var c Responses[string]
 	c.Put("a", "outside", 1, "outside", []byte("public"))
 	c.Put("a", "", 1, "outside", []byte("private"))
-	wantBody(t, &c, "a", 1, "public")
+	wantEntry(t, &c, "a", "public", 1)
 }
 
-func TestFullCacheStoresNothingUntilTheNextIndex(t *testing.T) {
+func TestOnlyTheNewestNetworkTableIsUsed(t *testing.T) {
 	var c Responses[string]
-	c.Put("a", "", 1, "", make([]byte, maxBytes-2*entryOverhead))
-	c.Put("b", "", 1, "", []byte("b1"))
-	wantBody(t, &c, "b", 1, "")
-	c.Put("b", "", 2, "", []byte("b2"))
-	wantBody(t, &c, "b", 2, "b2")
+	c.Put("a", "new", 1, "old", []byte("a1"))
+	c.Put("b", "new", 2, "new", []byte("b2"))
+	c.Put("c", "new", 1, "old", []byte("c1"))
+	wantEntry(t, &c, "a", "", 0)
+	wantEntry(t, &c, "b", "b2", 2)
+	wantEntry(t, &c, "c", "", 0)
+}
+
+func TestFullCacheEvictsOnlyWhatItMust(t *testing.T) {
+	const fit, resources = 7, 20
+	var c Responses[string]
+	body := make([]byte, maxBytes/(fit+1))
+	for i := range uint64(3 * resources) {
+		resource := fmt.Sprint(i / 3)
+		c.Put(resource, "", i, "", body)
+		if got, _ := c.Get(resource, networkOf); got == nil || len(c.entries) != min(fit, int(i/3+1)) {
+			t.Fatalf("after Put %d: %d entries, and the new one has %d bytes", i, len(c.entries), len(got))
+		}
+	}
+	if c.Put("huge", "", 100, "", make([]byte, maxBytes)); len(c.entries) != fit {
+		t.Errorf("a response that cannot fit has left %d entries", len(c.entries))
+	}
+}
+
+func TestFragmentsAreEncodedOncePerNetwork(t *testing.T) {
+	var f Fragments
+	calls := 0
+	for _, network := range []string{"x", "y", "x"} {
+		rows := bytes.Fields([]byte("a b a"))
+		f.Replace(rows, network, func(row []byte) []byte { calls++; return append([]byte(network), row...) })
+		if got, want := string(bytes.Join(rows, nil)), fmt.Sprintf("%[1]sa%[1]sb%[1]sa", network); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if calls != 4 {
+		t.Errorf("%d encodings of two rows in two networks", calls)
+	}
+}
+
+func TestFragmentsAreBounded(t *testing.T) {
+	const fit = 8
+	var f Fragments
+	fragment := make([]byte, maxFragmentBytes/fit)
+	for i := range byte(3 * fit) {
+		if f.Replace([][]byte{{i}}, "", func([]byte) []byte { return fragment }); len(f.encoded) > fit {
+			t.Fatalf("%d fragments are kept", len(f.encoded))
+		}
+	}
 }
