@@ -316,6 +316,13 @@ func bugList() []bug {
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "delivered: .* misses the message",
 		},
+		{
+			number: 28, what: "a cached lookup that outlives a change of a registration",
+			edits: []overlay.Edit{{
+				File: "store/versions.go", Old: "rest[0] == producerTag", New: "$0 && !($BUG && overwritten)",
+			}},
+			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
+		},
 	}
 }
 
