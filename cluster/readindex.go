@@ -124,6 +124,7 @@ func (r *readIndex) handleReadIndex(ctx context.Context, req *peerpb.ReadIndexRe
 	}
 	if err == nil {
 		resp.Code, resp.Index = peerpb.Code_CODE_OK, index
+		r.net.ExpediteCommit(transport.From(ctx), index)
 	}
 	return resp
 }

@@ -19,20 +19,47 @@ const noticeDelay = 2 * time.Millisecond
 // A notice is the empty AppendEntries request that Raft sends at that timeout, so it may be lost or late.
 type commitNotices struct {
 	mu      sync.Mutex
-	pending map[raft.ServerID]func() // Each function cancels the latest notice for a follower.
+	pending map[raft.ServerID]pendingNotice
+	awaited map[raft.ServerID]uint64 // awaited has the latest read index that each follower was given.
 }
 
-// replace cancels the pending notice for a follower. cancel may be nil.
-func (c *commitNotices) replace(id raft.ServerID, cancel func()) {
+// pendingNotice is the latest notice for a follower, which may have been sent already.
+type pendingNotice struct {
+	timer     *time.Timer
+	cancel    context.CancelFunc
+	committed uint64 // committed is the commit index that the follower knows without the notice.
+}
+
+func newCommitNotices() *commitNotices {
+	return &commitNotices{pending: map[raft.ServerID]pendingNotice{}, awaited: map[raft.ServerID]uint64{}}
+}
+
+// replace cancels the pending notice for a follower. next may be the zero value.
+func (c *commitNotices) replace(id raft.ServerID, next pendingNotice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if previous := c.pending[id]; previous != nil {
-		previous()
+	if previous := c.pending[id]; previous.timer != nil {
+		previous.timer.Stop()
+		previous.cancel()
 	}
-	if c.pending == nil {
-		c.pending = map[raft.ServerID]func(){}
+	c.pending[id] = next
+	c.expediteLocked(id)
+}
+
+// expediteLocked skips the rest of noticeDelay if a read on the follower is waiting for the notice.
+func (c *commitNotices) expediteLocked(id raft.ServerID) {
+	if notice := c.pending[id]; notice.timer != nil && c.awaited[id] > notice.committed && notice.timer.Stop() {
+		notice.timer.Reset(0)
 	}
-	c.pending[id] = cancel
+}
+
+// ExpediteCommit tells the leader's transport that reads on a follower wait until it learns that index is committed.
+func (n *Network) ExpediteCommit(follower registry.NodeID, index uint64) {
+	c, id := n.transport.notices, raft.ServerID(follower)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.awaited[id] = index
+	c.expediteLocked(id)
 }
 
 // scheduleNotice is called when a follower has stored the entries of a request.
@@ -50,5 +77,5 @@ func (t *transport) scheduleNotice(id raft.ServerID, target raft.ServerAddress, 
 			_ = t.NetworkTransport.AppendEntries(id, target, notice, &raft.AppendEntriesResponse{})
 		}
 	})
-	t.notices.replace(id, func() { timer.Stop(); cancel() })
+	t.notices.replace(id, pendingNotice{timer: timer, cancel: cancel, committed: stored.LeaderCommitIndex})
 }

@@ -29,7 +29,7 @@ type transport struct {
 	stream  *streamLayer
 	checked chan raft.RPC
 	sent    sync.Map // end of the last snapshot that each peer got
-	notices commitNotices
+	notices *commitNotices
 }
 
 // InstallSnapshot tells Config.SentAgain when a peer gets the same snapshot again: it has newer data, and
@@ -55,7 +55,10 @@ var (
 
 func newTransport(n *Network) *transport {
 	s := newStreamLayer(n)
-	return &transport{NetworkTransport: newNetworkTransport(n.cfg, s), network: n, stream: s, checked: make(chan raft.RPC)}
+	return &transport{
+		NetworkTransport: newNetworkTransport(n.cfg, s), network: n, stream: s, checked: make(chan raft.RPC),
+		notices: newCommitNotices(),
+	}
 }
 
 func newNetworkTransport(cfg Config, s *streamLayer) *raft.NetworkTransport {
@@ -82,7 +85,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
 	needsNotice := len(args.Entries) > 0 && t.network.cfg.WaitApplied != nil
 	if needsNotice {
-		t.notices.replace(id, nil)
+		t.notices.replace(id, pendingNotice{})
 	}
 	for {
 		err := errSilent
