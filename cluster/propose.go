@@ -54,6 +54,10 @@ type proposer struct {
 	stopping     <-chan struct{}
 	queue        chan *proposal
 
+	callers  atomic.Int64 // callers counts the calls of Propose that are waiting.
+	forecast forecast     // Only run uses forecast.
+	group    groupCommit
+
 	// The watchdog reads these fields.
 	attempts     atomic.Uint64 // Incremented before and after each attempt, so it is odd during one.
 	transferring atomic.Bool   // Raft rejected the last batch because of a leadership transfer.
@@ -96,6 +100,8 @@ func (p *proposer) Propose(ctx context.Context, commands ...registry.Command) ([
 		return nil, 0, store.ErrDiskLow
 	}
 	pending := &proposal{ctx: ctx, commands: commands, done: make(chan struct{})}
+	p.callers.Add(1)
+	defer p.callers.Add(-1)
 	for queue := p.queue; ; {
 		select {
 		case queue <- pending:
@@ -118,13 +124,8 @@ func (p *proposer) Propose(ctx context.Context, commands ...registry.Command) ([
 func (p *proposer) run(ctx context.Context) {
 	b := fsm.Batch{Origin: p.self.id, Epoch: p.self.epoch}
 	for proposals := p.collect(ctx); len(proposals) > 0; proposals = p.collect(ctx) {
-		start := time.Now()
-		b.Number, b.At = b.Number+1, start.UnixMilli()
+		b.Number, b.At = b.Number+1, time.Now().UnixMilli()
 		p.commit(ctx, proposals, &b)
-		if len(proposals) > 1 {
-			// These callers are likely to propose again. A short delay lets them join the next batch.
-			sleep(ctx, min(time.Since(start)/4, 3*time.Millisecond))
-		}
 	}
 }
 
@@ -148,6 +149,9 @@ func (p *proposer) commit(ctx context.Context, proposals []*proposal, b *fsm.Bat
 		backoff := retryBackoff
 		switch code := resp.GetCode(); {
 		case code == peerpb.Code_CODE_OK:
+			if p.forecast = (forecast{}); len(proposals) > 1 {
+				p.forecast = newForecast(int(p.callers.Load()), start)
+			}
 			p.finish(proposals, b.Commands, resp, time.Since(start))
 			return
 		case ctx.Err() != nil:
@@ -211,13 +215,22 @@ func (p *proposer) collect(ctx context.Context) (batch []*proposal) {
 		batch = append(batch, first)
 	}
 	for size := p.weight(batch[0].commands); size < maxBatchCommands; {
+		var next *proposal
 		select {
-		case next := <-p.queue:
-			batch = append(batch, next)
-			size += p.weight(next.commands)
+		case next = <-p.queue:
 		default:
-			return batch
+			linger := p.forecast.linger(len(batch))
+			if linger == 0 {
+				return batch
+			}
+			select {
+			case next = <-p.queue:
+			case <-time.After(linger):
+				return batch
+			}
 		}
+		batch = append(batch, next)
+		size += p.weight(next.commands)
 	}
 	return batch
 }
@@ -328,6 +341,7 @@ func (p *proposer) appendBatch(ctx context.Context, req *peerpb.ForwardRequest) 
 			return resp
 		}
 	}
+	defer p.group.join()()
 	future := p.raft.Apply(req.Batch, time.Second)
 	err := awaitFuture(ctx, future)
 	transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
