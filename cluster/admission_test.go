@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -11,12 +10,8 @@ import (
 // freeAddresses returns loopback addresses at which nothing listens yet.
 func freeAddresses(t *testing.T, n int) (addresses []string) {
 	t.Helper()
-	ports, err := testutil.FreePorts(n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, port := range ports {
-		addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
+	for range n {
+		addresses = append(addresses, testutil.FreeAddress(t))
 	}
 	return addresses
 }

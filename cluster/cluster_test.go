@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,6 @@ func startPeer(t testing.TB, name string, change func(*cluster.Config)) *testPee
 func newTestPeer(t testing.TB, name, path string) *testPeer {
 	p := &testPeer{t: t, path: path, cfg: cluster.Config{
 		Name: name, Version: "0.0.0-test",
-		PeerAddress: "127.0.0.1:0", GossipAddress: "127.0.0.1:0",
 		TombstoneLifetime: time.Hour, InactiveTimeout: time.Hour, RaftTiming: raftTiming,
 		PromotionDelay: promotionDelay, Logger: testLogger(t, name),
 	}}
@@ -61,6 +61,15 @@ func testLogger(t testing.TB, name string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("peer", name)
 }
 
+// newNode gives the node new addresses unless cfg has some. Port 0 would not do: peers keep dialing
+// the address of a stopped peer, and the kernel may give it to a peer of another test.
+func newNode(t testing.TB, cfg cluster.Config) *cluster.Node {
+	t.Helper()
+	cfg.PeerAddress = cmp.Or(cfg.PeerAddress, testutil.FreeAddress(t))
+	cfg.GossipAddress = cmp.Or(cfg.GossipAddress, testutil.FreeAddress(t))
+	return cluster.New(cfg)
+}
+
 func (p *testPeer) start() {
 	p.t.Helper()
 	dir, err := datadir.Open(p.path)
@@ -68,7 +77,7 @@ func (p *testPeer) start() {
 		p.t.Fatal(err)
 	}
 	p.cfg.Dir, p.dir = dir, dir
-	p.Node = cluster.New(p.cfg)
+	p.Node = newNode(p.t, p.cfg)
 	if p.beforeOpen != nil {
 		p.beforeOpen(p.Node)
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -38,7 +37,7 @@ func TestPeersFile(t *testing.T) {
 	}
 	cfg := p.cfg
 	cfg.Dir = dir
-	if err := cluster.New(cfg).Open(); !errors.Is(err, offline.ErrPeersFile) || !errors.Is(err, store.ErrRefused) {
+	if err := newNode(t, cfg).Open(); !errors.Is(err, offline.ErrPeersFile) || !errors.Is(err, store.ErrRefused) {
 		t.Errorf("a start: %v", err)
 	}
 	if err := dir.Close(); err != nil {

@@ -40,7 +40,7 @@ func TestOldCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		restored.cfg.Dir = dir
-		if err := cluster.New(restored.cfg).Open(); !errors.Is(err, cluster.ErrOldCopy) {
+		if err := newNode(t, restored.cfg).Open(); !errors.Is(err, cluster.ErrOldCopy) {
 			t.Fatalf("start of an old copy: %v", err)
 		}
 		if err := dir.Close(); err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -75,23 +75,12 @@ func threePeers(address string) *cluster.Status {
 	}
 }
 
-// nobodyAt returns an address at which nothing listens.
-func unusedAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func TestOperatorResponsesMatchGoldenFiles(t *testing.T) {
 	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n)
 	n.status = threePeers(p.addr)
-	n.status.Peers[1].HTTPAddress = unusedAddress(t)
+	n.status.Peers[1].HTTPAddress = testutil.FreeAddress(t)
 	for _, test := range []struct{ name, request string }{
 		{"status", "GET /v1/status"},
 		{"check", "GET /v1/check"},

@@ -162,14 +162,7 @@ func TestLossDuringCall(t *testing.T) {
 func TestUnreachable(t *testing.T) {
 	known := newAddresses()
 	a := known.open(t, "a-00000001", &handler{})
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	known.set("b-00000002", nobody.Addr().String())
-	if err := nobody.Close(); err != nil {
-		t.Fatal(err)
-	}
+	known.set("b-00000002", testutil.FreeAddress(t))
 	ctx := within(t, soon)
 	for _, to := range []registry.NodeID{"b-00000002", "unknown-00000003"} {
 		if _, err := forward(ctx, a, to, "x"); !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrUnknownOutcome) {

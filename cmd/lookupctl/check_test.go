@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -42,7 +43,7 @@ func identifyResponder(t *testing.T) int {
 func TestCheckFormatsAndExitCodes(t *testing.T) {
 	t.Parallel()
 	good := newFakePeer(t, map[string]any{"GET /ping": struct{}{}}).address
-	unreachable := closedAddress(t)
+	unreachable := testutil.FreeAddress(t)
 	status := func(address string) api.Status {
 		s := degraded()
 		s.Peers[0].Health = api.HealthOK // With a peer down, the rule "lookupds" could not run.

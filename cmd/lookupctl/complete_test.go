@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestCompletionSuggestsPeers(t *testing.T) {
@@ -26,7 +28,8 @@ func TestCompletionSuggestsPeers(t *testing.T) {
 			t.Errorf("%q: %q, want %q", line, out, want)
 		}
 	}
-	if _, out, _ := call(t, env, "__complete", "-a", closedAddress(t), "peer", "show", ""); !strings.HasPrefix(out,
+	closed := testutil.FreeAddress(t)
+	if _, out, _ := call(t, env, "__complete", "-a", closed, "peer", "show", ""); !strings.HasPrefix(out,
 		":4") {
 		t.Errorf("without a peer: %q", out)
 	}

@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestReadFailsOver(t *testing.T) {
 	t.Parallel()
-	dead := closedAddress(t)
+	dead := testutil.FreeAddress(t)
 	alone := peer(t, 503, map[string]any{"/lookup?topic=t": emptyWith("NO_QUORUM")})
 	good := peer(t, 200, map[string]any{"/lookup?topic=t": map[string]any{
 		"channels": []string{"c", "d"},
@@ -134,7 +135,7 @@ func TestFirstTokenOfFileIsSent(t *testing.T) {
 func TestWriteFailsOver(t *testing.T) {
 	t.Parallel()
 	good := newClusterPeer(t)
-	if code, out, stderr := call(t, nil, "topic", "create", "orders", "-a", closedAddress(t), "-a",
+	if code, out, stderr := call(t, nil, "topic", "create", "orders", "-a", testutil.FreeAddress(t), "-a",
 		good.address); code != 0 {
 		t.Errorf("after one that is down: %s%s", out, stderr)
 	}

@@ -4,19 +4,17 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestHelmRollbackCheck(t *testing.T) {
-	listen := func() net.Listener {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { listener.Close() })
-		return listener
+	running, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
 	}
-	running, stopped := listen(), listen()
-	stopped.Close()
+	defer running.Close()
+	stopped := testutil.FreeAddress(t)
 	const noSuchHost = "no..such.host:4161" // The resolver rejects this name without a query.
 
 	for _, test := range []struct {
@@ -25,9 +23,9 @@ func TestHelmRollbackCheck(t *testing.T) {
 		message   string
 	}{
 		{nil, exitOK, ""},
-		{[]string{stopped.Addr().String(), noSuchHost}, exitOK, ""},
+		{[]string{stopped, noSuchHost}, exitOK, ""},
 		{[]string{noSuchHost, running.Addr().String()}, exitFailed, running.Addr().String() + " is running"},
-		{[]string{"--timeout=1ns", stopped.Addr().String()}, exitFailed, "may be running"},
+		{[]string{"--timeout=1ns", stopped}, exitFailed, "may be running"},
 	} {
 		code, _, stderr := call(t, nil, append([]string{"helm-rollback-check"}, test.addresses...)...)
 		if code != test.code || !strings.Contains(stderr, test.message) {

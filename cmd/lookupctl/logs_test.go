@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/internal/build"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // bundle is a tar.gz with one file.
@@ -102,7 +103,7 @@ func TestProcessCommandsPrintResults(t *testing.T) {
 			}
 		})
 	}
-	if code, out, _ := call(t, nil, "version", "-a", closedAddress(t)); code != exitFailed ||
+	if code, out, _ := call(t, nil, "version", "-a", testutil.FreeAddress(t)); code != exitFailed ||
 		!strings.Contains(out, build.Name()) {
 		t.Errorf("without a peer: exit code %d, %s", code, out)
 	}

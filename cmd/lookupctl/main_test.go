@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -68,17 +67,6 @@ func peer(t *testing.T, status int, responses map[string]any) string {
 
 // emptyWith is an answer of /lookup or /nodes that has its code in a header.
 type emptyWith string
-
-// closedAddress is an address at which nothing listens.
-func closedAddress(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
-}
 
 // fakePeer answers "METHOD /path?query" and notes what it was asked.
 type fakePeer struct {

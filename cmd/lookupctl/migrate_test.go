@@ -11,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -97,7 +98,7 @@ func TestRollbackReportsNameThatItCannotCreate(t *testing.T) {
 func TestRollbackWithoutLookupdDoesNotDeclareItUnused(t *testing.T) {
 	t.Parallel()
 	_, _, file := newMigration(t)
-	code, out, stderr := call(t, nil, "migrate", "rollback", "--finish", "--file", file, "-a", closedAddress(t))
+	code, out, stderr := call(t, nil, "migrate", "rollback", "--finish", "--file", file, "-a", testutil.FreeAddress(t))
 	if code != exitOK || strings.Contains(out, "You can stop") || !strings.Contains(out, "Others may be missing") {
 		t.Error(code, out, stderr)
 	}

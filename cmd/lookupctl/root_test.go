@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -34,7 +35,7 @@ func TestExitCodes(t *testing.T) {
 		{"starting", []string{"status", "-a", status(api.StateStarting)}, exitUnhealthy},
 		{"no quorum", []string{"status", "-a", status(api.StateNoQuorum)}, exitNoQuorum},
 		{"no quorum, JSON", []string{"status", "-o", "json", "-a", status(api.StateNoQuorum)}, exitNoQuorum},
-		{"nobody answers", []string{"status", "-a", closedAddress(t)}, exitFailed},
+		{"nobody answers", []string{"status", "-a", testutil.FreeAddress(t)}, exitFailed},
 		{"ready", []string{"status", "--local", "-q", "-a", readyz(200)}, exitOK},
 		{"not ready", []string{"status", "--local", "-q", "-a", readyz(503)}, exitUnhealthy},
 		{"found", []string{"lookup", "t", "-a", peer(t, 200, map[string]any{"/lookup?topic=t": found})}, exitOK},
@@ -80,7 +81,7 @@ func TestErrorsSayWhatNext(t *testing.T) {
 				"/topic/create?topic=t&relist=true": map[string]string{"message": "NO_QUORUM"},
 			}),
 		}, "The change may or may not have been applied"},
-		{[]string{"status", "-a", closedAddress(t)}, "is lookupd running"},
+		{[]string{"status", "-a", testutil.FreeAddress(t)}, "is lookupd running"},
 		{[]string{"dev", "kill", "a", "-dir", t.TempDir()}, "lookupctl dev"},
 	} {
 		if _, _, stderr := call(t, nil, test.args...); !strings.Contains(stderr, test.want) {

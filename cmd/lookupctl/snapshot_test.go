@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -78,7 +79,7 @@ func TestSnapshotSave(t *testing.T) {
 	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": content, "POST /v1/snapshot/saved": struct{}{}})
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
-	code, _, stderr := call(t, nil, "snapshot", "save", path, "-a", closedAddress(t), "-a", p.address)
+	code, _, stderr := call(t, nil, "snapshot", "save", path, "-a", testutil.FreeAddress(t), "-a", p.address)
 	if code != 0 || !strings.Contains(stderr, "Saved index 1 of cluster one") {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -162,7 +163,7 @@ func TestStatusPrefersAPeerWithAQuorum(t *testing.T) {
 	}
 	cutOff, starting, healthy := serve(api.StateNoQuorum), serve(api.StateStarting), serve(api.StateHealthy)
 	for addresses, want := range map[string]int{
-		cutOff + "," + starting + "," + closedAddress(t) + "," + healthy: 0,
+		cutOff + "," + starting + "," + testutil.FreeAddress(t) + "," + healthy: 0,
 		cutOff + "," + starting: exitNoQuorum,
 	} {
 		code, _, stderr := call(t, nil, "status", "--timeout=5m", "-a", addresses)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestWhyExitCodes(t *testing.T) {
@@ -39,7 +40,7 @@ func TestWhyExitCodes(t *testing.T) {
 		{p.address, "unused a/b", "invalid name", exitFailed, 3},
 		{p.address, "--interval=1ms", "too short", exitUsage, 3},
 		{noQuorum.URL, "-o json", `"cause":"no_quorum"`, exitNoQuorum, 2},
-		{closedAddress(t), "", "no peer answers", exitFailed, 3},
+		{testutil.FreeAddress(t), "", "no peer answers", exitFailed, 3},
 	} {
 		for flag, want := range map[string]int{"": test.plain, "--exit-code": test.asked} {
 			code, out, stderr := call(t, nil, strings.Fields("why -a "+test.address+" "+flag+" "+test.args)...)

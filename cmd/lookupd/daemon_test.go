@@ -138,12 +138,7 @@ func TestFailedStartNamesTheCauseAndReleasesResources(t *testing.T) {
 		})
 	}
 	t.Run("C3 two listeners on one port", func(t *testing.T) {
-		free, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		address := free.Addr().String()
-		free.Close()
+		address := testutil.FreeAddress(t)
 		_, port, err := net.SplitHostPort(address)
 		if err != nil {
 			t.Fatal(err)

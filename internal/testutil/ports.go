@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
@@ -50,6 +51,17 @@ func (a *portAllocator) allocate(n int) ([]int, error) {
 // FreePorts returns n free loopback ports. It does not return a port again until the whole
 // range is used up, because the daemon that has the port may only be restarting.
 func FreePorts(n int) ([]int, error) { return allocator.allocate(n) }
+
+// FreeAddress returns a loopback address at which nothing listens. Unlike a released ephemeral port,
+// it is not given to another test.
+func FreeAddress(t testing.TB) string {
+	t.Helper()
+	ports, err := FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return supervisor.Address(ports[0])
+}
 
 // FreePeerPorts returns free ports for n peers.
 func FreePeerPorts(n int) ([]supervisor.PeerPorts, error) {
