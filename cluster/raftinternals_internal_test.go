@@ -292,7 +292,10 @@ func TestRaftInternalsAreListedForThisVersion(t *testing.T) {
 			t.Errorf("%s does not cover %s: check each row, then change the version", page, release)
 		}
 	}
-	tests := readSources(t, ".", "_test.go") + readSources(t, "../store", "_test.go")
+	var tests string
+	for _, dir := range []string{".", "../store", "../httpapi"} {
+		tests += readSources(t, dir, "_test.go")
+	}
 	for _, name := range regexp.MustCompile(`\bTest\w+`).FindAllString(section, -1) {
 		if !strings.Contains(tests, "func "+name+"(") {
 			t.Errorf("%s names %s, which does not exist", page, name)
