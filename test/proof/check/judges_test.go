@@ -268,3 +268,19 @@ func TestUnknownOutcomesComeFromTheLog(t *testing.T) {
 		t.Errorf("a channel that nobody made: %v", found)
 	}
 }
+
+// A repeated REGISTER changes nothing, so its OK can rest on an entry that readers saw before it was sent.
+func TestRepeatedRegisterIsNotTheCauseOfAnEarlierEntry(t *testing.T) {
+	seenThenRegistered := func(t *tale, s *history.Session) {
+		index := t.log(registerAfter("t", "", t.l.Last))
+		t.look("t")
+		t.say(s, history.Register, "t", index)
+	}
+	judgeStories(t, map[string]deletionStory{
+		"repeated": {func(t *tale, s *history.Session) {
+			t.accept(s, history.Register, "t")
+			seenThenRegistered(t, s)
+		}, ""},
+		"first": {seenThenRegistered, "index 3"},
+	})
+}

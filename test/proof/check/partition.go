@@ -284,14 +284,16 @@ func (p *partition) addUnknown() {
 		if ok, next := s.step(a, answer{found: true}); ok {
 			s = next
 		}
-		if calls := answered[as]; len(calls) > 0 {
+		// A V1 command that was sent after the entry had taken effect only repeats it. The witness checks that
+		// the entry has another cause.
+		done := p.bounds.doneBy(c.Index)
+		if calls := answered[as]; len(calls) > 0 && (as.producer == "" || calls[0] <= done) {
 			earliest, answered[as] = max(earliest, calls[0]), calls[1:]
 			continue
 		}
 		if s == before {
 			continue
 		}
-		done := p.bounds.doneBy(c.Index)
 		earliest = max(earliest+1, p.calledAt(c, as, unknown)) // +1: in the log's order
 		logged++
 		a.logged = logged
