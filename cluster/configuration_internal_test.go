@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"syscall"
 	"testing"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -45,24 +44,6 @@ func listenAs(t *testing.T, answer func(net.Conn)) (address string) {
 	return l.Addr().String()
 }
 
-// closedPort returns an address that nobody listens at, or can while the test runs.
-func closedPort(t *testing.T) string {
-	t.Helper()
-	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = syscall.Close(socket) })
-	if err := syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	bound, err := syscall.Getsockname(socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port)
-}
-
 // refuseWith ends a handshake as package transport does.
 func refuseWith(t *testing.T, refusal peerpb.Refusal) func(net.Conn) {
 	return func(c net.Conn) {
@@ -86,7 +67,7 @@ func refuseWith(t *testing.T, refusal peerpb.Refusal) func(net.Conn) {
 func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 	t.Parallel()
 	const self registry.NodeID = "a-00000001"
-	closed := closedPort(t)
+	closed := testutil.FreeAddress(t)
 	var frozen []net.Conn
 	t.Cleanup(func() {
 		for _, c := range frozen {

@@ -189,7 +189,7 @@ func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
 	authority, foreign := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
 	peers := startCluster(t, 3, func(c *cluster.Config) {
 		c.Certificates = secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-		c.PeerAddress = freeAddresses(t, 1)[0] // The peer keeps it across restarts.
+		c.PeerAddress = testutil.FreeAddress(t) // The peer keeps it across restarts.
 	})
 	good, bad := peers[0], peers[2]
 	for _, test := range []struct {
