@@ -41,7 +41,7 @@ func TestNewPeerIgnoresAClusterThatOnlyContactsIt(t *testing.T) {
 	at := freeAddresses(t, 2)
 	caller := startCaller(t, at[0])
 	p := startPeer(t, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
-	p.waitsFor("ignoring the cluster of caller: to join it, add " + caller.GossipAddr() + " to -join")
+	p.waitsFor("-join does not lead to it (to join it, add " + caller.GossipAddr() + " to -join)")
 
 	p.waitJoined(startPeer(t, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
 }
@@ -98,4 +98,70 @@ func TestClusterNameSeparatesOnlyNewPeers(t *testing.T) {
 		p.start()
 		p.waitJoined(prod)
 	}
+}
+
+func TestNamedSeedIgnoresAnUnnamedCluster(t *testing.T) {
+	t.Parallel()
+	at := freeAddresses(t, 1)
+	caller := startCaller(t, at[0])
+	staging := func(c *cluster.Config) { c.ClusterName, c.Join, c.BootstrapExpect = "staging", at, 2 }
+	seed := startPeer(t, "x", func(c *cluster.Config) {
+		staging(c)
+		c.GossipAddress = at[0]
+	})
+	seed.waitsFor("ignoring the cluster of caller")
+	seed.waitJoined(startPeer(t, "y", staging))
+	if seed.ClusterID() == caller.ClusterID() {
+		t.Error("the new peers have joined the caller's cluster")
+	}
+}
+
+func TestReplacementJoinsAlthoughItsSeedIsRetired(t *testing.T) {
+	t.Parallel()
+	member := startPeer(t, "a", nil)
+	at := freeAddresses(t, 3)
+	start := func(name, join string) *testPeer {
+		return startPeer(t, name, func(c *cluster.Config) {
+			c.PeerAddress, c.GossipAddress, c.Join, c.NonVoter = at[0], at[1], []string{join}, true
+		})
+	}
+	lost := start("b", member.GossipAddr())
+	lost.waitJoined(member)
+	lost.stop()
+	start("b", at[2]).waitJoined(member)
+}
+
+func TestClusterNamesIgnoreCase(t *testing.T) {
+	t.Parallel()
+	names := map[string]string{"p1": "Prod", "p2": "PROD"}
+	peers := startCluster(t, 2, func(c *cluster.Config) { c.ClusterName = names[c.Name] })
+	startPeer(t, "p3", func(c *cluster.Config) {
+		c.ClusterName, c.Join = "prod", []string{peers[0].GossipAddr()}
+	}).waitJoined(peers[0])
+}
+
+func TestNewPeersWithDifferentNamesBothSayWhyTheyWait(t *testing.T) {
+	t.Parallel()
+	seed := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName, c.BootstrapExpect = "prod", 2 })
+	other := startPeer(t, "b", func(c *cluster.Config) {
+		c.ClusterName, c.BootstrapExpect, c.Join = "test", 2, []string{seed.GossipAddr()}
+	})
+	seed.waitsFor("ignoring the new peer b: it has another -cluster-name")
+	other.waitsFor("ignoring the new peer a: it has another -cluster-name")
+}
+
+func TestNewPeerJoinsWhileOnlyAFollowerHasItsClusterName(t *testing.T) {
+	t.Parallel()
+	leader := startPeer(t, "a", func(c *cluster.Config) { c.ClusterName = "old" })
+	start := func(name, clusterName string) *testPeer {
+		return startPeer(t, name, func(c *cluster.Config) {
+			c.ClusterName, c.Join, c.NonVoter = clusterName, []string{leader.GossipAddr()}, true
+		})
+	}
+	follower := start("b", "old")
+	follower.waitJoined(leader)
+	follower.stop()
+	follower.cfg.ClusterName = "new"
+	follower.start()
+	start("c", "new").waitJoined(leader)
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -102,6 +103,11 @@ func (n *Node) openNetwork() error {
 		WaitApplied: n.fsm.WaitApplied, RaftTimeout: n.timeouts.raftRPC,
 
 		OnHandshake: n.recordHandshake,
+		OnWrongPeer: func(cluster string, expected registry.NodeID) {
+			if n.opened.Load() {
+				n.gossip.NoteExpected(cluster, expected)
+			}
+		},
 
 		Resolve:   func(id registry.NodeID) (string, bool) { return n.gossip.Resolve(id) },
 		ResolveIP: func(id registry.NodeID) string { return n.gossip.AddressOf(id) },
@@ -117,6 +123,7 @@ func (n *Node) openNetwork() error {
 		return fmt.Errorf("peer address %s: %w", n.cfg.PeerAddress, err)
 	}
 	nameHash := membership.HashClusterName(n.cfg.ClusterName)
+	lowerNameHash := membership.HashClusterName(strings.ToLower(n.cfg.ClusterName))
 	n.gossip, err = membership.Open(membership.Config{
 		Address: n.cfg.GossipAddress, Advertise: n.cfg.GossipAdvertise, KeyFile: n.cfg.GossipKeyFile,
 		Join: n.cfg.Join, Book: book,
@@ -124,7 +131,7 @@ func (n *Node) openNetwork() error {
 			return membership.Member{
 				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),
 				Address: n.net.AdvertiseAddr(), Expect: n.cfg.BootstrapExpect, NonVoter: n.cfg.NonVoter,
-				NameHash: nameHash, Founder: n.founder.Load(),
+				NameHash: nameHash, LowerNameHash: lowerNameHash, Founder: n.founder.Load(),
 			}
 		},
 		Logger: n.log.With("component", "gossip"),

@@ -1,39 +1,78 @@
 package membership
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/lookupd/lookupd/registry"
 )
 
-// Peers dial the last known addresses of their members, and those may belong to a new peer of another cluster by now.
-// Being contacted therefore proves nothing. A new peer admits the members of a cluster to its gossip pool only if
-//
-//   - an address in its own -join has responded with them,
-//   - a new peer that was already in the pool has created that cluster, or
-//   - its -join names no other peer, so that it can only wait to be contacted.
-//
-// In addition, -cluster-name separates new peers from those with another name, in case -join itself resolves to a
-// reused address. Once a peer is a member, only the cluster ID counts.
+// A new peer keeps a cluster out of its gossip pool until joinFacts.mayJoin allows it, because it would otherwise merge
+// the pools of two clusters. This file collects the facts for that decision. Between members, only the cluster ID
+// counts.
 
 var (
-	errOtherName = errors.New("it has another -cluster-name")
-	errNotInJoin = errors.New("-join does not lead to cluster")
+	errOtherName   = errors.New("it has another -cluster-name")
+	errNotAdmitted = errors.New("this new peer has not admitted cluster")
+	errDialedSelf  = errors.New("it leads back to this peer")
 )
 
-// HashClusterName returns the value of Member.NameHash. The name itself might not fit into memberlist's metadata.
-func HashClusterName(name string) string {
-	if name == "" {
-		return ""
+// candidate is a cluster that this peer has seen while it was new.
+type candidate struct {
+	contact  Member // This is one of its members, or the zero value until gossip has shown one.
+	names    nameMatch
+	inJoin   bool // See routeThisCluster.
+	replaces bool // See joinFacts.
+	admitted bool // This is final, because memberlist cannot evict a running node.
+}
+
+// candidateLocked returns the record of a cluster, and creates it if necessary.
+func (g *Gossip) candidateLocked(cluster string) *candidate {
+	if c, ok := g.candidates[cluster]; ok {
+		return c
 	}
-	sum := sha256.Sum256([]byte(name))
-	return hex.EncodeToString(sum[:6])
+	if len(g.candidates) >= maxMembers {
+		maps.DeleteFunc(g.candidates, func(_ string, c *candidate) bool { return !c.admitted })
+	}
+	c := &candidate{}
+	if len(g.candidates) < maxMembers {
+		g.candidates[cluster] = c
+	}
+	return c
+}
+
+func (g *Gossip) factsLocked(c *candidate) joinFacts {
+	f := joinFacts{names: c.names, replaces: c.replaces}
+	chosen := func(other *candidate) bool { return other.inJoin && other.admitted }
+	switch {
+	case c.inJoin:
+		f.route = routeThisCluster
+	case slices.ContainsFunc(slices.Collect(maps.Values(g.candidates)), chosen):
+		f.route = routeOtherCluster
+	case !g.dialed.done:
+		f.route = routeUnknown
+	case g.dialed.onlyOwn:
+		f.route = routeSelf
+	default:
+		f.route = routeNoCluster
+	}
+	return f
+}
+
+// NoteExpected records that a member of a cluster has dialed this peer's address in order to reach the peer id.
+func (g *Gossip) NoteExpected(cluster string, id registry.NodeID) {
+	if self := g.cfg.Self(); self.ClusterID == "" && cluster != "" && id.Name() == self.ID.Name() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.candidateLocked(cluster).replaces = true
+	}
 }
 
 // admit returns what a node announces, or the reason to keep it out of the pool.
@@ -48,19 +87,29 @@ func (g *Gossip) admit(node *memberlist.Node) (Member, error) {
 	before, known := g.members[node.Name]
 	wasNew := known && before.ClusterID == ""
 	switch {
-	case self.ClusterID != "" && m.ClusterID != "":
-		if m.ClusterID != self.ClusterID {
-			g.noteForeignLocked(m)
-			err = fmt.Errorf(otherCluster+" %.64s, this peer to %s", m.ClusterID, self.ClusterID)
+	case m.ClusterID == "":
+		names := compareNames(self, m)
+		for _, other := range g.members {
+			if other.ClusterID != "" {
+				names = max(names, compareNames(other, m))
+			}
 		}
-	case self.NameHash != "" && m.NameHash != "" && self.NameHash != m.NameHash:
-		err = errOtherName
-	case m.ClusterID == "", g.joinable[m.ClusterID]:
-	case wasNew && m.Founder, len(g.cfg.Join) == 0, g.alone:
-		g.allowLocked(m.ClusterID)
-	default:
-		g.ignored = sighting{m, time.Now()}
-		err = fmt.Errorf("%w %q", errNotInJoin, m.ClusterID)
+		if names == namesDiffer && m.ID != self.ID {
+			g.otherName, err = sighting{m, time.Now()}, errOtherName
+		}
+	case self.ClusterID == "":
+		c := g.candidateLocked(m.ClusterID)
+		if c.contact.ID == "" {
+			c.contact = m
+		}
+		c.names = max(c.names, compareNames(self, m))
+		c.inJoin = c.inJoin || wasNew && m.Founder
+		if c.admitted = c.admitted || g.factsLocked(c).mayJoin(); !c.admitted {
+			err = fmt.Errorf("%w %q", errNotAdmitted, m.ClusterID)
+		}
+	case m.ClusterID != self.ClusterID:
+		g.noteForeignLocked(m)
+		err = fmt.Errorf(otherCluster+" %.64s, this peer to %s", m.ClusterID, self.ClusterID)
 	}
 	if err != nil && wasNew {
 		// It has joined another cluster. memberlist would report it as new for as long as it runs.
@@ -69,10 +118,28 @@ func (g *Gossip) admit(node *memberlist.Node) (Member, error) {
 	return m, err
 }
 
-// allowLocked lets this peer join a cluster.
-func (g *Gossip) allowLocked(cluster string) {
-	if len(g.joinable) < maxMembers {
-		g.joinable[cluster] = true
+// notePool replaces the names and the contact of each cluster in another peer's complete member list.
+func (g *Gossip) notePool(nodes []*memberlist.Node) {
+	self := g.cfg.Self()
+	if self.ClusterID != "" {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	seen := map[*candidate]bool{}
+	for _, node := range nodes {
+		m, err := g.parse(node)
+		if err != nil || m.ClusterID == "" || node.State != memberlist.StateAlive || m.gossip == g.Addr() {
+			continue // admit reports the error.
+		}
+		c := g.candidateLocked(m.ClusterID)
+		if !seen[c] {
+			seen[c], c.contact, c.names = true, m, bothUnnamed
+		}
+		if m.ID < c.contact.ID { // memberlist shuffles the list, but the status must not change with each exchange.
+			c.contact = m
+		}
+		c.names = max(c.names, compareNames(self, m))
 	}
 }
 
@@ -84,31 +151,62 @@ func (g *Gossip) join(list *memberlist.Memberlist, s seed) error {
 	if err == nil || s.entry == "" {
 		return err
 	}
-	_, rest, _ := strings.Cut(err.Error(), errNotInJoin.Error()+" ")
+	if lastWords(err) == errDialedSelf.Error() {
+		return errDialedSelf
+	}
+	_, rest, _ := strings.Cut(err.Error(), errNotAdmitted.Error()+" ")
 	cluster, notFound := strconv.Unquote(strings.TrimSpace(rest))
 	if notFound != nil {
 		return err
 	}
 	g.mu.Lock()
-	g.allowLocked(cluster)
+	c := g.candidateLocked(cluster)
+	c.inJoin = true
+	allowed := g.factsLocked(c).mayJoin()
 	g.mu.Unlock()
+	if !allowed {
+		return nil // The address works, and ignoredLocked explains the rest.
+	}
 	_, err = list.Join([]string{s.address})
 	return err
 }
 
-// ignoredLocked describes the cluster that has recently contacted this new peer in vain, if there is one.
-func (g *Gossip) ignoredLocked() []string {
-	if time.Since(g.ignored.at) > foreignFor || g.joinable[g.ignored.ClusterID] {
+// candidateSeeds returns a member of each cluster that this peer has rejected, but may join by now. Such a cluster does
+// not dial again, because it has the peer in its own pool.
+func (g *Gossip) candidateSeeds() (seeds []seed) {
+	if g.cfg.Self().ClusterID != "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("ignoring the cluster of %s: to join it, add %s to -join",
-		g.ignored.ID.Name(), g.ignored.gossip)}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, c := range g.candidates {
+		if c.contact.ID != "" && g.factsLocked(c).mayJoin() {
+			seeds = append(seeds, seed{address: c.contact.gossip})
+		}
+	}
+	return seeds
+}
+
+// ignoredLocked describes the clusters and new peers that this new peer keeps out of its pool.
+func (g *Gossip) ignoredLocked() (all []string) {
+	for _, c := range g.candidates {
+		if f := g.factsLocked(c); c.contact.ID != "" && !c.admitted && !f.mayJoin() {
+			all = append(all, fmt.Sprintf("ignoring the cluster of %s at %s: %s",
+				c.contact.ID.Name(), c.contact.gossip, f.obstacle(c.contact.gossip)))
+		}
+	}
+	slices.Sort(all)
+	if time.Since(g.otherName.at) <= foreignFor {
+		all = append(all, fmt.Sprintf("ignoring the new peer %s: %v (if it belongs here, give both the same one)",
+			g.otherName.ID.Name(), errOtherName))
+	}
+	return all
 }
 
 // NotifyAlive implements memberlist.AliveDelegate. It rejects all messages about a node that is not admitted.
 func (g *Gossip) NotifyAlive(node *memberlist.Node) error {
 	_, err := g.admit(node)
-	if errors.Is(err, errNotInJoin) { // Plan reports it if it lasts.
+	if errors.Is(err, errNotAdmitted) { // Plan reports it if it lasts.
 		return err
 	}
 	g.mu.Lock()
@@ -124,9 +222,13 @@ func (g *Gossip) NotifyAlive(node *memberlist.Node) error {
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate. It rejects a pool that contains another cluster. Names may differ
-// within a cluster that is being renamed, so they count against a pool only if none of them fits.
+// NotifyMerge implements memberlist.MergeDelegate. It rejects a pool that contains a cluster that is not admitted, or
+// only new peers with other names.
 func (g *Gossip) NotifyMerge(nodes []*memberlist.Node) error {
+	if self := g.cfg.Self(); len(nodes) == 1 && nodes[0].Name == memberName(self.ID, self.Epoch) {
+		return errDialedSelf // Any other peer would list itself.
+	}
+	g.notePool(nodes)
 	otherNames := 0
 	for _, node := range nodes {
 		_, err := g.admit(node)

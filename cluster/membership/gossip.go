@@ -42,6 +42,8 @@ type Member struct {
 	NonVoter  bool            `json:"o,omitempty"`
 	NameHash  string          `json:"h,omitempty"` // See HashClusterName.
 	Founder   bool            `json:"f,omitempty"` // This start of the peer has created its cluster.
+	// LowerNameHash is the hash of the cluster name in lower case. Earlier releases send and compare only NameHash.
+	LowerNameHash string `json:"l,omitempty"`
 
 	gossip string // address that the message came from, as host:port
 	// InJoin: an address in -join led to this peer of another cluster.
@@ -71,14 +73,12 @@ type Gossip struct {
 	mu            sync.Mutex
 	hidden, shown string // a host name of no use to others, and what they are told in its place
 
-	members  map[string]Member // by memberlist name, alive ones
-	refused  map[string]bool   // names already complained about
-	foreign  map[registry.NodeID]sighting
-	joinable map[string]bool // The IDs of the clusters that this peer may join.
-	ignored  sighting        // The latest member of any other cluster that this peer saw while it was new.
-	looked   bool            // each address at which a peer may be was tried
-	alone    bool            // all of them were this peer's own
-	absent   []string        // of those of -join, and why nobody is there
+	members    map[string]Member // by memberlist name, alive ones
+	refused    map[string]bool   // names already complained about
+	foreign    map[registry.NodeID]sighting
+	candidates map[string]*candidate // The key is the cluster ID.
+	otherName  sighting              // This is the latest new peer that was ignored for its cluster name.
+	dialed     dialResult
 }
 
 // sighting is a peer of another cluster that was in touch.
@@ -103,7 +103,7 @@ type Config struct {
 func Open(cfg Config) (*Gossip, error) {
 	g := &Gossip{
 		cfg: cfg, log: cfg.Logger, members: map[string]Member{}, refused: map[string]bool{},
-		foreign: map[registry.NodeID]sighting{}, joinable: map[string]bool{},
+		foreign: map[registry.NodeID]sighting{}, candidates: map[string]*candidate{},
 	}
 	if cfg.KeyFile != "" {
 		if err := g.loadKeys(cfg.KeyFile); err != nil {

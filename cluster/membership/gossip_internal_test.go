@@ -2,6 +2,7 @@ package membership
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -19,7 +20,7 @@ func quietGossip(self Member) *Gossip {
 	return &Gossip{
 		log: slog.New(slog.DiscardHandler), cfg: Config{Self: func() Member { return self }, Book: &AddressBook{changed: make(chan struct{}, 1)}},
 		members: map[string]Member{}, refused: map[string]bool{}, foreign: map[registry.NodeID]sighting{},
-		joinable: map[string]bool{},
+		candidates: map[string]*candidate{},
 	}
 }
 
@@ -66,7 +67,11 @@ func FuzzGossipMember(f *testing.F) {
 		g := quietGossip(self)
 		node := &memberlist.Node{Name: name, Meta: meta, Addr: net.IPv4(192, 0, 2, 1), Port: 4163}
 		alive, merge := g.NotifyAlive(node), g.NotifyMerge([]*memberlist.Node{node})
-		if (alive == nil) != (merge == nil) {
+		if name == memberName(self.ID, self.Epoch) {
+			if !errors.Is(merge, errDialedSelf) {
+				t.Fatalf("a pool of only this peer: %v", merge)
+			}
+		} else if (alive == nil) != (merge == nil) {
 			t.Fatalf("alive: %v, merge: %v", alive, merge)
 		}
 		g.NotifyJoin(node)

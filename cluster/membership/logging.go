@@ -34,7 +34,8 @@ func (w lineWriter) Write(line []byte) (int, error) {
 	text = text[:min(len(text), longestLine)]
 	warns := level == "[WARN]" || level == "[ERR]" || level == "[ERROR]"
 	routine := strings.HasPrefix(text, "Got ping for unexpected node") || // a host was replaced, and others do not know it yet
-		strings.Contains(text, errNotInJoin.Error()) || // Plan reports it if it lasts
+		strings.Contains(text, errNotAdmitted.Error()) || // Plan reports it if it lasts
+		strings.Contains(text, errDialedSelf.Error()) ||
 		strings.HasSuffix(text, net.ErrClosed.Error()) // this peer stops
 	if warns && !routine {
 		w.warnings.WarnOnce(fromPort.ReplaceAllString(text, ""), text)

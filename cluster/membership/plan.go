@@ -32,7 +32,7 @@ func (g *Gossip) Plan() Plan {
 		return Plan{Create: []registry.NodeID{self.ID}}
 	}
 	g.mu.Lock()
-	looked, alone, absent := g.looked, g.alone, slices.Concat(g.absent, g.ignoredLocked())
+	dialed, ignored := g.dialed, g.ignoredLocked()
 	g.mu.Unlock()
 	clusters := map[string][]registry.NodeID{}
 	var candidates []registry.NodeID
@@ -62,7 +62,8 @@ func (g *Gossip) Plan() Plan {
 	}
 	known := max(expecting, len(g.cfg.Join))
 	wait := func(format string, args ...any) {
-		p.Waiting = errors.New(strings.Join(slices.Concat([]string{fmt.Sprintf(format, args...)}, others, absent), "; "))
+		reasons := slices.Concat(ignored, []string{fmt.Sprintf(format, args...)}, others, dialed.absent)
+		p.Waiting = errors.New(strings.Join(reasons, "; "))
 	}
 	switch {
 	case len(clusters) > 1:
@@ -73,19 +74,22 @@ func (g *Gossip) Plan() Plan {
 		p.Join = nil
 		wait("the peers in -join belong to two clusters. Name only those of one: %s", strings.Join(found, " and "))
 	case len(p.Join) > 0:
+	case self.Expect == 1 && dialed.alone:
+		p.Create = []registry.NodeID{self.ID}
+	case self.Expect <= 1 && len(ignored) > 0:
+		wait("no other cluster responds at -join=%s", strings.Join(g.cfg.Join, ","))
 	case self.Expect == 0:
 		wait("no member of a cluster answers at -join=%s", strings.Join(g.cfg.Join, ","))
-	case self.Expect == 1 && alone:
-		p.Create = []registry.NodeID{self.ID}
 	case self.Expect == 1:
 		wait("no member of a cluster answers at -join=%s; to create a cluster with this peer, start it without -join", strings.Join(g.cfg.Join, ","))
 	case 2*self.Expect <= known:
 		wait("-bootstrap-expect=%d is no majority of %d peers, so two clusters could form: start all with -bootstrap-expect=%d", self.Expect, known, known/2+1)
 	case len(founders) < self.Expect:
 		wait("found %d of %d expected peers: %s", len(founders), self.Expect, Names(founders))
+		p.Waiting = fmt.Errorf("%w. Start the others, or correct -join or -bootstrap-expect", p.Waiting)
 	case twice != "":
 		wait("two peers are named %s: give one of them another -node-name, and an empty -data-path", twice)
-	case !looked:
+	case !dialed.done:
 		wait("looking for a cluster at -join=%s", strings.Join(g.cfg.Join, ","))
 	default:
 		p.Create = founders

@@ -39,14 +39,14 @@ func TestPlan(t *testing.T) {
 			if test.join != "" {
 				g.cfg.Join = strings.Split(test.join, ",")
 			}
-			g.absent = []string{"a: refused"}
+			g.dialed.absent = []string{"a: refused"}
 			for _, m := range test.others {
 				g.members[string(m.ID)] = m
 			}
 			if plan := g.Plan(); test.join != "" && plan.Create != nil {
 				t.Errorf("creates %v before it has looked for a cluster", plan.Create)
 			}
-			g.looked, g.alone = true, test.join == "self"
+			g.dialed.done, g.dialed.alone = true, test.join == "self"
 			plan, got := g.Plan(), ""
 			for _, m := range plan.Join {
 				got += "join " + string(m.ID)

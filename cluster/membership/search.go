@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -55,7 +56,7 @@ func (g *Gossip) search(ctx context.Context, servers func() map[registry.NodeID]
 func (g *Gossip) listenAgain(ctx context.Context) {
 	g.mu.Lock()
 	clear(g.members) // A new instance would never report that they have left.
-	g.looked, g.alone = false, false
+	g.dialed = dialResult{absent: g.dialed.absent}
 	g.mu.Unlock()
 	if err := g.listen(ctx); err != nil {
 		if !g.logged.Seen(err.Error()) {
@@ -63,7 +64,7 @@ func (g *Gossip) listenAgain(ctx context.Context) {
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.absent = []string{err.Error()}
+		g.dialed.absent = []string{err.Error()}
 		return
 	}
 	g.log.Info("gossip: listening", "advertised", g.Addr())
@@ -100,7 +101,7 @@ func (g *Gossip) dialSeeds(ctx context.Context) {
 			}
 		}
 	}
-	dial(g.savedSeeds()) // These must not wait for DNS.
+	dial(append(g.savedSeeds(), g.candidateSeeds()...)) // These must not wait for DNS.
 	byEntry := make([][]seed, len(g.cfg.Join))
 	for i, entry := range g.cfg.Join {
 		dials.Go(func() {
@@ -110,9 +111,37 @@ func (g *Gossip) dialSeeds(ctx context.Context) {
 	}
 	dials.Wait()
 
-	alone, absent := true, []string(nil)
+	result := g.summarize(byEntry)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.dialed = result
+}
+
+// dialResult is the outcome of the latest attempt to contact all addresses in -join.
+type dialResult struct {
+	done    bool // Each address has been tried.
+	onlyOwn bool // All of them are this peer's own.
+	// alone is like onlyOwn, but also accepts addresses that were forwarded to this peer, as by a Kubernetes Service.
+	// Those do not suffice by themselves, because a load balancer may choose another peer next time.
+	alone  bool
+	absent []string // These are the entries at which no other peer responds, with the reasons.
+}
+
+// summarize evaluates the seeds of each entry of -join after they have been dialed.
+func (g *Gossip) summarize(byEntry [][]seed) dialResult {
+	var own, forwarded, others int
+	var absent []string
 	for _, seeds := range byEntry {
-		alone = alone && !slices.ContainsFunc(seeds, func(s seed) bool { return !g.isOwn(s.address) })
+		for _, s := range seeds {
+			switch {
+			case g.isOwn(s.address):
+				own++
+			case errors.Is(s.err, errDialedSelf):
+				forwarded++
+			default:
+				others++
+			}
+		}
 		if len(seeds) > 0 && !slices.ContainsFunc(seeds, func(s seed) bool { return s.err == nil }) {
 			reason := lastWords(seeds[0].err)
 			if strings.Contains(reason, "crypt") { // memberlist has several texts about encrypting and decrypting.
@@ -121,9 +150,7 @@ func (g *Gossip) dialSeeds(ctx context.Context) {
 			absent = append(absent, seeds[0].entry+": "+reason)
 		}
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.looked, g.alone, g.absent = true, alone, absent
+	return dialResult{done: true, onlyOwn: forwarded+others == 0, alone: own > 0 && others == 0, absent: absent}
 }
 
 // reportDial logs a failed dial, and notes if an address in -join belongs to another cluster.

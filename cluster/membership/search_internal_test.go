@@ -3,9 +3,11 @@ package membership
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -47,6 +49,48 @@ func TestJoinErrorNamesTheClusterOfTheSeed(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// forward returns an address that relays TCP connections to target, as a Kubernetes Service does.
+func forward(t *testing.T, target string) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", testutil.FreeAddress(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var relays sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); relays.Wait() })
+	relays.Go(func() {
+		for in, err := listener.Accept(); err == nil; in, err = listener.Accept() {
+			if out, err := net.Dial("tcp", target); err == nil {
+				relays.Go(func() { _, _ = io.Copy(out, in); _ = out.Close() })
+				_, _ = io.Copy(in, out)
+			}
+			_ = in.Close()
+		}
+	})
+	return listener.Addr().String()
+}
+
+func TestSinglePeerRecognizesItselfBehindAService(t *testing.T) {
+	t.Parallel()
+	g := openGossip(t, Member{ID: "a-00000001", Expect: 1})
+	other := openGossip(t, Member{ID: "b-00000002", Expect: 1})
+	creates := func(join ...string) bool {
+		g.cfg.Join = join
+		g.dialSeeds(t.Context())
+		return len(g.Plan().Create) > 0
+	}
+	service := forward(t, g.Addr())
+	if !creates(g.Addr(), service) {
+		t.Errorf("it waits although all of -join leads to itself: %v", g.Plan().Waiting)
+	}
+	if creates(service) {
+		t.Error("it creates a cluster although the load balancer may have other backends")
+	}
+	if creates(g.Addr(), forward(t, other.Addr())) {
+		t.Error("it creates a cluster although the Service leads to another peer")
+	}
 }
 
 func TestDisconnectClosesThePortAfterGossipHasRestarted(t *testing.T) {

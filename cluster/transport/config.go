@@ -48,6 +48,8 @@ type Config struct {
 	Logger    *slog.Logger
 	// OnHandshake, if set, receives the outcome of each inbound handshake. err is nil if it has succeeded.
 	OnHandshake func(from net.Addr, err error)
+	// OnWrongPeer, if set, receives the cluster ID of a caller that expected another peer here, and that peer's ID.
+	OnWrongPeer func(cluster string, expected registry.NodeID)
 
 	// Epochs is the highest epoch of each peer that earlier runs have seen. New
 	// copies it.

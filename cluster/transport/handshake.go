@@ -88,6 +88,9 @@ func (n *Network) accept(c net.Conn) (*conn, error) {
 		return nil, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	r, err := n.checkHello(&hello)
+	if errors.Is(err, ErrWrongPeer) && n.cfg.OnWrongPeer != nil {
+		n.cfg.OnWrongPeer(hello.GetClusterId(), registry.NodeID(hello.GetTo()))
+	}
 	if err == nil {
 		r.proof, err = proven, proven.checkNode(r.node)
 	}
