@@ -41,7 +41,7 @@ func TestNewPeerIgnoresAClusterThatOnlyContactsIt(t *testing.T) {
 	at := freeAddresses(t, 2)
 	caller := startCaller(t, at[0])
 	p := startPeer(t, "new", func(c *cluster.Config) { c.GossipAddress, c.Join = at[0], at[1:] })
-	p.waitsFor("-join does not lead to it (to join it, add " + caller.GossipAddr() + " to -join)")
+	p.waitsFor("-join does not lead to it (if this peer belongs there, add " + caller.GossipAddr() + " to -join)")
 
 	p.waitJoined(startPeer(t, "intended", func(c *cluster.Config) { c.GossipAddress = at[1] }))
 }

@@ -54,13 +54,13 @@ func (f joinFacts) mayJoin() bool {
 // obstacle says why the peer may not join the cluster at a gossip address, and which settings would allow it.
 func (f joinFacts) obstacle(address string) string {
 	if f.names != namesDiffer {
-		return "-join does not lead to it (to join it, add " + address + " to -join)"
+		return "-join does not lead to it (if this peer belongs there, add " + address + " to -join)"
 	}
 	remedy := "set the same -cluster-name"
 	if f.names = namesEqual; !f.mayJoin() {
 		remedy += " and add " + address + " to -join"
 	}
-	return errOtherName.Error() + " (to join it, " + remedy + ")"
+	return errOtherName.Error() + " (if this peer belongs there, " + remedy + ")"
 }
 
 // HashClusterName returns the value of Member.NameHash. The name itself might not fit into memberlist's metadata.
