@@ -293,7 +293,7 @@ func TestRaftInternalsAreListedForThisVersion(t *testing.T) {
 		}
 	}
 	var tests string
-	for _, dir := range []string{".", "../store", "../httpapi"} {
+	for _, dir := range []string{".", "../store", "../httpapi", "../cmd/lookupd"} {
 		tests += readSources(t, dir, "_test.go")
 	}
 	for _, name := range regexp.MustCompile(`\bTest\w+`).FindAllString(section, -1) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -113,21 +114,18 @@ func (d *daemon) start() (err error) {
 		d.every(monitor.FilePollInterval, d.reloadCertificate)
 	}
 	d.every(monitor.FilePollInterval, d.files.Poll)
-	node := d.cfg.Node
-	node.Dir, node.Version, node.Logger = d.dir, version, d.log.Logger
-	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.isDiskLow
-	node.RepairChannels = d.cfg.RepairChannels
-	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
-	node.Metrics, node.Clients = cluster.NewMetrics(reg), d.clients
 	nsq := nsqapi.NewLocator(nsqapi.LocatorConfig{
 		TLS: d.cfg.NSQDTLS.Config(), Allow: d.cfg.TCP.Allow, Logger: d.log.Logger,
-		LoopbackOnly: !config.IsExposed(d.cfg.TCP.Address) && !config.IsExposed(node.PeerAddress),
+		LoopbackOnly: !config.IsExposed(d.cfg.TCP.Address) && !config.IsExposed(d.cfg.Node.PeerAddress),
 	})
-	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
-	node.HasPendingChannel = d.hasPendingChannel
-	d.node = cluster.New(node)
-	if err = d.node.Open(); err != nil {
-		d.node = nil // A failed Open has already closed the node.
+	counters := cluster.NewMetrics(reg)
+	err = d.openNode(nsq, counters)
+	// Probing first would race with a server that starts at the same time. memberlist does not wrap the error.
+	if err != nil && strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) && d.cfg.MovePeerPorts() {
+		d.log.Info("a default port for other peers is in use: choosing free ones", "err", err)
+		err = d.openNode(nsq, counters)
+	}
+	if err != nil {
 		return err
 	}
 	d.ports.add(func(context.Context) error { return d.node.Disconnect() })
@@ -162,6 +160,23 @@ func (d *daemon) start() (err error) {
 	reg.MustRegister(metrics.Collector(d.collectMetrics), metrics.Collector(members.Collect))
 	d.announce()
 	return nil
+}
+
+func (d *daemon) openNode(nsq *nsqapi.Locator, counters *cluster.Metrics) error {
+	node := d.cfg.Node
+	node.Dir, node.Version, node.Logger = d.dir, version, d.log.Logger
+	node.Describe, node.OnFatal, node.DiskLow = d.describe, d.onFatal, d.pressure.isDiskLow
+	node.RepairChannels = d.cfg.RepairChannels
+	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
+	node.Metrics, node.Clients = counters, d.clients
+	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
+	node.HasPendingChannel = d.hasPendingChannel
+	d.node = cluster.New(node)
+	err := d.node.Open()
+	if err != nil {
+		d.node = nil // A failed Open has already closed the node.
+	}
+	return err
 }
 
 func (d *daemon) reloadCertificate() {

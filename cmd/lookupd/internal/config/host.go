@@ -65,14 +65,17 @@ func (cfg *Config) fitFileLimit(files int) bool {
 }
 
 // CheckPorts briefly binds all listen addresses to find those that are in use or not permitted. With -check-config it
-// binds port 0 on each address instead, because the real peer may be running.
+// binds port 0 on each address instead, because the real peer may be running. It does the same for a movable port.
 func (cfg *Config) CheckPorts() error {
 	for _, l := range cfg.listenAddresses() {
-		if cfg.CheckConfig {
+		if cfg.CheckConfig || cfg.isMovable(l.name) {
 			host, _ := splitAddress(l.value)
 			l.value = net.JoinHostPort(host, "0")
 		}
 		listener, err := net.Listen("tcp", l.value)
+		if _, port := splitAddress(l.value); errors.Is(err, syscall.EADDRINUSE) && (port == "4162" || port == "4163") {
+			err = fmt.Errorf("%w. Another lookupd may have it as its default -peer-address or -gossip-address", err)
+		}
 		if err != nil {
 			return fmt.Errorf("-%s: %w", l.name, err)
 		}

@@ -99,10 +99,13 @@ func (cfg *Config) checkAddresses(v *validator) {
 	cfg.fillAddresses()
 	listeners := cfg.listenAddresses()
 	for i, l := range listeners {
-		host, port := splitAddress(l.value)
 		for _, other := range listeners[:i] {
-			otherHost, otherPort := splitAddress(other.value)
-			if port == otherPort && port != "0" && (host == otherHost || isWildcard(host) || isWildcard(otherHost)) {
+			if !l.overlaps(other) {
+				continue
+			}
+			if cfg.isMovable(l.name) || cfg.isMovable(other.name) {
+				cfg.MovePeerPorts()
+			} else {
 				v.add(l.name, "%s is already used by -%s", l.value, other.name)
 			}
 		}
@@ -110,18 +113,24 @@ func (cfg *Config) checkAddresses(v *validator) {
 	for _, a := range []struct{ name, value string }{
 		{"peer-advertise-address", cfg.Node.PeerAdvertise}, {"gossip-advertise-address", cfg.Node.GossipAdvertise},
 	} {
-		host, _ := splitAddress(a.value)
-		if isWildcard(host) {
+		if host, _ := splitAddress(a.value); a.value != "" && isWildcard(host) {
 			v.add(a.name, "%s: other peers cannot connect to this address", a.value)
 		}
 	}
+}
+
+// overlaps reports whether two listeners would need the same port.
+func (l listenAddress) overlaps(other listenAddress) bool {
+	host, port := splitAddress(l.value)
+	otherHost, otherPort := splitAddress(other.value)
+	return port == otherPort && port != "0" && (host == otherHost || isWildcard(host) || isWildcard(otherHost))
 }
 
 // fillAddresses sets the default peer and gossip addresses. A standalone peer listens only on loopback, and a loopback
 // listener advertises its own address instead of -broadcast-address.
 func (cfg *Config) fillAddresses() {
 	host := "0.0.0.0"
-	if len(cfg.Node.Join) == 0 && cfg.Node.BootstrapExpect == 0 {
+	if cfg.isStandalone() {
 		host = "127.0.0.1"
 	}
 	fill := func(address, advertise *string, port string) {
