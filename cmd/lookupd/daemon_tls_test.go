@@ -258,11 +258,12 @@ func TestUnusableSecretFilesAreReportedUntilFixed(t *testing.T) {
 				return err
 			}
 			for setting, path := range files {
-				found := false
+				// The metric names the group of files, and the check names the broken one.
+				found, flag := false, strings.Replace(setting, "http-tls-cert", "http-tls-key", 1)
 				for _, f := range check.Findings {
 					found = found ||
 						f.Rule == "files" && f.Level == httpapi.LevelCrit &&
-							strings.Contains(f.What, "solo cannot load -"+setting+":") && strings.Contains(f.What, path)
+							strings.Contains(f.What, "solo cannot load -"+flag+":") && strings.Contains(f.What, path)
 				}
 				if series := fmt.Sprintf("lookupd_file_errors{setting=%q} %g\n",
 					setting, metrics.Bool(bad)); found != bad || !strings.Contains(string(scrape), series) {

@@ -112,12 +112,12 @@ func TestInvalidPeerSecretsAreRejected(t *testing.T) {
 		"C9 key that others read": {func(t *testing.T, dir string, args []string) []string {
 			chmod(t, filepath.Join(dir, secrets.KeyFile), 0o640|0o004)
 			return args
-		}, []string{"-peer-tls-cert", secrets.KeyFile, "chmod 0600"}},
+		}, []string{"-peer-tls-key", secrets.KeyFile, "chmod 0600"}},
 		"C9 certificate of another authority": {func(t *testing.T, dir string, args []string) []string {
 			secretstest.Replace(t, filepath.Join(dir, secrets.AuthorityFile),
 				secretstest.PEM(secretstest.NewAuthority(t)))
 			return args
-		}, []string{"-peer-tls-cert (flag)", secrets.CertificateFile, "unknown authority"}},
+		}, []string{"-peer-tls-cert (flag)", secrets.CertificateFile, "unknown authority", "-peer-tls-root-ca-file"}},
 		"C9 expired certificate": {func(t *testing.T, dir string, _ []string) []string {
 			authority := secretstest.NewAuthority(t)
 			f := secretstest.Write(t, dir, authority.Issue(t, secretstest.Valid(-2*time.Hour, -time.Hour)),

@@ -72,9 +72,7 @@ func (d *daemon) collectMetrics(emit metrics.Emit) {
 	fileErrors := d.files.Errors()
 	for _, s := range d.cfg.SecretFiles() {
 		if s.Given() {
-			failed := slices.ContainsFunc(fileErrors, func(e cluster.FileError) bool {
-				return e.Setting == s.Setting()
-			})
+			failed := slices.ContainsFunc(fileErrors, func(e cluster.FileError) bool { return s.Has(e.Setting) })
 			emit("lookupd_file_errors", "1 while the files of a setting cannot be loaded.", metrics.Bool(failed),
 				"setting", s.Setting())
 		}

@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 )
@@ -39,6 +40,25 @@ type Certificates struct {
 // yet, which may be the clock's fault.
 var ErrDates = errors.New("not valid at this time")
 
+// fileError attributes an error to one of several files that are loaded together.
+type fileError struct {
+	error
+	path string
+}
+
+func (e fileError) Unwrap() error { return e.error }
+
+// PathOf returns the path of the file that has caused an error, or "" if the error does not single one out.
+func PathOf(err error) string {
+	if e, ok := errors.AsType[fileError](err); ok {
+		return e.path
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e.Path
+	}
+	return ""
+}
+
 // Load reads the files and makes sure that other peers with the same authorities
 // would accept the certificate, as a client and as a server, at that time. While
 // the clock is plainly wrong everything but the dates is checked. With an ErrDates it
@@ -50,13 +70,16 @@ func (f Files) Load(now time.Time) (*Certificates, error) {
 	}
 	ca, err := readPEM(f.Authorities, false)
 	if err != nil {
-		return nil, err
+		return nil, fileError{err, f.Authorities}
 	}
 	c := &Certificates{own: own, content: sha256.Sum256(bytes.Join([][]byte{content, ca}, []byte{0}))}
 	if c.authorities, err = parseAuthorities(ca); err != nil {
-		return nil, fmt.Errorf("%s: %w", f.Authorities, err)
+		return nil, fileError{fmt.Errorf("%s: %w", f.Authorities, err), f.Authorities}
 	}
 	err = c.examine(now)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok { // Either file may be the wrong one.
+		err = fmt.Errorf("%w: its CA is not in %s (-peer-tls-root-ca-file)", err, f.Authorities)
+	}
 	if err != nil {
 		err = fmt.Errorf("%s: %w", f.Certificate, err)
 	}
@@ -87,8 +110,11 @@ func loadPair(certificate, key string) (pair tls.Certificate, content []byte, er
 		return pair, nil, err
 	}
 	secret, err := readPEM(key, true)
+	if err == nil && !bytes.Contains(secret, []byte("PRIVATE KEY-----")) {
+		err = fmt.Errorf("%s contains no PEM private key", key)
+	}
 	if err != nil {
-		return pair, nil, err
+		return pair, nil, fileError{err, key}
 	}
 	if pair, err = tls.X509KeyPair(public, secret); err != nil {
 		if bytes.Count(public, []byte("BEGIN CERTIFICATE")) > 1 {

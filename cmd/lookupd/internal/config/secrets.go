@@ -30,8 +30,28 @@ type SecretFiles struct {
 	Load          func() error
 }
 
-// Setting returns the name of the group's first flag, which identifies it in errors and metrics.
+// Setting returns the name of the group's first flag, which identifies it in metrics.
 func (s SecretFiles) Setting() string { return s.flagsAndPaths[0] }
+
+// Has reports whether a flag belongs to the group.
+func (s SecretFiles) Has(setting string) bool {
+	for pair := range slices.Chunk(s.flagsAndPaths, 2) {
+		if pair[0] == setting {
+			return true
+		}
+	}
+	return false
+}
+
+// Describe attributes an error of Load to the flag whose file has caused it. The default is the group's first flag.
+func (s SecretFiles) Describe(err error) api.FileError {
+	for pair := range slices.Chunk(s.flagsAndPaths, 2) {
+		if pair[1] == secrets.PathOf(err) {
+			return api.FileError{Setting: pair[0], Error: err.Error()}
+		}
+	}
+	return api.FileError{Setting: s.Setting(), Error: err.Error()}
+}
 
 // Given reports whether the user has configured these files.
 func (s SecretFiles) Given() bool { return s.flagsAndPaths[1] != "" }
@@ -90,10 +110,10 @@ func (v *validator) files(s SecretFiles) {
 	if err == nil || errors.Is(err, secrets.ErrDates) && !v.cfg.CheckConfig {
 		return
 	}
-	if datadir.Used(v.cfg.DataPath) && !v.cfg.CheckConfig {
-		v.cfg.FileErrors = append(v.cfg.FileErrors, api.FileError{Setting: s.Setting(), Error: err.Error()})
+	if e := s.Describe(err); datadir.Used(v.cfg.DataPath) && !v.cfg.CheckConfig {
+		v.cfg.FileErrors = append(v.cfg.FileErrors, e)
 	} else {
-		v.cfg.badFiles = append(v.cfg.badFiles, fmt.Errorf("-%s (%s): %w", s.Setting(), v.cfg.origin(s.Setting()), err))
+		v.cfg.badFiles = append(v.cfg.badFiles, fmt.Errorf("-%s (%s): %w", e.Setting, v.cfg.origin(e.Setting), err))
 	}
 }
 

@@ -4,6 +4,7 @@ package monitor
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +33,8 @@ func NewFiles(cfg *config.Config) *Files {
 		}
 	}
 	for _, e := range cfg.FileErrors {
-		f.failures[e.Setting].Observe(errors.New(e.Error))
+		i := slices.IndexFunc(f.groups, func(group config.SecretFiles) bool { return group.Has(e.Setting) })
+		f.failures[f.groups[i].Setting()].Observe(errors.New(e.Error))
 		f.blocked.CompareAndSwap(false, affectsClients(e.Setting))
 	}
 	f.confirmed.Store(&cfg.FileErrors)
@@ -46,7 +48,7 @@ func (f *Files) Poll() {
 	for _, group := range f.groups {
 		err, failure := group.Load(), f.failures[group.Setting()]
 		if failure.Observe(err); failure.Lasts() {
-			confirmed = append(confirmed, api.FileError{Setting: group.Setting(), Error: err.Error()})
+			confirmed = append(confirmed, group.Describe(err))
 		}
 		stillBlocked = stillBlocked || err != nil && affectsClients(group.Setting())
 	}

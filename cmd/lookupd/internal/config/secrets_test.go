@@ -1,0 +1,37 @@
+package config
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+)
+
+func TestBadFileIsBlamedOnItsOwnFlag(t *testing.T) {
+	t.Parallel()
+	authority, dir := secretstest.NewAuthority(t), t.TempDir()
+	server := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("localhost")))
+	files := secretstest.Write(t, dir, authority.Issue(t), secretstest.PEM(authority))
+	if err := os.WriteFile(dir+"/garbage", []byte("garbage"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	good := map[string]string{
+		"peer-tls-cert": files.Certificate, "peer-tls-key": files.Key, "peer-tls-root-ca-file": files.Authorities,
+		"http-tls-cert": server.Certificate, "http-tls-key": server.Key,
+	}
+	for broken := range good {
+		for _, bad := range []string{dir + "/garbage", dir + "/missing"} {
+			args := []string{"-check-config"}
+			for name, path := range good {
+				if name == broken {
+					path = bad
+				}
+				args = append(args, "-"+name+"="+path)
+			}
+			if _, err := Parse(args, nil); err == nil || !strings.Contains(err.Error(), "-"+broken+" (flag)") {
+				t.Errorf("-%s=%s: %v", broken, bad, err)
+			}
+		}
+	}
+}
