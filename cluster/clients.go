@@ -83,6 +83,13 @@ func (r *reporter) handleClients(query []byte) *peerpb.StatusResponse {
 	return resp
 }
 
+// refuseNSQPrograms wraps a connection to the peer or gossip port, so that it fails if an NSQ program has opened it.
+func (n *Node) refuseNSQPrograms(conn net.Conn) net.Conn {
+	return clients.Sniff(conn, func(start []byte) error {
+		return n.cfg.Clients.CheckPort(api.ClientPeer, conn.RemoteAddr(), start)
+	})
+}
+
 // recordHandshake records the outcome of an inbound handshake on the peer port.
 func (n *Node) recordHandshake(from net.Addr, err error) {
 	is := func(sentinels ...error) bool {
@@ -95,6 +102,8 @@ func (n *Node) recordHandshake(from net.Addr, err error) {
 		n.cfg.Clients.Admit(api.ClientPeer, address)
 		return
 	case is(transport.ErrNoCluster, transport.ErrClosed): // One of the two peers is starting or stopping.
+		return
+	case is(clients.ErrWrongPort): // CheckPort has recorded it.
 		return
 	case is(transport.ErrCertificate):
 		reason = api.ReasonCertificate

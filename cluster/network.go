@@ -102,7 +102,7 @@ func (n *Node) openNetwork() error {
 		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, SentAgain: n.snapshots.request,
 		WaitApplied: n.fsm.WaitApplied, RaftTimeout: n.timeouts.raftRPC,
 
-		OnHandshake: n.recordHandshake,
+		OnHandshake: n.recordHandshake, WrapInbound: n.refuseNSQPrograms,
 		OnWrongPeer: func(cluster string, expected registry.NodeID) {
 			if n.opened.Load() {
 				n.gossip.NoteExpected(cluster, expected)
@@ -126,7 +126,7 @@ func (n *Node) openNetwork() error {
 	lowerNameHash := membership.HashClusterName(strings.ToLower(n.cfg.ClusterName))
 	n.gossip, err = membership.Open(membership.Config{
 		Address: n.cfg.GossipAddress, Advertise: n.cfg.GossipAdvertise, KeyFile: n.cfg.GossipKeyFile,
-		Join: n.cfg.Join, Book: book,
+		Join: n.cfg.Join, Book: book, WrapInbound: n.refuseNSQPrograms,
 		Self: func() membership.Member {
 			return membership.Member{
 				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),

@@ -51,6 +51,12 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		socket := conn.(*net.TCPConn)
 		from, _ := auth.RemoteIP(conn.RemoteAddr().String())
 		address := from.String()
+		conn = clients.Sniff(conn, func(start []byte) error {
+			if err := l.clients.CheckPort(api.ClientHTTP, socket.RemoteAddr(), start); err != nil {
+				l.clientLog.Warn("HTTP connection refused", "why", err, "remote", socket.RemoteAddr().String())
+			}
+			return nil // net/http responds with 400, as it does in nsqlookupd.
+		})
 		if l.tls != nil {
 			conn = &tlsOrPlain{
 				Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls,

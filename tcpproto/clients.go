@@ -2,7 +2,7 @@ package tcpproto
 
 import (
 	"net"
-	"strings"
+	"slices"
 
 	"github.com/lookupd/lookupd/internal/api"
 )
@@ -17,8 +17,6 @@ func (s *Server) recordRefusal(kind, remote string) {
 		reason = api.ReasonLimit
 	case errInvalid, errBadBody, errBadTopic, errBadChannel:
 		reason = api.ReasonBadRequest
-	case errBadProtocol:
-		reason = api.ReasonBadProtocol
 	default:
 		return
 	}
@@ -27,11 +25,12 @@ func (s *Server) recordRefusal(kind, remote string) {
 	}
 }
 
-// recordWrongPort records a consumer that was given the TCP port instead of the HTTP port. start holds the bytes that
-// were read in place of the magic.
-func (c *conn) recordWrongPort(start string) {
+// recordBadMagic records a client that has sent other bytes in place of the magic, and describes it for the log.
+func (c *conn) recordBadMagic(start []byte) string {
 	rest, _ := c.in.Peek(c.in.Buffered()) // These bytes have arrived, so Peek cannot fail.
-	if strings.HasPrefix(start+string(rest), "GET "+api.PathLookup+"?") {
-		c.s.cfg.Clients.Refuse(api.ClientHTTP, c.address.String(), api.ReasonWrongPort)
+	if err := c.s.cfg.Clients.CheckPort(api.ClientNSQD, c.nc.RemoteAddr(), slices.Concat(start, rest)); err != nil {
+		return err.Error()
 	}
+	c.s.cfg.Clients.Refuse(api.ClientNSQD, c.address.String(), api.ReasonBadProtocol)
+	return string(start)
 }

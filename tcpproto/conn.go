@@ -91,8 +91,7 @@ func (c *conn) greet() error {
 		return err
 	}
 	if string(got[:]) != magic {
-		c.recordWrongPort(string(got[:]))
-		return c.refuse(&clientError{code: errBadProtocol}, string(got[:]))
+		return c.refuse(&clientError{code: errBadProtocol}, c.recordBadMagic(got[:]))
 	}
 	c.greeted = time.Now()
 	c.identifyBy = c.greeted.Add(c.s.limits.Identify)

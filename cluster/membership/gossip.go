@@ -96,6 +96,8 @@ type Config struct {
 	Book      *AddressBook  // where peers were seen before
 	Self      func() Member // what this peer announces now
 	Logger    *slog.Logger
+	// WrapInbound, if set, wraps each accepted TCP connection before anything is read from it.
+	WrapInbound func(net.Conn) net.Conn
 }
 
 // Open listens; it does not dial anybody yet. If this host has no address for others so
@@ -158,8 +160,16 @@ func (g *Gossip) listen(ctx context.Context) error {
 		mc.AdvertiseAddr, mc.AdvertisePort = ip.String(), port
 	}
 	mc.Keyring = g.keys
+	transport, err := openTransport(mc, g.cfg.WrapInbound)
+	if err != nil {
+		return fmt.Errorf("gossip on %s: %w", g.cfg.Address, err)
+	}
+	if mc.Transport = transport; mc.BindPort == 0 {
+		mc.BindPort, mc.AdvertisePort = transport.GetAutoBindPort(), transport.GetAutoBindPort()
+	}
 	list, err := memberlist.Create(mc)
 	if err != nil {
+		err = errors.Join(err, transport.Shutdown())
 		return fmt.Errorf("gossip on %s: %w", g.cfg.Address, err)
 	}
 	g.bound, g.port = bound, mc.BindPort

@@ -48,6 +48,8 @@ type Config struct {
 	Logger    *slog.Logger
 	// OnHandshake, if set, receives the outcome of each inbound handshake. err is nil if it has succeeded.
 	OnHandshake func(from net.Addr, err error)
+	// WrapInbound, if set, wraps each accepted TCP connection before anything is read from it.
+	WrapInbound func(net.Conn) net.Conn
 	// OnWrongPeer, if set, receives the cluster ID of a caller that expected another peer here, and that peer's ID.
 	OnWrongPeer func(cluster string, expected registry.NodeID)
 

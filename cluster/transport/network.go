@@ -353,6 +353,9 @@ func (n *Network) handshakeInTurn(c net.Conn, of *arrivalsOf) (*conn, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(n.ctx, func() { _ = c.Close() })()
+	if n.cfg.WrapInbound != nil {
+		return n.accept(n.cfg.WrapInbound(c))
+	}
 	return n.accept(c)
 }
 

@@ -7,7 +7,8 @@ const UserAgent = "lookupctl"
 type ClientKind string
 
 // A consumer has requested /lookup. An HTTP client has requested a list of topics or nsqds, or was refused before its
-// request was read. The other two kinds have connected to the TCP port and the peer port.
+// request was read. The other two kinds have connected to the TCP port and the peer port. With ReasonWrongPort, the
+// kind follows the client's protocol instead, and a consumer is any client that takes lookupd for an nsqd.
 const (
 	ClientConsumer ClientKind = "consumer"
 	ClientHTTP     ClientKind = "http"
