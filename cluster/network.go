@@ -131,7 +131,7 @@ func (n *Node) openNetwork() error {
 			return membership.Member{
 				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),
 				Address: n.net.AdvertiseAddr(), Expect: n.cfg.BootstrapExpect, NonVoter: n.cfg.NonVoter,
-				NameHash: nameHash, LowerNameHash: lowerNameHash, Founder: n.founder.Load(),
+				NameHash: nameHash, LowerNameHash: lowerNameHash, Unnamed: nameHash == "", Founder: n.founder.Load(),
 			}
 		},
 		Logger: n.log.With("component", "gossip"),

@@ -44,6 +44,8 @@ type Member struct {
 	Founder   bool            `json:"f,omitempty"` // This start of the peer has created its cluster.
 	// LowerNameHash is the hash of the cluster name in lower case. Earlier releases send and compare only NameHash.
 	LowerNameHash string `json:"l,omitempty"`
+	// Unnamed is true if the peer has no cluster name. Releases before 0.2.0 omit NameHash even if they have one.
+	Unnamed bool `json:"u,omitempty"`
 
 	gossip string // address that the message came from, as host:port
 	// InJoin: an address in -join led to this peer of another cluster.

@@ -23,6 +23,7 @@ type nameMatch int
 
 const (
 	bothUnnamed nameMatch = iota
+	nameUnknown           // One has a name, and the other runs an earlier release, which may have one without announcing it.
 	oneUnnamed
 	namesDiffer
 	namesEqual
@@ -44,7 +45,7 @@ func (f joinFacts) mayJoin() bool {
 	case f.route == routeThisCluster:
 		return true
 	case f.route == routeSelf:
-		return f.replaces || f.names != oneUnnamed
+		return f.replaces || f.names == namesEqual || f.names == bothUnnamed
 	case f.route == routeNoCluster:
 		return f.replaces && f.names != oneUnnamed
 	}
@@ -77,8 +78,10 @@ func compareNames(a, b Member) nameMatch {
 	switch {
 	case a.NameHash == "" && b.NameHash == "":
 		return bothUnnamed
-	case a.NameHash == "" || b.NameHash == "":
+	case a.Unnamed || b.Unnamed:
 		return oneUnnamed
+	case a.NameHash == "" || b.NameHash == "":
+		return nameUnknown
 	case a.NameHash == b.NameHash, cmp.Or(a.LowerNameHash, a.NameHash) == cmp.Or(b.LowerNameHash, b.NameHash):
 		return namesEqual
 	}

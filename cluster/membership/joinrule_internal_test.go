@@ -8,13 +8,13 @@ import (
 func TestJoinRule(t *testing.T) {
 	type outcome struct{ newcomer, replacement bool }
 	join, ifReplacing, wait := outcome{true, true}, outcome{false, true}, outcome{}
-	columns := [...]nameMatch{namesEqual, bothUnnamed, oneUnnamed, namesDiffer}
+	columns := [...]nameMatch{namesEqual, bothUnnamed, nameUnknown, oneUnnamed, namesDiffer}
 	for route, row := range [...][len(columns)]outcome{
-		routeThisCluster:  {join, join, join, wait},
-		routeSelf:         {join, join, ifReplacing, wait},
-		routeNoCluster:    {ifReplacing, ifReplacing, wait, wait},
-		routeOtherCluster: {wait, wait, wait, wait},
-		routeUnknown:      {wait, wait, wait, wait},
+		routeThisCluster:  {join, join, join, join, wait},
+		routeSelf:         {join, join, ifReplacing, ifReplacing, wait},
+		routeNoCluster:    {ifReplacing, ifReplacing, ifReplacing, wait, wait},
+		routeOtherCluster: {wait, wait, wait, wait, wait},
+		routeUnknown:      {wait, wait, wait, wait, wait},
 	} {
 		for i, cell := range row {
 			for replaces, want := range map[bool]bool{false: cell.newcomer, true: cell.replacement} {
@@ -43,7 +43,9 @@ func followAdvice(f joinFacts, advice string) joinFacts {
 func TestCompareNames(t *testing.T) {
 	earlier := func(name string) Member { return Member{NameHash: HashClusterName(name)} }
 	current := func(name string) Member {
-		return Member{NameHash: HashClusterName(name), LowerNameHash: HashClusterName(strings.ToLower(name))}
+		m := earlier(name)
+		m.LowerNameHash, m.Unnamed = HashClusterName(strings.ToLower(name)), name == ""
+		return m
 	}
 	for i, test := range []struct {
 		a, b Member
@@ -51,6 +53,8 @@ func TestCompareNames(t *testing.T) {
 	}{
 		{current(""), current(""), bothUnnamed},
 		{current("prod"), current(""), oneUnnamed},
+		{current("prod"), earlier(""), nameUnknown},
+		{current(""), earlier(""), bothUnnamed},
 		{current("prod"), current("test"), namesDiffer},
 		{current("Prod"), current("PROD"), namesEqual},
 		{current("Prod"), earlier("Prod"), namesEqual},
