@@ -44,7 +44,6 @@ spec:
           # The pod's name is the node name. All addresses may change.
           command:
             - /lookupd
-            # To create a cluster of a single peer, leave out lookupd-nsqd.
             - -join=lookupd-peers,lookupd-nsqd
             - -broadcast-address=$(POD_NAME).lookupd-peers.$(POD_NAMESPACE).svc
             # DNS may still return the previous IP address for that name.
