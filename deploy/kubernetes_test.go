@@ -48,12 +48,8 @@ type serviceMonitor struct {
 // readManifests decodes every file of the base.
 func readManifests(t *testing.T) manifests {
 	t.Helper()
-	files, err := filepath.Glob("kubernetes/base/*.yaml")
-	if err != nil || len(files) == 0 {
-		t.Fatal(files, err)
-	}
 	var documents []string
-	for _, path := range files {
+	for _, path := range glob(t, "kubernetes/base/*.yaml") {
 		if filepath.Base(path) != "kustomization.yaml" {
 			documents = append(documents, read(t, path))
 		}

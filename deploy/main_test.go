@@ -23,6 +23,7 @@ var (
 	actionlint = newProgram("actionlint", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12")
 	compose    = newProgram("cmd", "github.com/compose-spec/compose-go/v2/cmd@v2.9.1")
 	helm       = newProgram("helm", "helm.sh/helm/v4/cmd/helm@v4.0.0") // Later ones take twice as long to compile.
+	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1")
 )
 
 // bin holds lookupd and lookupctl, built before any test runs.
@@ -127,4 +128,34 @@ func read(t *testing.T, path string) string {
 		t.Fatal(err)
 	}
 	return string(data)
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte(text), 0o644))
+}
+
+// glob returns the paths that match a pattern. There must be at least one.
+func glob(t *testing.T, pattern string) []string {
+	t.Helper()
+	paths, err := filepath.Glob(pattern)
+	if len(paths) == 0 {
+		t.Fatalf("nothing matches %s: %v", pattern, err)
+	}
+	return paths
+}
+
+func mustRun(t *testing.T, command ...string) {
+	t.Helper()
+	if out, err := run(t, "", command[0], command[1:]...); err != nil {
+		t.Fatalf("%q: %v\n%s", command, err, out)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
