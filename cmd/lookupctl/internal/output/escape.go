@@ -9,12 +9,12 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 )
 
-// escape replaces the characters that could control a terminal or reorder its text, including line
+// escape replaces the characters that could control a terminal or reorder its text, including tabs and all line
 // breaks, with the \u notation of Go and JSON.
 func escape(s string) string {
 	var b strings.Builder
 	for _, r := range s {
-		if r != '\t' && unicode.In(r, unicode.Cc, unicode.Bidi_Control) {
+		if unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)
@@ -23,7 +23,7 @@ func escape(s string) string {
 	return b.String()
 }
 
-// escapeLines is like escape, but keeps line breaks.
+// escapeLines is like escape, but keeps \n.
 func escapeLines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i, line := range lines {

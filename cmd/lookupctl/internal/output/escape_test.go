@@ -10,7 +10,7 @@ import (
 
 func TestControlCharactersAreEscapedEverywhere(t *testing.T) {
 	t.Parallel()
-	const controls = "\x1b\r\a\u009b\u202e"
+	const controls = "\x1b\r\a\u009b\u202e\t\u2028\u2029"
 	for _, format := range Formats {
 		var b strings.Builder
 		p := &Printer{
