@@ -431,3 +431,12 @@ func TestBackupHasFormat2AndKeepsAddresses(t *testing.T) {
 		t.Error(out, stderr)
 	}
 }
+
+func TestInspectNamesUnusableTemporaryDirectory(t *testing.T) {
+	file := saveFile(t, nil)
+	t.Setenv("TMPDIR", file)
+	_, _, stderr := call(t, nil, "snapshot", "inspect", file)
+	if !strings.Contains(stderr, "in "+file+": not a directory; set TMPDIR") {
+		t.Error(stderr)
+	}
+}

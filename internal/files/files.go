@@ -1,4 +1,5 @@
-// Package files reads the files that people name in settings and options.
+// Package files reads the files that people name in settings and options, and keeps the names of temporary
+// files out of errors.
 package files
 
 import (
@@ -59,4 +60,26 @@ func Read(path string) (text []byte, info fs.FileInfo, err error) {
 		return fail(errors.New("it is UTF-16: save it as UTF-8"))
 	}
 	return bytes.TrimPrefix(text, []byte(ByteOrderMark)), info, nil
+}
+
+// Reason returns an error of package os without its operation and paths, for a message that should not name a temporary
+// file. It returns any other error unchanged.
+func Reason(err error) error {
+	switch err := err.(type) { //nolint:errorlint // A wrapped error has context that must be kept.
+	case *fs.PathError:
+		return err.Err
+	case *os.LinkError:
+		return err.Err
+	}
+	return err
+}
+
+// TempDir creates a directory in the system's temporary directory. The caller removes it.
+func TempDir(prefix string) (string, error) {
+	dir, err := os.MkdirTemp("", prefix)
+	if err != nil {
+		return "", fmt.Errorf("cannot create temporary files in %s: %w; set TMPDIR to a writable directory",
+			os.TempDir(), Reason(err))
+	}
+	return dir, nil
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -41,7 +42,7 @@ type Snapshot struct {
 
 // Read parses and verifies a snapshot. It rejects invalid topic and channel names.
 func Read(r io.Reader) (s Snapshot, err error) {
-	dir, err := os.MkdirTemp("", "lookupctl-")
+	dir, err := files.TempDir("lookupctl-")
 	if err != nil {
 		return s, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
@@ -31,7 +32,9 @@ func (p *Printer) ReplaceFile(ctx context.Context, path string, fill func(io.Wri
 	switch {
 	case p.IsStdout(path):
 		return fill(p.Out)
-	case err == nil && !info.Mode().IsRegular() && !info.IsDir():
+	case err == nil && info.IsDir():
+		return fmt.Errorf("%s is a directory: name a file in it", path)
+	case err == nil && !info.Mode().IsRegular():
 		return fillPipe(ctx, path, fill)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
@@ -41,18 +44,38 @@ func (p *Printer) ReplaceFile(ctx context.Context, path string, fill func(io.Wri
 	}
 	temp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot create %s in directory %q: %w", filepath.Base(path), filepath.Dir(path),
+			files.Reason(err))
 	}
-	if err = fill(temp); err == nil {
-		err = temp.Sync()
+	w := replacement{temp: temp, path: path}
+	if err = fill(w); err == nil {
+		err = w.explain(temp.Sync())
 	}
-	if err = errors.Join(err, temp.Close()); err == nil {
-		err = os.Rename(temp.Name(), path)
+	if err = errors.Join(err, w.explain(temp.Close())); err == nil {
+		err = w.explain(os.Rename(temp.Name(), path))
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(temp.Name()))
 	}
 	return datadir.SyncDir(filepath.Dir(path))
+}
+
+// replacement writes to the temporary file that will become path. Its errors name path, which the user knows.
+type replacement struct {
+	temp *os.File
+	path string
+}
+
+func (r replacement) Write(b []byte) (int, error) {
+	n, err := r.temp.Write(b)
+	return n, r.explain(err)
+}
+
+func (r replacement) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &fs.PathError{Op: "write", Path: r.path, Err: files.Reason(err)}
 }
 
 // IsStdout reports whether path is "-" or another name of standard output. Such a path must not be

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -117,4 +118,29 @@ func TestSaveFileHandlesLinksPipesAndStdout(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 	})
+}
+
+func TestReplaceFileNamesNoTemporaryFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	succeed := func(io.Writer) error { return nil }
+	for _, test := range []struct {
+		path string
+		fill func(io.Writer) error
+		want string
+	}{
+		{dir + "/missing/backup", succeed, `/missing": no such file or directory`},
+		{dir, succeed, dir + " is a directory"},
+		{dir + "/taken", func(io.Writer) error { return os.Mkdir(dir+"/taken", 0o700) }, "write " + dir + "/taken:"},
+		{dir + "/failing", func(w io.Writer) error {
+			must(t, w.(replacement).temp.Close())
+			_, err := io.WriteString(w, "text")
+			return err
+		}, "write " + dir + "/failing:"},
+	} {
+		got := fmt.Sprint(new(Printer).ReplaceFile(t.Context(), test.path, test.fill))
+		if !strings.Contains(got, test.want) || strings.Contains(strings.ReplaceAll(got, dir, ""), "/.") {
+			t.Errorf("got %q, want %q", got, test.want)
+		}
+	}
 }
