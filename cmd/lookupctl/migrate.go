@@ -282,8 +282,10 @@ func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, done stri
 	} else if err != nil {
 		return err
 	}
-	if err := applySwitch(ctx, c.env, s); err != nil {
+	if err := applySwitch(ctx, c.env, s); errors.Is(err, errNotChanged) && s.HasFailedNSQD() {
 		return fmt.Errorf("%w\nIf an nsqd is gone for good, delete it from %s", err, c.migration.File)
+	} else if err != nil {
+		return err
 	}
 	if !c.dryRun {
 		c.out.Linef("%s", done)
@@ -298,6 +300,9 @@ func setLookupds(ctx context.Context, e *env, names []string) error {
 	}
 	return applySwitch(ctx, e, s)
 }
+
+// errNotChanged means that a confirmed switch has failed for some of its targets.
+var errNotChanged = errors.New("programs were not changed")
 
 // applySwitch shows the changes of s, asks for confirmation, applies them and reports the failures.
 func applySwitch(ctx context.Context, e *env, s *migrate.Switch) error {
@@ -322,7 +327,7 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch) error {
 	var failed []error
 	for _, target := range s.Targets {
 		if target.Setting == nsqapi.NSQAdminLookupds && nsqapi.HasStatus(target.Err, http.StatusForbidden) {
-			e.out.Notef("nsqadmin %s takes changes only from its own host. Restart it with the line above.",
+			e.out.Notef("nsqadmin %s takes changes only from its own host. Restart it with the setting above.",
 				target.Address)
 		} else if target.Err != nil {
 			failed = append(failed, fmt.Errorf("%s: %w", target.Address, target.Err))
@@ -331,19 +336,29 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch) error {
 	if len(failed) == 0 {
 		return err
 	}
-	return errors.Join(err, fmt.Errorf("%d of %d programs were not changed; run the command again when they answer: %w",
-		len(failed), len(s.Targets), errors.Join(failed...)))
+	return errors.Join(err, fmt.Errorf("%d of %d %w; run the command again when they answer: %w",
+		len(failed), len(s.Targets), errNotChanged, errors.Join(failed...)))
 }
 
-// printSettings prints lines for the configuration files, because nsqd and nsqadmin forget the change on restart.
+// printSettings prints the lists as configuration lines and as flags, because nsqd and nsqadmin forget the change on
+// restart.
 func printSettings(out *output.Printer, targets []*migrate.Target) {
-	byLine := map[string][]string{}
-	for _, t := range targets {
-		line := fmt.Sprintf("%s = [%s]", t.Setting, strings.Join(mapped(t.Want, strconv.Quote), ", "))
-		byLine[line] = append(byLine[line], t.Address)
+	printAs := func(format func(*migrate.Target) string) {
+		byLine := map[string][]string{}
+		for _, t := range targets {
+			line := format(t)
+			byLine[line] = append(byLine[line], t.Address)
+		}
+		for _, line := range slices.Backward(slices.Sorted(maps.Keys(byLine))) { // This puts nsqadmin's setting last.
+			out.Linef("  %s   # %s", line, text.List(byLine[line]))
+		}
 	}
 	out.Linef("To keep this after a restart, put it into the configuration files:")
-	for _, line := range slices.Backward(slices.Sorted(maps.Keys(byLine))) { // This puts nsqadmin's setting last.
-		out.Linef("  %s   # %s", line, text.List(byLine[line]))
-	}
+	printAs(func(t *migrate.Target) string {
+		return fmt.Sprintf("%s = [%s]", t.Setting, strings.Join(mapped(t.Want, strconv.Quote), ", "))
+	})
+	out.Linef("Flags override the files. If a program gets its lookupd addresses as flags, replace them with:")
+	printAs(func(t *migrate.Target) string {
+		return strings.Join(mapped(t.Want, func(a string) string { return t.Flag() + "=" + text.Quote(a) }), " ")
+	})
 }

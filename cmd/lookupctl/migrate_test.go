@@ -11,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -153,5 +154,39 @@ func TestMigrateNamesUnprotectedNSQDs(t *testing.T) {
 				t.Errorf("%s: exit code %d, want %q in: %s", step, code, want, stderr)
 			}
 		}
+	}
+}
+
+func TestMigrateSuggestsDeletingOnlyAfterAnNSQDFailed(t *testing.T) {
+	t.Parallel()
+	old, current, _ := newMigration(t)
+	current.responses["GET /v1/producers?limit=1000&state=open"] = api.ProducersPage{}
+	current.responses["GET /v1/status"] = api.Status{Peers: []api.PeerStatus{{
+		Role: api.RoleLeader, Health: api.HealthOK, TCPAddress: testutil.FreeAddress(t),
+	}}}
+	unconfirmed := newFakePeer(t, map[string]any{"GET /config/" + nsqapi.NSQDLookupds: []string{}})
+	for nsqd, want := range map[string]int{unconfirmed.address: exitUsage, testutil.FreeAddress(t): exitFailed} {
+		plan, err := json.Marshal(migrate.Plan{
+			From: []string{old.address}, To: []string{current.address}, NSQDs: map[string][]string{nsqd: {}},
+		})
+		must(t, err)
+		code, _, stderr := call(t, nil, "migrate", "add", "--file", saveFile(t, plan))
+		if code != want || strings.Contains(stderr, "If an nsqd is gone") != (want == exitFailed) {
+			t.Errorf("exit code %d, want %d: %s", code, want, stderr)
+		}
+	}
+}
+
+func TestSettingsArePrintedAsFlagsToo(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	printSettings(&output.Printer{Streams: output.Streams{Out: &out}}, []*migrate.Target{
+		{Address: "admin:4171", Setting: nsqapi.NSQAdminLookupds, Want: []string{"a:4161"}},
+		{Address: "nsqd:4151", Setting: nsqapi.NSQDLookupds, Want: []string{"a:4160", "[::1]:4160"}},
+	})
+	const want = "  -lookupd-tcp-address=a:4160 -lookupd-tcp-address='[::1]:4160'   # nsqd:4151\n" +
+		"  -lookupd-http-address=a:4161   # admin:4171\n"
+	if !strings.HasSuffix(out.String(), want) {
+		t.Error(&out)
 	}
 }

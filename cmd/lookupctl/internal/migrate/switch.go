@@ -36,6 +36,14 @@ type Target struct {
 
 func (t *Target) isNSQD() bool { return t.Setting == nsqapi.NSQDLookupds }
 
+// Flag returns the command-line flag that overrides Setting.
+func (t *Target) Flag() string {
+	if t.isNSQD() {
+		return "-lookupd-tcp-address"
+	}
+	return "-lookupd-http-address"
+}
+
 // Diff returns the addresses that are still to be added and removed. A failed target has none.
 func (t *Target) Diff() (add, remove []string) {
 	if t.Err != nil {
@@ -96,6 +104,11 @@ func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client,
 func (s *Switch) IsRollback() bool {
 	_, ok := s.links.(oldLinks)
 	return ok
+}
+
+// HasFailedNSQD reports whether one of the nsqds could not be read or changed.
+func (s *Switch) HasFailedNSQD() bool {
+	return slices.ContainsFunc(s.Targets, func(t *Target) bool { return t.isNSQD() && t.Err != nil })
 }
 
 // Apply changes the lists. It removes old addresses only once the nsqds use the new ones, so that a
