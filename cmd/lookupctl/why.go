@@ -125,7 +125,7 @@ func printSection(out *output.Printer, d health.Diagnosis, t *output.Table, maxR
 
 func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
 	const maxHosts = 3
-	t := output.NewTable("CHANNEL", "PUBLISHED", "FINISHED", "REQUEUED", "+TIMED OUT", "BACKLOG", "IN FLIGHT",
+	t := output.NewTable("CHANNEL", "PUBLISHED", "FINISHED", "REQUEUED", "TIMED OUT", "BACKLOG", "IN FLIGHT",
 		"DEFERRED", "CONSUMERS")
 	for _, c := range d.Channels {
 		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string {

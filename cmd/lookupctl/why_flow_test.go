@@ -2,8 +2,10 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/health"
 )
 
@@ -30,5 +32,14 @@ func TestFlowTableOmitsSharesThatClosedConnectionsHaveFalsified(t *testing.T) {
 	row := flowTable(d, true).Rows[0]
 	if got := fmt.Sprint(row[len(row)-1]); got != "a, b" {
 		t.Errorf("the consumers are %q", got)
+	}
+}
+
+func TestFlowTableCountsTimeoutsByDefault(t *testing.T) {
+	var b strings.Builder
+	out := &output.Printer{Streams: output.Streams{Out: &b}, Format: output.Plain}
+	must(t, printDiagnosis(out, health.Diagnosis{Channels: []health.ChannelFlow{{TimedOut: 77}}}, true))
+	if !strings.Contains(b.String(), "TIMED OUT") || !strings.Contains(b.String(), "77") {
+		t.Error(&b)
 	}
 }

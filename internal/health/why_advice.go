@@ -228,11 +228,11 @@ const findAllNSQDs = "Consumers find a new nsqd at their next poll, by default w
 
 // failures gives the numbers for a timeout or requeue: those of the channel, or else those of one consumer.
 func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstats.Client) int64) string {
-	if recent > f.finished {
+	if 2*recent > f.finished {
 		return fmt.Sprintf("In %v, %d %s and %d finished", p.Interval, recent, verb, f.finished)
 	}
 	total := count(f.consumer.Client)
-	if total <= f.consumer.Finished { // The consumer used to work, so its totals do not show the fault.
+	if 2*total <= f.consumer.Finished { // The consumer used to work, so its totals do not show the fault.
 		return fmt.Sprintf("In %v, %d %s and %d finished on one connection",
 			p.Interval, total-count(f.consumer.Before), verb, f.consumer.Finished-f.consumer.Before.Finished)
 	}

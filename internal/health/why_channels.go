@@ -57,6 +57,8 @@ type measurement struct {
 	everUsed  bool   // everUsed is true if the topic has received a message since one of the nsqds started.
 	isSampled bool   // isSampled is true if a consumer has a sample rate.
 	holder    string // holder describes a connection that kept its messages, and responded to none.
+
+	ownTimeouts int64 // ownTimeouts is the part of TimedOut that the connected consumers have caused.
 }
 
 // processUse sums up the connections of one consumer to a channel.
@@ -80,6 +82,7 @@ func (m *measurement) add(before, topic nsqstats.Topic, flow nsqstats.Flow) {
 	m.Finished += flow.Finished
 	m.Requeued += flow.Requeued
 	m.TimedOut += flow.TimedOut
+	m.ownTimeouts += ownTimeouts(flow)
 	m.Backlog += topic.Depth + flow.After.Unread()
 	m.InFlight += flow.After.InFlight
 	m.Deferred += flow.After.Deferred

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
@@ -52,32 +53,58 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
-		timedOutNow := f.TimedOut > 0 && c.TimedOut() > c.Before.TimedOut()
+		timedOutNow := f.TimedOut > 0 && recentTimeouts(c) > 0
 		timedOutEarlier := f.After.TimedOut > 0 && c.TimedOut() > c.Finished
 		switch stopped := c.Finished == c.Before.Finished; {
-		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0):
+		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0), f.After.TimedOut > 0 && keepsTimingOut(c):
 			return CauseMessagesTimeOut, c
 		case stopped && f.Finished == 0 && c.Requeued > c.Finished &&
 			(f.After.Depth > 0 || f.After.Unread() > 0 && c.Requeued >= minFailures):
 			return CauseMessagesRequeued, c
 		}
 	}
-	worst := func(failures func(nsqstats.Client) int64) nsqstats.ConsumerFlow {
-		return slices.MaxFunc(f.Consumers, func(a, b nsqstats.ConsumerFlow) int {
-			return int(failures(a.Client) - failures(a.Before) - failures(b.Client) + failures(b.Before))
-		})
-	}
 	significant := func(failures int64) bool {
 		return failures > f.Finished && (failures >= minFailures || f.Finished == 0 && f.Before.Depth > 0)
 	}
-	// The messages of a consumer that has disconnected time out later, which is no fault of the others.
-	switch slowest := worst(nsqstats.Client.TimedOut); {
-	case significant(f.TimedOut) && f.TimedOut >= f.Requeued && slowest.TimedOut() > slowest.Before.TimedOut():
-		return CauseMessagesTimeOut, slowest
+	switch {
+	case significant(f.TimedOut) && f.TimedOut >= f.Requeued && ownTimeouts(f) > 0:
+		return CauseMessagesTimeOut, consumerWithMost(f, recentTimeouts)
 	case significant(f.Requeued):
-		return CauseMessagesRequeued, worst(func(c nsqstats.Client) int64 { return c.Requeued })
+		return CauseMessagesRequeued, consumerWithMost(f, func(c nsqstats.ConsumerFlow) int64 {
+			return c.Requeued - c.Before.Requeued
+		})
 	}
 	return CauseNone, nsqstats.ConsumerFlow{}
+}
+
+// mostlyTimeOut reports whether more than half of the messages time out. Timeouts need not exceed finishes even if
+// every message has one, because the late FIN for its first delivery finishes the second.
+func mostlyTimeOut(timedOut, finished int64) bool {
+	return timedOut >= minFailures && 2*timedOut > finished
+}
+
+// keepsTimingOut reports whether most messages of a busy connection have timed out since it was opened, and the samples
+// show no recovery. One finish is no recovery, because its timeout may precede the first sample.
+func keepsTimingOut(c nsqstats.ConsumerFlow) bool {
+	return mostlyTimeOut(c.TimedOut(), c.Finished) && c.Before.InFlight+c.InFlight+recentTimeouts(c) > 0 &&
+		c.Finished-c.Before.Finished <= 2*recentTimeouts(c)+1
+}
+
+// recentTimeouts returns the number of messages that timed out on a connection between the samples.
+func recentTimeouts(c nsqstats.ConsumerFlow) int64 { return max(0, c.TimedOut()-c.Before.TimedOut()) }
+
+// ownTimeouts counts the timeouts of the connected consumers. The messages of a consumer that has disconnected time out
+// later, which is no fault of the others.
+func ownTimeouts(f nsqstats.Flow) (n int64) {
+	for _, c := range f.Consumers {
+		n += recentTimeouts(c)
+	}
+	return min(n, f.TimedOut) // The count of a connection is inferred, and can be off by a few.
+}
+
+// consumerWithMost returns the first connection with the highest count. The channel must have one.
+func consumerWithMost(f nsqstats.Flow, count func(nsqstats.ConsumerFlow) int64) nsqstats.ConsumerFlow {
+	return slices.MaxFunc(f.Consumers, func(a, b nsqstats.ConsumerFlow) int { return cmp.Compare(count(a), count(b)) })
 }
 
 // isUnready reports whether a connection had RDY 0 in both samples.

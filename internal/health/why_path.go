@@ -198,7 +198,10 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 	use := p.channels[name]
 	isReadyElsewhere := func(c nsqstats.Client) bool { return use.ready[processOf(c)] }
 	cause, consumer := judgeFlow(flow)
-	switch {
+	switch total := p.measured[name]; {
+	case (cause == CauseNone || cause == CauseBacklogGrowing) && ownTimeouts(flow) > 0 &&
+		mostlyTimeOut(total.ownTimeouts, total.Finished): // One nsqd of many may have too few messages to show this.
+		cause, consumer = CauseMessagesTimeOut, consumerWithMost(flow, recentTimeouts)
 	case cause == CauseNone:
 		return
 	case cause == CauseNoConsumer && use.consumers > 0:

@@ -443,3 +443,38 @@ func TestExplainPrefersDifferentCauses(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestWhyReportsTimeoutsOfMostMessages(t *testing.T) {
+	t.Parallel()
+	type counts struct{ timedOut, finished int64 }
+	for name, test := range map[string]struct {
+		nsqds       int
+		first, last counts
+		says        string // It is empty if there must be no finding.
+	}{
+		"every message":             {1, counts{0, 900}, counts{10, 910}, "10 timed out and 10 finished"},
+		"the finishes are ahead":    {1, counts{5, 900}, counts{13, 912}, "8 timed out and 12 finished"},
+		"one message on each nsqd":  {5, counts{0, 900}, counts{1, 901}, "5 timed out and 5 finished"},
+		"a quiet channel":           {1, counts{20, 20}, counts{20, 20}, "20 timed out and 20 finished"},
+		"only the late finish":      {1, counts{20, 19}, counts{20, 20}, "20 timed out and 20 finished"},
+		"one message in ten":        {5, counts{90, 900}, counts{100, 1000}, ""},
+		"one on a quiet channel":    {1, counts{5, 900}, counts{6, 901}, ""},
+		"a consumer that recovered": {1, counts{200, 200}, counts{200, 202}, ""},
+	} {
+		channel := func(n counts) nsqstats.Channel {
+			c := consumed(0, n.finished)
+			c.TimedOut, c.InFlight, c.Clients[0].InFlight = n.timedOut, 1, 1
+			c.Clients[0].Delivered += n.timedOut + 1
+			return c
+		}
+		nsqds := slices.Repeat([]health.NSQD{sampled("a:1", channel(test.first), channel(test.last))}, test.nsqds)
+		want := "messages_time_out"
+		if test.says == "" {
+			want = ""
+		}
+		d := health.Why(health.Evidence{NSQDs: nsqds})
+		if causesOf(d) != want || d.Level == api.LevelCrit || !strings.Contains(d.Verdict, test.says) {
+			t.Errorf("%s: got %s, %q; want %q", name, d.Level, d.Verdict, test.says)
+		}
+	}
+}
