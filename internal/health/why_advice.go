@@ -161,6 +161,8 @@ func (p *paths) consumedChannels(topic string) []string {
 // why, so the advice names the harmless explanations too.
 func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 	channel := Describe(f.Name)
+	responses := fmt.Sprintf("which has requeued %s and finished %d on this connection",
+		text.Plural(f.consumer.Requeued, "message"), f.consumer.Finished)
 	switch f.cause {
 	case CauseConsumerReconnecting:
 		problem.What = fmt.Sprintf("Consumers of %s reconnected without finishing a message on %s", channel, where)
@@ -168,13 +170,13 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 			"it may crash on a message, or miss heartbeats", f.consumer)
 	case CauseConsumerNotReady:
 		problem.What = fmt.Sprintf("No consumer of %s is ready (RDY 0) on %s", channel, where)
-		problem.Next = fmt.Sprintf("Look at %s: it may be pausing between batches or backing off after errors, "+
-			"or its max-in-flight is 0", f.consumer)
+		problem.Next = fmt.Sprintf("Look at %s, %s: it may be backing off after errors or pausing between batches, "+
+			"or its max-in-flight is 0", f.consumer, responses)
 	case CauseMaxInFlightLow:
 		problem.What = fmt.Sprintf("Consumers of %s are ready on other nsqds, but not on %s", channel, where)
 		problem.Next = fmt.Sprintf("A consumer reads its nsqds in turns while it backs off, or if its max-in-flight "+
-			"is below their number. If the delay matters, raise that of %s to at least %d",
-			f.consumer, p.topic(f.Topic).nsqds)
+			"is below their number. If the delay matters, raise that of %s, %s, to at least %d",
+			f.consumer, responses, p.topic(f.Topic).nsqds)
 	case CauseMessagesTimeOut:
 		// The totals of a connection cover more than the samples do.
 		if c := f.consumer; c.TimedOut() > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {

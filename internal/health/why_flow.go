@@ -36,7 +36,7 @@ func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	case idle && f.Disconnected > 0 && all(isNew) && f.After.Depth+f.After.InFlight > 0:
 		cause = CauseConsumerReconnecting
 	case idle && all(isUnready):
-		cause = CauseConsumerNotReady
+		return CauseConsumerNotReady, consumerWithMost(f, func(c nsqstats.ConsumerFlow) int64 { return c.Requeued })
 	case all(isUnsampled) && dropped(f) > max(noise, f.Arrived/10, f.Finished/10):
 		cause = CauseMessagesDropped
 	case idle && (f.After.Depth > 0 || f.Before.InFlight > 0 && f.After.InFlight > 0):

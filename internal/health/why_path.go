@@ -213,7 +213,8 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 		cause = CauseMaxInFlightLow
 	}
 	f := p.add(cause, name, n, flow.After.Unread())
-	if len(f.nsqds) == 1 {
+	mayBackOff := cause == CauseConsumerNotReady || cause == CauseMaxInFlightLow
+	if len(f.nsqds) == 1 || mayBackOff && consumer.Requeued > f.consumer.Requeued {
 		f.consumer = consumer
 	}
 	// nsqd does not report the age of messages. But a backlog that exceeds all that the channel has received since

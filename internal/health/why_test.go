@@ -478,3 +478,17 @@ func TestWhyReportsTimeoutsOfMostMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyCountsTheRequeuesOfAConsumerThatBacksOff(t *testing.T) {
+	t.Parallel()
+	unready := func(id registry.ProducerID, requeued int64) health.NSQD {
+		c := nsqstats.Channel{Depth: 50, Clients: []nsqstats.Client{
+			{RemoteAddress: "standby:1"}, {RemoteAddress: "worker:1", Finished: 900, Requeued: requeued},
+		}}
+		return sampled(id, c, c)
+	}
+	d := health.Why(health.Evidence{NSQDs: []health.NSQD{unready("a:1", 0), unready("b:1", 7)}})
+	if !strings.Contains(d.Verdict, "worker:1 (), which has requeued 7 messages and finished 900") {
+		t.Error(d.Verdict)
+	}
+}
