@@ -101,7 +101,7 @@ const maxExplained = 3
 func Why(e Evidence) Diagnosis {
 	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
 	departures := Departures(e)
-	measured := measure(nsqds, e.Name.Channel)
+	measured := measure(nsqds, e.Name.Channel, e.Interval)
 	findings := slices.Concat(
 		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds), e.pauseProblems(),
 		e.lossProblems(), e.topicProblems(nsqds), tracePaths(e, nsqds, measured).problems())

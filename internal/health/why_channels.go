@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
@@ -59,6 +60,7 @@ type measurement struct {
 	holder    string // holder describes a connection that kept its messages, and responded to none.
 
 	ownTimeouts int64 // ownTimeouts is the part of TimedOut that the connected consumers have caused.
+	unsynced    int64 // unsynced is the part of InFlight that nsq_to_file holds until its next sync.
 }
 
 // processUse sums up the connections of one consumer to a channel.
@@ -100,11 +102,14 @@ func (m *measurement) add(before, topic nsqstats.Topic, flow nsqstats.Flow) {
 	}
 }
 
+// isBatching reports whether nsq_to_file holds all messages that are due until its next sync.
+func (m *measurement) isBatching() bool { return m.unsynced > 0 && m.unsynced == m.Backlog-m.Deferred }
+
 // measurements holds one measurement for each selected channel.
 type measurements map[registry.Name]*measurement
 
 // measure sums up the samples of all nsqds that have two, even of those that consumers cannot find.
-func measure(nsqds []NSQD, channel string) measurements {
+func measure(nsqds []NSQD, channel string, interval time.Duration) measurements {
 	all, partial := measurements{}, map[string]bool{}
 	of := func(topic, channel string) *measurement {
 		name := registry.Name{Topic: topic, Channel: channel}
@@ -130,7 +135,11 @@ func measure(nsqds []NSQD, channel string) measurements {
 			for _, c := range topic.Channels {
 				if channel == "" || c.Name == channel {
 					earlier, _ := before[topic.Name].Channel(c.Name)
-					of(topic.Name, c.Name).add(before[topic.Name], topic, nsqstats.FlowBetween(earlier, c))
+					m, flow := of(topic.Name, c.Name), nsqstats.FlowBetween(earlier, c)
+					m.add(before[topic.Name], topic, flow)
+					if awaitsSync(flow, interval) {
+						m.unsynced += c.InFlight
+					}
 				}
 			}
 		}

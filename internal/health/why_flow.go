@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 )
@@ -12,6 +13,8 @@ const (
 	minFailures = 3
 	// noise is the number of messages by which a queue fluctuates without meaning anything.
 	noise = 10
+	// syncInterval is the default of nsq_to_file's -sync-interval.
+	syncInterval = 30 * time.Second
 )
 
 // judgeFlow returns the first broken step between a channel on one nsqd and its consumers, or CauseNone. It also
@@ -113,6 +116,15 @@ func isUnready(c nsqstats.ConsumerFlow) bool { return c.Ready == 0 && c.Before.R
 // isHolding reports whether a connection had messages in both samples, and responded to none in between.
 func isHolding(c nsqstats.ConsumerFlow) bool {
 	return c.Before.InFlight > 0 && c.InFlight > 0 && c.Finished == c.Before.Finished && c.Requeued == c.Before.Requeued
+}
+
+// awaitsSync reports whether only nsq_to_file consumes a channel, and looks as it does between two syncs: it has taken
+// all messages, has capacity for more, and has let none time out. Any other consumer that looks like this may hang.
+func awaitsSync(f nsqstats.Flow, interval time.Duration) bool {
+	return interval <= syncInterval && f.After.Depth == 0 && len(f.Consumers) > 0 &&
+		!slices.ContainsFunc(f.Consumers, func(c nsqstats.ConsumerFlow) bool {
+			return c.Program() != "nsq_to_file" || c.InFlight >= c.Ready || c.TimedOut() > 0
+		})
 }
 
 // dropped returns the number of messages that left a channel without being finished.

@@ -78,9 +78,11 @@ func (e Evidence) describeOddities(all measurements) (observations []string) {
 		holds  func(*measurement) bool
 	}{
 		{"No message was finished in %s, although some were published.", func(m *measurement) bool {
-			return m.Published > 0 && m.Finished == 0
+			return m.Published > 0 && m.Finished == 0 && !m.isBatching()
 		}},
-		{"The backlog grew in %s.", func(m *measurement) bool { return m.growth > max(noise, m.Published/10) }},
+		{"The backlog grew in %s.", func(m *measurement) bool {
+			return m.growth > max(noise, m.Published/10) && !m.isBatching()
+		}},
 		{"Messages were requeued in %s.", func(m *measurement) bool { return m.Requeued > 0 }},
 		{"Messages timed out in %s.", func(m *measurement) bool { return m.TimedOut > 0 }},
 		{"Messages are deferred until later in %s.", func(m *measurement) bool { return m.Deferred > 0 }},
@@ -96,10 +98,19 @@ func (e Evidence) describeOddities(all measurements) (observations []string) {
 			observations = append(observations, fmt.Sprintf(oddity.format, text.List(names)))
 		}
 	}
-	if held := all.where(func(m *measurement) bool { return m.holder != "" }); len(held) > 0 {
+	if held := all.where(func(m *measurement) bool { return m.holder != "" && !m.isBatching() }); len(held) > 0 {
 		observations = append(observations,
 			fmt.Sprintf("%s held messages of %s and finished none.\n  -> To tell slow from stuck, run: %s",
 				held[0].holder, held[0].Subject(), e.rerun(e.Name)))
+	}
+	var batching []string
+	for _, m := range all.where((*measurement).isBatching) {
+		batching = append(batching, m.Subject())
+	}
+	if len(batching) > 0 {
+		observations = append(observations, fmt.Sprintf("nsq_to_file holds the messages of %s until it syncs "+
+			"its file, by default every %v.\n  -> To confirm that it does, run: %s",
+			text.List(batching), syncInterval, e.rerun(e.Name)))
 	}
 	return observations
 }

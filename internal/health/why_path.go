@@ -202,7 +202,7 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
 	case (cause == CauseNone || cause == CauseBacklogGrowing) && ownTimeouts(flow) > 0 &&
 		mostlyTimeOut(total.ownTimeouts, total.Finished): // One nsqd of many may have too few messages to show this.
 		cause, consumer = CauseMessagesTimeOut, consumerWithMost(flow, recentTimeouts)
-	case cause == CauseNone:
+	case cause == CauseNone, cause == CauseNoProgress && awaitsSync(flow, p.Interval):
 		return
 	case cause == CauseNoConsumer && use.consumers > 0:
 		cause = CauseConsumerElsewhere

@@ -492,3 +492,34 @@ func TestWhyCountsTheRequeuesOfAConsumerThatBacksOff(t *testing.T) {
 		t.Error(d.Verdict)
 	}
 }
+
+func TestWhyTellsABatchOfNSQToFileFromAHang(t *testing.T) {
+	t.Parallel()
+	const toFile = "nsq_to_file/1.3.0 go-nsq/1.1.0"
+	for name, test := range map[string]struct {
+		userAgent              string
+		ready, depth, timedOut int64
+		interval               time.Duration
+		want                   string
+	}{
+		"between two syncs":  {toFile, 200, 0, 0, time.Second, ""},
+		"another program":    {"go-nsq/1.1.0", 200, 0, 0, time.Second, "no_progress"},
+		"a full batch":       {toFile, 50, 0, 0, time.Second, "no_progress"},
+		"a queue":            {toFile, 200, 5, 0, time.Second, "no_progress"},
+		"an earlier timeout": {toFile, 200, 0, 1, time.Second, "no_progress"},
+		"a missed sync":      {toFile, 200, 0, 0, time.Minute, "no_progress"},
+	} {
+		holding := func(n int64) nsqstats.Channel {
+			return nsqstats.Channel{Messages: 900 + n, Depth: test.depth, InFlight: n, Clients: []nsqstats.Client{{
+				UserAgent: test.userAgent, Ready: test.ready, InFlight: n, Finished: 900,
+				Delivered: 900 + n + test.timedOut,
+			}}}
+		}
+		nsqds := []health.NSQD{sampled("a:1", holding(10), holding(50))}
+		d := health.Why(health.Evidence{Interval: test.interval, NSQDs: nsqds})
+		explained := len(d.Observations) == 1 && strings.Contains(d.Verdict, "until it syncs")
+		if causesOf(d) != test.want || explained != (test.want == "") {
+			t.Errorf("%s: got %q, want %q: %s", name, causesOf(d), test.want, d.Verdict)
+		}
+	}
+}

@@ -66,7 +66,7 @@ func build() error {
 		return nil // the process that started this one has built them
 	}
 	const nsq = "github.com/nsqio/nsq/apps/"
-	if err := goBuild(".", dir, nsq+"nsqd", nsq+"nsqadmin", nsq+"nsqlookupd"); err != nil {
+	if err := goBuild(".", dir, nsq+"nsqd", nsq+"nsqadmin", nsq+"nsqlookupd", nsq+"nsq_to_file"); err != nil {
 		return err
 	}
 	var flags []string

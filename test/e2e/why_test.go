@@ -672,6 +672,15 @@ var healthyStates = []whyCase{
 		s.subscribe(s.a, subscriber{ready: 5, respond: finishAfter(20 * time.Millisecond)})
 		return nil
 	}},
+	{name: "nsq_to_file collects a batch", says: "until it syncs", stage: func(s *scene) remedy {
+		s.queue(5, s.a)
+		cmd := exec.CommandContext(s.t.Context(), filepath.Join(binaries.dir, "nsq_to_file"), "-topic", s.topic,
+			"-channel", s.channel, "-nsqd-tcp-address", s.a.id(), "-output-dir", s.t.TempDir())
+		must(s.t, cmd.Start())
+		s.t.Cleanup(func() { _ = cmd.Wait() }) // The end of the context has killed it.
+		s.awaitChannel(s.a, func(c nsqstats.Channel) bool { return c.InFlight == 5 })
+		return nil
+	}},
 	{name: "occasional retries", stage: func(s *scene) remedy {
 		s.queue(0, s.a)
 		count := 0
