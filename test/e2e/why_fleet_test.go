@@ -81,7 +81,7 @@ func TestWhyOnLargeFleet(t *testing.T) {
 	result := screen[strings.LastIndex(screen, eraseLine)+len(eraseLine):]
 	t.Logf("took %v:\n%s", took, result)
 	for _, want := range []string{
-		`^Messages in 2s.*\nCHANNEL.*\ntopic7777/forgotten +0 +0 +0 +1000000 +0 +0 +none`,
+		`^Messages in 2s.*\nCHANNEL.*\ntopic7777/forgotten +0 +0 +0 +0 +1000000 +0 +0 +none`,
 		`\ntopic7777/forgotten +warn +channel_abandoned +2 +1000000`,
 		regexp.QuoteMeta(string(infos[hanging].ID()) + " accepts connections, but does not respond"),
 		`More findings: 29 no_consumer\.`,
