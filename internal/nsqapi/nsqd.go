@@ -40,20 +40,6 @@ func (c *Client) Info(ctx context.Context, address string) (registry.ProducerInf
 	return get[registry.ProducerInfo](ctx, c, address, "/info", "broadcast_address", "hostname", "tcp_port")
 }
 
-// AnnouncedInfo is like Info, but has the TCP port that the nsqd announces, so its ID is the one in the registry.
-func (c *Client) AnnouncedInfo(ctx context.Context, address string) (registry.ProducerInfo, error) {
-	info, err := c.Info(ctx, address)
-	if err != nil {
-		return info, err
-	}
-	// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
-	// versions reject the request for that setting.
-	if port, err := get[int](ctx, c, address, "/config/broadcast_tcp_port"); err == nil && port != 0 {
-		info.TCPPort = port
-	}
-	return info, ctx.Err() // A request that was cut off does not show that the port is the default.
-}
-
 // IdentityError means that another nsqd than the expected one responds at an address.
 type IdentityError struct {
 	Want NSQD
@@ -68,11 +54,24 @@ func (e IdentityError) Error() string {
 // CheckIdentity returns an error unless the nsqd at n.Address is n. It can be another one if a port mapping
 // is wrong, or if private address ranges overlap.
 func (c *Client) CheckIdentity(ctx context.Context, n NSQD) error {
-	info, err := c.AnnouncedInfo(ctx, n.Address)
-	if err == nil && (info.ID() != n.ID || info.Hostname != n.Hostname) {
-		return IdentityError{Want: n, Got: info}
+	info, err := c.Info(ctx, n.Address)
+	if err != nil {
+		return err
 	}
-	return err
+	// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
+	// versions reject the request for that setting.
+	port, err := get[int](ctx, c, n.Address, "/config/broadcast_tcp_port")
+	info.TCPPort = cmp.Or(port, info.TCPPort)
+	isPortKnown := err == nil || HasStatus(err, http.StatusBadRequest) || HasStatus(err, http.StatusNotFound)
+	switch {
+	case ctx.Err() != nil: // A request that was cut off does not show that the port is the default.
+		return ctx.Err()
+	case info.Hostname == n.Hostname && info.ID() == n.ID:
+		return nil
+	case info.Hostname == n.Hostname && !isPortKnown:
+		return fmt.Errorf("cannot read the TCP port that the nsqd announces: %w", err)
+	}
+	return IdentityError{Want: n, Got: info}
 }
 
 // Stats returns an nsqd's statistics for one topic, or for all if topic is empty.

@@ -39,3 +39,13 @@ func TestRequestsGoOnlyToIntendedNSQD(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadablePortProvesNoOtherIdentity(t *testing.T) {
+	t.Parallel()
+	n := nsqapi.Resolver{}.Resolve(fakeNSQD(t, map[string]string{
+		"/info": `{"broadcast_address":"127.0.0.1","hostname":"h","tcp_port":1}`, "/config/broadcast_tcp_port": "?",
+	}))
+	if err := nsqapi.New(nil).CheckIdentity(t.Context(), n); !strings.Contains(fmt.Sprint(err), "cannot read") {
+		t.Error(err)
+	}
+}
