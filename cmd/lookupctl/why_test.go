@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -48,6 +49,48 @@ func TestWhyExitCodes(t *testing.T) {
 				t.Errorf("why %s %s: exit code %d, want %d and %q:\n%s%s",
 					flag, test.args, code, want, test.says, out, stderr)
 			}
+		}
+	}
+}
+
+// newEmptyPeer returns a peer with an empty response for each request of 'why' without a topic.
+func newEmptyPeer(t *testing.T) *fakePeer {
+	t.Helper()
+	responses := map[string]any{}
+	for _, path := range []string{
+		"/nodes", "/v1/producers?limit=1000", "/v1/nsqds", "/v1/check", "/v1/status", "/v1/history",
+		"/v1/topics?limit=1000", "/v1/clients?limit=1000", api.PathAddresses,
+	} {
+		responses["GET "+path] = struct{}{}
+	}
+	return newFakePeer(t, responses)
+}
+
+func TestWhySaysWhatItCouldNotRead(t *testing.T) {
+	t.Parallel()
+	const clients, nothing = "/v1/clients?limit=1000", `"observations":[]`
+	now := time.Now().UnixMilli()
+	for _, test := range []struct {
+		path     string
+		response any
+		says     string
+	}{
+		{"/v1/topics?limit=1000", nil, "Could not read the list of topics: 127"},
+		{api.PathAddresses, nil, "addresses in other networks: 127"},
+		{clients, http.StatusForbidden, "Could not read who polls lookupd"},
+		{clients, api.Clients{Truncated: true}, "the list ends after"},
+		{clients, api.Clients{Sources: []api.ClientSource{{Peer: "b", Coverage: "overflow"}}}, "for b (overflow)"},
+		{"/v1/status", api.RefusedClients{RefusalsIncomplete: true}, "clients that it refuses"},
+		{"/v1/check", api.Check{Findings: []api.Finding{{Rule: "state", Level: api.LevelUnknown}}}, "no result: state"},
+		{"/v1/history", api.History{ReachesBack: now, PeopleReachBack: 1}, "The history lacks"},
+		{"/v1/history", api.History{ReachesBack: now, PeopleReachBack: now}, nothing},
+		{"/v1/history", api.History{ReachesBack: 2, PeopleReachBack: 1}, nothing},
+	} {
+		p := newEmptyPeer(t)
+		p.responses["GET "+test.path] = test.response
+		code, out, stderr := call(t, nil, "why", "--exit-code", "-o=json", "-a", p.address)
+		if code != exitOK || !strings.Contains(out, test.says) {
+			t.Errorf("%s: exit code %d, want %q in %s%s", test.path, code, test.says, out, stderr)
 		}
 	}
 }

@@ -30,6 +30,9 @@ type Evidence struct {
 
 	// NoRegistry is true if the registry could not even be read as stale data. Only Status and Check are valid then.
 	NoRegistry bool
+	// HistoryCutAt is the time in Unix milliseconds before which changes have been evicted from History, or 0.
+	HistoryCutAt int64
+	ReadFailures []ReadFailure
 
 	NSQDs   []NSQD // NSQDs holds all registered nsqds, with or without the selected topic.
 	Away    []registry.AwayNSQD

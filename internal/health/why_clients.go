@@ -19,8 +19,6 @@ import (
 type ClientEvidence struct {
 	Clients []api.Client // Clients holds the clients for which KeepsFailing is true.
 	Served  []api.Client // Served holds the clients for which KeepsPolling is true.
-	// ClientsUnknown is true if the list of clients could not be read.
-	ClientsUnknown bool
 	// Resembles maps unknown topics that consumers ask for to existing topics with nearly the same name.
 	Resembles map[string]string
 }
@@ -159,9 +157,6 @@ func describeClient(c api.Client) string {
 // describeFailingClients returns an observation for each failing client of the selected topics that no finding covers.
 // A consumer that has never connected leaves no trace on any nsqd, so this is the only evidence of it.
 func (e Evidence) describeFailingClients(findings []Problem) (observations []string) {
-	if e.ClientsUnknown && lacksConsumer(findings) {
-		return []string{"Who polls lookupd is unknown: that needs admin access, and a peer of release 0.2.0 or later."}
-	}
 	reported := func(cause Cause, topic string) bool {
 		return slices.ContainsFunc(findings, func(p Problem) bool { return p.Cause == cause && p.Topic == topic })
 	}

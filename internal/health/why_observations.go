@@ -33,6 +33,7 @@ func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Proble
 		silence = e.describeSilence(unexplained)
 	}
 	return slices.Concat(
+		e.describeReadFailures(), // It is first, so that a shortened verdict keeps it.
 		e.describeFailingClients(findings), e.describeStrays(), e.describeUnconnected(nsqds),
 		describeSharing(measured), e.describeDrains(nsqds), e.describeRecentDepartures(nsqds),
 		describeMissedShares(measured, unexplained), e.describeOddities(unexplained), silence,

@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -109,7 +110,6 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 		"an ephemeral channel on one of two nsqds": {
 			evidence{NSQDs: []health.NSQD{flowing, tailed}}, "t/tail#ephemeral got 2 of 6", "got 2 of 6",
 		},
-		"no admin access": {evidence{ClientEvidence: health.ClientEvidence{ClientsUnknown: true}}, "", ""},
 		"another network": {evidence{Networks: []string{"outside"}}, "", ""},
 	} {
 		for topic, says := range map[string]string{"": test.ofAll, "t": test.ofTopicT} {
@@ -193,16 +193,22 @@ func TestWhyShowsAStoppedPublisherNextToAnotherTopicsFinding(t *testing.T) {
 
 func TestWhySaysMoreAboutClientsIfAConsumerIsMissing(t *testing.T) {
 	t.Parallel()
-	for says, clients := range map[string]health.ClientEvidence{
-		`"c" by 10.0.0.9`:    failing(api.ClientID{Topic: "c"}, ""),
-		"needs admin access": {ClientsUnknown: true},
-	} {
-		d := health.Why(health.Evidence{
-			Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
-			NSQDs: []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})}, ClientEvidence: clients,
-		})
-		if !strings.Contains(d.Verdict, says) {
-			t.Errorf("no %q in %s", says, d.Verdict)
-		}
+	d := health.Why(health.Evidence{
+		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
+		NSQDs:          []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})},
+		ClientEvidence: failing(api.ClientID{Topic: "c"}, ""),
+	})
+	if !strings.Contains(d.Verdict, `"c" by 10.0.0.9`) {
+		t.Error(d.Verdict)
+	}
+}
+
+func TestWhyNamesAnUnreadNSQDThatHasNotRegisteredTheTopic(t *testing.T) {
+	t.Parallel()
+	d := health.Why(health.Evidence{
+		Name: registry.Name{Topic: "t"}, NSQDs: []health.NSQD{{ID: "b:1", Contact: health.Contact{HTTPErr: io.EOF}}},
+	})
+	if !strings.Contains(d.Verdict, "Could not read the statistics of b:1") {
+		t.Error(d.Verdict)
 	}
 }

@@ -19,21 +19,27 @@ const (
 		"If they have them, look at their logs"
 )
 
-// clusterProblems adopts the findings of Check that lie on the path of a message, with their level and wording.
-func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
-	ofCluster := map[string]Cause{"quorum": CauseNoQuorum, "clusters": CausePeersDisagree, "state": CausePeersDisagree}
-	ofNSQD := map[string]Cause{
+// These map the rules of Check that lie on the path of a message to their causes.
+var (
+	clusterCauses = map[string]Cause{
+		"quorum": CauseNoQuorum, "clusters": CausePeersDisagree, "state": CausePeersDisagree,
+	}
+	nsqdCauses = map[string]Cause{
 		"shared": CauseAddressShared, "producers": CauseAddressLoopback, "channels": CauseChannelsSkipped,
 	}
+)
+
+// clusterProblems adopts the findings of Check that lie on the path of a message, with their level and wording.
+func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 	var found []Problem
 	for _, f := range e.Check.Findings {
 		p := Problem{Level: f.Level, What: f.What + "; " + f.Impact, Next: cmp.Or(f.Advice, f.Next), Command: f.Command}
 		id := registry.ProducerID(f.Subject)
 		switch {
-		case ofCluster[f.Rule] != "" && f.Level == api.LevelCrit:
-			p.Cause, p.What = ofCluster[f.Rule], strings.TrimSuffix(f.What, ".")
-		case ofNSQD[f.Rule] != "" && slices.ContainsFunc(nsqds, func(n NSQD) bool { return n.ID == id }):
-			p.Cause, p.NSQDs = ofNSQD[f.Rule], []registry.ProducerID{id}
+		case clusterCauses[f.Rule] != "" && f.Level == api.LevelCrit:
+			p.Cause, p.What = clusterCauses[f.Rule], strings.TrimSuffix(f.What, ".")
+		case nsqdCauses[f.Rule] != "" && slices.ContainsFunc(nsqds, func(n NSQD) bool { return n.ID == id }):
+			p.Cause, p.NSQDs = nsqdCauses[f.Rule], []registry.ProducerID{id}
 		default:
 			continue
 		}

@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -10,21 +11,24 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // maxUnknownTopics limits how many unknown names are compared with the topics.
 const maxUnknownTopics = 100
 
-// readClients returns what the peers have seen of their clients.
-func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e health.ClientEvidence) {
+// readClients adds what the peers have seen of their clients. It returns an error if that is incomplete.
+func (c Collector) readClients(ctx context.Context, e *health.Evidence) error {
 	sampled := map[string]bool{}
-	for _, n := range nsqds {
+	for _, n := range e.NSQDs {
 		for _, t := range n.Last.Topics {
 			sampled[t.Name] = true
 		}
 	}
 	list, err := c.Lookupd.Clients(ctx, client.Filter{})
-	e.ClientsUnknown = err != nil
+	if err != nil {
+		return err
+	}
 	for _, seen := range list.Clients {
 		if health.KeepsFailing(seen) {
 			e.Clients = append(e.Clients, seen)
@@ -42,7 +46,19 @@ func (c Collector) readClients(ctx context.Context, nsqds []health.NSQD) (e heal
 			}
 		}
 	}
-	return e
+	var gaps []string
+	for _, source := range list.Sources {
+		if source.Coverage != api.CoverageComplete {
+			gaps = append(gaps, fmt.Sprintf("%s (%s)", source.Peer, source.Coverage))
+		}
+	}
+	if len(gaps) > 0 {
+		return fmt.Errorf("the list is incomplete for %s", text.List(gaps))
+	}
+	if list.Truncated {
+		return fmt.Errorf("the list ends after %s", text.Plural(len(list.Clients), "client"))
+	}
+	return nil
 }
 
 // findStrays returns the topics without channels that may be misspellings of the selected topic, or of any if the

@@ -48,7 +48,7 @@ func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
 	c.Lookupd = c.Lookupd.AllowStale()
 	e, staleErr := c.collect(ctx)
 	if staleErr != nil {
-		return e, err
+		return e, fmt.Errorf("%w\nReading stale data failed too: %s", err, staleErr.Error())
 	}
 	e.NoQuorum = true
 	return e, nil
@@ -80,14 +80,23 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if err := c.readHealth(ctx, &e); err != nil {
 		return e, err
 	}
-	c.readTopics(ctx, &e)
 	history, _, err := client.Get[api.History](ctx, c.Lookupd, api.PathHistory)
 	if err != nil {
 		return e, err
 	}
-	e.History = history.Changes
-	e.ClientEvidence, e.Networks = c.readClients(ctx, e.NSQDs), c.readNetworks(ctx, e.NSQDs)
-	e.Running, e.Now = StillRunning(ctx, health.Departures(e)), time.Now()
+	e.History, e.Now = history.Changes, time.Now()
+	if history.PeopleReachBack != 0 && history.PeopleReachBack < history.ReachesBack { // They differ after an eviction.
+		e.HistoryCutAt = history.ReachesBack
+	}
+	optional := func(what string, read func(context.Context, *health.Evidence) error) {
+		if err := read(ctx, &e); err != nil {
+			e.ReadFailures = append(e.ReadFailures, health.ReadFailure{What: what, Err: err})
+		}
+	}
+	optional("the list of topics", c.readTopics)
+	optional("who polls lookupd", c.readClients)
+	optional("the nsqds' addresses in other networks", c.readNetworks)
+	e.Running = StillRunning(ctx, health.Departures(e))
 	return e, ctx.Err()
 }
 
@@ -101,26 +110,27 @@ func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err erro
 	return err
 }
 
-// readNetworks returns the networks in which an nsqd with one of the selected topics has another address.
-func (c Collector) readNetworks(ctx context.Context, nsqds []health.NSQD) (networks []string) {
+// readNetworks adds the networks in which an nsqd with one of the selected topics has another address.
+func (c Collector) readNetworks(ctx context.Context, e *health.Evidence) error {
 	selected := map[registry.ProducerID]bool{registry.AllNSQDs: true}
-	for _, n := range nsqds {
+	for _, n := range e.NSQDs {
 		selected[n.ID] = len(n.Topics) > 0
 	}
-	list, _, _ := client.Get[api.Addresses](ctx, c.Lookupd, api.PathAddresses) // The diagnosis works without them.
+	list, _, err := client.Get[api.Addresses](ctx, c.Lookupd, api.PathAddresses)
 	for _, a := range list.Addresses {
 		if selected[a.NSQD] {
-			networks = append(networks, a.Network)
+			e.Networks = append(e.Networks, a.Network)
 		}
 	}
-	slices.Sort(networks)
-	return slices.Compact(networks)
+	slices.Sort(e.Networks)
+	e.Networks = slices.Compact(e.Networks)
+	return err
 }
 
 // readTopics adds what the other topics reveal: similar names, and the losses that an operator has acknowledged. The
 // history does not say whose loss that was.
-func (c Collector) readTopics(ctx context.Context, e *health.Evidence) {
-	page, _ := c.Lookupd.TopicCounts(ctx, "", "") // The diagnosis works without them.
+func (c Collector) readTopics(ctx context.Context, e *health.Evidence) error {
+	page, err := c.Lookupd.TopicCounts(ctx, "", "")
 	e.Strays, e.Acknowledged = findStrays(page.Topics, c.Name.Topic), map[registry.ProducerID]bool{}
 	var others []string
 	for _, topic := range page.Topics {
@@ -134,6 +144,7 @@ func (c Collector) readTopics(ctx context.Context, e *health.Evidence) {
 	if c.Name.Topic != "" {
 		e.Similar = nearest.Of(c.Name.Topic, others, maxTypos)
 	}
+	return err
 }
 
 // registrations holds the state of each selected topic on each nsqd. A single topic is listed by the nsqds' IDs.
