@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
 )
 
 func TestWhyExitCodes(t *testing.T) {
@@ -91,6 +93,44 @@ func TestWhySaysWhatItCouldNotRead(t *testing.T) {
 		code, out, stderr := call(t, nil, "why", "--exit-code", "-o=json", "-a", p.address)
 		if code != exitOK || !strings.Contains(out, test.says) {
 			t.Errorf("%s: exit code %d, want %q in %s%s", test.path, code, test.says, out, stderr)
+		}
+	}
+}
+
+func TestWhyOmitsOnlyDeparturesThatAreKnownToBeUnrelated(t *testing.T) {
+	t.Parallel()
+	gone, now := registry.ProducerID(testutil.FreeAddress(t)), time.Now().UnixMilli()
+	removed := func(index int, topic string) string {
+		const format = `data: {"index":%d,"changes":[{"kind":"producer_removed","topic":%q,"nsqd":%q}]}` + "\n\n"
+		return fmt.Sprintf(format, index, topic, gone)
+	}
+	for name, test := range map[string]struct {
+		events           string
+		earlier          registry.EventKind
+		reported, unread bool
+	}{
+		"it had another topic":    {events: removed(9, "other")},
+		"it had the topic":        {events: removed(9, "t"), reported: true},
+		"it lost the topic first": {events: removed(8, "t") + removed(9, "other"), reported: true},
+		"it was tombstoned":       {events: removed(9, "other"), earlier: registry.Tombstoned, reported: true},
+		"the topic was deleted":   {events: removed(9, "other"), earlier: registry.TopicDeleted, reported: true},
+		"the events are gone":     {events: "event: reset\ndata: {\"index\":9}\n\n", reported: true, unread: true},
+		"the stream ends early":   {events: removed(8, "other"), reported: true, unread: true},
+	} {
+		for _, id := range []registry.ProducerID{gone, ""} { // The history names only the first of many departures.
+			p := newEmptyPeer(t)
+			p.responses["GET /v1/topics/t"] = api.TopicState{Hidden: []api.HiddenNSQD{}}
+			p.responses["GET /v1/events?since=3"] = []byte(test.events)
+			p.responses["GET /v1/history"] = api.History{Changes: []api.PastChange{
+				{Index: 9, Began: now, At: now, Kind: registry.NSQDRemoved, NSQD: id, Count: 1},
+				{Index: 8, Began: now, At: now, Kind: registry.LeaderElected},
+				{Index: 3, Kind: test.earlier, Topic: "t", NSQD: gone},
+			}}
+			_, out, stderr := call(t, nil, "why", "t", "-o=json", "-a", p.address)
+			if stderr != "" || strings.Contains(out, "nsqd_left") != test.reported ||
+				strings.Contains(out, "Could not read") != test.unread {
+				t.Errorf("%s, nsqd %q: %s%s", name, id, out, stderr)
+			}
 		}
 	}
 }

@@ -39,6 +39,8 @@ type Evidence struct {
 	Running map[registry.ProducerID]bool // Running marks the Departures that still respond to consumers.
 	// Acknowledged marks the nsqds that were the last of a topic whose loss an operator has acknowledged.
 	Acknowledged map[registry.ProducerID]bool
+	// HadTopic marks the nsqds that the selected topic's events within DepartureIndexes name. It is nil if unknown.
+	HadTopic map[registry.ProducerID]bool
 
 	ClientEvidence
 }
@@ -103,7 +105,7 @@ const maxExplained = 3
 // consumer all leave messages waiting, so waiting messages alone are at most a warning. No advice deletes messages.
 func Why(e Evidence) Diagnosis {
 	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
-	departures := Departures(e)
+	departures := slices.DeleteFunc(Departures(e), e.isUnrelated)
 	measured := measure(nsqds, e.Name.Channel, e.Interval)
 	findings := slices.Concat(
 		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds), e.pauseProblems(),

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -66,6 +67,48 @@ func Departures(e Evidence) (all []Departure) {
 		add(Departure{ID: n.ID})
 	}
 	return all
+}
+
+// DepartureIndexes returns the range of the log whose events show which of the nsqds that left had the selected topic.
+// until is 0 if there is nothing to find out.
+func (e Evidence) DepartureIndexes() (since, until uint64) {
+	// An nsqd leaves with its last session, but can lose a topic with an earlier one.
+	const margin = time.Minute
+	if e.Name.Topic == "" || e.Topic == nil {
+		return 0, 0
+	}
+	unnamed, _ := e.unnamedDepartures()
+	inDoubt := map[registry.ProducerID]bool{"": unnamed > 0}
+	for _, d := range Departures(e) {
+		inDoubt[d.ID] = d.Lost.Topics == 0
+	}
+	start := e.Now.UnixMilli()
+	var older []api.PastChange
+	for i, c := range e.recentHistory() {
+		if c.Kind == registry.NSQDRemoved && inDoubt[c.NSQD] {
+			until, start, older = max(until, c.Index), min(start, c.Began-margin.Milliseconds()), e.History[i:]
+		}
+	}
+	if i := slices.IndexFunc(older, func(c api.PastChange) bool { return c.At < start }); i >= 0 {
+		since = older[i].Index
+	}
+	return since, until
+}
+
+// mayHaveHadTopic reports whether one of the matching nsqds may have left with the selected topic. After a deletion or
+// a tombstone, an nsqd can leave with the topic and cause no event of it.
+func (e Evidence) mayHaveHadTopic(matches func(registry.ProducerID) bool) bool {
+	return e.HadTopic == nil || slices.ContainsFunc(slices.Collect(maps.Keys(e.HadTopic)), matches) ||
+		slices.ContainsFunc(e.History, func(c api.PastChange) bool {
+			return c.Topic == e.Name.Topic &&
+				(c.Kind == registry.TopicDeleted || c.Kind == registry.Tombstoned && matches(c.NSQD))
+		})
+}
+
+// isUnrelated reports whether an nsqd is known to have stopped without the selected topic.
+func (e Evidence) isUnrelated(d Departure) bool {
+	return d.At != 0 && d.Lost.Topics == 0 && !e.Running[d.ID] &&
+		!e.mayHaveHadTopic(func(id registry.ProducerID) bool { return id == d.ID })
 }
 
 func (e Evidence) recentHistory() []api.PastChange {
@@ -134,7 +177,11 @@ func (e Evidence) departureProblems(departures []Departure) []Problem {
 		found = append(found, p)
 	}
 	found = mergeByCause(found, 0)
-	if count, at := e.unnamedDepartures(); count > 0 && (e.Name.Topic == "" || e.Topic != nil && e.absence() == nil) {
+	isGone := func(id registry.ProducerID) bool {
+		return !slices.ContainsFunc(e.NSQDs, func(n NSQD) bool { return n.ID == id })
+	}
+	count, at := e.unnamedDepartures()
+	if count > 0 && (e.Name.Topic == "" || e.Topic != nil && e.absence() == nil && e.mayHaveHadTopic(isGone)) {
 		found = append(found, Problem{
 			Cause: CauseNSQDLeft, Level: api.LevelUnknown,
 			What: fmt.Sprintf("Several nsqds left at %s, and the cluster is still %d short. Messages may wait on them",

@@ -95,6 +95,22 @@ func TestWhyWithoutQuorum(t *testing.T) {
 	}
 }
 
+func TestWhyReportsADepartureOnlyForItsTopics(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 3)
+	s.topic = "other"
+	s.serving(s.b)
+	s.topic = "shared"
+	s.serving(s.a, s.b)
+	s.stop(s.a, 1)
+	s.awaitNSQDs(1)
+	for topic, want := range map[string]health.Cause{"other": health.CauseNone, "shared": health.CauseNSQDLeft} {
+		if d := s.why(topic); d.Cause != want {
+			t.Errorf("%s: got %s, want cause %q", topic, mustJSON(d), want)
+		}
+	}
+}
+
 // TestWhy stages incidents and healthy states with real nsqds. An incident must get its true cause first, at the
 // first attempt, and following the advice must end it. A healthy state must raise no finding. Other tests do not run
 // meanwhile, because a consumer that gets no CPU time really is stuck.

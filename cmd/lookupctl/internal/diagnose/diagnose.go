@@ -96,6 +96,7 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	optional("the list of topics", c.readTopics)
 	optional("who polls lookupd", c.readClients)
 	optional("the nsqds' addresses in other networks", c.readNetworks)
+	optional("whether the nsqds that left had the topic", c.readDepartedTopics)
 	e.Running = StillRunning(ctx, health.Departures(e))
 	return e, ctx.Err()
 }
