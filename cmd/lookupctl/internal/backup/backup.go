@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
