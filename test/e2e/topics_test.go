@@ -50,7 +50,7 @@ func TestWhyNoMessages(t *testing.T) {
 	says("status", "Healthy. 3 of 3 peers up; can lose 1. Consumers of 2 topics find no nsqd.")
 	says("check", "2 topics, such as mails, had only the nsqd "+only.id()+", which has left")
 	says("why orders", "the last one, "+only.id()+", left at 20")
-	says("why reports", only.id()+" left at 20") // it may have had this topic too
+	says("why reports", "No fault is proven") // The nsqd never had this topic.
 	says("topics --state none -o name", "mails\norders\nplanned\n")
 	eventually(t, func(context.Context) error {
 		if n := metric(t, c.Peers[2], "lookupd_lost_topics"); n != 2 {
