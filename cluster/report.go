@@ -12,6 +12,8 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -134,7 +136,8 @@ func (r *reporter) describe() PeerStatus {
 	p := emptyPeerStatus()
 	p.Address, p.NonVoter, p.Version = r.address, r.cfg.NonVoter, r.cfg.Version
 	p.BootstrapExpect = r.cfg.BootstrapExpect
-	p.UptimeMS, p.SlowWrites = time.Since(r.started).Milliseconds(), r.slowWrites.count()
+	p.UptimeMS = time.Since(r.started).Milliseconds()
+	p.SlowWrites, p.LogWrites = r.slowWrites.summary()
 	p.Contacts = r.peers.contacts.list(r.self.id, r.raft.memberSet())
 	p.Refusing = new(r.cfg.Clients.Refusing())
 	err := r.availability.Serving()
@@ -174,24 +177,27 @@ const (
 	slowWindow = 10 * time.Minute
 )
 
-// slowWrites remembers when the disk took longer than slowWrite to store log entries.
+// slowWrites remembers how long the disk took to store log entries, and when it took longer than slowWrite.
 type slowWrites struct {
 	mu    sync.Mutex
 	times []time.Time
+	all   health.WriteWindow
 }
 
 func (s *slowWrites) note(took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	s.all.Add(now, took)
 	if took > slowWrite {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.times = append(s.times, time.Now())
+		s.times = append(s.times, now)
 	}
 }
 
-// count returns the number of slow writes within slowWindow.
-func (s *slowWrites) count() int {
+// summary returns the number of slow writes within slowWindow, and the average of all recent writes.
+func (s *slowWrites) summary() (int, *api.LogWrites) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.times = slices.DeleteFunc(s.times, func(at time.Time) bool { return time.Since(at) > slowWindow })
-	return len(s.times)
+	return len(s.times), s.all.Summary(time.Now())
 }

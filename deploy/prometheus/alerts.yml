@@ -71,8 +71,10 @@ groups:
           summary: The leader changed {{ printf "%.0f" $value }} times in 15 minutes. Each change holds up writes for a second or two.
           runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/LeaderChanges.md
       - alert: LogSyncSlow
-        # Raft's heartbeats wait behind a write. An idle peer divides 0 by 0, which is not above.
-        expr: rate(lookupd_log_sync_duration_seconds_sum[5m]) / rate(lookupd_log_sync_duration_seconds_count[5m]) > 0.2
+        # Raft's heartbeats wait behind a write. The check rule "disk" has the same condition.
+        expr: >-
+          rate(lookupd_log_sync_duration_seconds_sum[5m]) / rate(lookupd_log_sync_duration_seconds_count[5m]) > 0.2
+          and increase(lookupd_log_sync_duration_seconds_count[5m]) >= 3
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -115,6 +115,8 @@ type PeerStatus struct {
 	FreeDisk uint64 `json:"free_disk"` // FreeDisk is the free space in the data directory, in bytes.
 	// DiskProblem says why the peer's next snapshot would fail, apart from free space. DiskLow is true then.
 	DiskProblem string `json:"disk_problem,omitempty"`
+	// LogWrites is nil if it is unknown.
+	LogWrites *LogWrites `json:"log_writes,omitempty"`
 	// SlowWrites counts the Raft log writes of the last 10 minutes that took more than half a second.
 	SlowWrites int             `json:"slow_writes"`
 	UptimeMS   int64           `json:"uptime_ms"`
@@ -129,6 +131,12 @@ type PeerStatus struct {
 	Error           string                `json:"error,omitempty"` // Error says why the peer does not serve.
 	// TLSError is set if the peer counts as down because it and the reporting peer reject each other's TLS setup.
 	TLSError string `json:"tls_error,omitempty"`
+}
+
+// LogWrites describes a peer's writes to the Raft log in the last 5 minutes.
+type LogWrites struct {
+	Count  int   `json:"count"`
+	MeanMS int64 `json:"mean_ms"`
 }
 
 // ForeignPeer is a member of another cluster that has contacted this one.

@@ -619,12 +619,18 @@ func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
 			Next:   "make room",
 		})
 	}
-	if p.SlowWrites >= slowWritesWarn {
-		report(api.Finding{
-			What: fmt.Sprintf("the disk of %s took more than half a second for %d writes in the last 10 minutes",
-				p.Name, p.SlowWrites),
-			Impact: "registrations wait, and the leader may change",
-			Next:   "give it a faster disk, or set a higher -raft-timing on all peers", Runbook: "LogSyncSlow",
-		})
+	var what string
+	switch {
+	case isDiskSlow(p.LogWrites):
+		what = fmt.Sprintf("is slow: a write took %d ms on average in the last %v minutes",
+			p.LogWrites.MeanMS, slowDiskWindow.Minutes())
+	case p.SlowWrites >= slowWritesWarn:
+		what = fmt.Sprintf("stalls: it took more than half a second for %d writes in the last 10 minutes", p.SlowWrites)
+	default:
+		return
 	}
+	report(api.Finding{
+		What: "the disk of " + p.Name + " " + what, Impact: "registrations wait, and the leader may change",
+		Next: "give it a faster disk, or set a higher -raft-timing on all peers", Runbook: "LogSyncSlow",
+	})
 }

@@ -79,7 +79,7 @@ func TestNSQOverHTTPS(t *testing.T) {
 	eventually(t, func(context.Context) error { // each must answer within a second
 		printed, code := lookupctl(t, nil, "check", "--ca-file", ca, "-a", address)
 		found := slices.DeleteFunc(regexp.MustCompile(`(?m)^(warn|crit) .*`).FindAllString(printed, -1), func(line string) bool {
-			return strings.Contains(line, "took more than half a second") // the disk of a busy machine
+			return strings.Contains(line, "the disk of ") // the disk of a busy machine
 		})
 		if code > 1 || len(found) > 0 {
 			return fmt.Errorf("check ends with %d: %s", code, printed)

@@ -62,7 +62,7 @@ func TestSlowDisks(t *testing.T) {
 	}
 	eventually(t, func(ctx context.Context) error {
 		_, body, err := supervisor.Get(ctx, lead.URL("/v1/check"))
-		if err == nil && !strings.Contains(string(body), "took more than half a second") {
+		if err == nil && !strings.Contains(string(body), "is slow: a write took") {
 			err = fmt.Errorf("check does not tell of slow disks: %s", body)
 		}
 		return err
