@@ -45,6 +45,9 @@ type Finding struct {
 	Runbook string `json:"runbook,omitempty"` // Runbook is the URL of the page that explains the problem.
 }
 
+// IsNote reports whether f belongs to a rule that passes, but has something to point out.
+func (f Finding) IsNote() bool { return f.Level == LevelOK && f.Impact != "" }
+
 // Add inserts a finding in order of severity and updates Level and Sentence.
 func (c *Check) Add(f Finding) {
 	c.Findings = append(c.Findings, f)

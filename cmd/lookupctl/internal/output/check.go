@@ -2,6 +2,7 @@ package output
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -9,6 +10,8 @@ import (
 
 // NagiosCodes are the numbers of the levels, both as exit codes of check and in its output.
 var NagiosCodes = map[api.Level]int{api.LevelOK: 0, api.LevelWarn: 1, api.LevelCrit: 2, api.LevelUnknown: 3}
+
+var headings = map[api.Level]string{api.LevelWarn: "Warning:", api.LevelCrit: "Critical:", api.LevelUnknown: "Unknown:"}
 
 // Check prints findings in the format "json", "prometheus" or "nagios", or else as text.
 func (p *Printer) Check(check api.Check, format string) {
@@ -29,19 +32,24 @@ func (p *Printer) Check(check api.Check, format string) {
 		}
 	case "nagios":
 		line := []string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[NagiosCodes[check.Level]] + " - " + check.Sentence
-		for _, f := range check.Findings {
+		for _, f := range fold(check.Findings) {
 			if f.Level != api.LevelOK {
 				line += "; " + f.What
 			}
 		}
 		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(escape(line), "|", "/")) // A bar would start performance data.
 	default:
+		findings := fold(check.Findings)
+		// The sentence describes only the peers, so it may say "Healthy" in spite of a finding.
+		if len(findings) > 0 && headings[findings[0].Level] != "" && findings[0].What != check.Status {
+			fmt.Fprintln(&b, headings[findings[0].Level], escape(findings[0].What))
+		}
 		fmt.Fprintln(&b, escape(check.Sentence))
 		width := len(api.LevelCrit)
-		for _, f := range check.Findings {
+		for _, f := range findings {
 			width = max(width, len(f.Level))
 		}
-		for _, f := range check.Findings {
+		for _, f := range findings {
 			fmt.Fprintf(&b, "%s%*s  %-12s  %s\n", p.colored(string(f.Level)), width-len(f.Level), "",
 				escape(f.Rule), escape(f.What))
 			for _, detail := range []string{f.Impact, f.Next} {
@@ -52,4 +60,32 @@ func (p *Printer) Check(check api.Check, format string) {
 		}
 	}
 	p.write(b.String())
+}
+
+// fold arranges findings for people. It merges the unknowns that have the same cause, and puts notes before the rules
+// that have simply passed.
+func fold(findings []api.Finding) []api.Finding {
+	var problems, notes, passed []api.Finding
+	rules := map[string][]string{}
+	for _, f := range findings {
+		switch {
+		case f.IsNote():
+			notes = append(notes, f)
+		case f.Level == api.LevelOK:
+			passed = append(passed, f)
+		case f.Level != api.LevelUnknown:
+			problems = append(problems, f)
+		default:
+			if rules[f.What] = append(rules[f.What], f.Rule); len(rules[f.What]) == 1 {
+				problems = append(problems, f)
+			}
+		}
+	}
+	for i, f := range problems {
+		if names := rules[f.What]; len(names) > 1 {
+			problems[i].Rule = fmt.Sprintf("%d rules", len(names))
+			problems[i].What += " (" + strings.Join(names, ", ") + ")"
+		}
+	}
+	return slices.Concat(problems, notes, passed)
 }
