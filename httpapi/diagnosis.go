@@ -1,11 +1,13 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -107,7 +109,14 @@ func (d *diagnosis) facts(ctx context.Context, maxAge time.Duration) (f health.F
 		return f, err
 	}
 	err = d.node.View(func(v *store.View) error {
-		f.Loopback = loopbackProducers(v)
+		f.Away, f.History = v.DrainsAway(), nsqdHistory(v)
+		v.ProducersAfter("", "", func(p registry.ProducerInfo, _ []registry.SessionState) bool {
+			f.Registered = append(f.Registered, p.ID())
+			if announcesLoopback(p) {
+				f.Loopback = append(f.Loopback, p.ID())
+			}
+			return true
+		})
 		for _, n := range v.NSQDs() {
 			if n.Drained {
 				f.Drained = append(f.Drained, n.ID())
@@ -125,16 +134,21 @@ func (d *diagnosis) facts(ctx context.Context, maxAge time.Duration) (f health.F
 	return f, err
 }
 
-// loopbackProducers returns the nsqds that connect from another host but announce a loopback address.
-func loopbackProducers(v *store.View) (found []registry.ProducerID) {
-	v.ProducersAfter("", "", func(p registry.ProducerInfo, _ []registry.SessionState) bool {
-		remote, err := netip.ParseAddrPort(p.RemoteAddress)
-		announced := net.ParseIP(p.BroadcastAddress)
-		if (strings.EqualFold(p.BroadcastAddress, "localhost") || announced.IsLoopback()) && err == nil &&
-			!remote.Addr().IsLoopback() {
-			found = append(found, p.ID())
+// nsqdHistory returns the recorded changes that concern no topic, the newest first. The history has a bounded size.
+func nsqdHistory(v *store.View) (changes []api.PastChange) {
+	for _, p := range v.Past() {
+		if p.Topic == "" {
+			changes = append(changes,
+				api.PastChange{Index: p.Last, At: p.Ended, Kind: p.Kind, Count: p.Count, NSQD: p.Producer})
 		}
-		return true
-	})
-	return found
+	}
+	slices.SortStableFunc(changes, func(a, b api.PastChange) int { return cmp.Compare(b.Index, a.Index) })
+	return changes
+}
+
+// announcesLoopback reports whether an nsqd connects from another host but announces a loopback address.
+func announcesLoopback(p registry.ProducerInfo) bool {
+	remote, err := netip.ParseAddrPort(p.RemoteAddress)
+	return (strings.EqualFold(p.BroadcastAddress, "localhost") || net.ParseIP(p.BroadcastAddress).IsLoopback()) &&
+		err == nil && !remote.Addr().IsLoopback()
 }

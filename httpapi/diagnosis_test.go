@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -108,9 +109,11 @@ func healthy(address string) *cluster.Status {
 			Version: "0.1.0", HTTPAddress: address,
 			UptimeMS: 60_000, WaitForCommit: "auto", RepairChannels: new(false),
 			Contacts: []cluster.PeerContact{
-				{ID: "a-00000001", AgeMS: 9000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 25_000},
+				{ID: "a-00000001", AgeMS: 2000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 7000},
 			},
-			Shared: []cluster.SharedAddress{}, Foreign: []cluster.ForeignPeer{}, Limits: []cluster.LimitUse{},
+			Shared: []cluster.SharedAddress{}, Foreign: []cluster.ForeignPeer{}, Serving: new(true),
+			Limits: []cluster.LimitUse{{Of: "topics", Most: 100}}, ClockOffsetMS: new(int64(0)),
+			Security: &cluster.Security{}, DiskLow: new(false), LogWrites: &api.LogWrites{},
 		})
 	}
 	return s

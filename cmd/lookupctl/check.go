@@ -46,9 +46,9 @@ func newCheck(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			findings := health.CheckSize(status.Peers, expect)
+			findings := health.CheckSize(status, expect)
 			if withProbe {
-				p := probe(ctx, lookupd.AllowStale(), e.nsq, status.Peers)
+				p := probe(ctx, lookupd.AllowStale(), e.nsq, status)
 				findings = append(findings, p.Findings()...)
 				findings = append(findings, diagnose.MovedPauses(ctx, lookupd.AllowStale(), e.nsq, status)...)
 				if p.NSQDsErr == nil && p.Skipped == 0 { // Otherwise a registered nsqd could pass for a departed one.
@@ -75,8 +75,8 @@ Exit codes: 0 ok, 1 warning, 2 critical, 3 unknown.`
 }
 
 // probe collects the facts that only this host can observe.
-func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peers []api.PeerStatus) health.Probe {
-	p := health.Probe{Peers: peers, PeerPings: pingPeers(ctx, nsq, peers, lookupd.Timeout)}
+func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, status api.Status) health.Probe {
+	p := health.Probe{Status: status, Now: time.Now(), PeerPings: pingPeers(ctx, nsq, status.Peers, lookupd.Timeout)}
 	targets, _, err := diagnose.Targets(ctx, lookupd, "")
 	p.NSQDsErr = err
 	p.NSQDs = contactNSQDs(ctx, nsq, targets, lookupd.Timeout)
@@ -85,7 +85,7 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peer
 	if !p.KnowsAllPeers() {
 		return p
 	}
-	lists, _ := nsqapi.Map(p.NSQDs, func(n health.NSQD) ([]string, error) {
+	lists, errs := nsqapi.Map(p.NSQDs, func(n health.NSQD) ([]string, error) {
 		if n.HTTPErr != nil { // The rule "nsqds" reports it.
 			return nil, n.HTTPErr
 		}
@@ -93,8 +93,11 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, peer
 	})
 	p.Lookupds = map[string][]string{}
 	for i, n := range p.NSQDs {
-		p.Lookupds[string(n.ID)] = lists[i]
+		if errs[i] == nil {
+			p.Lookupds[string(n.ID)] = lists[i]
+		}
 	}
+	p.Producers, p.ProducersErr = lookupd.Producers(ctx, "", "")
 	for _, address := range slices.Sorted(maps.Keys(p.StrayLookupds())) {
 		if conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", address); err != nil {
 			p.Dead = append(p.Dead, address)

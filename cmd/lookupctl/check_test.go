@@ -46,13 +46,17 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 	unreachable := testutil.FreeAddress(t)
 	status := func(address string) api.Status {
 		s := degraded()
-		s.Peers[0].Health = api.HealthOK // With a peer down, the rule "lookupds" could not run.
+		for i := range s.Peers { // The rules need a report from every peer.
+			s.Peers[i].Health, s.Peers[i].HTTPAddress, s.Peers[i].TCPAddress = api.HealthOK, good, good
+			s.Peers[i].UptimeMS = 60_000
+		}
 		s.Peers[1].HTTPAddress = address
 		return s
 	}
 	tcpPort := identifyResponder(t)
 	up := newFakePeer(t, map[string]any{
-		"GET /info": registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: tcpPort},
+		"GET /config/nsqlookupd_tcp_addresses": []string{good, good},
+		"GET /info":                            registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: tcpPort},
 		"GET /stats?format=json&include_mem=false&topic=lookupctl-check": nsqstats.Stats{Health: nsqstats.Healthy},
 		"GET /stats?format=json&include_clients=false&include_mem=false": nsqstats.Stats{},
 	}).address
@@ -71,6 +75,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		{"well", "", api.LevelOK, good, up, "Healthy.\n", 0},
 		{"warning", "", api.LevelWarn, good, up, "warn  lag           b is 900 entries behind\n", 1},
 		{"critical", "", api.LevelCrit, good, up, "Healthy. 1 critical, 0 warnings.\n", 2},
+		{"one session", "", api.LevelOK, good, up, "have a session with only one peer: 127.0.0.1:", 1},
 		{"dead peer", "", api.LevelOK, unreachable, up, "b does not answer at " + unreachable, 1},
 		{
 			"dead nsqd", "", api.LevelOK, good, unreachable, "statistics at " + unreachable + " are unavailable", 1,
@@ -101,9 +106,14 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			sessions := []api.ProducerSession{{State: api.SessionOpen}, {State: api.SessionOpen}}
+			if test.name == "one session" {
+				sessions = sessions[:1]
+			}
+			producers := []api.ProducerState{{ID: nsqd(test.nsqd).NSQDs[0].ID(), Sessions: sessions}}
 			p := newFakePeer(t, map[string]any{
 				"GET /v1/check": checked(test.level), "GET /v1/status": status(test.peer),
-				"GET /v1/producers?consistency=stale&limit=1000": api.ProducersPage{},
+				"GET /v1/producers?consistency=stale&limit=1000": api.ProducersPage{Producers: producers},
 				"GET /v1/nsqds?consistency=stale":                nsqd(test.nsqd),
 			})
 			code, out, stderr := call(t, nil, append(strings.Fields("check "+test.args), "-a", p.address)...)
@@ -138,5 +148,39 @@ func TestPrometheusGetsEachSeriesOnce(t *testing.T) {
 		"2\nlookupd_check{rule=\"producers\",subject=\"a\\\\b\\\"c\u00ad:4150\"} 1\n"
 	if !strings.HasSuffix(out, "gauge\n"+want) {
 		t.Errorf("%s%s\nwant %s", out, stderr, want)
+	}
+}
+
+func TestCheckLeadsWithTheWorstAndFoldsUnknowns(t *testing.T) {
+	t.Parallel()
+	document := api.Check{Status: "Healthy."}
+	for _, f := range []api.Finding{
+		{Rule: "quorum", Level: api.LevelOK, What: "fine"},
+		{Rule: "departed", Level: api.LevelOK, What: "n2 left", Impact: "messages wait"},
+		{Rule: "lag", Level: api.LevelUnknown, What: "no response"},
+		{Rule: "gaps", Level: api.LevelUnknown, What: "old format"},
+		{Rule: "disk", Level: api.LevelUnknown, What: "no response"},
+		{Rule: "nsqds", Level: api.LevelCrit, What: "n1 cannot write"},
+	} {
+		document.Add(f)
+	}
+	p := newFakePeer(t, map[string]any{"GET /v1/check": document, "GET /v1/status": degraded()})
+	const want = `Critical: n1 cannot write
+Healthy. 1 critical, 0 warnings.
+crit     nsqds         n1 cannot write
+unknown  2 rules       no response (lag, disk)
+unknown  gaps          old format
+ok       departed      n2 left
+                       -> messages wait
+ok       quorum        fine
+`
+	if _, out, _ := call(t, nil, "check", "--probe=false", "-a", p.address); out != want {
+		t.Errorf("got:\n%swant:\n%s", out, want)
+	}
+	for format, unknown := range map[string]string{"json": `"unknown"`, "prometheus": "} 3"} {
+		_, out, _ := call(t, nil, "check", "--probe=false", "--format", format, "-a", p.address)
+		if strings.Count(out, unknown) != 3 {
+			t.Errorf("%s does not list each rule: %s", format, out)
+		}
 	}
 }

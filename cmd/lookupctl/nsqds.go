@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -66,7 +67,26 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		rows = append(rows, row{NSQD: mark, Error: state, Away: true})
 		t.Add(n.ID, state, "", "", "", "", "")
 	}
-	return e.out.Table(rows, t)
+	if err := e.out.Table(rows, t); err != nil {
+		return err
+	}
+	if e.out.Format == output.Plain || e.out.Format == output.Wide {
+		noteDeparted(ctx, e)
+	}
+	return nil
+}
+
+// noteDeparted names the nsqds that have just left. It adds no rows, because scripts would take them for live nsqds.
+func noteDeparted(ctx context.Context, e *env) {
+	check, _, err := client.Get[api.Check](ctx, e.lookupd, api.PathCheck)
+	if err != nil {
+		e.out.Notef("Cannot tell whether an nsqd has just left: %v", err)
+	}
+	for _, f := range check.Findings {
+		if f.Rule == health.RuleDeparted && f.IsNote() {
+			e.out.Notef("%s\n  -> %s; %s", f.What, f.Impact, f.Next)
+		}
+	}
 }
 
 // unlessCSV returns label, except in CSV, where scripts rely on the label of earlier releases.

@@ -17,7 +17,12 @@ type Facts struct {
 	Unreachable map[string]error      // Unreachable holds the error for each peer HTTP address that failed a ping.
 	Loopback    []registry.ProducerID // Loopback lists the remote nsqds that announce a loopback address.
 	Drained     []registry.ProducerID // Drained lists the nsqds that are drained but still connected.
+	Registered  []registry.ProducerID // Registered lists the nsqds that have a session.
+	Away        []registry.AwayNSQD   // Away lists the nsqds that have a drain mark and are not connected.
+	History     []api.PastChange      // History has the latest changes to nsqds, the newest first.
 	Now         time.Time
+
+	probe Probe // probe is set only for the rules of lookupctl.
 }
 
 // rule is one named test that Check runs.
@@ -25,13 +30,14 @@ type rule struct {
 	name    string
 	run     func(Facts, reportFunc)
 	runbook string // runbook is the name of a page in docs/runbooks.
-	passed  string // passed is the message to show if the rule reports nothing.
+	passed  string // passed, if set, is the message to show if the rule reports nothing.
 	// redacted replaces the rule's findings for callers without a lookup token. Set it if the findings name nsqds.
 	redacted string
-	// lacks, if set, says what evidence is missing. A rule without findings passes only if lacks returns "".
+	needs    needs
+	// lacks, if set, is one more need, which reads only the status.
 	lacks func(*api.Status) string
-	// readsRegistry marks a rule that judges the local registry. It does not run without a quorum, because the peer
-	// may have missed the changes that ended a problem.
+	// readsRegistry marks a rule that judges the local registry. It needs currentState even to report a problem,
+	// because the peer may have missed the changes that ended it.
 	readsRegistry bool
 }
 
@@ -56,60 +62,50 @@ func Check(f Facts) api.Check { return runRules(f, rules) }
 func runRules(f Facts, rules []rule) api.Check {
 	c := api.Check{SeenBy: f.Status.SeenBy, Status: f.Status.Sentence}
 	for _, r := range rules {
-		before := len(c.Findings)
-		if r.readsRegistry && !hasQuorum(&f.Status) {
-			c.Add(r.withoutFindings(&f.Status))
-			continue
-		}
-		r.run(f, func(finding api.Finding) {
-			finding.Rule, finding.Level = r.name, cmp.Or(finding.Level, api.LevelWarn)
-			if page := cmp.Or(finding.Runbook, r.runbook); page != "" {
-				finding.Runbook = runbookURL + page + ".md"
-			}
-			if finding.Command != "" {
-				finding.Advice, finding.Next = finding.Next, finding.Next+": "+finding.Command
-			}
+		for _, finding := range r.evaluate(f) {
 			c.Add(finding)
-		})
-		if len(c.Findings) == before {
-			c.Add(r.withoutFindings(&f.Status))
 		}
 	}
 	return c
 }
 
-func (r rule) withoutFindings(s *api.Status) api.Finding {
-	var reason string
-	if isOutsideCluster(s) {
-		reason = notAMember
-	} else if r.lacks != nil {
-		reason = r.lacks(s)
+// evaluate runs the rule, and is the only place where a rule passes. Partial evidence can prove a problem, but not its
+// absence. A note counts as a pass, so it needs all the evidence too.
+func (r rule) evaluate(f Facts) (found []api.Finding) {
+	lack := membership(f)
+	if r.readsRegistry {
+		lack = cmp.Or(lack, currentState(f))
 	}
-	if reason != "" {
-		return api.Finding{Rule: r.name, Level: api.LevelUnknown, What: "not checked: " + reason}
+	if !r.readsRegistry || lack == "" {
+		r.run(f, func(finding api.Finding) { found = append(found, r.complete(finding)) })
 	}
-	return api.Finding{Rule: r.name, Level: api.LevelOK, What: r.passed}
+	if lack = cmp.Or(lack, r.needs.lack(f)); lack == "" && r.lacks != nil {
+		lack = r.lacks(&f.Status)
+	}
+	if lack != "" {
+		found = slices.DeleteFunc(found, func(finding api.Finding) bool { return finding.Level == api.LevelOK })
+	}
+	switch {
+	case len(found) > 0:
+		return found
+	case lack != "":
+		return []api.Finding{{Rule: r.name, Level: api.LevelUnknown, What: "not checked: " + lack}}
+	case r.passed == "":
+		return nil
+	}
+	return []api.Finding{{Rule: r.name, Level: api.LevelOK, What: r.passed}}
 }
 
-const notAMember = "the queried peer is not a member of a cluster yet"
-
-// isOutsideCluster reports whether the reporting peer is new, and so knows neither the members nor the registry.
-func isOutsideCluster(s *api.Status) bool { return s.State == api.StateStarting && s.ClusterID == "" }
-
-// lacksQuorum is for rules that need an up-to-date registry or information from the leader.
-func lacksQuorum(s *api.Status) string {
-	if !hasQuorum(s) {
-		return "no quorum"
+// complete fills in the fields that follow from the rule.
+func (r rule) complete(f api.Finding) api.Finding {
+	f.Rule, f.Level = r.name, cmp.Or(f.Level, api.LevelWarn)
+	if page := cmp.Or(f.Runbook, r.runbook); page != "" {
+		f.Runbook = runbookURL + page + ".md"
 	}
-	return ""
-}
-
-// lacksPeers is for rules that need a report from every peer.
-func lacksPeers(s *api.Status) string {
-	if down := peerNames(s.Peers, isDown); down != "" {
-		return "no response from " + down
+	if f.Command != "" {
+		f.Advice, f.Next = f.Next, f.Next+": "+f.Command
 	}
-	return ""
+	return f
 }
 
 // RedactCheck returns a copy of c that names no nsqd or topic, for callers that may not read the registry.

@@ -27,7 +27,7 @@ func TestRegistryRulesStillPassWithOnePeerDown(t *testing.T) {
 	for _, f := range checkStatus(s).Findings {
 		levels[f.Rule] = f.Level
 	}
-	if levels["topics"] != api.LevelOK || levels["disk"] != api.LevelUnknown {
+	if levels["gaps"] != api.LevelOK || levels["disk"] != api.LevelUnknown {
 		t.Error(levels)
 	}
 }

@@ -53,7 +53,7 @@ func TestPeerOutsideAClusterPassesNoRule(t *testing.T) {
 			strings.Contains(c.Findings[0].Next, "recovery") {
 			t.Errorf("after %v: got %+v", uptime, c.Findings)
 		}
-		if size := health.CheckSize(s.Peers, 3); size[0].Level != api.LevelUnknown {
+		if size := health.CheckSize(*s, 3); size[0].Level != api.LevelUnknown {
 			t.Errorf("got %+v", size)
 		}
 	}
@@ -110,7 +110,7 @@ func TestStatusSaysThatRestoredTopicsHaveNoNSQD(t *testing.T) {
 func TestClockSkewIsReported(t *testing.T) {
 	t.Parallel()
 	for offset, want := range map[time.Duration]api.Level{time.Second: api.LevelOK, -48 * time.Hour: api.LevelWarn} {
-		s := healthyStatus() // The second peer runs a release that does not report its clock.
+		s := healthyStatus()
 		s.Peers[0].ClockOffsetMS, s.Peers[2].ClockOffsetMS = new(int64(0)), new(offset.Milliseconds())
 		f := findingOf(checkStatus(s), "clocks")
 		if f.Level != want || want == api.LevelWarn && f.What != "the clock of a is 48h0m0s ahead of that of c" {

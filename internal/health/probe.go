@@ -5,15 +5,23 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
+// connectGrace is how long an nsqd may take to connect to a peer after either has started. It needs one 15 s heartbeat
+// to notice a lost connection, and another to reconnect.
+const connectGrace = 35 * time.Second
+
+const setLookupds = "lookupctl nsqd set-lookupds connects all nsqds to all peers"
+
 // Probe holds what 'lookupctl check' has observed from its own host.
 type Probe struct {
-	Peers     []api.PeerStatus
+	Status    api.Status
+	Now       time.Time
 	PeerPings Pings
 	NSQDs     []NSQD // each with one sample, which has topics only if the nsqd is drained
 	Skipped   int    // the number of nsqds for which time ran out
@@ -22,8 +30,10 @@ type Probe struct {
 	Unregistered    map[registry.ProducerID][]string
 	UnregisteredErr error
 	NSQDsErr        error               // why the nsqds could not be listed
-	Lookupds        map[string][]string // each nsqd's lookupd addresses, by ID; nil for one that did not respond
+	Lookupds        map[string][]string // each nsqd's lookupd addresses, by ID, if they could be read
 	Dead            []string            // the addresses of StrayLookupds that accept no connection
+	Producers       []api.ProducerState // the nsqds with their sessions
+	ProducersErr    error
 }
 
 // Pings is the result of requesting /ping from a group of servers.
@@ -34,27 +44,39 @@ type Pings struct {
 }
 
 // CheckSize returns a finding if the cluster does not have the expected number of members. Zero allows any.
-func CheckSize(peers []api.PeerStatus, expected int) []api.Finding {
-	members := slices.DeleteFunc(slices.Clone(peers), func(p api.PeerStatus) bool { return p.Role == api.RoleJoining })
-	if expected <= 0 || len(members) == expected {
+func CheckSize(s api.Status, expected int) []api.Finding {
+	if expected <= 0 {
 		return nil
 	}
-	if len(members) == 0 {
-		return []api.Finding{{Rule: "expected", Level: api.LevelUnknown, What: "not checked: " + notAMember}}
+	run := func(f Facts, report reportFunc) {
+		if members := countPeers(f.Status.Peers, isMember); members > 0 && members != expected {
+			report(api.Finding{
+				Level: api.LevelCrit, What: fmt.Sprintf("%d peers are members, %d are expected", members, expected),
+				Next: "start the missing ones with -join, or correct --expect",
+			})
+		}
 	}
-	return []api.Finding{{
-		Rule: "expected", Level: api.LevelCrit, Next: "start the missing ones with -join, or correct --expect",
-		What: fmt.Sprintf("%d peers are members, %d are expected", len(members), expected),
-	}}
+	return rule{name: "expected", run: run, needs: needs{currentState}}.evaluate(Facts{Status: s})
 }
 
-// Findings applies the rules "reachable", "nsqds" and "lookupds".
+// Findings applies the rules that need a probe.
 func (p Probe) Findings() []api.Finding {
-	if p.NSQDsErr != nil {
-		what := "not checked: " + p.NSQDsErr.Error()
-		return append(p.peerFindings(), api.Finding{Rule: "nsqds", Level: api.LevelUnknown, What: what})
-	}
-	return slices.Concat(p.peerFindings(), p.nsqdFindings(), p.lookupdFindings())
+	const allAnswer = "%[1]d of %[1]d answer from here"
+	return runRules(Facts{Status: p.Status, Now: p.Now, probe: p}, []rule{
+		{
+			name: "reachable", run: checkReachable, needs: needs{peerHTTPAddresses},
+			passed: fmt.Sprintf(allAnswer, len(p.PeerPings.Names)),
+		},
+		{
+			name: "nsqds", run: checkNSQDs, needs: needs{currentState, nsqdContacts, nsqdTopics},
+			passed: fmt.Sprintf(allAnswer, len(p.NSQDs)),
+		},
+		{
+			name: "lookupds", run: checkLookupds,
+			needs:  needs{currentState, peerTCPAddresses, peersInSync, nsqdContacts, nsqdLinks},
+			passed: "no nsqd depends on one peer, or knows one that is gone",
+		},
+	}).Findings
 }
 
 // CorrectAdvice changes the findings about lost topics whose nsqd this host has found running. The peers need half a
@@ -68,28 +90,30 @@ func CorrectAdvice(check api.Check, running map[registry.ProducerID]bool) {
 	}
 }
 
-func (p Probe) peerFindings() (found []api.Finding) {
-	for address, err := range p.PeerPings.Unreachable {
-		name := p.PeerPings.Names[address]
+func checkReachable(f Facts, report reportFunc) {
+	var found []api.Finding
+	for address, err := range f.probe.PeerPings.Unreachable {
+		name := f.probe.PeerPings.Names[address]
 		found = append(found, api.Finding{
 			Level: api.LevelWarn, Subject: name, What: fmt.Sprintf("%s does not answer at %s: %v", name, address, err),
 			Impact: "clients on this network cannot use it",
 			Next:   "give it a -broadcast-address that is reachable from here, or run the check elsewhere",
 		})
 	}
-	return summarizeProbes("reachable", found, len(p.PeerPings.Names), p.PeerPings.Skipped)
+	reportProbes(report, found, f.probe.PeerPings.Skipped)
 }
 
-// nsqdFindings judges each nsqd with the same function as Why, so that the two cannot disagree.
-func (p Probe) nsqdFindings() (found []api.Finding) {
-	for _, n := range p.NSQDs {
+// checkNSQDs judges each nsqd with the same function as Why, so that the two cannot disagree.
+func checkNSQDs(f Facts, report reportFunc) {
+	var found []api.Finding
+	for _, n := range f.probe.NSQDs {
 		for _, problem := range n.problems("", n.Last.Unread()) {
 			found = append(found, api.Finding{
 				Level: worse(problem.Level, api.LevelWarn), Subject: string(n.ID), What: problem.What,
 				Next: problem.advice(),
 			})
 		}
-		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
+		if topics := f.probe.Unregistered[n.ID]; len(topics) > 0 {
 			found = append(found, api.Finding{
 				Level: api.LevelWarn, Subject: string(n.ID),
 				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
@@ -98,15 +122,11 @@ func (p Probe) nsqdFindings() (found []api.Finding) {
 			})
 		}
 	}
-	if p.UnregisteredErr != nil {
-		what := "not checked for unregistered topics: " + p.UnregisteredErr.Error()
-		found = append(found, api.Finding{Level: api.LevelUnknown, What: what})
-	}
-	return summarizeProbes("nsqds", found, len(p.NSQDs), p.Skipped)
+	reportProbes(report, found, f.probe.Skipped)
 }
 
-// summarizeProbes completes the findings of a rule that has probed a number of servers, and keeps the worst.
-func summarizeProbes(rule string, found []api.Finding, probed, skipped int) []api.Finding {
+// reportProbes reports the worst findings of a rule that has probed many servers, and warns if time ran out.
+func reportProbes(report reportFunc, found []api.Finding, skipped int) {
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
 		return cmp.Or(compareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
 	})
@@ -118,20 +138,16 @@ func summarizeProbes(rule string, found []api.Finding, probed, skipped int) []ap
 		what := fmt.Sprintf("%d addresses were not asked in time", skipped)
 		found = append(found, api.Finding{Level: api.LevelWarn, What: what, Next: "give a longer --timeout"})
 	}
-	if len(found) == 0 {
-		found = []api.Finding{{Level: api.LevelOK, What: fmt.Sprintf("%d of %d answer from here", probed, probed)}}
+	for _, finding := range found {
+		report(finding)
 	}
-	for i := range found {
-		found[i].Rule = rule
-	}
-	return found
 }
 
 func (p Probe) isPeer(address string) bool {
-	return slices.ContainsFunc(p.Peers, func(peer api.PeerStatus) bool { return peer.TCPAddress == address })
+	return slices.ContainsFunc(p.Status.Peers, func(peer api.PeerStatus) bool { return peer.TCPAddress == address })
 }
 
-// KnowsAllPeers reports whether the rule "lookupds" can run. A peer that is down has no known address.
+// KnowsAllPeers reports whether StrayLookupds is reliable. A peer that is down has no known address.
 func (p Probe) KnowsAllPeers() bool { return !p.isPeer("") }
 
 // StrayLookupds returns the lookupd addresses that no peer announces, each with the nsqds that use it.
@@ -146,41 +162,65 @@ func (p Probe) StrayLookupds() map[string][]string {
 	return stray
 }
 
-// lookupdFindings reports nsqds that depend on one peer, or still use a lookupd that is gone.
-func (p Probe) lookupdFindings() (found []api.Finding) {
-	const rule, next = "lookupds", "lookupctl nsqd set-lookupds connects all nsqds to all peers"
-	isDown := func(peer api.PeerStatus) bool { return peer.Health == api.HealthDown }
-	if !p.KnowsAllPeers() && slices.ContainsFunc(p.Peers, isDown) {
-		return []api.Finding{{Rule: rule, Level: api.LevelUnknown, What: "not checked: a peer is down"}}
+// checkLookupds reports nsqds that depend on one peer, or still use a lookupd that is gone.
+func checkLookupds(f Facts, report reportFunc) {
+	if countPeers(f.Status.Peers, isMember) > 1 {
+		checkSingleSessions(f, report)
 	}
-	if len(p.Lookupds) == 0 || !p.KnowsAllPeers() {
-		return nil
-	}
-	var single []string
-	for _, id := range slices.Sorted(maps.Keys(p.Lookupds)) {
-		if list := p.Lookupds[id]; len(list) == 1 && p.isPeer(list[0]) && len(p.Peers) > 1 {
-			single = append(single, id)
-		}
-	}
-	if len(single) > 0 {
-		found = append(found, api.Finding{
-			Rule: rule, Level: api.LevelWarn, What: "these nsqds know one peer alone: " + text.List(single),
-			Impact: "while that peer is down, nobody hears of new topics on them", Next: next,
-		})
-	}
-	stray := p.StrayLookupds()
-	for _, address := range p.Dead {
-		found = append(found, api.Finding{
-			Rule: rule, Level: api.LevelWarn, Subject: address,
-			Impact: "each of their changes can take a second longer",
+	stray := f.probe.StrayLookupds()
+	for _, address := range f.probe.Dead {
+		report(api.Finding{
+			Subject: address, Impact: "each of their changes can take a second longer",
 			What: "nothing answers from here at " + address + ", which these nsqds still know: " +
 				text.List(stray[address]),
-			Next: "if a peer belongs there, start it. Otherwise " + next,
+			Next: "if a peer belongs there, start it. Otherwise " + setLookupds,
 		})
 	}
-	if len(found) == 0 {
-		what := "no nsqd depends on one peer, or knows one that is gone"
-		return []api.Finding{{Rule: rule, Level: api.LevelOK, What: what}}
+}
+
+// checkSingleSessions reports the nsqds that have an open session with only one peer. Their lookupd addresses only
+// explain why.
+func checkSingleSessions(f Facts, report reportFunc) {
+	open := map[registry.ProducerID]int{}
+	for _, p := range f.probe.Producers {
+		for _, s := range p.Sessions {
+			if s.State == api.SessionOpen {
+				open[p.ID]++
+			}
+		}
 	}
-	return found
+	peersSettled := !slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool {
+		return isMember(p) && (isFailing(p) || isUnavailable(p) || fromMillis(p.UptimeMS) < connectGrace)
+	})
+	var configured, balanced, connecting, blocked []string
+	for _, n := range f.probe.NSQDs {
+		id := string(n.ID)
+		switch addresses, read := f.probe.Lookupds[id]; {
+		case !read:
+		case len(addresses) == 1 && f.probe.isPeer(addresses[0]): // It will never have a second session.
+			configured = append(configured, id)
+		case open[n.ID] != 1:
+		case len(addresses) == 1:
+			balanced = append(balanced, id)
+		case !peersSettled || f.Now.Sub(time.Unix(n.Last.StartTime, 0)) < connectGrace:
+			connecting = append(connecting, id)
+		default:
+			blocked = append(blocked, id)
+		}
+	}
+	reportAll := func(ids []string, level api.Level, what, next string) {
+		if len(ids) > 0 {
+			report(api.Finding{
+				Level: level, What: "these nsqds " + what + ": " + text.List(ids), Next: next,
+				Impact: "while that peer is down, nobody hears of new topics on them",
+			})
+		}
+	}
+	reportAll(configured, api.LevelWarn, "know one peer alone", setLookupds)
+	reportAll(blocked, api.LevelWarn, "have a session with only one peer",
+		"look at their logs, and at firewalls between them and the other peers. If they lack addresses, "+setLookupds)
+	reportAll(balanced, api.LevelOK, "reach one peer, through an address that no peer announces",
+		"a load balancer moves them to another peer. If it is none, "+setLookupds)
+	reportAll(connecting, api.LevelOK, "have a session with only one peer so far",
+		"check again in half a minute: they or a peer have just started")
 }

@@ -3,46 +3,76 @@ package health_test
 import (
 	"io"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 )
 
+// healthyProbe returns a probe of the nsqd n1, which has had a session with each peer for an hour.
+func healthyProbe() health.Probe {
+	p := health.Probe{
+		Status: *healthyStatus(), Now: time.Now(), NSQDs: []health.NSQD{{ID: "n1"}},
+		Lookupds: map[string][]string{"n1": {"a:4160", "b:4160", "alias:4160"}},
+		Producers: []api.ProducerState{{ID: "n1", Sessions: []api.ProducerSession{
+			{State: api.SessionOpen}, {State: api.SessionOpen}, {State: api.SessionOpen},
+		}}},
+	}
+	p.NSQDs[0].Last.StartTime = p.Now.Add(-time.Hour).Unix()
+	return p
+}
+
+func keepSessions(p *health.Probe, n int) { p.Producers[0].Sessions = p.Producers[0].Sessions[:n] }
+
 func TestProbeReportsEachProblemOnce(t *testing.T) {
 	t.Parallel()
-	lists := func(addresses ...string) map[string][]string { return map[string][]string{"n1": addresses} }
+	type probe = *health.Probe
+	const single = "warn lookupds: these nsqds have a session with only one peer: n1;"
+	const soFar = "ok lookupds: these nsqds have a session with only one peer so far: n1;"
 	down := health.Pings{Names: map[string]string{"x:1": "x"}, Unreachable: map[string]error{"x:1": io.EOF}}
-	for _, test := range []struct {
-		probe health.Probe
-		want  string
+	for name, test := range map[string]struct {
+		sessions int
+		change   func(probe)
+		want     string
 	}{
-		{health.Probe{Lookupds: lists("a:1", "alias:1")}, ""},
-		{health.Probe{PeerPings: down}, "reachable: x does not answer at x:1: EOF"},
-		{health.Probe{Skipped: 2}, "nsqds: 2 addresses were not asked in time"},
-		{health.Probe{NSQDsErr: io.EOF}, "nsqds: not checked: EOF"},
-		{health.Probe{Lookupds: lists("a:1")}, "lookupds: these nsqds know one peer alone: n1"},
-		{
-			health.Probe{Lookupds: lists("a:1", "c:1"), Dead: []string{"c:1"}},
-			"lookupds: nothing answers from here at c:1, which these nsqds still know: n1",
+		"two sessions": {2, func(probe) {}, ""},
+		"one session":  {1, func(probe) {}, single},
+		"orphan":       {2, func(p probe) { p.Producers[0].Sessions[0].State = api.SessionOrphan }, single},
+		"new nsqd":     {1, func(p probe) { p.NSQDs[0].Last.StartTime = p.Now.Unix() - 30 }, soFar},
+		"peer restart": {1, func(p probe) { p.Status.Peers[1].UptimeMS = 30_000 }, soFar},
+		"single peer":  {1, func(p probe) { p.Status.Peers = p.Status.Peers[:1] }, ""},
+		"stuck peer": {
+			1, func(p probe) { p.Status.Peers[2].Serving = new(false) },
+			"unknown lookupds: not checked: no current data from c;",
+		},
+		"one address": {
+			1, func(p probe) { p.Lookupds["n1"] = []string{"a:4160"} },
+			"warn lookupds: these nsqds know one peer alone: n1;",
+		},
+		"load balancer": {
+			1, func(p probe) { p.Lookupds["n1"] = []string{"lb:4160"} },
+			"ok lookupds: these nsqds reach one peer, through an address that no peer announces: n1;",
+		},
+		"dead address": {
+			2, func(p probe) { p.Dead = []string{"alias:4160"} },
+			"warn lookupds: nothing answers from here at alias:4160, which these nsqds still know: n1;",
+		},
+		"dead peer": {3, func(p probe) { p.PeerPings = down }, "warn reachable: x does not answer at x:1: EOF;"},
+		"timeout": {
+			3, func(p probe) { p.Skipped = 2 },
+			"warn nsqds: 2 addresses were not asked in time;unknown lookupds: not checked: time ran out for 2 nsqds;",
 		},
 	} {
-		test.probe.Peers = []api.PeerStatus{{TCPAddress: "a:1"}, {TCPAddress: "b:1"}}
-		got := ""
-		for _, f := range test.probe.Findings() {
-			if f.Level != api.LevelOK {
-				got += f.Rule + ": " + f.What
+		p, got := healthyProbe(), ""
+		keepSessions(&p, test.sessions)
+		test.change(&p)
+		for _, f := range p.Findings() {
+			if f.Level != api.LevelOK || f.IsNote() {
+				got += string(f.Level) + " " + f.Rule + ": " + f.What + ";"
 			}
 		}
 		if got != test.want {
-			t.Errorf("got %q, want %q", got, test.want)
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
-	}
-}
-
-func TestLookupdsRuleIsUnknownWhileAPeerIsDown(t *testing.T) {
-	t.Parallel()
-	findings := health.Probe{Peers: []api.PeerStatus{{Name: "a", Health: api.HealthDown}}}.Findings()
-	if last := findings[len(findings)-1]; last.Rule != "lookupds" || last.Level != api.LevelUnknown {
-		t.Errorf("got %+v", findings)
 	}
 }

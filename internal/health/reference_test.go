@@ -11,12 +11,9 @@ import (
 // TestRulesAreDocumented relies on each rule having a finding even if it passes.
 func TestRulesAreDocumented(t *testing.T) {
 	status := healthyStatus()
-	for i := range status.Peers {
-		status.Peers[i].TCPAddress = status.Peers[i].Name + ":4160"
-	}
-	probe := health.Probe{Peers: status.Peers, Lookupds: map[string][]string{"nsqd1:4150": nil}}
+	probe := health.Probe{Status: *status}
 	findings := slices.Concat(health.Check(health.Facts{Status: *status}).Findings,
-		health.CheckSize(status.Peers, len(status.Peers)+1), probe.Findings())
+		health.CheckSize(*status, len(status.Peers)+1), probe.Findings())
 
 	rows := testutil.TableRows(t, "../../docs/checks.md")
 	exists := map[string]bool{}

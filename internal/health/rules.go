@@ -31,93 +31,114 @@ const maxLoopbackFindings = 10
 
 // rules lists the rules in the order of their output. Scripts depend on the names.
 var rules = []rule{
-	{name: "quorum", run: checkQuorum, runbook: "ToleranceZero", passed: "a majority of the voters reach each other"},
-	{name: "peers", run: eachPeer(checkPeerUp), runbook: "PeerDown", passed: "all peers are up and work"},
 	{
-		name: "clusters", run: checkForeignClusters, lacks: lacksQuorum, runbook: "SeparateClusters",
-		passed: "no peer of another cluster is in touch",
+		name: "quorum", run: checkQuorum, needs: needs{currentState}, runbook: "ToleranceZero",
+		passed: "a majority of the voters reach each other",
 	},
 	{
-		name: "state", run: checkStateHashes, lacks: lacksQuorum, runbook: "StateDiffers",
-		passed: "all peers have the same data",
+		name: "peers", run: eachPeer(checkPeerUp), needs: needs{currentState, peerMonitors}, runbook: "PeerDown",
+		passed: "all peers are up and work",
 	},
 	{
-		name: "lag", run: eachPeer(checkLag), lacks: lacksPeers, runbook: "PeerLag",
+		name: "clusters", run: checkForeignClusters, needs: needs{currentState, peerReports},
+		runbook: "SeparateClusters",
+		passed:  "no peer of another cluster is in touch",
+	},
+	{
+		name: "state", run: checkStateHashes, needs: needs{currentState, peerReports, peersInSync},
+		runbook: "StateDiffers",
+		passed:  "all peers have the same data",
+	},
+	{
+		name: "lag", run: eachPeer(checkLag), needs: needs{peerReports}, runbook: "PeerLag",
 		passed: fmt.Sprintf("no peer is %d entries behind", maxLag),
 	},
-	{name: "hearing", run: checkLinks, lacks: lacksPeers, passed: "all peers reach each other"},
-	{name: "versions", run: checkVersions, lacks: lacksPeers, passed: "all peers run one version"},
-	{name: "settings", run: checkRepairSetting, lacks: lacksPeers, passed: "the peers agree on -repair-channels"},
+	{name: "hearing", run: checkLinks, needs: needs{peerContacts}, passed: "all peers reach each other"},
+	{name: "versions", run: checkVersions, needs: needs{peerReports}, passed: "all peers run one version"},
 	{
-		name: "clocks", run: checkClocks, lacks: lacksPeers,
+		name: "settings", run: checkRepairSetting, needs: needs{peerSettings},
+		passed: "the peers agree on -repair-channels",
+	},
+	{
+		name: "clocks", run: checkClocks, needs: needs{peerClocks},
 		passed: fmt.Sprintf("no two peers report times that are %v apart", maxClockSkew),
 	},
 	{
-		name: "addresses", run: eachPeer(checkHTTPAddress), lacks: lacksPeers,
+		name: "addresses", run: eachPeer(checkHTTPAddress), needs: needs{peerHTTPAddresses},
 		passed: "every peer answers at its advertised address",
 	},
 	{
-		name: "security", run: eachPeer(checkSecurity), lacks: lacksPeers,
+		name: "security", run: eachPeer(checkSecurity), needs: needs{peerSecurity},
 		passed: "the ports between peers are protected",
 	},
 	{
-		name: "certificates", run: eachPeer(checkCertificates), lacks: lacksPeers, runbook: "CertificateEnds",
+		name: "certificates", run: eachPeer(checkCertificates), needs: needs{peerSecurity}, runbook: "CertificateEnds",
 		passed: "no certificate is due for renewal",
 	},
 	{
-		name: "files", run: eachPeer(checkFiles), lacks: lacksPeers, runbook: "FileUnusable",
+		name: "files", run: eachPeer(checkFiles), needs: needs{peerSecurity, peerMonitors}, runbook: "FileUnusable",
 		passed: "certificates, keys and tokens can be loaded again",
 	},
 	{
-		name: "orphans", run: checkOrphans, lacks: lacksQuorum, runbook: "OrphansHeld",
+		name: "orphans", run: checkOrphans, needs: needs{currentState, peerReports, leadership}, runbook: "OrphansHeld",
 		passed: "no nsqd has lost its peer",
 	},
 	{
-		name: "pending", run: eachPeer(checkPending), lacks: lacksPeers, runbook: "DeclaredPending",
+		name: "pending", run: eachPeer(checkPending), needs: needs{peerReports}, runbook: "DeclaredPending",
 		passed: fmt.Sprintf("no registration waits for more than %v", maxPendingAge),
 	},
 	{
-		name: "topics", run: checkLostTopics, lacks: lacksQuorum, readsRegistry: true, runbook: "TopicWithoutNSQD",
-		passed: "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their nsqds",
+		name: "topics", run: checkLostTopics, needs: needs{peerSessions, peersInSync}, readsRegistry: true,
+		runbook: "TopicWithoutNSQD",
+		passed:  "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their nsqds",
 	},
 	{
-		name: "shared", run: checkSharedAddresses, lacks: lacksQuorum,
+		name: "shared", run: checkSharedAddresses, needs: needs{currentState, peerReports},
 		passed: "no two nsqds announce one address", redacted: "two nsqds announce one address",
 	},
 	{
-		name: "producers", run: checkLoopback, lacks: lacksQuorum, readsRegistry: true,
+		name: "producers", run: checkLoopback, readsRegistry: true,
 		passed: "no nsqd announces loopback to others", redacted: "an nsqd announces loopback to others",
 	},
 	{
-		name: "channels", run: checkChannels, lacks: lacksQuorum, runbook: "NSQDWithoutChannels",
+		name: "channels", run: checkChannels, needs: needs{currentState, peerMonitors}, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd was seen to create a topic without its channels",
 		redacted: "an nsqd creates topics without their channels",
 	},
 	{
-		name: "gaps", run: checkGaps, lacks: lacksQuorum, readsRegistry: true, runbook: "NSQDWithoutChannels",
+		name: "gaps", run: checkGaps, needs: needs{records}, readsRegistry: true, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd lacks a channel that it should have",
 		redacted: "an nsqd lacks channels of a topic",
 	},
 	{
-		name: "pauses", run: checkPauses, lacks: lacksQuorum, runbook: "TopicLeftPaused",
+		name: "pauses", run: checkPauses, needs: needs{currentState}, runbook: "TopicLeftPaused",
 		passed:   "channel repair has left no topic paused",
 		redacted: "lookupd may have paused a topic to create channels, and cannot undo that yet",
 	},
 	verifiedRule,
 	coverageRule,
 	{
-		name: "drained", run: checkDrained, lacks: lacksQuorum, readsRegistry: true,
+		name: "drained", run: checkDrained, readsRegistry: true,
 		passed: "no drained nsqd is still connected", redacted: "a drained nsqd is still connected",
 	},
 	{
-		name: "missing", run: checkMissingNSQDs, lacks: lacksQuorum, runbook: "NSQDMissing",
+		name: "missing", run: checkMissingNSQDs, needs: needs{currentState, peerMonitors, peersInSync},
+		runbook:  "NSQDMissing",
 		passed:   "no peer has found an unregistered nsqd running",
 		redacted: "an nsqd runs, but is registered at no peer",
 	},
-	clientsRule,
-	{name: "limits", run: checkLimits, lacks: lacksQuorum, runbook: "LimitNear", passed: "no limit is used to 80 %"},
 	{
-		name: "disk", run: eachPeer(checkDisk), lacks: lacksPeers, runbook: "DiskLow",
+		name: RuleDeparted, run: checkDeparted, needs: needs{records}, readsRegistry: true,
+		passed:   "the recent history has no nsqd that left without a drain",
+		redacted: "an nsqd left recently without a drain",
+	},
+	clientsRule,
+	{
+		name: "limits", run: checkLimits, needs: needs{currentState, peerLimits}, runbook: "LimitNear",
+		passed: "no limit is used to 80 %",
+	},
+	{
+		name: "disk", run: eachPeer(checkDisk), needs: needs{peerDisks}, runbook: "DiskLow",
 		passed: "every peer has disk space, and its disk is fast enough",
 	},
 }
@@ -125,6 +146,12 @@ var rules = []rule{
 func checkQuorum(f Facts, report reportFunc) {
 	voters, local := countPeers(f.Status.Peers, isVoter), findPeer(&f.Status, f.Status.SeenBy)
 	stale := local.OnNoQuorum == api.NoQuorumStale
+	var wait string // A peer that waits in vain for its admission is no reason to wait.
+	if joining := peerNames(f.Status.Peers, func(p api.PeerStatus) bool {
+		return isJoining(p) && (p.Role != api.RoleJoining || HasJustStarted(p))
+	}); joining != "" {
+		wait = "wait for " + joining + " to finish joining, and change no other peer until then"
+	}
 	switch {
 	case !hasQuorum(&f.Status):
 		report(describeNoQuorum(&f.Status))
@@ -133,9 +160,9 @@ func checkQuorum(f Facts, report reportFunc) {
 		if stale {
 			impact = "after one more failure, " + lookupsWithoutQuorum(local) + " and changes over HTTP fail"
 		}
-		next := "add a peer with -join"
+		next := cmp.Or(wait, "add a peer with -join")
 		if slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool { return p.Health != api.HealthOK }) {
-			next = cmp.Or(tlsAdvice(&f.Status), "bring back the peers that fail, or add one with -join")
+			next = cmp.Or(tlsAdvice(&f.Status), wait, "bring back the peers that fail, or add one with -join")
 		}
 		report(api.Finding{What: "the cluster cannot tolerate another failure", Impact: impact, Next: next})
 	}
@@ -148,7 +175,8 @@ func checkQuorum(f Facts, report reportFunc) {
 			next = "add a third with -join. Until then, either one alone serves only stale lookups"
 		}
 		report(api.Finding{
-			What: fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1), Next: next,
+			What: fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1),
+			Next: cmp.Or(wait, next),
 		})
 	}
 	checkVoterShortage(f, report)

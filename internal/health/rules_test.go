@@ -114,6 +114,7 @@ func TestRulesReportProblems(t *testing.T) {
 			api.LevelCrit, func(s *api.Status) {
 				for i := range s.Peers {
 					s.Peers[i].WithoutChannels = []registry.ProducerID{"n1:4150"}
+					s.Peers[i].RepairChannels = new(false)
 				}
 			},
 		},
@@ -257,7 +258,11 @@ func TestRulesIgnoreHarmlessStates(t *testing.T) {
 	} {
 		s := healthyStatus()
 		change(&s.Peers[1])
-		if c := checkStatus(s); c.Level != api.LevelOK {
+		want := api.LevelOK
+		if s.Peers[1].Serving == nil { // An old release does not report all the evidence.
+			want = api.LevelUnknown
+		}
+		if c := checkStatus(s); c.Level != want {
 			t.Errorf("%s: %+v", name, c.Findings[0])
 		}
 	}
@@ -295,5 +300,19 @@ func TestSuggestedCommandsQuoteNames(t *testing.T) {
 	if found[0].Command != "lookupctl why -- -t" || !strings.Contains(found[0].Next, undrain) ||
 		found[1].Command != undrain {
 		t.Errorf("%+v", found[:2])
+	}
+}
+
+func TestQuorumAdviceWaitsForAJoiningPeer(t *testing.T) {
+	t.Parallel()
+	for role, wantWait := range map[api.Role]bool{api.RoleNonVoter: true, api.RoleJoining: false} {
+		s := healthyStatus()
+		s.Peers[2].Role = role
+		health.Summarize(s, health.LocalPeer{Ready: true})
+		for _, f := range checkStatus(s).Findings[:2] {
+			if f.Rule != "quorum" || f.Level != api.LevelWarn || strings.HasPrefix(f.Next, "wait for c") != wantWait {
+				t.Errorf("%s: got %+v", role, f)
+			}
+		}
 	}
 }

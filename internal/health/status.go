@@ -41,14 +41,21 @@ func Summarize(s *api.Status, local LocalPeer) {
 		s.Sentence = fmt.Sprintf("Starting. Waiting for a cluster: %s.", cmp.Or(local.WaitingFor, "a cluster"))
 	case !local.Ready && local.UnavailableFor < startupGrace:
 		s.State, s.Sentence = api.StateStarting, fmt.Sprintf("Starting. Waiting for a leader; %s.", peers)
+		if s.Leader != "" {
+			s.Sentence = fmt.Sprintf("Starting. Catching up; %s.", peers)
+		}
 	case local.OnlyWritesFail:
 		s.State, s.Tolerance = api.StateDegraded, 0
 		s.Sentence = fmt.Sprintf("Degraded. %s; lookups work, but no change has been committed for %s.",
 			peers, local.UnavailableFor.Round(time.Second))
 	case local.UnavailableFor > 0, s.Leader == "" && !majorityResponds(s.Peers):
 		s.State, s.Tolerance = api.StateNoQuorum, 0
-		s.Sentence = fmt.Sprintf("No quorum for %s. %s; %s, nsqds stay connected.",
-			local.UnavailableFor.Round(time.Second), peers, lookupsWithoutQuorum(findPeer(s, s.SeenBy)))
+		self, problem := findPeer(s, s.SeenBy), "No quorum"
+		if s.Leader != "" && majorityResponds(s.Peers) && (!local.Ready || self.Lag > maxLag) {
+			problem = "Not caught up"
+		}
+		s.Sentence = fmt.Sprintf("%s for %s. %s; %s, nsqds stay connected.",
+			problem, local.UnavailableFor.Round(time.Second), peers, lookupsWithoutQuorum(self))
 		if serving := peerNames(s.Peers, isServing); serving != "" && local.UnavailableFor > 0 {
 			s.Sentence += " Lookups still work at " + serving + "."
 		} else if slices.ContainsFunc(s.Peers, isDown) {
@@ -243,6 +250,7 @@ func hasQuorum(s *api.Status) bool {
 }
 
 func isVoter(p api.PeerStatus) bool       { return p.Role == api.RoleVoter || p.Role == api.RoleLeader }
+func isMember(p api.PeerStatus) bool      { return p.Role != api.RoleJoining }
 func isDown(p api.PeerStatus) bool        { return p.Health == api.HealthDown }
 func isDiskLow(p api.PeerStatus) bool     { return p.DiskLow != nil && *p.DiskLow }
 func isFailing(p api.PeerStatus) bool     { return p.Health != api.HealthOK }

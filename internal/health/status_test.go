@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -11,12 +12,15 @@ import (
 
 // healthyStatus returns the status of the voters a, b and c as seen by a. The leader is b.
 func healthyStatus() *api.Status {
-	s := &api.Status{State: api.StateHealthy, ClusterID: "test", SeenBy: "a", Leader: "b", Tolerance: 1}
+	s := &api.Status{State: api.StateHealthy, ClusterID: "test", SeenBy: "a", Leader: "b", Tolerance: 1, Format: 7}
 	for _, name := range []string{"a", "b", "c"} {
 		s.Peers = append(s.Peers, api.PeerStatus{
 			Name: name, ID: registry.NodeID(name + "-1"), Role: api.RoleVoter, Health: api.HealthOK, Version: "0.1.0",
 			Serving: new(true), DiskLow: new(false), FreeDisk: 1 << 30, UptimeMS: 60_000,
 			WaitForCommit: "auto", Coverage: &api.RepairCoverage{},
+			RepairChannels: new(true), ClockOffsetMS: new(int64(0)), Security: &api.Security{},
+			HTTPAddress: name + ":4161", TCPAddress: name + ":4160", LogWrites: &api.LogWrites{},
+			Limits:   []api.LimitUse{{Of: "topics", Most: 100}},
 			Contacts: []api.PeerContact{{ID: "a-1"}, {ID: "b-1"}, {ID: "c-1"}},
 		})
 	}
@@ -101,5 +105,26 @@ func TestStalledWritesAreNotReportedAsFailingLookups(t *testing.T) {
 	want := "Degraded. 1 of 1 peers up; lookups work, but no change has been committed for 4s."
 	if s.State != api.StateDegraded || s.Sentence != want {
 		t.Errorf("%s: %s", s.State, s.Sentence)
+	}
+}
+
+func TestPeerThatCatchesUpDoesNotDenyTheQuorum(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		leader string
+		local  health.LocalPeer
+		state  api.State
+		want   string
+	}{
+		{"b", health.LocalPeer{UnavailableFor: time.Second}, api.StateStarting, "Starting. Catching up;"},
+		{"b", health.LocalPeer{UnavailableFor: time.Minute}, api.StateNoQuorum, "Not caught up for 1m0s."},
+		{"b", health.LocalPeer{UnavailableFor: time.Minute, Ready: true}, api.StateNoQuorum, "Not caught up"},
+		{"", health.LocalPeer{UnavailableFor: time.Minute}, api.StateNoQuorum, "No quorum for 1m0s."},
+	} {
+		s := healthyStatus()
+		s.Leader, s.Peers[0].Serving, s.Peers[0].Lag = test.leader, new(false), 1000
+		if health.Summarize(s, test.local); s.State != test.state || !strings.HasPrefix(s.Sentence, test.want) {
+			t.Errorf("%+v: got %s, %q", test, s.State, s.Sentence)
+		}
 	}
 }

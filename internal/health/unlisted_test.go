@@ -87,7 +87,8 @@ func TestUnlistedTopicsOfAPeerThatCannotServeAreIgnored(t *testing.T) {
 	s := withUnlisted(nil, nil, []api.UnlistedTopic{{Topic: "orders", NSQDs: 1, First: "n:1"}})
 	s.Peers[2].Serving = new(false)
 	health.Summarize(s, health.LocalPeer{Ready: true})
-	if found := topicFindings(s); len(found) != 1 || found[0].Level != api.LevelOK || s.Peers[2].UnlistedTopics != 0 {
+	found := topicFindings(s)
+	if len(found) != 1 || found[0].Level != api.LevelUnknown || s.Peers[2].UnlistedTopics != 0 {
 		t.Errorf("%+v", found)
 	}
 }

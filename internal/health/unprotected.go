@@ -27,13 +27,13 @@ const (
 )
 
 var verifiedRule = rule{
-	name: "verified", run: checkWaits, lacks: lacksWaits,
+	name: "verified", run: checkWaits, needs: needs{peerSessions},
 	passed:   "no nsqd registers name by name because its HTTP port cannot be verified, and none waits long",
 	redacted: "a client waits for a commit for each name that it registers",
 }
 
 var coverageRule = rule{
-	name: "coverage", run: checkCoverage, lacks: lacksCoverage, readsRegistry: true,
+	name: "coverage", run: checkCoverage, needs: needs{repairAttempts}, readsRegistry: true,
 	passed:   "every voter has reached every nsqd, as channel repair requires",
 	redacted: "channel repair does not cover an nsqd",
 }
@@ -98,17 +98,13 @@ func checkWaits(f Facts, report reportFunc) {
 		case w.commits >= manyCommits:
 			finding.What += fmt.Sprintf("; its next start will wait for about %d commits", w.commits)
 			warnings = append(warnings, finding)
-		case w.failed && lacksWaits(&f.Status) == "": // A note counts as a pass, so it needs all the evidence.
+		case w.failed:
 			finding.Level = api.LevelOK
 			notes = append(notes, finding)
 		}
 	}
 	reportNSQDs(report, warnings, "at least these clients also wait long for commits")
 	reportNSQDs(report, notes, "verification also failed for at least these clients")
-}
-
-func lacksWaits(s *api.Status) string {
-	return cmp.Or(lacksPeers(s), lacksReport(s, func(p api.PeerStatus) bool { return p.WaitForCommit == "" }))
 }
 
 // checkCoverage reports the nsqds that a voter cannot reach. Only the leader repairs, but any voter can become leader.
@@ -147,27 +143,6 @@ func isRepairOff(s *api.Status) bool {
 	return !slices.ContainsFunc(s.Peers, func(p api.PeerStatus) bool {
 		return p.RepairChannels == nil || *p.RepairChannels
 	})
-}
-
-func lacksCoverage(s *api.Status) string {
-	reason := cmp.Or(lacksQuorum(s), lacksPeers(s),
-		lacksReport(s, func(p api.PeerStatus) bool { return isVoter(p) && p.Coverage == nil }))
-	if reason != "" {
-		return reason
-	}
-	isBusy := func(p api.PeerStatus) bool { return isVoter(p) && p.Coverage.Unchecked > 0 }
-	if busy := peerNames(s.Peers, isBusy); busy != "" {
-		return "some nsqds have not been tried yet by " + busy
-	}
-	return ""
-}
-
-// lacksReport names the peers that respond, but omit what a rule needs, as those of an earlier release do.
-func lacksReport(s *api.Status, omits func(api.PeerStatus) bool) string {
-	if names := peerNames(s.Peers, omits); names != "" {
-		return "not reported by " + names
-	}
-	return ""
 }
 
 // reportNSQDs reports the first findings as they are, and one more that lists the subjects of the rest after intro.

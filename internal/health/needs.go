@@ -1,0 +1,154 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+)
+
+// need is one kind of evidence. It returns why the facts lack it, or "". One cause must always give the same text,
+// because lookupctl and the web page fold equal texts into one line.
+type need func(Facts) string
+
+// needs lists what a rule must have in order to pass.
+type needs []need
+
+// lack returns the first reason why evidence is missing, or "".
+func (all needs) lack(f Facts) string {
+	for _, n := range all {
+		if reason := n(f); reason != "" {
+			return reason
+		}
+	}
+	return ""
+}
+
+// membership requires the queried peer to belong to a cluster. Every rule needs it.
+func membership(f Facts) string {
+	if isOutsideCluster(&f.Status) {
+		return "the queried peer is not a member of a cluster yet"
+	}
+	return ""
+}
+
+// isOutsideCluster reports whether the reporting peer is new, and so knows neither the members nor the registry.
+func isOutsideCluster(s *api.Status) bool { return s.State == api.StateStarting && s.ClusterID == "" }
+
+// currentState requires the queried peer's registry and list of members to be up to date.
+func currentState(f Facts) string {
+	switch {
+	case hasQuorum(&f.Status):
+		return ""
+	case f.Status.Leader != "":
+		return "the queried peer is not in sync with the leader"
+	}
+	return "no quorum"
+}
+
+// leadership requires a leader. It alone knows the orphans, and only some seconds after their peer went down.
+func leadership(f Facts) string {
+	if f.Status.Leader == "" {
+		return "no leader"
+	}
+	return ""
+}
+
+// allReport requires every peer to respond with a certain field. A peer omits fields while it starts, and if its
+// release predates them.
+func allReport(has func(api.PeerStatus) bool) need {
+	return func(f Facts) string {
+		omits := func(p api.PeerStatus) bool { return !has(p) }
+		return cmp.Or(lacksPeers(&f.Status), blamePeers(&f.Status, "not reported by ", omits))
+	}
+}
+
+var (
+	peerReports       = allReport(func(p api.PeerStatus) bool { return p.Version != "" })
+	peerContacts      = allReport(func(p api.PeerStatus) bool { return len(p.Contacts) > 0 })
+	peerSettings      = allReport(func(p api.PeerStatus) bool { return p.RepairChannels != nil })
+	peerClocks        = allReport(func(p api.PeerStatus) bool { return p.ClockOffsetMS != nil })
+	peerHTTPAddresses = allReport(func(p api.PeerStatus) bool { return p.HTTPAddress != "" })
+	peerTCPAddresses  = allReport(func(p api.PeerStatus) bool { return p.TCPAddress != "" })
+	peerSecurity      = allReport(func(p api.PeerStatus) bool { return p.Security != nil })
+	peerLimits        = allReport(func(p api.PeerStatus) bool { return len(p.Limits) > 0 })
+	peerDisks         = allReport(func(p api.PeerStatus) bool { return p.DiskLow != nil && p.LogWrites != nil })
+
+	// An empty list looks like one that the peer's release lacks, so these two test a field that is no older.
+	// peerMonitors stands for FileErrors, Missing and WithoutChannels, and peerSessions for Waiting and Unlisted.
+	peerMonitors = allReport(func(p api.PeerStatus) bool { return p.Serving != nil })
+	peerSessions = allReport(func(p api.PeerStatus) bool { return p.WaitForCommit != "" })
+)
+
+// peersInSync requires every peer to serve. One that does not can neither commit its sessions nor compare them with
+// the registry.
+func peersInSync(f Facts) string {
+	return blamePeers(&f.Status, "no current data from ", isUnavailable)
+}
+
+// records requires a cluster format in which the registry records departures and gaps. If all peers run this release,
+// the cluster is about to get that format.
+func records(f Facts) string {
+	const sessionFormat = 5
+	if f.Status.Format < sessionFormat && peerSessions(f) != "" {
+		return fmt.Sprintf("the cluster still has format %d", f.Status.Format)
+	}
+	return ""
+}
+
+// repairAttempts requires every voter to have tried to reach every nsqd, unless channel repair is off.
+func repairAttempts(f Facts) string {
+	if isRepairOff(&f.Status) {
+		return ""
+	}
+	reported := allReport(func(p api.PeerStatus) bool { return !isVoter(p) || p.Coverage != nil })
+	isBusy := func(p api.PeerStatus) bool { return isVoter(p) && p.Coverage != nil && p.Coverage.Unchecked > 0 }
+	return cmp.Or(reported(f), blamePeers(&f.Status, "some nsqds have not been tried yet by ", isBusy))
+}
+
+// nsqdContacts requires lookupctl to have listed the nsqds, and to have tried each of them.
+func nsqdContacts(f Facts) string {
+	switch {
+	case f.probe.NSQDsErr != nil:
+		return f.probe.NSQDsErr.Error()
+	case f.probe.Skipped > 0:
+		return "time ran out for " + text.Plural(f.probe.Skipped, "nsqd")
+	}
+	return ""
+}
+
+// nsqdTopics requires lookupctl to have compared the topics of the nsqds with the registry.
+func nsqdTopics(f Facts) string {
+	if err := f.probe.UnregisteredErr; err != nil {
+		return "cannot look for unregistered topics: " + err.Error()
+	}
+	return ""
+}
+
+// nsqdLinks requires the sessions and the lookupd addresses of every nsqd.
+func nsqdLinks(f Facts) string {
+	if err := f.probe.ProducersErr; err != nil {
+		return err.Error()
+	}
+	var unread []string
+	for _, n := range f.probe.NSQDs {
+		if _, read := f.probe.Lookupds[string(n.ID)]; !read {
+			unread = append(unread, string(n.ID))
+		}
+	}
+	if len(unread) > 0 {
+		return "cannot read the lookupd addresses of " + text.List(unread)
+	}
+	return ""
+}
+
+func lacksPeers(s *api.Status) string { return blamePeers(s, "no response from ", isDown) }
+
+// blamePeers returns intro with the names of the peers that match, or "" if none does.
+func blamePeers(s *api.Status, intro string, match func(api.PeerStatus) bool) string {
+	if names := peerNames(s.Peers, match); names != "" {
+		return intro + names
+	}
+	return ""
+}
