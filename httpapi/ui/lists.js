@@ -1,6 +1,8 @@
 // Topics and producers: the lists, and one topic or producer in full.
 
-import { commonPart, copy, el, link, many, number, operands, producerLink, quote, shape, since, style, until } from './dom.js';
+import {
+  commonPart, copy, el, link, many, number, operands, producerLink, quote, sentence, shape, since, style, until,
+} from './dom.js';
 import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
 import { button, denied } from './dialogs.js';
 import { consumersOf } from './clients.js';
@@ -157,14 +159,16 @@ function foundOf(found, hidden, absence) {
 // producersOf is the table of a topic's producers, by zone.
 function producersOf(topic, producers) {
   const zones = zonesOf(producers), common = commonPart(zones);
+  const marks = p => [p.tombstoned && 'tombstoned', mark(p)].filter(Boolean).join(', ');
   const row = (p, i, of) => el('tr', {},
     i === 0 && el('th.zone', { scope: 'rowgroup', rowspan: of.length },
       p.topology_zone ? [el('span.common', {}, common), p.topology_zone.slice(common.length)] : 'no zone'),
-    el('th', { scope: 'row' }, el('span.state', {}, p.tombstoned ? shape('s-wait') : el('i.cell'), producerLink(p.id))),
-    el('td', {}, p.tombstoned && 'tombstoned'),
+    el('th', { scope: 'row' }, el('span.state', {}, p.tombstoned ? shape('s-wait') : el('i.cell'), producerLink(p.id)),
+      el('span.sub.plan', {}, marks(p))),
+    el('td.wide', {}, marks(p)),
     el('td.num', {}, !p.tombstoned && button('tombstone', 'Tombstone', topic, httpAddress(p), 'quiet')));
   return el('table.list.zoned', {}, el('caption.sr', {}, 'nsqds of the topic, by zone'),
-    el('thead.sr', {}, el('tr', {}, ['Zone', 'nsqd', 'State', 'Action'].map(name => column(name)))),
+    el('thead.sr', {}, el('tr', {}, column('Zone'), column('nsqd'), column('State', '.wide'), column('Action'))),
     zones.map(zone => el('tbody', { 'data-key': zone }, producers.filter(p => p.topology_zone === zone).map(row))));
 }
 
@@ -201,6 +205,12 @@ function trouble(p) {
   return p.sessions.every(s => s.state === 'suspended') ? 'silent, not found by consumers' : null;
 }
 
+// departed names the nsqds that have just left without a drain. The rule's finding has an impact only if there are any.
+export function departed() {
+  const note = state.check.findings.find(f => f.rule === 'departed' && f.impact);
+  return note && el('p.note.departed', {}, [note.what, note.impact, note.next].map(sentence));
+}
+
 export const producers = {
   draw(route) {
     if (state.unseen) return [el('h1', {}, 'nsqds'), el('p.sentence', {}, state.unseen.message), denied()];
@@ -210,7 +220,7 @@ export const producers = {
     const worstFirst = found.toSorted((a, b) => isAlone(b) - isAlone(a) || !!trouble(b) - !!trouble(a));
     const rows = settled(route, worstFirst, p => p.id).slice(0, Math.min(route.rows, mostRows));
     return [
-      el('h1', {}, 'nsqds'),
+      el('div', {}, el('h1', {}, 'nsqds'), departed()),
       tools('producers', route.query, 'Address or host name', 'nsqds whose address or host name has',
         kinds.map(([key, name, is]) => [key, name, state.producers.filter(is).length])),
       rows.length > 0 && el('table.list', {},
@@ -227,7 +237,8 @@ export const producers = {
 function producerRow(p, peers) {
   const wrong = trouble(p);
   return el('tr', { 'data-key': p.id },
-    el('th', { scope: 'row' }, producerLink(p.id), wrong && el('span.sub', {}, isAlone(p) ? 'not connected' : wrong)),
+    el('th', { scope: 'row' }, producerLink(p.id), wrong && el('span.sub', {}, isAlone(p) ? 'not connected' : wrong),
+      el('span.sub.plan', {}, mark(p))),
     el('td.wide.faint.cut', {}, p.hostname),
     el('td.wide.cut', {}, p.topology_zone || '\u2013'),
     peers.map(peer => el('td.peer', {}, el(`i.cell.${sessionAt(p, peer)}`), el('span.sr', {}, words[sessionAt(p, peer)]))),

@@ -5,6 +5,7 @@ import { age, commonPart, copy, el, link, many, number, sentence, shape, since, 
 import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
 import { feed, pauseButton } from './events.js';
 import { allowed, button, denied } from './dialogs.js';
+import { departed } from './lists.js';
 
 const isDown = p => p.health !== 'ok';
 const isVoter = p => p.role === 'voter' || p.role === 'leader';
@@ -59,15 +60,30 @@ function withRefusals(lines, { refusals = [] }) {
   return [refused, ...consumers ? lines.slice(0, 1).filter(([mark]) => mark !== 'ok') : lines];
 }
 
+// These short forms of critical findings fit the headline. The article below it has the details.
+const criticalTitles = {
+  peers: 'The leader is stuck.', clusters: 'The peers form separate clusters.', state: 'The peers have different data.',
+  certificates: 'A certificate needs renewal now.', files: 'A peer cannot load a secret.',
+  channels: 'Channels miss messages.', pauses: 'A topic may be left paused.', disk: 'A disk cannot take new topics.',
+};
+
+// withWorst puts a critical finding before the answer, unless the answer is critical itself.
+function withWorst(lines, { findings: [worst] }) {
+  if (state.lost || noQuorum() || worst?.level !== 'crit' || lines[0][0] === 'crit') return lines;
+  return [['crit', criticalTitles[worst.rule] ?? 'A check is critical.', 'crit'], ...lines];
+}
+
 export const overview = {
   draw() {
     const { status, check } = state;
     return [
       el('div.hero', {},
         el('h1.answer', { 'aria-live': noQuorum() ? 'assertive' : 'polite' },
-          withRefusals(answer(status), status).map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
+          withWorst(withRefusals(answer(status), status), check)
+            .map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
         el('p.sentence', {}, status.sentence),
-        status.counts.producers || status.lost_topics ? counts(status) : !noQuorum() && firstStep(status)),
+        status.counts.producers || status.lost_topics ? counts(status) : !noQuorum() && firstStep(status),
+        departed()),
       attention(status, check),
       el('div.split', {},
         el('section', { 'aria-labelledby': 'peers-title' },
@@ -122,7 +138,10 @@ function fleetArticle(findings) {
 // headline returns the title of a finding and an optional explanation. Text from the server is never taken apart.
 function headline({ rule, level, subject, what }, peers) {
   const down = peers.filter(p => p.health === 'down').map(p => p.name), failed = peers.find(p => p.name === subject && isDown(p));
-  if (rule === 'quorum' && level === 'crit') return [down.length ? `${down.join(' and ')} ${down.length > 1 ? 'are' : 'is'} down` : 'This peer has no quorum'];
+  const cutOff = state.status.leader ? 'This peer is not in sync with the leader' : 'This peer has no quorum';
+  if (rule === 'quorum' && level === 'crit') {
+    return [down.length ? `${down.join(' and ')} ${down.length > 1 ? 'are' : 'is'} down` : cutOff];
+  }
   if (rule === 'peers' && failed) return [`${subject} is ${failed.health}`, failed.error];
   return [subject || what.startsWith('lookupd') ? what : what[0].toUpperCase() + what.slice(1)]; // A name must keep its case.
 }
@@ -154,7 +173,9 @@ function passed({ findings }) {
   const count = rules.size - new Set(findings.filter(f => f.level !== 'ok').map(f => f.rule)).size; // A rule can have several notes.
   return el('details.checks', {}, el('summary', {}, shape(count === rules.size ? 's-ok' : 's-wait'),
     `${count} of ${rules.size} checks passed${unknown.length ? `, ${unknown.length} could not run` : ''}`),
-    el('ul', {}, ok.map(f => el('li', {}, described(f), f.rule === 'verified' && sentence(f.next))), unknown.map(f => el('li', {}, sentence(`${f.rule} ${f.what}`)))));
+    [...Map.groupBy(unknown, f => f.what)].map(([cause, of]) =>
+      el('p.note.unknown', {}, sentence(`${cause} (${of.map(f => f.rule).join(', ')})`))),
+    el('ul', {}, ok.map(f => el('li', {}, described(f), f.rule === 'verified' && sentence(f.next)))));
 }
 
 // ---- The picture ----
