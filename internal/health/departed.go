@@ -38,6 +38,6 @@ func checkDeparted(f Facts, report reportFunc) {
 	}
 	report(api.Finding{
 		Level: api.LevelOK, What: what, Impact: "messages may wait on the disk of such an nsqd",
-		Next: "start it again, unless you know that it was empty",
+		Next: "unless you know that it was empty, make sure that it runs and reaches the peers",
 	})
 }
