@@ -66,7 +66,7 @@ func describeResult(c api.Client) string {
 	result := strings.ReplaceAll(string(c.Result), "_", " ")
 	switch {
 	case c.Result == api.ResultRefused:
-		return result + ": " + health.DescribeRefusal(c.Reason)
+		return result + ": " + health.DescribeRefusal(c.Kind, c.Reason)
 	case len(c.RefusedBy) > 0:
 		return result + ", but refused by " + strings.Join(c.RefusedBy, ", ")
 	}

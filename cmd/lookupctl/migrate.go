@@ -237,7 +237,7 @@ func (c *migrateCommand) warnOfConsumers(ctx context.Context) {
 	for _, consumer := range consumers {
 		lookups := "no lookup seen"
 		if consumer.Refusal != "" {
-			lookups = "refused: " + health.DescribeRefusal(consumer.Refusal)
+			lookups = "refused: " + health.DescribeRefusal(api.ClientHTTP, consumer.Refusal)
 		}
 		c.out.Notef("  %s/%s at %s (%.80q): %s",
 			consumer.Topic, consumer.Channel, consumer.Address, consumer.Hostname, lookups)

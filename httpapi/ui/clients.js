@@ -8,10 +8,11 @@ import { column, more, mostRows, tools } from './lists.js';
 const reasons = {
   no_token: 'no token', wrong_token: 'wrong token', plain_http: 'plain HTTP', certificate: 'certificate not accepted',
   address_range: 'not in -tcp-allow-cidr', limit: 'a limit is reached', bad_request: 'invalid request',
-  wrong_port: 'lookup at the TCP port', other_cluster: 'of another cluster', identity: 'removed or copied peer',
+  wrong_port: 'wrong port', other_cluster: 'of another cluster', identity: 'removed or copied peer',
   wrong_peer: 'expects another peer', bad_protocol: 'unknown protocol',
 };
 const places = { http: 'HTTP port', nsqd: 'TCP port', peer: 'peer port' };
+const misdirected = { http: 'needs the HTTP port', nsqd: 'nsqd, needs the TCP port', consumer: 'takes lookupd for an nsqd' };
 const gaps = { old_release: 'runs a release that does not record its clients', overflow: 'has seen more clients than it can keep' };
 
 // readClients returns the clients that match a query, or the error. It returns null without admin access.
@@ -72,7 +73,7 @@ function table(rows, withTopic) {
 }
 
 // subject links a topic only if it is known to exist.
-const subject = c => !c.topic ? el('span.faint', {}, places[c.kind] ?? c.kind)
+const subject = c => !c.topic ? el('span.faint', {}, (c.reason === 'wrong_port' ? misdirected : places)[c.kind] ?? c.kind)
   : c.result === 'found' ? el('a', { href: link('topics', c.topic) }, c.topic) : c.topic;
 
 const lastSeen = c => el(c.active ? 'span' : 'span.faint', {}, since(c.last_ms), c.active ? ' ago' : ' ago, gone');

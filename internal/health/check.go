@@ -34,8 +34,6 @@ type rule struct {
 	// redacted replaces the rule's findings for callers without a lookup token. Set it if the findings name nsqds.
 	redacted string
 	needs    needs
-	// lacks, if set, is one more need, which reads only the status.
-	lacks func(*api.Status) string
 	// readsRegistry marks a rule that judges the local registry. It needs currentState even to report a problem,
 	// because the peer may have missed the changes that ended it.
 	readsRegistry bool
@@ -79,10 +77,7 @@ func (r rule) evaluate(f Facts) (found []api.Finding) {
 	if !r.readsRegistry || lack == "" {
 		r.run(f, func(finding api.Finding) { found = append(found, r.complete(finding)) })
 	}
-	if lack = cmp.Or(lack, r.needs.lack(f)); lack == "" && r.lacks != nil {
-		lack = r.lacks(&f.Status)
-	}
-	if lack != "" {
+	if lack = cmp.Or(lack, r.needs.lack(f)); lack != "" {
 		found = slices.DeleteFunc(found, func(finding api.Finding) bool { return finding.Level == api.LevelOK })
 	}
 	switch {

@@ -9,13 +9,15 @@ import (
 )
 
 var clientsRule = rule{
-	name: "clients", run: checkRefusals, lacks: lacksClients, runbook: "ClientsRefused",
+	name: "clients", run: checkRefusals, needs: needs{peerReports, refusalRecords}, runbook: "ClientsRefused",
 	passed:   "no address keeps getting only refusals for a topic or port",
 	redacted: "lookupd keeps refusing clients",
 }
 
-// refusalTexts has, for each reason, a short description and what to do about it.
-var refusalTexts = map[api.RefusalReason]struct{ what, advice string }{
+// refusalText is a short description of a refusal, and what to do about it.
+type refusalText struct{ what, advice string }
+
+var refusalTexts = map[api.RefusalReason]refusalText{
 	api.ReasonNoToken:    {"no token", "give them a token from -lookup-token-file"},
 	api.ReasonWrongToken: {"wrong token", "give them a token from -lookup-token-file, or add theirs on all peers"},
 	api.ReasonPlainHTTP:  {"plain HTTP where HTTPS is required", "give them https:// addresses"},
@@ -25,7 +27,7 @@ var refusalTexts = map[api.RefusalReason]struct{ what, advice string }{
 	api.ReasonAddressRange: {"address not in -tcp-allow-cidr", "if they are nsqds, add their addresses to that flag"},
 	api.ReasonLimit:        {"a limit is reached", "see the peer's log for the limit, and docs/configuration.md"},
 	api.ReasonBadRequest:   {"invalid request", "see their log for the error, such as an unknown network in the URL"},
-	api.ReasonWrongPort:    {"lookup sent to the TCP port", "give them the address of the HTTP port"},
+	api.ReasonWrongPort:    {"wrong port", "give them the address of the HTTP port, 4161 by default"},
 	api.ReasonOtherCluster: {"member of another cluster", "see docs/runbooks/SeparateClusters.md"},
 	api.ReasonIdentity: {
 		"removed peer, or copied data directory", "stop them, and run 'lookupctl reset' on their data directories",
@@ -34,17 +36,42 @@ var refusalTexts = map[api.RefusalReason]struct{ what, advice string }{
 	api.ReasonBadProtocol: {"does not speak the port's protocol", ""},
 }
 
-// DescribeRefusal returns a reason in a few words.
-func DescribeRefusal(reason api.RefusalReason) string {
-	if t, known := refusalTexts[reason]; known {
-		return t.what
+// expectsNSQD reports whether a client has sent nsqd's protocol to lookupd.
+func expectsNSQD(kind api.ClientKind, reason api.RefusalReason) bool {
+	return kind == api.ClientConsumer && reason == api.ReasonWrongPort
+}
+
+// explainRefusal adapts refusalTexts to the clients that do not use HTTP.
+func explainRefusal(kind api.ClientKind, reason api.RefusalReason) refusalText {
+	t, known := refusalTexts[reason]
+	switch {
+	case !known: // It comes from a newer release.
+		t.what = string(reason)
+	case expectsNSQD(kind, reason):
+		t.what = "wrong port, expects an nsqd"
+		t.advice = "give them the address of an nsqd, or use lookupd's HTTP port as a consumer's lookupd address"
+	case kind == api.ClientNSQD && reason == api.ReasonWrongPort:
+		t.advice = "set their -lookupd-tcp-address to the TCP port, 4160 by default"
+	case kind == api.ClientNSQD && reason == api.ReasonBadRequest:
+		t.advice = "see the peer's log for the refused command, such as an IDENTIFY with an invalid -broadcast-address"
+	case kind == api.ClientPeer && reason == api.ReasonBadRequest:
+		t.advice = "install the same release on all peers"
 	}
-	return string(reason) // It comes from a newer release.
+	return t
+}
+
+// DescribeRefusal returns a reason in a few words.
+func DescribeRefusal(kind api.ClientKind, reason api.RefusalReason) string {
+	return explainRefusal(kind, reason).what
 }
 
 // countRefused returns the number of refused clients with a noun that claims only what the peers know about them.
 func countRefused(r api.Refusal) string {
 	switch {
+	case expectsNSQD(r.Kind, r.Reason):
+		return text.Plural(r.Clients, "NSQ client")
+	case r.Kind == api.ClientNSQD && r.Reason == api.ReasonWrongPort:
+		return text.Plural(r.Clients, "nsqd")
 	case r.Kind == api.ClientConsumer && len(r.Topics) > 0:
 		return text.Plural(r.Clients, "consumer") + " of " + text.List(r.Topics)
 	case r.Kind == api.ClientConsumer:
@@ -59,17 +86,21 @@ func countRefused(r api.Refusal) string {
 
 // checkRefusals only warns, because any host that reaches a port can cause its finding.
 func checkRefusals(f Facts, report reportFunc) {
-	impact := map[api.ClientKind]string{
+	impacts := map[api.ClientKind]string{
 		api.ClientConsumer: "they keep their connections, but find no new nsqd, and none at all after a restart",
 		api.ClientHTTP:     "they cannot discover topics or nsqds",
 		api.ClientNSQD:     "consumers do not find an nsqd that no peer accepts",
 		api.ClientPeer:     "they cannot take part in the cluster",
 	}
 	for _, r := range f.Status.Refusals {
+		impact := impacts[r.Kind]
+		if expectsNSQD(r.Kind, r.Reason) {
+			impact = "they can neither publish nor receive messages at that address"
+		}
 		report(api.Finding{
 			What: fmt.Sprintf("lookupd keeps refusing %s: %s (seen by %s)",
-				countRefused(r), DescribeRefusal(r.Reason), strings.Join(r.Peers, ", ")),
-			SinceMS: &r.SinceMS, Impact: impact[r.Kind], Next: refusalAdvice(r.Reason), Command: listRefused,
+				countRefused(r), DescribeRefusal(r.Kind, r.Reason), strings.Join(r.Peers, ", ")),
+			SinceMS: &r.SinceMS, Impact: impact, Next: refusalAdvice(r.Kind, r.Reason), Command: listRefused,
 		})
 	}
 }
@@ -77,18 +108,11 @@ func checkRefusals(f Facts, report reportFunc) {
 const listRefused = "lookupctl clients --result=refused"
 
 // refusalAdvice returns what to do about a refusal, as an introduction to listRefused.
-func refusalAdvice(reason api.RefusalReason) string {
-	if advice := refusalTexts[reason].advice; advice != "" {
+func refusalAdvice(kind api.ClientKind, reason api.RefusalReason) string {
+	if advice := explainRefusal(kind, reason).advice; advice != "" {
 		return advice + ". To see who they are"
 	}
 	return "see who they are"
-}
-
-func lacksClients(s *api.Status) string {
-	if reason := lacksPeers(s); reason != "" || !s.RefusalsIncomplete {
-		return reason
-	}
-	return "a peer is starting, runs an older release, or refuses more clients than it can list"
 }
 
 // ClientGaps returns one sentence for each reason why a list of clients is incomplete.

@@ -31,6 +31,25 @@ func TestRefusedClientsAreReportedAndRedacted(t *testing.T) {
 	}
 }
 
+func TestRefusalAdviceFitsTheKindOfClient(t *testing.T) {
+	for want, r := range map[string]api.Refusal{
+		"1 nsqd: wrong port":   {Kind: api.ClientNSQD, Reason: api.ReasonWrongPort},
+		"-lookupd-tcp-address": {Kind: api.ClientNSQD, Reason: api.ReasonWrongPort},
+		"of the HTTP port":     {Kind: api.ClientHTTP, Reason: api.ReasonWrongPort},
+		"address of an nsqd":   {Kind: api.ClientConsumer, Reason: api.ReasonWrongPort},
+		"IDENTIFY":             {Kind: api.ClientNSQD, Reason: api.ReasonBadRequest},
+		"same release":         {Kind: api.ClientPeer, Reason: api.ReasonBadRequest},
+		"URL":                  {Kind: api.ClientConsumer, Reason: api.ReasonBadRequest},
+	} {
+		s := healthyStatus()
+		r.Clients = 1
+		s.Refusals = []api.Refusal{r}
+		if f := checkStatus(s).Findings[0]; !strings.Contains(f.What+f.Next, want) {
+			t.Errorf("%s, %s: no %q in %+v", r.Kind, r.Reason, want, f)
+		}
+	}
+}
+
 func TestClientsRuleIsUnknownWithoutAllRecords(t *testing.T) {
 	s := healthyStatus()
 	s.RefusalsIncomplete = true

@@ -60,7 +60,8 @@ func leadership(f Facts) string {
 func allReport(has func(api.PeerStatus) bool) need {
 	return func(f Facts) string {
 		omits := func(p api.PeerStatus) bool { return !has(p) }
-		return cmp.Or(lacksPeers(&f.Status), blamePeers(&f.Status, "not reported by ", omits))
+		return cmp.Or(blamePeers(&f.Status, "no response from ", isDown),
+			blamePeers(&f.Status, "not reported by ", omits))
 	}
 }
 
@@ -107,6 +108,14 @@ func repairAttempts(f Facts) string {
 	return cmp.Or(reported(f), blamePeers(&f.Status, "some nsqds have not been tried yet by ", isBusy))
 }
 
+// refusalRecords requires every peer to have listed all clients that it refuses.
+func refusalRecords(f Facts) string {
+	if f.Status.RefusalsIncomplete {
+		return "a peer is starting, runs an older release, or refuses more clients than it can list"
+	}
+	return ""
+}
+
 // nsqdContacts requires lookupctl to have listed the nsqds, and to have tried each of them.
 func nsqdContacts(f Facts) string {
 	switch {
@@ -142,8 +151,6 @@ func nsqdLinks(f Facts) string {
 	}
 	return ""
 }
-
-func lacksPeers(s *api.Status) string { return blamePeers(s, "no response from ", isDown) }
 
 // blamePeers returns intro with the names of the peers that match, or "" if none does.
 func blamePeers(s *api.Status, intro string, match func(api.PeerStatus) bool) string {

@@ -62,7 +62,7 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 	found := slices.Concat(e.refusedConsumers(unread), e.misspellings(unread))
 	for _, r := range e.Status.Refusals {
 		from := e.listClients(func(c api.Client) bool { return c.Kind == r.Kind && c.Reason == r.Reason })
-		p := refusalProblem(r.Reason, "lookupd keeps refusing "+countRefused(r), from)
+		p := refusalProblem(r.Kind, r.Reason, "lookupd keeps refusing "+countRefused(r), from)
 		switch {
 		case r.Kind == api.ClientNSQD && lacksNSQD:
 			p.Cause = CauseNSQDRefused
@@ -70,7 +70,7 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 		case r.Kind == api.ClientNSQD:
 			p.Cause = CauseNSQDRefused
 			p.What += ". If that is an nsqd, consumers do not find its messages, and this diagnosis omits them"
-		case r.Kind == api.ClientHTTP && len(unread) > 0: // Such a client was refused before it named a topic.
+		case (r.Kind == api.ClientHTTP || expectsNSQD(r.Kind, r.Reason)) && len(unread) > 0: // It has named no topic.
 			p.Topic, p.Waiting = e.Name.Topic, unread[e.Name.Topic]
 			p.What += ". This may be why a consumer is missing"
 		default:
@@ -82,13 +82,13 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 }
 
 // refusalProblem describes a refusal. from lists the clients, and is empty if they are unknown.
-func refusalProblem(reason api.RefusalReason, what, from string) Problem {
+func refusalProblem(kind api.ClientKind, reason api.RefusalReason, what, from string) Problem {
 	if from != "" {
 		what += " from " + from
 	}
-	next := refusalAdvice(reason)
+	next := refusalAdvice(kind, reason)
 	return Problem{
-		Cause: CauseConsumerRefused, Level: api.LevelWarn, What: what + ": " + DescribeRefusal(reason),
+		Cause: CauseConsumerRefused, Level: api.LevelWarn, What: what + ": " + DescribeRefusal(kind, reason),
 		Next: strings.ToUpper(next[:1]) + next[1:], Command: listRefused,
 	}
 }
@@ -110,7 +110,7 @@ func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
 	}
 	for _, topic := range slices.Sorted(maps.Keys(reasons)) {
 		from := e.listClients(func(c api.Client) bool { return c.Topic == topic && c.Reason == reasons[topic] })
-		p := refusalProblem(reasons[topic], "lookupd refuses lookups of topic "+topic, from)
+		p := refusalProblem(api.ClientConsumer, reasons[topic], "lookupd refuses lookups of topic "+topic, from)
 		p.Topic, p.Waiting = topic, unread[topic]
 		found = append(found, p)
 	}
@@ -179,10 +179,10 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 		case e.Name.Topic != "" && c.Topic != "" && c.Topic != e.Name.Topic:
 		case c.Kind == api.ClientNSQD:
 			if !reported(CauseNSQDRefused, "") {
-				refused = append(refused, c.Address+" at the port for nsqds ("+DescribeRefusal(c.Reason)+")")
+				refused = append(refused, c.Address+describePort(c))
 			}
 		case !reported(CauseConsumerRefused, cmp.Or(c.Topic, e.Name.Topic)):
-			refused = append(refused, describeClient(c)+" at the HTTP port ("+DescribeRefusal(c.Reason)+")")
+			refused = append(refused, describeClient(c)+describePort(c))
 		}
 	}
 	if len(refused) > 0 {
@@ -195,6 +195,18 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 			"Topics that do not exist keep being looked up: "+text.List(unknown)+".")
 	}
 	return observations
+}
+
+// describePort says where and why a client was refused.
+func describePort(c api.Client) string {
+	where := "at the HTTP port"
+	switch {
+	case c.Reason == api.ReasonWrongPort:
+		where = "of kind " + string(c.Kind)
+	case c.Kind == api.ClientNSQD:
+		where = "at the port for nsqds"
+	}
+	return fmt.Sprintf(" %s (%s)", where, DescribeRefusal(c.Kind, c.Reason))
 }
 
 // describeUnconnected names the clients that find a topic in lookupd, but have no connection to any of its nsqds. An
