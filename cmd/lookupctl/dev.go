@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/files"
 )
 
 // dev holds the flags of the dev commands.
@@ -95,7 +96,7 @@ func (d *dev) up(ctx context.Context) (err error) {
 	data := d.dir
 	if data == "" {
 		if data, err = os.MkdirTemp(d.home(), "data-"); err != nil {
-			return err
+			return fmt.Errorf("cannot create a directory in %s: %w", d.home(), files.Reason(err))
 		}
 		defer func() {
 			if d.keep {

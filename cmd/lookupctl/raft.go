@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/recovery"
+	"github.com/lookupd/lookupd/internal/files"
 )
 
 func raftInfo(_ context.Context, e *env, args []string) error {
@@ -68,7 +69,7 @@ func newRaftLog(e *env) *cobra.Command {
 func newRaftState(e *env) *cobra.Command {
 	var save string
 	run := func(ctx context.Context, e *env, args []string) (err error) {
-		scratch, err := os.MkdirTemp("", "lookupctl-")
+		scratch, err := files.TempDir("lookupctl-")
 		if err != nil {
 			return err
 		}
