@@ -44,8 +44,8 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	for file, prefixAndVersion := range map[string]string{
 		"deploy/helm/lookupd/Chart.yaml":                        `(?m)^(version: |appVersion: )\S+`,
 		"deploy/kubernetes/overlays/example/kustomization.yaml": `(newTag: )[^\s,}]+`,
-		"docs/install.md":                                       packageFile,
-		"docs/upgrade.md":                                       packageFile,
+		"docs/install.md": packageFile,
+		"docs/upgrade.md": packageFile,
 	} {
 		path, pattern := filepath.Join(root, file), regexp.MustCompile(prefixAndVersion)
 		got := readFile(t, path)
