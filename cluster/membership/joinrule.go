@@ -23,7 +23,7 @@ type nameMatch int
 
 const (
 	bothUnnamed nameMatch = iota
-	nameUnknown           // One has a name, and the other runs an earlier release, which may have one without announcing it.
+	nameUnknown           // One has a name, and the other runs an earlier release that may not announce its own.
 	oneUnnamed
 	namesDiffer
 	namesEqual

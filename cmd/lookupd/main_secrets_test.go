@@ -102,7 +102,7 @@ func TestInvalidPeerSecretsAreRejected(t *testing.T) {
 			chmod(t, filepath.Join(dir, secrets.GossipKeyFile), 0o644)
 			return args
 		}, []string{"-gossip-key-file", "mode 0644", "chmod 0600"}},
-		"C8 key that is not there": {func(t *testing.T, dir string, args []string) []string {
+		"C8 key that is not there": {func(_ *testing.T, dir string, args []string) []string {
 			return append(args[:3], "-gossip-key-file="+dir+"/absent")
 		}, []string{"-gossip-key-file", "/absent"}},
 		"C9 certificate alone": {
