@@ -66,7 +66,7 @@ func (g *Gossip) factsLocked(c *candidate) joinFacts {
 	return f
 }
 
-// NoteExpected records that a member of a cluster has dialed this peer's address in order to reach the peer id.
+// NoteExpected records that a cluster has dialed this peer's address in order to reach its member id.
 func (g *Gossip) NoteExpected(cluster string, id registry.NodeID) {
 	if self := g.cfg.Self(); self.ClusterID == "" && cluster != "" && id.Name() == self.ID.Name() {
 		g.mu.Lock()

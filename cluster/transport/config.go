@@ -51,6 +51,7 @@ type Config struct {
 	// WrapInbound, if set, wraps each accepted TCP connection before anything is read from it.
 	WrapInbound func(net.Conn) net.Conn
 	// OnWrongPeer, if set, receives the cluster ID of a caller that expected another peer here, and that peer's ID.
+	// It is called only for Raft connections, because other requests also go to peers that are not members.
 	OnWrongPeer func(cluster string, expected registry.NodeID)
 
 	// Epochs is the highest epoch of each peer that earlier runs have seen. New

@@ -88,7 +88,7 @@ func (n *Network) accept(c net.Conn) (*conn, error) {
 		return nil, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	r, err := n.checkHello(&hello)
-	if errors.Is(err, ErrWrongPeer) && n.cfg.OnWrongPeer != nil {
+	if errors.Is(err, ErrWrongPeer) && r.kind == peerpb.Kind_KIND_RAFT && n.cfg.OnWrongPeer != nil {
 		n.cfg.OnWrongPeer(hello.GetClusterId(), registry.NodeID(hello.GetTo()))
 	}
 	if err == nil {

@@ -35,6 +35,25 @@ func hello(change func(*peerpb.Hello)) *peerpb.Hello {
 // runID is one that no process draws.
 func runID(of byte) []byte { return bytes.Repeat([]byte{of}, 16) }
 
+func TestOnlyRaftConnectionsShowWhichMemberIsExpected(t *testing.T) {
+	expected := make(chan registry.NodeID, 2)
+	n := newAddresses().open(t, "a-00000001", &handler{}, func(c *transport.Config) {
+		c.OnWrongPeer = func(_ string, id registry.NodeID) { expected <- id }
+	})
+	for kind, to := range map[peerpb.Kind]string{peerpb.Kind_KIND_CALLS: "stranger", peerpb.Kind_KIND_RAFT: "member"} {
+		conn := dialRaw(t, n.Addr())
+		if err := transport.WriteHello(conn, hello(func(h *peerpb.Hello) { h.Kind, h.To = kind, to })); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := transport.ReadWelcome(conn); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if count := len(expected); count != 1 || <-expected != "member" {
+		t.Errorf("%d peers were reported, want only the member", count)
+	}
+}
+
 func TestHandshakeRefuses(t *testing.T) {
 	removed := func(c *transport.Config) {
 		c.Refuse = func(n registry.NodeID) bool { return n == "gone-00000009" }
