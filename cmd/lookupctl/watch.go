@@ -181,7 +181,7 @@ func printPeerChanges(ctx context.Context, e *env) {
 		}
 		now := time.Now().Format(time.TimeOnly)
 		for _, p := range s.Peers {
-			if was, known := health[p.ID]; known && was != p.Health {
+			if cmp.Or(health[p.ID], api.HealthOK) != p.Health { // A peer may fail before the first status arrives.
 				e.out.Linef("%s  peer %s is %s", now, p.Name, strings.Replace(string(p.Health), "ok", "up", 1))
 			}
 			health[p.ID] = p.Health

@@ -340,4 +340,17 @@ func TestWatch(t *testing.T) {
 		}
 		return nil
 	})
+
+	late := w.NewProcess(supervisor.Spec{
+		Name: "late", Path: binaries.lookupctl, Log: w.dir + "/late.log",
+		Args: []string{"watch", "-a", strings.Join(c.HTTPAddresses(), ",")},
+	})
+	must(t, late.Start())
+	eventually(t, func(context.Context) error {
+		text, err := os.ReadFile(late.LogPath())
+		if err == nil && !strings.Contains(string(text), "  peer a is down\n") {
+			err = errors.New("it omits a peer that is down in its first status")
+		}
+		return err
+	})
 }
