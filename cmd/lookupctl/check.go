@@ -81,6 +81,9 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, stat
 	p.NSQDsErr = err
 	p.NSQDs = contactNSQDs(ctx, nsq, targets, lookupd.Timeout)
 	p.Skipped = len(targets) - len(p.NSQDs)
+	if current, _, err := diagnose.Targets(ctx, lookupd, ""); err == nil { // Otherwise each failure is reported.
+		p.NSQDs = diagnose.WithoutDeparted(p.NSQDs, current)
+	}
 	p.Unregistered, p.UnregisteredErr = diagnose.Unregistered(ctx, lookupd, nsq, responding(targets, p.NSQDs))
 	if !p.KnowsAllPeers() {
 		return p

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -123,4 +124,18 @@ func simulateNSQD(t *testing.T, stats nsqstats.Stats, hangs bool) registry.Produ
 		}
 	}()
 	return info
+}
+
+func TestWhyWhenAnNSQDCrashesBetweenTheSamples(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 1)
+	s.topic, s.flags = "orders", []string{"--interval=5s"}
+	s.offer(s.a)
+	killed := make(chan error, 1)
+	time.AfterFunc(time.Second, func() { killed <- s.a.Kill() })
+	d := s.why(s.topic)
+	must(t, <-killed)
+	if d.Cause != health.CauseNSQDGone || len(d.Findings) != 1 {
+		t.Errorf("want only %s, got %+v", health.CauseNSQDGone, d.Findings)
+	}
 }

@@ -62,11 +62,11 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if err != nil {
 		return e, err
 	}
-	targets, away, err := Targets(ctx, c.Lookupd, c.Network)
+	targets, _, err := Targets(ctx, c.Lookupd, c.Network)
 	if err != nil {
 		return e, err
 	}
-	e.NSQDs, e.Away = c.sampleAll(ctx, targets), away
+	e.NSQDs = c.sampleAll(ctx, targets)
 	after, err := c.registrations(ctx, &e)
 	if err != nil {
 		return e, err
@@ -77,6 +77,10 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 		maps.Copy(topics, after.of(t))
 		e.NSQDs[i].Topics = topics
 	}
+	if targets, e.Away, err = Targets(ctx, c.Lookupd, c.Network); err != nil {
+		return e, err
+	}
+	e.NSQDs = WithoutDeparted(e.NSQDs, targets)
 	if err := c.readHealth(ctx, &e); err != nil {
 		return e, err
 	}

@@ -75,6 +75,15 @@ func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Tar
 	return targets, list.Away, nil
 }
 
+// WithoutDeparted removes the nsqds that could not be contacted because they have left meanwhile. current is the result
+// of calling Targets again.
+func WithoutDeparted(contacted []health.NSQD, current []Target) []health.NSQD {
+	return slices.DeleteFunc(contacted, func(n health.NSQD) bool {
+		return (n.HTTPErr != nil || n.TCPErr != nil) &&
+			!slices.ContainsFunc(current, func(t Target) bool { return t.ID == n.ID })
+	})
+}
+
 // Contact tries both ports of an nsqd, and takes one sample of a topic, or of all topics if the name is empty.
 func Contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) health.NSQD {
 	n := health.NSQD{ID: t.ID, State: t.State, Draining: t.Draining, SharedWith: t.SharedWith}
