@@ -112,6 +112,8 @@ func loadPair(certificate, key string) (pair tls.Certificate, content []byte, er
 	secret, err := readPEM(key, true)
 	if err == nil && !bytes.Contains(secret, []byte("PRIVATE KEY-----")) {
 		err = fmt.Errorf("%s contains no PEM private key", key)
+	} else if bytes.Contains(secret, []byte("ENCRYPTED PRIVATE KEY-")) || bytes.Contains(secret, []byte(",ENCRYPTED")) {
+		err = fmt.Errorf("%s is encrypted: remove its passphrase", key)
 	}
 	if err != nil {
 		return pair, nil, fileError{err, key}

@@ -44,13 +44,15 @@ func (s SecretFiles) Has(setting string) bool {
 }
 
 // Describe attributes an error of Load to the flag whose file has caused it. The default is the group's first flag.
+// If two flags name that file, the later one is at fault, because Load reads them in order.
 func (s SecretFiles) Describe(err error) api.FileError {
+	e := api.FileError{Setting: s.Setting(), Error: err.Error()}
 	for pair := range slices.Chunk(s.flagsAndPaths, 2) {
 		if pair[1] == secrets.PathOf(err) {
-			return api.FileError{Setting: pair[0], Error: err.Error()}
+			e.Setting = pair[0]
 		}
 	}
-	return api.FileError{Setting: s.Setting(), Error: err.Error()}
+	return e
 }
 
 // Given reports whether the user has configured these files.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/pem"
 	"os"
 	"strings"
 	"testing"
@@ -16,12 +17,17 @@ func TestBadFileIsBlamedOnItsOwnFlag(t *testing.T) {
 	if err := os.WriteFile(dir+"/garbage", []byte("garbage"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	encrypted := pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")})
+	secretstest.Replace(t, dir+"/encrypted", encrypted)
+	alsoBad := map[string][]string{
+		"peer-tls-key": {files.Certificate, dir + "/encrypted"}, "peer-tls-root-ca-file": {files.Certificate},
+	}
 	good := map[string]string{
 		"peer-tls-cert": files.Certificate, "peer-tls-key": files.Key, "peer-tls-root-ca-file": files.Authorities,
 		"http-tls-cert": server.Certificate, "http-tls-key": server.Key,
 	}
 	for broken := range good {
-		for _, bad := range []string{dir + "/garbage", dir + "/missing"} {
+		for _, bad := range append(alsoBad[broken], dir+"/garbage", dir+"/missing") {
 			args := []string{"-check-config"}
 			for name, path := range good {
 				if name == broken {
