@@ -186,6 +186,9 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 			p.failures(f, "timed out", f.timedOut, nsqstats.Client.TimedOut))
 		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
 			"raise its msg-timeout, send TOUCH, or lower its max-in-flight", f.consumer)
+		if f.consumer.Program() == "nsq_to_file" {
+			problem.Next += ". Its -sync-interval must be shorter than the timeout"
+		}
 	case CauseMessagesRequeued:
 		problem.What = fmt.Sprintf("Messages of %s are requeued on %s. %s", channel, where,
 			p.failures(f, "requeued", f.requeued, func(c nsqstats.Client) int64 { return c.Requeued }))
