@@ -22,16 +22,15 @@ const (
 var errEnded = errors.New("the session has ended")
 
 // Load is simulated producers: each declares a topic and some channels over the
-// V1 protocol, as an nsqd does that has one peer at a time. It has no messages.
+// V1 protocol, at every peer, as an nsqd does. It has no messages.
 type Load struct {
-	lookupds  []string // V1 addresses
 	producers int
 	ping      time.Duration
 	cancel    context.CancelFunc
 	wait      sync.WaitGroup
 
 	mu       sync.Mutex
-	declared int // sessions that have declared all
+	declared map[string]int // This counts the complete sessions of each producer that has any.
 	last     error
 }
 
@@ -42,12 +41,10 @@ func LoadTopics(n int) int { return (n + producersATopic - 1) / producersATopic 
 // LoadTopic returns the name of topic i, from 0.
 func LoadTopic(i int) string { return fmt.Sprintf("load-%d", i+1) }
 
-// StartLoad starts n producers, spread over the peers at these V1 addresses, that
-// tell at that interval that they are alive. One that loses its peer goes to the
-// next.
+// StartLoad starts n producers, which keep a session with each of the V1 addresses and send PING at an interval.
 func StartLoad(lookupds []string, n int, ping time.Duration) (*Load, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &Load{lookupds: lookupds, producers: n, ping: ping, cancel: cancel}
+	l := &Load{producers: n, ping: ping, cancel: cancel, declared: map[string]int{}}
 	for i := range n {
 		p := simulated{
 			name: fmt.Sprintf("load-%d", i+1), lookupds: lookupds,
@@ -56,7 +53,9 @@ func StartLoad(lookupds []string, n int, ping time.Duration) (*Load, error) {
 		if err := p.listen(ctx, &l.wait); err != nil {
 			return nil, errors.Join(fmt.Errorf("producer %d of %d: %w", i+1, n, err), l.Close())
 		}
-		l.wait.Go(func() { l.run(ctx, p, i) })
+		for _, address := range lookupds {
+			l.wait.Go(func() { l.run(ctx, p, address) })
+		}
 	}
 	return l, nil
 }
@@ -73,7 +72,7 @@ func (l *Load) Close() error {
 func (l *Load) Declared() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.declared
+	return len(l.declared)
 }
 
 // WaitDeclared waits until all producers have declared all of theirs.
@@ -81,17 +80,17 @@ func (l *Load) WaitDeclared(ctx context.Context) error {
 	return Poll(ctx, func(context.Context) error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.declared < l.producers {
-			return fmt.Errorf("%d of %d producers have declared theirs: %w", l.declared, l.producers, l.last)
+		if len(l.declared) < l.producers {
+			return fmt.Errorf("%d of %d producers have declared theirs: %w", len(l.declared), l.producers, l.last)
 		}
 		return nil
 	})
 }
 
-// run keeps a session of p open, first at peer i.
-func (l *Load) run(ctx context.Context, p simulated, i int) {
-	for ; ctx.Err() == nil; i++ {
-		err := l.session(ctx, p, l.lookupds[i%len(l.lookupds)])
+// run keeps a session of p open at one peer.
+func (l *Load) run(ctx context.Context, p simulated, address string) {
+	for ctx.Err() == nil {
+		err := l.session(ctx, p, address)
 		l.mu.Lock()
 		l.last = err
 		l.mu.Unlock()
@@ -113,8 +112,8 @@ func (l *Load) session(ctx context.Context, p simulated, address string) error {
 	if err := declare(c, p); err != nil {
 		return fmt.Errorf("%s: %w", address, err)
 	}
-	l.count(1)
-	defer l.count(-1)
+	l.count(p.name, 1)
+	defer l.count(p.name, -1)
 	for {
 		if err := idle(c, l.ping); err != nil {
 			return fmt.Errorf("%s: %w", address, err)
@@ -125,10 +124,12 @@ func (l *Load) session(ctx context.Context, p simulated, address string) error {
 	}
 }
 
-func (l *Load) count(change int) {
+func (l *Load) count(name string, change int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.declared += change
+	if l.declared[name] += change; l.declared[name] == 0 {
+		delete(l.declared, name)
+	}
 }
 
 func declare(c *v1.Conn, p simulated) error {

@@ -134,10 +134,10 @@ func TestLoad(t *testing.T) {
 	if err := load.WaitDeclared(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
-	a.want(t, 3, "REGISTER load-1")
-	a.want(t, 3, "REGISTER load-2 archive")
-	a.want(t, 3, "PING")
-	b.want(t, 3, "REGISTER load-1 mail")
+	a.want(t, 6, "REGISTER load-1")
+	a.want(t, 6, "REGISTER load-2 archive")
+	a.want(t, 6, "PING")
+	b.want(t, 6, "REGISTER load-1 mail")
 	port := b.hosts["load-2"]
 	if err := supervisor.WantOK(deadline(t), "http://"+supervisor.Address(port)+"/ping"); err != nil {
 		t.Error(err)
