@@ -110,16 +110,16 @@ func loadPair(certificate, key string) (pair tls.Certificate, content []byte, er
 		return pair, nil, err
 	}
 	secret, err := readPEM(key, true)
-	if err == nil && !bytes.Contains(secret, []byte("PRIVATE KEY-----")) {
-		err = fmt.Errorf("%s contains no PEM private key", key)
-	} else if bytes.Contains(secret, []byte("ENCRYPTED PRIVATE KEY-")) || bytes.Contains(secret, []byte(",ENCRYPTED")) {
-		err = fmt.Errorf("%s is encrypted: remove its passphrase", key)
-	}
 	if err != nil {
 		return pair, nil, fileError{err, key}
 	}
 	if pair, err = tls.X509KeyPair(public, secret); err != nil {
-		if bytes.Count(public, []byte("BEGIN CERTIFICATE")) > 1 {
+		switch {
+		case !bytes.Contains(secret, []byte("PRIVATE KEY-----")):
+			return pair, nil, fileError{fmt.Errorf("%s contains no PEM private key", key), key}
+		case bytes.Contains(secret, []byte("ENCRYPTED")):
+			return pair, nil, fileError{fmt.Errorf("%s is encrypted: remove its passphrase", key), key}
+		case bytes.Count(public, []byte("BEGIN CERTIFICATE")) > 1:
 			err = fmt.Errorf("%w; the first certificate must be the one of the key", err)
 		}
 		return pair, nil, fmt.Errorf("%s and %s: %w", certificate, key, err)

@@ -41,3 +41,19 @@ func TestBadFileIsBlamedOnItsOwnFlag(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyFileMayAlsoContainAnEncryptedKey(t *testing.T) {
+	t.Parallel()
+	authority := secretstest.NewAuthority(t)
+	files := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("localhost")))
+	key, err := os.ReadFile(files.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encrypted := pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")})
+	secretstest.Replace(t, files.Key, append(key, encrypted...))
+	args := []string{"-check-config", "-http-tls-cert=" + files.Certificate, "-http-tls-key=" + files.Key}
+	if _, err := Parse(args, nil); err != nil {
+		t.Error(err)
+	}
+}
