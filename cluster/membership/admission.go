@@ -130,7 +130,7 @@ func (g *Gossip) notePool(nodes []*memberlist.Node) {
 	for _, node := range nodes {
 		m, err := g.parse(node)
 		if err != nil || m.ClusterID == "" || node.State != memberlist.StateAlive || m.gossip == g.Addr() {
-			continue // admit reports the error.
+			continue // Only the running members of a cluster count. admit reports invalid nodes.
 		}
 		c := g.candidateLocked(m.ClusterID)
 		if !seen[c] {
