@@ -169,17 +169,11 @@ func TestTransport(t *testing.T) {
 // also if that one never did anything but follow.
 func TestEntriesAreTriedAgainForMembers(t *testing.T) {
 	var tries atomic.Int64
-	enough := make(chan struct{})
 	n := newAddresses().open(t, "a-00000001", &handler{}, func(c *transport.Config) {
 		c.Term = func() uint64 { return 5 }
 		c.Leader = func() registry.NodeID { return "a-00000001" }
 		c.Refuse = func(registry.NodeID) bool { return false }
-		c.Member = func(id registry.NodeID) bool {
-			if tries.Add(1) == 3 {
-				close(enough)
-			}
-			return id == "b-00000002" && tries.Load() <= 3
-		}
+		c.Member = func(id registry.NodeID) bool { return tries.Add(1) <= 3 && id == "b-00000002" }
 	})
 	request := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 1, Entries: []*raft.Log{{Index: 2, Term: 5}}}
 	done := make(chan error, 1)
@@ -187,14 +181,12 @@ func TestEntriesAreTriedAgainForMembers(t *testing.T) {
 		done <- n.Transport().AppendEntries("b-00000002", "b-00000002", request, &raft.AppendEntriesResponse{})
 	}()
 	select {
-	case <-enough:
 	case err := <-done:
-		t.Fatalf("given up: %v", err)
+		if !errors.Is(err, transport.ErrUnreachable) || tries.Load() != 4 {
+			t.Errorf("AppendEntries() = %v after %d attempts, want ErrUnreachable after 4", err, tries.Load())
+		}
 	case <-time.After(10 * time.Second):
-		t.Fatal("not asked whether it is a member")
-	}
-	if err := <-done; !errors.Is(err, transport.ErrUnreachable) || tries.Load() != 4 {
-		t.Errorf("%v after %d tries", err, tries.Load())
+		t.Fatalf("AppendEntries() has not returned after %d attempts", tries.Load())
 	}
 }
 
