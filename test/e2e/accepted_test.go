@@ -43,6 +43,7 @@ func TestWaitForCommit(t *testing.T) {
 			w := newWorld(t)
 			peer := w.cluster(1, "-wait-for-commit="+test.mode).Peers[0]
 			proxy := lab.NewV1Proxy(t, peer.TCPAddress(), nil)
+			started := time.Now()
 			id, createTopic := test.nsqd.start(t, w, proxy.Address)
 
 			// A commit can be faster than the verification, so the first responses may be OK in any mode.
@@ -55,19 +56,39 @@ func TestWaitForCommit(t *testing.T) {
 					last = fmt.Sprint("topic", created)
 					createTopic(last)
 				}
+				showEverywhere(t, []*supervisor.Peer{peer}, last, id)
 				if got := proxy.Count(test.response); got < wanted {
 					return fmt.Errorf("nsqd got %s %d times, want at least %d", test.response, got, wanted)
 				}
 				return nil
 			})
-			showEverywhere(t, []*supervisor.Peer{peer}, last, id)
 			if got := proxy.Count("ACCEPTED"); test.response == "OK" && got > 0 {
 				t.Errorf("nsqd got ACCEPTED %d times", got)
 			}
 			eventually(t, func(ctx context.Context) error {
+				var status api.Status
+				if err := getJSON(ctx, peer, api.PathStatus, &status); err != nil {
+					return err
+				}
+				var waited time.Duration
+				for _, client := range slices.Concat(status.Peers[0].Unverified, status.Peers[0].Waiting) {
+					waited += time.Duration(client.WaitedMS) * time.Millisecond
+				}
+				if age := time.Since(started); waited > age {
+					t.Fatalf("status reports a wait of %v for an nsqd that started %v ago", waited, age)
+				}
+				// On a slow disk the commits take over a second, and then check must warn.
+				level, subject := api.LevelOK, ""
+				switch {
+				case waited >= time.Second:
+					level, subject = api.LevelWarn, id
+				case test.reason != "":
+					subject = id
+				}
 				f, err := checkFinding(ctx, peer, "verified")
-				if err == nil && ((f.Subject == id) != (test.reason != "") || !strings.Contains(f.What, test.reason)) {
-					err = fmt.Errorf("check reports %+v, want the reason %q", f, test.reason)
+				if err == nil && (f.Level != level || f.Subject != subject || !strings.Contains(f.What, test.reason)) {
+					err = fmt.Errorf("check reports %+v after a wait of %v, want level %s, subject %q and reason %q",
+						f, waited, level, subject, test.reason)
 				}
 				return err
 			})
