@@ -7,12 +7,14 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -137,10 +139,12 @@ func TestVerify(t *testing.T) {
 
 func TestVerifyNamesClosedPort(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewServer(nil)
-	server.Close()
-	_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(t.Context(), claimAt(server.Listener))
-	if want := server.URL + "/info: connection refused"; fmt.Sprint(err) != want {
+	closed := netip.MustParseAddrPort(testutil.FreeAddress(t))
+	claim := registry.ProducerInfo{
+		RemoteAddress: closed.String(), BroadcastAddress: "nsqd.invalid", TCPPort: 4150, HTTPPort: int(closed.Port()),
+	}
+	_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(t.Context(), claim)
+	if want := "http://" + closed.String() + "/info: connection refused"; fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }
