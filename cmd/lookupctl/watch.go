@@ -197,26 +197,17 @@ func printPeerChanges(ctx context.Context, e *env) {
 // of the last event in since.
 func printEvents(e *env, stream io.Reader, since *string) error {
 	lines := bufio.NewReader(stream)
-	reset := false
 	for {
-		line, err := lines.ReadString('\n')
+		event, err := client.ReadEvent(lines)
 		if err != nil {
 			return err
 		}
-		field, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ": ")
-		switch field {
-		case "event":
-			reset = value == "reset"
-		case "id":
-			*since = value
-		case "data":
-			if reset {
-				e.out.Notef("Some changes were missed.")
-			}
-			reset = false
-			if err := printEvent(e, value); err != nil {
-				return err
-			}
+		*since = cmp.Or(event.ID, *since)
+		if event.Reset {
+			e.out.Notef("Some changes were missed.")
+		}
+		if err := printEvent(e, event.Data); err != nil {
+			return err
 		}
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
@@ -29,25 +29,23 @@ func (c Collector) readDepartedTopics(ctx context.Context, e *health.Evidence) e
 	defer response.Body.Close()
 	had, lines := map[registry.ProducerID]bool{}, bufio.NewReader(response.Body)
 	for since < until {
-		line, err := lines.ReadString('\n')
+		event, err := client.ReadEvent(lines)
 		if err != nil {
 			return err
 		}
-		switch field, value, _ := strings.Cut(strings.TrimSpace(line), ": "); {
-		case field == "event" && value == "reset":
+		if event.Reset {
 			return errors.New("the peer no longer has the events of that time")
-		case field == "data":
-			var event api.Changes
-			if err := json.Unmarshal([]byte(value), &event); err != nil {
-				return err
-			}
-			for _, change := range event.Changes {
-				if change.Topic == c.Name.Topic && change.NSQD != "" {
-					had[change.NSQD] = true
-				}
-			}
-			since = event.Index
 		}
+		var entry api.Changes
+		if err := json.Unmarshal([]byte(event.Data), &entry); err != nil {
+			return err
+		}
+		for _, change := range entry.Changes {
+			if change.Topic == c.Name.Topic && change.NSQD != "" {
+				had[change.NSQD] = true
+			}
+		}
+		since = entry.Index
 	}
 	e.HadTopic = had
 	return nil
