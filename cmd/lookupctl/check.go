@@ -81,26 +81,20 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, stat
 	p.NSQDsErr = err
 	p.NSQDs = contactNSQDs(ctx, nsq, targets, lookupd.Timeout)
 	p.Skipped = len(targets) - len(p.NSQDs)
-	if current, _, err := diagnose.Targets(ctx, lookupd, ""); err == nil { // Otherwise each failure is reported.
-		p.NSQDs = diagnose.WithoutDeparted(p.NSQDs, current)
+	var failures map[registry.ProducerID]error
+	p.Unregistered, failures = diagnose.Unregistered(ctx, lookupd, nsq, responding(targets, p.NSQDs))
+	if p.KnowsAllPeers() {
+		p.Lookupds = readLookupds(ctx, nsq, p.NSQDs)
 	}
-	p.Unregistered, p.UnregisteredErr = diagnose.Unregistered(ctx, lookupd, nsq, responding(targets, p.NSQDs))
-	if !p.KnowsAllPeers() {
-		return p
+	// An nsqd can leave during any of those requests, so the registry is read after the last one.
+	if p.Producers, p.ProducersErr = lookupd.Producers(ctx, "", ""); p.ProducersErr == nil {
+		p.NSQDs = slices.DeleteFunc(p.NSQDs, func(n health.NSQD) bool {
+			return !slices.ContainsFunc(p.Producers, func(current api.ProducerState) bool { return current.ID == n.ID })
+		})
 	}
-	lists, errs := nsqapi.Map(p.NSQDs, func(n health.NSQD) ([]string, error) {
-		if n.HTTPErr != nil { // The rule "nsqds" reports it.
-			return nil, n.HTTPErr
-		}
-		return nsq.Lookupds(ctx, n.HTTPAddress, nsqapi.NSQDLookupds)
-	})
-	p.Lookupds = map[string][]string{}
-	for i, n := range p.NSQDs {
-		if errs[i] == nil {
-			p.Lookupds[string(n.ID)] = lists[i]
-		}
+	for _, n := range p.NSQDs {
+		p.UnregisteredErr = cmp.Or(p.UnregisteredErr, failures[n.ID])
 	}
-	p.Producers, p.ProducersErr = lookupd.Producers(ctx, "", "")
 	for _, address := range slices.Sorted(maps.Keys(p.StrayLookupds())) {
 		if conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", address); err != nil {
 			p.Dead = append(p.Dead, address)
@@ -109,6 +103,23 @@ func probe(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, stat
 		}
 	}
 	return p
+}
+
+// readLookupds returns the lookupd addresses of each nsqd that responds, by ID.
+func readLookupds(ctx context.Context, nsq *nsqapi.Client, nsqds []health.NSQD) map[string][]string {
+	lists, errs := nsqapi.Map(nsqds, func(n health.NSQD) ([]string, error) {
+		if n.HTTPErr != nil { // The rule "nsqds" reports it.
+			return nil, n.HTTPErr
+		}
+		return nsq.Lookupds(ctx, n.HTTPAddress, nsqapi.NSQDLookupds)
+	})
+	byID := map[string][]string{}
+	for i, n := range nsqds {
+		if errs[i] == nil {
+			byID[string(n.ID)] = lists[i]
+		}
+	}
+	return byID
 }
 
 func pingPeers(ctx context.Context, nsq *nsqapi.Client, peers []api.PeerStatus, timeout time.Duration) health.Pings {

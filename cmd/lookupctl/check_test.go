@@ -2,9 +2,13 @@ package main
 
 import (
 	"io"
+	"maps"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -182,5 +186,72 @@ ok       quorum        fine
 		if strings.Count(out, unknown) != 3 {
 			t.Errorf("%s does not list each rule: %s", format, out)
 		}
+	}
+}
+
+// TestCheckWhileAnNSQDLeaves stops an nsqd at each stage of the probe. That is no problem if the nsqd has also left the
+// registry, as in an autoscaled fleet.
+func TestCheckWhileAnNSQDLeaves(t *testing.T) {
+	t.Parallel()
+	const (
+		contact   = "GET /stats?format=json&include_mem=false&topic=lookupctl-check"
+		topics    = "GET /stats?format=json&include_clients=false&include_mem=false"
+		addresses = "GET /config/nsqlookupd_tcp_addresses"
+		producers = "GET /v1/producers?consistency=stale&limit=1000"
+		nsqds     = "GET /v1/nsqds?consistency=stale"
+	)
+	empty, registered := map[string]any{producers: api.ProducersPage{}, nsqds: api.NSQDs{}}, map[string]any{}
+	unreadable := map[string]any{producers: http.StatusInternalServerError}
+	for name, test := range map[string]struct {
+		stopsAt string
+		after   map[string]any // after has the peer's responses that change when the nsqd stops.
+		code    int
+	}{
+		"leaves at contact":   {contact, empty, 0},
+		"leaves at topics":    {topics, empty, 0},
+		"leaves at addresses": {addresses, empty, 0},
+		"fails at contact":    {contact, registered, 1},
+		"fails at topics":     {topics, registered, 3},
+		"fails at addresses":  {addresses, registered, 3},
+		"registry unreadable": {contact, unreadable, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			good, status := newFakePeer(t, map[string]any{"GET /ping": struct{}{}}).address, degraded()
+			for i := range status.Peers {
+				p := &status.Peers[i]
+				p.Health, p.HTTPAddress, p.TCPAddress = api.HealthOK, good, good
+			}
+			server := httptest.NewUnstartedServer(nil)
+			defer server.Close()
+			info := registry.ProducerInfo{
+				BroadcastAddress: "127.0.0.1", TCPPort: identifyResponder(t),
+				HTTPPort: server.Listener.Addr().(*net.TCPAddr).Port,
+			}
+			peer := newFakePeer(t, map[string]any{
+				"GET /v1/check": checked(api.LevelOK), "GET /v1/status": status,
+				producers: api.ProducersPage{Producers: []api.ProducerState{{ID: info.ID()}}},
+				nsqds:     api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}},
+			})
+			nsqd := &fakePeer{responses: map[string]any{
+				"GET /info": info, contact: nsqstats.Stats{Health: nsqstats.Healthy}, topics: nsqstats.Stats{},
+				addresses: []string{good, good},
+			}}
+			var stopped atomic.Bool
+			server.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if "GET "+r.RequestURI == test.stopsAt {
+					stopped.Store(true)
+					peer.mu.Lock()
+					maps.Copy(peer.responses, test.after)
+					peer.mu.Unlock()
+					panic(http.ErrAbortHandler)
+				}
+				nsqd.ServeHTTP(w, r)
+			})
+			server.Start()
+			if code, out, stderr := call(t, nil, "check", "-a", peer.address); code != test.code || !stopped.Load() {
+				t.Errorf("exit code %d, want %d; stopped: %t\n%s%s", code, test.code, stopped.Load(), out, stderr)
+			}
+		})
 	}
 }

@@ -80,7 +80,7 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if targets, e.Away, err = Targets(ctx, c.Lookupd, c.Network); err != nil {
 		return e, err
 	}
-	e.NSQDs = WithoutDeparted(e.NSQDs, targets)
+	e.NSQDs = withoutDeparted(e.NSQDs, targets)
 	if err := c.readHealth(ctx, &e); err != nil {
 		return e, err
 	}

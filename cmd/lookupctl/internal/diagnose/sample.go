@@ -75,9 +75,9 @@ func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Tar
 	return targets, list.Away, nil
 }
 
-// WithoutDeparted removes the nsqds that could not be contacted because they have left meanwhile. current is the result
+// withoutDeparted removes the nsqds that could not be contacted because they have left meanwhile. current is the result
 // of calling Targets again.
-func WithoutDeparted(contacted []health.NSQD, current []Target) []health.NSQD {
+func withoutDeparted(contacted []health.NSQD, current []Target) []health.NSQD {
 	return slices.DeleteFunc(contacted, func(n health.NSQD) bool {
 		return (n.HTTPErr != nil || n.TCPErr != nil) &&
 			!slices.ContainsFunc(current, func(t Target) bool { return t.ID == n.ID })

@@ -120,7 +120,8 @@ func TestUnregisteredReportsOnlyLastingDifferences(t *testing.T) {
 				return map[string][]registry.Node{"producers": {node}}
 			})
 			target := diagnose.Target{NSQD: nsqapi.Resolver{}.Resolve(info), TCPAddress: string(info.ID())}
-			got, err := diagnose.Unregistered(t.Context(), lookupd, nsqapi.New(nil), []diagnose.Target{target})
+			got, failures := diagnose.Unregistered(t.Context(), lookupd, nsqapi.New(nil), []diagnose.Target{target})
+			err := failures[target.ID]
 			if err != nil || !slices.Equal(got[info.ID()], tt.want) {
 				t.Errorf("Unregistered() = %v, %v, want %v", got, err, tt.want)
 			}

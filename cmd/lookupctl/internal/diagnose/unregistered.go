@@ -1,9 +1,9 @@
 package diagnose
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,40 +16,45 @@ import (
 const registrationDelay = time.Second
 
 // Unregistered returns the topics that each nsqd has, but has not registered. To rule out a topic that has just been
-// created or deleted, it compares a second time if it finds any. After an error, the result may be incomplete.
+// created or deleted, it compares a second time if it finds any. failures has the nsqds that could not be compared.
 func Unregistered(
 	ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, targets []Target,
-) (map[registry.ProducerID][]string, error) {
-	first, err := compareTopics(ctx, lookupd, nsq, targets)
-	if len(first) == 0 || !client.Sleep(ctx, registrationDelay) {
-		return nil, cmp.Or(err, ctx.Err())
+) (unregistered map[registry.ProducerID][]string, failures map[registry.ProducerID]error) {
+	first, failures := compareTopics(ctx, lookupd, nsq, targets)
+	if len(first) == 0 {
+		return nil, failures
 	}
+	client.Sleep(ctx, registrationDelay) // If ctx ends, the second comparison fails.
 	suspects := slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return first[t.ID] == nil })
-	second, secondErr := compareTopics(ctx, lookupd, nsq, suspects)
+	second, secondFailures := compareTopics(ctx, lookupd, nsq, suspects)
 	for id, topics := range second {
 		second[id] = slices.DeleteFunc(topics, func(topic string) bool {
 			_, found := slices.BinarySearch(first[id], topic)
 			return !found
 		})
 	}
-	return second, cmp.Or(err, secondErr)
+	maps.Copy(failures, secondFailures)
+	return second, failures
 }
 
 // compareTopics returns the sorted topics that the nsqds list and the registry does not.
 func compareTopics(
 	ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, targets []Target,
-) (unregistered map[registry.ProducerID][]string, failure error) {
+) (unregistered map[registry.ProducerID][]string, failures map[registry.ProducerID]error) {
 	lists, errs := nsqapi.Map(targets, func(t Target) ([]string, error) { return nsq.TopicNames(ctx, t.Address) })
 	var registered registrations
+	var registryErr error
 	if slices.ContainsFunc(lists, func(topics []string) bool { return len(topics) > 0 }) {
-		if registered, failure = allRegistrations(ctx, lookupd, ""); failure != nil {
-			return nil, failure
-		}
+		registered, registryErr = allRegistrations(ctx, lookupd, "")
 	}
-	unregistered = map[registry.ProducerID][]string{}
+	unregistered, failures = map[registry.ProducerID][]string{}, map[registry.ProducerID]error{}
 	for i, t := range targets {
+		if registryErr != nil {
+			failures[t.ID] = registryErr
+			continue
+		}
 		if errs[i] != nil {
-			failure = fmt.Errorf("%s: %w", t.ID, errs[i])
+			failures[t.ID] = fmt.Errorf("%s: %w", t.ID, errs[i])
 		}
 		states := registered.of(t)
 		topics := slices.DeleteFunc(lists[i], func(topic string) bool { return states[topic] != "" })
@@ -57,5 +62,5 @@ func compareTopics(
 			unregistered[t.ID] = slices.Sorted(slices.Values(topics))
 		}
 	}
-	return unregistered, failure
+	return unregistered, failures
 }
