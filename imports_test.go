@@ -24,13 +24,13 @@ var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
 	"internal/clients":    {"internal/api", "registry"},
-	"internal/health":     {"internal/api", "internal/nsqstats", "internal/text", "registry"},
+	"internal/health":     {"internal/api", "internal/text", "registry"},
 	"internal/memo":       {},
 	"internal/fallback":   {"store", "registry"},
 	"internal/files":      {},
 	"internal/logring":    {},
 	"internal/nsqapi":     {"internal/rate", "internal/secrets", "internal/nsqstats", "registry"},
-	"internal/nsqstats":   {"registry"},
+	"internal/nsqstats":   {"internal/text", "registry"},
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},
 	"internal/rate":       {},
@@ -38,8 +38,8 @@ var arrows = map[string][]string{
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/api", "internal/v1"},
 	"internal/tcp":        {},
-	"internal/text":       {},
-	"internal/testutil":   {"internal/supervisor"},
+	"internal/text":       {"registry"},
+	"internal/testutil":   {"internal/api", "internal/supervisor", "registry"},
 	"internal/v1":         {},
 	"internal/values":     {},
 	"store":               {"registry"},
@@ -139,13 +139,17 @@ func TestHealthDoesNoIO(t *testing.T) {
 	pure := strings.Fields("cmp encoding/json errors fmt iter maps math " +
 		"net/netip net/url regexp slices strconv strings time unicode")
 	impure := regexp.MustCompile(`\b(time\.(Now|Since|Until|Sleep|After|Tick|New)|fmt\.(Print|Fprint|Scan))\w*`)
-	for _, dir := range []string{"internal/health", "internal/api", "internal/nsqstats", "internal/text"} {
+	dirs := []string{
+		"cmd/lookupctl/internal/why", "internal/health", "internal/api", "internal/nsqstats", "internal/text",
+	}
+	for _, dir := range dirs {
 		pkg, err := build.ImportDir(dir, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, imported := range pkg.Imports {
-			if !strings.HasPrefix(imported, module) && !slices.Contains(pure, imported) {
+			inside, _ := strings.CutPrefix(imported, module)
+			if inside != "registry" && !slices.Contains(dirs, inside) && !slices.Contains(pure, imported) {
 				t.Errorf("%s imports %s, which is not known to be free of I/O", dir, imported)
 			}
 		}

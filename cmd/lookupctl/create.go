@@ -13,7 +13,6 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/channels"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
@@ -58,18 +57,18 @@ After a deletion in lookupd alone, lookups return the connected nsqds that still
 	return cmd
 }
 
-// describeChannels is health.Describe for any number of channels.
+// describeChannels is text.Name for any number of channels.
 func describeChannels(topic string, names []string) string {
 	if len(names) > 1 {
 		return "channels " + text.List(names) + " of topic " + topic
 	}
-	return health.Describe(registry.Name{Topic: topic, Channel: cmp.Or(names...)})
+	return text.Name(registry.Name{Topic: topic, Channel: cmp.Or(names...)})
 }
 
 // createTopic creates a topic, and undoes its deletion. Peers before 0.3.0 ignore "relist".
 func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi.NSQD) error {
 	path := nsqapi.ChangePath("create", name) + "&relist=true"
-	if err := post(ctx, e, path, "Created "+health.Describe(name)); err != nil {
+	if err := post(ctx, e, path, "Created "+text.Name(name)); err != nil {
 		return err
 	}
 	return onEachNSQD(e.out, nsqds, "created", func(n nsqapi.NSQD) error { return e.nsq.Create(ctx, n, name) })

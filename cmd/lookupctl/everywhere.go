@@ -10,7 +10,6 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
@@ -30,7 +29,7 @@ func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, n
 		stats, err := nsq.Stats(ctx, n, name.Topic)
 		if err != nil {
 			return nil, fmt.Errorf("nsqd %s did not answer, so it may still have %s: %w",
-				n.ID, health.Describe(name), err)
+				n.ID, text.Name(name), err)
 		}
 		channels := stats.Channels(name.Channel)
 		if len(stats.Topics) == 0 || name.Channel != "" && len(channels) == 0 {
@@ -58,7 +57,7 @@ func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, n
 
 // describeHolders says what deleting a name on its nsqds would destroy.
 func describeHolders(name registry.Name, holders []*holder, unreachable error) effect {
-	result := effect{text: fmt.Sprintf("%s is on %s.", health.Describe(name), text.Plural(len(holders), "nsqd"))}
+	result := effect{text: fmt.Sprintf("%s is on %s.", text.Name(name), text.Plural(len(holders), "nsqd"))}
 	for _, h := range holders {
 		result.text += fmt.Sprintf("\n  %s  %s unread", h.ID, text.Plural(h.unread, "message"))
 		for _, user := range h.users {
@@ -89,7 +88,7 @@ func deleteEverywhere(ctx context.Context, e *env, name registry.Name) error {
 		}
 		return describeHolders(name, holders, unreachable), nil
 	}
-	what := health.Describe(name)
+	what := text.Name(name)
 	if err := preview(ctx, e, "delete "+what+", with its messages", inspect); err != nil || e.dryRun {
 		return errors.Join(err, unreachable)
 	}

@@ -4,7 +4,7 @@
 // machine to play with (dev).
 //
 // The commands in this package parse flags, call the packages below internal/, and print the results.
-// newRoot has the command tree. The rules of check and why are in the module's internal/health.
+// newRoot has the command tree. The rules of check and why are in the packages health and why.
 package main
 
 import (

@@ -145,7 +145,7 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 		e.out.Captionf("Deleted %s (index %d).", countNames(outcome.Changed), outcome.Index)
 		for _, name := range outcome.Skipped {
 			e.out.Notef("Skipped %s: it was registered or changed after the listing.",
-				health.Describe(registry.Name(name)))
+				text.Name(registry.Name(name)))
 		}
 	}
 	if e.out.Format == output.JSON {

@@ -12,7 +12,6 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
@@ -122,7 +121,7 @@ func newDelete(e *env, use, short string) *cobra.Command {
 		if everywhere {
 			return deleteEverywhere(ctx, e, name)
 		}
-		what := health.Describe(name)
+		what := text.Name(name)
 		inspect := func() (effect, error) { return deletionEffect(ctx, e, name) }
 		if err := preview(ctx, e, "delete "+what, inspect); err != nil || e.dryRun {
 			return err
@@ -140,7 +139,7 @@ func deletionEffect(ctx context.Context, e *env, name registry.Name) (effect, er
 	if err != nil {
 		return effect{}, err
 	}
-	what, producers := health.Describe(name), text.Plural(len(topic.Producers), "nsqd")
+	what, producers := text.Name(name), text.Plural(len(topic.Producers), "nsqd")
 	result := effect{text: fmt.Sprintf("%s: the topic has %s.", what, producers), facts: producerIDs(topic)}
 	if name.Channel == "" {
 		channels := text.Plural(len(topic.Channels), "channel")

@@ -15,7 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/diagnose"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
-	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
@@ -47,7 +47,7 @@ func newWhy(e *env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		diagnosis := health.Why(evidence)
+		diagnosis := why.Diagnose(evidence)
 		if err := printDiagnosis(e.out, diagnosis, len(args) > 0); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ it examines all topics. It contacts each nsqd from this host.`
 
 // printDiagnosis prints the flow of messages, the nsqds of a topic or the findings of all topics, and the verdict. The
 // default format shortens the tables, and the wide one omits nothing. Formats for programs have only the second table.
-func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error {
+func printDiagnosis(out *output.Printer, d why.Diagnosis, ofTopic bool) error {
 	flows, t := flowTable(d, out.Format == output.Wide), findingsTable(d)
 	if ofTopic {
 		t = nsqdsTable(d)
@@ -86,7 +86,7 @@ func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error
 	if len(d.Channels) > 0 && (out.Format == output.Plain || out.Format == output.Wide) {
 		caption := fmt.Sprintf("Messages in %v, and the backlog afterwards",
 			time.Duration(d.IntervalMS)*time.Millisecond)
-		if slices.ContainsFunc(d.Channels, func(c health.ChannelFlow) bool { return c.Partial }) {
+		if slices.ContainsFunc(d.Channels, func(c why.ChannelFlow) bool { return c.Partial }) {
 			caption += ", without the nsqds that could not be measured"
 		}
 		out.Captionf("%s:", caption)
@@ -106,7 +106,7 @@ func printDiagnosis(out *output.Printer, d health.Diagnosis, ofTopic bool) error
 }
 
 // printSection prints one table of a diagnosis and an empty line.
-func printSection(out *output.Printer, d health.Diagnosis, t *output.Table, maxRows int) error {
+func printSection(out *output.Printer, d why.Diagnosis, t *output.Table, maxRows int) error {
 	omitted := 0
 	if out.Format == output.Plain && len(t.Rows) > maxRows {
 		t.Rows, omitted = t.Rows[:maxRows], len(t.Rows)-maxRows
@@ -123,12 +123,12 @@ func printSection(out *output.Printer, d health.Diagnosis, t *output.Table, maxR
 	return nil
 }
 
-func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
+func flowTable(d why.Diagnosis, allHosts bool) *output.Table {
 	const maxHosts = 3
 	t := output.NewTable("CHANNEL", "PUBLISHED", "FINISHED", "REQUEUED", "TIMED OUT", "BACKLOG", "IN FLIGHT",
 		"DEFERRED", "CONSUMERS")
 	for _, c := range d.Channels {
-		hosts := mapped(c.Consumers, func(h health.ConsumerHost) string {
+		hosts := mapped(c.Consumers, func(h why.ConsumerHost) string {
 			if len(c.Consumers) == 1 || !c.HasShares() {
 				return h.Hostname
 			}
@@ -147,7 +147,7 @@ func flowTable(d health.Diagnosis, allHosts bool) *output.Table {
 	return t
 }
 
-func nsqdsTable(d health.Diagnosis) *output.Table {
+func nsqdsTable(d why.Diagnosis) *output.Table {
 	t := output.NewTable("NSQD", "LOOKUPS", "UNREAD", "CONSUMERS", "PROBLEM")
 	for _, n := range d.NSQDs {
 		if n.Measured {
@@ -159,7 +159,7 @@ func nsqdsTable(d health.Diagnosis) *output.Table {
 	return t
 }
 
-func findingsTable(d health.Diagnosis) *output.Table {
+func findingsTable(d why.Diagnosis) *output.Table {
 	t := output.NewTable("SUBJECT", "LEVEL", "CAUSE", "NSQDS", "WAITING")
 	for _, f := range d.Findings {
 		subject, waiting := strings.TrimSuffix(f.Topic+"/"+f.Channel, "/"), any(f.Waiting)

@@ -21,8 +21,6 @@ type Facts struct {
 	Away        []registry.AwayNSQD   // Away lists the nsqds that have a drain mark and are not connected.
 	History     []api.PastChange      // History has the latest changes to nsqds, the newest first.
 	Now         time.Time
-
-	probe Probe // probe is set only for the rules of lookupctl.
 }
 
 // rule is one named test that Check runs.
@@ -34,7 +32,7 @@ type rule struct {
 	// redacted replaces the rule's findings for callers without a lookup token. Set it if the findings name nsqds.
 	redacted string
 	needs    needs
-	// readsRegistry marks a rule that judges the local registry. It needs currentState even to report a problem,
+	// readsRegistry marks a rule that judges the local registry. It needs CurrentState even to report a problem,
 	// because the peer may have missed the changes that ended it.
 	readsRegistry bool
 }
@@ -67,12 +65,23 @@ func runRules(f Facts, rules []rule) api.Check {
 	return c
 }
 
+// Evaluate returns the result of a rule that has run outside this package, on evidence that the peers do not have.
+// found holds what the rule has reported. If that is nothing and no need is unmet, the result is the message passed.
+func Evaluate(s api.Status, name, passed string, found []api.Finding, required ...Need) []api.Finding {
+	run := func(_ Facts, report reportFunc) {
+		for _, finding := range found {
+			report(finding)
+		}
+	}
+	return rule{name: name, run: run, passed: passed, needs: required}.evaluate(Facts{Status: s})
+}
+
 // evaluate runs the rule, and is the only place where a rule passes. Partial evidence can prove a problem, but not its
 // absence. A note counts as a pass, so it needs all the evidence too.
 func (r rule) evaluate(f Facts) (found []api.Finding) {
 	lack := membership(f)
 	if r.readsRegistry {
-		lack = cmp.Or(lack, currentState(f))
+		lack = cmp.Or(lack, CurrentState(f))
 	}
 	if !r.readsRegistry || lack == "" {
 		r.run(f, func(finding api.Finding) { found = append(found, r.complete(finding)) })

@@ -6,10 +6,11 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestNoRulePassesOnALoneSurvivor(t *testing.T) {
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	s.State, s.Peers[1].Health, s.Peers[2].Health = api.StateNoQuorum, api.HealthDown, api.HealthDown
 	c := checkStatus(s)
 	if last := c.Findings[len(c.Findings)-1]; last.Level != api.LevelUnknown || c.Level != api.LevelCrit {
@@ -21,7 +22,7 @@ func TestNoRulePassesOnALoneSurvivor(t *testing.T) {
 }
 
 func TestRegistryRulesStillPassWithOnePeerDown(t *testing.T) {
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	s.State, s.Peers[2].Health = api.StateDegraded, api.HealthDown
 	levels := map[string]api.Level{}
 	for _, f := range checkStatus(s).Findings {

@@ -36,8 +36,8 @@ var refusalTexts = map[api.RefusalReason]refusalText{
 	api.ReasonBadProtocol: {"does not speak the port's protocol", ""},
 }
 
-// expectsNSQD reports whether a client has sent nsqd's protocol to lookupd.
-func expectsNSQD(kind api.ClientKind, reason api.RefusalReason) bool {
+// ExpectsNSQD reports whether a client has sent nsqd's protocol to lookupd.
+func ExpectsNSQD(kind api.ClientKind, reason api.RefusalReason) bool {
 	return kind == api.ClientConsumer && reason == api.ReasonWrongPort
 }
 
@@ -47,7 +47,7 @@ func explainRefusal(kind api.ClientKind, reason api.RefusalReason) refusalText {
 	switch {
 	case !known: // It comes from a newer release.
 		t.what = string(reason)
-	case expectsNSQD(kind, reason):
+	case ExpectsNSQD(kind, reason):
 		t.what = "wrong port, expects an nsqd"
 		t.advice = "give them the address of an nsqd, or use lookupd's HTTP port as a consumer's lookupd address"
 	case kind == api.ClientNSQD && reason == api.ReasonWrongPort:
@@ -65,10 +65,10 @@ func DescribeRefusal(kind api.ClientKind, reason api.RefusalReason) string {
 	return explainRefusal(kind, reason).what
 }
 
-// countRefused returns the number of refused clients with a noun that claims only what the peers know about them.
-func countRefused(r api.Refusal) string {
+// CountRefused returns the number of refused clients with a noun that claims only what the peers know about them.
+func CountRefused(r api.Refusal) string {
 	switch {
-	case expectsNSQD(r.Kind, r.Reason):
+	case ExpectsNSQD(r.Kind, r.Reason):
 		return text.Plural(r.Clients, "NSQ client")
 	case r.Kind == api.ClientNSQD && r.Reason == api.ReasonWrongPort:
 		return text.Plural(r.Clients, "nsqd")
@@ -94,21 +94,22 @@ func checkRefusals(f Facts, report reportFunc) {
 	}
 	for _, r := range f.Status.Refusals {
 		impact := impacts[r.Kind]
-		if expectsNSQD(r.Kind, r.Reason) {
+		if ExpectsNSQD(r.Kind, r.Reason) {
 			impact = "they can neither publish nor receive messages at that address"
 		}
 		report(api.Finding{
 			What: fmt.Sprintf("lookupd keeps refusing %s: %s (seen by %s)",
-				countRefused(r), DescribeRefusal(r.Kind, r.Reason), strings.Join(r.Peers, ", ")),
-			SinceMS: &r.SinceMS, Impact: impact, Next: refusalAdvice(r.Kind, r.Reason), Command: listRefused,
+				CountRefused(r), DescribeRefusal(r.Kind, r.Reason), strings.Join(r.Peers, ", ")),
+			SinceMS: &r.SinceMS, Impact: impact, Next: RefusalAdvice(r.Kind, r.Reason), Command: ListRefused,
 		})
 	}
 }
 
-const listRefused = "lookupctl clients --result=refused"
+// ListRefused is the command that shows the refused clients.
+const ListRefused = "lookupctl clients --result=refused"
 
-// refusalAdvice returns what to do about a refusal, as an introduction to listRefused.
-func refusalAdvice(kind api.ClientKind, reason api.RefusalReason) string {
+// RefusalAdvice returns what to do about a refusal, as an introduction to ListRefused.
+func RefusalAdvice(kind api.ClientKind, reason api.RefusalReason) string {
 	if advice := explainRefusal(kind, reason).advice; advice != "" {
 		return advice + ". To see who they are"
 	}

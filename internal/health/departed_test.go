@@ -8,6 +8,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -40,7 +41,7 @@ func TestDepartedNSQDsAreABoundedNote(t *testing.T) {
 		"churn":    {health.Facts{History: left(500, 0)}, "500 nsqds left", 10},
 		"together": {health.Facts{History: together}, "30 nsqds left", 0},
 	} {
-		test.facts.Status, test.facts.Now = *healthyStatus(), now
+		test.facts.Status, test.facts.Now = *testutil.HealthyStatus(), now
 		c := health.Check(test.facts)
 		what := findingOf(c, health.RuleDeparted).What
 		if c.Level != api.LevelOK || !strings.Contains(what, test.want) || strings.Count(what, ":4150") != test.named {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -35,7 +36,7 @@ func (m MovedPause) Finding() api.Finding {
 		f.Level = api.LevelWarn
 	}
 	f.What = fmt.Sprintf("%s has %s paused; it may be %s under a new address, with a pause of lookupd",
-		m.NSQD, nameTopics(len(m.Topics), []string{m.Topics[0].Name}), m.From.NSQD)
+		m.NSQD, text.Topics(len(m.Topics), []string{m.Topics[0].Name}), m.From.NSQD)
 	f.Impact = pauseImpact
 	f.Advice = "the pause may also be an operator's. If it is not, " + UnpauseAdvice
 	if len(m.Topics) > maxGroupTopics {

@@ -5,15 +5,14 @@ import (
 	"fmt"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/text"
 )
 
-// need is one kind of evidence. It returns why the facts lack it, or "". One cause must always give the same text,
+// Need is one kind of evidence. It returns why the facts lack it, or "". One cause must always give the same text,
 // because lookupctl and the web page fold equal texts into one line.
-type need func(Facts) string
+type Need func(Facts) string
 
 // needs lists what a rule must have in order to pass.
-type needs []need
+type needs []Need
 
 // lack returns the first reason why evidence is missing, or "".
 func (all needs) lack(f Facts) string {
@@ -36,8 +35,8 @@ func membership(f Facts) string {
 // isOutsideCluster reports whether the reporting peer is new, and so knows neither the members nor the registry.
 func isOutsideCluster(s *api.Status) bool { return s.State == api.StateStarting && s.ClusterID == "" }
 
-// currentState requires the queried peer's registry and list of members to be up to date.
-func currentState(f Facts) string {
+// CurrentState requires the queried peer's registry and list of members to be up to date.
+func CurrentState(f Facts) string {
 	switch {
 	case hasQuorum(&f.Status):
 		return ""
@@ -57,7 +56,7 @@ func leadership(f Facts) string {
 
 // allReport requires every peer to respond with a certain field. A peer omits fields while it starts, and if its
 // release predates them.
-func allReport(has func(api.PeerStatus) bool) need {
+func allReport(has func(api.PeerStatus) bool) Need {
 	return func(f Facts) string {
 		omits := func(p api.PeerStatus) bool { return !has(p) }
 		return cmp.Or(blamePeers(&f.Status, "no response from ", isDown),
@@ -66,15 +65,13 @@ func allReport(has func(api.PeerStatus) bool) need {
 }
 
 var (
-	peerReports       = allReport(func(p api.PeerStatus) bool { return p.Version != "" })
-	peerContacts      = allReport(func(p api.PeerStatus) bool { return len(p.Contacts) > 0 })
-	peerSettings      = allReport(func(p api.PeerStatus) bool { return p.RepairChannels != nil })
-	peerClocks        = allReport(func(p api.PeerStatus) bool { return p.ClockOffsetMS != nil })
-	peerHTTPAddresses = allReport(func(p api.PeerStatus) bool { return p.HTTPAddress != "" })
-	peerTCPAddresses  = allReport(func(p api.PeerStatus) bool { return p.TCPAddress != "" })
-	peerSecurity      = allReport(func(p api.PeerStatus) bool { return p.Security != nil })
-	peerLimits        = allReport(func(p api.PeerStatus) bool { return len(p.Limits) > 0 })
-	peerDisks         = allReport(func(p api.PeerStatus) bool { return p.DiskLow != nil && p.LogWrites != nil })
+	peerReports  = allReport(func(p api.PeerStatus) bool { return p.Version != "" })
+	peerContacts = allReport(func(p api.PeerStatus) bool { return len(p.Contacts) > 0 })
+	peerSettings = allReport(func(p api.PeerStatus) bool { return p.RepairChannels != nil })
+	peerClocks   = allReport(func(p api.PeerStatus) bool { return p.ClockOffsetMS != nil })
+	peerSecurity = allReport(func(p api.PeerStatus) bool { return p.Security != nil })
+	peerLimits   = allReport(func(p api.PeerStatus) bool { return len(p.Limits) > 0 })
+	peerDisks    = allReport(func(p api.PeerStatus) bool { return p.DiskLow != nil && p.LogWrites != nil })
 
 	// An empty list looks like one that the peer's release lacks, so these two test a field that is no older.
 	// peerMonitors stands for FileErrors, Missing and WithoutChannels, and peerSessions for Waiting and Unlisted.
@@ -82,9 +79,15 @@ var (
 	peerSessions = allReport(func(p api.PeerStatus) bool { return p.WaitForCommit != "" })
 )
 
-// peersInSync requires every peer to serve. One that does not can neither commit its sessions nor compare them with
+// These require the addresses that each peer advertises.
+var (
+	PeerHTTPAddresses = allReport(func(p api.PeerStatus) bool { return p.HTTPAddress != "" })
+	PeerTCPAddresses  = allReport(func(p api.PeerStatus) bool { return p.TCPAddress != "" })
+)
+
+// PeersInSync requires every peer to serve. One that does not can neither commit its sessions nor compare them with
 // the registry.
-func peersInSync(f Facts) string {
+func PeersInSync(f Facts) string {
 	return blamePeers(&f.Status, "no current data from ", isUnavailable)
 }
 
@@ -112,42 +115,6 @@ func repairAttempts(f Facts) string {
 func refusalRecords(f Facts) string {
 	if f.Status.RefusalsIncomplete {
 		return "a peer is starting, runs an older release, or refuses more clients than it can list"
-	}
-	return ""
-}
-
-// nsqdContacts requires lookupctl to have listed the nsqds, and to have tried each of them.
-func nsqdContacts(f Facts) string {
-	switch {
-	case f.probe.NSQDsErr != nil:
-		return f.probe.NSQDsErr.Error()
-	case f.probe.Skipped > 0:
-		return "time ran out for " + text.Plural(f.probe.Skipped, "nsqd")
-	}
-	return ""
-}
-
-// nsqdTopics requires lookupctl to have compared the topics of the nsqds with the registry.
-func nsqdTopics(f Facts) string {
-	if err := f.probe.UnregisteredErr; err != nil {
-		return "cannot look for unregistered topics: " + err.Error()
-	}
-	return ""
-}
-
-// nsqdLinks requires the sessions and the lookupd addresses of every nsqd.
-func nsqdLinks(f Facts) string {
-	if err := f.probe.ProducersErr; err != nil {
-		return err.Error()
-	}
-	var unread []string
-	for _, n := range f.probe.NSQDs {
-		if _, read := f.probe.Lookupds[string(n.ID)]; !read {
-			unread = append(unread, string(n.ID))
-		}
-	}
-	if len(unread) > 0 {
-		return "cannot read the lookupd addresses of " + text.List(unread)
 	}
 	return ""
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -29,7 +30,7 @@ func TestFewerVotersThanConfigured(t *testing.T) {
 		{1, 3, true, api.LevelWarn},
 		{3, 5, true, api.LevelOK}, // The peers of a cluster that was scaled down still have the old setting.
 	} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Leader, s.Peers = "a", s.Peers[:test.voters]
 		s.Peers[0].BootstrapExpect = test.expect
 		health.Summarize(s, health.LocalPeer{Ready: true})
@@ -62,7 +63,7 @@ func TestPeerOutsideAClusterPassesNoRule(t *testing.T) {
 func TestOutdatedRegistryIsNoFinding(t *testing.T) {
 	t.Parallel()
 	for _, ready := range []bool{false, true} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Peers[0].Serving, s.Peers[0].Missing = new(false), []registry.ProducerID{"n:1"}
 		s.LostTopics, s.Lost = 1, []registry.LostTopics{{NSQD: "n:1", Topics: 1, First: []string{"t"}}}
 		health.Summarize(s, health.LocalPeer{Ready: ready, UnavailableFor: time.Minute})
@@ -84,13 +85,13 @@ func TestOutdatedRegistryIsNoFinding(t *testing.T) {
 func TestRestartOfAPeerGetsNoDrasticAdvice(t *testing.T) {
 	t.Parallel()
 	for down, wantRemoval := range map[time.Duration]bool{20 * time.Second: false, time.Hour: true} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Peers[2].Health, s.Peers[2].LastContactMS = api.HealthDown, down.Milliseconds()
 		if f := findingOf(checkStatus(s), "peers"); strings.Contains(f.Next, "peer remove") != wantRemoval {
 			t.Errorf("down for %v: got %+v", down, f)
 		}
 	}
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	s.Peers[1].Serving, s.Peers[1].UptimeMS = new(false), 900
 	health.Summarize(s, health.LocalPeer{Ready: true})
 	if f := findingOf(checkStatus(s), "peers"); f.Level != api.LevelWarn || strings.Contains(f.Next, "start it") {
@@ -100,7 +101,7 @@ func TestRestartOfAPeerGetsNoDrasticAdvice(t *testing.T) {
 
 func TestStatusSaysThatRestoredTopicsHaveNoNSQD(t *testing.T) {
 	t.Parallel()
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	s.Counts.Topics = 2
 	if health.Summarize(s, health.LocalPeer{Ready: true}); !strings.HasSuffix(s.Sentence, "No nsqd is connected.") {
 		t.Error(s.Sentence)
@@ -110,7 +111,7 @@ func TestStatusSaysThatRestoredTopicsHaveNoNSQD(t *testing.T) {
 func TestClockSkewIsReported(t *testing.T) {
 	t.Parallel()
 	for offset, want := range map[time.Duration]api.Level{time.Second: api.LevelOK, -48 * time.Hour: api.LevelWarn} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Peers[0].ClockOffsetMS, s.Peers[2].ClockOffsetMS = new(int64(0)), new(offset.Milliseconds())
 		f := findingOf(checkStatus(s), "clocks")
 		if f.Level != want || want == api.LevelWarn && f.What != "the clock of a is 48h0m0s ahead of that of c" {
@@ -121,7 +122,7 @@ func TestClockSkewIsReported(t *testing.T) {
 
 func TestPeerThatDoesNotRespondMayBeRunning(t *testing.T) {
 	for _, downFor := range []time.Duration{time.Second, time.Hour} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Peers[2].Health, s.Peers[2].LastContactMS = api.HealthDown, downFor.Milliseconds()
 		if f := findingOf(checkStatus(s), "peers"); !strings.Contains(f.Next, "network between it and "+s.SeenBy) {
 			t.Errorf("after %v: got %+v", downFor, f)

@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -134,8 +133,8 @@ func expectsRepair(s *api.Status, id registry.ProducerID) bool {
 		!slices.ContainsFunc(s.Gaps, func(g api.GapGroup) bool { return g.NSQD == id })
 }
 
-// whyNotRepaired explains why lookupd has not closed the gaps of an nsqd.
-func whyNotRepaired(s *api.Status, g api.GapGroup) string {
+// ExplainGap explains why lookupd has not closed the gaps of an nsqd.
+func ExplainGap(s *api.Status, g api.GapGroup) string {
 	with, without := repairSettings(s)
 	switch unverified := verificationFailure(s, g.NSQD); {
 	case g.Failure != "" && with != "":
@@ -155,7 +154,8 @@ func whyNotRepaired(s *api.Status, g api.GapGroup) string {
 
 const (
 	gapImpact = "the first consumer to connect takes all waiting messages, and the other channels miss them"
-	gapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels, and unpause it"
+	// GapAdvice says how to create the channels of a topic by hand without losing messages.
+	GapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels, and unpause it"
 )
 
 func checkGaps(f Facts, report reportFunc) {
@@ -164,8 +164,8 @@ func checkGaps(f Facts, report reportFunc) {
 		rest -= g.Topics
 		finding := api.Finding{
 			Subject: string(g.NSQD), SinceMS: new(f.Now.UnixMilli() - g.At),
-			What:   fmt.Sprintf("%s has none of the channels of %s", g.NSQD, nameTopics(g.Topics, g.First)),
-			Impact: gapImpact, Next: gapAdvice + ". For the commands, see", Command: text.Command("why", g.First[0]),
+			What:   fmt.Sprintf("%s has none of the channels of %s", g.NSQD, text.Topics(g.Topics, g.First)),
+			Impact: gapImpact, Next: GapAdvice + ". For the commands, see", Command: text.Command("why", g.First[0]),
 		}
 		if g.Channel != "" {
 			finding.What = fmt.Sprintf("%s lacks channel %s of topic %s", g.NSQD, g.Channel, g.First[0])
@@ -176,7 +176,7 @@ func checkGaps(f Facts, report reportFunc) {
 			finding.Next = "start the channel's consumer, or run"
 			finding.Command = text.Command("channel create --nsqd="+text.Quote(string(g.NSQD)), g.First[0], g.Channel)
 		}
-		finding.What += "; " + whyNotRepaired(&f.Status, g)
+		finding.What += "; " + ExplainGap(&f.Status, g)
 		report(finding)
 	}
 	if rest > 0 {
@@ -191,7 +191,7 @@ func checkPauses(f Facts, report reportFunc) {
 			rest -= g.Topics
 		}
 		if g.State != api.PauseRepairing {
-			report(describePause(g, f.Now))
+			report(DescribePause(g, f.Now))
 		}
 	}
 	if rest > 0 {
@@ -201,16 +201,16 @@ func checkPauses(f Facts, report reportFunc) {
 
 const pauseImpact = "messages wait on that nsqd, and consumers get none of them"
 
-// describePause returns the finding for pauses that are stuck or away.
-func describePause(g api.PauseGroup, now time.Time) api.Finding {
+// DescribePause returns the finding for pauses that are stuck or away.
+func DescribePause(g api.PauseGroup, now time.Time) api.Finding {
 	var urls []string
 	for _, topic := range g.First {
-		urls = append(urls, nsqdURL(g.HTTPAddress, "unpause", registry.Name{Topic: topic}))
+		urls = append(urls, text.NSQDURL(g.HTTPAddress, "unpause", registry.Name{Topic: topic}))
 	}
 	finding := api.Finding{
 		Level: api.LevelCrit, Subject: string(g.NSQD), SinceMS: new(now.UnixMilli() - g.At),
 		What: fmt.Sprintf("lookupd may have paused %s on %s to create channels, and cannot undo that yet",
-			nameTopics(g.Topics, g.First), g.NSQD),
+			text.Topics(g.Topics, g.First), g.NSQD),
 		Impact:  pauseImpact,
 		Next:    "let the leader reach the nsqd's HTTP port",
 		Command: "curl -X POST " + strings.Join(urls, " "),
@@ -239,22 +239,4 @@ func checkRepairSetting(f Facts, report reportFunc) {
 			Next:   "give all peers the same setting, and restart them one at a time",
 		})
 	}
-}
-
-// nameTopics returns "topic T" or "N topics (such as T)".
-func nameTopics(count int, first []string) string {
-	if count == 1 {
-		return "topic " + first[0]
-	}
-	return fmt.Sprintf("%d topics (such as %s)", count, first[0])
-}
-
-// nsqdURL returns the URL of an action on a topic or channel in nsqd's HTTP API, quoted for a shell.
-func nsqdURL(address, action string, name registry.Name) string {
-	path, query := "/topic/", url.Values{"topic": {name.Topic}}
-	if name.Channel != "" {
-		path, query["channel"] = "/channel/", []string{name.Channel}
-	}
-	target := url.URL{Scheme: "http", Host: address, Path: path + action, RawQuery: query.Encode()}
-	return text.Quote(target.String())
 }

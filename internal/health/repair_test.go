@@ -9,7 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
-	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -28,7 +28,7 @@ func (s repairSource) Repairs() []registry.Repair { return slices.Clone(s.repair
 
 // status returns the status of a healthy cluster with this registry. The flags are those of the peers a, b and c.
 func (s repairSource) status(flags ...bool) *api.Status {
-	status := healthyStatus()
+	status := testutil.HealthyStatus()
 	status.ChannelRepair = health.SummarizeRepairs(s, time.Now())
 	for i, flag := range flags {
 		status.Peers[i].RepairChannels = &flag
@@ -190,89 +190,5 @@ func TestSkippedChannelsAreCriticalUnlessRepaired(t *testing.T) {
 		if f := findingsOf(test.status, "channels")[0]; f.Level != test.want {
 			t.Errorf("%s: got %+v", name, f)
 		}
-	}
-}
-
-// withoutChannels returns the nsqd n:1, on which three messages wait in topic "t".
-func withoutChannels(paused bool) health.NSQD {
-	n := sampled("n:1", nsqstats.Channel{}, nsqstats.Channel{})
-	n.Last.Topics, n.HTTPAddress = []nsqstats.Topic{{Name: "t", Depth: 3, Paused: paused}}, "mapped:2"
-	n.First = n.Last
-	return n
-}
-
-func TestWhyAttributesAPauseToTheRepair(t *testing.T) {
-	t.Parallel()
-	const undo = "curl -X POST 'http://mapped:2/topic/unpause?topic=t'"
-	for name, test := range map[string]struct {
-		repair          registry.Repair
-		paused          bool
-		causes, command string
-	}{
-		"stuck":            {pause("t", "n", time.Minute, true), true, "repair_paused", undo},
-		"in progress":      {pause("t", "n", time.Second, true), true, "repair_paused", ""},
-		"unpaused by hand": {pause("t", "n", time.Minute, true), false, "no_channel", ""},
-		"of another topic": {pause("u", "n", time.Minute, true), true, "topic_paused no_channel", undo},
-		"on a departed nsqd": {
-			pause("t", "m", time.Minute, false), false, "repair_paused no_channel",
-			"curl -X POST 'http://m:2/topic/unpause?topic=t'",
-		},
-	} {
-		for _, topic := range []string{"", "t"} {
-			d := health.Why(health.Evidence{
-				Name: registry.Name{Topic: topic}, Now: time.Now(), NSQDs: []health.NSQD{withoutChannels(test.paused)},
-				Status: *repairSource{repairs: []registry.Repair{test.repair}}.status(),
-			})
-			if causesOf(d) != test.causes || d.Findings[0].Command != test.command {
-				t.Errorf("%s, topic %q: got %+v", name, topic, d.Findings)
-			}
-		}
-	}
-}
-
-func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
-	t.Parallel()
-	const (
-		curl   = "curl -fsS --fail-early -X POST "
-		create = "'http://mapped:2/channel/create?channel=c&topic=t' 'http://mapped:2/channel/create?channel=d&topic=t'"
-
-		whilePaused = curl + "'http://mapped:2/topic/pause?topic=t' " + create +
-			" 'http://mapped:2/topic/unpause?topic=t'"
-	)
-	for name, test := range map[string]struct {
-		selected, gapIn string
-		paused          bool
-		want            string
-	}{
-		"one topic":                 {"t", "t", false, whilePaused},
-		"channels created later":    {"t", "u", false, whilePaused},
-		"an operator's pause stays": {"t", "t", true, curl + create},
-		"all topics":                {"", "t", false, "lookupctl why t"},
-		"no gap in this topic":      {"", "u", false, ""},
-	} {
-		e := health.Evidence{
-			Name: registry.Name{Topic: test.selected}, NSQDs: []health.NSQD{withoutChannels(test.paused)},
-			Status: *repairSource{gaps: []registry.ChannelGap{gap(test.gapIn, "n:1", time.Minute)}}.status(),
-		}
-		if test.selected != "" {
-			e.Topic = &api.TopicState{Channels: []string{"c", "d", "e#ephemeral"}}
-		}
-		findings := health.Why(e).Findings
-		f := findings[len(findings)-1]
-		if f.Cause != health.CauseNoChannel || f.Command != test.want ||
-			strings.Contains(f.Next, "a consumer should be running") != (test.want == "") {
-			t.Errorf("%s: got %+v", name, f)
-		}
-		if first := findings[0]; test.paused && !strings.HasPrefix(first.Next, "First create all its channels") {
-			t.Errorf("%s: the advice would unpause the topic before it has its channels: %+v", name, first)
-		}
-	}
-}
-
-func TestNewPauseIsInconclusive(t *testing.T) {
-	t.Parallel()
-	running, paused := withoutChannels(false).Last, withoutChannels(true).Last
-	if !health.Inconclusive(running, paused, "") || health.Inconclusive(paused, paused, "") {
-		t.Error("want another sample only if the pause is new")
 	}
 }

@@ -32,20 +32,20 @@ const maxLoopbackFindings = 10
 // rules lists the rules in the order of their output. Scripts depend on the names.
 var rules = []rule{
 	{
-		name: "quorum", run: checkQuorum, needs: needs{currentState}, runbook: "ToleranceZero",
+		name: "quorum", run: checkQuorum, needs: needs{CurrentState}, runbook: "ToleranceZero",
 		passed: "a majority of the voters reach each other",
 	},
 	{
-		name: "peers", run: eachPeer(checkPeerUp), needs: needs{currentState, peerMonitors}, runbook: "PeerDown",
+		name: "peers", run: eachPeer(checkPeerUp), needs: needs{CurrentState, peerMonitors}, runbook: "PeerDown",
 		passed: "all peers are up and work",
 	},
 	{
-		name: "clusters", run: checkForeignClusters, needs: needs{currentState, peerReports},
+		name: "clusters", run: checkForeignClusters, needs: needs{CurrentState, peerReports},
 		runbook: "SeparateClusters",
 		passed:  "no peer of another cluster is in touch",
 	},
 	{
-		name: "state", run: checkStateHashes, needs: needs{currentState, peerReports, peersInSync},
+		name: "state", run: checkStateHashes, needs: needs{CurrentState, peerReports, PeersInSync},
 		runbook: "StateDiffers",
 		passed:  "all peers have the same data",
 	},
@@ -64,7 +64,7 @@ var rules = []rule{
 		passed: fmt.Sprintf("no two peers report times that are %v apart", maxClockSkew),
 	},
 	{
-		name: "addresses", run: eachPeer(checkHTTPAddress), needs: needs{peerHTTPAddresses},
+		name: "addresses", run: eachPeer(checkHTTPAddress), needs: needs{PeerHTTPAddresses},
 		passed: "every peer answers at its advertised address",
 	},
 	{
@@ -80,7 +80,7 @@ var rules = []rule{
 		passed: "certificates, keys and tokens can be loaded again",
 	},
 	{
-		name: "orphans", run: checkOrphans, needs: needs{currentState, peerReports, leadership}, runbook: "OrphansHeld",
+		name: "orphans", run: checkOrphans, needs: needs{CurrentState, peerReports, leadership}, runbook: "OrphansHeld",
 		passed: "no nsqd has lost its peer",
 	},
 	{
@@ -88,12 +88,12 @@ var rules = []rule{
 		passed: fmt.Sprintf("no registration waits for more than %v", maxPendingAge),
 	},
 	{
-		name: "topics", run: checkLostTopics, needs: needs{peerSessions, peersInSync}, readsRegistry: true,
+		name: "topics", run: checkLostTopics, needs: needs{peerSessions, PeersInSync}, readsRegistry: true,
 		runbook: "TopicWithoutNSQD",
 		passed:  "no topic has lost its last nsqd unexpectedly", redacted: "topics have lost their nsqds",
 	},
 	{
-		name: "shared", run: checkSharedAddresses, needs: needs{currentState, peerReports},
+		name: "shared", run: checkSharedAddresses, needs: needs{CurrentState, peerReports},
 		passed: "no two nsqds announce one address", redacted: "two nsqds announce one address",
 	},
 	{
@@ -101,7 +101,7 @@ var rules = []rule{
 		passed: "no nsqd announces loopback to others", redacted: "an nsqd announces loopback to others",
 	},
 	{
-		name: "channels", run: checkChannels, needs: needs{currentState, peerMonitors}, runbook: "NSQDWithoutChannels",
+		name: "channels", run: checkChannels, needs: needs{CurrentState, peerMonitors}, runbook: "NSQDWithoutChannels",
 		passed:   "no nsqd was seen to create a topic without its channels",
 		redacted: "an nsqd creates topics without their channels",
 	},
@@ -111,7 +111,7 @@ var rules = []rule{
 		redacted: "an nsqd lacks channels of a topic",
 	},
 	{
-		name: "pauses", run: checkPauses, needs: needs{currentState}, runbook: "TopicLeftPaused",
+		name: "pauses", run: checkPauses, needs: needs{CurrentState}, runbook: "TopicLeftPaused",
 		passed:   "channel repair has left no topic paused",
 		redacted: "lookupd may have paused a topic to create channels, and cannot undo that yet",
 	},
@@ -122,7 +122,7 @@ var rules = []rule{
 		passed: "no drained nsqd is still connected", redacted: "a drained nsqd is still connected",
 	},
 	{
-		name: "missing", run: checkMissingNSQDs, needs: needs{currentState, peerMonitors, peersInSync},
+		name: "missing", run: checkMissingNSQDs, needs: needs{CurrentState, peerMonitors, PeersInSync},
 		runbook:  "NSQDMissing",
 		passed:   "no peer has found an unregistered nsqd running",
 		redacted: "an nsqd runs, but is registered at no peer",
@@ -134,7 +134,7 @@ var rules = []rule{
 	},
 	clientsRule,
 	{
-		name: "limits", run: checkLimits, needs: needs{currentState, peerLimits}, runbook: "LimitNear",
+		name: "limits", run: checkLimits, needs: needs{CurrentState, peerLimits}, runbook: "LimitNear",
 		passed: "no limit is used to 80 %",
 	},
 	{
@@ -661,4 +661,20 @@ func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
 		What: "the disk of " + p.Name + " " + what, Impact: "registrations wait, and the leader may change",
 		Next: "give it a faster disk, or set a higher -raft-timing on all peers", Runbook: "LogSyncSlow",
 	})
+}
+
+// CheckSize returns a finding if the cluster does not have the expected number of members. Zero allows any.
+func CheckSize(s api.Status, expected int) []api.Finding {
+	if expected <= 0 {
+		return nil
+	}
+	run := func(f Facts, report reportFunc) {
+		if members := CountMembers(f.Status.Peers); members > 0 && members != expected {
+			report(api.Finding{
+				Level: api.LevelCrit, What: fmt.Sprintf("%d peers are members, %d are expected", members, expected),
+				Next: "start the missing ones with -join, or correct --expect",
+			})
+		}
+	}
+	return rule{name: "expected", run: run, needs: needs{CurrentState}}.evaluate(Facts{Status: s})
 }

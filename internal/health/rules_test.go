@@ -11,6 +11,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -229,7 +230,7 @@ func TestRulesReportProblems(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := healthyStatus()
+			s := testutil.HealthyStatus()
 			test.change(s)
 			c := checkStatus(s)
 			i := slices.IndexFunc(c.Findings, func(f api.Finding) bool {
@@ -256,7 +257,7 @@ func TestRulesIgnoreHarmlessStates(t *testing.T) {
 		"old release that polls slowly": func(p *api.PeerStatus) { p.Serving, p.Contacts[0].AgeMS = nil, 25_000 },
 		"registrations in flight":       func(p *api.PeerStatus) { p.Pending, p.PendingMS = 7, 9_000 },
 	} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		change(&s.Peers[1])
 		want := api.LevelOK
 		if s.Peers[1].Serving == nil { // An old release does not report all the evidence.
@@ -269,7 +270,7 @@ func TestRulesIgnoreHarmlessStates(t *testing.T) {
 }
 
 func TestSharedAddressIsReportedOnce(t *testing.T) {
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	shared := []api.SharedAddress{{Producer: "n1:4150", First: "h1", Second: "h2"}}
 	s.Peers[0].Shared, s.Peers[1].Shared = shared, shared
 	if c := checkStatus(s); c.Findings[0].Rule != "shared" || c.Findings[1].Level != api.LevelOK {
@@ -282,7 +283,7 @@ func TestQuorumFindingsFollowTheNoQuorumMode(t *testing.T) {
 		api.NoQuorumError: {"lookups answer 503", "set -on-no-quorum=stale on both"},
 		api.NoQuorumStale: {"lookups return possibly stale data", "serves only stale lookups"},
 	} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.State, s.Peers = api.StateNoQuorum, s.Peers[:2]
 		s.Peers[0].OnNoQuorum = mode
 		found := checkStatus(s).Findings
@@ -293,7 +294,7 @@ func TestQuorumFindingsFollowTheNoQuorumMode(t *testing.T) {
 }
 
 func TestSuggestedCommandsQuoteNames(t *testing.T) {
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	s.Lost = []registry.LostTopics{{NSQD: "a;b:1", State: registry.IsDrained, Topics: 1, First: []string{"-t"}}}
 	found := health.Check(health.Facts{Status: *s, Drained: []registry.ProducerID{"a;b:1"}}).Findings
 	const undrain = "lookupctl nsqd undrain 'a;b:1'"
@@ -306,7 +307,7 @@ func TestSuggestedCommandsQuoteNames(t *testing.T) {
 func TestQuorumAdviceWaitsForAJoiningPeer(t *testing.T) {
 	t.Parallel()
 	for role, wantWait := range map[api.Role]bool{api.RoleNonVoter: true, api.RoleJoining: false} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Peers[2].Role = role
 		health.Summarize(s, health.LocalPeer{Ready: true})
 		for _, f := range checkStatus(s).Findings[:2] {

@@ -138,6 +138,16 @@ func HasJustStarted(p api.PeerStatus) bool {
 	return p.UptimeMS > 0 && fromMillis(p.UptimeMS) < startupGrace
 }
 
+// CountMembers returns the number of peers that the cluster has admitted.
+func CountMembers(peers []api.PeerStatus) int { return countPeers(peers, isMember) }
+
+// MembersSettled reports whether all members work, and have been running for at least the given time.
+func MembersSettled(peers []api.PeerStatus, uptime time.Duration) bool {
+	return !slices.ContainsFunc(peers, func(p api.PeerStatus) bool {
+		return isMember(p) && (isFailing(p) || isUnavailable(p) || fromMillis(p.UptimeMS) < uptime)
+	})
+}
+
 // markStuck marks the members that cannot serve although another one can. If no peer serves, the cause is the missing
 // quorum, and the surviving peers are not at fault.
 func markStuck(peers []api.PeerStatus) {

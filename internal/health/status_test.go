@@ -7,26 +7,8 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
-	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
-
-// healthyStatus returns the status of the voters a, b and c as seen by a. The leader is b.
-func healthyStatus() *api.Status {
-	s := &api.Status{State: api.StateHealthy, ClusterID: "test", SeenBy: "a", Leader: "b", Tolerance: 1, Format: 7}
-	for _, name := range []string{"a", "b", "c"} {
-		s.Peers = append(s.Peers, api.PeerStatus{
-			Name: name, ID: registry.NodeID(name + "-1"), Role: api.RoleVoter, Health: api.HealthOK, Version: "0.1.0",
-			Serving: new(true), DiskLow: new(false), FreeDisk: 1 << 30, UptimeMS: 60_000,
-			WaitForCommit: "auto", Coverage: &api.RepairCoverage{},
-			RepairChannels: new(true), ClockOffsetMS: new(int64(0)), Security: &api.Security{},
-			HTTPAddress: name + ":4161", TCPAddress: name + ":4160", LogWrites: &api.LogWrites{},
-			Limits:   []api.LimitUse{{Of: "topics", Most: 100}},
-			Contacts: []api.PeerContact{{ID: "a-1"}, {ID: "b-1"}, {ID: "c-1"}},
-		})
-	}
-	s.Peers[1].Role = api.RoleLeader
-	return s
-}
 
 func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 	const last = "one more failure stops the cluster."
@@ -89,7 +71,7 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 				"lookups return possibly stale data, nsqds stay connected. This is the view of a.",
 		},
 	} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		test.change(s)
 		unavailableFor := time.Duration(s.Peers[0].UnavailableMS) * time.Millisecond
 		health.Summarize(s, health.LocalPeer{Ready: true, UnavailableFor: unavailableFor})
@@ -121,7 +103,7 @@ func TestPeerThatCatchesUpDoesNotDenyTheQuorum(t *testing.T) {
 		{"b", health.LocalPeer{UnavailableFor: time.Minute, Ready: true}, api.StateNoQuorum, "Not caught up"},
 		{"", health.LocalPeer{UnavailableFor: time.Minute}, api.StateNoQuorum, "No quorum for 1m0s."},
 	} {
-		s := healthyStatus()
+		s := testutil.HealthyStatus()
 		s.Leader, s.Peers[0].Serving, s.Peers[0].Lag = test.leader, new(false), 1000
 		if health.Summarize(s, test.local); s.State != test.state || !strings.HasPrefix(s.Sentence, test.want) {
 			t.Errorf("%+v: got %s, %q", test, s.State, s.Sentence)

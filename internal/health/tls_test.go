@@ -8,6 +8,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestFailedTLSHandshakeLeadsToTheCertificate(t *testing.T) {
@@ -57,7 +58,7 @@ func TestCertificateThresholdsFollowTheLifetime(t *testing.T) {
 			{CertificateEnds: ends, CertificateLifetimeMS: lifetime},
 			{HTTPCertificateEnds: ends, HTTPCertificateLifetimeMS: lifetime},
 		} {
-			s := healthyStatus()
+			s := testutil.HealthyStatus()
 			s.Peers[0].Security = &security
 			if f := findingOf(checkStatus(s), "certificates"); f.Level != test.want {
 				t.Errorf("%+v: got %+v", test, f)

@@ -9,11 +9,12 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // withUnlisted returns a healthy status in which each of the first peers reports one of the lists.
 func withUnlisted(lists ...[]api.UnlistedTopic) *api.Status {
-	s := healthyStatus()
+	s := testutil.HealthyStatus()
 	for i, list := range lists {
 		s.Peers[i].UnlistedTopics, s.Peers[i].Unlisted = len(list), list[:min(len(list), 10)]
 	}

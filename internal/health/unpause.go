@@ -3,6 +3,7 @@ package health
 import (
 	"strings"
 
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -21,9 +22,9 @@ func UnpauseCommand(address string, topics ...PausedTopic) string {
 	var urls []string
 	for _, topic := range topics {
 		for _, channel := range topic.Missing {
-			urls = append(urls, nsqdURL(address, "create", registry.Name{Topic: topic.Name, Channel: channel}))
+			urls = append(urls, text.NSQDURL(address, "create", registry.Name{Topic: topic.Name, Channel: channel}))
 		}
-		urls = append(urls, nsqdURL(address, "unpause", registry.Name{Topic: topic.Name}))
+		urls = append(urls, text.NSQDURL(address, "unpause", registry.Name{Topic: topic.Name}))
 	}
 	return "curl -fsS --fail-early -X POST " + strings.Join(urls, " ")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -92,7 +93,7 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := healthyStatus()
+			s := testutil.HealthyStatus()
 			tt.change(s.Peers)
 			c := checkStatus(s)
 			redacted := health.RedactCheck(c)

@@ -3,11 +3,11 @@ package nsqstats
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -65,7 +65,7 @@ type (
 )
 
 // Host returns the host name that the client has reported, or else its address. A client can report any text.
-func (c Client) Host() string { return oneLine(cmp.Or(c.Hostname, c.RemoteAddress)) }
+func (c Client) Host() string { return text.OneLine(cmp.Or(c.Hostname, c.RemoteAddress)) }
 
 // IP returns the client's source address without the port, or "" for a Unix socket.
 func (c Client) IP() string {
@@ -76,25 +76,14 @@ func (c Client) IP() string {
 	return address.Addr().String()
 }
 
-// Program returns the first product name of the client's user agent, without its version.
-func (c Client) Program() string {
-	name, _, _ := strings.Cut(c.UserAgent, "/")
-	return oneLine(name)
-}
-
 // String describes the client on one line, whatever host name and user agent it has chosen.
 func (c Client) String() string {
-	description := c.RemoteAddress + " (" + oneLine(c.UserAgent) + ")"
+	description := c.RemoteAddress + " (" + text.OneLine(c.UserAgent) + ")"
 	if c.Hostname == "" || strings.HasPrefix(c.RemoteAddress, c.Hostname+":") { // nsqd's default is the IP address.
 		return description
 	}
 	return c.Host() + " at " + description
 }
-
-func oneLine(s string) string { return fmt.Sprintf("%.80s", strings.ReplaceAll(s, "\n", " ")) }
-
-// TimedOut returns the number of messages that the consumer received and neither holds nor responded to.
-func (c Client) TimedOut() int64 { return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight) }
 
 // Channel returns the topic's channel with this name.
 func (t Topic) Channel(name string) (Channel, bool) {

@@ -1,11 +1,14 @@
-// Package text formats counts, lists and suggested commands in messages for operators.
+// Package text formats counts, lists, names and suggested commands in messages for operators.
 package text
 
 import (
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lookupd/lookupd/registry"
 )
 
 // MaxListed is the number of names that a message lists before it only counts the rest.
@@ -49,3 +52,32 @@ func Command[S ~string](subcommand string, args ...S) string {
 	}
 	return line
 }
+
+// Name returns "topic T" or "channel C of topic T".
+func Name(name registry.Name) string {
+	if name.Channel == "" {
+		return "topic " + name.Topic
+	}
+	return "channel " + name.Channel + " of topic " + name.Topic
+}
+
+// Topics returns "topic T" or "N topics (such as T)".
+func Topics(count int, first []string) string {
+	if count == 1 {
+		return "topic " + first[0]
+	}
+	return fmt.Sprintf("%d topics (such as %s)", count, first[0])
+}
+
+// NSQDURL returns the URL of an action on a topic or channel in nsqd's HTTP API, quoted for a shell.
+func NSQDURL(address, action string, name registry.Name) string {
+	path, query := "/topic/", url.Values{"topic": {name.Topic}}
+	if name.Channel != "" {
+		path, query["channel"] = "/channel/", []string{name.Channel}
+	}
+	target := url.URL{Scheme: "http", Host: address, Path: path + action, RawQuery: query.Encode()}
+	return Quote(target.String())
+}
+
+// OneLine makes a string that a client has chosen fit into a message.
+func OneLine(s string) string { return fmt.Sprintf("%.80s", strings.ReplaceAll(s, "\n", " ")) }

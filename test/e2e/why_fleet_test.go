@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -135,7 +134,7 @@ func TestWhyWhenAnNSQDCrashesBetweenTheSamples(t *testing.T) {
 	time.AfterFunc(time.Second, func() { killed <- s.a.Kill() })
 	d := s.why(s.topic)
 	must(t, <-killed)
-	if d.Cause != health.CauseNSQDGone || len(d.Findings) != 1 {
-		t.Errorf("want only %s, got %+v", health.CauseNSQDGone, d.Findings)
+	if d.Cause != "nsqd_gone" || len(d.Findings) != 1 {
+		t.Errorf("want only nsqd_gone, got %+v", d.Findings)
 	}
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -94,8 +93,22 @@ func (s *scene) ctl(into any, args ...string) int {
 	return cmd.ProcessState.ExitCode()
 }
 
+// diagnosis is the JSON output of 'lookupctl why', as a script reads it.
+type diagnosis struct {
+	Verdict, Cause  string
+	Level           api.Level
+	Findings        []whyFinding
+	NSQDs, Channels []json.RawMessage
+}
+
+type whyFinding struct {
+	Cause, Topic, Channel, What, Command string
+	Level                                api.Level
+	NSQDs                                []string
+}
+
 // why diagnoses the given names, and checks that the exit code is that of the level.
-func (s *scene) why(names ...string) (d health.Diagnosis) {
+func (s *scene) why(names ...string) (d diagnosis) {
 	s.t.Helper()
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
 	code := s.ctl(&d, slices.Concat([]string{"why", "--exit-code", "--interval=1s"}, names, s.flags)...)

@@ -22,7 +22,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -34,7 +33,7 @@ type remedy func(command string)
 // whyCase is an incident or a healthy state.
 type whyCase struct {
 	name  string
-	cause health.Cause
+	cause string
 	says  string // a pattern for the verdict, which covers the advice that the remedy follows
 	// stage returns once the state is established. For an incident it returns the remedy, otherwise nil.
 	stage func(s *scene) remedy
@@ -50,9 +49,9 @@ type whyCase struct {
 // TestWhyWithoutQuorum diagnoses a topic that was created during an outage, before and after the survivor restarts.
 func TestWhyWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	for mode, want := range map[string][]health.Cause{
-		"error": {health.CauseNoQuorum, health.CauseTopicUnregistered},
-		"stale": {health.CauseNoQuorum},
+	for mode, want := range map[string][]string{
+		"error": {"no_quorum", "topic_unregistered"},
+		"stale": {"no_quorum"},
 	} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
@@ -61,17 +60,17 @@ func TestWhyWithoutQuorum(t *testing.T) {
 			s.offer(s.a)
 			survivor := s.cluster.Peers[0]
 			must(t, s.cluster.Peers[1].Kill())
-			diagnose := func(want ...health.Cause) {
+			diagnose := func(want ...string) {
 				t.Helper()
 				eventually(t, func(ctx context.Context) error {
 					return says(ctx, survivor, "/v1/status", http.StatusOK, `"state":"no_quorum"`)
 				})
-				var d health.Diagnosis
+				var d diagnosis
 				const exitNoQuorum = 4
 				if code := s.ctl(&d, "why", "--interval=1s", "new"); code != exitNoQuorum {
 					t.Errorf("exit code %d, want %d", code, exitNoQuorum)
 				}
-				var got []health.Cause
+				var got []string
 				for _, f := range d.Findings {
 					got = append(got, f.Cause)
 				}
@@ -90,7 +89,7 @@ func TestWhyWithoutQuorum(t *testing.T) {
 
 			must(t, survivor.Kill())
 			must(t, survivor.Start())
-			diagnose(health.CauseNoQuorum, health.CauseStatsUnavailable)
+			diagnose("no_quorum", "stats_unavailable")
 		})
 	}
 }
@@ -104,7 +103,7 @@ func TestWhyReportsADepartureOnlyForItsTopics(t *testing.T) {
 	s.serving(s.a, s.b)
 	s.stop(s.a, 1)
 	s.awaitNSQDs(1)
-	for topic, want := range map[string]health.Cause{"other": health.CauseNone, "shared": health.CauseNSQDLeft} {
+	for topic, want := range map[string]string{"other": "none", "shared": "nsqd_left"} {
 		if d := s.why(topic); d.Cause != want {
 			t.Errorf("%s: got %s, want cause %q", topic, mustJSON(d), want)
 		}
@@ -137,24 +136,24 @@ func TestWhy(t *testing.T) {
 }
 
 // possiblyIntended lists the causes that a deploy, a batch job, a burst or an operator's decision also produces.
-var possiblyIntended = []health.Cause{
-	health.CauseTopicPaused, health.CauseChannelPaused, health.CauseNoChannel, health.CauseChannelMissing,
-	health.CauseNoConsumer, health.CauseConsumerElsewhere, health.CauseConsumerReconnecting,
-	health.CauseConsumerNotReady, health.CauseMaxInFlightLow, health.CauseMessagesRequeued,
-	health.CauseMessagesDropped, health.CauseBacklogGrowing, health.CauseNoProgress,
+var possiblyIntended = []string{
+	"topic_paused", "channel_paused", "no_channel", "channel_missing",
+	"no_consumer", "consumer_elsewhere", "consumer_reconnecting",
+	"consumer_not_ready", "max_in_flight_low", "messages_requeued",
+	"messages_dropped", "backlog_growing", "no_progress",
 }
 
 func (c whyCase) run(t *testing.T, s *scene) {
 	remedy := c.stage(s)
 	d := s.why(s.topic, s.channel)
 	t.Log(d.Verdict)
-	if d.Cause != cmp.Or(c.cause, health.CauseNone) || !regexp.MustCompile("(?s)"+c.says).MatchString(d.Verdict) {
+	if d.Cause != cmp.Or(c.cause, "none") || !regexp.MustCompile("(?s)"+c.says).MatchString(d.Verdict) {
 		t.Fatalf("got %s, want cause %q and a verdict that matches %q", mustJSON(d), c.cause, c.says)
 	}
 	if d.Level == api.LevelCrit && slices.Contains(possiblyIntended, d.Cause) {
 		t.Errorf("a state that may be intended is critical: %s", mustJSON(d))
 	}
-	overall := slices.DeleteFunc(s.why().Findings, func(p health.Problem) bool {
+	overall := slices.DeleteFunc(s.why().Findings, func(p whyFinding) bool {
 		return c.peers == 0 && p.Topic != s.topic && p.Topic != "" // It belongs to another case.
 	})
 	if remedy == nil {
@@ -171,8 +170,8 @@ func (c whyCase) run(t *testing.T, s *scene) {
 		s.ctl(&check, "check")
 		if !slices.ContainsFunc(check.Findings, func(f api.Finding) bool {
 			sameLevel := f.Level == first.Level || first.Level == api.LevelUnknown
-			return f.Subject == string(first.NSQDs[0]) && (sameLevel || first.Topic != "") // check counts no messages.
-		}) || c.cause != health.CauseNSQDGone && strings.Contains(strings.ToLower(mustJSON(check)), "start it again") {
+			return f.Subject == first.NSQDs[0] && (sameLevel || first.Topic != "") // check counts no messages.
+		}) || c.cause != "nsqd_gone" && strings.Contains(strings.ToLower(mustJSON(check)), "start it again") {
 			t.Errorf("check disagrees with %s: %s", mustJSON(first), mustJSON(check))
 		}
 	}
@@ -223,7 +222,7 @@ var nsqdIncidents = []whyCase{
 	{
 		// nsqd sends a heartbeat every 15 s, so the timeout cannot be shorter.
 		name: "silent nsqd", peers: 1, peerArgs: []string{"-inactive-producer-timeout=20s"},
-		cause: health.CauseNSQDSilent, says: "is silent.*may be frozen", inCheck: true,
+		cause: "nsqd_silent", says: "is silent.*may be frozen", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.serving(s.a, s.b)
 			must(s.t, s.a.Signal(syscall.SIGSTOP))
@@ -233,7 +232,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "tombstone", peers: 1, peerArgs: []string{"-tombstone-lifetime=20s"},
-		cause: health.CauseTopicTombstoned, says: "Wait: the tombstone ends by itself",
+		cause: "topic_tombstoned", says: "Wait: the tombstone ends by itself",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.sh("lookupctl topic tombstone " + s.topic + " " + supervisor.Address(s.a.ports.HTTP))
@@ -241,7 +240,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "frozen nsqd", peers: 1, cause: health.CauseNSQDHangs, says: "may be frozen", inCheck: true,
+		name: "frozen nsqd", peers: 1, cause: "nsqd_hangs", says: "may be frozen", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.serving(s.a, s.b)
 			must(s.t, s.a.Signal(syscall.SIGSTOP))
@@ -249,7 +248,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "no quorum", peers: 2, cause: health.CauseNoQuorum, says: "(?i)start the missing peers",
+		name: "no quorum", peers: 2, cause: "no_quorum", says: "(?i)start the missing peers",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			down := follower(s.t, s.cluster)
@@ -258,7 +257,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "full disk", peers: 1, cause: health.CauseNSQDUnhealthy, inCheck: true,
+		name: "full disk", peers: 1, cause: "nsqd_unhealthy", inCheck: true,
 		says: "no space left on device.*Free or repair the disk",
 		stage: func(s *scene) remedy {
 			if _, err := os.Stat("/dev/full"); err != nil {
@@ -280,7 +279,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "last nsqd stopped", peers: 1, cause: health.CauseNSQDGone, says: "Start it again", inCheck: true,
+		name: "last nsqd stopped", peers: 1, cause: "nsqd_gone", says: "Start it again", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.stop(s.a, 0)
@@ -289,7 +288,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "last nsqd is gone for good", peers: 1, cause: health.CauseNSQDGone, says: "acknowledge the loss",
+		name: "last nsqd is gone for good", peers: 1, cause: "nsqd_gone", says: "acknowledge the loss",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.stop(s.a, 0)
@@ -298,7 +297,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "one of two nsqds stopped", peers: 1, cause: health.CauseNSQDLeft, says: "may wait.*Start it again",
+		name: "one of two nsqds stopped", peers: 1, cause: "nsqd_left", says: "may wait.*Start it again",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
 			s.stop(s.a, 1)
@@ -307,7 +306,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "two of three nsqds stopped", peers: 1, cause: health.CauseNSQDLeft, says: "may wait.*Start",
+		name: "two of three nsqds stopped", peers: 1, cause: "nsqd_left", says: "may wait.*Start",
 		stage: func(s *scene) remedy {
 			c := s.addNSQD("c")
 			s.serving(s.a, s.b, c)
@@ -317,7 +316,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "nsqd restarted without lookupd addresses", peers: 1, cause: health.CauseNSQDUnregistered,
+		name: "nsqd restarted without lookupd addresses", peers: 1, cause: "nsqd_unregistered",
 		says: "runs, but.*-lookupd-tcp-address", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
@@ -328,7 +327,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "nsqd restarted on an empty directory", peers: 1, cause: health.CauseTopicLost,
+		name: "nsqd restarted on an empty directory", peers: 1, cause: "topic_lost",
 		says: "is connected.*-data-path", inCheck: true,
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a)
@@ -340,7 +339,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "wrong broadcast tcp port", peers: 1, cause: health.CauseNSQDUnreachable, inCheck: true,
+		name: "wrong broadcast tcp port", peers: 1, cause: "nsqd_unreachable", inCheck: true,
 		says: "does not answer at.*connection refused",
 		stage: func(s *scene) remedy {
 			n := s.addNSQD("c", "-broadcast-tcp-port="+strconv.Itoa(s.freePorts(1)[0]))
@@ -350,7 +349,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "wrong broadcast http port", peers: 1, cause: health.CauseStatsUnavailable, inCheck: true,
+		name: "wrong broadcast http port", peers: 1, cause: "stats_unavailable", inCheck: true,
 		says: "accepts consumers.*-broadcast-http-port",
 		stage: func(s *scene) remedy {
 			n := s.addNSQD("c", "-broadcast-http-port="+strconv.Itoa(s.freePorts(1)[0]))
@@ -359,7 +358,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "dead address in a network", peers: 1, cause: health.CauseNSQDUnreachable, says: " outside HOST:PORT",
+		name: "dead address in a network", peers: 1, cause: "nsqd_unreachable", says: " outside HOST:PORT",
 		stage: func(s *scene) remedy {
 			s.serving(s.a, s.b)
 			closed := s.freePorts(2)
@@ -373,7 +372,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "address leads to another nsqd", peers: 1, cause: health.CauseAddressWrong, inCheck: true,
+		name: "address leads to another nsqd", peers: 1, cause: "address_wrong", inCheck: true,
 		says: "leads to nsqd",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
@@ -382,7 +381,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "two nsqds are given one address", peers: 1, cause: health.CauseAddressShared, inCheck: true,
+		name: "two nsqds are given one address", peers: 1, cause: "address_shared", inCheck: true,
 		says: "both have the address.*an address of its own",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
@@ -392,7 +391,7 @@ var nsqdIncidents = []whyCase{
 		},
 	},
 	{
-		name: "topic deleted in lookupd", peers: 1, cause: health.CauseTopicDeleted, inCheck: true,
+		name: "topic deleted in lookupd", peers: 1, cause: "topic_deleted", inCheck: true,
 		says: "deleted in lookupd by 127.0.0.1.*50 messages wait.*To keep it, make",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
@@ -404,7 +403,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "registration limit", peers: 1, peerArgs: []string{"-max-registrations=1000"},
-		cause: health.CauseTopicUnregistered, says: "being registered.*reports a limit, raise it", inCheck: true,
+		cause: "topic_unregistered", says: "being registered.*reports a limit, raise it", inCheck: true,
 		stage: func(s *scene) remedy {
 			const limit = 1000 / 40 // for one nsqd
 			filler := *s
@@ -429,14 +428,14 @@ var nsqdIncidents = []whyCase{
 
 var channelIncidents = []whyCase{
 	{
-		name: "unknown topic", cause: health.CauseTopicUnknown, says: "does not exist.*publish", needsName: true,
+		name: "unknown topic", cause: "topic_unknown", says: "does not exist.*publish", needsName: true,
 		stage: func(s *scene) remedy {
 			s.consumer(nil, nil)
 			return func(string) { s.publish(s.a, 1) }
 		},
 	},
 	{
-		name: "topic created in advance", cause: health.CauseTopicUnused, says: "publish a message", needsName: true,
+		name: "topic created in advance", cause: "topic_unused", says: "publish a message", needsName: true,
 		stage: func(s *scene) remedy {
 			s.sh("lookupctl channel create " + s.topic + " " + s.channel)
 			s.consumer(nil, nil)
@@ -444,7 +443,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "paused topic", cause: health.CauseTopicPaused, says: "paused on 127.*5 messages wait",
+		name: "paused topic", cause: "topic_paused", says: "paused on 127.*5 messages wait",
 		stage: func(s *scene) remedy {
 			s.serving(s.a, s.b)
 			s.on(s.a, "/topic/pause")
@@ -453,7 +452,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "paused channel", cause: health.CauseChannelPaused, says: "on 2 of 2 nsqds, where 10 messages wait",
+		name: "paused channel", cause: "channel_paused", says: "on 2 of 2 nsqds, where 10 messages wait",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
 			s.on(s.a, "/channel/pause")
@@ -463,7 +462,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "no channel", cause: health.CauseNoChannel, says: "5 messages wait.*consumer should be running",
+		name: "no channel", cause: "no_channel", says: "5 messages wait.*consumer should be running",
 		stage: func(s *scene) remedy {
 			s.offer(s.a)
 			s.publish(s.a, 5)
@@ -472,7 +471,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer subscribes under another name", cause: health.CauseChannelMissing, needsName: true,
+		name: "consumer subscribes under another name", cause: "channel_missing", needsName: true,
 		says: "consumer should be running.*has these channels: wrok",
 		stage: func(s *scene) remedy {
 			s.channel = "wrok"
@@ -482,7 +481,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "channel is on one of two nsqds", cause: health.CauseChannelMissing, says: "discover nsqds through",
+		name: "channel is on one of two nsqds", cause: "channel_missing", says: "discover nsqds through",
 		stage: func(s *scene) remedy {
 			s.offer(s.a, s.b)
 			s.publish(s.b, 5)
@@ -491,14 +490,14 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer is down", cause: health.CauseNoConsumer, says: "2 of 2 nsqds.*10 messages wait.*start it",
+		name: "consumer is down", cause: "no_consumer", says: "2 of 2 nsqds.*10 messages wait.*start it",
 		stage: func(s *scene) remedy {
 			s.queue(5, s.a, s.b)
 			return func(string) { s.consume(s.a, s.b) }
 		},
 	},
 	{
-		name: "backlog on disk", cause: health.CauseNoConsumer, says: "channel old .*500 messages wait",
+		name: "backlog on disk", cause: "no_consumer", says: "channel old .*500 messages wait",
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.channel = "old"
@@ -510,7 +509,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer knows one of two nsqds", cause: health.CauseConsumerElsewhere, says: "discover nsqds through",
+		name: "consumer knows one of two nsqds", cause: "consumer_elsewhere", says: "discover nsqds through",
 		stage: func(s *scene) remedy {
 			s.queue(2*sceneMemQueue, s.a, s.b)
 			s.subscribe(s.a, subscriber{ready: 10, respond: nsq.Finish})
@@ -518,7 +517,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer crashes in a loop", cause: health.CauseConsumerReconnecting, says: "may crash on a message",
+		name: "consumer crashes in a loop", cause: "consumer_reconnecting", says: "may crash on a message",
 		stage: func(s *scene) remedy {
 			s.queue(1000, s.a)
 			crash := func() {}
@@ -536,7 +535,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "max in flight is zero", cause: health.CauseConsumerNotReady, says: "RDY 0.*max-in-flight is 0",
+		name: "max in flight is zero", cause: "consumer_not_ready", says: "RDY 0.*max-in-flight is 0",
 		stage: func(s *scene) remedy {
 			s.queue(500, s.a)
 			consumer := s.consumer(func(c *nsq.Config) { c.MaxInFlight = 0 }, nil)
@@ -545,7 +544,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "max in flight is below the number of nsqds", cause: health.CauseMaxInFlightLow, says: "to at least 2",
+		name: "max in flight is below the number of nsqds", cause: "max_in_flight_low", says: "to at least 2",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a, s.b)
 			consumer := s.consumer(func(c *nsq.Config) {
@@ -557,7 +556,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "handler hangs", cause: health.CauseMessagesTimeOut, says: `time out.*handler of \w+ at 127\S+ \(hung\)`,
+		name: "handler hangs", cause: "messages_time_out", says: `time out.*handler of \w+ at 127\S+ \(hung\)`,
 		stage: func(s *scene) remedy {
 			s.queue(500, s.a)
 			disconnect := s.subscribe(s.a, subscriber{ready: 1, identify: hungIdentity})
@@ -566,7 +565,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "one of two consumers hangs", cause: health.CauseMessagesTimeOut, says: `handler of .*\(hung\)`,
+		name: "one of two consumers hangs", cause: "messages_time_out", says: `handler of .*\(hung\)`,
 		stage: func(s *scene) remedy {
 			s.serving(s.a)
 			s.stream(s.a, 20, 50*time.Millisecond)
@@ -576,7 +575,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "handler requeues everything", cause: health.CauseMessagesRequeued, says: "errors in the log",
+		name: "handler requeues everything", cause: "messages_requeued", says: "errors in the log",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			var fixed atomic.Bool
@@ -590,7 +589,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer backs off after an error", cause: health.CauseMessagesRequeued, says: "errors in the log",
+		name: "consumer backs off after an error", cause: "messages_requeued", says: "errors in the log",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			consumer := s.consumer(func(c *nsq.Config) { c.MaxInFlight, c.BackoffMultiplier = 1, time.Minute },
@@ -600,7 +599,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "consumer is too slow", cause: health.CauseBacklogGrowing, says: "did not shrink.*add consumers",
+		name: "consumer is too slow", cause: "backlog_growing", says: "did not shrink.*add consumers",
 		stage: func(s *scene) remedy {
 			s.queue(200, s.a)
 			s.stream(s.a, 20, 50*time.Millisecond)
@@ -609,7 +608,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "ephemeral channel overflows", cause: health.CauseMessagesDropped, says: "It dropped.*add consumers",
+		name: "ephemeral channel overflows", cause: "messages_dropped", says: "It dropped.*add consumers",
 		stage: func(s *scene) remedy {
 			s.channel = "tail#ephemeral"
 			s.offer(s.a)
@@ -620,7 +619,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "a job empties the channel", cause: health.CauseMessagesDropped, says: "did not finish.*/channel/empty",
+		name: "a job empties the channel", cause: "messages_dropped", says: "did not finish.*/channel/empty",
 		stage: func(s *scene) remedy {
 			s.offer(s.a)
 			// The consumer finishes nothing, because nsqd can panic if FIN races with emptying the channel.
@@ -636,7 +635,7 @@ var channelIncidents = []whyCase{
 		},
 	},
 	{
-		name: "handler is stuck before its first timeout", cause: health.CauseNoProgress,
+		name: "handler is stuck before its first timeout", cause: "no_progress",
 		says: `slow or stuck.*Look at consumer at 127\S+ \(test\).*--interval 1m10s`,
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
@@ -736,7 +735,7 @@ var healthyStates = []whyCase{
 		return nil
 	}},
 	{
-		name: "last nsqd retired", peers: 1, cause: health.CauseTopicRetired, says: "not in use.*is drained",
+		name: "last nsqd retired", peers: 1, cause: "topic_retired", says: "not in use.*is drained",
 		stage: func(s *scene) remedy {
 			s.queue(0, s.a)
 			s.sh("lookupctl nsqd drain --wait " + s.a.id())
@@ -746,7 +745,7 @@ var healthyStates = []whyCase{
 		},
 	},
 	{
-		name: "topic deleted on its last nsqd", cause: health.CauseTopicRetired, says: "deleted on its last nsqd",
+		name: "topic deleted on its last nsqd", cause: "topic_retired", says: "deleted on its last nsqd",
 		stage: func(s *scene) remedy {
 			s.queue(0, s.a)
 			s.awaitRegisteredChannel()

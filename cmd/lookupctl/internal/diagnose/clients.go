@@ -9,8 +9,8 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/internal/nearest"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
@@ -18,7 +18,7 @@ import (
 const maxUnknownTopics = 100
 
 // readClients adds what the peers have seen of their clients. It returns an error if that is incomplete.
-func (c Collector) readClients(ctx context.Context, e *health.Evidence) error {
+func (c Collector) readClients(ctx context.Context, e *why.Evidence) error {
 	sampled := map[string]bool{}
 	for _, n := range e.NSQDs {
 		for _, t := range n.Last.Topics {
@@ -30,9 +30,9 @@ func (c Collector) readClients(ctx context.Context, e *health.Evidence) error {
 		return err
 	}
 	for _, seen := range list.Clients {
-		if health.KeepsFailing(seen) {
+		if why.KeepsFailing(seen) {
 			e.Clients = append(e.Clients, seen)
-		} else if health.KeepsPolling(seen) {
+		} else if why.KeepsPolling(seen) {
 			e.Served = append(e.Served, seen)
 		}
 	}
@@ -63,7 +63,7 @@ func (c Collector) readClients(ctx context.Context, e *health.Evidence) error {
 
 // findStrays returns the topics without channels that may be misspellings of the selected topic, or of any if the
 // name is empty.
-func findStrays(topics []api.TopicCounts, selected string) (strays []health.Stray) {
+func findStrays(topics []api.TopicCounts, selected string) (strays []why.Stray) {
 	var consumed, unconsumed []string
 	for _, t := range topics {
 		if t.Channels > 0 && (selected == "" || t.Name == selected) {
@@ -77,7 +77,7 @@ func findStrays(topics []api.TopicCounts, selected string) (strays []health.Stra
 	}
 	for _, name := range unconsumed {
 		if topic := intended(name, consumed); topic != "" {
-			strays = append(strays, health.Stray{Topic: name, Resembles: topic})
+			strays = append(strays, why.Stray{Topic: name, Resembles: topic})
 		}
 	}
 	return strays

@@ -1,5 +1,5 @@
 // Package diagnose collects the evidence for 'lookupctl why' and 'lookupctl check' from lookupd and the nsqds. It
-// changes nothing and draws no conclusions: package health does that.
+// changes nothing and draws no conclusions: the packages why and health do that.
 package diagnose
 
 import (
@@ -13,8 +13,8 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/internal/nearest"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -33,11 +33,11 @@ type Collector struct {
 }
 
 // Collect returns the evidence. If the cluster has no quorum, it continues with stale data and notes that.
-func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
+func (c Collector) Collect(ctx context.Context) (why.Evidence, error) {
 	e, err := c.collect(ctx)
 	if errors.Is(err, client.ErrNotReady) {
 		// A peer that has restarted during an outage does not serve its registry, but knows about the outage.
-		e = health.Evidence{Name: c.Name, Now: time.Now(), NoRegistry: true}
+		e = why.Evidence{Name: c.Name, Now: time.Now(), NoRegistry: true}
 		if c.readHealth(ctx, &e) == nil && e.NoQuorum {
 			return e, nil
 		}
@@ -54,8 +54,8 @@ func (c Collector) Collect(ctx context.Context) (health.Evidence, error) {
 	return e, nil
 }
 
-func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
-	e := health.Evidence{Name: c.Name, Network: c.Network, Interval: c.Interval}
+func (c Collector) collect(ctx context.Context) (why.Evidence, error) {
+	e := why.Evidence{Name: c.Name, Network: c.Network, Interval: c.Interval}
 	// The registry is read before and after the samples. A topic counts as registered if either read has it, so
 	// that one that was created or deleted meanwhile does not look like a fault.
 	before, err := c.registrations(ctx, &e)
@@ -92,21 +92,21 @@ func (c Collector) collect(ctx context.Context) (health.Evidence, error) {
 	if history.PeopleReachBack != 0 && history.PeopleReachBack < history.ReachesBack { // They differ after an eviction.
 		e.HistoryCutAt = history.ReachesBack
 	}
-	optional := func(what string, read func(context.Context, *health.Evidence) error) {
+	optional := func(what string, read func(context.Context, *why.Evidence) error) {
 		if err := read(ctx, &e); err != nil {
-			e.ReadFailures = append(e.ReadFailures, health.ReadFailure{What: what, Err: err})
+			e.ReadFailures = append(e.ReadFailures, why.ReadFailure{What: what, Err: err})
 		}
 	}
 	optional("the list of topics", c.readTopics)
 	optional("who polls lookupd", c.readClients)
 	optional("the nsqds' addresses in other networks", c.readNetworks)
 	optional("whether the nsqds that left had the topic", c.readDepartedTopics)
-	e.Running = StillRunning(ctx, health.Departures(e))
+	e.Running = stillRunning(ctx, why.Departures(e))
 	return e, ctx.Err()
 }
 
 // readHealth adds the cluster's status and its own findings.
-func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err error) {
+func (c Collector) readHealth(ctx context.Context, e *why.Evidence) (err error) {
 	if e.Check, _, err = client.Get[api.Check](ctx, c.Lookupd, api.PathCheck); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (c Collector) readHealth(ctx context.Context, e *health.Evidence) (err erro
 }
 
 // readNetworks adds the networks in which an nsqd with one of the selected topics has another address.
-func (c Collector) readNetworks(ctx context.Context, e *health.Evidence) error {
+func (c Collector) readNetworks(ctx context.Context, e *why.Evidence) error {
 	selected := map[registry.ProducerID]bool{registry.AllNSQDs: true}
 	for _, n := range e.NSQDs {
 		selected[n.ID] = len(n.Topics) > 0
@@ -134,7 +134,7 @@ func (c Collector) readNetworks(ctx context.Context, e *health.Evidence) error {
 
 // readTopics adds what the other topics reveal: similar names, and the losses that an operator has acknowledged. The
 // history does not say whose loss that was.
-func (c Collector) readTopics(ctx context.Context, e *health.Evidence) error {
+func (c Collector) readTopics(ctx context.Context, e *why.Evidence) error {
 	page, err := c.Lookupd.TopicCounts(ctx, "", "")
 	e.Strays, e.Acknowledged = findStrays(page.Topics, c.Name.Topic), map[registry.ProducerID]bool{}
 	var others []string
@@ -170,7 +170,7 @@ func (r registrations) of(t Target) map[string]registry.NSQDState {
 }
 
 // registrations reads which nsqd has registered which of the selected topics, and sets e.Topic.
-func (c Collector) registrations(ctx context.Context, e *health.Evidence) (registrations, error) {
+func (c Collector) registrations(ctx context.Context, e *why.Evidence) (registrations, error) {
 	if c.Name.Topic == "" {
 		return allRegistrations(ctx, c.Lookupd, c.Network)
 	}
@@ -201,7 +201,7 @@ func (c Collector) registrations(ctx context.Context, e *health.Evidence) (regis
 
 // fallbackRegistrations reads the selected topic's nsqds from /nodes. Without a quorum, that route includes what nsqds
 // have registered during the outage, as lookups do. The topic's own route does not.
-func (c Collector) fallbackRegistrations(ctx context.Context, e *health.Evidence) (registrations, error) {
+func (c Collector) fallbackRegistrations(ctx context.Context, e *why.Evidence) (registrations, error) {
 	r, err := allRegistrations(ctx, c.Lookupd, c.Network)
 	for _, topics := range r.byAddress {
 		maps.DeleteFunc(topics, func(topic string, _ registry.NSQDState) bool { return topic != c.Name.Topic })

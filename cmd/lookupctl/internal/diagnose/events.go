@@ -7,14 +7,14 @@ import (
 	"errors"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // readDepartedTopics sets e.HadTopic. The registry forgets the topics of an nsqd that has left, but a peer can replay
 // the recent events that removed them.
-func (c Collector) readDepartedTopics(ctx context.Context, e *health.Evidence) error {
+func (c Collector) readDepartedTopics(ctx context.Context, e *why.Evidence) error {
 	since, until := e.DepartureIndexes()
 	if until == 0 {
 		return nil

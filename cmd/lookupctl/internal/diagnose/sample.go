@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
@@ -77,16 +77,16 @@ func Targets(ctx context.Context, lookupd *client.Client, network string) ([]Tar
 
 // withoutDeparted removes the nsqds that could not be contacted because they have left meanwhile. current is the result
 // of calling Targets again.
-func withoutDeparted(contacted []health.NSQD, current []Target) []health.NSQD {
-	return slices.DeleteFunc(contacted, func(n health.NSQD) bool {
+func withoutDeparted(contacted []why.NSQD, current []Target) []why.NSQD {
+	return slices.DeleteFunc(contacted, func(n why.NSQD) bool {
 		return (n.HTTPErr != nil || n.TCPErr != nil) &&
 			!slices.ContainsFunc(current, func(t Target) bool { return t.ID == n.ID })
 	})
 }
 
-// Contact tries both ports of an nsqd, and takes one sample of a topic, or of all topics if the name is empty.
-func Contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) health.NSQD {
-	n := health.NSQD{ID: t.ID, State: t.State, Draining: t.Draining, SharedWith: t.SharedWith}
+// contact tries both ports of an nsqd, and takes one sample of a topic, or of all topics if the name is empty.
+func contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) why.NSQD {
+	n := why.NSQD{ID: t.ID, State: t.State, Draining: t.Draining, SharedWith: t.SharedWith}
 	n.HTTPAddress, n.TCPAddress = t.Address, t.TCPAddress
 	var connected bool
 	handshake := func() { connected, n.TCPErr = nsqapi.Handshake(ctx, t.TCPAddress) }
@@ -114,8 +114,8 @@ func sample(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) (ns
 }
 
 // sampleAll examines the nsqds independently of each other, so that one that hangs delays no other.
-func (c Collector) sampleAll(ctx context.Context, targets []Target) []health.NSQD {
-	nsqds := make([]health.NSQD, len(targets))
+func (c Collector) sampleAll(ctx context.Context, targets []Target) []why.NSQD {
+	nsqds := make([]why.NSQD, len(targets))
 	semaphore, done := make(chan struct{}, maxConcurrency), make(chan struct{})
 	for i, t := range targets {
 		go func() {
@@ -131,9 +131,9 @@ func (c Collector) sampleAll(ctx context.Context, targets []Target) []health.NSQ
 }
 
 // examine takes two samples of an nsqd, and a third if they are inconclusive. It holds the semaphore during requests.
-func (c Collector) examine(ctx context.Context, t Target, semaphore chan struct{}) health.NSQD {
+func (c Collector) examine(ctx context.Context, t Target, semaphore chan struct{}) why.NSQD {
 	semaphore <- struct{}{}
-	n := Contact(ctx, c.NSQ, t, c.Name.Topic)
+	n := contact(ctx, c.NSQ, t, c.Name.Topic)
 	<-semaphore
 	for range 2 {
 		if len(n.Last.Topics) == 0 || !client.Sleep(ctx, c.Interval) {
@@ -143,18 +143,18 @@ func (c Collector) examine(ctx context.Context, t Target, semaphore chan struct{
 		n.First = n.Last
 		n.Last, n.HTTPErr = sample(ctx, c.NSQ, t, c.Name.Topic)
 		<-semaphore
-		if !health.Inconclusive(n.First, n.Last, c.Name.Channel) {
+		if !why.Inconclusive(n.First, n.Last, c.Name.Channel) {
 			break
 		}
 	}
 	return n
 }
 
-// StillRunning finds the nsqds that have left the registry, but respond at the address that they announced.
-func StillRunning(ctx context.Context, departures []health.Departure) map[registry.ProducerID]bool {
+// stillRunning finds the nsqds that have left the registry, but respond at the address that they announced.
+func stillRunning(ctx context.Context, departures []why.Departure) map[registry.ProducerID]bool {
 	ctx, cancel := context.WithTimeout(ctx, departureTimeout)
 	defer cancel()
-	_, errs := nsqapi.Map(departures, func(d health.Departure) (bool, error) {
+	_, errs := nsqapi.Map(departures, func(d why.Departure) (bool, error) {
 		return nsqapi.Handshake(ctx, string(d.ID))
 	})
 	running := map[registry.ProducerID]bool{}

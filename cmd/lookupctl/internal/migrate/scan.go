@@ -10,8 +10,8 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -108,7 +108,7 @@ func (m *Migration) Diff(ctx context.Context) (d Difference, _ error) {
 func (m *Migration) Export(ctx context.Context, name registry.Name) error {
 	_, errs := nsqapi.Map(m.sources, func(address string) (any, error) {
 		if err := m.NSQ.Register(ctx, address, name); err != nil {
-			return nil, fmt.Errorf("cannot create %s in %s: %w", health.Describe(name), address, err)
+			return nil, fmt.Errorf("cannot create %s in %s: %w", text.Name(name), address, err)
 		}
 		return nil, nil
 	})

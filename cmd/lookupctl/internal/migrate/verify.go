@@ -9,7 +9,6 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -75,7 +74,7 @@ var hiddenAdvice = map[registry.NSQDState]string{
 func (p topicPair) gaps() (gaps []gap) {
 	// Ephemeral names are skipped, because nsqlookupd keeps some that no nsqd has any more.
 	for _, c := range backup.Creations(p.current, p.old.Durable()) {
-		gaps = append(gaps, gap{health.Describe(c.Name()), absentAdvice})
+		gaps = append(gaps, gap{text.Name(c.Name()), absentAdvice})
 	}
 	states := map[string]registry.NSQDState{}
 	for _, n := range p.state.Producers {

@@ -1,19 +1,19 @@
-package health
+package why
 
 import (
 	"cmp"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// This file has the steps of Why for which the evidence is what the peers have seen of their clients.
+// This file has the steps of Diagnose for which the evidence is what the peers have seen of their clients.
 
 // ClientEvidence is the part of Evidence that needs admin access. It is empty without it.
 type ClientEvidence struct {
@@ -62,7 +62,7 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 	found := slices.Concat(e.refusedConsumers(unread), e.misspellings(unread))
 	for _, r := range e.Status.Refusals {
 		from := e.listClients(func(c api.Client) bool { return c.Kind == r.Kind && c.Reason == r.Reason })
-		p := refusalProblem(r.Kind, r.Reason, "lookupd keeps refusing "+countRefused(r), from)
+		p := refusalProblem(r.Kind, r.Reason, "lookupd keeps refusing "+health.CountRefused(r), from)
 		switch {
 		case r.Kind == api.ClientNSQD && lacksNSQD:
 			p.Cause = CauseNSQDRefused
@@ -70,7 +70,8 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 		case r.Kind == api.ClientNSQD:
 			p.Cause = CauseNSQDRefused
 			p.What += ". If that is an nsqd, consumers do not find its messages, and this diagnosis omits them"
-		case (r.Kind == api.ClientHTTP || expectsNSQD(r.Kind, r.Reason)) && len(unread) > 0: // It has named no topic.
+		case (r.Kind == api.ClientHTTP || health.ExpectsNSQD(r.Kind, r.Reason)) && len(unread) > 0:
+			// Such a client has named no topic.
 			p.Topic, p.Waiting = e.Name.Topic, unread[e.Name.Topic]
 			p.What += ". This may be why a consumer is missing"
 		default:
@@ -86,10 +87,10 @@ func refusalProblem(kind api.ClientKind, reason api.RefusalReason, what, from st
 	if from != "" {
 		what += " from " + from
 	}
-	next := refusalAdvice(kind, reason)
+	next := health.RefusalAdvice(kind, reason)
 	return Problem{
-		Cause: CauseConsumerRefused, Level: api.LevelWarn, What: what + ": " + DescribeRefusal(kind, reason),
-		Next: strings.ToUpper(next[:1]) + next[1:], Command: listRefused,
+		Cause: CauseConsumerRefused, Level: api.LevelWarn, What: what + ": " + health.DescribeRefusal(kind, reason),
+		Next: capitalize(next), Command: health.ListRefused,
 	}
 }
 
@@ -188,7 +189,7 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 	if len(refused) > 0 {
 		slices.Sort(refused)
 		observations = append(observations, "lookupd has repeatedly refused "+text.List(slices.Compact(refused))+
-			".\n  -> To see the details: "+listRefused)
+			".\n  -> To see the details: "+health.ListRefused)
 	}
 	if len(unknown) > 0 {
 		observations = append(observations,
@@ -206,7 +207,7 @@ func describePort(c api.Client) string {
 	case c.Kind == api.ClientNSQD:
 		where = "at the port for nsqds"
 	}
-	return fmt.Sprintf(" %s (%s)", where, DescribeRefusal(c.Kind, c.Reason))
+	return fmt.Sprintf(" %s (%s)", where, health.DescribeRefusal(c.Kind, c.Reason))
 }
 
 // describeUnconnected names the clients that find a topic in lookupd, but have no connection to any of its nsqds. An
@@ -231,7 +232,7 @@ func (e Evidence) describeUnconnected(nsqds []NSQD) []string {
 	for _, c := range e.Served {
 		if listed[c.Topic] && !unsampled[c.Topic] && !connected[topicHost{c.Topic, c.Address}] {
 			unconnected = append(unconnected, fmt.Sprintf("%s found %s %v ago",
-				describeClient(c), c.Topic, fromMillis(c.LastMS).Round(time.Second)))
+				describeClient(c), c.Topic, (time.Duration(c.LastMS)*time.Millisecond).Round(time.Second)))
 		}
 	}
 	if len(unconnected) == 0 {

@@ -1,21 +1,22 @@
-package health_test
+package why_test
 
 import (
 	"slices"
 	"testing"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // TestRulesAreDocumented relies on each rule having a finding even if it passes.
 func TestRulesAreDocumented(t *testing.T) {
-	status := healthyStatus()
-	probe := health.Probe{Status: *status}
+	status := testutil.HealthyStatus()
+	probe := why.Probe{Status: *status}
 	findings := slices.Concat(health.Check(health.Facts{Status: *status}).Findings,
 		health.CheckSize(*status, len(status.Peers)+1), probe.Findings())
 
-	rows := testutil.TableRows(t, "../../docs/checks.md")
+	rows := testutil.TableRows(t, "../../../../docs/checks.md")
 	exists := map[string]bool{}
 	for _, f := range findings {
 		if exists[f.Rule] = true; rows[f.Rule] == nil {

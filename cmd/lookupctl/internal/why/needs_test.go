@@ -1,4 +1,4 @@
-package health_test
+package why_test
 
 import (
 	"io"
@@ -6,15 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // observation is all that lookupctl learns through peer a. Faults are planted on peer c, and b is the leader.
 type observation struct {
 	facts health.Facts
-	probe health.Probe
+	probe why.Probe
 	local health.LocalPeer
 	s     *api.Status
 	c     *api.PeerStatus
@@ -22,7 +24,7 @@ type observation struct {
 
 // observe applies changes to a healthy cluster, and runs the rules of the peer and of lookupctl.
 func observe(changes ...func(*observation)) api.Check {
-	o := observation{probe: healthyProbe(), local: health.LocalPeer{Ready: true}, s: healthyStatus()}
+	o := observation{probe: healthyProbe(), local: health.LocalPeer{Ready: true}, s: testutil.HealthyStatus()}
 	o.c, o.facts.Now = &o.s.Peers[2], o.probe.Now
 	for _, change := range changes {
 		change(&o)
@@ -54,7 +56,12 @@ func (o *observation) fallBehind() {
 }
 
 func (o *observation) forgetNSQDs() {
-	o.probe = health.Probe{Now: o.probe.Now, PeerPings: o.probe.PeerPings}
+	o.probe = why.Probe{Now: o.probe.Now, PeerPings: o.probe.PeerPings}
+}
+
+// worstOf returns the worst finding of a rule.
+func worstOf(c api.Check, rule string) api.Finding {
+	return c.Findings[slices.IndexFunc(c.Findings, func(f api.Finding) bool { return f.Rule == rule })]
 }
 
 type plantedFault struct {
@@ -122,7 +129,7 @@ func evidenceLosses() map[string]func(*observation) {
 		"catching up":   func(o *observation) { o.fallBehind(); o.local.Ready = false },
 		"not a member": func(o *observation) {
 			o.fallBehind()
-			o.s, o.probe = &api.Status{SeenBy: "a", Peers: o.s.Peers[:1]}, health.Probe{}
+			o.s, o.probe = &api.Status{SeenBy: "a", Peers: o.s.Peers[:1]}, why.Probe{}
 		},
 		"previous release": previousRelease,
 		"first release": func(o *observation) {
@@ -137,13 +144,13 @@ func evidenceLosses() map[string]func(*observation) {
 		"nsqds not tried":     func(o *observation) { o.c.Coverage = &api.RepairCoverage{Unchecked: 1} },
 		"nsqds not listed":    func(o *observation) { o.forgetNSQDs(); o.probe.NSQDsErr = io.EOF },
 		"no time for nsqds":   func(o *observation) { o.forgetNSQDs(); o.probe.Skipped = 1 },
-		"no time for peers":   func(o *observation) { o.probe.PeerPings = health.Pings{Skipped: 1} },
+		"no time for peers":   func(o *observation) { o.probe.PeerPings = why.Pings{Skipped: 1} },
 		"sessions unreadable": func(o *observation) { o.probe.Producers, o.probe.ProducersErr = nil, io.EOF },
 		"topics unreadable":   func(o *observation) { o.probe.Unregistered, o.probe.UnregisteredErr = nil, io.EOF },
 		"config unreadable":   func(o *observation) { o.probe.Lookupds, o.probe.Dead = nil, nil },
 		"nsqd unreadable": func(o *observation) {
 			o.forgetNSQDs()
-			o.probe.NSQDs = []health.NSQD{{ID: "n1", Contact: health.Contact{HTTPErr: io.EOF}}}
+			o.probe.NSQDs = []why.NSQD{{ID: "n1", Contact: why.Contact{HTTPErr: io.EOF}}}
 		},
 	}
 }
@@ -160,13 +167,13 @@ func TestLostEvidenceHidesNoFault(t *testing.T) {
 		}
 	}
 	for _, fault := range faults {
-		seen := findingOf(observe(fault.plant), fault.rule)
+		seen := worstOf(observe(fault.plant), fault.rule)
 		if seen.Level != api.LevelWarn && seen.Level != api.LevelCrit && !seen.IsNote() {
 			t.Errorf("the fault does not show with all the evidence: %+v", seen)
 		}
 		for name, lose := range evidenceLosses() {
 			// A fault that is only a note may stay that note.
-			if f := findingOf(observe(fault.plant, lose), fault.rule); f.Level == api.LevelOK && f != seen {
+			if f := worstOf(observe(fault.plant, lose), fault.rule); f.Level == api.LevelOK && f != seen {
 				t.Errorf("%s: %s passes in spite of its fault: %s", name, f.Rule, f.What)
 			}
 		}

@@ -1,4 +1,4 @@
-package health_test
+package why_test
 
 import (
 	"io"
@@ -7,36 +7,36 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // sharedBy returns an nsqd on which each of two consumers finishes its Finished count between the samples.
-func sharedBy(a, b nsqstats.Client) []health.NSQD {
+func sharedBy(a, b nsqstats.Client) []why.NSQD {
 	a.RemoteAddress, a.Delivered, b.RemoteAddress, b.Delivered = "a:1", a.Finished, "b:1", b.Finished
 	last := nsqstats.Channel{Messages: a.Finished + b.Finished, Clients: []nsqstats.Client{a, b}}
 	a.Delivered, a.Finished, b.Delivered, b.Finished = 0, 0, 0, 0
-	return []health.NSQD{sampled("a:1", nsqstats.Channel{Clients: []nsqstats.Client{a, b}}, last)}
+	return []why.NSQD{sampled("a:1", nsqstats.Channel{Clients: []nsqstats.Client{a, b}}, last)}
 }
 
 // failing returns one client that is refused, or that asks for an unknown topic if the reason is empty.
-func failing(id api.ClientID, reason api.RefusalReason) health.ClientEvidence {
+func failing(id api.ClientID, reason api.RefusalReason) why.ClientEvidence {
 	c := api.Client{ClientID: id, Result: api.ResultRefused, Reason: reason}
 	if c.Address = "10.0.0.9"; reason == "" {
 		c.Result = api.ResultUnknownTopic
 	}
-	e := health.ClientEvidence{Clients: []api.Client{c}}
+	e := why.ClientEvidence{Clients: []api.Client{c}}
 	if id.Topic == "tt" {
 		e.Resembles = map[string]string{"tt": "t"}
 	}
 	return e
 }
 
-func polling(address, topic string) health.ClientEvidence {
+func polling(address, topic string) why.ClientEvidence {
 	id := api.ClientID{Address: address, Topic: topic}
-	return health.ClientEvidence{Served: []api.Client{{ClientID: id, LastMS: 3000}}}
+	return why.ClientEvidence{Served: []api.Client{{ClientID: id, LastMS: 3000}}}
 }
 
 func warning(rule, what string) api.Check {
@@ -57,7 +57,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 	tail := nsqstats.Client{Hostname: "prod", UserAgent: "nsq_tail/1.3.0 go-nsq/1.1.0", Ready: 1, Finished: 30}
 	staging := nsqstats.Client{Hostname: "staging", UserAgent: "billing/3", Ready: 1, Finished: 30}
 	unready := nsqstats.Client{Hostname: "spare", UserAgent: "billing/2"}
-	type evidence = health.Evidence
+	type evidence = why.Evidence
 	// An empty text means that there is no observation.
 	for name, test := range map[string]struct {
 		evidence        evidence
@@ -71,7 +71,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			evidence{NSQDs: sharedBy(prod, unready)}, "spare (billing) is not ready", "spare (billing) is not ready",
 		},
 		"a drain": {
-			evidence{NSQDs: []health.NSQD{draining}}, "a:1 has not finished", "In 2s, publishers sent 4 messages",
+			evidence{NSQDs: []why.NSQD{draining}}, "a:1 has not finished", "In 2s, publishers sent 4 messages",
 		},
 		"a warning of check": {evidence{Check: warning("peers", "b is down")}, "b is down", "b is down"},
 		"an nsqd that was just refused": {
@@ -90,7 +90,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			evidence{ClientEvidence: failing(api.ClientID{Topic: "other"}, "")}, `"other" by 10.0.0.9`, "",
 		},
 		"a misspelling by a publisher": {
-			evidence{Strays: []health.Stray{{Topic: "T", Resembles: "t"}}}, "T instead of t", "T instead of t",
+			evidence{Strays: []why.Stray{{Topic: "T", Resembles: "t"}}}, "T instead of t", "T instead of t",
 		},
 		"a client that polls and is connected": {evidence{ClientEvidence: polling("10.0.0.1", "t")}, "", ""},
 		"a client that only polls": {
@@ -108,7 +108,7 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			"left and returned: a:1 (5 times)", "left and returned: a:1 (5 times)",
 		},
 		"an ephemeral channel on one of two nsqds": {
-			evidence{NSQDs: []health.NSQD{flowing, tailed}}, "t/tail#ephemeral got 2 of 6", "got 2 of 6",
+			evidence{NSQDs: []why.NSQD{flowing, tailed}}, "t/tail#ephemeral got 2 of 6", "got 2 of 6",
 		},
 		"another network": {evidence{Networks: []string{"outside"}}, "", ""},
 	} {
@@ -116,9 +116,9 @@ func TestWhyShowsWhatAFlowingChannelCanHide(t *testing.T) {
 			e := test.evidence
 			e.Name.Topic, e.Topic, e.Interval = topic, &api.TopicState{Channels: []string{"c"}}, 2*time.Second
 			if e.NSQDs == nil {
-				e.NSQDs = []health.NSQD{flowing}
+				e.NSQDs = []why.NSQD{flowing}
 			}
-			d := health.Why(e)
+			d := why.Diagnose(e)
 			if d.Level != api.LevelOK || !strings.Contains(d.Verdict, says) ||
 				(len(d.Observations) == 0) != (says == "") {
 				t.Errorf("%s, topic %q: got %s, %q; want %q", name, topic, d.Level, d.Verdict, says)
@@ -135,7 +135,7 @@ func TestWhyShowsObservationsNextToFindings(t *testing.T) {
 	topic.Channels = append(topic.Channels, nsqstats.Channel{Name: "archive", Depth: 30})
 	check := warning("peers", "b is down")
 	check.Add(api.Finding{Rule: "certificates", Level: api.LevelWarn, What: "a certificate expires"})
-	d := health.Why(health.Evidence{
+	d := why.Diagnose(why.Evidence{
 		NSQDs: nsqds, Check: check, Networks: []string{"outside"},
 		ClientEvidence: failing(api.ClientID{Topic: "other"}, ""),
 	})
@@ -153,18 +153,18 @@ func TestWhyShowsObservationsNextToFindings(t *testing.T) {
 
 func TestWhyReportsAFailingClientOnceAndByName(t *testing.T) {
 	t.Parallel()
-	unread := []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{Depth: 5, Messages: 5})}
-	for says, clients := range map[string]health.ClientEvidence{
+	unread := []why.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{Depth: 5, Messages: 5})}
+	for says, clients := range map[string]why.ClientEvidence{
 		"topic t from 10.0.0.9 (nagios): wrong token": failing(
 			api.ClientID{Kind: api.ClientConsumer, Topic: "t", UserAgent: "nagios"}, api.ReasonWrongToken),
 		`10.0.0.9 (app) keeps looking up "tt"`: failing(api.ClientID{Topic: "tt", UserAgent: "app"}, ""),
 		"port for nsqds from 10.0.0.9":         failing(api.ClientID{Kind: api.ClientNSQD}, api.ReasonLimit),
 	} {
-		e := health.Evidence{NSQDs: unread, ClientEvidence: clients}
+		e := why.Evidence{NSQDs: unread, ClientEvidence: clients}
 		if c := clients.Clients[0]; c.Result == api.ResultRefused {
 			e.Status.Refusals = []api.Refusal{{Kind: c.Kind, Reason: c.Reason, Clients: 1}}
 		}
-		if d := health.Why(e); !strings.Contains(d.Verdict, says) || len(d.Observations) > 0 {
+		if d := why.Diagnose(e); !strings.Contains(d.Verdict, says) || len(d.Observations) > 0 {
 			t.Errorf("got %q, want %q and no observation", d.Verdict, says)
 		}
 	}
@@ -174,7 +174,7 @@ func TestHealthChecksAreNoFailingClients(t *testing.T) {
 	t.Parallel()
 	for reason, want := range map[api.RefusalReason]bool{api.ReasonBadProtocol: false, api.ReasonAddressRange: true} {
 		c := api.Client{Result: api.ResultRefused, Reason: reason, Requests: 9, Active: true}
-		if got := health.KeepsFailing(c); got != want {
+		if got := why.KeepsFailing(c); got != want {
 			t.Errorf("%s: got %t", reason, got)
 		}
 	}
@@ -185,7 +185,7 @@ func TestWhyShowsAStoppedPublisherNextToAnotherTopicsFinding(t *testing.T) {
 	forgotten := sampled("b:1", nsqstats.Channel{Depth: 5}, nsqstats.Channel{Depth: 5})
 	forgotten.First.Topics[0].Name, forgotten.Last.Topics[0].Name = "u", "u"
 	forgotten.Topics = map[string]registry.NSQDState{"u": registry.IsFound}
-	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", consumed(0, 5), consumed(0, 5)), forgotten}})
+	d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{sampled("a:1", consumed(0, 5), consumed(0, 5)), forgotten}})
 	if causesOf(d) != "no_consumer" || !strings.Contains(d.Verdict, "Nothing was published to t in") {
 		t.Errorf("got %q: %s", causesOf(d), d.Verdict)
 	}
@@ -193,9 +193,9 @@ func TestWhyShowsAStoppedPublisherNextToAnotherTopicsFinding(t *testing.T) {
 
 func TestWhySaysMoreAboutClientsIfAConsumerIsMissing(t *testing.T) {
 	t.Parallel()
-	d := health.Why(health.Evidence{
+	d := why.Diagnose(why.Evidence{
 		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c"}},
-		NSQDs:          []health.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})},
+		NSQDs:          []why.NSQD{sampled("a:1", nsqstats.Channel{}, nsqstats.Channel{})},
 		ClientEvidence: failing(api.ClientID{Topic: "c"}, ""),
 	})
 	if !strings.Contains(d.Verdict, `"c" by 10.0.0.9`) {
@@ -205,8 +205,8 @@ func TestWhySaysMoreAboutClientsIfAConsumerIsMissing(t *testing.T) {
 
 func TestWhyNamesAnUnreadNSQDThatHasNotRegisteredTheTopic(t *testing.T) {
 	t.Parallel()
-	d := health.Why(health.Evidence{
-		Name: registry.Name{Topic: "t"}, NSQDs: []health.NSQD{{ID: "b:1", Contact: health.Contact{HTTPErr: io.EOF}}},
+	d := why.Diagnose(why.Evidence{
+		Name: registry.Name{Topic: "t"}, NSQDs: []why.NSQD{{ID: "b:1", Contact: why.Contact{HTTPErr: io.EOF}}},
 	})
 	if !strings.Contains(d.Verdict, "Could not read the statistics of b:1") {
 		t.Error(d.Verdict)

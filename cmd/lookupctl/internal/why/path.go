@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -54,10 +54,10 @@ type faultKey struct {
 type fault struct {
 	faultKey
 	nsqds     []NSQD
-	consumer  nsqstats.ConsumerFlow // one of the consumers at fault
-	restarted bool                  // whether one of the nsqds has just started
-	isStale   bool                  // whether messages are known to have waited for abandonedAge
-	isRead    bool                  // whether a topic that lookups omit has consumers nevertheless
+	consumer  consumerFlow // one of the consumers at fault
+	restarted bool         // whether one of the nsqds has just started
+	isStale   bool         // whether messages are known to have waited for abandonedAge
+	isRead    bool         // whether a topic that lookups omit has consumers nevertheless
 
 	waiting, arrived, finished, requeued, timedOut, dropped int64
 }
@@ -172,7 +172,7 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			if existed && p.lacksInRegistry(channel) {
 				p.add(CauseChannelUnregistered, name, n, 0)
 			}
-			flow := nsqstats.FlowBetween(earlier, c)
+			flow := flowBetween(earlier, c)
 			if existed && registry.IsEphemeral(topic.Name) { // The channel does not count what its topic discards.
 				flow.Arrived = max(flow.Arrived, publishedBetween(before, topic)+before.Depth-topic.Depth)
 			}
@@ -194,7 +194,7 @@ func (p *paths) lacksInRegistry(channel string) bool {
 }
 
 // traceChannel judges one channel of one nsqd, and refines the cause by what the other nsqds show.
-func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqstats.Flow) {
+func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqdFlow) {
 	use := p.channels[name]
 	isReadyElsewhere := func(c nsqstats.Client) bool { return use.ready[processOf(c)] }
 	cause, consumer := judgeFlow(flow)

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"testing"
@@ -25,7 +25,7 @@ func TestJudgeFlowIgnoresNoise(t *testing.T) {
 		after := nsqstats.Channel{
 			Name: tt.channel, Messages: tt.arrived, Requeued: tt.requeued, Clients: []nsqstats.Client{consumer},
 		}
-		if got, _ := judgeFlow(nsqstats.FlowBetween(before, after)); got != tt.want {
+		if got, _ := judgeFlow(flowBetween(before, after)); got != tt.want {
 			t.Errorf("%s: the cause is %q, want %q", name, got, tt.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -34,6 +35,7 @@ type Probe struct {
 	Dead            []string            // the addresses of StrayLookupds that accept no connection
 	Producers       []api.ProducerState // the nsqds with their sessions
 	ProducersErr    error
+	Running         map[registry.ProducerID]bool // the nsqds that have left the registry, but still respond
 }
 
 // Pings is the result of requesting /ping from a group of servers.
@@ -43,77 +45,52 @@ type Pings struct {
 	Skipped     int               // the number of addresses for which time ran out
 }
 
-// CheckSize returns a finding if the cluster does not have the expected number of members. Zero allows any.
-func CheckSize(s api.Status, expected int) []api.Finding {
-	if expected <= 0 {
-		return nil
-	}
-	run := func(f Facts, report reportFunc) {
-		if members := countPeers(f.Status.Peers, isMember); members > 0 && members != expected {
-			report(api.Finding{
-				Level: api.LevelCrit, What: fmt.Sprintf("%d peers are members, %d are expected", members, expected),
-				Next: "start the missing ones with -join, or correct --expect",
-			})
-		}
-	}
-	return rule{name: "expected", run: run, needs: needs{currentState}}.evaluate(Facts{Status: s})
-}
-
 // Findings applies the rules that need a probe.
 func (p Probe) Findings() []api.Finding {
 	const allAnswer = "%[1]d of %[1]d answer from here"
-	return runRules(Facts{Status: p.Status, Now: p.Now, probe: p}, []rule{
-		{
-			name: "reachable", run: checkReachable, needs: needs{peerHTTPAddresses},
-			passed: fmt.Sprintf(allAnswer, len(p.PeerPings.Names)),
-		},
-		{
-			name: "nsqds", run: checkNSQDs, needs: needs{currentState, nsqdContacts, nsqdTopics},
-			passed: fmt.Sprintf(allAnswer, len(p.NSQDs)),
-		},
-		{
-			name: "lookupds", run: checkLookupds,
-			needs:  needs{currentState, peerTCPAddresses, peersInSync, nsqdContacts, nsqdLinks},
-			passed: "no nsqd depends on one peer, or knows one that is gone",
-		},
-	}).Findings
+	return slices.Concat(
+		health.Evaluate(p.Status, "reachable", fmt.Sprintf(allAnswer, len(p.PeerPings.Names)), p.checkReachable(),
+			health.PeerHTTPAddresses),
+		health.Evaluate(p.Status, "nsqds", fmt.Sprintf(allAnswer, len(p.NSQDs)), p.checkNSQDs(),
+			health.CurrentState, p.nsqdContacts, p.nsqdTopics),
+		health.Evaluate(p.Status, "lookupds", "no nsqd depends on one peer, or knows one that is gone",
+			p.checkLookupds(),
+			health.CurrentState, health.PeerTCPAddresses, health.PeersInSync, p.nsqdContacts, p.nsqdLinks))
 }
 
 // CorrectAdvice changes the findings about lost topics whose nsqd this host has found running. The peers need half a
 // minute to notice that, and until then advise to start it.
-func CorrectAdvice(check api.Check, running map[registry.ProducerID]bool) {
+func (p Probe) CorrectAdvice(check api.Check) {
 	for i, f := range check.Findings {
-		if f.Rule == "topics" && running[registry.ProducerID(f.Subject)] {
+		if f.Rule == "topics" && p.Running[registry.ProducerID(f.Subject)] {
 			f.Next, f.Advice, f.Command = "It runs, but is registered at no peer. "+registerAgain, "", ""
 			check.Findings[i] = f
 		}
 	}
 }
 
-func checkReachable(f Facts, report reportFunc) {
-	var found []api.Finding
-	for address, err := range f.probe.PeerPings.Unreachable {
-		name := f.probe.PeerPings.Names[address]
+func (p Probe) checkReachable() (found []api.Finding) {
+	for address, err := range p.PeerPings.Unreachable {
+		name := p.PeerPings.Names[address]
 		found = append(found, api.Finding{
 			Level: api.LevelWarn, Subject: name, What: fmt.Sprintf("%s does not answer at %s: %v", name, address, err),
 			Impact: "clients on this network cannot use it",
 			Next:   "give it a -broadcast-address that is reachable from here, or run the check elsewhere",
 		})
 	}
-	reportProbes(report, found, f.probe.PeerPings.Skipped)
+	return worstProbes(found, p.PeerPings.Skipped)
 }
 
-// checkNSQDs judges each nsqd with the same function as Why, so that the two cannot disagree.
-func checkNSQDs(f Facts, report reportFunc) {
-	var found []api.Finding
-	for _, n := range f.probe.NSQDs {
+// checkNSQDs judges each nsqd with the same function as Diagnose, so that the two cannot disagree.
+func (p Probe) checkNSQDs() (found []api.Finding) {
+	for _, n := range p.NSQDs {
 		for _, problem := range n.problems("", n.Last.Unread()) {
 			found = append(found, api.Finding{
 				Level: worse(problem.Level, api.LevelWarn), Subject: string(n.ID), What: problem.What,
 				Next: problem.advice(),
 			})
 		}
-		if topics := f.probe.Unregistered[n.ID]; len(topics) > 0 {
+		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
 			found = append(found, api.Finding{
 				Level: api.LevelWarn, Subject: string(n.ID),
 				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
@@ -122,11 +99,11 @@ func checkNSQDs(f Facts, report reportFunc) {
 			})
 		}
 	}
-	reportProbes(report, found, f.probe.Skipped)
+	return worstProbes(found, p.Skipped)
 }
 
-// reportProbes reports the worst findings of a rule that has probed many servers, and warns if time ran out.
-func reportProbes(report reportFunc, found []api.Finding, skipped int) {
+// worstProbes returns the worst findings of a rule that has probed many servers, and warns if time ran out.
+func worstProbes(found []api.Finding, skipped int) []api.Finding {
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
 		return cmp.Or(compareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
 	})
@@ -138,9 +115,7 @@ func reportProbes(report reportFunc, found []api.Finding, skipped int) {
 		what := fmt.Sprintf("%d addresses were not asked in time", skipped)
 		found = append(found, api.Finding{Level: api.LevelWarn, What: what, Next: "give a longer --timeout"})
 	}
-	for _, finding := range found {
-		report(finding)
-	}
+	return found
 }
 
 func (p Probe) isPeer(address string) bool {
@@ -163,46 +138,45 @@ func (p Probe) StrayLookupds() map[string][]string {
 }
 
 // checkLookupds reports nsqds that depend on one peer, or still use a lookupd that is gone.
-func checkLookupds(f Facts, report reportFunc) {
-	if countPeers(f.Status.Peers, isMember) > 1 {
-		checkSingleSessions(f, report)
+func (p Probe) checkLookupds() (found []api.Finding) {
+	if health.CountMembers(p.Status.Peers) > 1 {
+		found = p.checkSingleSessions()
 	}
-	stray := f.probe.StrayLookupds()
-	for _, address := range f.probe.Dead {
-		report(api.Finding{
+	stray := p.StrayLookupds()
+	for _, address := range p.Dead {
+		found = append(found, api.Finding{
 			Subject: address, Impact: "each of their changes can take a second longer",
 			What: "nothing answers from here at " + address + ", which these nsqds still know: " +
 				text.List(stray[address]),
 			Next: "if a peer belongs there, start it. Otherwise " + setLookupds,
 		})
 	}
+	return found
 }
 
 // checkSingleSessions reports the nsqds that have an open session with only one peer. Their lookupd addresses only
 // explain why.
-func checkSingleSessions(f Facts, report reportFunc) {
+func (p Probe) checkSingleSessions() (found []api.Finding) {
 	open := map[registry.ProducerID]int{}
-	for _, p := range f.probe.Producers {
-		for _, s := range p.Sessions {
+	for _, producer := range p.Producers {
+		for _, s := range producer.Sessions {
 			if s.State == api.SessionOpen {
-				open[p.ID]++
+				open[producer.ID]++
 			}
 		}
 	}
-	peersSettled := !slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool {
-		return isMember(p) && (isFailing(p) || isUnavailable(p) || fromMillis(p.UptimeMS) < connectGrace)
-	})
+	peersSettled := health.MembersSettled(p.Status.Peers, connectGrace)
 	var configured, balanced, connecting, blocked []string
-	for _, n := range f.probe.NSQDs {
+	for _, n := range p.NSQDs {
 		id := string(n.ID)
-		switch addresses, read := f.probe.Lookupds[id]; {
+		switch addresses, read := p.Lookupds[id]; {
 		case !read:
-		case len(addresses) == 1 && f.probe.isPeer(addresses[0]): // It will never have a second session.
+		case len(addresses) == 1 && p.isPeer(addresses[0]): // It will never have a second session.
 			configured = append(configured, id)
 		case open[n.ID] != 1:
 		case len(addresses) == 1:
 			balanced = append(balanced, id)
-		case !peersSettled || f.Now.Sub(time.Unix(n.Last.StartTime, 0)) < connectGrace:
+		case !peersSettled || p.Now.Sub(time.Unix(n.Last.StartTime, 0)) < connectGrace:
 			connecting = append(connecting, id)
 		default:
 			blocked = append(blocked, id)
@@ -210,7 +184,7 @@ func checkSingleSessions(f Facts, report reportFunc) {
 	}
 	reportAll := func(ids []string, level api.Level, what, next string) {
 		if len(ids) > 0 {
-			report(api.Finding{
+			found = append(found, api.Finding{
 				Level: level, What: "these nsqds " + what + ": " + text.List(ids), Next: next,
 				Impact: "while that peer is down, nobody hears of new topics on them",
 			})
@@ -223,4 +197,41 @@ func checkSingleSessions(f Facts, report reportFunc) {
 		"a load balancer moves them to another peer. If it is none, "+setLookupds)
 	reportAll(connecting, api.LevelOK, "have a session with only one peer so far",
 		"check again in half a minute: they or a peer have just started")
+	return found
+}
+
+// nsqdContacts requires lookupctl to have listed the nsqds, and to have tried each of them.
+func (p Probe) nsqdContacts(health.Facts) string {
+	switch {
+	case p.NSQDsErr != nil:
+		return p.NSQDsErr.Error()
+	case p.Skipped > 0:
+		return "time ran out for " + text.Plural(p.Skipped, "nsqd")
+	}
+	return ""
+}
+
+// nsqdTopics requires lookupctl to have compared the topics of the nsqds with the registry.
+func (p Probe) nsqdTopics(health.Facts) string {
+	if err := p.UnregisteredErr; err != nil {
+		return "cannot look for unregistered topics: " + err.Error()
+	}
+	return ""
+}
+
+// nsqdLinks requires the sessions and the lookupd addresses of every nsqd.
+func (p Probe) nsqdLinks(health.Facts) string {
+	if err := p.ProducersErr; err != nil {
+		return err.Error()
+	}
+	var unread []string
+	for _, n := range p.NSQDs {
+		if _, read := p.Lookupds[string(n.ID)]; !read {
+			unread = append(unread, string(n.ID))
+		}
+	}
+	if len(unread) > 0 {
+		return "cannot read the lookupd addresses of " + text.List(unread)
+	}
+	return ""
 }

@@ -1,18 +1,19 @@
-package health_test
+package why_test
 
 import (
 	"io"
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // healthyProbe returns a probe of the nsqd n1, which has had a session with each peer for an hour.
-func healthyProbe() health.Probe {
-	p := health.Probe{
-		Status: *healthyStatus(), Now: time.Now(), NSQDs: []health.NSQD{{ID: "n1"}},
+func healthyProbe() why.Probe {
+	p := why.Probe{
+		Status: *testutil.HealthyStatus(), Now: time.Now(), NSQDs: []why.NSQD{{ID: "n1"}},
 		Lookupds: map[string][]string{"n1": {"a:4160", "b:4160", "alias:4160"}},
 		Producers: []api.ProducerState{{ID: "n1", Sessions: []api.ProducerSession{
 			{State: api.SessionOpen}, {State: api.SessionOpen}, {State: api.SessionOpen},
@@ -22,14 +23,14 @@ func healthyProbe() health.Probe {
 	return p
 }
 
-func keepSessions(p *health.Probe, n int) { p.Producers[0].Sessions = p.Producers[0].Sessions[:n] }
+func keepSessions(p *why.Probe, n int) { p.Producers[0].Sessions = p.Producers[0].Sessions[:n] }
 
 func TestProbeReportsEachProblemOnce(t *testing.T) {
 	t.Parallel()
-	type probe = *health.Probe
+	type probe = *why.Probe
 	const single = "warn lookupds: these nsqds have a session with only one peer: n1;"
 	const soFar = "ok lookupds: these nsqds have a session with only one peer so far: n1;"
-	down := health.Pings{Names: map[string]string{"x:1": "x"}, Unreachable: map[string]error{"x:1": io.EOF}}
+	down := why.Pings{Names: map[string]string{"x:1": "x"}, Unreachable: map[string]error{"x:1": io.EOF}}
 	for name, test := range map[string]struct {
 		sessions int
 		change   func(probe)

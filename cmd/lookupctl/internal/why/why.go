@@ -1,4 +1,8 @@
-package health
+// Package why draws conclusions from what lookupctl has observed from its own host: the diagnosis of 'lookupctl why',
+// and the rules of 'lookupctl check' that need a probe. Package diagnose collects the evidence.
+//
+// As in package health, all functions are pure, and no program may parse the sentences. No server runs this code.
+package why
 
 import (
 	"cmp"
@@ -12,7 +16,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Evidence is the input of Why.
+// Evidence is the input of Diagnose.
 type Evidence struct {
 	Name     registry.Name // Name selects a topic or one of its channels. The zero value selects all topics.
 	Network  string        // Network is the consumers' network, or "" for that of the host that collected this.
@@ -48,7 +52,7 @@ type Evidence struct {
 // Stray is a topic that has nsqds but no channel, and nearly the name of a topic with channels.
 type Stray struct{ Topic, Resembles string }
 
-// Diagnosis is the result of Why, and the JSON output of 'lookupctl why'.
+// Diagnosis is the result of Diagnose, and the JSON output of 'lookupctl why'.
 type Diagnosis struct {
 	Verdict  string          `json:"verdict"` // Verdict states the worst findings and what to do about them.
 	Level    api.Level       `json:"level"`   // Level and Cause are those of the first finding, if there is one.
@@ -98,12 +102,12 @@ type DiagnosedNSQD struct {
 // maxExplained is the number of findings that a verdict explains, so that it fits on one screen.
 const maxExplained = 3
 
-// Why follows the path of a message through the cluster, each nsqd and each channel, and reports every step that is
-// broken. A step that it could not observe is a finding too, of level unknown.
+// Diagnose follows the path of a message through the cluster, each nsqd and each channel, and reports every step that
+// is broken. A step that it could not observe is a finding too, of level unknown.
 //
 // A finding is critical only if no healthy setup looks the same for a few seconds. A pause, a deploy and a batch
 // consumer all leave messages waiting, so waiting messages alone are at most a warning. No advice deletes messages.
-func Why(e Evidence) Diagnosis {
+func Diagnose(e Evidence) Diagnosis {
 	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
 	departures := slices.DeleteFunc(Departures(e), e.isUnrelated)
 	measured := measure(nsqds, e.Name.Channel, e.Interval)
@@ -255,14 +259,6 @@ func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Pro
 	}
 	slices.SortStableFunc(rows, func(a, b DiagnosedNSQD) int { return cmp.Compare(rank[b.ID], rank[a.ID]) })
 	return rows
-}
-
-// Describe returns "topic T" or "channel C of topic T".
-func Describe(name registry.Name) string {
-	if name.Channel == "" {
-		return "topic " + name.Topic
-	}
-	return "channel " + name.Channel + " of topic " + name.Topic
 }
 
 func (e Evidence) ago(unixMilli int64) string {

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// This file has the observations of a diagnosis: facts that may or may not be the cause, and that Why only shows.
+// This file has the observations of a diagnosis: facts that may or may not be the cause, and that Diagnose only shows.
 
 // longDelay is the time in a queue from which a message counts as late.
 const longDelay = time.Minute
@@ -212,7 +213,7 @@ func (e Evidence) describeRecentDepartures(nsqds []NSQD) (observations []string)
 		if c.Kind != registry.NSQDRemoved || c.NSQD == "" {
 			continue
 		}
-		if drained := wasDrained(c.NSQD, e.History[i:]); !drained && isSelected[c.NSQD] {
+		if drained := health.WasDrained(c.NSQD, e.History[i:]); !drained && isSelected[c.NSQD] {
 			returns[c.NSQD] += c.Count
 		} else if drained && !isConnected[c.NSQD] && !slices.Contains(retired, string(c.NSQD)) {
 			retired = append(retired, string(c.NSQD))

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -19,27 +19,27 @@ const (
 
 // judgeFlow returns the first broken step between a channel on one nsqd and its consumers, or CauseNone. It also
 // returns the consumer that shows the fault best, if there is one.
-func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
+func judgeFlow(f nsqdFlow) (Cause, consumerFlow) {
 	if f.After.Paused {
-		return CauseChannelPaused, nsqstats.ConsumerFlow{}
+		return CauseChannelPaused, consumerFlow{}
 	}
 	if len(f.Consumers) == 0 {
-		return CauseNoConsumer, nsqstats.ConsumerFlow{}
+		return CauseNoConsumer, consumerFlow{}
 	}
 	if cause, consumer := judgeFailures(f); cause != CauseNone {
 		return cause, consumer
 	}
-	all := func(holds func(nsqstats.ConsumerFlow) bool) bool {
-		return !slices.ContainsFunc(f.Consumers, func(c nsqstats.ConsumerFlow) bool { return !holds(c) })
+	all := func(holds func(consumerFlow) bool) bool {
+		return !slices.ContainsFunc(f.Consumers, func(c consumerFlow) bool { return !holds(c) })
 	}
-	isNew := func(c nsqstats.ConsumerFlow) bool { return c.Before.RemoteAddress == "" }
-	isUnsampled := func(c nsqstats.ConsumerFlow) bool { return c.SampleRate == 0 }
+	isNew := func(c consumerFlow) bool { return c.Before.RemoteAddress == "" }
+	isUnsampled := func(c consumerFlow) bool { return c.SampleRate == 0 }
 	idle, cause := f.Finished == 0, CauseNone
 	switch {
 	case idle && f.Disconnected > 0 && all(isNew) && f.After.Depth+f.After.InFlight > 0:
 		cause = CauseConsumerReconnecting
 	case idle && all(isUnready):
-		return CauseConsumerNotReady, consumerWithMost(f, func(c nsqstats.ConsumerFlow) int64 { return c.Requeued })
+		return CauseConsumerNotReady, consumerWithMost(f, func(c consumerFlow) int64 { return c.Requeued })
 	case all(isUnsampled) && dropped(f) > max(noise, f.Arrived/10, f.Finished/10):
 		cause = CauseMessagesDropped
 	case idle && (f.After.Depth > 0 || f.Before.InFlight > 0 && f.After.InFlight > 0):
@@ -52,12 +52,12 @@ func judgeFlow(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 }
 
 // judgeFailures detects consumers that let messages time out, or requeue them, instead of finishing them.
-func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
+func judgeFailures(f nsqdFlow) (Cause, consumerFlow) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
 		timedOutNow := f.TimedOut > 0 && recentTimeouts(c) > 0
-		timedOutEarlier := f.After.TimedOut > 0 && c.TimedOut() > c.Finished
+		timedOutEarlier := f.After.TimedOut > 0 && timeoutsOf(c.Client) > c.Finished
 		switch stopped := c.Finished == c.Before.Finished; {
 		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0), f.After.TimedOut > 0 && keepsTimingOut(c):
 			return CauseMessagesTimeOut, c
@@ -73,11 +73,11 @@ func judgeFailures(f nsqstats.Flow) (Cause, nsqstats.ConsumerFlow) {
 	case significant(f.TimedOut) && f.TimedOut >= f.Requeued && ownTimeouts(f) > 0:
 		return CauseMessagesTimeOut, consumerWithMost(f, recentTimeouts)
 	case significant(f.Requeued):
-		return CauseMessagesRequeued, consumerWithMost(f, func(c nsqstats.ConsumerFlow) int64 {
+		return CauseMessagesRequeued, consumerWithMost(f, func(c consumerFlow) int64 {
 			return c.Requeued - c.Before.Requeued
 		})
 	}
-	return CauseNone, nsqstats.ConsumerFlow{}
+	return CauseNone, consumerFlow{}
 }
 
 // mostlyTimeOut reports whether more than half of the messages time out. Timeouts need not exceed finishes even if
@@ -88,17 +88,17 @@ func mostlyTimeOut(timedOut, finished int64) bool {
 
 // keepsTimingOut reports whether most messages of a busy connection have timed out since it was opened, and the samples
 // show no recovery. One finish is no recovery, because its timeout may precede the first sample.
-func keepsTimingOut(c nsqstats.ConsumerFlow) bool {
-	return mostlyTimeOut(c.TimedOut(), c.Finished) && c.Before.InFlight+c.InFlight+recentTimeouts(c) > 0 &&
+func keepsTimingOut(c consumerFlow) bool {
+	return mostlyTimeOut(timeoutsOf(c.Client), c.Finished) && c.Before.InFlight+c.InFlight+recentTimeouts(c) > 0 &&
 		c.Finished-c.Before.Finished <= 2*recentTimeouts(c)+1
 }
 
 // recentTimeouts returns the number of messages that timed out on a connection between the samples.
-func recentTimeouts(c nsqstats.ConsumerFlow) int64 { return max(0, c.TimedOut()-c.Before.TimedOut()) }
+func recentTimeouts(c consumerFlow) int64 { return max(0, timeoutsOf(c.Client)-timeoutsOf(c.Before)) }
 
 // ownTimeouts counts the timeouts of the connected consumers. The messages of a consumer that has disconnected time out
 // later, which is no fault of the others.
-func ownTimeouts(f nsqstats.Flow) (n int64) {
+func ownTimeouts(f nsqdFlow) (n int64) {
 	for _, c := range f.Consumers {
 		n += recentTimeouts(c)
 	}
@@ -106,32 +106,32 @@ func ownTimeouts(f nsqstats.Flow) (n int64) {
 }
 
 // consumerWithMost returns the first connection with the highest count. The channel must have one.
-func consumerWithMost(f nsqstats.Flow, count func(nsqstats.ConsumerFlow) int64) nsqstats.ConsumerFlow {
-	return slices.MaxFunc(f.Consumers, func(a, b nsqstats.ConsumerFlow) int { return cmp.Compare(count(a), count(b)) })
+func consumerWithMost(f nsqdFlow, count func(consumerFlow) int64) consumerFlow {
+	return slices.MaxFunc(f.Consumers, func(a, b consumerFlow) int { return cmp.Compare(count(a), count(b)) })
 }
 
 // isUnready reports whether a connection had RDY 0 in both samples.
-func isUnready(c nsqstats.ConsumerFlow) bool { return c.Ready == 0 && c.Before.Ready == 0 }
+func isUnready(c consumerFlow) bool { return c.Ready == 0 && c.Before.Ready == 0 }
 
 // isHolding reports whether a connection had messages in both samples, and responded to none in between.
-func isHolding(c nsqstats.ConsumerFlow) bool {
+func isHolding(c consumerFlow) bool {
 	return c.Before.InFlight > 0 && c.InFlight > 0 && c.Finished == c.Before.Finished && c.Requeued == c.Before.Requeued
 }
 
 // awaitsSync reports whether only nsq_to_file consumes a channel, and looks as it does between two syncs: it has taken
 // all messages, has capacity for more, and has let none time out. Any other consumer that looks like this may hang.
-func awaitsSync(f nsqstats.Flow, interval time.Duration) bool {
+func awaitsSync(f nsqdFlow, interval time.Duration) bool {
 	return interval <= syncInterval && f.After.Depth == 0 && len(f.Consumers) > 0 &&
-		!slices.ContainsFunc(f.Consumers, func(c nsqstats.ConsumerFlow) bool {
-			return c.Program() != "nsq_to_file" || c.InFlight >= c.Ready || c.TimedOut() > 0
+		!slices.ContainsFunc(f.Consumers, func(c consumerFlow) bool {
+			return programOf(c.Client) != "nsq_to_file" || c.InFlight >= c.Ready || timeoutsOf(c.Client) > 0
 		})
 }
 
 // dropped returns the number of messages that left a channel without being finished.
-func dropped(f nsqstats.Flow) int64 { return max(0, f.Removed()-f.Finished) }
+func dropped(f nsqdFlow) int64 { return max(0, f.removed()-f.Finished) }
 
 // Inconclusive reports whether two samples of an nsqd show something that may only be bad timing, such as a burst
-// just before the second. The caller should then take one more sample, and pass the last two to Why.
+// just before the second. The caller should then take one more sample, and pass the last two to Diagnose.
 func Inconclusive(first, last nsqstats.Stats, channel string) bool {
 	if first.StartTime != last.StartTime {
 		return true
@@ -146,7 +146,7 @@ func Inconclusive(first, last nsqstats.Stats, channel string) bool {
 				continue
 			}
 			earlier, _ := before[topic.Name].Channel(c.Name)
-			switch cause, _ := judgeFlow(nsqstats.FlowBetween(earlier, c)); cause {
+			switch cause, _ := judgeFlow(flowBetween(earlier, c)); cause {
 			case CauseNoProgress, CauseBacklogGrowing, CauseConsumerReconnecting, CauseMessagesDropped:
 				return true
 			case CauseNoConsumer, CauseConsumerNotReady:

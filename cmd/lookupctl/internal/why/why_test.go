@@ -1,4 +1,4 @@
-package health_test
+package why_test
 
 import (
 	"io"
@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -19,13 +19,13 @@ import (
 // TestWhy in test/e2e stages most causes with real nsqds. These tests cover the evidence that is hard to stage.
 
 // sampled returns an nsqd that has channel "c" of topic "t", in two samples.
-func sampled(id registry.ProducerID, first, last nsqstats.Channel) health.NSQD {
+func sampled(id registry.ProducerID, first, last nsqstats.Channel) why.NSQD {
 	stats := func(c nsqstats.Channel) nsqstats.Stats {
 		c.Name = "c"
 		topics := []nsqstats.Topic{{Name: "t", Messages: uint64(c.Messages), Channels: []nsqstats.Channel{c}}}
 		return nsqstats.Stats{Health: nsqstats.Healthy, Topics: topics}
 	}
-	return health.NSQD{
+	return why.NSQD{
 		ID: id, State: registry.IsFound, Topics: map[string]registry.NSQDState{"t": registry.IsFound},
 		First: stats(first), Last: stats(last),
 	}
@@ -37,7 +37,7 @@ func consumed(depth, finished int64) nsqstats.Channel {
 	return nsqstats.Channel{Depth: depth, Messages: depth + finished, Clients: []nsqstats.Client{consumer}}
 }
 
-func causesOf(d health.Diagnosis) string {
+func causesOf(d why.Diagnosis) string {
 	var causes []string
 	for _, f := range d.Findings {
 		causes = append(causes, string(f.Cause))
@@ -54,7 +54,7 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 	onDisk := nsqstats.Channel{Depth: 9, OnDisk: 5}
 	drained := sampled("b:1", onDisk, onDisk)
 	drained.State = registry.IsDrained
-	unreachable := health.NSQD{ID: "b:1", State: registry.IsFound, Topics: well.Topics}
+	unreachable := why.NSQD{ID: "b:1", State: registry.IsFound, Topics: well.Topics}
 	unreachable.HTTPErr, unreachable.TCPErr = io.EOF, io.EOF
 	check := func(rule, subject string, level api.Level) api.Check {
 		return api.Check{Level: level, Findings: []api.Finding{{Rule: rule, Subject: subject, Level: level}}}
@@ -69,19 +69,19 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 	left := api.PastChange{Kind: registry.NSQDRemoved, NSQD: "x:1"}
 	twoLeft := api.PastChange{Kind: registry.NSQDRemoved, Count: 2}
 	change := func(kind registry.EventKind) api.PastChange { return api.PastChange{Kind: kind, NSQD: "x:1"} }
-	type evidence = health.Evidence
+	type evidence = why.Evidence
 	for _, test := range []struct {
 		name     string
 		evidence evidence
 		want     string
 	}{
-		{"a restart between the samples", evidence{NSQDs: []health.NSQD{restarted}}, "stats_unavailable"},
+		{"a restart between the samples", evidence{NSQDs: []why.NSQD{restarted}}, "stats_unavailable"},
 		{
 			"an unseen nsqd may have the consumers",
-			evidence{NSQDs: []health.NSQD{sampled("a:1", onDisk, onDisk), unreachable}},
+			evidence{NSQDs: []why.NSQD{sampled("a:1", onDisk, onDisk), unreachable}},
 			"nsqd_unreachable no_consumer",
 		},
-		{"a drained nsqd has messages", evidence{NSQDs: []health.NSQD{well, drained}}, "nsqd_drained"},
+		{"a drained nsqd has messages", evidence{NSQDs: []why.NSQD{well, drained}}, "nsqd_drained"},
 		{"states differ", evidence{Check: check("state", "", api.LevelCrit)}, "peers_disagree"},
 		{"a shared address", evidence{Check: check("shared", "a:1", api.LevelWarn)}, "address_shared"},
 		{"a loopback address", evidence{Check: check("producers", "a:1", api.LevelWarn)}, "address_loopback"},
@@ -124,9 +124,9 @@ func TestWhyWeighsAllEvidence(t *testing.T) {
 			e.Name.Topic, e.Topic, e.Now = topic, &api.TopicState{Channels: []string{"c"}}, now
 			e.Acknowledged = map[registry.ProducerID]bool{"x:1": true}
 			if e.NSQDs == nil {
-				e.NSQDs = []health.NSQD{well}
+				e.NSQDs = []why.NSQD{well}
 			}
-			d := health.Why(e)
+			d := why.Diagnose(e)
 			if causesOf(d) != test.want || strings.Contains(d.Verdict, "No fault") != (test.want == "") {
 				t.Errorf("%s, topic %q: got %q, want %q\n%s", test.name, topic, causesOf(d), test.want, d.Verdict)
 			}
@@ -141,17 +141,17 @@ func TestWhyCallsAChannelAbandonedOnlyIfItsMessagesAreOld(t *testing.T) {
 	for _, test := range []struct {
 		uptime  time.Duration
 		arrived int64 // The rest of the backlog predates the start of the nsqd.
-		want    health.Cause
+		want    why.Cause
 	}{
-		{5 * time.Second, 0, health.CauseNoConsumer},
-		{time.Hour, 0, health.CauseNoConsumer},
-		{month, 5000, health.CauseNoConsumer},
-		{month, 100, health.CauseChannelAbandoned},
+		{5 * time.Second, 0, why.CauseNoConsumer},
+		{time.Hour, 0, why.CauseNoConsumer},
+		{month, 5000, why.CauseNoConsumer},
+		{month, 100, why.CauseChannelAbandoned},
 	} {
 		backlog := nsqstats.Channel{Depth: 5000, OnDisk: 5000, Messages: test.arrived}
 		n := sampled("a:1", backlog, backlog)
 		n.First.StartTime, n.Last.StartTime = now.Add(-test.uptime).Unix(), now.Add(-test.uptime).Unix()
-		d := health.Why(health.Evidence{Now: now, NSQDs: []health.NSQD{n}})
+		d := why.Diagnose(why.Evidence{Now: now, NSQDs: []why.NSQD{n}})
 		if d.Cause != test.want || d.Level != api.LevelWarn || strings.Contains(d.Verdict, "delete") {
 			t.Errorf("%+v: got %s, %s\n%s", test, d.Level, d.Cause, d.Verdict)
 		}
@@ -165,12 +165,12 @@ func TestWhySumsTheFlowOfEachChannel(t *testing.T) {
 	last.Clients[0].Hostname = "worker\n1"
 	a, b := sampled("a:1", first, last), sampled("b:1", first, last)
 	b.Last.Topics[0].Depth = 100
-	unreachable := health.NSQD{ID: "c:1", State: registry.IsFound, Topics: a.Topics}
+	unreachable := why.NSQD{ID: "c:1", State: registry.IsFound, Topics: a.Topics}
 	unreachable.HTTPErr = io.EOF
-	got := health.Why(health.Evidence{NSQDs: []health.NSQD{a, b, unreachable}}).Channels
-	want := []health.ChannelFlow{{
+	got := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{a, b, unreachable}}).Channels
+	want := []why.ChannelFlow{{
 		Topic: "t", Channel: "c", Published: 28, Finished: 30, Requeued: 2, Backlog: 118, InFlight: 4, Deferred: 6,
-		Consumers: []health.ConsumerHost{{Hostname: "worker 1", Connections: 2, Finished: 30}}, Partial: true,
+		Consumers: []why.ConsumerHost{{Hostname: "worker 1", Connections: 2, Finished: 30}}, Partial: true,
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -201,9 +201,9 @@ func TestWhyWithoutFindingsSaysWhatItSaw(t *testing.T) {
 			start, with(consumed(0, 9), func(c *nsqstats.Channel) { c.Clients[0].SampleRate = 1 }),
 		},
 	} {
-		nsqds := []health.NSQD{sampled("a:1", samples[0], samples[1])}
-		d := health.Why(health.Evidence{Interval: 2 * time.Second, NSQDs: nsqds})
-		if d.Level != api.LevelOK || d.Cause != health.CauseNone || !strings.Contains(d.Verdict, says) ||
+		nsqds := []why.NSQD{sampled("a:1", samples[0], samples[1])}
+		d := why.Diagnose(why.Evidence{Interval: 2 * time.Second, NSQDs: nsqds})
+		if d.Level != api.LevelOK || d.Cause != why.CauseNone || !strings.Contains(d.Verdict, says) ||
 			(len(d.Observations) == 0) != (says == flowing) || !strings.Contains(d.Verdict, "publishes that fail") {
 			t.Errorf("got %s, %s, %q; want %q", d.Level, d.Cause, d.Verdict, says)
 		}
@@ -222,8 +222,8 @@ func TestWhyIsCriticalOnlyForRepeatedTimeouts(t *testing.T) {
 			return c
 		}
 		nsqd := sampled("a:1", channel(test.timedOut-1), channel(test.timedOut))
-		d := health.Why(health.Evidence{NSQDs: []health.NSQD{nsqd}})
-		if d.Cause != health.CauseMessagesTimeOut || d.Level != test.want {
+		d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{nsqd}})
+		if d.Cause != why.CauseMessagesTimeOut || d.Level != test.want {
 			t.Errorf("%+v: got %s, %s", test, d.Level, d.Cause)
 		}
 	}
@@ -233,16 +233,16 @@ func TestWhyBlamesNoConsumerForTheTimeoutsOfItsPredecessor(t *testing.T) {
 	t.Parallel()
 	first, last := consumed(0, 5), consumed(150, 55)
 	first.InFlight, first.Messages, last.TimedOut = 200, last.Messages, 200
-	d := health.Why(health.Evidence{NSQDs: []health.NSQD{sampled("a:1", first, last)}})
-	if d.Cause == health.CauseMessagesTimeOut {
+	d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{sampled("a:1", first, last)}})
+	if d.Cause == why.CauseMessagesTimeOut {
 		t.Error(d.Verdict)
 	}
 }
 
 func TestWhyClaimsNothingAboutThePastOfARestoredTopic(t *testing.T) {
 	t.Parallel()
-	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}})
-	if d.Cause != health.CauseTopicUnused || !strings.Contains(d.Verdict, "no nsqd is connected") ||
+	d := why.Diagnose(why.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}})
+	if d.Cause != why.CauseTopicUnused || !strings.Contains(d.Verdict, "no nsqd is connected") ||
 		strings.Contains(d.Verdict, "has had") || strings.Contains(d.Verdict, "ublish") {
 		t.Errorf("got %+v", d)
 	}
@@ -251,8 +251,8 @@ func TestWhyClaimsNothingAboutThePastOfARestoredTopic(t *testing.T) {
 func TestWhyFindsChannelThatWasDeletedOnlyInLookupd(t *testing.T) {
 	t.Parallel()
 	n := sampled("a:1", consumed(0, 5), consumed(0, 9))
-	d := health.Why(health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}, NSQDs: []health.NSQD{n}})
-	if d.Cause != health.CauseChannelUnregistered ||
+	d := why.Diagnose(why.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{}, NSQDs: []why.NSQD{n}})
+	if d.Cause != why.CauseChannelUnregistered ||
 		d.Findings[0].Command != "lookupctl channel create --nsqd a:1 t c" {
 		t.Errorf("got %+v", d)
 	}
@@ -265,10 +265,10 @@ func TestWhyPrefersALimitToTheRegistrationsThatItHoldsBack(t *testing.T) {
 	pending := api.Finding{Rule: "pending", Level: api.LevelWarn, What: "names wait"}
 	limit := api.Finding{Rule: "limits", Level: api.LevelWarn, What: "the registry is full"}
 	for want, findings := range map[string][]api.Finding{pending.What: {pending}, limit.What: {pending, limit}} {
-		d := health.Why(health.Evidence{
-			Name: registry.Name{Topic: "t"}, NSQDs: []health.NSQD{n}, Check: api.Check{Findings: findings},
+		d := why.Diagnose(why.Evidence{
+			Name: registry.Name{Topic: "t"}, NSQDs: []why.NSQD{n}, Check: api.Check{Findings: findings},
 		})
-		if d.Cause != health.CauseTopicUnregistered || !strings.Contains(d.Verdict, "the reason: "+want) {
+		if d.Cause != why.CauseTopicUnregistered || !strings.Contains(d.Verdict, "the reason: "+want) {
 			t.Errorf("want %q, got %+v", want, d)
 		}
 	}
@@ -278,11 +278,11 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 	t.Parallel()
 	// The hung consumer holds nothing between a timeout and the next delivery.
 	type hung struct{ timedOut, inFlight int64 }
-	const timeOut, none = health.CauseMessagesTimeOut, health.CauseNone
+	const timeOut, none = why.CauseMessagesTimeOut, why.CauseNone
 	for name, test := range map[string]struct {
 		finished    int64 // The consumer finished this many before it hung.
 		first, last hung
-		want        health.Cause
+		want        why.Cause
 		says        string
 	}{
 		"it holds messages":          {0, hung{5, 5}, hung{5, 5}, timeOut, "5 timed out and 0 finished"},
@@ -308,7 +308,7 @@ func TestWhyFindsHungConsumerBesideAHealthyOne(t *testing.T) {
 			return c
 		}
 		nsqd := sampled("a:1", channel(100, test.first), channel(500, test.last))
-		d := health.Why(health.Evidence{NSQDs: []health.NSQD{nsqd}})
+		d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{nsqd}})
 		if d.Cause != test.want || !strings.Contains(d.Verdict, test.says) {
 			t.Errorf("%s: got %s, %q; want %s, %q", name, d.Cause, d.Verdict, test.want, test.says)
 		}
@@ -320,24 +320,24 @@ func TestWhyAgreesWithClusterOnLostTopics(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		absence registry.Absence
-		want    health.Cause
+		want    why.Cause
 	}{
-		{registry.Absence{State: registry.IsGone, Lost: true}, health.CauseNSQDGone},
-		{registry.Absence{State: registry.IsGone, Lost: true, Connected: true}, health.CauseTopicLost},
-		{registry.Absence{State: registry.IsDrained, Lost: true}, health.CauseTopicLost},
-		{registry.Absence{State: registry.IsDrained}, health.CauseTopicRetired},
-		{registry.Absence{State: registry.IsDeleted, Connected: true}, health.CauseTopicRetired},
-		{registry.Absence{State: registry.IsGone, Acknowledged: true}, health.CauseTopicRetired},
+		{registry.Absence{State: registry.IsGone, Lost: true}, why.CauseNSQDGone},
+		{registry.Absence{State: registry.IsGone, Lost: true, Connected: true}, why.CauseTopicLost},
+		{registry.Absence{State: registry.IsDrained, Lost: true}, why.CauseTopicLost},
+		{registry.Absence{State: registry.IsDrained}, why.CauseTopicRetired},
+		{registry.Absence{State: registry.IsDeleted, Connected: true}, why.CauseTopicRetired},
+		{registry.Absence{State: registry.IsGone, Acknowledged: true}, why.CauseTopicRetired},
 	} {
 		test.absence.NSQD = "x:1"
-		e := health.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{Absence: &test.absence}}
+		e := why.Evidence{Name: registry.Name{Topic: "t"}, Topic: &api.TopicState{Absence: &test.absence}}
 		e.History = []api.PastChange{{Kind: registry.NSQDRemoved, NSQD: "x:1"}}
 		if test.absence.Connected {
-			e.NSQDs = []health.NSQD{{ID: "x:1", State: registry.IsFound}}
+			e.NSQDs = []why.NSQD{{ID: "x:1", State: registry.IsFound}}
 		}
-		d := health.Why(e)
+		d := why.Diagnose(e)
 		if d.Cause != test.want || (d.Level != api.LevelOK) != test.absence.Lost ||
-			strings.Contains(d.Verdict, "Start it") != (test.want == health.CauseNSQDGone) {
+			strings.Contains(d.Verdict, "Start it") != (test.want == why.CauseNSQDGone) {
 			t.Errorf("%+v: got %+v", test.absence, d)
 		}
 	}
@@ -358,7 +358,7 @@ func TestBurstBeforeSecondSampleIsInconclusive(t *testing.T) {
 		{consumed(0, 0), consumed(300, 900), false},
 	} {
 		n := sampled("a:1", test.first, test.last)
-		if got := health.Inconclusive(n.First, n.Last, ""); got != test.want {
+		if got := why.Inconclusive(n.First, n.Last, ""); got != test.want {
 			t.Errorf("from %+v to %+v: got %v", test.first, test.last, got)
 		}
 	}
@@ -368,10 +368,10 @@ func TestWhyQuotesAddressesInCommands(t *testing.T) {
 	t.Parallel()
 	paused, drained := nsqstats.Channel{Paused: true}, sampled("$(IP):1", consumed(1, 0), consumed(1, 0))
 	drained.State = registry.IsDrained
-	e := health.Evidence{NSQDs: []health.NSQD{drained, sampled("b:1", paused, paused)}}
+	e := why.Evidence{NSQDs: []why.NSQD{drained, sampled("b:1", paused, paused)}}
 	e.NSQDs[1].HTTPAddress = "$(IP):2"
 	var commands []string
-	for _, f := range health.Why(e).Findings {
+	for _, f := range why.Diagnose(e).Findings {
 		commands = append(commands, f.Command)
 	}
 	want := []string{
@@ -385,19 +385,19 @@ func TestWhyQuotesAddressesInCommands(t *testing.T) {
 func TestEveryCauseIsListedAndDocumented(t *testing.T) {
 	t.Parallel()
 	for path, pattern := range map[string]string{
-		"causes.go":               `(?m)^\tCause\w+ +Cause = "(\w+)"`,
-		"../../docs/diagnosis.md": "(?m)^\\| `(\\w+)` \\| (?:ok|unknown|warn|crit)",
+		"causes.go":                     `(?m)^\tCause\w+ +Cause = "(\w+)"`,
+		"../../../../docs/diagnosis.md": "(?m)^\\| `(\\w+)` \\| (?:ok|unknown|warn|crit)",
 	} {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var found []health.Cause
+		var found []why.Cause
 		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(content), -1) {
-			found = append(found, health.Cause(match[1]))
+			found = append(found, why.Cause(match[1]))
 		}
-		if !slices.Equal(found, health.Causes) {
-			t.Errorf("%s has\n%v, but Causes is\n%v", path, found, health.Causes)
+		if !slices.Equal(found, why.Causes) {
+			t.Errorf("%s has\n%v, but Causes is\n%v", path, found, why.Causes)
 		}
 	}
 }
@@ -407,11 +407,11 @@ func TestWhyNamesTheOtherChannelsThatHaveConsumers(t *testing.T) {
 	nsqd, typo := sampled("a:1", nsqstats.Channel{Depth: 5}, nsqstats.Channel{Depth: 5}), consumed(0, 5)
 	typo.Name = "cc"
 	nsqd.Last.Topics[0].Channels = append(nsqd.Last.Topics[0].Channels, typo)
-	d := health.Why(health.Evidence{
+	d := why.Diagnose(why.Evidence{
 		Name: registry.Name{Topic: "t", Channel: "c"}, Topic: &api.TopicState{Channels: []string{"c", "cc"}},
-		NSQDs: []health.NSQD{nsqd},
+		NSQDs: []why.NSQD{nsqd},
 	})
-	if d.Cause != health.CauseNoConsumer || !strings.Contains(d.Verdict, "have consumers: cc.") {
+	if d.Cause != why.CauseNoConsumer || !strings.Contains(d.Verdict, "have consumers: cc.") {
 		t.Errorf("got %s, %q", d.Cause, d.Verdict)
 	}
 }
@@ -424,7 +424,7 @@ func TestWhyCountsWhatAnEphemeralTopicDiscards(t *testing.T) {
 		n.Topics = map[string]registry.NSQDState{topic: registry.IsFound}
 		first, last := &n.First.Topics[0], &n.Last.Topics[0]
 		first.Name, last.Name, last.Messages, last.Depth = topic, topic, 350, depth
-		d := health.Why(health.Evidence{NSQDs: []health.NSQD{n}})
+		d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{n}})
 		if causesOf(d) != want || strings.Contains(d.Verdict, "dropped 343 of 350") != (want != "") {
 			t.Errorf("depth %d: got %q, want %q: %s", depth, causesOf(d), want, d.Verdict)
 		}
@@ -433,11 +433,11 @@ func TestWhyCountsWhatAnEphemeralTopicDiscards(t *testing.T) {
 
 func TestExplainPrefersDifferentCauses(t *testing.T) {
 	t.Parallel()
-	var d health.Diagnosis
+	var d why.Diagnosis
 	for _, what := range []string{"a", "b", "c", "d"} {
-		d.Findings = append(d.Findings, health.Problem{Cause: health.CauseNoConsumer, What: what})
+		d.Findings = append(d.Findings, why.Problem{Cause: why.CauseNoConsumer, What: what})
 	}
-	d.Findings = append(d.Findings, health.Problem{Cause: health.CauseChannelPaused, What: "paused"})
+	d.Findings = append(d.Findings, why.Problem{Cause: why.CauseChannelPaused, What: "paused"})
 	const want = "a. b. paused. More findings: 2 no_consumer. -o wide shows all."
 	if got := strings.ReplaceAll(d.Explain(3), "\n  -> \n", " "); got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -467,12 +467,12 @@ func TestWhyReportsTimeoutsOfMostMessages(t *testing.T) {
 			c.Clients[0].Delivered += n.timedOut + 1
 			return c
 		}
-		nsqds := slices.Repeat([]health.NSQD{sampled("a:1", channel(test.first), channel(test.last))}, test.nsqds)
+		nsqds := slices.Repeat([]why.NSQD{sampled("a:1", channel(test.first), channel(test.last))}, test.nsqds)
 		want := "messages_time_out"
 		if test.says == "" {
 			want = ""
 		}
-		d := health.Why(health.Evidence{NSQDs: nsqds})
+		d := why.Diagnose(why.Evidence{NSQDs: nsqds})
 		if causesOf(d) != want || d.Level == api.LevelCrit || !strings.Contains(d.Verdict, test.says) {
 			t.Errorf("%s: got %s, %q; want %q", name, d.Level, d.Verdict, test.says)
 		}
@@ -481,13 +481,13 @@ func TestWhyReportsTimeoutsOfMostMessages(t *testing.T) {
 
 func TestWhyCountsTheRequeuesOfAConsumerThatBacksOff(t *testing.T) {
 	t.Parallel()
-	unready := func(id registry.ProducerID, requeued int64) health.NSQD {
+	unready := func(id registry.ProducerID, requeued int64) why.NSQD {
 		c := nsqstats.Channel{Depth: 50, Clients: []nsqstats.Client{
 			{RemoteAddress: "standby:1"}, {RemoteAddress: "worker:1", Finished: 900, Requeued: requeued},
 		}}
 		return sampled(id, c, c)
 	}
-	d := health.Why(health.Evidence{NSQDs: []health.NSQD{unready("a:1", 0), unready("b:1", 7)}})
+	d := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{unready("a:1", 0), unready("b:1", 7)}})
 	if !strings.Contains(d.Verdict, "worker:1 (), which has requeued 7 messages and finished 900") {
 		t.Error(d.Verdict)
 	}
@@ -515,8 +515,8 @@ func TestWhyTellsABatchOfNSQToFileFromAHang(t *testing.T) {
 				Delivered: 900 + n + test.timedOut,
 			}}}
 		}
-		nsqds := []health.NSQD{sampled("a:1", holding(10), holding(50))}
-		d := health.Why(health.Evidence{Interval: test.interval, NSQDs: nsqds})
+		nsqds := []why.NSQD{sampled("a:1", holding(10), holding(50))}
+		d := why.Diagnose(why.Evidence{Interval: test.interval, NSQDs: nsqds})
 		explained := len(d.Observations) == 1 && strings.Contains(d.Verdict, "until it syncs")
 		if causesOf(d) != test.want || explained != (test.want == "") {
 			t.Errorf("%s: got %q, want %q: %s", name, causesOf(d), test.want, d.Verdict)

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"fmt"
@@ -91,8 +91,8 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 	}
 }
 
-// registrationObstacle returns the finding of Check that best explains why lookupd has not registered a topic. Pending
-// registrations come last, because they are a symptom of the other findings.
+// registrationObstacle returns the finding of health.Check that best explains why lookupd has not registered a topic.
+// Pending registrations come last, because they are a symptom of the other findings.
 func registrationObstacle(findings []api.Finding) (api.Finding, bool) {
 	isCause := func(f api.Finding) bool {
 		return f.Level == api.LevelCrit && (f.Rule == "disk" || f.Rule == "quorum") ||
@@ -108,7 +108,7 @@ func registrationObstacle(findings []api.Finding) (api.Finding, bool) {
 }
 
 func (p *paths) describeChannel(problem *Problem, f *fault, where string) {
-	channel := Describe(f.Name)
+	channel := text.Name(f.Name)
 	subject := "C" + channel[1:]
 	switch f.cause {
 	case CauseChannelMissing:
@@ -160,7 +160,7 @@ func (p *paths) consumedChannels(topic string) []string {
 // describeConsumers covers the faults of consumers that are connected. nsqd's statistics show what they do but not
 // why, so the advice names the harmless explanations too.
 func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
-	channel := Describe(f.Name)
+	channel := text.Name(f.Name)
 	responses := fmt.Sprintf("which has requeued %s and finished %d on this connection",
 		text.Plural(f.consumer.Requeued, "message"), f.consumer.Finished)
 	switch f.cause {
@@ -179,14 +179,14 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 			f.consumer, responses, p.topic(f.Topic).nsqds)
 	case CauseMessagesTimeOut:
 		// The totals of a connection cover more than the samples do.
-		if c := f.consumer; c.TimedOut() > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {
+		if c := f.consumer; timeoutsOf(c.Client) > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {
 			problem.Level = api.LevelCrit
 		}
 		problem.What = fmt.Sprintf("Messages of %s time out on %s. %s", channel, where,
-			p.failures(f, "timed out", f.timedOut, nsqstats.Client.TimedOut))
+			p.failures(f, "timed out", f.timedOut, timeoutsOf))
 		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
 			"raise its msg-timeout, send TOUCH, or lower its max-in-flight", f.consumer)
-		if f.consumer.Program() == "nsq_to_file" {
+		if programOf(f.consumer.Client) == "nsq_to_file" {
 			problem.Next += ". Its -sync-interval must be shorter than the timeout"
 		}
 	case CauseMessagesRequeued:
@@ -263,7 +263,7 @@ func unpause(f *fault) (next, command string) {
 	}
 	words := []string{"curl -X POST"}
 	for _, n := range f.nsqds {
-		words = append(words, nsqdURL(n.HTTPAddress, "unpause", f.Name))
+		words = append(words, text.NSQDURL(n.HTTPAddress, "unpause", f.Name))
 	}
 	return advice + ", or run", strings.Join(words, " ")
 }

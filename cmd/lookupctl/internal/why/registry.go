@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// This file has the steps of Why for which the evidence comes from lookupd: its checks, registry and history.
+// This file has the steps of Diagnose for which the evidence comes from lookupd: its checks, registry and history.
 
 const (
 	noNSQDConnected = "no nsqd is connected to this cluster"
@@ -19,7 +19,7 @@ const (
 		"If they have them, look at their logs"
 )
 
-// These map the rules of Check that lie on the path of a message to their causes.
+// These map the rules of health.Check that lie on the path of a message to their causes.
 var (
 	clusterCauses = map[string]Cause{
 		"quorum": CauseNoQuorum, "clusters": CausePeersDisagree, "state": CausePeersDisagree,
@@ -29,7 +29,7 @@ var (
 	}
 )
 
-// clusterProblems adopts the findings of Check that lie on the path of a message, with their level and wording.
+// clusterProblems adopts the findings of health.Check that lie on the path of a message, with their level and wording.
 func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 	var found []Problem
 	for _, f := range e.Check.Findings {

@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
@@ -43,7 +44,7 @@ func (e Evidence) describeReadFailures() []string {
 	if e.Status.RefusalsIncomplete && !e.NoQuorum {
 		lines = append(lines, "Not every peer has reported all clients that it refuses.")
 	}
-	if e.HistoryCutAt != 0 && e.HistoryCutAt > e.Now.Add(-departureWindow).UnixMilli() {
+	if e.HistoryCutAt != 0 && e.HistoryCutAt > e.Now.Add(-health.DepartureWindow).UnixMilli() {
 		lines = append(lines, "The history lacks the nsqds that left before "+e.ago(e.HistoryCutAt)+".")
 	}
 	if len(lines) == 0 {

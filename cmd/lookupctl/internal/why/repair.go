@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"fmt"
@@ -6,11 +6,12 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// This file has the steps of Why that concern channel repair.
+// This file has the steps of Diagnose that concern channel repair.
 
 // isPausedByRepair reports whether the status attributes the pause of a topic on an nsqd to lookupd.
 func (e Evidence) isPausedByRepair(id registry.ProducerID, topic string) bool {
@@ -41,10 +42,10 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			continue
 		case g.State == api.PauseRepairing:
 			p.Level, p.Next = api.LevelUnknown, "Run this command again: lookupd undoes the pause within seconds"
-			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", nameTopics(g.Topics, g.First),
+			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", text.Topics(g.Topics, g.First),
 				g.NSQD)
 		default:
-			f := describePause(g, e.Now)
+			f := health.DescribePause(g, e.Now)
 			p.Level, p.What, p.Next, p.Command = f.Level, f.What, capitalize(f.Next), f.Command
 		}
 		found = append(found, p)
@@ -77,9 +78,9 @@ func (p *paths) adviseOnGap(problem *Problem, f *fault) {
 	}
 	problem.What += fmt.Sprintf(". %s has none of the topic's channels", n.ID)
 	if i >= 0 {
-		problem.What += "; " + whyNotRepaired(&p.Status, p.Status.Gaps[i])
+		problem.What += "; " + health.ExplainGap(&p.Status, p.Status.Gaps[i])
 	}
-	problem.Next = capitalize(gapAdvice)
+	problem.Next = capitalize(health.GapAdvice)
 	if p.Topic == nil { // Only the diagnosis of a single topic knows all its channels.
 		problem.Next, problem.Command = problem.Next+". For the commands, see", text.Command("why", f.Topic)
 		return
@@ -90,13 +91,13 @@ func (p *paths) adviseOnGap(problem *Problem, f *fault) {
 		channels = p.durableChannels(f.Topic)
 	}
 	for _, channel := range channels {
-		urls = append(urls, nsqdURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
+		urls = append(urls, text.NSQDURL(n.HTTPAddress, "create", registry.Name{Topic: f.Topic, Channel: channel}))
 	}
 	if name := (registry.Name{Topic: f.Topic}); n.Last.ByName()[f.Topic].Paused {
 		problem.Next = "Create all the topic's channels on that nsqd before you unpause it"
 	} else {
-		urls = slices.Concat([]string{nsqdURL(n.HTTPAddress, "pause", name)}, urls,
-			[]string{nsqdURL(n.HTTPAddress, "unpause", name)})
+		urls = slices.Concat([]string{text.NSQDURL(n.HTTPAddress, "pause", name)}, urls,
+			[]string{text.NSQDURL(n.HTTPAddress, "unpause", name)})
 	}
 	problem.Command = "curl -fsS --fail-early -X POST " + strings.Join(urls, " ")
 }

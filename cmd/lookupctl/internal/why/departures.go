@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"fmt"
@@ -7,12 +7,10 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
-
-// departureWindow is how long Why reports an nsqd that has left without being the last of a topic.
-const departureWindow = time.Hour
 
 const registerAgain = "Give it the peers' addresses as -lookupd-tcp-address. If it has them, look at its log: " +
 	"it tries to reconnect every 15 s"
@@ -50,21 +48,21 @@ func Departures(e Evidence) (all []Departure) {
 	if absence := e.absence(); absence != nil {
 		skip[absence.NSQD] = true
 	}
-	for _, n := range e.Away {
-		skip[n.ID] = skip[n.ID] || n.Drained
-	}
+	unplanned := health.Departures(e.History, e.Away, e.Now)
 	acknowledged := false // An acknowledgement covers only the departures before it.
-	for i, c := range e.recentHistory() {
+	for _, c := range e.recentHistory() {
 		switch acknowledged = acknowledged || c.Kind == registry.TopicAcknowledged; {
 		case c.Kind != registry.NSQDRemoved:
-		case acknowledged && e.Acknowledged[c.NSQD], wasDrained(c.NSQD, e.History[i:]):
+		case acknowledged && e.Acknowledged[c.NSQD], !slices.Contains(unplanned, c):
 			skip[c.NSQD] = true
 		default:
 			add(Departure{ID: c.NSQD, At: c.At})
 		}
 	}
-	for _, n := range e.Away { // Its drain had not finished.
-		add(Departure{ID: n.ID})
+	for _, n := range e.Away {
+		if !n.Drained { // Its drain had not finished.
+			add(Departure{ID: n.ID})
+		}
 	}
 	return all
 }
@@ -77,7 +75,7 @@ func (e Evidence) DepartureIndexes() (since, until uint64) {
 	if e.Name.Topic == "" || e.Topic == nil {
 		return 0, 0
 	}
-	unnamed, _ := e.unnamedDepartures()
+	unnamed, _ := health.UnnamedDepartures(e.History, e.Now)
 	inDoubt := map[registry.ProducerID]bool{"": unnamed > 0}
 	for _, d := range Departures(e) {
 		inDoubt[d.ID] = d.Lost.Topics == 0
@@ -111,22 +109,7 @@ func (e Evidence) isUnrelated(d Departure) bool {
 		!e.mayHaveHadTopic(func(id registry.ProducerID) bool { return id == d.ID })
 }
 
-func (e Evidence) recentHistory() []api.PastChange {
-	earliest := e.Now.Add(-departureWindow).UnixMilli()
-	if i := slices.IndexFunc(e.History, func(c api.PastChange) bool { return c.At < earliest }); i >= 0 {
-		return e.History[:i]
-	}
-	return e.History
-}
-
-// wasDrained reports whether the latest change to an nsqd's drain mark in a history was the end of a drain.
-func wasDrained(id registry.ProducerID, history []api.PastChange) bool {
-	marks := []registry.EventKind{registry.NSQDDraining, registry.NSQDDrained, registry.NSQDUndrained}
-	i := slices.IndexFunc(history, func(c api.PastChange) bool {
-		return c.NSQD == id && slices.Contains(marks, c.Kind)
-	})
-	return i >= 0 && history[i].Kind == registry.NSQDDrained
-}
+func (e Evidence) recentHistory() []api.PastChange { return health.RecentHistory(e.History, e.Now) }
 
 // missing returns the nsqds that a peer has found running after they left the registry.
 func (e Evidence) missing() (ids []registry.ProducerID) {
@@ -134,25 +117,6 @@ func (e Evidence) missing() (ids []registry.ProducerID) {
 		ids = append(ids, p.Missing...)
 	}
 	return ids
-}
-
-// unnamedDepartures counts the nsqds that left together and have not been replaced. The history merges such changes
-// into one entry without names, so only the numbers of arrivals, drains and departures can be compared.
-func (e Evidence) unnamedDepartures() (count int, at int64) {
-	drained := 0
-	for _, c := range slices.Backward(e.recentHistory()) {
-		switch {
-		case c.Kind == registry.NSQDDrained:
-			drained += c.Count
-		case c.Kind == registry.NSQDRemoved && c.NSQD == "":
-			count, drained, at = count+max(0, c.Count-drained), max(0, drained-c.Count), c.At
-		case c.Kind == registry.NSQDRemoved:
-			drained = max(0, drained-1)
-		case c.Kind == registry.NSQDAdded:
-			count = max(0, count-c.Count)
-		}
-	}
-	return count, at
 }
 
 func (e Evidence) departureProblems(departures []Departure) []Problem {
@@ -180,7 +144,7 @@ func (e Evidence) departureProblems(departures []Departure) []Problem {
 	isGone := func(id registry.ProducerID) bool {
 		return !slices.ContainsFunc(e.NSQDs, func(n NSQD) bool { return n.ID == id })
 	}
-	count, at := e.unnamedDepartures()
+	count, at := health.UnnamedDepartures(e.History, e.Now)
 	if count > 0 && (e.Name.Topic == "" || e.Topic != nil && e.absence() == nil && e.mayHaveHadTopic(isGone)) {
 		found = append(found, Problem{
 			Cause: CauseNSQDLeft, Level: api.LevelUnknown,

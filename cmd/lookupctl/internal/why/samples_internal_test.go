@@ -1,4 +1,4 @@
-package nsqstats_test
+package why
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestFlowInfersFinishedMessagesOnlyForAClosedConnection(t *testing.T) {
 		"the consumer has left":         {nil, 100},
 		"the channel dropped the other": {[]nsqstats.Client{{RemoteAddress: "a:1", Finished: 40}}, 40},
 	} {
-		flow := nsqstats.FlowBetween(before, nsqstats.Channel{Messages: 100, Clients: tt.after})
+		flow := flowBetween(before, nsqstats.Channel{Messages: 100, Clients: tt.after})
 		if flow.Finished != tt.finished {
 			t.Errorf("%s: %d of 100 messages count as finished, want %d", name, flow.Finished, tt.finished)
 		}

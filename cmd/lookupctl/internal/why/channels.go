@@ -1,4 +1,4 @@
-package health
+package why
 
 import (
 	"cmp"
@@ -79,7 +79,7 @@ func publishedBetween(before, after nsqstats.Topic) int64 {
 	return int64(after.Messages - before.Messages)
 }
 
-func (m *measurement) add(before, topic nsqstats.Topic, flow nsqstats.Flow) {
+func (m *measurement) add(before, topic nsqstats.Topic, flow nsqdFlow) {
 	m.Published, m.everUsed = m.Published+publishedBetween(before, topic), m.everUsed || topic.Messages > 0
 	m.Finished += flow.Finished
 	m.Requeued += flow.Requeued
@@ -92,7 +92,7 @@ func (m *measurement) add(before, topic nsqstats.Topic, flow nsqstats.Flow) {
 	for _, c := range flow.Consumers {
 		use := m.processes[processOf(c.Client)]
 		m.processes[processOf(c.Client)] = processUse{
-			host: c.Host(), program: c.Program(), connections: use.connections + 1,
+			host: c.Host(), program: programOf(c.Client), connections: use.connections + 1,
 			finished: use.finished + c.Finished - c.Before.Finished, wasReady: use.wasReady || !isUnready(c),
 		}
 		m.isSampled = m.isSampled || c.SampleRate > 0
@@ -130,12 +130,12 @@ func measure(nsqds []NSQD, channel string, interval time.Duration) measurements 
 		before := n.First.ByName()
 		for _, topic := range n.Last.Topics {
 			if len(topic.Channels) == 0 {
-				of(topic.Name, "").add(before[topic.Name], topic, nsqstats.Flow{})
+				of(topic.Name, "").add(before[topic.Name], topic, nsqdFlow{})
 			}
 			for _, c := range topic.Channels {
 				if channel == "" || c.Name == channel {
 					earlier, _ := before[topic.Name].Channel(c.Name)
-					m, flow := of(topic.Name, c.Name), nsqstats.FlowBetween(earlier, c)
+					m, flow := of(topic.Name, c.Name), flowBetween(earlier, c)
 					m.add(before[topic.Name], topic, flow)
 					if awaitsSync(flow, interval) {
 						m.unsynced += c.InFlight
