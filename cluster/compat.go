@@ -68,14 +68,15 @@ const (
 func (a *availability) NoQuorumSince() time.Duration { return a.UnavailableFor() }
 
 // isA316488 reports whether a status comes from build a316488, which claims format 2 but lacks
-// FinishDrain and the log index of drain marks. It is the only build that omits tcp_address.
+// FinishDrain and the log index of drain marks. It is the only build that omits tcp_address, and it sends its
+// details even in response to a brief request.
 func isA316488(status *peerpb.StatusResponse) bool {
 	return len(status.GetAbout()) > 0 && !bytes.Contains(status.GetAbout(), []byte(`"tcp_address":`))
 }
 
-// waitsForUpgrade reports whether a member runs build a316488, which would exit on a FinishDrain.
-func (d *drainer) waitsForUpgrade(ctx context.Context) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(d.peers.statuses(ctx, d.raft.members()))), isA316488)
+// canFinishDrains reports whether no member runs build a316488, which would exit on a FinishDrain.
+func (n *Node) canFinishDrains(ctx context.Context) bool {
+	return !slices.ContainsFunc(slices.Collect(maps.Values(n.peers.statuses(ctx, n.raft.members()))), isA316488)
 }
 
 // renewUnindexedDrains sets the drain marks that build a316488 stored without a log index again, so

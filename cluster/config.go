@@ -9,8 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/internal/clients"
-	"github.com/lookupd/lookupd/internal/nsqapi"
-	"github.com/lookupd/lookupd/internal/repair"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -79,7 +78,7 @@ type Config struct {
 	// RepairChannels makes this peer create the channels that nsqds lack while it is the leader.
 	RepairChannels bool
 	// NSQDs is the client with which the leader repairs channels. The default has no client certificate.
-	NSQDs repair.NSQDs
+	NSQDs duty.NSQDs
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
 	DrainInterval time.Duration
 	// DrainRetention is how long the mark of a departed nsqd is kept. The default is 24 hours.
@@ -106,19 +105,6 @@ func (c Config) withDefaults() Config {
 	c.RaftTiming = cmp.Or(c.RaftTiming, 1)
 	c.ReturnGrace = cmp.Or(c.ReturnGrace, 45*time.Second)
 	c.PromotionDelay = cmp.Or(c.PromotionDelay, 10*time.Second)
-	c.DeletionDelay = cmp.Or(c.DeletionDelay, 10*time.Second)
-	c.DrainInterval = cmp.Or(c.DrainInterval, 5*time.Second)
-	c.DrainRetention = cmp.Or(c.DrainRetention, 24*time.Hour)
-	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: c.Logger})
-	if c.NSQDs == nil {
-		c.NSQDs = locator
-	}
-	if c.EmptyProbe == nil {
-		c.EmptyProbe = locator.EmptyProbe
-	}
-	if c.LastPing == nil {
-		c.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
-	}
 	if c.HasPendingChannel == nil {
 		c.HasPendingChannel = func(registry.Name) bool { return false }
 	}

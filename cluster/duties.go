@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -11,8 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/periodic"
-	"github.com/lookupd/lookupd/internal/repair"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -29,10 +27,10 @@ type duties struct {
 	fsm         *fsm.FSM
 	peers       *peerClient
 	proposer    *proposer
-	reader      *reader
 	configurer  *configurer
 	promoter    *promoter
 	withdrawals *orphans.Withdrawals
+	nsq         *duty.Duties
 
 	groups atomic.Pointer[[]orphans.Group] // Nil unless this peer is the leader.
 }
@@ -58,8 +56,8 @@ func (d *duties) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, task := range []func(context.Context){
-		d.beginTerm, d.expireTombstones, d.confirmDeletions, d.closeOrphans, d.repairChannels, d.raiseFormat,
-		d.promoter.run, d.configurer.recordMembers,
+		d.beginTerm, d.closeOrphans, d.raiseFormat, d.promoter.run, d.configurer.recordMembers,
+		func(ctx context.Context) { d.nsq.Lead(ctx, d.raft.CurrentTerm()) },
 	} {
 		wg.Go(func() { task(ctx) })
 	}
@@ -81,52 +79,6 @@ func (d *duties) beginTerm(ctx context.Context) {
 		}
 		d.log.Debug("first command of the term", "err", err)
 	}
-}
-
-// expireTombstones removes each tombstone TombstoneLifetime after this leader first saw it.
-func (d *duties) expireTombstones(ctx context.Context) {
-	proposeAfter(ctx, d, d.cfg.TombstoneLifetime, "remove expired tombstones", (*store.View).Tombstones)
-}
-
-// confirmDeletions tells a topic that was deleted on its last nsqd from one that the nsqd unregistered while shutting
-// down. nsqd sends the same command for both, so the leader waits to see whether it stays connected.
-func (d *duties) confirmDeletions(ctx context.Context) {
-	proposeAfter(ctx, d, d.cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
-}
-
-// delayedCommand is a command that proposeAfter can use as a map key.
-type delayedCommand interface {
-	registry.Command
-	comparable
-}
-
-// proposeAfter proposes each command that list has returned without interruption for delay, until ctx is done.
-func proposeAfter[C delayedCommand](
-	ctx context.Context, d *duties, delay time.Duration, purpose string, list func(*store.View) []C,
-) {
-	firstSeen := map[C]time.Time{}
-	periodic.Run(ctx, min(max(delay/50, 10*time.Millisecond), time.Second/2), func(ctx context.Context) {
-		var commands []C
-		if err := d.fsm.View(func(v *store.View) error { commands = list(v); return nil }); err != nil {
-			d.log.Error("cannot read the registry to "+purpose+": trying again", "err", err)
-			return
-		}
-		previous, now := firstSeen, time.Now()
-		firstSeen = map[C]time.Time{}
-		var due []registry.Command
-		for _, c := range commands {
-			firstSeen[c] = cmp.Or(previous[c], now)
-			if now.Sub(firstSeen[c]) >= delay {
-				due = append(due, c)
-			}
-		}
-		for part := range slices.Chunk(due, MaxProposalCommands) {
-			if _, _, err := d.proposer.Propose(ctx, part...); err != nil {
-				d.log.Warn("cannot "+purpose+" yet, trying again", "err", err)
-				return
-			}
-		}
-	})
 }
 
 // raiseFormat upgrades the cluster format as far as all members support. It returns once the
@@ -167,18 +119,6 @@ func (d *duties) tryRaiseFormat(ctx context.Context) error {
 	d.log.Info("from now on only peers with release "+raise.Release+" or newer can join", "format", raise.Format)
 	d.configurer.recordMembersLocked(ctx, "")
 	return nil
-}
-
-// repairChannels creates the channels that nsqds lack. Package repair decides how.
-func (d *duties) repairChannels(ctx context.Context) {
-	node := struct {
-		*proposer
-		*reader
-	}{d.proposer, d.reader}
-	repair.Duty{
-		Term: d.raft.CurrentTerm(), Cluster: node, NSQDs: d.cfg.NSQDs, Log: d.log, OnFinish: d.cfg.Metrics.repairEnded,
-		Enabled: d.cfg.RepairChannels, DeletionDelay: d.cfg.DeletionDelay,
-	}.Run(ctx)
 }
 
 // OrphanGroup identifies the sessions that a failed or restarted peer has left behind.

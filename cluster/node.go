@@ -18,7 +18,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -147,14 +147,16 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	promoter := &promoter{
 		id: id, cfg: cfg, timeouts: timeouts, raft: n.raft, peers: n.peers, gossip: n.gossip, configurer: n.configurer,
 	}
+	nsq := duty.New(duty.Config{
+		Cluster: n, Log: n.log, IsLeader: func() bool { return n.raft.State() == raft.Leader },
+		CanFinishDrains: n.canFinishDrains, OnRepair: cfg.Metrics.repairEnded,
+		TombstoneLifetime: cfg.TombstoneLifetime, DeletionDelay: cfg.DeletionDelay, InactiveTimeout: cfg.InactiveTimeout,
+		DrainInterval: cfg.DrainInterval, DrainRetention: cfg.DrainRetention, RepairChannels: cfg.RepairChannels,
+		NSQDs: cfg.NSQDs, EmptyProbe: cfg.EmptyProbe, LastPing: cfg.LastPing,
+	})
 	duties := &duties{
-		cfg: cfg, log: n.log, timeouts: timeouts, raft: n.raft, fsm: n.fsm, peers: n.peers,
-		proposer: n.proposer, reader: n.reader, configurer: n.configurer, promoter: promoter,
-		withdrawals: n.withdrawals,
-	}
-	drains := &drainer{
-		cfg: cfg, raft: n.raft, fsm: n.fsm, peers: n.peers, proposer: n.proposer, serving: n.Serving,
-		throttle: logring.NewThrottle(n.log),
+		cfg: cfg, log: n.log, timeouts: timeouts, raft: n.raft, fsm: n.fsm, peers: n.peers, proposer: n.proposer,
+		configurer: n.configurer, promoter: promoter, withdrawals: n.withdrawals, nsq: nsq,
 	}
 	n.admin = &admin{
 		id: id, log: n.log, timeouts: timeouts, raft: n.raft, net: n.net, peers: n.peers, leader: leader,
@@ -175,7 +177,7 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	}
 	return []func(context.Context){
 		n.proposer.run, n.reader.index.run, n.failover.run, n.watchdog.run, n.joiner.run, n.logState,
-		duties.run, drains.run, hashes.run, removal.run,
+		duties.run, nsq.WatchDrains, hashes.run, removal.run,
 		func(ctx context.Context) { n.reader.run(ctx, n.logReady) },
 		func(ctx context.Context) { leader.follow(ctx, n.raft, n.log, cfg.Metrics) },
 		func(ctx context.Context) { n.gossip.Run(ctx, n.raft.memberSet, n.net.CloseConnections) },

@@ -60,7 +60,7 @@ func (c *controller) lacksChannel(ctx context.Context, address string, name regi
 
 // proposeAll retries idempotent commands until they are committed or the term ends.
 func (c *controller) proposeAll(ctx context.Context, commands []registry.Command) {
-	for part := range slices.Chunk(commands, maxProposal) {
+	for part := range slices.Chunk(commands, MaxProposal) {
 		for ; ctx.Err() == nil; sleep(ctx, minBackoff) {
 			if _, _, err := c.Cluster.Propose(ctx, part...); err == nil {
 				break

@@ -25,7 +25,8 @@ import (
 
 const (
 	pollInterval = 50 * time.Millisecond
-	maxProposal  = 256
+	// MaxProposal is the most commands that Cluster.Propose accepts.
+	MaxProposal = 256
 
 	// These limits on concurrent work are separate, so that neither unreachable nsqds nor the creation of many channels
 	// can delay a pause.
@@ -167,7 +168,7 @@ func (c *controller) listOverdue(ctx context.Context) {
 			overdue = append(overdue, c.step(j.task, registry.RepairList))
 		}
 	}
-	for part := range slices.Chunk(overdue, maxProposal) {
+	for part := range slices.Chunk(overdue, MaxProposal) {
 		_, _, _ = c.Cluster.Propose(ctx, part...) // After an error, the next poll finds the same repairs.
 	}
 }

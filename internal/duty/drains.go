@@ -1,4 +1,4 @@
-package cluster
+package duty
 
 import (
 	"cmp"
@@ -9,9 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/periodic"
@@ -19,20 +16,13 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// drainer maintains the marks of draining nsqds. Lookups omit such an nsqd only while the leader
-// finds it empty, so that a mark cannot hide messages.
-//
-// It runs on every peer, so that a new leader already knows whose each mark is and for how long its
-// nsqd has been gone. Only the leader probes nsqds and changes marks.
-type drainer struct {
-	cfg      Config
-	raft     *replica
-	fsm      *fsm.FSM
-	peers    *peerClient
-	proposer *proposer
-	serving  func() error
-	throttle *logring.Throttle
+// commitTimeout limits the change of a mark, so that it is not retried long after the probe that it rests on.
+const commitTimeout = 2 * time.Second
 
+// drainer holds the state of WatchDrains.
+type drainer struct {
+	cfg        Config
+	throttle   *logring.Throttle
 	marks      map[registry.ProducerID]*drainMark
 	observedAt uint64 // The log index at which the marks were read.
 }
@@ -53,22 +43,30 @@ type drainMark struct {
 	unreachableSince time.Time
 }
 
-func (d *drainer) run(ctx context.Context) {
-	periodic.Run(ctx, d.cfg.DrainInterval, func(ctx context.Context) {
-		if d.serving() != nil || d.fsm.View(d.observe) != nil {
-			return
+// WatchDrains maintains the marks of draining nsqds until ctx is done. Lookups omit such an nsqd only while the leader
+// finds it empty, so that a mark cannot hide messages.
+//
+// It must run on every peer, so that a new leader already knows whose each mark is and for how long its nsqd has been
+// gone. Only the leader probes nsqds and changes marks.
+func (d *Duties) WatchDrains(ctx context.Context) {
+	drains := &drainer{cfg: d.cfg, throttle: logring.NewThrottle(d.cfg.Log)}
+	periodic.Run(ctx, d.cfg.DrainInterval, drains.checkAll)
+}
+
+func (d *drainer) checkAll(ctx context.Context) {
+	if d.cfg.Cluster.Serving() != nil || d.cfg.Cluster.View(d.observe) != nil {
+		return
+	}
+	leads := d.cfg.IsLeader()
+	var wg sync.WaitGroup // One hanging nsqd must not delay the others.
+	for _, mark := range d.marks {
+		if leads {
+			wg.Go(func() { d.check(ctx, mark) })
+		} else {
+			mark.probe = nil
 		}
-		leads := d.raft.State() == raft.Leader
-		var wg sync.WaitGroup // One hanging nsqd must not delay the others.
-		for _, mark := range d.marks {
-			if leads {
-				wg.Go(func() { d.check(ctx, mark) })
-			} else {
-				mark.probe = nil
-			}
-		}
-		wg.Wait()
-	})
+	}
+	wg.Wait()
 }
 
 // observe updates the marks from the registry.
@@ -147,7 +145,7 @@ func (d *drainer) probe(ctx context.Context, mark *drainMark) {
 	case err != nil:
 		d.throttle.WarnOnce(string(mark.id), "cannot tell whether a draining nsqd is empty",
 			"nsqd", mark.id, "err", err)
-	case empty && d.waitsForUpgrade(ctx):
+	case empty && !d.cfg.CanFinishDrains(ctx):
 		d.throttle.WarnOnce("upgrade", "an nsqd is empty, but lookups return it until all peers have this release",
 			"nsqd", mark.id)
 	case empty:
@@ -170,23 +168,23 @@ func (d *drainer) isAlive(mark *drainMark) bool {
 func (d *drainer) commit(ctx context.Context, mark *drainMark, reason string, commands ...registry.Command) {
 	// An operator may have ended the drain during the probe. Before store.ConditionFormat, only this check notices.
 	var exists bool
-	err := d.fsm.View(func(v *store.View) error { exists = v.Draining(mark.id); return nil })
+	err := d.cfg.Cluster.View(func(v *store.View) error { exists = v.Draining(mark.id); return nil })
 	if err != nil || !exists {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	for i, c := range commands {
 		if registry.IsDestructive(c) {
 			commands[i] = registry.UnlessChanged{Command: c, After: d.observedAt}
 		}
 	}
-	results, _, err := d.proposer.Propose(ctx, commands...)
+	results, _, err := d.cfg.Cluster.Propose(ctx, commands...)
 	if err != nil {
-		d.cfg.Logger.Warn("cannot update the drain of an nsqd yet", "nsqd", mark.id, "err", err)
+		d.cfg.Log.Warn("cannot update the drain of an nsqd yet", "nsqd", mark.id, "err", err)
 		return
 	}
 	if results[0] != registry.ResultConflict {
-		d.cfg.Logger.Info(reason, "nsqd", mark.id)
+		d.cfg.Log.Info(reason, "nsqd", mark.id)
 	}
 }

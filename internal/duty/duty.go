@@ -1,0 +1,125 @@
+// Package duty performs the leader's tasks about NSQ: it expires tombstones, confirms deletions, repairs channels and
+// watches drains.
+//
+// It only reads the registry and proposes commands, and knows nothing of Raft. Every task derives its work from the
+// state, so a proposal that fails is decided again at the next check.
+package duty
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
+	"github.com/lookupd/lookupd/internal/repair"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// Cluster is the local peer. cluster.Node documents the methods.
+type Cluster interface {
+	repair.Cluster
+	Serving() error
+}
+
+// NSQDs is the client with which the leader repairs channels.
+type NSQDs = repair.NSQDs
+
+// Config configures Duties. cluster.Config documents the settings, and the defaults of those that may be zero.
+type Config struct {
+	Cluster Cluster
+	Log     *slog.Logger
+	// IsLeader reports whether this peer is the leader now.
+	IsLeader func() bool
+	// CanFinishDrains reports whether all members can apply a registry.FinishDrain.
+	CanFinishDrains func(context.Context) bool
+	// OnRepair is called with the outcome of each repair.
+	OnRepair func(registry.RepairStep)
+
+	TombstoneLifetime, DeletionDelay, InactiveTimeout, DrainInterval, DrainRetention time.Duration
+
+	RepairChannels bool
+	NSQDs          NSQDs
+	EmptyProbe     func(registry.ProducerInfo) func(context.Context) (bool, error)
+	LastPing       func(registry.ProducerID) (time.Time, bool)
+}
+
+// Duties are the tasks of one peer.
+type Duties struct{ cfg Config }
+
+// New returns the duties of a peer. It starts nothing.
+func New(cfg Config) *Duties {
+	cfg.DeletionDelay = cmp.Or(cfg.DeletionDelay, 10*time.Second)
+	cfg.DrainInterval = cmp.Or(cfg.DrainInterval, 5*time.Second)
+	cfg.DrainRetention = cmp.Or(cfg.DrainRetention, 24*time.Hour)
+	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: cfg.Log})
+	if cfg.NSQDs == nil {
+		cfg.NSQDs = locator
+	}
+	if cfg.EmptyProbe == nil {
+		cfg.EmptyProbe = locator.EmptyProbe
+	}
+	if cfg.LastPing == nil {
+		cfg.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
+	}
+	return &Duties{cfg}
+}
+
+// Lead runs the tasks that last for a term, until ctx is done. They keep no state across terms, so a change of leader
+// restarts their timeouts.
+func (d *Duties) Lead(ctx context.Context, term uint64) {
+	cfg := d.cfg
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		proposeAfter(ctx, cfg, cfg.TombstoneLifetime, "remove expired tombstones", (*store.View).Tombstones)
+	})
+	// nsqd sends the same command when a topic is deleted there and when it shuts down. To tell the two apart, the
+	// leader waits to see whether the topic's last nsqd stays connected.
+	wg.Go(func() {
+		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
+	})
+	repair.Duty{
+		Term: term, Cluster: cfg.Cluster, NSQDs: cfg.NSQDs, Log: cfg.Log, OnFinish: cfg.OnRepair,
+		Enabled: cfg.RepairChannels, DeletionDelay: cfg.DeletionDelay,
+	}.Run(ctx)
+}
+
+// delayedCommand is a command that proposeAfter can use as a map key.
+type delayedCommand interface {
+	registry.Command
+	comparable
+}
+
+// proposeAfter proposes each command that list has returned without interruption for delay, until ctx is done.
+func proposeAfter[C delayedCommand](
+	ctx context.Context, cfg Config, delay time.Duration, purpose string, list func(*store.View) []C,
+) {
+	firstSeen := map[C]time.Time{}
+	periodic.Run(ctx, min(max(delay/50, 10*time.Millisecond), time.Second/2), func(ctx context.Context) {
+		var commands []C
+		if err := cfg.Cluster.View(func(v *store.View) error { commands = list(v); return nil }); err != nil {
+			cfg.Log.Error("cannot read the registry to "+purpose+": trying again", "err", err)
+			return
+		}
+		previous, now := firstSeen, time.Now()
+		firstSeen = map[C]time.Time{}
+		var due []registry.Command
+		for _, c := range commands {
+			firstSeen[c] = cmp.Or(previous[c], now)
+			if now.Sub(firstSeen[c]) >= delay {
+				due = append(due, c)
+			}
+		}
+		for part := range slices.Chunk(due, repair.MaxProposal) {
+			if _, _, err := cfg.Cluster.Propose(ctx, part...); err != nil {
+				cfg.Log.Warn("cannot "+purpose+" yet, trying again", "err", err)
+				return
+			}
+		}
+	})
+}
