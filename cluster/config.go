@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/lookupd/lookupd/internal/clients"
+	"github.com/lookupd/lookupd/cluster/internal/status"
 	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
@@ -61,7 +61,7 @@ type Config struct {
 	// sessions, HTTP address and free disk space.
 	Describe func(*PeerStatus)
 	// Clients holds the records of this peer's clients, which the Node shares with other peers. It may be nil.
-	Clients *clients.Recorder
+	Clients *status.Recorder
 	// HasPendingChannel, if set, reports whether this peer lists a channel whose REGISTER is not committed yet.
 	HasPendingChannel func(registry.Name) bool
 	// OnFatal is called when this peer cannot safely continue. It must exit the process.
@@ -107,9 +107,6 @@ func (c Config) withDefaults() Config {
 	c.PromotionDelay = cmp.Or(c.PromotionDelay, 10*time.Second)
 	if c.HasPendingChannel == nil {
 		c.HasPendingChannel = func(registry.Name) bool { return false }
-	}
-	if c.Clients == nil {
-		c.Clients = clients.NewRecorder(time.Now)
 	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(prometheus.NewRegistry())

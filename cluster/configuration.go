@@ -164,7 +164,7 @@ func (c *configurer) checkGone(
 	}
 	attempt, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := c.net.Call(attempt, id, &peerpb.StatusRequest{}, &peerpb.StatusResponse{})
+	err := c.net.Call(attempt, id, &peerpb.StatusRequest{Brief: true}, &peerpb.StatusResponse{})
 	switch _, inGossip := c.findInGossip(id); {
 	case err == nil:
 		return fmt.Errorf("%w: %s is running", errSameName, id)
@@ -186,7 +186,8 @@ func (c *configurer) recentlySeen(ctx context.Context, id registry.NodeID) bool 
 	if time.Since(c.leader.current().since) < c.inactiveTimeout {
 		return true
 	}
-	for _, status := range c.peers.statuses(ctx, c.raft.members()) {
+	statuses, _ := c.peers.query(ctx, c.raft.members(), detailed, everybody)
+	for _, status := range statuses {
 		if age, ok := contactAge(status, id); ok && age < c.inactiveTimeout {
 			return true
 		}

@@ -103,7 +103,7 @@ func (d *duties) tryRaiseFormat(ctx context.Context) error {
 	}
 	defer unlock()
 	members := d.raft.members()
-	statuses, oldest := d.peers.statuses(ctx, members), d.peers.local()
+	statuses, oldest := d.peers.statuses(ctx, members), d.peers.local(brief)
 	for _, id := range members {
 		if statuses[id].GetFormat() < oldest.GetFormat() {
 			oldest = statuses[id]

@@ -49,7 +49,7 @@ func TestHandOverDoesNotWaitForAFailedFollower(t *testing.T) {
 				// The client takes "b" for the local peer, so only "b" responds.
 				peers := &peerClient{
 					id: "b", timeouts: timeouts, net: leadHangingPeers(t, b),
-					local: func() *peerpb.StatusResponse { return &peerpb.StatusResponse{} },
+					local: func(statusSize) *peerpb.StatusResponse { return &peerpb.StatusResponse{} },
 				}
 				log, start := slog.New(slog.DiscardHandler), time.Now()
 				c := &configurer{self: &identity{id: "a"}, log: log, timeouts: timeouts, raft: b.replica, peers: peers}

@@ -41,13 +41,13 @@ func (h handler) Answer(ctx context.Context, request proto.Message) proto.Messag
 			return n.failover.handlePoll(ctx, req.PollTerm)
 		}
 		if len(req.ClientsQuery) > 0 {
-			return n.handleClients(req.ClientsQuery)
+			return n.status.HandleClients(req.ClientsQuery)
 		}
 		if req.PendingChannel != "" {
 			pending := n.cfg.HasPendingChannel(registry.Name{Topic: req.PendingTopic, Channel: req.PendingChannel})
 			return &peerpb.StatusResponse{HasPendingChannel: &pending}
 		}
-		return n.handleStatus(ctx)
+		return n.handleStatus(ctx, statusSize(req.Brief))
 	case *peerpb.AgreeRequest:
 		return n.joiner.handleAgree(req)
 	case *peerpb.JoinRequest:
@@ -102,7 +102,7 @@ func (n *Node) openNetwork() error {
 		Epochs: book.Epochs(), SawEpoch: book.SawEpoch, SentAgain: n.snapshots.request,
 		WaitApplied: n.fsm.WaitApplied, RaftTimeout: n.timeouts.raftRPC,
 
-		OnHandshake: n.recordHandshake, WrapInbound: n.refuseNSQPrograms,
+		OnHandshake: n.observer.RecordHandshake, WrapInbound: n.observer.RefuseNSQPrograms,
 		OnWrongPeer: func(cluster string, expected registry.NodeID) {
 			if n.opened.Load() {
 				n.gossip.NoteExpected(cluster, expected)
@@ -126,7 +126,7 @@ func (n *Node) openNetwork() error {
 	lowerNameHash := membership.HashClusterName(strings.ToLower(n.cfg.ClusterName))
 	n.gossip, err = membership.Open(membership.Config{
 		Address: n.cfg.GossipAddress, Advertise: n.cfg.GossipAdvertise, KeyFile: n.cfg.GossipKeyFile,
-		Join: n.cfg.Join, Book: book, WrapInbound: n.refuseNSQPrograms,
+		Join: n.cfg.Join, Book: book, WrapInbound: n.observer.RefuseNSQPrograms,
 		Self: func() membership.Member {
 			return membership.Member{
 				ClusterID: n.ClusterID(), ID: n.ID(), Epoch: n.Epoch(),
@@ -140,10 +140,11 @@ func (n *Node) openNetwork() error {
 		return err
 	}
 	n.peers = &peerClient{
-		id: n.ID(), timeouts: n.timeouts, net: n.net, local: func() *peerpb.StatusResponse { return n.report() },
+		id: n.ID(), timeouts: n.timeouts, net: n.net,
+		local: func(size statusSize) *peerpb.StatusResponse { return n.report(size) },
 	}
 	// An outdated copy of the data directory must be detected before Raft can vote with it.
-	_, errs := n.peers.query(n.ctx, without(slices.Collect(maps.Keys(book.Epochs())), n.ID()), everybody)
+	_, errs := n.peers.query(n.ctx, without(slices.Collect(maps.Keys(book.Epochs())), n.ID()), brief, everybody)
 	return checkOldCopy(n.cfg.Dir, errs)
 }
 

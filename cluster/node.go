@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/lookupd/lookupd/cluster/internal/status"
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/cluster/orphans"
@@ -43,7 +44,7 @@ type Node struct {
 	disk        *diskWaiter
 	snapshots   *snapshotter
 	withdrawals *orphans.Withdrawals
-	slowWrites  *slowWrites
+	observer    *status.Observer
 	unapplied   unappliedCache
 
 	cfg      Config
@@ -70,8 +71,8 @@ type Node struct {
 func New(cfg Config) *Node {
 	n := &Node{
 		identity: &identity{}, availability: newAvailability(), leaderWatch: newLeaderWatch(),
-		withdrawals: &orphans.Withdrawals{}, slowWrites: &slowWrites{}, cfg: cfg.withDefaults(), log: cfg.Logger,
-		started: make(chan struct{}),
+		withdrawals: &orphans.Withdrawals{}, cfg: cfg.withDefaults(), log: cfg.Logger,
+		observer: status.NewObserver(cfg.Clients), started: make(chan struct{}),
 	}
 	n.timeouts = newTimeouts(n.cfg.RaftTiming)
 	n.snapshots = &snapshotter{cfg: cfg.Snapshots, log: cfg.Logger, timeouts: n.timeouts}
@@ -171,12 +172,18 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 		leader: leader,
 	}
 	n.reporter = &reporter{
-		self: n.identity, cfg: cfg, started: time.Now(), address: n.net.AdvertiseAddr(), raft: n.raft, fsm: n.fsm,
-		gossip: n.gossip, peers: n.peers, leader: leader, availability: n.availability, slowWrites: n.slowWrites,
-		waitingFor: n.joiner.waitingFor, orphanGroups: duties.orphanGroups, divergedAt: hashes.divergedAt.Load,
+		self: n.identity, cfg: cfg, raft: n.raft, fsm: n.fsm, gossip: n.gossip, peers: n.peers, leader: leader,
+		availability: n.availability, waitingFor: n.joiner.waitingFor, orphanGroups: duties.orphanGroups,
+		divergedAt: hashes.divergedAt.Load,
 	}
+	n.reporter.status = status.NewReporter(status.Config{
+		ID: id, Address: n.net.AdvertiseAddr(), ClusterName: cfg.ClusterName, Version: cfg.Version, NonVoter: cfg.NonVoter,
+		BootstrapExpect: cfg.BootstrapExpect, Log: n.log, Observer: n.observer, Describe: cfg.Describe, View: n.fsm.View,
+		Local: n.reporter.local, Poll: n.reporter.poll, Call: n.peers.call,
+		Timeout: timeouts.report, CallTimeout: timeouts.status,
+	})
 	return []func(context.Context){
-		n.proposer.run, n.reader.index.run, n.failover.run, n.watchdog.run, n.joiner.run, n.logState,
+		n.proposer.run, n.reader.index.run, n.failover.run, n.watchdog.run, n.joiner.run, n.status.LogChanges,
 		duties.run, nsq.WatchDrains, hashes.run, removal.run,
 		func(ctx context.Context) { n.reader.run(ctx, n.logReady) },
 		func(ctx context.Context) { leader.follow(ctx, n.raft, n.log, cfg.Metrics) },
@@ -215,7 +222,7 @@ func (n *Node) openLog() (id datadir.Identity, err error) {
 	}
 	synced := func(took time.Duration) {
 		n.cfg.Metrics.logSync.Observe(took.Seconds())
-		n.slowWrites.note(took)
+		n.observer.RecordWrite(took)
 	}
 	n.raftLog, err = dir.OpenLog(raftlog.Config{OnFatal: n.cfg.OnFatal, Stored: synced, Retry: n.retryWrite})
 	if err != nil {

@@ -16,46 +16,62 @@ import (
 // callTimeout is for requests that must be given enough time for a dial to fail.
 const callTimeout = 2 * time.Second
 
+// statusSize says whether a status has details. Consensus needs none, and collecting them blocks the peer's sessions.
+type statusSize bool
+
+const brief, detailed statusSize = true, false
+
 // peerClient requests the status of peers, and records when each last responded.
 type peerClient struct {
 	id       registry.NodeID
 	timeouts *timeouts
 	net      *transport.Network
-	local    func() *peerpb.StatusResponse // Returns this peer's own status.
+	local    func(statusSize) *peerpb.StatusResponse // Returns this peer's own status.
 	contacts contacts
 }
 
-// statuses queries peers concurrently, and omits those that do not respond. ids may include this peer.
+// statuses requests brief statuses concurrently, and omits the peers that do not respond. ids may include this peer.
 func (p *peerClient) statuses(ctx context.Context, ids []registry.NodeID) peerStatuses {
-	statuses, _ := p.query(ctx, ids, everybody)
+	statuses, _ := p.query(ctx, ids, brief, everybody)
 	return statuses
 }
 
 // statusesUntilServing is like statuses, but stops waiting soon after n peers have reported that they serve.
 func (p *peerClient) statusesUntilServing(ctx context.Context, ids []registry.NodeID, n int) peerStatuses {
-	statuses, _ := p.query(ctx, ids, func(s peerStatuses, _ peerErrors) bool { return len(s.serving()) >= n })
+	statuses, _ := p.query(ctx, ids, brief, func(s peerStatuses, _ peerErrors) bool { return len(s.serving()) >= n })
 	return statuses
 }
 
 // query queries peers concurrently until the results are enough. A peer for which it has not waited is in neither map.
-func (p *peerClient) query(ctx context.Context, ids []registry.NodeID, enough enoughFunc) (peerStatuses, peerErrors) {
-	calls := newFanOut(ctx, ids, p.timeouts.status, p.status)
+func (p *peerClient) query(
+	ctx context.Context, ids []registry.NodeID, size statusSize, enough enoughFunc,
+) (peerStatuses, peerErrors) {
+	calls := newFanOut(ctx, ids, p.timeouts.status, p.status(size))
 	defer calls.close()
 	calls.round(enough, p.timeouts.stragglers)
 	return calls.statuses, calls.errs
 }
 
-func (p *peerClient) status(ctx context.Context, id registry.NodeID) (*peerpb.StatusResponse, error) {
-	resp := &peerpb.StatusResponse{}
-	if id == p.id {
-		resp = p.local()
-	} else if err := p.net.Call(ctx, id, &peerpb.StatusRequest{}, resp); err != nil {
-		return nil, err
+func (p *peerClient) status(size statusSize) statusCall {
+	return func(ctx context.Context, id registry.NodeID) (resp *peerpb.StatusResponse, err error) {
+		if id == p.id {
+			resp = p.local(size)
+		} else if resp, err = p.call(ctx, id, &peerpb.StatusRequest{Brief: size == brief}); err != nil {
+			return nil, err
+		}
+		p.contacts.record(id)
+		// The entry at LastLogIndex may not be on disk yet, so use the commit index.
+		p.net.Saw(id, transport.Progress{Term: resp.LastLogTerm, Index: resp.CommitIndex})
+		return resp, nil
 	}
-	p.contacts.record(id)
-	// The entry at LastLogIndex may not be on disk yet, so use the commit index.
-	p.net.Saw(id, transport.Progress{Term: resp.LastLogTerm, Index: resp.CommitIndex})
-	return resp, nil
+}
+
+// call sends a status request to another peer. The response is not nil, but after an error it means nothing.
+func (p *peerClient) call(
+	ctx context.Context, id registry.NodeID, req *peerpb.StatusRequest,
+) (*peerpb.StatusResponse, error) {
+	resp := &peerpb.StatusResponse{}
+	return resp, p.net.Call(ctx, id, req, resp)
 }
 
 type (

@@ -52,7 +52,7 @@ func (w *removalWatch) check(ctx context.Context) error {
 		}
 	}
 	ids = without(ids, w.self.id)
-	statuses, errs := w.peers.query(ctx, ids, func(statuses peerStatuses, errs peerErrors) bool {
+	statuses, errs := w.peers.query(ctx, ids, brief, func(statuses peerStatuses, errs peerErrors) bool {
 		return w.judge(ids, voters, statuses, errs) != nil
 	})
 	return w.judge(ids, voters, statuses, errs)

@@ -1,44 +1,60 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/cluster/internal/status"
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// maxShared is the maximum number of shared addresses in a status.
-const maxShared = 10
-
-// reporter collects the status of this peer and of the cluster. It changes nothing.
+// reporter collects the facts about consensus, from which package status assembles its reports. It changes nothing.
 type reporter struct {
 	self         *identity
 	cfg          Config
-	started      time.Time
-	address      string
 	raft         *replica
 	fsm          *fsm.FSM
 	gossip       *membership.Gossip
 	peers        *peerClient
 	leader       *leaderWatch
 	availability *availability
-	slowWrites   *slowWrites
+	status       *status.Reporter
 	waitingFor   func() string
 	orphanGroups func() []OrphanGroup
 	divergedAt   func() uint64
+}
 
-	lost    lostTopics
-	repairs repairStatus
+// Status queries all peers and returns this peer's view of the cluster. It returns within a second, even if other peers
+// do not respond.
+func (r *reporter) Status(ctx context.Context) (Status, error) { return r.status.Status(ctx) }
+
+// Clients merges what all members have recorded about the clients that match q. It needs no quorum. The result names
+// the peers that could not contribute.
+func (r *reporter) Clients(ctx context.Context, q status.Query) api.Clients {
+	return r.status.Clients(ctx, q)
+}
+
+// Orphans asks the leader which groups of sessions it considers orphaned. A group may be empty. The
+// result is nil if no leader responds.
+func (r *reporter) Orphans(ctx context.Context) []OrphanGroup {
+	leader := r.leader.current().id
+	if leader == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.peers.timeouts.report)
+	defer cancel()
+	return status.Orphans(r.peers.statuses(ctx, []registry.NodeID{leader})[leader])
 }
 
 // Joining reports whether this peer is a member that is still waiting to become a voter.
@@ -101,15 +117,51 @@ func (r *reporter) Sizes() (s Sizes) {
 	return s
 }
 
-// about is the JSON document in a status response. TimeMS is the sender's clock in Unix milliseconds. It is 0 if the
-// sender's release predates the field.
-type about struct {
-	PeerStatus
-	TimeMS int64 `json:"time_ms"`
+// local returns this peer's state.
+func (r *reporter) local() status.Local {
+	a, unavailable := r.availability, r.availability.Serving()
+	local := status.Local{
+		Leader: r.leader.current().id, ClusterID: r.self.ClusterID(), WaitingFor: r.waitingFor(),
+		Term: r.raft.CurrentTerm(), DivergedAt: r.divergedAt(),
+		Members: r.raft.members(), Contacts: r.peers.contacts.list(r.self.id, r.raft.memberSet()),
+		Unavailable: unavailable, UnavailableFor: a.UnavailableFor(),
+		StuckFor: a.stuck.age(), Ready: a.Ready() == nil, OnlyWritesFail: errors.Is(unavailable, errCommitTimeout),
+	}
+	for _, m := range r.gossip.Foreign() {
+		local.Foreign = append(local.Foreign,
+			ForeignPeer{ID: m.ID, ClusterID: m.ClusterID, Address: m.Address, InJoin: m.InJoin})
+	}
+	return local
+}
+
+// poll requests the details of every member and joining peer.
+func (r *reporter) poll(ctx context.Context) (peers []status.Peer) {
+	roles := map[registry.NodeID]Role{}
+	for _, m := range r.gossip.Alive() {
+		// A peer that has the cluster ID but is not in the configuration was removed, so it is not joining.
+		if m.ClusterID == "" {
+			roles[m.ID] = RoleJoining
+		}
+	}
+	for _, server := range r.raft.GetConfiguration().Configuration().Servers {
+		if roles[registry.NodeID(server.ID)] = RoleNonVoter; server.Suffrage == raft.Voter {
+			roles[registry.NodeID(server.ID)] = RoleVoter
+		}
+	}
+	responses, errs := r.peers.query(ctx, slices.Collect(maps.Keys(roles)), detailed, everybody)
+	for id, role := range roles {
+		p := status.Peer{ID: id, Role: role, Response: responses[id], Err: errs[id]}
+		if p.Response == nil {
+			p.Address, _ = r.gossip.Resolve(id)
+			p.LastContactMS = r.peers.contacts.ageMS(id)
+		}
+		peers = append(peers, p)
+	}
+	return peers
 }
 
 // report builds this peer's response to a status request.
-func (r *reporter) report() *peerpb.StatusResponse {
+func (r *reporter) report(size statusSize) *peerpb.StatusResponse {
 	info := r.RaftInfo()
 	lastTerm, lastIndex := r.raft.lastEntry()
 	s := &peerpb.StatusResponse{
@@ -124,80 +176,18 @@ func (r *reporter) report() *peerpb.StatusResponse {
 	for _, m := range r.fsm.HashMarks() {
 		s.HashMarks = append(s.HashMarks, &peerpb.HashMark{Index: m.Index, Hash: m.Hash})
 	}
-	var err error
-	if s.About, err = json.Marshal(about{r.describe(), time.Now().UnixMilli()}); err != nil {
-		r.cfg.Logger.Error("cannot report the status of this peer; lookups still work", "err", err)
+	if size == detailed {
+		s.About = r.status.Details()
 	}
 	return s
 }
 
-// describe returns the details that only this peer knows about itself.
-func (r *reporter) describe() PeerStatus {
-	p := emptyPeerStatus()
-	p.Address, p.NonVoter, p.Version = r.address, r.cfg.NonVoter, r.cfg.Version
-	p.BootstrapExpect = r.cfg.BootstrapExpect
-	p.UptimeMS = time.Since(r.started).Milliseconds()
-	p.SlowWrites, p.LogWrites = r.slowWrites.summary()
-	p.Contacts = r.peers.contacts.list(r.self.id, r.raft.memberSet())
-	p.Refusing = new(r.cfg.Clients.Refusing())
-	err := r.availability.Serving()
-	p.Serving = new(err == nil)
-	if err != nil {
-		p.UnavailableMS, p.Error = r.availability.UnavailableFor().Milliseconds(), err.Error()
-	}
-	p.Error = cmp.Or(r.waitingFor(), p.Error)
-	if stuck := r.availability.stuck.age(); stuck > 0 {
-		p.StuckMS = stuck.Milliseconds()
-	} else if r.leader.HasLeader() && r.availability.Ready() == nil {
-		p.StuckMS = p.UnavailableMS // Older releases ignore Serving and look only at StuckMS.
-	}
-	for _, m := range r.gossip.Foreign() {
-		p.Foreign = append(p.Foreign,
-			ForeignPeer{ID: m.ID, ClusterID: m.ClusterID, Address: m.Address, InJoin: m.InJoin})
-	}
-	if r.cfg.Describe != nil {
-		r.cfg.Describe(&p)
-	}
-	p.Shared = p.Shared[:min(len(p.Shared), maxShared)]
-	return p
-}
-
 // handleStatus handles a status request from another peer, and tells that peer if it has been removed.
-func (r *reporter) handleStatus(ctx context.Context) *peerpb.StatusResponse {
-	s := r.report()
+func (r *reporter) handleStatus(ctx context.Context, size statusSize) *peerpb.StatusResponse {
+	s := r.report(size)
 	// Without a leader this peer cannot know that another one was removed.
 	from, servers := transport.From(ctx), r.raft.memberSet()
 	s.Removed = from != "" && r.self.ClusterID() != "" && r.leader.HasLeader() && len(servers) > 0 && !servers[from]
 	s.RemovalCommitted = s.Removed && r.raft.configurationIsCommitted() && r.raft.isRemoved(from)
 	return s
-}
-
-const (
-	slowWrite  = 500 * time.Millisecond
-	slowWindow = 10 * time.Minute
-)
-
-// slowWrites remembers how long the disk took to store log entries, and when it took longer than slowWrite.
-type slowWrites struct {
-	mu    sync.Mutex
-	times []time.Time
-	all   health.WriteWindow
-}
-
-func (s *slowWrites) note(took time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	now := time.Now()
-	s.all.Add(now, took)
-	if took > slowWrite {
-		s.times = append(s.times, now)
-	}
-}
-
-// summary returns the number of slow writes within slowWindow, and the average of all recent writes.
-func (s *slowWrites) summary() (int, *api.LogWrites) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.times = slices.DeleteFunc(s.times, func(at time.Time) bool { return time.Since(at) > slowWindow })
-	return len(s.times), s.all.Summary(time.Now())
 }

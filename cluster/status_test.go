@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,4 +66,24 @@ func TestStatusCountsNSQDsOfFormerMembers(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// The daemon's details take the mutex that each PING needs, and consensus queries the peers several times a second.
+func TestOnlyAStatusForOperatorsCollectsDetails(t *testing.T) {
+	t.Parallel()
+	var described atomic.Int64
+	peers := startCluster(t, 2, func(c *cluster.Config) {
+		c.Describe = func(*cluster.PeerStatus) { described.Add(1) }
+	})
+	leader, followers := leaderOf(t, peers)
+	const requests = 200
+	start, before := time.Now(), described.Load()
+	for range requests / 2 {
+		leader.Orphans(t.Context())
+		followers[0].Orphans(t.Context())
+	}
+	// Each peer polls both every 2 s for its log.
+	if got, polls := described.Load()-before, 4*int64(2+time.Since(start)/(2*time.Second)); got > polls {
+		t.Errorf("details were collected %d times during %d brief requests, want at most %d", got, requests, polls)
+	}
 }

@@ -607,8 +607,10 @@ type StatusRequest struct {
 	// peers ignore them, and respond with their status.
 	PendingTopic   string `protobuf:"bytes,9,opt,name=pending_topic,json=pendingTopic,proto3" json:"pending_topic,omitempty"`
 	PendingChannel string `protobuf:"bytes,10,opt,name=pending_channel,json=pendingChannel,proto3" json:"pending_channel,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// brief, if set, says that the response needs no about. Older peers ignore it.
+	Brief         bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
@@ -667,6 +669,13 @@ func (x *StatusRequest) GetPendingChannel() string {
 		return x.PendingChannel
 	}
 	return ""
+}
+
+func (x *StatusRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
 }
 
 type StatusResponse struct {
@@ -1899,13 +1908,14 @@ const file_peer_proto_rawDesc = "" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
-	"not_leader\x18\x03 \x01(\bR\tnotLeader\"\x9f\x01\n" +
+	"not_leader\x18\x03 \x01(\bR\tnotLeader\"\xb5\x01\n" +
 	"\rStatusRequest\x12\x1b\n" +
 	"\tpoll_term\x18\x01 \x01(\x04R\bpollTerm\x12#\n" +
 	"\rclients_query\x18\b \x01(\fR\fclientsQuery\x12#\n" +
 	"\rpending_topic\x18\t \x01(\tR\fpendingTopic\x12'\n" +
 	"\x0fpending_channel\x18\n" +
-	" \x01(\tR\x0ependingChannel\"\xb0\x05\n" +
+	" \x01(\tR\x0ependingChannel\x12\x14\n" +
+	"\x05brief\x18\v \x01(\bR\x05brief\"\xb0\x05\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +

@@ -1,10 +1,11 @@
-package cluster
+package status
 
 import (
 	"context"
 	"log/slog"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/periodic"
 )
 
@@ -17,13 +18,13 @@ type stateLog struct {
 }
 
 // observe logs a new state once it has been seen twice in a row, so that a brief election is not logged.
-func (l *stateLog) observe(log *slog.Logger, s Status) {
-	if s.State == StateStarting { // The joiner logs the progress of a start.
+func (l *stateLog) observe(log *slog.Logger, s api.Status) {
+	if s.State == api.StateStarting { // The joiner logs the progress of a start.
 		return
 	}
 	now, before := string(s.State), l.observed
 	for _, p := range s.Peers {
-		if p.Health != HealthOK {
+		if p.Health != api.HealthOK {
 			now += " " + p.Name
 		}
 	}
@@ -36,20 +37,21 @@ func (l *stateLog) observe(log *slog.Logger, s Status) {
 	}
 	l.logged = now
 	switch {
-	case s.State == StateNoQuorum:
+	case s.State == api.StateNoQuorum:
 		log.Error(s.Sentence, "next", "run 'lookupctl check'")
-	case s.State == StateDegraded, s.LostTopics > 0:
+	case s.State == api.StateDegraded, s.LostTopics > 0:
 		log.Warn(s.Sentence, "next", "run 'lookupctl check'")
 	default:
 		log.Info(s.Sentence)
 	}
 }
 
-func (r *reporter) logState(ctx context.Context) {
+// LogChanges polls the peers and logs changes in the health of the cluster, until ctx is done.
+func (r *Reporter) LogChanges(ctx context.Context) {
 	var states stateLog
 	periodic.Run(ctx, statusPollInterval, func(ctx context.Context) {
 		if s, err := r.Status(ctx); err == nil {
-			states.observe(r.cfg.Logger, s)
+			states.observe(r.cfg.Log, s)
 		}
 	})
 }

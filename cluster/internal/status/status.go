@@ -1,0 +1,175 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/cluster/orphans"
+	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+const (
+	minLostScanInterval = 500 * time.Millisecond
+	maxLostGroups       = 10
+)
+
+// Peer is the outcome of a status request to one peer.
+type Peer struct {
+	ID       registry.NodeID
+	Role     api.Role               // Role is never api.RoleLeader.
+	Response *peerpb.StatusResponse // Response is nil if the peer did not respond.
+	Err      error
+	// These describe a peer that did not respond.
+	Address       string
+	LastContactMS int64
+}
+
+// Status queries all peers and returns this peer's view of the cluster.
+func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+	defer cancel()
+	local := r.cfg.Local()
+	s := api.Status{
+		SeenBy: r.cfg.ID.Name(), ClusterID: local.ClusterID, ClusterName: r.cfg.ClusterName, Version: r.cfg.Version,
+		Leader: local.Leader.Name(), Term: local.Term, StatesDifferAt: local.DivergedAt,
+	}
+	if err := r.cfg.View(func(v *store.View) error { r.describeRegistry(v, &s); return nil }); err != nil {
+		return s, err
+	}
+	round := statusRound{sent: time.Now()}
+	peers := r.cfg.Poll(ctx)
+	round.received = time.Now()
+	for _, p := range peers {
+		round.commitIndex = max(round.commitIndex, p.Response.GetCommitIndex())
+	}
+	var orphaned []orphans.Group
+	for _, p := range peers {
+		if p.ID == local.Leader && p.Role != api.RoleJoining {
+			p.Role, orphaned = api.RoleLeader, Orphans(p.Response)
+		}
+		s.Peers = append(s.Peers, r.peerStatus(p, round))
+	}
+	slices.SortFunc(s.Peers, func(a, b api.PeerStatus) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
+	s.RefusedClients = r.refusedClients(ctx, s.Peers)
+	if err := r.countOrphans(orphaned, &s); err != nil {
+		return s, err
+	}
+	local = r.cfg.Local() // The requests may have taken a second.
+	health.Summarize(&s, health.LocalPeer{
+		Ready: local.Ready, UnavailableFor: local.UnavailableFor, WaitingFor: local.WaitingFor,
+		OnlyWritesFail: local.OnlyWritesFail,
+	})
+	return s, nil
+}
+
+func (r *Reporter) describeRegistry(v *store.View, s *api.Status) {
+	s.Index, _ = v.Applied()
+	s.Format, _ = v.Format()
+	s.StateHash, s.Counts = fmt.Sprintf("%016x", v.Hash()), v.Counts()
+	lost := r.lost.get(s.Index, v.LostTopics)
+	for _, group := range lost {
+		s.LostTopics += group.Topics
+	}
+	s.Lost = lost[:min(len(lost), maxLostGroups)]
+	// This summary depends on the time, so each request may scan again even if the registry has not changed.
+	s.ChannelRepair = r.repairs.get(r.requests.Add(1), func() api.ChannelRepair {
+		return health.SummarizeRepairs(v, time.Now())
+	})
+}
+
+// Orphans returns the groups of orphaned sessions in the leader's response, which may be nil.
+func Orphans(leader *peerpb.StatusResponse) (groups []orphans.Group) {
+	for _, g := range leader.GetOrphans() {
+		groups = append(groups, orphans.Group{
+			Peer: registry.NodeID(g.NodeId), Epoch: g.Epoch, EndsIn: time.Duration(g.EndsInMs) * time.Millisecond,
+		})
+	}
+	return groups
+}
+
+// countOrphans fills in each peer's orphaned sessions, and the nsqds that only former members had. It matches by name
+// to include the sessions of a replaced peer.
+func (r *Reporter) countOrphans(groups []orphans.Group, status *api.Status) error {
+	if len(groups) == 0 {
+		return nil
+	}
+	return r.cfg.View(func(v *store.View) error {
+		peers, hasMember := status.Peers, map[registry.ProducerID]bool{}
+		for _, s := range v.Sessions() {
+			hasMember[s.Producer] = hasMember[s.Producer] ||
+				slices.ContainsFunc(peers, func(p api.PeerStatus) bool { return p.Name == s.ID.Node.Name() })
+			for _, g := range groups {
+				if !g.Has(s.ID) {
+					continue
+				}
+				for i := range peers {
+					if peers[i].Name == g.Peer.Name() {
+						peers[i].Orphans++
+						peers[i].OrphansEndMS = max(peers[i].OrphansEndMS, g.EndsIn.Milliseconds())
+					}
+				}
+			}
+		}
+		for _, has := range hasMember {
+			if !has {
+				status.StrandedNSQDs++
+			}
+		}
+		return nil
+	})
+}
+
+// statusRound describes one status request to all peers.
+type statusRound struct {
+	sent, received time.Time
+	commitIndex    uint64 // commitIndex is the highest one in the responses.
+}
+
+// clockOffsetMS returns the smallest offset that explains a time in a response, so that delays do not look like skew.
+func (s statusRound) clockOffsetMS(remoteMS int64) int64 {
+	return remoteMS - min(max(remoteMS, s.sent.UnixMilli()), s.received.UnixMilli())
+}
+
+func (r *Reporter) peerStatus(peer Peer, round statusRound) api.PeerStatus {
+	d := details{PeerStatus: emptyPeerStatus()}
+	if about := peer.Response.GetAbout(); len(about) > 0 { // A peer that is still starting sends no details.
+		if err := json.Unmarshal(about, &d); err != nil {
+			r.cfg.Log.Warn("cannot read the status of a peer: do both run the same version?", "peer", peer.ID, "err", err)
+		}
+	}
+	p := d.PeerStatus
+	p.Name, p.ID, p.Role, p.TLSError = peer.ID.Name(), peer.ID, peer.Role, transport.TLSFailure(peer.Err)
+	if peer.Response == nil {
+		p.Health, p.Address, p.LastContactMS = api.HealthDown, peer.Address, peer.LastContactMS
+		switch {
+		case p.TLSError != "":
+			p.Error = "the TLS handshake fails: " + p.TLSError
+		case errors.Is(peer.Err, transport.ErrHandshake):
+			p.Error = "accepts connections on its peer port, but does not complete the handshake: see its log"
+		default:
+			p.Error = "does not answer on its peer port"
+		}
+		return p
+	}
+	p.Health, p.LastContactMS = api.HealthOK, 0
+	if p.StuckMS > 0 {
+		p.Health = api.HealthStuck
+	}
+	if d.TimeMS != 0 {
+		p.ClockOffsetMS = new(round.clockOffsetMS(d.TimeMS))
+	}
+	p.Lag = round.commitIndex - min(peer.Response.AppliedIndex, round.commitIndex)
+	return p
+}
