@@ -51,10 +51,18 @@ var arrows = map[string][]string{
 	"cluster/membership": {
 		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
 	},
+	// cluster is consensus and membership. It reaches reports only through status, and nsqds only through duty.
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
-		"store", "registry", "internal/api", "internal/health", "internal/logring", "internal/nsqapi",
-		"internal/clients", "internal/periodic", "internal/repair", "internal/secrets",
+		"store", "registry", "internal/api", "internal/logring", "internal/periodic", "internal/secrets",
+		"cluster/internal", "internal/duty",
+	},
+	"cluster/internal": {
+		"cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry", "internal/api",
+		"internal/clients", "internal/health", "internal/periodic",
+	},
+	"internal/duty": {
+		"store", "registry", "internal/logring", "internal/nsqapi", "internal/periodic", "internal/repair",
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
@@ -93,9 +101,11 @@ var standardOnly = []string{
 
 // forbidden lists imports from outside that a folder must not have.
 var forbidden = map[string][]string{
-	"tcpproto": {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"httpapi":  {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"session":  {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"cluster/internal": {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"internal/duty":    {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"tcpproto":         {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"httpapi":          {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"session":          {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
 }
 
 type goPackage struct {
@@ -104,7 +114,7 @@ type goPackage struct {
 }
 
 func TestImports(t *testing.T) {
-	packages := listPackages(t)
+	packages := listPackages(t, "./...")
 	if len(packages) < len(arrows) {
 		t.Fatalf("go list found %d packages only", len(packages))
 	}
@@ -131,6 +141,17 @@ func TestImports(t *testing.T) {
 					t.Errorf("%s imports %s", p.ImportPath, imported)
 				}
 			}
+		}
+	}
+}
+
+// TestServerHasNoCodeOfWhy also covers indirect imports.
+func TestServerHasNoCodeOfWhy(t *testing.T) {
+	const why = module + "cmd/lookupctl/internal/why"
+	for program, want := range map[string]bool{"./cmd/lookupd": false, "./cmd/lookupctl": true} {
+		linked := listPackages(t, "-deps", program)
+		if got := slices.ContainsFunc(linked, func(p goPackage) bool { return p.ImportPath == why }); got != want {
+			t.Errorf("%s links %s: %t, want %t", program, why, got, want)
 		}
 	}
 }
@@ -174,9 +195,9 @@ func folderOf(path string) string {
 	return parts[0]
 }
 
-func listPackages(t *testing.T) []goPackage {
+func listPackages(t *testing.T, args ...string) []goPackage {
 	t.Helper()
-	out, err := exec.Command("go", "list", "-json=ImportPath,Imports", "./...").Output()
+	out, err := exec.Command("go", append([]string{"list", "-json=ImportPath,Imports"}, args...)...).Output()
 	if err != nil {
 		var exit *exec.ExitError
 		if errors.As(err, &exit) {

@@ -12,10 +12,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/lookupd/lookupd/cluster/internal/status"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -90,7 +90,7 @@ func fillRemoval(r *Removal, resp *peerpb.RemoveResponse) {
 	voters := func(v *peerpb.Voters) Voters { return api.NewVoters(int(v.GetAll()), int(v.GetUp())) }
 	r.Before, r.After, r.Index = voters(resp.Before), voters(resp.After), resp.Index
 	r.HasQuorum = r.After.HaveQuorum()
-	r.Sentence = health.DescribeRemoval(*r)
+	r.Sentence = status.DescribeRemoval(*r)
 }
 
 // TransferHow holds the options of TransferLeadership.
@@ -136,7 +136,7 @@ func (a *admin) TransferLeadership(ctx context.Context, how TransferHow) (Transf
 		}
 	}
 	t.New = next.Name()
-	t.Sentence = health.DescribeTransfer(t)
+	t.Sentence = status.DescribeTransfer(t)
 	return t, nil
 }
 

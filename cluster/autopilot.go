@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
+	"github.com/lookupd/lookupd/cluster/internal/status"
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
-	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -173,10 +173,10 @@ func (p pilotDelegate) FetchServerStats(
 		ids = append(ids, registry.NodeID(id))
 	}
 	stats := map[raft.ServerID]*autopilot.ServerStats{}
-	for id, status := range p.peers.statuses(ctx, ids).serving() {
+	for id, resp := range p.peers.statuses(ctx, ids).serving() {
 		stats[raft.ServerID(id)] = &autopilot.ServerStats{
-			LastContact: time.Duration(status.LastContactMs) * time.Millisecond,
-			LastTerm:    status.LastLogTerm, LastIndex: status.LastLogIndex,
+			LastContact: time.Duration(resp.LastContactMs) * time.Millisecond,
+			LastTerm:    resp.LastLogTerm, LastIndex: resp.LastLogIndex,
 		}
 	}
 	return stats
@@ -223,7 +223,7 @@ func (p *promoter) handleState(context.Context, *peerpb.AutopilotRequest) *peerp
 	slices.SortFunc(s.Servers, func(a, b AutopilotServer) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
-	s.Sentence = health.DescribeAutopilot(s)
+	s.Sentence = status.DescribeAutopilot(s)
 	state, err := json.Marshal(s)
 	if err != nil {
 		p.cfg.Logger.Error("cannot report the status of autopilot; lookups still work", "err", err)

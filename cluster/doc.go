@@ -1,5 +1,5 @@
 // Package cluster implements consensus and membership. It runs Raft, commits commands, makes reads
-// linearizable, and performs the leader's background duties.
+// linearizable, and changes the members.
 //
 // A Node consists of parts, each with its own type and file. Node.wire shows what each depends on.
 //
@@ -7,13 +7,13 @@
 //   - availability decides whether this peer can serve.
 //   - failover and watchdog detect a failed leader and a stuck local peer.
 //   - joiner, configurer and admin form the cluster and change its members.
-//   - duties and drainer act while this peer is the leader.
-//   - reporter collects the raw status, which package health interprets.
+//   - duties starts and stops the leader's tasks with its term.
+//   - reporter collects the facts about consensus for status reports.
 //
-// The package proposes commands of its own for drains and the leader's duties, but package store applies them, and
-// package session knows what an nsqd has registered. The subpackages are independent of each other: transport connects
-// peers, membership discovers them, orphans closes the sessions of failed peers, and offline works on the data of
-// stopped peers.
+// What concerns NSQ is elsewhere. Package store applies commands, package session knows what an nsqd has registered,
+// package duty performs the leader's tasks about nsqds, and package status assembles the reports. The other subpackages
+// are independent of each other: transport connects peers, membership discovers them, orphans closes the sessions of
+// failed peers, and offline works on the data of stopped peers.
 //
 // Invariants:
 //

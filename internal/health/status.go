@@ -62,15 +62,15 @@ func Summarize(s *api.Status, local LocalPeer) {
 			s.Sentence += " This is the view of " + s.SeenBy + "."
 		}
 	case slices.ContainsFunc(s.Peers, isFailing), s.Leader == "", splitBrain, len(links) > 0, diskLow != "":
-		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, canLose(s.Tolerance))
+		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, CanLose(s.Tolerance))
 		if s.Leader == "" {
 			s.Sentence += " An election is in progress."
 		}
 	case joining != "": // Replacing another peer before this one votes could lose the quorum permanently.
 		s.State = api.StateDegraded
-		s.Sentence = fmt.Sprintf("Joining: %s. %s; %s. Wait for Healthy.", joining, peers, canLose(s.Tolerance))
+		s.Sentence = fmt.Sprintf("Joining: %s. %s; %s. Wait for Healthy.", joining, peers, CanLose(s.Tolerance))
 	default:
-		s.State, s.Sentence = api.StateHealthy, fmt.Sprintf("Healthy. %s; %s.", peers, canLose(s.Tolerance))
+		s.State, s.Sentence = api.StateHealthy, fmt.Sprintf("Healthy. %s; %s.", peers, CanLose(s.Tolerance))
 	}
 	if findPeer(s, s.Leader).Health == api.HealthStuck {
 		s.Sentence += " No change is accepted until another peer leads."
@@ -248,7 +248,8 @@ func lookupsWithoutQuorum(p api.PeerStatus) string {
 	return "lookups answer 503"
 }
 
-func canLose(tolerance int) string {
+// CanLose says how many more peers may fail.
+func CanLose(tolerance int) string {
 	if tolerance == 0 {
 		return "one more failure stops the cluster"
 	}
@@ -289,3 +290,5 @@ func peerNames(peers []api.PeerStatus, match func(api.PeerStatus) bool) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

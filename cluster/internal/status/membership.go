@@ -1,10 +1,11 @@
-package health
+package status
 
 import (
 	"fmt"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 )
 
 // DescribeRemoval says how removing a peer affects the quorum.
@@ -26,7 +27,7 @@ func DescribeTransfer(t api.Transfer) string {
 	case t.New == t.Old:
 		return fmt.Sprintf("leader %s already, nothing paused", t.New)
 	}
-	return fmt.Sprintf("leader %s -> %s, writes paused %s", t.Old, t.New, fromMillis(t.PauseMS))
+	return fmt.Sprintf("leader %s -> %s, writes paused %s", t.Old, t.New, time.Duration(t.PauseMS)*time.Millisecond)
 }
 
 // DescribeAutopilot summarizes autopilot's view of the cluster.
@@ -40,15 +41,14 @@ func DescribeAutopilot(s api.AutopilotState) string {
 			joining++
 		}
 	}
-	sentence := fmt.Sprintf("All healthy; %s.", canLose(s.FailureTolerance))
+	tolerance := health.CanLose(s.FailureTolerance)
+	sentence := fmt.Sprintf("All healthy; %s.", tolerance)
 	if unhealthy > 0 {
-		sentence = fmt.Sprintf("%d of %d peers unhealthy; %s.", unhealthy, len(s.Servers), canLose(s.FailureTolerance))
+		sentence = fmt.Sprintf("%d of %d peers unhealthy; %s.", unhealthy, len(s.Servers), tolerance)
 	}
 	if joining > 0 {
 		sentence += fmt.Sprintf(" %d to become a voter once stable for %s.",
-			joining, fromMillis(s.Settings.ServerStabilizationMS))
+			joining, time.Duration(s.Settings.ServerStabilizationMS)*time.Millisecond)
 	}
 	return sentence
 }
-
-func fromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
