@@ -4,6 +4,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -53,6 +55,31 @@ func TestPageStaysWithinItsSizeBudget(t *testing.T) {
 	})
 	if err != nil || size > most {
 		t.Errorf("%d bytes, want at most %d; %v", size, most, err)
+	}
+}
+
+// In a cycle, whether a module's constants are initialized depends on which module the browser loads first.
+func TestPageModulesHaveNoImportCycle(t *testing.T) {
+	t.Parallel()
+	imports := regexp.MustCompile(`(?:from|import) ['"]\./([^'"]+)`)
+	seen := map[string]bool{}
+	var visit func(importers []string, module string)
+	visit = func(importers []string, module string) {
+		if slices.Contains(importers, module) {
+			t.Fatalf("import cycle: %s -> %s", strings.Join(importers, " -> "), module)
+		}
+		seen[module] = true
+		source, err := os.ReadFile(filepath.Join("ui", module))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range imports.FindAllStringSubmatch(string(source), -1) {
+			visit(append(importers, module), match[1])
+		}
+	}
+	visit(nil, "app.js")
+	if !seen["dom.js"] {
+		t.Errorf("the test does not recognize the imports: it found only %v", seen)
 	}
 }
 

@@ -1,9 +1,8 @@
 // Clients: who looks up which topic and whom the peers refuse, as a list and on each topic.
 
-import { age, el, link, many, number, shape, since } from './dom.js';
+import { age, column, el, link, many, more, mostRows, number, shape, since, tools } from './dom.js';
 import { allowed, denied } from './dialogs.js';
 import { read } from './live.js';
-import { column, more, mostRows, tools } from './lists.js';
 
 const reasons = {
   no_token: 'no token', wrong_token: 'wrong token', plain_http: 'plain HTTP', certificate: 'certificate not accepted',

@@ -129,3 +129,25 @@ export const producerLink = id => el('a', { href: link('producers', id) }, addre
 
 // operands quotes the arguments of a lookupctl command. It adds "--" if one of them would be taken for a flag.
 export const operands = (...args) => (args.some(arg => arg.startsWith('-')) ? '-- ' : '') + args.map(quote).join(' ');
+
+export const mostRows = 500; // A list with more makes the page slow.
+
+// tools are a field that filters a list, and tabs: [state in the address, name, count].
+export function tools(view, query, placeholder, label, tabs) {
+  const q = query.get('q') || '', now = query.get('state') || '';
+  const address = key => link(view, '', new URLSearchParams({ ...q && { q }, ...key && { state: key } }).toString());
+  return el('div.tools', {},
+    el('label.filter', {}, shape('search'), el('span.sr', {}, label),
+      el('input', { type: 'search', 'data-filter': view, value: q, placeholder, autocomplete: 'off', spellcheck: 'false' })),
+    el('nav.tabs', { 'aria-label': 'Show' }, tabs.map(([key, name, count]) =>
+      el('a', { href: address(key), 'aria-current': key === now && 'true' }, name, count != null && el('span', {}, ` ${number(count)}`)))));
+}
+
+// more follows a list that shows some rows and may have others.
+export function more(rows, hasMore) {
+  if (rows === 0) return el('p.more-rows', {}, 'Nothing matches.');
+  return hasMore && el('p.more-rows', {}, `The first ${number(rows)}`,
+    rows < mostRows ? el('button', { type: 'button', 'data-do': 'more' }, 'Show 100 more') : '. Type a name to see others.');
+}
+
+export const column = (name, kind = '') => el('th' + kind, { scope: 'col' }, name);

@@ -1,8 +1,7 @@
 // What happened: the list on the overview, and the view of all events.
 
-import { $, el, link, many, number, shape, shortAddress } from './dom.js';
+import { $, el, link, many, number, shape, shortAddress, tools } from './dom.js';
 import { state } from './live.js';
-import { tools } from './lists.js';
 
 const name = text => el('b', {}, text);
 const topic = e => el('a', { href: link('topics', e.topic) }, name(e.topic));

@@ -1,15 +1,14 @@
 // Topics and producers: the lists, and one topic or producer in full.
 
 import {
-  commonPart, copy, el, link, many, number, operands, producerLink, quote, sentence, shape, since, style, until,
+  column, commonPart, copy, el, link, many, more, mostRows, number, operands, producerLink, quote, sentence, shape,
+  since, style, tools, until,
 } from './dom.js';
 import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
 import { button, denied } from './dialogs.js';
 import { consumersOf } from './clients.js';
 
-// ---- Parts of all lists ----
-
-export const mostRows = 500; // more make the page slow
+// ---- Parts of topics and producers ----
 
 // settled keeps rows where they were when the list was opened, whatever changes meanwhile.
 function settled(route, rows, key) {
@@ -18,25 +17,6 @@ function settled(route, rows, key) {
   return rows.toSorted((a, b) => at(a) - at(b));
 }
 
-// tools are a field that filters a list, and tabs: [state in the address, name, count].
-export function tools(view, query, placeholder, label, tabs) {
-  const q = query.get('q') || '', now = query.get('state') || '';
-  const address = key => link(view, '', new URLSearchParams({ ...q && { q }, ...key && { state: key } }).toString());
-  return el('div.tools', {},
-    el('label.filter', {}, shape('search'), el('span.sr', {}, label),
-      el('input', { type: 'search', 'data-filter': view, value: q, placeholder, autocomplete: 'off', spellcheck: 'false' })),
-    el('nav.tabs', { 'aria-label': 'Show' }, tabs.map(([key, name, count]) =>
-      el('a', { href: address(key), 'aria-current': key === now && 'true' }, name, count != null && el('span', {}, ` ${number(count)}`)))));
-}
-
-// more follows a list that shows some rows and may have others.
-export function more(rows, hasMore) {
-  if (rows === 0) return el('p.more-rows', {}, 'Nothing matches.');
-  return hasMore && el('p.more-rows', {}, `The first ${number(rows)}`,
-    rows < mostRows ? el('button', { type: 'button', 'data-do': 'more' }, 'Show 100 more') : '. Type a name to see others.');
-}
-
-export const column = (name, kind = '') => el('th' + kind, { scope: 'col' }, name);
 const section = (id, title, ...content) => el('section', { 'aria-labelledby': id }, el('h2', { id }, title), content);
 const zonesOf = producers => [...new Set(producers.map(p => p.topology_zone))].sort();
 const httpAddress = p => `${p.broadcast_address.includes(':') ? `[${p.broadcast_address}]` : p.broadcast_address}:${p.http_port}`;
