@@ -6,15 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -30,73 +31,32 @@ const mostProposals = 5_000
 // name is a topic, or a channel of it.
 type name struct{ topic, channel string }
 
-// apply does commands as the entry at index, on the registry's own tables.
-func apply(t testing.TB, state *store.State, index uint64, commands []registry.Command) (results []registry.Result) {
+// apply applies commands as the entry at index, which comes from the peer that owns their sessions.
+func apply(t testing.TB, state *fsm.FSM, index uint64, commands []registry.Command) []registry.Result {
 	t.Helper()
-	err := state.Update(func(c *store.Change) error {
-		c.Entry(index, 1, self, 0)
-		for _, command := range commands {
-			results = append(results, applyCommand(c, command))
-		}
-		return nil
-	})
+	batch := fsm.Batch{Number: index, Commands: commands}
+	batch.Format, _ = state.Format()
+	for _, command := range commands {
+		batch.Origin = cmp.Or(batch.Origin, command.Owner())
+	}
+	batch.Origin = cmp.Or(batch.Origin, self)
+	data, err := fsm.EncodeBatch(batch)
 	if err != nil {
-		t.Errorf("apply: %v", err)
+		t.Errorf("encode entry %d: %v", index, err)
 	}
-	return results
+	applied, _ := state.Apply(&raft.Log{Index: index, Term: 1, Data: data}).(fsm.BatchResult)
+	if slices.Contains(applied.Results, registry.ResultForeignSession) {
+		t.Errorf("entry %d has sessions of several peers: %v", index, commands)
+	}
+	return applied.Results
 }
 
-func applyCommand(c *store.Change, command registry.Command) registry.Result {
-	switch m := command.(type) {
-	case registry.OpenSession:
-		return c.OpenProcessSession(m.Session, m.Producer, m.StartTime)
-	case registry.CloseSession:
-		return c.CloseSession(m.Session, m.Producer)
-	case registry.SuspendSession:
-		return c.SuspendSession(m.Session, m.Producer)
-	case registry.ResumeSession:
-		return c.ResumeSession(m.Session, m.Producer)
-	case registry.ConfirmDeletion:
-		return c.ConfirmDeletion(m.Topic, m.UnregisteredAt)
-	case registry.EndTombstone:
-		return c.EndTombstone(m.Topic, m.Producer, m.SetAt)
-	case registry.Tombstone:
-		return c.Tombstone(m.Topic, m.Node)
-	case registry.Register:
-		return c.Register(m.Session, m.Producer, m.Topic, m.Channel)
-	case registry.RegisterAndRepair:
-		return c.RegisterAndRepair(m.Session, m.Producer, m.Topic)
-	case registry.Unregister:
-		return c.Unregister(m.Session, m.Producer, m.Topic, m.Channel)
-	case registry.Release:
-		return c.Release(m.Session, m.Producer, m.Topic, m.Channel)
-	case registry.UnlessDeleted:
-		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
-			return registry.ResultDeleted
-		}
-		c.ReceivedAfter = m.After
-		defer func() { c.ReceivedAfter = 0 }()
-		return applyCommand(c, m.Command)
-	case registry.CreateChannel:
-		return c.CreateChannel(m.Topic, m.Channel)
-	case registry.CreateTopic:
-		return c.CreateTopic(m.Topic)
-	case registry.RelistTopic:
-		return c.RelistTopic(m.Topic)
-	case registry.DeleteTopic:
-		return c.DeleteTopic(m.Topic)
-	case registry.DeleteChannel:
-		return c.DeleteChannel(m.Topic, m.Channel)
-	}
-	panic(fmt.Sprintf("%T", command))
-}
+// formatIndex is the index of the entry that raises the format. The entries of fake.log follow it.
+const formatIndex = 1
 
-func newState(t testing.TB, format int) *store.State {
+func newState(t testing.TB, format int) *fsm.FSM {
 	t.Helper()
-	state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
-	if err == nil {
-		err = state.Update(func(c *store.Change) error { c.RaiseFormat(format, "test"); return nil })
-	}
+	state, err := fsm.New(fsm.Config{Dir: t.TempDir(), OnFatal: func(err error) { t.Errorf("apply: %v", err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +65,7 @@ func newState(t testing.TB, format int) *store.State {
 			t.Errorf("close state: %v", err)
 		}
 	})
+	apply(t, state, formatIndex, []registry.Command{registry.RaiseFormat{Format: format, Release: "test"}})
 	return state
 }
 
@@ -124,8 +85,8 @@ type fake struct {
 	waiting   []*proposal
 	delayed   []*proposal          // committed when deliver is called, answered when mute ends
 	log       [][]registry.Command // committed, one list per entry
-	truth     *store.State
-	local     *store.State
+	truth     *fsm.FSM
+	local     *fsm.FSM
 	applied   int           // entries of log that local has
 	healed    chan struct{} // closed by be
 }
@@ -210,7 +171,7 @@ func (f *fake) deliver() {
 
 func (f *fake) entryLocked(commands []registry.Command) ([]registry.Result, uint64) {
 	f.log = append(f.log, commands)
-	index := uint64(len(f.log))
+	index := formatIndex + uint64(len(f.log))
 	results := apply(f.t, f.truth, index, commands)
 	if !f.lagging {
 		f.catchUpLocked()
@@ -220,7 +181,7 @@ func (f *fake) entryLocked(commands []registry.Command) ([]registry.Result, uint
 
 func (f *fake) catchUpLocked() {
 	for ; f.applied < len(f.log); f.applied++ {
-		apply(f.t, f.local, uint64(f.applied+1), f.log[f.applied])
+		apply(f.t, f.local, formatIndex+uint64(f.applied+1), f.log[f.applied])
 	}
 }
 
@@ -240,7 +201,7 @@ func (f *fake) ReadBarrier(ctx context.Context) (uint64, error) {
 		}
 	}
 	f.catchUpLocked()
-	return uint64(len(f.log)), nil
+	return formatIndex + uint64(len(f.log)), nil
 }
 
 func (f *fake) HasLeader() bool {
