@@ -7,13 +7,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/dev"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
@@ -73,7 +73,7 @@ func validateConfig(e *env, cmd *cobra.Command, args []string) error {
 	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
 		return usage.Errorf("name FILE first, then flags of lookupd: %s FILE [-FLAG...]", cmd.CommandPath())
 	}
-	lookupd, err := findLookupd()
+	lookupd, err := dev.FindLookupd()
 	if err != nil {
 		return err
 	}
@@ -89,18 +89,4 @@ func validateConfig(e *env, cmd *cobra.Command, args []string) error {
 	}
 	e.out.Linef("%s is valid.", args[0])
 	return nil
-}
-
-// findLookupd looks next to this executable, then on PATH.
-func findLookupd() (string, error) {
-	if self, err := os.Executable(); err == nil {
-		if found, err := exec.LookPath(filepath.Join(filepath.Dir(self), "lookupd")); err == nil {
-			return found, nil
-		}
-	}
-	found, err := exec.LookPath("lookupd")
-	if err != nil {
-		return "", fmt.Errorf("lookupd is neither next to lookupctl nor on PATH: build both with make: %w", err)
-	}
-	return found, nil
 }

@@ -1,4 +1,4 @@
-package main
+package dev
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
@@ -21,13 +22,17 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
+// These are the limits of a Config.
 const (
-	maxDevPeers  = 9
-	maxDevNSQDs  = 9
-	maxDevLoad   = 500  // A peer accepts 512 connections per IP address.
-	devStep      = 100  // from a peer's ports to those of the next
-	devShift     = 1000 // ports move by this when one is taken
-	devMaxShifts = 20
+	MaxPeers = 9
+	MaxNSQDs = 9
+	MaxLoad  = 500 // A peer accepts 512 connections per IP address.
+)
+
+const (
+	portStep  = 100  // from a peer's ports to those of the next
+	portShift = 1000 // ports move by this when one is taken
+	maxShifts = 20
 
 	startTimeout   = 3 * time.Minute  // for the whole cluster
 	connectTimeout = 35 * time.Second // nsqd retries a failed connection after 15 s.
@@ -36,59 +41,67 @@ const (
 	electTimeout   = 30 * time.Second
 )
 
-// devSize is the number of peers, nsqds and simulated producers.
-type devSize struct {
-	peers, nsqds, load int
-	nsqdAsked          bool // whether --nsqd was given
-}
-
 // programs are the executables that dev runs; those of NSQ may be "".
 type programs struct{ lookupd, nsqd, nsqadmin string }
 
 // findPrograms validates the size and locates the executables.
-func (s devSize) findPrograms() (p programs, err error) {
+func (cfg Config) findPrograms() (p programs, err error) {
 	for _, limit := range []struct {
 		name                string
 		n, minimum, maximum int
-	}{{"peers", s.peers, 1, maxDevPeers}, {"nsqd", s.nsqds, 0, maxDevNSQDs}, {"load", s.load, 0, maxDevLoad}} {
+	}{{"peers", cfg.Peers, 1, MaxPeers}, {"nsqd", cfg.NSQDs, 0, MaxNSQDs}, {"load", cfg.Load, 0, MaxLoad}} {
 		if limit.n < limit.minimum || limit.n > limit.maximum {
 			return p, usage.Errorf("--%s %d: want %d to %d", limit.name, limit.n, limit.minimum, limit.maximum)
 		}
 	}
-	if p.lookupd, err = findLookupd(); err != nil {
+	if p.lookupd, err = FindLookupd(); err != nil {
 		return p, err
 	}
 	p.nsqd, _ = exec.LookPath("nsqd")         // optional
 	p.nsqadmin, _ = exec.LookPath("nsqadmin") // optional
-	if p.nsqd == "" && s.nsqdAsked && s.nsqds > 0 {
-		err = fmt.Errorf("nsqd is not on PATH, which --nsqd %d requires; install it or omit --nsqd", s.nsqds)
+	if p.nsqd == "" && cfg.RequireNSQD && cfg.NSQDs > 0 {
+		err = fmt.Errorf("nsqd is not on PATH, which --nsqd %d requires; install it or omit --nsqd", cfg.NSQDs)
 	}
 	return p, err
 }
 
-// devPorts are the ports of all processes of dev.
-type devPorts struct {
+// FindLookupd looks next to this executable, then on PATH.
+func FindLookupd() (string, error) {
+	if self, err := os.Executable(); err == nil {
+		if found, err := exec.LookPath(filepath.Join(filepath.Dir(self), "lookupd")); err == nil {
+			return found, nil
+		}
+	}
+	found, err := exec.LookPath("lookupd")
+	if err != nil {
+		return "", fmt.Errorf("lookupd is neither next to lookupctl nor on PATH: build both with make: %w", err)
+	}
+	return found, nil
+}
+
+// portLayout holds the ports of all processes of dev.
+type portLayout struct {
 	peers []supervisor.PeerPorts
 	nsqds []supervisor.NSQPorts
 	admin int
 }
 
 // layout returns the ports that documentation shows, moved by shift.
-func layout(size devSize, shift int) devPorts {
-	ports := devPorts{admin: shift + 4171}
-	for i := range size.nsqds {
-		first := shift + 4150 + devStep*i
+func layout(cfg Config, shift int) portLayout {
+	ports := portLayout{admin: shift + 4171}
+	for i := range cfg.NSQDs {
+		first := shift + 4150 + portStep*i
 		ports.nsqds = append(ports.nsqds, supervisor.NSQPorts{TCP: first, HTTP: first + 1})
 	}
-	for i := range size.peers {
-		first := shift + 4160 + devStep*i
+	for i := range cfg.Peers {
+		first := shift + 4160 + portStep*i
 		ports.peers = append(ports.peers,
 			supervisor.PeerPorts{TCP: first, HTTP: first + 1, Peer: first + 2, Gossip: first + 3})
 	}
 	return ports
 }
 
-func (p devPorts) all() []int {
+func (p portLayout) all() []int {
 	all := []int{p.admin}
 	for _, nsqd := range p.nsqds {
 		all = append(all, nsqd.TCP, nsqd.HTTP)
@@ -100,36 +113,38 @@ func (p devPorts) all() []int {
 }
 
 // freeLayout moves all ports together until none is taken.
-func freeLayout(size devSize) (devPorts, error) {
-	for i := range devMaxShifts {
-		if ports := layout(size, i*devShift); supervisor.PortsFree(ports.all()...) {
+func freeLayout(cfg Config) (portLayout, error) {
+	for i := range maxShifts {
+		if ports := layout(cfg, i*portShift); supervisor.PortsFree(ports.all()...) {
 			return ports, nil
 		}
 	}
-	first := layout(size, 0).all()
-	return devPorts{}, fmt.Errorf("%w: tried %d-%d and the same up to %d higher", supervisor.ErrNoPorts,
-		slices.Min(first), slices.Max(first), (devMaxShifts-1)*devShift)
+	first := layout(cfg, 0).all()
+	return portLayout{}, fmt.Errorf("%w: tried %d-%d and the same up to %d higher", supervisor.ErrNoPorts,
+		slices.Min(first), slices.Max(first), (maxShifts-1)*portShift)
 }
 
-// devCluster is what dev runs.
-type devCluster struct {
+// cluster is what dev runs.
+type cluster struct {
 	group *supervisor.Group
 	peers *supervisor.Cluster
 	nsqds []*supervisor.Process // none if the program is not there
 	admin *supervisor.Process   // nil if nsqadmin is not on PATH
 	nsq   []*supervisor.Process // the nsqds and nsqadmin
 	load  *supervisor.Load      // nil before start, and without --load
-	ports devPorts
-	size  devSize
+	ports portLayout
+	cfg   Config
+
+	mu sync.Mutex // mu lets one subcommand run at a time.
 }
 
-// newDevCluster makes the processes, without starting them.
-func newDevCluster(p programs, dir string, size devSize) (*devCluster, error) {
-	ports, err := freeLayout(size)
+// newCluster makes the processes, without starting them.
+func newCluster(p programs, dir string, cfg Config) (*cluster, error) {
+	ports, err := freeLayout(cfg)
 	if err != nil {
 		return nil, err
 	}
-	c := &devCluster{group: supervisor.NewGroup(), ports: ports, size: size}
+	c := &cluster{group: supervisor.NewGroup(), ports: ports, cfg: cfg}
 	// The lookupd on PATH may predate -repair-channels. It would reject the flag, but it ignores the variable.
 	const repair = "LOOKUPD_REPAIR_CHANNELS"
 	c.peers = c.group.NewCluster(supervisor.ClusterConfig{
@@ -162,7 +177,7 @@ func newDevCluster(p programs, dir string, size devSize) (*devCluster, error) {
 	return c, nil
 }
 
-func (c *devCluster) close() (err error) {
+func (c *cluster) close() (err error) {
 	if c.load != nil {
 		err = c.load.Close()
 	}
@@ -170,7 +185,7 @@ func (c *devCluster) close() (err error) {
 }
 
 // start starts everything and waits until it serves.
-func (c *devCluster) start(ctx context.Context) error {
+func (c *cluster) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := c.peers.Start(ctx); err != nil {
@@ -187,12 +202,12 @@ func (c *devCluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.size.load == 0 {
+	if c.cfg.Load == 0 {
 		return nil
 	}
 	const ping = 15 * time.Second // as nsqd does
 	var err error
-	if c.load, err = supervisor.StartLoad(c.peers.TCPAddresses(), c.size.load, ping); err != nil {
+	if c.load, err = supervisor.StartLoad(c.peers.TCPAddresses(), c.cfg.Load, ping); err != nil {
 		return err
 	}
 	if err := c.load.WaitDeclared(ctx); err != nil {
@@ -201,15 +216,15 @@ func (c *devCluster) start(ctx context.Context) error {
 	// The peers respond to an nsqd before they commit its registrations.
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
 		all, err := registrations(ctx, c.peers.Peers[0])
-		if err == nil && len(all) < c.size.load {
-			err = fmt.Errorf("only %d of %d simulated nsqds are registered", len(all), c.size.load)
+		if err == nil && len(all) < c.cfg.Load {
+			err = fmt.Errorf("only %d of %d simulated nsqds are registered", len(all), c.cfg.Load)
 		}
 		return err
 	})
 }
 
 // describe tells the user what runs where, and what to try.
-func (c *devCluster) describe(ctx context.Context) string {
+func (c *cluster) describe(ctx context.Context) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "  "+format+"\n", args...) }
 	connected := c.waitSessions(ctx)
@@ -233,12 +248,12 @@ func (c *devCluster) describe(ctx context.Context) string {
 	last := c.peers.Peers[len(c.peers.Peers)-1]
 	if c.load != nil {
 		topics := "topic " + supervisor.LoadTopic(0)
-		if n := supervisor.LoadTopics(c.size.load); n > 1 {
+		if n := supervisor.LoadTopics(c.cfg.Load); n > 1 {
 			topics = fmt.Sprintf("topics %s to %s", supervisor.LoadTopic(0), supervisor.LoadTopic(n-1))
 		}
-		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.size.load, "nsqd"), topics)
+		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.cfg.Load, "nsqd"), topics)
 	}
-	if len(c.nsqds) == 0 && c.size.nsqds > 0 {
+	if len(c.nsqds) == 0 && c.cfg.NSQDs > 0 {
 		line("-- nsqd is not on PATH, so it does not run")
 	}
 	if c.admin == nil {
@@ -262,7 +277,7 @@ func (c *devCluster) describe(ctx context.Context) string {
 
 // waitSessions returns, for each nsqd, the number of peers to which it is
 // connected, after it had time to connect to all.
-func (c *devCluster) waitSessions(ctx context.Context) []int {
+func (c *cluster) waitSessions(ctx context.Context) []int {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	connected := make([]int, len(c.nsqds))
@@ -291,7 +306,7 @@ func (c *devCluster) waitSessions(ctx context.Context) []int {
 }
 
 // do carries out a sub-command.
-func (c *devCluster) do(ctx context.Context, verb, name string) (string, error) {
+func (c *cluster) do(ctx context.Context, verb, name string) (string, error) {
 	var p *supervisor.Process
 	var start func() error
 	peer := c.peers.Peer(name) // nil for NSQ's programs
@@ -338,13 +353,19 @@ func (c *devCluster) do(ctx context.Context, verb, name string) (string, error) 
 	return "", err
 }
 
-func (c *devCluster) names() string {
-	peers := mapped(c.peers.Peers, func(p *supervisor.Peer) string { return p.Name() })
-	return strings.Join(append(peers, mapped(c.nsq, (*supervisor.Process).Name)...), ", ")
+func (c *cluster) names() string {
+	var names []string
+	for _, p := range c.peers.Peers {
+		names = append(names, p.Name())
+	}
+	for _, p := range c.nsq {
+		names = append(names, p.Name())
+	}
+	return strings.Join(names, ", ")
 }
 
 // kill sends SIGKILL to a peer, and reports what clients of the other peers saw during the failover.
-func (c *devCluster) kill(ctx context.Context, peer *supervisor.Peer) (string, error) {
+func (c *cluster) kill(ctx context.Context, peer *supervisor.Peer) (string, error) {
 	survivors := slices.DeleteFunc(c.peers.Running(), func(p *supervisor.Peer) bool { return p == peer })
 	switch {
 	case len(survivors) == 0:
