@@ -186,3 +186,11 @@ func (all measurements) where(holds func(*measurement) bool) []*measurement {
 	})
 	return found
 }
+
+// subjects returns the names of the channels for which a condition holds.
+func (all measurements) subjects(holds func(*measurement) bool) (names []string) {
+	for _, m := range all.where(holds) {
+		names = append(names, m.Subject())
+	}
+	return names
+}

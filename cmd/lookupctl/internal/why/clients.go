@@ -10,7 +10,6 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
-	"github.com/lookupd/lookupd/registry"
 )
 
 // This file has the steps of Diagnose for which the evidence is what the peers have seen of their clients.
@@ -157,7 +156,7 @@ func describeClient(c api.Client) string {
 
 // describeFailingClients returns an observation for each failing client of the selected topics that no finding covers.
 // A consumer that has never connected leaves no trace on any nsqd, so this is the only evidence of it.
-func (e Evidence) describeFailingClients(findings []Problem) (observations []string) {
+func (e Evidence) describeFailingClients(findings []Problem) []string {
 	reported := func(cause Cause, topic string) bool {
 		return slices.ContainsFunc(findings, func(p Problem) bool { return p.Cause == cause && p.Topic == topic })
 	}
@@ -186,16 +185,11 @@ func (e Evidence) describeFailingClients(findings []Problem) (observations []str
 			refused = append(refused, describeClient(c)+describePort(c))
 		}
 	}
-	if len(refused) > 0 {
-		slices.Sort(refused)
-		observations = append(observations, "lookupd has repeatedly refused "+text.List(slices.Compact(refused))+
-			".\n  -> To see the details: "+health.ListRefused)
-	}
-	if len(unknown) > 0 {
-		observations = append(observations,
-			"Topics that do not exist keep being looked up: "+text.List(unknown)+".")
-	}
-	return observations
+	slices.Sort(refused)
+	return slices.Concat(
+		mention(slices.Compact(refused), "lookupd has repeatedly refused %s.\n  -> To see the details: %s",
+			health.ListRefused),
+		mention(unknown, "Topics that do not exist keep being looked up: %s."))
 }
 
 // describePort says where and why a client was refused.
@@ -212,14 +206,10 @@ func describePort(c api.Client) string {
 
 // describeUnconnected names the clients that find a topic in lookupd, but have no connection to any of its nsqds. An
 // nsqd keeps no trace of a consumer that it rejects or that cannot reach it.
-func (e Evidence) describeUnconnected(nsqds []NSQD) []string {
+func (p *paths) describeUnconnected(nsqds []NSQD) []string {
 	type topicHost struct{ topic, address string }
-	connected, listed, unsampled := map[topicHost]bool{}, map[string]bool{}, map[string]bool{}
+	connected := map[topicHost]bool{}
 	for _, n := range nsqds {
-		for topic, state := range n.Topics {
-			listed[topic] = listed[topic] || state == registry.IsFound
-			unsampled[topic] = unsampled[topic] || n.HTTPErr != nil
-		}
 		for _, topic := range n.Last.Topics {
 			for _, channel := range topic.Channels {
 				for _, c := range channel.Clients {
@@ -229,16 +219,13 @@ func (e Evidence) describeUnconnected(nsqds []NSQD) []string {
 		}
 	}
 	var unconnected []string
-	for _, c := range e.Served {
-		if listed[c.Topic] && !unsampled[c.Topic] && !connected[topicHost{c.Topic, c.Address}] {
+	for _, c := range p.Served {
+		if use := p.topic(c.Topic); use.listed > 0 && !use.unsampled && !connected[topicHost{c.Topic, c.Address}] {
 			unconnected = append(unconnected, fmt.Sprintf("%s found %s %v ago",
 				describeClient(c), c.Topic, (time.Duration(c.LastMS)*time.Millisecond).Round(time.Second)))
 		}
 	}
-	if len(unconnected) == 0 {
-		return nil
-	}
-	return []string{"Some addresses poll lookupd, but no nsqd of their topic has a consumer from them: " +
-		text.List(unconnected) + ".\n  -> That is normal for a proxy, a monitor or a consumer that has just stopped. " +
-		"Otherwise see its log: it may not reach the nsqds, or be rejected by them (TLS, auth, a limit)"}
+	return mention(unconnected, "Some addresses poll lookupd, but no nsqd of their topic has a consumer from them: "+
+		"%s.\n  -> That is normal for a proxy, a monitor or a consumer that has just stopped. "+
+		"Otherwise see its log: it may not reach the nsqds, or be rejected by them (TLS, auth, a limit)")
 }

@@ -141,9 +141,7 @@ func (e Evidence) departureProblems(departures []Departure) []Problem {
 		found = append(found, p)
 	}
 	found = mergeByCause(found, 0)
-	isGone := func(id registry.ProducerID) bool {
-		return !slices.ContainsFunc(e.NSQDs, func(n NSQD) bool { return n.ID == id })
-	}
+	isGone := func(id registry.ProducerID) bool { return !hasNSQD(e.NSQDs, id) }
 	count, at := health.UnnamedDepartures(e.History, e.Now)
 	if count > 0 && (e.Name.Topic == "" || e.Topic != nil && e.absence() == nil && e.mayHaveHadTopic(isGone)) {
 		found = append(found, Problem{

@@ -32,6 +32,10 @@ type Contact struct {
 	IsOther                 bool // IsOther is true if HTTPAddress leads to another nsqd.
 }
 
+func hasNSQD(nsqds []NSQD, id registry.ProducerID) bool {
+	return slices.ContainsFunc(nsqds, func(n NSQD) bool { return n.ID == id })
+}
+
 // concerns reports whether an nsqd belongs in the diagnosis.
 func (e Evidence) concerns(n NSQD) bool {
 	return e.Name.Topic == "" || len(n.Topics) > 0 || len(n.Last.Topics) > 0

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -20,8 +21,8 @@ const longDelay = time.Minute
 
 // observe returns the observations that the findings do not cover. One topic's finding must not hide another's
 // incident, so they are made with or without findings.
-func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Problem) []string {
-	explained := map[registry.Name]bool{}
+func (e Evidence) observe(nsqds []NSQD, traced *paths, findings []Problem) []string {
+	measured, explained := traced.measured, map[registry.Name]bool{}
 	for _, p := range findings {
 		explained[registry.Name{Topic: p.Topic, Channel: p.Channel}] = true
 	}
@@ -35,10 +36,19 @@ func (e Evidence) observe(nsqds []NSQD, measured measurements, findings []Proble
 	}
 	return slices.Concat(
 		e.describeReadFailures(), // It is first, so that a shortened verdict keeps it.
-		e.describeFailingClients(findings), e.describeStrays(), e.describeUnconnected(nsqds),
+		e.describeFailingClients(findings), e.describeStrays(), traced.describeUnconnected(nsqds),
 		describeSharing(measured), e.describeDrains(nsqds), e.describeRecentDepartures(nsqds),
 		describeMissedShares(measured, unexplained), e.describeOddities(unexplained), silence,
 		e.describeDelays(unexplained), e.describeCheck(findings), e.describeNetworks(findings))
+}
+
+// mention returns one observation that lists the names, or none if there are no names. The list is the first operand of
+// the format.
+func mention(names []string, format string, args ...any) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf(format, append([]any{text.List(names)}, args...)...)}
 }
 
 // describeSilence returns the observations about the topics to which nothing was published.
@@ -55,22 +65,16 @@ func (e Evidence) describeSilence(all measurements) []string {
 			idle = append(idle, topic)
 		}
 	}
-	var silence string
-	if len(idle) > 0 {
-		silence += fmt.Sprintf("Nothing was published to %s in %v.\n", text.List(idle), e.Interval)
-	}
-	if len(unused) > 0 {
-		silence += "Nothing has been published to " + text.List(unused) +
-			" since the nsqds created it, or last started.\n"
-	}
-	if silence == "" {
+	lines := slices.Concat(mention(idle, "Nothing was published to %s in %v.", e.Interval),
+		mention(unused, "Nothing has been published to %s since the nsqds created it, or last started."))
+	if len(lines) == 0 {
 		return nil
 	}
 	if e.Similar != "" {
-		silence += "A topic with a similar name exists: " + e.Similar + ".\n"
+		lines = append(lines, "A topic with a similar name exists: "+e.Similar+".")
 	}
-	return []string{silence + "  -> If you expect messages, check the publishers: their logs, the topic's name, " +
-		"and whether their nsqds are in " + text.Command[string]("nsqd list")}
+	return []string{strings.Join(lines, "\n") + "\n  -> If you expect messages, check the publishers: their logs, " +
+		"the topic's name, and whether their nsqds are in " + text.Command[string]("nsqd list")}
 }
 
 // describeOddities returns the observations about the ways in which messages do not simply get finished.
@@ -92,29 +96,16 @@ func (e Evidence) describeOddities(all measurements) (observations []string) {
 			return m.isSampled
 		}},
 	} {
-		var names []string
-		for _, m := range all.where(oddity.holds) {
-			names = append(names, m.Subject())
-		}
-		if len(names) > 0 {
-			observations = append(observations, fmt.Sprintf(oddity.format, text.List(names)))
-		}
+		observations = append(observations, mention(all.subjects(oddity.holds), oddity.format)...)
 	}
 	if held := all.where(func(m *measurement) bool { return m.holder != "" && !m.isBatching() }); len(held) > 0 {
 		observations = append(observations,
 			fmt.Sprintf("%s held messages of %s and finished none.\n  -> To tell slow from stuck, run: %s",
 				held[0].holder, held[0].Subject(), e.rerun(e.Name)))
 	}
-	var batching []string
-	for _, m := range all.where((*measurement).isBatching) {
-		batching = append(batching, m.Subject())
-	}
-	if len(batching) > 0 {
-		observations = append(observations, fmt.Sprintf("nsq_to_file holds the messages of %s until it syncs "+
-			"its file, by default every %v.\n  -> To confirm that it does, run: %s",
-			text.List(batching), syncInterval, e.rerun(e.Name)))
-	}
-	return observations
+	return append(observations, mention(all.subjects((*measurement).isBatching),
+		"nsq_to_file holds the messages of %s until it syncs its file, by default every %v.\n"+
+			"  -> To confirm that it does, run: %s", syncInterval, e.rerun(e.Name))...)
 }
 
 // describeStrays names the topics to which a publisher may be writing by mistake.
@@ -123,12 +114,7 @@ func (e Evidence) describeStrays() []string {
 	for _, s := range e.Strays {
 		strays = append(strays, s.Topic+" instead of "+s.Resembles)
 	}
-	if len(strays) == 0 {
-		return nil
-	}
-	return []string{
-		"A publisher may be writing to a misspelled topic, which has no channel: " + text.List(strays) + ".",
-	}
+	return mention(strays, "A publisher may be writing to a misspelled topic, which has no channel: %s.")
 }
 
 // describeSharing says how unlike consumers of a channel divided its messages. That a channel flows does not mean that
@@ -199,23 +185,16 @@ func (e Evidence) describeDrains(nsqds []NSQD) []string {
 
 // describeRecentDepartures names the nsqds that have left recently and are no finding, because they were drained or are
 // back. Samples that are taken afterwards show no trace of either.
-func (e Evidence) describeRecentDepartures(nsqds []NSQD) (observations []string) {
-	isConnected, isSelected := map[registry.ProducerID]bool{}, map[registry.ProducerID]bool{}
-	for _, n := range e.NSQDs {
-		isConnected[n.ID] = true
-	}
-	for _, n := range nsqds {
-		isSelected[n.ID] = true
-	}
+func (e Evidence) describeRecentDepartures(nsqds []NSQD) []string {
 	var retired []string
 	returns := map[registry.ProducerID]int{}
 	for i, c := range e.recentHistory() {
 		if c.Kind != registry.NSQDRemoved || c.NSQD == "" {
 			continue
 		}
-		if drained := health.WasDrained(c.NSQD, e.History[i:]); !drained && isSelected[c.NSQD] {
+		if drained := health.WasDrained(c.NSQD, e.History[i:]); !drained && hasNSQD(nsqds, c.NSQD) {
 			returns[c.NSQD] += c.Count
-		} else if drained && !isConnected[c.NSQD] && !slices.Contains(retired, string(c.NSQD)) {
+		} else if drained && !hasNSQD(e.NSQDs, c.NSQD) && !slices.Contains(retired, string(c.NSQD)) {
 			retired = append(retired, string(c.NSQD))
 		}
 	}
@@ -223,16 +202,10 @@ func (e Evidence) describeRecentDepartures(nsqds []NSQD) (observations []string)
 	for _, id := range slices.Sorted(maps.Keys(returns)) {
 		returned = append(returned, fmt.Sprintf("%s (%s)", id, text.Plural(returns[id], "time")))
 	}
-	if len(returned) > 0 {
-		observations = append(observations, "These nsqds have recently left and returned: "+text.List(returned)+
-			". One that crashes or is killed loses the messages in its memory.\n  -> To see when: "+
-			text.Command[string]("events"))
-	}
-	if len(retired) > 0 {
-		observations = append(observations, "Within the last hour, "+text.List(retired)+
-			" left after a drain. A publisher that has not been moved now fails.")
-	}
-	return observations
+	return slices.Concat(
+		mention(returned, "These nsqds have recently left and returned: %s. One that crashes or is killed loses "+
+			"the messages in its memory.\n  -> To see when: %s", text.Command[string]("events")),
+		mention(retired, "Within the last hour, %s left after a drain. A publisher that has not been moved now fails."))
 }
 
 // describeMissedShares names the channels that got fewer messages than others of their topic. For an ephemeral channel
@@ -246,10 +219,7 @@ func describeMissedShares(all, unexplained measurements) []string {
 	for _, m := range unexplained.where(func(m *measurement) bool { return m.Published < most[m.Topic] }) {
 		missed = append(missed, fmt.Sprintf("%s got %d of %d", m.Subject(), m.Published, most[m.Topic]))
 	}
-	if len(missed) == 0 {
-		return nil
-	}
-	return []string{"A channel misses the messages of nsqds on which it does not exist: " + text.List(missed) + "."}
+	return mention(missed, "A channel misses the messages of nsqds on which it does not exist: %s.")
 }
 
 // describeDelays names the channels whose queue delays new messages, even if it shrinks.
@@ -261,10 +231,7 @@ func (e Evidence) describeDelays(all measurements) []string {
 			delays = append(delays, fmt.Sprintf("%.0f min in %s", seconds/60, m.Subject()))
 		}
 	}
-	if len(delays) == 0 {
-		return nil
-	}
-	return []string{"At the measured rate, a new message waits behind the backlog for " + text.List(delays) + "."}
+	return mention(delays, "At the measured rate, a new message waits behind the backlog for %s.")
 }
 
 // describeCheck repeats the problems that Check has found. Next to findings it keeps only those of peers that do not

@@ -38,7 +38,7 @@ func (e Evidence) clusterProblems(nsqds []NSQD) []Problem {
 		switch {
 		case clusterCauses[f.Rule] != "" && f.Level == api.LevelCrit:
 			p.Cause, p.What = clusterCauses[f.Rule], strings.TrimSuffix(f.What, ".")
-		case nsqdCauses[f.Rule] != "" && slices.ContainsFunc(nsqds, func(n NSQD) bool { return n.ID == id }):
+		case nsqdCauses[f.Rule] != "" && hasNSQD(nsqds, id):
 			p.Cause, p.NSQDs = nsqdCauses[f.Rule], []registry.ProducerID{id}
 		default:
 			continue
@@ -106,7 +106,6 @@ func (e Evidence) acknowledge(id registry.ProducerID) string {
 // lossProblems reports the lost topics that neither a departure nor a fault of a connected nsqd explains.
 func (e Evidence) lossProblems() (found []Problem) {
 	for _, lost := range e.losses() {
-		i := slices.IndexFunc(e.NSQDs, func(n NSQD) bool { return n.ID == lost.NSQD })
 		p := Problem{
 			Cause: CauseTopicLost, Level: api.LevelWarn, Topic: e.Name.Topic, NSQDs: []registry.ProducerID{lost.NSQD},
 			Command: e.acknowledge(lost.NSQD),
@@ -115,7 +114,7 @@ func (e Evidence) lossProblems() (found []Problem) {
 		case lost.State == registry.IsDrained:
 			p.What = fmt.Sprintf("%s: the last one, %s, is drained", findNoNSQD(lost), lost.NSQD)
 			p.Next = "Publish to another nsqd, or acknowledge the loss"
-		case lost.State == registry.IsGone && i >= 0:
+		case lost.State == registry.IsGone && hasNSQD(e.NSQDs, lost.NSQD):
 			p.What = fmt.Sprintf("%s: the last one, %s, is connected, but has not registered it again",
 				findNoNSQD(lost), lost.NSQD)
 			p.Next = "If it has a wrong -data-path, correct that. Otherwise publish, or acknowledge the loss"

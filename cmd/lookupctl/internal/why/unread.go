@@ -28,10 +28,8 @@ func (e Evidence) describeReadFailures() []string {
 			unsampled = append(unsampled, string(n.ID))
 		}
 	}
-	if len(unsampled) > 0 {
-		lines = append(lines, fmt.Sprintf("Could not read the statistics of %s, where topic %s is not registered.",
-			text.List(unsampled), e.Name.Topic))
-	}
+	lines = append(lines, mention(unsampled, "Could not read the statistics of %s, where topic %s is not registered.",
+		e.Name.Topic)...)
 	for _, f := range e.Check.Findings {
 		if f.Level == api.LevelUnknown && (clusterCauses[f.Rule] != "" || nsqdCauses[f.Rule] != "") {
 			unchecked = append(unchecked, f.Rule)

@@ -111,16 +111,17 @@ func Diagnose(e Evidence) Diagnosis {
 	nsqds := slices.DeleteFunc(slices.Clone(e.NSQDs), func(n NSQD) bool { return !e.concerns(n) })
 	departures := slices.DeleteFunc(Departures(e), e.isUnrelated)
 	measured := measure(nsqds, e.Name.Channel, e.Interval)
+	traced := tracePaths(e, nsqds, measured)
 	findings := slices.Concat(
 		e.clusterProblems(nsqds), e.departureProblems(departures), e.nsqdProblems(nsqds), e.pauseProblems(),
-		e.lossProblems(), e.topicProblems(nsqds), tracePaths(e, nsqds, measured).problems())
+		e.lossProblems(), e.topicProblems(nsqds), traced.problems())
 	findings = append(findings, e.clientProblems(findings)...)
 	slices.SortStableFunc(findings, compareProblems)
 
 	d := Diagnosis{Level: api.LevelOK, Cause: CauseNone, Findings: append([]Problem{}, findings...)}
 	d.NSQDs = e.summarize(nsqds, departures, findings)
 	d.IntervalMS, d.Channels = e.Interval.Milliseconds(), measured.flows(findings)
-	d.Observations = append([]string{}, e.observe(nsqds, measured, findings)...)
+	d.Observations = append([]string{}, e.observe(nsqds, traced, findings)...)
 	switch retired := e.retirement(nsqds); {
 	case len(findings) > 0:
 		d.Level, d.Cause, d.Verdict = findings[0].Level, findings[0].Cause, d.Explain(maxExplained)
