@@ -67,7 +67,7 @@ func describeChannels(topic string, names []string) string {
 
 // createTopic creates a topic, and undoes its deletion. Peers before 0.3.0 ignore "relist".
 func createTopic(ctx context.Context, e *env, name registry.Name, nsqds []nsqapi.NSQD) error {
-	path := nsqapi.ChangePath("create", name) + "&relist=true"
+	path := api.ChangePath("create", name) + "&relist=true"
 	if err := post(ctx, e, path, "Created "+text.Name(name)); err != nil {
 		return err
 	}

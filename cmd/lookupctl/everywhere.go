@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
@@ -92,7 +93,7 @@ func deleteEverywhere(ctx context.Context, e *env, name registry.Name) error {
 	if err := preview(ctx, e, "delete "+what+", with its messages", inspect); err != nil || e.dryRun {
 		return errors.Join(err, unreachable)
 	}
-	r, err := e.lookupd.Do(ctx, http.MethodPost, nsqapi.ChangePath("delete", name), nil)
+	r, err := e.lookupd.Do(ctx, http.MethodPost, api.ChangePath("delete", name), nil)
 	if onlyOnNSQDs := r.Status == http.StatusNotFound && len(holders) > 0; err != nil && !onlyOnNSQDs {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -126,7 +125,7 @@ func newDelete(e *env, use, short string) *cobra.Command {
 		if err := preview(ctx, e, "delete "+what, inspect); err != nil || e.dryRun {
 			return err
 		}
-		return post(ctx, e, nsqapi.ChangePath("delete", name), "Deleted "+what)
+		return post(ctx, e, api.ChangePath("delete", name), "Deleted "+what)
 	})
 	cmd.Long = short + `.
 Without --everywhere, the nsqds keep it and its messages, and the matching create command undoes the deletion.`

@@ -17,8 +17,10 @@ const (
 	LevelCrit    Level = "crit"
 )
 
-func (l Level) rank() int {
-	return slices.Index([]Level{LevelOK, LevelUnknown, LevelWarn, LevelCrit}, l)
+// CompareLevels orders levels from the least to the most severe.
+func CompareLevels(a, b Level) int {
+	order := []Level{LevelOK, LevelUnknown, LevelWarn, LevelCrit}
+	return cmp.Compare(slices.Index(order, a), slices.Index(order, b))
 }
 
 // Check is the response of GET /v1/check.
@@ -51,7 +53,7 @@ func (f Finding) IsNote() bool { return f.Level == LevelOK && f.Impact != "" }
 // Add inserts a finding in order of severity and updates Level and Sentence.
 func (c *Check) Add(f Finding) {
 	c.Findings = append(c.Findings, f)
-	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
+	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return CompareLevels(b.Level, a.Level) })
 	count := map[Level]int{}
 	for _, finding := range c.Findings {
 		count[finding.Level]++

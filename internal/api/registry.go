@@ -1,6 +1,10 @@
 package api
 
-import "github.com/lookupd/lookupd/registry"
+import (
+	"net/url"
+
+	"github.com/lookupd/lookupd/registry"
+)
 
 // ProducersPage is the response of GET /v1/producers.
 type ProducersPage struct {
@@ -174,3 +178,11 @@ type PastChange struct {
 
 // MaxCreatedChannels is the maximum number of channels in one request to /channel/create.
 const MaxCreatedChannels = 100
+
+// ChangePath returns the path that applies a verb such as "create" to a name in nsqd, nsqlookupd and lookupd.
+func ChangePath(verb string, name registry.Name) string {
+	if name.Channel == "" {
+		return "/topic/" + verb + "?topic=" + url.QueryEscape(name.Topic)
+	}
+	return "/channel/" + verb + "?" + url.Values{"topic": {name.Topic}, "channel": {name.Channel}}.Encode()
+}

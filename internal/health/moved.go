@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -24,11 +25,8 @@ func (m MovedPause) Finding() api.Finding {
 		Rule: "pauses", Level: api.LevelUnknown, Subject: string(m.NSQD), Runbook: runbookURL + "TopicLeftPaused.md",
 	}
 	if m.Err != nil {
-		to := f.Subject
-		if to == "" {
-			to = "another address"
-		}
-		f.What = fmt.Sprintf("not checked whether the pause on %s has moved to %s: %v", m.From.NSQD, to, m.Err)
+		f.What = fmt.Sprintf("not checked whether the pause on %s has moved to %s: %v",
+			m.From.NSQD, cmp.Or(f.Subject, "another address"), m.Err)
 		return f
 	}
 	f.Level = api.LevelCrit

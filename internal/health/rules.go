@@ -26,9 +26,6 @@ const (
 
 const waitForStart = "wait a few seconds. If it keeps restarting, see its log"
 
-// maxLoopbackFindings is the number of nsqds that checkLoopback names individually.
-const maxLoopbackFindings = 10
-
 // rules lists the rules in the order of their output. Scripts depend on the names.
 var rules = []rule{
 	{
@@ -477,15 +474,12 @@ func checkLostTopics(f Facts, report reportFunc) {
 		}
 		acknowledge := "acknowledge the loss (lookupctl topic ack --nsqd=" + text.Quote(string(lost.NSQD)) +
 			"). For one topic, see"
-		isRunning := slices.ContainsFunc(f.Status.Peers, func(p api.PeerStatus) bool {
-			return slices.Contains(p.Missing, lost.NSQD)
-		})
 		switch gone := lost.State == registry.IsGone; {
 		case gone && lost.Connected:
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is connected but has not registered it again",
 				which, lost.NSQD)
 			finding.Next = "check its -data-path. If the data are gone for good, publish again or " + acknowledge
-		case gone && isRunning:
+		case gone && slices.Contains(MissingNSQDs(&f.Status), lost.NSQD):
 			finding.What = fmt.Sprintf("%s had only the nsqd %s, which runs but is not connected", which, lost.NSQD)
 			finding.Next = "check its -lookupd-tcp-address and its network. For one topic, see"
 		case gone:
@@ -530,7 +524,7 @@ func checkSharedAddresses(f Facts, report reportFunc) {
 
 func checkLoopback(f Facts, report reportFunc) {
 	for i, id := range f.Loopback {
-		if i == maxLoopbackFindings {
+		if i == text.MaxListed {
 			report(api.Finding{What: fmt.Sprintf("and %d more", len(f.Loopback)-i)})
 			return
 		}
@@ -578,13 +572,16 @@ func checkDrained(f Facts, report reportFunc) {
 	}
 }
 
-func checkMissingNSQDs(f Facts, report reportFunc) {
-	var missing []registry.ProducerID
-	for _, p := range f.Status.Peers {
-		missing = append(missing, p.Missing...)
+// MissingNSQDs returns the nsqds that a peer has found running after they left the registry, once for each such peer.
+func MissingNSQDs(s *api.Status) (ids []registry.ProducerID) {
+	for _, p := range s.Peers {
+		ids = append(ids, p.Missing...)
 	}
-	slices.Sort(missing)
-	for _, id := range slices.Compact(missing) {
+	return ids
+}
+
+func checkMissingNSQDs(f Facts, report reportFunc) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(MissingNSQDs(&f.Status)))) {
 		report(api.Finding{
 			Subject: string(id), What: string(id) + " runs, but is registered at no peer any more",
 			Impact: "consumers do not find it, and its messages wait",

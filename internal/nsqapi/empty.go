@@ -88,10 +88,8 @@ func (c *Client) checkConnections(ctx context.Context, n NSQD, stats nsqstats.St
 			unlisted += count
 		}
 	}
-	for _, topic := range stats.Topics {
-		for _, channel := range topic.Channels {
-			unlisted -= len(channel.Clients)
-		}
+	for _, channel := range stats.Channels("") {
+		unlisted -= len(channel.Clients)
 	}
 	if unlisted < 0 { // A consumer has just left, or this version of nsqd has renamed the function.
 		return errors.New("nsqd's profile shows fewer connections than its statistics")

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -127,16 +128,8 @@ func (c *Client) Delete(ctx context.Context, n NSQD, name registry.Name) error {
 }
 
 func (c *Client) change(ctx context.Context, address, verb string, name registry.Name) error {
-	_, err := c.do(ctx, http.MethodPost, address, ChangePath(verb, name), nil)
+	_, err := c.do(ctx, http.MethodPost, address, api.ChangePath(verb, name), nil)
 	return err
-}
-
-// ChangePath returns the path that applies a verb such as "create" to a name in nsqd, nsqlookupd and lookupd.
-func ChangePath(verb string, name registry.Name) string {
-	if name.Channel == "" {
-		return "/topic/" + verb + "?topic=" + url.QueryEscape(name.Topic)
-	}
-	return "/channel/" + verb + "?" + url.Values{"topic": {name.Topic}, "channel": {name.Channel}}.Encode()
 }
 
 // These settings hold the lookupd addresses of nsqd and nsqadmin.

@@ -106,12 +106,15 @@ func (s Stats) ByName() map[string]Topic {
 func (c Channel) Unread() int64 { return c.Depth + c.InFlight + c.Deferred }
 
 // Unread returns the number of unfinished messages in all topics and channels.
-func (s Stats) Unread() (n int64) {
+func (s Stats) Unread() int64 { return s.UnreadIn("") }
+
+// UnreadIn counts the unfinished messages of one channel, or of all if the name is empty.
+func (s Stats) UnreadIn(channel string) (n int64) {
 	for _, t := range s.Topics {
 		n += t.Depth
-		for _, c := range t.Channels {
-			n += c.Unread()
-		}
+	}
+	for _, c := range s.Channels(channel) {
+		n += c.Unread()
 	}
 	return n
 }

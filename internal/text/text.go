@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -71,12 +72,8 @@ func Topics(count int, first []string) string {
 
 // NSQDURL returns the URL of an action on a topic or channel in nsqd's HTTP API, quoted for a shell.
 func NSQDURL(address, action string, name registry.Name) string {
-	path, query := "/topic/", url.Values{"topic": {name.Topic}}
-	if name.Channel != "" {
-		path, query["channel"] = "/channel/", []string{name.Channel}
-	}
-	target := url.URL{Scheme: "http", Host: address, Path: path + action, RawQuery: query.Encode()}
-	return Quote(target.String())
+	base := url.URL{Scheme: "http", Host: address}
+	return Quote(base.String() + api.ChangePath(action, name))
 }
 
 // OneLine makes a string that a client has chosen fit into a message.

@@ -159,3 +159,13 @@ func (c *Client) SetAddress(ctx context.Context, a registry.NetworkAddress, forc
 	_, err := c.Do(ctx, http.MethodPut, Path(api.PathAddresses+"/"+url.PathEscape(string(a.NSQD)), pairs...), nil)
 	return err
 }
+
+// Filter holds the optional filters of /v1/clients.
+type Filter struct{ Topic, Result, Part string }
+
+// Clients returns as many matching clients of the cluster as one response can hold. It needs admin access.
+func (c *Client) Clients(ctx context.Context, f Filter) (api.Clients, error) {
+	list, _, err := Get[api.Clients](ctx, c, api.PathClients,
+		"limit", pageSize, "topic", f.Topic, "result", f.Result, "part", f.Part)
+	return list, err
+}

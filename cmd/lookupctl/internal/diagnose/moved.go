@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/channels"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -95,9 +96,7 @@ func (s pauseSearch) readPaused(ctx context.Context, n nsqapi.NSQD) (paused []he
 	}
 	var names []string
 	for _, topic := range stats.Topics {
-		isOwn := slices.ContainsFunc(s.status.Pauses, func(g api.PauseGroup) bool {
-			return g.NSQD == n.ID && slices.Contains(g.First, topic.Name)
-		})
+		isOwn := why.IsPausedByRepair(&s.status, n.ID, topic.Name)
 		// If the status names only some of the topics, any other may be among the rest.
 		if topic.Paused && !isOwn && (slices.Contains(s.from.First, topic.Name) || s.from.Topics > len(s.from.First)) {
 			names = append(names, topic.Name)

@@ -93,10 +93,4 @@ func (c Cause) isUpstream() bool { return compareCauses(c, CauseTopicUnknown) < 
 // isFailedLookup reports whether the cause is something that lookupd itself has told a consumer.
 func (c Cause) isFailedLookup() bool { return c == CauseConsumerRefused || c == CauseTopicMisspelled }
 
-var levelOrder = []api.Level{api.LevelOK, api.LevelUnknown, api.LevelWarn, api.LevelCrit}
-
-func compareLevels(a, b api.Level) int {
-	return cmp.Compare(slices.Index(levelOrder, a), slices.Index(levelOrder, b))
-}
-
-func worse(a, b api.Level) api.Level { return slices.MaxFunc([]api.Level{a, b}, compareLevels) }
+func worse(a, b api.Level) api.Level { return slices.MaxFunc([]api.Level{a, b}, api.CompareLevels) }

@@ -42,7 +42,7 @@ func Departures(e Evidence) (all []Departure) {
 			add(Departure{ID: lost.NSQD, At: lost.At, Lost: lost})
 		}
 	}
-	for _, id := range e.missing() {
+	for _, id := range health.MissingNSQDs(&e.Status) {
 		add(Departure{ID: id})
 	}
 	if absence := e.absence(); absence != nil {
@@ -111,20 +111,12 @@ func (e Evidence) isUnrelated(d Departure) bool {
 
 func (e Evidence) recentHistory() []api.PastChange { return health.RecentHistory(e.History, e.Now) }
 
-// missing returns the nsqds that a peer has found running after they left the registry.
-func (e Evidence) missing() (ids []registry.ProducerID) {
-	for _, p := range e.Status.Peers {
-		ids = append(ids, p.Missing...)
-	}
-	return ids
-}
-
 func (e Evidence) departureProblems(departures []Departure) []Problem {
 	var found []Problem
 	for _, d := range departures {
 		p := Problem{Level: api.LevelWarn, NSQDs: []registry.ProducerID{d.ID}}
 		switch {
-		case e.Running[d.ID] || slices.Contains(e.missing(), d.ID):
+		case e.Running[d.ID] || slices.Contains(health.MissingNSQDs(&e.Status), d.ID):
 			p.Cause, p.Next = CauseNSQDUnregistered, registerAgain
 			p.What = fmt.Sprintf("%s runs, but is registered at no peer under this address. "+
 				"Unless it now announces another, consumers do not find it", d.ID)

@@ -41,17 +41,6 @@ func (e Evidence) concerns(n NSQD) bool {
 	return e.Name.Topic == "" || len(n.Topics) > 0 || len(n.Last.Topics) > 0
 }
 
-// unreadIn counts the unfinished messages of one channel, or of all if the name is empty.
-func unreadIn(s nsqstats.Stats, channel string) (n int64) {
-	for _, t := range s.Topics {
-		n += t.Depth
-	}
-	for _, c := range s.Channels(channel) {
-		n += c.Unread()
-	}
-	return n
-}
-
 // problems returns the faults of the nsqd itself. Both 'why' and 'check' report them.
 func (n NSQD) problems(network string, unread int64) (found []Problem) {
 	add := func(p Problem) {
@@ -127,7 +116,7 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 func (e Evidence) nsqdProblems(nsqds []NSQD) []Problem {
 	var all []Problem
 	for _, n := range nsqds {
-		all = append(all, n.problems(e.Network, unreadIn(n.Last, e.Name.Channel))...)
+		all = append(all, n.problems(e.Network, n.Last.UnreadIn(e.Name.Channel))...)
 		if n.HTTPErr == nil && n.First.StartTime != n.Last.StartTime {
 			all = append(all, Problem{
 				Cause: CauseStatsUnavailable, Level: api.LevelUnknown, NSQDs: []registry.ProducerID{n.ID},

@@ -239,7 +239,7 @@ func (e Evidence) describeDelays(all measurements) []string {
 func (e Evidence) describeCheck(findings []Problem) []string {
 	var problems []string
 	for _, f := range e.Check.Findings {
-		if compareLevels(f.Level, api.LevelWarn) >= 0 && (len(findings) == 0 || f.Rule == "peers" && !e.NoQuorum) {
+		if api.CompareLevels(f.Level, api.LevelWarn) >= 0 && (len(findings) == 0 || f.Rule == "peers" && !e.NoQuorum) {
 			problems = append(problems, f.What)
 		}
 	}

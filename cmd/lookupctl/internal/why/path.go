@@ -136,7 +136,7 @@ func (p *paths) add(cause Cause, name registry.Name, n NSQD, waiting int64) *fau
 // traceTopic follows one topic of one nsqd. before is the zero value if the topic was created between the samples.
 func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 	name, use := registry.Name{Topic: topic.Name}, p.topic(topic.Name)
-	unread := unreadIn(nsqstats.Stats{Topics: []nsqstats.Topic{topic}}, p.Name.Channel)
+	unread := nsqstats.Stats{Topics: []nsqstats.Topic{topic}}.UnreadIn(p.Name.Channel)
 	switch state := n.Topics[topic.Name]; {
 	case before.Name == "" && p.Name.Topic == "":
 		return // Consumers have had no time to find it.
@@ -154,7 +154,7 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			p.add(CauseTopicTombstoned, name, n, unread)
 		}
 		return
-	case topic.Paused && p.isPausedByRepair(n.ID, topic.Name):
+	case topic.Paused && IsPausedByRepair(&p.Status, n.ID, topic.Name):
 		return // pauseProblems reports it, and the repair creates the channels that are missing.
 	case topic.Paused:
 		p.add(CauseTopicPaused, name, n, topic.Depth)

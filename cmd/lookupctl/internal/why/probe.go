@@ -105,7 +105,7 @@ func (p Probe) checkNSQDs() (found []api.Finding) {
 // worstProbes returns the worst findings of a rule that has probed many servers, and warns if time ran out.
 func worstProbes(found []api.Finding, skipped int) []api.Finding {
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
-		return cmp.Or(compareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(api.CompareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
 	})
 	if more := len(found) - text.MaxListed; more > 0 {
 		what := fmt.Sprintf("and %d more", more)

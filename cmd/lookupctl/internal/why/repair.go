@@ -13,9 +13,9 @@ import (
 
 // This file has the steps of Diagnose that concern channel repair.
 
-// isPausedByRepair reports whether the status attributes the pause of a topic on an nsqd to lookupd.
-func (e Evidence) isPausedByRepair(id registry.ProducerID, topic string) bool {
-	return slices.ContainsFunc(e.Status.Pauses, func(g api.PauseGroup) bool {
+// IsPausedByRepair reports whether the status attributes the pause of a topic on an nsqd to lookupd.
+func IsPausedByRepair(s *api.Status, id registry.ProducerID, topic string) bool {
+	return slices.ContainsFunc(s.Pauses, func(g api.PauseGroup) bool {
 		return g.NSQD == id && slices.Contains(g.First, topic)
 	})
 }

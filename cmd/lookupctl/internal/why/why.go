@@ -163,7 +163,7 @@ func (e Evidence) verdictWithoutFindings(all measurements, observations []string
 // compareProblems puts the worst problem first. At one level, a fault of the cluster or of an nsqd precedes those of
 // channels, which it may have caused, and so does a client whose lookups fail.
 func compareProblems(a, b Problem) int {
-	if c := compareLevels(b.Level, a.Level); c != 0 {
+	if c := api.CompareLevels(b.Level, a.Level); c != 0 {
 		return c
 	}
 	if a.Cause.isUpstream() || b.Cause.isUpstream() {
@@ -234,7 +234,7 @@ func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Pro
 		if err := cmp.Or(n.HTTPErr, n.TCPErr); err != nil {
 			row.Error = err.Error()
 		}
-		row.Unread = unreadIn(n.Last, e.Name.Channel)
+		row.Unread = n.Last.UnreadIn(e.Name.Channel)
 		for _, c := range n.Last.Channels(e.Name.Channel) {
 			row.Consumers += len(c.Clients)
 		}
