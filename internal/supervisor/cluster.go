@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 )
 
 // ErrNoLeader: no peer that is asked knows a leader that serves.
@@ -42,11 +43,14 @@ func (g *Group) NewCluster(config ClusterConfig) *Cluster {
 }
 
 func gossipAddresses(ports []PeerPorts) []string {
-	addresses := make([]string, len(ports))
-	for i, p := range ports {
-		addresses[i] = Address(p.Gossip)
+	return addresses(ports, func(p PeerPorts) string { return Address(p.Gossip) })
+}
+
+func addresses[P any](peers []P, of func(P) string) (all []string) {
+	for _, p := range peers {
+		all = append(all, of(p))
 	}
-	return addresses
+	return all
 }
 
 // Start starts all peers and waits until all are ready.
@@ -94,32 +98,14 @@ func (c *Cluster) Peer(name string) *Peer {
 
 // Running returns the peers that run.
 func (c *Cluster) Running() []*Peer {
-	var running []*Peer
-	for _, p := range c.Peers {
-		if p.Running() {
-			running = append(running, p)
-		}
-	}
-	return running
+	return slices.DeleteFunc(slices.Clone(c.Peers), func(p *Peer) bool { return !p.Running() })
 }
 
 // HTTPAddresses returns the peers' HTTP addresses, in order.
-func (c *Cluster) HTTPAddresses() []string {
-	addresses := make([]string, len(c.Peers))
-	for i, p := range c.Peers {
-		addresses[i] = p.HTTPAddress()
-	}
-	return addresses
-}
+func (c *Cluster) HTTPAddresses() []string { return addresses(c.Peers, (*Peer).HTTPAddress) }
 
 // TCPAddresses returns the peers' V1 addresses, in order.
-func (c *Cluster) TCPAddresses() []string {
-	addresses := make([]string, len(c.Peers))
-	for i, p := range c.Peers {
-		addresses[i] = p.TCPAddress()
-	}
-	return addresses
-}
+func (c *Cluster) TCPAddresses() []string { return addresses(c.Peers, (*Peer).TCPAddress) }
 
 // Leader returns the running peer that a running peer names as its leader, and
 // that answers a linearizable read at present.

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 )
 
@@ -32,12 +33,7 @@ func PortFree(port int) bool {
 
 // PortsFree reports whether all ports are free.
 func PortsFree(ports ...int) bool {
-	for _, port := range ports {
-		if !PortFree(port) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(ports, func(port int) bool { return !PortFree(port) })
 }
 
 // Address returns the loopback address with port.

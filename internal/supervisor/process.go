@@ -223,12 +223,10 @@ func (p *Process) Stop(timeout time.Duration) error {
 	if err := c.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop %s: %w", p.spec.Name, err)
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case <-c.done:
 		return nil
-	case <-timer.C:
+	case <-time.After(timeout):
 		return errors.Join(fmt.Errorf("stop %s: still runs %v after SIGTERM", p.spec.Name, timeout), p.Kill())
 	}
 }
