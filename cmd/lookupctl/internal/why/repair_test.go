@@ -8,6 +8,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -76,6 +77,7 @@ func TestWhyClosesAGapWithoutLosingMessages(t *testing.T) {
 	} {
 		e := why.Evidence{
 			Name: registry.Name{Topic: test.selected}, NSQDs: []why.NSQD{withoutChannels(test.paused)},
+			Status: *testutil.HealthyStatus(),
 		}
 		e.Status.Gaps = []api.GapGroup{{NSQD: "n:1", Topics: 1, First: []string{test.gapIn}}}
 		if test.selected != "" {
