@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	lostPeer = registry.NodeID("lost-00000001")
-	goodPeer = registry.NodeID("good-00000002")
+	lostPeer  = registry.NodeID("lost-00000001")
+	goodPeer  = registry.NodeID("good-00000002")
+	thirdPeer = registry.NodeID("third-00000003")
 )
 
 func TestOrphansEndAfterTheTimeout(t *testing.T) {
@@ -295,4 +296,116 @@ func TestOrphansOfASecondOutageArePublished(t *testing.T) {
 			t.Errorf("while the orphan cannot be closed: %+v", got)
 		}
 	})
+}
+
+// runDuty runs the fixture's duty in the background. lostPeer is down, and goodPeer serves.
+func (f *fixture) runDuty(adjust func(*Duty)) {
+	d := f.duty
+	d.Timeout, d.Grace, d.Publish = time.Minute, time.Hour, func([]Group) {}
+	d.Ask = func(context.Context) map[registry.NodeID]Peer {
+		return map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving}
+	}
+	adjust(&d)
+	go d.Run(f.t.Context())
+}
+
+func TestWhenTheDutyClosesAnOrphan(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tt := range map[string]struct {
+		timeout             time.Duration
+		session             func(*store.Change, int)
+		timeoutOnly         bool
+		failedViews, failed int // failed counts the proposals that fail.
+		want                time.Duration
+	}{
+		"a check every 10 ms at most":    {timeout: 101 * ms, session: absent, want: 110 * ms},
+		"20 checks in a timeout":         {timeout: 2000 * ms, session: absent, failed: 1, want: 2100 * ms},
+		"a check every second at least":  {timeout: 60500 * ms, session: absent, want: 61000 * ms},
+		"retry after an unreadable view": {time.Minute, absent, true, 2, 0, 62000 * ms},
+		"superseded":                     {timeout: time.Minute, session: sameNames, want: time.Second},
+		"superseded, with a retry":       {timeout: time.Minute, session: sameNames, failed: 1, want: 2 * time.Second},
+		"superseded, unreadable view":    {time.Minute, sameNames, false, 2, 0, 2 * time.Second},
+		"without LastWithdrawal":         {time.Minute, sameNames, true, 0, 0, time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, start, closed := newFixture(t, 1), time.Now(), make(chan time.Duration, 1)
+				f.commit(goodPeer, func(c *store.Change) { tt.session(c, 0) })
+				f.runDuty(func(d *Duty) {
+					if d.Timeout = tt.timeout; tt.timeoutOnly {
+						d.LastWithdrawal = nil
+					}
+					d.View = func(fn func(*store.View) error) error {
+						err := f.state.View(fn)
+						if tt.failedViews--; tt.failedViews >= 0 {
+							return store.ErrStateDamaged
+						}
+						return err
+					}
+					d.End = func(ctx context.Context, commands []registry.Command) bool {
+						if tt.failed--; tt.failed >= 0 {
+							return false
+						}
+						defer func() { closed <- time.Since(start) }()
+						return f.end(ctx, commands)
+					}
+				})
+				select {
+				case got := <-closed:
+					if got != tt.want {
+						t.Errorf("closed after %v, want %v", got, tt.want)
+					}
+				case <-time.After(2 * time.Minute):
+					t.Error("the orphan stays")
+				}
+			})
+		})
+	}
+}
+
+// A check takes at most the interval and AskTimeout. Twice that is what a pause of the leader counts for.
+func TestHowMuchOfAPauseCounts(t *testing.T) {
+	for askTimeout, want := range map[time.Duration]time.Duration{0: 3 * time.Second, time.Second: 4 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			published := make(chan []Group)
+			newFixture(t, 1).runDuty(func(d *Duty) {
+				d.AskTimeout, d.LastWithdrawal = askTimeout, nil
+				d.Publish = func(groups []Group) { published <- groups }
+			})
+			time.Sleep(time.Hour)
+			<-published
+			if groups := <-published; groups[1] != (Group{Peer: lostPeer, EndsIn: time.Minute - want}) {
+				t.Errorf("with AskTimeout %v, the groups are %+v, want %v counted", askTimeout, groups, want)
+			}
+		})
+	}
+}
+
+func TestExpiredGroupIsDueEveryTenSeconds(t *testing.T) {
+	w, now := newWatch(0, 0, time.Hour), time.Now()
+	for i, pause := range []time.Duration{0, 10*time.Second - 1, 1, 10*time.Second - 1, 1} {
+		now = now.Add(pause)
+		if due := w.due(w.observe(now, map[registry.NodeID]Peer{lostPeer: down})); len(due) != (i+1)%2 {
+			t.Errorf("check %d: the due groups are %+v", i, due)
+		}
+	}
+}
+
+func TestEachGroupIsClosedWhateverBecomesOfTheOthers(t *testing.T) {
+	f := newFixture(t, 1)
+	f.commit("empty", func(*store.Change) {})
+	f.commit(goodPeer, func(c *store.Change) { sameNames(c, 0) })
+	for _, failing := range []registry.NodeID{"", goodPeer, lostPeer} {
+		var got []registry.NodeID
+		f.duty.End = func(_ context.Context, commands []registry.Command) bool {
+			end, _ := commands[0].(registry.EndOrphan)
+			got = append(got, end.Session.Node)
+			return end.Session.Node != failing
+		}
+		groups := []Group{{Peer: "empty"}, {Peer: goodPeer}, {Peer: lostPeer}}
+		done := f.duty.endGroups(t.Context(), groups, map[registry.NodeID]batch{})
+		if done != (failing == "") || !slices.Equal(got, []registry.NodeID{goodPeer, lostPeer}) {
+			t.Errorf("when closing fails for %q: done is %v after proposals for %v", failing, done, got)
+		}
+	}
 }

@@ -69,6 +69,9 @@ func (f *fixture) commit(origin registry.NodeID, change func(*store.Change)) {
 }
 
 func (f *fixture) end(_ context.Context, commands []registry.Command) bool {
+	if len(commands) == 0 {
+		f.t.Error("a proposal has no command")
+	}
 	f.commit(goodPeer, func(c *store.Change) {
 		for _, command := range commands {
 			end, _ := command.(registry.EndOrphan)
@@ -122,6 +125,7 @@ func TestOrphanIsClosedEarlyOnlyWithEvidence(t *testing.T) {
 		"only peer that knows the name":   {down, serving, fewerNames, Withdrawal{}, 0},
 		"nsqd had moved to the lost peer": {down, serving, absent, Withdrawal{At: before, Closed: true}, 0},
 		"other session is silent":         {down, serving, suspended, Withdrawal{}, 0},
+		"other peer cannot serve":         {down, unavailable, sameNames, Withdrawal{}, 0},
 		"both peers have restarted":       {restarted, restarted, sameNames, Withdrawal{At: after}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -221,4 +225,92 @@ func TestFirstBatchOfARestartedPeerDoesNotDelayItsOrphans(t *testing.T) {
 			t.Errorf("%d sessions closed", f.closed)
 		}
 	})
+}
+
+// A peer may have failed 2.5 s before the query that found it down, and that query takes up to AskTimeout.
+func TestOnlyWithdrawalsThatTheLostPeerMayHaveMissedCount(t *testing.T) {
+	for age, want := range map[time.Duration]int{3*time.Second - 1: 1, 3 * time.Second: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, 1)
+			f.duty.AskTimeout, f.withdrawal = 500*time.Millisecond, Withdrawal{At: time.Now().Add(-age), Closed: true}
+			if f.checkAfter(0, time.Second); f.closed != want {
+				t.Errorf("a withdrawal %v before the first check has closed %d sessions", age, f.closed)
+			}
+		})
+	}
+}
+
+// checkAfter makes a check after each pause. lostPeer is down, and the others serve.
+func (f *fixture) checkAfter(pauses ...time.Duration) {
+	for _, pause := range pauses {
+		time.Sleep(pause)
+		f.check(f.t.Context(), map[registry.NodeID]Peer{lostPeer: down, goodPeer: serving, thirdPeer: serving})
+	}
+}
+
+func TestNSQDHasFiveSecondsToRegisterItsNextName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		f.commit(goodPeer, func(c *store.Change) { fewerNames(c, 0) })
+		f.checkAfter(0, 0)
+		f.commit(goodPeer, func(c *store.Change) { c.SuspendSession(sessionAt(goodPeer), nsqd(0).ID()) })
+		f.checkAfter(time.Minute)
+		f.commit(goodPeer, func(c *store.Change) { c.ResumeSession(sessionAt(goodPeer), nsqd(0).ID()) })
+		if f.checkAfter(0, 5*time.Second-1); f.closed != 0 {
+			t.Error("closed within 5 s after the nsqd was silent")
+		}
+		if f.checkAfter(1); f.closed != 1 {
+			t.Error("not closed after 5 s")
+		}
+	})
+}
+
+func TestOnePeerWithAllNamesSupersedesAnOrphan(t *testing.T) {
+	for _, complete := range []registry.NodeID{goodPeer, thirdPeer} {
+		f := newFixture(t, 1)
+		f.commit(goodPeer, func(c *store.Change) {
+			c.OpenSession(sessionAt(goodPeer), nsqd(0))
+			c.OpenSession(sessionAt(thirdPeer), nsqd(0))
+			c.Register(sessionAt(complete), nsqd(0).ID(), "orders", "")
+		})
+		if f.checkAfter(0, 0); f.closed != 1 {
+			t.Errorf("the orphan stays although %s has its names", complete)
+		}
+	}
+}
+
+func TestOnlySessionStaysEvenWithoutNames(t *testing.T) {
+	f := newFixture(t, 0)
+	f.commit(lostPeer, func(c *store.Change) { c.OpenSession(sessionAt(lostPeer), nsqd(0)) })
+	if f.checkAfter(0, 0); f.closed != 0 {
+		t.Error("the nsqd has lost its only session")
+	}
+}
+
+func TestWhatABatchOfASuspectResets(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before, after           uint64 // These are the epochs of the group, which is 0 while the peer is down.
+		sameOutage, sameOrphans bool
+	}{
+		"still down":          {0, 0, false, false},
+		"restarted":           {0, 2, true, false},
+		"still the new start": {2, 2, true, true},
+		"restarted again":     {2, 3, false, false},
+		"down again":          {2, 0, false, false},
+	} {
+		f := newFixture(t, 1)
+		track := func(epoch uint64) (s *suspect) {
+			f.commit(lostPeer, func(*store.Change) {})
+			group := Group{Peer: lostPeer, Epoch: epoch}
+			if err := f.state.View(func(v *store.View) error { s = f.track(v, group); return nil }); err != nil {
+				t.Fatal(err)
+			}
+			return s
+		}
+		first := track(tt.before)
+		first.since, first.progress["nsqd"] = time.Time{}, progress{missing: 1}
+		if s := track(tt.after); s.since.IsZero() != tt.sameOutage || (len(s.progress) > 0) != tt.sameOrphans {
+			t.Errorf("%s: got %+v", name, s)
+		}
+	}
 }
