@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -246,4 +247,31 @@ func TestHalfRepairedTopicStaysPaused(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		n.wantBacklog("t", allChannels...)
 	})
+}
+
+func TestWhenTheLeaderFirstContactsAnNSQD(t *testing.T) {
+	for name, tt := range map[string]struct {
+		peerHasFlag, leaderHasFlag bool
+		want                       time.Duration
+	}{
+		"hidden":                  {true, true, 250 * time.Millisecond},
+		"hidden by another peer":  {true, false, 250 * time.Millisecond},
+		"listed":                  {false, true, 500 * time.Millisecond},
+		"listed, and only a read": {false, false, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				w.setFlag(tt.leaderHasFlag)
+				w.do(func() { w.disabled = !tt.peerHasFlag })
+				time.Sleep(time.Second)
+				w.startNSQD("n", "t")
+				for requests, pause := range []time.Duration{tt.want - 1, 1} {
+					time.Sleep(pause)
+					synctest.Wait()
+					w.wantRequests(requests, "locate")
+				}
+				time.Sleep(time.Second)
+			})
+		})
+	}
 }

@@ -1,0 +1,165 @@
+package repair
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+func TestNSQDsThatKeepFailingAreLocatedApart(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		r.refused = "read"
+		for failures, want := range map[int]string{2: "locate read", 3: "relocate read"} {
+			a := &attempt{Duty: r.c.Duty, progress: progress{failures: failures}, readOnly: true}
+			r.c.runBatch(t.Context(), theNSQD, []*attempt{a})
+			r.want(t, want)
+		}
+	})
+}
+
+func TestNamesakesDifferOnlyInTheirAddress(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		others := []registry.ProducerInfo{
+			{Hostname: "n", BroadcastAddress: "n.2", TCPPort: 4150, HTTPPort: 4151},
+			{Hostname: "m", BroadcastAddress: "n.3", TCPPort: 4150, HTTPPort: 4151},
+			{Hostname: "n", BroadcastAddress: "n.4", TCPPort: 1, HTTPPort: 4151},
+			{Hostname: "n", BroadcastAddress: "n.5", TCPPort: 4150, HTTPPort: 1},
+		}
+		for _, other := range others {
+			r.apply(t, func(c *store.Change) { open(c, other) })
+		}
+		if got := r.c.namesakes(theNSQD); !slices.Equal(got, others[:1]) {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestWhichPausesFollowAnNSQD(t *testing.T) {
+	movable := registry.Repair{Movable: true}
+	for name, tt := range map[string]struct {
+		repair               registry.Repair
+		topic, refused, want string
+	}{
+		"paused there":     {movable, "paused", "", "relocate read move"},
+		"not paused there": {movable, "", "", "relocate read intent"},
+		"unreachable":      {movable, "paused", "relocate", "relocate"},
+		"unreadable":       {movable, "paused", "read", "relocate read"},
+		"not movable":      {registry.Repair{}, "paused", "", ""},
+		"still connected":  {registry.Repair{Movable: true, Connected: true}, "paused", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+				former := theNSQD
+				former.BroadcastAddress, r.topic, r.refused = "n.0", strings.Fields(tt.topic), tt.refused
+				r.c.followPauses(t.Context(), former, []*attempt{{task: store.RepairTask{Repair: tt.repair}}})
+				r.want(t, tt.want)
+			})
+		})
+	}
+}
+
+// The nsqd has unregistered two channels, or two ephemeral topics. What it cannot confirm waits for DeletionDelay.
+func TestConfirmationOfWhatAnNSQDHasUnregistered(t *testing.T) {
+	for name, tt := range map[string]struct {
+		topic, refused   string
+		channels, topics string
+		took             time.Duration
+	}{
+		"channels are deleted": {"", "", "locate read read confirm confirm", "locate read read", 100 * ms},
+		"one channel is back":  {"a", "", "locate read read confirm confirm", "locate read read", time.Minute},
+		"topics are deleted": {
+			"gone", "", "locate read read confirm confirm", "locate read read confirm confirm", time.Minute,
+		},
+		"unreachable": {"", "locate", "locate confirm confirm", "locate", time.Minute},
+		"unreadable":  {"", "read", "locate read confirm confirm", "locate read", time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+				r.topic, r.refused = strings.Fields(tt.topic), tt.refused
+				start := time.Now()
+				r.c.confirmOptOuts(t.Context(), theNSQD, []registry.ConfirmOptOut{
+					{Name: registry.Name{Topic: "t", Channel: "a"}}, {Name: registry.Name{Topic: "t", Channel: "b"}},
+				})
+				if r.want(t, tt.channels); time.Since(start) != tt.took {
+					t.Errorf("the opt-outs took %v, want %v", time.Since(start), tt.took)
+				}
+				r.c.confirmDeletions(t.Context(), theNSQD, make([]registry.ConfirmDeletion, 2))
+				r.want(t, tt.topics)
+			})
+		})
+	}
+}
+
+func TestConfirmationIsRetriedUntilTheTermEnds(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		ctx, cancel := context.WithTimeout(t.Context(), 600*ms)
+		defer cancel()
+		r.refused = "confirm"
+		r.c.proposeAll(ctx, []registry.Command{registry.ConfirmOptOut{}})
+		r.want(t, "confirm confirm confirm")
+	})
+}
+
+func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		hidden := store.RepairTask{Repair: registry.Repair{Hidden: true}}
+		r.c.index, r.c.jobs = 2, map[key]*job{
+			{topic: "hidden"}: {task: hidden, scanned: 2, began: time.Now()},
+			{topic: "listed"}: {scanned: 2, began: time.Now()},
+			{topic: "ended"}:  {task: hidden, scanned: 1, began: time.Now()},
+		}
+		time.Sleep(1700*ms - 1)
+		r.c.listOverdue(t.Context())
+		r.want(t, "")
+		time.Sleep(1)
+		r.c.listOverdue(t.Context())
+		r.want(t, "list")
+	})
+}
+
+func TestScanDropsOnlyIdleJobsThatHaveEnded(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		r.c.jobs = map[key]*job{{topic: "idle"}: {}, {topic: "running"}: {running: &attempt{}}}
+		r.c.scan(t.Context())
+		if len(r.c.jobs) != 2 || r.c.jobs[key{topic: "running"}] == nil || r.c.jobs[key{"t", theNSQD.ID()}] == nil {
+			t.Errorf("the jobs are %v", r.c.jobs)
+		}
+		r.want(t, "")
+	})
+}
+
+// busyCluster has a new log entry at all times, and takes a while for each view.
+type busyCluster struct {
+	Cluster
+	viewTakes time.Duration
+	views     chan time.Time
+}
+
+func (c busyCluster) View(func(*store.View) error) error {
+	c.views <- time.Now()
+	time.Sleep(c.viewTakes)
+	return nil
+}
+
+func (busyCluster) WaitApplied(context.Context, uint64) error { return nil }
+
+func TestSlowScansAreSpreadOut(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{ms: 50 * ms, 20 * ms: 80 * ms, time.Second: 250 * ms} {
+		synctest.Test(t, func(t *testing.T) {
+			c := busyCluster{viewTakes: took, views: make(chan time.Time, 2)}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*took+want)
+			defer cancel()
+			Duty{Cluster: c}.Run(ctx)
+			first := <-c.views
+			if pause := (<-c.views).Sub(first) - took; pause != want {
+				t.Errorf("a scan of %v is followed by a pause of %v, want %v", took, pause, want)
+			}
+		})
+	}
+}

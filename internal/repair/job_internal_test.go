@@ -1,0 +1,102 @@
+package repair
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+const ms = time.Millisecond
+
+func TestDelayUntilTheNextAttempt(t *testing.T) {
+	hidden, away := registry.Repair{Hidden: true}, registry.Repair{Pausing: true}
+	paused := registry.Repair{Pausing: true, Connected: true}
+	for name, tt := range map[string]struct {
+		repair                    registry.Repair
+		age, unchanged            time.Duration
+		failed, running, readOnly bool // failed is set if an attempt at this version has ended just now.
+		want                      time.Duration
+	}{
+		"hidden nsqd":             {repair: hidden, age: 100 * ms, want: 150 * ms},
+		"listed nsqd":             {age: 200 * ms, unchanged: 100 * ms, want: 400 * ms},
+		"channels keep coming":    {age: 900 * ms, want: 100 * ms},
+		"read only":               {readOnly: true, age: time.Hour, unchanged: time.Second, want: 2 * time.Second},
+		"read only, already read": {readOnly: true, failed: true, want: never},
+		"running":                 {repair: hidden, running: true, want: never},
+		"least backoff":           {repair: hidden, failed: true, age: 300 * ms, want: 250 * ms},
+		"a quarter of the age":    {failed: true, age: 8 * time.Second, want: 2 * time.Second},
+		"most backoff":            {failed: true, age: time.Hour, want: 15 * time.Second},
+		"paused":                  {repair: paused, failed: true, age: time.Hour, want: time.Second},
+		"paused, briefly away":    {repair: away, failed: true, age: time.Minute - 1, want: time.Second},
+		"paused, long away":       {repair: away, failed: true, age: time.Minute, want: 15 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			now := time.Now()
+			j := job{task: store.RepairTask{Repair: tt.repair, Version: 1}}
+			if j.began, j.changed = now.Add(-tt.age), now.Add(-tt.unchanged); tt.failed {
+				j.lastAttempt, j.attempted = now, 1
+			}
+			if tt.running {
+				j.start(Duty{}, false)
+			}
+			if got := j.delay(tt.readOnly); got != tt.want || got <= 0 {
+				t.Errorf("%s: got %v, want %v", name, got, tt.want)
+			}
+		})
+	}
+}
+
+func TestWhichJobsAreRequested(t *testing.T) {
+	for task, want := range map[store.RepairTask]bool{
+		{}:                                  false,
+		{Repair: registry.Repair{Index: 1}}: true,
+		{Repair: registry.Repair{Index: 1}, Failure: "timeout"}:                false,
+		{Repair: registry.Repair{Index: 1, Hidden: true}, Failure: "timeout"}:  true,
+		{Repair: registry.Repair{Index: 1, Pausing: true}, Failure: "timeout"}: true,
+	} {
+		if got := (&job{task: task}).isRequested(); got != want {
+			t.Errorf("%+v: got %v", task, got)
+		}
+	}
+}
+
+// The task changes while an attempt runs, and then the attempt ends.
+func TestWhatAJobKeepsOfAnAttempt(t *testing.T) {
+	failed, uncertain := progress{failures: 1}, progress{failures: 1, uncertain: true}
+	for name, tt := range map[string]struct {
+		task              registry.Repair
+		attempt, want     progress
+		succeeded, isAnew bool
+	}{
+		"failure":                {task: registry.Repair{Index: 1, Hidden: true}, attempt: failed, want: failed},
+		"requested again":        {task: registry.Repair{Index: 2}, attempt: failed, want: failed},
+		"success, still hidden":  {registry.Repair{Index: 1, Hidden: true}, failed, failed, true, false},
+		"success, a further gap": {registry.Repair{}, failed, progress{}, true, true},
+		"restart":                {task: registry.Repair{Index: 2, Hidden: true}, attempt: failed, isAnew: true},
+		"restart during a pause request": {
+			registry.Repair{Index: 2, Hidden: true}, uncertain, progress{uncertain: true}, false, true,
+		},
+		"restart after an intent": {
+			registry.Repair{Index: 2, Hidden: true, Pausing: true}, failed, progress{uncertain: true}, false, true,
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var j job
+			j.update(store.RepairTask{Repair: registry.Repair{Index: 1, Hidden: true}, Version: 1}, 1)
+			a := j.start(Duty{}, false)
+			time.Sleep(time.Second)
+			j.update(store.RepairTask{Repair: tt.task, Version: 2}, 2)
+			if j.collect(); j.running != a {
+				t.Errorf("%s: the attempt was collected before its end", name)
+			}
+			a.progress, a.succeeded = tt.attempt, tt.succeeded
+			a.ended.Store(true)
+			if j.collect(); j.running != nil || j.progress != tt.want || j.began.Equal(time.Now()) != tt.isAnew {
+				t.Errorf("%s: the job is %v old, with the progress %+v", name, time.Since(j.began), j.progress)
+			}
+		})
+	}
+}
