@@ -68,6 +68,9 @@ func (n *nsqd) step() {
 			if n.r.IntN(3) > 0 {
 				synctest.Wait()
 			}
+			if err := n.m.CheckCounters(); err != nil {
+				n.t.Errorf("step %d: %v", len(n.steps), err)
+			}
 			return
 		}
 	}
@@ -92,12 +95,25 @@ func (n *nsqd) create() {
 func (n *nsqd) createMany() {
 	n.have[name{"b", ""}] = true
 	for i := range cluster.MaxProposalCommands + 20 {
-		c := name{"b", fmt.Sprintf("many%03d", i)}
-		n.have[c] = true
-		if n.conn != nil {
-			n.register(c)
+		n.have[name{"b", fmt.Sprintf("many%03d", i)}] = true
+	}
+	if n.conn != nil {
+		n.registerMany()
+	}
+}
+
+func isOneOfMany(c name) bool { return strings.HasPrefix(c.channel, "many") }
+
+// registerMany registers the names of createMany during an election, so that they share a batch.
+func (n *nsqd) registerMany() {
+	var hadLeader bool
+	n.f.be(func() { hadLeader, n.f.leader = n.f.leader, false })
+	for h := range n.have {
+		if isOneOfMany(h) {
+			n.register(h)
 		}
 	}
+	n.f.be(func() { n.f.leader = hadLeader })
 }
 
 func (n *nsqd) register(c name) {
@@ -137,8 +153,11 @@ func (n *nsqd) connect() {
 	c := openSession(n.t, n.m, "h")
 	n.conn = &c
 	for h := range n.have {
-		n.register(h)
+		if !isOneOfMany(h) {
+			n.register(h)
+		}
 	}
+	n.registerMany()
 }
 
 func (n *nsqd) disconnect() {
@@ -238,7 +257,7 @@ func TestRandom(t *testing.T) {
 				n.settle()
 				n.check("settled")
 				before, _ := f.proposed()
-				for range 40 {
+				for range 8 { // No timer of the peer is longer than a minute.
 					time.Sleep(15 * time.Second)
 					n.ping()
 				}
