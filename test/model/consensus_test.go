@@ -12,7 +12,6 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -47,6 +46,7 @@ func (c *consensus) index() uint64 { return uint64(len(c.log)) }
 // entry is a committed log entry.
 type entry struct {
 	raft.Log
+	at      time.Duration
 	batch   fsm.Batch
 	result  fsm.BatchResult
 	changes []registry.Command // The commands that changed the registry.
@@ -121,7 +121,7 @@ func (w *world) commit(b fsm.Batch, proposedAt time.Duration) fsm.BatchResult {
 		return fsm.BatchResult{Stale: true}
 	}
 	e := &entry{Log: raft.Log{Index: w.index() + 1, Term: w.term, Type: raft.LogCommand, Data: data}, batch: b}
-	w.log = append(w.log, e)
+	e.at, w.log = w.now(), append(w.log, e)
 	var applied bool
 	if e.result, applied = w.fsm.Apply(&e.Log).(fsm.BatchResult); !applied {
 		return fsm.BatchResult{Stale: true} // OnFatal has reported it.
@@ -193,14 +193,12 @@ func (w *world) elect() {
 	w.commit(fsm.Batch{Commands: []registry.Command{registry.Noop{}, raise}}, w.now())
 	w.clusterChanged()
 
-	tombstones := map[registry.EndTombstone]time.Duration{}
-	duty := orphans.Duty{
+	orphaned := orphans.Duty{
 		Term: w.term, Timeout: inactiveTimeout, Grace: returnGrace, Log: slog.New(slog.DiscardHandler),
 		View: leader.View, LastWithdrawal: leader.withdrawals.Last, Publish: func([]orphans.Group) {},
 		Ask: func(ctx context.Context) map[registry.NodeID]orphans.Peer {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.expireTombstones(ctx, leader, tombstones)
 			return w.statuses(leader)
 		},
 		End: func(ctx context.Context, commands []registry.Command) bool {
@@ -208,12 +206,12 @@ func (w *world) elect() {
 			return err == nil
 		},
 	}
-	w.goroutines.Go(func() { duty.Run(ctx) })
-	repairs := repair.Duty{
-		Term: w.term, Cluster: leader, NSQDs: nsqdClient{leader}, Log: duty.Log, OnFinish: func(registry.RepairStep) {},
-		Enabled: leader.repairs, DeletionDelay: deletionDelay,
-	}
-	w.goroutines.Go(func() { repairs.Run(ctx) })
+	w.goroutines.Go(func() { orphaned.Run(ctx) })
+	leader.terms.Add(1)
+	w.goroutines.Go(func() {
+		defer leader.terms.Add(-1)
+		leader.duties.Lead(ctx, orphaned.Term)
+	})
 }
 
 // statuses returns what a leader learns when it queries the peers.
@@ -228,18 +226,4 @@ func (w *world) statuses(leader *node) map[registry.NodeID]orphans.Peer {
 		statuses[p.id] = status
 	}
 	return statuses
-}
-
-// expireTombstones ends the tombstones that a leader has seen for their lifetime. seen has when it first saw each.
-func (w *world) expireTombstones(ctx context.Context, leader *node, seen map[registry.EndTombstone]time.Duration) {
-	for topic, producers := range w.oracle.reference.Tombs {
-		for producer, index := range producers {
-			end := registry.EndTombstone{Topic: topic, Producer: producer, SetAt: index}
-			if at, ok := seen[end]; !ok {
-				seen[end] = w.now()
-			} else if w.now()-at >= tombstoneLifetime {
-				leader.enqueue(ctx, end)
-			}
-		}
-	}
 }

@@ -1,6 +1,6 @@
 // Package model_test simulates a cluster with its nsqds, consumers and operators in virtual time.
 //
-// The state machine, the sessions, the leader's orphan handling and channel repair, and the computation of /channels
+// The state machine, the sessions, the leader's duties and the computation of /channels
 // are the product's. Raft, the network and the NSQ programs are simulated. The loop is closed: nsqds create the
 // channels that /channels names, and consumers create what they subscribe to on the nsqds that lookups return.
 // The files named *oracle_test.go judge the outcome.

@@ -34,6 +34,7 @@ type nsqd struct {
 	pauses   map[string]*pause // The paused topics. A pause is on the disk if its topic is.
 	hardware int               // It counts the replacements of the host, each of which has a new host name.
 	dials    int
+	drain
 
 	readAt      map[string]time.Duration // When a leader last read each topic.
 	hasNamesake bool                     // At the last read, the registry still had an earlier address of this host.
@@ -58,7 +59,7 @@ func (n *nsqd) move() *nsqd {
 	w, next := n.w, *n
 	w.nsqds[slices.Index(w.nsqds, n)], w.moved = &next, append(w.moved, n)
 	next.address, next.ip = fmt.Sprint(n.host, "-", len(w.moved)), fmt.Sprint("198.51.100.", len(w.moved))
-	next.httpBlocks, n.topics, n.pauses = 0, nil, nil
+	next.httpBlocks, next.drain, n.topics, n.pauses = 0, drain{}, nil, nil
 	w.notef("%s moves to %s", n.address, next.address)
 	w.oracle.moved(&next)
 	return &next

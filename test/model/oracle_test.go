@@ -254,6 +254,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
 			w.failf("reference: %s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
 		}
+		o.trackDrain(c, e.result.Results[i])
 		if o.trackRepair(c, proposedAt); err == nil {
 			o.trackChannels(c, e.result.Results[i])
 		}
@@ -471,7 +472,7 @@ func (o *oracle) checkConverged() {
 			}
 			registered := !o.deletedBetween(name, 0, w.index()) || slices.ContainsFunc(registrations, inForce)
 			if listed && has && name.Channel == "" {
-				listed = o.reference.Lists(id, name.Topic)
+				listed = o.reference.Lists(id, name.Topic) || o.reference.Drains[id].Finished
 			}
 			if listed && !has || has && registered && !listed {
 				w.failf("converged: %s has %v: %t, but lookups list it: %t", id, name, has, listed)

@@ -11,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -42,6 +43,8 @@ type node struct {
 	*peer
 	epoch       uint64
 	manager     *session.Manager
+	duties      *duty.Duties
+	terms       atomic.Int32 // The number of terms in which it believes that it leads.
 	withdrawals orphans.Withdrawals
 	ctx         context.Context
 	cancel      context.CancelFunc
@@ -92,6 +95,13 @@ func (p *peer) start() {
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	n.manager.Start()
+	n.duties = duty.New(duty.Config{
+		Cluster: n, Log: slog.New(slog.DiscardHandler), IsLeader: func() bool { return n.terms.Load() > 0 },
+		CanFinishDrains: func(context.Context) bool { return true }, OnRepair: func(registry.RepairStep) {},
+		TombstoneLifetime: tombstoneLifetime, InactiveTimeout: inactiveTimeout, RepairChannels: n.repairs,
+		NSQDs: nsqdClient{n}, EmptyProbe: nsqdClient{n}.emptyProbe, LastPing: n.manager.LastPing,
+	})
+	w.goroutines.Go(func() { n.duties.WatchDrains(n.ctx) })
 	p.node = n
 	w.notef("%s starts with a snapshot at %d and a log up to %d, -repair-channels=%t",
 		p.id, p.snapshot.index, p.logged, n.repairs)
@@ -341,7 +351,12 @@ type proposal struct {
 
 func (n *node) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
 	n.w.mu.Lock()
-	p := n.enqueue(ctx, commands...)
+	if len(commands) == 0 || len(commands) > cluster.MaxProposalCommands {
+		n.w.failf("%s proposes %d commands", n.id, len(commands))
+	}
+	p := &proposal{ctx: ctx, commands: slices.Clone(commands), at: n.w.now(), done: make(chan struct{})}
+	n.queue = append(n.queue, p)
+	n.wake.notify()
 	n.w.mu.Unlock()
 	select {
 	case <-p.done:
@@ -351,16 +366,6 @@ func (n *node) Propose(ctx context.Context, commands ...registry.Command) ([]reg
 	case <-n.ctx.Done():
 		return nil, 0, cluster.ErrStopped
 	}
-}
-
-func (n *node) enqueue(ctx context.Context, commands ...registry.Command) *proposal {
-	if len(commands) == 0 || len(commands) > cluster.MaxProposalCommands {
-		n.w.failf("%s proposes %d commands", n.id, len(commands))
-	}
-	p := &proposal{ctx: ctx, commands: slices.Clone(commands), at: n.w.now(), done: make(chan struct{})}
-	n.queue = append(n.queue, p)
-	n.wake.notify()
-	return p
 }
 
 // runProposer commits one batch at a time, while the next one forms.

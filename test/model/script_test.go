@@ -47,7 +47,7 @@ func (s *script) run() {
 			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
 			s.startEagerly, s.startEagerly, s.togglePause, s.createInLookupd, s.createInLookupd, s.blockHTTP,
-			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister,
+			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister, s.drain,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -140,6 +140,7 @@ func (s *script) converge() {
 	}
 	s.oracle.checkUnpaused()
 	s.oracle.checkComplete()
+	s.oracle.checkDrains()
 }
 
 // probe requests /channels from all peers and publishes to all nsqds, which has the oracle check the outcome.

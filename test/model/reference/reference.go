@@ -19,12 +19,19 @@ type Holder struct {
 	Node     registry.NodeID
 }
 
+// Drain is the mark of an nsqd that publishers are to leave.
+type Drain struct {
+	SetAt    uint64
+	Finished bool
+}
+
 // Registry is the state. Readers may look at the maps, Apply alone changes them.
 type Registry struct {
 	Sessions map[Holder]registry.SessionState
 	Infos    map[registry.ProducerID]registry.ProducerInfo
 	Names    map[registry.Name]map[Holder]bool // a topic has Channel ""
 	Tombs    map[string]map[registry.ProducerID]uint64
+	Drains   map[registry.ProducerID]Drain
 	Batches  map[registry.NodeID][2]uint64 // epoch and number of each origin's last one
 	// Repairs is an input from repairFormat on, which the caller sets if any peer repairs channels. The simulation
 	// judges those repairs by their effect on the nsqds.
@@ -38,7 +45,8 @@ type Registry struct {
 	changed   map[registry.Name]uint64 // changed is the index at which a name was last created or gained an nsqd.
 	processes map[Holder]process       // processes has the nsqd process whose names a holder has, if that is known.
 	gaps      map[Placement]gap
-	created   map[registry.Name]uint64 // created is the index at which a name came into existence.
+	drainedAt map[registry.ProducerID]uint64 // drainedAt is the index of an operator's latest command for a drain.
+	created   map[registry.Name]uint64       // created is the index at which a name came into existence.
 	// ends says how each name lost its last holder, until it gets another.
 	ends  map[registry.Name]end
 	peers []registry.NodeID // peers is in the order of their first sessions.
@@ -67,6 +75,7 @@ func New() *Registry {
 		Infos:    map[registry.ProducerID]registry.ProducerInfo{},
 		Names:    map[registry.Name]map[Holder]bool{},
 		Tombs:    map[string]map[registry.ProducerID]uint64{},
+		Drains:   map[registry.ProducerID]Drain{},
 		Batches:  map[registry.NodeID][2]uint64{},
 		Repairs:  map[Placement]Repair{},
 		touched:  map[registry.Name]uint64{},
@@ -75,6 +84,7 @@ func New() *Registry {
 		changed:   map[registry.Name]uint64{},
 		processes: map[Holder]process{},
 		gaps:      map[Placement]gap{},
+		drainedAt: map[registry.ProducerID]uint64{},
 		created:   map[registry.Name]uint64{},
 		ends:      map[registry.Name]end{},
 	}
@@ -134,7 +144,7 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		}
 		return r.Apply(index, term, m.Command)
 	case registry.UnlessChanged:
-		if name := target(m.Command); r.Exists(name.Topic, name.Channel) && r.changed[name] > m.After {
+		if r.lastChange(m.Command) > m.After {
 			return registry.ErrConflict
 		}
 		return r.Apply(index, term, m.Command)
@@ -176,6 +186,21 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		if r.Tombs[m.Topic][m.Producer] == m.SetAt {
 			delete(r.Tombs[m.Topic], m.Producer)
 		}
+	case registry.Asked:
+		if set, ok := m.Command.(registry.SetDrain); ok {
+			r.drainedAt[set.Producer] = index
+		}
+		return r.Apply(index, term, m.Command)
+	case registry.SetDrain:
+		if _, marked := r.Drains[m.Producer]; !m.On {
+			delete(r.Drains, m.Producer)
+		} else if !marked {
+			r.Drains[m.Producer] = Drain{SetAt: index}
+		}
+	case registry.FinishDrain:
+		if r.Drains[m.Producer].SetAt == m.SetAt {
+			r.Drains[m.Producer] = Drain{SetAt: m.SetAt, Finished: true}
+		}
 	case registry.Prune:
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
 	case registry.RaiseFormat:
@@ -186,6 +211,17 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
 	}
 	return nil
+}
+
+// lastChange returns the index of the latest change of what a conditional command would change, or 0.
+func (r *Registry) lastChange(command registry.Command) uint64 {
+	if set, ok := command.(registry.SetDrain); ok {
+		return r.drainedAt[set.Producer]
+	}
+	if name := target(command); r.Exists(name.Topic, name.Channel) {
+		return r.changed[name]
+	}
+	return 0
 }
 
 // target returns the name whose change refuses a conditional command.
@@ -488,7 +524,7 @@ func (r *Registry) Nodes() []registry.Node {
 		for _, topic := range topics {
 			if r.shows(p, registry.Name{Topic: topic}) {
 				node.Topics = append(node.Topics, topic)
-				node.Tombstones = append(node.Tombstones, r.Tombs[topic][p] > 0)
+				node.Tombstones = append(node.Tombstones, r.Tombs[topic][p] > 0 || r.Drains[p].Finished)
 			}
 		}
 		if r.isShown(p) {

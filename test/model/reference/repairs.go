@@ -101,5 +101,6 @@ func (r *Registry) advanceRepair(step registry.AdvanceRepair) {
 
 // Lists reports whether /lookup of a topic returns the producer.
 func (r *Registry) Lists(p registry.ProducerID, topic string) bool {
-	return r.shows(p, registry.Name{Topic: topic}) && r.Tombs[topic][p] == 0 && !r.Repairs[Placement{topic, p}].Hidden
+	return r.shows(p, registry.Name{Topic: topic}) && r.Tombs[topic][p] == 0 && !r.Drains[p].Finished &&
+		!r.Repairs[Placement{topic, p}].Hidden
 }
