@@ -122,10 +122,10 @@ func (r *reporter) local() status.Local {
 	a, unavailable := r.availability, r.availability.Serving()
 	local := status.Local{
 		Leader: r.leader.current().id, ClusterID: r.self.ClusterID(), WaitingFor: r.waitingFor(),
-		Term: r.raft.CurrentTerm(), DivergedAt: r.divergedAt(),
-		Members: r.raft.members(), Contacts: r.peers.contacts.list(r.self.id, r.raft.memberSet()),
-		Unavailable: unavailable, UnavailableFor: a.UnavailableFor(),
-		StuckFor: a.stuck.age(), Ready: a.Ready() == nil, OnlyWritesFail: errors.Is(unavailable, errCommitTimeout),
+		Term: r.raft.CurrentTerm(), DivergedAt: r.divergedAt(), Members: r.raft.members(),
+		Contacts: r.peers.contacts.list(r.self.id, r.raft.memberSet()), Ready: a.Ready() == nil,
+		Unavailable: unavailable, UnavailableFor: a.UnavailableFor(), StuckFor: a.stuck.age(),
+		OnlyWritesFail: errors.Is(unavailable, errCommitTimeout),
 	}
 	for _, m := range r.gossip.Foreign() {
 		local.Foreign = append(local.Foreign,
