@@ -34,6 +34,9 @@ var (
 	ErrOldLeader       = errors.New("the leader's version does not support this request")
 )
 
+// ErrOldPeers means that a command needs a newer format than the cluster has, which rises only once all peers know it.
+var ErrOldPeers = errors.New("the cluster's format does not have this command yet")
+
 // ErrOldCopy means that the data directory is older than what this peer has acknowledged to others.
 // It may have forgotten a vote or a committed entry, so it must not take part in Raft.
 var ErrOldCopy = fmt.Errorf("%w: the data are an old copy", store.ErrRefused)

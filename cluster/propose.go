@@ -84,16 +84,22 @@ func (p *proposal) finish(results []registry.Result, index uint64, err error) {
 // index. If ctx is done first, it returns ErrNoQuorum, and the commands may still be applied, at
 // most once. Concurrent calls are committed in any order.
 //
-// While disk space is low, creating a topic or channel fails with store.ErrDiskLow.
+// While disk space is low, creating a topic or channel fails with store.ErrDiskLow. If a command is too new for the
+// cluster's format, the call fails with ErrOldPeers. Neither error applies any of the commands.
 func (p *proposer) Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
 	if len(commands) == 0 || len(commands) > MaxProposalCommands {
 		return nil, 0, fmt.Errorf("a proposal has 1 to %d commands, not %d", MaxProposalCommands, len(commands))
 	}
-	// An invalid command must fail here, because it would fail the other proposals in its batch.
+	// A command that cannot be encoded must fail here, because it would fail the other proposals in its batch.
+	required := 0
 	for _, c := range commands {
 		if err := fsm.Validate(c); err != nil {
 			return nil, 0, err
 		}
+		required = max(required, store.RequiredFormat(c))
+	}
+	if err := p.requireFormat(ctx, required, commands); err != nil {
+		return nil, 0, err
 	}
 	if p.DiskLow() && slices.ContainsFunc(commands, p.createsName) {
 		p.metrics.count(commands, "refused")
@@ -117,6 +123,32 @@ func (p *proposer) Propose(ctx context.Context, commands ...registry.Command) ([
 			return nil, 0, ErrStopped
 		}
 	}
+}
+
+// requireFormat returns nil if the cluster has reached a format. Formats never go back, so only a refusal needs a read
+// barrier: this peer may not have applied the latest rise.
+func (p *proposer) requireFormat(ctx context.Context, required int, commands []registry.Command) error {
+	if required == 0 { // Most proposals can do without a read transaction.
+		return nil
+	}
+	if format, _ := p.fsm.Format(); format >= required {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.reader.lifetime, cancel)() // Close does not end a barrier.
+	_, err := p.reader.ReadBarrier(ctx)
+	switch format, _ := p.fsm.Format(); {
+	case p.reader.lifetime.Err() != nil: // A closed state reports no format.
+		return ErrStopped
+	case err != nil:
+		p.metrics.count(commands, "unavailable")
+		return err
+	case format < required:
+		p.metrics.count(commands, "refused")
+		return ErrOldPeers
+	}
+	return nil
 }
 
 // run commits one batch at a time until ctx is done. Proposals that arrive meanwhile form the next

@@ -11,6 +11,10 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
+// KeepFirstFormat keeps a leader from raising the cluster format, as a member with an old release would: it gets no
+// member's status. Call it before Open.
+func (n *Node) KeepFirstFormat() { n.timeouts.status = 0 }
+
 // When a peer has restarted, its nsqds come back to it at once. Thousands without names fit
 // into a few entries, and reads must not wait until all names of dozens of large ones are applied.
 func TestSessionsAreSpreadOverEntries(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/lookupd/lookupd/fsm/fsmpb"
 	"github.com/lookupd/lookupd/registry"
@@ -46,7 +45,7 @@ type BatchResult struct {
 
 // EncodeBatch returns the bytes of a log entry, or ErrBadBatch.
 func EncodeBatch(b Batch) ([]byte, error) {
-	pb, err := b.message()
+	pb, _, err := b.message()
 	if err != nil {
 		return nil, err
 	}
@@ -76,28 +75,12 @@ func DecodeBatch(data []byte) (Batch, error) {
 	for _, command := range pb.GetCommands() {
 		b.Commands = append(b.Commands, decode(command))
 	}
-	if b.Format < store.PastFormat && (b.At != 0 || slices.ContainsFunc(pb.GetCommands(), func(c *fsmpb.Command) bool { return c.GetBy() != "" })) {
-		return b, fmt.Errorf("%w: it is of format %d and says when or who, which are of %d", ErrBadBatch, b.Format, store.PastFormat)
+	// Encoding has the checks. If it would omit something, a peer of an older release could not read the entry.
+	_, lossy, err := b.message()
+	if lossy {
+		err = fmt.Errorf("%w: it is of format %d and has fields of a later one", ErrBadBatch, b.Format)
 	}
-	if b.Format < store.SessionFormat && slices.ContainsFunc(pb.GetCommands(), needsSessionFormat) ||
-		b.Format < store.ConditionFormat && slices.ContainsFunc(pb.GetCommands(), needsConditionFormat) ||
-		b.Format < store.RepairFormat && slices.ContainsFunc(pb.GetCommands(), needsRepairFormat) {
-		return b, fmt.Errorf("%w: it is of format %d and has fields of a later one", ErrBadBatch, b.Format)
-	}
-	_, err := b.message() // which has the checks
 	return b, err
-}
-
-func needsSessionFormat(c *fsmpb.Command) bool {
-	return c.UnlessDeletedAfter != nil || c.GetRelease() != nil || c.GetEndOrphan().GetLost() ||
-		c.GetOpenSession().GetStartTime() != 0 || c.GetRegisterAndRepair() != nil
-}
-
-func needsConditionFormat(c *fsmpb.Command) bool { return c.UnlessChangedAfter != nil }
-
-func needsRepairFormat(c *fsmpb.Command) bool {
-	return c.GetRequireChannel() != nil || c.GetAdvanceRepair().GetMovable() ||
-		c.GetDeletePendingChannel() != nil || c.GetRelistTopic() != nil || c.UnlessCreatedAfter != nil
 }
 
 // unknownField names a field, of the message or of one in it, that this release
@@ -124,35 +107,39 @@ func unknownField(m protoreflect.Message) (found string) {
 	return found
 }
 
-// message returns what is marshalled, or why the batch could not be applied.
-func (b Batch) message() (*fsmpb.Batch, error) {
+// message returns what is marshalled, or why the batch could not be applied. lossy reports whether the message lacks
+// something because the batch's format does not have it.
+func (b Batch) message() (pb *fsmpb.Batch, lossy bool, err error) {
 	if len(b.Origin) > maxOrigin {
-		return nil, fmt.Errorf("%w: origin of %d bytes", ErrBadBatch, len(b.Origin))
+		return nil, false, fmt.Errorf("%w: origin of %d bytes", ErrBadBatch, len(b.Origin))
 	}
-	pb := &fsmpb.Batch{
+	pb = &fsmpb.Batch{
 		Format: uint32(b.Format), Origin: string(b.Origin), Epoch: b.Epoch, Number: b.Number,
 		Commands: make([]*fsmpb.Command, 0, len(b.Commands)),
 	}
-	if b.Format >= store.PastFormat {
+	e := encoder{format: b.Format}
+	if b.At != 0 && e.allows(store.PastFormat) {
 		pb.At = uint64(b.At)
 	}
 	for i, command := range b.Commands {
-		e := encoder{format: b.Format}
+		if required := store.RequiredFormat(command); b.Format < required {
+			e.err = fmt.Errorf("it is of format %d, the batch of %d", required, b.Format)
+		}
 		pb.Commands = append(pb.Commands, e.command(command))
 		switch c := command.(type) {
 		case registry.Noop:
 		case registry.RaiseFormat:
 			if err := CheckFormat(c.Format, c.Release); err != nil && e.err == nil {
-				return nil, err
+				return nil, false, err
 			}
 		default:
 			e.check(b.Origin != "", "no origin")
 		}
 		if e.err != nil {
-			return nil, fmt.Errorf("%w: command %d: %w", ErrBadBatch, i+1, e.err)
+			return nil, false, fmt.Errorf("%w: command %d: %w", ErrBadBatch, i+1, e.err)
 		}
 	}
-	return pb, nil
+	return pb, e.lossy, nil
 }
 
 // Validate returns ErrBadBatch if no batch can hold the command.

@@ -11,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/fsm/fsmpb"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
@@ -127,6 +128,35 @@ func TestOlderFormatsOmitTheAdditionsOfFormat5(t *testing.T) {
 		relabeled := append(data, 0x28, 4) // The last occurrence of a field counts.
 		if _, err := fsm.DecodeBatch(relabeled); !errors.Is(err, fsm.ErrBadBatch) {
 			t.Errorf("%#v in a batch of format 4: got %v", command, err)
+		}
+	}
+}
+
+// An entry must mean the same to every peer. So a format that has a command encodes it, in a weaker form if need be,
+// and accepts a newer format's encoding only if it is that same form.
+func TestEachFormatAcceptsOnlyWhatItWrites(t *testing.T) {
+	commands := append(everyCommand().Commands, registry.Asked{Command: registry.Noop{}, By: "10.0.0.1"},
+		registry.AdvanceRepair{Topic: "t", Producer: "p1:4150", Step: registry.RepairFailed},
+		registry.AdvanceRepair{Topic: "t", Producer: "p1:4150", Step: registry.RepairPause, Movable: true})
+	for _, command := range commands {
+		newest, err := fsm.EncodeBatch(inFormat(fsm.NewestFormat, command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for format := 1; format <= fsm.NewestFormat; format++ {
+			data, err := fsm.EncodeBatch(inFormat(format, command))
+			if tooNew := format < store.RequiredFormat(command); (err != nil) != tooNew {
+				t.Errorf("encode %#v in format %d: %v", command, format, err)
+			}
+			own, err := fsm.DecodeBatch(data) // A refused command leaves an empty batch.
+			if err != nil {
+				t.Errorf("decode %#v in format %d: %v", command, format, err)
+			}
+			// The last occurrence of a field counts, so this changes the batch's format.
+			_, err = fsm.DecodeBatch(slices.Concat(newest, []byte{0x28, byte(format)}))
+			if same := cmp.Equal(own.Commands, []registry.Command{command}); (err == nil) != same {
+				t.Errorf("%#v relabeled as format %d, which writes %#v: %v", command, format, own.Commands, err)
+			}
 		}
 	}
 }

@@ -6,19 +6,12 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// NewestFormat is the newest cluster format that this release knows; it knows
-// all earlier ones too. All peers write commands and rows in the format that the
-// state holds, so that neighbouring releases run together. A release that adds a
-// command, or a field to a command or row, counts this up and writes what it
-// adds from that format on. docs/dev/adr/0012 has more.
-//
-// Format 2 brought drains, and format 3 the history and network addresses. Format 4 records since when a name is
-// unused and why a topic has no nsqd, archives operators' changes, and has the commands Prune, Acknowledge and
-// ConfirmDeletion. store.SessionFormat describes format 5, store.ConditionFormat 6, and store.RepairFormat 7.
+// NewestFormat is the newest cluster format that this release knows; it knows all earlier ones too. Package store lists
+// them.
 const NewestFormat = store.RepairFormat
 
 // DrainFormat is the first format with registry.SetDrain and registry.FinishDrain.
-const DrainFormat = 2
+const DrainFormat = store.DrainFormat
 
 // TooOldError says that this release does not know the cluster's format.
 type TooOldError struct {

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"strings"
 
@@ -128,7 +127,8 @@ const (
 // encoder makes the message of one command. It checks each value of which store makes a key,
 // and keeps the first error. It may never become stricter: entries that are in a log must stay good.
 type encoder struct {
-	format int // of the batch
+	format int  // of the batch
+	lossy  bool // lossy is set once something has been omitted, because format does not have it.
 	err    error
 }
 
@@ -139,7 +139,7 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		session := e.session(c.Session, c.Producer.ID())
 		session.Producer = "" // its info names it
 		open := &fsmpb.OpenSession{Session: session, Producer: e.info(c.Producer)}
-		if e.format >= store.SessionFormat {
+		if c.StartTime != 0 && e.allows(store.SessionFormat) {
 			open.StartTime = c.StartTime
 		}
 		w.Kind = &fsmpb.Command_OpenSession{OpenSession: open}
@@ -147,7 +147,7 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		w.Kind = &fsmpb.Command_CloseSession{CloseSession: e.session(c.Session, c.Producer)}
 	case registry.EndOrphan:
 		w.Kind = &fsmpb.Command_EndOrphan{EndOrphan: &fsmpb.EndOrphan{
-			Session: e.session(c.Session, c.Producer), Term: c.Term, Lost: c.Lost && e.format >= store.SessionFormat,
+			Session: e.session(c.Session, c.Producer), Term: c.Term, Lost: c.Lost && e.allows(store.SessionFormat),
 		}}
 	case registry.SuspendSession:
 		w.Kind = &fsmpb.Command_SuspendSession{SuspendSession: e.session(c.Session, c.Producer)}
@@ -158,24 +158,23 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 	case registry.Unregister:
 		w.Kind = &fsmpb.Command_Unregister{Unregister: e.declaration(registry.Register(c))}
 	case registry.Release:
-		if e.format < store.SessionFormat {
+		if !e.allows(store.SessionFormat) {
 			return e.command(registry.Unregister(c))
 		}
 		w.Kind = &fsmpb.Command_Release{Release: e.declaration(registry.Register(c))}
 	case registry.RegisterAndRepair:
 		register := registry.Register{Session: c.Session, Producer: c.Producer, Topic: c.Topic}
-		if e.format < store.SessionFormat {
+		if !e.allows(store.SessionFormat) {
 			return e.command(register)
 		}
 		w.Kind = &fsmpb.Command_RegisterAndRepair{RegisterAndRepair: e.declaration(register)}
 	case registry.AdvanceRepair:
 		w.Kind = &fsmpb.Command_AdvanceRepair{AdvanceRepair: e.advanceRepair(c)}
 	case registry.RequireChannel:
-		if w = e.command(registry.CreateChannel(c)); e.format >= store.RepairFormat {
+		if w = e.command(registry.CreateChannel(c)); e.allows(store.RepairFormat) {
 			w.Kind = &fsmpb.Command_RequireChannel{RequireChannel: w.GetCreateChannel()}
 		}
 	case registry.ConfirmOptOut:
-		e.since(store.RepairFormat)
 		w.Kind = &fsmpb.Command_ConfirmOptOut{ConfirmOptOut: &fsmpb.ConfirmOptOut{
 			Topic: e.name(c.Name.Topic), Channel: e.name(c.Name.Channel), Producer: e.producer(c.Producer),
 			Index: c.UnregisteredAt,
@@ -183,16 +182,16 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 	case registry.UnlessDeleted:
 		_, creates := registry.Creates(c.Command)
 		e.check(creates, "a condition on a command that creates no name")
-		if w = e.command(c.Command); e.format >= store.SessionFormat {
+		if w = e.command(c.Command); e.allows(store.SessionFormat) {
 			w.UnlessDeletedAfter = &c.After
 		}
 	case registry.UnlessChanged:
 		e.check(registry.IsDestructive(c.Command), "a condition on a command that takes none")
-		if w = e.command(c.Command); e.format >= store.ConditionFormat {
+		if w = e.command(c.Command); e.allows(store.ConditionFormat) {
 			w.UnlessChangedAfter = &c.After
 		}
 	case registry.UnlessCreated:
-		if e.format < store.RepairFormat {
+		if !e.allows(store.RepairFormat) {
 			return e.command(registry.UnlessChanged(c))
 		}
 		_, hasTarget := registry.Target(c.Command)
@@ -200,7 +199,6 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		w = e.command(c.Command)
 		w.UnlessCreatedAfter = &c.After
 	case registry.RecordMembers:
-		e.since(store.ConditionFormat)
 		m := &fsmpb.RecordMembers{ClusterId: c.ClusterID, Leader: e.node(c.Leader), Term: c.Term}
 		e.check(len(c.ClusterID) <= maxClusterID && len(c.Peers) <= maxMembers, "invalid members")
 		for _, id := range c.Peers {
@@ -208,7 +206,6 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		}
 		w.Kind = &fsmpb.Command_RecordMembers{RecordMembers: m}
 	case registry.RecordEvent:
-		e.since(store.ConditionFormat)
 		e.check(c.Kind == registry.LeadershipTransferred || c.Kind == registry.SnapshotRestored, "invalid event")
 		e.check(len(c.Member) <= maxOrigin, "invalid node id")
 		w.Kind = &fsmpb.Command_RecordEvent{
@@ -223,14 +220,14 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 	case registry.DeleteChannel:
 		w.Kind = &fsmpb.Command_DeleteChannel{DeleteChannel: &fsmpb.Name{Topic: e.name(c.Topic), Channel: e.name(c.Channel)}}
 	case registry.DeletePendingChannel:
-		if e.format < store.RepairFormat {
+		if !e.allows(store.RepairFormat) {
 			return e.command(registry.DeleteChannel{Topic: c.Topic, Channel: c.Channel})
 		}
 		w.Kind = &fsmpb.Command_DeletePendingChannel{DeletePendingChannel: &fsmpb.DeletePendingChannel{
 			Topic: e.name(c.Topic), Channel: e.name(c.Channel), Listed: c.Listed,
 		}}
 	case registry.RelistTopic:
-		if w = e.command(registry.CreateTopic(c)); e.format >= store.RepairFormat {
+		if w = e.command(registry.CreateTopic(c)); e.allows(store.RepairFormat) {
 			w.Kind = &fsmpb.Command_RelistTopic{RelistTopic: w.GetCreateTopic()}
 		}
 	case registry.Tombstone:
@@ -240,13 +237,10 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), SetAt: c.SetAt,
 		}}
 	case registry.SetDrain:
-		e.since(DrainFormat)
 		w.Kind = &fsmpb.Command_SetDrain{SetDrain: &fsmpb.SetDrain{Producer: e.producer(c.Producer), On: c.On}}
 	case registry.FinishDrain:
-		e.since(DrainFormat)
 		w.Kind = &fsmpb.Command_FinishDrain{FinishDrain: &fsmpb.FinishDrain{Producer: e.producer(c.Producer), SetAt: c.SetAt}}
 	case registry.SetAddress:
-		e.since(store.AddressFormat)
 		network, _, err := registry.ParseNetwork(c.Network)
 		e.check(err == nil && network == c.Network, "invalid network")
 		e.check(len(c.Host) <= registry.MaxFieldLength && min(c.TCPPort, c.HTTPPort) >= 0 && max(c.TCPPort, c.HTTPPort) <= 65535, "invalid address")
@@ -265,7 +259,7 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 		if e.err == nil {
 			w = e.command(c.Command)
 		}
-		if e.format >= store.PastFormat {
+		if e.allows(store.PastFormat) {
 			w.By = c.By
 		}
 	case registry.Noop:
@@ -280,15 +274,12 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 }
 
 func (e *encoder) advanceRepair(c registry.AdvanceRepair) *fsmpb.AdvanceRepair {
-	if e.since(store.SessionFormat); c.Step > registry.RepairFailed {
-		e.since(store.RepairFormat)
-	}
 	e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairMove, "invalid step")
 	e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
 	e.check((c.To != "") == (c.Step == registry.RepairMove) && len(c.To) <= maxProducer, "invalid new address")
 	return &fsmpb.AdvanceRepair{
 		Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term, Step: uint32(c.Step),
-		Failure: c.Failure, Movable: c.Movable && e.format >= store.RepairFormat, To: string(c.To),
+		Failure: c.Failure, Movable: c.Movable && e.allows(store.RepairFormat), To: string(c.To),
 	}
 }
 
@@ -298,11 +289,10 @@ func (e *encoder) check(ok bool, problem string) {
 	}
 }
 
-// since refuses a command that the format of the batch does not have yet.
-func (e *encoder) since(format int) {
-	if e.format < format {
-		e.check(false, fmt.Sprintf("it is of format %d, the batch of %d", format, e.format))
-	}
+// allows reports whether the batch may have what a format has added. If not, the caller must omit it.
+func (e *encoder) allows(format int) bool {
+	e.lossy = e.lossy || e.format < format
+	return e.format >= format
 }
 
 func (e *encoder) name(name string) string {
@@ -311,7 +301,6 @@ func (e *encoder) name(name string) string {
 }
 
 func (e *encoder) nameAt(topic, channel string, index uint64) *fsmpb.NameAt {
-	e.since(store.RetirementFormat)
 	m := &fsmpb.NameAt{Topic: e.name(topic), Index: index}
 	if channel != "" {
 		m.Channel = e.name(channel)

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -24,6 +25,11 @@ const maxCommitAttempts = 10
 func (wr *writer) commit(
 	w http.ResponseWriter, r *http.Request, check precondition, commands ...registry.Command,
 ) ([]registry.Result, uint64, error) {
+	if check != nil { // A precondition must see every write that was acknowledged before the request.
+		if _, err := wr.awaitQuorum(); err != nil {
+			return nil, 0, err
+		}
+	}
 	results := make([]registry.Result, len(commands))
 	pending := make([]int, len(commands)) // These are the positions of the commands that have no result yet.
 	for i := range pending {
@@ -86,6 +92,9 @@ func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]r
 		asked[i] = withClientAddress(r, command)
 	}
 	results, index, err := wr.node.Propose(ctx, asked...)
+	if errors.Is(err, cluster.ErrOldPeers) {
+		return nil, 0, errOldPeers // Unlike a row in toAPIError, this keeps the code as the response's message.
+	}
 	return results, index, wr.explainTimeout(ctx, err)
 }
 
@@ -103,19 +112,6 @@ func (wr *writer) explainTimeout(ctx context.Context, err error) error {
 		return cluster.ErrNotReady
 	}
 	return err
-}
-
-// awaitFormat catches up with the cluster, and fails unless it has reached a format. Formats never go back.
-func (wr *writer) awaitFormat(needed int) error {
-	if _, err := wr.awaitQuorum(); err != nil {
-		return err
-	}
-	return wr.node.View(func(v *store.View) error {
-		if format, _ := v.Format(); format < needed {
-			return errOldPeers
-		}
-		return nil
-	})
 }
 
 // admit returns the index and format of a state that meets the precondition, and after which the client was still

@@ -331,7 +331,7 @@ func TestHalfClosedClientIsRefused(t *testing.T) {
 func TestRestoreIsRecordedWithItsOperator(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	if a := p.do("POST /v1/snapshot/restored"); !contains(a.body, "OLD_PEERS") {
+	if a := p.do("POST /v1/snapshot/restored"); a.status != 409 || !contains(a.body, `"message":"OLD_PEERS"`) {
 		t.Errorf("in the first format: %d %s", a.status, a.body)
 	}
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat})

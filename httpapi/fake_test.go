@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -213,6 +214,10 @@ func (n *fakeNode) Propose(ctx context.Context, commands ...registry.Command) ([
 	}
 	if len(commands) == 0 || len(commands) > cluster.MaxProposalCommands {
 		return nil, 0, fmt.Errorf("%d commands in one proposal", len(commands))
+	}
+	format, _ := n.cluster.peers[0].fsm.Format()
+	if slices.ContainsFunc(commands, func(c registry.Command) bool { return store.RequiredFormat(c) > format }) {
+		return nil, 0, cluster.ErrOldPeers
 	}
 	results, index := n.cluster.propose(n.id, commands...)
 	return results, index, nil

@@ -159,9 +159,6 @@ func (wr *writer) setAddress(w http.ResponseWriter, r *http.Request, query url.V
 			return errInvalidHTTPPort
 		}
 	}
-	if err := wr.awaitFormat(store.AddressFormat); err != nil {
-		return err
-	}
 	check := func(v *store.View) error {
 		if _, there := v.Network(a.Network)[a.NSQD]; remove && !there {
 			return fmt.Errorf("%w: %s has no address in %s", errNoAddress, a.NSQD, a.Network)

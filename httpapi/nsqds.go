@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
@@ -206,9 +205,6 @@ func (wr *writer) setDrain(w http.ResponseWriter, r *http.Request, query url.Val
 		return errInvalidDrain
 	}
 	p := registry.ProducerID(r.PathValue("nsqd"))
-	if err := wr.awaitFormat(fsm.DrainFormat); err != nil {
-		return err
-	}
 	check := func(v *store.View) error {
 		if _, _, found := v.Producer(p); !found && (on || !v.Draining(p)) {
 			return errNSQDNotFound

@@ -12,7 +12,6 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 const maxSnapshotDownloads = 2 // Each download needs a temporary file.
@@ -55,9 +54,6 @@ func (q *queries) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) 
 
 // snapshotRestored adds a restore to the history. A restore takes many requests, so only the client knows its end.
 func (wr *writer) snapshotRestored(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	if err := wr.awaitFormat(store.ConditionFormat); err != nil {
-		return err
-	}
 	return wr.propose(w, r, nil, registry.RecordEvent{Kind: registry.SnapshotRestored})
 }
 

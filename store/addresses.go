@@ -7,9 +7,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// AddressFormat is the first cluster format in which nsqds have an address for each network.
-const AddressFormat = 3
-
 // SetAddress stores where clients in a network reach an nsqd, whether it is there or not. Without a
 // host it removes that. From ConditionFormat on, a network outlives its last address: see EmptiedNetworks.
 func (c *Change) SetAddress(a registry.NetworkAddress) registry.Result {

@@ -7,13 +7,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// ConditionFormat is the first cluster format in which:
-//
-//   - the state records when a name, a drain or an address last changed, so that a late command can be refused;
-//   - the history has joins, removals, changes of leader, restores and recoveries;
-//   - a network outlives its last address.
-const ConditionFormat = 6
-
 // LastChange returns the log index of the latest change that a command's sender must have seen for the command to be
 // safe, or 0 if there is none. It knows no change from before ConditionFormat.
 //

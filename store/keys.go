@@ -68,7 +68,7 @@ const (
 	numberTag = 'i' // in peers: number of a node id
 	nodeTag   = 'n' // in peers: node id of a number
 	originTag = 'o' // in peers: last batch
-	drainTag  = 'd' // in peers: an nsqd that is to be left; there since format 2
+	drainTag  = 'd' // in peers: an nsqd that is to be left; there since DrainFormat
 
 	pastTag      = 'e' // in peers: what happened lately; there since PastFormat
 	departureTag = 'l' // in peers: the last nsqd of a topic; there since PastFormat

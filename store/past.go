@@ -8,10 +8,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// PastFormat is the first cluster format in which the state remembers what happened lately, who asked
-// for it and when, and which nsqd a topic had last.
-const PastFormat = 3
-
 const (
 	maxHistoryRows = 1000 // The history and its archive each have this many rows at most.
 	// A change joins one of the last mergedRows rows if that is of the same kind and cause, and began
@@ -25,7 +21,7 @@ const (
 
 // remember notes a change for EndEntry. What nsqds register and lose is not kept for each topic.
 func (c *Change) remember(kind registry.EventKind, name Name, p registry.ProducerID) {
-	if format, _ := c.Format(); format < PastFormat || kind == registry.ProducerAdded || kind == registry.ProducerRemoved {
+	if !c.hasFormat(PastFormat) || kind == registry.ProducerAdded || kind == registry.ProducerRemoved {
 		return
 	}
 	if p == "" {
@@ -199,7 +195,7 @@ func decodePast(value []byte) (registry.Past, bool) {
 
 // departed notes that p was the last nsqd of the topic, if it was.
 func (c *Change) departed(topic string, p registry.ProducerID) {
-	if format, _ := c.Format(); format < PastFormat || c.IsOffered(topic, "") {
+	if !c.hasFormat(PastFormat) || c.IsOffered(topic, "") {
 		return
 	}
 	key := departureKey(topic)

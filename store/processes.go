@@ -6,15 +6,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// SessionFormat is the first cluster format in which:
-//
-//   - a new session adopts nothing, and closes the sessions of the nsqd's earlier processes;
-//   - deletions are recorded, so that a late REGISTER cannot undo them;
-//   - lookupd's own cleanup is told apart from an UNREGISTER;
-//   - an ephemeral topic stays while it has a durable channel;
-//   - nsqds that lack a topic's channels are recorded, and can be repaired.
-const SessionFormat = 5
-
 // processRow identifies the nsqd process whose names a peer holds. It outlives a session that is replaced, as the names
 // do.
 type processRow struct {

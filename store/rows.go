@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -242,8 +241,6 @@ const (
 	metaBucket = "meta"
 	formatRow  = "format"
 	stateRow   = "state"
-
-	firstFormat = 1
 )
 
 // meta is what the state knows of itself, each 8 bytes, big endian, in this order.
@@ -281,26 +278,4 @@ func decodeMeta(value []byte) (m meta, ok bool) {
 		*field = binary.BigEndian.Uint64(value[8*i:])
 	}
 	return m, true
-}
-
-// Format returns the cluster format, in which rows are written, and the release
-// that raised it, "" for the first.
-func (v *View) Format() (format int, release string) {
-	return int(binary.BigEndian.Uint32(v.format)), string(v.format[4:])
-}
-
-// RaiseFormat makes format the cluster format, unless it is that or higher already.
-func (c *Change) RaiseFormat(format int, release string) registry.Result {
-	if now, _ := c.Format(); format <= now {
-		return registry.ResultUnchanged
-	}
-	hadLegacyGaps := c.hasLegacyGaps()
-	c.format = append(binary.BigEndian.AppendUint32(nil, uint32(format)), release...)
-	if err := c.tx.Bucket([]byte(metaBucket)).Put([]byte(formatRow), c.format); err != nil {
-		c.fail(fmt.Errorf("write format: %w", err))
-	}
-	if hadLegacyGaps && !c.hasLegacyGaps() {
-		c.migrateGaps()
-	}
-	return registry.ResultChanged
 }

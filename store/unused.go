@@ -6,15 +6,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// RetirementFormat is the first cluster format that records since when a name is unused and why a topic has no nsqd,
-// and that keeps operators' changes longer than the rest of the history.
-const RetirementFormat = 4
-
-func (v *View) hasFormat(format int) bool {
-	current, _ := v.Format()
-	return current >= format
-}
-
 // unusedRow exists for each name that no nsqd has, unless it was already unused before RetirementFormat.
 type unusedRow struct {
 	index uint64 // index is the log entry that last asked to create the name, or removed its last registration.

@@ -8,10 +8,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// RepairFormat is the first cluster format in which the state records which channels each nsqd should have, and derives
-// the gaps from that. ADR 30 describes its rows, and ADR 37 what it adds for deletions.
-const RepairFormat = 7
-
 // placement is a topic on an nsqd.
 type placement struct {
 	topic string

@@ -1,0 +1,91 @@
+package store
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/lookupd/lookupd/registry"
+)
+
+// These are the cluster formats. All peers write commands and rows in the format that the state holds, so that
+// different releases can run together. docs/dev/formats.md says how to add one.
+const (
+	// firstFormat is the format of a new cluster, until its leader raises it.
+	firstFormat = 1
+	// DrainFormat adds drains.
+	DrainFormat = 2
+	// PastFormat adds the history: what happened lately, who asked for it and when, and which nsqd a topic had last.
+	PastFormat = 3
+	// AddressFormat adds an nsqd's address in each network. It is the same format as PastFormat.
+	AddressFormat = 3
+	// RetirementFormat records since when a name is unused and why a topic has no nsqd, and keeps operators' changes
+	// longer than the rest of the history.
+	RetirementFormat = 4
+	// SessionFormat is the first format in which:
+	//
+	//   - a new session adopts nothing, and closes the sessions of the nsqd's earlier processes;
+	//   - deletions are recorded, so that a late REGISTER cannot undo them;
+	//   - lookupd's own cleanup is told apart from an UNREGISTER;
+	//   - an ephemeral topic stays while it has a durable channel;
+	//   - nsqds that lack a topic's channels are recorded, and can be repaired.
+	SessionFormat = 5
+	// ConditionFormat is the first format in which:
+	//
+	//   - the state records when a name, a drain or an address last changed, so that a late command can be refused;
+	//   - the history has joins, removals, changes of leader, restores and recoveries;
+	//   - a network outlives its last address.
+	ConditionFormat = 6
+	// RepairFormat records which channels each nsqd should have, and derives the gaps from that. ADR 30 describes its
+	// rows, and ADR 37 what it adds for deletions.
+	RepairFormat = 7
+)
+
+// RequiredFormat returns the first cluster format that has a command, or 0 if every format can express it. That
+// includes the commands which older formats store in a weaker form, such as without their condition.
+func RequiredFormat(command registry.Command) int {
+	switch c := registry.Unwrap(command).(type) {
+	case registry.SetDrain, registry.FinishDrain:
+		return DrainFormat
+	case registry.SetAddress:
+		return AddressFormat
+	case registry.Prune, registry.Acknowledge, registry.ConfirmDeletion:
+		return RetirementFormat
+	case registry.AdvanceRepair:
+		if c.Step > registry.RepairFailed {
+			return RepairFormat
+		}
+		return SessionFormat
+	case registry.RecordMembers, registry.RecordEvent:
+		return ConditionFormat
+	case registry.ConfirmOptOut:
+		return RepairFormat
+	}
+	return 0
+}
+
+// Format returns the cluster format, in which rows are written, and the release
+// that raised it, "" for the first.
+func (v *View) Format() (format int, release string) {
+	return int(binary.BigEndian.Uint32(v.format)), string(v.format[4:])
+}
+
+func (v *View) hasFormat(format int) bool {
+	current, _ := v.Format()
+	return current >= format
+}
+
+// RaiseFormat makes format the cluster format, unless it is that or higher already.
+func (c *Change) RaiseFormat(format int, release string) registry.Result {
+	if c.hasFormat(format) {
+		return registry.ResultUnchanged
+	}
+	hadLegacyGaps := c.hasLegacyGaps()
+	c.format = append(binary.BigEndian.AppendUint32(nil, uint32(format)), release...)
+	if err := c.tx.Bucket([]byte(metaBucket)).Put([]byte(formatRow), c.format); err != nil {
+		c.fail(fmt.Errorf("write format: %w", err))
+	}
+	if hadLegacyGaps && !c.hasLegacyGaps() {
+		c.migrateGaps()
+	}
+	return registry.ResultChanged
+}
