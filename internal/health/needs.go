@@ -94,8 +94,7 @@ func PeersInSync(f Facts) string {
 // records requires a cluster format in which the registry records departures and gaps. If all peers run this release,
 // the cluster is about to get that format.
 func records(f Facts) string {
-	const sessionFormat = 5
-	if f.Status.Format < sessionFormat && peerSessions(f) != "" {
+	if f.OldFormat && peerSessions(f) != "" {
 		return fmt.Sprintf("the cluster still has format %d", f.Status.Format)
 	}
 	return ""

@@ -138,6 +138,7 @@ func evidenceLosses() map[string]func(*observation) {
 			o.c.WithoutChannels, o.c.Missing, o.c.Security.FileErrors = nil, nil, nil
 			o.s.RefusedClients = api.RefusedClients{RefusalsIncomplete: true}
 			o.s.Format, o.s.LostTopics, o.s.ChannelGaps, o.facts.History = 2, 0, 0, nil
+			o.facts.OldFormat = true
 		},
 		"disk not measured":   func(o *observation) { o.c.DiskLow, o.c.FreeDisk = nil, 0 },
 		"limits not measured": func(o *observation) { o.c.Limits = nil },
