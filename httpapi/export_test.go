@@ -27,7 +27,7 @@ const (
 // Documents returns each JSON document type, keyed by the name of its schema.
 func Documents() map[string]any {
 	type Nodes struct {
-		Producers []registry.Node `json:"producers"`
+		Producers []registry.Node `json:"producers"` // The registered nsqds.
 	}
 	return map[string]any{
 		"lookup": registry.Topic{}, "nodes": Nodes{}, "targets": []api.Target{},

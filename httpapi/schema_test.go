@@ -3,6 +3,9 @@ package httpapi_test
 import (
 	"bytes"
 	"encoding/json"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,7 +15,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/BurntSushi/toml"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/lookupd/lookupd/httpapi"
@@ -34,10 +36,46 @@ type schema struct {
 	Items       *schema            `json:"items,omitempty"`
 }
 
-const descriptionsPath = "testdata/fields.toml"
+// descriptions holds the comment of each struct field, by a key such as "api.Status.Leader".
+type descriptions map[string]string
 
-// descriptions holds the description of each JSON field, by Go type name and field name.
-type descriptions map[string]map[string]string
+// read adds the comments in the Go files that match a pattern.
+func (d descriptions) read(t *testing.T, pattern string) {
+	t.Helper()
+	for _, source := range readFiles(t, pattern) {
+		file, err := parser.ParseFile(token.NewFileSet(), "", source, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.PreorderStack(file, nil, func(node ast.Node, parents []ast.Node) bool {
+			if field, ok := node.(*ast.Field); ok && len(field.Names) == 1 {
+				// The parents of a field end with its type's declaration, the struct and the list of fields.
+				if spec, ok := parents[len(parents)-3].(*ast.TypeSpec); ok {
+					key := file.Name.Name + "." + spec.Name.Name + "." + field.Names[0].Name
+					d[key] = strings.Join(strings.Fields(field.Doc.Text()+field.Comment.Text()), " ")
+				}
+			}
+			return true
+		})
+	}
+}
+
+// readFiles returns the content of each file that matches a pattern.
+func readFiles(t *testing.T, pattern string) (contents []string) {
+	t.Helper()
+	files, err := filepath.Glob(pattern)
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no files match %s: %v", pattern, err)
+	}
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		contents = append(contents, string(content))
+	}
+	return contents
+}
 
 // schemaOf returns the schema of what encoding/json produces for a type.
 func (d descriptions) schemaOf(t *testing.T, of reflect.Type) *schema {
@@ -76,19 +114,9 @@ func (d descriptions) schemaOf(t *testing.T, of reflect.Type) *schema {
 // words returns what a pattern finds in the sources of a package, sorted.
 func words(t *testing.T, dir, pattern string) (found []string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no sources in %s: %v", dir, err)
-	}
-	line := regexp.MustCompile(`(?m)^\s+` + pattern)
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range line.FindAllStringSubmatch(string(source), -1) {
-			found = append(found, m[1])
-		}
+	sources := strings.Join(readFiles(t, filepath.Join(dir, "*.go")), "")
+	for _, m := range regexp.MustCompile(`(?m)^\s+`+pattern).FindAllStringSubmatch(sources, -1) {
+		found = append(found, m[1])
 	}
 	slices.Sort(found)
 	return found
@@ -116,8 +144,8 @@ func (d descriptions) addFields(t *testing.T, s *schema, of reflect.Type) {
 			s.Required = append(s.Required, name)
 		}
 		s.Properties[name] = d.schemaOf(t, member)
-		if s.Properties[name].Description = d[of.Name()][name]; d[of.Name()][name] == "" {
-			t.Errorf("%s lacks a description of %q in [%s]", descriptionsPath, name, of.Name())
+		if s.Properties[name].Description = d[of.String()+"."+field.Name]; s.Properties[name].Description == "" {
+			t.Errorf("%v.%s needs a comment, which describes it in the schema", of, field.Name)
 		}
 		switch of.Name() + "." + field.Name { // These plain strings also have a fixed set of values.
 		case "AutopilotServer.Status":
@@ -132,9 +160,9 @@ func (d descriptions) addFields(t *testing.T, s *schema, of reflect.Type) {
 
 // TestSchemas checks that docs/schema matches the Go types. After an intended change, run it with -update.
 func TestSchemas(t *testing.T) {
-	var d descriptions
-	if _, err := toml.DecodeFile(descriptionsPath, &d); err != nil {
-		t.Fatal(err)
+	d := descriptions{}
+	for _, pattern := range []string{"../internal/api/*.go", "../registry/*.go", "export_test.go"} {
+		d.read(t, pattern)
 	}
 	documents := httpapi.Documents()
 	for name, document := range documents {
@@ -159,12 +187,8 @@ func TestSchemas(t *testing.T) {
 			t.Errorf("%s is out of date: run 'go test -run TestSchemas -update' in this package", path)
 		}
 	}
-	files, err := filepath.Glob(filepath.Join(schemas, "*.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(files) != len(documents) {
-		t.Errorf("%v for the documents %v", files, slices.Sorted(maps.Keys(documents)))
+	if files := readFiles(t, filepath.Join(schemas, "*.json")); len(files) != len(documents) {
+		t.Errorf("%d schemas for the documents %v", len(files), slices.Sorted(maps.Keys(documents)))
 	}
 }
 

@@ -36,14 +36,14 @@ type Departure struct {
 
 // Absence explains why lookups return no nsqd for a topic that has had one.
 type Absence struct {
-	NSQD  ProducerID `json:"nsqd"`  // NSQD is the last nsqd that served the topic.
-	State NSQDState  `json:"state"` // State says what became of it. It is never IsFound or IsRepairing.
-	// At is the start of the absence in Unix milliseconds, or 0 if that is unknown.
-	At int64 `json:"at"`
-	// Connected reports whether the nsqd is connected now. With IsGone, it has come back without the topic.
+	NSQD ProducerID `json:"nsqd"` // ID of the last nsqd that served the topic.
+	// What became of it: never `found` or `repairing`. `deleted` means that the topic was deleted on it.
+	State NSQDState `json:"state"`
+	At    int64     `json:"at"` // Start of the absence in Unix milliseconds, or 0 if unknown.
+	// True if the nsqd is connected now. With the state `gone`, it has come back without the topic.
 	Connected    bool `json:"connected"`
-	Acknowledged bool `json:"acknowledged"`
-	// Lost reports whether the absence is an incident, because it was neither planned nor acknowledged.
+	Acknowledged bool `json:"acknowledged"` // True if an operator has acknowledged the absence.
+	// True if the absence is an incident, because it was neither planned nor acknowledged.
 	Lost bool `json:"lost"`
 }
 
@@ -53,11 +53,11 @@ func (a Absence) CanAcknowledge() bool { return a.Lost && (a.State == IsGone || 
 
 // LostTopics is a group of lost topics whose Absence has the same nsqd and state.
 type LostTopics struct {
-	NSQD   ProducerID `json:"nsqd"`
-	State  NSQDState  `json:"state"`
-	At     int64      `json:"at"` // when it left, in Unix milliseconds; 0 if it is still there
-	Topics int        `json:"topics"`
-	First  []string   `json:"first"` // names of some
-	// Connected reports whether the nsqd is connected now.
+	NSQD   ProducerID `json:"nsqd"`   // ID of the last nsqd that had these topics.
+	State  NSQDState  `json:"state"`  // Why lookups do not return that nsqd.
+	At     int64      `json:"at"`     // When the topics were lost, in Unix milliseconds, or 0 if unknown.
+	Topics int        `json:"topics"` // Number of topics.
+	First  []string   `json:"first"`  // Names of the first few topics.
+	// True if the nsqd is connected now. With the state `gone`, it has come back without the topics.
 	Connected bool `json:"connected,omitempty"`
 }

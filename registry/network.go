@@ -13,11 +13,12 @@ const AllNSQDs ProducerID = "*"
 
 // NetworkAddress is where clients in a network reach an nsqd.
 type NetworkAddress struct {
-	NSQD     ProducerID `json:"nsqd"`      // what it announces, or AllNSQDs
-	Network  string     `json:"network"`   // a name, or addresses of clients as a CIDR
-	Host     string     `json:"host"`      // a * in it stands for the first label of the nsqd's own name
-	TCPPort  int        `json:"tcp_port"`  // 0: the one that the nsqd announces
-	HTTPPort int        `json:"http_port"` // likewise
+	NSQD    ProducerID `json:"nsqd"`    // ID of the nsqd, or `*` for all nsqds without a mapping of their own.
+	Network string     `json:"network"` // Name of the network, or the CIDR range of its clients.
+	// Host at which those clients reach the nsqd. A `*` stands for the first label of the nsqd's own name.
+	Host     string `json:"host"`
+	TCPPort  int    `json:"tcp_port"`  // TCP port for those clients, or 0 for the port that the nsqd announces.
+	HTTPPort int    `json:"http_port"` // HTTP port for those clients, or 0 for the port that the nsqd announces.
 }
 
 // Network has the addresses of one network, by nsqd.

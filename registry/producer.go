@@ -30,14 +30,14 @@ type ProducerID string
 // ProducerInfo is what an nsqd says of itself in IDENTIFY, and the address that
 // its connection came from. The names in JSON are nsqlookupd's.
 type ProducerInfo struct {
-	RemoteAddress    string `json:"remote_address"`
-	Hostname         string `json:"hostname"`
-	BroadcastAddress string `json:"broadcast_address"`
-	TCPPort          int    `json:"tcp_port"`
-	HTTPPort         int    `json:"http_port"`
-	Version          string `json:"version"`
-	TopologyZone     string `json:"topology_zone"`
-	TopologyRegion   string `json:"topology_region"`
+	RemoteAddress    string `json:"remote_address"`    // Source address of the nsqd's connection to lookupd.
+	Hostname         string `json:"hostname"`          // Host name that the nsqd reports.
+	BroadcastAddress string `json:"broadcast_address"` // Host at which clients reach the nsqd.
+	TCPPort          int    `json:"tcp_port"`          // Port of the nsqd's TCP protocol.
+	HTTPPort         int    `json:"http_port"`         // Port of the nsqd's HTTP API.
+	Version          string `json:"version"`           // Version of the nsqd.
+	TopologyZone     string `json:"topology_zone"`     // Zone that the nsqd reports, or empty.
+	TopologyRegion   string `json:"topology_region"`   // Region that the nsqd reports, or empty.
 }
 
 // ID returns the identity of the producer: one nsqd has one, however many peers

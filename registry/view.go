@@ -2,28 +2,27 @@ package registry
 
 import "cmp"
 
-// Topic is what /lookup answers: its channels and the producers that offer it
-// and show, both sorted.
+// Topic is what /lookup answers.
 type Topic struct {
-	Channels  []string       `json:"channels"`
+	Channels []string `json:"channels"` // The topic's channels, sorted.
+	// The nsqds that have the topic, sorted, without those that are tombstoned, drained or silent.
 	Producers []ProducerInfo `json:"producers"`
 }
 
-// Node is a producer with the topics that it offers and shows, sorted, and for
-// each whether lookups leave it out: a tombstone hides it there, or it is drained.
-// Both lists have the same length.
+// Node is a producer with the topics that it offers and shows. Both lists have the same length.
 type Node struct {
 	ProducerInfo
+	// For each element of `topics`, true if lookups omit this nsqd because it is tombstoned or drained.
 	Tombstones []bool   `json:"tombstones"`
-	Topics     []string `json:"topics"`
+	Topics     []string `json:"topics"` // The topics that the nsqd has registered, sorted.
 }
 
 // NSQD is a producer as publishers need it.
 type NSQD struct {
 	ProducerInfo
-	Announced ProducerID `json:"id"`       // its identity, which the address of a network does not change
-	Draining  bool       `json:"draining"` // publishers are to leave it
-	Drained   bool       `json:"drained"`  // it is empty as well, and lookups leave it out
+	Announced ProducerID `json:"id"`       // Announced broadcast address and TCP port, regardless of address mappings.
+	Draining  bool       `json:"draining"` // True if publishers should stop using the nsqd.
+	Drained   bool       `json:"drained"`  // True if the drain has finished: the nsqd is empty, and lookups omit it.
 }
 
 // ID returns the nsqd's identity.
@@ -31,8 +30,8 @@ func (n NSQD) ID() ProducerID { return cmp.Or(n.Announced, n.ProducerInfo.ID()) 
 
 // AwayNSQD was to be drained and is not connected.
 type AwayNSQD struct {
-	ID      ProducerID `json:"id"`
-	Drained bool       `json:"drained"` // false: it may still hold messages
+	ID      ProducerID `json:"id"`      // Broadcast address and TCP port of the nsqd.
+	Drained bool       `json:"drained"` // True if the drain finished. Otherwise the nsqd may still hold messages.
 }
 
 // SessionState is a session as the registry knows it.
@@ -53,9 +52,10 @@ type Registration struct {
 
 // Counts are the sizes of the registry.
 type Counts struct {
-	Topics        int `json:"topics"`
-	Channels      int `json:"channels"`
-	Producers     int `json:"producers"`
+	Topics    int `json:"topics"`    // Number of topics.
+	Channels  int `json:"channels"`  // Number of channels.
+	Producers int `json:"producers"` // Number of registered nsqds.
+	// Number of sessions. An nsqd has one with each peer that it is connected to.
 	Sessions      int `json:"sessions"`
-	Registrations int `json:"registrations"` // of producers, for topics and for channels
+	Registrations int `json:"registrations"` // Number of registered topics and channels, summed over all nsqds.
 }

@@ -3,6 +3,7 @@
 //
 // Released programs depend on these definitions. Fields and constants may be added, but never renamed or removed.
 // Fields named Sentence, What, Impact and Next are for people to read, and programs must not parse them.
+// The comment of each JSON field is published in docs/schema, so it refers to other fields by their JSON names.
 package api
 
 import "time"

@@ -25,26 +25,26 @@ func CompareLevels(a, b Level) int {
 
 // Check is the response of GET /v1/check.
 type Check struct {
-	Sentence string    `json:"sentence"`
-	Status   string    `json:"status"` // Status repeats the sentence of GET /v1/status.
-	Level    Level     `json:"level"`  // Level is the level of the most severe finding.
-	SeenBy   string    `json:"seen_by"`
-	Findings []Finding `json:"findings"` // Findings is sorted with the most severe first.
+	Sentence string    `json:"sentence"` // Summary for people. Do not parse it.
+	Status   string    `json:"status"`   // The `sentence` of /v1/status.
+	Level    Level     `json:"level"`    // Level of the most severe finding.
+	SeenBy   string    `json:"seen_by"`  // Name of the responding peer.
+	Findings []Finding `json:"findings"` // At least one finding for each rule, the most severe first.
 }
 
 // Finding is one result of a check rule. A rule that passes has a single finding with LevelOK, which may
 // carry advice.
 type Finding struct {
-	Rule    string `json:"rule"`
-	Level   Level  `json:"level"`
-	Subject string `json:"subject,omitempty"` // Subject is the name of the affected peer or the ID of the nsqd.
-	What    string `json:"what"`
-	SinceMS *int64 `json:"since_ms,omitempty"` // SinceMS is how long the problem has lasted, if that is known.
-	Impact  string `json:"impact,omitempty"`
-	Next    string `json:"next,omitempty"`    // Next tells the operator what to do. It ends with Command, if set.
-	Advice  string `json:"advice,omitempty"`  // Advice is Next without Command. It is set only if Command is.
-	Command string `json:"command,omitempty"` // Command is a shell command that helps with the problem.
-	Runbook string `json:"runbook,omitempty"` // Runbook is the URL of the page that explains the problem.
+	Rule    string `json:"rule"`               // Name of the check rule.
+	Level   Level  `json:"level"`              // Severity. `unknown` means that the rule lacked the evidence to pass.
+	Subject string `json:"subject,omitempty"`  // Name of the affected peer, or ID of the affected nsqd.
+	What    string `json:"what"`               // What the rule found, for people.
+	SinceMS *int64 `json:"since_ms,omitempty"` // Milliseconds for which the problem has lasted, if known.
+	Impact  string `json:"impact,omitempty"`   // What clients notice, for people.
+	Next    string `json:"next,omitempty"`     // What to do, for people. It ends with `command`, if there is one.
+	Advice  string `json:"advice,omitempty"`   // `next` without `command`. It is present only if `command` is.
+	Command string `json:"command,omitempty"`  // A shell command that helps with the problem.
+	Runbook string `json:"runbook,omitempty"`  // URL of the runbook.
 }
 
 // IsNote reports whether f belongs to a rule that passes, but has something to point out.

@@ -59,27 +59,29 @@ func (r RefusalReason) IsNoise() bool { return r == ReasonBadProtocol || r == Re
 
 // ClientID holds all that lookupd knows to tell clients apart. Processes that agree in all fields count as one client.
 type ClientID struct {
-	Kind      ClientKind `json:"kind"`
-	Address   string     `json:"address"` // Address is the source IP address, without a port.
-	Topic     string     `json:"topic,omitempty"`
-	UserAgent string     `json:"user_agent,omitempty"`
+	// `consumer` for /lookup, `http` for other HTTP requests, `nsqd` for the TCP port and `peer` for the peer port.
+	Kind    ClientKind `json:"kind"`
+	Address string     `json:"address"` // Source IP address, without a port.
+	// The topic that a consumer asks for. An invalid name is cut off after its first invalid character.
+	Topic     string `json:"topic,omitempty"`
+	UserAgent string `json:"user_agent,omitempty"` // The first 64 bytes of the User-Agent header.
 }
 
 // Client describes the latest requests of a client. Its times are ages, so the clocks of the peers need not agree.
 type Client struct {
 	ClientID
+	// Result of the latest request. `served` is the success of a request that names no topic.
 	Result ClientResult  `json:"result"`
-	Reason RefusalReason `json:"reason,omitempty"`
-	// Requests counts the consecutive requests with this result. The first was SinceMS ago, and the last LastMS ago.
-	Requests int64 `json:"requests"`
-	SinceMS  int64 `json:"since_ms"`
-	LastMS   int64 `json:"last_ms"`
-	// Active is false once the client has missed several of its usual polls.
-	Active bool `json:"active"`
-	// Persistent is true if the client keeps retrying and no peer serves it.
-	Persistent bool     `json:"persistent"`
-	Peers      []string `json:"peers"`                // Peers names the peers that the client has contacted.
-	RefusedBy  []string `json:"refused_by,omitempty"` // RefusedBy names those that refused its latest request.
+	Reason RefusalReason `json:"reason,omitempty"` // Why the latest request was refused.
+	// Number of consecutive requests with this result, summed over the peers.
+	Requests   int64    `json:"requests"`
+	SinceMS    int64    `json:"since_ms"`   // Milliseconds since the first of those requests.
+	LastMS     int64    `json:"last_ms"`    // Milliseconds since the latest request.
+	Active     bool     `json:"active"`     // False once the client has missed three of its usual polls.
+	Persistent bool     `json:"persistent"` // True if the client keeps being refused, and no peer serves it.
+	Peers      []string `json:"peers"`      // Names of the peers that the client has contacted.
+	// Names of the peers that refused the latest request that they got from it.
+	RefusedBy []string `json:"refused_by,omitempty"`
 }
 
 // Coverage says whether a list of clients has all that a peer has seen.
@@ -95,33 +97,36 @@ const (
 
 // ClientSource describes what one peer has contributed to a list of clients.
 type ClientSource struct {
-	Peer     string   `json:"peer"`
+	Peer string `json:"peer"` // Name of the peer.
+	// Whether the peer has contributed all that it has seen. `overflow` means that it had to evict records.
 	Coverage Coverage `json:"coverage"`
-	CoversMS int64    `json:"covers_ms"` // CoversMS is how far back the peer's records have no gaps.
+	CoversMS int64    `json:"covers_ms"` // For how many milliseconds back the peer's records have no gaps.
 }
 
 // Clients is the response of GET /v1/clients.
 type Clients struct {
-	Clients   []Client       `json:"clients"`   // Clients is sorted by result as in ClientResults, then by ID.
-	Truncated bool           `json:"truncated"` // Truncated is true if more clients match than the limit allows.
-	Complete  bool           `json:"complete"`  // Complete is true if all sources have CoverageComplete.
-	Sources   []ClientSource `json:"sources"`
+	// The clients, sorted by result with refused ones and unknown topics first, and then by ID.
+	Clients   []Client       `json:"clients"`
+	Truncated bool           `json:"truncated"` // True if more clients match than `limit` allows.
+	Complete  bool           `json:"complete"`  // True if the coverage of all sources is `complete`.
+	Sources   []ClientSource `json:"sources"`   // What each peer has contributed.
 }
 
 // RefusedClients is the part of Status that summarizes the persistently refused clients. It has no addresses, because
 // those need admin access.
 type RefusedClients struct {
+	// The clients that keep being refused, counted by kind and reason. It is absent if there are none.
 	Refusals []Refusal `json:"refusals,omitempty"`
-	// RefusalsIncomplete is true if a peer may refuse clients that Refusals does not count.
+	// True if a peer may refuse clients that `refusals` does not count.
 	RefusalsIncomplete bool `json:"refusals_incomplete,omitempty"`
 }
 
 // Refusal counts the clients of one kind that keep being refused for one reason.
 type Refusal struct {
-	Kind    ClientKind    `json:"kind"`
-	Reason  RefusalReason `json:"reason"`
-	Clients int           `json:"clients"`
-	SinceMS int64         `json:"since_ms"`
-	Peers   []string      `json:"peers"`
-	Topics  []string      `json:"topics,omitempty"` // Topics has up to 100 of the topics that the clients ask for.
+	Kind    ClientKind    `json:"kind"`             // Kind of the clients, as in GET /v1/clients.
+	Reason  RefusalReason `json:"reason"`           // Why they are refused.
+	Clients int           `json:"clients"`          // Number of clients.
+	SinceMS int64         `json:"since_ms"`         // Milliseconds since the first of these refusals.
+	Peers   []string      `json:"peers"`            // Names of the peers that refuse them.
+	Topics  []string      `json:"topics,omitempty"` // Up to 100 of the topics that they ask for.
 }

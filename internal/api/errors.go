@@ -3,10 +3,10 @@ package api
 // Error is the body of an error response from a route under /v1/. nsqlookupd's routes send only Message, and put the
 // error code there.
 type Error struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Hint    string `json:"hint"` // Hint tells the user how to resolve the error.
-	Leader  string `json:"leader"`
+	Code    string `json:"code"`    // Stable error code.
+	Message string `json:"message"` // What went wrong, for people.
+	Hint    string `json:"hint"`    // How to resolve the error, for people.
+	Leader  string `json:"leader"`  // Name of the leader, or empty if none is known.
 }
 
 // These are the values of Error.Code.

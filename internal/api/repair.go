@@ -2,30 +2,31 @@ package api
 
 import "github.com/lookupd/lookupd/registry"
 
-// ChannelRepair is the part of the status that concerns topics without their channels. Each list has at most ten
-// entries.
+// ChannelRepair is the part of the status that concerns topics without their channels.
 type ChannelRepair struct {
-	// ChannelGaps counts the topics that have lacked a channel on an nsqd for more than 5 s, once for each such nsqd
-	// and up to 10,000. Gaps groups them by nsqd and by whether they have other channels there, the oldest first.
-	ChannelGaps int        `json:"channel_gaps,omitempty"`
-	Gaps        []GapGroup `json:"gaps,omitempty"`
-	// StuckPauses counts the topics in the state PauseStuck. Pauses is sorted by state, in the order of the constants.
-	StuckPauses int          `json:"stuck_pauses,omitempty"`
-	Pauses      []PauseGroup `json:"pauses,omitempty"`
+	// Number of topics that have lacked a channel on an nsqd for more than 5 s. A topic counts once for each such nsqd,
+	// up to 10,000 in total. It is absent if there are none.
+	ChannelGaps int `json:"channel_gaps,omitempty"`
+	// Those topics, in up to ten groups by nsqd and by whether they have other channels there, the oldest first.
+	Gaps []GapGroup `json:"gaps,omitempty"`
+	// Number of topics in `pauses` with the state `stuck`, including those that the list omits. Absent if none.
+	StuckPauses int `json:"stuck_pauses,omitempty"`
+	// The topics that channel repair may have paused and has not seen unpaused since, in up to ten groups by nsqd and
+	// state. Stuck ones come first, and `away` ones last.
+	Pauses []PauseGroup `json:"pauses,omitempty"`
 }
 
 // GapGroup lists the topics that lack channels on one nsqd.
 type GapGroup struct {
-	NSQD   registry.ProducerID `json:"nsqd"`
-	At     int64               `json:"at"` // At is when the oldest gap began, in Unix milliseconds.
-	Topics int                 `json:"topics"`
-	First  []string            `json:"first"` // First names up to 100 of the topics.
-	// Channel is one that the first topic lacks. It is empty if the topics have no durable channel on the nsqd.
+	NSQD   registry.ProducerID `json:"nsqd"`   // ID of the nsqd that lacks channels of these topics.
+	At     int64               `json:"at"`     // When the oldest of the gaps began, in Unix milliseconds.
+	Topics int                 `json:"topics"` // Number of topics.
+	First  []string            `json:"first"`  // Names of up to 100 topics, the oldest gap first.
+	// A channel that the first topic lacks. It is absent if the topics have no durable channel on the nsqd at all.
 	Channel string `json:"channel,omitempty"`
-	// Failure says why the repair of one of the topics failed. It may quote the nsqd's HTTP response.
-	Failure string `json:"failure,omitempty"`
-	// Repairing is set if the repair of one of the topics has begun and not ended.
-	Repairing bool `json:"repairing,omitempty"`
+	// Why a topic's repair failed, for people. It may quote the nsqd's HTTP response. Absent if none was attempted.
+	Failure   string `json:"failure,omitempty"`
+	Repairing bool   `json:"repairing,omitempty"` // True if the repair of one of the topics has begun and not ended.
 }
 
 // PauseState says whether a pause by channel repair needs an operator's attention.
@@ -40,11 +41,12 @@ const (
 
 // PauseGroup lists the topics that channel repair may have paused on one nsqd, and has not seen unpaused since.
 type PauseGroup struct {
-	NSQD        registry.ProducerID `json:"nsqd"`
-	HTTPAddress string              `json:"http_address"` // HTTPAddress is the address that the nsqd announces.
-	Connected   bool                `json:"connected"`
-	State       PauseState          `json:"state"`
-	At          int64               `json:"at"` // At is when the oldest pause began, in Unix milliseconds.
-	Topics      int                 `json:"topics"`
-	First       []string            `json:"first"` // First names up to 100 of the topics.
+	NSQD        registry.ProducerID `json:"nsqd"`         // ID of the nsqd on which the topics may be paused.
+	HTTPAddress string              `json:"http_address"` // HTTP address that the nsqd announces.
+	Connected   bool                `json:"connected"`    // True if the nsqd is connected now.
+	// `repairing` for the first 10 s, and then `stuck`. It is `away` after 24 hours if the nsqd is not connected.
+	State  PauseState `json:"state"`
+	At     int64      `json:"at"`     // When the oldest of the pauses began, in Unix milliseconds.
+	Topics int        `json:"topics"` // Number of topics.
+	First  []string   `json:"first"`  // Names of up to 100 topics, the oldest pause first.
 }
