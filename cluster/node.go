@@ -150,9 +150,9 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	}
 	nsq := duty.New(duty.Config{
 		Cluster: n, Log: n.log, IsLeader: func() bool { return n.raft.State() == raft.Leader },
-		CanFinishDrains: n.canFinishDrains, OnRepair: cfg.Metrics.repairEnded,
-		TombstoneLifetime: cfg.TombstoneLifetime, DeletionDelay: cfg.DeletionDelay, InactiveTimeout: cfg.InactiveTimeout,
-		DrainInterval: cfg.DrainInterval, DrainRetention: cfg.DrainRetention, RepairChannels: cfg.RepairChannels,
+		CanFinishDrains: n.canFinishDrains, OnRepair: cfg.Metrics.repairEnded, InactiveTimeout: cfg.InactiveTimeout,
+		TombstoneLifetime: cfg.TombstoneLifetime, DeletionDelay: cfg.DeletionDelay, RepairChannels: cfg.RepairChannels,
+		DrainInterval: cfg.DrainInterval, DrainRetention: cfg.DrainRetention,
 		NSQDs: cfg.NSQDs, EmptyProbe: cfg.EmptyProbe, LastPing: cfg.LastPing,
 	})
 	duties := &duties{
@@ -177,9 +177,9 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 		divergedAt: hashes.divergedAt.Load,
 	}
 	n.reporter.status = status.NewReporter(status.Config{
-		ID: id, Address: n.net.AdvertiseAddr(), ClusterName: cfg.ClusterName, Version: cfg.Version, NonVoter: cfg.NonVoter,
-		BootstrapExpect: cfg.BootstrapExpect, Log: n.log, Observer: n.observer, Describe: cfg.Describe, View: n.fsm.View,
-		Local: n.reporter.local, Poll: n.reporter.poll, Call: n.peers.call,
+		ID: id, Address: n.net.AdvertiseAddr(), ClusterName: cfg.ClusterName, Version: cfg.Version, Log: n.log,
+		NonVoter: cfg.NonVoter, BootstrapExpect: cfg.BootstrapExpect, Observer: n.observer, Describe: cfg.Describe,
+		View: n.fsm.View, Local: n.reporter.local, Poll: n.reporter.poll, Call: n.peers.call,
 		Timeout: timeouts.report, CallTimeout: timeouts.status,
 	})
 	return []func(context.Context){

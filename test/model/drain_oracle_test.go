@@ -50,7 +50,7 @@ func (c nsqdClient) emptyProbe(nsqd registry.ProducerInfo) func(context.Context)
 	}
 }
 
-// trackDrain notes what operators want, and checks that no drain finishes early. It is called for each command in the log.
+// trackDrain notes what operators want, and checks that no drain finishes early.
 func (o *oracle) trackDrain(c registry.Command, result registry.Result) {
 	w := o.w
 	switch c := c.(type) {

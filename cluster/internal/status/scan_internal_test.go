@@ -18,7 +18,8 @@ func TestScanIsRepeatedOnlyIfOutdatedAndDue(t *testing.T) {
 				cache, scans := scanCache[int]{minInterval: tt.minInterval}, 0
 				expect := func(version uint64, want int) {
 					t.Helper()
-					if got := cache.get(version, func() int { time.Sleep(tt.took); scans++; return scans }); got != want {
+					got := cache.get(version, func() int { time.Sleep(tt.took); scans++; return scans })
+					if got != want {
 						t.Fatalf("version %d: got the result of scan %d, want %d", version, got, want)
 					}
 				}

@@ -146,7 +146,8 @@ func (r *Reporter) peerStatus(peer Peer, round statusRound) api.PeerStatus {
 	d := details{PeerStatus: emptyPeerStatus()}
 	if about := peer.Response.GetAbout(); len(about) > 0 { // A peer that is still starting sends no details.
 		if err := json.Unmarshal(about, &d); err != nil {
-			r.cfg.Log.Warn("cannot read the status of a peer: do both run the same version?", "peer", peer.ID, "err", err)
+			r.cfg.Log.Warn("cannot read the status of a peer: do both run the same version?",
+				"peer", peer.ID, "err", err)
 		}
 	}
 	p := d.PeerStatus
