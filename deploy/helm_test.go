@@ -1,7 +1,6 @@
 package deploy_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -9,53 +8,82 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
 )
 
 const chart = "helm/lookupd"
 
-// render returns what the chart creates with these values.
-func render(t *testing.T, set ...string) manifests {
+// renderText returns what the chart creates with these values, as Helm prints it.
+func renderText(t *testing.T, set ...string) string {
 	t.Helper()
-	values := strings.Join(set, ",")
-	return decodeManifests(t, helm.output(t, "", "template", "release", chart, "--namespace=nsq",
-		"--kube-version=1.34.0", "--set", values))
+	return helm.output(t, "", "template", "release", chart, "--namespace=nsq", "--kube-version=1.34.0",
+		"--set", strings.Join(set, ","))
 }
 
-// Without values of your own, the chart creates the same objects as the manifests.
+func render(t *testing.T, set ...string) manifests {
+	t.Helper()
+	return decodeManifests(t, renderText(t, set...))
+}
+
+var (
+	// helmDocument matches the start of a document that Helm prints, and the name of its template.
+	helmDocument = regexp.MustCompile(`(?m)^---\n# Source: lookupd/templates/(.*)\n`)
+	// notInBase matches what the base leaves out, with the comment above it.
+	notInBase = regexp.MustCompile(`(?m)^( *#.*\n)*(` + strings.Join([]string{
+		` *(\w+: (null)?|annotations: \{\}|imagePullSecrets: \[\])`, // These values are not set.
+
+		`  labels: .*`,               // kustomization.yaml adds the labels.
+		`  JOIN: .*`,                 // Overlays patch the flag, so the base has the value there.
+		`  LOOKUPD_CLUSTER_NAME: .*`, // Only an overlay knows the namespace.
+	}, "|") + `)\n`)
+)
+
+// renderBase returns the files of kubernetes/base by name: the chart with its defaults and the local image.
+func renderBase(t *testing.T, set ...string) map[string]string {
+	t.Helper()
+	out := renderText(t, append(set, "image.repository=lookupd", "image.tag=dev", "image.pullPolicy=")...)
+	out = strings.ReplaceAll(out, "$(JOIN)", decodeManifests(t, out).env.Data["JOIN"])
+	files, documents := map[string]string{}, helmDocument.Split(out, -1)[1:]
+	for i, match := range helmDocument.FindAllStringSubmatch(out, -1) {
+		name := match[1]
+		if files[name] == "" {
+			files[name] = "# Generated from the Helm chart by 'go test -run TestHelmChart -update' in deploy. DO NOT EDIT.\n"
+		} else {
+			files[name] += "---\n"
+		}
+		files[name] += notInBase.ReplaceAllString(strings.TrimSpace(documents[i])+"\n", "")
+	}
+	return files
+}
+
+// The kustomize base is what the chart creates without values of your own.
 func TestHelmChart(t *testing.T) {
 	helm.output(t, "", "lint", "--strict", chart)
-	objects := func(m manifests) string {
-		for name, service := range m.services {
-			service.Labels = nil // kustomization.yaml adds the manifests' labels
-			m.services[name] = service
-		}
-		expect := m.env.Data["LOOKUPD_BOOTSTRAP_EXPECT"]
-		all := []any{m.set.Spec, expect, m.services, m.disruption.Spec, m.network.Spec}
-		text, err := json.MarshalIndent(all, "", " ")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.ReplaceAll(string(text), "$(JOIN)", m.env.Data["JOIN"])
+	files := renderBase(t)
+	var base struct{ Resources []string }
+	must(t, yaml.Unmarshal([]byte(read(t, "kubernetes/base/kustomization.yaml")), &base))
+	if want := slices.Sorted(maps.Keys(files)); !slices.Equal(slices.Sorted(slices.Values(base.Resources)), want) {
+		t.Errorf("kustomization.yaml has the resources %v, want %v", base.Resources, want)
 	}
-	image := []string{"image.repository=lookupd", "image.tag=dev", "image.pullPolicy="}
-	want := objects(readManifests(t))
-	if got := objects(render(t, image...)); got != want {
-		t.Errorf("the chart creates\n%s\nthe manifests\n%s", got, want)
+	for name, text := range files {
+		if path := "kubernetes/base/" + name; *update {
+			write(t, path, text)
+		} else if read(t, path) != text {
+			t.Errorf("%s is out of date: run 'go test -run %s -update' in this package", path, t.Name())
+		}
 	}
 	// "helm upgrade --reuse-values" takes the defaults of the chart that was installed.
-	for _, name := range []string{
-		"extraEnv", "extraVolumes", "extraVolumeMounts", "service", "metrics", "persistence.accessModes",
-		"serviceAccountName", "podSecurityContext", "securityContext",
-	} {
-		image = append(image, name+"=null")
-	}
-	if got := objects(render(t, image...)); got != want {
-		t.Errorf("with the values of the first chart, it creates\n%s\nthe manifests\n%s", got, want)
+	first := renderBase(t, "extraEnv=null", "extraVolumes=null", "extraVolumeMounts=null", "service=null",
+		"metrics=null", "persistence.accessModes=null", "serviceAccountName=null", "podSecurityContext=null",
+		"securityContext=null")
+	if !maps.Equal(first, files) {
+		t.Errorf("with the values of the first chart, it creates\n%v\nwant\n%v", first, files)
 	}
 }
 

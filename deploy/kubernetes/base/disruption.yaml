@@ -1,4 +1,5 @@
-# Drains take one peer at a time.
+# Generated from the Helm chart: run 'go test -run TestHelmChart -update' in deploy.
+# A drain takes one peer at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

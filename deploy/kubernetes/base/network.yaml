@@ -1,5 +1,5 @@
-# Everyone in the cluster may register and look up, only peers reach the ports between peers.
-# To close port 4160 to other namespaces too, add "from" to the first rule in an overlay.
+# Generated from the Helm chart: run 'go test -run TestHelmChart -update' in deploy.
+# All pods may register and look up. Only peers may use the ports between peers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,3 +1,4 @@
+# Generated from the Helm chart: run 'go test -run TestHelmChart -update' in deploy.
 # For consumers and nsqadmin: any peer at which lookups work.
 apiVersion: v1
 kind: Service
@@ -29,8 +30,7 @@ metadata:
   name: lookupd-peers
 spec:
   clusterIP: None
-  # A peer is ready once it has a leader, and has none before it finds the others:
-  # without this the first start waits for ever.
+  # A peer becomes ready when there is a leader, and peers must find each other to elect one.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: lookupd}
   ports:

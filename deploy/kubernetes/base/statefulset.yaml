@@ -1,3 +1,4 @@
+# Generated from the Helm chart: run 'go test -run TestHelmChart -update' in deploy.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -5,9 +6,9 @@ metadata:
 spec:
   replicas: 3
   serviceName: lookupd-peers
-  # All at once: no peer is ready before a majority runs.
+  # No peer becomes ready before a majority runs, so all must start at once.
   podManagementPolicy: Parallel
-  # One after the other all the same, each when the one before is ready.
+  # An update still restarts one peer at a time, and waits until it is ready.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
   selector:
@@ -15,9 +16,9 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: lookupd}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "4161"}
+      annotations: {"prometheus.io/port":"4161","prometheus.io/scrape":"true"}
     spec:
-      # A Service called lookupd would put LOOKUPD_PORT and more into each pod.
+      # A Service called lookupd would set LOOKUPD_PORT and other variables in each pod.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 15
@@ -33,15 +34,14 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app.kubernetes.io/name: lookupd}}
-        # Two peers on one host that dies are no quorum.
+        # If a node with two of three peers fails, the quorum is lost.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           labelSelector: {matchLabels: {app.kubernetes.io/name: lookupd}}
       containers:
         - name: lookupd
-          image: lookupd:dev
-          # The pod's name is the node name. All addresses may change.
+          image: "lookupd:dev"
           command:
             - /lookupd
             - -join=lookupd-peers,lookupd-nsqd
@@ -62,7 +62,6 @@ spec:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: LOOKUPD_DATA_PATH, value: /data/lookupd}
-            # Three quarters of the limit below.
             - {name: GOMEMLIMIT, value: 384MiB}
           ports:
             - {name: tcp, containerPort: 4160}
@@ -74,7 +73,7 @@ spec:
           lifecycle: {preStop: {sleep: {seconds: 3}}}
           # So that "kubectl describe pod" shows why it ended.
           terminationMessagePolicy: FallbackToLogsOnError
-          # The state is loaded before it listens.
+          # lookupd loads its state before it listens.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
@@ -84,30 +83,26 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Without a quorum this fails, unless -on-no-quorum is stale.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          resources:
-            requests: {cpu: 250m, memory: 128Mi}
-            limits: {memory: 512Mi}
+          resources: {"limits":{"memory":"512Mi"},"requests":{"cpu":"250m","memory":"128Mi"}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            # lookupd makes a directory of its own in it: that of the volume is open to the group.
+            # The group may write to the volume itself, so lookupd creates a private directory in it.
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /run/secrets/lookupd, readOnly: true}
       volumes:
         - name: secrets
-          # docs/kubernetes.md has the command that creates it.
-          # Files of root that the group may read; no subPath, so they change in place.
+          # The group may read the files. Without subPath, a changed Secret reaches running pods.
           secret: {secretName: lookupd, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        accessModes: [ReadWriteOnce]
+        accessModes: ["ReadWriteOnce"]
         resources: {requests: {storage: 4Gi}}
