@@ -53,7 +53,7 @@ func renderBase(t *testing.T, set ...string) map[string]string {
 	for i, match := range helmDocument.FindAllStringSubmatch(out, -1) {
 		name := match[1]
 		if files[name] == "" {
-			files[name] = "# Generated from the Helm chart by 'go test -run TestHelmChart -update' in deploy. DO NOT EDIT.\n"
+			files[name] = "# Generated from the Helm chart: run 'go test -run TestHelmChart -update' in deploy.\n"
 		} else {
 			files[name] += "---\n"
 		}

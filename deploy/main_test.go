@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // A program is a command of another module, whose dependencies stay out of this one's. The first call installs it
@@ -38,11 +39,11 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		bin = dir
-		build := exec.Command("go", "build", "-o", dir+string(filepath.Separator), "./cmd/lookupd", "./cmd/lookupctl")
-		build.Dir = ".."
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "%v\n%s", err, out)
-			return 1
+		for _, name := range []string{"lookupd", "lookupctl"} {
+			if _, err := lab.Build(context.Background(), dir, lab.Command(name)); err != nil {
+				fmt.Fprintln(os.Stderr, err)
+				return 1
+			}
 		}
 		return m.Run()
 	}())

@@ -42,7 +42,7 @@ func TestReleasedDeployments(t *testing.T) {
 				checkOneCluster(t, d.start(t, n))
 			})
 		}
-	}, "DEPLOYMENTS="+rendered, "CGO_ENABLED=0") // The containers have no C library.
+	}, "DEPLOYMENTS="+rendered)
 }
 
 // checkOneCluster checks that exactly these peers are the voters of one cluster, and that each serves a new topic.
@@ -108,7 +108,7 @@ func distinctDeployments(t *testing.T) map[string]deployment {
 	for _, path := range glob(t, "../test/released/testdata/*/routes.txt") {
 		commit, source := filepath.Base(filepath.Dir(path)), t.TempDir()
 		if err := overlay.Checkout(t.Context(), "..", commit, source); err != nil {
-			testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v", commit, err))
+			testutil.SkipMissing(t, err.Error())
 		}
 		renderRelease(t, commit, source, add)
 	}

@@ -36,25 +36,17 @@ func compare(ctx context.Context, args []string) error {
 	case o.rounds < report.MinRounds || o.each <= 0 || o.warm < 0:
 		return fmt.Errorf("-rounds must be at least %d, -each above 0, and -warm at least 0", report.MinRounds)
 	}
-	root, err := repository(ctx)
-	if err != nil {
-		return err
-	}
 	dir, err := os.MkdirTemp("", "lookupd-compare-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if o.baselineCommit != "" {
-		if o.baseline, err = target.BuildCommit(ctx, root, dir, o.baselineCommit); err != nil {
-			return err
-		}
-	}
-	binaries, err := target.Build(ctx, root, dir, target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}, 0)
+	given := target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline}
+	binaries, err := target.Build(ctx, dir, given, o.baselineCommit, 0)
 	if err != nil {
 		return err
 	}
-	r := &report.Run{Machine: report.ThisMachine(), Versions: versions(ctx, root, binaries, o), Sizes: sizes(o)}
+	r := &report.Run{Machine: report.ThisMachine(), Versions: versions(ctx, binaries, o), Sizes: sizes(o)}
 	b := &workload.Bench{
 		Window: load.Window{Warm: o.warm, For: o.each}, Dir: dir, Binaries: binaries, Run: r, Log: os.Stderr,
 	}

@@ -29,16 +29,12 @@ func gate(ctx context.Context, args []string) error {
 	if err := scenario.Missing(); err != nil {
 		return err
 	}
-	root, err := repository(ctx)
-	if err != nil {
-		return err
-	}
 	dir, err := os.MkdirTemp("", "lookupd-gate-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	binaries, err := target.Build(ctx, root, dir, target.Binaries{Lookupd: *lookupd}, target.NSQ)
+	binaries, err := target.Build(ctx, dir, target.Binaries{Lookupd: *lookupd}, "", target.NSQ)
 	if err != nil {
 		return err
 	}

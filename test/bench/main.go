@@ -24,6 +24,7 @@ import (
 	"github.com/lookupd/lookupd/test/bench/scenario"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/bench/workload"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 func main() {
@@ -43,7 +44,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		switch args[0] {
 		case "report":
-			return writeReport(ctx, args[1:])
+			return writeReport(args[1:])
 		case "gate":
 			return gate(ctx, args[1:])
 		case "compare":
@@ -169,28 +170,19 @@ func measure(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	root, err := repository(ctx)
-	if err != nil {
-		return err
-	}
 	dir, err := os.MkdirTemp("", "lookupd-bench-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if o.baselineCommit != "" {
-		if o.baseline, err = target.BuildCommit(ctx, root, dir, o.baselineCommit); err != nil {
-			return err
-		}
-	}
 	given := target.Binaries{Lookupd: o.lookupd, Baseline: o.baseline, Etcd: o.etcd}
-	binaries, err := target.Build(ctx, root, dir, given, workload.Others(parts))
+	binaries, err := target.Build(ctx, dir, given, o.baselineCommit, workload.Others(parts))
 	if err != nil {
 		return err
 	}
 	r := &report.Run{
 		Date: time.Now().UTC().Format(time.DateTime) + " UTC", Command: strings.Join(append([]string{"bench"}, args...), " "),
-		Machine: report.ThisMachine(), Versions: versions(ctx, root, binaries, o), Sizes: sizes(o),
+		Machine: report.ThisMachine(), Versions: versions(ctx, binaries, o), Sizes: sizes(o),
 		Flags: o.portable, Quick: o.quick,
 	}
 	if o.lookupd == "" {
@@ -215,7 +207,7 @@ func measure(ctx context.Context, args []string) error {
 }
 
 // versions names what was measured.
-func versions(ctx context.Context, root string, b target.Binaries, o options) map[string]string {
+func versions(ctx context.Context, b target.Binaries, o options) map[string]string {
 	v := map[string]string{
 		"nsqlookupd": target.ModuleVersion(b.NSQLookupd, "github.com/nsqio/nsq"),
 		"etcd":       target.ModuleVersion(b.Etcd, "go.etcd.io/etcd/server/v3"),
@@ -223,7 +215,7 @@ func versions(ctx context.Context, root string, b target.Binaries, o options) ma
 		"lookupd":    o.lookupd,
 	}
 	if o.lookupd == "" {
-		out, err := exec.CommandContext(ctx, "git", "-C", root, "describe", "--tags", "--always", "--dirty").Output()
+		out, err := exec.CommandContext(ctx, "git", "describe", "--tags", "--always", "--dirty").Output()
 		if err != nil {
 			out = []byte("unknown")
 		}
@@ -234,22 +226,14 @@ func versions(ctx context.Context, root string, b target.Binaries, o options) ma
 		line, _, _ := strings.Cut(string(out), "\n")
 		v["etcd"] = cmp.Or(strings.TrimPrefix(line, "etcd Version: "), "unknown")
 	}
-	if o.baseline != "" {
+	if b.Baseline != "" {
 		v["baseline"] = cmp.Or(o.baselineCommit, o.baseline)
 	}
 	return v
 }
 
-func repository(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		return "", fmt.Errorf("find the repository: %w", err)
-	}
-	return strings.TrimSpace(string(out)), nil
-}
-
 // writeReport writes the charts and the table of docs/performance.md.
-func writeReport(ctx context.Context, args []string) error {
+func writeReport(args []string) error {
 	if len(args) != 1 {
 		return errors.New("report needs the JSON file of one run")
 	}
@@ -257,7 +241,7 @@ func writeReport(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	root, err := repository(ctx)
+	root, err := lab.Root()
 	if err != nil {
 		return err
 	}

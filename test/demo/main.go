@@ -1,5 +1,5 @@
 // Command demo makes docs/demo.svg: it runs a cluster, kills the leader, and draws what a
-// terminal showed, as an animation. Run it in the folder test, after make build.
+// terminal showed, as an animation. Run it in the folder test.
 package main
 
 import (
@@ -11,11 +11,12 @@ import (
 	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const (
-	lookupctl = "../bin/lookupctl"
-	target    = "../docs/demo.svg"
+	target = "../docs/demo.svg"
 
 	lineHeight, charWidth, margin = 20, 8.4, 20 // of 14 px monospace
 	columns                       = 92
@@ -35,13 +36,18 @@ func main() {
 }
 
 func run() (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
 	dir, err := os.MkdirTemp("", "demo-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	_, daemonErr := lab.Build(context.Background(), dir, lab.Command("lookupd")) // lookupctl finds it beside itself.
+	lookupctl, err := lab.Build(context.Background(), dir, lab.Command("lookupctl"))
+	if err := errors.Join(daemonErr, err); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
 	if err := os.Setenv("TMPDIR", dir); err != nil { // where dev commands find each other
 		return err
 	}

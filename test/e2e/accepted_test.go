@@ -85,7 +85,7 @@ func TestWaitForCommit(t *testing.T) {
 				case test.reason != "":
 					subject = id
 				}
-				f, err := checkFinding(ctx, peer, "verified")
+				f, err := checkFinding(ctx, t, peer, "verified")
 				if err == nil && (f.Level != level || f.Subject != subject || !strings.Contains(f.What, test.reason)) {
 					err = fmt.Errorf("check reports %+v after a wait of %v, want level %s, subject %q and reason %q",
 						f, waited, level, subject, test.reason)
@@ -111,7 +111,7 @@ func TestCheckReportsLimitAfterAccepted(t *testing.T) {
 	wantFinding := func(level api.Level, what string) {
 		t.Helper()
 		eventually(t, func(ctx context.Context) error {
-			f, err := checkFinding(ctx, peer, "limits")
+			f, err := checkFinding(ctx, t, peer, "limits")
 			if err == nil && (f.Level != level || !strings.Contains(f.What, what)) {
 				err = fmt.Errorf("check reports %+v, want %s: %s", f, level, what)
 			}
@@ -137,7 +137,7 @@ func TestOKMeansVisibleOnEveryPeer(t *testing.T) {
 	must(t, conn.Identify("script", "script", "1.3.0", free[0], free[1]))
 	id := producerID("script", free[0])
 	eventually(t, func(ctx context.Context) error {
-		f, err := checkFinding(ctx, peer, "verified")
+		f, err := checkFinding(ctx, t, peer, "verified")
 		if err == nil && (f.Subject != id || f.Level != api.LevelOK) {
 			err = fmt.Errorf("check reports %+v, want a note about %s", f, id)
 		}
@@ -155,9 +155,9 @@ func TestOKMeansVisibleOnEveryPeer(t *testing.T) {
 }
 
 // checkFinding runs lookupctl check and returns the most severe finding of a rule.
-func checkFinding(ctx context.Context, p *supervisor.Peer, rule string) (api.Finding, error) {
+func checkFinding(ctx context.Context, t testing.TB, p *supervisor.Peer, rule string) (api.Finding, error) {
 	// The exit code is not 0 if any rule warns.
-	out, runErr := exec.CommandContext(ctx, binaries.lookupctl,
+	out, runErr := exec.CommandContext(ctx, lookupctlPath(t),
 		"-a", p.HTTPAddress(), "check", "--probe=false", "--format=json").Output()
 	var check api.Check
 	if err := json.Unmarshal(out, &check); err != nil {
@@ -190,7 +190,7 @@ func (v nsqdVariant) start(t *testing.T, w *world, lookupd string) (id string, c
 	}
 	id, base := supervisor.Address(tcpPort), "http://"+supervisor.Address(httpPort)
 	if v.version != "" {
-		config.Path = filepath.Join(buildOldNSQ(t, v.version), "nsqd")
+		config.Path = buildOldNSQ(t, v.version, "nsqd")
 	}
 	if v.blocked {
 		config.Args = append(config.Args, fmt.Sprint("-broadcast-http-port=", closedPort))

@@ -22,6 +22,7 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const alertRules = "../../deploy/prometheus/alerts.yml"
@@ -312,15 +313,15 @@ func separateClusters(t *testing.T, w *world, all *incidents) {
 
 // differ runs a peer whose hashes are wrong.
 func differ(t *testing.T, w *world, all *incidents) {
-	c := &supervisor.Cluster{}
-	both := ports(t, 2)
-	join := []string{supervisor.Address(both[0].Gossip), supervisor.Address(both[1].Gossip)}
-	for i, env := range []string{"", differsEnv + "=1"} {
-		c.Peers = append(c.Peers, w.NewPeer(supervisor.PeerConfig{
-			Name: string(rune('a' + i)), Path: binaries.slow, Dir: w.dir, Ports: both[i], Join: join, Expect: 2, Env: []string{hangsEnv + "=" + w.dir + "/never-", env},
-		}))
-	}
-	w.startCluster(c)
+	c := w.clusterWith(lab.ClusterConfig{
+		Lookupd: slowLookupd(t), Peers: 2, Env: []string{hangsEnv + "=" + w.dir + "/never-"},
+		Configure: func(p *supervisor.PeerConfig) error {
+			if p.Name == "b" {
+				p.Env = append(p.Env, differsEnv+"=1")
+			}
+			return nil
+		},
+	})
 	all.add("StateDiffers", incident{before: metrics{}, after: all.scrape(t, c.Peers, "lookupd_states_differ 1")})
 }
 
@@ -338,7 +339,7 @@ func slowDisk(t *testing.T, w *world, all *incidents) {
 func lag(t *testing.T, w *world, all *incidents) {
 	hangs := filepath.Join(t.TempDir(), "hangs-")
 	c := w.NewCluster(supervisor.ClusterConfig{
-		Path: binaries.slow, Dir: w.dir, Ports: ports(t, 3), Env: []string{hangsEnv + "=" + hangs},
+		Path: slowLookupd(t), Dir: w.dir, Ports: ports(t, 3), Env: []string{hangsEnv + "=" + hangs},
 		Args: []string{"-raft-timing=5"}, // a peer that hangs ends after 30 times that many seconds
 	})
 	w.startCluster(c)
@@ -434,7 +435,7 @@ func refuseUnpause(t *testing.T, w *world, all *incidents) {
 		"orders")
 	all.add("TopicLeftPaused", incident{before: before, after: all.scrape(t, c.Peers, "lookupd_stuck_pauses 1")})
 	eventually(t, func(ctx context.Context) error {
-		f, err := checkFinding(ctx, peer, "pauses")
+		f, err := checkFinding(ctx, t, peer, "pauses")
 		if want := "curl -X POST '" + nsqd.URL + "/topic/unpause?topic=orders'"; err == nil && f.Command != want {
 			err = fmt.Errorf("got %+v, want the command %s", f, want)
 		}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -74,7 +73,7 @@ func newCreateScene(t *testing.T, flags ...string) createScene {
 // start starts lookupctl channel create. wait checks its exit code and returns its output.
 func (s createScene) start(t *testing.T, args string) (_ *os.Process, wait func(code int) string) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, patience), filepath.Join(binaries.dir, "lookupctl"),
+	cmd := exec.CommandContext(within(t, patience), lookupctlPath(t),
 		strings.Fields("-a "+s.peer.HTTPAddress()+" channel create orders "+args)...)
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -20,7 +20,7 @@ import (
 // lookupctl runs a command line and returns its output and exit code.
 func lookupctl(t *testing.T, env []string, args ...string) (out string, code int) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, patience), binaries.lookupctl, args...)
+	cmd := exec.CommandContext(within(t, patience), lookupctlPath(t), args...)
 	cmd.Env = append(os.Environ(), env...)
 	text, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
@@ -50,11 +50,11 @@ var devStarts sync.Mutex
 // group of a pattern matches on its screen; env is that of its sub-commands.
 func startDev(t *testing.T, temp string, args ...string) (dev *supervisor.Process, env []string, find func(pattern string) string) {
 	t.Helper()
-	env = []string{"TMPDIR=" + temp, "PATH=" + binaries.dir + string(os.PathListSeparator) + os.Getenv("PATH")}
+	env = []string{"TMPDIR=" + temp, "PATH=" + searchPath(t)}
 	w := newWorld(t)
 	log := filepath.Join(w.dir, "dev.log")
 	dev = w.NewProcess(supervisor.Spec{
-		Name: "dev", Path: binaries.lookupctl, Args: append([]string{"dev"}, args...), Env: env, Log: log,
+		Name: "dev", Path: lookupctlPath(t), Args: append([]string{"dev"}, args...), Env: env, Log: log,
 		Ready: func(context.Context) error {
 			if screen, err := os.ReadFile(log); err != nil || !strings.Contains(string(screen), "Logs and data: ") {
 				return errors.New("dev does not say yet where everything is")

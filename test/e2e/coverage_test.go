@@ -40,7 +40,7 @@ func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
 	wantFinding := func(level api.Level, what string) {
 		t.Helper()
 		eventually(t, func(ctx context.Context) error {
-			f, err := checkFinding(ctx, c.Peers[1], "coverage")
+			f, err := checkFinding(ctx, t, c.Peers[1], "coverage")
 			if err == nil && (f.Level != level || !strings.Contains(f.What, what)) {
 				err = fmt.Errorf("check reports %+v, want %s: %s", f, level, what)
 			}

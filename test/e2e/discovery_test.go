@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -76,16 +75,8 @@ func TestConnectToNSQLookupd(t *testing.T) {
 // messages returns how many of the topic orders an nsqd ever got.
 func messages(t *testing.T, n *nsqd) (count int) {
 	t.Helper()
-	var stats struct {
-		Topics []struct {
-			MessageCount int `json:"message_count"`
-		}
-	}
-	if status, body := do(t, "GET", n.url("/stats?format=json&topic=orders"), "", ""); status != 200 || json.Unmarshal([]byte(body), &stats) != nil {
-		t.Fatalf("%d %s", status, body)
-	}
-	for _, topic := range stats.Topics {
-		count += topic.MessageCount
+	for _, topic := range n.stats(t, "orders") {
+		count += int(topic.Messages)
 	}
 	return count
 }
@@ -294,7 +285,7 @@ func TestWatch(t *testing.T) {
 	w := newWorld(t)
 	c := w.cluster(3)
 	watch := w.NewProcess(supervisor.Spec{
-		Name: "watch", Path: binaries.lookupctl, Log: w.dir + "/watch.log",
+		Name: "watch", Path: lookupctlPath(t), Log: w.dir + "/watch.log",
 		Args: []string{"watch", "-a", strings.Join(c.HTTPAddresses(), ",")},
 	})
 	if err := watch.Start(); err != nil {
@@ -342,7 +333,7 @@ func TestWatch(t *testing.T) {
 	})
 
 	late := w.NewProcess(supervisor.Spec{
-		Name: "late", Path: binaries.lookupctl, Log: w.dir + "/late.log",
+		Name: "late", Path: lookupctlPath(t), Log: w.dir + "/late.log",
 		Args: []string{"watch", "-a", strings.Join(c.HTTPAddresses(), ",")},
 	})
 	must(t, late.Start())

@@ -161,7 +161,7 @@ journalctl() { cat "$LOGS"/a.log; }
 func (w *documentWorld) run(e example) error {
 	cmd := exec.CommandContext(within(w.t, 5*patience), "bash", "-euo", "pipefail", "-c", beforeCommands+e.commands)
 	cmd.Dir = w.files
-	cmd.Env = append(os.Environ(), "PATH="+binaries.dir+string(os.PathListSeparator)+os.Getenv("PATH"), "LOGS="+w.dir, "LOOKUPD_ADDR=127.0.0.1:4161")
+	cmd.Env = append(os.Environ(), "PATH="+searchPath(w.t), "LOGS="+w.dir, "LOOKUPD_ADDR=127.0.0.1:4161")
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	w.t.Logf("%s%s", e.commands, out)

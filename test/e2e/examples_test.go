@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // TestExamples: the consumers in Go and Python print what the publisher sends, and hear of a new
@@ -28,15 +29,16 @@ func TestExamples(t *testing.T) {
 		testutil.SkipMissing(t, "python3")
 	}
 	w := newWorld(t)
-	if err := goBuild("../../discovery", w.dir, "./examples/..."); err != nil {
-		t.Fatal(err)
+	buildExample := func(name string) string {
+		return lab.MustBuild(t, lab.Program{Name: name, Module: "discovery", Package: "./examples/" + name})
 	}
+	goConsumer, goPublisher := buildExample("consumer"), buildExample("publisher")
 	c := w.cluster(3)
 	first := w.nsqd("nsqd", c.TCPAddresses()...)
 	mustPost(t, first.url("/topic/create?topic=orders"))
 
 	var logs []string
-	for _, command := range [][]string{{filepath.Join(w.dir, "consumer")}, {python, "../../examples/consumer.py"}} {
+	for _, command := range [][]string{{goConsumer}, {python, "../../examples/consumer.py"}} {
 		name := filepath.Base(command[len(command)-1])
 		mustPost(t, first.url("/channel/create?topic=orders&channel="+name)) // before the first message
 		p := w.NewProcess(supervisor.Spec{
@@ -66,7 +68,7 @@ func TestExamples(t *testing.T) {
 		})
 	}
 
-	publisher := exec.Command(filepath.Join(w.dir, "publisher"), append([]string{"orders"}, c.HTTPAddresses()...)...)
+	publisher := exec.Command(goPublisher, append([]string{"orders"}, c.HTTPAddresses()...)...)
 	publisher.Stdin = strings.NewReader("one coffee\ntwo teas\n")
 	if out, err := publisher.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

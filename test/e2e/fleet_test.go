@@ -118,17 +118,12 @@ func dialFrom(ctx context.Context, from net.IP, to string) (*v1Conn, error) {
 // metric returns the value of a metric without labels.
 func metric(t *testing.T, p *supervisor.Peer, name string) float64 {
 	t.Helper()
-	for line := range strings.Lines(mustGet(t, p.URL("/metrics"))) {
-		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
-			v, err := strconv.ParseFloat(value, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return v
-		}
+	_, all, err := loadOf(within(t, patience), p)
+	value, found := all[name]
+	if !found {
+		t.Fatalf("%s has no metric %s: %v", p.Name(), name, err)
 	}
-	t.Fatalf("%s has no metric %s", p.Name(), name)
-	return 0
+	return value
 }
 
 // counters are what a cluster has committed and used so far.

@@ -110,7 +110,7 @@ func startDiffFleet(t *testing.T, n *network) *diffFleet {
 		must(t, lab.WaitFormat(t.Context(), store.SessionFormat, c.Peers...))
 	}
 	reference, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{
-		Name: "nsqlookupd", Path: binaries.nsqlookupd, Dir: w.dir, Host: n.host("ref"), Args: noExpiry,
+		Name: "nsqlookupd", Path: nsqlookupdPath(t), Dir: w.dir, Host: n.host("ref"), Args: noExpiry,
 	})
 	must(t, err)
 	w.start(reference)

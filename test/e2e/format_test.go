@@ -14,6 +14,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
@@ -23,7 +24,11 @@ const nextFormat = fsm.NewestFormat + 1
 // the format rises: the new release writes what it adds, and the present one refuses to take part.
 func TestFormatRises(t *testing.T) {
 	t.Parallel()
-	next := nextRelease(t)
+	next := lab.MustBuild(t, newerProgram("nextrelease",
+		addedFile(t, "nextrelease", "fsm", "NewestFormat", "EncodeBatch", "DecodeBatch"),
+		addedFile(t, "nextrelease", "store", "Change.nameRow"),
+		overlay.Edit{File: "store/next.go", New: fmt.Sprint("package store; const nextFormat = ", nextFormat)},
+	))
 	w := newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(binaries.lookupd), Dir: w.dir, Ports: ports(t, 3)})
 	w.startCluster(c)
@@ -100,30 +105,4 @@ func channels(t *testing.T, p *supervisor.Peer, topic string) []string {
 		t.Fatal(err)
 	}
 	return answer.Channels
-}
-
-// nextRelease builds a lookupd from the present sources, a few edits and
-// testdata/nextrelease.
-func nextRelease(t *testing.T) string {
-	t.Helper()
-	added, err := os.ReadFile("testdata/nextrelease/next.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(t.TempDir(), "lookupd")
-	edits := []overlay.Edit{
-		{File: "fsm/next.go", New: string(added)},
-		{File: "fsm/clusterformat.go", Old: "const NewestFormat = ", New: "$0 1 + "},
-		{File: "fsm/batch.go", Old: "func EncodeBatch(", New: "func encodePresent("},
-		{File: "fsm/batch.go", Old: "func DecodeBatch(", New: "func decodePresent("},
-		// The row of a topic or channel has another value.
-		{File: "store/conditions.go", Old: "func (c *Change) nameRow() []byte {", New: `$0
-			if c.hasFormat(` + fmt.Sprint(nextFormat) + `) {
-				return binary.AppendUvarint([]byte{2}, c.meta.Index)
-			}`},
-	}
-	if err := overlay.Go(t.Context(), "../..", ".", edits, "build", "-ldflags", newerLDFlags, "-o", path, "./cmd/lookupd"); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -72,10 +73,10 @@ func (w *world) cluster(n int, args ...string) *supervisor.Cluster {
 	return w.clusterWith(lab.ClusterConfig{Peers: n, Args: args})
 }
 
-// clusterWith adds the program and the directory to config, starts the cluster and waits until all peers serve.
+// clusterWith adds the directory and the default program to config, starts the cluster and waits until it serves.
 func (w *world) clusterWith(config lab.ClusterConfig) *supervisor.Cluster {
 	w.t.Helper()
-	config.Lookupd, config.Dir = binaries.lookupd, w.dir
+	config.Lookupd, config.Dir = cmp.Or(config.Lookupd, binaries.lookupd), w.dir
 	c, err := lab.NewCluster(w.Group, config)
 	if err != nil {
 		w.t.Fatal(err)
@@ -145,15 +146,23 @@ func (w *world) nsqd(name string, lookupds ...string) *nsqd {
 	return w.startNSQD(supervisor.NSQDConfig{Name: name, Lookupds: lookupds})
 }
 
-// startNSQD adds the program and the directory to config and starts it.
-func (w *world) startNSQD(config supervisor.NSQDConfig) *nsqd {
+// newNSQD adds the directory and the default program to config, and returns an nsqd that has not been started.
+func (w *world) newNSQD(config supervisor.NSQDConfig) *nsqd {
 	w.t.Helper()
-	config.Path, config.Dir = binaries.nsqd, w.dir
-	process, err := lab.StartNSQD(w.t.Context(), w.Group, &config)
+	config.Path, config.Dir = cmp.Or(config.Path, binaries.nsqd), w.dir
+	d, err := lab.NewNSQD(w.Group, config)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return &nsqd{Process: process, host: config.Host, ports: config.Ports}
+	return &nsqd{Process: d.Process, host: d.Host, ports: d.Ports}
+}
+
+// startNSQD starts a new nsqd and waits until it is ready.
+func (w *world) startNSQD(config supervisor.NSQDConfig) *nsqd {
+	w.t.Helper()
+	n := w.newNSQD(config)
+	w.start(n)
+	return n
 }
 
 // id is the producer's id.

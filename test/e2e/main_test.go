@@ -2,12 +2,9 @@ package e2e_test
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"flag"
-	"fmt"
+	"log"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -17,92 +14,78 @@ import (
 
 var raceDaemon = flag.Bool("race-daemon", false, "build lookupd with the race detector")
 
-// binaries are the programs under test, built by TestMain before any test runs
-// and never written after. newer calls itself newerVersion; slow takes two seconds for
-// each entry or, with hangsEnv, hangs in one while that file exists, its process id added to
-// its name. With differsEnv, slow finds that the others' data differ. Else both are lookupd.
-var binaries struct{ dir, lookupd, newer, slow, lookupctl, nsqd, nsqadmin, nsqlookupd string }
+// binaries are the programs that the short suite of make test runs. Other tests build what else they need.
+var binaries struct{ lookupd, nsqd, nsqadmin string }
 
 const (
 	hangsEnv     = "LOOKUPD_HANGS"
 	differsEnv   = "LOOKUPD_DIFFERS"
 	newerVersion = "9.0.0"
-	newerLDFlags = "-X github.com/lookupd/lookupd/cmd/internal/build.Version=" + newerVersion
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if err := build(); err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-		os.Exit(1)
+	build := func(p lab.Program) string {
+		path, err := lab.Build(context.Background(), "", p)
+		if err != nil {
+			log.Fatal(err)
+		}
+		return path
+	}
+	binaries.lookupd = build(ownCommand("lookupd"))
+	binaries.nsqd, binaries.nsqadmin = build(lab.NSQCommand("nsqd")), build(lab.NSQCommand("nsqadmin"))
+	if !testing.Short() {
+		// Many tests first run these while a deadline is running, or inside a network of their own.
+		build(ownCommand("lookupctl"))
+		build(lab.NSQCommand("nsqlookupd"))
 	}
 	os.Exit(m.Run())
 }
 
-// build makes all binaries in a directory that stays, so that the next run
-// links only what changed.
-func build() error {
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		return err
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return err
-	}
-	sum := sha256.Sum256([]byte(root)) // checkouts side by side do not share
-	dir := filepath.Join(cache, "lookupd-e2e", hex.EncodeToString(sum[:4]))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	b := &binaries
-	b.dir = dir
-	b.lookupd, b.lookupctl = filepath.Join(dir, "lookupd"), filepath.Join(dir, "lookupctl")
-	b.newer = filepath.Join(dir, "newer", "lookupd")
-	b.slow = filepath.Join(dir, "slow", "lookupd")
-	b.nsqd, b.nsqadmin, b.nsqlookupd = filepath.Join(dir, "nsqd"), filepath.Join(dir, "nsqadmin"), filepath.Join(dir, "nsqlookupd")
-
-	if lab.Inside() != "" {
-		return nil // the process that started this one has built them
-	}
-	const nsq = "github.com/nsqio/nsq/apps/"
-	if err := goBuild(".", dir, nsq+"nsqd", nsq+"nsqadmin", nsq+"nsqlookupd", nsq+"nsq_to_file"); err != nil {
-		return err
-	}
-	var flags []string
+// ownCommand is lab.Command, with the race detector if -race-daemon is set.
+func ownCommand(name string) lab.Program {
+	p := lab.Command(name)
 	if *raceDaemon {
-		flags = append(flags, "-race")
+		p.Flags = []string{"-race"}
 	}
-	if err := goBuild(root, dir, append(flags, "./cmd/lookupd", "./cmd/lookupctl")...); err != nil {
-		return err
-	}
-	if err := goBuild(root, filepath.Dir(b.newer), append(flags, "-ldflags", newerLDFlags, "./cmd/lookupd")...); err != nil {
-		return err
-	}
-	return overlay.Go(context.Background(), root, ".", []overlay.Edit{
-		{File: "fsm/apply.go", Old: "import (", New: "$0\n\"os\""},
-		{File: "fsm/apply.go", Old: "at%markInterval == 0", New: "true"},
-		{File: "fsm/apply.go", Old: "Hash: c.Hash()", New: `$0 + uint64(len(os.Getenv("` + differsEnv + `")))`},
-		{File: "fsm/apply.go", Old: "maxTransaction = 2048", New: "maxTransaction = 0"}, // an entry in each
-		{File: "fsm/apply.go", Old: "f.feed.publish(events)", New: `hangs := os.Getenv("` + hangsEnv + `")
-		if hangs == "" {
-			time.Sleep(2 * time.Second)
-		}
-		for {
-			if _, err := os.Stat(fmt.Sprint(hangs, os.Getpid())); err != nil {
-				break
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
-		$0`},
-	}, "build", "-o", b.slow, "./cmd/lookupd")
+	return p
 }
 
-func goBuild(in, out string, args ...string) error {
-	cmd := exec.Command("go", append([]string{"build", "-o", out + string(filepath.Separator)}, args...)...)
-	cmd.Dir = in
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%v in %s: %w\n%s", cmd.Args, in, err, output)
+func lookupctlPath(t testing.TB) string { return lab.MustBuild(t, ownCommand("lookupctl")) }
+
+func nsqlookupdPath(t testing.TB) string { return lab.MustBuild(t, lab.NSQCommand("nsqlookupd")) }
+
+// searchPath returns a value for PATH that has lookupctl and binaries first.
+func searchPath(t testing.TB) string {
+	return filepath.Dir(lookupctlPath(t)) + string(os.PathListSeparator) + os.Getenv("PATH")
+}
+
+// newerLookupd builds a lookupd that calls itself newerVersion.
+func newerLookupd(t testing.TB) string { return lab.MustBuild(t, newerProgram("newer")) }
+
+func newerProgram(variant string, edits ...overlay.Edit) lab.Program {
+	p := ownCommand("lookupd")
+	p.Name, p.Edits = variant+"/lookupd", edits
+	p.Flags = append(p.Flags, "-ldflags=-X github.com/lookupd/lookupd/cmd/internal/build.Version="+newerVersion)
+	return p
+}
+
+// slowLookupd builds a lookupd that takes two seconds for each entry. With hangsEnv, it instead hangs in an entry while
+// the file exists whose name is that value followed by its process ID. With differsEnv, its state hashes are wrong.
+func slowLookupd(t testing.TB) string {
+	p := lab.Command("lookupd")
+	p.Name = "slow/lookupd"
+	p.Edits = []overlay.Edit{addedFile(t, "slow", "fsm", "New", "FSM.HashMarks", "markInterval", "maxTransaction")}
+	return lab.MustBuild(t, p)
+}
+
+// addedFile adds testdata/<variant>/<pkg>.go to a package of the product, where it replaces the named declarations.
+// This suite edits the product in no other way, so that it does not depend on the text inside functions.
+func addedFile(t testing.TB, variant, pkg string, replaces ...string) overlay.Edit {
+	t.Helper()
+	source, err := os.ReadFile(filepath.Join("testdata", variant, pkg+".go"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	return nil
+	return overlay.Edit{File: pkg + "/overlay_" + variant + ".go", New: string(source), Replaces: replaces}
 }

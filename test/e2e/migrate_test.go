@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -17,6 +16,7 @@ import (
 
 	nsq "github.com/nsqio/go-nsq"
 
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/lab"
 )
@@ -25,7 +25,7 @@ import (
 func (w *world) shell(ctx context.Context, commands string) (string, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-euc", "lookupctl() { command lookupctl --yes \"$@\"; }\n"+commands)
 	cmd.Dir = w.dir
-	cmd.Env = append(os.Environ(), "PATH="+binaries.dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "PATH="+searchPath(w.t))
 	// Kill the whole process group, or lookupctl would outlive an interrupted shell.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -53,7 +53,7 @@ func (w *world) mustShell(commands string) (out string) {
 // nsqlookupd starts an nsqlookupd 1.3.0 of its own process.
 func (w *world) nsqlookupd(name string) (p *supervisor.Process, tcp, http string) {
 	w.t.Helper()
-	l, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{Name: name, Path: binaries.nsqlookupd, Dir: w.dir})
+	l, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{Name: name, Path: nsqlookupdPath(w.t), Dir: w.dir})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -89,27 +89,18 @@ func publishSteadily(t *testing.T, topic string, nsqds []*nsqd) (_ *lab.Traffic,
 	return &traffic, func() { cancel(); wg.Wait() }
 }
 
-// nsqStats is the part of nsqd's /stats that the tests read.
-type nsqStats struct {
-	Topics []struct {
-		Name     string `json:"topic_name"`
-		Channels []struct {
-			Name    string `json:"channel_name"`
-			Clients []struct {
-				RemoteAddress string `json:"remote_address"`
-			}
-		}
-	}
+// stats returns the nsqd's statistics of a topic, or of all topics for "".
+func (n *nsqd) stats(t *testing.T, topic string) []nsqstats.Topic {
+	t.Helper()
+	stats, err := nsqstats.Parse([]byte(mustGet(t, n.url("/stats?format=json"))), topic)
+	must(t, err)
+	return stats.Topics
 }
 
 // consumersOf returns topic, channel and connections, as an nsqd knows them.
 func consumersOf(t *testing.T, n *nsqd) (lines []string) {
 	t.Helper()
-	var stats nsqStats
-	if status, body := do(t, "GET", n.url("/stats?format=json"), "", ""); status != 200 || json.Unmarshal([]byte(body), &stats) != nil {
-		t.Fatalf("%d %s", status, body)
-	}
-	for _, topic := range stats.Topics {
+	for _, topic := range n.stats(t, "") {
 		for _, c := range topic.Channels {
 			for _, client := range c.Clients {
 				lines = append(lines, topic.Name+" "+c.Name+" "+client.RemoteAddress)

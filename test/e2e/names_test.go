@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,11 +60,7 @@ func TestHostsThatCallThemselvesLoopback(t *testing.T) {
 		must(t, c.WaitReady(within(t, patience)))
 		for i, p := range c.Peers {
 			eventually(t, func(ctx context.Context) error {
-				_, metrics, err := supervisor.Get(ctx, p.URL("/metrics"))
-				if err == nil && !strings.Contains(string(metrics), `lookupd_gossip_members{state="alive"} 3`) {
-					err = fmt.Errorf("%s does not see three members", p.Name())
-				}
-				return err
+				return says(ctx, p, "/metrics", http.StatusOK, `lookupd_gossip_members{state="alive"} 3`)
 			})
 			log, err := os.ReadFile(p.LogPath())
 			must(t, err)

@@ -5,24 +5,19 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
-// buildOldNSQ builds an earlier release of NSQ. Each directory in testdata/oldnsq is a module that pins one.
-func buildOldNSQ(t *testing.T, version string) (dir string) {
+// buildOldNSQ builds a program of an earlier NSQ release. Each directory in testdata/oldnsq is a module that pins one.
+func buildOldNSQ(t *testing.T, version, name string) string {
 	t.Helper()
-	dir = t.TempDir()
-	compile := exec.CommandContext(t.Context(), "go", "build", "-C", "testdata/oldnsq/"+version, "-o", dir, "tool")
-	if out, err := compile.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return dir
+	p := lab.NSQCommand(name)
+	p.Name, p.Module = version+"/"+name, "test/e2e/testdata/oldnsq/"+version
+	return lab.MustBuild(t, p)
 }
 
 func TestMigrateAndDrainWithOlderNSQ(t *testing.T) {
@@ -30,28 +25,13 @@ func TestMigrateAndDrainWithOlderNSQ(t *testing.T) {
 	for _, version := range []string{"1.2.0", "1.2.1"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			w, bin := newWorld(t), buildOldNSQ(t, version)
-			free, err := testutil.FreePorts(4)
-			if err != nil {
-				t.Fatal(err)
-			}
-			oldTCP, oldHTTP := supervisor.Address(free[0]), supervisor.Address(free[1])
-			w.start(w.NewProcess(supervisor.Spec{
-				Name: "old", Path: filepath.Join(bin, "nsqlookupd"), Log: filepath.Join(w.dir, "old.log"),
-				Args: []string{
-					"-tcp-address", oldTCP, "-http-address", oldHTTP, "-broadcast-address",
-					supervisor.Loopback,
-				},
-				Ready: func(ctx context.Context) error { return supervisor.WantOK(ctx, "http://"+oldHTTP+"/ping") },
-			}))
-			n := &nsqd{host: supervisor.Loopback, ports: supervisor.NSQPorts{TCP: free[2], HTTP: free[3]}}
-			n.Process, err = w.NewNSQD(supervisor.NSQDConfig{
-				Name: "nsqd", Path: filepath.Join(bin, "nsqd"), Dir: w.dir, Ports: n.ports, Lookupds: []string{oldTCP},
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			w.start(n)
+			oldNSQD, oldNSQLookupd := buildOldNSQ(t, version, "nsqd"), buildOldNSQ(t, version, "nsqlookupd")
+			w := newWorld(t)
+			old, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{Name: "old", Path: oldNSQLookupd, Dir: w.dir})
+			must(t, err)
+			w.start(old)
+			oldHTTP := old.HTTPAddress
+			n := w.startNSQD(supervisor.NSQDConfig{Name: "nsqd", Path: oldNSQD, Lookupds: []string{old.TCPAddress}})
 			n.publish(t, "orders", "queued")
 			eventually(t, func(ctx context.Context) error {
 				return supervisor.WantOK(ctx, "http://"+oldHTTP+"/lookup?topic=orders")

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // TestReleasedData starts three peers on the data directories of three peers of an earlier
@@ -67,7 +68,8 @@ func TestReleasedData(t *testing.T) {
 // refused request, so the test does not run in parallel.
 func TestRecord(t *testing.T) {
 	dir := t.TempDir()
-	record := exec.Command("go", "run", "./released/record", binaries.dir, dir)
+	recorder := lab.MustBuild(t, lab.Program{Name: "record", Module: "test", Package: "./released/record"})
+	record := exec.Command(recorder, filepath.Dir(lookupctlPath(t)), dir)
 	record.Dir = ".."
 	if output, err := record.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)

@@ -85,23 +85,6 @@ func cutOff(t *testing.T, lookupds ...string) (proxies []string) {
 	return proxies
 }
 
-// newNSQD returns an nsqd that has not been started. The caller may set the name, the program, lookupds and arguments.
-func (w *world) newNSQD(config supervisor.NSQDConfig) *nsqd {
-	w.t.Helper()
-	free, err := testutil.FreePorts(2)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	n := &nsqd{host: supervisor.Loopback, ports: supervisor.NSQPorts{TCP: free[0], HTTP: free[1]}}
-	if config.Dir, config.Ports = w.dir, n.ports; config.Path == "" {
-		config.Path = binaries.nsqd
-	}
-	if n.Process, err = w.NewNSQD(config); err != nil {
-		w.t.Fatal(err)
-	}
-	return n
-}
-
 // storeTopics gives an nsqd topics without channels for its first start.
 func (w *world) storeTopics(t *testing.T, n *nsqd, paused bool, topics ...string) {
 	t.Helper()

@@ -47,15 +47,9 @@ func (w *world) repairingPeers() (s lookupServers) {
 }
 
 func (w *world) nsqlookupds() (s lookupServers) {
-	for i, p := range ports(w.t, 3) {
-		name, tcp, http := fmt.Sprint("nsqlookupd", i), supervisor.Address(p.TCP), supervisor.Address(p.HTTP)
-		s.tcp, s.http = append(s.tcp, tcp), append(s.http, http)
-		s.last = w.NewProcess(supervisor.Spec{
-			Name: name, Path: binaries.nsqlookupd, Log: filepath.Join(w.dir, name+".log"),
-			Args:  []string{"-tcp-address", tcp, "-http-address", http, "-broadcast-address", supervisor.Loopback},
-			Ready: func(ctx context.Context) error { return supervisor.WantOK(ctx, "http://"+http+"/ping") },
-		})
-		w.start(s.last)
+	for i := range 3 {
+		p, tcp, http := w.nsqlookupd(fmt.Sprint("nsqlookupd", i))
+		s.last, s.tcp, s.http = p, append(s.tcp, tcp), append(s.http, http)
 	}
 	return s
 }
@@ -277,7 +271,7 @@ func TestRepairOf(t *testing.T) {
 	})
 	for _, version := range []string{"1.2.0", "1.2.1"} {
 		run("nsq-"+version, func(t *testing.T, w *world, topic string) {
-			path := filepath.Join(buildOldNSQ(t, version), "nsqd")
+			path := buildOldNSQ(t, version, "nsqd")
 			n := w.newNSQD(supervisor.NSQDConfig{Name: "nsqd", Path: path, Lookupds: lookupds})
 			w.start(n)
 			wantDelivery(t, n, topic)

@@ -58,16 +58,19 @@ func TestScripts(t *testing.T) {
 	for _, path := range scripts {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txtar"), func(t *testing.T) {
 			t.Parallel() // they wait for autopilot and for removed peers most of the time
+			commands, newer, slow := filepath.Dir(lookupctlPath(t)), newerLookupd(t), slowLookupd(t)
 			s := &script{world: newWorld(t), cluster: &supervisor.Cluster{}, nsqds: map[string]*nsqd{}}
 			t.Cleanup(s.judge) // the script itself runs when this function has returned
 			testscript.Run(t, testscript.Params{
 				Files: []string{path}, RequireExplicitExec: true, RequireUniqueNames: true,
 				Setup: func(e *testscript.Env) error {
-					e.Setenv("PATH", binaries.dir+string(os.PathListSeparator)+e.Getenv("PATH"))
+					e.Setenv("PATH", commands+string(os.PathListSeparator)+e.Getenv("PATH"))
 					return nil
 				},
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
-					"cluster": s.found, "peer": s.peer(binaries.lookupd), "newer": s.peer(binaries.newer), "slow": s.launch(binaries.slow), "stranger": s.launch(binaries.lookupd), "join": joinFiles, "topics": s.topics, "nsqd": s.startOneNSQD, "publish": s.publish,
+					"cluster": s.found, "peer": s.peer(binaries.lookupd), "newer": s.peer(newer),
+					"slow": s.launch(slow), "stranger": s.launch(binaries.lookupd), "join": joinFiles,
+					"topics": s.topics, "nsqd": s.startOneNSQD, "publish": s.publish,
 					"crash":  s.each(func(p *supervisor.Peer) error { return p.Kill() }),
 					"halt":   s.each(func(p *supervisor.Peer) error { return p.Stop(patience) }),
 					"launch": s.each((*supervisor.Peer).Start),
@@ -336,7 +339,7 @@ func (s *script) judge() {
 // run runs lookupctl and returns its exit code; stdout and stderr are the
 // script's to look at.
 func (s *script) run(ts *testscript.TestScript, args []string) int {
-	err := ts.Exec(binaries.lookupctl, args...)
+	err := ts.Exec(lookupctlPath(s.t), args...)
 	var exit *exec.ExitError
 	switch {
 	case err == nil:

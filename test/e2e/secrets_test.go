@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // secretFiles are those of lookupctl secrets init that a peer needs.
@@ -28,7 +29,7 @@ func initSecrets(t *testing.T) (files map[string][]byte, printed string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	var out, talk bytes.Buffer
-	cmd := exec.CommandContext(within(t, patience), binaries.lookupctl, "secrets", "init", dir)
+	cmd := exec.CommandContext(within(t, patience), lookupctlPath(t), "secrets", "init", dir)
 	cmd.Stdout, cmd.Stderr = &out, &talk
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v: %s", err, talk.String())
@@ -53,26 +54,16 @@ func replace(t *testing.T, path string, parts ...[]byte) {
 func (w *world) secureCluster(files map[string][]byte, flags string) (c *supervisor.Cluster, dirs []string) {
 	w.t.Helper()
 	t := w.t.(*testing.T)
-	all := ports(t, 3)
-	var join []string
-	for _, p := range all {
-		join = append(join, supervisor.Address(p.Gossip))
-	}
-	c = &supervisor.Cluster{}
-	for i, p := range all {
-		name := string(rune('a' + i))
-		dir := filepath.Join(w.dir, "secrets-"+name)
+	c = w.clusterWith(lab.ClusterConfig{Peers: 3, Configure: func(p *supervisor.PeerConfig) error {
+		dir := filepath.Join(w.dir, "secrets-"+p.Name)
 		must(t, os.Mkdir(dir, 0o700))
 		for file, content := range files {
 			replace(t, filepath.Join(dir, file), content)
 		}
 		dirs = append(dirs, dir)
-		c.Peers = append(c.Peers, w.NewPeer(supervisor.PeerConfig{
-			Name: name, Path: binaries.lookupd, Dir: w.dir, Ports: p, Join: join, Expect: len(all),
-			Args: strings.Fields(strings.ReplaceAll(flags, "DIR", dir)),
-		}))
-	}
-	w.startCluster(c)
+		p.Args = strings.Fields(strings.ReplaceAll(flags, "DIR", dir))
+		return nil
+	}})
 	return c, dirs
 }
 

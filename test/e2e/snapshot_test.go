@@ -1,26 +1,6 @@
 package e2e_test
 
-import (
-	"fmt"
-	"path/filepath"
-	"testing"
-
-	"github.com/lookupd/lookupd/internal/supervisor"
-)
-
-// newestSnapshot returns the log index of the latest snapshot that a peer has
-// on disk, 0 if there is none. Their directories are called term-index-time.
-func newestSnapshot(p *supervisor.Peer) uint64 {
-	var newest uint64
-	directories, _ := filepath.Glob(filepath.Join(p.DataPath(), "raft", "snapshots", "*"))
-	for _, dir := range directories {
-		var term, index, ms uint64
-		if n, _ := fmt.Sscanf(filepath.Base(dir), "%d-%d-%d", &term, &index, &ms); n == 3 && filepath.Ext(dir) != ".tmp" {
-			newest = max(newest, index)
-		}
-	}
-	return newest
-}
+import "testing"
 
 func TestSnapshots(t *testing.T) {
 	t.Parallel()

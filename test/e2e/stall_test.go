@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // logPipe is where a peer's log goes: a pipe, as with journald, a container runtime or a
@@ -57,21 +58,18 @@ func (p *logPipe) fill() {
 func (p *logPipe) end() { _ = p.reader.Close() }
 
 // pipedCluster makes a cluster of three whose peers log to pipes, and starts none.
-func pipedCluster(t *testing.T) (*supervisor.Cluster, map[*supervisor.Peer]*logPipe) {
+func pipedCluster(t *testing.T) (*supervisor.Cluster, map[string]*logPipe) {
 	t.Helper()
-	w, all := newWorld(t), ports(t, 3)
-	c, pipes := &supervisor.Cluster{}, map[*supervisor.Peer]*logPipe{}
-	var join []string
-	for _, p := range all {
-		join = append(join, supervisor.Address(p.Gossip))
-	}
-	for i, p := range all {
-		pipe := newLogPipe(t)
-		peer := w.NewPeer(supervisor.PeerConfig{
-			Name: fmt.Sprint("p", i), Path: binaries.lookupd, Dir: w.dir, Ports: p, Join: join, Expect: 3, Wrap: pipe.wrap(), Args: []string{"-stop-timeout", patience.String()},
-		})
-		c.Peers, pipes[peer] = append(c.Peers, peer), pipe
-	}
+	w, pipes := newWorld(t), map[string]*logPipe{}
+	c, err := lab.NewCluster(w.Group, lab.ClusterConfig{
+		Lookupd: binaries.lookupd, Dir: w.dir, Peers: 3, Args: []string{"-stop-timeout", patience.String()},
+		Configure: func(p *supervisor.PeerConfig) error {
+			pipes[p.Name] = newLogPipe(t)
+			p.Wrap = pipes[p.Name].wrap()
+			return nil
+		},
+	})
+	must(t, err)
 	return c, pipes
 }
 
@@ -97,7 +95,7 @@ func TestClusterFormsWhileNobodyReadsItsLogs(t *testing.T) {
 	t.Parallel()
 	c, pipes := pipedCluster(t)
 	for _, p := range c.Peers {
-		pipes[p].fill()
+		pipes[p.Name()].fill()
 		must(t, p.Start())
 	}
 	must(t, c.WaitReady(within(t, patience)))
@@ -122,7 +120,7 @@ func TestLeaderOutlivesTheReaderOfItsLog(t *testing.T) {
 			must(t, c.WaitReady(within(t, patience)))
 			lead := leader(t, c)
 			others := without(c.Peers, lead)
-			happens(pipes[lead])
+			happens(pipes[lead.Name()])
 			stops(t, others[0])
 			change(t, others[1], "while-one-is-down")
 			must(t, others[0].Start())
@@ -142,8 +140,7 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	hangs := filepath.Join(t.TempDir(), "hangs-")
-	c := w.NewCluster(supervisor.ClusterConfig{Path: binaries.slow, Dir: w.dir, Ports: ports(t, 3), Env: []string{hangsEnv + "=" + hangs}})
-	w.startCluster(c)
+	c := w.clusterWith(lab.ClusterConfig{Lookupd: slowLookupd(t), Peers: 3, Env: []string{hangsEnv + "=" + hangs}})
 	old := leader(t, c)
 	others := without(c.Peers, old)
 	must(t, os.WriteFile(fmt.Sprint(hangs, old.PID()), nil, 0o600))

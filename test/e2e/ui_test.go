@@ -2,8 +2,8 @@ package e2e_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -16,23 +16,16 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	v1 "github.com/lookupd/lookupd/internal/v1"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // uiCluster starts three peers with names as operators give them.
 func (w *world) uiCluster(args ...string) *supervisor.Cluster {
 	w.t.Helper()
-	c, all := &supervisor.Cluster{}, ports(w.t, 3)
-	var join []string
-	for _, p := range all {
-		join = append(join, supervisor.Address(p.Gossip))
-	}
-	for i, p := range all {
-		c.Peers = append(c.Peers, w.NewPeer(supervisor.PeerConfig{
-			Name: "lookup-" + string(rune('a'+i)), Path: binaries.lookupd, Dir: w.dir, Ports: p, Join: join, Expect: len(all), Args: args,
-		}))
-	}
-	w.startCluster(c)
-	return c
+	return w.clusterWith(lab.ClusterConfig{Peers: 3, Args: args, Configure: func(p *supervisor.PeerConfig) error {
+		p.Name = "lookup-" + p.Name
+		return nil
+	}})
 }
 
 // said is what a simulated nsqd says of itself.
@@ -183,11 +176,7 @@ func (b *tab) oneStream(c *supervisor.Cluster) {
 	wantStreams := func(want string) {
 		b.t.Helper()
 		eventually(b.t, func(ctx context.Context) error {
-			_, metrics, err := supervisor.Get(ctx, p.URL("/metrics"))
-			if err == nil && !strings.Contains(string(metrics), `lookupd_waiting_requests{kind="events"} `+want+"\n") {
-				err = errors.New("not " + want + " streams")
-			}
-			return err
+			return says(ctx, p, "/metrics", http.StatusOK, `lookupd_waiting_requests{kind="events"} `+want+"\n")
 		})
 	}
 	other := newTab(b.t, b.ctx)

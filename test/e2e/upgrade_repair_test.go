@@ -15,7 +15,7 @@ import (
 // stopped, and has a repair held at each step. Other repairs cannot proceed until the format has risen.
 func TestUpgradeDuringRepairs(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w, newer := newWorld(t), newerLookupd(t)
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: w.install(releaseOf(t, "b9a0fdb", "lookupd")), Dir: w.dir, Ports: ports(t, 3),
 		Args: []string{repairFlag, stableLeader, "-stop-timeout", patience.String()},
@@ -32,7 +32,7 @@ func TestUpgradeDuringRepairs(t *testing.T) {
 		w.start(nsqds[i])
 		waitOpenSessions(t, c.Peers[0], nsqds[i].id(), len(c.Peers))
 	}
-	w.install(binaries.newer)
+	w.install(newer)
 	for _, p := range c.Peers {
 		topic := "orders-" + p.Name()
 		lead(t, p)

@@ -14,8 +14,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
-	"github.com/lookupd/lookupd/test/overlay"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
@@ -31,7 +30,7 @@ func TestUpgrade(t *testing.T) {
 	for _, commit := range append([]string{"f508f60", "e8627d5"}, releases...) {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), binaries.newer)
+			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), newerLookupd(t))
 		})
 	}
 }
@@ -118,7 +117,7 @@ func upgradeAndBack(t *testing.T, old, present string) {
 func TestDrainDuringOldUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	old := releaseOf(t, "a316488", "lookupd")
+	old, newer := releaseOf(t, "a316488", "lookupd"), newerLookupd(t)
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: w.install(old), Dir: w.dir, Ports: ports(t, 3),
 		Args: []string{stableLeader, "-stop-timeout", patience.String()},
@@ -127,7 +126,7 @@ func TestDrainDuringOldUpgrade(t *testing.T) {
 	n := w.nsqd("drained", c.TCPAddresses()...)
 	mustPost(t, n.url("/topic/create?topic=drained"))
 	showEverywhere(t, c.Peers, "drained", n.id())
-	w.install(binaries.newer)
+	w.install(newer)
 	for i, p := range c.Peers {
 		stopPeer(t, p)
 		w.start(p)
@@ -156,31 +155,10 @@ func stopPeer(t *testing.T, p *supervisor.Peer) {
 	}
 }
 
-// releaseLocks has a mutex for the path of each released program, because parallel tests ask for the same ones.
-var releaseLocks sync.Map
-
 // releaseOf builds a program as it was at a commit of this repository's history.
 func releaseOf(t *testing.T, commit, program string) (path string) {
 	t.Helper()
-	source, dir := t.TempDir(), filepath.Join(binaries.dir, commit)
-	path = filepath.Join(dir, program)
-	lock, _ := releaseLocks.LoadOrStore(path, new(sync.Mutex))
-	lock.(*sync.Mutex).Lock()
-	defer lock.(*sync.Mutex).Unlock()
-	if err := overlay.Checkout(t.Context(), "../..", commit, source); err != nil {
-		testutil.SkipMissing(t, fmt.Sprintf("commit %s in the repository's history: %v", commit, err))
-	}
-	must(t, buildRelease(commit, program, source, dir)) // This leaves an up-to-date program untouched.
-	return path
-}
-
-// buildRelease builds a program from source, which is a checkout of the commit, into dir.
-func buildRelease(commit, program, source, dir string) error {
-	tags := ""
-	if commit == "a316488" || commit == "c8ce488" { // Their Makefiles set this tag.
-		tags = "hashicorpmetrics"
-	}
-	return goBuild(source, dir, "-trimpath", "-buildvcs=false", "-tags", tags, "./cmd/"+program)
+	return lab.MustBuild(t, lab.Release(commit, program))
 }
 
 // install puts a release where peers that have the path find it at their next start.
@@ -283,7 +261,7 @@ func saveStates(t *testing.T, c *supervisor.Cluster) {
 		}
 		wait.Wait()
 		for _, p := range c.Peers {
-			if at := newestSnapshot(p); at <= before {
+			if at := lab.NewestSnapshot(p); at <= before {
 				return fmt.Errorf("newest snapshot of %s at %d, want a later one than %d", p.Name(), at, before)
 			}
 		}

@@ -83,7 +83,7 @@ func (s *scene) sh(commands string) string {
 func (s *scene) ctl(into any, args ...string) int {
 	s.t.Helper()
 	args = append(args, "-o=json", "--timeout=30s", "-a", strings.Join(s.cluster.HTTPAddresses(), ","))
-	cmd := exec.CommandContext(within(s.t, 2*patience), binaries.lookupctl, args...)
+	cmd := exec.CommandContext(within(s.t, 2*patience), lookupctlPath(s.t), args...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, exit := cmd.Output()

@@ -25,6 +25,7 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // remedy does what a finding advises. command is the command that the finding printed.
@@ -688,8 +689,9 @@ var healthyStates = []whyCase{
 		return nil
 	}},
 	{name: "nsq_to_file collects a batch", says: "until it syncs", stage: func(s *scene) remedy {
+		nsqToFile := lab.MustBuild(s.t, lab.NSQCommand("nsq_to_file"))
 		s.queue(5, s.a)
-		cmd := exec.CommandContext(s.t.Context(), filepath.Join(binaries.dir, "nsq_to_file"), "-topic", s.topic,
+		cmd := exec.CommandContext(s.t.Context(), nsqToFile, "-topic", s.topic,
 			"-channel", s.channel, "-nsqd-tcp-address", s.a.id(), "-output-dir", s.t.TempDir())
 		must(s.t, cmd.Start())
 		s.t.Cleanup(func() { _ = cmd.Wait() }) // The end of the context has killed it.

@@ -1,6 +1,7 @@
 package kubernetes_test
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/test/kubernetes/sandbox"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 var release = flag.String("release", "", "commit of the release whose chart and image are upgraded")
@@ -44,9 +46,7 @@ save() { docker save --output "$1.tar" "$2"; docker rmi "$2"; }
 # image FILE NAME COMMAND packs the programs of the directory FILE.
 image() { tar -C "$1" -c . | docker import --change "CMD [\"$3\"]" --change "USER 65532" - "$2"; save "$1" "$2"; }
 
-go build -C "$CHECKOUT/test/kubernetes" -o "$PWD/pause/" ./pause
 image pause "$PAUSE_IMAGE" /pause
-go build -C "$CHECKOUT/test" -o "$PWD/nsqd/" github.com/nsqio/nsq/apps/nsqd
 image nsqd test.invalid/nsqd:1 /nsqd
 
 current=registry.example.com/lookupd:$(sed -n 's/^appVersion: //p' "$CHECKOUT/deploy/helm/lookupd/Chart.yaml")
@@ -63,6 +63,12 @@ save release registry.example.com/lookupd:release
 func prepare(dir string) error {
 	if *release == "" {
 		return errors.New("-release is missing: run 'make test-kubernetes'")
+	}
+	pause := lab.Program{Name: "pause", Module: "test/kubernetes", Package: "./pause"}
+	for _, p := range []lab.Program{pause, lab.NSQCommand("nsqd")} {
+		if _, err := lab.Build(context.Background(), filepath.Join(dir, p.Name), p); err != nil {
+			return err
+		}
 	}
 	cmd := exec.Command("sh", "-exc", prepareScript)
 	cmd.Dir = dir

@@ -22,7 +22,7 @@ func Churn(ctx context.Context, urls ...string) (stop func() error) {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				target := fmt.Sprintf("%s%s?topic=churn%d-%d&channel=c", base, steps[n%len(steps)], i, n/len(steps))
-				if _, err := request(ctx, http.MethodPost, target, ""); err == nil {
+				if _, err := Request(ctx, http.MethodPost, target, ""); err == nil {
 					accepted[i] = true
 				}
 				time.Sleep(churnInterval)

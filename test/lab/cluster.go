@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -122,8 +123,8 @@ func Start(ctx context.Context, p Process) error {
 	return p.WaitReady(ctx)
 }
 
-// StartNSQD starts an nsqd and waits until it is ready. It fills in the host and ports if cfg has none.
-func StartNSQD(ctx context.Context, g *supervisor.Group, cfg *supervisor.NSQDConfig) (*supervisor.Process, error) {
+// NewNSQD adds an nsqd to a group, without starting it. It fills in the host and the ports if cfg has none.
+func NewNSQD(g *supervisor.Group, cfg supervisor.NSQDConfig) (*NSQD, error) {
 	cfg.Host = cmp.Or(cfg.Host, supervisor.Loopback)
 	if cfg.Ports == (supervisor.NSQPorts{}) {
 		ports, err := testutil.FreePorts(2)
@@ -132,11 +133,8 @@ func StartNSQD(ctx context.Context, g *supervisor.Group, cfg *supervisor.NSQDCon
 		}
 		cfg.Ports = supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]}
 	}
-	p, err := g.NewNSQD(*cfg)
-	if err != nil {
-		return nil, err
-	}
-	return p, Start(ctx, p)
+	p, err := g.NewNSQD(cfg)
+	return &NSQD{Process: p, Host: cfg.Host, Ports: cfg.Ports, Data: filepath.Join(cfg.Dir, cfg.Name)}, err
 }
 
 // ErrDiverged means that two peers have different data at the same log index. Waiting does not change that.
@@ -171,4 +169,17 @@ func CompareStates(ctx context.Context, peers []*supervisor.Peer) ([]State, erro
 		return nil, fmt.Errorf("peers differ: %v", seen)
 	}
 	return states, nil
+}
+
+// NewestSnapshot returns the log index of the latest snapshot on a peer's disk, or 0 if there is none.
+func NewestSnapshot(p *supervisor.Peer) (newest uint64) {
+	directories, _ := filepath.Glob(filepath.Join(p.DataPath(), "raft", "snapshots", "*"))
+	for _, dir := range directories {
+		var term, index, ms uint64
+		n, _ := fmt.Sscanf(filepath.Base(dir), "%d-%d-%d", &term, &index, &ms)
+		if n == 3 && filepath.Ext(dir) != ".tmp" {
+			newest = max(newest, index)
+		}
+	}
+	return newest
 }

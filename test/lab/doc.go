@@ -1,5 +1,5 @@
-// Package lab is the harness that all suites with real processes share. It forms
-// clusters, starts nsqds, compares the peers' states and finds crashes in logs.
+// Package lab is the harness that all suites with real processes share. It builds
+// the programs, forms clusters, starts nsqds, compares the peers' states and finds crashes in logs.
 // Consumer and Traffic account for messages, and V1Proxy shows what nsqd is told.
 //
 // It also builds, inside one machine, a network that can be broken: hosts,

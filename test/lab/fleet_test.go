@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -57,29 +54,21 @@ func printRoundTrip(address string) error {
 }
 
 func TestFleetKinds(t *testing.T) {
-	const binEnv, apps = "LAB_TEST_BIN", "github.com/nsqio/nsq/apps/"
-	bin := os.Getenv(binEnv)
-	if lab.Inside() == "" { // Go cannot download modules inside.
-		bin = t.TempDir()
-		out, err := exec.Command("go", "build", "-o", bin, apps+"nsqd", apps+"nsqlookupd").CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-	}
+	nsqd, nsqlookupd := lab.MustBuild(t, lab.NSQCommand("nsqd")), lab.MustBuild(t, lab.NSQCommand("nsqlookupd"))
 	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
 		g, dir := lab.NewGroup(t)
-		fleet := lab.NewFleet(n, g, lab.FleetConfig{NSQD: filepath.Join(bin, "nsqd"), Dir: dir})
+		fleet := lab.NewFleet(n, g, lab.FleetConfig{NSQD: nsqd, Dir: dir})
 		host, err := n.AddHost("server")
 		must(t, err)
 		server, err := lab.NewNSQLookupd(g, lab.NSQLookupdConfig{
-			Name: "server", Path: filepath.Join(bin, "nsqlookupd"), Dir: dir, Host: host,
+			Name: "server", Path: nsqlookupd, Dir: dir, Host: host,
 		})
 		must(t, err)
 		must(t, lab.Start(t.Context(), server))
 		for _, kind := range lab.Kinds() {
 			t.Run(string(kind), func(t *testing.T) { testKind(t, fleet, server, kind) })
 		}
-	}, binEnv+"="+bin)
+	})
 }
 
 // testKind restarts an nsqd that has a message, and checks how a server and a consumer see it.

@@ -61,7 +61,7 @@ func (d *NSQD) WaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	err := supervisor.Poll(ctx, func(ctx context.Context) error {
-		_, err := request(ctx, http.MethodGet, d.URL()+"/ping", "")
+		_, err := Request(ctx, http.MethodGet, d.URL()+"/ping", "")
 		return err
 	})
 	if err != nil {
@@ -83,7 +83,7 @@ func (d *NSQD) URL() string {
 
 // Post sends a request, and returns an error unless the status is 200.
 func (d *NSQD) Post(ctx context.Context, path, body string) error {
-	_, err := request(ctx, http.MethodPost, d.URL()+path, body)
+	_, err := Request(ctx, http.MethodPost, d.URL()+path, body)
 	return err
 }
 
@@ -102,7 +102,7 @@ func (d *NSQD) Publish(ctx context.Context, topic string, bodies ...string) erro
 
 // Topics returns the nsqd's topics by name, with their channels and consumers.
 func (d *NSQD) Topics(ctx context.Context) (map[string]nsqstats.Topic, error) {
-	body, err := request(ctx, http.MethodGet, d.URL()+"/stats?format=json&include_mem=false", "")
+	body, err := Request(ctx, http.MethodGet, d.URL()+"/stats?format=json&include_mem=false", "")
 	if err != nil {
 		return nil, err
 	}
@@ -151,8 +151,8 @@ var httpClient = &http.Client{
 	Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 }
 
-// request returns the body of the response, or an error unless its status is 200.
-func request(ctx context.Context, method, target, body string) ([]byte, error) {
+// Request uses a new connection. It returns the body of the response, or an error unless its status is 200.
+func Request(ctx context.Context, method, target, body string) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
 	if err != nil {
 		return nil, err

@@ -91,10 +91,14 @@ func InOwnNetwork(t *testing.T, body func(*testing.T, *Network), env ...string) 
 			args = append(args, "-"+f.Name+"="+f.Value.String())
 		}
 	})
+	var programs []string
+	for path := range built.Range {
+		programs = append(programs, path.(string))
+	}
+	env = append(env, Env(t.Name()), builtEnv+"="+strings.Join(programs, string(os.PathListSeparator)))
 	g, dir := NewGroup(t)
 	p := g.NewProcess(supervisor.Spec{
-		Name: "own-network", Wrap: Wrap(), Path: self, Args: args, Env: append(env, Env(t.Name())),
-		Log: filepath.Join(dir, "output"),
+		Name: "own-network", Wrap: Wrap(), Path: self, Args: args, Env: env, Log: filepath.Join(dir, "output"),
 	})
 	if err := p.Start(); err != nil {
 		t.Fatal(err)

@@ -2,13 +2,17 @@ package overlay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 )
 
-// Checkout extracts a commit of the repository at root into dir. It fails in a shallow clone that lacks the commit.
+// ErrNoCommit means that Checkout has failed, as it does in a shallow clone.
+var ErrNoCommit = errors.New("no checkout of commit")
+
+// Checkout extracts a commit of the repository at root into dir.
 func Checkout(ctx context.Context, root, commit, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -22,7 +26,7 @@ func Checkout(ctx context.Context, root, commit, dir string) error {
 		{"tar", "-x", "-C", dir, "-f", archive},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("check out commit %s: %w: %s", commit, err, out)
+			return fmt.Errorf("%w %s: %w: %s", ErrNoCommit, commit, err, out)
 		}
 	}
 	return os.Remove(archive)

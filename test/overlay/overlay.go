@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -23,6 +24,9 @@ type Edit struct {
 	File string // from the top of the repository; $GOROOT/src/... for Go's own
 	Old  string // must stand in the file once; "" adds the file
 	New  string // $0 stands for Old
+	// Replaces names declarations of the package, such as "New" or "FSM.Apply", that an added file declares again.
+	// The originals get the suffix "Original". Unlike Old, this depends neither on their bodies nor on their files.
+	Replaces []string
 }
 
 // ErrNoPlace means that an edit does not fit the sources of today.
@@ -43,8 +47,11 @@ func Go(ctx context.Context, root, folder string, edits []Edit, command string, 
 	cmd := exec.CommandContext(ctx, "go", append([]string{command, "-overlay", list}, args...)...)
 	cmd.Dir = filepath.Join(root, folder)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if slices.Contains(args, "-race") {
+		cmd.Env = append(cmd.Env, "CGO_ENABLED=1")
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go %s with edited sources: %w\n%s", command, err, out)
+		return fmt.Errorf("go %s: %w\n%s", command, err, out)
 	}
 	return nil
 }
@@ -64,13 +71,14 @@ func write(ctx context.Context, root, dir string, edits []Edit) (list string, er
 			}
 			path = filepath.Join(strings.TrimSpace(string(goroot)), inGo)
 		}
-		text, known := edited[path]
-		if !known {
-			source, err := os.ReadFile(path)
-			if err != nil && !(e.Old == "" && errors.Is(err, fs.ErrNotExist)) {
+		for _, name := range e.Replaces {
+			if err := rename(edited, filepath.Dir(path), name); err != nil {
 				return "", err
 			}
-			text = string(source)
+		}
+		text, err := read(edited, path)
+		if err != nil && !(e.Old == "" && errors.Is(err, fs.ErrNotExist)) {
+			return "", err
 		}
 		if edited[path], err = e.apply(text); err != nil {
 			return "", err

@@ -485,5 +485,5 @@ func (p *hunter) hangRegistry(seed uint64) ([]string, error) {
 // killVoters kills a process that writes votes, again and again, and looks for
 // one whose term and candidate were parted.
 func (p *hunter) killVoters(seed uint64) ([]string, error) {
-	return p.votes(filepath.Join(p.dir, "votes-"+strconv.FormatUint(seed, 10)), p.bug.plant("true"))
+	return p.votes(filepath.Join(p.dir, "votes-"+strconv.FormatUint(seed, 10)), p.bug)
 }

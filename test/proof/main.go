@@ -6,9 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -91,9 +89,9 @@ type harness struct {
 }
 
 func newHarness(ctx context.Context, seed uint64) (*harness, error) {
-	out, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	root, err := lab.Root()
 	if err != nil {
-		return nil, fmt.Errorf("find the repository: %w", err)
+		return nil, err
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -105,7 +103,7 @@ func newHarness(ctx context.Context, seed uint64) (*harness, error) {
 	}
 	fmt.Printf("seed %d, in %s\n", seed, dir)
 	return &harness{
-		ctx: ctx, root: strings.TrimSpace(string(out)), self: self, dir: dir,
+		ctx: ctx, root: root, self: self, dir: dir,
 		network: lab.Missing() == nil, group: supervisor.NewGroup(), seed: seed,
 	}, nil
 }
@@ -122,31 +120,22 @@ func (h *harness) close() {
 // build makes a lookupd with the edits and a wall clock that can be set. Without edits, it makes the program that
 // releases ship.
 func (h *harness) build(name string, edits ...overlay.Edit) (string, error) {
-	path := filepath.Join(h.dir, name)
+	p := lab.Program{Name: name, Package: "./cmd/lookupd"}
 	if len(edits) == 0 {
-		return path, overlay.Go(h.ctx, h.root, ".", nil,
-			"build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/lookupd")
+		p.Flags = []string{"-ldflags=-s -w"}
+	} else {
+		p = fault.WithClock(p, edits...)
 	}
-	return path, fault.BuildWithClock(h.ctx, h.root, path, edits...)
+	return lab.Build(h.ctx, h.dir, p)
 }
 
 // buildRelease builds the previous release with the witness. It returns "" if the repository lacks that commit.
 func (h *harness) buildRelease() (string, error) {
-	source, path := filepath.Join(h.dir, "release"), filepath.Join(h.dir, "lookupd-"+witness.Release)
-	if err := overlay.Checkout(h.ctx, h.root, witness.Release, source); err != nil {
+	edits, err := witness.ReleaseEdits(h.ctx)
+	if err != nil {
 		return "", notRun("peers of the previous release", err)
 	}
-	edits, err := witness.ReleaseEdits(source)
-	if err != nil {
-		return "", err
-	}
-	return path, fault.BuildWithClock(h.ctx, source, path, edits...)
-}
-
-// buildLookupctl makes what operators use.
-func (h *harness) buildLookupctl() (string, error) {
-	path := filepath.Join(h.dir, "lookupctl")
-	return path, fault.BuildLookupctl(h.ctx, h.root, path)
+	return lab.Build(h.ctx, h.dir, fault.WithClock(lab.Release(witness.Release, "lookupd"), edits...))
 }
 
 // verdict summarizes a run that ended with err. A run that stopped early is never "ok".

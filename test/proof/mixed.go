@@ -67,7 +67,7 @@ func mixed(ctx context.Context, args []string) error {
 		}
 	}
 	if lookupctl == "" {
-		if lookupctl, err = h.buildLookupctl(); err != nil {
+		if lookupctl, err = lab.Build(h.ctx, h.dir, lab.Command("lookupctl")); err != nil {
 			return err
 		}
 	}

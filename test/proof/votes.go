@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
-	"github.com/lookupd/lookupd/test/overlay"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // Raft's names of what it remembers of its last vote.
@@ -30,11 +29,13 @@ const readySuffix = ".ready"
 
 // votes kills, at random moments, a process that writes votes through the log of
 // package store as raft does, and returns what is wrong with the vote that is
-// left. The writer is built with edits, so that the store has the bug.
-func (h *harness) votes(dir string, edits []overlay.Edit) (found []string, err error) {
-	writer := filepath.Join(h.dir, "writer")
-	if err := overlay.Go(h.ctx, h.root, "test", edits, "build", "-o", writer, "./proof"); err != nil {
-		return nil, fmt.Errorf("build the writer of votes: %w", err)
+// left. The writer is built with the bug in its store.
+func (h *harness) votes(dir string, b bug) (found []string, err error) {
+	writer, err := lab.Build(h.ctx, h.dir, lab.Program{
+		Name: b.program() + "-writer", Module: "test", Package: "./proof", Edits: b.plant("true"),
+	})
+	if err != nil {
+		return nil, err
 	}
 	p := h.group.NewProcess(supervisor.Spec{
 		Name: "votes", Path: writer, Args: []string{"votes", dir}, Log: dir + ".log",

@@ -65,8 +65,12 @@ type nsqd struct {
 // startNSQD starts a new nsqd that is connected to all peers.
 func (w *world) startNSQD(ctx context.Context, name string) (*nsqd, error) {
 	cfg := supervisor.NSQDConfig{Name: name, Path: w.nsqd, Dir: w.dir, Lookupds: w.peers.TCPAddresses()}
-	p, err := lab.StartNSQD(ctx, w.Group, &cfg)
-	return &nsqd{Process: p, tcp: supervisor.Address(cfg.Ports.TCP), http: supervisor.Address(cfg.Ports.HTTP)}, err
+	d, err := lab.NewNSQD(w.Group, cfg)
+	if err != nil {
+		return nil, err
+	}
+	n := &nsqd{Process: d.Process, tcp: d.TCPAddress(), http: supervisor.Address(d.Ports.HTTP)}
+	return n, lab.Start(ctx, n)
 }
 
 // send makes a request that must succeed.

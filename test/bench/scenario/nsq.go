@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/lab"
 )
@@ -39,21 +37,15 @@ func (w *world) launchNSQD(topics map[string][]string, args ...string) *nsqd {
 
 // newNSQD is launchNSQD without the start.
 func (w *world) newNSQD(topics map[string][]string, args ...string) *nsqd {
-	ports, err := testutil.FreePorts(2)
-	w.must(err)
 	dir, err := os.MkdirTemp(w.dir, "nsqd-")
 	w.must(err)
-	cfg := supervisor.NSQDConfig{
-		Name: "nsqd", Path: w.job.Binaries.NSQD, Dir: dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]},
+	d, err := lab.NewNSQD(w.group, supervisor.NSQDConfig{
+		Name: "nsqd", Path: w.job.Binaries.NSQD, Dir: dir,
 		Lookupds: w.servers.V1(), Args: append([]string{"-mem-queue-size=200"}, args...),
-	}
-	p, err := w.group.NewNSQD(cfg)
+	})
 	w.must(err)
-	d := &nsqd{w: w, NSQD: &lab.NSQD{
-		Process: p, Host: supervisor.Loopback, Ports: cfg.Ports, Data: filepath.Join(dir, cfg.Name),
-	}}
 	w.must(target.WriteNSQDMetadata(d.Data, topics))
-	return d
+	return &nsqd{w: w, NSQD: d}
 }
 
 // start starts the process. Its output is appended to that of earlier runs, which log skips.

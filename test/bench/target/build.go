@@ -3,13 +3,9 @@ package target
 import (
 	"context"
 	"debug/buildinfo"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 
-	"github.com/lookupd/lookupd/test/overlay"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // Binaries are the programs that are measured. Baseline is a second lookupd, or "".
@@ -24,42 +20,30 @@ const (
 	Etcd
 )
 
-// Build builds lookupd and the other systems from the repository at root into dir. A program that
+// Build builds lookupd, the other systems and the baseline of a commit, if one is given, into dir. A program that
 // already has a path is taken as it is.
-func Build(ctx context.Context, root, dir string, b Binaries, others Systems) (Binaries, error) {
-	module := filepath.Join(root, "test")
+func Build(ctx context.Context, dir string, b Binaries, baselineCommit string, others Systems) (Binaries, error) {
 	for _, p := range []struct {
-		path            *string
-		name, from, pkg string
-		system          Systems
+		path    *string
+		program lab.Program
+		needed  bool
 	}{
-		{&b.Lookupd, "lookupd", root, "./cmd/lookupd", 0},
-		{&b.Lookupctl, "lookupctl", root, "./cmd/lookupctl", 0},
-		{&b.NSQLookupd, "nsqlookupd", module, "github.com/nsqio/nsq/apps/nsqlookupd", NSQ},
-		{&b.NSQD, "nsqd", module, "github.com/nsqio/nsq/apps/nsqd", NSQ},
-		{&b.Etcd, "etcd", module, "go.etcd.io/etcd/server/v3", Etcd},
+		{&b.Baseline, lab.Release(baselineCommit, "lookupd"), baselineCommit != ""},
+		{&b.Lookupd, lab.Command("lookupd"), true},
+		{&b.Lookupctl, lab.Command("lookupctl"), true},
+		{&b.NSQLookupd, lab.NSQCommand("nsqlookupd"), others&NSQ != 0},
+		{&b.NSQD, lab.NSQCommand("nsqd"), others&NSQ != 0},
+		{&b.Etcd, lab.Program{Name: "etcd", Module: "test", Package: "go.etcd.io/etcd/server/v3"}, others&Etcd != 0},
 	} {
-		if *p.path != "" || p.system&^others != 0 {
+		if *p.path != "" || !p.needed {
 			continue
 		}
-		*p.path = filepath.Join(dir, p.name)
-		cmd := exec.CommandContext(ctx, "go", "build", "-o", *p.path, p.pkg)
-		cmd.Dir = p.from
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return b, fmt.Errorf("build %s: %w\n%s", p.name, err, out)
+		var err error
+		if *p.path, err = lab.Build(ctx, dir, p.program); err != nil {
+			return b, err
 		}
 	}
 	return b, nil
-}
-
-// BuildCommit builds the lookupd of an earlier commit below dir and returns its path.
-func BuildCommit(ctx context.Context, root, dir, commit string) (string, error) {
-	source, path := filepath.Join(dir, "baseline-source"), filepath.Join(dir, "baseline")
-	if err := overlay.Checkout(ctx, root, commit, source); err != nil {
-		return "", err
-	}
-	return path, overlay.Go(ctx, source, ".", nil, "build", "-buildvcs=false", "-o", path, "./cmd/lookupd")
 }
 
 // ModuleVersion returns the version of a module that a binary was built with.

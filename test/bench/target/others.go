@@ -50,20 +50,16 @@ func (f *Fleet) NSQD(ctx context.Context, t *Target, topics, channels int) (*Nod
 	if err != nil {
 		return nil, err
 	}
-	ports, err := testutil.FreePorts(2)
+	cfg := supervisor.NSQDConfig{Name: "nsqd", Path: f.binaries.NSQD, Dir: dir, Lookupds: t.V1()}
+	d, err := lab.NewNSQD(f.group, cfg)
 	if err != nil {
 		return nil, err
 	}
-	n, err := f.group.NewNSQD(supervisor.NSQDConfig{
-		Name: "nsqd", Path: f.binaries.NSQD, Dir: dir, Ports: supervisor.NSQPorts{TCP: ports[0], HTTP: ports[1]}, Lookupds: t.V1(),
-	})
-	if err != nil {
+	if err := WriteNSQDMetadata(d.Data, Topics("t", topics, channels)); err != nil {
 		return nil, err
 	}
-	if err := WriteNSQDMetadata(filepath.Join(dir, "nsqd"), Topics("t", topics, channels)); err != nil {
-		return nil, err
-	}
-	return &Node{Process: n, HTTP: supervisor.Address(ports[1])}, errors.Join(n.Start(), n.WaitReady(ctx))
+	n := &Node{Process: d.Process, HTTP: supervisor.Address(d.Ports.HTTP)}
+	return n, errors.Join(n.Start(), n.WaitReady(ctx))
 }
 
 // Topics returns the topics prefix0, prefix1 and so on, each with the channels c0, c1 and so on.

@@ -4,12 +4,11 @@ import (
 	"flag"
 	"log/slog"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/disk"
 )
 
@@ -50,13 +49,7 @@ func lookupd(t *testing.T) string {
 	if *lookupdFlag != "" {
 		return *lookupdFlag
 	}
-	path := filepath.Join(t.TempDir(), "lookupd")
-	build := exec.Command("go", "build", "-o", path, "github.com/lookupd/lookupd/cmd/lookupd")
-	build.Dir = "../../.."
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v\n%s", build.Args, err, out)
-	}
-	return path
+	return lab.MustBuild(t, lab.Command("lookupd"))
 }
 
 func TestPowerCuts(t *testing.T) {

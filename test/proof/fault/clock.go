@@ -13,14 +13,15 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// ClockEnv names, to a lookupd that BuildWithClock built, the file that holds by
+// ClockEnv names, to a lookupd from WithClock, the file that holds by
 // how many seconds its wall clock is wrong.
 const ClockEnv = "LOOKUPD_WALL_CLOCK"
 
-// The sources that BuildWithClock adds to the program and to package time.
+// The sources that WithClock adds to the program and to package time.
 var (
 	//go:embed wallclock_main.go.txt
 	clockMain string
@@ -34,16 +35,16 @@ var clockEdits = []overlay.Edit{
 	{File: "$GOROOT/src/time/time.go", Old: "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n", New: "$0\tsec += wallOffset.Load()\n"},
 }
 
-// BuildWithClock builds lookupd, whose module lies at root, into the file out,
-// with a wall clock that a Clock can move, and with further edits. The monotonic
-// clock stays right.
-func BuildWithClock(ctx context.Context, root, out string, edits ...overlay.Edit) error {
+// WithClock returns p, a lookupd, with a wall clock that a Clock can move, and with further edits. The monotonic clock
+// stays right.
+func WithClock(p lab.Program, edits ...overlay.Edit) lab.Program {
 	// The proof links dozens of these programs, which is much quicker without debug information.
-	return overlay.Go(ctx, root, ".", slices.Concat(clockEdits, edits),
-		"build", "-buildvcs=false", "-ldflags=-s -w", "-o", out, "./cmd/lookupd")
+	p.Flags = slices.Concat(p.Flags, []string{"-buildvcs=false", "-ldflags=-s -w"})
+	p.Edits = slices.Concat(clockEdits, edits)
+	return p
 }
 
-// Clock is the wall clock of one peer that BuildWithClock built.
+// Clock is the wall clock of one peer from WithClock.
 type Clock struct{ path string }
 
 // NewClock returns a clock that the peer is told by a file; it is right until

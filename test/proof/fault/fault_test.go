@@ -29,7 +29,7 @@ func TestOnLoopback(t *testing.T) {
 }
 
 func TestInNetwork(t *testing.T) {
-	inside(t, func(t *testing.T, n *lab.Network) {
+	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
 		w := newWorld(t, 3, n)
 		runKinds(t, w, func(k fault.Kind) bool {
 			return slices.Contains(needOthers, k.Name) && k.Name != "ring" || k.Name == "hold replies between peers"
@@ -38,7 +38,7 @@ func TestInNetwork(t *testing.T) {
 }
 
 func TestFivePeers(t *testing.T) {
-	inside(t, func(t *testing.T, n *lab.Network) {
+	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
 		w := newWorld(t, 5, n)
 		runKinds(t, w, func(k fault.Kind) bool {
 			return slices.Contains([]string{"ring", "bridge", "majority and minority"}, k.Name)
@@ -82,7 +82,7 @@ func TestPauseTrials(t *testing.T) {
 
 // Runs overlap of which one is exclusive. None may take away what another needs.
 func TestTwoAtATime(t *testing.T) {
-	inside(t, func(t *testing.T, n *lab.Network) {
+	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
 		w := newWorld(t, 3, n)
 		for _, pair := range [][2]string{
 			{"kill all", "loss of 30 %"},
@@ -115,7 +115,7 @@ func TestTwoAtATime(t *testing.T) {
 
 // A run that is ended in its middle leaves nothing behind.
 func TestEndedInTheMiddle(t *testing.T) {
-	inside(t, func(t *testing.T, n *lab.Network) {
+	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
 		w := newWorld(t, 5, n)
 		for _, k := range fault.All() {
 			t.Run(k.Name, func(t *testing.T) {

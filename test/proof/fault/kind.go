@@ -33,7 +33,7 @@ type Target struct {
 	Network *lab.Network         // nil: the peers are on loopback
 	Hosts   map[string]*lab.Host // of the peers, by name; empty without Network
 	Proxies map[string]*Proxies  // before the peers, by name; empty: none
-	Clocks  map[string]Clock     // of the peers, by name; empty: built without BuildWithClock
+	Clocks  map[string]Clock     // of the peers, by name; empty: built without WithClock
 	Readers map[string]*Reader   // of the peers' logs, by name; empty: these are files
 	// TrailingLogs is how many entries peers keep behind a snapshot; 0: too many
 	// to let a peer fall behind them.

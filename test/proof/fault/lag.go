@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 func lagKinds() []Kind {
@@ -160,7 +161,7 @@ func (t *Target) sendSnapshot(ctx context.Context, victim *supervisor.Peer) (evi
 		if err != nil {
 			return err
 		}
-		if newest = newestSnapshot(l); newest <= gone {
+		if newest = lab.NewestSnapshot(l); newest <= gone {
 			return fmt.Errorf("%w: the newest snapshot of %s is at %d, want above %d: is there a workload?", ErrNoEvidence, l.Name(), newest, gone)
 		}
 		return nil
@@ -175,19 +176,6 @@ func (t *Target) sendSnapshot(ctx context.Context, victim *supervisor.Peer) (evi
 	}
 	line, err := waitLine(ctx, victim, from, installed, s.Index)
 	return fmt.Sprintf("%s; %s logged: %s", evidence, victim.Name(), line), err
-}
-
-// newestSnapshot returns the log index of the latest snapshot that a peer has
-// on disk, 0 if there is none. Their directories are called term-index-time.
-func newestSnapshot(p *supervisor.Peer) (newest uint64) {
-	directories, _ := filepath.Glob(filepath.Join(p.DataPath(), "raft", "snapshots", "*"))
-	for _, dir := range directories {
-		var term, index, ms uint64
-		if n, _ := fmt.Sscanf(filepath.Base(dir), "%d-%d-%d", &term, &index, &ms); n == 3 && filepath.Ext(dir) != ".tmp" {
-			newest = max(newest, index)
-		}
-	}
-	return newest
 }
 
 func logSize(p *supervisor.Peer) int64 {

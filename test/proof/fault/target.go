@@ -36,7 +36,7 @@ type Plan struct {
 	Lookupctl string
 	// Proxies puts proxies before the peers.
 	Proxies bool
-	// Clocks says that BuildWithClock built the executable.
+	// Clocks says that the executable comes from WithClock.
 	Clocks bool
 	// TrailingLogs is how many entries Args or Env make the peers keep; see Target.
 	TrailingLogs uint64

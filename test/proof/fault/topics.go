@@ -4,12 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // topics makes topics, each of its own name, through all peers, and keeps those
@@ -49,18 +49,8 @@ func startTopics(addresses []string) *topics {
 func post(ctx context.Context, url string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
-	if err != nil {
-		return false
-	}
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return false
-	}
-	defer response.Body.Close()
-	_, _ = io.Copy(io.Discard, response.Body)
-	return response.StatusCode == http.StatusOK
+	_, err := lab.Request(ctx, http.MethodPost, url, "")
+	return err == nil
 }
 
 // stop ends the traffic. It may be called again.

@@ -3,14 +3,13 @@ package fault_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -28,47 +27,25 @@ import (
 // patience bounds every wait of a test.
 const patience = 60 * time.Second
 
-// binariesEnv names, to a process inside a network, the directory of the
-// executables that the process outside has built.
-const binariesEnv = "FAULT_TEST_BINARIES"
-
-// binaries is the directory of lookupd and lookupctl, which are built before any
-// test runs and never written after.
-var binaries string
+// lookupd and lookupctl are the paths of the programs, which are built before any test runs.
+var lookupd, lookupctl string
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if binaries = os.Getenv(binariesEnv); binaries != "" {
-		os.Exit(m.Run())
-	}
-	dir, err := os.MkdirTemp("", "fault-test-")
+	var err error
+	lookupd, err = lab.Build(context.Background(), "", fault.WithClock(lab.Command("lookupd"), witness.Edits...))
 	if err == nil {
-		binaries = dir
-		err = fault.BuildWithClock(context.Background(), "../../..", filepath.Join(dir, "lookupd"), witness.Edits...)
+		lookupctl, err = lab.Build(context.Background(), "", lab.Command("lookupctl"))
 	}
-	if err == nil {
-		err = fault.BuildLookupctl(context.Background(), "../../..", filepath.Join(dir, "lookupctl"))
-	}
-	code := 1
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-	} else {
-		code = m.Run()
+		log.Fatal(err)
 	}
-	os.RemoveAll(dir)
-	os.Exit(code)
+	os.Exit(m.Run())
 }
 
 // notRun ends a test that this machine cannot run, and says so.
 func notRun(t *testing.T, why string) {
 	t.Helper()
 	testutil.SkipMissing(t, why)
-}
-
-// inside runs body in a process with a network of its own.
-func inside(t *testing.T, body func(t *testing.T, n *lab.Network)) {
-	t.Helper()
-	lab.InOwnNetwork(t, body, binariesEnv+"="+binaries)
 }
 
 // world is a cluster with traffic.
@@ -86,7 +63,7 @@ func newWorld(t *testing.T, peers int, n *lab.Network) *world {
 	t.Logf("seed %d", seed)
 	group, dir := lab.NewGroup(t)
 	target, err := fault.NewTarget(group, fault.Plan{
-		Lookupd: filepath.Join(binaries, "lookupd"), Lookupctl: filepath.Join(binaries, "lookupctl"), Dir: dir,
+		Lookupd: lookupd, Lookupctl: lookupctl, Dir: dir,
 		Peers: peers, Network: n, Secure: true, Proxies: true, Clocks: true, TrailingLogs: 50,
 		Env:  []string{witness.EnvSnapshots + "=" + snapshots},
 		Rand: rand.New(rand.NewPCG(seed, 0)), Log: t.Logf,

@@ -1,7 +1,9 @@
 package witness
 
 import (
-	"os"
+	"context"
+	"fmt"
+	"os/exec"
 	"path/filepath"
 
 	"github.com/lookupd/lookupd/test/overlay"
@@ -10,9 +12,9 @@ import (
 // Release is the latest release. The proof mixes its peers with today's.
 const Release = "b2002c6"
 
-// ReleaseEdits is Edits for a checkout of Release at root. The added files come from that checkout, so these edits
-// do not change when today's sources do.
-func ReleaseEdits(root string) ([]overlay.Edit, error) {
+// ReleaseEdits is Edits for Release. The added files come from that commit, so these edits do not change when today's
+// sources do. It fails if the history lacks the commit.
+func ReleaseEdits(ctx context.Context) ([]overlay.Edit, error) {
 	edits := []overlay.Edit{
 		{File: "witness/notes.go", New: notes},
 		{File: "fsm/apply.go", Old: "if len(events) < store.MaxEvents {", New: "noteApplied(logs[:len(responses)]);$0"},
@@ -21,9 +23,10 @@ func ReleaseEdits(root string) ([]overlay.Edit, error) {
 		{File: "cmd/lookupd/daemon.go", Old: "sessions.Open(p)", New: "openNoting(sessions, p)"},
 	}
 	for _, dir := range []string{"fsm", "cmd/lookupd"} {
-		source, err := os.ReadFile(filepath.Join(root, "test/proof/witness/added", filepath.Base(dir)+".go.txt"))
+		file := Release + ":test/proof/witness/added/" + filepath.Base(dir) + ".go.txt"
+		source, err := exec.CommandContext(ctx, "git", "show", file).Output()
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("git show %s: %w", file, err)
 		}
 		edits = append(edits, overlay.Edit{File: dir + "/witness.go", New: string(source)})
 	}

@@ -39,6 +39,7 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	v1 "github.com/lookupd/lookupd/internal/v1"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 const within = 2 * time.Minute
@@ -192,11 +193,12 @@ func (r recorder) recordData(ctx context.Context, work string) error {
 		return err
 	}
 	for _, path := range []string{"/channel/create?topic=lonely&channel=nobody", fmt.Sprintf("/topic/tombstone?topic=live&node=127.0.0.1:%d", port)} {
-		if err := call(ctx, http.MethodPost, first.URL(path)); err != nil {
+		if _, err := lab.Request(ctx, http.MethodPost, first.URL(path), ""); err != nil {
 			return err
 		}
 	}
-	if err := call(ctx, http.MethodPut, first.URL("/v1/addresses/127.0.0.1:4152?network=outside&address=two.example:14152")); err != nil {
+	const setAddress = "/v1/addresses/127.0.0.1:4152?network=outside&address=two.example:14152"
+	if _, err := lab.Request(ctx, http.MethodPut, first.URL(setAddress), ""); err != nil {
 		return err
 	}
 	plan := filepath.Join(work, "migration.json")
@@ -261,7 +263,8 @@ func connect(ctx context.Context, p *supervisor.Peer, hostname string, tcpPort, 
 
 // drain marks the nsqd, and waits until the leader has found it empty if it is to be.
 func drain(ctx context.Context, p *supervisor.Peer, nsqd string, finish bool) error {
-	if err := call(ctx, http.MethodPut, p.URL("/v1/nsqds/"+nsqd+"?drain=true")); err != nil || !finish {
+	_, err := lab.Request(ctx, http.MethodPut, p.URL("/v1/nsqds/"+nsqd+"?drain=true"), "")
+	if err != nil || !finish {
 		return err
 	}
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
@@ -271,21 +274,6 @@ func drain(ctx context.Context, p *supervisor.Peer, nsqd string, finish bool) er
 		}
 		return err
 	})
-}
-
-func call(ctx context.Context, method, url string) error {
-	request, err := http.NewRequestWithContext(ctx, method, url, http.NoBody)
-	if err != nil {
-		return err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %s", method, url, response.Status)
-	}
-	return response.Body.Close()
 }
 
 // serveAsNSQ answers as an nsqd without messages does, and as its nsqlookupd.

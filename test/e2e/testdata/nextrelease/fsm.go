@@ -13,17 +13,18 @@ import (
 //   - one more field in CreateTopic: a channel that is created with the topic
 //   - one more command, which takes RequireChannel's place and gives the channel another name
 //
-// Clients see from the channels which encoding was used. TestFormatRises builds it
-// beside the present sources, whose two functions are called encodePresent and
-// decodePresent then.
+// Clients see from the channels which encoding was used.
 const (
 	newField   = 3
 	newCommand = 1000
 )
 
+// NewestFormat is the format of the next release.
+const NewestFormat = NewestFormatOriginal + 1
+
 // EncodeBatch writes what the new format adds only in a batch of that format.
 func EncodeBatch(b Batch) ([]byte, error) {
-	data, err := encodePresent(b)
+	data, err := EncodeBatchOriginal(b)
 	if err != nil || b.Format < NewestFormat {
 		return data, err
 	}
@@ -52,7 +53,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if err != nil {
 		return Batch{}, err
 	}
-	return decodePresent(data)
+	return DecodeBatchOriginal(data)
 }
 
 func rewrite(data []byte, each func(*fsmpb.Command)) ([]byte, error) {

@@ -1,0 +1,49 @@
+package fsm
+
+import (
+	"fmt"
+	"os"
+	"time"
+)
+
+// Each entry has its own transaction and its own hash mark.
+const (
+	maxTransaction = 0
+	markInterval   = 1
+)
+
+// New returns an FSM that stalls after each transaction, before anybody is told of it.
+func New(config Config) (*FSM, error) {
+	took := config.Took
+	config.Took = func(d time.Duration) {
+		if took != nil {
+			took(d)
+		}
+		stall()
+	}
+	return NewOriginal(config)
+}
+
+func stall() {
+	hangs := os.Getenv("LOOKUPD_HANGS")
+	if hangs == "" {
+		time.Sleep(2 * time.Second)
+		return
+	}
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		if _, err := os.Stat(fmt.Sprint(hangs, os.Getpid())); err != nil {
+			return
+		}
+	}
+}
+
+// HashMarks returns wrong hashes if LOOKUPD_DIFFERS is set.
+func (f *FSM) HashMarks() []HashMark {
+	marks := f.HashMarksOriginal()
+	if os.Getenv("LOOKUPD_DIFFERS") != "" {
+		for i := range marks {
+			marks[i].Hash = 1
+		}
+	}
+	return marks
+}
