@@ -53,20 +53,17 @@ func (d *daemon) collectMetrics(emit metrics.Emit) {
 		float64(raft.AppliedIndex))
 
 	const expiry = "When others cease to accept the certificate of a listener."
+	const lifetime = "Validity period of the certificate of a listener; absent if a CA expires first."
 	if ends, ok := d.node.CertificateEnds(); ok {
 		emit("lookupd_certificate_expiry_timestamp_seconds", expiry, float64(ends.Unix()), "listener", "peer")
 	}
-	if d.certificate != nil {
-		emit("lookupd_certificate_expiry_timestamp_seconds", expiry, float64(d.certificate.Current().Ends().Unix()),
-			"listener", "http")
-	}
-	const lifetime = "Validity period of the certificate of a listener; absent if a CA expires first."
 	if period := d.node.CertificateLifetime(); period > 0 {
 		emit("lookupd_certificate_lifetime_seconds", lifetime, period.Seconds(), "listener", "peer")
 	}
 	if d.certificate != nil {
-		emit("lookupd_certificate_lifetime_seconds", lifetime, d.certificate.Current().Lifetime().Seconds(),
-			"listener", "http")
+		c := d.certificate.Current()
+		emit("lookupd_certificate_expiry_timestamp_seconds", expiry, float64(c.Ends().Unix()), "listener", "http")
+		emit("lookupd_certificate_lifetime_seconds", lifetime, c.Lifetime().Seconds(), "listener", "http")
 	}
 
 	fileErrors := d.files.Errors()

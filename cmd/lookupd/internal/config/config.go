@@ -3,9 +3,9 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"flag"
-	"io"
 	"os"
 	"strings"
 	"time"
@@ -63,7 +63,6 @@ func add[T any](fs *flag.FlagSet, to *T, read func(string) (T, error), name stri
 // newFlags defines all flags and sets cfg to their defaults. Each flag must also be listed in helpSections.
 func newFlags(cfg *Config) *flag.FlagSet {
 	fs := flag.NewFlagSet("lookupd", flag.ContinueOnError)
-	fs.SetOutput(io.Discard) // Parse returns errors instead of printing them.
 	cfg.HTTP = httpapi.DefaultConfig()
 	cfg.TCP.Hostname, _ = os.Hostname() // An empty host name is reported by validate.
 	add(fs, &cfg.TCP.Address, values.Listener("4160"), "tcp-address", "0.0.0.0:4160", "address to listen on for nsqd")
@@ -203,10 +202,7 @@ func isCommand(name string) bool {
 
 // origin says where a flag's value comes from.
 func (cfg *Config) origin(name string) string {
-	if origin := cfg.origins[name]; origin != "" {
-		return origin
-	}
-	return "default"
+	return cmp.Or(cfg.origins[name], "default")
 }
 
 // MaxHTTPConnections returns half of -max-connections, rounded up so that it is never 0.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -92,9 +91,6 @@ var flagSynonyms = map[string]string{
 
 // explainFlag adds a suggestion to the error for an unknown flag.
 func explainFlag(err error, fs *flag.FlagSet) error {
-	if errors.Is(err, flag.ErrHelp) {
-		return err
-	}
 	if name, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); ok {
 		return fmt.Errorf("unknown flag -%s%s", name, didYouMean(strings.TrimPrefix(name, "-"), fs, "flag"))
 	}

@@ -158,14 +158,12 @@ func splitAddress(address string) (host, port string) {
 
 // isWildcard reports whether listening on host means listening on all interfaces.
 func isWildcard(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || net.ParseIP(host).IsUnspecified()
 }
 
 // IsLoopback reports whether host is localhost or a loopback IP address.
 func IsLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 // IsExposed reports whether other hosts can reach a listener at address.

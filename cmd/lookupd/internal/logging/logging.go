@@ -54,10 +54,7 @@ func newNSQLogger(w io.Writer, prefix string, level slog.Leveler) *slog.Logger {
 
 func (h nsqHandler) Handle(ctx context.Context, r slog.Record) error {
 	level := r.Level.String()
-	switch {
-	case r.Level >= levelFatal:
-		level = "FATAL"
-	case r.Level == slog.LevelWarn:
+	if r.Level == slog.LevelWarn {
 		level = "WARNING"
 	}
 	h.line.mu.Lock()
