@@ -202,14 +202,9 @@ func isOff(now time.Time) bool {
 // lastEnd returns when the last path to an authority ends.
 func lastEnd(paths [][]*x509.Certificate) (last time.Time) {
 	for _, path := range paths {
-		end := path[0].NotAfter
-		for _, certificate := range path[1:] {
-			if certificate.NotAfter.Before(end) {
-				end = certificate.NotAfter
-			}
-		}
-		if end.After(last) {
-			last = end
+		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(last) {
+			last = first.NotAfter
 		}
 	}
 	return last
