@@ -220,15 +220,16 @@ func (d *Dir) writeFile(name string, data []byte) error {
 	return SyncDir(filepath.Dir(temporary))
 }
 
-// readFile returns the content of a file, which is damaged if it is longer than limit.
-func (d *Dir) readFile(name string, limit int64) ([]byte, error) {
+// readFile returns the content of a small file, which is damaged if it is longer than 1 MiB.
+func (d *Dir) readFile(name string) ([]byte, error) {
+	const limit = 1 << 20
 	file, err := openFile(d.Path(name), os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
 	data, err := io.ReadAll(io.LimitReader(file, limit+1))
-	if err == nil && int64(len(data)) > limit {
+	if err == nil && len(data) > limit {
 		err = fmt.Errorf("%w: more than %d bytes", store.ErrDamaged, limit)
 	}
 	return data, err

@@ -85,10 +85,7 @@ func (d *Dir) LoadIdentity() (id Identity, found bool, err error) {
 
 // hasOldLayout reports whether the raft log has a second file, as only builds of
 // store.OldLayoutError made it.
-func (d *Dir) hasOldLayout() bool {
-	_, err := os.Lstat(d.Path(raftDir, "raft.journal"))
-	return err == nil
-}
+func (d *Dir) hasOldLayout() bool { return exists(d.Path(raftDir, "raft.journal")) }
 
 // SaveIdentity replaces the identity.
 func (d *Dir) SaveIdentity(id Identity) error { return d.save(identityFile, id) }
@@ -111,10 +108,7 @@ func (d *Dir) NextEpoch(id Identity, log *raftlog.Log) (Identity, error) {
 	return id, d.SaveIdentity(id)
 }
 
-const (
-	recordFormat = 1
-	recordLimit  = 1 << 20
-)
+const recordFormat = 1
 
 // record is a file in JSON whose damage is found.
 type record struct {
@@ -134,7 +128,7 @@ func (d *Dir) save(name string, data any) error {
 		return err
 	}
 	content = append(content, '\n')
-	if old, err := d.readFile(name, recordLimit); err == nil && bytes.Equal(old, content) {
+	if old, err := d.readFile(name); err == nil && bytes.Equal(old, content) {
 		return nil
 	}
 	if err := d.writeFile(name, content); err != nil {
@@ -146,7 +140,7 @@ func (d *Dir) save(name string, data any) error {
 // load reads into data what save wrote. It fails with store.ErrNewerFormat, ErrDamaged
 // or what the file system says.
 func (d *Dir) load(name string, data any) error {
-	content, err := d.readFile(name, recordLimit)
+	content, err := d.readFile(name)
 	if err != nil {
 		return dirError(d.Path(name), err)
 	}

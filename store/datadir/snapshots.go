@@ -27,7 +27,6 @@ const (
 	snapshotTemp = ".tmp"
 	contentFile  = "state.bin"
 	metaFile     = "meta.json"
-	metaLimit    = 1 << 20
 	checksumFile = "checksum" // of meta.json
 
 	// snapshotsKept is how many snapshots raft keeps. If the newest one cannot be read,
@@ -93,7 +92,7 @@ func (s *snapshotSink) Close() (err error) {
 	if err != nil {
 		return err
 	}
-	meta, err := s.dir.readFile(filepath.Join(s.at, metaFile), metaLimit)
+	meta, err := s.dir.readFile(filepath.Join(s.at, metaFile))
 	if err != nil {
 		return err
 	}
@@ -198,11 +197,11 @@ func (d *Dir) readSnapshots() (sound []raft.SnapshotMeta, bad []string, err erro
 
 func (d *Dir) readMeta(name string) (meta raft.SnapshotMeta, err error) {
 	at := filepath.Join(raftDir, snapshotsDir, name)
-	data, err := d.readFile(filepath.Join(at, metaFile), metaLimit)
+	data, err := d.readFile(filepath.Join(at, metaFile))
 	if err != nil {
 		return meta, err
 	}
-	sum, err := d.readFile(filepath.Join(at, checksumFile), metaLimit)
+	sum, err := d.readFile(filepath.Join(at, checksumFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return meta, err
 	}

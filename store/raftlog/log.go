@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -88,9 +89,7 @@ var (
 
 // Open opens the log at path, of which Check has returned found, or makes an empty one.
 func Open(path string, found Contents, cfg Config) (*Log, error) {
-	if cfg.HungAfter == 0 {
-		cfg.HungAfter = defaultHungAfter
-	}
+	cfg.HungAfter = cmp.Or(cfg.HungAfter, defaultHungAfter)
 	if cfg.Stored == nil {
 		cfg.Stored = func(time.Duration) {}
 	}
