@@ -101,16 +101,16 @@ func (b *AddressBook) find(id registry.NodeID) datadir.PeerAddress {
 	return b.known[id]
 }
 
-func (b *AddressBook) gossipAddresses() []string {
+// seeds returns the gossip addresses at which peers were last seen.
+func (b *AddressBook) seeds() (all []seed) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var addresses []string
 	for _, id := range slices.Sorted(maps.Keys(b.known)) {
 		if a := b.known[id].Gossip; a != "" {
-			addresses = append(addresses, a)
+			all = append(all, seed{address: a})
 		}
 	}
-	return addresses
+	return all
 }
 
 // Resolve returns the address of a peer's peer port: raft knows peers by their node
@@ -153,14 +153,6 @@ type seed struct {
 	entry   string // of -join, "" for where a peer was last seen
 	address string
 	err     error // why the entry has no address, or the dial has failed
-}
-
-// savedSeeds returns the addresses at which peers were last seen.
-func (g *Gossip) savedSeeds() (all []seed) {
-	for _, address := range g.cfg.Book.gossipAddresses() {
-		all = append(all, seed{address: address})
-	}
-	return all
 }
 
 // resolveSeeds returns the current addresses of an entry of -join.
@@ -253,7 +245,7 @@ func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (ip net
 	if err != nil || !ip.IsLoopback() || bound.IsLoopback() || net.ParseIP(host) != nil {
 		return ip, false, err
 	}
-	seeds := g.savedSeeds()
+	seeds := g.cfg.Book.seeds()
 	for _, entry := range g.cfg.Join {
 		seeds = append(seeds, resolveSeeds(ctx, entry)...)
 	}

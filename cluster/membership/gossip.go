@@ -132,7 +132,6 @@ func (g *Gossip) listen(ctx context.Context) error {
 	mc.Name = memberName(self.ID, self.Epoch)
 	mc.Delegate, mc.Events, mc.Alive, mc.Merge = g, g, g, g
 	mc.Logger = stdLogger(g.log)
-	mc.LogOutput = nil
 	mc.TCPTimeout = time.Second // Close may have to wait for one dial
 	// A peer that has advertised an outdated address is declared dead, and returns under the same name.
 	mc.DeadNodeReclaimTime = time.Nanosecond
@@ -175,8 +174,7 @@ func (g *Gossip) listen(ctx context.Context) error {
 		return fmt.Errorf("gossip on %s: %w", g.cfg.Address, err)
 	}
 	g.bound, g.port = bound, mc.BindPort
-	addr := list.LocalNode().Address()
-	g.addr.Store(&addr)
+	g.addr.Store(new(list.LocalNode().Address()))
 	g.closing.Store(false) // search may have closed an earlier list.
 	g.list.Store(list)
 	return nil

@@ -101,7 +101,7 @@ func (g *Gossip) dialSeeds(ctx context.Context) {
 			}
 		}
 	}
-	dial(append(g.savedSeeds(), g.candidateSeeds()...)) // These must not wait for DNS.
+	dial(append(g.cfg.Book.seeds(), g.candidateSeeds()...)) // These must not wait for DNS.
 	byEntry := make([][]seed, len(g.cfg.Join))
 	for i, entry := range g.cfg.Join {
 		dials.Go(func() {
