@@ -78,11 +78,10 @@ func (n *Network) Call(ctx context.Context, to registry.NodeID, req, resp proto.
 		}
 		return fmt.Errorf("%s: %w: %w", to, ErrUnknownOutcome, ctx.Err())
 	}
-	var refused rpc.ServerError
 	switch {
 	case errors.Is(err, rpc.ErrShutdown):
 		return fmt.Errorf("%w: %s: %w", ErrUnreachable, to, err)
-	case errors.As(err, &refused):
+	case errors.As(err, new(rpc.ServerError)):
 		return fmt.Errorf("%s: %w: %w", to, ErrRejected, err)
 	case err == nil:
 		err = proto.Unmarshal(answer, resp)

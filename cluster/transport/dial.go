@@ -126,7 +126,7 @@ func (cs *conns) sourceIPs(node registry.NodeID) (ips []string) {
 }
 
 func (n *Network) connect(ctx context.Context, c candidate) attempt {
-	dialer := net.Dialer{Timeout: n.timings.connect, KeepAliveConfig: keepAlive()}
+	dialer := net.Dialer{Timeout: n.timings.connect, KeepAliveConfig: keepAlive}
 	a := attempt{candidate: c}
 	a.conn, a.err = dialer.DialContext(ctx, "tcp", c.address)
 	return a

@@ -48,24 +48,22 @@ type remote struct {
 }
 
 // refusals maps the sentinels to numbers and back.
-func refusals() map[peerpb.Refusal]error {
-	return map[peerpb.Refusal]error{
-		peerpb.Refusal_REFUSAL_PROTOCOL_VERSION: ErrProtocolVersion,
-		peerpb.Refusal_REFUSAL_FOREIGN_CLUSTER:  ErrForeignCluster,
-		peerpb.Refusal_REFUSAL_WRONG_PEER:       ErrWrongPeer,
-		peerpb.Refusal_REFUSAL_OLD_EPOCH:        ErrOldEpoch,
-		peerpb.Refusal_REFUSAL_REMOVED:          ErrRemoved,
-		peerpb.Refusal_REFUSAL_NO_CLUSTER:       ErrNoCluster,
-		peerpb.Refusal_REFUSAL_MALFORMED:        ErrHandshake,
-		peerpb.Refusal_REFUSAL_STOPPING:         ErrClosed,
-		peerpb.Refusal_REFUSAL_DUPLICATE_ID:     ErrDuplicateID,
-		peerpb.Refusal_REFUSAL_BUSY:             ErrBusy,
-		peerpb.Refusal_REFUSAL_OLD_COPY:         ErrOldCopy,
-	}
+var refusals = map[peerpb.Refusal]error{
+	peerpb.Refusal_REFUSAL_PROTOCOL_VERSION: ErrProtocolVersion,
+	peerpb.Refusal_REFUSAL_FOREIGN_CLUSTER:  ErrForeignCluster,
+	peerpb.Refusal_REFUSAL_WRONG_PEER:       ErrWrongPeer,
+	peerpb.Refusal_REFUSAL_OLD_EPOCH:        ErrOldEpoch,
+	peerpb.Refusal_REFUSAL_REMOVED:          ErrRemoved,
+	peerpb.Refusal_REFUSAL_NO_CLUSTER:       ErrNoCluster,
+	peerpb.Refusal_REFUSAL_MALFORMED:        ErrHandshake,
+	peerpb.Refusal_REFUSAL_STOPPING:         ErrClosed,
+	peerpb.Refusal_REFUSAL_DUPLICATE_ID:     ErrDuplicateID,
+	peerpb.Refusal_REFUSAL_BUSY:             ErrBusy,
+	peerpb.Refusal_REFUSAL_OLD_COPY:         ErrOldCopy,
 }
 
 func refusalOf(err error) peerpb.Refusal {
-	for refusal, sentinel := range refusals() {
+	for refusal, sentinel := range refusals {
 		if errors.Is(err, sentinel) {
 			return refusal
 		}
@@ -207,7 +205,7 @@ func (n *Network) checkWelcome(w *peerpb.Welcome, to registry.NodeID, kind peerp
 	r := remote{node: registry.NodeID(w.GetNodeId()), epoch: w.GetEpoch(), run: string(w.GetRunId()), kind: kind, began: Progress{w.GetBeganTerm(), w.GetBeganIndex()}}
 	switch refusal := w.GetRefusal(); {
 	case refusal != peerpb.Refusal_REFUSAL_NONE:
-		sentinel, ok := refusals()[refusal]
+		sentinel, ok := refusals[refusal]
 		if !ok {
 			sentinel = ErrHandshake
 		}

@@ -117,7 +117,7 @@ func (n *Network) Open() error {
 		}
 		n.tls = certificates
 	}
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive()}
+	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
 	l, err := lc.Listen(n.ctx, "tcp", n.cfg.Address)
 	if err != nil {
 		return fmt.Errorf("peer: %w", err)
@@ -251,12 +251,11 @@ func (n *Network) Installing() bool { return n.installing.Load() > 0 }
 // certificate; ok is false if it has none, and before Open.
 func (n *Network) CertificateEnds() (ends time.Time, ok bool) {
 	n.mu.Lock()
-	tls := n.tls
-	n.mu.Unlock()
-	if tls == nil {
+	defer n.mu.Unlock()
+	if n.tls == nil {
 		return time.Time{}, false
 	}
-	return tls.Current().Ends(), true
+	return n.tls.Current().Ends(), true
 }
 
 // CertificateLifetime returns the validity period of the peer certificate. It returns 0 if there is none, or if a CA
@@ -377,6 +376,4 @@ func (n *Network) refuse(c net.Conn, why error) {
 // keepAlive makes a vanished peer known within 4 s on a connection that only
 // waits for it, as raft's inbound ones do; userTimeout does on one that sends.
 // What is left over from before a partition is so gone when it ends.
-func keepAlive() net.KeepAliveConfig {
-	return net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}
-}
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}

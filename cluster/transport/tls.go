@@ -93,8 +93,7 @@ func explainTLS(err error) error {
 // explainAlert says what an alert after the handshake means: only then does the
 // side that listens look at a certificate.
 func explainAlert(err error) error {
-	var alert *net.OpError
-	if errors.As(err, &alert) && alert.Op == "remote error" {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
 		return fmt.Errorf("%w: %w", errOwnCertificate, err)
 	}
 	return err

@@ -26,7 +26,6 @@ const raftMaxPool = 3 // idle connections per peer
 type transport struct {
 	*raft.NetworkTransport
 	network *Network
-	stream  *streamLayer
 	checked chan raft.RPC
 	sent    sync.Map // end of the last snapshot that each peer got
 	notices *commitNotices
@@ -54,9 +53,8 @@ var (
 )
 
 func newTransport(n *Network) *transport {
-	s := newStreamLayer(n)
 	return &transport{
-		NetworkTransport: newNetworkTransport(n.cfg, s), network: n, stream: s, checked: make(chan raft.RPC),
+		NetworkTransport: newNetworkTransport(n.cfg, newStreamLayer(n)), network: n, checked: make(chan raft.RPC),
 		notices: newCommitNotices(),
 	}
 }
