@@ -434,6 +434,21 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+// Two nsqds can announce the same HTTP address, and one entry can hold the same tombstone twice.
+func TestTombstoneHidesEveryNSQDOfItsNode(t *testing.T) {
+	twin := info("p1")
+	twin.TCPPort++
+	w := newWorld(t)
+	w.must(open(nodeA, 1, "p1"), openProcess(nodeA, 2, twin, 0), register(nodeA, 1, "p1", "t", ""))
+	w.must(func(c *store.Change) registry.Result {
+		c.Tombstone("t", "p1:4151")
+		expect(t, "the same tombstone again", c.Tombstone("t", "p1:4151"), unchanged)
+		c.Register(sid(nodeA, 2), twin.ID(), "t", "")
+		return c.Tombstone("t", "p1:4151")
+	})
+	expect(t, "tombstones", len(query(w, (*store.View).Tombstones)), 2)
+}
+
 func unindent(text string) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	for i := range lines {

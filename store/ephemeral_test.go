@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"testing"
 
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -31,6 +32,10 @@ func TestEphemeralTopicGoesWithItsLastDurableChannel(t *testing.T) {
 		"another nsqd has it":    {ops: []op{otherHas, deleted, confirmDeletions}, stays: true},
 		"another nsqd crashed":   {ops: []op{otherHas, otherCrashed, deleted, confirmDeletions}, stays: true},
 		"an operator's channel":  {ops: []op{createChannel(topic, "d"), deleted, confirmDeletions}, stays: true},
+		"an ephemeral channel":   {ops: []op{createChannel(topic, "x#ephemeral"), deleted, confirmDeletions}},
+		"another channel deleted": {
+			ops: []op{createChannel(topic, "d"), deleted, deleteChannel(topic, "d")}, stays: true,
+		},
 		"in the previous format": {format: store.ConditionFormat, ops: []op{deleted, confirmDeletions}, stays: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -47,5 +52,21 @@ func TestEphemeralTopicGoesWithItsLastDurableChannel(t *testing.T) {
 				return v.Check()
 			})
 		})
+	}
+}
+
+func TestUnconfirmedEphemeralTopics(t *testing.T) {
+	for _, format := range []int{store.ConditionFormat, store.RepairFormat} {
+		w := newWorld(t)
+		w.must(raiseTo(format), open(nodeA, 1, "p1"), open(nodeA, 1, "p2"),
+			register(nodeA, 1, "p2", "crashed#ephemeral", "c"), closing(nodeA, 1, "p2"))
+		for _, topic := range []string{"durable", "e#ephemeral"} {
+			w.must(register(nodeA, 1, "p1", topic, "c"), unregister(nodeA, 1, "p1", topic, ""))
+		}
+		want := map[registry.ConfirmDeletion]registry.ProducerID{}
+		if format == store.RepairFormat {
+			want[registry.ConfirmDeletion{Topic: "e#ephemeral", UnregisteredAt: w.index}] = id("p1")
+		}
+		expect(t, "topics", query(w, (*store.View).UnconfirmedEphemeralTopics), want)
 	}
 }

@@ -3,6 +3,7 @@ package store_test
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -76,28 +77,37 @@ func TestEventsTellAll(t *testing.T) {
 					}
 					return nil
 				})
-				if diff := gocmp.Diff(shown, known); diff != "" {
-					t.Fatalf("after %s:\n%s\n%+v", told, diff, events)
+				if !maps.EqualFunc(shown, known, maps.Equal) {
+					t.Fatalf("after %s:\n%s\n%+v", told, gocmp.Diff(shown, known), events)
 				}
 			}
 		})
 	}
 }
 
-// TestSecondPeerIsNoNews: an nsqd is connected to several, and comes back to each after a restart.
-func TestSecondPeerIsNoNews(t *testing.T) {
+// events applies an op and returns its events.
+func (w *world) events(o op) (events []registry.Event) {
+	w.t.Helper()
+	w.do(func(c *store.Change) registry.Result {
+		defer func() { events = c.Events() }()
+		return o(c)
+	})
+	return events
+}
+
+// An nsqd is connected to several peers, and comes back to each after a restart. Only new data are news.
+func TestEventsOfAConnectedNSQD(t *testing.T) {
 	w := newWorld(t)
-	w.must(open(nodeA, 1, "p1"))
-	for _, o := range []op{open(nodeB, 1, "p1"), open(nodeB, 2, "p1"), closing(nodeB, 2, "p1")} {
-		w.must(func(c *store.Change) registry.Result {
-			defer func() {
-				if events := c.Events(); len(events) > 0 {
-					t.Errorf("%+v", events)
-				}
-			}()
-			return o(c)
-		})
+	w.must(open(nodeA, 1, "p1"), register(nodeA, 1, "p1", "t", ""))
+	reconnected, upgraded := info("p1"), info("p1")
+	reconnected.RemoteAddress, upgraded.Version = "p1:50001", "1.4.0"
+	for i, o := range []op{open(nodeB, 1, "p1"), openProcess(nodeB, 2, reconnected, 0), closing(nodeB, 2, "p1")} {
+		expect(t, fmt.Sprint("events of op ", i), w.events(o), "[]")
 	}
+	expect(t, "events of an upgrade", w.events(openProcess(nodeA, 2, upgraded, 0)), []registry.Event{
+		{Index: w.index, Kind: registry.NSQDAdded, Producer: id("p1"), Origin: nodeA},
+		{Index: w.index, Kind: registry.ProducerAdded, Topic: "t", Producer: id("p1"), Origin: nodeA},
+	})
 }
 
 // TestDrainMarks belong to the address of an nsqd, not to its sessions.
@@ -133,6 +143,7 @@ func TestDrainMarks(t *testing.T) {
 	nsqds("p2 draining false drained false")
 	w.must(finishDrain("p1", setAt), open(nodeB, 1, "p1"), register(nodeB, 1, "p1", "t", ""))
 	nsqds("p1 draining true drained true", "p2 draining false drained false")
+	expect(t, "finishing it again", w.do(finishDrain("p1", setAt)), unchanged)
 	w.must(setDrain("p1", false))
 	nsqds("p1 draining false drained false", "p2 draining false drained false")
 }

@@ -98,7 +98,13 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"only that one is deleted":     {[]op{has, drop, confirm, leave, createChannel("t", "d"), back, bare}, "d"},
 		"deleted, one peer missed it":  {[]op{require, has, openB, viaB, drop, closing(nodeB, 1, "p1")}, ""},
 		"deleted, a REGISTER is late": {
-			[]op{require, openB, has, drop, confirm, received(3, viaB), closing(nodeB, 1, "p1")}, "",
+			[]op{require, openB, has, drop, confirm, received(2, viaB), closing(nodeB, 1, "p1")}, "",
+		},
+		"deleted, a REGISTER follows": {
+			[]op{require, openB, has, drop, confirm, received(1, viaB), closing(nodeB, 1, "p1")}, "c",
+		},
+		"unconfirmed, a REGISTER is late": {
+			[]op{require, openB, has, drop, received(1, viaB), closing(nodeB, 1, "p1")}, "c",
 		},
 		"deleted and required again":   {[]op{require, has, drop, confirm, require}, "c"},
 		"deleted and registered again": {[]op{has, drop, confirm, has, leave, back, bare}, "c"},
@@ -127,6 +133,12 @@ func TestWhichChannelsAnNSQDLacks(t *testing.T) {
 		"paused after a deletion":  {[]op{other, own, remove("p1", "own"), requireChannel("t", "d"), pause}, "d"},
 		"half repaired, failed":    {[]op{other, bare, pause, own, advance(registry.RepairFailed)}, "c"},
 		"imported during a repair": {[]op{add("p2", "own"), bare, pause, imports, own, doneBeforeImport}, "c"},
+		"deleted on another host and on another nsqd": {
+			[]op{add("p2", "b"), remove("p2", "b"), confirm, other, has, drop, confirm, leave, replaced, bare}, "c",
+		},
+		"paused after a deletion that one peer missed": {
+			[]op{add("p2", "own"), has, openB, viaB, drop, requireChannel("t", "d"), pause}, "d",
+		},
 		"half filled, crashed": {
 			[]op{other, bare, advance(registry.RepairFill), own, advance(registry.RepairFailed), leave, back, own}, "c",
 		},
@@ -205,6 +217,48 @@ func TestGapOutlastsARepairThatBeganBeforeItsChannel(t *testing.T) {
 	})
 }
 
+// If the leader has created nothing, the topic is still bare, and consumers must not find the nsqd yet.
+func TestOutdatedRepairListsTheNSQDOnlyIfItCreatedChannels(t *testing.T) {
+	for step, want := range map[registry.RepairStep]string{
+		registry.RepairDone: "listed gap repaired", registry.RepairUnneeded: "repair",
+	} {
+		w := newWorld(t)
+		w.must(raiseTo(store.RepairFormat), createChannel("t", "c"), open(nodeA, 1, "p1"),
+			registerAndRepair(nodeA, 1, "p1", "t"))
+		end := registry.AdvanceRepair{Topic: "t", Producer: id("p1"), Index: w.index, Step: step}
+		w.must(requireChannel("t", "d"), func(c *store.Change) registry.Result { return c.AdvanceRepair(end) })
+		expect(t, fmt.Sprint("step ", step), w.repairState(), want)
+	}
+}
+
+func TestWhichChannelsARepairShouldCreate(t *testing.T) {
+	bare, own := register(nodeA, 1, "p1", "t", ""), register(nodeA, 1, "p1", "t", "own")
+	required := register(nodeA, 1, "p1", "t", "required")
+	for name, tt := range map[string]struct {
+		format  int
+		ops     []op
+		filling bool
+		want    string
+	}{
+		"first channels":            {store.RepairFormat, []op{bare}, true, "[c required]"},
+		"further channels":          {store.RepairFormat, []op{bare}, false, "[required]"},
+		"no longer bare":            {store.RepairFormat, []op{own}, true, "[required]"},
+		"just deleted on the nsqd":  {store.RepairFormat, []op{required}, true, "[]"},
+		"older format":              {store.ConditionFormat, []op{bare}, true, "[c required]"},
+		"older format, not filling": {store.ConditionFormat, []op{bare}, false, "[]"},
+	} {
+		w := newWorld(t)
+		w.must(raiseTo(tt.format), createChannel("t", "c"), createChannel("t", "e#ephemeral"),
+			requireChannel("t", "required"), open(nodeA, 1, "p1"))
+		w.must(tt.ops...)
+		expect(t, name, query(w, func(v *store.View) []string {
+			return slices.DeleteFunc([]string{"c", "e#ephemeral", "required", "unknown"}, func(channel string) bool {
+				return !v.ShouldCreate(id("p1"), store.Name{Topic: "t", Channel: channel}, tt.filling)
+			})
+		}), tt.want)
+	}
+}
+
 // The gaps are only an index. After any commands, they must agree with a scan of the whole registry.
 func TestGapsAgreeWithAScan(t *testing.T) {
 	for seed := range uint64(10) {
@@ -240,6 +294,9 @@ func TestGapsAgreeWithAScan(t *testing.T) {
 
 func compareGapsWithScan(v *store.View) error {
 	for _, r := range v.Registrations() {
+		if r.Channel != "" {
+			continue
+		}
 		p := r.Producer.ID()
 		want := slices.DeleteFunc(v.Channels(r.Topic), func(channel string) bool {
 			return !v.ShouldCreate(p, registry.Name{Topic: r.Topic, Channel: channel}, true)

@@ -3,6 +3,7 @@ package store_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -122,17 +123,58 @@ func TestLostTopics(t *testing.T) {
 	wantLost("it is a new one")
 }
 
-// TestPastOfPeerWithWrongClock: what it saw is no part of what others saw much later or earlier.
-func TestPastOfPeerWithWrongClock(t *testing.T) {
+func TestDepartureIsKnownOnlyWithoutAnNSQD(t *testing.T) {
+	w := newWorld(t)
+	departure := func(v *store.View) string { return fmt.Sprint(v.Departure("t")) }
+	w.at = minute
+	w.must(raised, open(nodeA, 1, "p1"), register(nodeA, 1, "p1", "t", ""), closing(nodeA, 1, "p1"))
+	expect(t, "after the nsqd has left", query(w, departure), "{p1:4150 4 60000} true")
+	w.must(open(nodeA, 1, "p2"), register(nodeA, 1, "p2", "t", ""))
+	expect(t, "with another nsqd", query(w, departure), "{ 0 0} false")
+}
+
+func TestLostTopicsAreGroupedLargestFirst(t *testing.T) {
 	w := newWorld(t)
 	w.must(raised)
-	for i, at := range []int64{1, 61, 2} {
-		w.at = at * minute
-		w.must(createTopic(topicName(i)))
+	for host, topics := range map[string]string{"p1": "e", "p2": "a b c d", "p3": "f"} {
+		w.must(open(nodeA, 1, host))
+		for topic := range strings.FieldsSeq(topics) {
+			w.must(register(nodeA, 1, host, topic, ""))
+		}
+		w.must(closing(nodeA, 1, host))
 	}
-	want := []string{"2-2 topic_created x1 " + topicName(2) + "  by  of a", "61-61 topic_created x1 " + topicName(1) + "  by  of a", "1-1 topic_created x1 " + topicName(0) + "  by  of a"}
-	if diff := cmp.Diff(want, w.past()); diff != "" {
-		t.Error(diff)
+	expect(t, "lost topics", query(w, (*store.View).LostTopics), []registry.LostTopics{
+		{NSQD: id("p2"), State: registry.IsGone, Topics: 4, First: []string{"a", "b", "c"}},
+		{NSQD: id("p1"), State: registry.IsGone, Topics: 1, First: []string{"e"}},
+		{NSQD: id("p3"), State: registry.IsGone, Topics: 1, First: []string{"f"}},
+	})
+}
+
+// Changes share a row if they are less than a minute apart. A peer's clock may be wrong in either direction.
+func TestPastMergesOnlyRecentChanges(t *testing.T) {
+	for _, tt := range []struct {
+		later   int64
+		between int // between is the number of other rows between the two changes.
+		merged  bool
+	}{
+		{minute - 1, 0, true},
+		{minute, 0, false},
+		{-minute + 1, 0, true},
+		{-minute, 0, false},
+		{0, 3, true},
+		{0, 4, false},
+	} {
+		w := newWorld(t)
+		w.at = 5 * minute
+		w.must(raised, createTopic("t"))
+		for i := range tt.between {
+			w.must(open(nodeA, 1, fmt.Sprint("p", i)))
+		}
+		w.at += tt.later
+		w.must(createTopic("u"))
+		if past := w.past(); (len(past) == tt.between+1) != tt.merged {
+			t.Errorf("%+v: %q", tt, past)
+		}
 	}
 }
 
@@ -161,7 +203,7 @@ func TestChurnDoesNotEvictOperatorsChanges(t *testing.T) {
 	w.at = 2 * minute
 	w.must(askedBy("10.0.0.1", deleteTopic("billing")), raiseTo(store.RetirementFormat))
 	w.at = 3 * minute
-	w.must(churn(0, 1200)...)
+	w.doAll(churn(0, 1200)...)
 	if past := w.past(); len(past) != 1001 || past[1000] != "2-2 topic_deleted x1 billing  by 10.0.0.1 of a" {
 		t.Errorf("%d rows, the oldest is %q", len(past), past[len(past)-1])
 	}

@@ -75,6 +75,9 @@ func TestProcessRowGoesWithItsSession(t *testing.T) {
 func TestDeletedAfter(t *testing.T) {
 	topic, channel := store.Name{Topic: "t"}, store.Name{Topic: "t", Channel: "c"}
 	const before, at = 2, 3 // These are the indexes of the last entry before each case, and of its first entry.
+	pending := func(c *store.Change) registry.Result {
+		return c.DeletePendingChannel(registry.DeletePendingChannel{Topic: "t", Channel: "d"})
+	}
 	for name, tt := range map[string]struct {
 		ops  []op
 		name store.Name
@@ -84,6 +87,7 @@ func TestDeletedAfter(t *testing.T) {
 		"pruned channel":             {[]op{prune("t", "c", before)}, channel, true},
 		"channel of a deleted topic": {[]op{deleteTopic("t"), createTopic("t")}, channel, true},
 		"topic that was only queued": {[]op{deleteTopic("u")}, store.Name{Topic: "u"}, true},
+		"channel that was queued":    {[]op{pending}, store.Name{Topic: "t", Channel: "d"}, true},
 		"created again":              {[]op{deleteTopic("t"), createTopic("t")}, topic, false},
 		"another channel":            {[]op{deleteChannel("t", "c")}, store.Name{Topic: "t", Channel: "d"}, false},
 	} {

@@ -69,18 +69,6 @@ func TestRelistTopicCreatesOnlyTheTopic(t *testing.T) {
 	})
 }
 
-func TestHasRegisteredCountsAnyPeer(t *testing.T) {
-	w := newWorld(t)
-	w.must(raiseTo(store.RepairFormat), open(nodeA, 1, "p1"), open(nodeB, 1, "p1"), open(nodeB, 2, "p2"),
-		register(nodeB, 1, "p1", "t", "c"))
-	w.view(func(v *store.View) error {
-		if !v.HasRegistered(id("p1"), "t") || v.HasRegistered(id("p2"), "t") || v.HasRegistered(id("p1"), "u") {
-			t.Errorf("want only p1 and t in:\n%s", dump(v))
-		}
-		return nil
-	})
-}
-
 // Peers of the previous release must compute the same state.
 func TestOlderFormatsRecordNoListingChange(t *testing.T) {
 	w := newWorld(t)

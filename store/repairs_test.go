@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -149,20 +150,77 @@ func TestOlderFormatsRecordNoGap(t *testing.T) {
 }
 
 func TestChannelGapsAreLimitedByAgeAndNumber(t *testing.T) {
-	w := newWorld(t)
-	w.must(raiseTo(store.SessionFormat), createChannel("t", "c"))
-	var all []registry.ChannelGap
-	for _, host := range []string{"p1", "p2", "p3"} {
-		w.at += minute
-		w.must(open(nodeA, 1, host), register(nodeA, 1, host, "t", ""))
-		all = append(all, registry.ChannelGap{Topic: "t", NSQD: id(host), At: w.at})
-	}
-	w.view(func(v *store.View) error {
-		if old, first := v.ChannelGaps(w.at, 10), v.ChannelGaps(w.at, 1); !slices.Equal(old, all[:2]) ||
-			!slices.Equal(first, all[:1]) {
-			t.Errorf("old gaps: %+v, first gap: %+v", old, first)
+	for _, format := range []int{store.SessionFormat, store.RepairFormat} {
+		w := newWorld(t)
+		w.must(raiseTo(format), createChannel("t", "c"), open(nodeA, 1, "hidden"),
+			registerAndRepair(nodeA, 1, "hidden", "t"))
+		var all []registry.ChannelGap
+		for _, host := range []string{"p2", "p3", "p4", "p1"} {
+			w.at += minute
+			w.must(open(nodeA, 1, host), register(nodeA, 1, host, "t", ""))
+			all = append(all, registry.ChannelGap{Topic: "t", NSQD: id(host), At: w.at})
 		}
-		return nil
+		for limit := 1; limit <= 4; limit++ {
+			got := query(w, func(v *store.View) []registry.ChannelGap { return v.ChannelGaps(w.at, limit) })
+			expect(t, fmt.Sprintf("format %d, limit %d", format, limit), got, all[:min(limit, 3)])
+		}
+	}
+}
+
+// An nsqd that returns under another address still has the paused topic, which the leader must unpause there.
+func TestPauseFollowsAnNSQDToItsNewAddress(t *testing.T) {
+	step := func(host string, step registry.RepairStep, movable bool) op {
+		return func(c *store.Change) registry.Result {
+			index, _ := c.Applied()
+			return c.AdvanceRepair(registry.AdvanceRepair{
+				Topic: "t", Producer: id(host), Index: index, Step: step, Movable: movable, To: id("p2"),
+			})
+		}
+	}
+	pause, leaves := step("p1", registry.RepairPause, true), closing(nodeA, 1, "p1")
+	comes, request := open(nodeA, 1, "p2"), registerAndRepair(nodeA, 1, "p2", "t")
+	for name, tt := range map[string]struct {
+		ops    []op
+		result registry.Result
+		paused string
+	}{
+		"moved":               {[]op{pause, leaves, comes}, changed, "[p2]"},
+		"registered there":    {[]op{pause, leaves, comes, request}, changed, "[p2]"},
+		"not movable":         {[]op{step("p1", registry.RepairPause, false), leaves, comes}, unchanged, "[p1]"},
+		"old address is back": {[]op{pause, comes}, unchanged, "[p1]"},
+		"new address is gone": {[]op{pause, leaves}, unchanged, "[p1]"},
+		"has its own pause": {
+			[]op{pause, leaves, comes, request, step("p2", registry.RepairPause, true)}, unchanged, "[p1 p2]",
+		},
+	} {
+		w := newWorld(t)
+		w.must(raiseTo(store.RepairFormat), createChannel("t", "c"), open(nodeA, 1, "p1"),
+			registerAndRepair(nodeA, 1, "p1", "t"))
+		w.must(tt.ops...)
+		expect(t, name, w.do(step("p1", registry.RepairMove, false)), tt.result)
+		var paused []string
+		for _, task := range query(w, (*store.View).RepairTasks) {
+			if task.Pausing && !task.Filling && !task.PausedByOther {
+				paused = append(paused, short(task.NSQD.ID()))
+			}
+		}
+		expect(t, name, paused, tt.paused)
+	}
+}
+
+func TestRepairTasksOmitWhatTheLeaderCannotAdvance(t *testing.T) {
+	w := newWorld(t)
+	w.must(raiseTo(store.RepairFormat), createChannel("t", "c"), open(nodeA, 1, "p1"), open(nodeA, 1, "p2"),
+		open(nodeA, 1, "p3"), registerAndRepair(nodeA, 1, "p1", "t"), advance(registry.RepairFill),
+		closing(nodeA, 1, "p1"), registerAndRepair(nodeA, 1, "p2", "t"), register(nodeA, 1, "p3", "t", ""))
+	requested := w.index - 1
+	expect(t, "repairs", len(query(w, (*store.View).Repairs)), 2)
+	expect(t, "tasks", query(w, (*store.View).RepairTasks), []store.RepairTask{
+		{
+			Repair:  registry.Repair{Topic: "t", NSQD: info("p2"), Connected: true, Index: requested, Hidden: true},
+			Version: requested,
+		},
+		{Repair: registry.Repair{Topic: "t", NSQD: info("p3"), Connected: true}, Version: w.index},
 	})
 }
 
@@ -208,39 +266,40 @@ func TestEventsFollowRepairs(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 3))
 			w, m, known, hidden := newWorld(t), newModel(), lookups{"": {}}, 0
 			w.must(raiseTo(store.SessionFormat))
-			for i := range 2000 {
+			followed := 0 // followed counts the events of the transaction that known has seen.
+			step := func(c *store.Change) registry.Result {
 				o, what := advance(registry.RepairStep(1+random.IntN(5))), "advance"
 				switch n := random.IntN(20); {
-				case i == 1000:
+				case w.index == 1002:
 					o, what = raiseTo(store.RepairFormat), "raise"
 				case n < 5:
 					host, topic := fmt.Sprint("p", 1+random.IntN(4)), []string{"t", "u", "e#ephemeral"}[random.IntN(3)]
 					o, what = registerAndRepair(nodeA, m.sessions[holder{host, nodeA}].seq, host, topic), "request"
 				case n < 19:
-					o, what = randomOp(random, m, w.index+1)
+					o, what = randomOp(random, m, w.index)
 				}
-				w.do(func(c *store.Change) registry.Result {
-					result := o(c)
-					c.EndEntry()
-					if err := known.follow(c.Events()); err != nil {
-						t.Errorf("%s: %v", what, err)
+				result := o(c)
+				c.EndEntry()
+				if err := errors.Join(known.follow(c.Events()[followed:]), c.Check()); err != nil {
+					t.Fatalf("%s: %v", what, err)
+				}
+				followed = len(c.Events())
+				for _, name := range c.Topics() {
+					topic, _ := c.Topic(name)
+					unknown := func(p registry.ProducerInfo) bool { return !known[name][string(p.ID())] }
+					if slices.ContainsFunc(topic.Producers, unknown) ||
+						len(known[name]) != len(topic.Producers)+len(topic.Channels) {
+						t.Fatalf("after %s: the events say %v, the lookup %+v", what, known[name], topic)
 					}
-					return result
-				})
-				w.view(func(v *store.View) error {
-					for _, name := range v.Topics() {
-						topic, _ := v.Topic(name)
-						unknown := func(p registry.ProducerInfo) bool { return !known[name][string(p.ID())] }
-						if slices.ContainsFunc(topic.Producers, unknown) ||
-							len(known[name]) != len(topic.Producers)+len(topic.Channels) {
-							return fmt.Errorf("after %s: the events say %v, the lookup %+v", what, known[name], topic)
-						}
-					}
-					if slices.ContainsFunc(v.Repairs(), func(r registry.Repair) bool { return r.Hidden }) {
-						hidden++
-					}
-					return v.Check()
-				})
+				}
+				if slices.ContainsFunc(c.Repairs(), func(r registry.Repair) bool { return r.Hidden }) {
+					hidden++
+				}
+				return result
+			}
+			for range 100 {
+				followed = 0
+				w.doAll(slices.Repeat([]op{step}, 20)...)
 			}
 			if hidden == 0 {
 				t.Error("no repair has hidden an nsqd")

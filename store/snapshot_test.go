@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/lookupd/lookupd/registry"
@@ -147,6 +148,7 @@ func TestSnapshotStaysAsItWas(t *testing.T) {
 }
 
 func TestDamagedStateIsRefused(t *testing.T) {
+	good := written(t, offering(t).state)
 	for name, damage := range map[string]func(snapshot []byte) []byte{
 		"empty":                   func([]byte) []byte { return nil },
 		"text":                    func([]byte) []byte { return []byte("not a state") },
@@ -154,7 +156,6 @@ func TestDamagedStateIsRefused(t *testing.T) {
 		"cut in a row":            func(b []byte) []byte { return b[:20] },
 		"cut at the end":          func(b []byte) []byte { return b[:len(b)-1] },
 		"goes on":                 func(b []byte) []byte { return append(b, 0) },
-		"a long key":              func(b []byte) []byte { return append([]byte{0xff, 0xff, 0, 0, 0, 1}, b...) },
 		"a long value":            func(b []byte) []byte { return append([]byte{0, 1, 0xff, 0, 0, 0}, b...) },
 		"row changed":             edited(func(s tables) { s["topics"]["s\x00"] = "\x07" }),
 		"row missing":             edited(func(s tables) { delete(s["topics"], "s\x00") }),
@@ -171,7 +172,7 @@ func TestDamagedStateIsRefused(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := read(t, damage(written(t, offering(t).state))); !errors.Is(err, store.ErrStateDamaged) {
+			if _, err := read(t, damage(bytes.Clone(good))); !errors.Is(err, store.ErrStateDamaged) {
 				t.Errorf("error %v", err)
 			}
 		})
@@ -213,45 +214,83 @@ func edited(change func(tables)) func([]byte) []byte {
 	}
 }
 
-// TestRottenRow: a row that cannot be read fails the view instead of answering wrongly.
-func TestRottenRow(t *testing.T) {
-	w := newWorld(t)
-	w.must(open(nodeA, 1, "p1"), register(nodeA, 1, "p1", "t", "c"))
-	for name, rot := range map[string]struct {
-		table, key string
-		value      []byte
-		read       func(*store.View)
-	}{
-		"holding":   {"topics", "t\x00pp1:4150", []byte{0}, func(v *store.View) { v.Topic("t") }},
-		"of a node": {"topics", "t\x00pp1:4150", []byte{0x80}, func(v *store.View) { v.Nodes() }},
-		"peer":      {"peers", "n\x00\x00\x00\x01", nil, func(v *store.View) { v.Sessions() }},
-		"long text": {"producers", "p1:4150", []byte{1, 1, 1, 1, 0, 0x7f}, func(v *store.View) { v.Producer(id("p1")) }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			state, err := read(t, edited(func(s tables) {
-				if _, found := s[rot.table][rot.key]; !found {
-					t.Errorf("no row %q", rot.key)
-				}
-				s[rot.table][rot.key] = string(rot.value)
-				if rot.value == nil {
-					delete(s[rot.table], rot.key)
-				}
-				s.fixHash()
-			})(written(t, w.state)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			err = state.View(func(v *store.View) error {
-				rot.read(v)
-				return nil
-			})
-			if !errors.Is(err, store.ErrStateDamaged) {
-				t.Errorf("error %v", err)
-			}
-			if err := state.View((*store.View).Check); !errors.Is(err, store.ErrStateDamaged) {
-				t.Errorf("check: %v", err)
-			}
-		})
+// withRows returns a copy of the world in which rows are replaced, or deleted if the new value is empty.
+func withRows(t *testing.T, w *world, changes tables) *world {
+	t.Helper()
+	state, err := read(t, edited(func(s tables) {
+		for table, rows := range changes {
+			maps.Copy(s[table], rows)
+			maps.DeleteFunc(s[table], func(_, value string) bool { return value == "" })
+		}
+		s.fixHash()
+	})(written(t, w.state)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &world{t: t, state: state, index: w.index}
+}
+
+func TestSnapshotRowsHaveASizeLimit(t *testing.T) {
+	const maxKey, maxValue = 1 << 15, 1 << 20
+	empty := written(t, newWorld(t).state)
+	for _, tt := range []struct {
+		key, value int
+		want       error
+	}{{maxKey, maxValue, nil}, {maxKey + 1, 1, store.ErrStateDamaged}, {1, maxValue + 1, store.ErrStateDamaged}} {
+		_, err := read(t, edited(func(s tables) {
+			s["peers"][strings.Repeat("?", tt.key)] = strings.Repeat("v", tt.value)
+			s.fixHash()
+		})(bytes.Clone(empty)))
+		if !errors.Is(err, tt.want) {
+			t.Errorf("a key of %d and a value of %d bytes: got %v, want %v", tt.key, tt.value, err, tt.want)
+		}
+	}
+}
+
+func TestSnapshotCanBeLabelledWithAnotherFormat(t *testing.T) {
+	w := offering(t)
+	w.must(raiseTo(store.RepairFormat))
+	snapshot, err := w.state.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	snapshot.SetFormat(2)
+	var b bytes.Buffer
+	_, err = snapshot.WriteTo(&b)
+	if err := errors.Join(err, snapshot.Close(), snapshot.Close()); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := read(t, b.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	format := func(v *store.View) string { return fmt.Sprintln(v.Format()) }
+	expect(t, "format of the copy", query(&world{t: t, state: restored}, format), "2 test\n")
+	expect(t, "format of the state", query(w, format), "7 test\n")
+	compareSets(t, "rows", rows(t, restored), rows(t, w.state))
+}
+
+// A failing disk is no damage of the data, so the next start may succeed.
+func TestSnapshotReportsIOErrors(t *testing.T) {
+	failure := errors.New("I/O error")
+	small := offering(t)
+	large := withRows(t, small, tables{"peers": {"?": strings.Repeat("v", 100_000)}})
+	for _, w := range []*world{small, large} {
+		snapshot, err := w.state.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		out, in := io.Pipe()
+		out.CloseWithError(failure)
+		if _, err := snapshot.WriteTo(in); !errors.Is(err, failure) {
+			t.Errorf("write: %v", err)
+		}
+		expect(t, "close", snapshot.Close(), nil)
+	}
+	cut := io.MultiReader(bytes.NewReader(written(t, small.state)[:20]), iotest.ErrReader(failure))
+	_, err := store.ReadState(filepath.Join(t.TempDir(), "copy.db"), cut)
+	if !errors.Is(err, failure) || errors.Is(err, store.ErrStateDamaged) {
+		t.Errorf("read: %v", err)
 	}
 }
 

@@ -48,12 +48,19 @@ type op func(*store.Change) registry.Result
 // do applies one op as a log entry of its own.
 func (w *world) do(o op) registry.Result {
 	w.t.Helper()
-	var result registry.Result
-	w.index++
+	return w.doAll(o)
+}
+
+// doAll applies each op as a log entry, all in one transaction, and returns the last result.
+func (w *world) doAll(ops ...op) (result registry.Result) {
+	w.t.Helper()
 	err := w.state.Update(func(c *store.Change) error {
-		c.Entry(w.index, 1, nodeA, w.at)
-		result = o(c)
-		c.EndEntry()
+		for _, o := range ops {
+			w.index++
+			c.Entry(w.index, 1, nodeA, w.at)
+			result = o(c)
+			c.EndEntry()
+		}
 		return nil
 	})
 	if err != nil {
@@ -79,14 +86,27 @@ func (w *world) view(fn func(*store.View) error) {
 	}
 }
 
-func (w *world) dump() string {
+// query returns the answer to one question.
+func query[T any](w *world, question func(*store.View) T) (answer T) {
 	w.t.Helper()
-	var text string
 	w.view(func(v *store.View) error {
-		text = dump(v)
+		answer = question(v)
 		return nil
 	})
-	return text
+	return answer
+}
+
+// expect compares two values as they are printed, so that an empty slice equals nil, and want can be a string.
+func expect(t testing.TB, what string, got, want any) {
+	t.Helper()
+	if got, want := fmt.Sprint(got), fmt.Sprint(want); got != want {
+		t.Errorf("%s:\n got %s\nwant %s", what, got, want)
+	}
+}
+
+func (w *world) dump() string {
+	w.t.Helper()
+	return query(w, dump)
 }
 
 // dump writes all that the state holds, for comparison.

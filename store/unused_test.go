@@ -31,7 +31,7 @@ func TestUnused(t *testing.T) {
 	w.must(closing(nodeA, 1, "p1"))
 	var got []string
 	w.view(func(v *store.View) error {
-		for _, topic := range v.Topics() {
+		for _, topic := range append(v.Topics(), "missing") {
 			for _, u := range v.Unused(topic) {
 				got = append(got, fmt.Sprint(path(u.Topic, u.Channel), " ", u.Use, " ", u.Since/minute))
 			}

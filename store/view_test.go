@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	berrors "go.etcd.io/bbolt/errors"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -107,31 +110,6 @@ func TestView(t *testing.T) {
 	})
 }
 
-func TestHolds(t *testing.T) {
-	offering(t).view(func(v *store.View) error {
-		for _, test := range []struct {
-			node           registry.NodeID
-			host           string
-			topic, channel string
-			want           bool
-		}{
-			{nodeA, "p1", "t", "", true},
-			{nodeA, "p1", "t", "d", true},
-			{nodeA, "p1", "t", "c", false},
-			{nodeB, "p1", "t", "c", true},
-			{nodeC, "p1", "t", "", false},
-			{"x-00000009", "p1", "t", "", false},
-			{nodeA, "p3", "t", "", false},
-			{nodeA, "p1", "x", "", false},
-		} {
-			if got := v.Holds(test.node, id(test.host), test.topic, test.channel); got != test.want {
-				t.Errorf("%+v: got %v", test, got)
-			}
-		}
-		return nil
-	})
-}
-
 func TestOrigin(t *testing.T) {
 	w := newWorld(t)
 	results := []registry.Result{changed, unchanged, notOpen}
@@ -164,6 +142,21 @@ func TestUpdateIsAllOrNothing(t *testing.T) {
 	})
 	if !errors.Is(err, failure) {
 		t.Errorf("error %v", err)
+	}
+	compareSets(t, "rows", rows(t, w.state), before)
+}
+
+func TestFailedWriteFailsTheUpdate(t *testing.T) {
+	w := offering(t)
+	before := rows(t, w.state)
+	err := w.state.Update(func(c *store.Change) error {
+		c.Entry(99, 1, nodeA)
+		c.SetDrain(id(strings.Repeat("x", 1<<15)), true) // No key may be that long.
+		c.CreateTopic("new")
+		return nil
+	})
+	if !errors.Is(err, berrors.ErrKeyTooLarge) {
+		t.Errorf("error %.100v", err)
 	}
 	compareSets(t, "rows", rows(t, w.state), before)
 }
@@ -208,24 +201,6 @@ func TestManyPeersKeepTheirNumbers(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-func TestCountsThatAreNotKept(t *testing.T) {
-	w := offering(t)
-	counts := func() (active, tombstones int) {
-		w.view(func(v *store.View) error {
-			active, tombstones = v.ActiveProducers(), len(v.Tombstones())
-			return nil
-		})
-		return active, tombstones
-	}
-	if active, tombstones := counts(); active != 2 || tombstones != 1 {
-		t.Error(active, tombstones)
-	}
-	w.must(resume(nodeA, 2, "p2"), suspend(nodeA, 1, "p1"), suspend(nodeB, 1, "p1"), suspend(nodeC, 1, "p3"))
-	if active, _ := counts(); active != 1 {
-		t.Error(active)
-	}
 }
 
 // TestOldViewBesideRemovals: a view shows what a producer held when it began, whatever

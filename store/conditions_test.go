@@ -1,0 +1,33 @@
+package store_test
+
+import (
+	"testing"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+func TestLastChange(t *testing.T) {
+	for _, format := range []int{store.SessionFormat, store.ConditionFormat, store.RepairFormat} {
+		w := newWorld(t)
+		w.must(raiseTo(format), createChannel("t", "c"), createChannel("t", "d"), createTopic("other"),
+			askedBy("10.0.0.1", setDrain("p1", true)), askedBy("10.0.0.1", setAddress("out", "p1", "h")),
+			setDrain("p1", false))
+		for command, want := range map[registry.Command]uint64{
+			registry.DeleteChannel{Topic: "t", Channel: "c"}:    2,
+			registry.DeleteTopic{Topic: "t"}:                    3,
+			registry.SetDrain{Producer: id("p1")}:               5,
+			registry.SetAddress{NSQD: id("p1"), Network: "out"}: 6,
+			registry.SetAddress{NSQD: id("p1"), Network: "in"}:  0,
+			registry.DeleteTopic{Topic: "u"}:                    0,
+			registry.CreateTopic{Topic: "t"}:                    0,
+		} {
+			if format < store.ConditionFormat {
+				want = 0
+			}
+			if got := query(w, func(v *store.View) uint64 { return v.LastChange(command) }); got != want {
+				t.Errorf("format %d, %#v: got %d, want %d", format, command, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package store_test
+
+import (
+	"testing"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// A cached lookup must be dropped when its answer changes, and should survive changes that it does not show.
+func TestWhichChangesInvalidateALookup(t *testing.T) {
+	w := newWorld(t)
+	w.must(raiseTo(store.RepairFormat), open(nodeA, 1, "p1"), open(nodeA, 1, "p2"), register(nodeA, 1, "p2", "u", ""))
+	for _, step := range []struct {
+		name              string
+		op                op
+		lookup, addresses bool
+	}{
+		{"topic created", createTopic("t"), true, false},
+		{"topic created again", createTopic("t"), false, false},
+		{"channel created", createChannel("t", "c"), true, false},
+		{"channel created again", createChannel("t", "c"), false, false},
+		{"topic registered", registerAndRepair(nodeA, 1, "p1", "t"), true, false},
+		{"repair lists the nsqd", advance(registry.RepairList), true, false},
+		{"repair ends", advance(registry.RepairDone), true, false},
+		{"channel registered", register(nodeA, 1, "p1", "t", "c"), false, false},
+		{"tombstone", tombstone("t", "p1:4151"), true, false},
+		{"nsqd silent", suspend(nodeA, 1, "p1"), true, false},
+		{"nsqd drained", drained("p1"), true, false},
+		{"another nsqd silent", suspend(nodeA, 1, "p2"), false, false},
+		{"another nsqd drained", drained("p2"), false, false},
+		{"another topic", createChannel("u", "c"), false, false},
+		{"address set", setAddress("out", "p2", "h"), true, true},
+		{"channel deleted", deleteChannel("t", "c"), true, false},
+		{"topic unregistered", unregister(nodeA, 1, "p1", "t", ""), true, false},
+		{"topic deleted", deleteTopic("t"), true, false},
+	} {
+		w.do(step.op)
+		w.view(func(v *store.View) error {
+			expect(t, step.name+": lookup", v.LookupChangedAfter("t", w.index-1), step.lookup)
+			expect(t, step.name+": addresses", v.AddressesChangedAfter(w.index-1), step.addresses)
+			expect(t, step.name+": lookup at the same index", v.LookupChangedAfter("t", w.index), false)
+			return nil
+		})
+	}
+	withRows(t, w, nil).view(func(v *store.View) error {
+		expect(t, "lookup from before a snapshot", v.LookupChangedAfter("other", w.index-1), true)
+		expect(t, "lookup at the snapshot", v.LookupChangedAfter("other", w.index), false)
+		return nil
+	})
+}
