@@ -201,6 +201,9 @@ func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
 			if m.hash() != before || len(m.fatal) != 1 {
 				t.Error("it goes on")
 			}
+			if _, err := m.Snapshot(); !errors.Is(err, test.want) {
+				t.Errorf("a snapshot, which would drop the entry from the log: %v", err)
+			}
 		})
 	}
 }
@@ -290,31 +293,48 @@ func randomCommand(random *rand.Rand, node registry.NodeID) registry.Command {
 	}
 }
 
-// TestManyCommandsAtOnce: a replay hands over entries with more commands than one transaction takes.
-func TestManyCommandsAtOnce(t *testing.T) {
-	m := newMachine(t)
-	logs := []*raft.Log{entryOf(t, 1, batch(nodeA, 1, open(nodeA, 1, "p1")))}
-	for i := range uint64(10) {
-		b := batch(nodeA, i+2)
-		for j := range 1000 {
-			b.Commands = append(b.Commands, register(nodeA, 1, "p1", fmt.Sprintf("t%d.%d", i, j), ""))
+// A replay hands over entries with more commands than one transaction takes. No entry is split or overtaken.
+func TestTransactionsAreBounded(t *testing.T) {
+	const limit = 2048
+	for _, tt := range []struct {
+		entries      []int // entries has the number of commands in each.
+		transactions int64
+	}{
+		{[]int{1, limit - 2, 1}, 1},
+		{[]int{1, limit - 1, 1}, 2},
+		{[]int{limit + 1}, 1},
+		{[]int{1, limit, 1}, 3},
+	} {
+		m := newMachine(t)
+		var logs []*raft.Log
+		for i, n := range tt.entries {
+			commands := slices.Repeat([]registry.Command{registry.CreateTopic{Topic: fmt.Sprint("t", i)}}, n)
+			logs = append(logs, entryOf(t, uint64(i+1), batch(nodeA, uint64(i+1), commands...)))
 		}
-		logs = append(logs, entryOf(t, i+2, b))
-	}
-	for i, response := range m.ApplyBatch(logs) {
-		if got := response.(fsm.BatchResult); got.Index != uint64(i+1) || got.Stale {
-			t.Errorf("response %d: index %d, stale %v", i, got.Index, got.Stale)
+		for i, response := range m.ApplyBatch(logs) {
+			if got := response.(fsm.BatchResult); got.Index != uint64(i+1) || len(got.Results) != tt.entries[i] {
+				t.Errorf("%v: response %d has index %d and %d results", tt.entries, i, got.Index, len(got.Results))
+			}
 		}
-	}
-	if got := m.transactions.Load(); got != 5 {
-		t.Errorf("%d transactions", got)
-	}
-	m.view(func(v *store.View) error {
-		if got := v.Counts().Topics; got != 10_000 {
-			t.Errorf("%d topics", got)
+		if got := m.transactions.Load(); got != tt.transactions || m.Transactions() != 2*uint64(got) {
+			t.Errorf("%v: %d transactions, counted as %d", tt.entries, got, m.Transactions())
 		}
-		return nil
-	})
+		m.shows(uint64(len(logs)))
+	}
+}
+
+func TestEachChangeIsReportedOnce(t *testing.T) {
+	var got []registry.Command
+	m := newMachineWith(t, func(c *fsm.Config) { c.OnChange = func(c registry.Command) { got = append(got, c) } })
+	create, remove := registry.CreateTopic{Topic: "t"}, registry.DeleteTopic{Topic: "t"}
+	b := batch(nodeA, 2, create, create, registry.DeleteChannel{Topic: "t", Channel: "c"}, remove)
+	m.apply(b)
+	m.apply(b)
+	m.apply(batch(nodeA, 1, create))
+	m.Apply(&raft.Log{Index: m.index + 1, Term: 1, Type: raft.LogConfiguration})
+	if diff := cmp.Diff([]registry.Command{create, remove}, got); diff != "" {
+		t.Error(diff)
+	}
 }
 
 // TestHashMarks: each 1,024th entry leaves the hash that the state had right then, the last 32 are kept.

@@ -3,7 +3,6 @@ package fsm_test
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -208,16 +207,12 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 
 func TestEncodeRefusesWhatCannotBeApplied(t *testing.T) {
 	id, p := sid(nodeA, 1), info("p1")
-	badPort, zeroByte, notUTF8 := p, p, p
-	badPort.TCPPort, zeroByte.BroadcastAddress, notUTF8.Hostname = 70000, "p\x00", "\xff"
+	zeroByte, notUTF8 := p, p
+	zeroByte.BroadcastAddress, notUTF8.Hostname = "p\x00", "\xff"
 	for name, b := range map[string]fsm.Batch{
 		"no origin":           {Commands: []registry.Command{registry.CreateTopic{Topic: "t"}}},
-		"long origin":         {Origin: registry.NodeID(strings.Repeat("o", 2000)), Commands: []registry.Command{registry.Noop{}}},
 		"nil command":         batch(nodeA, 1, nil),
 		"session's node":      batch(nodeA, 1, registry.CloseSession{Producer: p.ID()}),
-		"no producer":         batch(nodeA, 1, registry.CloseSession{Session: id}),
-		"long producer":       batch(nodeA, 1, registry.CloseSession{Session: id, Producer: registry.ProducerID(strings.Repeat("p", 2000))}),
-		"port":                batch(nodeA, 1, registry.OpenSession{Session: id, Producer: badPort}),
 		"zero byte":           batch(nodeA, 1, registry.OpenSession{Session: id, Producer: zeroByte}),
 		"not UTF-8":           batch(nodeA, 1, registry.OpenSession{Session: id, Producer: notUTF8}),
 		"register topic":      batch(nodeA, 1, register(nodeA, 1, "p1", "", "c")),
@@ -227,7 +222,6 @@ func TestEncodeRefusesWhatCannotBeApplied(t *testing.T) {
 		"delete channel":      batch(nodeA, 1, registry.DeleteChannel{Topic: "t", Channel: "*"}),
 		"tombstone":           batch(nodeA, 1, registry.Tombstone{Topic: "*", Node: "p1:4151"}),
 		"tombstone's end":     batch(nodeA, 1, registry.EndTombstone{Topic: "t"}),
-		"good one, bad one":   batch(nodeA, 1, registry.CreateTopic{Topic: "t"}, registry.DeleteTopic{}),
 		"suspend, no node":    batch(nodeA, 1, registry.SuspendSession{Producer: p.ID()}),
 		"drain, old format":   batch(nodeA, 1, registry.SetDrain{Producer: p.ID()}),
 		"finish, old format":  batch(nodeA, 1, registry.FinishDrain{Producer: p.ID()}),

@@ -100,8 +100,11 @@ func TestOlderFormatsOmitTheConditionOfFormat6(t *testing.T) {
 // The configuration that a former leader has seen may never have been committed.
 func TestMembersOfAnotherTermAreNotRecorded(t *testing.T) {
 	m := newMachine(t)
-	record := registry.RecordMembers{Members: registry.Members{ClusterID: "c", Leader: nodeA}, Term: 2}
-	if got := m.applyNewest(registry.RaiseFormat{Format: fsm.NewestFormat}, record); got != registry.ResultTermEnded {
-		t.Errorf("result %d in term 1", got)
+	m.applyNewest(registry.RaiseFormat{Format: fsm.NewestFormat})
+	for term, want := range results(registry.ResultTermEnded, changed, registry.ResultTermEnded) {
+		record := registry.RecordMembers{Members: registry.Members{ClusterID: "c", Leader: nodeA}, Term: uint64(term)}
+		if got := m.applyNewest(record); got != want {
+			t.Errorf("a record of term %d has the result %d in term 1", term, got)
+		}
 	}
 }

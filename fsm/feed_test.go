@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 // topics applies n entries that create a topic each: one event.
@@ -87,6 +88,21 @@ func TestFeedForgets(t *testing.T) {
 		}
 		if forgotten != (i+1 > 2*fsm.FeedLength/perEntry) {
 			t.Fatalf("after %d entries, forgotten: %v", i+1, forgotten)
+		}
+	}
+}
+
+// A transaction notes only so many events. A follower must not take a part of them for all.
+func TestFeedStartsAnewIfEventsMayBeLost(t *testing.T) {
+	for events, complete := range map[int]bool{store.MaxEvents - 1: true, store.MaxEvents: false} {
+		m, b := newMachine(t), batch(nodeA, 1)
+		b.Format = fsm.DrainFormat
+		for i := range events {
+			b.Commands = append(b.Commands, registry.SetDrain{Producer: "p:1", On: i%2 == 0})
+		}
+		m.apply(b)
+		if got, last, ok := m.Feed().Since(0); ok != complete || ok && len(got) != events || last != 1 {
+			t.Errorf("%d events: the feed has %d up to index %d, ok %v", events, len(got), last, ok)
 		}
 	}
 }

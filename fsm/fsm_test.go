@@ -30,17 +30,18 @@ type machine struct {
 	index uint64
 	room  func(bytes int64) error // nil: for everything
 
+	closed       bool         // closed is set by a test that has closed the FSM.
 	transactions atomic.Int64 // committed
 }
 
-func newMachine(t testing.TB) *machine { return newMachineOf(t, "cluster-1") }
+func newMachine(t testing.TB) *machine { return newMachineWith(t, func(*fsm.Config) {}) }
 
-func newMachineOf(t testing.TB, clusterID string) *machine {
+func newMachineWith(t testing.TB, configure func(*fsm.Config)) *machine {
 	t.Helper()
 	m := &machine{t: t, dir: t.TempDir()}
-	f, err := fsm.New(fsm.Config{
+	config := fsm.Config{
 		Dir:       m.dir,
-		ClusterID: func() string { return clusterID },
+		ClusterID: func() string { return "cluster-1" },
 		Logger:    slog.New(slog.DiscardHandler),
 		OnFatal:   func(err error) { m.fatal = append(m.fatal, err) },
 		Took:      func(time.Duration) { m.transactions.Add(1) },
@@ -50,13 +51,15 @@ func newMachineOf(t testing.TB, clusterID string) *machine {
 			}
 			return m.room(bytes)
 		},
-	})
+	}
+	configure(&config)
+	f, err := fsm.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.FSM = f
 	t.Cleanup(func() {
-		if err := f.View((*store.View).Check); err != nil {
+		if err := f.View((*store.View).Check); err != nil && !m.closed {
 			t.Error(err)
 		}
 		if err := errors.Join(f.Close(), f.Close()); err != nil {

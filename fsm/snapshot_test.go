@@ -7,11 +7,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
@@ -254,7 +258,12 @@ func TestBadSnapshotChangesNothing(t *testing.T) {
 		"D15 other layout": {[]byte("lookupd\n\x00\x00\x00\x01\x00 7a2bea154909e2a3efa83e41dda942c9" + strings.Repeat("\x00", 100)), store.OldLayoutError{}},
 		"long cluster id":  {edited(13, 0xff), fsm.ErrBadSnapshot},
 		"B3 other cluster": {edited(15, 1), fsm.ErrForeignSnapshot},
-		"index":            {edited(15+9+7, 1), fsm.ErrBadSnapshot},
+		"index":            {resealed(edited(15+9+7, 1)), fsm.ErrBadSnapshot},
+		"term":             {resealed(edited(15+9+15, 1)), fsm.ErrBadSnapshot},
+		"hash":             {resealed(edited(15+9+23, 1)), fsm.ErrBadSnapshot},
+		"format":           {resealed(edited(11, 3)), fsm.ErrBadSnapshot},
+		"release":          {resealed(slices.Concat(good[:12], []byte("\x01r"), good[13:])), fsm.ErrBadSnapshot},
+		"not that layout":  {[]byte("lookupd\n\x00\x00\x00\x02\x00 7a2bea15"), fsm.ErrBadSnapshot},
 		"huge size":        {lying, fsm.ErrBadSnapshot},
 		"cut in header":    {good[:20], fsm.ErrBadSnapshot},
 		"cut in state":     {good[:len(good)/2], fsm.ErrBadSnapshot},
@@ -304,10 +313,16 @@ func sealed(rows []byte) []byte {
 	for _, n := range []int{1, 1, 0, len(rows)} { // index, term, hash, size
 		snapshot = binary.BigEndian.AppendUint64(snapshot, uint64(n))
 	}
-	snapshot = append(snapshot, rows...)
-	sum := sha256.Sum256(snapshot)
-	return append(snapshot, sum[:]...)
+	return withChecksum(append(snapshot, rows...))
 }
+
+func withChecksum(content []byte) []byte {
+	sum := sha256.Sum256(content)
+	return append(content, sum[:]...)
+}
+
+// resealed makes the checksum of an edited snapshot right again.
+func resealed(snapshot []byte) []byte { return withChecksum(snapshot[:len(snapshot)-sha256.Size]) }
 
 func stateFiles(t *testing.T, m *machine) []string {
 	t.Helper()
@@ -328,6 +343,106 @@ func TestInspect(t *testing.T) {
 	}
 	if _, err := fsm.Inspect(bytes.NewReader(snapshot[:len(snapshot)-1])); !errors.Is(err, fsm.ErrBadSnapshot) {
 		t.Errorf("cut: %v", err)
+	}
+	if _, err := fsm.Inspect(bytes.NewReader(sealed(nil))); err != nil {
+		t.Errorf("without rows: %v", err)
+	}
+}
+
+// An older lookupctl must be able to tell whether the backup of a newer cluster is whole.
+func TestInspectVerifiesANewerFormat(t *testing.T) {
+	for _, size := range []int{0, 1, 4063, 4064, 4065, 10_000} { // The reader's buffer has 4096 bytes.
+		good := withChecksum([]byte("lookupd\n\x00\x00\x01\x00\x050.9.0" + text[string](size)))
+		flipped := bytes.Clone(good)
+		flipped[len(good)-1]++
+		for name, r := range map[string]io.Reader{
+			"whole":      bytes.NewReader(good),
+			"cut":        bytes.NewReader(good[:len(good)-1]),
+			"changed":    bytes.NewReader(flipped),
+			"unreadable": io.MultiReader(bytes.NewReader(good), iotest.ErrReader(errSink)),
+		} {
+			info, err := fsm.Inspect(r)
+			if info != (fsm.SnapshotInfo{Format: 256, Release: "0.9.0"}) || !errors.Is(err, store.ErrNewerFormat) ||
+				errors.Is(err, fsm.ErrBadSnapshot) == (name == "whole") {
+				t.Errorf("%d bytes, %s: %+v, %v", size, name, info, err)
+			}
+		}
+	}
+}
+
+// The oldest lookupctl refuses a backup of any format above 2.
+func TestBackupOfEachFormatCanBeRead(t *testing.T) {
+	m, dir := filled(t), t.TempDir()
+	for format := 1; format <= fsm.NewestFormat; format++ {
+		m.apply(fsm.Batch{Commands: []registry.Command{registry.RaiseFormat{Format: format}}})
+		backup, saved, err := m.Save()
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = fsm.ReadSnapshot(backup, dir, func(info fsm.SnapshotInfo, v *store.View) error {
+			if info != saved || info.Format != min(format, 2) || v.Hash() != m.hash() {
+				t.Errorf("format %d: saved %+v, read %+v", format, saved, info)
+			}
+			return errSink
+		})
+		if !errors.Is(err, errSink) || err.Error() != errSink.Error() || backup.Close() != nil {
+			t.Errorf("format %d: got %v, want only the callback's error", format, err)
+		}
+		if got, _ := m.Format(); got != format {
+			t.Errorf("the format is %d after a backup of format %d", got, format)
+		}
+	}
+	for _, bad := range [][]byte{nil, sealed([]byte("these are no rows"))} {
+		if err := fsm.ReadSnapshot(bytes.NewReader(bad), dir, nil); !errors.Is(err, fsm.ErrBadSnapshot) {
+			t.Errorf("%q: %v", bad, err)
+		}
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
+		t.Errorf("left behind: %v, %v", files, err)
+	}
+}
+
+func TestOnlyReadableClusterIDsAreSaved(t *testing.T) {
+	for length, want := range map[int]error{256: nil, 257: fsm.ErrBadSnapshot} {
+		m := newMachineWith(t, func(c *fsm.Config) { c.ClusterID = func() string { return text[string](length) } })
+		backup, _, err := m.Save()
+		if !errors.Is(err, want) {
+			t.Errorf("%d bytes: %v", length, err)
+		}
+		if err == nil {
+			if err := errors.Join(m.Restore(backup), backup.Close()); err != nil {
+				t.Errorf("%d bytes: %v", length, err)
+			}
+		}
+	}
+}
+
+func TestReplacedAndClosedStates(t *testing.T) {
+	var warnings bytes.Buffer
+	m := newMachineWith(t, func(c *fsm.Config) {
+		c.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	})
+	snapshot, calls := filled(t).snapshot(), 0
+	err := m.View(func(*store.View) error {
+		if calls++; calls > 1 {
+			return nil
+		}
+		return errors.Join(m.restore(snapshot), store.ErrStateClosed)
+	})
+	if !errors.Is(err, store.ErrStateClosed) {
+		t.Errorf("a view that had begun was called %d times, and gave %v", calls, err)
+	}
+
+	m.closed = true
+	if err := m.Close(); err != nil || len(stateFiles(t, m)) != 1 || warnings.Len() > 0 {
+		t.Errorf("error %v, files %v, warnings %q", err, stateFiles(t, m), &warnings)
+	}
+	_, snapshotErr := m.Snapshot()
+	_, _, saveErr := m.Save()
+	for _, err := range []error{m.View((*store.View).Check), snapshotErr, saveErr} {
+		if !errors.Is(err, store.ErrStateClosed) {
+			t.Errorf("after Close: %v", err)
+		}
 	}
 }
 
