@@ -24,12 +24,9 @@ func (d *Deletions) Add(log *raft.Log) {
 	}
 	for _, command := range batch.Commands {
 		switch c := registry.Unwrap(command).(type) {
-		case registry.DeleteTopic:
-			(*d)[registry.Name{Topic: c.Topic}] = true
-		case registry.DeleteChannel:
-			(*d)[registry.Name(c)] = true
-		case registry.DeletePendingChannel:
-			(*d)[registry.Name{Topic: c.Topic, Channel: c.Channel}] = true
+		case registry.DeleteTopic, registry.DeleteChannel, registry.DeletePendingChannel:
+			name, _ := registry.Target(c)
+			(*d)[name] = true
 		case registry.Prune:
 			(*d)[registry.Name{Topic: c.Topic, Channel: c.Channel}] = true
 		}

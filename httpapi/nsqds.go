@@ -131,10 +131,7 @@ func (k sessionStates) session(state registry.SessionState) api.ProducerSession 
 	return s
 }
 
-func seconds(d time.Duration) *float64 {
-	s := d.Round(time.Millisecond).Seconds()
-	return &s
-}
+func seconds(d time.Duration) *float64 { return new(d.Round(time.Millisecond).Seconds()) }
 
 // nsqds lists the nsqds that publishers can use. Those in the zone given by ?zone= come first.
 func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values) error {

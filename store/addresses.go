@@ -46,11 +46,7 @@ func (v *View) Network(name string) registry.Network {
 // EmptiedNetworks returns the networks whose last address was removed at some time. They may have addresses again.
 // Clients can still name such a network.
 func (v *View) EmptiedNetworks() []string {
-	var names []string
-	for name := range v.rows(peersTable, []byte{networkTag}) {
-		names = append(names, string(name))
-	}
-	return names
+	return appendKeys[string](nil, v, peersTable, []byte{networkTag})
 }
 
 func (v *View) addresses(prefix []byte) []registry.NetworkAddress {

@@ -51,8 +51,7 @@ func (c *Change) SetConfiguration() { c.meta.Configuration = c.meta.Index }
 // SetOrigin stores the entry's batch as the last one of node.
 func (c *Change) SetOrigin(node registry.NodeID, epoch, number uint64, results []registry.Result) {
 	o := origin{epoch: epoch, number: number, index: c.meta.Index, results: results}
-	key := originKey(node)
-	c.put(peersTable, key, c.get(peersTable, key), o.encode())
+	c.replace(peersTable, originKey(node), o.encode())
 }
 
 // Events returns what changed, of all entries.

@@ -103,11 +103,7 @@ func (c *Change) closeLegacyGap(topic string, p registry.ProducerID, evenIntende
 
 // dropLegacyGaps removes the intended gaps of a deleted topic. The others have gone with their registrations.
 func (c *Change) dropLegacyGaps(topic string) {
-	var producers []registry.ProducerID
-	for p := range c.rows(peersTable, legacyGapKey(topic, "")) {
-		producers = append(producers, registry.ProducerID(p))
-	}
-	for _, p := range producers {
+	for _, p := range appendKeys[registry.ProducerID](nil, c.View, peersTable, legacyGapKey(topic, "")) {
 		c.closeLegacyGap(topic, p, true)
 	}
 }

@@ -90,15 +90,10 @@ func (c *Change) touchSetting(key []byte) {
 }
 
 // indexRow reads a row of the peers table that holds a log index. It returns 0 if there is no such row.
-func (v *View) indexRow(key []byte) uint64 {
-	row := v.get(peersTable, key)
-	if row == nil {
-		return 0
-	}
-	r := reader{rest: row}
-	index := r.uvarint()
-	if r.failed {
-		v.damaged(peersTable, key)
-	}
+func (v *View) indexRow(key []byte) (index uint64) {
+	v.readRow(key, func(r reader) bool {
+		index = r.uvarint()
+		return !r.failed
+	})
 	return index
 }

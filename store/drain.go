@@ -64,10 +64,7 @@ func (v *View) Drains() (all []registry.FinishDrain) {
 
 // Drained returns the nsqds that have a mark, whether they are there or not.
 func (v *View) Drained() (all []registry.ProducerID) {
-	for key := range v.rows(peersTable, []byte{drainTag}) {
-		all = append(all, registry.ProducerID(key))
-	}
-	return all
+	return appendKeys(all, v, peersTable, []byte{drainTag})
 }
 
 // DrainsAway returns the nsqds that have a mark and are not connected, by producer.

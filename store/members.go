@@ -8,19 +8,14 @@ import (
 
 // Members returns the cluster as a leader has last recorded it. found is false if none has.
 func (v *View) Members() (m registry.Members, found bool) {
-	row := v.get(peersTable, membersKey())
-	if row == nil {
-		return m, false
-	}
-	r := reader{rest: row}
-	m = registry.Members{ClusterID: r.text(), Leader: registry.NodeID(r.text())}
-	for len(r.rest) > 0 && !r.failed {
-		m.Peers = append(m.Peers, registry.NodeID(r.text()))
-	}
-	if r.failed {
-		v.damaged(peersTable, membersKey())
-	}
-	return m, true
+	found = v.readRow(membersKey(), func(r reader) bool {
+		m = registry.Members{ClusterID: r.text(), Leader: registry.NodeID(r.text())}
+		for len(r.rest) > 0 && !r.failed {
+			m.Peers = append(m.Peers, registry.NodeID(r.text()))
+		}
+		return !r.failed
+	})
+	return m, found
 }
 
 // RecordMembers stores the members, and adds to the history how they differ from those before. The first record adds

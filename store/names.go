@@ -162,9 +162,5 @@ func (c *Change) dropRegistrations(name Name) {
 
 // producersOf returns the producers with a registration of name.
 func (v *View) producersOf(name Name) []registry.ProducerID {
-	var producers []registry.ProducerID
-	for p := range v.rows(topicsTable, registrationKey(name.Topic, name.Channel, "")) {
-		producers = append(producers, registry.ProducerID(p))
-	}
-	return producers
+	return appendKeys[registry.ProducerID](nil, v, topicsTable, registrationKey(name.Topic, name.Channel, ""))
 }

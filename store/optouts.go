@@ -86,11 +86,7 @@ func (c *Change) dropOptOut(name Name, p registry.ProducerID) {
 
 // dropOptOuts removes all opt-outs of a channel.
 func (c *Change) dropOptOuts(name Name) {
-	var nsqds []registry.ProducerID
-	for p := range c.rows(peersTable, optOutKey(name, "")) {
-		nsqds = append(nsqds, registry.ProducerID(p))
-	}
-	for _, p := range nsqds {
+	for _, p := range appendKeys[registry.ProducerID](nil, c.View, peersTable, optOutKey(name, "")) {
 		c.dropOptOut(name, p)
 	}
 }

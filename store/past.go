@@ -198,9 +198,8 @@ func (c *Change) departed(topic string, p registry.ProducerID) {
 	if !c.hasFormat(PastFormat) || c.IsOffered(topic, "") {
 		return
 	}
-	key := departureKey(topic)
 	row := binary.AppendUvarint(binary.AppendUvarint(make([]byte, 0, 64), c.meta.Index), uint64(c.at))
-	c.put(peersTable, key, c.get(peersTable, key), append(row, p...))
+	c.replace(peersTable, departureKey(topic), append(row, p...))
 }
 
 // Departure returns which nsqd the topic had last, false if it has one, or is not known to have had one.

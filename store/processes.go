@@ -19,17 +19,12 @@ func (p processRow) encode() []byte {
 	return append(b, p.hostname...)
 }
 
-func (v *View) process(p registry.ProducerID, peer uint32) (_ processRow, found bool) {
-	row := v.get(peersTable, processKey(p, peer))
-	if row == nil {
-		return processRow{}, false
-	}
-	r := reader{rest: row}
-	process := processRow{startTime: int64(r.uvarint()), httpPort: int(r.number()), hostname: string(r.rest)}
-	if r.failed {
-		v.damaged(peersTable, processKey(p, peer))
-	}
-	return process, true
+func (v *View) process(p registry.ProducerID, peer uint32) (row processRow, found bool) {
+	found = v.readRow(processKey(p, peer), func(r reader) bool {
+		row = processRow{startTime: int64(r.uvarint()), httpPort: int(r.number()), hostname: string(r.rest)}
+		return !r.failed
+	})
+	return row, found
 }
 
 // precedes reports whether p is an earlier process of the same nsqd. With another hostname or HTTP port, it may be a

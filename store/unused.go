@@ -30,16 +30,11 @@ func (u unusedRow) encode() []byte {
 }
 
 func (v *View) unusedRow(name Name) (u unusedRow, found bool) {
-	row := v.get(peersTable, unusedKey(name))
-	if row == nil {
-		return u, false
-	}
-	r := reader{rest: row}
-	u = unusedRow{index: r.uvarint(), at: int64(r.uvarint()), use: use(r.byte())}
-	if r.failed || len(r.rest) > 0 {
-		v.damaged(peersTable, unusedKey(name))
-	}
-	return u, true
+	found = v.readRow(unusedKey(name), func(r reader) bool {
+		u = unusedRow{index: r.uvarint(), at: int64(r.uvarint()), use: use(r.byte())}
+		return !r.failed && len(r.rest) == 0
+	})
+	return u, found
 }
 
 // markUnused records that no nsqd has the name from this entry on.

@@ -165,6 +165,23 @@ func (v *View) rows(t table, prefix []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
+// appendKeys appends what follows prefix in each key that begins with it.
+func appendKeys[T ~string](list []T, v *View, t table, prefix []byte) []T {
+	for key := range v.rows(t, prefix) {
+		list = append(list, T(key))
+	}
+	return list
+}
+
+// readRow decodes a row of the peers table, and reports whether it exists. The row is damaged if decode returns false.
+func (v *View) readRow(key []byte, decode func(reader) bool) (found bool) {
+	row := v.get(peersTable, key)
+	if row != nil && !decode(reader{rest: row}) {
+		v.damaged(peersTable, bytes.Clone(key)) // The copy keeps the caller's key off the heap.
+	}
+	return row != nil
+}
+
 func (v *View) damaged(t table, key []byte) {
 	if v.err == nil {
 		v.err = fmt.Errorf("%w: bad row %q in %s", ErrStateDamaged, key, t)
@@ -172,16 +189,11 @@ func (v *View) damaged(t table, key []byte) {
 }
 
 // number returns the small number of a peer, 0 if it never opened a session.
-func (v *View) number(node registry.NodeID) uint32 {
-	value := v.get(peersTable, numberKey(node))
-	if value == nil {
-		return 0
-	}
-	r := reader{rest: value}
-	n := r.number()
-	if r.failed {
-		v.damaged(peersTable, numberKey(node))
-	}
+func (v *View) number(node registry.NodeID) (n uint32) {
+	v.readRow(numberKey(node), func(r reader) bool {
+		n = r.number()
+		return !r.failed
+	})
 	return n
 }
 

@@ -36,17 +36,12 @@ type channelRow struct {
 	retiredBy registry.ProducerID
 }
 
-func (v *View) channelRow(name Name) channelRow {
-	row := v.get(peersTable, channelKey(name))
-	if row == nil {
-		return channelRow{}
-	}
-	r := reader{rest: row}
-	channel := channelRow{required: r.byte() != 0, receivedAfter: r.uvarint(), retiredBy: registry.ProducerID(r.text())}
-	if r.failed {
-		v.damaged(peersTable, channelKey(name))
-	}
-	return channel
+func (v *View) channelRow(name Name) (row channelRow) {
+	v.readRow(channelKey(name), func(r reader) bool {
+		row = channelRow{required: r.byte() != 0, receivedAfter: r.uvarint(), retiredBy: registry.ProducerID(r.text())}
+		return !r.failed
+	})
+	return row
 }
 
 func (c *Change) putChannelRow(name Name, channel channelRow) {
