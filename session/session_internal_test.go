@@ -68,6 +68,7 @@ func TestOnlyAPeerWithSessionsCatchesUpAfterAnOutage(t *testing.T) {
 func TestEvictedConnectionEndsAfter35Seconds(t *testing.T) {
 	each(t, map[time.Duration]phase{35*time.Second - 1: evicted, 35 * time.Second: closed},
 		func(r *rig, age time.Duration, want phase) {
+			r.connect(theNSQD) // This connection is established already, so it does not follow the eviction.
 			r.c.phase = evicted
 			r.s.checkLocked(time.Now().Add(age), 1)
 			r.want("phase", r.c.phase, want)
