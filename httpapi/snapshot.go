@@ -54,6 +54,9 @@ func (q *queries) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) 
 
 // snapshotRestored adds a restore to the history. A restore takes many requests, so only the client knows its end.
 func (wr *writer) snapshotRestored(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	if _, err := wr.awaitQuorum(); err != nil { // Without a quorum, fail before anything can be committed later.
+		return err
+	}
 	return wr.propose(w, r, nil, registry.RecordEvent{Kind: registry.SnapshotRestored})
 }
 
