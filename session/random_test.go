@@ -257,7 +257,7 @@ func TestRandom(t *testing.T) {
 				n.settle()
 				n.check("settled")
 				before, _ := f.proposed()
-				for range 8 { // No timer of the peer is longer than a minute.
+				for range 40 {
 					time.Sleep(15 * time.Second)
 					n.ping()
 				}

@@ -46,7 +46,7 @@ func TestSilentIsHiddenUntilItsPing(t *testing.T) {
 				wantShows(t, f, s, true)
 				time.Sleep(timeout.hidden - timeout.shows)
 				wantShows(t, f, s, false)
-				time.Sleep(max(2*timeout.hidden, time.Minute))
+				time.Sleep(10 * time.Minute)
 				wantLog(t, f, "open/1, suspend/1")
 				ping(t, s)
 				wantShows(t, f, s, true)
@@ -63,7 +63,7 @@ func TestSilentIsHiddenUntilItsPing(t *testing.T) {
 func TestPingsWriteNothing(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := newQuietManager(t, f, 0)
-		sessions := make([]conn, 50)
+		sessions := make([]conn, 1000)
 		for i := range sessions {
 			sessions[i] = openSession(t, m, fmt.Sprint("h", i))
 			check(t, "register", func() error { return sessions[i].Register("t", "c") }, nil, 0)
