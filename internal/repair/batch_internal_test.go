@@ -117,7 +117,7 @@ func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
 		time.Sleep(1700*ms - 1)
 		r.c.listOverdue(t.Context())
 		r.want(t, "")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		r.c.listOverdue(t.Context())
 		r.want(t, "list")
 	})

@@ -196,7 +196,7 @@ func (w *world) elect() {
 	orphaned := orphans.Duty{
 		Term: w.term, Timeout: inactiveTimeout, Grace: returnGrace, Log: slog.New(slog.DiscardHandler),
 		View: leader.View, LastWithdrawal: leader.withdrawals.Last, Publish: func([]orphans.Group) {},
-		Ask: func(ctx context.Context) map[registry.NodeID]orphans.Peer {
+		Ask: func(context.Context) map[registry.NodeID]orphans.Peer {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			return w.statuses(leader)

@@ -26,7 +26,7 @@ func TestScanIsRepeatedOnlyIfOutdatedAndDue(t *testing.T) {
 				expect(0, 1)
 				time.Sleep(tt.cachedFor - 1)
 				expect(1, 1)
-				time.Sleep(1)
+				time.Sleep(time.Nanosecond)
 				expect(1, 2)
 				time.Sleep(time.Hour)
 				expect(1, 2)
