@@ -330,7 +330,10 @@ func (r *rig) locked(fn func()) {
 	synctest.Wait()
 }
 
+// sleep lets time pass. Tests use the fields without the mutex, so it first orders those accesses before the ones of
+// the goroutines that timers wake.
 func (r *rig) sleep(d time.Duration) {
+	r.locked(func() {})
 	time.Sleep(d)
 	synctest.Wait()
 }
