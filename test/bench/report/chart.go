@@ -8,8 +8,8 @@ import (
 
 // chart is a horizontal bar chart. All its bars share one linear scale that starts at zero.
 type chart struct {
-	file, title string
-	groups      []barGroup
+	file, title, caption string
+	groups               []barGroup
 }
 
 // barGroup compares the systems in one workload.
@@ -67,6 +67,8 @@ func (c chart) svg() string {
 			text(barLeft+width+8, "", b.text)
 		}
 	}
+	y += groupGap + lineHeight
+	text(0, ` font-style="italic"`, c.caption)
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d"`+
 		` role="img" font-family="Helvetica, Arial, sans-serif" font-size="14" fill="%[3]s">`+
 		"\n<title>%[4]s</title>\n%[5]s</svg>\n",

@@ -90,6 +90,8 @@ func (r *Run) read(workload, system, metric string) reading {
 		return reading{v, figure(v/1000) + " ms"}
 	case Gap, Milliseconds:
 		return reading{v, figure(v) + " ms"}
+	case CPU:
+		return reading{v, figure(v) + " µs"}
 	case Percent:
 		return reading{v, fmt.Sprintf("%.1f %%", v)}
 	}
@@ -118,13 +120,13 @@ func charts(r *Run) []chart {
 			{"etcd, 3 members", etcdColor, r.read(fault, Etcd, Gap)},
 		}}
 	}
-	lookups := func(topics int) barGroup {
-		workload := LookupWorkload(topics, 128)
-		return barGroup{count(topics, "topic"), []bar{
-			{"lookupd", lookupdColor, r.read(workload, Lookupd, Rate)},
+	var lookups []barGroup
+	for _, nsqds := range r.Sizes.FleetNSQDs {
+		workload := FleetWorkload(nsqds, Writes)
+		lookups = append(lookups, barGroup{NSQDsText(nsqds) + " on each topic", []bar{
+			{"lookupd", lookupdColor, r.read(workload, Lookupd+Follower, Rate)},
 			{"nsqlookupd", nsqColor, r.read(workload, NSQ, Rate)},
-			{"etcd", etcdColor, r.read(workload, Etcd, Rate)},
-		}}
+		}})
 	}
 	registrations := func(clients int) barGroup {
 		return barGroup{count(clients, "client"), []bar{
@@ -133,15 +135,20 @@ func charts(r *Run) []chart {
 		}}
 	}
 	return []chart{
-		{"failover.svg", "How long clients wait for a new leader (lower is better)", []barGroup{
-			failover("The leader is killed", Kill), failover("The leader freezes", Freeze),
-		}},
-		{"lookups.svg", "Lookups per second over 128 connections (higher is better)", []barGroup{
-			lookups(r.Sizes.Small), lookups(r.Sizes.Large),
-		}},
-		{"registrations.svg", "Durable registrations per second (higher is better)", []barGroup{
-			registrations(64), registrations(256),
-		}},
+		{
+			file: "lookups.svg", title: "Lookups per second under writes (higher is better)", groups: lookups,
+			caption: "One server, 32 connections and 100 topics. Another topic is created or deleted every 50 ms.",
+		},
+		{
+			file: "registrations.svg", title: "Durable registrations per second (higher is better)",
+			groups:  []barGroup{registrations(64), registrations(256)},
+			caption: "nsqlookupd is not shown, because it stores nothing.",
+		},
+		{
+			file: "failover.svg", title: "How long clients wait for a new leader (lower is better)",
+			groups:  []barGroup{failover("The leader is killed", Kill), failover("The leader freezes", Freeze)},
+			caption: "nsqlookupd has no leader: if one instance fails, the others respond without a delay.",
+		},
 	}
 }
 
@@ -161,12 +168,21 @@ func pageRows(r *Run) [][4]string {
 		return row("Lookup over one connection, "+count(topics, "topic"), LookupWorkload(topics, 1), P50,
 			Lookupd+Follower, NSQ, Etcd)
 	}
+	rate := func(topics int) [4]string {
+		return row("Lookups per second over 128 connections, "+count(topics, "topic"), LookupWorkload(topics, 128), Rate,
+			Lookupd, NSQ, Etcd)
+	}
+	nsqds := r.Sizes.FleetNSQDs[1]
 	refused := r.total(
 		Key{Kill, Lookupd, Lost}, Key{Kill, Lookupd5, Lost}, Key{Freeze, Lookupd, Lost}, Key{Freeze, Lookupd5, Lost})
 	elections := r.total(Key{Stability, Lookupd, LeaderChanges})
 	return [][4]string{
 		lookup(r.Sizes.Small),
 		lookup(r.Sizes.Large),
+		rate(r.Sizes.Small),
+		rate(r.Sizes.Large),
+		row("CPU time of a lookup right after its topic has changed, "+NSQDsText(nsqds), FleetWorkload(nsqds, Misses), CPU,
+			Lookupd+Follower, NSQ),
 		row("Lookup right after a write, 99th percentile", Isolated, P99, Lookupd+Follower),
 		row("Durable registration, one client", RegisterWorkload(1), P50, Lookupd+Follower, none, Etcd+Follower),
 		row("From a new nsqd's first message until a long poll returns it", LongPoll, Milliseconds, Lookupd),

@@ -33,7 +33,7 @@ func readFile(t *testing.T, path ...string) string {
 func TestWritePage(t *testing.T) {
 	r := &Run{
 		Commit: "v1", Command: "bench -baseline /home/me/old", Flags: []string{"-rounds=3"},
-		Sizes: Sizes{Small: 10, Large: 10_000},
+		Sizes: Sizes{Small: 10, Large: 10_000, FleetNSQDs: [3]int{20, 200, 2000}},
 	}
 	lookup := LookupWorkload(10, 1)
 	for _, v := range []float64{900, 250, 100} {
@@ -45,6 +45,9 @@ func TestWritePage(t *testing.T) {
 	r.Add(Key{Stability, Lookupd, LeaderChanges}, 2)
 	r.Add(Key{Kill, Lookupd, Gap}, 100)
 	r.Add(Key{Freeze, Etcd, Gap}, 1000)
+	r.Add(Key{FleetWorkload(20, Quiet), Lookupd + Follower, Rate}, 5000)
+	r.Add(Key{FleetWorkload(20, Writes), NSQ, Rate}, 1000)
+	r.Add(Key{FleetWorkload(2000, Writes), Lookupd + Follower, Rate}, 200)
 	docs := docsWith(t, emptyPage)
 	if err := WritePage(docs, r); err != nil {
 		t.Fatal(err)
@@ -65,21 +68,31 @@ func TestWritePage(t *testing.T) {
 		}
 	}
 
+	for file, want := range map[string][]int{
+		"failover.svg": {maxBar / 10, 0, 0, 0, 0, maxBar},
+		"lookups.svg":  {0, maxBar, 0, 0, maxBar / 5, 0},
+	} {
+		if got := barWidths(t, readFile(t, docs, "charts", file)); !slices.Equal(got, want) {
+			t.Errorf("the bars of %s have the widths %v, want %v", file, got, want)
+		}
+	}
+}
+
+func barWidths(t *testing.T, chart string) []int {
+	t.Helper()
 	var svg struct {
 		Bars []struct {
 			Width int `xml:"width,attr"`
 		} `xml:"rect"`
 	}
-	if err := xml.Unmarshal([]byte(readFile(t, docs, "charts", "failover.svg")), &svg); err != nil {
+	if err := xml.Unmarshal([]byte(chart), &svg); err != nil {
 		t.Fatal(err)
 	}
 	var widths []int
 	for _, b := range svg.Bars {
 		widths = append(widths, b.Width)
 	}
-	if want := []int{maxBar / 10, 0, 0, 0, 0, maxBar}; !slices.Equal(widths, want) {
-		t.Errorf("the bars have the widths %v, want %v", widths, want)
-	}
+	return widths
 }
 
 func TestWritePageRefuses(t *testing.T) {
