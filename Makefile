@@ -26,7 +26,7 @@ endif
 E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
 # The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
-BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|WhyOnLargeFleet)
+BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|WhyOnLargeFleet)
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 

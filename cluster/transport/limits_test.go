@@ -199,6 +199,7 @@ func TestNineRafts(t *testing.T) {
 
 // TestDialOfABlackHole: an attempt takes a second, and the next is made at once.
 func TestDialOfABlackHole(t *testing.T) {
+	const maxWait = 3 * time.Second // This includes a margin for a busy machine.
 	known := newAddresses()
 	a := known.open(t, "a-00000001", &handler{})
 	a.SetTimings(0, 100*time.Millisecond, 0) // as in production
@@ -207,7 +208,7 @@ func TestDialOfABlackHole(t *testing.T) {
 	if _, err := forward(within(t, soon), a, "b-00000002", "x"); !errors.Is(err, transport.ErrUnreachable) {
 		t.Fatalf("got %v", err)
 	}
-	if took := time.Since(begin); took < 500*time.Millisecond || took > soon/2 { // of a minute for the whole handshake
+	if took := time.Since(begin); took < 500*time.Millisecond || took > maxWait {
 		t.Fatalf("gave up after %v", took)
 	}
 	known.open(t, "b-00000002", &handler{}) // healed
@@ -216,7 +217,7 @@ func TestDialOfABlackHole(t *testing.T) {
 		_, err := forward(within(t, soon), a, "b-00000002", "x")
 		return err
 	})
-	if took := time.Since(begin); took > soon/2 {
+	if took := time.Since(begin); took > maxWait {
 		t.Fatalf("back after %v", took)
 	}
 }

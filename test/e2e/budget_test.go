@@ -8,16 +8,17 @@ import (
 
 var enforceBudgets = flag.Bool("budgets", false, "enforce speed and memory budgets, and deadlines without a margin")
 
-// busyMargin is added to a deadline while other tests compete for the CPUs.
-const busyMargin = 5 * time.Second
+// maxBusyMargin limits what is added to a deadline while other tests compete for the CPUs.
+const maxBusyMargin = 5 * time.Second
 
-// checkDeadline fails the test if lookupd has missed a deadline that it promises. Only make budgets, which has the
-// machine to itself, applies no margin.
+// checkDeadline fails the test if lookupd has missed a deadline that it promises. make budgets has the machine to
+// itself and applies no margin. Other runs allow half of the deadline more.
 func checkDeadline(t testing.TB, what string, took, deadline time.Duration) {
 	t.Helper()
 	if !*enforceBudgets {
-		deadline += busyMargin
+		deadline += min(deadline/2, maxBusyMargin)
 	}
+	t.Logf("%s took %v", what, took)
 	if took > deadline {
 		t.Errorf("%s took %v, want at most %v", what, took, deadline)
 	}

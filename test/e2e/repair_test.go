@@ -343,22 +343,17 @@ func TestRepairOf(t *testing.T) {
 		held := n.holdAt(topic, repairStep{"/stats", "never"})
 		took := timeDiscovery(t, peer, topic, n.nsqd)
 		held.wait(t)
-		if t.Logf("listed after %v", took); len(n.requestsWith(topic)) > 1 {
+		if len(n.requestsWith(topic)) > 1 {
 			t.Error("the nsqd was not listed before the hanging request was retried")
 		}
-		if (*repairFull || *enforceBudgets) && took > 2*time.Second {
-			t.Error("the limit is 2 s")
-		}
+		checkDeadline(t, "listing the nsqd", took, 2*time.Second)
 		n.waitRepaired(t, topic)
 	})
 	run("read-only", func(t *testing.T, w *world, topic string) {
 		n := w.proxiedNSQD(t, "nsqd", lookupds...)
 		n.readOnly.Store(true)
 		w.start(n)
-		took := timeDiscovery(t, peer, topic, n.nsqd)
-		if t.Logf("listed after %v", took); (*repairFull || *enforceBudgets) && took > 2*time.Second {
-			t.Error("the limit is 2 s")
-		}
+		checkDeadline(t, "listing the nsqd", timeDiscovery(t, peer, topic, n.nsqd), 2*time.Second)
 		testutil.Eventually(t, func() error {
 			if count := metric(t, peer, `lookupd_channel_repairs_total{result="failed"}`); count != 1 {
 				return fmt.Errorf("the metric counts %v failed repairs", count)
