@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -137,8 +138,9 @@ func sessions(p api.PeerStatus) string {
 }
 
 // upgradeNext returns the peer to restart next in an upgrade, the leader last, and the new
-// version. next is empty unless the cluster is healthy and can lose a peer. Versions may be commit
-// hashes, which have no order, so the one with the shortest uptime counts as new.
+// version. next is empty unless the cluster is healthy and can lose a peer. The highest release number
+// is the new version. Builds of one release differ only in their commit, which has no order, so among
+// those the one with the shortest uptime counts as new.
 func upgradeNext(s api.Status) (next registry.NodeID, version string) {
 	if s.State != api.StateHealthy || s.Tolerance == 0 {
 		return "", ""
@@ -151,7 +153,8 @@ func upgradeNext(s api.Status) (next registry.NodeID, version string) {
 		since[p.Version] = max(since[p.Version], p.UptimeMS)
 	}
 	for _, p := range s.Peers {
-		if version == "" || since[p.Version] < since[version] {
+		order := cmp.Or(compareReleases(p.Version, version), cmp.Compare(since[version], since[p.Version]))
+		if version == "" || order > 0 {
 			version = p.Version
 		}
 	}
@@ -165,6 +168,19 @@ func upgradeNext(s api.Status) (next registry.NodeID, version string) {
 		}
 	}
 	return next, version
+}
+
+// compareReleases compares the major, minor and patch numbers of two versions. It returns 0 if either lacks them,
+// because a custom build can have any version.
+func compareReleases(a, b string) int {
+	var numbers [2][3]int
+	for i, version := range []string{a, b} {
+		n := &numbers[i]
+		if _, err := fmt.Sscanf(version, "%d.%d.%d", &n[0], &n[1], &n[2]); err != nil {
+			return 0
+		}
+	}
+	return slices.Compare(numbers[0][:], numbers[1][:])
 }
 
 // nextStep says what to do about a peer that is down or stuck, or whose turn it is in an

@@ -62,8 +62,8 @@ func TestStatusTable(t *testing.T) {
 	}
 }
 
-// TestStatusNamesWhoIsUpgradedNext: one after the other, the leader last, and
-// closedAddress while one is down or none may be missed.
+// TestStatusNamesWhoIsUpgradedNext checks that status suggests one peer at a time, the leader last, and none while
+// the cluster cannot lose a peer.
 func TestStatusNamesWhoIsUpgradedNext(t *testing.T) {
 	t.Parallel()
 	const old, fresh = "0.1.0+c8ce488", "0.1.0+0a1b2c3"
@@ -87,6 +87,15 @@ func TestStatusNamesWhoIsUpgradedNext(t *testing.T) {
 		"b is about to start":  {[3]string{old, "", old}, [3]int64{9000, 0, 9000}, 1, api.StateHealthy, ""},
 		"none may go":          {[3]string{old, fresh, old}, [3]int64{9000, 1, 9000}, 0, api.StateHealthy, ""},
 		"another is down":      {[3]string{old, fresh, old}, [3]int64{9000, 1, 9000}, 1, api.StateDegraded, ""},
+		"an older release started last": {
+			[3]string{"0.3.0", "0.2.0+b9a0fdb", "0.3.0"}, [3]int64{5, 1, 9}, 1, api.StateHealthy, "b 0.3.0",
+		},
+		"releases compare as numbers": {
+			[3]string{"0.9.1", "0.10.0", "0.9.1"}, [3]int64{1, 9, 5}, 1, api.StateHealthy, "a 0.10.0",
+		},
+		"a custom version has no order": {
+			[3]string{"0.3.0", "custom", "0.3.0"}, [3]int64{9, 1, 5}, 1, api.StateHealthy, "a custom",
+		},
 	} {
 		s := degraded()
 		s.State, s.Tolerance = test.state, test.tolerance
