@@ -345,7 +345,7 @@ func checkVersions(f Facts, report reportFunc) {
 	if len(parts) > 1 {
 		report(api.Finding{
 			What:   "versions differ: " + strings.Join(parts, "; "),
-			Impact: "neighbouring releases work together, others may not",
+			Impact: "some features of the newer release need it on every peer",
 			Next:   "finish the upgrade; 'lookupctl status' names the next peer",
 		})
 	}
