@@ -33,9 +33,13 @@ var guides = map[string]string{
 	"peer remove":      "[Remove a peer](operations.md#remove-a-peer)",
 	"prune":            "[Unused topics and channels](operations.md#unused-topics-and-channels)",
 	"recover apply":    "[Recovery](recovery.md#the-majority-is-lost)",
+	"reset":            "[One peer has lost its data](recovery.md#one-peer-has-lost-its-data)",
 	"secrets init":     "[Certificates and keys](security.md#certificates-and-keys)",
 	"secrets renew":    "[Renew the certificates](security.md#renew-the-certificates)",
+	"snapshot restore": "[Restore a backup](operations.md#restore-a-backup)",
+	"topic create":     "[Undo a delete](operations.md#undo-a-delete)",
 	"topic ack":        "[Lost topics](operations.md#lost-topics)",
+	"topic delete":     "[Delete a topic](operations.md#delete-a-topic)",
 	"why":              "[Find out why messages do not arrive](diagnosis.md)",
 }
 

@@ -39,7 +39,6 @@ var notRun = map[string]map[string]string{
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
 	"docs/security.md":   {"nft -f": "changes a firewall"},
 	"docs/operations.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
-	"docs/migrate.md":    {"lookupctl": "TestMigrate runs them all"},
 }
 
 // example is a command block of a document, with the output that is shown below it.
@@ -60,9 +59,12 @@ func examplesOf(t *testing.T, path string) (all []example) {
 }
 
 // hosts are the names that the documents use.
-const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd
-127.0.0.2 host2 lookup2
-127.0.0.3 host3 lookup3
+const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd new1 admin1
+127.0.0.2 host2 lookup2 new2
+127.0.0.3 host3 lookup3 new3
+127.0.0.4 host4
+127.0.0.5 old1
+127.0.0.6 old2
 `
 
 // documentWorld is where the commands of a page run: on the host of peer a, whose cluster also has b
@@ -70,6 +72,7 @@ const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd
 type documentWorld struct {
 	*world
 	cluster *supervisor.Cluster
+	newB    *supervisor.Peer // replaces b, on host4
 	files   string
 }
 
@@ -99,41 +102,76 @@ func (n *network) documentWorld(t *testing.T) *documentWorld {
 	return w
 }
 
+// peer returns a peer that has the usual ports of 127.0.0.number, and that clients reach at host.
+func (w *documentWorld) peer(name, host string, number int) *supervisor.Peer {
+	return w.NewPeer(supervisor.PeerConfig{
+		Name: name, Path: binaries.lookupd, Dir: "/var/lib", Log: filepath.Join(w.dir, name+".log"),
+		Ports: supervisor.PeerPorts{TCP: 4160, HTTP: 4161, Peer: 4162, Gossip: 4163},
+		Host:  fmt.Sprint(host, number), PeerHost: fmt.Sprint("127.0.0.", number),
+		Join: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, Expect: 3,
+	})
+}
+
+// startPeers runs a, b and c on the hosts whose names are host followed by 1, 2 and 3.
+func (w *documentWorld) startPeers(host string) {
+	w.t.Helper()
+	w.cluster = &supervisor.Cluster{}
+	for i, name := range []string{"a", "b", "c"} {
+		w.cluster.Peers = append(w.cluster.Peers, w.peer(name, host, i+1))
+	}
+	w.startCluster(w.cluster)
+}
+
+// startNSQAdminAt4171 runs an nsqadmin at its usual port.
+func (w *documentWorld) startNSQAdminAt4171(lookupds ...string) {
+	w.t.Helper()
+	w.world.start(w.NewNSQAdmin(supervisor.NSQAdminConfig{
+		Name: "nsqadmin", Path: binaries.nsqadmin, Dir: w.dir, Port: 4171, Lookupds: lookupds,
+	}))
+}
+
 // start runs the peers and the nsqd at their usual ports.
 func (w *documentWorld) start() {
 	w.t.Helper()
-	usual := supervisor.PeerPorts{TCP: 4160, HTTP: 4161, Peer: 4162, Gossip: 4163}
-	w.cluster = &supervisor.Cluster{}
-	for i, name := range []string{"a", "b", "c"} {
-		w.cluster.Peers = append(w.cluster.Peers, w.NewPeer(supervisor.PeerConfig{
-			Name: name, Path: binaries.lookupd, Dir: "/var/lib", Log: filepath.Join(w.dir, name+".log"), Ports: usual,
-			Host: fmt.Sprint("127.0.0.", i+1), Join: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, Expect: 3,
-		}))
-	}
-	w.startCluster(w.cluster)
+	w.startPeers("127.0.0.")
+	w.newB = w.peer("b", "127.0.0.", 4)
 	nsqd := w.startNSQD(supervisor.NSQDConfig{Name: "nsqd1", Host: "nsqd1", Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151}, Lookupds: w.cluster.TCPAddresses()})
 	if status, answer := post(w.t.(*testing.T), nsqd.url("/topic/create?topic=orders"), "", ""); status != 200 {
 		w.t.Fatal(answer)
 	}
-	eventually(w.t, func(ctx context.Context) error {
-		status, body, err := supervisor.Get(ctx, "http://lookup2:4161/lookup?topic=orders")
-		if err == nil && !strings.Contains(string(body), "nsqd1") {
-			err = fmt.Errorf("%d %s", status, body)
+	w.awaitLookup("lookup2", "nsqd1")
+}
+
+// awaitLookup waits until the host's lookup of the topic orders contains all of the parts.
+func (w *documentWorld) awaitLookup(host string, parts ...string) {
+	w.t.Helper()
+	const relistTimeout = 30 * time.Second // what operations.md allows after a deletion
+	t := w.t.(*testing.T)
+	must(t, supervisor.Poll(within(t, relistTimeout+patience), func(ctx context.Context) error {
+		status, body, err := supervisor.Get(ctx, "http://"+host+":4161/lookup?topic=orders")
+		for _, part := range parts {
+			if err == nil && !strings.Contains(string(body), part) {
+				err = fmt.Errorf("no %s in %d %s", part, status, body)
+			}
 		}
 		return err
-	})
+	}))
 }
 
 // systemd does for peer a what systemctl does for the service, as there is no systemd here.
+// The pages enable the service only to replace peer b.
 func (w *documentWorld) systemd() (stop func()) {
 	server := &http.Server{Addr: "127.0.0.1:1", ReadHeaderTimeout: patience, Handler: http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		a := w.cluster.Peers[0]
+		peer := w.cluster.Peers[0]
+		if r.URL.Path == "/enable" {
+			peer = w.newB
+		}
 		var err error
-		if r.URL.Path != "/start" && a.Running() {
-			err = a.Stop(patience)
+		if r.URL.Path != "/start" && peer.Running() {
+			err = peer.Stop(patience)
 		}
 		if r.URL.Path != "/stop" {
-			err = errors.Join(err, a.Start(), a.WaitReady(r.Context()))
+			err = errors.Join(err, peer.Start(), peer.WaitReady(r.Context()))
 		}
 		if err != nil {
 			http.Error(rw, err.Error(), http.StatusInternalServerError)
@@ -165,16 +203,24 @@ func (w *documentWorld) run(e example) error {
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	w.t.Logf("%s%s", e.commands, out)
-	if got, want := masked(string(out)), masked(e.output); err == nil && e.output != "" && got != want {
+	if got, want := masked(string(out)), masked(e.output); err == nil && e.output != "" && !abridges(want, got) {
 		err = fmt.Errorf("it printed\n%s\nthe document shows\n%s", got, want)
 	}
 	return err
 }
 
-var varies = regexp.MustCompile(`\b[0-9a-f]{8}\b|[0-9]+(\.[0-9]+)?(ms|s)?|leader [a-c]\b`)
+// abridges reports whether a document's text is the output, where "..." stands for any part of it.
+func abridges(text, output string) bool {
+	pattern := strings.ReplaceAll(regexp.QuoteMeta(" "+text+" "), ` \.\.\.`, `( .*)?`)
+	return regexp.MustCompile("^" + pattern + "$").MatchString(" " + output + " ")
+}
+
+var varies = regexp.MustCompile(`\b([0-9a-f]{32}|[0-9a-f]{8})\b|[0-9]+(\.[0-9]+)?(ms|s)?|leader [a-c]\b`)
 
 // masked replaces ids, numbers, times and the leader, and the spaces that follow from them.
+// It also gives the peers' addresses the names that they have in hosts.
 func masked(text string) string {
+	text = strings.ReplaceAll(text, "127.0.0.", "host")
 	return strings.Join(strings.Fields(varies.ReplaceAllString(text, "N")), " ")
 }
 
@@ -198,7 +244,7 @@ func TestDocuments(t *testing.T) {
 		pages = append(pages, "docs/operations.md", "docs/recovery.md") // which take peers away
 		// This page creates channels that the other pages do not expect.
 		pages = append(pages, "docs/channel-repair.md")
-		covered := map[string]bool{"README.md": true, "docs/migrate.md": true}
+		covered := map[string]bool{"README.md": true, "docs/migrate.md": true} // They have their own tests.
 		for _, page := range pages {
 			covered[page] = true
 			w.runPage(page)
@@ -215,23 +261,55 @@ func TestDocuments(t *testing.T) {
 	})
 }
 
+// restoreC adds peer c again after a page has removed it, and leaves a as the leader.
+func (w *documentWorld) restoreC() error {
+	c := w.cluster.Peers[2]
+	return errors.Join(
+		c.Stop(patience), w.run(example{commands: "lookupctl reset /var/lib/c"}),
+		c.Start(), c.WaitReady(within(w.t, patience)),
+		w.run(example{commands: "lookupctl status\nlookupctl leader transfer a"}),
+	)
+}
+
 func (w *documentWorld) runPage(page string) {
 	t := w.t.(*testing.T)
 	before := map[string]func() error{
 		"openssl req":               func() error { return w.run(example{commands: "cp secrets/ca.pem secrets/ca-key.pem ."}) },
 		"-in /etc/lookupd/peer.pem": func() error { return w.run(example{commands: "cp secrets/peer.pem /etc/lookupd"}) },
 		"peer remove c":             func() error { return w.run(example{commands: "lookupctl leader transfer a"}) }, // else c may lead, and more is printed
-		"topic/pause": func() error { // operations.md has deleted the topic.
-			return w.run(example{commands: "curl -X POST 'http://nsqd1:4151/topic/create?topic=orders'"})
+		"peer remove b": func() error { // host2 is lost, and host4 takes its place
+			b := w.cluster.Peers[1]
+			w.cluster.Peers[1] = w.newB
+			return errors.Join(w.restoreC(), b.Kill(), os.RemoveAll(b.DataPath()))
 		},
-		"lookupctl reset /var": func() error { // of one of three: operations.md has removed c
-			c := w.cluster.Peers[2]
-			if c.Running() {
-				return nil
+		"4171/config": func() error {
+			w.startNSQAdminAt4171("host1:4161", "host2:4161")
+			return nil
+		},
+		"prune test_": func() error {
+			return w.run(example{commands: `curl -X POST 'http://nsqd1:4151/topic/create?topic=test_1'
+until lookupctl lookup test_1 | grep nsqd1; do sleep 0.1; done
+curl -X POST 'http://nsqd1:4151/topic/delete?topic=test_1'
+until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
+		},
+		"lookupctl topic create orders": func() error { // The section before has deleted the topic on the nsqd too.
+			err := w.run(example{commands: "lookupctl channel create orders billing archive --everywhere"})
+			w.awaitLookup("host1", "nsqd1", "billing", "archive")
+			return errors.Join(err, w.run(example{commands: "lookupctl topic delete orders"}))
+		},
+		"lookupctl lookup orders\n": func() error {
+			if page == "docs/operations.md" {
+				w.awaitLookup("host1", "nsqd1", "billing", "archive")
 			}
-			return errors.Join(w.run(example{commands: "lookupctl reset /var/lib/c"}), c.Start(), c.WaitReady(within(t, patience)), w.run(example{commands: "lookupctl status"}))
+			return nil
 		},
-		"recover plan": func() error { // the others are lost, but for the disk of one
+		"channel create orders billing\n": func() error {
+			return w.run(example{commands: "lookupctl channel delete orders billing"})
+		},
+		"/srv/backup/lookupd --dry-run": func() error {
+			return w.run(example{commands: "lookupctl topic delete orders"})
+		},
+		"recover plan": func() error { // the others are lost, but for their disks
 			return errors.Join(w.cluster.Peers[1].Kill(), w.cluster.Peers[2].Kill(), os.MkdirAll("/mnt/host2", 0o700), os.MkdirAll("/mnt/host3", 0o700),
 				os.Symlink("/var/lib/b", "/mnt/host2/lookupd"), os.Symlink("/var/lib/c", "/mnt/host3/lookupd"))
 		},

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -112,6 +113,33 @@ func consumersOf(t *testing.T, n *nsqd) (lines []string) {
 	return lines
 }
 
+// TestMigrateOutput compares the output in docs/migrate.md with that of the programs that the page names.
+func TestMigrateOutput(t *testing.T) {
+	inOwnNetwork(t, func(t *testing.T, n *network) {
+		w := n.documentWorld(t)
+		w.startPeers("new")
+		for _, host := range []string{"old1", "old2"} {
+			w.world.start(w.NewProcess(supervisor.Spec{
+				Name: host, Path: nsqlookupdPath(t), Log: filepath.Join(w.dir, host+".log"),
+				Args: []string{
+					"-broadcast-address", host, "-tcp-address", host + ":4160", "-http-address", host + ":4161",
+				},
+				Ready: func(ctx context.Context) error { return supervisor.WantOK(ctx, "http://"+host+":4161/ping") },
+			}))
+		}
+		w.startNSQD(supervisor.NSQDConfig{
+			Name: "nsqd1", Host: "nsqd1", Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151},
+			Lookupds: []string{"old1:4160", "old2:4160"},
+		})
+		w.startNSQAdminAt4171("old1:4161", "old2:4161")
+		must(t, w.run(example{commands: `curl -X POST 'http://nsqd1:4151/topic/create?topic=orders'
+curl -X POST 'http://nsqd1:4151/channel/create?topic=orders&channel=billing'`}))
+		w.awaitLookup("old1", "nsqd1", "billing")
+		w.awaitLookup("old2", "nsqd1", "billing")
+		w.runPage("docs/migrate.md")
+	})
+}
+
 // TestMigrate does what docs/migrate.md says, with traffic: to lookupd, back, and there for good.
 func TestMigrate(t *testing.T) {
 	t.Parallel()
@@ -205,7 +233,7 @@ func TestMigrate(t *testing.T) {
 					return err
 				})
 			}
-			const back = 5 // the block of the way back
+			const back = 6 // the block of the way back
 			run(blocks[:back+1]...)
 			known(http1, true)
 			known(c.Peers[0].HTTPAddress(), true) // for consumers that have not moved yet
