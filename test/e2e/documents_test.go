@@ -37,6 +37,7 @@ var notRun = map[string]map[string]string{
 		"userdel lookupd":     "needs the user that a package creates",
 	},
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
+	"docs/upgrade.md":    {"apt install": "needs a released package and systemd"},
 	"docs/security.md":   {"nft -f": "changes a firewall"},
 	"docs/operations.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 }
@@ -232,7 +233,7 @@ func TestDocuments(t *testing.T) {
 		defer w.systemd()()
 		pages := []string{
 			"docs/install.md", "docs/http-api.md", "docs/diagnosis.md", "docs/networks.md", "docs/monitoring.md",
-			"docs/clients.md", "docs/security.md", "docs/kubernetes.md",
+			"docs/clients.md", "docs/security.md", "docs/kubernetes.md", "docs/upgrade.md",
 		}
 		runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
 		if err != nil {
