@@ -124,7 +124,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	add(fs, &cfg.insecure, values.Switch, "insecure", false,
 		"allow unprotected peer and gossip ports on non-loopback addresses")
 	add(fs, &cfg.HTTPCertificate.Certificate, values.Text, "http-tls-cert", "",
-		"certificate for the HTTP port; enables HTTPS and rejects plain HTTP")
+		"certificate for the HTTP port; enables HTTPS, and most routes then require it")
 	add(fs, &cfg.HTTPCertificate.Key, values.Text, "http-tls-key", "", "private key of -http-tls-cert")
 	add(fs, &cfg.NSQDTLS.Cert, values.Text, "http-client-tls-cert", "",
 		"client certificate for the HTTPS port of nsqds that require one")
@@ -132,7 +132,7 @@ func newFlags(cfg *Config) *flag.FlagSet {
 	fs.Var(values.NewListFlag(&cfg.HTTP.AdminCIDR, values.Network), "admin-cidr",
 		"networks that may call admin endpoints; comma-separated or repeated")
 	add(fs, &cfg.HTTP.AdminTokenFile, values.Text, "admin-token-file", "",
-		"file with a bearer token that allows admin calls from any address")
+		"file of bearer tokens, one per line; each allows admin calls from any address")
 	add(fs, &cfg.HTTP.LookupTokenFile, values.Text, "lookup-token-file", "",
 		"file of bearer tokens, one per line; lookups and changes over HTTP then need one")
 	add(fs, &cfg.HTTP.WriteTokenFile, values.Text, "write-token-file", "",
