@@ -171,7 +171,7 @@ dist:
 ## package-test: the .deb and the RPM on hosts with systemd, and what the documents tell operators to do; needs root, Docker and debootstrap
 package-test: dist
 	./deploy/package/test.sh $(RELEASE)
-	./deploy/package/hosts.sh
+	./deploy/package/hosts.sh $(RELEASE)
 
 ## up: three peers in containers        down: stop them, keep their data
 up: image

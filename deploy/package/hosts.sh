@@ -1,14 +1,18 @@
 #!/bin/sh
-# Does what docs/install.md, operations.md, security.md and recovery.md tell operators, on three
-# hosts with systemd, and waits only for what they name: replace each host, change to HTTPS, start
-# a peer with an old copy of its data, go on with one host. Meanwhile a consumer looks up, and
-# topics are created. Needs the packages of dist/, Docker, debootstrap and root.
+# Does what docs/install.md, upgrade.md, operations.md, security.md and recovery.md tell operators,
+# on three hosts with systemd, and waits only for what they name: upgrade while messages flow,
+# replace each host, change to HTTPS, start a peer with an old copy of its data, go on with one host.
+# Meanwhile a consumer looks up, and topics are created. Needs the packages of dist/, Docker,
+# debootstrap and root.
+#
+#   deploy/package/hosts.sh COMMIT      COMMIT is the release to upgrade from
 . "$(dirname "$0")/lib.sh"
+release=${1:?give the commit of the release to upgrade from}
 
-# host N: a new host with lookupd installed and started.
+# host N [PACKAGE]: a new host with lookupd installed and started.
 host() {
 	machine "host$1" --hostname "host$1" --network "$run" --network-alias "host$1" --ip "$net.1$1"
-	inside dpkg --install /packages/lookupd.deb >/dev/null
+	inside dpkg --install "/packages/${2:-new.deb}" >/dev/null
 	inside install -d -m 0750 -g lookupd /etc/lookupd
 	inside sh -c 'cd /packages && install -m 0640 -g lookupd ca.pem peer.pem peer-key.pem gossip.key http.pem http-key.pem /etc/lookupd'
 	docker cp --quiet "$work/settings" "$on:/etc/default/lookupd"
@@ -44,11 +48,44 @@ whole() {
 	[ ! -s "$work/missed" ] || fail "the consumer did not find its nsqd: $(cat "$work/missed")"
 	echo "$(wc -l <"$work/made") topics were created since the start, and are there. No lookup failed for 3 s"
 }
+# format: prints the cluster format that the machine $on reports.
+format() { inside lookupctl status -o json | sed -n 's/.*"format":\([0-9]*\),.*/\1/p' | grep .; }
+has_format() { [ "$(format)" = "$1" ]; }
+# nsqd N: starts an nsqd at $net.N, and waits until it is connected to all peers.
+nsqd() {
+	docker run --detach --name "$run-nsqd$1" --network "$run" --ip "$net.$1" "$run" /packages/nsqd --data-path=/tmp --broadcast-address="$net.$1" \
+		--lookupd-tcp-address=host1:4160 --lookupd-tcp-address=host2:4160 --lookupd-tcp-address=host3:4160 >/dev/null
+	await sh -c "docker logs $run-nsqd$1 2>&1 | grep -c 'peer info' | grep -x 3"
+}
+# post N PATH [OPTION...]: a request to the nsqd at $net.N
+post() {
+	url=http://$net.$1:4151$2
+	shift 2
+	curl --fail --silent --show-error --output /dev/null --request POST "$@" "$url"
+}
+# publish N FIRST: publishes 20 messages, numbered from FIRST, to the nsqd at $net.N, and records that it acknowledged them.
+publish() {
+	messages=$(seq --format "$1-%.0f" "$2" $(($2 + 19)))
+	post "$1" '/mpub?topic=events' --data-binary "$messages"
+	echo "$messages" >>"$work/acknowledged$1"
+}
+# consume CHANNEL: starts a consumer that knows only the peers.
+consume() {
+	docker run --detach --name "$run-$1" --network "$run" "$run" /packages/nsq_tail --topic=events --channel="$1" --consumer-opt=lookupd_poll_interval,1s \
+		--lookupd-http-address=host1:4161 --lookupd-http-address=host2:4161 --lookupd-http-address=host3:4161 >/dev/null
+}
+# received CHANNEL N: the channel's consumer has every message that the nsqd at $net.N acknowledged.
+received() {
+	sent=$(wc -l <"$work/acknowledged$2") || return
+	got=$(docker logs "$run-$1" 2>/dev/null | sort -u | grep -cxFf "$work/acknowledged$2") || :
+	echo "channel $1 received $got of the $sent messages that $net.$2 acknowledged"
+	[ "$got" = "$sent" ]
+}
 
 step "build an image and a network"
-cp dist/lookupd_*_"$arch".deb "$work/lookupd.deb"
+packages "$release"
 CGO_ENABLED=0 go build -o "$work/" ./cmd/lookupctl
-(cd test && CGO_ENABLED=0 go build -o "$work/" github.com/nsqio/nsq/apps/nsqd)
+(cd test && CGO_ENABLED=0 go build -o "$work/" github.com/nsqio/nsq/apps/nsqd github.com/nsqio/nsq/apps/nsq_tail)
 # Addresses can be chosen only in a subnet that was chosen: take the one that Docker finds free.
 docker network create "$run" >/dev/null
 subnet=$(docker network inspect --format '{{(index .IPAM.Config 0).Subnet}}' "$run")
@@ -56,7 +93,7 @@ docker network rm "$run" >/dev/null
 docker network create --subnet "$subnet" "$run" >/dev/null
 net=$(echo "$subnet" | cut -d. -f1-3)
 "$work/lookupctl" secrets init "$work/secrets" --http "host1,host2,host3,$net.11,$net.12,$net.13" >/dev/null 2>&1
-image "$work/lookupd.deb" "$work/nsqd" "$work"/secrets/*
+image "$work"/*.deb "$work/nsqd" "$work/nsq_tail" "$work"/secrets/*
 cat >"$work/settings" <<END
 LOOKUPD_BOOTSTRAP_EXPECT=3
 LOOKUPD_JOIN=host1,host2,host3
@@ -66,14 +103,66 @@ LOOKUPD_PEER_TLS_ROOT_CA_FILE=/etc/lookupd/ca.pem
 LOOKUPD_GOSSIP_KEY_FILE=/etc/lookupd/gossip.key
 END
 
-step "install three hosts"
-for n in 1 2 3; do host $n; done
+step "find the format of a new cluster"
+machine single
+inside sh -c 'dpkg --install /packages/new.deb && systemctl start lookupd' >/dev/null
+eventually 'journalctl --unit lookupd | grep " format="' # which may come after it is healthy
+newest=$(format)
+docker rm --force "$on" >/dev/null
+
+step "install $release on three hosts"
+for n in 1 2 3; do host $n old.deb; done
 for n in 1 2 3; do healthy $n; done
-docker run --detach --name "$run-nsqd" --network "$run" --ip "$net.20" "$run" /packages/nsqd --data-path=/tmp --broadcast-address="$net.20" \
-	--lookupd-tcp-address=host1:4160 --lookupd-tcp-address=host2:4160 --lookupd-tcp-address=host3:4160 >/dev/null
-curl --fail --silent --show-error --retry 20 --retry-connrefused --retry-delay 1 --request POST "http://$net.20:4151/topic/create?topic=orders"
+nsqd 20
+post 20 '/topic/create?topic=orders'
 until ask lookup orders -o name 2>/dev/null | grep -q .; do sleep 0.2; done
 use &
+
+step "upgrade all hosts, one after another, while messages flow"
+publish 20 1
+consume live
+await received live 20
+# The first nsqd has the topic already, so this channel exists only in the registry.
+inside lookupctl channel create events archive >/dev/null
+inside lookupctl snapshot save /root/backup >/dev/null
+oldest=$(format)
+touch "$work/publish"
+(
+	next=21
+	while [ -e "$work/publish" ]; do
+		publish 20 $next
+		next=$((next + 20))
+		sleep 0.1
+	done
+) &
+publisher=$!
+for n in 1 2 3; do
+	on=$run-host$n
+	inside apt install --yes /packages/new.deb >"$work/log" 2>&1 || fail "$(cat "$work/log")"
+	inside systemctl restart lookupd
+	healthy $n
+	upgraded
+done
+for n in 1 2 3; do
+	on=$run-host$n
+	await has_format "$newest"
+done
+echo "the cluster format was $oldest, and is $newest"
+# Only lookupd can tell the running consumer of a second nsqd, and that nsqd of the channel "archive".
+! curl --fail --silent "http://$net.20:4151/stats" | grep -F '[archive' || fail "the first nsqd has the channel archive"
+nsqd 21
+for first in $(seq 1 20 1000); do publish 21 "$first"; done
+rm "$work/publish"
+wait $publisher || fail "the first nsqd did not acknowledge a message"
+for n in 20 21; do
+	await received live $n
+	received live $n
+done
+consume archive # only now, because a consumer creates its channel
+await received archive 21
+received archive 21
+docker rm --force "$run-live" "$run-archive" "$run-nsqd21" >/dev/null
+whole
 
 step "replace all hosts, one after another"
 for n in 1 2 3; do

@@ -16,6 +16,8 @@ done
 docker info >/dev/null || missing "a running Docker Engine"
 
 work=$(mktemp -d)
+cache=bin/package-test # the release's packages and Debian, which take minutes to build; make clean removes them
+mkdir -p $cache
 run=lookupd-package-test-$$ # begins the names of all that this run makes in Docker
 arch=$(go env GOARCH)
 cleanup() {
@@ -30,13 +32,34 @@ cleanup() {
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 
+# packages COMMIT: the packages of that release as $work/old.deb and old.rpm, and those of dist/ as new.deb and new.rpm
+packages() {
+	commit=$(git rev-parse --verify "$1^{commit}")
+	if [ ! -e "$cache/$commit/SHA256SUMS" ]; then
+		git clone --quiet --no-checkout . "$work/release"
+		git -C "$work/release" checkout --quiet --detach "$commit"
+		"$work/release/deploy/dist.sh" >/dev/null
+		mv "$work/release/dist" "$cache/$commit"
+	fi
+	for format in deb rpm; do
+		case $format-$arch in rpm-amd64) name=x86_64 ;; rpm-arm64) name=aarch64 ;; *) name=$arch ;; esac
+		cp "$cache/$commit"/lookupd*"$name.$format" "$work/old.$format"
+		cp dist/lookupd*"$name.$format" "$work/new.$format"
+	done
+	version=$(dpkg-deb --field "$work/new.deb" Version)
+}
 # image FILE...: Debian with systemd and rpm, with these files in /packages
 image() {
-	debootstrap --variant=minbase --include=systemd-sysv,rpm bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
-	mkdir "$work/debian/packages"
-	cp "$@" "$work/debian/packages"
-	tar -C "$work/debian" -c . | docker import - "$run" >/dev/null
-	rm -r "$work/debian"
+	if [ ! -e "$cache/debian.tar" ]; then
+		debootstrap --variant=minbase --include=systemd-sysv,rpm bookworm "$work/debian" >"$work/log" || { cat "$work/log"; exit 1; }
+		tar -C "$work/debian" -cf "$cache/partial.tar" .
+		mv "$cache/partial.tar" "$cache/debian.tar"
+	fi
+	mkdir "$work/packages"
+	cp "$@" "$work/packages"
+	cp "$cache/debian.tar" "$work"
+	tar -C "$work" -rf "$work/debian.tar" packages
+	docker import "$work/debian.tar" "$run" >/dev/null
 }
 # machine NAME [OPTION...]: a machine that runs the image
 machine() {
@@ -50,11 +73,18 @@ machine() {
 }
 # inside COMMAND...: on the machine $on
 inside() { docker exec "$on" "$@"; }
-# eventually COMMAND: until it succeeds on the machine $on, for a minute
-eventually() {
+# await COMMAND...: until it succeeds, for a minute
+await() {
 	for _ in $(seq 60); do
-		! inside sh -c "$1" >/dev/null 2>&1 || return 0
+		! "$@" >/dev/null 2>&1 || return 0
 		sleep 1
 	done
-	fail "$1"
+	"$@" || fail "$*"
+}
+# eventually COMMAND: until it succeeds on the machine $on
+eventually() { await inside sh -c "$1"; }
+# upgraded: the service on the machine $on runs the installed program, which has the version of dist/.
+upgraded() {
+	inside sh -c '/proc/$(systemctl show --value --property MainPID lookupd)/exe -version' |
+		grep -E "^lookupd v$version([+ ]|\$)" || fail "the service does not run $version"
 }

@@ -51,21 +51,13 @@ upgrade() {
 	inside sed -i -e '${/^LOOKUPD_LOG_LEVEL=debug$/!q1;d}' /etc/default/lookupd || fail "the upgrade replaced the settings"
 	inside systemctl restart lookupd
 	serves
-	inside lookupd -version | grep -E "^lookupd v$version([+ ]|\$)" || fail "the version is not $version"
+	upgraded
 }
 
 step "build the packages of $release"
-git clone --quiet --no-checkout . "$work/old"
-git -C "$work/old" checkout --quiet --detach "$(git rev-parse "$release")"
-"$work/old/deploy/dist.sh" >/dev/null
+packages "$release"
 
 step "build a Debian with systemd"
-for format in deb rpm; do
-	case $format-$arch in rpm-amd64) name=x86_64 ;; rpm-arm64) name=aarch64 ;; *) name=$arch ;; esac
-	cp "$work"/old/dist/lookupd*"$name.$format" "$work/old.$format"
-	cp dist/lookupd*"$name.$format" "$work/new.$format"
-done
-version=$(dpkg-deb --field "$work/new.deb" Version)
 image "$work"/old.* "$work"/new.*
 
 step "RPM: install, upgrade and erase"
