@@ -33,7 +33,8 @@ var advice = map[string]string{
 	api.CodeDiskLow:      "%s has too little free disk space: make room there, or choose another peer with -a",
 	api.CodeTooManyNames: "%s takes no more new names from this address for now: retry later, or use the admin token",
 	api.CodeForbidden: "FORBIDDEN: %s requires admin access: " +
-		"run lookupctl on the peer's own host or another in its -admin-cidr, or pass the admin token with --token-file",
+		"run lookupctl on the peer's own host or another in its -admin-cidr, or pass the admin token with --token-file. " +
+		"Without the token, -a must be the peer's own name, an IP address or localhost, not a DNS alias",
 }
 
 // explain turns a response other than 200 into an error that says what to do.
@@ -58,7 +59,7 @@ func explain(response *http.Response, body []byte) error {
 		return TooOld(peer, request.URL.Path)
 	case code == api.CodeTopicNotFound:
 		topic := cmp.Or(request.URL.Query().Get("topic"), path.Base(request.URL.Path))
-		return fmt.Errorf("topic %q is not known: no nsqd has registered it and nobody created it", topic)
+		return fmt.Errorf("topic %q is not known: it was deleted, or has never been registered or created", topic)
 	case code == api.CodeInvalidArgTopic, code == api.CodeInvalidArgChannel:
 		return ErrInvalidName
 	case code == "":
