@@ -96,7 +96,7 @@ func (n *network) documentWorld(t *testing.T) *documentWorld {
 	mount("-t", "overlay", "overlay", "-o", "lowerdir=/etc,upperdir="+upper+",workdir="+work, "/etc")
 	if err := errors.Join(
 		os.WriteFile("/etc/hosts", []byte(hosts), 0o644), os.MkdirAll("/etc/lookupd", 0o750),
-		os.Mkdir("/srv/backup", 0o700), os.Symlink("/var/lib/a", "/var/lib/lookupd"),
+		os.Symlink("/var/lib/a", "/var/lib/lookupd"),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +307,7 @@ until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
 		"channel create orders billing\n": func() error {
 			return w.run(example{commands: "lookupctl channel delete orders billing"})
 		},
-		"/srv/backup/lookupd --dry-run": func() error {
+		"lookupd.snap --dry-run": func() error {
 			return w.run(example{commands: "lookupctl topic delete orders"})
 		},
 		"recover plan": func() error { // the others are lost, but for their disks
