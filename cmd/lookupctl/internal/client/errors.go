@@ -32,8 +32,8 @@ var advice = map[string]string{
 	api.CodeUnauthorized: "%s requires a token: pass one that it accepts, or the admin token, with --token-file",
 	api.CodeDiskLow:      "%s has too little free disk space: make room there, or choose another peer with -a",
 	api.CodeTooManyNames: "%s takes no more new names from this address for now: retry later, or use the admin token",
-	api.CodeForbidden: "FORBIDDEN: %s requires admin access: " +
-		"run lookupctl on the peer's own host or another in its -admin-cidr, or pass the admin token with --token-file. " +
+	api.CodeForbidden: "FORBIDDEN: %s requires admin access: run lookupctl on the peer's own host or another in its " +
+		"-admin-cidr, or pass the admin token with --token-file. " +
 		"Without the token, -a must be the peer's own name, an IP address or localhost, not a DNS alias",
 }
 
