@@ -169,8 +169,8 @@ func pageRows(r *Run) [][4]string {
 			Lookupd+Follower, NSQ, Etcd)
 	}
 	rate := func(topics int) [4]string {
-		return row("Lookups per second over 128 connections, "+count(topics, "topic"), LookupWorkload(topics, 128), Rate,
-			Lookupd, NSQ, Etcd)
+		return row("Lookups per second over 128 connections, "+count(topics, "topic"),
+			LookupWorkload(topics, 128), Rate, Lookupd, NSQ, Etcd)
 	}
 	nsqds := r.Sizes.FleetNSQDs[1]
 	refused := r.total(
@@ -181,8 +181,8 @@ func pageRows(r *Run) [][4]string {
 		lookup(r.Sizes.Large),
 		rate(r.Sizes.Small),
 		rate(r.Sizes.Large),
-		row("CPU time of a lookup right after its topic has changed, "+NSQDsText(nsqds), FleetWorkload(nsqds, Misses), CPU,
-			Lookupd+Follower, NSQ),
+		row("CPU time of a lookup right after its topic has changed, "+NSQDsText(nsqds),
+			FleetWorkload(nsqds, Misses), CPU, Lookupd+Follower, NSQ),
 		row("Lookup right after a write, 99th percentile", Isolated, P99, Lookupd+Follower),
 		row("Durable registration, one client", RegisterWorkload(1), P50, Lookupd+Follower, none, Etcd+Follower),
 		row("From a new nsqd's first message until a long poll returns it", LongPoll, Milliseconds, Lookupd),
