@@ -145,10 +145,6 @@ func failingDisks(ctx context.Context, args []string) error {
 		return err
 	}
 	defer p.close()
-	// Some faults need a snapshot while they last.
-	if err := os.Setenv(witness.EnvSnapshots, "100,100,1s"); err != nil {
-		return err
-	}
 	cfg.Lookupd, cfg.Dir, cfg.Seed, cfg.Faults, cfg.Only = p.binary, filepath.Join(p.dir, "failing"), p.seed, p.n, p.only
 	cfg.StopAtFirst = p.first
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn}))

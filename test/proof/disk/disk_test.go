@@ -10,6 +10,7 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/disk"
+	"github.com/lookupd/lookupd/test/proof/witness"
 )
 
 var (
@@ -40,8 +41,8 @@ func logger() *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-// lookupd returns the executable under test.
-func lookupd(t *testing.T) string {
+// lookupd returns the executable under test, which is built from p unless -lookupd names one.
+func lookupd(t *testing.T, p lab.Program) string {
 	t.Helper()
 	if entered != nil {
 		testutil.SkipMissing(t, entered.Error())
@@ -49,12 +50,12 @@ func lookupd(t *testing.T) string {
 	if *lookupdFlag != "" {
 		return *lookupdFlag
 	}
-	return lab.MustBuild(t, lab.Command("lookupd"))
+	return lab.MustBuild(t, p)
 }
 
 func TestPowerCuts(t *testing.T) {
 	cfg := disk.DefaultPowerCutConfig()
-	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t), t.TempDir(), logger()
+	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t, lab.Command("lookupd")), t.TempDir(), logger()
 	cfg.Cuts, cfg.SnapshotCuts, cfg.Seed = *cutsFlag, *cutsFlag/20, *seedFlag
 	cfg.StopAtFirst = *stopFlag
 	report, err := disk.PowerCuts(t.Context(), cfg)
@@ -72,7 +73,7 @@ func TestPowerCuts(t *testing.T) {
 
 func TestCorruptions(t *testing.T) {
 	cfg := disk.DefaultCorruptionConfig()
-	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t), t.TempDir(), logger()
+	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t, lab.Command("lookupd")), t.TempDir(), logger()
 	cfg.Snapshots = *shotsFlag
 	cfg.Trials, cfg.Seed, cfg.StopAtFirst = *trialsFlag, *seedFlag, *stopFlag
 	report, err := disk.Corruptions(t.Context(), cfg)
@@ -92,8 +93,9 @@ func TestCorruptions(t *testing.T) {
 }
 
 func TestFailures(t *testing.T) {
+	traced := lab.Program{Name: "witness/lookupd", Package: "./cmd/lookupd", Edits: witness.Edits}
 	cfg := disk.DefaultFailureConfig()
-	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t), t.TempDir(), logger()
+	cfg.Lookupd, cfg.Dir, cfg.Log = lookupd(t, traced), t.TempDir(), logger()
 	cfg.Seed, cfg.Only, cfg.StopAtFirst = *seedFlag, *onlyFlag, *stopFlag
 	report, err := disk.Failures(t.Context(), cfg)
 	for _, line := range append(report.Evidence, report.Lacking...) {

@@ -12,11 +12,15 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/test/proof/fault"
+	"github.com/lookupd/lookupd/test/proof/witness"
 )
+
+// frequentSnapshots makes each peer attempt a snapshot every second or two, so that one falls within each fault.
+const frequentSnapshots = witness.EnvSnapshots + "=100,100,1s"
 
 // FailureConfig says how to make disks fail.
 type FailureConfig struct {
-	Lookupd     string // path of the executable under test
+	Lookupd     string // Lookupd is the path of the executable under test, built with witness.Edits.
 	Dir         string // empty or absent; takes disks, in memory, and logs, which stay
 	Seed        uint64 // 0 draws one
 	Faults      int    // in turn through Kinds
@@ -70,7 +74,7 @@ func Failures(ctx context.Context, cfg FailureConfig) (r *FailureReport, err err
 	r.Seed = cfg.Seed
 	began := time.Now()
 	defer func() { r.Took = time.Since(began) }()
-	l, err := newLife(ctx, cfg.Lookupd, filepath.Join(cfg.Dir, "disks"), filepath.Join(cfg.Dir, "logs"))
+	l, err := newLife(ctx, cfg.Lookupd, filepath.Join(cfg.Dir, "disks"), filepath.Join(cfg.Dir, "logs"), frequentSnapshots)
 	if err != nil {
 		return r, err
 	}

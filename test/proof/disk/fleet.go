@@ -26,12 +26,13 @@ type fleet struct {
 }
 
 // newFleet makes peers a, b and c without starting them: each with its data in
-// dir of its name, its output in logs. lookupd is the path of the executable.
-func newFleet(lookupd, logs string, dir func(name string) string) (*fleet, error) {
+// dir of its name, its output in logs. lookupd is the path of the executable,
+// and env is added to its environment.
+func newFleet(lookupd, logs string, dir func(name string) string, env ...string) (*fleet, error) {
 	f := &fleet{group: supervisor.NewGroup(), web: newWeb()}
 	var err error
 	f.cluster, err = lab.NewCluster(f.group, lab.ClusterConfig{
-		Lookupd: lookupd, Peers: peersPerCluster,
+		Lookupd: lookupd, Peers: peersPerCluster, Env: env,
 		// Nothing but changes makes registrations go.
 		Args: []string{"-inactive-producer-timeout=1h", "-tombstone-lifetime=1h"},
 		Configure: func(c *supervisor.PeerConfig) error {
@@ -154,12 +155,13 @@ type life struct {
 }
 
 // newLife makes a fleet that is not started, with its disks in disks.
-func newLife(ctx context.Context, lookupd, disks, logs string) (l *life, err error) {
+func newLife(ctx context.Context, lookupd, disks, logs string, env ...string) (l *life, err error) {
 	l = &life{}
 	if l.disks, err = NewDisks(ctx, disks, "a", "b", "c"); err != nil {
 		return nil, err
 	}
-	if l.fleet, err = newFleet(lookupd, logs, func(name string) string { return l.disks.Image(name).Dir() }); err != nil {
+	dir := func(name string) string { return l.disks.Image(name).Dir() }
+	if l.fleet, err = newFleet(lookupd, logs, dir, env...); err != nil {
 		return nil, errors.Join(err, l.disks.Close())
 	}
 	return l, nil

@@ -357,7 +357,10 @@ func noSnapshot(ctx context.Context, v *victim) (undo, error) {
 			err = fmt.Errorf("%w: %s refused no snapshot", fault.ErrNoEvidence, v.Name())
 		}
 		shown, endErr := end(ctx)
-		return shown + ", a snapshot refused", errors.Join(err, endErr)
+		if err == nil {
+			shown += ", a snapshot refused"
+		}
+		return shown, errors.Join(err, endErr)
 	}, nil
 }
 
