@@ -27,6 +27,7 @@
 //   - A call ends when its context does, whatever the other side does.
 //   - Memory that a connection takes before its handshake is bounded, and so is
 //     the number of such connections: 16 handshakes are under way and 48 wait.
+//   - A length in a Raft message takes little memory until its bytes have arrived (msgpack.go).
 //   - At most 128 connections that came in are open, 8 of one peer.
 //   - Raft sees no request that was not checked against the peer at the other
 //     end of its connection (guard.go).

@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -31,13 +33,16 @@ var (
 // receive passes the requests that arrive on c on to raft until c ends, and
 // answers those that raft would panic on, or that would harm it for ever.
 func (t *transport) receive(c *conn) {
-	s := newStreamLayer(t.network)
-	s.accepted <- c
+	s, stream := newStreamLayer(t.network), newRaftConn(c)
+	s.accepted <- stream
 	in := newNetworkTransport(t.network.cfg, s)
 	defer func() { _ = errors.Join(in.Close(), c.Close()) }() // neither can matter now
 	for {
 		select {
 		case rpc := <-in.Consumer():
+			if r, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+				stream.expectSnapshot(r.Size)
+			}
 			if !t.pass(c, rpc) {
 				return
 			}
@@ -255,6 +260,9 @@ func (t *transport) checkSnapshot(r *raft.InstallSnapshotRequest) error {
 // checkConfiguration finds out whether raft could decode b; where it cannot, it
 // panics.
 func checkConfiguration(b []byte) (err error) {
+	if _, err := io.Copy(io.Discard, &tokenReader{in: bufio.NewReader(bytes.NewReader(b))}); err != nil {
+		return fmt.Errorf("%w: configuration does not decode: %w", errRefused, err)
+	}
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: configuration does not decode: %v", errRefused, p)

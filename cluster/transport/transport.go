@@ -184,7 +184,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, err
 	}
-	return c, nil
+	return newRaftConn(c), nil
 }
 
 // nodeAddr is a node id in the place of a network address.
