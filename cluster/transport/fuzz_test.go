@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/gob"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -160,15 +159,15 @@ func openInside(f *testing.F, change func(*transport.Config)) *transport.Network
 	return n
 }
 
-// settled waits until the network has let go of all connections.
+// settled waits until the network has closed all connections. It runs for each input, and the
+// poll interval of testutil.Eventually would limit a fuzzer to a few inputs a second.
 func settled(t *testing.T, n *transport.Network) {
 	t.Helper()
-	testutil.Eventually(t, func() error {
-		if open := len(n.Connections()); open > 0 {
-			return fmt.Errorf("%d connections are open", open)
+	for began := time.Now(); len(n.Connections()) > 0; time.Sleep(10 * time.Microsecond) {
+		if time.Since(began) > testutil.Timeout {
+			t.Fatalf("%d connections are open", len(n.Connections()))
 		}
-		return nil
-	})
+	}
 }
 
 // FuzzCalls sends any bytes where calls are expected. They end the connection or are
