@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
@@ -316,8 +317,12 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, error) {
 		sr.err = CheckFormat(sr.info.Format, sr.info.Release)
 	}
 	n := int(sr.number(2))
-	if sr.info.Format == 1 && n>>8 == 32 { // no release, so the length of a cluster id begins one byte earlier
-		return nil, store.OldLayoutError{}
+	// The old layout has no release, so the length of its cluster ID and the 32 hex digits come one byte earlier.
+	// Damage can produce that length, but not the digits.
+	if sr.info.Format == 1 && sr.info.Release == "" && n>>8 == 32 {
+		if _, err := hex.DecodeString(string([]byte{byte(n)}) + sr.text(31)); err == nil {
+			return nil, store.OldLayoutError{}
+		}
 	}
 	if n > maxClusterID {
 		return nil, fmt.Errorf("%w: cluster id of %d bytes", ErrBadSnapshot, n)

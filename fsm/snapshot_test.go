@@ -256,6 +256,7 @@ func TestBadSnapshotChangesNothing(t *testing.T) {
 		"other magic":      {edited(0, 1), fsm.ErrBadSnapshot},
 		"D14 other format": {edited(11, 1), fsm.ErrBadSnapshot}, // than the state's
 		"D15 other layout": {[]byte("lookupd\n\x00\x00\x00\x01\x00 7a2bea154909e2a3efa83e41dda942c9" + strings.Repeat("\x00", 100)), store.OldLayoutError{}},
+		"length as in D15": {edited(13, 32), fsm.ErrBadSnapshot},
 		"long cluster id":  {edited(13, 0xff), fsm.ErrBadSnapshot},
 		"B3 other cluster": {edited(15, 1), fsm.ErrForeignSnapshot},
 		"index":            {resealed(edited(15+9+7, 1)), fsm.ErrBadSnapshot},
