@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/rpc"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -152,20 +153,22 @@ func From(ctx context.Context) registry.NodeID {
 type service struct {
 	conn    *conn
 	network *Network
+	calls   sync.RWMutex // Each call holds a read lock. After a panic, serve takes the write lock and keeps it.
 }
 
 // serve answers the calls that arrive on c until it ends.
 func (n *Network) serve(c *conn) {
-	server := rpc.NewServer()
-	if err := server.RegisterName("Peer", &service{conn: c, network: n}); err != nil {
+	server, s := rpc.NewServer(), &service{conn: c, network: n}
+	if err := server.RegisterName("Peer", s); err != nil {
 		panic(err) // net/rpc finds no fit method on service: the build is wrong
 	}
 	// net/rpc keeps reading after a request that does not decode, and encoding/gob can panic then. Handlers run in other
-	// goroutines, so their panics are not hidden. Closing c cancels their contexts.
+	// goroutines, so their panics are not hidden.
 	defer func() {
 		if p := recover(); p != nil {
 			n.cfg.Logger.Error("closed a peer's connection after a malformed request", "peer", c.node, "error", p)
 			_ = c.Close()
+			s.calls.Lock() // Wait for the cancelled handlers, as ServeConn would have.
 		}
 	}()
 	server.ServeConn(c)
@@ -174,6 +177,10 @@ func (n *Network) serve(c *conn) {
 // Call serves one call, in a goroutine of its own. An error tells the caller that
 // the Handler did not see the call.
 func (s *service) Call(in *request, out *[]byte) error {
+	if !s.calls.TryRLock() {
+		return ErrClosed
+	}
+	defer s.calls.RUnlock()
 	message, err := (&anypb.Any{TypeUrl: in.Type, Value: in.Message}).UnmarshalNew()
 	if err != nil {
 		s.network.cfg.Logger.Warn("cannot read a request from a peer: do both run the same version?", "peer", s.conn.node, "error", err)

@@ -2,6 +2,7 @@ package transport_test
 
 import (
 	"context"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"io"
@@ -385,6 +386,42 @@ func TestBytesAfterHandshake(t *testing.T) {
 				t.Errorf("%d bytes allocated for %d received", used, len(sent))
 			}
 		})
+	}
+}
+
+// TestDecoderPanicEndsOnlyTheConnection sends a value of an undefined type twice, which makes encoding/gob panic.
+func TestDecoderPanicEndsOnlyTheConnection(t *testing.T) {
+	started := make(chan struct{})
+	var finished atomic.Bool
+	n := newAddresses().open(t, "a-00000001", &handler{
+		forward: func(ctx context.Context, _ *peerpb.ForwardRequest) *peerpb.ForwardResponse {
+			close(started)
+			<-ctx.Done()
+			time.Sleep(50 * time.Millisecond) // A Close that does not wait returns during this time.
+			finished.Store(true)
+			return &peerpb.ForwardResponse{}
+		},
+	})
+	conn := rawCalls(t, n)
+	out := gob.NewEncoder(conn)
+	body := struct {
+		Timeout time.Duration
+		Type    string
+	}{time.Hour, "lookupd.peer.v1.ForwardRequest"}
+	if err := errors.Join(out.Encode(rpc.Request{ServiceMethod: "Peer.Call"}), out.Encode(body)); err != nil {
+		t.Fatal(err)
+	}
+	<-started
+	for range 2 {
+		err := out.Encode(rpc.Request{ServiceMethod: "Peer.Unknown"})
+		if _, writeErr := io.WriteString(conn, "\x04\xff\xf0\x00\x00"); err != nil || writeErr != nil {
+			t.Fatal(err, writeErr)
+		}
+	}
+	_ = conn.(*net.TCPConn).CloseWrite() // It fails if the peer has closed already.
+	ends(t, conn)
+	if err := n.Close(); err != nil || !finished.Load() {
+		t.Errorf("Close returned %v; the handler had finished: %t", err, finished.Load())
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 const (
 	raftReadBuffer = 64 << 10
-	// maxTrustedSize is how much memory a declared length may take before its bytes have arrived.
+	// maxTrustedSize is the size of the largest token that is passed on before all of it has arrived.
 	maxTrustedSize = 64 << 10
 )
 
@@ -27,8 +27,8 @@ func newRaftConn(c net.Conn) *raftConn {
 
 func (c *raftConn) Read(b []byte) (int, error) { return c.tokens.Read(b) }
 
-// expectSnapshot lets the next size bytes pass unchecked. The caller must hold the request that precedes them. Nothing
-// reads from c during that time, and Raft has not read ahead, because a Read never goes past the end of a token.
+// expectSnapshot lets the next size bytes pass unchecked. Call it after receiving their request, and before passing
+// that on or responding. Raft does not read from c then. It has not read ahead, because a Read ends with its token.
 func (c *raftConn) expectSnapshot(size int64) {
 	c.tokens.current = io.LimitedReader{R: c.tokens.in, N: size}
 }
