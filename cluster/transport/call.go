@@ -162,8 +162,8 @@ func (n *Network) serve(c *conn) {
 	if err := server.RegisterName("Peer", s); err != nil {
 		panic(err) // net/rpc finds no fit method on service: the build is wrong
 	}
-	// net/rpc keeps reading after a request that does not decode, and encoding/gob can panic then. Handlers run in other
-	// goroutines, so their panics are not hidden.
+	// net/rpc keeps reading after a request that does not decode, and encoding/gob can panic then. Handlers run in
+	// other goroutines, so their panics are not hidden.
 	defer func() {
 		if p := recover(); p != nil {
 			n.cfg.Logger.Error("closed a peer's connection after a malformed request", "peer", c.node, "error", p)

@@ -74,7 +74,8 @@ func Failures(ctx context.Context, cfg FailureConfig) (r *FailureReport, err err
 	r.Seed = cfg.Seed
 	began := time.Now()
 	defer func() { r.Took = time.Since(began) }()
-	l, err := newLife(ctx, cfg.Lookupd, filepath.Join(cfg.Dir, "disks"), filepath.Join(cfg.Dir, "logs"), frequentSnapshots)
+	disks, logs := filepath.Join(cfg.Dir, "disks"), filepath.Join(cfg.Dir, "logs")
+	l, err := newLife(ctx, cfg.Lookupd, disks, logs, frequentSnapshots)
 	if err != nil {
 		return r, err
 	}
