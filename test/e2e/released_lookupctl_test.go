@@ -192,10 +192,16 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string
 	eventually(t, func(ctx context.Context) error { return says(ctx, a, "/topics", http.StatusServiceUnavailable, "") })
 	r.variables["peer"] = "b"
 	var wg sync.WaitGroup
+	var last []string
 	for _, group := range onlineCommands { // Most commands now wait for a timeout, so the groups run concurrently.
+		// A rollback needs no quorum. It disconnects the nsqd, which would change what the other commands report.
+		if i := slices.Index(group, "migrate rollback"); i >= 0 {
+			group, last = group[:i], group[i:]
+		}
 		wg.Go(func() { r.run("no quorum", group, "-y", "-o=json", "--timeout=5s") })
 	}
 	wg.Wait()
+	r.run("no quorum", last, "-y", "-o=json", "--timeout=5s")
 
 	stopPeer(t, a)
 	r.run("stopped", offlineCommands, "-y", "-o=json")
