@@ -27,6 +27,7 @@ type reader struct {
 	tombstoneLifetime  time.Duration
 	networks           *networkCache
 	cache              cache.Responses[*networks]
+	compressor         *cache.Compressor
 
 	// These semaphores limit reads that wait for a quorum, scans of the whole registry, and large responses in flight.
 	reads, scans, sends chan struct{}
@@ -82,8 +83,9 @@ func (rd *reader) serveCached(
 }
 
 // send writes a response. It limits how many large ones are in flight, because each may pin its own copy in memory.
-func (rd *reader) send(w http.ResponseWriter, r *http.Request, body []byte) error {
+func (rd *reader) send(w http.ResponseWriter, r *http.Request, response *cache.Body) error {
 	const large = 1 << 20
+	body := rd.encodeFor(w, r, response)
 	if len(body) > large {
 		release, err := rd.acquire(rd.sends)
 		if err != nil {
@@ -179,7 +181,7 @@ func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) 
 // render returns the body for serveCached, and sets info.Index.
 func (rd *reader) render(
 	r *http.Request, query url.Values, key string, info *readInfo, read discoveryRead,
-) (body []byte, err error) {
+) (body *cache.Body, err error) {
 	var cachedAt uint64
 	cacheable := !info.mode.isCorrected()
 	isCurrent := func() bool {
@@ -207,15 +209,15 @@ func (rd *reader) render(
 	}
 	var response any
 	var network clientNetwork
+	var unchanged bool
 	err = rd.readState(r, query, info, func(v discoveryView, state *store.View) (err error) {
 		if network, err = rd.networks.of(state, r, query); err != nil {
 			return err
 		}
-		if singleTopic && body != nil && !state.LookupChangedAfter(key, cachedAt) {
-			response = json.RawMessage(body)
-			return nil
+		unchanged = singleTopic && body != nil && !state.LookupChangedAfter(key, cachedAt)
+		if !unchanged {
+			response, err = read(v, network)
 		}
-		response, err = read(v, network)
 		return err
 	})
 	if info.mode == modeRestarted && errors.Is(err, errUnknownNetwork) {
@@ -223,9 +225,12 @@ func (rd *reader) render(
 	} else if err != nil {
 		return nil, err
 	}
-	body, isEncoded := response.(json.RawMessage)
-	if !isEncoded {
-		body = mustMarshal(response)
+	if !unchanged {
+		encoded, isEncoded := response.(json.RawMessage)
+		if !isEncoded {
+			encoded = mustMarshal(response)
+		}
+		body = &cache.Body{Plain: encoded}
 	}
 	if cacheable {
 		rd.cache.Put(key, network.name, info.Index, network.table, body)

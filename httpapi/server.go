@@ -20,6 +20,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -242,6 +243,8 @@ func New(cfg Config) *Server {
 	reads := &reader{
 		responder: s.responder, node: cfg.Cluster, limits: cfg.limits, staleWithoutQuorum: cfg.OnNoQuorumStale,
 		local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime, networks: &networkCache{},
+		compressor: cache.NewCompressor(),
+
 		reads: make(chan struct{}, cfg.limits.LinearizableReads),
 		scans: make(chan struct{}, 1),
 		sends: make(chan struct{}, maxLargeResponses),

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxBytes      = 64 << 20 // This holds the lookups of 150 topics with 2,000 nsqds each.
+	maxBytes      = 64 << 20 // This holds 150 lookups of 2,000 nsqds each. Compressed copies are not counted.
 	entryOverhead = 200      // This is the approximate size of a map entry, in bytes.
 	lockStripes   = 256
 )
@@ -16,7 +16,7 @@ const (
 type key struct{ resource, network string }
 
 type entry struct {
-	body  []byte
+	body  *Body
 	index uint64
 }
 
@@ -44,7 +44,7 @@ func (c *Responses[N]) FillLock(resource string) sync.Locker {
 
 // Get returns a response and its log index. The body is nil if there is no such response, or if networkOf cannot
 // determine the client's network.
-func (c *Responses[N]) Get(resource string, networkOf func(N) (string, error)) (body []byte, index uint64) {
+func (c *Responses[N]) Get(resource string, networkOf func(N) (string, error)) (body *Body, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
@@ -60,14 +60,14 @@ func (c *Responses[N]) Get(resource string, networkOf func(N) (string, error)) (
 
 // Put stores a response that is current at a log index. A newer network table evicts all entries. A full cache evicts
 // arbitrary ones: consumers poll their topics in a cycle, in which the least recently used entry is needed next.
-func (c *Responses[N]) Put(resource, network string, index uint64, networks N, body []byte) {
+func (c *Responses[N]) Put(resource, network string, index uint64, networks N, body *Body) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil || networks != c.networks && index >= c.index {
 		c.networks, c.entries, c.size = networks, map[key]entry{}, 0
 	}
 	k := key{resource, network}
-	size := sizeOf(k, body)
+	size := sizeOf(k, body.Plain)
 	if networks != c.networks || index < c.entries[k].index || size > maxBytes {
 		return
 	}
@@ -84,7 +84,7 @@ func (c *Responses[N]) Put(resource, network string, index uint64, networks N, b
 func (c *Responses[N]) removeLocked(k key) {
 	if e, found := c.entries[k]; found {
 		delete(c.entries, k)
-		c.size -= sizeOf(k, e.body)
+		c.size -= sizeOf(k, e.body.Plain)
 	}
 }
 

@@ -11,16 +11,20 @@ func networkOf(table string) (string, error) { return table, nil }
 
 func wantEntry(t *testing.T, c *Responses[string], resource, want string, wantIndex uint64) {
 	t.Helper()
-	if body, index := c.Get(resource, networkOf); string(body) != want || index != wantIndex {
-		t.Errorf("%s: got %.20q at index %d, want %q at %d", resource, body, index, want, wantIndex)
+	body, index := c.Get(resource, networkOf)
+	if body == nil {
+		body = &Body{}
+	}
+	if string(body.Plain) != want || index != wantIndex {
+		t.Errorf("%s: got %.20q at index %d, want %q at %d", resource, body.Plain, index, want, wantIndex)
 	}
 }
 
 func TestEachResourceKeepsItsNewestResponse(t *testing.T) {
 	var c Responses[string]
-	c.Put("a", "", 1, "", []byte("a1"))
-	c.Put("b", "", 2, "", []byte("b2"))
-	c.Put("b", "", 1, "", []byte("b1"))
+	c.Put("a", "", 1, "", &Body{Plain: []byte("a1")})
+	c.Put("b", "", 2, "", &Body{Plain: []byte("b2")})
+	c.Put("b", "", 1, "", &Body{Plain: []byte("b1")})
 	wantEntry(t, &c, "a", "a1", 1)
 	wantEntry(t, &c, "b", "b2", 2)
 	c.Clear()
@@ -29,16 +33,16 @@ func TestEachResourceKeepsItsNewestResponse(t *testing.T) {
 
 func TestNetworksDoNotShareResponses(t *testing.T) {
 	var c Responses[string]
-	c.Put("a", "outside", 1, "outside", []byte("public"))
-	c.Put("a", "", 1, "outside", []byte("private"))
+	c.Put("a", "outside", 1, "outside", &Body{Plain: []byte("public")})
+	c.Put("a", "", 1, "outside", &Body{Plain: []byte("private")})
 	wantEntry(t, &c, "a", "public", 1)
 }
 
 func TestOnlyTheNewestNetworkTableIsUsed(t *testing.T) {
 	var c Responses[string]
-	c.Put("a", "new", 1, "old", []byte("a1"))
-	c.Put("b", "new", 2, "new", []byte("b2"))
-	c.Put("c", "new", 1, "old", []byte("c1"))
+	c.Put("a", "new", 1, "old", &Body{Plain: []byte("a1")})
+	c.Put("b", "new", 2, "new", &Body{Plain: []byte("b2")})
+	c.Put("c", "new", 1, "old", &Body{Plain: []byte("c1")})
 	wantEntry(t, &c, "a", "", 0)
 	wantEntry(t, &c, "b", "b2", 2)
 	wantEntry(t, &c, "c", "", 0)
@@ -47,15 +51,15 @@ func TestOnlyTheNewestNetworkTableIsUsed(t *testing.T) {
 func TestFullCacheEvictsOnlyWhatItMust(t *testing.T) {
 	const fit, resources = 7, 20
 	var c Responses[string]
-	body := make([]byte, maxBytes/(fit+1))
+	body := &Body{Plain: make([]byte, maxBytes/(fit+1))}
 	for i := range uint64(3 * resources) {
 		resource := fmt.Sprint(i / 3)
 		c.Put(resource, "", i, "", body)
 		if got, _ := c.Get(resource, networkOf); got == nil || len(c.entries) != min(fit, int(i/3+1)) {
-			t.Fatalf("after Put %d: %d entries, and the new one has %d bytes", i, len(c.entries), len(got))
+			t.Fatalf("after Put %d: %d entries, the new one among them: %t", i, len(c.entries), got != nil)
 		}
 	}
-	if c.Put("huge", "", 100, "", make([]byte, maxBytes)); len(c.entries) != fit {
+	if c.Put("huge", "", 100, "", &Body{Plain: make([]byte, maxBytes)}); len(c.entries) != fit {
 		t.Errorf("a response that cannot fit has left %d entries", len(c.entries))
 	}
 }

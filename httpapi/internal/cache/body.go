@@ -1,0 +1,58 @@
+package cache
+
+import (
+	"bytes"
+	"compress/gzip"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// Body is the body of a response, which many requests can share. It is safe for concurrent use.
+type Body struct {
+	Plain []byte // Plain must not be modified.
+
+	mu      sync.Mutex
+	gzipped []byte // gzipped is nil until a request has needed it.
+}
+
+// compressionRate is how many bytes a Compressor accepts each second, which takes about a fifth of a core. A topic
+// that changes between any two lookups would otherwise make each of them several times as expensive.
+const compressionRate = 16 << 20
+
+// Compressor compresses bodies within a budget of CPU time. It is safe for concurrent use.
+type Compressor struct {
+	budget  *rate.Limiter
+	writers sync.Pool
+}
+
+// NewCompressor returns a Compressor that has its full budget.
+func NewCompressor() *Compressor {
+	c := &Compressor{budget: rate.NewLimiter(compressionRate, compressionRate)}
+	c.writers.New = func() any {
+		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // This fails only for an invalid level.
+		return w
+	}
+	return c
+}
+
+// Gzip returns the body in gzip format, which it computes only once. It returns nil if that would exceed the budget.
+func (c *Compressor) Gzip(b *Body) []byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.gzipped == nil && c.budget.AllowN(time.Now(), len(b.Plain)) {
+		b.gzipped = c.compress(b.Plain)
+	}
+	return b.gzipped
+}
+
+func (c *Compressor) compress(plain []byte) []byte {
+	w := c.writers.Get().(*gzip.Writer)
+	defer c.writers.Put(w)
+	var out bytes.Buffer
+	w.Reset(&out)
+	_, _ = w.Write(plain) // Writes to a bytes.Buffer cannot fail.
+	_ = w.Close()
+	return bytes.Clone(out.Bytes()) // The copy has no spare capacity for the cache to keep.
+}

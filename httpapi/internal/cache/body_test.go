@@ -1,0 +1,29 @@
+package cache
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestCompressorChargesEachBodyOnceToItsBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1000
+		c := NewCompressor()
+		c.budget.AllowN(time.Now(), compressionRate-size) // This leaves enough for one body.
+		first, second := &Body{Plain: make([]byte, size)}, &Body{Plain: make([]byte, size)}
+		if c.Gzip(first) == nil {
+			t.Fatal("a body within the budget is not compressed")
+		}
+		if c.Gzip(second) != nil {
+			t.Error("a body beyond the budget is compressed")
+		}
+		if c.Gzip(first) == nil {
+			t.Error("the compressed copy of the first body is not kept")
+		}
+		time.Sleep(time.Second)
+		if c.Gzip(second) == nil {
+			t.Error("the budget does not recover")
+		}
+	})
+}
