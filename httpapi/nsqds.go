@@ -135,16 +135,17 @@ func seconds(d time.Duration) *float64 { return new(d.Round(time.Millisecond).Se
 
 // nsqds lists the nsqds that publishers can use. Those in the zone given by ?zone= come first.
 func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	zone := query.Get("zone")
+	cacheKey := api.PathNSQDs + "?zone=" + zone
 	if query.Has("wait") {
 		client, err := parseWaitParams(query)
 		if err == nil && client.hasIndex {
-			err = q.polls.awaitChange(w, r, query, "", client)
+			err = q.polls.awaitChange(w, r, query, "", cacheKey, client)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	zone := query.Get("zone")
 	isFar := func(n registry.NSQD) int {
 		if zone == "" || n.TopologyZone == zone {
 			return 0
@@ -159,7 +160,7 @@ func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values
 		slices.SortStableFunc(all, func(a, b registry.NSQD) int { return isFar(a) - isFar(b) })
 		return api.NSQDs{NSQDs: all, Away: v.DrainsAway()}, nil
 	}
-	_, err := q.serveCached(w, r, query, api.PathNSQDs+"?zone="+zone, list)
+	_, err := q.serveCached(w, r, query, cacheKey, list)
 	return err
 }
 

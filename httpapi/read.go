@@ -178,6 +178,11 @@ func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) 
 	return readInfo{info, mode}, err
 }
 
+// cached returns the cached response for the client's network, or nil, and the log index at which it was current.
+func (rd *reader) cached(r *http.Request, query url.Values, key string) (*cache.Body, uint64) {
+	return rd.cache.Get(key, func(n *networks) (string, error) { return n.of(r, query) })
+}
+
 // render returns the body for serveCached, and sets info.Index.
 func (rd *reader) render(
 	r *http.Request, query url.Values, key string, info *readInfo, read discoveryRead,
@@ -185,7 +190,7 @@ func (rd *reader) render(
 	var cachedAt uint64
 	cacheable := !info.mode.isCorrected()
 	isCurrent := func() bool {
-		body, cachedAt = rd.cache.Get(key, func(n *networks) (string, error) { return n.of(r, query) })
+		body, cachedAt = rd.cached(r, query, key)
 		info.Index = max(info.Index, cachedAt)
 		return body != nil && cachedAt == info.Index
 	}

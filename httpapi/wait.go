@@ -60,9 +60,9 @@ func parseWaitParams(query url.Values) (w waitParams, err error) {
 }
 
 // awaitChange blocks until the topic may have changed after the client's index, or until the wait expires. It returns
-// at once for an index from the future, which must come from another cluster.
+// at once for an index from the future, which must come from another cluster. cacheKey is that of the response.
 func (lp *longPolls) awaitChange(
-	w http.ResponseWriter, r *http.Request, query url.Values, topic string, client waitParams,
+	w http.ResponseWriter, r *http.Request, query url.Values, topic, cacheKey string, client waitParams,
 ) error {
 	info, err := lp.await(r, query)
 	if err == nil && !info.mode.isCorrected() {
@@ -76,8 +76,12 @@ func (lp *longPolls) awaitChange(
 	}
 	timeout := min(client.timeout, maxWait)
 	timeout -= rand.N(timeout/10 + 1) // Jitter keeps clients from all returning at the same time.
+	filter := longpoll.Filter{Topic: topic, After: client.index}
+	if body, _ := lp.cached(r, query, cacheKey); body != nil {
+		filter.ResponseSize = len(body.Plain)
+	}
 	return lp.hold(w, r, kindWait, timeout, func(ctx context.Context) {
-		lp.notifier.Wait(ctx, lp.changes.Feed(), longpoll.Filter{Topic: topic, After: client.index})
+		lp.notifier.Wait(ctx, lp.changes.Feed(), filter)
 	})
 }
 
@@ -120,11 +124,12 @@ func (lp *longPolls) lookupAndWait(w http.ResponseWriter, r *http.Request, query
 	}
 	history := connHistoryOf(r)
 	if client.hasIndex {
-		if err := lp.awaitChange(w, r, query, topic, client); err != nil {
+		if err := lp.awaitChange(w, r, query, topic, topic, client); err != nil {
 			return err
 		}
 	} else if history.repeats(r) {
-		// Consumers care only about new nsqds, so other changes do not end the wait.
+		// Consumers care only about new nsqds, so other changes do not end the wait. Their poll interval
+		// already limits what they cost, so they are not paced.
 		filter := longpoll.Filter{Topic: topic, After: history.lastIndex, OnlyNewProducers: true}
 		timeout := min(client.timeout, lp.limits.MaxWaitWithoutIndex)
 		// If no slot is free, respond without waiting.

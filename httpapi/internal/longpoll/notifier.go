@@ -15,6 +15,13 @@ import (
 // registers its topics and channels one by one.
 const wakeInterval = 25 * time.Millisecond
 
+// After waking the long polls of a topic, the Notifier wakes no others on it for as long as their responses take at
+// responseRate. The first change after a quiet period is therefore sent at once, and a burst costs a few responses.
+const (
+	responseRate = 4 << 20 // This is in bytes per second.
+	maxPause     = time.Second
+)
+
 // Feed is the stream of applied changes. fsm.Feed implements and documents it.
 type Feed interface {
 	Wait(ctx context.Context, after uint64) error
@@ -26,17 +33,48 @@ type Filter struct {
 	Topic            string // An empty Topic selects changes to the nsqds themselves.
 	After            uint64 // After is the last log index that the client has seen.
 	OnlyNewProducers bool
+	IgnoreChannels   bool
+	// ResponseSize is the expected size of the response in bytes. If it is 0, the wake-up is never delayed.
+	ResponseSize int
 }
 
 func (f Filter) matches(e registry.Event) bool {
-	onTopic := e.Topic == f.Topic && (!f.OnlyNewProducers || e.Kind == registry.ProducerAdded)
-	return e.Index > f.After && (onTopic || e.Kind == registry.NSQDAddressed)
+	switch {
+	case e.Index <= f.After:
+		return false
+	case e.Kind == registry.NSQDAddressed:
+		return true
+	case e.Topic != f.Topic:
+		return false
+	case f.OnlyNewProducers:
+		return e.Kind == registry.ProducerAdded
+	case f.IgnoreChannels:
+		return e.Kind != registry.ChannelCreated && e.Kind != registry.ChannelDeleted
+	}
+	return true
+}
+
+// topicPolls holds the long polls of one topic, each with the function that wakes it.
+type topicPolls struct {
+	waiting map[*Filter]context.CancelFunc // These have not seen a matching event.
+	due     map[*Filter]context.CancelFunc // These have, and wait for the end of the pause.
+	paused  bool
+}
+
+// markDue notes that an event matches a poll.
+func (t *topicPolls) markDue(f *Filter, wake context.CancelFunc) {
+	delete(t.waiting, f)
+	if f.ResponseSize == 0 {
+		wake()
+		return
+	}
+	t.due[f] = wake
 }
 
 // Notifier wakes long polls. The zero value is ready for concurrent use. Run and Wait must be given the same feed.
 type Notifier struct {
 	mu      sync.Mutex
-	byTopic map[string]map[*Filter]context.CancelFunc
+	byTopic map[string]*topicPolls
 }
 
 // Run wakes the long polls that match new events, until ctx is done.
@@ -63,11 +101,16 @@ func (n *Notifier) dispatch(events []registry.Event) {
 		if e.Kind == registry.NSQDAddressed {
 			addressChange = e.Index
 		}
-		for filter, wake := range n.byTopic[e.Topic] {
+		polls := n.byTopic[e.Topic]
+		if polls == nil {
+			continue
+		}
+		for filter, wake := range polls.waiting {
 			if filter.matches(e) {
-				wake()
+				polls.markDue(filter, wake)
 			}
 		}
+		n.wakeDueLocked(e.Topic)
 	}
 	n.mu.Unlock()
 	if addressChange > 0 { // A new address can affect any topic.
@@ -75,15 +118,43 @@ func (n *Notifier) dispatch(events []registry.Event) {
 	}
 }
 
+// wakeDueLocked wakes the polls of a topic that are due, unless the topic is paused, and then pauses it.
+func (n *Notifier) wakeDueLocked(topic string) {
+	polls := n.byTopic[topic]
+	if polls.paused || len(polls.due) == 0 {
+		return
+	}
+	var bytes float64
+	for filter, wake := range polls.due {
+		wake()
+		bytes += float64(filter.ResponseSize)
+	}
+	clear(polls.due)
+	polls.paused = true
+	time.AfterFunc(min(time.Duration(bytes/responseRate*float64(time.Second)), maxPause), func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		polls.paused = false
+		n.wakeDueLocked(topic)
+		n.forgetIfIdleLocked(topic)
+	})
+}
+
+func (n *Notifier) forgetIfIdleLocked(topic string) {
+	if polls := n.byTopic[topic]; !polls.paused && len(polls.waiting) == 0 {
+		delete(n.byTopic, topic)
+	}
+}
+
 // WakeAll ends all current long polls.
 func (n *Notifier) WakeAll() { n.wakeBefore(math.MaxUint64) }
 
-// wakeBefore ends the long polls of all clients that have not seen index.
+// wakeBefore ends the long polls of all clients that have not seen index. Those that are due end with their pause.
 func (n *Notifier) wakeBefore(index uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, polls := range n.byTopic {
-		for filter, wake := range polls {
+		for filter, wake := range polls.waiting {
 			if filter.After < index {
 				wake()
 			}
@@ -91,28 +162,50 @@ func (n *Notifier) wakeBefore(index uint64) {
 	}
 }
 
-// Wait blocks until an event matches f or ctx is done. It also returns if the feed has dropped events that might match.
+// Wait blocks until an event matches f and the topic is not paused, or until ctx is done. Events that the feed has
+// dropped count as matching.
 func (n *Notifier) Wait(ctx context.Context, feed Feed, f Filter) {
 	ctx, wake := context.WithCancel(ctx)
 	defer wake()
+	n.add(&f, wake)
+	defer n.remove(&f)
+	// Check for events that were dispatched before this poll was registered.
+	if events, _, complete := feed.Since(f.After); !complete || slices.ContainsFunc(events, f.matches) {
+		n.wakeSoon(&f)
+	}
+	<-ctx.Done()
+}
+
+func (n *Notifier) add(f *Filter, wake context.CancelFunc) {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.byTopic == nil {
-		n.byTopic = map[string]map[*Filter]context.CancelFunc{}
+		n.byTopic = map[string]*topicPolls{}
 	}
 	if n.byTopic[f.Topic] == nil {
-		n.byTopic[f.Topic] = map[*Filter]context.CancelFunc{}
-	}
-	n.byTopic[f.Topic][&f] = wake
-	n.mu.Unlock()
-	defer func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if delete(n.byTopic[f.Topic], &f); len(n.byTopic[f.Topic]) == 0 {
-			delete(n.byTopic, f.Topic)
+		n.byTopic[f.Topic] = &topicPolls{
+			waiting: map[*Filter]context.CancelFunc{}, due: map[*Filter]context.CancelFunc{},
 		}
-	}()
-	// Check for events that were dispatched before this poll was registered.
-	if events, _, complete := feed.Since(f.After); complete && !slices.ContainsFunc(events, f.matches) {
-		<-ctx.Done()
+	}
+	n.byTopic[f.Topic].waiting[f] = wake
+}
+
+// wakeSoon marks a poll as due, unless dispatch has done so already.
+func (n *Notifier) wakeSoon(f *Filter) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if polls := n.byTopic[f.Topic]; polls != nil && polls.waiting[f] != nil {
+		polls.markDue(f, polls.waiting[f])
+		n.wakeDueLocked(f.Topic)
+	}
+}
+
+func (n *Notifier) remove(f *Filter) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if polls := n.byTopic[f.Topic]; polls != nil {
+		delete(polls.waiting, f)
+		delete(polls.due, f)
+		n.forgetIfIdleLocked(f.Topic)
 	}
 }
