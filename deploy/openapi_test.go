@@ -119,7 +119,7 @@ func (c apiClient) call(t *testing.T, route *routers.Route, target, body string)
 	var data []byte
 	isStream := response.Header.Get("Content-Type") == "text/event-stream"
 	if isStream {
-		validateFirstChange(t, route.Spec, response.Body)
+		validateFirstChange(t, route, response.Body)
 	} else if data, err = io.ReadAll(response.Body); err != nil {
 		t.Fatal(err)
 	}
@@ -135,8 +135,12 @@ func (c apiClient) call(t *testing.T, route *routers.Route, target, body string)
 }
 
 // validateFirstChange validates the messages of an event stream, up to the first one that is not a heartbeat.
-func validateFirstChange(t *testing.T, spec *openapi3.T, stream io.Reader) {
+func validateFirstChange(t *testing.T, route *routers.Route, stream io.Reader) {
 	t.Helper()
+	schema, field := "Event", "changes"
+	if route.Path == "/v1/watch" {
+		schema, field = "WatchList", "nsqds"
+	}
 	lines := bufio.NewScanner(stream)
 	for lines.Scan() {
 		data, isData := strings.CutPrefix(lines.Text(), "data: ")
@@ -147,10 +151,10 @@ func validateFirstChange(t *testing.T, spec *openapi3.T, stream io.Reader) {
 		if err := json.Unmarshal([]byte(data), &message); err != nil {
 			t.Fatal(err)
 		}
-		if err := spec.Components.Schemas["Event"].Value.VisitJSON(message); err != nil {
+		if err := route.Spec.Components.Schemas[schema].Value.VisitJSON(message); err != nil {
 			t.Fatalf("%s: %v", data, err)
 		}
-		if changes, _ := message["changes"].([]any); len(changes) > 0 {
+		if changes, _ := message[field].([]any); len(changes) > 0 {
 			return
 		}
 	}

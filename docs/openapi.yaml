@@ -542,6 +542,41 @@ paths:
                 id: 6
                 data: {"index":6,"changes":[{"kind":"topic_created","topic":"orders","peer":"a"}]}
         default: {$ref: "#/components/responses/Error"}
+  /v1/watch:
+    get:
+      operationId: watch
+      tags: [Registry]
+      summary: Stream a list of nsqds and its changes
+      description: Give either `topic` or `publisher`. [Discovery](discovery.md#the-watch) describes the messages.
+      security: [{lookup: []}, {}]
+      parameters:
+        - name: topic
+          in: query
+          schema: {type: string}
+          description: Watch the nsqds that `/lookup` returns for this topic.
+          example: orders
+        - name: publisher
+          in: query
+          schema: {type: boolean}
+          description: Watch the nsqds that `/v1/nsqds` returns.
+        - $ref: "#/components/parameters/network"
+        - $ref: "#/components/parameters/consistency"
+      responses:
+        "200":
+          description: >-
+            An endless stream. The `data` of a `list` matches [watch-list.json](schema/watch-list.json), and that of a
+            `change` [watch-change.json](schema/watch-change.json).
+          headers: *readHeaders
+          content:
+            text/event-stream:
+              schema: {type: string}
+              example: |
+                event: list
+                data: {"nsqds":[{"address":"nsqd1:4150"}]}
+
+                event: heartbeat
+                data: {}
+        default: {$ref: "#/components/responses/Error"}
   /v1/history:
     get:
       operationId: history
@@ -1160,3 +1195,5 @@ components:
           example: {code: TOPIC_NOT_FOUND, message: there is no topic x, hint: GET /v1/topics lists the topics, leader: a}
   schemas:
     Event: {$ref: schema/event.json}
+    WatchList: {$ref: schema/watch-list.json}
+    WatchChange: {$ref: schema/watch-change.json}

@@ -41,13 +41,13 @@ func (s *Server) listClients(w http.ResponseWriter, r *http.Request, query url.V
 	return err
 }
 
-// lookupOutcome is what the handler of /lookup knows about a request beyond its status code.
+// lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.
 type lookupOutcome struct {
 	topic   string // topic saves parsing the query a second time.
-	unknown bool   // unknown is true if a long poll returns empty lists in place of a 404.
+	unknown bool   // unknown is true if a long poll or a watch returns empty lists in place of a 404.
 }
 
-// outcomeOf returns where the handler of /lookup notes its outcome.
+// outcomeOf returns where a handler notes its outcome.
 func outcomeOf(w http.ResponseWriter) *lookupOutcome {
 	if sw, ok := w.(*statusWriter); ok {
 		return &sw.lookup
@@ -57,10 +57,14 @@ func outcomeOf(w http.ResponseWriter) *lookupOutcome {
 
 // recordClient adds a finished request to the view of the clients, if it is one with which consumers or publishers
 // discover topics and nsqds.
-func (m *middleware) recordClient(w *statusWriter, r *http.Request, kind api.ClientKind) {
+func (m *middleware) recordClient(w *statusWriter, r *http.Request, route policy) {
 	c, ok := r.Context().Value(connKey{}).(*limitedConn)
 	if !ok || m.clients == nil || r.Method != http.MethodGet {
 		return
+	}
+	kind := route.client
+	if route.topicOptional && w.lookup.topic == "" && !r.URL.Query().Has("topic") {
+		kind = api.ClientHTTP
 	}
 	id := api.ClientID{Kind: kind, Address: c.address, UserAgent: r.UserAgent()}
 	fromPage := strings.Contains(r.Referer(), uiPrefix)

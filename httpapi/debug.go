@@ -29,7 +29,8 @@ func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values
 	d := dump{sessions: q.sessions, out: []byte("{"), encoded: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
 	if info.mode.isCorrected() {
-		err := q.readFallback(r, query, &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
+		policy := q.routes.policyOf(r).policy
+		err := q.readFallback(policy, "", &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
 		if err != nil {
 			return err
 		}

@@ -34,6 +34,10 @@ var (
 	errInvalidTopic   = apiError{
 		http.StatusBadRequest, api.CodeInvalidArgTopic, "use up to 64 letters, digits, '.', '_' and '-'",
 	}
+	errMissingWatchTarget = apiError{
+		http.StatusBadRequest, api.CodeMissingArgTopic,
+		"give ?topic= for the nsqds of a topic, or ?publisher for the nsqds that publishers can use",
+	}
 	errInvalidChannel = apiError{
 		http.StatusBadRequest, api.CodeInvalidArgChannel, "use up to 64 letters, digits, '.', '_' and '-'",
 	}
@@ -122,7 +126,8 @@ var (
 		http.StatusInsufficientStorage, api.CodeLimitReached, "raise the limit (docs/configuration.md), or import less",
 	}
 	errTooManyWaits = apiError{
-		http.StatusTooManyRequests, api.CodeTooManyWaits, "ask another peer, or leave out ?wait",
+		http.StatusTooManyRequests, api.CodeTooManyWaits,
+		"ask another peer, poll without ?wait, or raise -max-connections",
 	}
 	errOldPeers = apiError{
 		http.StatusConflict, api.CodeOldPeers,

@@ -24,6 +24,9 @@ const (
 	MaxBody   = maxBody
 )
 
+// MaxQueuedMessages is how far a watcher may fall behind.
+const MaxQueuedMessages = maxQueuedMessages
+
 // Documents returns each JSON document type, keyed by the name of its schema.
 func Documents() map[string]any {
 	type Nodes struct {
@@ -37,5 +40,6 @@ func Documents() map[string]any {
 		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
 		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
 		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{}, "clients": api.Clients{},
+		"watch-list": api.WatchList{}, "watch-change": api.WatchChange{},
 	}
 }

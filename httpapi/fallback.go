@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"errors"
 	"net/http"
 	"net/url"
 
@@ -32,29 +33,32 @@ var _ deletionSource = (*cluster.Node)(nil)
 
 // readState calls fn with what the discovery routes see and with the stored state, and sets info.Index.
 func (rd *reader) readState(
-	r *http.Request, query url.Values, info *readInfo, fn func(discoveryView, *store.View) error,
+	policy policy, topic string, info *readInfo, fn func(discoveryView, *store.View) error,
 ) error {
 	if info.mode.isCorrected() {
-		return rd.readFallback(r, query, info, func(v fallback.View) error { return fn(v, v.State) })
+		return rd.readFallback(policy, topic, info, func(v fallback.View) error { return fn(v, v.State) })
 	}
 	return rd.node.View(func(v *store.View) error { info.Index, _ = v.Applied(); return fn(v, v) })
 }
 
 // readFallback calls fn with the corrected state, and sets info.Index.
-func (rd *reader) readFallback(r *http.Request, query url.Values, info *readInfo, fn func(fallback.View) error) error {
+func (rd *reader) readFallback(policy policy, topic string, info *readInfo, fn func(fallback.View) error) error {
 	v := fallback.View{Local: rd.local, TombstonesExpired: rd.node.NoQuorumSince() > rd.tombstoneLifetime}
 	if node, ok := rd.node.(deletionSource); ok {
 		v.Deleted = node.UnappliedDeletions()
 	}
-	return rd.node.View(func(state *store.View) error {
+	err := rd.node.View(func(state *store.View) error {
 		info.Index, _ = state.Applied()
 		v.State = state
-		evidence := rd.routes.policyOf(r).evidence
-		if info.mode == modeRestarted && (evidence == nil || !evidence(v, query.Get("topic"))) {
+		if info.mode == modeRestarted && (policy.evidence == nil || !policy.evidence(v, topic)) {
 			return cluster.ErrNotReady
 		}
 		return fn(v)
 	})
+	if info.mode == modeRestarted && errors.Is(err, errUnknownNetwork) {
+		return cluster.ErrNotReady // The network may be newer than the snapshot.
+	}
+	return err
 }
 
 func topicHasNSQDs(v fallback.View, topic string) bool {
@@ -64,6 +68,14 @@ func topicHasNSQDs(v fallback.View, topic string) bool {
 
 func hasTopics(v fallback.View, _ string) bool { return len(v.Topics()) > 0 }
 func hasNSQDs(v fallback.View, _ string) bool  { return len(v.NSQDs()) > 0 }
+
+// watchHasNSQDs is the evidence for a watch, which is for publishers if it has no topic.
+func watchHasNSQDs(v fallback.View, topic string) bool {
+	if topic == "" {
+		return hasNSQDs(v, topic)
+	}
+	return topicHasNSQDs(v, topic)
+}
 
 // checkedByHandler leaves the decision to readChannels, which adds the waiting channels first.
 func checkedByHandler(fallback.View, string) bool { return true }
@@ -77,7 +89,7 @@ func (rd *reader) readChannels(r *http.Request, query url.Values, info *readInfo
 	if rd.local != nil && !query.Has("consistency") {
 		waiting = rd.local.WaitingChannels(topic)
 	}
-	err := rd.readState(r, query, info, func(v discoveryView, _ *store.View) error {
+	err := rd.readState(rd.routes.policyOf(r).policy, topic, info, func(v discoveryView, _ *store.View) error {
 		channels = v.Channels(topic)
 		return nil
 	})

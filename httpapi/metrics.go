@@ -46,7 +46,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Help: "When a client last told this peer that it has saved a backup, 0 if none did since the start.",
 		}),
 	}
-	for _, kind := range []string{kindWait, kindEvents} {
+	for _, kind := range []string{kindWait, kindEvents, kindWatch} {
 		m.waiting.WithLabelValues(kind) // Create the series, so that it is exported as 0.
 	}
 	return m

@@ -37,7 +37,7 @@ func (m *middleware) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if p := recover(); p != nil {
 			m.recovered(sw, r, p)
 		}
-		m.recordClient(sw, r, route.client)
+		m.recordClient(sw, r, route.policy)
 		took := m.now().Sub(start)
 		if !sw.longPoll {
 			m.metrics.requests.WithLabelValues(route.label, strconv.Itoa(sw.code())).Observe(took.Seconds())

@@ -23,6 +23,8 @@ type networks struct {
 	names   map[string]bool
 	clients []netip.Prefix  // clients holds the address ranges, with the most specific first.
 	nsqds   cache.Fragments // nsqds has the JSON of each nsqd with these addresses.
+	// tcpAddresses has the host and port at which clients reach each nsqd.
+	tcpAddresses cache.Fragments
 }
 
 func networksOf(v *store.View) *networks {
@@ -85,13 +87,24 @@ type clientNetwork struct {
 
 // of returns the client's network in the state v.
 func (c *networkCache) of(v *store.View, r *http.Request, query url.Values) (clientNetwork, error) {
+	return c.choose(v, func(n *networks) (string, error) { return n.of(r, query) })
+}
+
+// named returns a network in the state v. It has no addresses if it does not exist.
+func (c *networkCache) named(v *store.View, name string) clientNetwork {
+	network, _ := c.choose(v, func(*networks) (string, error) { return name, nil })
+	return network
+}
+
+// choose returns the network that nameIn selects from those in the state v.
+func (c *networkCache) choose(v *store.View, nameIn func(*networks) (string, error)) (clientNetwork, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	index, _ := v.Applied()
 	if c.table == nil || index < c.index || index > c.index && v.AddressesChangedAfter(c.index) {
 		c.index, c.table, c.addresses = index, networksOf(v), map[string]registry.Network{}
 	}
-	name, err := c.table.of(r, query)
+	name, err := nameIn(c.table)
 	if _, cached := c.addresses[name]; !cached {
 		c.addresses[name] = v.Network(name)
 	}

@@ -126,21 +126,25 @@ func (rd *reader) scan(fn func(*store.View) error) error {
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
 func (rd *reader) await(r *http.Request, query url.Values) (readInfo, error) {
+	return rd.awaitWithPolicy(r.Context(), rd.routes.policyOf(r).policy, query)
+}
+
+// awaitWithPolicy is await for a read that is not tied to one request.
+func (rd *reader) awaitWithPolicy(ctx context.Context, policy policy, query url.Values) (readInfo, error) {
 	consistency, err := parseConsistency(query)
 	if err != nil {
 		return readInfo{}, err
 	}
 	if consistency == cluster.Stale {
-		return rd.awaitStale(r.Context(), modeStale, "asked")
+		return rd.awaitStale(ctx, modeStale, "asked")
 	}
 	info, err := rd.awaitQuorum()
-	policy := rd.routes.policyOf(r)
 	fallsBack := !query.Has("consistency") && (rd.staleWithoutQuorum || policy.alwaysFallsBack)
 	if apiErr, _ := toAPIError(err); fallsBack && err != nil && apiErr == errNoQuorum {
 		if rd.local == nil {
-			return rd.awaitStale(r.Context(), modeStale, "no_quorum")
+			return rd.awaitStale(ctx, modeStale, "no_quorum")
 		}
-		return rd.awaitStale(r.Context(), modeFallback, "no_quorum")
+		return rd.awaitStale(ctx, modeFallback, "no_quorum")
 	}
 	// The state of a peer that has not caught up since its start may be very old. It falls back only where its
 	// connections correct that, and only without a leader: with one, it is about to catch up.
@@ -197,8 +201,8 @@ func (rd *reader) render(
 	if cacheable && isCurrent() {
 		return body, nil
 	}
-	singleTopic := rd.routes.policyOf(r).singleTopic
-	if !singleTopic {
+	policy := rd.routes.policyOf(r).policy
+	if !policy.singleTopic {
 		release, err := rd.acquire(rd.scans)
 		if err != nil {
 			return nil, err
@@ -215,19 +219,17 @@ func (rd *reader) render(
 	var response any
 	var network clientNetwork
 	var unchanged bool
-	err = rd.readState(r, query, info, func(v discoveryView, state *store.View) (err error) {
+	err = rd.readState(policy, query.Get("topic"), info, func(v discoveryView, state *store.View) (err error) {
 		if network, err = rd.networks.of(state, r, query); err != nil {
 			return err
 		}
-		unchanged = singleTopic && body != nil && !state.LookupChangedAfter(key, cachedAt)
+		unchanged = policy.singleTopic && body != nil && !state.LookupChangedAfter(key, cachedAt)
 		if !unchanged {
 			response, err = read(v, network)
 		}
 		return err
 	})
-	if info.mode == modeRestarted && errors.Is(err, errUnknownNetwork) {
-		return nil, cluster.ErrNotReady // The network may be newer than the snapshot.
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if !unchanged {

@@ -26,13 +26,13 @@ var (
 	propertyNetworks = []string{"", "outside"}
 )
 
-const recorderRange = "192.0.2.0/24" // This contains the client address of httptest.NewRequest.
+const recorderRange = "0.0.0.0/0" // This contains the client address of httptest.NewRequest, and loopback.
 
 // Peer a applies each command. Peer b gets the same changes only through snapshots.
 func TestCachedResponsesEqualFreshOnes(t *testing.T) {
 	t.Parallel()
 	const seeds, steps, snapshotInterval = 4, 500, 20
-	effective := map[string]bool{"noop": true}
+	effective := map[string]bool{}
 	for seed := range uint64(seeds) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), newFakeCluster(t, "a", "b")
 		a, b := c.peers[0], c.peers[1]
@@ -55,9 +55,15 @@ func TestCachedResponsesEqualFreshOnes(t *testing.T) {
 			}
 		}
 	}
+	wantEveryKindOfCommand(t, effective)
+}
+
+// wantEveryKindOfCommand checks that the set has each kind of command that can change the registry.
+func wantEveryKindOfCommand(t *testing.T, effective map[string]bool) {
+	t.Helper()
 	kinds := new(fsmpb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
-		if kind := string(kinds.Get(i).Name()); !effective[kind] {
+		if kind := string(kinds.Get(i).Name()); !effective[kind] && kind != "noop" {
 			t.Errorf("no command of kind %s has changed the registry: extend randomCommand", kind)
 		}
 	}

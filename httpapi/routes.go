@@ -30,6 +30,7 @@ type policy struct {
 	singleTopic     bool           // serveCached reads only the topic that its key names.
 	alwaysFallsBack bool           // Reads fall back to stale data even without Config.OnNoQuorumStale.
 	client          api.ClientKind // If set, callers appear in /v1/clients as this kind.
+	topicOptional   bool           // Callers that name no topic appear as api.ClientHTTP instead.
 	// evidence, if set, lets a peer fall back before it has caught up. It reports whether the peer knows anything about
 	// what the request asks for. An empty list would make some clients disconnect from their nsqds.
 	evidence func(v fallback.View, topic string) bool
@@ -38,6 +39,11 @@ type policy struct {
 const get, post, put, del = http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete
 
 func anyone(next http.Handler) http.Handler { return next }
+
+// watchPolicy is the policy of /v1/watch. Its streams, which outlive the request that starts them, need it too.
+func watchPolicy() policy {
+	return policy{client: api.ClientConsumer, topicOptional: true, evidence: watchHasNSQDs}
+}
 
 // legacyRoutes returns nsqlookupd's routes.
 func (s *Server) legacyRoutes() []route {
@@ -123,6 +129,7 @@ func (s *Server) ownRoutes() []route {
 		{get, api.PathTargets, read, e(q.targets), policy{}},
 		{get, api.PathHistory, read, e(q.history), policy{}},
 		{get, api.PathEvents, read, e(s.polls.events), policy{}},
+		{get, api.PathWatch, read, e(s.watches.serve), watchPolicy()},
 		{get, api.PathAddresses, read, e(q.listAddresses), policy{}},
 		{get, api.PathUnused, read, e(q.listUnused), policy{}},
 

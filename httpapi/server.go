@@ -107,6 +107,7 @@ type limits struct {
 	LinearizableReads int           // LinearizableReads limits the reads that wait for a quorum at once.
 	LongPolls         int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
 	BookmarkInterval  time.Duration // BookmarkInterval is how often an idle event stream sends its index.
+	HeartbeatInterval time.Duration // HeartbeatInterval is how often an idle watch gets a message.
 	// MaxWaitWithoutIndex is short, because a go-nsq consumer cannot stop while its lookup is in progress.
 	MaxWaitWithoutIndex time.Duration
 }
@@ -191,6 +192,7 @@ func DefaultConfig() Config {
 			QueueTimeout:        10 * time.Second,
 			LinearizableReads:   1024,
 			BookmarkInterval:    15 * time.Second,
+			HeartbeatInterval:   time.Second,
 			MaxWaitWithoutIndex: time.Second,
 		},
 		MaxConnections: 10_000, MaxConnectionsPerAddress: 512,
@@ -208,6 +210,7 @@ type Server struct {
 	cfg     Config
 	queries *queries
 	polls   *longPolls
+	watches *watches
 	writer  *writer
 	probes  *probes
 
@@ -253,6 +256,7 @@ func New(cfg Config) *Server {
 		reader: reads, changes: cfg.Cluster, closing: s.ctx,
 		slots: make(chan struct{}, cmp.Or(cfg.limits.LongPolls, max(1, cfg.MaxConnections*4/5))),
 	}
+	s.watches = &watches{longPolls: s.polls, guard: s.guard, streams: map[watchKey]*watchStream{}}
 	s.queries = &queries{reader: reads, polls: s.polls, sessions: cfg.Sessions, now: cfg.Now, version: cfg.Version}
 	s.writer = &writer{
 		responder: s.responder, node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, auth: s.auth,

@@ -23,7 +23,7 @@ import (
 // maxWait is the upper limit for ?wait=.
 const maxWait = time.Minute
 
-// longPolls serves the requests that wait for changes, including event streams.
+// longPolls serves the requests that wait for changes, including event streams and watches.
 type longPolls struct {
 	*reader
 	changes  changeSource
@@ -113,6 +113,7 @@ func (lp *longPolls) hold(
 const (
 	kindWait   = "wait"
 	kindEvents = "events"
+	kindWatch  = "watch"
 )
 
 // lookupAndWait serves /lookup with ?wait=. An unknown topic gets an empty list instead of a 404, after which go-nsq

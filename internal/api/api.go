@@ -44,6 +44,7 @@ const (
 	PathTargets        = "/v1/prometheus/nsqds"
 	PathHistory        = "/v1/history"
 	PathEvents         = "/v1/events"
+	PathWatch          = "/v1/watch"
 	PathAddresses      = "/v1/addresses"
 	PathPeers          = "/v1/peers"
 	PathLeaderTransfer = "/v1/leader/transfer"

@@ -6,9 +6,10 @@ const UserAgent = "lookupctl"
 // ClientKind says which part of lookupd a client has used.
 type ClientKind string
 
-// A consumer has requested /lookup. An HTTP client has requested a list of topics or nsqds, or was refused before its
-// request was read. The other two kinds have connected to the TCP port and the peer port. With ReasonWrongPort, the
-// kind follows the client's protocol instead, and a consumer is any client that takes lookupd for an nsqd.
+// A consumer has looked up or watched a topic. An HTTP client has requested a list of topics or nsqds, or was refused
+// before its request was read. The other two kinds have connected to the TCP port and the peer port. With
+// ReasonWrongPort, the kind follows the client's protocol instead, and a consumer is any client that takes lookupd for
+// an nsqd.
 const (
 	ClientConsumer ClientKind = "consumer"
 	ClientHTTP     ClientKind = "http"
@@ -59,7 +60,8 @@ func (r RefusalReason) IsNoise() bool { return r == ReasonBadProtocol || r == Re
 
 // ClientID holds all that lookupd knows to tell clients apart. Processes that agree in all fields count as one client.
 type ClientID struct {
-	// `consumer` for /lookup, `http` for other HTTP requests, `nsqd` for the TCP port and `peer` for the peer port.
+	// `consumer` for /lookup and the watch of a topic, `http` for other HTTP requests, `nsqd` for the TCP port and
+	// `peer` for the peer port.
 	Kind    ClientKind `json:"kind"`
 	Address string     `json:"address"` // Source IP address, without a port.
 	// The topic that a consumer asks for. An invalid name is cut off after its first invalid character.

@@ -323,6 +323,17 @@ func bugList() []bug {
 			}},
 			tries: most, hunt: round(mixedPlan{each: 4 * time.Second}, none),
 		},
+		{
+			number: 29, what: "a watch that drops one change",
+			edits: []overlay.Edit{
+				{File: "httpapi/watch_stream.go", Old: "type watchStream struct {", New: "$0 changes int;"},
+				{
+					File: "httpapi/watch_stream.go", Old: "s.broadcastLocked(encodeEvent(api.WatchEventChange, change))",
+					New: "s.changes++; if !$BUG || s.changes != 5 { $0 }",
+				},
+			},
+			tries: 1, hunt: (*hunter).compareWatches, symptom: "differs from a lookup",
+		},
 	}
 }
 

@@ -1,0 +1,154 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"sync"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// watches serves /v1/watch, which sends a list of nsqds and then its changes. All clients that watch the same list
+// share one watchStream.
+type watches struct {
+	*longPolls
+	guard *middleware
+
+	mu      sync.Mutex
+	streams map[watchKey]*watchStream
+}
+
+// watchKey identifies a list that clients watch.
+type watchKey struct {
+	topic       string // topic is empty for the nsqds that publishers can use.
+	network     string
+	consistency string // consistency is the query parameter, or empty without one.
+}
+
+func (ws *watches) serve(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	topic := query.Get("topic")
+	outcomeOf(w).topic = topic
+	if err := validateWatchQuery(query); err != nil {
+		return err
+	}
+	info, err := ws.await(r, query)
+	if err != nil {
+		return err
+	}
+	key := watchKey{topic: topic, consistency: query.Get("consistency")}
+	err = ws.readState(watchPolicy(), topic, &info, func(_ discoveryView, state *store.View) error {
+		network, err := ws.networks.of(state, r, query)
+		key.network = network.name
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	refusal := ws.hold(w, r, kindWatch, math.MaxInt64, func(ctx context.Context) {
+		err = ws.watch(ctx, w, r, key, info)
+	})
+	return cmp.Or(refusal, err)
+}
+
+// validateWatchQuery checks that a request names exactly one list. The publishers' list is not the default, because a
+// consumer that misspells "topic" would then subscribe to all nsqds.
+func validateWatchQuery(query url.Values) error {
+	publisher, err := boolParam(query, "publisher")
+	topics := query["topic"]
+	switch {
+	case err != nil:
+		return err
+	case publisher && len(topics) == 0:
+		return nil
+	case len(topics) == 0:
+		return fmt.Errorf("%w: the request names no list of nsqds", errMissingWatchTarget)
+	case publisher || len(topics) > 1:
+		return fmt.Errorf("%w: a watch takes either one topic or ?publisher", errInvalidRequest)
+	case !registry.ValidName(topics[0]):
+		return fmt.Errorf("%w: %.80q is not a valid topic name", errInvalidTopic, topics[0])
+	}
+	return nil
+}
+
+// watch subscribes a client and sends it messages until ctx is done. It returns an error only before the response has
+// begun. Later it just ends the response, and the client learns the reason when it reconnects.
+func (ws *watches) watch(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, key watchKey, info readInfo,
+) error {
+	stream := ws.acquireStream(key)
+	defer ws.releaseStream(stream)
+	messages, err := stream.subscribe(&info)
+	if err != nil {
+		return err
+	}
+	defer stream.unsubscribe(messages)
+
+	ws.setReadHeaders(w, info.ReadInfo)
+	w.Header().Set(headerType, "text/event-stream")
+	w.Header().Set("Cache-Control", "no-store, no-transform") // A proxy that compresses would also buffer.
+	if r.Method == http.MethodHead {
+		return nil
+	}
+	query := r.URL.Query()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case m, subscribed := <-messages:
+			if !subscribed || !ws.mayContinue(r, query, key, m) || ws.deliver(w, r, m) != nil {
+				return nil
+			}
+		}
+	}
+}
+
+// mayContinue repeats the checks that a long poll would pass with each request: the client's token may have been
+// revoked, or a change of the networks may have moved it to another list.
+func (ws *watches) mayContinue(r *http.Request, query url.Values, key watchKey, m watchMessage) bool {
+	network, err := m.networks.of(r, query)
+	return err == nil && network == key.network && ws.guard.auth.MayRead(r)
+}
+
+// deliver writes a message, and records it like the response to a long poll, so that the client shows as active.
+func (ws *watches) deliver(w http.ResponseWriter, r *http.Request, m watchMessage) error {
+	if sw, ok := w.(*statusWriter); ok {
+		sw.lookup.unknown = m.unknownTopic
+		ws.guard.recordClient(sw, r, watchPolicy())
+	}
+	if _, err := w.Write(m.event); err != nil {
+		return err
+	}
+	return http.NewResponseController(w).Flush()
+}
+
+// acquireStream returns the stream of a list, and starts it for its first user.
+func (ws *watches) acquireStream(key watchKey) *watchStream {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	stream := ws.streams[key]
+	if stream == nil {
+		stream = startWatchStream(ws.longPolls, key)
+		ws.streams[key] = stream
+	}
+	stream.users++
+	return stream
+}
+
+// releaseStream undoes acquireStream. The last user stops the stream and waits for it.
+func (ws *watches) releaseStream(stream *watchStream) {
+	ws.mu.Lock()
+	stream.users--
+	unused := stream.users == 0
+	if unused {
+		delete(ws.streams, stream.key)
+	}
+	ws.mu.Unlock()
+	if unused {
+		stream.stop()
+	}
+}
