@@ -7,7 +7,9 @@ STATICCHECK := "$(TOOLS)/staticcheck"
 GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
-RELEASE     := b9a0fdb
+RELEASE     := ed5e1d8
+# The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
+OLD_FORMAT  := b9a0fdb
 MODULES     := . discovery test test/apidiff test/kubernetes deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
@@ -171,7 +173,7 @@ dist:
 ## package-test: the .deb and the RPM on hosts with systemd, and what the documents tell operators to do; needs root, Docker and debootstrap
 package-test: dist
 	./deploy/package/test.sh $(RELEASE)
-	./deploy/package/hosts.sh $(RELEASE)
+	for release in $(sort $(RELEASE) $(OLD_FORMAT)); do ./deploy/package/hosts.sh $$release || exit; done
 
 ## up: three peers in containers        down: stop them, keep their data
 up: image

@@ -13,17 +13,18 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
 // releases are the commits that users run. Their peers can be upgraded one at a time, and their
 // lookupctl works with today's peers.
-var releases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb"}
+var releases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8"}
 
 // TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
 // look up. In each mixture of releases each peer leads. With the third peer the cluster format may
-// rise, after which there is no way back.
+// rise, after which there is no way back. If the release has today's format, all peers go back.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	// f508f60 is the first recording of format 3, and no release has format 5, which e8627d5 writes.
@@ -92,6 +93,14 @@ func upgradeAndBack(t *testing.T, old, present string) {
 			eventually(t, func(ctx context.Context) error { // The route is new in format 4.
 				return says(ctx, c.Peer(name), "/v1/unused", http.StatusConflict, "OLD_PEERS")
 			})
+		}
+	}
+	if oldFormat == fsm.NewestFormat {
+		for _, release := range []string{old, present} {
+			for _, p := range c.Peers {
+				install(p.Name(), release)
+				nsqds.work(t)
+			}
 		}
 	}
 	nsqds.stop()

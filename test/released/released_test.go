@@ -120,6 +120,13 @@ func TestBackup(t *testing.T) {
 			t.Errorf("the same state is saved as\n%q, and was\n%q", saved.Bytes(), recorded)
 		}
 
+		// A backup is labelled with the oldest format that can read it. Only its cluster's format keeps all of its
+		// rows consistent when they change.
+		status := struct{ Format int }{info.Format}
+		recordedAnswer(t, "/v1/status", &status)
+		raise := []registry.Command{registry.RaiseFormat{Format: status.Format, Release: info.Release}}
+		apply(t, f, info.Index+1, fsm.Batch{Format: info.Format, Commands: raise})
+
 		var commands []registry.Command
 		if err := f.View(func(v *store.View) error {
 			for i, nsqd := range v.NSQDs() {
@@ -143,7 +150,9 @@ func TestBackup(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		apply(t, f, info.Index+1, fsm.Batch{Format: info.Format, Origin: "new-00000001", Epoch: 1, Number: 1, Commands: commands})
+		apply(t, f, info.Index+2, fsm.Batch{
+			Format: status.Format, Origin: "new-00000001", Epoch: 1, Number: 1, Commands: commands,
+		})
 	})
 }
 

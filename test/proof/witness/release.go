@@ -9,7 +9,8 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// Release is the latest release. The proof mixes its peers with today's.
+// Release is the release whose peers the proof mixes with today's. It need not be the latest one: ReleaseEdits and the
+// checks' exceptions for old peers are written for this commit and its cluster format.
 const Release = "b2002c6"
 
 // ReleaseEdits is Edits for Release. The added files come from that commit, so these edits do not change when today's
