@@ -32,7 +32,7 @@ error.`
 }
 
 func showConfig(ctx context.Context, e *env, names []string) error {
-	c, r, err := client.Get[api.Settings](ctx, e.lookupd, api.PathConfig)
+	c, r, err := client.Get[api.Settings](ctx, e.lookupd.OnePeer(), api.PathConfig)
 	if err != nil {
 		return err
 	}

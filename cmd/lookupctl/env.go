@@ -112,7 +112,7 @@ func (e *env) preferQuorum(ctx context.Context) *client.Client {
 	lookupd, skipped := e.lookupd.PreferQuorum(ctx)
 	if len(skipped) > 0 {
 		e.out.Notef("This is the view of %s. Skipped because it is starting or has no quorum: %s.",
-			lookupd.Addresses[0], text.List(skipped))
+			lookupd.First(), text.List(skipped))
 	}
 	return lookupd
 }

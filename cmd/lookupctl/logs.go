@@ -21,7 +21,7 @@ func newLogs(e *env, use string) *cobra.Command {
 	var follow bool
 	var lines int
 	cmd := e.command(use, "Show the latest lines of a peer's log", func(ctx context.Context, e *env, _ []string) error {
-		response, err := e.lookupd.Stream(ctx, api.PathLogs, "lines", lines, "follow", follow)
+		response, err := e.lookupd.OnePeer().Stream(ctx, api.PathLogs, "lines", lines, "follow", follow)
 		if err != nil {
 			return err
 		}
@@ -50,6 +50,7 @@ func newDebug(e *env) *cobra.Command {
 		if len(args) > 0 {
 			path = args[0]
 		}
+		e.lookupd = e.lookupd.OnePeer()
 		e.lookupd.Timeout = cmp.Or(e.timeout, adminTimeout)
 		var size int64
 		err := e.out.SaveFile(ctx, path, func(w io.Writer) error {
@@ -83,7 +84,8 @@ func newLogLevel(e *env) *cobra.Command {
 		if len(args) == 0 {
 			return showConfig(ctx, e, []string{"log-level"})
 		}
-		l, r, err := client.Send[api.LogLevel](ctx, e.lookupd, http.MethodPut, api.PathLogLevel, "level", args[0])
+		lookupd := e.lookupd.OnePeer()
+		l, r, err := client.Send[api.LogLevel](ctx, lookupd, http.MethodPut, api.PathLogLevel, "level", args[0])
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"os"
 	"time"
 
@@ -72,6 +73,7 @@ func usesNagiosCodes(cmd *cobra.Command) bool {
 // newRoot returns the command tree.
 func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
 	e := &env{out: out, lookupd: &client.Client{Timeout: 5 * time.Second}}
+	e.lookupd.DNS = client.NewDNS(net.DefaultResolver.LookupNetIP)
 	root := group("lookupctl", "Inspect and operate lookupd clusters")
 	addCommands(root, e)
 	root.AddCommand(aliases(e)...)

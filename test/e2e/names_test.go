@@ -3,8 +3,11 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -67,6 +70,33 @@ func TestHostsThatCallThemselvesLoopback(t *testing.T) {
 			if want := "advertised=" + hosts[i].Client + ":4163"; !strings.Contains(string(log), want) {
 				t.Errorf("%s does not log %s", p.Name(), want)
 			}
+		}
+	})
+}
+
+// TestLookupctlTriesEachAddressOfName: a hosts file has one name for two peers, and the first has no quorum.
+func TestLookupctlTriesEachAddressOfName(t *testing.T) {
+	t.Parallel()
+	inOwnNetwork(t, func(t *testing.T, _ *network) {
+		for ip, status := range map[string]int{"127.0.0.1": http.StatusServiceUnavailable, "127.0.0.2": http.StatusOK} {
+			listener, err := net.Listen("tcp", ip+":4161")
+			must(t, err)
+			respond := func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(status)
+				_, _ = fmt.Fprint(w, `{"channels":["archive"]}`)
+			}
+			server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(respond)}}
+			server.Start()
+			defer server.Close()
+		}
+		table := filepath.Join(t.TempDir(), "hosts")
+		must(t, os.WriteFile(table, []byte("127.0.0.1 lookupd\n127.0.0.2 lookupd\n"), 0o644))
+		cmd := exec.CommandContext(within(t, patience),
+			"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, table,
+			lookupctlPath(t), "-a", "lookupd", "--timeout", patience.String(), "channels", "orders", "-o", "name")
+		cmd.Env = append(os.Environ(), "NO_PROXY=lookupd")
+		if out, err := cmd.CombinedOutput(); err != nil || string(out) != "archive\n" {
+			t.Errorf("%v: %s", err, out)
 		}
 	})
 }

@@ -34,10 +34,13 @@ const maxResponseSize = 64 << 20 // far more than a list of 100,000 topics needs
 type Client struct {
 	Addresses []string        // host, host:port or URL of each peer, in the order in which they are tried
 	Transport *http.Transport // see NewTransport
+	DNS       *DNS            // if set, a name with several addresses counts as that many peers
 	Token     string
 	Timeout   time.Duration      // limits each request, including failover
 	Stale     bool               // requests stale reads, which need no quorum
 	OnStale   func(ageMS string) // if set, is called for each stale response
+
+	preferred []endpoint // if set, replaces Addresses; see PreferQuorum
 }
 
 // NewTransport returns a transport that trusts the CAs in caFile, or the system's if caFile is empty.
@@ -55,6 +58,13 @@ func NewTransport(caFile string) (transport *http.Transport, err error) {
 // AllowStale returns a copy of c that works without a quorum, and does not report stale responses.
 func (c Client) AllowStale() *Client {
 	c.Stale, c.OnStale = true, nil
+	return &c
+}
+
+// OnePeer returns a copy of c that takes each DNS name for one peer: the first that accepts a connection. It is for
+// requests about a peer itself, where the response of another would hide that peer's failure.
+func (c Client) OnePeer() *Client {
+	c.DNS, c.preferred = nil, nil
 	return &c
 }
 
@@ -130,20 +140,28 @@ func read(response *http.Response) (Response, error) {
 	}, err
 }
 
-// failover tries the addresses in order, and gives each an equal share of the remaining time. It
+// failover tries the peers in order, and gives each an equal share of the remaining time. It
 // moves on after a 5xx status, because the next peer may have a quorum. It does not retry a write
 // whose response was lost, because that write may have been applied.
 func (c *Client) failover(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	deadline := time.Now().Add(c.Timeout)
 	var failed *http.Response
 	var errs []error
-	for i, address := range c.Addresses {
-		request, err := c.newRequest(ctx, method, address, path, body)
+	for pending := c.endpoints(); len(pending) > 0; pending = pending[1:] {
+		// A name is resolved only when its turn comes, and within its share, because the lookup may hang.
+		share := time.Until(deadline) / time.Duration(len(pending))
+		shareEnd := time.Now().Add(share)
+		pending = append(c.expand(ctx, pending[0], share), pending[1:]...)
+		share = min(time.Until(shareEnd), time.Until(deadline)/time.Duration(len(pending)))
+		peer := pending[0]
+		request, err := c.newRequest(ctx, method, peer.address, path, body)
 		if err != nil {
 			return nil, err
 		}
-		share := time.Until(deadline) / time.Duration(len(c.Addresses)-i)
-		response, connected, err := c.attempt(request, share, !strings.Contains(address, "://"))
+		response, connected, err := c.attempt(request, peer, share)
+		if err != nil && peer.pin.isSet() {
+			err = fmt.Errorf("%s: %w", peer.pin, err)
+		}
 		switch {
 		case err != nil && connected && method != http.MethodGet:
 			return nil, fmt.Errorf("%w. The change may have been applied: check before you repeat it", err)
@@ -195,7 +213,7 @@ func (c *Client) newRequest(ctx context.Context, method, address, path string, b
 
 // attempt sends a request to one peer, and reports whether it got a connection. For a write, the
 // timeout covers only connecting: after that, it is too late to try another peer.
-func (c *Client) attempt(request *http.Request, timeout time.Duration, mayUpgrade bool) (*http.Response, bool, error) {
+func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Duration) (*http.Response, bool, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
 	timer := time.AfterFunc(timeout, func() { cancel(errors.New("no answer in time")) })
 	defer timer.Stop()
@@ -219,7 +237,11 @@ func (c *Client) attempt(request *http.Request, timeout time.Duration, mayUpgrad
 		}
 		return response, err
 	}
-	response, err := send(c.Transport)
+	transport := c.Transport
+	if peer.pin.isSet() {
+		transport = c.DNS.transport(c.Transport, peer.pin)
+	}
+	response, err := send(transport)
 	// A request that was refused with 403 changed nothing, so it is safe to retry in another way.
 	forbidden := func() bool { return err == nil && response.StatusCode == http.StatusForbidden }
 	retry := func(transport *http.Transport) {
@@ -228,12 +250,13 @@ func (c *Client) attempt(request *http.Request, timeout time.Duration, mayUpgrad
 		}
 	}
 	// With a token the user must write https://, or each command would first send the token in plain text.
-	if forbidden() && mayUpgrade && c.Token == "" && bytes.Contains(refusal, []byte(api.CodeTLSRequired)) {
+	mayUpgrade := !strings.Contains(peer.address, "://") && c.Token == ""
+	if forbidden() && mayUpgrade && bytes.Contains(refusal, []byte(api.CodeTLSRequired)) {
 		request.URL.Scheme = "https"
-		retry(c.Transport)
+		retry(transport)
 	}
 	if forbidden() {
-		retry(fromLoopback(c.Transport))
+		retry(peer.pin.apply(fromLoopback(c.Transport)))
 	}
 	return response, connected.Load(), err
 }

@@ -1,0 +1,253 @@
+package client
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// dnsTTL is how long the addresses of a name are cached. Some commands send thousands of requests.
+	dnsTTL = 5 * time.Second
+	// fallbackDelay is how long a dial waits before it also tries the other IP version. net.Dialer waits as long.
+	fallbackDelay = 300 * time.Millisecond
+)
+
+// LookupFunc resolves a host name. It has the signature of net.Resolver.LookupNetIP.
+type LookupFunc func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
+// DNS finds the peers behind a DNS name. An http.Transport alone stays with the first address that accepts
+// connections, even if that peer is frozen or has no quorum. DNS is safe for concurrent use.
+type DNS struct {
+	lookup LookupFunc
+
+	mu         sync.Mutex
+	names      map[string]resolvedName
+	transports map[transportKey]*http.Transport
+}
+
+type resolvedName struct {
+	ips     []netip.Addr
+	expires time.Time
+}
+
+type transportKey struct {
+	base *http.Transport
+	pin  pin
+}
+
+// NewDNS returns a DNS that resolves names with lookup.
+func NewDNS(lookup LookupFunc) *DNS {
+	return &DNS{lookup: lookup, names: map[string]resolvedName{}, transports: map[transportKey]*http.Transport{}}
+}
+
+// resolve returns the addresses of a host, or the last known ones if the lookup fails. Known addresses keep their
+// order, so that the requests of one command reach the same peer even if the name server rotates its records.
+func (d *DNS) resolve(ctx context.Context, host string) []netip.Addr {
+	d.mu.Lock()
+	cached := d.names[host]
+	d.mu.Unlock()
+	if time.Now().Before(cached.expires) {
+		return cached.ips
+	}
+	found, err := d.lookup(ctx, "ip", host)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ips := d.names[host].ips
+	if err == nil {
+		var current []netip.Addr
+		for _, ip := range found {
+			current = append(current, ip.Unmap())
+		}
+		ips = slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return !slices.Contains(current, ip) })
+		for _, ip := range current {
+			if !slices.Contains(ips, ip) {
+				ips = append(ips, ip)
+			}
+		}
+	}
+	d.names[host] = resolvedName{ips: ips, expires: time.Now().Add(dnsTTL)}
+	return ips
+}
+
+// transport returns the pinned copy of base. Each peer needs its own, because a transport pools connections by name.
+func (d *DNS) transport(base *http.Transport, p pin) *http.Transport {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	key := transportKey{base, p}
+	if d.transports[key] == nil {
+		d.transports[key] = p.apply(base)
+	}
+	return d.transports[key]
+}
+
+// endpoint is one step of a failover: an address as the user gave it, or one of the peers behind it.
+type endpoint struct {
+	address string
+	pin     pin
+}
+
+func (e endpoint) String() string {
+	if !e.pin.isSet() {
+		return e.address
+	}
+	return e.address + " (" + e.pin.String() + ")"
+}
+
+// endpoints returns where c sends a request, in order. The names among them are not expanded yet.
+func (c *Client) endpoints() []endpoint {
+	if c.preferred != nil {
+		return slices.Clone(c.preferred)
+	}
+	endpoints := make([]endpoint, len(c.Addresses))
+	for i, address := range c.Addresses {
+		endpoints[i].address = address
+	}
+	return endpoints
+}
+
+// expand returns an endpoint for each peer behind e. It returns e itself unless that is a name of several peers, so
+// the transport resolves all other names and reports their errors. The timeout limits the DNS lookup.
+func (c *Client) expand(ctx context.Context, e endpoint, timeout time.Duration) []endpoint {
+	unchanged := []endpoint{e}
+	if c.DNS == nil || e.pin.isSet() {
+		return unchanged
+	}
+	request, err := c.newRequest(ctx, http.MethodGet, e.address, "", nil)
+	if err != nil {
+		return unchanged
+	}
+	host := request.URL.Hostname()
+	_, err = netip.ParseAddr(host)
+	isOneHost := err == nil || strings.EqualFold(host, "localhost")
+	if isOneHost || c.usesProxy(request) { // A proxy resolves the name itself, possibly in another network.
+		return unchanged
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	pins := pinsOf(host, c.DNS.resolve(ctx, host))
+	if len(pins) < 2 {
+		return unchanged
+	}
+	endpoints := make([]endpoint, len(pins))
+	for i, p := range pins {
+		endpoints[i] = endpoint{e.address, p}
+	}
+	return endpoints
+}
+
+func (c *Client) usesProxy(request *http.Request) bool {
+	if c.Transport.Proxy == nil {
+		return false
+	}
+	proxy, err := c.Transport.Proxy(request)
+	return proxy != nil || err != nil
+}
+
+// pin directs the connections for a host name to one peer. It affects only dialing, so the Host header and the
+// verification of the certificate still use the name. The zero value changes nothing.
+type pin struct {
+	host     string
+	ip       netip.Addr
+	fallback netip.Addr // fallback is of the other IP version. It is valid only for a dual-stack peer.
+}
+
+// pinsOf returns a pin for each peer that ips belong to. As many IPv4 as IPv6 addresses mean dual-stack peers. If
+// those counted twice, each would get half of its time, and would receive a failed write again.
+func pinsOf(host string, ips []netip.Addr) []pin {
+	var primaries, fallbacks []netip.Addr
+	for _, ip := range ips {
+		if ip.Is4() == ips[0].Is4() {
+			primaries = append(primaries, ip)
+		} else {
+			fallbacks = append(fallbacks, ip)
+		}
+	}
+	if len(primaries) != len(fallbacks) {
+		primaries, fallbacks = ips, make([]netip.Addr, len(ips))
+	}
+	pins := make([]pin, len(primaries))
+	for i, ip := range primaries {
+		pins[i] = pin{host: host, ip: ip, fallback: fallbacks[i]}
+	}
+	return pins
+}
+
+func (p pin) isSet() bool { return p.ip.IsValid() }
+
+func (p pin) String() string {
+	if p.fallback.IsValid() {
+		return p.ip.String() + " or " + p.fallback.String()
+	}
+	return p.ip.String()
+}
+
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// apply returns a transport that is like base, but connects to the pinned peer.
+func (p pin) apply(base *http.Transport) *http.Transport {
+	if !p.isSet() {
+		return base
+	}
+	dial := base.DialContext
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	transport := base.Clone()
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		host, port, _ := net.SplitHostPort(address)
+		if !strings.EqualFold(host, p.host) { // This is a proxy, or the target of a redirect.
+			return dial(ctx, network, address)
+		}
+		primary := net.JoinHostPort(p.ip.String(), port)
+		if !p.fallback.IsValid() {
+			return dial(ctx, network, primary)
+		}
+		return dialDualStack(ctx, dial, network, primary, net.JoinHostPort(p.fallback.String(), port))
+	}
+	return transport
+}
+
+// dialDualStack returns the first connection to either address, and gives primary a head start. net.Dialer does the
+// same (Happy Eyeballs), but only for a name that it resolves itself.
+func dialDualStack(ctx context.Context, dial dialFunc, network, primary, fallback string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	headStart, endHeadStart := context.WithTimeout(ctx, fallbackDelay)
+	defer endHeadStart()
+
+	var fallbackConn net.Conn
+	var fallbackErr error
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		<-headStart.Done()
+		fallbackErr = ctx.Err()
+		if fallbackErr != nil {
+			return
+		}
+		fallbackConn, fallbackErr = dial(ctx, network, fallback)
+		if fallbackErr == nil {
+			cancel()
+		}
+	})
+	conn, err := dial(ctx, network, primary)
+	if err == nil {
+		cancel()
+	}
+	endHeadStart()
+	wg.Wait()
+
+	if fallbackErr != nil {
+		return conn, err
+	}
+	if err == nil {
+		_ = conn.Close()
+	}
+	return fallbackConn, nil
+}
