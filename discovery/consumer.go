@@ -3,121 +3,93 @@ package discovery
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"net/url"
+	"fmt"
+	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// spreadOver is how long a consumer takes to connect to several new nsqds, so that not all
-// consumers come to all of them at once.
-const spreadOver = 250 * time.Millisecond
-
+// Connect waits this long for the first response of any peer, and then for go-nsq's first poll. Both go on in the
+// background if they take longer.
 const (
-	pollTimeout = time.Minute // as go-nsq's own client
-	lookAgain   = time.Second // whether the connection to an nsqd is still there
+	firstSearchTimeout = 3 * time.Second
+	firstPollTimeout   = time.Second
 )
 
-// Connect takes the place of consumer.ConnectToNSQLookupds: the consumer hears of a new nsqd
-// within milliseconds, where go-nsq alone polls once a minute. Call it after AddHandler.
-// Consumer.Stop ends it. topic is the consumer's.
+// Connect replaces consumer.ConnectToNSQLookupds. The consumer then connects to a new nsqd within milliseconds, instead
+// of at go-nsq's next poll, up to a minute later. Call it after AddHandler, with the consumer's topic. Consumer.Stop
+// ends it.
 //
-// go-nsq goes on to poll, as a safety net, and to decide when to leave an nsqd. Connect returns after its
-// first poll. That takes minutes if the first lookupd hangs; the consumer gets messages meanwhile.
+// Connect returns within a few seconds. Like go-nsq, it does not fail if no lookupd responds, but keeps trying.
+//
+// go-nsq goes on polling, which also finds the nsqds of any nsqlookupd among the addresses. Its polls get the package's
+// HTTP client and Options.AuthSecret if Options.Client is set, or if a peer accepts the default client during Connect.
+// Otherwise go-nsq keeps the client that it has, and a hung peer can delay Consumer.Stop by up to three times the
+// config's LookupdPollTimeout.
 func Connect(consumer *nsq.Consumer, topic string, lookupds ...string) error {
 	return ConnectWith(consumer, topic, Options{}, lookupds...)
 }
 
 // ConnectWith is Connect with options.
 func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds ...string) error {
-	l, err := newLookupds(options, options.AuthSecret, lookupds)
+	if topic == "" {
+		return errors.New("discovery: the topic is empty: give that of the consumer")
+	}
+	watcher, err := NewWatcher(topic, options, lookupds...)
 	if err != nil {
 		return err
+	}
+	for _, a := range watcher.addresses {
+		if a.byName.url.Port() == "" { // go-nsq requires one, but may only say so after Connect has returned.
+			return fmt.Errorf("discovery: the address %q has no port: give host:port", a.byName.name)
+		}
 	}
 	if options.Filter != nil {
 		consumer.SetBehaviorDelegate(options.Filter)
 	}
-	if options.Client != nil {
-		polls := *options.Client
-		polls.Timeout = pollTimeout
-		consumer.SetLookupdHttpClient(&polls)
-	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
 		select {
 		case <-consumer.StopChan:
-			consumer.ChangeMaxInFlight(0) // a message on a connection that is just being made would have no handler: go-nsq panics
+			// A message on a connection that is just being made would have no handler, and go-nsq would panic.
+			consumer.ChangeMaxInFlight(0)
 		case <-ctx.Done():
 		}
 	}()
-	known := map[string]context.CancelFunc{} // of the nsqds in the last answer
-	var connecting sync.WaitGroup
-	found := func(a answer) {
-		var addresses []string
-		for _, n := range a.Producers {
-			addresses = append(addresses, n.address())
-		}
-		if options.Filter != nil {
-			addresses = options.Filter.Filter(addresses)
-		}
-		for address, giveUp := range known {
-			if !slices.Contains(addresses, address) {
-				giveUp()
-				delete(known, address)
-			}
-		}
-		delay := time.Duration(0)
-		for _, address := range addresses {
-			if known[address] == nil {
-				there, giveUp := context.WithCancel(ctx)
-				known[address] = giveUp
-				connecting.Add(1)
-				go func(delay time.Duration) {
-					defer connecting.Done()
-					connect(there, consumer, address, delay)
-				}(delay)
-				delay = rand.N(spreadOver) // of the next one
-			}
-		}
+	firstSearch := make(chan search, 1)
+	go newConnector(consumer, watcher).run(ctx, firstSearch)
+
+	if options.Client != nil || canReplacePollClient(watcher.addresses, firstSearch) {
+		consumer.SetLookupdHttpClient(&http.Client{Transport: &pollTransport{ctx: ctx, addresses: watcher.addresses}})
 	}
-	go func() {
-		l.follow(ctx, "/lookup", url.Values{"topic": {topic}}, found, func(error) bool { return true }) // go-nsq polls
-		connecting.Wait()
-		for address := range known { // go-nsq forgets a connection that it made while it was stopped
-			_ = consumer.DisconnectFromNSQD(address)
-		}
-	}()
-	if err := consumer.ConnectToNSQLookupds(lookupds); err != nil {
+	polling, lookupds := make(chan error, 1), slices.Clone(lookupds)
+	go func() { polling <- consumer.ConnectToNSQLookupds(lookupds) }()
+	select {
+	case err = <-polling:
+	case <-time.After(firstPollTimeout):
+	}
+	if err != nil {
 		cancel()
-		return err
 	}
-	return nil
+	return err
 }
 
-// connect keeps the consumer connected to an nsqd until ctx ends: when nsqd restarts, lookupd may return it
-// all the time.
-func connect(ctx context.Context, consumer *nsq.Consumer, address string, delay time.Duration) {
-	for pause := firstPause; ; {
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-			return
+// canReplacePollClient reports whether the default client is known to work for go-nsq's polls. The program may have
+// given go-nsq a client with a CA, a token or a proxy, and go-nsq offers no way to find out.
+func canReplacePollClient(addresses []*address, firstSearch <-chan search) bool {
+	for _, a := range addresses {
+		if a.byName.url.Scheme != addresses[0].byName.url.Scheme {
+			return false // A response over HTTP says nothing about the certificates of the others.
 		}
-		err := consumer.ConnectToNSQD(address)
-		if err == nil {
-			// Had the consumer been stopped meanwhile, it would have a connection and no handler.
-			if err = consumer.ConnectToNSQD(address); err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) {
-				_ = consumer.DisconnectFromNSQD(address)
-			}
-		}
-		if errors.Is(err, nsq.ErrAlreadyConnected) {
-			pause, delay = firstPause, lookAgain
-			continue
-		}
-		pause, delay = min(2*pause, longestPause), pause
+	}
+	select {
+	case found := <-firstSearch:
+		return found.clientWasAccepted()
+	case <-time.After(firstSearchTimeout):
+		return false
 	}
 }

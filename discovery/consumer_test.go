@@ -54,7 +54,7 @@ func TestStopWhileConnecting(t *testing.T) {
 		t.Errorf("a stopped consumer handles %q", m.Body)
 		return nil
 	}))
-	if err := discovery.Connect(consumer, "orders", lookupd.Listener.Addr().String()); err != nil {
+	if err := discovery.Connect(consumer, "orders", markedAddress(lookupd)); err != nil {
 		t.Fatal(err)
 	}
 	<-connecting
@@ -78,7 +78,7 @@ func TestReconnects(t *testing.T) {
 	}
 	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
-	if err := discovery.Connect(consumer, "orders", lookupdThatKnows(t, nsqd).Listener.Addr().String()); err != nil {
+	if err := discovery.Connect(consumer, "orders", markedAddress(lookupdThatKnows(t, nsqd))); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
@@ -112,7 +112,7 @@ func lookupdThatKnows(t *testing.T, nsqd net.Listener) *httptest.Server {
 	known := discoverytest.NewServer()
 	known.Set("orders", nsqd.Addr().String())
 	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !r.URL.Query().Has("wait") {
+		if isPollOfGoNSQ(r) {
 			fmt.Fprint(w, `{"producers": []}`)
 			return
 		}
@@ -122,6 +122,11 @@ func lookupdThatKnows(t *testing.T, nsqd net.Listener) *httptest.Server {
 	t.Cleanup(lookupd.Close)
 	return lookupd
 }
+
+// markedAddress returns an address whose index parameter only go-nsq keeps in its polls.
+func markedAddress(lookupd *httptest.Server) string { return lookupd.URL + "/?index=go-nsq" }
+
+func isPollOfGoNSQ(r *http.Request) bool { return r.URL.Query().Get("index") == "go-nsq" }
 
 // slowLog needs a moment for each line.
 type slowLog struct{}

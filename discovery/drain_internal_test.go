@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"testing"
@@ -22,15 +23,15 @@ func TestProducerLeavesDrainingNSQDsUnlessAllAreDraining(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &Producer{config: *nsq.NewConfig(), targets: map[string]*target{}, changed: make(chan struct{})}
-			nsqds := make([]nsqd, len(tt.draining))
+			nsqds := make([]NSQD, len(tt.draining))
 			for i := range nsqds {
-				nsqds[i] = nsqd{BroadcastAddress: "nsqd", TCPPort: i + 1}
+				nsqds[i] = NSQD{Address: fmt.Sprint("nsqd:", i+1)}
 			}
-			p.use(nsqds, nil) // The producer uses all nsqds when the drain begins.
+			p.use(nsqds) // The producer uses all nsqds when the drain begins.
 			for i, draining := range tt.draining {
 				nsqds[i].Draining = draining
 			}
-			p.use(nsqds, nil)
+			p.use(nsqds)
 			if got := slices.Sorted(maps.Keys(p.targets)); !slices.Equal(got, tt.want) {
 				t.Errorf("it publishes to %v, want %v", got, tt.want)
 			}

@@ -1,12 +1,14 @@
 package discovery_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/discovery"
+	"github.com/lookupd/lookupd/discovery/discoverytest"
 )
 
 func ExampleConnect() {
@@ -44,4 +46,28 @@ func ExampleNewProducerWith() {
 		log.Fatal(err)
 	}
 	defer producer.Stop()
+}
+
+// A Watcher reports the nsqds of a topic without connecting to them.
+func ExampleWatcher() {
+	lookupd := discoverytest.NewServer()
+	defer lookupd.Close()
+	lookupd.Set("orders", "nsqd1:4150")
+
+	watcher, err := discovery.NewWatcher("orders", discovery.Options{}, lookupd.URL)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	err = watcher.Run(ctx, func(list discovery.List) {
+		for _, nsqd := range list.NSQDs {
+			fmt.Println(nsqd.Address)
+		}
+		cancel() // This example wants only the first list.
+	})
+	fmt.Println(err)
+	// Output:
+	// nsqd1:4150
+	// context canceled
 }

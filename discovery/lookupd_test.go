@@ -3,7 +3,6 @@ package discovery_test
 import (
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/discovery"
-	"github.com/lookupd/lookupd/discovery/discoverytest"
 	nsq "github.com/nsqio/go-nsq"
 )
 
@@ -37,36 +35,6 @@ func TestNoFlood(t *testing.T) {
 	if n := asked.Load(); n == 0 || n > 20 {
 		t.Errorf("asked %d times in half a second", n)
 	}
-}
-
-// TestConnectWhileALookupdHangs: go-nsq asks the first one for minutes.
-func TestConnectWhileALookupdHangs(t *testing.T) {
-	hangs, err := net.Listen("tcp", "127.0.0.1:0") // accepts in the kernel
-	if err != nil {
-		t.Fatal(err)
-	}
-	lookupd := discoverytest.NewServer()
-	defer lookupd.Close()
-	connected := make(chan struct{}, 100)
-	lookupd.Set("orders", newNSQD(t, func() { connected <- struct{}{} }).address)
-	consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
-	if err != nil {
-		t.Fatal(err)
-	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
-	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
-	ended := make(chan error, 1)
-	go func() { ended <- discovery.Connect(consumer, "orders", hangs.Addr().String(), lookupd.URL) }()
-	select {
-	case <-connected:
-	case <-time.After(50 * time.Second): // go-nsq's first attempt takes a minute
-		t.Error("not connected")
-	}
-	_ = hangs.Close() // ends that attempt
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	consumer.Stop()
 }
 
 // TestLogger: it hears why lookupds do not tell, once.

@@ -7,26 +7,26 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// Options are for ConnectWith and NewProducerWith. The zero value is good.
+// Options configures ConnectWith, NewProducerWith and NewWatcher. The zero value selects the defaults.
 type Options struct {
-	// Client sends the requests to lookupd, for instance with a token or a certificate. It
-	// must not have a Timeout, since requests wait for a change. nil means a plain one, which
-	// uses no proxy.
+	// Client sends the requests to lookupd, for example with a private CA. Its Timeout is not used, because a watch
+	// never ends: each request fails after a few seconds without a response. The addresses of a DNS name are tried
+	// separately only if its Transport is nil or an *http.Transport. The default client uses no proxy.
 	Client *http.Client
 
-	// AuthSecret is sent to lookupd, as go-nsq sends its own, if lookupd wants a token for lookups.
-	// A Producer takes that of its config.
+	// AuthSecret is the token for peers that require one for lookups. For a Producer, it defaults to the AuthSecret of
+	// the go-nsq config.
 	AuthSecret string
 
-	// Filter chooses the nsqds that a consumer connects to, as go-nsq's does for addresses
-	// that it finds by itself. nil means all.
+	// Filter selects the nsqds that a consumer connects to, or that a Watcher reports. It must be safe for concurrent
+	// use. A Producer ignores it. The default is all nsqds.
 	Filter nsq.DiscoveryFilter
 
-	// Logger hears why no lookupd tells of new nsqds: it is down, wants a token, or is a plain nsqlookupd.
-	// nil means nobody.
+	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token.
+	// By default, nothing is logged.
 	Logger *slog.Logger
 
-	// Zone is the publisher's: nsqds with this -topology-zone are preferred.
+	// Zone makes a Producer prefer the nsqds with this -topology-zone.
 	Zone string
 	// MaxMessageSize and MaxBodySize, in bytes, are nsqd's -max-msg-size and -max-body-size.
 	// 0 means nsqd's default. nsqd closes the connection when it gets more.

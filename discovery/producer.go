@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,7 +53,6 @@ var (
 type Producer struct {
 	options Options
 	config  nsq.Config
-	lookups *lookupds
 	stop    context.CancelFunc
 	running sync.WaitGroup // of the search for nsqds, and of the calls that publish
 	pending chan struct{}  // A semaphore with a slot for each message that PublishAsync holds.
@@ -69,7 +67,7 @@ type Producer struct {
 
 // target is an nsqd to publish to.
 type target struct {
-	nsqd     // guarded by Producer.mu
+	NSQD     // guarded by Producer.mu
 	producer *nsq.Producer
 	// apart has a connection for messages that nsqd may refuse: it closes the connection then, and
 	// others that are under way on it would be sent again.
@@ -91,15 +89,18 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	if options.MaxPending < 0 {
 		return nil, fmt.Errorf("discovery: MaxPending is %d, want 0 or more", options.MaxPending)
 	}
-	secret := options.AuthSecret
-	if config.LookupdAuthorization && secret == "" {
-		secret = config.AuthSecret
+	if config.LookupdAuthorization && options.AuthSecret == "" {
+		options.AuthSecret = config.AuthSecret
 	}
-	l, err := newLookupds(options, secret, lookupds)
+	options.Filter = nil // Programs share their Options between consumers and publishers.
+	watcher, err := NewWatcher("", options, lookupds...)
 	if err != nil {
 		return nil, err
 	}
-	p := &Producer{options: options, config: *config, lookups: l, targets: map[string]*target{}, changed: make(chan struct{}), taken: map[string]bool{}}
+	p := &Producer{
+		options: options, config: *config,
+		targets: map[string]*target{}, changed: make(chan struct{}), taken: map[string]bool{},
+	}
 	p.pending = make(chan struct{}, cmp.Or(options.MaxPending, defaultMaxPending))
 	if options.MaxMessageSize == 0 {
 		p.options.MaxMessageSize = maxMessageSize
@@ -119,30 +120,27 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	p.running.Add(1)
 	go func() {
 		defer p.running.Done()
-		l.follow(ctx, "/v1/nsqds", url.Values{}, func(a answer) { p.use(a.NSQDs, nil) }, func(err error) bool { return p.poll(ctx, err) })
+		watcher.run(ctx, func(list List) { p.use(list.NSQDs) }, p.noteSearch)
 	}()
 	return p, nil
 }
 
-// poll asks plain nsqlookupds, of which each knows a part. It reports whether they know nsqds.
-func (p *Producer) poll(ctx context.Context, failure error) bool {
-	var all []nsqd
-	for _, u := range p.lookups.urls {
-		if r := p.lookups.get(ctx, u, "/nodes", url.Values{}, 0); r.err == nil {
-			all, failure = append(all, r.Producers...), nil
-		}
+// noteSearch keeps the reason why no lookupd has responded, for the errors of messages that find no nsqd.
+func (p *Producer) noteSearch(found search) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failure = nil
+	if found.kind == sourceFailed {
+		p.failure = found.reasons()
 	}
-	p.use(all, failure)
-	return len(all) > 0
 }
 
 // use publishes to these nsqds from now on. None is no news: those that are known may still work.
-func (p *Producer) use(nsqds []nsqd, failure error) {
+func (p *Producer) use(nsqds []NSQD) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.failure = failure
 	// One that is being drained is used only if all are. Its connection ends: nsqd shows whom it waits for.
-	if inUse := slices.DeleteFunc(slices.Clone(nsqds), func(n nsqd) bool { return n.Draining }); len(inUse) > 0 {
+	if inUse := slices.DeleteFunc(slices.Clone(nsqds), func(n NSQD) bool { return n.Draining }); len(inUse) > 0 {
 		nsqds = inUse
 	}
 	if len(nsqds) == 0 {
@@ -150,12 +148,14 @@ func (p *Producer) use(nsqds []nsqd, failure error) {
 	}
 	listed := map[string]bool{}
 	for _, n := range nsqds {
-		address := n.address()
+		address := n.Address
 		listed[address] = true
 		if t := p.targets[address]; t != nil {
-			t.nsqd = n
+			t.NSQD = n
 		} else {
-			p.targets[address] = &target{nsqd: n, producer: p.connection(address), apart: p.connection(address), handing: make(chan struct{}, 1)}
+			p.targets[address] = &target{
+				NSQD: n, producer: p.connection(address), apart: p.connection(address), handing: make(chan struct{}, 1),
+			}
 		}
 	}
 	for address, t := range p.targets {

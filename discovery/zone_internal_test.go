@@ -6,7 +6,7 @@ import "testing"
 func TestZones(t *testing.T) {
 	for zone, want := range map[string]int{"": 3, "a": 1, "elsewhere": 3} {
 		p := &Producer{options: Options{Zone: zone}, targets: map[string]*target{
-			"1": {nsqd: nsqd{Zone: "a"}}, "2": {nsqd: nsqd{Zone: "b"}}, "3": {},
+			"1": {NSQD: NSQD{Zone: "a"}}, "2": {NSQD: NSQD{Zone: "b"}}, "3": {},
 		}}
 		used := map[*target]bool{}
 		for range 200 {

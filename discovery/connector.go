@@ -1,0 +1,250 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+)
+
+const (
+	// dialSpread is the time over which a consumer connects to several nsqds, so that they are not all dialed at once.
+	dialSpread = 250 * time.Millisecond
+	// checkInterval is how often the consumer's connections are counted.
+	checkInterval = time.Second
+	// maxRedialBackoff is the longest delay between two attempts to reach an nsqd, each of which costs a lookup.
+	maxRedialBackoff = 15 * time.Second
+)
+
+// connector keeps a consumer connected to the nsqds of its topic. It never disconnects from one that leaves the list,
+// because that nsqd may still hold messages.
+//
+// It dials an nsqd when the watch adds it. After a failed dial or a lost connection, it dials again only once a fresh
+// lookup has listed the nsqd. That may have restarted with an empty disk, and be hidden until its channels are repaired,
+// which the watch may not have reported yet. A consumer that subscribed earlier would take the other channels' backlog.
+//
+// Only the goroutine in run accesses the fields. The others report to it through the channels.
+type connector struct {
+	consumer *nsq.Consumer
+	watcher  *Watcher
+	running  sync.WaitGroup
+	dialed   chan dialResult
+	lookedUp chan lookupResult
+
+	nsqds map[string]*listing // nsqds has the addresses in the watcher's list.
+	// surplus is by how many the consumer's connections exceeded the connected listings at the last check.
+	surplus int
+
+	redial        *time.Timer
+	redialPending bool // redialPending is true from starting the timer until its lookup has returned.
+	redialBackoff time.Duration
+}
+
+// listing is the state of an nsqd for as long as it is in the list.
+type listing struct {
+	address   string
+	ctx       context.Context // ctx ends when the nsqd leaves the list.
+	cancel    context.CancelFunc
+	dialing   bool
+	connected bool // connected is the outcome of the last dial.
+}
+
+type dialResult struct {
+	nsqd    *listing
+	isRetry bool
+	err     error
+}
+
+type lookupResult struct {
+	list List
+	err  error
+}
+
+func newConnector(consumer *nsq.Consumer, watcher *Watcher) *connector {
+	c := &connector{
+		consumer: consumer, watcher: watcher, dialed: make(chan dialResult), lookedUp: make(chan lookupResult),
+		nsqds: map[string]*listing{}, redial: time.NewTimer(0), redialBackoff: minBackoff,
+	}
+	c.redial.Stop()
+	return c
+}
+
+// run works until ctx is done. It sends the result of the watcher's first search to firstSearch, which must have room.
+func (c *connector) run(ctx context.Context, firstSearch chan<- search) {
+	defer c.stop()
+	lists := make(chan List)
+	var once sync.Once
+	c.start(func() {
+		c.watcher.run(ctx,
+			func(list List) { send(ctx, lists, list) },
+			func(found search) { once.Do(func() { firstSearch <- found }) })
+	})
+	check := time.NewTicker(checkInterval)
+	defer check.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case list := <-lists:
+			c.applyList(ctx, list)
+		case result := <-c.dialed:
+			c.applyDial(result)
+		case <-check.C:
+			c.checkConnections()
+		case <-c.redial.C:
+			c.start(func() {
+				list, err := c.watcher.lookup(ctx)
+				send(ctx, c.lookedUp, lookupResult{list, err})
+			})
+		case result := <-c.lookedUp:
+			c.applyLookup(result)
+		}
+	}
+}
+
+func (c *connector) stop() {
+	c.redial.Stop()
+	c.running.Wait()
+	c.watcher.closeIdleConnections()
+	for address := range c.nsqds { // go-nsq forgets to close a connection that it made while it was being stopped.
+		_ = c.consumer.DisconnectFromNSQD(address)
+	}
+}
+
+// applyList forgets the nsqds that have left the list, and dials the new ones.
+func (c *connector) applyList(ctx context.Context, list List) {
+	for address, n := range c.nsqds {
+		if _, listed := list.search(address); !listed {
+			n.cancel()
+			delete(c.nsqds, address)
+		}
+	}
+	var added []*listing
+	for _, nsqd := range list.NSQDs {
+		if c.nsqds[nsqd.Address] == nil {
+			n := &listing{address: nsqd.Address}
+			n.ctx, n.cancel = context.WithCancel(ctx)
+			c.nsqds[n.address] = n
+			added = append(added, n)
+		}
+	}
+	c.dial(added, false)
+}
+
+// applyLookup dials every nsqd that a fresh lookup has confirmed. go-nsq skips those that it is connected to.
+func (c *connector) applyLookup(result lookupResult) {
+	c.redialPending = false
+	var confirmed []*listing
+	for address, n := range c.nsqds {
+		_, listed := result.list.search(address)
+		if listed && !n.dialing {
+			confirmed = append(confirmed, n)
+		}
+		if !listed && !n.connected {
+			c.scheduleRedial()
+		}
+	}
+	if result.err != nil {
+		c.scheduleRedial()
+	}
+	c.dial(confirmed, true)
+}
+
+func (c *connector) applyDial(result dialResult) {
+	result.nsqd.dialing, result.nsqd.connected = false, result.err == nil
+	switch {
+	case result.err == nil:
+	case result.isRetry:
+		c.scheduleRedial()
+	default:
+		c.redialSoon()
+	}
+}
+
+// checkConnections looks for lost connections. go-nsq reveals only how many it has, including those to nsqds that are
+// not listed, so any drop in the surplus counts as a loss.
+func (c *connector) checkConnections() {
+	surplus := c.consumer.Stats().Connections
+	for _, n := range c.nsqds {
+		if n.connected {
+			surplus--
+		}
+	}
+	switch {
+	case surplus < c.surplus:
+		c.redialSoon()
+	case surplus < 0:
+		c.scheduleRedial()
+	}
+	c.surplus = surplus
+}
+
+// redialSoon handles a new failure, which must not wait for the backoff of an nsqd that has long been unreachable.
+func (c *connector) redialSoon() {
+	c.redialBackoff = minBackoff
+	if c.redial.Stop() {
+		c.redialPending = false
+	}
+	c.scheduleRedial()
+}
+
+// scheduleRedial arranges for a lookup after the backoff, unless one is pending.
+func (c *connector) scheduleRedial() {
+	if !c.redialPending {
+		c.redialPending = true
+		c.redial.Reset(jitter(c.redialBackoff))
+		c.redialBackoff = min(2*c.redialBackoff, maxRedialBackoff)
+	}
+}
+
+// dial connects to nsqds. New ones, except for the first, are spread over dialSpread. Retries are not, because their
+// lookup must stay fresh, and their backoff has jitter already.
+func (c *connector) dial(nsqds []*listing, isRetry bool) {
+	for i, n := range nsqds {
+		n.dialing = true
+		c.start(func() {
+			if i > 0 && !isRetry {
+				sleep(n.ctx, rand.N(dialSpread))
+			}
+			if n.ctx.Err() == nil {
+				send(n.ctx, c.dialed, dialResult{n, isRetry, connectToNSQD(c.consumer, n.address)})
+			}
+		})
+	}
+}
+
+func (c *connector) start(task func()) {
+	c.running.Add(1)
+	go func() {
+		defer c.running.Done()
+		task()
+	}()
+}
+
+// connectToNSQD returns nil if the consumer has a connection to the nsqd, or if go-nsq is making one.
+func connectToNSQD(consumer *nsq.Consumer, address string) error {
+	err := consumer.ConnectToNSQD(address)
+	if err == nil {
+		// A consumer that was stopped meanwhile would be left with a connection and no handler. Only another call
+		// reveals that.
+		err = consumer.ConnectToNSQD(address)
+		if err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) {
+			_ = consumer.DisconnectFromNSQD(address)
+		}
+	}
+	if errors.Is(err, nsq.ErrAlreadyConnected) {
+		return nil
+	}
+	return err
+}
+
+// send sends a value, unless ctx is done first.
+func send[T any](ctx context.Context, to chan<- T, value T) {
+	select {
+	case to <- value:
+	case <-ctx.Done():
+	}
+}

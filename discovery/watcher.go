@@ -1,0 +1,191 @@
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+)
+
+const (
+	// The delay before a reconnect doubles with each failure, from minBackoff to maxBackoff.
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 5 * time.Second
+	// stableDuration is how long a subscription must last to reset the backoff. A peer without a quorum is followed
+	// for this long before the others are tried again.
+	stableDuration = 2 * time.Second
+	// pollInterval is how often nsqlookupds are polled. They scan all registrations for each lookup.
+	pollInterval = 30 * time.Second
+)
+
+// Watcher follows the nsqds of a topic, or the nsqds that publishers can use. It is safe for concurrent use.
+type Watcher struct {
+	topic     string
+	addresses []*address
+	filter    nsq.DiscoveryFilter
+	logger    *slog.Logger
+}
+
+// NewWatcher returns a Watcher for the nsqds of a topic, which need not exist yet. With an empty topic, it follows all
+// nsqds that publishers can use. It sends no request until Run is called.
+func NewWatcher(topic string, options Options, lookupds ...string) (*Watcher, error) {
+	if topic != "" && !nsq.IsValidTopicName(topic) {
+		return nil, fmt.Errorf("discovery: %q is not a valid topic name", topic)
+	}
+	addresses, err := parseAddresses(lookupds, options)
+	if err != nil {
+		return nil, err
+	}
+	return &Watcher{topic: topic, addresses: addresses, filter: options.Filter, logger: options.Logger}, nil
+}
+
+// Run calls onChange with the first list, and again whenever the list has changed. It returns the error of ctx once
+// that is done, and not before: after a failure it reconnects, and Options.Logger receives the reason. While no
+// lookupd responds there is no call, so an empty list always means that there are no nsqds.
+//
+// Run calls onChange from the calling goroutine, and the callee may keep the list. Changes in quick succession can
+// arrive as one.
+func (w *Watcher) Run(ctx context.Context, onChange func(List)) error {
+	w.run(ctx, onChange, func(search) {})
+	return ctx.Err()
+}
+
+// run is Run, but also calls onSearch with the result of each search for a source.
+func (w *Watcher) run(ctx context.Context, onChange func(List), onSearch func(search)) {
+	defer w.closeIdleConnections()
+	r := &watchRun{Watcher: w, onChange: onChange, onSearch: onSearch, backoff: minBackoff, timeout: idleTimeout}
+	for ctx.Err() == nil {
+		sleep(ctx, jitter(r.connect(ctx)))
+	}
+}
+
+// lookup requests the current list once, apart from any watch.
+func (w *Watcher) lookup(ctx context.Context) (List, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := findSource(ctx, w.addresses, openLookup, w.topic, maxResponseTimeout)
+	if found.kind == sourceFailed {
+		return List{}, found.reasons()
+	}
+	return found.list.filtered(w.filter), nil
+}
+
+func (w *Watcher) closeIdleConnections() {
+	for _, a := range w.addresses {
+		a.closeIdleConnections()
+	}
+}
+
+// watchRun holds the state of one call of Watcher.Run.
+type watchRun struct {
+	*Watcher
+	onChange func(List)
+	onSearch func(search)
+
+	reported *List  // reported is the list of the last call of onChange, or nil before the first.
+	logged   string // logged is the last reason that was logged since a peer was followed.
+	backoff  time.Duration
+	timeout  time.Duration // timeout is how long the next search waits for each response.
+}
+
+// connect finds the best source and follows it for as long as possible. It returns the delay before the next call.
+func (r *watchRun) connect(ctx context.Context) time.Duration {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := findSource(ctx, r.addresses, openWatch, r.topic, r.timeout)
+	if found.subscription != nil {
+		defer found.subscription.close()
+	}
+	if ctx.Err() != nil {
+		return 0
+	}
+	r.onSearch(found)
+	// Servers that are slow rather than hung would never be used with a fixed timeout.
+	if found.allTimedOut() {
+		r.timeout = min(2*r.timeout, maxResponseTimeout)
+	} else {
+		r.timeout = idleTimeout
+	}
+
+	switch found.kind {
+	case sourceFailed:
+		r.log(found.reasons())
+	case sourceNSQLookupd:
+		r.log(found.reasons())
+		r.report(found.list)
+		publisherIsWaiting := r.topic == "" && len(found.list.NSQDs) == 0
+		if publisherIsWaiting {
+			break
+		}
+		if found.anyFailed() { // That may be a lookupd that is restarting.
+			return r.nextBackoff(pollInterval)
+		}
+		return pollInterval
+	default:
+		r.logged = ""
+		started := time.Now()
+		r.follow(found.source)
+		if time.Since(started) >= stableDuration {
+			r.backoff = minBackoff
+		}
+	}
+	return r.nextBackoff(maxBackoff)
+}
+
+// follow reports the lists of a peer until the subscription ends, or until another peer may be better.
+func (r *watchRun) follow(s source) {
+	r.report(s.list)
+	// A fallback list is reported only if the search has just shown that no peer has a quorum.
+	var acceptFallbackUntil time.Time
+	if s.kind == sourceFallback {
+		acceptFallbackUntil = time.Now().Add(stableDuration)
+	}
+	for {
+		list, err := s.subscription.next()
+		if err != nil {
+			return
+		}
+		if kindOf(s.endpoint, list) == sourceFallback && time.Now().After(acceptFallbackUntil) {
+			return
+		}
+		r.report(list)
+	}
+}
+
+// report calls onChange unless it has the list already. The filter runs each time, because its choice may change too.
+func (r *watchRun) report(list List) {
+	list = list.filtered(r.filter)
+	if r.reported == nil || !r.reported.equal(list) {
+		r.reported = &list
+		r.onChange(List{NSQDs: slices.Clone(list.NSQDs), Stale: list.Stale})
+	}
+}
+
+// log reports why no peer can be followed, unless the reason is the same as before.
+func (r *watchRun) log(reason error) {
+	if r.logger != nil && reason.Error() != r.logged {
+		r.logged = reason.Error()
+		r.logger.Warn("no lookupd tells of new nsqds", "err", reason)
+	}
+}
+
+func (r *watchRun) nextBackoff(limit time.Duration) time.Duration {
+	delay := min(r.backoff, limit)
+	r.backoff = 2 * delay
+	return delay
+}
+
+// jitter returns a random duration of 50 % to 150 % of d, so that clients that fail together do not return together.
+func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
+
+// sleep returns after d, or when ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
