@@ -34,16 +34,20 @@ func (f *Fleet) start(ctx context.Context, requests *atomic.Int64) (*runningFlee
 
 // restart keeps to its schedule even if earlier nsqds are not back yet, so that slow servers do not get less load.
 func (f *runningFleet) restart(ctx context.Context, job *Restart) Result {
-	start := time.Now()
 	tallies := each(f.NSQDs, func(i int, t *tally) {
-		time.Sleep(job.For * time.Duration(i) / time.Duration(f.NSQDs))
+		time.Sleep(time.Until(job.stopTime(i, f.NSQDs)))
 		f.stopNSQD(i)
 		time.Sleep(job.Downtime)
 		started := time.Now()
 		err := f.startNSQD(ctx, i, t)
 		t.add(time.Since(started), err)
 	})
-	return sum(tallies, time.Since(start))
+	return sum(tallies, time.Since(job.Start))
+}
+
+// stopTime returns when nsqd i stops, in a fleet of the given size.
+func (r *Restart) stopTime(i, nsqds int) time.Time {
+	return r.Start.Add(r.For * time.Duration(i) / time.Duration(nsqds))
 }
 
 func (f *runningFleet) stopNSQD(i int) {

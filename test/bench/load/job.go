@@ -99,8 +99,8 @@ type Put struct {
 	Fresh   string // starts the keys
 }
 
-// Poll asks as many consumers do that use go-nsq: each one in its own time, another address
-// each time, on connections that it keeps for 90 s.
+// Poll is consumers that look up their topic as go-nsq does: at an interval, and whenever one of their nsqds stops.
+// They use the addresses in turn, keep idle connections for 90 s, and accept gzip, but do not decode the responses.
 type Poll struct {
 	Addresses []string
 	First     int // number of the first consumer: each has an IP address of its own
@@ -108,6 +108,7 @@ type Poll struct {
 	Topics    int
 	Every     time.Duration // one consumer
 	For       time.Duration
+	Rollout   *Rollout // If it is nil, no nsqd stops.
 }
 
 // Herd is nsqds that start within a time, or all at once. Each connects to all addresses and declares a topic
@@ -137,8 +138,15 @@ type Fleet struct {
 // Restart restarts the nsqds of the last Fleet job one after another. The latency of an operation is the time from an
 // nsqd's start until it has registered its topics with all addresses.
 type Restart struct {
+	Start    time.Time     // When the first nsqd stops.
 	For      time.Duration // The stops are spread evenly over this time.
 	Downtime time.Duration // How long each nsqd stays down.
+}
+
+// Rollout tells consumers when each nsqd stops. It repeats the jobs of the process that runs the nsqds.
+type Rollout struct {
+	Fleet   Fleet // It must have groups.
+	Restart Restart
 }
 
 // LongPoll is consumers that follow a topic as package discovery does, but do not decode the responses. The latency of

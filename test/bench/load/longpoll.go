@@ -24,7 +24,7 @@ func (p *LongPoll) run(ctx context.Context) Result {
 		client := &longPoller{from: ownAddress(p.First + i)}
 		defer client.close()
 		time.Sleep(p.Ramp * time.Duration(i) / time.Duration(p.Consumers))
-		first := "topic=" + Topic(i%p.Topics) + "&wait=" + longPollWait.String()
+		first := "topic=" + Topic((p.First+i)%p.Topics) + "&wait=" + longPollWait.String()
 		for peer, query := i, first; ctx.Err() == nil; {
 			sent := time.Now()
 			index, err := client.lookup(p.Addresses[peer%len(p.Addresses)], query)

@@ -12,7 +12,8 @@ import (
 func TestRestartRegistersAgain(t *testing.T) {
 	address, lines := daemon(t, "")
 	fleet := &Fleet{Addresses: []string{address}, NSQDs: 6, Topics: 2, Groups: 2}
-	for _, a := range serve(t, Job{Fleet: fleet}, Job{Restart: &Restart{For: 10 * time.Millisecond}}) {
+	restart := &Restart{Start: time.Now(), For: 10 * time.Millisecond}
+	for _, a := range serve(t, Job{Fleet: fleet}, Job{Restart: restart}) {
 		if a.Error != "" || a.Result.Ops != fleet.NSQDs {
 			t.Fatalf("got %+v, want %d starts", a, fleet.NSQDs)
 		}

@@ -55,7 +55,7 @@ func (b *Bench) rollingRestart(ctx context.Context, name string, t *target.Targe
 		Addresses: t.HTTP(), First: fleet.NSQDs, Consumers: consumers / 10, Topics: fleetTopics,
 		Ramp: rollingMargin, For: duration,
 	}
-	perProcess := (consumers - longPoll.Consumers) / crowdProcesses
+	perProcess := consumers / crowdProcesses
 	if err := enoughFiles(max(2*fleet.NSQDs, perProcess)*len(t.Nodes) + spareFiles); err != nil {
 		return err
 	}
@@ -81,20 +81,24 @@ func (b *Bench) rollingRestart(ctx context.Context, name string, t *target.Targe
 	if err != nil {
 		return err
 	}
+	restart.Start = time.Now().Add(rollingMargin)
+	rollout := &load.Rollout{Fleet: *fleet, Restart: restart}
+	// The consumers that long-poll are go-nsq consumers too, so they are also the first of those that poll.
 	polls, err := c.crowd(ctx, func(i int) load.Job {
 		return load.Job{Poll: &load.Poll{
-			Addresses: longPoll.Addresses, First: longPoll.First + longPoll.Consumers + i*perProcess,
-			Consumers: perProcess, Topics: fleetTopics, Every: interval, For: duration,
+			Addresses: longPoll.Addresses, First: longPoll.First + i*perProcess,
+			Consumers: perProcess, Topics: fleetTopics, Every: interval, For: duration, Rollout: rollout,
 		}}
 	})
 	if err != nil {
 		return err
 	}
 	longPolls := inBackground(longPoller, load.Job{LongPoll: &longPoll})
-	if err := pause(ctx, rollingMargin); err != nil {
+	restarting := inBackground(nsqds, load.Job{Restart: &restart})
+	if err := pause(ctx, time.Until(restart.Start)); err != nil {
 		return err
 	}
-	restarts := b.watchPeers(name, t, &c, inBackground(nsqds, load.Job{Restart: &restart}))
+	restarts := b.watchPeers(name, t, &c, restarting)
 	result := rollingResult{restarts: restarts, polls: <-polls, longPolls: <-longPolls}
 
 	var verifyErr error
