@@ -17,6 +17,9 @@ type Job struct {
 	Fleet    *Fleet    `json:",omitempty"`
 	Restart  *Restart  `json:",omitempty"`
 	LongPoll *LongPoll `json:",omitempty"`
+	Watch    *Watch    `json:",omitempty"`
+	// StopWatch stops the watchers of the last Watch job and returns their result.
+	StopWatch bool `json:",omitempty"`
 	// CountRequests returns in Result.Ops how many HTTP requests the nsqds of Fleet jobs have received.
 	CountRequests bool `json:",omitempty"`
 }
@@ -149,8 +152,23 @@ type Rollout struct {
 	Restart Restart
 }
 
-// LongPoll is consumers that follow a topic as package discovery does, but do not decode the responses. The latency of
-// an operation includes the wait for a change.
+// Watch starts consumers that watch a topic as package discovery does. The job returns at once, and Job.StopWatch
+// returns the result.
+//
+// An operation is a removal that a watcher receives, and its latency is the time since that nsqd's scheduled stop.
+// Result.Retried counts the streams that were refused, ended or timed out. Result.Failed counts the watchers that had
+// such a stream, or whose final list differs from the fleet.
+type Watch struct {
+	Addresses []string
+	First     int // As in Poll.
+	Consumers int
+	Topics    int
+	Ramp      time.Duration // The consumers start evenly over this time.
+	Rollout   Rollout
+}
+
+// LongPoll is consumers that follow a topic as package discovery does if the peers have no watch route. They do not
+// decode the responses. The latency of an operation includes the wait for a change.
 type LongPoll struct {
 	Addresses []string
 	First     int // As in Poll.

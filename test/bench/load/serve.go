@@ -25,6 +25,7 @@ type child struct {
 	stopPing context.CancelFunc
 	etcd     *etcdClients
 	fleet    *runningFleet
+	watch    *runningWatch
 	requests atomic.Int64 // See Job.CountRequests.
 }
 
@@ -79,6 +80,14 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 		return c.fleet.restart(ctx, job.Restart), nil
 	case job.LongPoll != nil:
 		return job.LongPoll.run(ctx), nil
+	case job.Watch != nil:
+		c.close()
+		c.watch = job.Watch.start(ctx)
+		return Result{}, nil
+	case job.StopWatch && c.watch != nil:
+		result := c.watch.stop()
+		c.watch = nil
+		return result, nil
 	case job.CountRequests:
 		return Result{Ops: int(c.requests.Load())}, nil
 	case job.Connect != nil:
@@ -113,6 +122,10 @@ func (c *child) connect(ctx context.Context, job *Connect) Result {
 }
 
 func (c *child) close() {
+	if c.watch != nil {
+		c.watch.stop()
+		c.watch = nil
+	}
 	if c.fleet != nil {
 		for i := range c.fleet.NSQDs {
 			c.fleet.stopNSQD(i)

@@ -20,6 +20,8 @@ const (
 	// answers nobody meanwhile: 17 s after 256 sessions with 600,000 of them.
 	answerTimeout = 3 * time.Minute
 	maxAnswer     = 64 << 10
+	// tcpPort is the TCP port that every simulated nsqd announces. None listens on it.
+	tcpPort = 4150
 	// httpPort is the port that every simulated nsqd announces. Only those of a Fleet listen on it.
 	httpPort = 4151
 )
@@ -77,7 +79,7 @@ func (s *Session) reopen(ctx context.Context) error {
 // identity returns the fields of IDENTIFY.
 func identity(host string) map[string]any {
 	return map[string]any{
-		"broadcast_address": host, "hostname": host, "tcp_port": 4150, "http_port": httpPort, "version": "1.3.0",
+		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": "1.3.0",
 	}
 }
 

@@ -117,7 +117,10 @@ const (
 const (
 	RollingTenth = "rolling restart, a tenth of the nsqds on each topic"
 	RollingAll   = "rolling restart, all nsqds on each topic"
+	// RollingWatchers has the topology of RollingAll, but its consumers only watch.
+	RollingWatchers = "rolling restart, only watchers"
 
+	Watchers    = "consumers' watches"
 	LongPolls   = "consumers' long polls"
 	Restarting  = "nsqds that restart"
 	AllClients  = "all clients"
@@ -346,10 +349,14 @@ func goals(s Sizes) []Goal {
 	value(crowd+", all nsqds there", Crowd, Starting, Seconds, "s", reported, 0, false)
 	value(crowd+", CPU of all three peers", Crowd, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(crowd+", memory of a peer", Crowd, Lookupd, MB, "MB", reported, 0, false)
-	for _, w := range []string{RollingTenth, RollingAll} {
+	for _, w := range []string{RollingTenth, RollingAll, RollingWatchers} {
 		value(w+", lookups that failed", w, Lookupd, Lost, "lookups", atMost, 0, true)
+		value(w+", watchers that failed", w, Watchers, Lost, "watchers", atMost, 0, true)
 		value(w+", elections", w, Lookupd, LeaderChanges, "elections", atMost, 0, true)
-		value(w+", polls, p99", w, Polls, P99, "us", reported, 0, false)
+		if w != RollingWatchers {
+			value(w+", polls, p99", w, Polls, P99, "us", reported, 0, false)
+		}
+		value(w+", from a stop to a watcher, p99", w, Watchers, P99, "us", reported, 0, false)
 		value(w+", CPU, busiest peer", w, BusiestPeer, Percent, "% of a core", reported, 0, false)
 		value(w+", peak memory of a peer", w, BusiestPeer, PeakResident, "MB", reported, 0, false)
 	}
