@@ -256,7 +256,9 @@ func New(cfg Config) *Server {
 		reader: reads, changes: cfg.Cluster, closing: s.ctx,
 		slots: make(chan struct{}, cmp.Or(cfg.limits.LongPolls, max(1, cfg.MaxConnections*4/5))),
 	}
-	s.watches = &watches{longPolls: s.polls, guard: s.guard, streams: map[watchKey]*watchStream{}}
+	s.watches = &watches{
+		longPolls: s.polls, guard: s.guard, pacer: newWatchPacer(), streams: map[watchKey]*watchStream{},
+	}
 	s.queries = &queries{reader: reads, polls: s.polls, sessions: cfg.Sessions, now: cfg.Now, version: cfg.Version}
 	s.writer = &writer{
 		responder: s.responder, node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, auth: s.auth,

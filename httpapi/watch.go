@@ -18,6 +18,7 @@ import (
 type watches struct {
 	*longPolls
 	guard *middleware
+	pacer watchPacer
 
 	mu      sync.Mutex
 	streams map[watchKey]*watchStream
@@ -132,7 +133,7 @@ func (ws *watches) acquireStream(key watchKey) *watchStream {
 	defer ws.mu.Unlock()
 	stream := ws.streams[key]
 	if stream == nil {
-		stream = startWatchStream(ws.longPolls, key)
+		stream = startWatchStream(ws.longPolls, ws.pacer, key)
 		ws.streams[key] = stream
 	}
 	stream.users++

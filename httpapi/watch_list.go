@@ -44,7 +44,7 @@ func (rd *reader) readWatchedList(key watchKey, info *readInfo, previous watched
 		case key.topic == "":
 			list.nsqds = sortByAddress(nsqdsForPublishers(v, network))
 		default:
-			nsqds, exists := nsqdsForConsumers(v, key.topic, network)
+			nsqds, exists := nsqdsForConsumers(v, key.topic, network, len(previous.nsqds))
 			list.nsqds, list.unknownTopic = sortByAddress(nsqds), !exists
 		}
 		return nil
@@ -64,7 +64,10 @@ func nsqdsForPublishers(v discoveryView, network clientNetwork) []api.WatchedNSQ
 	return nsqds
 }
 
-func nsqdsForConsumers(v discoveryView, topic string, network clientNetwork) (nsqds []api.WatchedNSQD, exists bool) {
+// nsqdsForConsumers returns the nsqds of a topic. Their expected number saves allocations.
+func nsqdsForConsumers(
+	v discoveryView, topic string, network clientNetwork, expected int,
+) (nsqds []api.WatchedNSQD, exists bool) {
 	state, isStored := v.(*store.View)
 	if !isStored {
 		found, exists := v.Topic(topic)
@@ -75,7 +78,7 @@ func nsqdsForConsumers(v discoveryView, topic string, network clientNetwork) (ns
 		return nsqds, exists
 	}
 	// Like encodeTopic, this decodes each nsqd only once for all topics and reads.
-	rows := state.AppendListed(nil, topic)
+	rows := state.AppendListed(make([][]byte, 0, expected+expected/8), topic)
 	network.table.tcpAddresses.Replace(rows, network.name, func(row []byte) []byte {
 		info, ok := state.DecodeInfo(row)
 		if !ok {

@@ -10,15 +10,8 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 )
 
-const (
-	// maxQueuedMessages is how far a subscriber may fall behind before it is dropped.
-	maxQueuedMessages = 64
-
-	// After a change, a stream pauses in proportion to its cost, which is one read for each nsqd and one write for each
-	// subscriber. The changes of a burst then share a few messages. The pause is at most the heartbeat interval.
-	pausePerItem  = 500 * time.Microsecond
-	minWatchPause = 25 * time.Millisecond
-)
+// maxQueuedMessages is how far a subscriber may fall behind before it is dropped.
+const maxQueuedMessages = 64
 
 // watchMessage is one message of a stream. All subscribers share its contents.
 type watchMessage struct {
@@ -28,10 +21,11 @@ type watchMessage struct {
 }
 
 // watchStream keeps one list up to date, and sends its changes to the subscribers. It compares what a lookup would
-// return with its previous result. Events only tell it when to do so, and one that it misses costs at most a heartbeat
-// interval. Drains, tombstones, repairs and fallback responses therefore need no rules here.
+// return with its previous result. Events only tell it when to do so, and the next heartbeat makes up for one that
+// it misses. Drains, tombstones, repairs and fallback responses therefore need no rules here.
 type watchStream struct {
 	polls *longPolls
+	pacer watchPacer
 	key   watchKey
 	users int    // users is guarded by watches.mu.
 	stop  func() // stop ends the stream's goroutine and waits for it.
@@ -43,8 +37,8 @@ type watchStream struct {
 	subscribers map[chan watchMessage]bool
 }
 
-func startWatchStream(polls *longPolls, key watchKey) *watchStream {
-	s := &watchStream{polls: polls, key: key, subscribers: map[chan watchMessage]bool{}}
+func startWatchStream(polls *longPolls, pacer watchPacer, key watchKey) *watchStream {
+	s := &watchStream{polls: polls, pacer: pacer, key: key, subscribers: map[chan watchMessage]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	s.stop = func() {
@@ -79,13 +73,16 @@ func (s *watchStream) unsubscribe(messages chan watchMessage) {
 }
 
 // run refreshes the list after each event that may concern it, and whenever a heartbeat is due, until ctx is done.
+// After a change it pauses, and sends only heartbeats.
 func (s *watchStream) run(ctx context.Context) {
 	interval := s.polls.limits.HeartbeatInterval
-	heartbeatAt := time.Now().Add(interval)
+	heartbeatAt, resumeAt := time.Now().Add(interval), time.Time{}
 	for ctx.Err() == nil {
+		sleep(ctx, min(time.Until(resumeAt), time.Until(heartbeatAt)))
 		s.awaitEvent(ctx, heartbeatAt)
-		heartbeatDue := !time.Now().Before(heartbeatAt)
-		changed, err := s.update(ctx, heartbeatDue)
+		now := time.Now()
+		paused, heartbeatDue := now.Before(resumeAt), !now.Before(heartbeatAt)
+		changed, err := s.update(ctx, paused, heartbeatDue)
 		if changed || heartbeatDue {
 			heartbeatAt = time.Now().Add(interval)
 		}
@@ -94,9 +91,9 @@ func (s *watchStream) run(ctx context.Context) {
 			s.dropSubscribers()
 			sleep(ctx, interval)
 		case changed:
-			sleep(ctx, min(s.pauseAfterChange(), interval))
-		case !heartbeatDue:
-			sleep(ctx, minWatchPause)
+			resumeAt = time.Now().Add(s.pauseAfterChange())
+		case !heartbeatDue: // The event has changed nothing, and more of its kind may follow.
+			resumeAt = time.Now().Add(minWatchPause)
 		}
 	}
 }
@@ -110,15 +107,18 @@ func (s *watchStream) awaitEvent(ctx context.Context, deadline time.Time) {
 	s.polls.notifier.Wait(ctx, s.polls.changes.Feed(), filter)
 }
 
-// update sends what has changed, or else a heartbeat if one is due. It fails if a lookup would.
-func (s *watchStream) update(ctx context.Context, heartbeatDue bool) (changed bool, err error) {
+// update sends what has changed, or else a heartbeat if one is due. It fails if a lookup would. While the stream is
+// paused, it reads the list only if that has become stale or current.
+func (s *watchStream) update(ctx context.Context, paused, heartbeatDue bool) (changed bool, err error) {
 	info, err := s.chooseMode(ctx)
 	if err != nil {
 		return false, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed, err = s.refreshLocked(&info)
+	if !paused || info.mode != s.list.mode {
+		changed, err = s.refreshLocked(&info)
+	}
 	if err == nil && !changed && heartbeatDue {
 		s.broadcastLocked(encodeEvent(api.WatchEventHeartbeat, struct{}{}))
 	}
@@ -193,7 +193,7 @@ func (s *watchStream) dropSubscribers() {
 func (s *watchStream) pauseAfterChange() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(minWatchPause, time.Duration(len(s.list.nsqds)+len(s.subscribers))*pausePerItem)
+	return s.pacer.pause(len(s.list.nsqds), len(s.subscribers))
 }
 
 // sleep returns after d, or when ctx is done.

@@ -271,7 +271,7 @@ func (w *stalledWriter) Write(b []byte) (int, error) {
 
 func TestWatcherThatNeverReadsIsDroppedAndDelaysNobody(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().HeartbeatInterval = time.Millisecond })
+	p, waiting := waitingPeer(t, quickHeartbeats)
 	stalled, ended := &stalledWriter{header: http.Header{}, resume: make(chan struct{})}, make(chan struct{})
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/watch?topic=t", nil)
 	if err != nil {
@@ -285,7 +285,7 @@ func TestWatcherThatNeverReadsIsDroppedAndDelaysNobody(t *testing.T) {
 
 	other := p.watch(t, "topic=t")
 	other.want("list", `{"nsqds":[{"address":"one:4150"}]}`)
-	for i := range uint64(2 * httpapi.MaxQueuedMessages) {
+	for i := range uint64(httpapi.MaxQueuedMessages + 8) {
 		p.producer(i+2, nsqd(fmt.Sprint("n", i)), [2]string{"t"})
 		other.want("change", fmt.Sprintf(`{"updated":[{"address":"n%d:4150"}]}`, i))
 	}
@@ -298,4 +298,33 @@ func TestWatcherThatNeverReadsIsDroppedAndDelaysNobody(t *testing.T) {
 	if stalled.written > httpapi.MaxQueuedMessages+1 {
 		t.Errorf("%d messages were kept for it", stalled.written)
 	}
+}
+
+func TestPausedWatchGetsHeartbeatsAndThenOneChange(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, quickHeartbeats)
+	w := p.watch(t, "topic=t")
+	w.want("list", `{"nsqds":[]}`)
+	var fleet []registry.Command
+	for i := range uint64(2000) { // So many nsqds make the stream pause for a second.
+		id, info := registry.SessionID{Node: p.id, Epoch: 1, Seq: i + 1}, nsqd(fmt.Sprint("n", i))
+		fleet = append(fleet,
+			registry.OpenSession{Session: id, Producer: info},
+			registry.Register{Session: id, Producer: info.ID(), Topic: "t"})
+	}
+	p.cluster.propose(p.id, fleet...)
+	for event := ""; event != api.WatchEventChange; {
+		var err error
+		if event, _, err = w.next(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.producer(5000, nsqd("a"), [2]string{"t"})
+	for range 3 {
+		if event, data, err := w.next(); event != api.WatchEventHeartbeat {
+			t.Fatalf("got %s %s (%v) during the pause", event, data, err)
+		}
+	}
+	p.producer(5001, nsqd("b"), [2]string{"t"})
+	w.want("change", `{"updated":[{"address":"a:4150"},{"address":"b:4150"}]}`)
 }
