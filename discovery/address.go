@@ -120,8 +120,12 @@ func (a *address) endpoints(ctx context.Context) []endpoint {
 // resolveLocked updates byIP. If the DNS query fails, the previous addresses stay.
 func (a *address) resolveLocked(ctx context.Context) {
 	host := a.byName.url.Hostname()
-	transport, canChooseIP := a.byName.client.Transport.(*http.Transport)
-	if _, err := netip.ParseAddr(host); err == nil || !canChooseIP {
+	if _, err := netip.ParseAddr(host); err == nil {
+		return
+	}
+	transport, ok := a.byName.client.Transport.(*http.Transport)
+	//lint:ignore SA1019 A program may still set Dial, for example to a tunnel, which dialOnly would bypass.
+	if !ok || transport.Dial != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
@@ -160,6 +164,10 @@ func dialOnly(transport *http.Transport, host, ip string) *http.Transport {
 		dial = new(net.Dialer).DialContext
 	}
 	transport = transport.Clone()
+	// A custom dialer turns HTTP/2 off, but the copy would still offer it in TLS handshakes if the original does.
+	if config := transport.TLSClientConfig; config != nil && slices.Contains(config.NextProtos, "h2") {
+		transport.ForceAttemptHTTP2 = true
+	}
 	transport.DialContext = func(ctx context.Context, network, target string) (net.Conn, error) {
 		if name, port, err := net.SplitHostPort(target); err == nil && name == host {
 			target = net.JoinHostPort(ip, port)

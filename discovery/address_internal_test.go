@@ -70,3 +70,26 @@ func TestEachAddressOfANameIsTried(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyOfAPlainTransportSpeaksHTTP2(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	host, port, err := net.SplitHostPort(server.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	transport := dialOnly(&http.Transport{}, "example.com", host)
+	defer transport.CloseIdleConnections()
+	transport.TLSClientConfig.RootCAs = server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+	response, err := (&http.Client{Transport: transport}).Get("https://example.com:" + port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if response.ProtoMajor != 2 {
+		t.Errorf("got %s", response.Proto)
+	}
+}

@@ -23,8 +23,9 @@ const (
 // because that nsqd may still hold messages.
 //
 // It dials an nsqd when the watch adds it. After a failed dial or a lost connection, it dials again only once a fresh
-// lookup has listed the nsqd. That may have restarted with an empty disk, and be hidden until its channels are repaired,
-// which the watch may not have reported yet. A consumer that subscribed earlier would take the other channels' backlog.
+// lookup has listed the nsqd. The nsqd may have restarted with an empty disk and be hidden until its channels are
+// repaired, which the watch may not have reported yet. A consumer that subscribed earlier would take the backlog of all
+// channels.
 //
 // Only the goroutine in run accesses the fields. The others report to it through the channels.
 type connector struct {

@@ -50,21 +50,23 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 		consumer.SetBehaviorDelegate(options.Filter)
 	}
 
-	ctx, cancel := context.WithCancel(context.Background())
+	untilStop, stopped := context.WithCancel(context.Background())
+	go func() {
+		defer stopped()
+		<-consumer.StopChan
+		// A message on a connection that is just being made would have no handler, and go-nsq would panic.
+		consumer.ChangeMaxInFlight(0)
+	}()
+	ctx, cancel := context.WithCancel(untilStop)
+	firstSearch := make(chan search, 1)
 	go func() {
 		defer cancel()
-		select {
-		case <-consumer.StopChan:
-			// A message on a connection that is just being made would have no handler, and go-nsq would panic.
-			consumer.ChangeMaxInFlight(0)
-		case <-ctx.Done():
-		}
+		newConnector(consumer, watcher).run(ctx, firstSearch)
 	}()
-	firstSearch := make(chan search, 1)
-	go newConnector(consumer, watcher).run(ctx, firstSearch)
 
 	if options.Client != nil || canReplacePollClient(watcher.addresses, firstSearch) {
-		consumer.SetLookupdHttpClient(&http.Client{Transport: &pollTransport{ctx: ctx, addresses: watcher.addresses}})
+		transport := &pollTransport{ctx: untilStop, addresses: watcher.addresses}
+		consumer.SetLookupdHttpClient(&http.Client{Transport: transport})
 	}
 	polling, lookupds := make(chan error, 1), slices.Clone(lookupds)
 	go func() { polling <- consumer.ConnectToNSQLookupds(lookupds) }()

@@ -56,10 +56,11 @@ func (w *Watcher) Run(ctx context.Context, onChange func(List)) error {
 
 // run is Run, but also calls onSearch with the result of each search for a source.
 func (w *Watcher) run(ctx context.Context, onChange func(List), onSearch func(search)) {
-	defer w.closeIdleConnections()
 	r := &watchRun{Watcher: w, onChange: onChange, onSearch: onSearch, backoff: minBackoff, timeout: idleTimeout}
 	for ctx.Err() == nil {
 		sleep(ctx, jitter(r.connect(ctx)))
+		// A request that times out leaves an HTTP/2 connection open, and the next search must not reuse a dead one.
+		w.closeIdleConnections()
 	}
 }
 

@@ -97,12 +97,15 @@ func writeEvents(w http.ResponseWriter, text string) {
 func TestWatcherFollowsChangesWithAndWithoutTheWatch(t *testing.T) {
 	t.Parallel()
 	for name, refuseWatch := range map[string]http.HandlerFunc{
-		"the watch works":              nil,
-		"an older peer":                http.NotFound,
-		"too many watchers":            func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(429) },
-		"a server that ignores paths":  func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
-		"a proxy that buffers it all":  func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
-		"a proxy that buffers content": func(w http.ResponseWriter, r *http.Request) { writeEvents(w, ""); <-r.Context().Done() },
+		"the watch works":             nil,
+		"an older peer":               http.NotFound,
+		"too many watchers":           func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(429) },
+		"a server that ignores paths": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
+		"a proxy that buffers it all": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+		"a proxy that buffers content": func(w http.ResponseWriter, r *http.Request) {
+			writeEvents(w, "")
+			<-r.Context().Done()
+		},
 	} {
 		for _, topic := range []string{"orders", ""} {
 			t.Run(fmt.Sprintf("%s, topic %q", name, topic), func(t *testing.T) {
@@ -130,14 +133,16 @@ func TestWatcherFollowsChangesWithAndWithoutTheWatch(t *testing.T) {
 
 func TestWatcherAppliesEventsAndSkipsWhatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
-	lists := watch(t, "", discovery.Options{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	lists := watch(t, "", discovery.Options{}, serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		writeEvents(w, ": a comment\n\nevent: later\ndata: ?\n\n"+
-			"event:list\r\nid: 1\r\ndata: {\"nsqds\":\r\ndata: [{\"address\":\"a:1\",\"zone\":\"z\",\"new\":1}]}\r\n\r\n"+
+			"event:list\r\nid: 1\r\ndata: {\"nsqds\":\r\n"+
+			"data: [{\"address\":\"a:1\",\"zone\":\"z\",\"new\":1}]}\r\n\r\n"+
 			"event: heartbeat\ndata: {}\n\n"+
 			`event: change`+"\n"+`data: {"updated":[{"address":"a:1","http_port":2,"draining":true}]}`+"\n\n"+
 			`event: change`+"\n"+`data: {"removed":["a:1"]}`+"\n") // The last event is cut off.
 	}))
-	first, second := discovery.NSQD{Address: "a:1", Zone: "z"}, discovery.NSQD{Address: "a:1", HTTPPort: 2, Draining: true}
+	first := discovery.NSQD{Address: "a:1", Zone: "z"}
+	second := discovery.NSQD{Address: "a:1", HTTPPort: 2, Draining: true}
 	for _, want := range []discovery.NSQD{first, second, first} {
 		if got := receive(t, lists, "a list").NSQDs; len(got) != 1 || got[0] != want {
 			t.Fatalf("got %+v, want %+v", got, want)
