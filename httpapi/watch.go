@@ -92,6 +92,9 @@ func (ws *watches) watch(
 	ws.setReadHeaders(w, info.ReadInfo)
 	w.Header().Set(headerType, "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store, no-transform") // A proxy that compresses would also buffer.
+	// With this header, net/http ends the body by closing the connection. HAProxy delays each chunk of a chunked one by
+	// 200 ms, in the hope of filling a packet.
+	w.Header().Set("Transfer-Encoding", "identity")
 	if r.Method == http.MethodHead {
 		return nil
 	}

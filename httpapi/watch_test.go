@@ -100,6 +100,9 @@ func TestWatchSendsTheListAndThenOnlyChanges(t *testing.T) {
 		header.Get(api.HeaderIndex) != "1" {
 		t.Errorf("got the headers %v", header)
 	}
+	if encoding := consumer.response.TransferEncoding; len(encoding) > 0 {
+		t.Errorf("got the transfer encoding %v, which HAProxy would delay", encoding)
+	}
 	consumer.want("list", `{"nsqds":[{"address":"one:4150"}]}`)
 	publisher.want("list", `{"nsqds":[{"address":"one:4150","http_port":4151}]}`)
 

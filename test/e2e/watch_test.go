@@ -136,7 +136,7 @@ func TestDiscoveryLeavesAFrozenPeer(t *testing.T) {
 	must(t, watched.Signal(syscall.SIGCONT))
 }
 
-// The configurations have only what each proxy needs to run in a test. HAProxy's timeouts are those of Debian's package.
+// The configurations have only what each proxy needs to run in a test. HAProxy has the timeouts of Debian's package.
 const (
 	nginxConfig = `daemon off; master_process off; pid DIR/nginx.pid; error_log stderr;
 events {}

@@ -328,8 +328,9 @@ func bugList() []bug {
 			edits: []overlay.Edit{
 				{File: "httpapi/watch_stream.go", Old: "type watchStream struct {", New: "$0 changes int;"},
 				{
-					File: "httpapi/watch_stream.go", Old: "s.broadcastLocked(encodeEvent(api.WatchEventChange, change))",
-					New: "s.changes++; if !$BUG || s.changes != 5 { $0 }",
+					File: "httpapi/watch_stream.go",
+					Old:  "s.broadcastLocked(encodeEvent(api.WatchEventChange, change))",
+					New:  "s.changes++; if !$BUG || s.changes != 5 { $0 }",
 				},
 			},
 			tries: 1, hunt: (*hunter).compareWatches, symptom: "differs from a lookup",
