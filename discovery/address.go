@@ -47,12 +47,14 @@ func parseAddresses(lookupds []string, options Options) ([]*address, error) {
 	client := newClient(options.Client)
 	var addresses []*address
 	for _, text := range lookupds {
+		withScheme := text
 		if !strings.Contains(text, "://") {
-			text = "http://" + text
+			withScheme = "http://" + text
 		}
-		u, err := url.Parse(text)
-		if err != nil || u.Host == "" {
-			return nil, fmt.Errorf("discovery: %q is no address of a lookupd: give host:port", text)
+		u, err := url.Parse(withScheme)
+		// A lookup at the URL of the watch would never end.
+		if err != nil || u.Host == "" || strings.HasSuffix(u.Path, "/v1/watch") {
+			return nil, fmt.Errorf("discovery: invalid lookupd address %q: give host:port, or the URL of /lookup", text)
 		}
 		addresses = append(addresses, &address{
 			byName:       endpoint{name: u.Host, url: u, client: client, secret: options.AuthSecret},

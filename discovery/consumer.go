@@ -22,6 +22,9 @@ const (
 // of at go-nsq's next poll, up to a minute later. Call it after AddHandler, with the consumer's topic. Consumer.Stop
 // ends it.
 //
+// Connect cannot read the consumer's settings. If that has a DiscoveryFilter, or an AuthSecret that lookupd requires,
+// pass them to ConnectWith. As with any consumer, MaxInFlight must be at least the number of nsqds.
+//
 // Connect returns within a few seconds. Like go-nsq, it does not fail if no lookupd responds, but keeps trying.
 //
 // go-nsq goes on polling, which also finds the nsqds of any nsqlookupd among the addresses. Its polls get the package's

@@ -19,11 +19,11 @@ type Options struct {
 	AuthSecret string
 
 	// Filter selects the nsqds that a consumer connects to, or that a Watcher reports. It must be safe for concurrent
-	// use. A Producer ignores it. The default is all nsqds.
+	// use. A Producer ignores it. The default is all nsqds, even if the consumer has a filter from SetBehaviorDelegate.
 	Filter nsq.DiscoveryFilter
 
-	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token.
-	// By default, nothing is logged.
+	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token,
+	// and a message when that has ended. By default, nothing is logged.
 	Logger *slog.Logger
 
 	// Zone makes a Producer prefer the nsqds with this -topology-zone.

@@ -35,6 +35,7 @@ type source struct {
 	list         List
 	subscription subscription // subscription is nil unless the server is a lookupd.
 	err          error        // err is set for sourceFailed.
+	watchErr     error        // watchErr says why the watch has failed, if a lookup has taken its place.
 }
 
 // kindOf ranks a peer by its latest list.
@@ -56,7 +57,9 @@ func openWatch(ctx context.Context, e endpoint, topic string, timeout time.Durat
 	case err == nil:
 		return source{kind: kindOf(e, s.list), endpoint: e, list: s.list, subscription: s}
 	case mayBeBuffered, mayLackRoute(err), errors.Is(err, errNoStream):
-		return openLookup(ctx, e, topic, timeout)
+		fallback := openLookup(ctx, e, topic, timeout)
+		fallback.watchErr = err
+		return fallback
 	}
 	return source{endpoint: e, err: err}
 }
@@ -108,7 +111,7 @@ func findSource(ctx context.Context, addresses []*address, open opener, topic st
 	return search{best, attempts}
 }
 
-var errNSQLookupd = errors.New("it is an nsqlookupd, which is polled")
+var errNSQLookupd = errors.New("it is an nsqlookupd")
 
 // reasons says for each endpoint why it cannot be watched. Its text does not depend on the order of the attempts.
 func (s search) reasons() error {

@@ -45,16 +45,33 @@ func NewWatcher(topic string, options Options, lookupds ...string) (*Watcher, er
 
 // Run calls onChange with the first list, and again whenever the list has changed. It returns the error of ctx once
 // that is done, and not before: after a failure it reconnects, and Options.Logger receives the reason. While no
-// lookupd responds there is no call, so an empty list always means that there are no nsqds.
+// lookupd responds, there is no call.
 //
-// Run calls onChange from the calling goroutine, and the callee may keep the list. Changes in quick succession can
-// arrive as one.
+// Run calls onChange from the calling goroutine, and the callee may keep the list. If the list changes several times
+// during a call, the next call gets only the latest. An nsqd that leaves the list may still be running and hold
+// messages, so a consumer should stay connected to it.
 func (w *Watcher) Run(ctx context.Context, onChange func(List)) error {
-	w.run(ctx, onChange, func(search) {})
+	latest := make(chan List, 1)
+	go func() {
+		defer close(latest)
+		w.run(ctx, func(list List) {
+			select {
+			case <-latest: // This list is outdated.
+			default:
+			}
+			latest <- list
+		}, func(search) {})
+	}()
+	for list := range latest {
+		if ctx.Err() == nil {
+			onChange(list)
+		}
+	}
 	return ctx.Err()
 }
 
-// run is Run, but also calls onSearch with the result of each search for a source.
+// run follows the list until ctx is done. It calls onChange with each new list, and onSearch with the result of each
+// search for a source. Neither may block for long.
 func (w *Watcher) run(ctx context.Context, onChange func(List), onSearch func(search)) {
 	r := &watchRun{Watcher: w, onChange: onChange, onSearch: onSearch, backoff: minBackoff, timeout: idleTimeout}
 	for ctx.Err() == nil {
@@ -88,7 +105,7 @@ type watchRun struct {
 	onSearch func(search)
 
 	reported *List  // reported is the list of the last call of onChange, or nil before the first.
-	logged   string // logged is the last reason that was logged since a peer was followed.
+	logged   string // logged identifies the last message, and is empty while a watch is open.
 	backoff  time.Duration
 	timeout  time.Duration // timeout is how long the next search waits for each response.
 }
@@ -105,6 +122,7 @@ func (r *watchRun) connect(ctx context.Context) time.Duration {
 		return 0
 	}
 	r.onSearch(found)
+	r.log(ctx, found)
 	// Servers that are slow rather than hung would never be used with a fixed timeout.
 	if found.allTimedOut() {
 		r.timeout = min(2*r.timeout, maxResponseTimeout)
@@ -113,10 +131,7 @@ func (r *watchRun) connect(ctx context.Context) time.Duration {
 	}
 
 	switch found.kind {
-	case sourceFailed:
-		r.log(found.reasons())
 	case sourceNSQLookupd:
-		r.log(found.reasons())
 		r.report(found.list)
 		publisherIsWaiting := r.topic == "" && len(found.list.NSQDs) == 0
 		if publisherIsWaiting {
@@ -126,8 +141,7 @@ func (r *watchRun) connect(ctx context.Context) time.Duration {
 			return r.nextBackoff(pollInterval)
 		}
 		return pollInterval
-	default:
-		r.logged = ""
+	case sourceFallback, sourceCurrent:
 		started := time.Now()
 		r.follow(found.source)
 		if time.Since(started) >= stableDuration {
@@ -166,11 +180,28 @@ func (r *watchRun) report(list List) {
 	}
 }
 
-// log reports why no peer can be followed, unless the reason is the same as before.
-func (r *watchRun) log(reason error) {
-	if r.logger != nil && reason.Error() != r.logged {
-		r.logged = reason.Error()
-		r.logger.Warn("no lookupd tells of new nsqds", "err", reason)
+// log reports why no watch is open, and when one is open again. It does not repeat itself.
+func (r *watchRun) log(ctx context.Context, found search) {
+	level, message, reason := slog.LevelWarn, "", found.watchErr
+	switch {
+	case r.logger == nil:
+		return
+	case found.kind == sourceFailed:
+		message, reason = "cannot get the list of nsqds from any lookupd", found.reasons()
+	case found.kind == sourceNSQLookupd:
+		message, reason = "no lookupd can be watched, so nsqlookupd is polled", found.reasons()
+	case found.watchErr != nil:
+		level, message = slog.LevelInfo, "lookupd cannot be watched, so it is long-polled"
+	default:
+		if r.logged != "" {
+			r.logger.InfoContext(ctx, "watching lookupd again", "topic", r.topic, "peer", found.endpoint.name)
+		}
+		r.logged = ""
+		return
+	}
+	if text := message + reason.Error(); text != r.logged {
+		r.logged = text
+		r.logger.Log(ctx, level, message, "topic", r.topic, "err", reason)
 	}
 }
 

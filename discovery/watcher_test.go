@@ -240,6 +240,66 @@ func TestWatcherWaitsLongerIfEveryServerIsSlow(t *testing.T) {
 	})), "a:1")
 }
 
+func TestSlowCallbackGetsOnlyTheLatestList(t *testing.T) {
+	t.Parallel()
+	lookupd, seen := newLookupd(t), make(chan string, 100)
+	options := discovery.Options{Filter: filterFunc(func(all []string) []string {
+		seen <- strings.Join(all, " ")
+		return all
+	})}
+	w, err := discovery.NewWatcher("orders", options, lookupd.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// set returns once the watcher has handled a later message too, which shows that it is done with this list.
+	set := func(address string) {
+		lookupd.Set("orders", address)
+		for messages := 0; messages < 2; {
+			if receive(t, seen, "the watcher to see "+address) == address {
+				messages++
+			}
+		}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var calls [][]discovery.NSQD
+	_ = w.Run(ctx, func(list discovery.List) {
+		calls = append(calls, list.NSQDs)
+		switch len(calls) {
+		case 1:
+			set("outdated:1")
+			set("latest:1")
+		case 2:
+			set("late:1")
+			cancel()
+		}
+	})
+	if len(calls) != 2 || !slices.Equal(calls[1], []discovery.NSQD{{Address: "latest:1"}}) {
+		t.Errorf("got the lists %v, want the first and the latest", calls)
+	}
+}
+
+func TestLoggerReportsLongPollsAndTheReturnOfTheWatch(t *testing.T) {
+	t.Parallel()
+	var hasRoom atomic.Bool
+	lookupd, lines := newLookupd(t), make(chan string, 100)
+	options := discovery.Options{Logger: slog.New(slog.NewTextHandler(lineWriter(lines), nil))}
+	watch(t, "orders", options, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if isWatch(r) && !hasRoom.Load() || r.URL.Query().Has("wait") {
+			w.WriteHeader(http.StatusTooManyRequests)
+			return
+		}
+		lookupd.Config.Handler.ServeHTTP(w, r)
+	}))
+	if line := receive(t, lines, "a log line"); !strings.Contains(line, `long-polled" topic=orders err="429`) {
+		t.Error(line)
+	}
+	hasRoom.Store(true)
+	if line := receive(t, lines, "a log line"); !strings.Contains(line, "watching lookupd again") {
+		t.Error(line)
+	}
+}
+
 type filterFunc func([]string) []string
 
 func (f filterFunc) Filter(addresses []string) []string { return f(addresses) }
@@ -252,7 +312,9 @@ func TestFilterCanSelectAndRewriteAddresses(t *testing.T) {
 
 func TestNewWatcherRefusesInvalidInput(t *testing.T) {
 	t.Parallel()
-	for _, arguments := range [][]string{{"orders"}, {"no topic", "a:1"}, {"orders", "a:1", ""}, {"orders", "a:port"}} {
+	for _, arguments := range [][]string{
+		{"orders"}, {"no topic", "a:1"}, {"orders", "a:1", ""}, {"orders", "a:port"}, {"orders", "a:1/v1/watch"},
+	} {
 		if _, err := discovery.NewWatcher(arguments[0], discovery.Options{}, arguments[1:]...); err == nil {
 			t.Errorf("%q is accepted", arguments)
 		}
