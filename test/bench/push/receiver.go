@@ -18,15 +18,19 @@ var consumers = []struct {
 	connect   func(c *nsq.Consumer, topic string, peers []string) error
 }{
 	{"go-nsq as it is, ?wait=800ms", time.Second, func(c *nsq.Consumer, _ string, peers []string) error {
-		var urls []string
-		for _, peer := range peers {
-			urls = append(urls, "http://"+peer+"/?wait=800ms")
-		}
-		return c.ConnectToNSQLookupds(urls)
+		return c.ConnectToNSQLookupds(waitingAddresses(peers))
 	}},
 	{"package discovery", time.Minute, func(c *nsq.Consumer, topic string, peers []string) error { // it hears sooner
 		return discovery.Connect(c, topic, peers...)
 	}},
+}
+
+// waitingAddresses returns the addresses with which an unmodified go-nsq long-polls.
+func waitingAddresses(peers []string) (urls []string) {
+	for _, peer := range peers {
+		urls = append(urls, "http://"+peer+"/?wait=800ms")
+	}
+	return urls
 }
 
 // receiver is a consumer of a topic.

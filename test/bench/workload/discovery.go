@@ -15,7 +15,7 @@ func discovery(
 		s := b.Run.Sizes
 		rows, err := measure(ctx, push.Config{
 			Lookupd: b.Binaries.Lookupd, NSQD: b.Binaries.NSQD, Dir: b.Dir,
-			Trials: s.Trials, Faults: s.Faults, Messages: s.Messages,
+			Trials: s.Trials, Faults: s.Faults, Messages: s.Messages, Quick: b.Quick,
 		})
 		if len(rows) > 1 {
 			b.Run.Tables = append(b.Run.Tables, report.Table{Name: name, Rows: rows})
