@@ -232,6 +232,23 @@ func TestChangesOfTheListCauseNoLookups(t *testing.T) {
 	receive(t, consumer.StopChan, "the consumer to stop")
 }
 
+// A Watcher takes the empty topic for all nsqds, to which a consumer must not subscribe.
+func TestConnectWithoutATopicLeavesDiscoveryToGoNSQ(t *testing.T) {
+	t.Parallel()
+	address, conns := acceptingNSQD(t)
+	state := newLookupd(t, address)
+	lookupd := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.String() != "/lookup?topic=orders" {
+			t.Errorf("unexpected request for %s", r.URL)
+		}
+		state.Config.Handler.ServeHTTP(w, r)
+	})
+	if err := discovery.Connect(newConsumer(t, nsq.NewConfig()), "", lookupd); err != nil {
+		t.Fatal(err)
+	}
+	_ = receive(t, conns, "a connection").Close()
+}
+
 func TestConnectRefusesInvalidInput(t *testing.T) {
 	t.Parallel()
 	lookupd := newLookupd(t).URL
@@ -240,9 +257,8 @@ func TestConnectRefusesInvalidInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, err := range map[string]error{
-		"no handlers":    discovery.Connect(withoutHandler, "orders", lookupd),
-		"topic is empty": discovery.Connect(newConsumer(t, nsq.NewConfig()), "", lookupd),
-		"has no port":    discovery.Connect(newConsumer(t, nsq.NewConfig()), "orders", lookupd, "127.0.0.1"),
+		"no handlers": discovery.Connect(withoutHandler, "orders", lookupd),
+		"has no port": discovery.Connect(newConsumer(t, nsq.NewConfig()), "orders", lookupd, "127.0.0.1"),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -37,14 +36,11 @@ func Connect(consumer *nsq.Consumer, topic string, lookupds ...string) error {
 
 // ConnectWith is Connect with options.
 func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds ...string) error {
-	if topic == "" {
-		return errors.New("discovery: the topic is empty: give that of the consumer")
-	}
-	watcher, err := NewWatcher(topic, options, lookupds...)
+	addresses, err := parseAddresses(lookupds, options)
 	if err != nil {
 		return err
 	}
-	for _, a := range watcher.addresses {
+	for _, a := range addresses {
 		if a.byName.url.Port() == "" { // go-nsq requires one, but may only say so after Connect has returned.
 			return fmt.Errorf("discovery: the address %q has no port: give host:port", a.byName.name)
 		}
@@ -64,11 +60,19 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 	firstSearch := make(chan search, 1)
 	go func() {
 		defer cancel()
+		if !nsq.IsValidTopicName(topic) { // This is no error, because go-nsq polls for the consumer's own topic.
+			if options.Logger != nil {
+				options.Logger.Warn("cannot watch an invalid topic, so only go-nsq polls", "topic", topic)
+			}
+			firstSearch <- search{}
+			return
+		}
+		watcher := &Watcher{topic: topic, addresses: addresses, filter: options.Filter, logger: options.Logger}
 		newConnector(consumer, watcher).run(ctx, firstSearch)
 	}()
 
-	if options.Client != nil || canReplacePollClient(watcher.addresses, firstSearch) {
-		transport := &pollTransport{ctx: untilStop, addresses: watcher.addresses}
+	if options.Client != nil || canReplacePollClient(addresses, firstSearch) {
+		transport := &pollTransport{ctx: untilStop, addresses: addresses}
 		consumer.SetLookupdHttpClient(&http.Client{Transport: transport})
 	}
 	polling, lookupds := make(chan error, 1), slices.Clone(lookupds)
