@@ -17,9 +17,12 @@ type Body struct {
 	gzipped []byte // gzipped is nil until a request has needed it.
 }
 
-// compressionRate is how many bytes a Compressor accepts each second, which takes about a fifth of a core. A topic
-// that changes between any two lookups would otherwise make each of them several times as expensive.
-const compressionRate = 16 << 20
+// A Compressor accepts so many bytes, which takes about a twentieth of a core. A topic that changes between any two
+// lookups would otherwise make each of them several times as expensive, just when the peer is busiest.
+const (
+	compressionRate  = 4 << 20 // This is in bytes per second.
+	compressionBurst = 16 << 20
+)
 
 // Compressor compresses bodies within a budget of CPU time. It is safe for concurrent use.
 type Compressor struct {
@@ -29,7 +32,7 @@ type Compressor struct {
 
 // NewCompressor returns a Compressor that has its full budget.
 func NewCompressor() *Compressor {
-	c := &Compressor{budget: rate.NewLimiter(compressionRate, compressionRate)}
+	c := &Compressor{budget: rate.NewLimiter(compressionRate, compressionBurst)}
 	c.writers.New = func() any {
 		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // This fails only for an invalid level.
 		return w

@@ -10,7 +10,7 @@ func TestCompressorChargesEachBodyOnceToItsBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1000
 		c := NewCompressor()
-		c.budget.AllowN(time.Now(), compressionRate-size) // This leaves enough for one body.
+		c.budget.AllowN(time.Now(), compressionBurst-size) // This leaves enough for one body.
 		first, second := &Body{Plain: make([]byte, size)}, &Body{Plain: make([]byte, size)}
 		if c.Gzip(first) == nil {
 			t.Fatal("a body within the budget is not compressed")
