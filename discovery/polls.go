@@ -9,15 +9,20 @@ import (
 	"time"
 )
 
-// retryTimeout replaces idleTimeout for the two retries that go-nsq makes at once after a poll has timed out.
-// Consumer.Stop waits for all three.
-const retryTimeout = 1250 * time.Millisecond
+// Consumer.Stop waits for go-nsq's poll, which retries twice at once. If the next poll is due by then, go-nsq may start
+// that too instead of stopping, any number of times. To bound the wait, requests that follow a timeout within
+// retryTimeout get only that long, and fail at once after maxTimeouts.
+const (
+	retryTimeout = 1250 * time.Millisecond
+	maxTimeouts  = 3
+)
 
 // pollTransport sends go-nsq's own polls like the package's requests: with its client, its token and its timeouts, and
 // to each address of a DNS name. go-nsq sends one poll at a time.
 type pollTransport struct {
 	ctx        context.Context // ctx ends when the consumer has stopped.
 	addresses  []*address
+	timeouts   int // timeouts counts those in the current series.
 	timedOutAt time.Time
 }
 
@@ -31,9 +36,12 @@ type pollResult struct {
 func (t *pollTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	timeout := idleTimeout
-	if time.Since(t.timedOutAt) < retryTimeout {
-		timeout = retryTimeout
+	timeout := retryTimeout
+	if time.Since(t.timedOutAt) > retryTimeout {
+		timeout, t.timeouts = idleTimeout, 0
+	}
+	if t.timeouts == maxTimeouts {
+		return nil, errTimeout
 	}
 	results := hedge(ctx, t.endpointsFor(ctx, request), func(ctx context.Context, e endpoint) (pollResult, bool) {
 		response, err := poll(e, request.WithContext(ctx), timeout)
@@ -41,7 +49,7 @@ func (t *pollTransport) RoundTrip(request *http.Request) (*http.Response, error)
 	})
 	last := results[len(results)-1]
 	if errors.Is(last.err, errTimeout) {
-		t.timedOutAt = time.Now()
+		t.timeouts, t.timedOutAt = t.timeouts+1, time.Now()
 	}
 	return last.response, last.err
 }
