@@ -57,13 +57,19 @@ func startDiscoveryClients(t *testing.T, lookupds ...string) discoveryClients {
 	return discoveryClients{inbox, producer}
 }
 
-// wantDelivery starts an nsqd, which must be the only one, and passes a message through it.
-func (c discoveryClients) wantDelivery(t *testing.T, w *world, name string, lookupds ...string) *nsqd {
+// wantDelivery starts an nsqd, and waits until the publisher uses it and the consumer gets its messages.
+func (c discoveryClients) wantDelivery(t *testing.T, w *world, name string, lookupds ...string) {
 	t.Helper()
 	n := w.nsqd(name, lookupds...)
-	must(t, c.producer.PublishContext(within(t, patience), "orders", []byte(name)))
+	eventually(t, func(ctx context.Context) error {
+		err := c.producer.PublishContext(ctx, "orders", []byte("for any nsqd"))
+		if err == nil && messages(t, n) == 0 {
+			err = fmt.Errorf("the publisher does not use %s", name)
+		}
+		return err
+	})
+	n.publish(t, "orders", name)
 	awaitMessages(t, c.inbox, name)
-	return n
 }
 
 func TestDiscoveryFollowsPeersThroughTheirUpgrade(t *testing.T) {
@@ -72,12 +78,12 @@ func TestDiscoveryFollowsPeersThroughTheirUpgrade(t *testing.T) {
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
 	w.startRelease(c)
 	clients := startDiscoveryClients(t, c.HTTPAddresses()...)
-	must(t, clients.wantDelivery(t, w, "before", c.TCPAddresses()...).Kill())
+	clients.wantDelivery(t, w, "before", c.TCPAddresses()...)
 	w.install(binaries.lookupd)
 	for _, p := range c.Peers {
 		stopPeer(t, p)
 		w.start(p)
-		must(t, clients.wantDelivery(t, w, "after-"+p.Name(), c.TCPAddresses()...).Kill())
+		clients.wantDelivery(t, w, "after-"+p.Name(), c.TCPAddresses()...)
 	}
 	waitForWatches(t, c.Peers, 2)
 }
@@ -189,7 +195,7 @@ func TestDiscoveryWatchesThroughProxies(t *testing.T) {
 			})
 
 			clients := startDiscoveryClients(t, address)
-			must(t, clients.wantDelivery(t, w, "first", c.TCPAddresses()...).Kill())
+			clients.wantDelivery(t, w, "first", c.TCPAddresses()...)
 			clients.wantDelivery(t, w, "second", c.TCPAddresses()...)
 			// Had the proxy buffered the streams, the clients would be using long polls.
 			waitForWatches(t, c.Peers, 2)
