@@ -36,7 +36,8 @@ type endpoint struct {
 // other routes are relative to it. The address's parameters, such as network, are kept.
 func (e endpoint) newRequest(ctx context.Context, route string, parameters url.Values) *http.Request {
 	u := *e.url
-	if hasPath := u.Path != "" && u.Path != "/"; route != "/lookup" || !hasPath {
+	addressIsTheRoute := route == "/lookup" && u.Path != "" && u.Path != "/"
+	if !addressIsTheRoute {
 		u = *u.ResolveReference(&url.URL{Path: "." + route})
 	}
 	query := e.url.Query()
