@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 )
 
 var (
 	errBarrierTimeout = unavailableError{ErrNoQuorum, "no leader confirms its reads"}
+	errApplyLag       = unavailableError{errors.Join(ErrOverloaded, ErrNoQuorum), "it has fallen behind the leader"}
 	errCommitTimeout  = unavailableError{ErrNoQuorum, "its writes are not committed"}
 	errDiskFull       = unavailableError{ErrNoQuorum, "its disk is full"}
 )
@@ -60,6 +62,9 @@ func (a *availability) UnavailableFor() (longest time.Duration) {
 // Ready returns ErrNotReady until this peer has completed its first read barrier.
 func (a *availability) Ready() error { return a.starting.err() }
 
+// isWorking reports whether nothing keeps this peer from applying changes.
+func (a *availability) isWorking() bool { return a.diskFull.err() == nil && a.stuck.err() == nil }
+
 // conditions lists causes before their symptoms.
 func (a *availability) conditions() []*condition {
 	return []*condition{&a.diskFull, &a.stuck, &a.starting, &a.reads, &a.writes}
@@ -73,9 +78,13 @@ type outage struct {
 	since time.Time
 }
 
-// set records that the condition has held for age. It does nothing if the condition holds already.
+// set records that the condition has held for age. If it holds already, only its error changes.
 func (c *condition) set(err error, age time.Duration) {
-	c.current.CompareAndSwap(nil, &outage{err: err, since: time.Now().Add(-age)})
+	next, old := &outage{err: err, since: time.Now().Add(-age)}, c.current.Load()
+	if old != nil {
+		next.since = old.since
+	}
+	c.current.CompareAndSwap(old, next)
 }
 
 func (c *condition) clear() {

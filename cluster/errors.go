@@ -16,7 +16,8 @@ var (
 	ErrNotReady = errors.New("not ready")
 	// ErrStuck means that this peer has stopped making progress, for example on a hanging disk.
 	ErrStuck = errors.New("this peer is stuck")
-	// ErrOverloaded means that too many requests are waiting.
+	// ErrOverloaded means that this peer cannot keep up although it has a quorum. An error of a read that wraps it also
+	// wraps ErrNoQuorum, so check for it first.
 	ErrOverloaded = errors.New("too many requests are waiting")
 	// ErrStopped means that this peer is shutting down.
 	ErrStopped = errors.New("peer is stopping")

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"reflect"
 	"regexp"
 	"strings"
@@ -22,6 +23,7 @@ type Metrics struct {
 	apply          prometheus.Histogram
 	barriersOK     prometheus.Counter
 	barriersFailed prometheus.Counter
+	barriersLate   prometheus.Counter
 	barrierSeconds prometheus.Histogram
 	rounds         *prometheus.CounterVec
 	roundSeconds   *prometheus.HistogramVec
@@ -62,6 +64,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	barriers := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "lookupd_read_barriers_total", Help: "Read barriers by result."}, []string{"result"})
 	m.barriersOK, m.barriersFailed = barriers.WithLabelValues("ok"), barriers.WithLabelValues("no_quorum")
+	m.barriersLate = barriers.WithLabelValues("overloaded")
 	reg.MustRegister(m.batches, m.commands, m.logSync, m.apply, m.batchCommands, m.batchDuration, m.batchRetries, barriers, m.barrierSeconds,
 		m.rounds, m.roundSeconds, m.roundReaders, m.leaderChanges, m.hashChecks, m.repairs)
 	return m
@@ -130,4 +133,12 @@ func (m *Metrics) roundRan(role string, readers int, took time.Duration, err err
 	m.rounds.WithLabelValues(role, result).Inc()
 	m.roundSeconds.WithLabelValues(role).Observe(took.Seconds())
 	m.roundReaders.WithLabelValues(role).Observe(float64(readers))
+}
+
+func (m *Metrics) barrierFailed(err error) {
+	if errors.Is(err, ErrOverloaded) {
+		m.barriersLate.Inc()
+	} else {
+		m.barriersFailed.Inc()
+	}
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -71,7 +72,7 @@ func (r *reader) Await(ctx context.Context, c Consistency) (ReadInfo, error) {
 	var err error
 	if c == Linearizable {
 		if err = r.failFast(); err != nil {
-			r.metrics.barriersFailed.Inc()
+			r.metrics.barrierFailed(err)
 		} else {
 			_, err = r.ReadBarrier(ctx)
 		}
@@ -97,18 +98,19 @@ func (r *reader) failFast() error {
 	if leader := r.leader.current(); leader.id != "" && time.Since(leader.since) < r.timeouts.barrier {
 		return nil
 	}
-	return errBarrierTimeout
+	return r.availability.reads.err()
 }
 
 // ReadBarrier blocks until this peer has applied every write that any peer acknowledged before the
 // call, and returns an index that covers them. It retries until ctx is done, and then returns
-// ErrNoQuorum.
+// ErrNoQuorum. If a leader has confirmed the read but this peer lags, the error also wraps ErrOverloaded.
 func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	for {
 		leader := r.leader.current()
 		index, err := r.index.get(ctx)
-		if err == nil {
+		confirmed := err == nil
+		if confirmed {
 			err = r.WaitApplied(ctx, index)
 		}
 		if err == nil {
@@ -124,8 +126,12 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 			return index, nil
 		}
 		if ctx.Err() != nil || r.lifetime.Err() != nil {
-			r.metrics.barriersFailed.Inc()
-			return 0, fmt.Errorf("%w: %w", ErrNoQuorum, err)
+			cause := ErrNoQuorum
+			if confirmed && r.availability.isWorking() {
+				cause = errApplyLag
+			}
+			r.metrics.barrierFailed(cause)
+			return 0, fmt.Errorf("%w: %w", cause, err)
 		}
 		r.backOff(ctx, leader)
 	}
@@ -167,7 +173,11 @@ func (r *reader) run(ctx context.Context, onReady func()) {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		_, err := r.ReadBarrier(attempt)
 		cancel()
-		if err != nil && r.lastBarrier.load().Equal(last) {
+		switch {
+		case err == nil || !r.lastBarrier.load().Equal(last):
+		case errors.Is(err, ErrOverloaded):
+			r.availability.reads.set(errApplyLag, timeout)
+		default:
 			r.availability.reads.set(errBarrierTimeout, timeout)
 		}
 	}
