@@ -83,7 +83,7 @@ func (m *middleware) recordClient(w *statusWriter, r *http.Request, route policy
 		return
 	}
 	// The page counts here too, because browsers abort a handshake before they accept a certificate as an exception.
-	if !c.admitted && c.Shortage == "" && w.code() != http.StatusForbidden {
+	if !c.admitted && c.HasSlot() && w.code() != http.StatusForbidden {
 		c.admitted = true
 		m.clients.Admit(api.ClientHTTP, c.address)
 	}

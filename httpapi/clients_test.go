@@ -92,7 +92,9 @@ func TestTLSRefusalsAreRecordedUntilTheClientIsServed(t *testing.T) {
 func TestLookupBeyondTheConnectionLimitIsRecorded(t *testing.T) {
 	t.Parallel()
 	recorder := clients.NewRecorder(time.Now)
-	p := serveOne(t, func(c *httpapi.Config) { c.Clients, c.Overloaded = recorder, func() bool { return true } })
+	p := crowded(t, func(c *httpapi.Config) { c.Clients, c.MaxConnections = recorder, 1 })
+	defer close(p.slow)
+	occupy(t, p, 1)
 	p.do("GET /lookup?topic=t")
 	wantClients(t, recorder, "consumer t refused limit")
 	if a := p.do("GET /v1/clients"); a.status != http.StatusOK {

@@ -142,7 +142,7 @@ var (
 		http.StatusServiceUnavailable, api.CodeNoQuorum,
 		"GET /v1/status says which peers are missing; ask again when a majority of the voters is back",
 	}
-	errOverloaded = apiError{http.StatusServiceUnavailable, api.CodeOverloaded, "ask again"}
+	errOverloaded = apiError{http.StatusServiceUnavailable, api.CodeOverloaded, "ask another peer, or retry later"}
 	errDiskLow    = apiError{
 		http.StatusServiceUnavailable, api.CodeDiskLow, "free disk space on this peer, or ask another one",
 	}

@@ -64,6 +64,7 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 			idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, lp.limits.BookmarkInterval))
 			_ = lp.changes.Feed().Wait(idle, since)
 			cancel()
+			lp.resume(r)
 		}
 	})
 }

@@ -24,6 +24,9 @@ const (
 	MaxBody   = maxBody
 )
 
+// AbandonAfter is how long a request must have waited to be dropped for a closed connection.
+const AbandonAfter = abandonAfter
+
 // MaxQueuedMessages is how far a watcher may fall behind.
 const MaxQueuedMessages = maxQueuedMessages
 
@@ -43,3 +46,6 @@ func Documents() map[string]any {
 		"watch-list": api.WatchList{}, "watch-change": api.WatchChange{},
 	}
 }
+
+// WaitingForSlots returns the number of requests that wait for a connection slot.
+func (s *Server) WaitingForSlots() int { return s.limiter.Waiting() }

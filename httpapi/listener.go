@@ -2,8 +2,10 @@ package httpapi
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,66 +16,62 @@ import (
 	"github.com/lookupd/lookupd/internal/clients"
 )
 
-// Reserve returns how many connections are accepted beyond Config.MaxConnections, for health checks and operators.
+// Reserve returns how many connections are accepted beyond Config.MaxConnections, for nsqds, probes and operators.
 func Reserve(maxConnections int) int { return max(1, min(64, maxConnections/4)) }
 
 func newLimiter(cfg Config) *connlimit.Limiter {
 	return connlimit.New(connlimit.Config{
 		Max: cfg.MaxConnections, MaxPerAddress: cfg.MaxConnectionsPerAddress, Reserve: Reserve(cfg.MaxConnections),
-		OnCount: func(open int) { cfg.Counters.connections.Set(float64(open)) },
-		OnEvict: func(c *connlimit.Conn) {
-			if c.Shortage == "" {
+		MinIdle:   cfg.limits.MinIdle,
+		MemoryLow: func() bool { return cfg.MemoryLow() || cfg.Overloaded() },
+		OnCount:   func(open int) { cfg.Counters.connections.Set(float64(open)) },
+		OnEvict: func(shortage connlimit.Shortage) {
+			if shortage == "" {
 				cfg.Counters.closedIdle.Inc()
 			} else {
-				cfg.Counters.countRefusal(string(c.Shortage))
+				cfg.Counters.countRefusal(string(shortage))
 			}
 		},
 	})
 }
 
-// limitedListener accepts only the connections that the limiter admits.
+// limitedListener accepts connections only as fast as the limiter admits them.
 type limitedListener struct {
 	net.Listener
 	*responder
 	network      string
 	limiter      *connlimit.Limiter
-	overloaded   func() bool
+	closing      context.Context
 	writeTimeout time.Duration
 	tls          *tls.Config // tls is nil for plain HTTP.
 }
 
 func (l *limitedListener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		socket := conn.(*net.TCPConn)
-		from, _ := auth.RemoteIP(conn.RemoteAddr().String())
-		address := from.String()
-		conn = clients.Sniff(conn, func(start []byte) error {
-			if err := l.clients.CheckPort(api.ClientHTTP, socket.RemoteAddr(), start); err != nil {
-				l.clientLog.Warn("HTTP connection refused", "why", err, "remote", socket.RemoteAddr().String())
-			}
-			return nil // net/http responds with 400, as it does in nsqlookupd.
-		})
-		if l.tls != nil {
-			conn = &tlsOrPlain{
-				Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls,
-				onFailure: func(err error) { l.clients.Refuse(api.ClientHTTP, address, clients.HandshakeReason(err)) },
-			}
-		}
-		c, ok := l.limiter.Admit(conn, from, l.overloaded != nil && l.overloaded())
-		if ok {
-			return &limitedConn{
-				Conn: c, socket: socket, address: address, network: l.network, writeTimeout: l.writeTimeout,
-			}, nil
-		}
-		l.metrics.countRefusal(string(c.Shortage))
-		l.clients.Refuse(api.ClientHTTP, address, api.ReasonLimit)
-		l.clientLog.Warn("HTTP connection refused", "why", c.Shortage, "remote", conn.RemoteAddr().String())
-		_ = conn.Close()
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	socket := conn.(*net.TCPConn)
+	from, _ := auth.RemoteIP(conn.RemoteAddr().String())
+	address := from.String()
+	conn = clients.Sniff(conn, func(start []byte) error {
+		if err := l.clients.CheckPort(api.ClientHTTP, socket.RemoteAddr(), start); err != nil {
+			l.clientLog.Warn("HTTP connection refused", "why", err, "remote", socket.RemoteAddr().String())
+		}
+		return nil // net/http responds with 400, as it does in nsqlookupd.
+	})
+	if l.tls != nil {
+		conn = &tlsOrPlain{
+			Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls,
+			onFailure: func(err error) { l.clients.Refuse(api.ClientHTTP, address, clients.HandshakeReason(err)) },
+		}
+	}
+	c, err := l.limiter.Admit(l.closing, conn, socket, from)
+	if err != nil {
+		_ = socket.Close()
+		return nil, http.ErrServerClosed
+	}
+	return &limitedConn{Conn: c, socket: socket, address: address, network: l.network, writeTimeout: l.writeTimeout}, nil
 }
 
 // limitedConn is an admitted connection. It sets a deadline for each write, because http.Server's WriteTimeout covers
@@ -85,12 +83,22 @@ type limitedConn struct {
 	network      string // network is the network that the listener selects, if any.
 	writeTimeout time.Duration
 	history      connHistory
+	request      requestState
 	socket       *net.TCPConn
 
 	// While corked is set, Write only appends to unsent, which the next Write sends along. net/http would otherwise
 	// use up to three system calls and packets for a response of more than 4 KB.
 	corked bool
 	unsent *[]byte
+}
+
+// requestState describes the request that a connection is serving.
+type requestState struct {
+	arrived    time.Time
+	isConsumer bool
+	// firstBarrier is the number of the first read barrier that began after the request arrived. It is 0 if the
+	// request needs a barrier of its own.
+	firstBarrier uint64
 }
 
 // maxCorkedBody is the size up to which copying a response is cheaper than the system calls that it saves.
@@ -125,6 +133,12 @@ func (c *limitedConn) write(b []byte) (int, error) {
 
 // connKey is the context key for a request's *limitedConn.
 type connKey struct{}
+
+// connOf returns the connection of a request. It is nil only in tests that use no socket.
+func connOf(r *http.Request) *limitedConn {
+	c, _ := r.Context().Value(connKey{}).(*limitedConn)
+	return c
+}
 
 // tlsOrPlain detects from the client's first byte whether it uses TLS. The handshake happens during the first Read, so
 // the server's header timeout also limits it.

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -31,6 +32,7 @@ func crowded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	return serve(t, n, append([]func(*httpapi.Config){func(c *httpapi.Config) {
 		c.MaxConnections, c.MaxConnectionsPerAddress = few, few
 		c.Limits().QuorumTimeout = testutil.Timeout // A blocked read must keep its slot on a slow machine too.
+		c.Limits().SlotTimeout, c.Limits().MinIdle = 10*time.Millisecond, 0
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
 	}}, adjust...)...)
 }
@@ -143,7 +145,7 @@ func TestEvictionLosesNoPoll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var memoryHigh atomic.Bool
 			p := crowded(t, func(c *httpapi.Config) {
-				c.MaxConnections, c.MaxConnectionsPerAddress, c.Overloaded = test.places, test.places, memoryHigh.Load
+				c.MaxConnections, c.MaxConnectionsPerAddress, c.MemoryLow = test.places, test.places, memoryHigh.Load
 			})
 			close(p.slow)
 			p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
@@ -191,7 +193,7 @@ func poll(client *http.Client, url string) error {
 	return nil
 }
 
-func TestHealthChecksWorkAtTheConnectionLimit(t *testing.T) {
+func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 	t.Parallel()
 	for name, fill := range map[string]func(*testing.T) *peer{
 		"no places": func(t *testing.T) *peer {
@@ -205,7 +207,9 @@ func TestHealthChecksWorkAtTheConnectionLimit(t *testing.T) {
 			return p
 		},
 		"no memory": func(t *testing.T) *peer {
-			return crowded(t, func(c *httpapi.Config) { c.Overloaded = func() bool { return true } })
+			p := crowded(t, func(c *httpapi.Config) { c.MemoryLow = func() bool { return true } })
+			occupy(t, p, 1) // A thirty-second of the slots remains.
+			return p
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -217,18 +221,22 @@ func TestHealthChecksWorkAtTheConnectionLimit(t *testing.T) {
 			}
 			for _, path := range []string{
 				"/livez", "/readyz", "/ping", "/metrics", "/v1/status", "/v1/check", "/v1/autopilot",
+				"/channels?topic=t&consistency=stale", "/v1/topics?consistency=stale",
 			} {
 				if a := p.do("GET " + path); a.status != 200 || !a.closed {
 					t.Errorf("%s: %+v", path, a)
 				}
 			}
 			for _, request := range []string{
-				"GET /lookup?topic=t", "GET /nodes", "POST /topic/create?topic=t", "GET /v1/topics", "GET /v1/events",
+				"GET /lookup?topic=t", "GET /nodes", "GET /v1/nsqds", "GET /v1/watch?topic=t", "GET /v1/events",
 			} {
 				a := p.do(request)
 				if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
 					t.Errorf("%s: %+v", request, a)
 				}
+			}
+			if a := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent); a.status != 503 {
+				t.Errorf("an operator's stream may keep the reserve: %+v", a)
 			}
 			reason := strings.TrimPrefix(name, "no ")
 			if reason != "memory" {

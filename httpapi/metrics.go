@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"sync/atomic"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
@@ -14,6 +16,7 @@ type Metrics struct {
 	refused     *prometheus.CounterVec
 	waiting     *prometheus.GaugeVec
 	backup      prometheus.Gauge
+	server      atomic.Pointer[Server] // server is nil until one uses the metrics.
 }
 
 // NewMetrics creates and registers the metrics. Those with a "listener" label share their name with the metrics of
@@ -46,10 +49,20 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Help: "When a client last told this peer that it has saved a backup, 0 if none did since the start.",
 		}),
 	}
+	registered.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "lookupd_queued_requests", Help: "Requests of consumers that wait for a connection slot or for CPU time.",
+	}, m.queueLength)
 	for _, kind := range []string{kindWait, kindEvents, kindWatch} {
 		m.waiting.WithLabelValues(kind) // Create the series, so that it is exported as 0.
 	}
 	return m
+}
+
+func (m *Metrics) queueLength() float64 {
+	if s := m.server.Load(); s != nil {
+		return float64(s.limiter.Waiting() + s.queue.Len())
+	}
+	return 0
 }
 
 func (m *Metrics) countRefusal(reason string) { m.refused.WithLabelValues(reason).Inc() }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
@@ -22,6 +23,9 @@ import (
 type middleware struct {
 	*responder
 	auth        *auth.Authorizer
+	queue       *admission.Queue
+	barriers    *barrierLog
+	slotTimeout time.Duration
 	now         func() time.Time
 	https       bool
 	crossOrigin http.CrossOriginProtection
@@ -52,18 +56,24 @@ func (m *middleware) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // dispatch passes a request to its router, unless one of the checks that apply to every request refuses it.
 func (m *middleware) dispatch(w http.ResponseWriter, r *http.Request, route pathPolicy) {
-	c, ok := r.Context().Value(connKey{}).(*limitedConn)
-	if ok && !c.KeepAlive() {
-		w.Header().Set("Connection", "close")
+	c := connOf(r)
+	if c != nil {
+		c.request = requestState{
+			arrived: time.Now(), isConsumer: isConsumer(r, route.policy), firstBarrier: m.barriers.next(),
+		}
+		if c.request.isConsumer {
+			if err := m.admit(r, c); err != nil {
+				m.fail(w, r, err)
+				return
+			}
+		}
+		if !c.HasSlot() {
+			w.Header().Set("Connection", "close")
+		}
 	}
 	switch {
 	case m.https && !route.plainHTTP && c.Conn.Conn.(*tlsOrPlain).secure.Load() == nil:
 		m.refusePlainHTTP(w, r)
-	case ok && c.Shortage != "" && !route.reserved: // The connection was admitted beyond the limit.
-		m.metrics.countRefusal(string(c.Shortage))
-		m.clientLog.Warn("HTTP request refused", "why", c.Shortage, "uri", logring.Clip(r.RequestURI), "remote",
-			r.RemoteAddr)
-		m.fail(w, r, fmt.Errorf("%w: no room for more connections", errOverloaded))
 	case m.crossOrigin.Check(r) != nil:
 		m.refuse(w, r, errCrossSite)
 	default:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -28,9 +29,10 @@ type reader struct {
 	networks           *networkCache
 	cache              cache.Responses[*networks]
 	compressor         *cache.Compressor
-
-	// These semaphores limit reads that wait for a quorum, scans of the whole registry, and large responses in flight.
-	reads, scans, sends chan struct{}
+	inFlight           cache.InFlight
+	queue              *admission.Queue
+	barriers           *barrierLog
+	scans              chan struct{} // scans is a semaphore for scans of the whole registry.
 }
 
 // readMode says which data a read gets. reader.await chooses it.
@@ -77,60 +79,66 @@ func (rd *reader) serveCached(
 		rd.setReadHeaders(w, info.ReadInfo)
 	}
 	if err == nil {
-		err = rd.send(w, r, body)
+		rd.send(w, r, body)
 	}
 	return info.Index, err
 }
 
-// send writes a response. It limits how many large ones are in flight, because each may pin its own copy in memory.
-func (rd *reader) send(w http.ResponseWriter, r *http.Request, response *cache.Body) error {
-	const large = 1 << 20
+// send writes a response.
+func (rd *reader) send(w http.ResponseWriter, r *http.Request, response *cache.Body) {
 	body := rd.encodeFor(w, r, response)
-	if len(body) > large {
-		release, err := rd.acquire(rd.sends)
-		if err != nil {
-			return err
-		}
-		defer release()
-	}
-	// With HTTP/1.1, net/http ends the response with another write after the handler has returned.
-	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok && r.ProtoAtLeast(1, 1) && len(body) <= maxCorkedBody {
+	switch c := connOf(r); {
+	case c == nil:
+	case len(body) > maxCorkedBody:
+		defer rd.inFlight.Add(body, c.socket)()
+	case r.ProtoAtLeast(1, 1): // net/http then ends the response with another write after the handler has returned.
 		c.corked = true
 		defer func() { c.corked = false }()
 	}
 	writeBytes(w, http.StatusOK, body)
-	return nil
 }
 
-// acquire waits for a slot in the semaphore, for at most QueueTimeout.
-func (rd *reader) acquire(semaphore chan struct{}) (release func(), err error) {
-	timeout := time.NewTimer(rd.limits.QueueTimeout)
+// beginScan waits for the scans before it, for at most ScanTimeout. Only one runs at a time, which leaves CPU time for
+// Raft.
+func (rd *reader) beginScan() (end func(), err error) {
+	timeout := time.NewTimer(rd.limits.ScanTimeout)
 	defer timeout.Stop()
 	select {
-	case semaphore <- struct{}{}:
-		return func() { <-semaphore }, nil
+	case rd.scans <- struct{}{}:
+		return func() { <-rd.scans }, nil
 	case <-timeout.C:
 		return nil, fmt.Errorf("%w: others wait for large answers", errOverloaded)
 	}
 }
 
-// scan runs a read that may cover the whole registry. Only one runs at a time, which leaves CPU time for Raft.
+// scan runs a read that may cover the whole registry.
 func (rd *reader) scan(fn func(*store.View) error) error {
-	release, err := rd.acquire(rd.scans)
+	end, err := rd.beginScan()
 	if err != nil {
 		return err
 	}
-	defer release()
+	defer end()
 	return rd.node.View(fn)
 }
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
 func (rd *reader) await(r *http.Request, query url.Values) (readInfo, error) {
-	return rd.awaitWithPolicy(r.Context(), rd.routes.policyOf(r).policy, query)
+	return rd.awaitWithPolicy(r.Context(), rd.routes.policyOf(r).policy, query, func() (cluster.ReadInfo, error) {
+		if c := connOf(r); c != nil && c.request.firstBarrier > 0 {
+			if info, ok := rd.barriers.since(c.request.firstBarrier); ok {
+				return info, nil
+			}
+		}
+		defer rd.resume(r)
+		return rd.barriers.run(rd.awaitQuorum)
+	})
 }
 
-// awaitWithPolicy is await for a read that is not tied to one request.
-func (rd *reader) awaitWithPolicy(ctx context.Context, policy policy, query url.Values) (readInfo, error) {
+// awaitWithPolicy is await for a read that is not tied to one request. It calls barrier unless the query asks for
+// stale data.
+func (rd *reader) awaitWithPolicy(
+	ctx context.Context, policy policy, query url.Values, barrier func() (cluster.ReadInfo, error),
+) (readInfo, error) {
 	consistency, err := parseConsistency(query)
 	if err != nil {
 		return readInfo{}, err
@@ -138,9 +146,12 @@ func (rd *reader) awaitWithPolicy(ctx context.Context, policy policy, query url.
 	if consistency == cluster.Stale {
 		return rd.awaitStale(ctx, modeStale, "asked")
 	}
-	info, err := rd.awaitQuorum()
+	info, err := barrier()
+	if err == nil {
+		return readInfo{info, modeCurrent}, nil
+	}
 	fallsBack := !query.Has("consistency") && (rd.staleWithoutQuorum || policy.alwaysFallsBack)
-	if apiErr, _ := toAPIError(err); fallsBack && err != nil && apiErr == errNoQuorum {
+	if apiErr, _ := toAPIError(err); fallsBack && (apiErr == errNoQuorum || apiErr == errOverloaded) {
 		if rd.local == nil {
 			return rd.awaitStale(ctx, modeStale, "no_quorum")
 		}
@@ -162,15 +173,6 @@ func (rd *reader) awaitWithPolicy(ctx context.Context, policy policy, query url.
 func (rd *reader) awaitQuorum() (cluster.ReadInfo, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), rd.limits.QuorumTimeout)
 	defer cancel()
-	select {
-	case rd.reads <- struct{}{}:
-		defer func() { <-rd.reads }()
-	case <-ctx.Done():
-		if rd.node.Leader() == "" {
-			return cluster.ReadInfo{}, cluster.ErrNoQuorum // The queue is full only because there is no leader.
-		}
-		return cluster.ReadInfo{}, cluster.ErrOverloaded
-	}
 	return rd.node.Await(ctx, cluster.Linearizable)
 }
 
@@ -203,11 +205,14 @@ func (rd *reader) render(
 	}
 	policy := rd.routes.policyOf(r).policy
 	if !policy.singleTopic {
-		release, err := rd.acquire(rd.scans)
+		end, err := rd.beginScan()
 		if err != nil {
 			return nil, err
 		}
-		defer release()
+		defer end()
+		if hasLeft(r) {
+			return nil, errQueueTimeout
+		}
 	} else if cacheable {
 		fill := rd.cache.FillLock(key)
 		fill.Lock()

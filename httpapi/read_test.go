@@ -3,7 +3,6 @@ package httpapi_test
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -156,36 +154,6 @@ func TestErrorsOfTheClusterHaveTheirCodes(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestLinearizableReadsAreLimited(t *testing.T) {
-	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.slow = make(chan struct{})
-	// All must have come before the first one's time is over.
-	p := serve(t, n, func(c *httpapi.Config) {
-		c.Limits().LinearizableReads, c.Limits().QuorumTimeout = 1, time.Second
-	})
-	answers := make(chan answer)
-	const readers = 8
-	for range readers {
-		go func() { answers <- p.do("GET /topics") }()
-	}
-	codes := make(map[string]int)
-	for range readers {
-		codes[(<-answers).body]++
-	}
-	// The readers take the only slot in turn until each one times out.
-	if codes[message("OVERLOADED")] == 0 || codes[message("OVERLOADED")]+codes[message("NO_QUORUM")] != readers {
-		t.Errorf("answers: %v", codes)
-	}
-	close(n.slow)
-	testutil.Eventually(t, func() error {
-		if a := p.do("GET /topics"); a.status != http.StatusOK {
-			return errors.New("the place was not given back: " + a.body)
-		}
-		return nil
-	})
 }
 
 func TestLinearizableReadShowsWhatWasWrittenThroughAnotherPeer(t *testing.T) {

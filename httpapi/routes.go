@@ -22,7 +22,7 @@ type policy struct {
 	disabled     bool   // The configuration turns the route off.
 	group        string // All paths with this prefix share the policy, and have the prefix as their metric label.
 	plainHTTP    bool   // The route needs no TLS, even if the server has a certificate.
-	reserved     bool   // The route stays available at the connection limit.
+	forConsumers bool   // Requests have the lowest priority, and need a connection slot.
 	takesBody    bool   // The handler reads the request body, which is otherwise discarded.
 	lenientQuery bool   // A malformed query string is accepted, as nsqlookupd does.
 	// empty503 omits the body of a 503, because the Ruby and PHP clients take any JSON object for an empty list.
@@ -42,7 +42,7 @@ func anyone(next http.Handler) http.Handler { return next }
 
 // watchPolicy is the policy of /v1/watch. Its streams, which outlive the request that starts them, need it too.
 func watchPolicy() policy {
-	return policy{client: api.ClientConsumer, topicOptional: true, evidence: watchHasNSQDs}
+	return policy{forConsumers: true, client: api.ClientConsumer, topicOptional: true, evidence: watchHasNSQDs}
 }
 
 // legacyRoutes returns nsqlookupd's routes.
@@ -51,24 +51,24 @@ func (s *Server) legacyRoutes() []route {
 	read, write, admin := s.guard.reader, s.guard.writer, s.guard.admin
 	profiling, index := policy{group: api.PathPprof, takesBody: true}, http.HandlerFunc(pprof.Index)
 	return []route{
-		{get, api.PathPing, anyone, http.HandlerFunc(ping), policy{plainHTTP: true, reserved: true}},
-		{get, api.PathInfo, anyone, e(q.info), policy{lenientQuery: true}},
+		{get, api.PathPing, anyone, http.HandlerFunc(ping), policy{plainHTTP: true}},
+		{get, api.PathInfo, anyone, e(q.info), policy{forConsumers: true, lenientQuery: true}},
 		// nsqd calls this route. It cannot send a token and may not trust the certificate. After any error it would
 		// create the topic without its channels, which would then miss messages.
 		{get, api.PathChannels, anyone, e(q.channels), policy{
 			plainHTTP: true, alwaysFallsBack: true, evidence: checkedByHandler,
 		}},
 		{get, api.PathLookup, read, e(q.lookup), policy{
-			singleTopic: true, empty503: true, client: api.ClientConsumer, evidence: topicHasNSQDs,
+			forConsumers: true, singleTopic: true, empty503: true, client: api.ClientConsumer, evidence: topicHasNSQDs,
 		}},
 		{get, api.PathTopics, read, e(q.topics), policy{
-			lenientQuery: true, client: api.ClientHTTP, evidence: hasTopics,
+			forConsumers: true, lenientQuery: true, client: api.ClientHTTP, evidence: hasTopics,
 		}},
 		{get, api.PathNodes, read, e(q.nodes), policy{
-			lenientQuery: true, empty503: true, client: api.ClientHTTP, evidence: hasNSQDs,
+			forConsumers: true, lenientQuery: true, empty503: true, client: api.ClientHTTP, evidence: hasNSQDs,
 		}},
 		{get, api.PathDebug, read, e(limitConcurrency(maxDebugRequests, q.debug)), policy{
-			lenientQuery: true, evidence: hasNSQDs,
+			forConsumers: true, lenientQuery: true, evidence: hasNSQDs,
 		}},
 		{post, api.PathTopicCreate, write, e(wr.createTopic), policy{}},
 		{post, api.PathTopicDelete, write, e(wr.deleteTopic), policy{}},
@@ -109,34 +109,34 @@ func (s *Server) ownRoutes() []route {
 		responder: s.responder, auth: s.auth, https: s.guard.https,
 		takesToken: s.cfg.AdminTokenFile != "", nsqadminURL: s.cfg.NSQAdminURL,
 	}
-	probe, ui := policy{plainHTTP: true, reserved: true}, policy{group: uiPrefix, disabled: !s.cfg.UI}
+	probe, ui := policy{plainHTTP: true}, policy{group: uiPrefix, disabled: !s.cfg.UI}
 	noProcess := s.cfg.Process == nil
 	return []route{
 		{get, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
 		{get, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
 		{get, api.PathMetrics, anyone, s.cfg.Metrics, probe},
-		{get, api.PathStatus, anyone, e(diagnosis.status), policy{reserved: true}},
-		{get, api.PathCheck, anyone, e(diagnosis.check), policy{reserved: true}},
-		{get, api.PathAutopilot, anyone, e(members.autopilot), policy{reserved: true}},
+		{get, api.PathStatus, anyone, e(diagnosis.status), policy{}},
+		{get, api.PathCheck, anyone, e(diagnosis.check), policy{}},
+		{get, api.PathAutopilot, anyone, e(members.autopilot), policy{}},
 		// The web page polls this route, which would flood the audit log.
-		{get, api.PathClients, s.guard.unaudited, e(limit(maxClientQueries, s.listClients)), policy{reserved: true}},
+		{get, api.PathClients, s.guard.unaudited, e(limit(maxClientQueries, s.listClients)), policy{}},
 
 		{get, api.PathProducers, read, e(q.producers), policy{}},
 		{get, api.PathProducers + "/{producer}", read, e(q.showProducer), policy{}},
 		{get, api.PathV1Topics, read, e(q.listTopics), policy{}},
 		{get, api.PathV1Topics + "/{topic}", read, e(q.showTopic), policy{}},
-		{get, api.PathNSQDs, read, e(q.nsqds), policy{client: api.ClientHTTP, evidence: hasNSQDs}},
-		{get, api.PathTargets, read, e(q.targets), policy{}},
+		{get, api.PathNSQDs, read, e(q.nsqds), policy{forConsumers: true, client: api.ClientHTTP, evidence: hasNSQDs}},
+		{get, api.PathTargets, read, e(q.targets), policy{forConsumers: true}},
 		{get, api.PathHistory, read, e(q.history), policy{}},
-		{get, api.PathEvents, read, e(s.polls.events), policy{}},
+		{get, api.PathEvents, read, e(s.polls.events), policy{forConsumers: true}},
 		{get, api.PathWatch, read, e(s.watches.serve), watchPolicy()},
 		{get, api.PathAddresses, read, e(q.listAddresses), policy{}},
 		{get, api.PathUnused, read, e(q.listUnused), policy{}},
 
 		{put, api.PathNSQDs + "/{nsqd}", admin, e(wr.setDrain), policy{}},
 		{put, api.PathAddresses + "/{nsqd}", admin, e(wr.setAddress), policy{}},
-		{del, api.PathPeers + "/{name}", admin, e(members.removePeer), policy{reserved: true}},
-		{post, api.PathLeaderTransfer, admin, e(members.transferLeader), policy{reserved: true}},
+		{del, api.PathPeers + "/{name}", admin, e(members.removePeer), policy{}},
+		{post, api.PathLeaderTransfer, admin, e(members.transferLeader), policy{}},
 		{get, api.PathSnapshot, admin, e(limit(maxSnapshotDownloads, q.saveSnapshot)), policy{}},
 		{post, api.PathSnapshotSaved, admin, e(q.snapshotSaved), policy{}},
 		{post, api.PathRestored, admin, e(wr.snapshotRestored), policy{}},
@@ -144,9 +144,9 @@ func (s *Server) ownRoutes() []route {
 		{post, api.PathPrune, admin, e(wr.prune), policy{takesBody: true}},
 		{post, api.PathAcknowledge, admin, e(wr.acknowledge), policy{takesBody: true}},
 
-		{get, api.PathConfig, admin, e(process.showConfig), policy{reserved: true, disabled: noProcess}},
-		{put, api.PathLogLevel, admin, e(process.setLogLevel), policy{reserved: true, disabled: noProcess}},
-		{get, api.PathLogs, admin, e(process.logs()), policy{reserved: true, disabled: noProcess}},
+		{get, api.PathConfig, admin, e(process.showConfig), policy{disabled: noProcess}},
+		{put, api.PathLogLevel, admin, e(process.setLogLevel), policy{disabled: noProcess}},
+		{get, api.PathLogs, admin, e(process.logs()), policy{disabled: noProcess}},
 		// Only one bundle is built at a time, because its heap profile briefly pauses the process.
 		{get, api.PathBundle, admin, e(limit(1, bundle.serve)), policy{disabled: noProcess}},
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
@@ -103,8 +104,10 @@ type limits struct {
 	WriteTimeout      time.Duration // WriteTimeout applies to each write, not to the whole response.
 	IdleTimeout       time.Duration
 	QuorumTimeout     time.Duration // QuorumTimeout is how long a read or write waits for the cluster.
-	QueueTimeout      time.Duration // QueueTimeout is how long a large response waits for a slot.
-	LinearizableReads int           // LinearizableReads limits the reads that wait for a quorum at once.
+	QueueTimeout      time.Duration // QueueTimeout is how long a consumer's request waits for CPU time.
+	SlotTimeout       time.Duration // SlotTimeout is how long it waits for a connection slot.
+	ScanTimeout       time.Duration // ScanTimeout is how long a scan of the whole registry waits for others.
+	MinIdle           time.Duration // MinIdle is how long a connection is idle before a new one may replace it.
 	LongPolls         int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
 	BookmarkInterval  time.Duration // BookmarkInterval is how often an idle event stream sends its index.
 	HeartbeatInterval time.Duration // HeartbeatInterval is how often an idle watch gets a message.
@@ -153,8 +156,11 @@ type Config struct {
 	Counters *Metrics
 	// Clients, if set, records the lookups and refusals of clients.
 	Clients *clients.Recorder
-	// Overloaded, if set, reports whether memory is low. A new connection must then replace an idle one. It is called
-	// for each connection and must not block.
+	// MemoryLow, if set, reports whether the remaining memory must be kept for nsqds. The server then empties its cache,
+	// and a new connection must replace an idle one. It is called for each connection and must not block.
+	MemoryLow func() bool
+	// Overloaded, if set, reports whether even that memory is used up. It implies MemoryLow, and the server also closes
+	// consumers' connections.
 	Overloaded func() bool
 	Logger     *slog.Logger
 	// Closed, if set, reports whether an unusable certificate, key or token file locks clients out. /readyz then fails.
@@ -162,7 +168,7 @@ type Config struct {
 	// Registry limits the number of topics and channels that clients can create.
 	Registry session.Limits
 	// MaxConnections and MaxConnectionsPerAddress limit open connections, in total and per IP address. An idle
-	// connection is closed before a new one is refused. See also Reserve.
+	// connection is closed before a consumer is refused. See also Reserve.
 	MaxConnections, MaxConnectionsPerAddress int
 	limits                                   limits
 	// Now returns the current time. Tests replace it.
@@ -189,8 +195,10 @@ func DefaultConfig() Config {
 			WriteTimeout:        30 * time.Second,
 			IdleTimeout:         120 * time.Second,
 			QuorumTimeout:       900 * time.Millisecond,
-			QueueTimeout:        10 * time.Second,
-			LinearizableReads:   1024,
+			QueueTimeout:        5 * time.Second,
+			SlotTimeout:         2 * time.Second,
+			ScanTimeout:         10 * time.Second,
+			MinIdle:             100 * time.Millisecond,
 			BookmarkInterval:    15 * time.Second,
 			HeartbeatInterval:   time.Second,
 			MaxWaitWithoutIndex: time.Second,
@@ -199,14 +207,13 @@ func DefaultConfig() Config {
 	}
 }
 
-const maxLargeResponses = 8
-
 // Server is lookupd's HTTP server. It is safe for concurrent use.
 type Server struct {
 	*responder
 	auth    *auth.Authorizer
 	guard   *middleware
 	limiter *connlimit.Limiter
+	queue   *admission.Queue
 	cfg     Config
 	queries *queries
 	polls   *longPolls
@@ -231,7 +238,15 @@ func New(cfg Config) *Server {
 	if cfg.Counters == nil {
 		cfg.Counters = NewMetrics(prometheus.NewRegistry())
 	}
-	s := &Server{cfg: cfg, limiter: newLimiter(cfg)}
+	never := func() bool { return false }
+	if cfg.MemoryLow == nil {
+		cfg.MemoryLow = never
+	}
+	if cfg.Overloaded == nil {
+		cfg.Overloaded = never
+	}
+	s := &Server{cfg: cfg, limiter: newLimiter(cfg), queue: admission.New(cfg.limits.QueueTimeout)}
+	cfg.Counters.server.Store(s)
 	s.responder = &responder{
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters, clients: cfg.Clients,
 		leader: func() string { return cfg.Cluster.Leader() },
@@ -241,16 +256,15 @@ func New(cfg Config) *Server {
 		LookupTokenFile: cfg.LookupTokenFile, WriteTokenFile: cfg.WriteTokenFile,
 		AcceptCookies: cfg.UI, Now: cfg.Now, Log: s.clientLog,
 	})
-	s.guard = &middleware{responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil}
+	s.guard = &middleware{
+		responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil,
+		queue: s.queue, barriers: &barrierLog{}, slotTimeout: cfg.limits.SlotTimeout,
+	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	reads := &reader{
 		responder: s.responder, node: cfg.Cluster, limits: cfg.limits, staleWithoutQuorum: cfg.OnNoQuorumStale,
 		local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime, networks: &networkCache{},
-		compressor: cache.NewCompressor(),
-
-		reads: make(chan struct{}, cfg.limits.LinearizableReads),
-		scans: make(chan struct{}, 1),
-		sends: make(chan struct{}, maxLargeResponses),
+		compressor: cache.NewCompressor(), queue: s.queue, barriers: s.guard.barriers, scans: make(chan struct{}, 1),
 	}
 	s.polls = &longPolls{
 		reader: reads, changes: cfg.Cluster, closing: s.ctx,
@@ -280,10 +294,15 @@ func (s *Server) Open() error {
 	if s.server != nil {
 		return errors.New("httpapi: already open")
 	}
+	stopQueue, err := s.queue.Start()
+	if err != nil {
+		return err
+	}
 	var listeners []*limitedListener
 	for _, spec := range append([]NetworkListener{{Address: s.cfg.Address}}, s.cfg.NetworkListeners...) {
 		listener, err := s.listen(spec)
 		if err != nil {
+			stopQueue()
 			for _, open := range listeners {
 				err = errors.Join(err, open.Close())
 			}
@@ -305,10 +324,14 @@ func (s *Server) Open() error {
 		MaxHeaderBytes: maxHeader,
 		ErrorLog:       slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
+	s.running.Go(func() {
+		<-s.ctx.Done()
+		stopQueue()
+	})
 	s.running.Go(func() { s.writer.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.polls.notifier.Run(s.ctx, s.cfg.Cluster.Feed()) })
 	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.polls.wakeIfUnavailable) })
-	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.shedCache) })
+	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.shedMemory) })
 	for _, listener := range listeners {
 		s.running.Go(func() {
 			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -319,10 +342,15 @@ func (s *Server) Open() error {
 	return nil
 }
 
-// shedCache empties the response cache while memory is low, so that the cache never keeps a peer refusing work.
-func (s *Server) shedCache(context.Context) {
-	if s.cfg.Overloaded != nil && s.cfg.Overloaded() {
+// shedMemory gives up what consumers hold while memory is low: first the cache, and their connections once the peer has
+// to refuse nsqds.
+func (s *Server) shedMemory(context.Context) {
+	overloaded := s.cfg.Overloaded()
+	if overloaded || s.cfg.MemoryLow() {
 		s.queries.cache.Clear()
+	}
+	if overloaded {
+		s.limiter.Shed()
 	}
 }
 
@@ -337,7 +365,7 @@ func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
 	}
 	listener := &limitedListener{
 		Listener: inner, responder: s.responder, limiter: s.limiter, network: spec.Network,
-		overloaded: s.cfg.Overloaded, writeTimeout: s.cfg.limits.WriteTimeout,
+		closing: s.ctx, writeTimeout: s.cfg.limits.WriteTimeout,
 	}
 	if s.cfg.Certificate != nil {
 		listener.tls = &tls.Config{

@@ -89,6 +89,12 @@ func (lp *longPolls) awaitChange(
 func (lp *longPolls) hold(
 	w http.ResponseWriter, r *http.Request, kind string, timeout time.Duration, wait func(context.Context),
 ) error {
+	if c := connOf(r); c != nil {
+		if !c.HasSlot() { // Not even an operator may keep a connection beyond the limit.
+			return errNoSlot
+		}
+		c.request.firstBarrier = 0 // A barrier that begins during the wait may miss the change that ends it.
+	}
 	select {
 	case lp.slots <- struct{}{}:
 		defer func() { <-lp.slots }()

@@ -104,6 +104,7 @@ func (ws *watches) watch(
 		case <-ctx.Done():
 			return nil
 		case m, subscribed := <-messages:
+			ws.resume(r)
 			if !subscribed || !ws.mayContinue(r, query, key, m) || ws.deliver(w, r, m) != nil {
 				return nil
 			}

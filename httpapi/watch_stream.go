@@ -80,6 +80,7 @@ func (s *watchStream) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		sleep(ctx, min(time.Until(resumeAt), time.Until(heartbeatAt)))
 		s.awaitEvent(ctx, heartbeatAt)
+		s.polls.queue.Resume()
 		now := time.Now()
 		paused, heartbeatDue := now.Before(resumeAt), !now.Before(heartbeatAt)
 		changed, err := s.update(ctx, paused, heartbeatDue)
@@ -138,7 +139,7 @@ func (s *watchStream) chooseMode(ctx context.Context) (readInfo, error) {
 	if s.key.consistency != "" {
 		query.Set("consistency", s.key.consistency)
 	}
-	return s.polls.awaitWithPolicy(ctx, watchPolicy(), query)
+	return s.polls.awaitWithPolicy(ctx, watchPolicy(), query, s.polls.awaitQuorum)
 }
 
 // refreshLocked reads the list, and sends the difference from the previous one if there is any. New networks count as

@@ -29,3 +29,9 @@ func StateOf(c net.Conn) State {
 	}
 	return State{RTO: defaultRTO}
 }
+
+// HasInput reports whether data has arrived that has not been read yet. Only Linux reports it.
+func HasInput(c net.Conn) bool {
+	conn, ok := c.(*net.TCPConn)
+	return ok && unreadBytes(conn) > 0
+}

@@ -32,3 +32,11 @@ func readState(conn *net.TCPConn) State {
 	state.Closed = state.Closed || err != nil // These calls fail only if this side has closed the connection.
 	return state
 }
+
+// unreadBytes returns 0 if the connection is closed.
+func unreadBytes(conn *net.TCPConn) (n uint32) {
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetUint32(int(fd), unix.SIOCINQ) })
+	}
+	return n
+}

@@ -1,21 +1,28 @@
 // Package connlimit limits the connections of an HTTP server, in total and per client IP address.
 //
-// Clients keep connections open that they rarely use: go-nsq does so for 90 s after each poll. At a limit, the
-// connection that has been idle longest is therefore evicted. If none is idle, the new connection gets a slot in a
-// small reserve, in which the server should serve only health checks and operators.
+// A connection needs a slot to serve consumers. Clients keep connections open that they rarely use: go-nsq does so for
+// 90 s after each poll. At a limit, the connection that has been idle longest is therefore evicted.
+//
+// If none is idle, the new connection is still accepted, because only its request shows whether it comes from an
+// nsqd, a probe or an operator. Such an overflow connection serves one of those requests at once, whereas a consumer's
+// request waits for a slot. Overflow connections may use a small reserve and the capacity that no slot is using. Once
+// that is full too, the oldest one is displaced.
 package connlimit
 
 import (
 	"container/list"
+	"context"
 	"net"
-	"net/http"
 	"net/netip"
-	"os"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/lookupd/lookupd/internal/tcp"
 )
 
-// Shortage names the resource whose lack kept a connection from getting a regular slot.
+// Shortage names the resource whose lack keeps a connection from getting a slot.
 type Shortage string
 
 // These values are also used as metric labels.
@@ -24,183 +31,226 @@ const (
 	Connections Shortage = "connections"
 )
 
-// Config configures a Limiter. The callbacks are required, and run while the Limiter's lock is held.
+const (
+	// retryInterval is how often a caller that waits for a slot or for capacity checks again.
+	retryInterval = 25 * time.Millisecond
+	// requestGrace is how long an overflow connection has to send its request before it can be displaced.
+	requestGrace = 25 * time.Millisecond
+	// displacementRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they
+	// are refused. Further connections wait in the kernel's backlog, which by default empties in 2 s at this rate.
+	displacementRate = 2000
+)
+
+// Config configures a Limiter. All functions are required. They run while the Limiter's lock is held.
 type Config struct {
 	Max, MaxPerAddress, Reserve int
+	// MinIdle is how long a connection must have been idle to be evicted. A busy client would reconnect at once and
+	// evict the next one.
+	MinIdle time.Duration
 
-	OnCount func(open int) // OnCount receives the number of occupied slots after each change.
-	OnEvict func(*Conn)
+	// MemoryLow reports whether the number of connections must not grow.
+	MemoryLow func() bool
+	OnCount   func(open int) // OnCount receives the number of open connections after each change.
+	// OnEvict is called when a connection is closed for the sake of others. The shortage is empty if it was idle.
+	OnEvict func(Shortage)
 }
 
 // Limiter assigns slots to connections. It is safe for concurrent use.
 type Limiter struct {
-	cfg Config
+	cfg           Config
+	displacements *rate.Limiter
+	closed        chan struct{} // closed tells Admit that a connection has been closed.
 
 	mu        sync.Mutex
+	open      map[*Conn]struct{} // open has every connection until it is closed, with or without a slot.
 	all       pool
-	byAddress map[netip.Addr]*pool
-	reserve   pool
+	waiting   int // waiting counts the requests in AwaitSlot.
+	byAddress map[netip.Addr]*address
+	overflow  list.List // overflow holds the *Conn values that can be displaced, with the oldest at the front.
 }
 
-// pool is a set of connections that share one limit.
+// pool is a set of slots that share one limit.
 type pool struct {
-	capacity, open int
+	capacity, used int
 	idle           list.List // idle holds *Conn values, with the longest idle at the front.
+}
+
+// address is the state of one client IP address.
+type address struct {
+	pool
+	ip   netip.Addr
+	open int
+	// head is a semaphore for the first of the requests that wait for a slot. Only that one checks for a free slot.
+	head chan struct{}
 }
 
 // New returns a Limiter with no connections.
 func New(cfg Config) *Limiter {
 	return &Limiter{
-		cfg: cfg, all: pool{capacity: cfg.Max}, reserve: pool{capacity: cfg.Reserve}, byAddress: map[netip.Addr]*pool{},
+		cfg: cfg, displacements: rate.NewLimiter(displacementRate, max(1, cfg.Reserve)), closed: make(chan struct{}, 1),
+		open: map[*Conn]struct{}{}, all: pool{capacity: cfg.Max}, byAddress: map[netip.Addr]*address{},
 	}
 }
 
-// Admit gives a new connection a slot. If memory is low, it grants a regular slot only in exchange for an idle
-// connection. If even the reserve is full, ok is false and the caller must close the connection.
-func (l *Limiter) Admit(conn net.Conn, from netip.Addr, memoryLow bool) (c *Conn, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	own := l.byAddress[from]
-	if own == nil {
-		own = &pool{capacity: l.cfg.MaxPerAddress}
-	}
-	c = &Conn{Conn: conn, Shortage: l.makeRoomLocked(own, memoryLow), limiter: l, address: from}
-	switch {
-	case c.Shortage == "":
-		l.byAddress[from] = own
-		c.pools = []*pool{own, &l.all}
-	case l.ensureSlotLocked(&l.reserve):
-		// Idle connections can be evicted, so clients that send nothing cannot use up the reserved slots.
-		c.pools, c.betweenRequests = []*pool{&l.reserve}, true
-		c.setIdleLocked(true)
-	default:
-		return c, false
-	}
-	for _, p := range c.pools {
-		p.open++
-	}
-	l.cfg.OnCount(l.all.open + l.reserve.open)
-	return c, true
-}
-
-// Active returns the number of regular connections that are not idle, in total and for the busiest address.
-func (l *Limiter) Active() (total, busiest int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, p := range l.byAddress {
-		busiest = max(busiest, p.open-p.idle.Len())
-	}
-	return l.all.open - l.all.idle.Len(), busiest
-}
-
-// makeRoomLocked evicts idle connections as needed to free a regular slot. It returns "" if it succeeds.
-func (l *Limiter) makeRoomLocked(own *pool, memoryLow bool) Shortage {
-	if memoryLow {
-		if !l.evictLocked(&l.all) {
-			return Memory
+// Admit accounts for a new connection, and gives it a slot if there is one. It blocks while there is no capacity even
+// for an overflow connection, and fails only if ctx is done. conn may wrap the socket, for example with TLS.
+func (l *Limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.Addr) (*Conn, error) {
+	c := &Conn{Conn: conn, socket: socket, limiter: l, awaitsRequest: true}
+	for !l.tryAdmit(c, from) {
+		if err := l.displacements.Wait(ctx); err != nil {
+			return nil, err
 		}
-		if l.all.idle.Len() > l.all.capacity/16 {
-			l.evictLocked(&l.all) // While many connections are idle, evict a second one to reduce memory use.
+		l.displace()
+		select {
+		case <-l.closed:
+		case <-time.After(retryInterval):
 		}
 	}
-	if !l.ensureSlotLocked(own) || !l.ensureSlotLocked(&l.all) {
-		return Connections
-	}
-	return ""
+	return c, nil
 }
 
-func (l *Limiter) ensureSlotLocked(p *pool) bool { return p.open < p.capacity || l.evictLocked(p) }
-
-// evictLocked frees the slot of the longest idle connection in p, if there is one. It interrupts that connection's read
-// instead of closing it, so that a request that has just arrived still gets its response.
-func (l *Limiter) evictLocked(p *pool) bool {
-	oldest := p.idle.Front()
-	if oldest == nil {
+func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.isFullLocked() {
+		select {
+		case <-l.closed: // This signal is out of date.
+		default:
+		}
 		return false
 	}
-	c := oldest.Value.(*Conn)
-	l.releaseLocked(c)
-	c.evicted = true
-	_ = c.SetReadDeadline(time.Unix(1, 0)) // This fails only if the connection is already closed.
-	l.cfg.OnEvict(c)
+	c.address = l.byAddress[from]
+	if c.address == nil {
+		c.address = &address{pool: pool{capacity: l.cfg.MaxPerAddress}, ip: from, head: make(chan struct{}, 1)}
+		l.byAddress[from] = c.address
+	}
+	c.address.open++
+	l.open[c] = struct{}{}
+	l.cfg.OnCount(len(l.open))
+	if !l.assignSlotLocked(c, l.cfg.MinIdle) {
+		c.since, c.overflowEntry = time.Now(), l.overflow.PushBack(c)
+	}
 	return true
 }
 
-func (l *Limiter) releaseLocked(c *Conn) {
-	c.setIdleLocked(false)
-	for _, p := range c.pools {
-		p.open--
+// isFullLocked reports whether another connection would exceed the file descriptors or the memory that clients may use.
+func (l *Limiter) isFullLocked() bool {
+	if l.mustNotGrowLocked() {
+		return len(l.open) >= l.all.used+l.cfg.Reserve
 	}
-	c.pools = nil
-	if own := l.byAddress[c.address]; own != nil && own.open == 0 {
-		delete(l.byAddress, c.address)
-	}
+	return len(l.open) >= l.cfg.Max+l.cfg.Reserve
 }
 
-// Conn is a connection that occupies a slot until it is closed or evicted.
-type Conn struct {
-	net.Conn
-	// Shortage says why the connection did not get a regular slot. It is empty if it did.
-	Shortage Shortage
+// minSlots is the number of slots that remain while memory is low, so that a large registry does not stop all lookups.
+func (l *Limiter) minSlots() int { return l.cfg.Max / 32 }
 
-	limiter         *Limiter
-	address         netip.Addr
-	betweenRequests bool // betweenRequests is true if the next Read waits for a new request.
+func (l *Limiter) mustNotGrowLocked() bool { return l.all.used >= l.minSlots() && l.cfg.MemoryLow() }
 
-	// The remaining fields are guarded by limiter.mu.
-	pools       []*pool
-	idleEntries []*list.Element // While the connection is idle, it has one entry in each of its pools.
-	evicted     bool
-}
-
-// SetState must be called from http.Server.ConnState. A connection counts as idle only once it blocks in Read, because
-// a pipelined request may already be buffered.
-func (c *Conn) SetState(state http.ConnState) {
-	if state == http.StateIdle || state == http.StateActive {
-		c.betweenRequests = state == http.StateIdle
-	}
-}
-
-// KeepAlive reports whether the connection may serve another request. Only a handler may call it. That needs no lock,
-// because a connection cannot be evicted while it serves a request.
-func (c *Conn) KeepAlive() bool { return !c.evicted && c.Shortage == "" }
-
-func (c *Conn) Read(b []byte) (int, error) {
-	if c.betweenRequests {
-		c.betweenRequests = false
-		if evicted := c.setIdle(true); evicted {
-			return 0, os.ErrDeadlineExceeded
-		}
-		defer c.setIdle(false)
-	}
-	return c.Conn.Read(b)
-}
-
-// Close releases the slot and closes the connection. It is safe to call more than once.
-func (c *Conn) Close() error {
-	l := c.limiter
+// displace ends the oldest overflow connection that has had the time to send its request, if there is one.
+func (l *Limiter) displace() {
 	l.mu.Lock()
-	l.releaseLocked(c)
-	l.cfg.OnCount(l.all.open + l.reserve.open)
-	l.mu.Unlock()
-	return c.Conn.Close()
-}
-
-func (c *Conn) setIdle(idle bool) (evicted bool) {
-	c.limiter.mu.Lock()
-	defer c.limiter.mu.Unlock()
-	c.setIdleLocked(idle)
-	return c.evicted
-}
-
-func (c *Conn) setIdleLocked(idle bool) {
-	for i, entry := range c.idleEntries {
-		c.pools[i].idle.Remove(entry)
+	defer l.mu.Unlock()
+	if !l.isFullLocked() {
+		return
 	}
-	c.idleEntries = c.idleEntries[:0]
-	if idle {
-		for _, p := range c.pools {
-			c.idleEntries = append(c.idleEntries, p.idle.PushBack(c))
+	for e := l.overflow.Front(); e != nil; e = e.Next() {
+		c := e.Value.(*Conn)
+		switch {
+		case c.stopWaiting != nil:
+			c.stopWaiting()
+		case c.reading && time.Since(c.since) >= requestGrace && !tcp.HasInput(c.socket):
+			c.interruptLocked()
+			l.cfg.OnEvict(c.shortage)
+		default:
+			continue
+		}
+		c.leaveOverflowLocked()
+		return
+	}
+}
+
+// assignSlotLocked gives a connection a slot, for which it may evict one that has been idle for at least minIdle. If
+// it fails, it sets the connection's shortage.
+func (l *Limiter) assignSlotLocked(c *Conn, minIdle time.Duration) bool {
+	var full *pool
+	shortage := Connections
+	switch {
+	case c.address.used >= c.address.capacity:
+		full = &c.address.pool
+	case l.all.used >= l.all.capacity:
+		full = &l.all
+	case l.mustNotGrowLocked():
+		full, shortage = &l.all, Memory
+	}
+	if full != nil && !l.evictLocked(full, minIdle) {
+		c.shortage = shortage
+		return false
+	}
+	c.leaveOverflowLocked()
+	c.hasSlot, c.shortage, c.interrupted = true, "", false
+	c.address.used++
+	l.all.used++
+	return true
+}
+
+// evictLocked frees the slot of the connection in p that has been idle longest, if that is at least minIdle.
+func (l *Limiter) evictLocked(p *pool, minIdle time.Duration) bool {
+	for p.idle.Len() > 0 {
+		c := p.idle.Front().Value.(*Conn)
+		if time.Since(c.since) < minIdle {
+			return false
+		}
+		c.leaveIdleLocked()
+		if !tcp.HasInput(c.socket) {
+			c.releaseSlotLocked()
+			c.interruptLocked()
+			l.cfg.OnEvict("")
+			return true
 		}
 	}
+	return false
+}
+
+// Shed closes an eighth of the consumers' connections to free memory, beginning with those that are idle.
+func (l *Limiter) Shed() {
+	for _, c := range l.chooseToShed() {
+		_ = c.socket.Close() // The goroutine that serves the connection then releases its slot.
+	}
+}
+
+// chooseToShed evicts idle connections, and returns the busy ones that must be closed too.
+func (l *Limiter) chooseToShed() (busy []*Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	excess := min(l.all.used-l.minSlots(), l.all.used/8+1)
+	for excess > 0 && l.evictLocked(&l.all, 0) {
+		excess--
+	}
+	for c := range l.open {
+		if len(busy) >= excess {
+			break
+		}
+		if c.hasSlot && c.servesConsumer.Load() {
+			busy = append(busy, c)
+			l.cfg.OnEvict(Memory)
+		}
+	}
+	return busy
+}
+
+// Active returns the number of slots whose connections are not idle, in total and for the busiest address.
+func (l *Limiter) Active() (total, busiest int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, a := range l.byAddress {
+		busiest = max(busiest, a.used-a.idle.Len())
+	}
+	return l.all.used - l.all.idle.Len(), busiest
+}
+
+// Waiting returns the number of requests that wait for a slot.
+func (l *Limiter) Waiting() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.waiting
 }

@@ -1,77 +1,224 @@
 package connlimit_test
 
 import (
+	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 )
 
-func newLimiter(reserve int) *connlimit.Limiter {
-	return connlimit.New(connlimit.Config{
-		Max: 3, MaxPerAddress: 2, Reserve: reserve, OnCount: func(int) {}, OnEvict: func(*connlimit.Conn) {},
+const (
+	minIdle     = 100 * time.Millisecond
+	slotTimeout = 2 * time.Second
+)
+
+// rig is a Limiter in a synctest bubble.
+type rig struct {
+	*connlimit.Limiter
+	t         *testing.T
+	memoryLow bool
+	mostOpen  int
+}
+
+func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{t: t}
+		r.Limiter = connlimit.New(connlimit.Config{
+			Max: total, MaxPerAddress: perAddress, Reserve: reserve, MinIdle: minIdle,
+			MemoryLow: func() bool { return r.memoryLow },
+			OnCount:   func(open int) { r.mostOpen = max(r.mostOpen, open) }, OnEvict: func(connlimit.Shortage) {},
+		})
+		test(r)
+		if r.mostOpen > total+reserve {
+			t.Errorf("%d connections were open at once", r.mostOpen)
+		}
 	})
 }
 
-func admit(t *testing.T, l *connlimit.Limiter, host byte, memoryLow bool) (*connlimit.Conn, bool) {
+func (r *rig) tryAdmit(host byte) (*connlimit.Conn, error) {
 	server, client := net.Pipe()
-	t.Cleanup(func() { client.Close() })
-	return l.Admit(server, netip.AddrFrom4([4]byte{192, 0, 2, host}), memoryLow)
+	r.t.Cleanup(func() { client.Close() })
+	ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+	defer cancel()
+	return r.Admit(ctx, server, server, netip.AddrFrom4([4]byte{192, 0, 2, host}))
+}
+
+func (r *rig) admit(host byte, wantSlot bool) *connlimit.Conn {
+	r.t.Helper()
+	c, err := r.tryAdmit(host)
+	if err != nil {
+		r.t.Fatalf("host %d: %v", host, err)
+	}
+	if c.HasSlot() != wantSlot {
+		r.t.Fatalf("host %d has a slot: %t", host, c.HasSlot())
+	}
+	return c
+}
+
+// awaitRequest reads as net/http does, and closes the connection and the returned channel when that fails.
+func (r *rig) awaitRequest(c *connlimit.Conn) <-chan struct{} {
+	closed := make(chan struct{})
+	go func() {
+		_, _ = c.Read(make([]byte, 1))
+		c.Close()
+		close(closed)
+	}()
+	synctest.Wait()
+	return closed
+}
+
+func (r *rig) idle(c *connlimit.Conn) <-chan struct{} {
+	c.SetState(http.StateIdle)
+	return r.awaitRequest(c)
+}
+
+// awaitSlot serves a consumer's request, and closes the connection if that is refused.
+func (r *rig) awaitSlot(c *connlimit.Conn) <-chan connlimit.Shortage {
+	result := make(chan connlimit.Shortage, 1)
+	c.SetState(http.StateActive)
+	go func() {
+		shortage := c.AwaitSlot(r.t.Context(), slotTimeout)
+		if shortage != "" {
+			c.Close()
+		}
+		result <- shortage
+	}()
+	synctest.Wait()
+	return result
+}
+
+func isClosed(c <-chan struct{}) bool {
+	synctest.Wait()
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 func TestLimitsApplyUntilASlotIsReleased(t *testing.T) {
-	l := newLimiter(0)
-	want := func(host byte, admitted bool) *connlimit.Conn {
-		t.Helper()
-		c, ok := admit(t, l, host, false)
-		if ok != admitted {
-			t.Fatalf("host %d admitted: %t", host, ok)
-		}
-		return c
-	}
-	first := want(1, true)
-	want(1, true)
-	want(1, false)
-	want(2, true)
-	want(3, false)
-	first.Close()
-	first.Close() // This must not release a second slot.
-	want(3, true)
-	want(3, false)
+	run(t, 3, 2, 8, func(r *rig) {
+		first := r.admit(1, true)
+		r.admit(1, true)
+		r.admit(1, false)
+		r.admit(2, true)
+		r.admit(3, false)
+		first.Close()
+		first.Close() // This must not release a second slot.
+		r.admit(3, true)
+		r.admit(3, false)
+	})
 }
 
 func TestLongestIdleConnectionIsEvicted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLimiter(0)
-		var reads [2]chan error
-		for i := range reads {
-			reads[i] = make(chan error, 1)
-			c, _ := admit(t, l, 1, false)
-			c.SetState(http.StateIdle)
-			go func() {
-				_, err := c.Read(make([]byte, 1))
-				reads[i] <- err
-			}()
-			synctest.Wait()
+	run(t, 3, 2, 1, func(r *rig) {
+		older, newer := r.idle(r.admit(1, true)), r.idle(r.admit(1, true))
+		r.admit(1, false) // Both may be about to send their next request.
+		time.Sleep(minIdle)
+		r.admit(1, true)
+		if !isClosed(older) || isClosed(newer) {
+			r.t.Errorf("older closed: %t, newer closed: %t", isClosed(older), isClosed(newer))
 		}
-		_, ok := admit(t, l, 1, false)
-		synctest.Wait()
-		if err := <-reads[0]; !ok || !errors.Is(err, os.ErrDeadlineExceeded) || len(reads[1]) > 0 {
-			t.Errorf("admitted: %t, older read: %v, newer read ended: %t", ok, err, len(reads[1]) > 0)
+	})
+}
+
+func TestRequestsGetSlotsInOrderOrTimeOut(t *testing.T) {
+	run(t, 8, 1, 1, func(r *rig) {
+		start, holder := time.Now(), r.admit(1, true)
+		first, second := r.awaitSlot(r.admit(1, false)), r.awaitSlot(r.admit(1, false))
+		r.idle(holder)
+		if shortage := <-first; shortage != "" || time.Since(start) > 2*minIdle {
+			r.t.Errorf("the first request lacks %q after %v", shortage, time.Since(start))
+		}
+		if shortage := <-second; shortage != connlimit.Connections || time.Since(start) != slotTimeout {
+			r.t.Errorf("the second request lacks %q after %v", shortage, time.Since(start))
+		}
+	})
+}
+
+func TestOneAddressCannotKeepOthersOut(t *testing.T) {
+	run(t, 4, 1, 1, func(r *rig) {
+		r.admit(1, true)
+		var waiting []<-chan connlimit.Shortage
+		for range 4 { // These use the reserve and all unused capacity.
+			waiting = append(waiting, r.awaitSlot(r.admit(1, false)))
+		}
+		r.admit(2, true)
+		if shortage := <-waiting[0]; shortage != connlimit.Connections || len(waiting[1]) > 0 {
+			r.t.Errorf("the oldest request lacks %q, and the next one has ended: %t", shortage, len(waiting[1]) > 0)
+		}
+	})
+}
+
+func TestDisplacementIsPaced(t *testing.T) {
+	run(t, 1, 1, 1, func(r *rig) {
+		r.admit(1, true)
+		start := time.Now()
+		for range 200 {
+			r.awaitSlot(r.admit(1, false))
+		}
+		if took := time.Since(start); took < 95*time.Millisecond || took > 105*time.Millisecond {
+			r.t.Errorf("200 connections took %v, want 2,000 a second", took)
 		}
 	})
 }
 
 func TestSilentClientsCannotBlockTheReserve(t *testing.T) {
-	l := newLimiter(1)
-	for range 3 {
-		if c, ok := admit(t, l, 1, true); !ok || c.Shortage != connlimit.Memory || c.KeepAlive() {
-			t.Errorf("admitted: %t, shortage %q", ok, c.Shortage)
+	run(t, 1, 1, 1, func(r *rig) {
+		r.admit(1, true)
+		silent, start := r.awaitRequest(r.admit(1, false)), time.Now()
+		r.admit(1, false)
+		if !isClosed(silent) || time.Since(start) == 0 {
+			r.t.Errorf("closed: %t, after %v to send a request", isClosed(silent), time.Since(start))
 		}
-	}
+	})
+}
+
+func TestRequestOfAnNSQDIsNotDisplaced(t *testing.T) {
+	run(t, 1, 1, 1, func(r *rig) {
+		r.admit(1, true)
+		nsqd := r.admit(1, false)
+		nsqd.SetState(http.StateActive)
+		if _, err := r.tryAdmit(1); err == nil {
+			r.t.Error("a connection was admitted beyond the reserve")
+		}
+		time.AfterFunc(time.Millisecond, func() { nsqd.Close() })
+		r.admit(1, false)
+	})
+}
+
+func TestLowMemoryStopsGrowthAboveAMinimum(t *testing.T) {
+	run(t, 64, 64, 1, func(r *rig) {
+		r.memoryLow = true
+		r.admit(1, true)
+		r.admit(1, true)
+		first := r.awaitSlot(r.admit(1, false))
+		r.admit(1, false) // Unused capacity does not count now.
+		if shortage := <-first; shortage != connlimit.Memory {
+			r.t.Errorf("the request lacks %q", shortage)
+		}
+	})
+}
+
+func TestShedClosesIdleConnectionsAndThenConsumers(t *testing.T) {
+	run(t, 3, 3, 1, func(r *rig) {
+		operator, consumer, idle := r.admit(1, true), r.admit(1, true), r.idle(r.admit(1, true))
+		operator.SetState(http.StateActive)
+		<-r.awaitSlot(consumer)
+		isOpen := func(c *connlimit.Conn) bool { return !errors.Is(c.SetDeadline(time.Time{}), io.ErrClosedPipe) }
+		if r.Shed(); !isClosed(idle) || !isOpen(consumer) {
+			r.t.Errorf("first: idle closed: %t, consumer open: %t", isClosed(idle), isOpen(consumer))
+		}
+		if r.Shed(); isOpen(consumer) || !isOpen(operator) {
+			r.t.Errorf("second: consumer open: %t, operator open: %t", isOpen(consumer), isOpen(operator))
+		}
+	})
 }

@@ -1,0 +1,127 @@
+package admission
+
+import (
+	"os"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func start(t *testing.T) (q *Queue, stop func()) {
+	t.Helper()
+	q = New(time.Hour)
+	stop, err := q.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(stop)
+	return q, stop
+}
+
+func spin(d time.Duration) {
+	for start := time.Now(); time.Since(start) < d; {
+		continue
+	}
+}
+
+// The test counts requests instead of measuring time, so a busy machine does not disturb it. Without a Queue, about all
+// of them run before the message is read.
+func TestNetworkInputOvertakesRequests(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const clients, cost = 1000, 100 * time.Microsecond
+	q, _ := start(t)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+
+	var served, sentAt atomic.Int64
+	var done atomic.Bool
+	var flood sync.WaitGroup
+	defer flood.Wait()
+	defer done.Store(true)
+	for range clients {
+		flood.Go(func() {
+			for !done.Load() {
+				q.Admit()
+				spin(cost)
+				if n := served.Add(1); n%100 == 0 && sentAt.CompareAndSwap(0, n) {
+					_, _ = w.Write([]byte{0}) // The test fails by timeout if this does.
+				}
+			}
+		})
+	}
+	var delays []int64
+	for range 9 {
+		if _, err := r.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		delays = append(delays, served.Load()-sentAt.Swap(0))
+	}
+	slices.Sort(delays)
+	if median := delays[len(delays)/2]; median > 3*int64(timeSlice/cost) {
+		t.Errorf("so many requests ran before each message was read: %v", delays)
+	}
+}
+
+func TestRequestsThatBlockDelayNobody(t *testing.T) {
+	q, _ := start(t)
+	const clients = 1000
+	var admitted, finished sync.WaitGroup
+	admitted.Add(clients)
+	for range clients {
+		finished.Go(func() {
+			if !q.Admit() {
+				t.Error("a request was refused")
+			}
+			admitted.Done()
+			admitted.Wait()
+			q.Resume()
+		})
+	}
+	finished.Wait()
+	if n := q.Len(); n != 0 {
+		t.Errorf("%d requests are left", n)
+	}
+}
+
+func TestStopReleasesEverybody(t *testing.T) {
+	q, stop := start(t)
+	q.mu.Lock()
+	q.state = yielding // No byte is in the pipe, so no time slice begins.
+	q.mu.Unlock()
+	var requests sync.WaitGroup
+	requests.Go(func() { q.Admit() })
+	requests.Go(q.Resume)
+	for q.Len() < 2 {
+		runtime.Gosched()
+	}
+	stop()
+	requests.Wait()
+	for range 2 * burst {
+		if !q.Admit() {
+			t.Fatal("a stopped queue has refused a request")
+		}
+	}
+}
+
+func TestOrderOfRelease(t *testing.T) {
+	q, now := New(time.Second), time.Now()
+	enqueue := func(list *waitList, waited time.Duration) *waiter {
+		w := &waiter{ready: make(chan struct{}, 1), since: now.Add(-waited)}
+		list.push(w)
+		return w
+	}
+	timedOut, first, second := enqueue(&q.arrived, time.Minute), enqueue(&q.arrived, 0), enqueue(&q.arrived, 0)
+	resumed := enqueue(&q.resumed, 0)
+	for i, want := range []*waiter{timedOut, resumed, first, second} {
+		if q.releaseNextLocked(now); len(want.ready) == 0 {
+			t.Fatalf("release %d has woken another request", i)
+		}
+	}
+}
