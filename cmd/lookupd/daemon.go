@@ -216,7 +216,8 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 			return &own
 		}
 	}
-	cfg.Registry, cfg.Overloaded = session.LimitsFor(d.cfg.MaxRegistrations), d.pressure.memoryHigh.Load
+	cfg.Registry = session.LimitsFor(d.cfg.MaxRegistrations)
+	cfg.MemoryLow, cfg.Overloaded = d.pressure.consumersFull.Load, d.pressure.memoryHigh.Load
 	cfg.MaxConnections, cfg.MaxConnectionsPerAddress = d.cfg.MaxHTTPConnections(), d.cfg.TCP.MaxConnectionsPerAddress
 	cfg.Local, cfg.TombstoneLifetime = sessions.Local(), d.cfg.Node.TombstoneLifetime
 	cfg.OnNoQuorumStale, cfg.Closed = d.cfg.OnNoQuorum == "stale", d.files.BlocksClients

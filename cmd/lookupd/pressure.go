@@ -25,6 +25,8 @@ const (
 
 	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections and registrations are refused.
 	maxMemoryPercent = 90
+	// maxConsumerMemoryPercent is the share above which consumers get no more memory. The rest is kept for nsqds.
+	maxConsumerMemoryPercent = 80
 
 	// minGCHeadroom is how much the heap may always grow between collections. With Go's default and
 	// a small registry, a busy peer spends a quarter of its time in the collector.
@@ -41,10 +43,11 @@ type pressure struct {
 	maxMemory   uint64 // Zero means no limit.
 	minFreeDisk config.DiskThreshold
 
-	disk       atomic.Uint64 // The free disk space in bytes.
-	freeMemory atomic.Int64  // The bytes that are left below maxMemory.
-	memoryHigh atomic.Bool   // New connections must be refused.
-	diskLow    atomic.Bool   // Less than minFreeDisk is free.
+	disk          atomic.Uint64 // The free disk space in bytes.
+	freeMemory    atomic.Int64  // The bytes that are left below maxMemory.
+	memoryHigh    atomic.Bool   // New connections must be refused.
+	consumersFull atomic.Bool   // Consumers must not use more memory.
+	diskLow       atomic.Bool   // Less than minFreeDisk is free.
 
 	diskProblem  atomic.Pointer[string] // Why the next snapshot would fail although bytes are free, or nil.
 	checkedIndex uint64                 // Only checkSnapshot uses this.
@@ -70,7 +73,7 @@ func (p *pressure) start(every func(time.Duration, func())) {
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
 		every(memoryRecheckInterval, func() {
-			if p.memoryHigh.Load() {
+			if p.consumersFull.Load() {
 				runtime.GC()
 			}
 		})
@@ -108,6 +111,7 @@ func (p *pressure) measureMemory() {
 		free = int64(p.maxMemory) - int64(used)
 	}
 	p.freeMemory.Store(free)
+	p.consumersFull.Store(p.maxMemory > 0 && used > p.maxMemory/maxMemoryPercent*maxConsumerMemoryPercent)
 	high := free < 0
 	if p.memoryHigh.Swap(high) == high {
 		return
