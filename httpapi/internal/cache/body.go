@@ -15,6 +15,7 @@ type Body struct {
 
 	mu      sync.Mutex
 	gzipped []byte // gzipped is nil until a request has needed it.
+	skipped int    // skipped counts the requests that got Plain for lack of budget.
 }
 
 // A Compressor accepts so many bytes, which takes about a twentieth of a core. A topic that changes between any two
@@ -23,6 +24,10 @@ const (
 	compressionRate  = 4 << 20 // This is in bytes per second.
 	compressionBurst = 16 << 20
 )
+
+// maxSkipped is about how many uncompressed responses cost as much CPU time as compressing one. A body that is requested
+// more often is compressed even beyond the budget.
+const maxSkipped = 32
 
 // Compressor compresses bodies within a budget of CPU time. It is safe for concurrent use.
 type Compressor struct {
@@ -40,12 +45,16 @@ func NewCompressor() *Compressor {
 	return c
 }
 
-// Gzip returns the body in gzip format, which it computes only once. It returns nil if that would exceed the budget.
+// Gzip returns the body in gzip format, which it computes only once. It returns nil if that is not worth its cost.
 func (c *Compressor) Gzip(b *Body) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.gzipped == nil && c.budget.AllowN(time.Now(), len(b.Plain)) {
+	switch {
+	case b.gzipped != nil:
+	case b.skipped == maxSkipped || c.budget.AllowN(time.Now(), len(b.Plain)):
 		b.gzipped = c.compress(b.Plain)
+	default:
+		b.skipped++
 	}
 	return b.gzipped
 }

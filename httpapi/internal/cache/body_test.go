@@ -27,3 +27,15 @@ func TestCompressorChargesEachBodyOnceToItsBudget(t *testing.T) {
 		}
 	})
 }
+
+func TestPopularBodyIsCompressedBeyondTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, body := NewCompressor(), &Body{Plain: make([]byte, 1000)}
+		c.budget.AllowN(time.Now(), compressionBurst)
+		for i := range maxSkipped + 1 {
+			if compressed := c.Gzip(body) != nil; compressed != (i == maxSkipped) {
+				t.Fatalf("request %d is compressed: %t", i, compressed)
+			}
+		}
+	})
+}
