@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 	"github.com/lookupd/lookupd/internal/api"
@@ -41,6 +42,7 @@ type limitedListener struct {
 	*responder
 	network      string
 	limiter      *connlimit.Limiter
+	queue        *admission.Queue
 	closing      context.Context
 	writeTimeout time.Duration
 	tls          *tls.Config // tls is nil for plain HTTP.
@@ -62,7 +64,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	})
 	if l.tls != nil {
 		conn = &tlsOrPlain{
-			Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls,
+			Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls, queue: l.queue,
 			onFailure: func(err error) { l.clients.Refuse(api.ClientHTTP, address, clients.HandshakeReason(err)) },
 		}
 	}
@@ -146,6 +148,7 @@ type tlsOrPlain struct {
 	net.Conn
 	plain     peekable
 	config    *tls.Config
+	queue     *admission.Queue
 	onFailure func(error) // onFailure receives the error of a failed handshake.
 	once      sync.Once
 	secure    atomic.Pointer[tls.Conn] // secure is nil for a plain connection.
@@ -162,6 +165,7 @@ func (c *tlsOrPlain) Read(p []byte) (int, error) {
 	c.once.Do(func() {
 		const hello = 0x16 // A TLS handshake starts with this byte, and no HTTP request does.
 		if first, err := c.plain.in.Peek(1); err == nil && first[0] == hello {
+			c.queue.Resume() // A handshake costs as much as dozens of lookups. nsqd and probes need none.
 			secure := tls.Server(c.plain, c.config)
 			c.secure.Store(secure)
 			if err := secure.Handshake(); err != nil { // Read returns the same error.

@@ -365,7 +365,7 @@ func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
 	}
 	listener := &limitedListener{
 		Listener: inner, responder: s.responder, limiter: s.limiter, network: spec.Network,
-		closing: s.ctx, writeTimeout: s.cfg.limits.WriteTimeout,
+		queue: s.queue, closing: s.ctx, writeTimeout: s.cfg.limits.WriteTimeout,
 	}
 	if s.cfg.Certificate != nil {
 		listener.tls = &tls.Config{

@@ -34,8 +34,9 @@ const (
 const (
 	// retryInterval is how often a caller that waits for a slot or for capacity checks again.
 	retryInterval = 25 * time.Millisecond
-	// requestGrace is how long an overflow connection has to send its request before it can be displaced.
-	requestGrace = 25 * time.Millisecond
+	// requestGrace is how long an overflow connection has to send its request before it can be displaced. That
+	// may include a TLS handshake.
+	requestGrace = 100 * time.Millisecond
 	// displacementRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they
 	// are refused. Further connections wait in the kernel's backlog, which by default empties in 2 s at this rate.
 	displacementRate = 2000
