@@ -19,11 +19,14 @@ type runningFleet struct {
 	*Fleet
 	requests *atomic.Int64 // Counts the HTTP requests that the nsqds get.
 	cleanups [][]func()    // For each nsqd, the functions that stop it.
+	sessions [][]*Session  // For each nsqd, its connections once it has registered with all servers.
 }
 
 // start starts the nsqds. They stay connected until they are stopped.
 func (f *Fleet) start(ctx context.Context, requests *atomic.Int64) (*runningFleet, Result) {
-	running := &runningFleet{Fleet: f, requests: requests, cleanups: make([][]func(), f.NSQDs)}
+	running := &runningFleet{
+		Fleet: f, requests: requests, cleanups: make([][]func(), f.NSQDs), sessions: make([][]*Session, f.NSQDs),
+	}
 	start := time.Now()
 	tallies := each(f.NSQDs, func(i int, t *tally) {
 		err := running.startNSQD(ctx, i, t)
@@ -36,6 +39,7 @@ func (f *Fleet) start(ctx context.Context, requests *atomic.Int64) (*runningFlee
 func (f *runningFleet) restart(ctx context.Context, job *Restart) Result {
 	tallies := each(f.NSQDs, func(i int, t *tally) {
 		time.Sleep(time.Until(job.stopTime(i, f.NSQDs)))
+		t.disconnects = f.disconnects(i)
 		f.stopNSQD(i)
 		time.Sleep(job.Downtime)
 		started := time.Now()
@@ -54,7 +58,25 @@ func (f *runningFleet) stopNSQD(i int) {
 	for _, cleanup := range f.cleanups[i] {
 		cleanup()
 	}
-	f.cleanups[i] = nil
+	f.cleanups[i], f.sessions[i] = nil, nil
+}
+
+// disconnects returns how many connections of nsqd i the servers have closed. A simulated nsqd never reconnects, and
+// closes a connection only when it stops.
+func (f *runningFleet) disconnects(i int) (n int) {
+	for _, s := range f.sessions[i] {
+		if s.disconnected() {
+			n++
+		}
+	}
+	return n
+}
+
+func (f *runningFleet) countDisconnects() (r Result) {
+	for i := range f.NSQDs {
+		r.Disconnects += f.disconnects(i)
+	}
+	return r
 }
 
 // topic returns the n-th topic of nsqd i.
@@ -119,6 +141,7 @@ func (f *runningFleet) startNSQD(ctx context.Context, i int, t *tally) error {
 			}
 		}
 	}
+	f.sessions[i] = sessions
 	go (&pool{sessions: sessions}).ping(ctx)
 	return nil
 }

@@ -18,8 +18,10 @@ type Job struct {
 	Restart  *Restart  `json:",omitempty"`
 	LongPoll *LongPoll `json:",omitempty"`
 	Watch    *Watch    `json:",omitempty"`
-	// StopWatch stops the watchers of the last Watch job and returns their result.
-	StopWatch bool `json:",omitempty"`
+	// Stop ends the job that runs in the background, and returns its result.
+	Stop bool `json:",omitempty"`
+	// CountDisconnects returns in Result.Disconnects how many connections of the Fleet job the servers have closed.
+	CountDisconnects bool `json:",omitempty"`
 	// CountRequests returns in Result.Ops how many HTTP requests the nsqds of Fleet jobs have received.
 	CountRequests bool `json:",omitempty"`
 }
@@ -110,8 +112,8 @@ type Poll struct {
 	Consumers int
 	Topics    int
 	Every     time.Duration // one consumer
-	For       time.Duration
-	Rollout   *Rollout // If it is nil, no nsqd stops.
+	For       time.Duration // If it is 0, the job runs in the background until Job.Stop.
+	Rollout   *Rollout      // If it is nil, no nsqd stops.
 }
 
 // Herd is nsqds that start within a time, or all at once. Each connects to all addresses and declares a topic
@@ -152,12 +154,12 @@ type Rollout struct {
 	Restart Restart
 }
 
-// Watch starts consumers that watch a topic as package discovery does. The job returns at once, and Job.StopWatch
-// returns the result.
+// Watch starts consumers that watch a topic as package discovery does. The job runs in the background until
+// Job.Stop.
 //
 // An operation is a removal that a watcher receives, and its latency is the time since that nsqd's scheduled stop.
 // Result.Retried counts the streams that were refused, ended or timed out. Result.Failed counts the watchers that had
-// such a stream, or whose final list differs from the fleet.
+// such a stream, or whose final list is wrong. Result.WrongLists counts only the latter.
 type Watch struct {
 	Addresses []string
 	First     int // As in Poll.
@@ -188,6 +190,23 @@ type Result struct {
 	FirstError string
 	Took       time.Duration // the window, or the whole job where there is none
 	P50, P99   time.Duration
+
+	// Causes counts the failed attempts of HTTP clients by lookupd's error code, or by the kind of error.
+	Causes map[string]int `json:",omitempty"`
+	// Disconnects counts the connections of a Fleet that a server has closed.
+	Disconnects int
+	// WrongLists counts the watchers whose final list differs from the fleet, or is from a stream that has failed.
+	WrongLists int
+}
+
+// AddCauses adds counts to r.Causes.
+func (r *Result) AddCauses(causes map[string]int) {
+	for cause, n := range causes {
+		if r.Causes == nil {
+			r.Causes = map[string]int{}
+		}
+		r.Causes[cause] += n
+	}
 }
 
 // Rate returns operations per second.

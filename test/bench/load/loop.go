@@ -14,12 +14,19 @@ type tally struct {
 	failed int
 	err    error // the first
 	// retried counts attempts after which an operation goes on, and is not failed yet.
-	retried  int
-	accepted int
+	retried     int
+	accepted    int
+	causes      map[string]int // See Result.Causes.
+	disconnects int
+	wrongLists  int
 }
 
 func (t *tally) again(err error) {
 	t.retried++
+	if t.causes == nil {
+		t.causes = map[string]int{}
+	}
+	t.causes[causeOf(err)]++
 	if t.err == nil {
 		t.err = err
 	}
@@ -107,6 +114,9 @@ func sum(tallies []tally, took time.Duration) Result {
 		r.Failed += t.failed
 		r.Retried += t.retried
 		r.Accepted += t.accepted
+		r.Disconnects += t.disconnects
+		r.WrongLists += t.wrongLists
+		r.AddCauses(t.causes)
 		if t.err != nil && r.FirstError == "" {
 			r.FirstError = t.err.Error()
 		}

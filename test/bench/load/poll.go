@@ -1,12 +1,11 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"io"
+	"math"
 	"math/rand/v2"
-	"net"
-	"net/http"
 	"sync"
 	"time"
 )
@@ -15,10 +14,13 @@ import (
 const (
 	pollAttempts = 3
 	pollTimeout  = time.Minute
+	pollHeaders  = "User-Agent: Go-http-client/1.1\r\nAccept: application/vnd.nsq; version=1.0\r\n" +
+		"Accept-Encoding: gzip\r\n"
 )
 
 func (p *Poll) run(ctx context.Context) Result {
-	ctx, cancel := context.WithTimeout(ctx, p.For)
+	start, duration := time.Now(), cmp.Or(p.For, math.MaxInt64)
+	ctx, cancel := context.WithTimeout(ctx, duration)
 	var notifier sync.WaitGroup
 	defer notifier.Wait()
 	defer cancel()
@@ -31,7 +33,8 @@ func (p *Poll) run(ctx context.Context) Result {
 	if p.Rollout != nil {
 		notifier.Go(func() { p.Rollout.notifyStops(ctx, byTopic) })
 	}
-	return sum(each(p.Consumers, func(i int, t *tally) { pollers[i].run(ctx, p.Every, t) }), p.For)
+	tallies := each(p.Consumers, func(i int, t *tally) { pollers[i].run(ctx, p.Every, t) })
+	return sum(tallies, min(time.Since(start), duration))
 }
 
 // notifyStops notifies the consumers of each nsqd's topics when that nsqd stops. Following the schedule saves the
@@ -53,24 +56,20 @@ func (r *Rollout) notifyStops(ctx context.Context, byTopic map[string][]*poller)
 
 // poller is the lookup loop of one go-nsq consumer.
 type poller struct {
-	client    *http.Client
-	addresses []string
-	topic     string
-	next      int           // The number of the next request, which selects its address.
-	recheck   chan struct{} // Holds at most one pending poll, as go-nsq's lookupdRecheckChan does.
+	conns   []lookupConn // One for each address.
+	topic   string
+	next    int           // The number of the next request, which selects its address.
+	recheck chan struct{} // Holds at most one pending poll, as go-nsq's lookupdRecheckChan does.
 }
 
 // newPoller returns consumer number id, which has its own IP address.
 func newPoller(addresses []string, id int, topic string) *poller {
-	dialer := &net.Dialer{Timeout: pollTimeout, KeepAlive: 30 * time.Second, LocalAddr: ownAddress(id)}
-	transport := &http.Transport{
-		DialContext: dialer.DialContext, ResponseHeaderTimeout: pollTimeout,
-		MaxIdleConns: 100, IdleConnTimeout: 90 * time.Second,
+	c := &poller{topic: topic, next: id, recheck: make(chan struct{}, 1)}
+	from := ownAddress(id)
+	for _, address := range addresses {
+		c.conns = append(c.conns, lookupConn{from: from, address: address, headers: pollHeaders, timeout: pollTimeout})
 	}
-	return &poller{
-		client:    &http.Client{Timeout: pollTimeout, Transport: transport},
-		addresses: addresses, topic: topic, next: id, recheck: make(chan struct{}, 1),
-	}
+	return c
 }
 
 // onConnClose requests a poll. All requests that arrive during a poll result in one more.
@@ -84,7 +83,7 @@ func (c *poller) onConnClose() {
 // run polls at each interval and on request until ctx ends. The consumer stands for one that started long ago, so its
 // ticker has a random phase, and go-nsq's initial jitter is over.
 func (c *poller) run(ctx context.Context, interval time.Duration, t *tally) {
-	defer c.client.CloseIdleConnections()
+	defer c.close()
 	ticker := time.NewTicker(1 + rand.N(interval))
 	defer ticker.Stop()
 	for ctx.Err() == nil {
@@ -104,9 +103,9 @@ func (c *poller) run(ctx context.Context, interval time.Duration, t *tally) {
 // poll tries the next addresses until one responds, and counts each failed attempt.
 func (c *poller) poll(t *tally) (err error) {
 	for range pollAttempts {
-		address, start := c.addresses[c.next%len(c.addresses)], time.Now()
+		conn, start := &c.conns[c.next%len(c.conns)], time.Now()
 		c.next++
-		err = c.lookup(address)
+		_, err = conn.lookup("topic=" + c.topic)
 		if err == nil {
 			return nil
 		}
@@ -116,34 +115,8 @@ func (c *poller) poll(t *tally) (err error) {
 	return err
 }
 
-func (c *poller) lookup(address string) error {
-	request, err := http.NewRequest(http.MethodGet, "http://"+address+"/lookup?topic="+c.topic, nil)
-	if err != nil {
-		return err
+func (c *poller) close() {
+	for i := range c.conns {
+		c.conns[i].close()
 	}
-	request.Header.Set("Accept", "application/vnd.nsq; version=1.0")
-	// The transport adds this header for go-nsq. If the caller sets it, the transport does not decompress the body.
-	request.Header.Set("Accept-Encoding", "gzip")
-	response, err := c.client.Do(request)
-	if err != nil {
-		return err
-	}
-	return discardLookup(response, c.topic)
-}
-
-// bodyBuffers has larger buffers than io.Discard, which would take 40 system calls for a response of 300 KB.
-var bodyBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
-
-// discardLookup reads and closes the body of a response. It returns an error unless that is a complete 200.
-func discardLookup(response *http.Response, query string) error {
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(response.Body)
-		return fmt.Errorf("lookup of %s: status %d: %.100s", query, response.StatusCode, body)
-	}
-	buffer := bodyBuffers.Get().(*[64 << 10]byte)
-	defer bodyBuffers.Put(buffer)
-	// The wrapper hides the ReadFrom method of io.Discard, which would ignore the buffer.
-	_, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, response.Body, buffer[:])
-	return err
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
@@ -103,7 +104,7 @@ func TestPollerTriesThreeAddressesInTurn(t *testing.T) {
 		})...)
 	}
 	c := newPoller(addresses, 0, Topic(0))
-	defer c.client.CloseIdleConnections()
+	defer c.close()
 	var attempts tally
 	if err := c.poll(&attempts); err == nil {
 		t.Error("got no error after three refusals")
@@ -117,5 +118,44 @@ func TestPollerTriesThreeAddressesInTurn(t *testing.T) {
 	}
 	if want := []int{0, 1, 2, 3}; !slices.Equal(got, want) || attempts.retried != 3 {
 		t.Errorf("got requests to %v, of which %d failed, want %v and 3", got, attempts.retried, want)
+	}
+}
+
+func TestPollerCountsCauses(t *testing.T) {
+	codes := []string{CauseNoQuorum, "OVERLOADED", ""}
+	addresses := httpServer(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Lookupd-Error", codes[0])
+		codes = codes[1:]
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})
+	c := newPoller(addresses, 0, Topic(0))
+	defer c.close()
+	var attempts tally
+	_ = c.poll(&attempts)
+	want := map[string]int{CauseNoQuorum: 1, "OVERLOADED": 1, "status 503": 1}
+	if got := sum([]tally{attempts}, 0).Causes; !maps.Equal(got, want) {
+		t.Errorf("got the causes %v, want %v", got, want)
+	}
+}
+
+func TestPollerKeepsItsConnectionUntilTheServerClosesIt(t *testing.T) {
+	clients := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		clients <- r.RemoteAddr
+	}))
+	defer server.Close()
+	c := newPoller([]string{server.Listener.Addr().String()}, 0, Topic(0))
+	defer c.close()
+	var attempts tally
+	for i := range 3 {
+		if i == 2 {
+			server.CloseClientConnections()
+		}
+		if err := c.poll(&attempts); err != nil || attempts.retried != 0 {
+			t.Fatalf("poll %d: got the error %v after %d failed attempts", i, err, attempts.retried)
+		}
+	}
+	if first, second := <-clients, <-clients; first != second {
+		t.Errorf("got polls from %s and %s, want one connection", first, second)
 	}
 }

@@ -25,7 +25,7 @@ type child struct {
 	stopPing context.CancelFunc
 	etcd     *etcdClients
 	fleet    *runningFleet
-	watch    *runningWatch
+	running  *background
 	requests atomic.Int64 // See Job.CountRequests.
 }
 
@@ -67,6 +67,8 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 	switch {
 	case job.Get != nil:
 		return job.Get.run(), nil
+	case job.Poll != nil && job.Poll.For == 0:
+		return c.start(ctx, job.Poll.run), nil
 	case job.Poll != nil:
 		return job.Poll.run(ctx), nil
 	case job.Herd != nil:
@@ -81,13 +83,13 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 	case job.LongPoll != nil:
 		return job.LongPoll.run(ctx), nil
 	case job.Watch != nil:
-		c.close()
-		c.watch = job.Watch.start(ctx)
-		return Result{}, nil
-	case job.StopWatch && c.watch != nil:
-		result := c.watch.stop()
-		c.watch = nil
+		return c.start(ctx, job.Watch.run), nil
+	case job.Stop && c.running != nil:
+		result := c.running.stop()
+		c.running = nil
 		return result, nil
+	case job.CountDisconnects && c.fleet != nil:
+		return c.fleet.countDisconnects(), nil
 	case job.CountRequests:
 		return Result{Ops: int(c.requests.Load())}, nil
 	case job.Connect != nil:
@@ -111,6 +113,13 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 	return Result{}, errNothingOpen
 }
 
+// start runs a job in the background. Its result is empty, because Job.Stop returns the real one.
+func (c *child) start(ctx context.Context, run func(context.Context) Result) Result {
+	c.close()
+	c.running = startBackground(ctx, run)
+	return Result{}
+}
+
 // connect opens the sessions that later jobs use.
 func (c *child) connect(ctx context.Context, job *Connect) Result {
 	c.close()
@@ -122,9 +131,9 @@ func (c *child) connect(ctx context.Context, job *Connect) Result {
 }
 
 func (c *child) close() {
-	if c.watch != nil {
-		c.watch.stop()
-		c.watch = nil
+	if c.running != nil {
+		c.running.stop()
+		c.running = nil
 	}
 	if c.fleet != nil {
 		for i := range c.fleet.NSQDs {

@@ -110,6 +110,14 @@ func (s *Session) Ping() error {
 	return s.okLocked()
 }
 
+// disconnected reports whether the server has closed the connection. A server sends nothing between its responses,
+// so there is nothing to read from a connection that is still open.
+func (s *Session) disconnected() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.conn != nil && !isSilent(s.conn)
+}
+
 // Close ends the connection.
 func (s *Session) Close() {
 	s.mu.Lock()

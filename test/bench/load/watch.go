@@ -28,31 +28,14 @@ const (
 // maxWatchLine is the maximum size in bytes of a line in a stream. A list of 2,000 nsqds takes about 80 KB.
 const maxWatchLine = 16 << 20
 
-// runningWatch is the watchers of a Watch job.
-type runningWatch struct {
-	cancel context.CancelFunc
-	result chan Result
-}
-
-// start starts the watchers and returns at once. They run until they are stopped.
-func (w *Watch) start(ctx context.Context) *runningWatch {
-	ctx, cancel := context.WithCancel(ctx)
-	running := &runningWatch{cancel: cancel, result: make(chan Result, 1)}
+// run runs the watchers until ctx ends.
+func (w *Watch) run(ctx context.Context) Result {
 	start, nsqds := time.Now(), w.Rollout.Fleet.numbers()
-	go func() {
-		tallies := each(w.Consumers, func(i int, t *tally) {
-			time.Sleep(w.Ramp * time.Duration(i) / time.Duration(w.Consumers))
-			newWatcher(w, w.First+i, nsqds, t).run(ctx)
-		})
-		running.result <- sum(tallies, time.Since(start))
-	}()
-	return running
-}
-
-// stop stops the watchers and waits for them. It may be called only once.
-func (w *runningWatch) stop() Result {
-	w.cancel()
-	return <-w.result
+	tallies := each(w.Consumers, func(i int, t *tally) {
+		time.Sleep(w.Ramp * time.Duration(i) / time.Duration(w.Consumers))
+		newWatcher(w, w.First+i, nsqds, t).run(ctx)
+	})
+	return sum(tallies, time.Since(start))
 }
 
 // numbers maps the TCP address of each nsqd to its number.
@@ -64,13 +47,13 @@ func (f *Fleet) numbers() map[string]int {
 	return numbers
 }
 
-// watcher is one consumer's watch. Like longPoller, it does without http.Client.
+// watcher is one consumer's watch. Like lookupConn, it does without http.Client.
 type watcher struct {
 	job       *Watch
 	id, topic int
 	nsqds     map[string]int // The result of Fleet.numbers, which all watchers share.
 	listed    []bool         // Whether each nsqd is in the current list.
-	synced    bool           // Whether the latest stream has sent its list.
+	synced    bool           // Whether a stream is open and has sent its list.
 	tally     *tally
 }
 
@@ -90,22 +73,23 @@ func (w *watcher) run(ctx context.Context) {
 		if w.synced {
 			backoff = minWatchBackoff
 		}
+		w.synced = false
 		select {
 		case <-ctx.Done():
 		case <-time.After(backoff/2 + rand.N(backoff)):
 		}
 		backoff = min(2*backoff, maxWatchBackoff)
 	}
-	if w.tally.retried > 0 {
-		w.tally.failed++
-	} else if err := w.checkList(); err != nil {
+	if err := w.checkList(); err != nil {
+		w.tally.wrongLists++
 		w.tally.add(0, err)
+	} else if w.tally.retried > 0 {
+		w.tally.failed++
 	}
 }
 
 // follow opens a stream and applies its messages. It returns the reason why the stream ended, which is never nil.
 func (w *watcher) follow(ctx context.Context, address string) error {
-	w.synced = false
 	dialer := net.Dialer{Timeout: watchTimeout, LocalAddr: ownAddress(w.id)}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -125,8 +109,7 @@ func (w *watcher) follow(ctx context.Context, address string) error {
 	}
 	// The body is not closed, because that would read the stream to its end. Closing conn releases it.
 	if response.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(response.Body)
-		return fmt.Errorf("status %d: %.100s", response.StatusCode, body)
+		return readStatusError(response)
 	}
 	if err := w.read(response.Body); err != nil {
 		return err
@@ -211,8 +194,11 @@ func (w *watcher) apply(event string, data []byte) error {
 	return nil
 }
 
-// checkList returns an error unless the list has exactly the nsqds of the topic.
+// checkList returns an error unless the list is from an open stream, and has exactly the nsqds of the topic.
 func (w *watcher) checkList() error {
+	if !w.synced {
+		return fmt.Errorf("the final list of %s is not from an open stream", Topic(w.topic))
+	}
 	fleet := &w.job.Rollout.Fleet
 	for i, listed := range w.listed {
 		hasTopic := i%fleet.Groups == w.topic/fleet.Topics

@@ -102,7 +102,7 @@ func TestWatcherFailsAndMovesToTheNextPeer(t *testing.T) {
 	for wantErr, first := range map[string][]string{"timeout": silent, "ended": ending, "status 429": refusing} {
 		t.Run(wantErr, func(t *testing.T) {
 			next, sent := openStream(t, fullList)
-			watch := watchJob(append(first, next...)).start(t.Context())
+			watch := startBackground(t.Context(), watchJob(append(first, next...)).run)
 			select {
 			case <-sent:
 			case <-time.After(10 * watchTimeout):
@@ -115,10 +115,10 @@ func TestWatcherFailsAndMovesToTheNextPeer(t *testing.T) {
 	}
 }
 
-func TestStopWatchReportsWrongList(t *testing.T) {
+func TestStopReportsWrongList(t *testing.T) {
 	addresses, _ := openStream(t, emptyList)
-	answers := serve(t, Job{Watch: watchJob(addresses)}, Job{StopWatch: true})
-	if r := answers[1].Result; r.Failed != 1 || r.Retried != 0 || !strings.Contains(r.FirstError, "final list") {
+	answers := serve(t, Job{Watch: watchJob(addresses)}, Job{Stop: true})
+	if r := answers[1].Result; r.WrongLists != 1 || r.Retried != 0 || !strings.Contains(r.FirstError, "final list") {
 		t.Errorf("got %+v, want a wrong list and no failed stream", answers[1])
 	}
 }

@@ -1,6 +1,9 @@
 package report
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // Systems, as measurements name them. Load goes to all processes of a system,
 // unless Leader or Follower is added. Lookups may be old if Stale is added.
@@ -126,6 +129,9 @@ const (
 	AllClients  = "all clients"
 	BusiestPeer = "busiest peer"
 )
+
+// MaxRecovery is how long after a rolling restart the peers may take to serve normally.
+const MaxRecovery = 10 * time.Second
 
 // bound says what a goal demands.
 type bound int
@@ -350,8 +356,17 @@ func goals(s Sizes) []Goal {
 	value(crowd+", CPU of all three peers", Crowd, Lookupd, Percent, "% of a core", reported, 0, false)
 	value(crowd+", memory of a peer", Crowd, Lookupd, MB, "MB", reported, 0, false)
 	for _, w := range []string{RollingTenth, RollingAll, RollingWatchers} {
-		value(w+", lookups that failed", w, Lookupd, Lost, "lookups", atMost, 0, true)
-		value(w+", watchers that failed", w, Watchers, Lost, "watchers", atMost, 0, true)
+		refusals := reported // Polls can overload the machine.
+		if w == RollingWatchers {
+			refusals = atMost
+		}
+		value(w+", lookups that failed", w, Lookupd, Lost, "lookups", refusals, 0, true)
+		value(w+", watchers that failed", w, Watchers, Lost, "watchers", refusals, 0, true)
+		value(w+", "+WrongLists, w, Watchers, WrongLists, "watchers", atMost, 0, true)
+		value(w+", "+NoQuorum, w, Lookupd, NoQuorum, "responses", atMost, 0, true)
+		value(w+", nsqds disconnected", w, Restarting, Disconnects, "connections", atMost, 0, true)
+		value(w+", nsqds that failed to register", w, Restarting, Lost, "nsqds", atMost, 0, true)
+		value(w+", until all peers serve normally", w, Lookupd, Recovery, "s", atMost, MaxRecovery.Seconds(), true)
 		value(w+", elections", w, Lookupd, LeaderChanges, "elections", atMost, 0, true)
 		if w != RollingWatchers {
 			value(w+", polls, p99", w, Polls, P99, "us", reported, 0, false)

@@ -35,7 +35,14 @@ const (
 	BytesWritten  = "bytes written to disk"
 	WriteRate     = "writes per second"
 	Longest       = "longest, ms"
+	Disconnects   = "connections that a peer closed"
+	WrongLists    = "wrong final lists"
+	NoQuorum      = "NO_QUORUM responses"
+	Recovery      = "until all peers serve normally, s"
 )
+
+// FailedWith names the metric that counts the failed attempts with one cause; see load.Result.
+func FailedWith(cause string) string { return Retried + ": " + cause }
 
 // Run is everything that one run found.
 type Run struct {

@@ -122,6 +122,15 @@ func (c *clients) start(ctx context.Context, first load.Job) (*load.Process, err
 	return p, err
 }
 
+// startLowPriority starts a load process that gets only the CPU time that servers and other clients leave.
+func (c *clients) startLowPriority(ctx context.Context) (*load.Process, error) {
+	p, err := c.start(ctx, load.Job{})
+	if err != nil {
+		return nil, err
+	}
+	return p, target.LowerPriority(p.PID())
+}
+
 // usage returns the processor time that the load processes have used.
 func (c *clients) usage() (sum time.Duration) {
 	for _, p := range c.processes {

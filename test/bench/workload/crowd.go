@@ -1,13 +1,13 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"os/exec"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/lookupd/lookupd/test/bench/load"
@@ -93,29 +93,29 @@ type outcome struct {
 
 // crowd has jobs done by as many processes, all at once, and sends the sum.
 func (c *clients) crowd(ctx context.Context, job func(i int) load.Job) (<-chan outcome, error) {
-	var all sync.WaitGroup
-	parts := make([]outcome, crowdProcesses)
-	for i := range parts {
+	var parts []<-chan outcome
+	for i := range crowdProcesses {
 		p, err := c.start(ctx, load.Job{})
 		if err != nil {
 			return nil, err
 		}
-		all.Go(func() { parts[i].Result, parts[i].err = p.Do(job(i)) })
+		parts = append(parts, inBackground(p, job(i)))
 	}
 	done := make(chan outcome, 1)
-	go func() {
-		all.Wait()
-		var sum outcome
-		for _, p := range parts {
-			sum.Ops, sum.Failed, sum.Retried, sum.err = sum.Ops+p.Ops, sum.Failed+p.Failed, sum.Retried+p.Retried, errors.Join(sum.err, p.err)
-			sum.Took, sum.P50, sum.P99 = max(sum.Took, p.Took), max(sum.P50, p.P50), max(sum.P99, p.P99)
-			if sum.FirstError == "" {
-				sum.FirstError = p.FirstError
-			}
-		}
-		done <- sum
-	}()
+	go func() { done <- sumOutcomes(parts) }()
 	return done, nil
+}
+
+// sumOutcomes waits for jobs that run at the same time, and adds up their counts. Each time is the highest of any job.
+func sumOutcomes(jobs []<-chan outcome) (sum outcome) {
+	for _, job := range jobs {
+		o := <-job
+		sum.Ops, sum.Failed, sum.Retried = sum.Ops+o.Ops, sum.Failed+o.Failed, sum.Retried+o.Retried
+		sum.Took, sum.P50, sum.P99 = max(sum.Took, o.Took), max(sum.P50, o.P50), max(sum.P99, o.P99)
+		sum.FirstError, sum.err = cmp.Or(sum.FirstError, o.FirstError), errors.Join(sum.err, o.err)
+		sum.AddCauses(o.Causes)
+	}
+	return sum
 }
 
 func (b *Bench) noteCrowd(who string, o outcome) error {

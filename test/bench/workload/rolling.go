@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"runtime"
 	"time"
 
 	"github.com/lookupd/lookupd/test/bench/load"
@@ -12,14 +13,26 @@ import (
 	"github.com/lookupd/lookupd/test/bench/target"
 )
 
-// rollingMargin is how long the consumers run before the first nsqd stops, and after the last one has stopped.
-const rollingMargin = 3 * time.Second
+const (
+	// rollingMargin is how long the consumers run before the first nsqd stops, and how long a watcher's list may lag
+	// behind the peers'.
+	rollingMargin = 3 * time.Second
+	// reconnectMargin replaces the latter after an overload, which leaves watchers in a backoff of up to 7.5 s.
+	reconnectMargin = 15 * time.Second
+	// overloadShare is the share of all cores above which the peers and the clients have overloaded the machine.
+	overloadShare = 0.8
+)
 
 // rollingScenario is a topology and the consumers on it. In each, a tenth of Sizes.Consumers watch their topic.
 type rollingScenario struct {
 	name         string
 	groups       int  // See load.Fleet.
 	onlyWatchers bool // If it is set, no consumer polls.
+}
+
+// allowsRefusals reports whether consumers may be refused, if peers and clients have used that share of all cores.
+func (s rollingScenario) allowsRefusals(cpuShare float64) bool {
+	return !s.onlyWatchers && (s.groups == 1 || cpuShare >= overloadShare)
 }
 
 // rolling restarts a fleet one nsqd after another while consumers poll and watch peers that have default settings.
@@ -89,36 +102,50 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	if err := pause(ctx, time.Until(restart.Start)); err != nil {
 		return err
 	}
-	result := rollingResult{restarts: b.watchPeers(s.name, t, &c, restarting)}
-	result.polls, result.longPolls = await(consumers.polls), await(consumers.longPolls)
-
+	restarts, cpuShare := b.watchPeers(s.name, t, &c, restarting)
+	if restarts.err != nil {
+		return restarts.err
+	}
+	result := rollingResult{restarts: restarts, refusalsAllowed: s.allowsRefusals(cpuShare)}
+	if result.refusalsAllowed {
+		b.note(fmt.Sprintf("%s: consumers may be refused; the run used %.0f %% of all cores", s.name, 100*cpuShare))
+	}
 	var verifyErr error
+	result.recovery, verifyErr = awaitRecovery(ctx, t, fleet)
+	result.polls, result.longPolls = stopPolls(consumers.pollers), await(consumers.longPolls)
 	for _, n := range t.Nodes {
-		if _, verifyErr = verifyFleet(ctx, n, fleet); verifyErr != nil {
-			break
+		if verifyErr == nil {
+			_, verifyErr = verifyFleet(ctx, n, fleet)
 		}
 	}
 	if consumers.watchers != nil {
 		// The watchers' lists can be right only after the peers', however late the last nsqd has registered.
-		if err := pause(ctx, rollingMargin); err != nil {
+		margin := rollingMargin
+		if result.refusalsAllowed && !b.Quick {
+			margin = reconnectMargin
+		}
+		if err := pause(ctx, margin); err != nil {
 			return err
 		}
-		result.watches = await(inBackground(consumers.watchers, load.Job{StopWatch: true}))
+		result.watches = await(inBackground(consumers.watchers, load.Job{Stop: true}))
 	}
+	final, countErr := nsqds.Do(load.Job{CountDisconnects: true})
 	termAfter, err := highestTerm(ctx, t)
-	if err := errors.Join(err, result.jobErrors()); err != nil {
+	if err := errors.Join(err, countErr, result.jobErrors()); err != nil {
 		return err
 	}
-	result.elections = termAfter - termBefore
+	result.disconnects, result.elections = restarts.Disconnects+final.Disconnects, termAfter-termBefore
 	result.record(b.Run, s.name)
 	b.logf("%s", s.name)
 	return errors.Join(result.check(), verifyErr)
 }
 
 // rollingConsumers is the running consumers of a rolling restart. A field is nil if there are none of its kind.
+// Pollers and watchers run until they get Job.Stop.
 type rollingConsumers struct {
-	polls, longPolls <-chan outcome
-	watchers         *load.Process // It runs until it gets Job.StopWatch.
+	pollers   []*load.Process
+	watchers  *load.Process
+	longPolls <-chan outcome
 }
 
 // startConsumers starts the consumers of a scenario. Those that watch are go-nsq consumers too, so they have the same
@@ -136,33 +163,56 @@ func (b *Bench) startConsumers(
 	if err != nil {
 		return running, err
 	}
-	if !s.onlyWatchers {
-		running.polls, err = c.crowd(ctx, func(i int) load.Job {
-			return load.Job{Poll: &load.Poll{
-				Addresses: t.HTTP(), First: first + i*perProcess, Consumers: perProcess, Topics: fleetTopics,
-				Every: interval, For: duration, Rollout: &rollout,
-			}}
-		})
+	// Real consumers run on other machines. The low priority keeps these from taking the peers' cores.
+	startProcess := func() (*load.Process, error) {
+		if s.onlyWatchers {
+			return c.start(ctx, load.Job{})
+		}
+		return c.startLowPriority(ctx)
+	}
+	watcher, err := startProcess()
+	if err != nil {
+		return running, err
+	}
+	for i := 0; i < crowdProcesses && !s.onlyWatchers; i++ {
+		poller, err := startProcess()
 		if err != nil {
 			return running, err
 		}
+		_, err = poller.Do(load.Job{Poll: &load.Poll{
+			Addresses: t.HTTP(), First: first + i*perProcess, Consumers: perProcess, Topics: fleetTopics,
+			Every: interval, Rollout: &rollout,
+		}})
+		if err != nil {
+			return running, err
+		}
+		running.pollers = append(running.pollers, poller)
 	}
 	if canWatch {
-		running.watchers, err = c.start(ctx, load.Job{Watch: &load.Watch{
+		running.watchers = watcher
+		_, err = watcher.Do(load.Job{Watch: &load.Watch{
 			Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics,
 			Ramp: rollingMargin, Rollout: rollout,
 		}})
 		return running, err
 	}
 	b.note(s.name + ": the peers have no watch route, so the watchers long-poll")
-	longPoller, err := c.start(ctx, load.Job{})
-	if err != nil {
-		return running, err
-	}
-	running.longPolls = inBackground(longPoller, load.Job{LongPoll: &load.LongPoll{
+	running.longPolls = inBackground(watcher, load.Job{LongPoll: &load.LongPoll{
 		Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics, Ramp: rollingMargin, For: duration,
 	}})
 	return running, nil
+}
+
+// stopPolls stops all pollers at once and returns the sum of their results. It returns nil if there are none.
+func stopPolls(pollers []*load.Process) *outcome {
+	if len(pollers) == 0 {
+		return nil
+	}
+	var jobs []<-chan outcome
+	for _, p := range pollers {
+		jobs = append(jobs, inBackground(p, load.Job{Stop: true}))
+	}
+	return new(sumOutcomes(jobs))
 }
 
 // servesWatches reports whether a peer has the watch route. Up to 0.3.0, peers respond with 404.
@@ -217,8 +267,11 @@ func highestTerm(ctx context.Context, t *target.Target) (highest int, _ error) {
 	return highest, nil
 }
 
-// watchPeers waits for the outcome of a job, and records the highest CPU time and memory of any peer until then.
-func (b *Bench) watchPeers(workload string, t *target.Target, c *clients, job <-chan outcome) (o outcome) {
+// watchPeers waits for the outcome of a job, and records the highest CPU time and memory of any peer until then. It
+// also returns the share of all cores that the peers and the clients have used.
+func (b *Bench) watchPeers(
+	workload string, t *target.Target, c *clients, job <-chan outcome,
+) (o outcome, cpuShare float64) {
 	start, before := time.Now(), map[*target.Node]time.Duration{}
 	for _, n := range t.Nodes {
 		before[n] = n.Usage()
@@ -234,7 +287,7 @@ func (b *Bench) watchPeers(workload string, t *target.Target, c *clients, job <-
 			for field := range peak {
 				bytes, err := n.Memory(field)
 				if err != nil {
-					return outcome{err: fmt.Errorf("memory of %s: %w", n.Name(), err)}
+					return outcome{err: fmt.Errorf("memory of %s: %w", n.Name(), err)}, 0
 				}
 				peak[field] = max(peak[field], bytes)
 			}
@@ -248,86 +301,12 @@ func (b *Bench) watchPeers(workload string, t *target.Target, c *clients, job <-
 	add := func(system, metric string, value float64) {
 		b.Run.Add(report.Key{Workload: workload, System: system, Metric: metric}, value)
 	}
-	elapsed := time.Since(start).Seconds()
-	add(report.AllClients, report.Percent, 100*(c.usage()-clientsBefore).Seconds()/elapsed)
+	elapsed, allClients := time.Since(start).Seconds(), (c.usage() - clientsBefore).Seconds()
+	add(report.AllClients, report.Percent, 100*allClients/elapsed)
 	add(t.Name, report.Percent, 100*all/elapsed)
 	add(report.BusiestPeer, report.Percent, 100*busiest/elapsed)
 	add(report.BusiestPeer, report.CPUSeconds, busiest)
 	add(report.BusiestPeer, report.PeakResident, float64(peak["VmRSS"])/1e6)
 	add(report.BusiestPeer, report.PeakAnonymous, float64(peak["RssAnon"])/1e6)
-	return o
-}
-
-// rollingResult is what the clients saw of a rolling restart.
-type rollingResult struct {
-	restarts                  outcome
-	polls, longPolls, watches *outcome // Each is nil if the run has no such consumers.
-	elections                 int
-}
-
-// jobErrors returns the errors of the load processes themselves, which leave no figures.
-func (r rollingResult) jobErrors() error {
-	errs := []error{r.restarts.err}
-	for _, o := range []*outcome{r.polls, r.longPolls, r.watches} {
-		if o != nil {
-			errs = append(errs, o.err)
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func (r rollingResult) record(run *report.Run, workload string) {
-	add := func(system, metric string, value float64) {
-		run.Add(report.Key{Workload: workload, System: system, Metric: metric}, value)
-	}
-	addClients := func(system string, o *outcome, failed int) {
-		add(system, report.Rate, o.Rate())
-		add(system, report.P50, microseconds(o.P50))
-		add(system, report.P99, microseconds(o.P99))
-		add(system, report.Retried, float64(failed))
-	}
-	failedLookups := 0
-	if r.polls != nil {
-		addClients(report.Polls, r.polls, r.polls.Retried)
-		failedLookups += r.polls.Retried
-	}
-	if r.longPolls != nil {
-		addClients(report.LongPolls, r.longPolls, r.longPolls.Failed)
-		failedLookups += r.longPolls.Failed
-	}
-	if r.watches != nil {
-		addClients(report.Watchers, r.watches, r.watches.Retried)
-		add(report.Watchers, report.Lost, float64(r.watches.Failed))
-	}
-	addClients(report.Restarting, &r.restarts, r.restarts.Retried)
-	add(report.Restarting, report.Seconds, r.restarts.Took.Seconds())
-	add(report.Lookupd, report.Lost, float64(failedLookups))
-	add(report.Lookupd, report.LeaderChanges, float64(r.elections))
-}
-
-// check returns an error if the restart has disturbed a client or the cluster.
-func (r rollingResult) check() error {
-	var errs []error
-	checkClients := func(what string, o *outcome, failed int) {
-		if failed > 0 {
-			errs = append(errs, fmt.Errorf("%d %s failed, such as: %s", failed, what, o.FirstError))
-		} else if o.Ops == 0 {
-			errs = append(errs, fmt.Errorf("the %s have produced no sample", what))
-		}
-	}
-	if r.polls != nil {
-		// An attempt counts even if the poll has then succeeded at another peer.
-		checkClients("lookups", r.polls, r.polls.Retried)
-	}
-	if r.longPolls != nil {
-		checkClients("long polls", r.longPolls, r.longPolls.Failed)
-	}
-	if r.watches != nil {
-		checkClients("watchers", r.watches, r.watches.Failed)
-	}
-	checkClients("restarts", &r.restarts, r.restarts.Failed)
-	if r.elections > 0 {
-		errs = append(errs, fmt.Errorf("%d elections happened", r.elections))
-	}
-	return errors.Join(errs...)
+	return o, (all + allClients) / elapsed / float64(runtime.NumCPU())
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/test/bench/load"
+	"github.com/lookupd/lookupd/test/bench/report"
 )
 
 func TestRollingResultCheck(t *testing.T) {
@@ -13,21 +14,37 @@ func TestRollingResultCheck(t *testing.T) {
 	if err := (rollingResult{restarts: *good(), watches: good()}).check(); err != nil {
 		t.Errorf("only watchers: %v", err)
 	}
-	for name, spoil := range map[string]func(*rollingResult){
-		"retried poll":     func(r *rollingResult) { r.polls.Retried++ },
-		"failed long poll": func(r *rollingResult) { r.longPolls.Failed++ },
-		"failed watcher":   func(r *rollingResult) { r.watches.Failed++ },
-		"failed restart":   func(r *rollingResult) { r.restarts.Failed++ },
-		"election":         func(r *rollingResult) { r.elections++ },
-		"no long polls":    func(r *rollingResult) { r.longPolls.Ops = 0 },
-		"no removals":      func(r *rollingResult) { r.watches.Ops = 0 },
+	noQuorum := map[string]int{load.CauseNoQuorum: 1}
+	for _, test := range []struct {
+		name      string
+		isRefusal bool
+		spoil     func(*rollingResult)
+	}{
+		{"retried poll", true, func(r *rollingResult) { r.polls.Retried++ }},
+		{"failed long poll", true, func(r *rollingResult) { r.longPolls.Retried++ }},
+		{"failed watcher", true, func(r *rollingResult) { r.watches.Failed++ }},
+		{"no long polls", true, func(r *rollingResult) { r.longPolls.Ops = 0 }},
+		{"no removals", true, func(r *rollingResult) { r.watches.Ops = 0 }},
+		{"no polls", false, func(r *rollingResult) { r.polls.Ops = 0 }},
+		{"failed restart", false, func(r *rollingResult) { r.restarts.Failed++ }},
+		{"election", false, func(r *rollingResult) { r.elections++ }},
+		{"disconnect", false, func(r *rollingResult) { r.disconnects++ }},
+		{"wrong list", false, func(r *rollingResult) { r.watches.WrongLists++ }},
+		{"slow recovery", false, func(r *rollingResult) { r.recovery = report.MaxRecovery + 1 }},
+		{"poll without a quorum", false, func(r *rollingResult) { r.polls.Causes = noQuorum }},
+		{"watch without a quorum", false, func(r *rollingResult) { r.watches.Causes = noQuorum }},
 	} {
-		r := rollingResult{restarts: *good(), polls: good(), longPolls: good(), watches: good()}
-		if err := r.check(); err != nil {
-			t.Fatal(err)
-		}
-		if spoil(&r); r.check() == nil {
-			t.Errorf("%s: got no error", name)
+		for _, allowed := range []bool{false, true} {
+			r := rollingResult{
+				restarts: *good(), polls: good(), longPolls: good(), watches: good(), refusalsAllowed: allowed,
+			}
+			if err := r.check(); err != nil {
+				t.Fatal(err)
+			}
+			test.spoil(&r)
+			if err := r.check(); (err == nil) != (allowed && test.isRefusal) {
+				t.Errorf("%s, refusals allowed: %v: got the error %v", test.name, allowed, err)
+			}
 		}
 	}
 }
