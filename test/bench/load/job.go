@@ -18,6 +18,8 @@ type Job struct {
 	Restart  *Restart  `json:",omitempty"`
 	LongPoll *LongPoll `json:",omitempty"`
 	Watch    *Watch    `json:",omitempty"`
+	Flood    *Flood    `json:",omitempty"`
+	Stall    *Stall    `json:",omitempty"`
 	// Stop ends the job that runs in the background, and returns its result.
 	Stop bool `json:",omitempty"`
 	// CountDisconnects returns in Result.Disconnects how many connections of the Fleet job the servers have closed.
@@ -178,6 +180,27 @@ type LongPoll struct {
 	Topics    int
 	Ramp      time.Duration // The consumers start evenly over this first part of For.
 	For       time.Duration
+}
+
+// Flood sends one lookup after another over each of many keep-alive connections, and reconnects at once if a connection
+// is refused or closed. The job runs in the background until Job.Stop. An operation is a response with status 200.
+type Flood struct {
+	Address     string
+	Topic       string
+	Connections int
+	Sources     int // The connections are spread over this many IP addresses.
+	// Only what ends between From and From+For is counted.
+	From time.Time
+	For  time.Duration
+}
+
+// Stall opens connections that cost a server no work once they are set up: long polls, and clients that send many
+// lookups and never read. The job returns when all requests are sent. Job.Stop closes the connections, and counts as
+// failed the long polls that were no longer waiting.
+type Stall struct {
+	Address string
+	Topic   string // It must not change, and its responses should be large.
+	Clients int    // Of each kind. Each has its own IP address.
 }
 
 // Result is what came of a job.

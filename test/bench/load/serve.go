@@ -84,6 +84,14 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 		return job.LongPoll.run(ctx), nil
 	case job.Watch != nil:
 		return c.start(ctx, job.Watch.run), nil
+	case job.Flood != nil:
+		return c.start(ctx, job.Flood.run), nil
+	case job.Stall != nil:
+		stalled, err := job.Stall.open(ctx)
+		if err != nil {
+			return Result{}, err
+		}
+		return c.start(ctx, stalled.hold), nil
 	case job.Stop && c.running != nil:
 		result := c.running.stop()
 		c.running = nil

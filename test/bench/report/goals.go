@@ -130,6 +130,20 @@ const (
 	BusiestPeer = "busiest peer"
 )
 
+// The floods, and the variants of a system in them.
+const (
+	Flood             = "flood within the limits"
+	FloodTotalLimit   = "flood at the total connection limit"
+	FloodAddressLimit = "flood at the limit for one address"
+	FloodLatency      = "flood with 10 ms between the peers"
+	FloodStalled      = "clients that wait or never read"
+	FloodNoQuorum     = "flood without a quorum"
+
+	BelowLimit = ", below the limit"
+	PastLimit  = ", past the limit"
+	Stalled    = ", with stalled clients"
+)
+
 // MaxRecovery is how long after a rolling restart the peers may take to serve normally.
 const MaxRecovery = 10 * time.Second
 
@@ -375,5 +389,24 @@ func goals(s Sizes) []Goal {
 		value(w+", CPU, busiest peer", w, BusiestPeer, Percent, "% of a core", reported, 0, false)
 		value(w+", peak memory of a peer", w, BusiestPeer, PeakResident, "MB", reported, 0, false)
 	}
+
+	for _, p := range []Probe{LookupProbe, RegisterProbe} {
+		ratio(Flood+", "+string(p), Flood, p.Median(), Lookupd+Leader, Lookupd+Follower, atMost, 4)
+	}
+	for _, peer := range []string{Lookupd + Leader, Lookupd + Follower} {
+		ratio(Flood+", "+string(ChannelsProbe), Flood, ChannelsProbe.Median(), peer, NSQ, atMost, 0.25)
+		ratio(Flood, Flood, Rate, peer, NSQ, atLeast, 0.7)
+		value(Flood+", elections: "+peer, Flood, peer, LeaderChanges, "elections", atMost, 0, true)
+	}
+	ratio(Flood, Flood, Rate, Lookupd+Leader, Baseline+Leader, reported, 0)
+	value(Flood+", CPU of nsqlookupd", Flood, NSQ, Percent, "% of a core", reported, 0, false)
+	failedChannels := ChannelsProbe.Failed()
+	for _, w := range []string{FloodTotalLimit, FloodAddressLimit} {
+		value(w+", "+failedChannels, w, Lookupd+PastLimit, failedChannels, "requests", atMost, 0, true)
+		ratio(w, w, Rate, Lookupd+PastLimit, Lookupd+BelowLimit, atLeast, 0.8)
+	}
+	ratio(FloodLatency, FloodLatency, Rate, Lookupd+Follower, Baseline+Follower, atLeast, 1-noise)
+	ratio(FloodStalled, FloodStalled, Rate, Lookupd+Stalled, Lookupd, atLeast, 1-noise)
+	value(FloodNoQuorum+", "+failedChannels, FloodNoQuorum, Lookupd, failedChannels, "requests", atMost, 0, true)
 	return all
 }

@@ -24,22 +24,43 @@ const (
 	Entries       = "entries" // of the raft log
 	Failed        = "failed"  // operations
 	// Lost is failed operations where their number is the figure.
-	Lost          = "lost"
-	Retried       = "attempts that failed"
-	LeaderChanges = "leader changes"
-	Milliseconds  = "ms"
-	Lag           = "lag, ms"
-	Accepted      = "% of REGISTERs ACCEPTED"
-	Requests      = "requests to nsqds"
-	StartRequests = "requests to nsqds at their start"
-	BytesWritten  = "bytes written to disk"
-	WriteRate     = "writes per second"
-	Longest       = "longest, ms"
-	Disconnects   = "connections that a peer closed"
-	WrongLists    = "wrong final lists"
-	NoQuorum      = "NO_QUORUM responses"
-	Recovery      = "until all peers serve normally, s"
+	Lost           = "lost"
+	Retried        = "attempts that failed"
+	LeaderChanges  = "leader changes"
+	Milliseconds   = "ms"
+	Lag            = "lag, ms"
+	Accepted       = "% of REGISTERs ACCEPTED"
+	Requests       = "requests to nsqds"
+	StartRequests  = "requests to nsqds at their start"
+	BytesWritten   = "bytes written to disk"
+	WriteRate      = "writes per second"
+	Longest        = "longest, ms"
+	Disconnects    = "connections that a peer closed"
+	WrongLists     = "wrong final lists"
+	NoQuorum       = "NO_QUORUM responses"
+	Recovery       = "until all peers serve normally, s"
+	FlooderPercent = "flooding process, % of a core"
+	EndedEarly     = "long polls that ended early"
 )
+
+// Probe is a kind of request that is timed during a flood.
+type Probe string
+
+// The probes of a flood.
+const (
+	LookupProbe   Probe = "lookup elsewhere"
+	RegisterProbe Probe = "REGISTER elsewhere"
+	ChannelsProbe Probe = "/channels"
+)
+
+// Median names the metric of the probe's median latency.
+func (p Probe) Median() string { return string(p) + ", p50, ms" }
+
+// Longest names the metric of the probe's highest latency.
+func (p Probe) Longest() string { return string(p) + ", " + Longest }
+
+// Failed names the metric that counts the probe's failed requests.
+func (p Probe) Failed() string { return string(p) + ", " + Failed }
 
 // FailedWith names the metric that counts the failed attempts with one cause; see load.Result.
 func FailedWith(cause string) string { return Retried + ": " + cause }

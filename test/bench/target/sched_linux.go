@@ -15,6 +15,30 @@ func LowerPriority(pid int) error {
 	return eachThread(pid, func(tid int) error { return unix.Setpriority(unix.PRIO_PROCESS, tid, lowest) })
 }
 
+// Affinity returns the cores on which the calling thread may run.
+func Affinity() (cores []int, _ error) {
+	var set unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &set); err != nil {
+		return nil, err
+	}
+	for core := 0; len(cores) < set.Count(); core++ {
+		if set.IsSet(core) {
+			cores = append(cores, core)
+		}
+	}
+	return cores, nil
+}
+
+// SetAffinity restricts all threads of a process to the given cores. A Go program adapts GOMAXPROCS to their number
+// within a second.
+func SetAffinity(pid int, cores []int) error {
+	var set unix.CPUSet
+	for _, core := range cores {
+		set.Set(core)
+	}
+	return eachThread(pid, func(tid int) error { return unix.SchedSetaffinity(tid, &set) })
+}
+
 // eachThread calls set for each thread of a process, because Linux schedules threads. A new thread inherits its
 // creator's settings, which may still be the old ones, so eachThread repeats until it finds no new thread.
 func eachThread(pid int, set func(tid int) error) error {

@@ -79,6 +79,7 @@ func groups() []group {
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},
 		{[]string{"rolling"}, (*Bench).rolling, 0},
+		{[]string{"flood"}, (*Bench).flood, target.NSQ},
 	}
 }
 
