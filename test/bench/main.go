@@ -102,7 +102,8 @@ func parse(args []string) (options, []string, error) {
 	fs.IntVar(&o.faults, "faults", 12, "`number` of times that the part discovery-faults injects each fault")
 	fs.IntVar(&o.messages, "messages", 1_000_000, "`number` of messages in the part discovery-publish")
 	fs.TextVar(&o.scenarios, "scenarios", regexp.MustCompile(""),
-		"`regexp` that selects scenarios of the parts fleet, rolling, flood, startup, delivery, availability and stability")
+		"`regexp` that selects scenarios of the parts fleet, rolling, flood, startup, delivery, "+
+			"availability and stability")
 	fs.BoolVar(&o.quick, "quick", false, "small data sets, to see that everything runs; the figures mean nothing")
 	fs.Usage = func() {
 		_, _ = fmt.Fprintln(fs.Output(), "bench measures; bench report FILE writes a run into docs/performance.md.")

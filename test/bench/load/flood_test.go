@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -56,7 +57,7 @@ func TestFloodUsesItsSourcesAndSkipsTheWarmUp(t *testing.T) {
 		}
 	})
 	job := Flood{Address: addresses[0], Connections: 6, Sources: sources, From: time.Now().Add(time.Hour), For: 1}
-	if r := job.run(ctx); r.Ops != 0 || ctx.Err() != context.Canceled {
+	if r := job.run(ctx); r.Ops != 0 || !errors.Is(ctx.Err(), context.Canceled) {
 		t.Errorf("got %+v and %v, want requests from %d addresses that do not count", r, ctx.Err(), sources)
 	}
 }

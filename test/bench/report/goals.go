@@ -407,6 +407,9 @@ func goals(s Sizes) []Goal {
 	}
 	ratio(FloodLatency, FloodLatency, Rate, Lookupd+Follower, Baseline+Follower, atLeast, 1-noise)
 	ratio(FloodStalled, FloodStalled, Rate, Lookupd+Stalled, Lookupd, atLeast, 1-noise)
-	value(FloodNoQuorum+", "+failedChannels, FloodNoQuorum, Lookupd, failedChannels, "requests", atMost, 0, true)
+	for _, peer := range []string{Lookupd + Leader, Lookupd + Follower} {
+		name := FloodNoQuorum + ", " + failedChannels + ": " + peer
+		value(name, FloodNoQuorum, peer, failedChannels, "requests", atMost, 0, true)
+	}
 	return all
 }

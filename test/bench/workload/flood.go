@@ -157,7 +157,8 @@ func (r *floodRun) latency(ctx context.Context) error {
 	return r.compare(ctx, samples...)
 }
 
-// noQuorum floods the leader and a follower in turn, and freezes the other two peers as each sample begins.
+// noQuorum floods the leader and then a follower, and freezes the other two peers as each sample begins. It has only
+// one round, because it compares nothing.
 func (r *floodRun) noQuorum(ctx context.Context) error {
 	t, err := r.start(ctx, target.LookupdConfig{})
 	if err != nil {
@@ -166,9 +167,9 @@ func (r *floodRun) noQuorum(ctx context.Context) error {
 	if err := r.register(ctx, floodNSQDs); err != nil {
 		return err
 	}
-	for round := range r.rounds() {
+	for node, role := range []string{report.Leader, report.Follower} {
 		err := r.measure(ctx, floodSample{
-			system: t.Name, target: t, node: round % 2,
+			system: t.Name + role, target: t, node: node,
 			connections: floodConnections, sources: floodSources, freezesOthers: true,
 		})
 		if err != nil {

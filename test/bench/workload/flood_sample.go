@@ -20,7 +20,7 @@ import (
 type floodSample struct {
 	system               string
 	target               *target.Target
-	node                 int // The index of the flooded server, where 0 is the leader. The last server is never flooded.
+	node                 int // The index of the flooded server, where 0 is the leader. It must not be the last.
 	connections, sources int
 	sharesCores          bool // If it is set, the flooded server gets no core to itself.
 	freezesOthers        bool // If it is set, the other servers are frozen after the warm-up.
@@ -187,7 +187,8 @@ func (r floodResult) check() error {
 	}
 	for _, probe := range slices.Sorted(maps.Keys(r.probes)) {
 		if l := r.probes[probe]; l.Failed > 0 {
-			errs = append(errs, fmt.Errorf("%s: %d of %d failed, such as: %w", probe, l.Failed, len(l.Times), l.FirstError))
+			err := fmt.Errorf("%s: %d of %d failed, such as: %w", probe, l.Failed, len(l.Times), l.FirstError)
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
