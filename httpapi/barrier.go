@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 )
@@ -41,4 +43,20 @@ func (l *barrierLog) run(barrier func() (cluster.ReadInfo, error)) (cluster.Read
 		l.number, l.info = number, info
 	}
 	return info, nil
+}
+
+// prefetchBarriers runs barriers while the queue is congested, so that the round trip to the leader overlaps with the
+// time in the queue instead of following it. It returns when ctx is done.
+func (rd *reader) prefetchBarriers(ctx context.Context) {
+	const barriersPerDelay = 2
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case delay := <-rd.queue.Congested():
+			next := time.Now().Add(delay / barriersPerDelay)
+			_, _ = rd.barriers.run(rd.awaitQuorum) // After a failure, each request runs a barrier of its own.
+			sleep(ctx, time.Until(next))
+		}
+	}
 }

@@ -80,13 +80,14 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 // the whole response and would cut off profiles and streams.
 type limitedConn struct {
 	*connlimit.Conn
-	address      string // address is the client's IP address.
-	admitted     bool   // admitted is true once recordClient has noted that the connection works.
-	network      string // network is the network that the listener selects, if any.
-	writeTimeout time.Duration
-	history      connHistory
-	request      requestState
-	socket       *net.TCPConn
+	address       string // address is the client's IP address.
+	admitted      bool   // admitted is true once recordClient has noted that the connection works.
+	network       string // network is the network that the listener selects, if any.
+	writeTimeout  time.Duration
+	deadlineSetAt time.Time
+	history       connHistory
+	request       requestState
+	socket        *net.TCPConn
 
 	// While corked is set, Write only appends to unsent, which the next Write sends along. net/http would otherwise
 	// use up to three system calls and packets for a response of more than 4 KB.
@@ -127,11 +128,18 @@ func (c *limitedConn) Write(b []byte) (int, error) {
 }
 
 func (c *limitedConn) write(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
-		return 0, err
+	// Moving the deadline for every response would cost 3 % of a lookup, so it may be up to a thirtieth early.
+	if time.Since(c.deadlineSetAt) > c.writeTimeout/30 {
+		c.deadlineSetAt = time.Now()
+		if err := c.socket.SetWriteDeadline(c.deadlineSetAt.Add(c.writeTimeout)); err != nil {
+			return 0, err
+		}
 	}
 	return c.Conn.Write(b)
 }
+
+// SetWriteDeadline does nothing, because net/http would clear the deadline of write after each response.
+func (*limitedConn) SetWriteDeadline(time.Time) error { return nil }
 
 // connKey is the context key for a request's *limitedConn.
 type connKey struct{}

@@ -328,6 +328,7 @@ func (s *Server) Open() error {
 		<-s.ctx.Done()
 		stopQueue()
 	})
+	s.running.Go(func() { s.queries.prefetchBarriers(s.ctx) })
 	s.running.Go(func() { s.writer.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.polls.notifier.Run(s.ctx, s.cfg.Cluster.Feed()) })
 	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.polls.wakeIfUnavailable) })

@@ -22,7 +22,16 @@ const (
 	// burst is how many requests pass without waiting before the Queue yields.
 	burst = 32
 	// timeSlice is how long the Queue releases waiting requests before it yields.
-	timeSlice = 500 * time.Microsecond
+	timeSlice = time.Millisecond
+	// congestedAfter is the delay from which the Queue reports that it is congested.
+	congestedAfter = 5 * time.Millisecond
+)
+
+// A new request usually waits for the leader next, which it can do while resumed requests run. So in each time slice up
+// to maxOvertaking new ones pass them, unless those have waited for maxOvertakenDelay.
+const (
+	maxOvertaking     = 128
+	maxOvertakenDelay = 40 * time.Millisecond
 )
 
 type state int
@@ -36,20 +45,26 @@ const (
 
 // Queue admits requests in the order of their arrival. It is safe for concurrent use.
 type Queue struct {
-	timeout time.Duration
+	timeout   time.Duration
+	congested chan time.Duration
 
 	mu       sync.Mutex
 	state    state
 	pipe     *os.File  // pipe is the end to write to.
-	passed   int       // passed counts the requests of the current burst.
+	passed   int       // passed counts the requests that have not waited, in the current burst or time slice.
 	released int       // released counts the waiters that were released, but have not run yet.
 	sliceEnd time.Time // sliceEnd is when the state releasing ends.
 	arrived  waitList  // These requests have not begun.
-	resumed  waitList  // These have, and go first.
+	resumed  waitList  // These have, and are released first.
 }
 
 // New returns a Queue that refuses a request after it has waited for timeout. It delays nobody until Start is called.
-func New(timeout time.Duration) *Queue { return &Queue{timeout: timeout} }
+func New(timeout time.Duration) *Queue {
+	return &Queue{timeout: timeout, congested: make(chan time.Duration)}
+}
+
+// Congested returns a channel that delivers the delay of the oldest request, for as long as that is noticeable.
+func (q *Queue) Congested() <-chan time.Duration { return q.congested }
 
 // Start starts the Queue's goroutine. The returned function stops it, and lets all requests pass from then on.
 func (q *Queue) Start() (stop func(), err error) {
@@ -110,7 +125,8 @@ func (q *Queue) wait(list *waitList) time.Duration {
 	if q.state == passing && q.passed == burst {
 		q.yieldLocked()
 	}
-	if q.state == passing || q.state == stopped {
+	overtakes := list == &q.arrived && q.mayOvertakeLocked()
+	if q.state == passing || q.state == stopped || overtakes {
 		q.passed++
 		q.mu.Unlock()
 		return 0
@@ -127,12 +143,23 @@ func (q *Queue) wait(list *waitList) time.Duration {
 	return now.Sub(w.since)
 }
 
+func (q *Queue) mayOvertakeLocked() bool {
+	onlyResumedWait := q.arrived.len == 0 && q.resumed.len > 0
+	return onlyResumedWait && q.passed < maxOvertaking && q.resumed.delay(time.Now()) < maxOvertakenDelay
+}
+
 // beginSlice releases one request for each thread that can run one.
 func (q *Queue) beginSlice() {
 	now, threads := time.Now(), runtime.GOMAXPROCS(0)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.state, q.sliceEnd = releasing, now.Add(timeSlice)
+	q.state, q.sliceEnd, q.passed = releasing, now.Add(timeSlice), 0
+	if delay := max(q.arrived.delay(now), q.resumed.delay(now)); delay >= congestedAfter {
+		select {
+		case q.congested <- delay:
+		default:
+		}
+	}
 	for range min(threads, q.lenLocked()) {
 		q.releaseNextLocked(now)
 	}
@@ -160,7 +187,7 @@ func (q *Queue) passOn(now time.Time) {
 // resumed requests cannot delay its refusal.
 func (q *Queue) releaseNextLocked(now time.Time) {
 	list := &q.resumed
-	timedOut := q.arrived.len > 0 && now.Sub(q.arrived.first.since) > q.timeout
+	timedOut := q.arrived.len > 0 && q.arrived.delay(now) > q.timeout
 	if timedOut || q.resumed.len == 0 {
 		list = &q.arrived
 	}
@@ -187,6 +214,14 @@ var waiters = sync.Pool{New: func() any { return &waiter{ready: make(chan struct
 type waitList struct {
 	first, last *waiter
 	len         int
+}
+
+// delay returns how long the first waiter has waited, or 0 if there is none.
+func (l *waitList) delay(now time.Time) time.Duration {
+	if l.len == 0 {
+		return 0
+	}
+	return now.Sub(l.first.since)
 }
 
 func (l *waitList) push(w *waiter) {

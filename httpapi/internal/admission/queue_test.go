@@ -125,3 +125,27 @@ func TestOrderOfRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestOvertakingIsBounded(t *testing.T) {
+	for name, test := range map[string]struct {
+		passed        int
+		resumedWaited time.Duration
+		othersArrived bool
+		want          bool
+	}{
+		"only resumed requests wait": {resumedWaited: -time.Hour, want: true},
+		"they have waited long":      {resumedWaited: maxOvertakenDelay},
+		"many have passed":           {resumedWaited: -time.Hour, passed: maxOvertaking},
+		"a new request waits":        {resumedWaited: -time.Hour, othersArrived: true},
+	} {
+		q := New(time.Second)
+		q.passed = test.passed
+		q.resumed.push(&waiter{since: time.Now().Add(-test.resumedWaited)})
+		if test.othersArrived {
+			q.arrived.push(&waiter{})
+		}
+		if got := q.mayOvertakeLocked(); got != test.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

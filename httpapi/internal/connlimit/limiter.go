@@ -38,8 +38,8 @@ const (
 	// may include a TLS handshake.
 	requestGrace = 100 * time.Millisecond
 	// displacementRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they
-	// are refused. Further connections wait in the kernel's backlog, which by default empties in 2 s at this rate.
-	displacementRate = 2000
+	// are refused. Further connections wait in the kernel's backlog, which by default empties in 3 s at this rate.
+	displacementRate = 1500
 )
 
 // Config configures a Limiter. All functions are required. They run while the Limiter's lock is held.

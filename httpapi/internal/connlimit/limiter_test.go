@@ -162,11 +162,11 @@ func TestDisplacementIsPaced(t *testing.T) {
 	run(t, 1, 1, 1, func(r *rig) {
 		r.admit(1, true)
 		start := time.Now()
-		for range 200 {
+		for range 150 {
 			r.awaitSlot(r.admit(1, false))
 		}
 		if took := time.Since(start); took < 95*time.Millisecond || took > 105*time.Millisecond {
-			r.t.Errorf("200 connections took %v, want 2,000 a second", took)
+			r.t.Errorf("150 connections took %v, want 1,500 a second", took)
 		}
 	})
 }
