@@ -96,10 +96,11 @@ func TestStopReleasesEverybody(t *testing.T) {
 	q.state = yielding // No byte is in the pipe, so no time slice begins.
 	q.mu.Unlock()
 	var requests sync.WaitGroup
-	requests.Go(func() { q.Admit() })
-	requests.Go(q.Resume)
-	for q.Len() < 2 {
-		runtime.Gosched()
+	for i, wait := range []func(){func() { q.Admit() }, q.Resume} {
+		requests.Go(wait)
+		for q.Len() <= i {
+			runtime.Gosched()
+		}
 	}
 	stop()
 	requests.Wait()

@@ -75,7 +75,7 @@ func (c *Conn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {
 	c.leaveOverflowLocked()
 	if !assigned && ctx.Err() == nil {
 		// The request has waited, so it may now evict a client that has been idle only briefly.
-		l.assignSlotLocked(c, 0)
+		l.assignSlotLocked(c, evictAny)
 	}
 	return c.shortage
 }
@@ -90,7 +90,7 @@ func (c *Conn) pollForSlot(ctx context.Context) bool {
 	}
 	for l := c.limiter; ; {
 		l.mu.Lock()
-		assigned := l.assignSlotLocked(c, l.cfg.MinIdle)
+		assigned := l.assignSlotLocked(c, l.mayEvict)
 		l.mu.Unlock()
 		if assigned {
 			return true

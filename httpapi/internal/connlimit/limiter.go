@@ -37,9 +37,12 @@ const (
 	// requestGrace is how long an overflow connection has to send its request before it can be displaced. That
 	// may include a TLS handshake.
 	requestGrace = 100 * time.Millisecond
-	// displacementRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they
-	// are refused. Further connections wait in the kernel's backlog, which by default empties in 3 s at this rate.
-	displacementRate = 1500
+	// churnRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they are
+	// displaced or evicted. Further connections wait in the kernel's backlog, which by default empties at this rate well
+	// within the 5 s that nsqd waits.
+	churnRate = 1250
+	// dormantAfter is the idle time after which a client is not expected to reconnect at once.
+	dormantAfter = time.Second
 )
 
 // Config configures a Limiter. All functions are required. They run while the Limiter's lock is held.
@@ -58,9 +61,9 @@ type Config struct {
 
 // Limiter assigns slots to connections. It is safe for concurrent use.
 type Limiter struct {
-	cfg           Config
-	displacements *rate.Limiter
-	closed        chan struct{} // closed tells Admit that a connection has been closed.
+	cfg    Config
+	churn  *rate.Limiter
+	closed chan struct{} // closed tells Admit that a connection has been closed.
 
 	mu        sync.Mutex
 	open      map[*Conn]struct{} // open has every connection until it is closed, with or without a slot.
@@ -88,7 +91,7 @@ type address struct {
 // New returns a Limiter with no connections.
 func New(cfg Config) *Limiter {
 	return &Limiter{
-		cfg: cfg, displacements: rate.NewLimiter(displacementRate, max(1, cfg.Reserve)), closed: make(chan struct{}, 1),
+		cfg: cfg, churn: rate.NewLimiter(churnRate, max(1, cfg.Reserve)), closed: make(chan struct{}, 1),
 		open: map[*Conn]struct{}{}, all: pool{capacity: cfg.Max}, byAddress: map[netip.Addr]*address{},
 	}
 }
@@ -98,7 +101,7 @@ func New(cfg Config) *Limiter {
 func (l *Limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.Addr) (*Conn, error) {
 	c := &Conn{Conn: conn, socket: socket, limiter: l, awaitsRequest: true}
 	for !l.tryAdmit(c, from) {
-		if err := l.displacements.Wait(ctx); err != nil {
+		if err := l.churn.Wait(ctx); err != nil {
 			return nil, err
 		}
 		l.displace()
@@ -128,7 +131,7 @@ func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
 	c.address.open++
 	l.open[c] = struct{}{}
 	l.cfg.OnCount(len(l.open))
-	if !l.assignSlotLocked(c, l.cfg.MinIdle) {
+	if !l.assignSlotLocked(c, l.mayEvict) {
 		c.since, c.overflowEntry = time.Now(), l.overflow.PushBack(c)
 	}
 	return true
@@ -170,9 +173,19 @@ func (l *Limiter) displace() {
 	}
 }
 
-// assignSlotLocked gives a connection a slot, for which it may evict one that has been idle for at least minIdle. If
-// it fails, it sets the connection's shortage.
-func (l *Limiter) assignSlotLocked(c *Conn, minIdle time.Duration) bool {
+// evictionPolicy decides whether a connection that has been idle for the given time is evicted.
+type evictionPolicy func(idle time.Duration) bool
+
+func evictAny(time.Duration) bool { return true }
+
+// mayEvict is the policy for a request that can still wait.
+func (l *Limiter) mayEvict(idle time.Duration) bool {
+	return idle >= dormantAfter || idle >= l.cfg.MinIdle && l.churn.Allow()
+}
+
+// assignSlotLocked gives a connection a slot, for which it may evict an idle one. If it fails, it sets the
+// connection's shortage.
+func (l *Limiter) assignSlotLocked(c *Conn, mayEvict evictionPolicy) bool {
 	var full *pool
 	shortage := Connections
 	switch {
@@ -183,7 +196,7 @@ func (l *Limiter) assignSlotLocked(c *Conn, minIdle time.Duration) bool {
 	case l.mustNotGrowLocked():
 		full, shortage = &l.all, Memory
 	}
-	if full != nil && !l.evictLocked(full, minIdle) {
+	if full != nil && !l.evictLocked(full, mayEvict) {
 		c.shortage = shortage
 		return false
 	}
@@ -194,20 +207,21 @@ func (l *Limiter) assignSlotLocked(c *Conn, minIdle time.Duration) bool {
 	return true
 }
 
-// evictLocked frees the slot of the connection in p that has been idle longest, if that is at least minIdle.
-func (l *Limiter) evictLocked(p *pool, minIdle time.Duration) bool {
+// evictLocked frees the slot of the connection in p that has been idle longest, if the policy allows that.
+func (l *Limiter) evictLocked(p *pool, mayEvict evictionPolicy) bool {
 	for p.idle.Len() > 0 {
 		c := p.idle.Front().Value.(*Conn)
-		if time.Since(c.since) < minIdle {
+		if tcp.HasInput(c.socket) { // Its next request has arrived.
+			c.leaveIdleLocked()
+			continue
+		}
+		if !mayEvict(time.Since(c.since)) {
 			return false
 		}
-		c.leaveIdleLocked()
-		if !tcp.HasInput(c.socket) {
-			c.releaseSlotLocked()
-			c.interruptLocked()
-			l.cfg.OnEvict("")
-			return true
-		}
+		c.releaseSlotLocked()
+		c.interruptLocked()
+		l.cfg.OnEvict("")
+		return true
 	}
 	return false
 }
@@ -224,7 +238,7 @@ func (l *Limiter) chooseToShed() (busy []*Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	excess := min(l.all.used-l.minSlots(), l.all.used/8+1)
-	for excess > 0 && l.evictLocked(&l.all, 0) {
+	for excess > 0 && l.evictLocked(&l.all, evictAny) {
 		excess--
 	}
 	for c := range l.open {

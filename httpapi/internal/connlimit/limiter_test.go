@@ -162,13 +162,25 @@ func TestDisplacementIsPaced(t *testing.T) {
 	run(t, 1, 1, 1, func(r *rig) {
 		r.admit(1, true)
 		start := time.Now()
-		for range 150 {
+		for range 125 {
 			r.awaitSlot(r.admit(1, false))
 		}
 		if took := time.Since(start); took < 95*time.Millisecond || took > 105*time.Millisecond {
-			r.t.Errorf("150 connections took %v, want 1,500 a second", took)
+			r.t.Errorf("125 connections took %v, want 1,250 a second", took)
 		}
 	})
+}
+
+func TestEvictionIsPacedUnlessClientsAreDormant(t *testing.T) {
+	for idle, paced := range map[time.Duration]bool{minIdle: true, time.Second: false} {
+		run(t, 8, 2, 1, func(r *rig) {
+			r.idle(r.admit(1, true))
+			r.idle(r.admit(1, true))
+			time.Sleep(idle)
+			r.admit(1, true)
+			r.admit(1, !paced)
+		})
+	}
 }
 
 func TestSilentClientsCannotBlockTheReserve(t *testing.T) {
