@@ -24,7 +24,7 @@ func newLimiter(cfg Config) *connlimit.Limiter {
 	return connlimit.New(connlimit.Config{
 		Max: cfg.MaxConnections, MaxPerAddress: cfg.MaxConnectionsPerAddress, Reserve: Reserve(cfg.MaxConnections),
 		MinIdle:   cfg.limits.MinIdle,
-		MemoryLow: func() bool { return cfg.MemoryLow() || cfg.Overloaded() },
+		MemoryLow: func(open int) bool { return cfg.MemoryLow(open) || cfg.Overloaded() },
 		OnCount:   func(open int) { cfg.Counters.connections.Set(float64(open)) },
 		OnEvict: func(shortage connlimit.Shortage) {
 			if shortage == "" {

@@ -145,7 +145,8 @@ func TestEvictionLosesNoPoll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var memoryHigh atomic.Bool
 			p := crowded(t, func(c *httpapi.Config) {
-				c.MaxConnections, c.MaxConnectionsPerAddress, c.MemoryLow = test.places, test.places, memoryHigh.Load
+				c.MaxConnections, c.MaxConnectionsPerAddress = test.places, test.places
+				c.MemoryLow = func(int) bool { return memoryHigh.Load() }
 			})
 			close(p.slow)
 			p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
@@ -207,7 +208,7 @@ func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 			return p
 		},
 		"no memory": func(t *testing.T) *peer {
-			p := crowded(t, func(c *httpapi.Config) { c.MemoryLow = func() bool { return true } })
+			p := crowded(t, func(c *httpapi.Config) { c.MemoryLow = func(int) bool { return true } })
 			occupy(t, p, 1) // A thirty-second of the slots remains.
 			return p
 		},

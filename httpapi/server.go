@@ -156,9 +156,10 @@ type Config struct {
 	Counters *Metrics
 	// Clients, if set, records the lookups and refusals of clients.
 	Clients *clients.Recorder
-	// MemoryLow, if set, reports whether the remaining memory must be kept for nsqds. The server then empties its cache,
-	// and a new connection must replace an idle one. It is called for each connection and must not block.
-	MemoryLow func() bool
+	// MemoryLow, if set, reports whether the memory that remains with so many open connections must be kept for nsqds.
+	// The server then empties its cache, and a new connection must replace an idle one. It is called for each connection
+	// and must not block.
+	MemoryLow func(connections int) bool
 	// Overloaded, if set, reports whether even that memory is used up. It implies MemoryLow, and the server also closes
 	// consumers' connections.
 	Overloaded func() bool
@@ -238,12 +239,11 @@ func New(cfg Config) *Server {
 	if cfg.Counters == nil {
 		cfg.Counters = NewMetrics(prometheus.NewRegistry())
 	}
-	never := func() bool { return false }
 	if cfg.MemoryLow == nil {
-		cfg.MemoryLow = never
+		cfg.MemoryLow = func(int) bool { return false }
 	}
 	if cfg.Overloaded == nil {
-		cfg.Overloaded = never
+		cfg.Overloaded = func() bool { return false }
 	}
 	s := &Server{cfg: cfg, limiter: newLimiter(cfg), queue: admission.New(cfg.limits.QueueTimeout)}
 	cfg.Counters.server.Store(s)
@@ -346,11 +346,10 @@ func (s *Server) Open() error {
 // shedMemory gives up what consumers hold while memory is low: first the cache, and their connections once the peer has
 // to refuse nsqds.
 func (s *Server) shedMemory(context.Context) {
-	overloaded := s.cfg.Overloaded()
-	if overloaded || s.cfg.MemoryLow() {
+	if s.limiter.MemoryLow() {
 		s.queries.cache.Clear()
 	}
-	if overloaded {
+	if s.cfg.Overloaded() {
 		s.limiter.Shed()
 	}
 }

@@ -217,7 +217,7 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 		}
 	}
 	cfg.Registry = session.LimitsFor(d.cfg.MaxRegistrations)
-	cfg.MemoryLow, cfg.Overloaded = d.pressure.consumersFull.Load, d.pressure.memoryHigh.Load
+	cfg.MemoryLow, cfg.Overloaded = d.pressure.consumers.isFullWith, d.pressure.memoryHigh.Load
 	cfg.MaxConnections, cfg.MaxConnectionsPerAddress = d.cfg.MaxHTTPConnections(), d.cfg.TCP.MaxConnectionsPerAddress
 	cfg.Local, cfg.TombstoneLifetime = sessions.Local(), d.cfg.Node.TombstoneLifetime
 	cfg.OnNoQuorumStale, cfg.Closed = d.cfg.OnNoQuorum == "stale", d.files.BlocksClients

@@ -25,8 +25,6 @@ const (
 
 	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections and registrations are refused.
 	maxMemoryPercent = 90
-	// maxConsumerMemoryPercent is the share above which consumers get no more memory. The rest is kept for nsqds.
-	maxConsumerMemoryPercent = 80
 
 	// minGCHeadroom is how much the heap may always grow between collections. With Go's default and
 	// a small registry, a busy peer spends a quarter of its time in the collector.
@@ -42,12 +40,12 @@ type pressure struct {
 	dataPath    string
 	maxMemory   uint64 // Zero means no limit.
 	minFreeDisk config.DiskThreshold
+	consumers   consumerMemory
 
-	disk          atomic.Uint64 // The free disk space in bytes.
-	freeMemory    atomic.Int64  // The bytes that are left below maxMemory.
-	memoryHigh    atomic.Bool   // New connections must be refused.
-	consumersFull atomic.Bool   // Consumers must not use more memory.
-	diskLow       atomic.Bool   // Less than minFreeDisk is free.
+	disk       atomic.Uint64 // The free disk space in bytes.
+	freeMemory atomic.Int64  // The bytes that are left below maxMemory.
+	memoryHigh atomic.Bool   // New connections must be refused.
+	diskLow    atomic.Bool   // Less than minFreeDisk is free.
 
 	diskProblem  atomic.Pointer[string] // Why the next snapshot would fail although bytes are free, or nil.
 	checkedIndex uint64                 // Only checkSnapshot uses this.
@@ -57,6 +55,7 @@ func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 	p := &pressure{log: log, dataPath: cfg.DataPath, minFreeDisk: cfg.MinFreeDisk}
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		p.maxMemory = uint64(limit) / 100 * maxMemoryPercent
+		p.consumers.limit = uint64(limit) / 100 * maxConsumerMemoryPercent
 	}
 	return p
 }
@@ -73,7 +72,7 @@ func (p *pressure) start(every func(time.Duration, func())) {
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
 		every(memoryRecheckInterval, func() {
-			if p.consumersFull.Load() {
+			if p.memoryHigh.Load() || p.consumers.isFull() {
 				runtime.GC()
 			}
 		})
@@ -82,14 +81,16 @@ func (p *pressure) start(every func(time.Duration, func())) {
 
 // use is the memory usage of the process, in bytes.
 type use struct {
-	live  uint64 // The heap that survived the last garbage collection.
-	inUse uint64 // The live heap plus stacks and runtime metadata.
+	live        uint64 // The heap that survived the last garbage collection.
+	inUse       uint64 // The live heap plus stacks and runtime metadata.
+	collections uint64 // The number of garbage collections so far.
 }
 
 // memoryUse excludes garbage, because the collector lets that grow up to GOMEMLIMIT anyway.
 func memoryUse() use {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/cycles/total:gc-cycles"},
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"},
@@ -97,21 +98,22 @@ func memoryUse() use {
 		{Name: "/memory/classes/heap/released:bytes"},
 	}
 	metrics.Read(samples)
-	u := use{live: samples[0].Value.Uint64()}
-	u.inUse = u.live + samples[1].Value.Uint64()
-	for _, s := range samples[2:] {
+	u := use{live: samples[0].Value.Uint64(), collections: samples[1].Value.Uint64()}
+	u.inUse = u.live + samples[2].Value.Uint64()
+	for _, s := range samples[3:] {
 		u.inUse -= min(u.inUse, s.Value.Uint64())
 	}
 	return u
 }
 
 func (p *pressure) measureMemory() {
-	used, free := memoryUse().inUse, int64(math.MaxInt64)
+	measured := memoryUse()
+	p.consumers.update(measured, time.Now())
+	used, free := measured.inUse, int64(math.MaxInt64)
 	if p.maxMemory > 0 {
 		free = int64(p.maxMemory) - int64(used)
 	}
 	p.freeMemory.Store(free)
-	p.consumersFull.Store(p.maxMemory > 0 && used > p.maxMemory/maxMemoryPercent*maxConsumerMemoryPercent)
 	high := free < 0
 	if p.memoryHigh.Swap(high) == high {
 		return

@@ -52,8 +52,8 @@ type Config struct {
 	// evict the next one.
 	MinIdle time.Duration
 
-	// MemoryLow reports whether the number of connections must not grow.
-	MemoryLow func() bool
+	// MemoryLow reports whether the number of open connections must not grow.
+	MemoryLow func(open int) bool
 	OnCount   func(open int) // OnCount receives the number of open connections after each change.
 	// OnEvict is called when a connection is closed for the sake of others. The shortage is empty if it was idle.
 	OnEvict func(Shortage)
@@ -148,7 +148,16 @@ func (l *Limiter) isFullLocked() bool {
 // minSlots is the number of slots that remain while memory is low, so that a large registry does not stop all lookups.
 func (l *Limiter) minSlots() int { return l.cfg.Max / 32 }
 
-func (l *Limiter) mustNotGrowLocked() bool { return l.all.used >= l.minSlots() && l.cfg.MemoryLow() }
+func (l *Limiter) mustNotGrowLocked() bool {
+	return l.all.used >= l.minSlots() && l.cfg.MemoryLow(len(l.open))
+}
+
+// MemoryLow calls Config.MemoryLow with the current number of connections.
+func (l *Limiter) MemoryLow() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.cfg.MemoryLow(len(l.open))
+}
 
 // displace ends the oldest overflow connection that has had the time to send its request, if there is one.
 func (l *Limiter) displace() {

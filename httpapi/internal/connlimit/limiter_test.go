@@ -32,7 +32,7 @@ func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 		r := &rig{t: t}
 		r.Limiter = connlimit.New(connlimit.Config{
 			Max: total, MaxPerAddress: perAddress, Reserve: reserve, MinIdle: minIdle,
-			MemoryLow: func() bool { return r.memoryLow },
+			MemoryLow: func(int) bool { return r.memoryLow },
 			OnCount:   func(open int) { r.mostOpen = max(r.mostOpen, open) }, OnEvict: func(connlimit.Shortage) {},
 		})
 		test(r)

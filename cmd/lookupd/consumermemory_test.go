@@ -1,0 +1,33 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+func TestConsumerMemoryCountsConnectionsUntilTheyAreMeasured(t *testing.T) {
+	const base, fit = 10 << 20, 100
+	m, now := &consumerMemory{limit: base + fit*connectionMemory}, time.Now()
+	m.update(use{inUse: base}, now)
+	if m.isFullWith(fit) || !m.isFullWith(fit+1) {
+		t.Fatalf("a burst is not stopped after %d connections", fit)
+	}
+	for i, step := range []struct {
+		after       time.Duration
+		collections uint64
+		wantFull    bool
+	}{
+		{0, 1, true},
+		{connectionWarmUp / 2, 2, true}, // The connections may not have allocated their memory yet.
+		{time.Minute, 2, true},          // Only a collection measures it.
+		{time.Minute, 3, false},
+	} {
+		m.update(use{inUse: base + 1<<20, collections: step.collections}, now.Add(step.after))
+		if m.isFull() != step.wantFull {
+			t.Errorf("step %d: full is %t", i, !step.wantFull)
+		}
+	}
+	if unlimited := new(consumerMemory); unlimited.isFullWith(1 << 20) {
+		t.Error("memory is full without a limit")
+	}
+}
