@@ -109,6 +109,7 @@ func (c *Change) put(t table, key, old, value []byte) {
 		return
 	}
 	c.invalidate(t, key, old != nil)
+	c.tags.add(t, key)
 	b.FillPercent = fillPercent
 	if err := b.Put(key, value); err != nil {
 		c.fail(fmt.Errorf("write %s %q: %w", t, key, err))

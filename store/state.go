@@ -159,6 +159,7 @@ func (s *State) Update(fn func(*Change) error) error {
 		if err != nil {
 			return err
 		}
+		v.tags = &tagCache{}
 		c := &Change{View: v}
 		if err := fn(c); err != nil {
 			return err

@@ -22,6 +22,7 @@ type View struct {
 	versions *versions
 	tables   [lastTable + 1]*bbolt.Bucket // opened at first use
 	cursors  [lastTable + 1]*bbolt.Cursor // Only get uses these.
+	tags     *tagCache                    // Only the View of a Change has one.
 	meta     meta
 	format   []byte // its row
 	err      error  // the first row that could not be read
@@ -135,7 +136,7 @@ func (v *View) bucket(t table) *bbolt.Bucket {
 // get returns the row's value, nil if there is none. It is valid until the transaction ends.
 func (v *View) get(t table, key []byte) []byte {
 	b := v.bucket(t)
-	if b == nil || len(key) == 0 {
+	if b == nil || len(key) == 0 || v.tags.excludes(b, t, key) {
 		return nil
 	}
 	// Bucket.Get would allocate a new cursor stack for each row.
@@ -153,7 +154,7 @@ func (v *View) get(t table, key []byte) []byte {
 func (v *View) rows(t table, prefix []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		b := v.bucket(t)
-		if b == nil {
+		if b == nil || v.tags.excludes(b, t, prefix) {
 			return
 		}
 		c := b.Cursor()
