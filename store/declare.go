@@ -34,8 +34,10 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 		c.requestRepair(placement{topic, p})
 	}
 	changed := !slices.Contains(ofTopic.peers, peer)
-	if changed {
+	if !registered { // Otherwise the topic exists.
 		c.addName(Name{Topic: topic})
+	}
+	if changed {
 		c.hold(peer, p, Name{Topic: topic})
 	}
 	if channel != "" {
@@ -94,9 +96,8 @@ func (c *Change) hold(peer uint32, p registry.ProducerID, name Name) bool {
 	if held {
 		return false
 	}
-	before := c.isShown(name, p, h)
+	c.noteHolder(name, p, h, peer, registry.ProducerAdded)
 	h.peers = slices.Insert(h.peers, i, peer)
-	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
 	c.putRegistration(key, name, p, old, h)
 	if c.tracksChannel(name) {
 		c.optIn(name, p)
@@ -124,9 +125,8 @@ func (c *Change) release(peer uint32, p registry.ProducerID, name Name) bool {
 	if i < 0 {
 		return false
 	}
-	before := c.isShown(name, p, h)
 	h.peers = slices.Delete(h.peers, i, i+1)
-	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
+	c.noteHolder(name, p, h, peer, registry.ProducerRemoved)
 	if len(h.peers) == 0 {
 		c.removeRegistration(key, name, p, old, h)
 		c.released = append(c.released, name)
@@ -174,6 +174,19 @@ func (c *Change) recordReleased(a absenceRow) {
 // isShown reports whether a lookup returns p because of h. No lookup shows who offers a channel.
 func (c *Change) isShown(name Name, p registry.ProducerID, h registration) bool {
 	return name.Channel == "" && c.hiddenBy(name.Topic, c.nsqd(p), h, 0) == 0
+}
+
+// noteHolder notes an event if lookups return p only while peer is a holder. others is the registration without peer.
+func (c *Change) noteHolder(
+	name Name, p registry.ProducerID, others registration, peer uint32, kind registry.EventKind,
+) {
+	if name.Channel != "" {
+		return
+	}
+	n, alone := c.nsqd(p), registration{tombstonedAt: others.tombstonedAt, peers: []uint32{peer}}
+	if !others.activeIn(n.sessions) && c.hiddenBy(name.Topic, n, alone, 0) == 0 {
+		c.note(kind, name, p)
+	}
 }
 
 // putRegistration writes a registration.

@@ -21,11 +21,15 @@ type View struct {
 	index    *topicIndex
 	versions *versions
 	tables   [lastTable + 1]*bbolt.Bucket // opened at first use
-	cursors  [lastTable + 1]*bbolt.Cursor // Only get uses these.
+	cursors  [lastTable + 1]*bbolt.Cursor // These are idle; see takeCursor.
 	tags     *tagCache                    // Only the View of a Change has one.
 	meta     meta
 	format   []byte // its row
 	err      error  // the first row that could not be read
+
+	// These are the latest result of number. A peer never loses its number, and all commands of an entry need the same.
+	lastNode   registry.NodeID
+	lastNumber uint32
 }
 
 func (s *State) newView(tx *bbolt.Tx) (*View, error) {
@@ -139,14 +143,24 @@ func (v *View) get(t table, key []byte) []byte {
 	if b == nil || len(key) == 0 || v.tags.excludes(b, t, key) {
 		return nil
 	}
-	// Bucket.Get would allocate a new cursor stack for each row.
-	if v.cursors[t] == nil {
-		v.cursors[t] = b.Cursor()
+	c := v.takeCursor(t, b)
+	found, value := c.Seek(key)
+	v.cursors[t] = c
+	if !bytes.Equal(found, key) {
+		return nil
 	}
-	if found, value := v.cursors[t].Seek(key); bytes.Equal(found, key) {
-		return value
+	return value
+}
+
+// takeCursor returns a cursor of b, the bucket of t, that nothing else uses until the caller stores it in v.cursors.
+// Reusing it matters because a new cursor allocates its stack, as does each call of Bucket.Get.
+func (v *View) takeCursor(t table, b *bbolt.Bucket) *bbolt.Cursor {
+	c := v.cursors[t]
+	if c == nil {
+		return b.Cursor()
 	}
-	return nil
+	v.cursors[t] = nil
+	return c
 }
 
 // rows walks the rows whose keys begin with prefix and gives what follows it.
@@ -157,12 +171,13 @@ func (v *View) rows(t table, prefix []byte) iter.Seq2[[]byte, []byte] {
 		if b == nil || v.tags.excludes(b, t, prefix) {
 			return
 		}
-		c := b.Cursor()
+		c := v.takeCursor(t, b)
 		for key, value := c.Seek(prefix); key != nil && bytes.HasPrefix(key, prefix); key, value = c.Next() {
 			if !yield(key[len(prefix):], value) {
-				return
+				break
 			}
 		}
+		v.cursors[t] = c
 	}
 }
 
@@ -191,10 +206,14 @@ func (v *View) damaged(t table, key []byte) {
 
 // number returns the small number of a peer, 0 if it never opened a session.
 func (v *View) number(node registry.NodeID) (n uint32) {
+	if node == v.lastNode && v.lastNumber != 0 {
+		return v.lastNumber
+	}
 	v.readRow(numberKey(node), func(r reader) bool {
 		n = r.number()
 		return !r.failed
 	})
+	v.lastNode, v.lastNumber = node, n
 	return n
 }
 

@@ -146,6 +146,22 @@ func TestUpdateIsAllOrNothing(t *testing.T) {
 	compareSets(t, "rows", rows(t, w.state), before)
 }
 
+func TestPeersAlternateInOneTransaction(t *testing.T) {
+	w := newWorld(t)
+	w.doAll(
+		raiseTo(store.SessionFormat),
+		closing(nodeA, 1, "p1"), // This looks for the peer's number before it has one.
+		open(nodeA, 1, "p1"), register(nodeA, 1, "p1", "t", ""),
+		open(nodeB, 1, "p1"), register(nodeB, 1, "p1", "u", ""),
+		register(nodeA, 1, "p1", "v", ""),
+	)
+	w.view(func(v *store.View) error {
+		expect(t, "held by a", v.Held(nodeA, id("p1")), []store.Name{{Topic: "t"}, {Topic: "v"}})
+		expect(t, "held by b", v.Held(nodeB, id("p1")), []store.Name{{Topic: "u"}})
+		return nil
+	})
+}
+
 func TestFailedWriteFailsTheUpdate(t *testing.T) {
 	w := offering(t)
 	before := rows(t, w.state)
