@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -40,7 +41,8 @@ type State struct {
 	db       *bbolt.DB
 	index    topicIndex
 	versions versions
-	update   sync.Mutex // held until index is up to date
+	header   atomic.Pointer[header] // header saves the Views between two commits from opening the meta bucket.
+	update   sync.Mutex             // held until index is up to date
 }
 
 // CreateState makes an empty state at path, where no file is yet.

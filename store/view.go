@@ -32,7 +32,28 @@ type View struct {
 	lastNumber uint32
 }
 
+// header is the content of the meta bucket as of a transaction. It never changes.
+type header struct {
+	transaction int
+	meta        meta
+	format      []byte
+}
+
 func (s *State) newView(tx *bbolt.Tx) (*View, error) {
+	h := s.header.Load()
+	if h == nil || h.transaction != tx.ID() {
+		var err error
+		if h, err = readHeader(tx); err != nil {
+			return nil, err
+		}
+		if !tx.Writable() { // A write transaction has the ID of the state that it is about to commit.
+			s.header.Store(h)
+		}
+	}
+	return &View{tx: tx, index: &s.index, versions: &s.versions, meta: h.meta, format: h.format}, nil
+}
+
+func readHeader(tx *bbolt.Tx) (*header, error) {
 	b := tx.Bucket([]byte(metaBucket))
 	if b == nil {
 		return nil, fmt.Errorf("%w: no meta", ErrStateDamaged)
@@ -42,7 +63,7 @@ func (s *State) newView(tx *bbolt.Tx) (*View, error) {
 	if !ok || len(format) < 4 {
 		return nil, fmt.Errorf("%w: bad meta", ErrStateDamaged)
 	}
-	return &View{tx: tx, index: &s.index, versions: &s.versions, meta: m, format: format}, nil
+	return &header{transaction: tx.ID(), meta: m, format: bytes.Clone(format)}, nil
 }
 
 // Applied returns index and term of the last entry applied, 0 and 0 if none was.

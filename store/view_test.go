@@ -146,6 +146,27 @@ func TestUpdateIsAllOrNothing(t *testing.T) {
 	compareSets(t, "rows", rows(t, w.state), before)
 }
 
+func TestViewHasTheHeaderOfTheLatestCommit(t *testing.T) {
+	w := newWorld(t)
+	header := func(v *store.View) []int {
+		index, _ := v.Applied()
+		format, _ := v.Format()
+		return []int{int(index), format, v.Counts().Topics}
+	}
+	expect(t, "at first", query(w, header), "[0 1 0]")
+	w.doAll(createTopic("t"), raiseTo(2))
+	expect(t, "after a commit", query(w, header), "[2 2 1]")
+	err := w.state.Update(func(c *store.Change) error {
+		c.Entry(3, 1, nodeA, 0)
+		c.RaiseFormat(3, "test")
+		return errors.New("failure")
+	})
+	expect(t, "error", err, "failure")
+	expect(t, "after a rollback", query(w, header), "[2 2 1]")
+	w.must(createTopic("u"))
+	expect(t, "after the next commit", query(w, header), "[3 2 2]")
+}
+
 func TestPeersAlternateInOneTransaction(t *testing.T) {
 	w := newWorld(t)
 	w.doAll(
