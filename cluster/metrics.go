@@ -101,6 +101,8 @@ func (m *Metrics) batchDone(commands []registry.Command, results []registry.Resu
 // kindOf returns the label for a command, such as "open_session" for registry.OpenSession.
 func kindOf(c registry.Command) string {
 	switch registry.Unwrap(c).(type) { // Dashboards know the HTTP routes by these labels.
+	case registry.Register: // This is by far the most frequent command, and the regular expression is slow.
+		return "register"
 	case registry.RequireChannel:
 		return "create_channel"
 	case registry.DeletePendingChannel:

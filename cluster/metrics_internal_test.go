@@ -20,7 +20,9 @@ func TestCommandsAreCounted(t *testing.T) {
 	m.batchDone([]registry.Command{create}, nil, time.Millisecond)
 	m.batchStopped([]registry.Command{deletion, deletion})
 	m.count([]registry.Command{create}, "refused")
+	m.count([]registry.Command{registry.UnlessDeleted{Command: registry.Register{}}}, "unavailable")
 	want := map[string]float64{
+		"lookupd_commands_total register unavailable":       1,
 		"lookupd_commands_total create_topic committed":     1,
 		"lookupd_commands_total create_topic unchanged":     1,
 		"lookupd_commands_total create_topic refused":       1,
