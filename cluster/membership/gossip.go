@@ -133,6 +133,8 @@ func (g *Gossip) listen(ctx context.Context) error {
 	mc.Delegate, mc.Events, mc.Alive, mc.Merge = g, g, g, g
 	mc.Logger = stdLogger(g.log)
 	mc.TCPTimeout = time.Second // Close may have to wait for one dial
+	// Pings are too short to shrink, and trying allocates 64 KiB for each. Members always accept both forms.
+	mc.EnableCompression = false
 	// A peer that has advertised an outdated address is declared dead, and returns under the same name.
 	mc.DeadNodeReclaimTime = time.Nanosecond
 	host, port, err := splitHostPort(g.cfg.Address)
