@@ -365,7 +365,12 @@ func (c *Connection) leaveLocked(next phase) {
 // unindexLocked removes the connection from Manager.byTopic for one topic.
 func (c *Connection) unindexLocked(topic string) {
 	index := c.m.byTopic
-	index[topic] = slices.DeleteFunc(index[topic], func(other *Connection) bool { return other == c })
+	// The order does not matter, and shifting thousands of pointers for each topic of each nsqd is slow.
+	if i := slices.Index(index[topic], c); i >= 0 {
+		last := len(index[topic]) - 1
+		index[topic][i] = index[topic][last]
+		index[topic] = slices.Delete(index[topic], last, last+1)
+	}
 	if len(index[topic]) == 0 {
 		delete(index, topic)
 	}
