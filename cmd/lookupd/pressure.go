@@ -31,6 +31,9 @@ const (
 	minGCHeadroom = 32 << 20
 	// minGOGC applies to large heaps, where the default of 100 would waste memory.
 	minGOGC = 50
+	// minGCInterval is how long after a collection the heap may grow twice as far. A busy peer would otherwise spend a
+	// fifth of its CPU time in the collector.
+	minGCInterval = 5 * time.Second
 )
 
 // pressure monitors memory and disk space, so that the peer can refuse work before it runs out of
@@ -66,8 +69,10 @@ func (p *pressure) start(every func(time.Duration, func())) {
 	p.measureMemory()
 	p.measureDisk(0)
 	if os.Getenv("GOGC") == "" { // An explicit GOGC takes precedence.
-		tuneCollector()
-		every(gcTuneInterval, tuneCollector)
+		var tuner gcTuner
+		tune := func() { debug.SetGCPercent(tuner.gogc(memoryUse(), time.Now())) }
+		tune()
+		every(gcTuneInterval, tune)
 	}
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
@@ -126,8 +131,22 @@ func (p *pressure) measureMemory() {
 	}
 }
 
-// tuneCollector adjusts GOGC to the size of the live heap. GOMEMLIMIT still applies.
-func tuneCollector() { debug.SetGCPercent(gogcFor(memoryUse().live)) }
+// gcTuner adjusts GOGC to the size of the live heap and to the frequency of collections. GOMEMLIMIT still applies.
+type gcTuner struct {
+	collections uint64
+	collectedAt time.Time
+}
+
+// gogc returns the value for the time until the next measurement.
+func (t *gcTuner) gogc(u use, now time.Time) int {
+	if u.collections != t.collections {
+		t.collections, t.collectedAt = u.collections, now
+	}
+	if now.Sub(t.collectedAt) < minGCInterval {
+		return 2 * gogcFor(u.live)
+	}
+	return gogcFor(u.live)
+}
 
 // gogcFor returns the GOGC value that leaves at least minGCHeadroom above the live heap.
 func gogcFor(live uint64) int {

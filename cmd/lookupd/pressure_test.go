@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -122,6 +123,25 @@ func TestGOGCFor(t *testing.T) {
 	} {
 		if got := gogcFor(row.live); got != row.want {
 			t.Errorf("%d MiB in use: %d, want %d", row.live/mb, got, row.want)
+		}
+	}
+}
+
+func TestHeapGrowsFurtherOnlyRightAfterACollection(t *testing.T) {
+	var tuner gcTuner
+	start := time.Now()
+	for _, step := range []struct {
+		after       time.Duration
+		collections uint64
+		want        int
+	}{
+		{0, 0, minGOGC},
+		{time.Second, 1, 2 * minGOGC},
+		{minGCInterval, 1, 2 * minGOGC},
+		{minGCInterval + time.Second, 1, minGOGC},
+	} {
+		if got := tuner.gogc(use{live: 1 << 30, collections: step.collections}, start.Add(step.after)); got != step.want {
+			t.Errorf("after %v: got %d, want %d", step.after, got, step.want)
 		}
 	}
 }
