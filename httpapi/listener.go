@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,10 +22,11 @@ import (
 // Reserve returns how many connections are accepted beyond Config.MaxConnections, for nsqds, probes and operators.
 func Reserve(maxConnections int) int { return max(1, min(64, maxConnections/4)) }
 
-func newLimiter(cfg Config) *connlimit.Limiter {
+func newLimiter(cfg Config, queue *admission.Queue) *connlimit.Limiter {
 	return connlimit.New(connlimit.Config{
 		Max: cfg.MaxConnections, MaxPerAddress: cfg.MaxConnectionsPerAddress, Reserve: Reserve(cfg.MaxConnections),
 		MinIdle:   cfg.limits.MinIdle,
+		Busy:      func() bool { return queue.Len() > 0 },
 		MemoryLow: func(open int) bool { return cfg.MemoryLow(open) || cfg.Overloaded() },
 		OnCount:   func(open int) { cfg.Counters.connections.Set(float64(open)) },
 		OnEvict: func(shortage connlimit.Shortage) {
@@ -62,18 +65,25 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		}
 		return nil // net/http responds with 400, as it does in nsqlookupd.
 	})
+	limited := &limitedConn{socket: socket, address: address, network: l.network, writeTimeout: l.writeTimeout}
 	if l.tls != nil {
 		conn = &tlsOrPlain{
 			Conn: conn, plain: peekable{conn, bufio.NewReaderSize(conn, 1)}, config: l.tls, queue: l.queue,
-			onFailure: func(err error) { l.clients.Refuse(api.ClientHTTP, address, clients.HandshakeReason(err)) },
+			onFailure: func(err error) {
+				reason := clients.HandshakeReason(err)
+				if !limited.HasSlot() && errors.Is(err, os.ErrDeadlineExceeded) { // The limiter has displaced it.
+					reason = api.ReasonLimit
+				}
+				l.clients.Refuse(api.ClientHTTP, address, reason)
+			},
 		}
 	}
-	c, err := l.limiter.Admit(l.closing, conn, socket, from)
+	limited.Conn, err = l.limiter.Admit(l.closing, conn, socket, from)
 	if err != nil {
 		_ = socket.Close()
 		return nil, http.ErrServerClosed
 	}
-	return &limitedConn{Conn: c, socket: socket, address: address, network: l.network, writeTimeout: l.writeTimeout}, nil
+	return limited, nil
 }
 
 // limitedConn is an admitted connection. It sets a deadline for each write, because http.Server's WriteTimeout covers

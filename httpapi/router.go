@@ -89,5 +89,7 @@ func (rt *router) policyOf(r *http.Request) pathPolicy {
 			return p
 		}
 	}
-	return pathPolicy{policy: policy{forConsumers: true}, isOwn: strings.HasPrefix(r.URL.Path, v1Prefix), label: "other"}
+	return pathPolicy{
+		policy: policy{forConsumers: true}, isOwn: strings.HasPrefix(r.URL.Path, v1Prefix), label: "other",
+	}
 }

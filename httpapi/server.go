@@ -157,8 +157,8 @@ type Config struct {
 	// Clients, if set, records the lookups and refusals of clients.
 	Clients *clients.Recorder
 	// MemoryLow, if set, reports whether the memory that remains with so many open connections must be kept for nsqds.
-	// The server then empties its cache, and a new connection must replace an idle one. It is called for each connection
-	// and must not block.
+	// The server then empties its cache, and a new connection must replace an idle one. It is called for each
+	// connection and must not block.
 	MemoryLow func(connections int) bool
 	// Overloaded, if set, reports whether even that memory is used up. It implies MemoryLow, and the server also closes
 	// consumers' connections.
@@ -245,7 +245,8 @@ func New(cfg Config) *Server {
 	if cfg.Overloaded == nil {
 		cfg.Overloaded = func() bool { return false }
 	}
-	s := &Server{cfg: cfg, limiter: newLimiter(cfg), queue: admission.New(cfg.limits.QueueTimeout)}
+	queue := admission.New(cfg.limits.QueueTimeout)
+	s := &Server{cfg: cfg, limiter: newLimiter(cfg, queue), queue: queue}
 	cfg.Counters.server.Store(s)
 	s.responder = &responder{
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters, clients: cfg.Clients,

@@ -35,3 +35,11 @@ func HasInput(c net.Conn) bool {
 	conn, ok := c.(*net.TCPConn)
 	return ok && unreadBytes(conn) > 0
 }
+
+// SilentFor returns the time since data last arrived, or since the handshake if none has. Only Linux reports it.
+func SilentFor(c net.Conn) time.Duration {
+	if conn, ok := c.(*net.TCPConn); ok {
+		return silentFor(conn)
+	}
+	return 0
+}

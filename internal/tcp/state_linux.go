@@ -40,3 +40,15 @@ func unreadBytes(conn *net.TCPConn) (n uint32) {
 	}
 	return n
 }
+
+// silentFor returns 0 if the connection is closed.
+func silentFor(conn *net.TCPConn) (d time.Duration) {
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+				d = time.Duration(info.Last_data_recv) * time.Millisecond
+			}
+		})
+	}
+	return d
+}

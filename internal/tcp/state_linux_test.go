@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -71,6 +72,26 @@ func TestStateShowsACloseBehindUnreadData(t *testing.T) {
 	testutil.Eventually(t, func() error {
 		if !tcp.StateOf(server).Closed {
 			return errors.New("the connection is still open")
+		}
+		return nil
+	})
+}
+
+func TestInputEndsTheSilence(t *testing.T) {
+	client, server := socketPair(t)
+	const silence = 20 * time.Millisecond
+	testutil.Eventually(t, func() error {
+		if d := tcp.SilentFor(server); d < silence || d > time.Hour || tcp.HasInput(server) {
+			return fmt.Errorf("silent for %v, has input: %t", d, tcp.HasInput(server))
+		}
+		return nil
+	})
+	testutil.Eventually(t, func() error {
+		if _, err := client.Write([]byte("x")); err != nil {
+			return err
+		}
+		if d := tcp.SilentFor(server); d >= silence || !tcp.HasInput(server) {
+			return fmt.Errorf("silent for %v, has input: %t", d, tcp.HasInput(server))
 		}
 		return nil
 	})

@@ -2,8 +2,13 @@
 
 package tcp
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 func readState(*net.TCPConn) State { return State{RTO: defaultRTO} }
 
 func unreadBytes(*net.TCPConn) uint32 { return 0 }
+
+func silentFor(*net.TCPConn) time.Duration { return 0 }

@@ -25,8 +25,8 @@ const (
 	compressionBurst = 16 << 20
 )
 
-// maxSkipped is about how many uncompressed responses cost as much CPU time as compressing one. A body that is requested
-// more often is compressed even beyond the budget.
+// maxSkipped is about how many uncompressed responses cost as much CPU time as compressing one. A body that is
+// requested more often is compressed even beyond the budget.
 const maxSkipped = 32
 
 // Compressor compresses bodies within a budget of CPU time. It is safe for concurrent use.

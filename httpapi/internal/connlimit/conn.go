@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/tcp"
 )
 
 // Conn is a connection that a Limiter accounts for until it is closed. Only the goroutine that serves it may call
@@ -160,6 +162,12 @@ func (c *Conn) Close() error {
 	default:
 	}
 	return err
+}
+
+// isRequestOverdueLocked reports whether an overflow connection has had enough time to send its request. Silence in the
+// kernel's backlog counts, so that silent connections cannot hold up those behind them.
+func (c *Conn) isRequestOverdueLocked() bool {
+	return max(time.Since(c.since), tcp.SilentFor(c.socket)) >= requestGrace && !tcp.HasInput(c.socket)
 }
 
 // interruptLocked ends the Read in progress. It does not close the connection, so that a request that has just been

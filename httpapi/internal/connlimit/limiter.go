@@ -38,8 +38,8 @@ const (
 	// may include a TLS handshake.
 	requestGrace = 100 * time.Millisecond
 	// churnRate, in connections per second, bounds the CPU time spent on clients that reconnect as soon as they are
-	// displaced or evicted. Further connections wait in the kernel's backlog, which by default empties at this rate well
-	// within the 5 s that nsqd waits.
+	// displaced or evicted. Further connections wait in the kernel's backlog, which by default empties at this rate
+	// well within the 5 s that nsqd waits.
 	churnRate = 1250
 	// dormantAfter is the idle time after which a client is not expected to reconnect at once.
 	dormantAfter = time.Second
@@ -52,6 +52,8 @@ type Config struct {
 	// evict the next one.
 	MinIdle time.Duration
 
+	// Busy reports whether requests are waiting for CPU time.
+	Busy func() bool
 	// MemoryLow reports whether the number of open connections must not grow.
 	MemoryLow func(open int) bool
 	OnCount   func(open int) // OnCount receives the number of open connections after each change.
@@ -101,16 +103,29 @@ func New(cfg Config) *Limiter {
 func (l *Limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.Addr) (*Conn, error) {
 	c := &Conn{Conn: conn, socket: socket, limiter: l, awaitsRequest: true}
 	for !l.tryAdmit(c, from) {
-		if err := l.churn.Wait(ctx); err != nil {
-			return nil, err
+		if l.mustPace() {
+			if err := l.churn.Wait(ctx); err != nil {
+				return nil, err
+			}
 		}
 		l.displace()
 		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		case <-l.closed:
 		case <-time.After(retryInterval):
 		}
 	}
 	return c, nil
+}
+
+// mustPace reports whether displacements must be slowed down. That delays every new connection, so it happens only if
+// they would take CPU time from requests, and never because a few addresses exceed their own limits.
+func (l *Limiter) mustPace() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	hasNoSlots := l.all.used >= l.all.capacity || l.mustNotGrowLocked()
+	return hasNoSlots && l.cfg.Busy()
 }
 
 func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
@@ -171,7 +186,7 @@ func (l *Limiter) displace() {
 		switch {
 		case c.stopWaiting != nil:
 			c.stopWaiting()
-		case c.reading && time.Since(c.since) >= requestGrace && !tcp.HasInput(c.socket):
+		case c.reading && c.isRequestOverdueLocked():
 			c.interruptLocked()
 			l.cfg.OnEvict(c.shortage)
 		default:

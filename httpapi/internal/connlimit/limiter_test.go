@@ -24,6 +24,7 @@ type rig struct {
 	*connlimit.Limiter
 	t         *testing.T
 	memoryLow bool
+	busy      bool
 	mostOpen  int
 }
 
@@ -32,6 +33,7 @@ func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 		r := &rig{t: t}
 		r.Limiter = connlimit.New(connlimit.Config{
 			Max: total, MaxPerAddress: perAddress, Reserve: reserve, MinIdle: minIdle,
+			Busy:      func() bool { return r.busy },
 			MemoryLow: func(int) bool { return r.memoryLow },
 			OnCount:   func(open int) { r.mostOpen = max(r.mostOpen, open) }, OnEvict: func(connlimit.Shortage) {},
 		})
@@ -158,17 +160,28 @@ func TestOneAddressCannotKeepOthersOut(t *testing.T) {
 	})
 }
 
-func TestDisplacementIsPaced(t *testing.T) {
-	run(t, 1, 1, 1, func(r *rig) {
-		r.admit(1, true)
-		start := time.Now()
-		for range 125 {
-			r.awaitSlot(r.admit(1, false))
-		}
-		if took := time.Since(start); took < 95*time.Millisecond || took > 105*time.Millisecond {
-			r.t.Errorf("125 connections took %v, want 1,250 a second", took)
-		}
-	})
+func TestDisplacementIsPacedOnlyAtTheTotalLimitOfABusyServer(t *testing.T) {
+	for _, test := range []struct {
+		total int
+		busy  bool
+		want  time.Duration
+	}{
+		{total: 1, busy: true, want: 100 * time.Millisecond},
+		{total: 1},
+		{total: 2, busy: true}, // Only the limit of the address is reached.
+	} {
+		run(t, test.total, 1, 1, func(r *rig) {
+			r.busy = test.busy
+			r.admit(1, true)
+			start := time.Now()
+			for range 125 {
+				r.awaitSlot(r.admit(1, false))
+			}
+			if took := time.Since(start); (took - test.want).Abs() > 5*time.Millisecond {
+				r.t.Errorf("%+v: 125 connections took %v", test, took)
+			}
+		})
+	}
 }
 
 func TestEvictionIsPacedUnlessClientsAreDormant(t *testing.T) {
