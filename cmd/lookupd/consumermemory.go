@@ -9,11 +9,19 @@ const (
 	// maxConsumerMemoryPercent is the share of GOMEMLIMIT above which consumers get no more memory. The rest is kept
 	// for nsqds.
 	maxConsumerMemoryPercent = 80
+	// minNSQDMemory is the least number of bytes that is kept. Under a flood, the live heap varies by about half of it.
+	minNSQDMemory = 24 << 20
 	// connectionMemory is the number of bytes that a watch takes, which is the most expensive kind of connection.
 	connectionMemory = 50 << 10
 	// connectionWarmUp is how long a new connection may take to allocate that.
 	connectionWarmUp = time.Second
 )
+
+// consumerLimit returns the memory in use from which consumers get no more, for a value of GOMEMLIMIT. It is never 0.
+func consumerLimit(total uint64) uint64 {
+	refusesNSQDs := max(total/100*maxMemoryPercent, minNSQDMemory+1)
+	return max(1, min(total/100*maxConsumerMemoryPercent, refusesNSQDs-minNSQDMemory))
+}
 
 // consumerMemory decides whether consumers have used up their share of the memory. A measurement lacks the connections
 // that were opened since the last garbage collection, and a burst of them can exceed the limit before the next one. So

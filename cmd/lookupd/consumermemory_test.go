@@ -31,3 +31,12 @@ func TestConsumerMemoryCountsConnectionsUntilTheyAreMeasured(t *testing.T) {
 		t.Error("memory is full without a limit")
 	}
 }
+
+func TestConsumerLimitKeepsEnoughOfASmallLimit(t *testing.T) {
+	const mib = 1 << 20
+	for total, want := range map[uint64]uint64{1000 * mib: 800 * mib, 100 * mib: 66 * mib, 10 * mib: 1} {
+		if got := consumerLimit(total); got != want {
+			t.Errorf("of %d bytes: got %d, want %d", total, got, want)
+		}
+	}
+}

@@ -58,7 +58,7 @@ func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 	p := &pressure{log: log, dataPath: cfg.DataPath, minFreeDisk: cfg.MinFreeDisk}
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		p.maxMemory = uint64(limit) / 100 * maxMemoryPercent
-		p.consumers.limit = uint64(limit) / 100 * maxConsumerMemoryPercent
+		p.consumers.limit = consumerLimit(uint64(limit))
 	}
 	return p
 }

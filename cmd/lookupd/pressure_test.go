@@ -140,7 +140,8 @@ func TestHeapGrowsFurtherOnlyRightAfterACollection(t *testing.T) {
 		{minGCInterval, 1, 2 * minGOGC},
 		{minGCInterval + time.Second, 1, minGOGC},
 	} {
-		if got := tuner.gogc(use{live: 1 << 30, collections: step.collections}, start.Add(step.after)); got != step.want {
+		got := tuner.gogc(use{live: 1 << 30, collections: step.collections}, start.Add(step.after))
+		if got != step.want {
 			t.Errorf("after %v: got %d, want %d", step.after, got, step.want)
 		}
 	}

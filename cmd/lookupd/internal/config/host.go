@@ -41,7 +41,8 @@ func (cfg *Config) ApplyFileLimit(log *slog.Logger) error {
 	if needed := cfg.filesNeeded(); cfg.fitFileLimit(int(min(files, 1<<30))) {
 		log.Log(context.Background(), level,
 			"-max-connections was reduced: raise the open-file limit with ulimit -n or LimitNOFILE",
-			"files", files, "needed", needed, "max-connections", cfg.TCP.MaxConnections)
+			"files", files, "needed", needed, "max-connections", cfg.TCP.MaxConnections,
+			"max-connections-per-address", cfg.TCP.MaxConnectionsPerAddress)
 	}
 	return nil
 }
