@@ -13,7 +13,7 @@ import (
 )
 
 // Conn is a connection that a Limiter accounts for until it is closed. Only the goroutine that serves it may call
-// SetState, HasSlot and AwaitSlot.
+// SetState and AwaitSlot.
 type Conn struct {
 	net.Conn
 	limiter *Limiter
@@ -22,11 +22,10 @@ type Conn struct {
 	awaitsRequest   bool        // awaitsRequest is true until the headers of a request have arrived.
 	betweenRequests bool        // betweenRequests is true from a response until the next Read returns.
 	servesConsumer  atomic.Bool // servesConsumer is true from AwaitSlot until the response is complete.
+	hasSlot         atomic.Bool // hasSlot changes only while limiter.mu is held.
 
-	// The remaining fields are guarded by limiter.mu. Other goroutines change hasSlot only during a Read that awaits a
-	// request, so a handler needs no lock to read it.
+	// The remaining fields are guarded by limiter.mu.
 	address       *address
-	hasSlot       bool
 	shortage      Shortage  // shortage says why the connection has no slot.
 	since         time.Time // since is when the connection became idle, or an overflow connection.
 	reading       bool      // reading is true while an idle or overflow connection is in Read.
@@ -49,13 +48,13 @@ func (c *Conn) SetState(state http.ConnState) {
 }
 
 // HasSlot reports whether the connection may serve consumers, and stay open after its response.
-func (c *Conn) HasSlot() bool { return c.hasSlot }
+func (c *Conn) HasSlot() bool { return c.hasSlot.Load() }
 
 // AwaitSlot must be called before a consumer's request is served. If the connection has no slot, it waits for one
 // until the timeout, until ctx is done or until it is displaced. It returns what was lacking, or "" if it succeeds.
 func (c *Conn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {
 	c.servesConsumer.Store(true)
-	if c.hasSlot {
+	if c.HasSlot() {
 		return ""
 	}
 	waiting, cancel := context.WithTimeout(ctx, timeout)
@@ -90,7 +89,8 @@ func (c *Conn) pollForSlot(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	for l := c.limiter; ; {
+	l := c.limiter
+	for {
 		l.mu.Lock()
 		assigned := l.assignSlotLocked(c, l.mayEvict)
 		l.mu.Unlock()
@@ -107,7 +107,7 @@ func (c *Conn) pollForSlot(ctx context.Context) bool {
 
 // Read lets the Limiter interrupt an idle connection, and an overflow connection whose request has not arrived.
 func (c *Conn) Read(b []byte) (int, error) {
-	canInterrupt := c.awaitsRequest && (c.betweenRequests || !c.hasSlot)
+	canInterrupt := c.awaitsRequest && (c.betweenRequests || !c.HasSlot())
 	if !canInterrupt {
 		return c.Conn.Read(b)
 	}
@@ -126,7 +126,7 @@ func (c *Conn) beginRead() bool {
 		return false
 	}
 	c.reading = true
-	if c.hasSlot {
+	if c.HasSlot() {
 		c.since = time.Now()
 		c.idleEntries = [2]*list.Element{c.address.idle.PushBack(c), l.all.idle.PushBack(c)}
 	}
@@ -178,9 +178,9 @@ func (c *Conn) interruptLocked() {
 }
 
 func (c *Conn) releaseSlotLocked() {
-	if c.hasSlot {
+	if c.HasSlot() {
 		c.leaveIdleLocked()
-		c.hasSlot = false
+		c.hasSlot.Store(false)
 		c.address.used--
 		c.limiter.all.used--
 	}

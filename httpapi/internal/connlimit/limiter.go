@@ -225,7 +225,8 @@ func (l *Limiter) assignSlotLocked(c *Conn, mayEvict evictionPolicy) bool {
 		return false
 	}
 	c.leaveOverflowLocked()
-	c.hasSlot, c.shortage, c.interrupted = true, "", false
+	c.hasSlot.Store(true)
+	c.shortage, c.interrupted = "", false
 	c.address.used++
 	l.all.used++
 	return true
@@ -269,7 +270,7 @@ func (l *Limiter) chooseToShed() (busy []*Conn) {
 		if len(busy) >= excess {
 			break
 		}
-		if c.hasSlot && c.servesConsumer.Load() {
+		if c.HasSlot() && c.servesConsumer.Load() {
 			busy = append(busy, c)
 			l.cfg.OnEvict(Memory)
 		}

@@ -25,7 +25,6 @@ type rig struct {
 	t         *testing.T
 	memoryLow bool
 	busy      bool
-	mostOpen  int
 }
 
 func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
@@ -35,12 +34,14 @@ func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 			Max: total, MaxPerAddress: perAddress, Reserve: reserve, MinIdle: minIdle,
 			Busy:      func() bool { return r.busy },
 			MemoryLow: func(int) bool { return r.memoryLow },
-			OnCount:   func(open int) { r.mostOpen = max(r.mostOpen, open) }, OnEvict: func(connlimit.Shortage) {},
+			OnCount: func(open int) {
+				if open > total+reserve {
+					t.Errorf("%d connections are open", open)
+				}
+			},
+			OnEvict: func(connlimit.Shortage) {},
 		})
 		test(r)
-		if r.mostOpen > total+reserve {
-			t.Errorf("%d connections were open at once", r.mostOpen)
-		}
 	})
 }
 
