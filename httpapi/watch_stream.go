@@ -80,7 +80,6 @@ func (s *watchStream) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		sleep(ctx, min(time.Until(resumeAt), time.Until(heartbeatAt)))
 		s.awaitEvent(ctx, heartbeatAt)
-		s.polls.queue.Resume()
 		now := time.Now()
 		paused, heartbeatDue := now.Before(resumeAt), !now.Before(heartbeatAt)
 		changed, err := s.update(ctx, paused, heartbeatDue)
