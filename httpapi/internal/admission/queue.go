@@ -19,18 +19,13 @@ import (
 )
 
 const (
-	// burst is how many requests pass without waiting before the Queue yields.
-	burst = 32
+	// burst is how many requests pass without waiting between two yields.
+	burst = 128
 	// timeSlice is how long the Queue releases waiting requests before it yields.
 	timeSlice = time.Millisecond
 	// congestedAfter is the delay from which the Queue reports that it is congested.
 	congestedAfter = 5 * time.Millisecond
-)
-
-// A new request usually waits for the leader next, which it can do while resumed requests run. So in each time slice up
-// to maxOvertaking new ones pass them, unless those have waited for maxOvertakenDelay.
-const (
-	maxOvertaking     = 128
+	// maxOvertakenDelay is the delay of resumed requests up to which new ones may pass them.
 	maxOvertakenDelay = 40 * time.Millisecond
 )
 
@@ -143,9 +138,11 @@ func (q *Queue) wait(list *waitList) time.Duration {
 	return now.Sub(w.since)
 }
 
+// mayOvertakeLocked reports whether a new request may pass the resumed ones. It usually waits for the leader next,
+// which it can do while they run.
 func (q *Queue) mayOvertakeLocked() bool {
 	onlyResumedWait := q.arrived.len == 0 && q.resumed.len > 0
-	return onlyResumedWait && q.passed < maxOvertaking && q.resumed.delay(time.Now()) < maxOvertakenDelay
+	return onlyResumedWait && q.passed < burst && q.resumed.delay(time.Now()) < maxOvertakenDelay
 }
 
 // beginSlice releases one request for each thread that can run one.

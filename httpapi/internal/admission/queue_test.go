@@ -136,7 +136,7 @@ func TestOvertakingIsBounded(t *testing.T) {
 	}{
 		"only resumed requests wait": {resumedWaited: -time.Hour, want: true},
 		"they have waited long":      {resumedWaited: maxOvertakenDelay},
-		"many have passed":           {resumedWaited: -time.Hour, passed: maxOvertaking},
+		"many have passed":           {resumedWaited: -time.Hour, passed: burst},
 		"a new request waits":        {resumedWaited: -time.Hour, othersArrived: true},
 	} {
 		q := New(time.Second)
