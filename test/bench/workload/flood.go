@@ -50,7 +50,7 @@ func (b *Bench) flood(ctx context.Context) error {
 		return err
 	}
 	if len(cores) < 2 {
-		b.note("flood: the flooded server has no core to itself, because that needs Linux and two cores")
+		b.note("flood: the flooded server has no core to itself, because that needs two cores")
 	}
 	var errs []error
 	for _, s := range scenarios {
