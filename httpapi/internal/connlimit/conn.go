@@ -107,8 +107,9 @@ func (c *Conn) pollForSlot(ctx context.Context) bool {
 
 // Read lets the Limiter interrupt an idle connection, and an overflow connection whose request has not arrived.
 func (c *Conn) Read(b []byte) (int, error) {
-	canInterrupt := c.awaitsRequest && (c.betweenRequests || !c.HasSlot())
-	if !canInterrupt {
+	isIdle := c.awaitsRequest && c.betweenRequests
+	isPendingOverflow := c.awaitsRequest && !c.HasSlot()
+	if !isIdle && !isPendingOverflow {
 		return c.Conn.Read(b)
 	}
 	if !c.beginRead() {
