@@ -2,6 +2,7 @@ module github.com/lookupd/lookupd/discovery
 
 go 1.23
 
-require github.com/nsqio/go-nsq v1.1.0
-
-require github.com/golang/snappy v0.0.4 // indirect
+require (
+	github.com/golang/snappy v0.0.4
+	github.com/nsqio/go-nsq v1.1.0
+)

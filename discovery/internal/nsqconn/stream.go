@@ -1,0 +1,114 @@
+package nsqconn
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+)
+
+// maxFrameSize limits a frame, in bytes. Publishers get only short ones, but a server that is no nsqd may seem to
+// announce gigabytes.
+const maxFrameSize = 64 << 10
+
+// socket is a TCP connection whose reads and writes fail after a time without progress.
+type socket struct {
+	net.Conn
+	readTimeout  time.Duration // A readTimeout of 0 means none.
+	writeTimeout time.Duration
+}
+
+func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
+	dialer := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return &socket{Conn: conn, readTimeout: config.ReadTimeout, writeTimeout: config.WriteTimeout}, nil
+}
+
+func (s *socket) Read(p []byte) (int, error) {
+	var deadline time.Time
+	if s.readTimeout > 0 {
+		deadline = time.Now().Add(s.readTimeout)
+	}
+	if err := s.SetReadDeadline(deadline); err != nil {
+		return 0, err
+	}
+	return s.Conn.Read(p)
+}
+
+func (s *socket) Write(p []byte) (written int, _ error) {
+	for {
+		if err := s.SetWriteDeadline(time.Now().Add(s.writeTimeout)); err != nil {
+			return written, err
+		}
+		n, err := s.Conn.Write(p[written:])
+		written += n
+		isSlowButProgressing := n > 0 && errors.Is(err, os.ErrDeadlineExceeded)
+		if !isSlowButProgressing {
+			return written, err
+		}
+	}
+}
+
+// stream is a socket with the encryption and the compression that have been negotiated.
+type stream struct {
+	reader io.Reader
+	writer flushWriter
+	buffer []byte // buffer holds the last frame.
+}
+
+type flushWriter interface {
+	io.Writer
+	Flush() error
+}
+
+// frame is what nsqd sends. The size counts the bytes that follow it, and both numbers are big-endian:
+//
+//	| size (4 bytes) | kind (4 bytes) | data |
+type frame struct {
+	kind int32
+	data []byte // data is valid until the next frame is read.
+}
+
+func (f frame) isOK() bool { return f.kind == nsq.FrameTypeResponse && string(f.data) == "OK" }
+
+func (f frame) isHeartbeat() bool {
+	return f.kind == nsq.FrameTypeResponse && string(f.data) == "_heartbeat_"
+}
+
+func (f frame) unexpected() error {
+	return fmt.Errorf("unexpected frame of type %d: %.100q", f.kind, f.data)
+}
+
+func (s *stream) readFrame() (frame, error) {
+	header, err := s.read(4)
+	if err != nil {
+		return frame{}, err
+	}
+	size := binary.BigEndian.Uint32(header)
+	if size > maxFrameSize {
+		return frame{}, fmt.Errorf("the server is no nsqd: its response begins with %q", header)
+	}
+	content, err := s.read(int(size))
+	if err != nil {
+		return frame{}, err
+	}
+	kind, data, err := nsq.UnpackResponse(content)
+	return frame{kind, data}, err
+}
+
+func (s *stream) read(size int) ([]byte, error) {
+	if size > len(s.buffer) {
+		s.buffer = make([]byte, size)
+	}
+	_, err := io.ReadFull(s.reader, s.buffer[:size])
+	return s.buffer[:size], err
+}
