@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"fmt"
 	"log/slog"
 	"net/http"
 
@@ -19,18 +20,52 @@ type Options struct {
 	AuthSecret string
 
 	// Filter selects the nsqds that a consumer connects to, or that a Watcher reports. It must be safe for concurrent
-	// use. A Producer ignores it. The default is all nsqds, even if the consumer has a filter from SetBehaviorDelegate.
+	// use. The default is all nsqds, even if the consumer has a filter from SetBehaviorDelegate. It does not affect a
+	// Producer, which has PublishFilter.
 	Filter nsq.DiscoveryFilter
 
 	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token,
-	// and a message when that has ended. By default, nothing is logged.
+	// and a message when that has ended. A Producer also logs when it ejects an nsqd, when that has recovered, and when
+	// a message of PublishAsync fails without a done channel. If Logger is nil, only those failures are logged, to
+	// slog.Default.
 	Logger *slog.Logger
 
-	// Zone makes a Producer prefer the nsqds with this -topology-zone.
+	// Zone makes a Producer use the nsqds with this -topology-zone, and others only while none of those works.
 	Zone string
-	// MaxMessageSize and MaxBodySize, in bytes, are nsqd's -max-msg-size and -max-body-size.
-	// 0 means nsqd's default. nsqd closes the connection when it gets more.
+
+	// MaxMessageSize and MaxBodySize are the smallest -max-msg-size and -max-body-size of a Producer's nsqds, in bytes.
+	// A larger message or batch fails with ErrInvalid without being sent. 0 means nsqd's defaults, 1 MiB and 5 MiB.
 	MaxMessageSize, MaxBodySize int
+
 	// MaxPending is how many messages PublishAsync holds in memory before it blocks. 0 means 1,024.
 	MaxPending int
+
+	// PublishFilter selects the nsqds that a Producer publishes to. The default is every nsqd that lookupd lists,
+	// whichever topics it has. The Producer applies the filter to all nsqds whenever the list changes. The filter must
+	// not block.
+	PublishFilter NSQDFilter
+}
+
+// NSQDFilter selects nsqds for [Options.PublishFilter].
+type NSQDFilter interface {
+	// Match reports whether the nsqd may be used.
+	Match(NSQD) bool
+}
+
+// NSQDFilterFunc lets a function be an [NSQDFilter].
+type NSQDFilterFunc func(NSQD) bool
+
+// Match returns f(nsqd).
+func (f NSQDFilterFunc) Match(nsqd NSQD) bool { return f(nsqd) }
+
+func (o Options) validateLimits() error {
+	for _, limit := range []struct {
+		name  string
+		value int
+	}{{"MaxMessageSize", o.MaxMessageSize}, {"MaxBodySize", o.MaxBodySize}, {"MaxPending", o.MaxPending}} {
+		if limit.value < 0 {
+			return fmt.Errorf("discovery: %s is %d, want 0 or more", limit.name, limit.value)
+		}
+	}
+	return nil
 }

@@ -70,11 +70,11 @@ func TestPublishFailsOverAfterAuthFailure(t *testing.T) {
 	t.Parallel()
 	a, b := newNSQD(t, nil), newNSQD(t, nil)
 	p := newProducer(t, discovery.Options{}, newLookupd(t, a.address, b.address).URL)
-	a.authFails.Store(true)
+	a.failWith("E_AUTH_FAILED AUTH failed")
 	for range 50 {
 		mustPublish(t, p)
 	}
-	b.authFails.Store(true)
+	b.failWith("E_AUTH_FAILED AUTH failed")
 	if err := p.Publish("orders", []byte("m")); !errors.Is(err, discovery.ErrInvalid) {
 		t.Errorf("every nsqd refuses the secret: got %v, want ErrInvalid", err)
 	}

@@ -1,15 +1,10 @@
 package discovery_test
 
 import (
-	"bufio"
+	"bytes"
 	"context"
 	"errors"
-	"io"
-	"net"
-	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,27 +61,47 @@ func TestStopWaitsForAsyncMessages(t *testing.T) {
 	}
 }
 
-// TestBodyMayBeUsedAgain: an attempt outlives its call, and sends what the message was.
+// The body is larger than the socket's buffers, so the attempt is still writing it when the call returns.
 func TestBodyMayBeUsedAgain(t *testing.T) {
-	hangs := make(chan struct{})
-	nsqd := newNSQD(t, func() { <-hangs })
-	p := producerOf(t, nsqd.address)
+	t.Parallel()
+	const size = 32 << 20
+	config := nsq.NewConfig()
+	config.WriteTimeout = time.Minute
+	nsqd := newNSQD(t, nil)
+	p, err := discovery.NewProducerWith(config, discovery.Options{MaxMessageSize: size}, newLookupd(t, nsqd.address).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer p.Stop()
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	body := []byte("orders 1")
-	if err := p.PublishContext(ctx, "orders", body); err == nil {
-		t.Fatal("published to an nsqd that hangs")
+	resume := make(chan struct{})
+	nsqd.onPublish(func(string) string {
+		cancel()
+		<-resume
+		return ""
+	})
+	body := bytes.Repeat([]byte("a"), size)
+	if err := p.PublishContext(ctx, "orders", body); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want context.Canceled", err)
 	}
-	copy(body, "next one")
-	close(hangs)
-	for deadline := time.Now().Add(time.Minute); len(nsqd.received()) == 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the attempt has not gone on")
+	clear(body)
+	close(resume)
+	eventually(t, "the message has arrived", func() bool { return len(nsqd.received()) == 1 })
+	if got := strings.Count(nsqd.received()[0], "a"); got != size {
+		t.Errorf("%d of %d bytes are those that were published", got, size)
+	}
+}
+
+func TestNewProducerRefusesBadSettings(t *testing.T) {
+	t.Parallel()
+	if _, err := discovery.NewProducer(nil, "127.0.0.1:1"); err == nil {
+		t.Error("a nil config is accepted")
+	}
+	for _, options := range []discovery.Options{{MaxPending: -1}, {MaxMessageSize: -1}, {MaxBodySize: -1}} {
+		if _, err := discovery.NewProducerWith(nsq.NewConfig(), options, "127.0.0.1:1"); err == nil {
+			t.Errorf("%+v is accepted", options)
 		}
-	}
-	if got := nsqd.received()[0]; got != "orders 1" {
-		t.Errorf("%q arrived, which nobody published", got)
 	}
 }
 
@@ -101,79 +116,4 @@ func producerOf(t *testing.T, nsqd string) *discovery.Producer {
 		t.Fatal(err)
 	}
 	return p
-}
-
-func nsqdThatAgrees(t *testing.T) (address string) { return newNSQD(t, nil).address }
-
-// fakeNSQD answers OK to each command.
-type fakeNSQD struct {
-	address string
-	mu      sync.Mutex
-	bodies  []string
-	// authFails makes the nsqd refuse each PUB, as one does that cannot reach its auth server.
-	authFails atomic.Bool
-}
-
-func (n *fakeNSQD) received() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.bodies)
-}
-
-// newNSQD starts one that calls identify, unless nil, before it answers IDENTIFY.
-func newNSQD(t *testing.T, identify func()) *fakeNSQD {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
-	n := &fakeNSQD{address: listener.Addr().String()}
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer conn.Close()
-				n.serve(conn, identify)
-			}()
-		}
-	}()
-	return n
-}
-
-func (n *fakeNSQD) serve(conn net.Conn, identify func()) {
-	in := bufio.NewReader(conn)
-	for {
-		line, err := in.ReadString('\n')
-		if err != nil {
-			return
-		}
-		command := strings.TrimSpace(line)
-		if command == "V2" || command == "NOP" {
-			continue
-		}
-		size := make([]byte, 4)
-		if _, err := io.ReadFull(in, size); err != nil {
-			return
-		}
-		body := make([]byte, int(size[2])<<8|int(size[3]))
-		if _, err := io.ReadFull(in, body); err != nil {
-			return
-		}
-		if strings.HasPrefix(command, "PUB ") {
-			if n.authFails.Load() {
-				_, _ = conn.Write(frame(nsq.FrameTypeError, "E_AUTH_FAILED AUTH failed"))
-				continue
-			}
-			n.mu.Lock()
-			n.bodies = append(n.bodies, string(body))
-			n.mu.Unlock()
-		} else if identify != nil {
-			identify()
-		}
-		_, _ = conn.Write(frame(nsq.FrameTypeResponse, "OK"))
-	}
 }

@@ -1,0 +1,85 @@
+package discovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+)
+
+// resultTimeout is how long Stop waits for the program to receive the next result. A program may receive the results
+// only after Stop, or on the goroutine that calls it.
+const resultTimeout = time.Second
+
+// PublishAsync is [Producer.Publish] in the background. If it returns nil, the message is either published or
+// reported: done receives exactly one result, with args. If done is nil, a failure is logged to [Options.Logger], or to
+// [slog.Default] if that is nil. Call [Producer.Stop] before the program exits.
+//
+// A message is pending until its result has been sent. PublishAsync blocks while [Options.MaxPending] messages are
+// pending, and returns an error that wraps [context.DeadlineExceeded] if that lasts for [PublishTimeout].
+//
+// Unlike go-nsq, it keeps no order: messages may reach nsqd, and results may reach done, in any order.
+func (p *Producer) PublishAsync(topic string, body []byte, done chan *nsq.ProducerTransaction, args ...any) error {
+	m, err := p.limits.newMessage(topic, body)
+	if err != nil {
+		return err
+	}
+	if err := p.acquireSlot(); err != nil {
+		return err
+	}
+	if err := p.accept(); err != nil {
+		p.releaseSlot()
+		return err
+	}
+	go func() {
+		defer p.releaseSlot()
+		err := withTimeout(func(ctx context.Context) error { return p.deliver(ctx, m) })
+		if err != nil && done == nil {
+			logger := cmp.Or(p.logger, slog.Default())
+			logger.Error("cannot publish a message", slog.String("topic", topic), slog.Any("err", err))
+		}
+		p.pending.Done()
+		if done != nil {
+			done <- &nsq.ProducerTransaction{Error: err, Args: args}
+		}
+	}()
+	return nil
+}
+
+func (p *Producer) acquireSlot() error {
+	select {
+	case p.slots <- struct{}{}: // The usual case needs no timer.
+		return nil
+	default:
+	}
+	select {
+	case p.slots <- struct{}{}:
+		return nil
+	case <-p.stopping:
+		return ErrStopped
+	case <-time.After(PublishTimeout):
+		return fmt.Errorf("discovery: %d messages are still pending: %w", cap(p.slots), context.DeadlineExceeded)
+	}
+}
+
+func (p *Producer) releaseSlot() {
+	<-p.slots
+	select {
+	case p.released <- struct{}{}:
+	default: // awaitResults has yet to see an earlier value.
+	}
+}
+
+// awaitResults returns when all results have been sent, or when the program has stopped receiving them.
+func (p *Producer) awaitResults() {
+	for len(p.slots) > 0 {
+		select {
+		case <-p.released:
+		case <-time.After(resultTimeout):
+			return
+		}
+	}
+}

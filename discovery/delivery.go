@@ -1,0 +1,147 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
+)
+
+// While no nsqd is available, the delay until a message's next round doubles from minRoundDelay to maxRoundDelay.
+const (
+	minRoundDelay = 50 * time.Millisecond
+	maxRoundDelay = time.Second
+)
+
+// delivery takes one message to an nsqd. It makes one attempt at a time, except that a stalled attempt stays open
+// beside the next one, because its nsqd may only be slow. Only the goroutine in deliver accesses the fields.
+type delivery struct {
+	message  message
+	wake     chan struct{} // wake receives a value when an attempt is done or stalls.
+	attempts []*attempt    // attempts has those that are open.
+
+	roundDelay  time.Duration
+	lastResorts []*target // lastResorts has the nsqds that this round has tried although they are known to fail.
+
+	refusedBy   map[*target]bool
+	lastRefusal error
+	lastFailure error
+}
+
+// attempt is a request to one nsqd.
+type attempt struct {
+	target  *target
+	address string // address is a copy, because reading the target requires pool.mu.
+	conn    *nsqconn.Conn
+	request nsqconn.Request
+}
+
+// deliver returns nil once an nsqd has taken the message. It retries until the message is refused for good, ctx is
+// done, or the pool is closed.
+func deliver(ctx context.Context, p *pool, m message) error {
+	d := &delivery{message: m, wake: make(chan struct{}, 1), roundDelay: minRoundDelay}
+	defer d.withdraw()
+	var nextRound <-chan time.Time
+	for {
+		if isFinal, err := d.collectResults(); isFinal {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("%w (%w)", d.reason(p), err)
+		}
+
+		var changed <-chan struct{}
+		if d.needsAttempt() {
+			var err error
+			changed, err = p.send(d)
+			switch {
+			case errors.Is(err, errAllRefuse):
+				return fmt.Errorf("%w: every nsqd refuses it: %w", ErrInvalid, d.lastRefusal)
+			case err != nil:
+				return d.reason(p)
+			case changed != nil && nextRound == nil:
+				nextRound = time.After(d.roundDelay)
+			}
+		}
+		select {
+		case <-d.wake:
+		case <-changed:
+		case <-ctx.Done():
+		case <-nextRound:
+			nextRound, d.lastResorts = nil, nil
+			d.roundDelay = min(2*d.roundDelay, maxRoundDelay)
+		}
+	}
+}
+
+// collectResults removes the attempts that are done, and reports whether one of them decides the delivery.
+func (d *delivery) collectResults() (isFinal bool, result error) {
+	for i := len(d.attempts) - 1; i >= 0; i-- {
+		a := d.attempts[i]
+		done, err := a.conn.Result(&a.request)
+		if !done {
+			continue
+		}
+		d.attempts = slices.Delete(d.attempts, i, i+1)
+		if err == nil {
+			return true, nil
+		}
+		switch nsqconn.AsRefusal(err).Scope {
+		case nsqconn.ScopeMessage:
+			return true, fmt.Errorf("%w: %s says %w", ErrInvalid, a.address, err)
+		case nsqconn.ScopeTopic, nsqconn.ScopeClient:
+			if d.refusedBy == nil {
+				d.refusedBy = map[*target]bool{}
+			}
+			d.refusedBy[a.target] = true
+			d.lastRefusal = fmt.Errorf("%s says %w", a.address, err)
+		default:
+			d.lastFailure = failureAt(a.address, err)
+		}
+	}
+	return false, nil
+}
+
+// needsAttempt reports whether all open attempts have stalled, or there is none.
+func (d *delivery) needsAttempt() bool {
+	return !slices.ContainsFunc(d.attempts, func(a *attempt) bool { return !a.conn.Stalled() })
+}
+
+func (d *delivery) isWaitingFor(t *target) bool {
+	return slices.ContainsFunc(d.attempts, func(a *attempt) bool { return a.target == t })
+}
+
+// connectLimit returns to how many idle nsqds the message may start a connection. That grows while it waits, so that
+// it finds the few nsqds that work among many that do not.
+func (d *delivery) connectLimit() int { return int(d.roundDelay / minRoundDelay) }
+
+// withdraw keeps the open attempts from being sent, if they have not been yet.
+func (d *delivery) withdraw() {
+	for _, a := range d.attempts {
+		a.conn.Withdraw(&a.request)
+	}
+}
+
+// reason says why the message has not been published so far.
+func (d *delivery) reason(p *pool) error {
+	var err error
+	switch {
+	case d.lastFailure != nil:
+		err = d.lastFailure
+	case len(d.attempts) > 0:
+		err = failureAt(d.attempts[0].address, nsqconn.ErrNoResponse)
+	default:
+		err = p.whyUnavailable()
+	}
+	if d.lastRefusal != nil {
+		return fmt.Errorf("%w, and %w", err, d.lastRefusal)
+	}
+	return err
+}
+
+func failureAt(address string, err error) error {
+	return fmt.Errorf("discovery: %s: %w", address, err)
+}
