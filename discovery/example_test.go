@@ -2,8 +2,13 @@ package discovery_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"log/slog"
+	"os"
+	"os/signal"
+	"strings"
 
 	nsq "github.com/nsqio/go-nsq"
 
@@ -11,8 +16,11 @@ import (
 	"github.com/lookupd/lookupd/discovery/discoverytest"
 )
 
+// This consumer prints messages until it is interrupted.
 func ExampleConnect() {
-	consumer, err := nsq.NewConsumer("orders", "billing", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.MaxInFlight = 1000 // This must be at least the number of nsqds.
+	consumer, err := nsq.NewConsumer("orders", "billing", config)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -20,32 +28,101 @@ func ExampleConnect() {
 		fmt.Printf("%s\n", m.Body)
 		return nil
 	}))
-	// Instead of consumer.ConnectToNSQLookupds:
-	if err := discovery.Connect(consumer, "orders", "lookup1:4161", "lookup2:4161", "lookup3:4161"); err != nil {
+	// This takes the place of consumer.ConnectToNSQLookupds.
+	if err := discovery.Connect(consumer, "orders", "127.0.0.1:4161"); err != nil {
 		log.Fatal(err)
 	}
+
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer cancel()
+	<-ctx.Done()
+	consumer.Stop()
 	<-consumer.StopChan
 }
 
 func ExampleProducer() {
-	producer, err := discovery.NewProducer(nsq.NewConfig(), "lookup1:4161", "lookup2:4161", "lookup3:4161")
+	producer, err := discovery.NewProducer(nsq.NewConfig(), "127.0.0.1:4161")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer producer.Stop()
-	if err := producer.Publish("orders", []byte("one coffee")); err != nil {
-		log.Fatal(err)
+
+	err = producer.Publish("orders", []byte("one coffee"))
+	switch {
+	case err == nil:
+		fmt.Println("published")
+	case errors.Is(err, discovery.ErrInvalid):
+		log.Print("a retry will not help: ", err)
+	default:
+		log.Print("retry later, although the message may have arrived: ", err)
 	}
 }
 
-// A publisher in zone eu-1a prefers nsqds that were started with -topology-zone=eu-1a.
-func ExampleNewProducerWith() {
-	options := discovery.Options{Zone: "eu-1a"}
-	producer, err := discovery.NewProducerWith(nsq.NewConfig(), options, "lookup1:4161", "lookup2:4161", "lookup3:4161")
+// This publisher receives the results on another goroutine, so it can close the channel after Stop.
+func ExampleProducer_PublishAsync() {
+	producer, err := discovery.NewProducer(nsq.NewConfig(), "127.0.0.1:4161")
+	if err != nil {
+		log.Fatal(err)
+	}
+	results, total := make(chan *nsq.ProducerTransaction), make(chan int)
+	go func() {
+		published := 0
+		for result := range results {
+			if result.Error != nil {
+				log.Printf("order %d: %v", result.Args[0], result.Error)
+				continue
+			}
+			published++
+		}
+		total <- published
+	}()
+
+	for order := range 100 {
+		body := fmt.Appendf(nil, "order %d", order)
+		if err := producer.PublishAsync("orders", body, results, order); err != nil {
+			log.Printf("order %d: %v", order, err)
+		}
+	}
+	producer.Stop()
+	close(results)
+	fmt.Println("published", <-total)
+}
+
+func ExampleProducer_NSQDs() {
+	producer, err := discovery.NewProducer(nsq.NewConfig(), "127.0.0.1:4161")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer producer.Stop()
+
+	if err := producer.Ping(); err != nil { // This waits for the list of nsqds.
+		log.Print(err)
+	}
+	for _, nsqd := range producer.NSQDs() {
+		fmt.Println(nsqd.Address, nsqd.State, nsqd.Err)
+	}
+}
+
+// This publisher leaves out the nsqds of another team, prefers those in its own zone, and logs when it ejects one.
+func ExampleNewProducerWith() {
+	options := discovery.Options{
+		PublishFilter: discovery.NSQDFilterFunc(func(n discovery.NSQD) bool {
+			return !strings.HasPrefix(n.Address, "analytics-")
+		}),
+		Zone:   "eu-1a",
+		Logger: slog.Default(),
+	}
+	producer, err := discovery.NewProducerWith(nsq.NewConfig(), options, "127.0.0.1:4161")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer producer.Stop()
+
+	if err := producer.Publish("orders", []byte("two teas")); err != nil {
+		log.Print(err)
+		return
+	}
+	fmt.Println("published")
 }
 
 // A Watcher reports the nsqds of a topic without connecting to them.

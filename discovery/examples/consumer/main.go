@@ -22,13 +22,15 @@ func main() {
 		log.Fatal("usage: consumer TOPIC CHANNEL LOOKUPD...")
 	}
 	topic, channel, lookupds := os.Args[1], os.Args[2], os.Args[3:]
-	consumer, err := nsq.NewConsumer(topic, channel, nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.MaxInFlight = 1000 // This must be at least the number of nsqds, or they take turns and messages wait.
+	consumer, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
 		log.Fatal(err)
 	}
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		_, err := fmt.Printf("%s\n", m.Body)
-		return err // after an error, nsqd sends the message again
+		return err // After an error, nsqd sends the message again.
 	}))
 	if err := discovery.Connect(consumer, topic, lookupds...); err != nil {
 		log.Fatal(err)
