@@ -21,7 +21,7 @@ type Config struct {
 	Trials        int    // The number of new nsqds for each condition of Latency.
 	Faults        int    // How often Faults injects each fault.
 	Messages      int    // The number of messages of Publish.
-	Quick         bool   // Quick makes Cost use a small fleet.
+	Quick         bool   // Quick makes Cost and Rate use a small fleet.
 }
 
 // patience bounds every wait: far beyond what a loaded machine needs.

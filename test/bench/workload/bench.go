@@ -75,6 +75,7 @@ func groups() []group {
 		{[]string{"discovery-latency"}, discovery("discovery-latency", push.Latency), target.NSQ},
 		{[]string{"discovery-faults"}, discovery("discovery-faults", push.Faults), target.NSQ},
 		{[]string{"discovery-publish"}, discovery("discovery-publish", push.Publish), target.NSQ},
+		{[]string{"discovery-rate"}, discovery("discovery-rate", push.Rate), target.NSQ},
 		{[]string{"huge"}, (*Bench).huge, 0},
 		{[]string{"answers"}, (*Bench).answers, 0},
 		{[]string{"crowd"}, (*Bench).crowd, 0},
