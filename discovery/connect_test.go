@@ -105,7 +105,10 @@ func TestConnectReturnsWhileAllPeersHang(t *testing.T) {
 	}
 	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
-	mustConnect(t, consumer, discovery.Options{Client: &http.Client{}}, hungPeer(t))
+	// This peer hangs until Stop cancels go-nsq's first poll. If the end of the test failed that poll instead, the race
+	// detector could not see that go-nsq uses its WaitGroup only after Stop.
+	peer := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	mustConnect(t, consumer, discovery.Options{Client: &http.Client{}}, peer)
 	consumer.Stop()
 	receive(t, consumer.StopChan, "the consumer to stop")
 }
