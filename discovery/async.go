@@ -31,11 +31,12 @@ func (p *Producer) PublishAsync(topic string, body []byte, done chan *nsq.Produc
 		return err
 	}
 	if err := p.accept(); err != nil {
-		p.releaseSlot()
+		<-p.slots
 		return err
 	}
+	p.unreported.Add(1)
 	go func() {
-		defer p.releaseSlot()
+		defer p.noteReported()
 		err := withTimeout(func(ctx context.Context) error { return p.deliver(ctx, m) })
 		if err != nil && done == nil {
 			logger := cmp.Or(p.logger, slog.Default())
@@ -65,19 +66,20 @@ func (p *Producer) acquireSlot() error {
 	}
 }
 
-func (p *Producer) releaseSlot() {
+func (p *Producer) noteReported() {
 	<-p.slots
+	p.unreported.Add(-1)
 	select {
-	case p.released <- struct{}{}:
+	case p.reported <- struct{}{}:
 	default: // awaitResults has yet to see an earlier value.
 	}
 }
 
 // awaitResults returns when all results have been sent, or when the program has stopped receiving them.
 func (p *Producer) awaitResults() {
-	for len(p.slots) > 0 {
+	for p.unreported.Load() > 0 {
 		select {
-		case <-p.released:
+		case <-p.reported:
 		case <-time.After(resultTimeout):
 			return
 		}

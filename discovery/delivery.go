@@ -10,21 +10,28 @@ import (
 	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
 )
 
-// While no nsqd is available, the delay until a message's next round doubles from minRoundDelay to maxRoundDelay.
+// A message that finds no available nsqd waits in rounds. In each, it may start some connections and try a few nsqds
+// that are known to fail. Each round is twice as long as the last and may start twice as many connections, so that the
+// message finds the few nsqds that work among many that do not.
 const (
-	minRoundDelay = 50 * time.Millisecond
-	maxRoundDelay = time.Second
+	firstRoundDuration = 50 * time.Millisecond
+	maxRoundDuration   = time.Second
+	maxDoublings       = 5
 )
 
-// delivery takes one message to an nsqd. It makes one attempt at a time, except that a stalled attempt stays open
-// beside the next one, because its nsqd may only be slow. Only the goroutine in deliver accesses the fields.
+// hedgeInterval is how long a message stays queued at an nsqd that responds to others, before it looks for a faster one.
+const hedgeInterval = time.Second
+
+// delivery takes one message to an nsqd. It makes one attempt at a time, except that a slow attempt stays open beside
+// the next one, because it may still succeed. Only the goroutine in deliver accesses the fields.
 type delivery struct {
 	message  message
 	wake     chan struct{} // wake receives a value when an attempt is done or stalls.
-	attempts []*attempt    // attempts has those that are open.
+	attempts []*attempt    // attempts has those that are open, oldest first.
 
-	roundDelay  time.Duration
-	lastResorts []*target // lastResorts has the nsqds that this round has tried although they are known to fail.
+	doublings     int       // doublings counts the rounds that have ended, up to maxDoublings.
+	connectBudget int       // connectBudget is to how many more idle nsqds this round may connect.
+	lastResorts   []*target // lastResorts has the nsqds that this round has tried although they are known to fail.
 
 	refusedBy   map[*target]bool
 	lastRefusal error
@@ -42,9 +49,9 @@ type attempt struct {
 // deliver returns nil once an nsqd has taken the message. It retries until the message is refused for good, ctx is
 // done, or the pool is closed.
 func deliver(ctx context.Context, p *pool, m message) error {
-	d := &delivery{message: m, wake: make(chan struct{}, 1), roundDelay: minRoundDelay}
+	d := &delivery{message: m, wake: make(chan struct{}, 1), connectBudget: 1}
 	defer d.withdraw()
-	var nextRound <-chan time.Time
+	var roundEnd, hedgeDue <-chan time.Time
 	for {
 		if isFinal, err := d.collectResults(); isFinal {
 			return err
@@ -62,19 +69,31 @@ func deliver(ctx context.Context, p *pool, m message) error {
 				return fmt.Errorf("%w: every nsqd refuses it: %w", ErrInvalid, d.lastRefusal)
 			case err != nil:
 				return d.reason(p)
-			case changed != nil && nextRound == nil:
-				nextRound = time.After(d.roundDelay)
+			case changed == nil:
+				hedgeDue = time.After(hedgeInterval)
+			case roundEnd == nil:
+				roundEnd = time.After(min(firstRoundDuration<<d.doublings, maxRoundDuration))
 			}
 		}
 		select {
 		case <-d.wake:
 		case <-changed:
 		case <-ctx.Done():
-		case <-nextRound:
-			nextRound, d.lastResorts = nil, nil
-			d.roundDelay = min(2*d.roundDelay, maxRoundDelay)
+		case <-roundEnd:
+			roundEnd = nil
+			d.startNextRound()
+		case <-hedgeDue:
+			hedgeDue = time.After(hedgeInterval)
+			if !d.needsAttempt() {
+				p.hedge(d)
+			}
 		}
 	}
+}
+
+func (d *delivery) startNextRound() {
+	d.doublings = min(d.doublings+1, maxDoublings)
+	d.connectBudget, d.lastResorts = 1<<d.doublings, nil
 }
 
 // collectResults removes the attempts that are done, and reports whether one of them decides the delivery.
@@ -113,10 +132,6 @@ func (d *delivery) needsAttempt() bool {
 func (d *delivery) isWaitingFor(t *target) bool {
 	return slices.ContainsFunc(d.attempts, func(a *attempt) bool { return a.target == t })
 }
-
-// connectLimit returns to how many idle nsqds the message may start a connection. That grows while it waits, so that
-// it finds the few nsqds that work among many that do not.
-func (d *delivery) connectLimit() int { return int(d.roundDelay / minRoundDelay) }
 
 // withdraw keeps the open attempts from being sent, if they have not been yet.
 func (d *delivery) withdraw() {

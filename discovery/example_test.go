@@ -52,7 +52,7 @@ func ExampleProducer() {
 	case err == nil:
 		fmt.Println("published")
 	case errors.Is(err, discovery.ErrInvalid):
-		log.Print("a retry will not help: ", err)
+		log.Print("correct the message or the credentials: ", err)
 	default:
 		log.Print("retry later, although the message may have arrived: ", err)
 	}

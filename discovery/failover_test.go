@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -133,6 +134,77 @@ func TestSlowNSQDGetsNoDuplicate(t *testing.T) {
 	}
 }
 
+func TestMessagesLeaveTheQueueOfSlowNSQD(t *testing.T) {
+	t.Parallel()
+	p, nsqds := connectedProducer(t, discovery.Options{}, 2)
+	block, resume := hang(t)
+	nsqds[0].onPublish(func(string) string { time.Sleep(200 * time.Millisecond); return "" })
+	nsqds[1].onPublish(func(string) string { block(); return "" })
+	done := make(chan *nsq.ProducerTransaction, 200) // The slow nsqd would need 20 s for its half.
+	mustPublishAsync(t, p, cap(done), done)
+	eventually(t, "both nsqds have a queue", func() bool { return len(nsqds[0].received()) > 1 })
+	time.Sleep(300 * time.Millisecond)
+	resume()
+	for range cap(done) {
+		if err := receive(t, done, "a result").Error; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestEquallySlowNSQDsGetNoDuplicates(t *testing.T) {
+	t.Parallel()
+	p, nsqds := connectedProducer(t, discovery.Options{}, 2)
+	before := totalAttempts(nsqds)
+	for _, n := range nsqds {
+		n.onPublish(func(string) string { time.Sleep(50 * time.Millisecond); return "" })
+	}
+	mustPublishAsync(t, p, 60, nil) // The last ones are queued for 1.5 s.
+	p.Stop()
+	if got := totalAttempts(nsqds) - before; got != 60 {
+		t.Errorf("60 messages took %d attempts", got)
+	}
+}
+
+func TestStalledFirstMessageOfTopicDoesNotBlockOtherTopics(t *testing.T) {
+	t.Parallel()
+	nsqd, config := newNSQD(t, nil), nsq.NewConfig()
+	config.AuthSecret = "secret"
+	p, err := discovery.NewProducer(config, newLookupd(t, nsqd.address).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Stop()
+	mustPublish(t, p)
+	block, resume := hang(t)
+	defer resume()
+	nsqd.onPublish(func(topic string) string {
+		if topic == "new" {
+			block()
+		}
+		return ""
+	})
+	if err := p.PublishAsync("new", []byte("m"), nil); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the nsqd is ejected", func() bool { return statusOf(p, nsqd.address).State == discovery.StateEjected })
+	mustPublish(t, p)
+}
+
+func TestSlowHandshakesDoNotMakeOneMessageDialTheFleet(t *testing.T) {
+	t.Parallel()
+	var handshakes atomic.Int64
+	var addresses []string
+	for range 200 {
+		n := newNSQD(t, func() { handshakes.Add(1); time.Sleep(1200 * time.Millisecond) })
+		addresses = append(addresses, n.address)
+	}
+	mustPublish(t, newProducer(t, discovery.Options{}, newLookupd(t, addresses...).URL))
+	if got := handshakes.Load(); got > 100 {
+		t.Errorf("one message has made %d handshakes", got)
+	}
+}
+
 func TestMessagesAvoidNSQDsThatNeverCompleteTheHandshake(t *testing.T) {
 	t.Parallel()
 	block, _ := hang(t)
@@ -193,6 +265,29 @@ func TestRefusedMessageIsFinalAndSparesTheOthers(t *testing.T) {
 		if n.Err != nil {
 			t.Errorf("%s is %s: %v", n.Address, n.State, n.Err)
 		}
+	}
+}
+
+func TestBriefFailureOfAuthServerFailsOnlyOneMessage(t *testing.T) {
+	t.Parallel()
+	p, nsqds := connectedProducer(t, discovery.Options{}, 1)
+	var hasFailed atomic.Bool
+	nsqds[0].onPublish(func(string) string {
+		if hasFailed.Swap(true) {
+			return ""
+		}
+		time.Sleep(200 * time.Millisecond) // The other messages queue behind this one.
+		return "E_AUTH_FAILED AUTH failed"
+	})
+	done, failed := make(chan *nsq.ProducerTransaction, 100), 0
+	mustPublishAsync(t, p, cap(done), done)
+	for range cap(done) {
+		if receive(t, done, "a result").Error != nil {
+			failed++
+		}
+	}
+	if failed > 1 {
+		t.Errorf("%d messages have failed, but nsqd has refused one", failed)
 	}
 }
 

@@ -1,6 +1,9 @@
 package discovery
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+	"slices"
+)
 
 // groups sorts the targets by zone and state, so that choosing one does not depend on their number.
 type groups struct {
@@ -31,12 +34,19 @@ func (g *groups) of(state State, isLocal bool) *group {
 	}
 }
 
-func (g *groups) all() []*group {
-	return []*group{
-		&g.local.ready, &g.local.recovering, &g.local.connecting, &g.local.idle,
-		&g.remote.ready, &g.remote.recovering, &g.remote.connecting, &g.remote.idle,
-		&g.ejected,
+// zones returns the zones in the order of preference.
+func (g *groups) zones() [2]*zoneGroups { return [2]*zoneGroups{&g.local, &g.remote} }
+
+// next returns an eligible target in any state, or nil.
+func (g *groups) next(isEligible func(*target) bool) *target {
+	for _, zone := range g.zones() {
+		for _, members := range []*group{&zone.ready, &zone.recovering, &zone.connecting, &zone.idle} {
+			if t := members.next(isEligible); t != nil {
+				return t
+			}
+		}
 	}
+	return g.ejected.next(isEligible)
 }
 
 // group is a set of targets that take turns. Adding and removing one takes constant time.
@@ -57,6 +67,10 @@ func (g *group) remove(t *target) {
 	g.members[last] = nil
 	g.members = g.members[:last]
 	t.group = nil
+}
+
+func (g *group) has(isEligible func(*target) bool) bool {
+	return slices.ContainsFunc(g.members, isEligible)
 }
 
 // next returns the next member in turn that is eligible, or nil.

@@ -24,7 +24,14 @@ func (p *pool) connectLocked(t *target, l lane) *nsqconn.Conn {
 	}
 	var conn *nsqconn.Conn
 	conn = nsqconn.New(t.Address, p.config, nsqconn.Callbacks{
-		OnResponsive: func() { p.update(t, func() {}) },
+		OnEstablished: func() {
+			p.update(t, func() {
+				if l == mainLane { // A handshake counts as the probe, even if it was slow or made for a message.
+					t.cancelProbe()
+				}
+			})
+		},
+		OnResumed: func() { p.update(t, func() {}) },
 		OnStalled: func() {
 			p.update(t, func() {
 				if t.conns[l] == conn { // The timer of a connection may fire while that is being closed.
@@ -37,6 +44,12 @@ func (p *pool) connectLocked(t *target, l lane) *nsqconn.Conn {
 	t.conns[l] = conn
 	p.start(func() { conn.Run(p.ctx) })
 	return conn
+}
+
+// activateLocked starts the connection with which an nsqd becomes ready.
+func (p *pool) activateLocked(t *target) {
+	p.connectLocked(t, mainLane)
+	p.setStateLocked(t, StateConnecting)
 }
 
 // update applies an event to a target, derives its state, and logs if it has failed or recovered.
@@ -136,10 +149,30 @@ func (p *pool) onPublishedLocked(t *target, m message) func() {
 			}
 			// A late response follows a stall, and does not show that the nsqd is fast again.
 			if t.hasFailed() && t.failures == failures {
-				t.cancelProbe()
-				p.setStateLocked(t, StateConnecting) // advanceLocked continues from here.
+				p.recoverLocked(t)
 			}
 		})
+	}
+}
+
+// recoverLocked ends an ejection. If no other nsqd is ready, the cause was probably shared, such as the publisher's own
+// network. The others are then probed soon, so that this one does not get all messages for a minute.
+func (p *pool) recoverLocked(t *target) {
+	endsOutage := len(p.groups.local.ready.members)+len(p.groups.remote.ready.members) == 0
+	t.cancelProbe()
+	if t.isEstablished() {
+		p.setStateLocked(t, StateReady)
+	} else { // The message has taken the isolated lane.
+		p.activateLocked(t)
+	}
+	if !endsOutage {
+		return
+	}
+	for _, other := range p.groups.ejected.members {
+		if other.backoff > minEjection && other.probeTimer != nil {
+			other.backoff = minEjection
+			other.probeTimer.Reset(jitter(minEjection))
+		}
 	}
 }
 

@@ -7,9 +7,13 @@ import (
 	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
 )
 
-// maxLastResorts is how many nsqds a message tries in each round although they are ejected or have refused its topic.
-// The limit keeps a message from dialing a whole fleet that is down, or that lacks a permission.
-const maxLastResorts = 3
+// These limits keep a message from dialing a whole fleet that is down, or that lacks a permission.
+const (
+	// maxLastResorts is how many nsqds a message tries in each round although they are ejected or have refused its topic.
+	maxLastResorts = 3
+	// requiredRefusals is how many nsqds must refuse a message before the earlier refusals of the others count too.
+	requiredRefusals = 3
+)
 
 var (
 	errPoolClosed = errors.New("the pool is closed")
@@ -38,6 +42,30 @@ func (p *pool) send(d *delivery) (changed <-chan struct{}, _ error) {
 		return p.changed, nil
 	}
 
+	p.startAttemptLocked(d, t)
+	return nil, nil
+}
+
+// hedge adds an attempt to a delivery that is queued at a slow nsqd, if another nsqd has less than half of the load.
+// If all are equally slow, a copy of the message would only add to that.
+func (p *pool) hedge(d *delivery) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isClosed() {
+		return
+	}
+	load := d.attempts[len(d.attempts)-1].conn.Load()
+	isBetter := func(t *target) bool { return 2*t.load() < load && p.isEligibleLocked(t, d) }
+	for _, zone := range p.groups.zones() {
+		p.connectIdleLocked(zone, 1)
+		if t := zone.ready.next(isBetter); t != nil {
+			p.startAttemptLocked(d, t)
+			return
+		}
+	}
+}
+
+func (p *pool) startAttemptLocked(d *delivery, t *target) {
 	a := &attempt{target: t, address: t.Address, conn: p.connectLocked(t, p.laneLocked(t, d.message))}
 	a.request = nsqconn.Request{
 		Command: d.message.command, Topic: d.message.topic, Wake: d.wake,
@@ -45,63 +73,70 @@ func (p *pool) send(d *delivery) (changed <-chan struct{}, _ error) {
 	}
 	a.conn.Send(&a.request)
 	d.attempts = append(d.attempts, a)
-	return nil, nil
 }
 
 // pickLocked returns an nsqd that is connected and not known to fail, in the local zone if possible. Without one, it
 // reports whether one is about to become available.
 func (p *pool) pickLocked(d *delivery) (_ *target, isWorthWaiting bool) {
-	isEligible := func(t *target) bool {
-		if d.isWaitingFor(t) {
-			return false
-		}
-		if t.refusesTopic(d.message.topic) { // The permission may have been granted since.
-			return len(d.refusedBy) == 0 && t.isDueForTopicRetry(d.message.topic)
-		}
-		return true
-	}
+	isEligible := func(t *target) bool { return p.isEligibleLocked(t, d) }
 	needsTest := func(t *target) bool { return isEligible(t) && t.load() == 0 }
-	for _, zone := range []*zoneGroups{&p.groups.local, &p.groups.remote} {
-		p.connectIdleLocked(&zone.idle, d.connectLimit())
+	for _, zone := range p.groups.zones() {
+		d.connectBudget -= p.connectIdleLocked(zone, d.connectBudget)
 		if t := zone.recovering.next(needsTest); t != nil {
 			return t, false
 		}
 		if t := zone.ready.nextLessLoaded(isEligible); t != nil {
 			return t, false
 		}
-		for _, g := range []*group{&zone.connecting, &zone.recovering, &zone.idle} {
-			if slices.ContainsFunc(g.members, isEligible) {
-				return nil, true
-			}
+		if zone.connecting.has(isEligible) || zone.recovering.has(isEligible) {
+			return nil, true
+		}
+		if t := zone.idle.next(isEligible); t != nil { // All handshakes so far have failed.
+			p.activateLocked(t)
+			return nil, true
 		}
 	}
 	return nil, false
 }
 
-// connectIdleLocked starts to connect to a few idle nsqds. A short program thus makes few connections, and a long one
-// soon uses all nsqds, without a message waiting for one that is unreachable.
-func (p *pool) connectIdleLocked(idle *group, limit int) {
-	for range min(limit, len(idle.members)) {
-		t := idle.members[0]
-		p.connectLocked(t, mainLane)
-		p.setStateLocked(t, StateConnecting)
+// isEligibleLocked reports whether a message may go to an nsqd whose state allows that.
+func (p *pool) isEligibleLocked(t *target, d *delivery) bool {
+	if t.refusesTopic(d.message.topic) {
+		// The permission may have been granted since, but one message should not check that at many nsqds.
+		if len(d.refusedBy) > 0 || !t.isDueForTopicRetry(d.message.topic) {
+			return false
+		}
 	}
+	return p.canSendLocked(t, d)
 }
 
-// pickLastResortLocked returns an nsqd that is ejected or has refused the topic, because that may have changed. It
-// skips those that are stalled, where the message would only queue.
+// canSendLocked reports whether an attempt would be neither a duplicate nor queued on a stalled connection.
+func (p *pool) canSendLocked(t *target, d *delivery) bool {
+	conn := t.conns[p.laneLocked(t, d.message)]
+	return !d.isWaitingFor(t) && (conn == nil || !conn.Stalled())
+}
+
+// connectIdleLocked starts to connect to at most limit idle nsqds, and returns their number. A short program thus
+// makes few connections, and a long one soon uses all nsqds, without a message waiting for one that is unreachable.
+func (p *pool) connectIdleLocked(zone *zoneGroups, limit int) int {
+	count := min(limit, len(zone.idle.members))
+	for range count {
+		p.activateLocked(zone.idle.members[0])
+	}
+	return count
+}
+
+// pickLastResortLocked returns an nsqd that is ejected or has refused the topic, because that may have changed.
 func (p *pool) pickLastResortLocked(d *delivery) *target {
 	if len(d.lastResorts) >= maxLastResorts {
 		return nil
 	}
-	isEligible := func(t *target) bool {
-		return !slices.Contains(d.lastResorts, t) && !d.isWaitingFor(t) && !t.isStalled()
+	isUntried := func(t *target) bool {
+		return !slices.Contains(d.lastResorts, t) && !d.refusedBy[t] && p.canSendLocked(t, d)
 	}
-	t := p.groups.ejected.next(func(t *target) bool { return isEligible(t) && !t.refusesTopic(d.message.topic) })
-	for _, g := range p.groups.all() {
-		if t == nil {
-			t = g.next(isEligible)
-		}
+	t := p.groups.ejected.next(func(t *target) bool { return isUntried(t) && !t.refuses(d.message) })
+	if t == nil && len(d.refusedBy) < requiredRefusals {
+		t = p.groups.next(isUntried)
 	}
 	if t != nil {
 		d.lastResorts = append(d.lastResorts, t)
@@ -112,16 +147,12 @@ func (p *pool) pickLastResortLocked(d *delivery) *target {
 // allRefuseLocked reports whether every nsqd refuses a message. A few must have refused this very message, and the
 // last response of each other one must be a refusal too.
 func (p *pool) allRefuseLocked(d *delivery) bool {
-	confirmed := 0
 	for _, t := range p.targets {
-		switch {
-		case d.refusedBy[t]:
-			confirmed++
-		case !t.refusesClient() && !t.refusesTopic(d.message.topic):
+		if !d.refusedBy[t] && !t.refuses(d.message) {
 			return false
 		}
 	}
-	return confirmed > 0 && confirmed >= min(maxLastResorts, len(p.targets))
+	return len(p.targets) > 0 && len(d.refusedBy) >= min(requiredRefusals, len(p.targets))
 }
 
 // laneLocked returns the connection that a message should take.

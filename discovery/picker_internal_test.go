@@ -18,7 +18,7 @@ func BenchmarkPick(b *testing.B) {
 				p.setStateLocked(t, []State{StateReady, StateEjected, StateReady}[i%3])
 				p.targets[fmt.Sprint(i)] = t
 			}
-			d := &delivery{message: message{topic: "orders"}, roundDelay: minRoundDelay}
+			d := &delivery{message: message{topic: "orders"}}
 			b.ReportAllocs()
 			b.ResetTimer()
 			for range b.N {

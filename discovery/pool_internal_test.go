@@ -62,3 +62,21 @@ func TestEjectionGrowsUntilNSQDHasWorkedForLong(t *testing.T) {
 	nsqd.recovered = nsqd.recovered.Add(-time.Minute)
 	wantBackoff("a minute after a recovery", time.Second)
 }
+
+func TestEndOfOutageShortensTheBackoffOfOtherNSQDs(t *testing.T) {
+	p := newPool(nsq.NewConfig(), Options{})
+	defer p.close()
+	p.applyList(List{NSQDs: []NSQD{{Address: "127.0.0.1:1"}, {Address: "127.0.0.1:2"}}})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, nsqd := range p.targets {
+		for nsqd.backoff < maxEjection {
+			nsqd.cancelProbe()
+			p.ejectLocked(nsqd, errors.New("failed"))
+		}
+	}
+	p.recoverLocked(p.targets["127.0.0.1:1"])
+	if got := p.targets["127.0.0.1:2"].backoff; got != minEjection {
+		t.Errorf("the other nsqd has a backoff of %v, want %v", got, minEjection)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	nsq "github.com/nsqio/go-nsq"
@@ -16,13 +17,7 @@ import (
 // context. It also limits how long [Producer.Stop] waits for pending messages.
 const PublishTimeout = 10 * time.Second
 
-const (
-	defaultMaxPending = 1024
-
-	// These limits of go-nsq's config let a Producer notice a frozen nsqd on an idle connection after 5 s, not 60.
-	maxHeartbeatInterval = 2 * time.Second
-	maxReadTimeout       = 5 * time.Second
-)
+const defaultMaxPending = 1024
 
 // The errors of a Producer wrap these. Test for them with [errors.Is].
 var (
@@ -30,8 +25,9 @@ var (
 	ErrStopped = errors.New("discovery: producer is stopped")
 	// ErrNoNSQD means that no lookupd has listed an nsqd that the Producer may use.
 	ErrNoNSQD = errors.New("discovery: no nsqd is known")
-	// ErrInvalid means that a retry would not help. Either the message breaks a rule, such as the maximum size, or
-	// every nsqd refuses it, for example for lack of TLS or of a permission.
+	// ErrInvalid means that the message breaks a rule, such as the maximum size, or that every nsqd refuses it, for
+	// example for lack of TLS or of a permission. A retry helps only if nsqd's reason is E_AUTH_FAILED, which it also
+	// gives while its auth server is down. The error wraps that reason as an [nsq.ErrProtocol].
 	ErrInvalid = errors.New("discovery: invalid message")
 )
 
@@ -42,13 +38,17 @@ var (
 //
 // If an nsqd fails, or does not respond for a second, the Producer ejects it and sends the message to another one. A
 // message may therefore arrive more than once, as always with NSQ. [State] describes how an nsqd returns.
+//
+// An nsqd that gets a new topic while it cannot reach lookupd does not learn the topic's channels, and those without a
+// connected consumer miss messages. Start lookupd with -repair-channels to prevent that.
 type Producer struct {
-	pool     *pool
-	limits   limits
-	logger   *slog.Logger
-	slots    chan struct{} // slots is a semaphore for the messages of PublishAsync.
-	released chan struct{} // released receives a value when a slot becomes free.
-	stopOnce sync.Once
+	pool       *pool
+	limits     limits
+	logger     *slog.Logger
+	slots      chan struct{} // slots is a semaphore for the messages of PublishAsync.
+	unreported atomic.Int64  // unreported counts the accepted ones among them whose result has not been sent.
+	reported   chan struct{} // reported receives a value when unreported has decreased.
+	stopOnce   sync.Once
 
 	mu       sync.Mutex
 	stopping chan struct{}  // stopping is closed by Stop, under mu.
@@ -58,8 +58,9 @@ type Producer struct {
 // NewProducer returns a Producer that gets its nsqds from the lookupds. It does not wait for them: the first message
 // does, or [Producer.Ping]. The caller must call [Producer.Stop].
 //
-// The config applies to the connections to the nsqds, for example its TLS settings and its AuthSecret. The Producer
-// shortens its HeartbeatInterval to 2 s and its ReadTimeout to 5 s.
+// The config applies to the connections to the nsqds, for example its TLS settings and its AuthSecret. To notice a
+// frozen nsqd, the Producer always asks for heartbeats, and shortens HeartbeatInterval to 2 s and ReadTimeout to 5 s.
+// nsqd then allows 4 s for the upload of a message. A WriteTimeout above 4 s raises these times, up to a minute.
 func NewProducer(config *nsq.Config, lookupds ...string) (*Producer, error) {
 	return NewProducerWith(config, Options{}, lookupds...)
 }
@@ -72,9 +73,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	if err := options.validateLimits(); err != nil {
 		return nil, err
 	}
-	connConfig := *config
-	connConfig.HeartbeatInterval = min(cmp.Or(config.HeartbeatInterval, maxHeartbeatInterval), maxHeartbeatInterval)
-	connConfig.ReadTimeout = min(config.ReadTimeout, maxReadTimeout)
+	connConfig := withShortHeartbeats(*config)
 	if err := connConfig.Validate(); err != nil {
 		return nil, err
 	}
@@ -96,11 +95,23 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 		},
 		logger:   options.Logger,
 		slots:    make(chan struct{}, cmp.Or(options.MaxPending, defaultMaxPending)),
-		released: make(chan struct{}, 1),
+		reported: make(chan struct{}, 1),
 		stopping: make(chan struct{}),
 	}
 	p.pool.follow(watcher)
 	return p, nil
+}
+
+// withShortHeartbeats returns a config with which a frozen nsqd is noticed on an idle connection within seconds.
+func withShortHeartbeats(config nsq.Config) nsq.Config {
+	// nsqd closes the connection if a command takes longer than two intervals to arrive.
+	interval := min(max(config.WriteTimeout/2, 2*time.Second), 30*time.Second)
+	if config.HeartbeatInterval > 0 {
+		interval = min(interval, config.HeartbeatInterval)
+	}
+	config.HeartbeatInterval = interval
+	config.ReadTimeout = min(max(config.ReadTimeout, 2*interval), 2*interval+time.Second)
+	return config
 }
 
 // Publish returns nil once an nsqd has the message. It retries at other nsqds for up to [PublishTimeout], and then

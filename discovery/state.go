@@ -20,7 +20,8 @@ const (
 	// StateRecovering means that the nsqd has passed its probe. A probe cannot notice a full disk, so one message
 	// decides whether the nsqd becomes ready or is ejected again.
 	StateRecovering State = "recovering"
-	// StateDraining means that the Producer has left the nsqd, because an operator is draining it.
+	// StateDraining means that the Producer has left the nsqd, because an operator is draining it. If all nsqds of the
+	// Producer are being drained, it keeps using them, and they do not get this state.
 	StateDraining State = "draining"
 )
 

@@ -71,8 +71,10 @@ func (t *target) load() (requests int) {
 	return requests
 }
 
-func (t *target) refusesClient() bool {
-	return t.state == StateEjected && nsqconn.AsRefusal(t.err).Scope == nsqconn.ScopeClient
+// refuses reports whether the nsqd's last response to such a message was a refusal.
+func (t *target) refuses(m message) bool {
+	refusesClient := t.state == StateEjected && nsqconn.AsRefusal(t.err).Scope == nsqconn.ScopeClient
+	return refusesClient || t.refusesTopic(m.topic)
 }
 
 // refusesTopic reports whether the nsqd has refused the last message of the topic.

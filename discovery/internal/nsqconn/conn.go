@@ -23,10 +23,10 @@ const StallTimeout = time.Second
 
 // Callbacks report the changes of a connection before its requests learn of them. They may call the methods of Conn.
 type Callbacks struct {
-	// OnResponsive is called when the handshake has succeeded, and when a stall has ended.
-	OnResponsive func()
-	// OnStalled is called when a stall begins.
-	OnStalled func()
+	// OnEstablished is called when the handshake has succeeded.
+	OnEstablished func()
+	// OnStalled is called when a stall begins, and OnResumed when a response has ended it.
+	OnStalled, OnResumed func()
 	// OnClosed is called once, with the reason. After it has returned, Send must not be called.
 	OnClosed func(error)
 }
@@ -226,7 +226,7 @@ func (c *Conn) serve(ctx context.Context) error {
 	c.established = true
 	c.noteProgressLocked()
 	c.mu.Unlock()
-	c.callbacks.OnResponsive()
+	c.callbacks.OnEstablished()
 
 	readEnded, writeResult := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -337,7 +337,7 @@ func (c *Conn) applyResponse(f frame) error {
 	c.interruptIfShutDownLocked()
 	c.mu.Unlock()
 	if wasStalled {
-		c.callbacks.OnResponsive()
+		c.callbacks.OnResumed()
 	}
 	return nil
 }

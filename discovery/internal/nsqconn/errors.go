@@ -31,6 +31,8 @@ type Refusal struct {
 	Scope Scope
 	Topic string // Topic is set for ScopeTopic.
 	Err   error
+
+	concernsOldestOnly bool // concernsOldestOnly is true if the requests behind the refused one may well succeed.
 }
 
 func (r *Refusal) Error() string { return r.Err.Error() }
@@ -52,8 +54,10 @@ func classify(reason string, oldest *Request) error {
 	err := nsq.ErrProtocol{Reason: reason}
 	code, detail, _ := strings.Cut(reason, " ")
 	switch {
-	case code == "E_INVALID" && strings.Contains(detail, "TLS required"), strings.HasPrefix(code, "E_AUTH_"):
+	case code == "E_INVALID" && strings.Contains(detail, "TLS required"):
 		return &Refusal{Scope: ScopeClient, Err: err}
+	case strings.HasPrefix(code, "E_AUTH_"): // The secret was valid at the handshake, so the auth server may be down.
+		return &Refusal{Scope: ScopeClient, Err: err, concernsOldestOnly: true}
 	case oldest == nil:
 		return err
 	case code == "E_UNAUTHORIZED":
@@ -61,7 +65,7 @@ func classify(reason string, oldest *Request) error {
 	case strings.Contains(detail, "failed to read"): // nsqd blames the message if the network fails in the middle of it.
 		return err
 	case code == "E_INVALID", strings.HasPrefix(code, "E_BAD_"):
-		return &Refusal{Scope: ScopeMessage, Err: err}
+		return &Refusal{Scope: ScopeMessage, Err: err, concernsOldestOnly: true}
 	}
 	return err
 }
@@ -69,7 +73,7 @@ func classify(reason string, oldest *Request) error {
 // errorOf returns the result of a request whose connection has ended with cause.
 func errorOf(r *Request, isOldest bool, cause error) error {
 	refusal := AsRefusal(cause)
-	concernsOtherMessage := refusal.Scope == ScopeMessage && !isOldest
+	concernsOtherMessage := refusal.concernsOldestOnly && !isOldest
 	concernsOtherTopic := refusal.Scope == ScopeTopic && refusal.Topic != r.Topic
 	if concernsOtherMessage || concernsOtherTopic {
 		return ErrSkipped

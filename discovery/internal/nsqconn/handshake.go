@@ -14,9 +14,6 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// NoHeartbeats is the HeartbeatInterval with which go-nsq's config turns heartbeats off.
-const NoHeartbeats = -1
-
 // identifyRequest is the body of IDENTIFY, without the fields that concern only consumers.
 type identifyRequest struct {
 	ClientID           string `json:"client_id"`
@@ -66,9 +63,6 @@ func handshake(socket *socket, address string, config *nsq.Config) (*stream, err
 	}
 
 	s.reader = bufio.NewReader(s.reader)
-	if config.HeartbeatInterval == NoHeartbeats { // An idle connection is then silent.
-		socket.readTimeout = 0
-	}
 	return s, nil
 }
 
@@ -78,9 +72,6 @@ func (s *stream) identify(config *nsq.Config) (features nsq.IdentifyResponse, _ 
 		ClientID: config.ClientID, Hostname: config.Hostname, UserAgent: config.UserAgent,
 		HeartbeatInterval: config.HeartbeatInterval.Milliseconds(), FeatureNegotiation: true,
 		TLSv1: config.TlsV1, Deflate: config.Deflate, DeflateLevel: config.DeflateLevel, Snappy: config.Snappy,
-	}
-	if config.HeartbeatInterval == NoHeartbeats {
-		request.HeartbeatInterval = NoHeartbeats
 	}
 	body, err := json.Marshal(request)
 	if err != nil {

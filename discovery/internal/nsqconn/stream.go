@@ -20,8 +20,7 @@ const maxFrameSize = 64 << 10
 // socket is a TCP connection whose reads and writes fail after a time without progress.
 type socket struct {
 	net.Conn
-	readTimeout  time.Duration // A readTimeout of 0 means none.
-	writeTimeout time.Duration
+	readTimeout, writeTimeout time.Duration
 }
 
 func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
@@ -34,11 +33,7 @@ func dial(ctx context.Context, address string, config *nsq.Config) (*socket, err
 }
 
 func (s *socket) Read(p []byte) (int, error) {
-	var deadline time.Time
-	if s.readTimeout > 0 {
-		deadline = time.Now().Add(s.readTimeout)
-	}
-	if err := s.SetReadDeadline(deadline); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(s.readTimeout)); err != nil {
 		return 0, err
 	}
 	return s.Conn.Read(p)
