@@ -19,7 +19,7 @@ const (
 	maxDoublings       = 5
 )
 
-// hedgeInterval is how long a message stays queued at an nsqd that responds to others, before it looks for a faster one.
+// hedgeInterval is how long a message stays in a queue that moves, before it looks for a shorter one.
 const hedgeInterval = time.Second
 
 // delivery takes one message to an nsqd. It makes one attempt at a time, except that a slow attempt stays open beside

@@ -31,6 +31,11 @@ func statusOf(p *discovery.Producer, address string) discovery.NSQDStatus {
 	return discovery.NSQDStatus{}
 }
 
+func awaitState(t *testing.T, p *discovery.Producer, state discovery.State, address string) {
+	t.Helper()
+	eventually(t, "the nsqd is "+string(state), func() bool { return statusOf(p, address).State == state })
+}
+
 // publishUntil publishes until each of the nsqds has a state.
 func publishUntil(t *testing.T, p *discovery.Producer, state discovery.State, addresses ...string) {
 	t.Helper()
@@ -49,6 +54,15 @@ func connectedProducer(t *testing.T, options discovery.Options, count int) (*dis
 	return p, nsqds
 }
 
+func wantPublished(t *testing.T, done <-chan *nsq.ProducerTransaction, count int) {
+	t.Helper()
+	for range count {
+		if err := receive(t, done, "a result").Error; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func totalAttempts(nsqds []*fakeNSQD) (total int) {
 	for _, n := range nsqds {
 		total += n.attemptCount()
@@ -62,7 +76,8 @@ func TestNSQDThatFailsGetsOneMessageForEachBackoff(t *testing.T) {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
 			lines := make(chan string, 100)
-			p, nsqds := connectedProducer(t, discovery.Options{Logger: slog.New(slog.NewTextHandler(lineWriter(lines), nil))}, 2)
+			logger := slog.New(slog.NewTextHandler(lineWriter(lines), nil))
+			p, nsqds := connectedProducer(t, discovery.Options{Logger: logger}, 2)
 			bad := nsqds[0]
 			bad.failWith(reason)
 			publishUntil(t, p, discovery.StateEjected, bad.address)
@@ -70,23 +85,19 @@ func TestNSQDThatFailsGetsOneMessageForEachBackoff(t *testing.T) {
 				t.Errorf("the status has the error %v, want nsqd's reason", err)
 			}
 
-			eventually(t, "the probe has passed", func() bool {
-				return statusOf(p, bad.address).State == discovery.StateRecovering
-			})
+			awaitState(t, p, discovery.StateRecovering, bad.address)
 			tested := make(chan struct{}, 100)
 			block, resume := hang(t)
 			bad.onPublish(func(string) string { tested <- struct{}{}; block(); return reason })
 			done := make(chan *nsq.ProducerTransaction, 50)
 			mustPublishAsync(t, p, cap(done), done)
 			receive(t, tested, "the message that tests the nsqd")
-			for i := range cap(done) {
-				if i == cap(done)-1 { // All others have avoided the nsqd.
-					resume()
-				}
-				if err := receive(t, done, "a result").Error; err != nil {
-					t.Fatal(err)
-				}
+			wantPublished(t, done, cap(done)-1)
+			if state := statusOf(p, bad.address).State; state != discovery.StateRecovering {
+				t.Errorf("the nsqd is %s, so other messages have waited for it too", state)
 			}
+			resume()
+			wantPublished(t, done, 1)
 
 			bad.failWith("")
 			publishUntil(t, p, discovery.StateReady, bad.address)
@@ -143,23 +154,18 @@ func TestMessagesLeaveTheQueueOfSlowNSQD(t *testing.T) {
 	done := make(chan *nsq.ProducerTransaction, 200) // The slow nsqd would need 20 s for its half.
 	mustPublishAsync(t, p, cap(done), done)
 	eventually(t, "both nsqds have a queue", func() bool { return len(nsqds[0].received()) > 1 })
-	time.Sleep(300 * time.Millisecond)
 	resume()
-	for range cap(done) {
-		if err := receive(t, done, "a result").Error; err != nil {
-			t.Fatal(err)
-		}
-	}
+	wantPublished(t, done, cap(done))
 }
 
 func TestEquallySlowNSQDsGetNoDuplicates(t *testing.T) {
 	t.Parallel()
 	p, nsqds := connectedProducer(t, discovery.Options{}, 2)
-	before := totalAttempts(nsqds)
+	before, slowUntil := totalAttempts(nsqds), time.Now().Add(1400*time.Millisecond)
 	for _, n := range nsqds {
-		n.onPublish(func(string) string { time.Sleep(50 * time.Millisecond); return "" })
+		n.onPublish(func(string) string { time.Sleep(min(200*time.Millisecond, time.Until(slowUntil))); return "" })
 	}
-	mustPublishAsync(t, p, 60, nil) // The last ones are queued for 1.5 s.
+	mustPublishAsync(t, p, 60, nil)
 	p.Stop()
 	if got := totalAttempts(nsqds) - before; got != 60 {
 		t.Errorf("60 messages took %d attempts", got)
@@ -187,7 +193,7 @@ func TestStalledFirstMessageOfTopicDoesNotBlockOtherTopics(t *testing.T) {
 	if err := p.PublishAsync("new", []byte("m"), nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the nsqd is ejected", func() bool { return statusOf(p, nsqd.address).State == discovery.StateEjected })
+	awaitState(t, p, discovery.StateEjected, nsqd.address)
 	mustPublish(t, p)
 }
 

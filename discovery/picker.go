@@ -9,7 +9,7 @@ import (
 
 // These limits keep a message from dialing a whole fleet that is down, or that lacks a permission.
 const (
-	// maxLastResorts is how many nsqds a message tries in each round although they are ejected or have refused its topic.
+	// maxLastResorts is how many nsqds a message tries in each round although they are known to fail.
 	maxLastResorts = 3
 	// requiredRefusals is how many nsqds must refuse a message before the earlier refusals of the others count too.
 	requiredRefusals = 3
@@ -91,7 +91,7 @@ func (p *pool) pickLocked(d *delivery) (_ *target, isWorthWaiting bool) {
 		if zone.connecting.has(isEligible) || zone.recovering.has(isEligible) {
 			return nil, true
 		}
-		if t := zone.idle.next(isEligible); t != nil { // All handshakes so far have failed.
+		if t := zone.idle.next(isEligible); t != nil { // The budget is spent, but no useful handshake is left.
 			p.activateLocked(t)
 			return nil, true
 		}

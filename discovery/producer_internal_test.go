@@ -17,7 +17,8 @@ func TestHeartbeatsAreShortButLeaveTimeForUploads(t *testing.T) {
 		"a slow link":          {30 * s, 60 * s, 20 * s, 10 * s, 21 * s},
 		"beyond nsqd's limits": {-1, 300 * s, 300 * s, 30 * s, 61 * s},
 	} {
-		got := withShortHeartbeats(nsq.Config{HeartbeatInterval: tt.heartbeat, ReadTimeout: tt.read, WriteTimeout: tt.write})
+		config := nsq.Config{HeartbeatInterval: tt.heartbeat, ReadTimeout: tt.read, WriteTimeout: tt.write}
+		got := withShortHeartbeats(config)
 		if got.HeartbeatInterval != tt.wantHeartbeat || got.ReadTimeout != tt.wantRead {
 			t.Errorf("%s: got %v and %v, want %v and %v",
 				name, got.HeartbeatInterval, got.ReadTimeout, tt.wantHeartbeat, tt.wantRead)

@@ -68,7 +68,8 @@ func TestBodyMayBeUsedAgain(t *testing.T) {
 	config := nsq.NewConfig()
 	config.WriteTimeout = time.Minute
 	nsqd := newNSQD(t, nil)
-	p, err := discovery.NewProducerWith(config, discovery.Options{MaxMessageSize: size}, newLookupd(t, nsqd.address).URL)
+	options := discovery.Options{MaxMessageSize: size}
+	p, err := discovery.NewProducerWith(config, options, newLookupd(t, nsqd.address).URL)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -149,7 +149,9 @@ func TestProducerLeavesDrainingNSQDsUnlessAllAreDraining(t *testing.T) {
 			}
 			set(list...)
 			for i, n := range nsqds {
-				eventually(t, "the drain is known", func() bool { return statusOf(p, n.address).Draining == tt.draining[i] })
+				eventually(t, "the drain is known", func() bool {
+					return statusOf(p, n.address).Draining == tt.draining[i]
+				})
 				if !tt.used[i] {
 					eventually(t, "the connection is closed", func() bool { return n.connectionCount() == 0 })
 				}

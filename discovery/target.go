@@ -10,7 +10,7 @@ import (
 const (
 	// topicRetryInterval is how long messages avoid an nsqd that has refused their topic.
 	topicRetryInterval = time.Minute
-	// topicRefusalLifetime is how long a refusal is kept at least. It bounds the memory for topics that are not used again.
+	// topicRefusalLifetime is how long a refusal is kept at least. Older ones are dropped to bound the memory.
 	topicRefusalLifetime = time.Hour
 )
 

@@ -62,7 +62,7 @@ func classify(reason string, oldest *Request) error {
 		return err
 	case code == "E_UNAUTHORIZED":
 		return &Refusal{Scope: ScopeTopic, Topic: oldest.Topic, Err: err}
-	case strings.Contains(detail, "failed to read"): // nsqd blames the message if the network fails in the middle of it.
+	case strings.Contains(detail, "failed to read"): // nsqd blames the message if its upload fails.
 		return err
 	case code == "E_INVALID", strings.HasPrefix(code, "E_BAD_"):
 		return &Refusal{Scope: ScopeMessage, Err: err, concernsOldestOnly: true}

@@ -109,7 +109,8 @@ func (s *stream) upgrade(reader io.Reader, writer flushWriter) error {
 
 func (s *stream) authenticate(secret string) error {
 	if secret == "" {
-		return &Refusal{Scope: ScopeClient, Err: errors.New("nsqd requires authorization: set AuthSecret in the config")}
+		err := errors.New("nsqd requires authorization: set AuthSecret in the config")
+		return &Refusal{Scope: ScopeClient, Err: err}
 	}
 	command, err := nsq.Auth(secret)
 	if err != nil {
