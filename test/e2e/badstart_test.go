@@ -99,7 +99,7 @@ exit $code`, code: 1, want: "no space left on device",
 	}
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -127,8 +127,10 @@ func (r *rateRun) compareWithPlain(ctx context.Context, port, size int) error {
 	for _, callers := range []int{1, 64} {
 		var reference, measured samples
 		for range r.rounds {
-			err := errors.Join(reference.take(publishPlain, callers, r.phase), measured.take(producer.Publish, callers, r.phase))
-			if err != nil {
+			if err := reference.take(publishPlain, callers, r.phase); err != nil {
+				return err
+			}
+			if err := measured.take(producer.Publish, callers, r.phase); err != nil {
 				return err
 			}
 		}
