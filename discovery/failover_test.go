@@ -134,11 +134,12 @@ func TestSlowNSQDGetsNoDuplicate(t *testing.T) {
 	slow := nsqds[0]
 	before := len(slow.received())
 	slow.onPublish(func(string) string { time.Sleep(1200 * time.Millisecond); return "" })
-	mustPublish(t, p)
-	if state := statusOf(p, slow.address).State; state == discovery.StateReady {
-		t.Error("a late response has made the nsqd ready")
+	for range 2 { // The second message goes to an nsqd that has been ejected.
+		mustPublish(t, p)
+		if state := statusOf(p, slow.address).State; state == discovery.StateReady {
+			t.Error("a late response has made the nsqd ready")
+		}
 	}
-	mustPublish(t, p)
 	p.Stop()
 	if got := len(slow.received()) - before; got != 2 {
 		t.Errorf("the nsqd has %d messages, want 2", got)
