@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 
 	nsq "github.com/nsqio/go-nsq"
 
@@ -58,34 +59,37 @@ func ExampleProducer() {
 	}
 }
 
-// This publisher receives the results on another goroutine, so it can close the channel after Stop.
+// This publisher receives the results on another goroutine, and waits for all of them before it exits.
 func ExampleProducer_PublishAsync() {
 	producer, err := discovery.NewProducer(nsq.NewConfig(), "127.0.0.1:4161")
 	if err != nil {
 		log.Fatal(err)
 	}
-	results, total := make(chan *nsq.ProducerTransaction), make(chan int)
-	go func() {
-		published := 0
-		for result := range results {
-			if result.Error != nil {
-				log.Printf("order %d: %v", result.Args[0], result.Error)
-				continue
-			}
-			published++
-		}
-		total <- published
-	}()
+	defer producer.Stop()
 
+	var pending sync.WaitGroup
+	results, published := make(chan *nsq.ProducerTransaction), 0
+	go func() {
+		for result := range results {
+			if result.Error == nil {
+				published++
+			} else {
+				log.Printf("order %d: %v", result.Args[0], result.Error)
+			}
+			pending.Done()
+		}
+	}()
 	for order := range 100 {
+		pending.Add(1)
 		body := fmt.Appendf(nil, "order %d", order)
 		if err := producer.PublishAsync("orders", body, results, order); err != nil {
 			log.Printf("order %d: %v", order, err)
+			pending.Done() // There will be no result.
 		}
 	}
-	producer.Stop()
+	pending.Wait()
 	close(results)
-	fmt.Println("published", <-total)
+	fmt.Println("published", published)
 }
 
 func ExampleProducer_NSQDs() {

@@ -146,17 +146,19 @@ func TestSlowNSQDGetsNoDuplicate(t *testing.T) {
 	}
 }
 
+// The other nsqd is ejected while the queue forms, and no new message arrives to test it.
 func TestMessagesLeaveTheQueueOfSlowNSQD(t *testing.T) {
 	t.Parallel()
 	p, nsqds := connectedProducer(t, discovery.Options{}, 2)
-	block, resume := hang(t)
-	nsqds[0].onPublish(func(string) string { time.Sleep(200 * time.Millisecond); return "" })
-	nsqds[1].onPublish(func(string) string { block(); return "" })
-	done := make(chan *nsq.ProducerTransaction, 200) // The slow nsqd would need 20 s for its half.
+	slow, other := nsqds[0], nsqds[1]
+	other.failWith(diskFull)
+	publishUntil(t, p, discovery.StateEjected, other.address)
+	slow.onPublish(func(string) string { time.Sleep(200 * time.Millisecond); return "" })
+	done := make(chan *nsq.ProducerTransaction, 100) // The slow nsqd would need 20 s.
 	mustPublishAsync(t, p, cap(done), done)
-	eventually(t, "both nsqds have a queue", func() bool { return len(nsqds[0].received()) > 1 })
-	resume()
-	wantPublished(t, done, cap(done))
+	wantPublished(t, done, 1)
+	other.failWith("")
+	wantPublished(t, done, cap(done)-1)
 }
 
 func TestEquallySlowNSQDsGetNoDuplicates(t *testing.T) {

@@ -56,9 +56,14 @@ func (p *pool) hedge(d *delivery) {
 	}
 	load := d.attempts[len(d.attempts)-1].conn.Load()
 	isBetter := func(t *target) bool { return 2*t.load() < load && p.isEligibleLocked(t, d) }
+	needsTest := func(t *target) bool { return t.load() == 0 && isBetter(t) }
 	for _, zone := range p.groups.zones() {
 		p.connectIdleLocked(zone, 1)
-		if t := zone.ready.next(isBetter); t != nil {
+		t := zone.recovering.next(needsTest)
+		if t == nil {
+			t = zone.ready.next(isBetter)
+		}
+		if t != nil {
 			p.startAttemptLocked(d, t)
 			return
 		}

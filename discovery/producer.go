@@ -174,7 +174,9 @@ func (p *Producer) NSQDs() []NSQDStatus { return p.pool.statuses() }
 //
 // Stop waits for up to [PublishTimeout]. A message that is not published by then fails with an error that wraps
 // ErrStopped. Stop also waits until the results of [Producer.PublishAsync] have been sent, unless the program receives
-// none for a second. It is safe to call Stop more than once.
+// none for a second. The rest are sent later, so their channels must stay open.
+//
+// It is safe to call Stop more than once.
 func (p *Producer) Stop() {
 	p.stopOnce.Do(func() {
 		p.mu.Lock()

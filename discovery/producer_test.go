@@ -61,10 +61,10 @@ func TestStopWaitsForAsyncMessages(t *testing.T) {
 	}
 }
 
-// The body is larger than the socket's buffers, so the attempt is still writing it when the call returns.
+// The body is larger than the socket's buffers, so the attempt is still writing it when the call returns. The
+// test is not parallel, because the race detector can pause the whole process while it copies that body.
 func TestBodyMayBeUsedAgain(t *testing.T) {
-	t.Parallel()
-	const size = 32 << 20
+	const size = 8 << 20
 	config := nsq.NewConfig()
 	config.WriteTimeout = time.Minute
 	nsqd := newNSQD(t, nil)

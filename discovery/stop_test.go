@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -83,22 +84,22 @@ func TestFailureWithoutChannelOrLoggerReachesDefaultLogger(t *testing.T) {
 	}
 }
 
-func TestDoneChannelCanBeClosedAfterStop(t *testing.T) {
+func TestStopWaitsWhileResultsAreBeingReceived(t *testing.T) {
 	t.Parallel()
+	const count = 150 // Receiving them all takes longer than Stop waits for one.
 	p := newProducer(t, discovery.Options{}, newLookupd(t, nsqdThatAgrees(t)).URL)
-	done, total := make(chan *nsq.ProducerTransaction), make(chan int)
+	done := make(chan *nsq.ProducerTransaction)
+	var receives atomic.Int64
 	go func() {
-		results := 0
-		for range done {
-			results++
+		for range count {
 			time.Sleep(10 * time.Millisecond)
+			receives.Add(1)
+			<-done
 		}
-		total <- results
 	}()
-	mustPublishAsync(t, p, 150, done) // Receiving them takes longer than Stop waits for one.
+	mustPublishAsync(t, p, count, done)
 	p.Stop()
-	close(done)
-	if got := <-total; got != 150 {
-		t.Errorf("got %d results, want 150", got)
+	if got := receives.Load(); got != count {
+		t.Errorf("Stop has returned after %d of %d results", got, count)
 	}
 }
