@@ -110,6 +110,23 @@ func TestNSQDThatFailsGetsOneMessageForEachBackoff(t *testing.T) {
 	}
 }
 
+func TestRefusedMessageDoesNotCountAsRecovery(t *testing.T) {
+	t.Parallel()
+	p, nsqds := connectedProducer(t, discovery.Options{}, 2)
+	bad := nsqds[0]
+	bad.failWith(diskFull)
+	publishUntil(t, p, discovery.StateEjected, bad.address)
+	awaitState(t, p, discovery.StateRecovering, bad.address)
+	bad.failWith("E_BAD_MESSAGE PUB message too big")
+	if err := p.Publish("orders", []byte("m")); !errors.Is(err, discovery.ErrInvalid) {
+		t.Fatalf("got %v, want ErrInvalid from the recovering nsqd", err)
+	}
+	if status := statusOf(p, bad.address); status.Err == nil {
+		t.Fatalf("the nsqd is %s without an error, although it has taken no message", status.State)
+	}
+	awaitState(t, p, discovery.StateRecovering, bad.address)
+}
+
 // An nsqd whose disk hangs still sends heartbeats, and would pass a handshake.
 func TestNSQDThatHangsInPublishCostsOneAttempt(t *testing.T) {
 	t.Parallel()

@@ -79,7 +79,12 @@ func (p *pool) update(t *target, applyLocked func()) {
 func (p *pool) advanceLocked(t *target) {
 	switch t.state {
 	case StateIdle:
-	case StateConnecting, StateReady, StateRecovering:
+	case StateRecovering:
+		if t.conns[mainLane] == nil { // nsqd has refused the message that was to test it, so the probe starts again.
+			p.setStateLocked(t, StateEjected)
+			p.connectLocked(t, mainLane)
+		}
+	case StateConnecting, StateReady:
 		if t.conns[mainLane] == nil { // nsqd has closed the connection because of a message.
 			p.setStateLocked(t, StateIdle)
 		} else if t.state == StateConnecting && t.isEstablished() {

@@ -118,7 +118,8 @@ func (p *pool) isEligibleLocked(t *target, d *delivery) bool {
 // canSendLocked reports whether an attempt would be neither a duplicate nor queued on a stalled connection.
 func (p *pool) canSendLocked(t *target, d *delivery) bool {
 	conn := t.conns[p.laneLocked(t, d.message)]
-	return !d.isWaitingFor(t) && (conn == nil || !conn.Stalled())
+	isStalled := conn != nil && conn.Stalled()
+	return !isStalled && !d.isWaitingFor(t)
 }
 
 // connectIdleLocked starts to connect to at most limit idle nsqds, and returns their number. A short program thus

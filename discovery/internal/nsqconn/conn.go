@@ -184,7 +184,10 @@ func (c *Conn) noteProgressLocked() {
 }
 
 func (c *Conn) interruptIfShutDownLocked() {
-	if c.shuttingDown && (c.loadLocked() == 0 || c.isStalledLocked()) {
+	if !c.shuttingDown {
+		return
+	}
+	if c.loadLocked() == 0 || c.isStalledLocked() {
 		c.interrupt()
 	}
 }
