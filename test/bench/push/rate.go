@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,8 @@ import (
 	"github.com/lookupd/lookupd/discovery/discoverytest"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/bench/load"
+	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -227,7 +230,7 @@ func (s *samples) take(publish publishFunc, callers int, duration time.Duration)
 	var running sync.WaitGroup
 	var published atomic.Int64
 	errs, body := make([]error, callers), make([]byte, rateMessageSize)
-	started, cpuBefore := time.Now(), cpuTime()
+	started, cpuBefore := time.Now(), target.CPUTime(os.Getpid())
 	for i := range callers {
 		running.Go(func() {
 			for errs[i] == nil && time.Since(started) < duration {
@@ -239,14 +242,10 @@ func (s *samples) take(publish publishFunc, callers int, duration time.Duration)
 	running.Wait()
 	count := float64(published.Load())
 	s.rates = append(s.rates, count/time.Since(started).Seconds())
-	s.cpuMicros = append(s.cpuMicros, float64((cpuTime()-cpuBefore).Microseconds())/count)
+	s.cpuMicros = append(s.cpuMicros, float64((target.CPUTime(os.Getpid())-cpuBefore).Microseconds())/count)
 	return errors.Join(errs...)
 }
 
-func cpuTime() time.Duration {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // This fails only for invalid arguments.
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+func median(values []float64) float64 {
+	return load.Quantile(slices.Sorted(slices.Values(values)), 0.5)
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
