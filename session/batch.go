@@ -42,15 +42,44 @@ type batch struct {
 
 // change describes what has happened to a name. Whether it is declared is looked up when the batch is proposed.
 type change struct {
-	after        uint64      // after was applied when the REGISTER arrived. A later deletion takes precedence.
-	from         *Connection // from has unregistered the name.
-	spentUpTo    uint64      // The topic was created again, which ends a tombstone that was set up to this log index.
-	unregistered bool        // The name was unregistered, and possibly registered again since.
-	transient    bool        // The name is a durable channel that was unregistered while its REGISTER was queued.
-	replay       bool        // No REGISTER has arrived. The name is only restored.
-	relisted     bool        // The replay undoes the deletions up to after, so it may create the name.
-	unconfirmed  bool        // The replay lacks a sign of life, so it holds only while no other peer has the nsqd.
-	charged      bool        // The name has been counted against the rate limit for new names.
+	kind      changeKind
+	after     uint64      // after was applied when the REGISTER arrived. A later deletion takes precedence.
+	from      *Connection // from has unregistered the name.
+	spentUpTo uint64      // The topic was created again, which ends a tombstone that was set up to this log index.
+	charged   bool        // The name has been counted against the rate limit for new names.
+}
+
+// changeKind says why a name is in a batch.
+type changeKind int
+
+const (
+	registered   changeKind = iota // A REGISTER has arrived.
+	unregistered                   // An UNREGISTER has arrived, and possibly a REGISTER after it.
+	transient                      // The UNREGISTER of a durable channel has arrived while its REGISTER was queued.
+
+	// The remaining kinds are replays: no command has arrived, but the registry may have lost a declared name.
+	restored            // The connection has shown a sign of life since.
+	restoredUnconfirmed // It has not, so the replay holds only while no other peer has the nsqd.
+	relisted            // An operator has undone the deletions up to change.after, so the replay may create the name.
+)
+
+func (k changeKind) isUnregister() bool { return k == unregistered || k == transient }
+func (k changeKind) isReplay() bool     { return k >= restored }
+
+// withoutUnregister returns the change that remains to be retried once its UNREGISTER has been dealt with.
+func (ch change) withoutUnregister() change {
+	if ch.kind.isUnregister() {
+		ch.kind = registered
+	}
+	return ch
+}
+
+// change returns the change of a name. b may be nil.
+func (b *batch) change(name registry.Name) (ch change, found bool) {
+	if b != nil {
+		ch, found = b.changes[name]
+	}
+	return ch, found
 }
 
 // priorityLocked returns the priority of the client's change of a name.
@@ -79,7 +108,8 @@ func (s *session) scheduleLocked(p priority) *batch {
 	b := s.next
 	if p > b.priority || p == immediately {
 		var delay time.Duration
-		switch b.priority = p; p {
+		b.priority = p
+		switch p {
 		case lazily:
 			delay = lazyDelay
 		case afterVerification:
@@ -123,32 +153,30 @@ func (s *session) queueOnceLocked(name registry.Name, ch change) {
 // withdrawalLocked returns the change for the UNREGISTER of a declared channel.
 func (s *session) withdrawalLocked(name registry.Name) change {
 	for _, b := range []*batch{s.next, s.inFlight} {
-		if b == nil || !isDurable(name) {
-			continue
-		}
-		if ch, queued := b.changes[name]; queued && !ch.replay {
-			return change{after: ch.after, unregistered: true, transient: true, charged: ch.charged}
+		if ch, queued := b.change(name); queued && !ch.kind.isReplay() && isDurable(name) {
+			return change{kind: transient, after: ch.after, charged: ch.charged}
 		}
 	}
-	return change{unregistered: true}
+	return change{kind: unregistered}
 }
 
 // settleTransientLocked notes that the REGISTER that arrived at log index after is committed, so that an UNREGISTER in
 // the next batch does not repeat it.
 func (s *session) settleTransientLocked(name registry.Name, after uint64) {
-	if s.next == nil {
-		return
-	}
-	if ch := s.next.changes[name]; ch.transient && ch.after <= after {
-		ch.transient = false
+	if ch, _ := s.next.change(name); ch.kind == transient && ch.after <= after {
+		ch.kind = unregistered
 		s.next.changes[name] = ch
 	}
 }
 
 // isTransientLocked reports whether the session is about to propose a channel's REGISTER together with its UNREGISTER.
 func (s *session) isTransientLocked(name registry.Name) bool {
-	return s.presence != lost &&
-		(s.next != nil && s.next.changes[name].transient || s.inFlight != nil && s.inFlight.changes[name].transient)
+	if s.presence == lost {
+		return false
+	}
+	next, _ := s.next.change(name)
+	inFlight, _ := s.inFlight.change(name)
+	return next.kind == transient || inFlight.kind == transient
 }
 
 func (s *session) dequeueLocked(name registry.Name) {

@@ -59,16 +59,16 @@ func TestBatchesAreDueByTheirHighestPriority(t *testing.T) {
 
 func TestWithdrawalRepeatsOnlyAnUncommittedRegisterOfADurableChannel(t *testing.T) {
 	each(t, map[string]string{
-		"t/c @5 charged": "t/c @5 charged transient unregistered",
-		"t/c @5 replay":  "t/c unregistered",
-		"t/c# @5":        "t/c# unregistered",
+		"t/c @5 charged":  "t/c @5 charged transient",
+		"t/c @5 restored": "t/c unregistered",
+		"t/c# @5":         "t/c# unregistered",
 	}, func(r *rig, queued, want string) {
 		n := stateOf(queued)
 		r.queue(textOf(n.Name), n.change)
-		r.want("queued", nameState{Name: n.Name, change: r.s.withdrawalLocked(n.Name)}, want)
+		r.want("queued", plannedName{Name: n.Name, change: r.s.withdrawalLocked(n.Name)}, want)
 		r.s.inFlight, r.s.next = r.s.next, nil
-		r.want("in flight", nameState{Name: n.Name, change: r.s.withdrawalLocked(n.Name)}, want)
-		r.want("another channel", r.s.withdrawalLocked(nameOf("t/d")), change{unregistered: true})
+		r.want("in flight", plannedName{Name: n.Name, change: r.s.withdrawalLocked(n.Name)}, want)
+		r.want("another channel", r.s.withdrawalLocked(nameOf("t/d")), change{kind: unregistered})
 	})
 }
 
@@ -82,7 +82,7 @@ func TestChannelIsTransientUntilItsRegisterIsCommitted(t *testing.T) {
 		"committed":           {func(r *rig) { r.s.settleTransientLocked(name, 5) }, false},
 		"an earlier REGISTER": {func(r *rig) { r.s.settleTransientLocked(name, 4) }, true},
 	}, func(r *rig, _ string, tt outcome[bool]) {
-		r.queue("t/c", change{after: 5, transient: true})
+		r.queue("t/c", change{kind: transient, after: 5})
 		tt.change(r)
 		r.want("transient", r.s.isTransientLocked(name), tt.want)
 	})

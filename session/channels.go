@@ -32,6 +32,14 @@ type newTopic struct {
 	at   time.Time
 }
 
+// isOverdue reports whether the nsqd at an address should have requested the channels of a new topic, and has not.
+func (r *channelRequests) isOverdue(t newTopic, from netip.Addr) bool {
+	if !t.at.After(r.cleared) { // The request may have been forgotten.
+		return false
+	}
+	return time.Since(t.at) > requestTimeout && !r.seen[channelRequest{t.name, from}]
+}
+
 // ChannelsAsked notes that a client has requested the channels of a topic.
 func (m *Manager) ChannelsAsked(topic string, from netip.Addr) {
 	m.mu.Lock()
@@ -51,8 +59,7 @@ func (m *Manager) WithoutChannels() (found []registry.ProducerID) {
 	var suspects []*Connection
 	for _, s := range m.sessions {
 		for _, c := range s.connections {
-			if t := c.newTopic; t.at.After(m.requests.cleared) && time.Since(t.at) > requestTimeout &&
-				!m.requests.seen[channelRequest{t.name, c.address}] {
+			if m.requests.isOverdue(c.newTopic, c.address) {
 				suspects = append(suspects, c)
 			}
 		}

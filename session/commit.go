@@ -61,7 +61,8 @@ func (s *session) finish(b *batch) (more bool) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	close(b.done)
-	if s.inFlight = nil; s.next == nil && len(s.connections) == 0 {
+	s.inFlight = nil
+	if s.next == nil && len(s.connections) == 0 {
 		delete(s.m.sessions, s.producer)
 	}
 	return s.next != nil
@@ -72,25 +73,20 @@ func (s *session) finish(b *batch) (more bool) {
 // This peer's state may lag behind the log. A difference is proposed all the same, because a command that changes
 // nothing does no harm. Only where there seems to be no difference does commit need a read barrier.
 func (s *session) commit(b *batch) error {
-	for needsBarrier := false; ; {
-		s.m.mu.Lock()
-		isLost, isGone := s.presence == lost && len(s.connections) > 0, len(s.connections) == 0 && s.openedAt == 0
-		if isGone {
-			s.presence = absent
-			s.setChangesLocked(b, nil)
-		}
-		s.m.mu.Unlock()
-		switch {
-		case isGone:
+	needsBarrier := false
+	for {
+		switch s.readiness(b) {
+		case nothingToClose:
 			return nil
-		case isLost:
+		case awaitsReopening:
 			if s.sleep(nil, s.wake) {
 				return ErrStopped
 			}
 			continue
 		}
 		// What is proposed without a leader would be outdated by the time there is one.
-		if needsBarrier = needsBarrier || !s.m.cfg.Cluster.HasLeader(); needsBarrier && !s.m.barrier() {
+		needsBarrier = needsBarrier || !s.m.cfg.Cluster.HasLeader()
+		if needsBarrier && !s.m.barrier() {
 			if s.m.ctx.Err() != nil {
 				return ErrStopped
 			}
@@ -100,14 +96,42 @@ func (s *session) commit(b *batch) error {
 		if err != nil {
 			return err
 		}
-		if needsBarrier = true; p == nil {
+		needsBarrier = true // Any further plan of this batch must see the outcome of this one.
+		if p == nil {
 			continue
 		}
 		results, err := s.propose(p)
-		if err != nil || s.record(b, p, results) {
+		if err != nil {
 			return err
 		}
+		if complete := s.record(b, p, results); complete {
+			return nil
+		}
 	}
+}
+
+// readiness says whether a session can plan a batch.
+type readiness int
+
+const (
+	readyToPlan     readiness = iota
+	awaitsReopening           // The leader has closed the session, and no connection has shown a sign of life since.
+	nothingToClose            // The last connection has ended, and the registry has no session to close.
+)
+
+// readiness returns whether b can be planned. It drops the changes of a session that has nothing to close.
+func (s *session) readiness(b *batch) readiness {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	switch connected := len(s.connections) > 0; {
+	case connected && s.presence == lost:
+		return awaitsReopening
+	case !connected && s.openedAt == 0:
+		s.presence = absent
+		s.setChangesLocked(b, nil)
+		return nothingToClose
+	}
+	return readyToPlan
 }
 
 func (m *Manager) barrier() (ok bool) {
@@ -156,18 +180,7 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	if p.partial {
 		return false
 	}
-	retry := map[registry.Name]change{}
-	for i, result := range results {
-		if result == registry.ResultDeleted { // The next plan sees the deletion. The command also stood for the topic.
-			name, _ := registry.Creates(registry.Unwrap(p.commands[i]))
-			for _, name := range []registry.Name{name, {Topic: name.Topic}} {
-				if ch, found := b.changes[name]; found {
-					ch.unregistered, ch.transient = false, false
-					retry[name] = ch
-				}
-			}
-		}
-	}
+	retry := refusedAsDeleted(b, p, results)
 	for _, name := range p.registers {
 		if _, again := retry[name]; !again {
 			s.m.pending.settle(name, b.changes[name].after, p.index)
@@ -176,6 +189,23 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	}
 	s.setChangesLocked(b, retry)
 	return len(retry) == 0
+}
+
+// refusedAsDeleted returns the changes whose commands a deletion has overtaken. The next plan sees that deletion.
+func refusedAsDeleted(b *batch, p *plan, results []registry.Result) map[registry.Name]change {
+	refused := map[registry.Name]change{}
+	for i, result := range results {
+		if result != registry.ResultDeleted {
+			continue
+		}
+		created, _ := registry.Creates(registry.Unwrap(p.commands[i]))
+		for _, name := range []registry.Name{created, {Topic: created.Topic}} { // The command stood for the topic too.
+			if ch, found := b.changes[name]; found {
+				refused[name] = ch.withoutUnregister()
+			}
+		}
+	}
+	return refused
 }
 
 func (s *session) setChangesLocked(b *batch, changes map[registry.Name]change) {

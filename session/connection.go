@@ -45,6 +45,9 @@ const (
 	closed
 )
 
+// isLive reports whether the connection is part of its session, and its socket is open at this peer.
+func (p phase) isLive() bool { return p <= established }
+
 // Connection is one connection of an nsqd, from IDENTIFY to its end. Its methods
 // are called by one goroutine at a time.
 type Connection struct {
@@ -95,6 +98,9 @@ type activity struct {
 	resolving bool // resolving is set while a goroutine finds out whether a doubted connection is alive.
 }
 
+// isConfirmed reports whether the connection has shown a sign of life since it was doubted.
+func (a *activity) isConfirmed() bool { return !a.aliveAt.Before(a.doubtedAt) }
+
 // Register declares a topic, and a channel of it unless that is "". It returns nil once that is committed, and
 // otherwise ErrAccepted, ErrUnavailable, ErrDiskLow or ErrLimit.
 func (c *Connection) Register(topic, channel string) error {
@@ -120,10 +126,10 @@ func (c *Connection) Register(topic, channel string) error {
 	if isSuspect {
 		after = c.aliveIndex
 	}
-	switch missing := c.declared.missing(name); {
-	case missing > 0 && m.headroomLocked() <= 0:
+	switch added := c.declared.missing(name); {
+	case added > 0 && m.headroomLocked() <= 0:
 		return c.dropLocked(name, isNew && !isSuspect, index)
-	case !m.quota.take(c, missing):
+	case !m.quota.take(c, added):
 		return ErrLimit
 	}
 	priority := c.priorityLocked(name)
@@ -157,9 +163,11 @@ func (c *Connection) queueRegisterLocked(name registry.Name, after uint64, p pri
 	b := c.s.scheduleLocked(p)
 	for _, n := range []registry.Name{{Topic: name.Topic}, name} {
 		queued := b.changes[n]
-		c.s.queueLocked(n, change{
-			after: max(after, queued.after), unregistered: queued.unregistered, spentUpTo: queued.spentUpTo,
-		})
+		ch := change{kind: registered, after: max(after, queued.after), spentUpTo: queued.spentUpTo}
+		if queued.kind.isUnregister() {
+			ch.kind = unregistered
+		}
+		c.s.queueLocked(n, ch)
 	}
 	return b
 }
@@ -181,7 +189,8 @@ func (c *Connection) Unregister(topic, channel string) error {
 	var index, tombstonedAt uint64
 	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		// The UNREGISTER may follow a deletion in lookupd. With a current index, the next REGISTER is not suspect.
-		if index, _ = v.Applied(); channel == "" {
+		index, _ = v.Applied()
+		if channel == "" {
 			tombstonedAt = v.TombstonedAt(topic, c.info.ID())
 		}
 		return nil
@@ -193,37 +202,34 @@ func (c *Connection) Unregister(topic, channel string) error {
 	if !c.receiveLocked(established) {
 		return ErrUnavailable
 	}
-	s, before := c.s, c.declared.names
-	gone := c.declared.remove(name)
-	m.quota.release(c, before-c.declared.names)
-	if channel == "" {
-		c.unindexLocked(topic)
-	}
-	if channel == "" && c.phase == identified {
-		c.unregistered[topic] = true
-	}
-	if channel == "" && (c.declared.names < before || tombstonedAt != 0) && !s.declaresLocked(name) {
+	s, wasDeclared := c.s, c.declared.has(name)
+	gone := c.undeclareLocked(name)
+	mayHaveTombstone := wasDeclared || tombstonedAt != 0
+	if channel == "" && mayHaveTombstone && !s.declaresLocked(name) {
 		s.withdrawn[topic] = withdrawnTopic{at: c.lastCommand, tombstonedAt: tombstonedAt}
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
-	if c.declared.names == before { // The name was not declared, so the change frees no memory.
-		full = full || m.headroomLocked() <= 0
-		if c.dropped > 1 { // It may have been dropped. The count stays positive, because that is not certain.
+	if !wasDeclared {
+		full = full || m.headroomLocked() <= 0 // The change frees no memory.
+		// The name may have been dropped. The count stays positive, because that is not certain.
+		if c.dropped > 1 {
 			c.dropped--
 		}
 	}
+	// Deleting a durable topic on an nsqd does not count as deleting its channels.
+	deletesChannels := wasDeclared && !isDurableTopic(name)
 	for _, n := range gone {
 		delete(c.suspects, n)
 		switch {
 		case s.declaresLocked(n): // Another connection still has the name.
 		case full:
 			s.dequeueLocked(n)
-		case c.declared.names < before && n.Channel != "" && (channel != "" || registry.IsEphemeral(topic)):
+		case deletesChannels && n.Channel != "":
 			withdrawal := s.withdrawalLocked(n)
 			withdrawal.from = c
 			s.queueLocked(n, withdrawal)
-		case !b.changes[n].transient: // nsqd unregisters the channels of a deleted topic again, one by one.
-			s.queueLocked(n, change{unregistered: true, from: c})
+		case b.changes[n].kind != transient: // nsqd unregisters the channels of a deleted topic again, one by one.
+			s.queueLocked(n, change{kind: unregistered, from: c})
 		}
 	}
 	if full {
@@ -231,6 +237,20 @@ func (c *Connection) Unregister(topic, channel string) error {
 		return ErrLimit
 	}
 	return c.respondLocked(b, serving, registerTimeout)
+}
+
+// undeclareLocked removes a name from the connection. It returns the name, and the channels that went with it.
+func (c *Connection) undeclareLocked(name registry.Name) (gone []registry.Name) {
+	before := c.declared.names
+	gone = c.declared.remove(name)
+	c.m.quota.release(c, before-c.declared.names)
+	if name.Channel == "" {
+		c.unindexLocked(name.Topic)
+		if c.phase == identified {
+			c.unregistered[name.Topic] = true
+		}
+	}
+	return gone
 }
 
 // Ping notes that nsqd is alive. It does not wait for the cluster.
@@ -251,7 +271,8 @@ func (c *Connection) receiveLocked(next phase) bool {
 	case replaced:
 		c.rejoinLocked(now)
 	}
-	if c.establishIfQuietLocked(now); c.phase+1 == next {
+	c.establishIfQuietLocked(now)
+	if c.phase+1 == next {
 		c.enterLocked(next)
 	}
 	c.resolveDoubtLocked()
@@ -273,7 +294,8 @@ func (c *Connection) establishIfQuietLocked(now time.Time) {
 }
 
 func (c *Connection) enterLocked(next phase) {
-	if c.phase = next; next == established {
+	c.phase = next
+	if next == established {
 		c.unregistered = nil
 		c.s.replaceOlderLocked(c)
 	}
@@ -343,7 +365,8 @@ func (c *Connection) Close() {
 // leaveLocked removes the connection from its session, as replaced or closed.
 func (c *Connection) leaveLocked(next phase) {
 	m, s, previous := c.m, c.s, c.phase
-	if c.phase = next; next == closed {
+	c.phase = next
+	if next == closed {
 		m.quota.release(c, c.declared.names)
 		m.reserved -= c.reserved
 	}
@@ -355,7 +378,8 @@ func (c *Connection) leaveLocked(next phase) {
 		c.unindexLocked(topic)
 	}
 	s.connections = slices.DeleteFunc(s.connections, func(other *Connection) bool { return other == c })
-	if s.needsSweep = true; len(s.connections) == 0 {
+	s.needsSweep = true
+	if len(s.connections) == 0 {
 		s.silent, s.standby = false, nil
 		s.scheduleLocked(immediately)
 		s.log.Info("nsqd disconnected from this peer", "remote", c.info.RemoteAddress)

@@ -83,10 +83,10 @@ func TestWhatAnUnregisterQueues(t *testing.T) {
 		withdrawn []string
 	}
 	each(t, map[[2]string]result{
-		{"t/c"}:        {"t/c transient unregistered", nil},
+		{"t/c"}:        {"t/c transient", nil},
 		{"t"}:          {"t unregistered, t/c unregistered, t/d unregistered", []string{"t"}},
-		{"e#"}:         {"e# unregistered, e#/c transient unregistered", []string{"e#ephemeral"}},
-		{"t/c", "t/c"}: {"t/c transient unregistered", nil},
+		{"e#"}:         {"e# unregistered, e#/c transient", []string{"e#ephemeral"}},
+		{"t/c", "t/c"}: {"t/c transient", nil},
 		{"t", "t/c"}:   {"t unregistered, t/c unregistered, t/d unregistered", []string{"t"}},
 		{"unknown"}:    {"unknown unregistered", nil},
 		{"tombstoned"}: {"tombstoned unregistered", []string{"tombstoned"}},

@@ -25,24 +25,34 @@ type deferral struct {
 }
 
 // deferRefusedLocked sets aside the declared names that cannot be registered at a log index.
-func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) {
+func (s *session) deferRefusedLocked(b *batch, names []plannedName, index uint64) {
 	for _, n := range names {
-		_, changed := b.changes[n.Name]
+		_, inBatch := b.changes[n.Name]
 		d, wasDeferred := s.deferred[n.Name]
+		awaitsRegister := wasDeferred && !d.kind.isReplay()
 		switch {
-		case !changed, n.replay && wasDeferred && !d.replay:
-		case !n.declared || n.refusal == nil:
-			delete(s.deferred, n.Name)
+		case !inBatch: // Only a sweep has read the name.
+		case awaitsRegister && n.kind.isReplay(): // A replay cannot stand in for a REGISTER, which may create the name.
+		case n.action == doDefer:
+			b.refused[n.Name] = n.refusal
+			s.deferLocked(n, index)
 		default:
-			if n.unregistered = false; !errors.Is(d.reason, n.refusal) || d.after != n.after {
-				d.since, d.index = time.Now(), index
-			}
-			if !wasDeferred && !n.deleted && s.newestLocked().isAccepted() { // Others get this as their response.
-				s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
-					"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
-			}
-			s.deferred[n.Name], b.refused[n.Name] = deferral{n.change, n.refusal, d.since, d.index}, n.refusal
+			delete(s.deferred, n.Name)
 		}
+	}
+}
+
+// deferLocked adds a name to the deferred ones. Its wait continues if it is the same REGISTER with the same refusal.
+func (s *session) deferLocked(n plannedName, index uint64) {
+	d, wasDeferred := s.deferred[n.Name]
+	if !errors.Is(d.reason, n.refusal) || d.after != n.after {
+		d.since, d.index = time.Now(), index
+	}
+	d.change, d.reason = n.withoutUnregister(), n.refusal
+	s.deferred[n.Name] = d
+	if !wasDeferred && n.standing != deleted && s.newestLocked().isAccepted() { // Others get this as their response.
+		s.m.refusals.WarnOnce(string(s.producer), "cannot register a name of an nsqd yet",
+			"producer", logring.Clip(s.producer), "topic", n.Topic, "channel", n.Channel, "reason", n.refusal)
 	}
 }
 
@@ -52,9 +62,10 @@ func (s *session) deferRefusedLocked(b *batch, names []nameState, index uint64) 
 // name is created again only once nsqd has shown that it keeps it. Otherwise nsqd is about to unregister it.
 func (s *session) retryDeferredLocked(limit int) {
 	for name, d := range s.deferred {
-		if limit--; limit < 0 {
+		if limit <= 0 {
 			return
 		}
+		limit--
 		if s.isRetryingLocked(name) {
 			continue
 		}
@@ -69,10 +80,8 @@ func (s *session) retryDeferredLocked(limit int) {
 // isRetryingLocked reports whether a name is in flight, or will be queued once its client is confirmed to be alive.
 // A second retry would remain after the first one is committed, and could undo a later deletion.
 func (s *session) isRetryingLocked(name registry.Name) bool {
-	if s.inFlight != nil {
-		if _, found := s.inFlight.changes[name]; found {
-			return true
-		}
+	if _, found := s.inFlight.change(name); found {
+		return true
 	}
 	return slices.ContainsFunc(s.connections, func(c *Connection) bool {
 		_, isSuspect := c.suspects[name]

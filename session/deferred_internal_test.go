@@ -17,17 +17,17 @@ func (r *rig) deferName(text string) {
 // Each case has the earlier deferral of a name, and the state of the name a second later.
 func TestWhichRefusalsAreDeferred(t *testing.T) {
 	each(t, map[[2]string]string{
-		{"", "t declared full"}:                     "t full for 0s",
-		{"", "t declared full unregistered"}:        "t full for 0s",
-		{"", "t declared full replay"}:              "t full replay for 0s",
-		{"t full", "t declared"}:                    "",
-		{"t full", "t full"}:                        "",
-		{"t full", "t declared full"}:               "t full for 1s",
-		{"t full", "t declared diskLow"}:            "t diskLow for 0s",
-		{"t full", "t declared full @5"}:            "t @5 full for 0s",
-		{"t full", "t replay"}:                      "t full for 1s",
-		{"t full replay", "t declared replay"}:      "",
-		{"t full replay", "t declared full replay"}: "t full replay for 1s",
+		{"", "t defer full"}:                         "t full for 0s",
+		{"", "t defer full unregistered"}:            "t full for 0s",
+		{"", "t defer full restored"}:                "t full restored for 0s",
+		{"t full", "t register"}:                     "",
+		{"t full", "t noRoom"}:                       "",
+		{"t full", "t defer full"}:                   "t full for 1s",
+		{"t full", "t defer diskLow"}:                "t diskLow for 0s",
+		{"t full", "t defer full @5"}:                "t @5 full for 0s",
+		{"t full", "t restored"}:                     "t full for 1s",
+		{"t full restored", "t register restored"}:   "",
+		{"t full restored", "t defer full restored"}: "t full restored for 1s",
 	}, func(r *rig, in [2]string, want string) {
 		if in[0] != "" {
 			r.deferName(in[0])
@@ -35,9 +35,9 @@ func TestWhichRefusalsAreDeferred(t *testing.T) {
 		time.Sleep(time.Second)
 		n, got := stateOf(in[1]), ""
 		r.queue("t", n.change)
-		r.s.deferRefusedLocked(r.s.next, []nameState{stateOf("swept declared full"), n}, 9)
+		r.s.deferRefusedLocked(r.s.next, []plannedName{stateOf("swept defer full"), n}, 9)
 		for name, d := range r.s.deferred {
-			got += fmt.Sprint(nameState{Name: name, change: d.change, refusal: d.reason}, " for ", time.Since(d.since))
+			got += fmt.Sprint(plannedName{Name: name, change: d.change, refusal: d.reason}, " for ", time.Since(d.since))
 		}
 		r.want("deferred", got, want)
 	})
@@ -49,8 +49,8 @@ func TestRefusalIsLoggedOnlyIfNoResponseTellsOfIt(t *testing.T) {
 		name            string
 	}
 	each(t, map[refusal]int{
-		{name: "t declared full"}: 1, {waits: true, name: "t declared full"}: 0,
-		{deferred: true, name: "t declared full"}: 0, {name: "t declared deleted refusedAsDeleted"}: 0,
+		{name: "t defer full"}: 1, {waits: true, name: "t defer full"}: 0,
+		{deferred: true, name: "t defer full"}: 0, {name: "t defer deleted refusedAsDeleted"}: 0,
 	}, func(r *rig, in refusal, want int) {
 		if !in.waits {
 			r.c.trustLocked()
@@ -59,7 +59,7 @@ func TestRefusalIsLoggedOnlyIfNoResponseTellsOfIt(t *testing.T) {
 			r.deferName(in.name)
 		}
 		r.queue("t", change{})
-		r.s.deferRefusedLocked(r.s.next, []nameState{stateOf(in.name)}, 9)
+		r.s.deferRefusedLocked(r.s.next, []plannedName{stateOf(in.name)}, 9)
 		r.want("warnings", r.warnings, want)
 	})
 }
@@ -124,7 +124,7 @@ func TestOnlyTopicsThatChangedSinceThePreviousCheckAreRead(t *testing.T) {
 // The peer holds t. Then its channel c is deleted and created again, and t is relisted.
 func TestWhichChannelsARelistRegistersAgain(t *testing.T) {
 	each(t, map[string]outcome[string]{
-		"recreated":         {asIs, "t/c @4 relisted replay"},
+		"recreated":         {asIs, "t/c @4 relisted"},
 		"checked already":   {func(r *rig) { r.m.listingsChecked = 4 }, ""},
 		"held again":        {func(r *rig) { r.hold("t/c") }, ""},
 		"deleted again":     {func(r *rig) { r.operate("-t/c t/c") }, ""},
@@ -134,7 +134,7 @@ func TestWhichChannelsARelistRegistersAgain(t *testing.T) {
 		},
 		"deleted in the entry of a relist": {func(r *rig) {
 			r.apply(func(c *store.Change) { c.DeleteChannel("t", "c"); c.CreateChannel("t", "c"); c.RelistTopic("t") })
-		}, "t/c @5 relisted replay"},
+		}, "t/c @5 relisted"},
 	}, func(r *rig, _ string, tt outcome[string]) {
 		r.declare(r.c, "t/c", "t/neverDeleted")
 		r.hold("t/c")
@@ -151,9 +151,9 @@ func TestWhichChannelsARelistRegistersAgain(t *testing.T) {
 
 // The older connection is dead, and the newer one has kept the topic.
 func TestRelistWaitsWhileTooManyChangesAreQueued(t *testing.T) {
-	each(t, map[int]string{99_999: "t @5 relisted replay", 100_000: ""}, func(r *rig, queued int, want string) {
+	each(t, map[int]string{99_999: "t @5 relisted", 100_000: ""}, func(r *rig, queued int, want string) {
 		r.connect(theNSQD, "t").aliveAt, r.m.queued = time.Now().Add(5*time.Second), queued
-		listing{s: r.s, topic: "t", deleted: 5, relisted: 6}.updateLocked(time.Now())
+		listing{s: r.s, topic: "t", deletedAt: 5, relistedAt: 6}.updateLocked(time.Now())
 		r.want("queued", r.queued(), want)
 	})
 }

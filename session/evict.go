@@ -42,7 +42,7 @@ func (c *Connection) Evict() bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c.phase > established {
+	if !c.phase.isLive() {
 		return false
 	}
 	c.phase = evicted

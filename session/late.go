@@ -50,7 +50,9 @@ func (c *Connection) confirmAlive(timeout <-chan time.Time) bool {
 		case <-c.m.ctx.Done():
 			return false
 		}
-		if state = c.socket(); !state.Closed && (!state.Unacknowledged || state.BytesAcked > first.BytesWritten) {
+		state = c.socket()
+		acknowledged := !state.Unacknowledged || state.BytesAcked > first.BytesWritten
+		if acknowledged && !state.Closed {
 			return true
 		}
 	}
@@ -68,7 +70,7 @@ func (c *Connection) overrideDeletionLocked(name registry.Name) error {
 		index := m.appliedIndex()
 		alive := c.confirmAlive(time.After(time.Until(deadline)))
 		m.mu.Lock()
-		if !alive || c.phase > established {
+		if !alive || !c.phase.isLive() {
 			c.suspectLocked(name, index)
 			return ErrUnavailable
 		}
@@ -102,7 +104,8 @@ func (c *Connection) confirmSuspects() {
 		suspects := maps.Clone(c.suspects)
 		m.mu.Unlock()
 		alive := c.confirmAlive(nil)
-		if m.mu.Lock(); !alive || c.phase > established {
+		m.mu.Lock()
+		if !alive || !c.phase.isLive() {
 			break
 		}
 		for name, index := range suspects {

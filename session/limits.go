@@ -106,20 +106,28 @@ func newQuota(limits Limits) quota {
 	return quota{limits: limits, byAddress: map[netip.Addr]int{}, newNames: newNames}
 }
 
-// take counts n more names for a connection, unless that exceeds a limit. The total may reach twice the size of the
-// registry, because half-open connections count too.
+// take counts n more names for a connection, unless that exceeds a limit.
 func (q *quota) take(c *Connection, n int) bool {
-	if n > 0 && (c.declared.names+n > q.limits.Registrations || q.byAddress[c.address]+n > q.limits.FromAddress ||
-		q.total+n > 2*q.limits.InAll) {
+	if n > 0 && !q.fits(c, n) {
 		return false
 	}
 	q.release(c, -n)
 	return true
 }
 
+// fits reports whether a connection may declare n more names. The total may reach twice the size of the registry,
+// because half-open connections count too.
+func (q *quota) fits(c *Connection, n int) bool {
+	fitsConnection := c.declared.names+n <= q.limits.Registrations
+	fitsAddress := q.byAddress[c.address]+n <= q.limits.FromAddress
+	fitsPeer := q.total+n <= 2*q.limits.InAll
+	return fitsConnection && fitsAddress && fitsPeer
+}
+
 func (q *quota) release(c *Connection, n int) {
 	q.total -= n
-	if q.byAddress[c.address] -= n; q.byAddress[c.address] == 0 {
+	q.byAddress[c.address] -= n
+	if q.byAddress[c.address] == 0 {
 		delete(q.byAddress, c.address)
 	}
 }
@@ -127,7 +135,8 @@ func (q *quota) release(c *Connection, n int) {
 // mayCreate applies the rate limit for new names. Ephemeral names disappear with their registration, so they count only
 // if the address declares very many.
 func (q *quota) mayCreate(address netip.Addr, name registry.Name) bool {
-	return !isDurable(name) && q.byAddress[address] <= q.limits.NewNames || q.newNames.Try(address, time.Now())
+	isFree := !isDurable(name) && q.byAddress[address] <= q.limits.NewNames
+	return isFree || q.newNames.Try(address, time.Now())
 }
 
 // MayCreate reports whether a client at the address may create one more name, and counts it.

@@ -139,7 +139,7 @@ func TestWhichAbandonedNamesAreCreated(t *testing.T) {
 		"one is settled":  {func(r *rig) { r.m.pending.settle(nameOf("a"), 1, 2) }, result{withoutA, 0}},
 		"one is declared": {func(r *rig) { r.declare(r.c, "b") }, result{"create a, create b/c", 0}},
 		"one is about to be proposed": {
-			func(r *rig) { r.queue("b/c", change{transient: true}) }, result{"create a, create b", 0},
+			func(r *rig) { r.queue("b/c", change{kind: transient}) }, result{"create a, create b", 0},
 		},
 		"the session is gone": {func(r *rig) { clear(r.m.sessions) }, result{all, 0}},
 		"too many topics":     {func(r *rig) { r.limit(func(l *Limits) { l.Topics = 1 }) }, result{"create a", 0}},

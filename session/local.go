@@ -25,15 +25,15 @@ func (l localSource) All() map[registry.ProducerID]fallback.NSQD {
 	l.m.mu.Unlock()
 	nsqds := make(map[registry.ProducerID]fallback.NSQD, len(ids))
 	for _, id := range ids {
-		topics, unregistered := map[string][]string{}, map[string]bool{}
+		topics, gone := map[string][]string{}, map[string]bool{}
 		nsqd, known := l.describe(id, func(c *Connection) {
-			maps.Copy(unregistered, c.unregistered)
+			maps.Copy(gone, c.unregistered)
 			for topic, channels := range c.declared.topics {
 				topics[topic] = append(topics[topic], channels...)
 			}
 		})
 		if known {
-			nsqd.Topics, nsqd.Unregistered = topics, unregistered
+			nsqd.Topics, nsqd.Unregistered = topics, gone
 			nsqds[id] = nsqd
 		}
 	}
@@ -66,7 +66,8 @@ func (l localSource) WaitingChannels(topic string) (waiting []string) {
 	l.m.mu.Lock()
 	pending := maps.Clone(l.m.pending.topics[topic])
 	l.m.mu.Unlock()
-	if delete(pending, ""); len(pending) == 0 {
+	delete(pending, "")
+	if len(pending) == 0 {
 		return nil
 	}
 	_ = l.m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
@@ -90,10 +91,7 @@ func (l localSource) describe(id registry.ProducerID, visit func(*Connection)) (
 	defer m.mu.Unlock()
 	s := m.sessions[id]
 	if s == nil || len(s.connections) == 0 || s.silent {
-		// The state knows better about an nsqd that this peer has evicted, or whose departure is committed: it may have
-		// moved to another peer.
-		at, departed := m.departed[id]
-		known = s != nil && (s.silent || departed) || departed && time.Since(at) < outage
+		known = m.isGoneLocked(id, outage)
 		return fallback.NSQD{Gone: known, Complete: known}, known
 	}
 	for _, c := range s.connections {
@@ -101,4 +99,15 @@ func (l localSource) describe(id registry.ProducerID, visit func(*Connection)) (
 		visit(c)
 	}
 	return nsqd, true
+}
+
+// isGoneLocked reports whether this peer knows that an nsqd has disconnected or fallen silent, and its state may not.
+// The state knows better about an nsqd that this peer has evicted, or whose departure is committed: it may have moved
+// to another peer.
+func (m *Manager) isGoneLocked(id registry.ProducerID, outage time.Duration) bool {
+	at, departed := m.departed[id]
+	if s := m.sessions[id]; s != nil { // The session ends when its departure is committed.
+		return s.silent || departed
+	}
+	return departed && time.Since(at) < outage
 }

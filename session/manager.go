@@ -214,7 +214,8 @@ func (m *Manager) checkPeriodically() {
 		// and no more, or else a slow peer would check nothing.
 		late := time.Since(last) > lateChecks*interval
 		last = time.Now()
-		if skipped = late && !skipped; skipped {
+		skipped = late && !skipped
+		if skipped {
 			ticker.Reset(interval)
 		} else {
 			m.check(last)

@@ -48,7 +48,7 @@ func (c *Connection) evictIfNamesFit() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	names := c.declared.names + c.dropped
-	if c.dropped == 0 || c.phase > established || int64(m.reserved+names) > m.headroomLocked() {
+	if c.dropped == 0 || !c.phase.isLive() || int64(m.reserved+names) > m.headroomLocked() {
 		return false
 	}
 	c.phase, c.reserved, m.reserved = evicted, names, m.reserved+names

@@ -31,7 +31,8 @@ func (p *pendingNames) add(name registry.Name, entry pendingName) {
 		if !isDurable(name) || p.size >= p.capacity {
 			return
 		}
-		if p.size++; channels == nil {
+		p.size++
+		if channels == nil {
 			channels = map[string]pendingName{}
 			p.topics[name.Topic] = channels
 		}
@@ -88,9 +89,11 @@ func (m *Manager) createAbandoned(ctx context.Context) {
 	if err == nil {
 		err = m.cfg.Cluster.View(func(v *store.View) error {
 			room := m.cfg.Limits.Room(v)
-			for _, n := range names { // A name that exceeds a limit is dropped.
-				if v.Exists(n.Topic, n.Channel) || v.DeletedAfter(n.Name, n.after) || !room.Allow(n.Topic, n.Channel) ||
-					!m.MayCreate(n.from) {
+			for _, n := range names {
+				if v.Exists(n.Topic, n.Channel) || v.DeletedAfter(n.Name, n.after) {
+					continue
+				}
+				if !room.Allow(n.Topic, n.Channel) || !m.MayCreate(n.from) { // A name that exceeds a limit is dropped.
 					continue
 				}
 				var create registry.Command = registry.CreateChannel(n.Name)
@@ -133,7 +136,8 @@ func (m *Manager) abandoned() (names []abandonedName) {
 				names = append(names, abandonedName{name, entry})
 			}
 		}
-		if examined += len(channels); examined >= maxRetries {
+		examined += len(channels)
+		if examined >= maxRetries {
 			break
 		}
 	}

@@ -1,10 +1,7 @@
 package session
 
 import (
-	"cmp"
-	"maps"
 	"slices"
-	"time"
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -12,240 +9,188 @@ import (
 
 // plan is the list of commands that make the registry agree with a batch.
 type plan struct {
-	id        registry.SessionID
-	producer  registry.ProducerID
-	commands  []registry.Command
-	opens     bool
-	partial   bool            // partial is set if the batch's names are left to the next plan.
-	presence  presence        // presence is that of the session after the commands.
-	registers []registry.Name // registers has the names whose REGISTER the plan settles, with a command or without.
-	index     uint64          // index is the log index up to which the plan's outcome is known.
+	id       registry.SessionID
+	producer registry.ProducerID
+	commands []registry.Command
+	index    uint64 // index is the log index up to which the plan's outcome is known.
+
+	presence presence // presence is that of the session after the commands.
+	opens    bool     // opens is set if the commands begin with an OpenSession.
+	partial  bool     // partial is set if the batch's names are left to the next plan.
+	// needsBarrier is set if the plan omits a command because of this peer's state, which may lag behind the log.
+	needsBarrier bool
+	// registers has the names whose REGISTER the plan settles, with a command or without.
+	registers []registry.Name
 }
 
-// nameState is what the connections and the registry have of a name.
-type nameState struct {
-	registry.Name
-	change
-	declared  bool
-	exists    bool
-	held      bool  // held is set if this peer holds the name for the nsqd.
-	deleted   bool  // deleted is set if the name was deleted after change.after.
-	obsolete  bool  // obsolete is set if a replay would create a name that must stay deleted.
-	postponed bool  // postponed is set if an unconfirmed replay finds that another peer has the nsqd by now.
-	repair    bool  // repair is set if the name is a topic whose channels the leader may create on the nsqd.
-	inherited bool  // inherited is set if an earlier connection, perhaps of an exiting process, unregistered the name.
-	topicGone bool  // topicGone is set if the topic of a transient channel is not declared either.
-	refusal   error // refusal says why the name cannot be registered now.
-
-	tombstonedAt uint64 // tombstonedAt is the log index of the topic's tombstone. It is read only if spentUpTo is set.
-}
-
-// plan compares a batch with the registry. It returns nil if it needs a read barrier first and fresh is false.
-func (s *session) plan(b *batch, fresh bool) (*plan, error) {
-	m, p := s.m, &plan{producer: s.producer}
-	m.mu.Lock()
-	closing := len(s.connections) == 0
-	m.mu.Unlock()
-	var names []nameState
-	diskLow := m.cfg.Cluster.DiskLow()
-	err := m.cfg.Cluster.View(func(v *store.View) error {
-		p.index, _ = v.Applied()
-		// CloseSession releases all names at once, which for a very large nsqd would keep lookups waiting.
-		sweep := b.sweep || closing && v.CountNames(s.producer, registry.MaxAdopted+1) > registry.MaxAdopted
-		names = s.readNames(v, b, sweep, diskLow)
-		return nil
-	})
+// plan compares a batch with the registry. It reads the registry first and the connections second, because no View may
+// be open under Manager.mu. It returns nil if the session is lost, or if it needs a read barrier and has not had one.
+func (s *session) plan(b *batch, afterBarrier bool) (*plan, error) {
+	r, err := s.read(b)
 	if err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if p.id = s.id; len(s.connections) == 0 {
-		for _, n := range names {
-			if n.held && n.Channel == "" && len(names) > registry.MaxAdopted {
-				p.commands = append(p.commands, registry.Release(p.unregister(n.Name)))
-			}
-		}
-		p.commands = append(p.commands, registry.CloseSession{Session: s.id, Producer: s.producer})
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	p := &plan{id: s.id, producer: s.producer, index: r.index}
+	switch {
+	case len(s.connections) == 0:
+		p.addClose(r.names)
+		return p, nil
+	case s.presence == lost:
+		return nil, nil
+	}
+
+	s.planPresenceLocked(p)
+	if p.opens && slices.ContainsFunc(r.names, plannedName.isHeld) {
+		// What this peer holds now may be released before the session is open, or by opening it.
+		p.partial, s.proposedID = true, s.id
 		return p, nil
 	}
-	if s.presence == lost {
-		return nil, nil
-	}
-	s.planPresenceLocked(p)
-	if p.partial = p.opens && slices.ContainsFunc(names, func(n nameState) bool { return n.held }); p.partial {
-		s.proposedID = s.id
-		return p, nil // What this peer holds now may be released before the session is open, or by opening it.
-	}
+
+	// A connection that has not declared all its names yet says nothing about the others.
 	sweep := b.sweep && s.isCompleteLocked()
-	for i := range names {
-		s.completeLocked(b, &names[i])
-	}
-	if certain := p.addNames(names, sweep); !certain && !fresh {
+	s.decideLocked(b, r, sweep)
+	p.addNames(r.names, sweep)
+	if p.needsBarrier && !afterBarrier {
 		return nil, nil
 	}
-	s.proposedID, s.needsSweep = s.id, s.needsSweep || b.sweep && !sweep
-	s.deferRefusedLocked(b, names, p.index)
-	p.endSpentTombstones(names)
+	s.proposedID = s.id
+	if b.sweep && !sweep {
+		s.needsSweep = true
+	}
+	s.deferRefusedLocked(b, r.names, p.index)
+	p.endSpentTombstones(r.names)
 	return p, nil
+}
+
+// read returns what the registry says about a batch.
+func (s *session) read(b *batch) (r reading, err error) {
+	s.m.mu.Lock()
+	closing := len(s.connections) == 0
+	s.m.mu.Unlock()
+	diskLow := s.m.cfg.Cluster.DiskLow()
+	err = s.m.cfg.Cluster.View(func(v *store.View) error {
+		closesInSteps := closing && v.CountNames(s.producer, registry.MaxAdopted+1) > registry.MaxAdopted
+		r = s.readNames(v, b, b.sweep || closesInSteps, diskLow)
+		return nil
+	})
+	return r, err
+}
+
+// addClose adds the commands that close the session. CloseSession releases all names at once, which for a very large
+// nsqd would keep lookups waiting, so such an nsqd's topics are released one by one first.
+func (p *plan) addClose(names []plannedName) {
+	if len(names) > registry.MaxAdopted {
+		for _, n := range names {
+			if n.isHeld() && n.isTopic() {
+				p.add(registry.Release(p.unregister(n.Name)))
+			}
+		}
+	}
+	p.add(registry.CloseSession{Session: p.id, Producer: p.producer})
 }
 
 // planPresenceLocked adds the commands that open, suspend or resume the session.
 func (s *session) planPresenceLocked(p *plan) {
 	current := s.presence
-	if p.opens = current == opening; p.opens {
+	if current == opening {
 		newest := s.newestLocked()
-		open := registry.OpenSession{Session: s.id, Producer: newest.info, StartTime: newest.startTime}
-		p.commands, current = append(p.commands, open), active
+		p.add(registry.OpenSession{Session: s.id, Producer: newest.info, StartTime: newest.startTime})
+		p.opens, current = true, active
 	}
-	if p.presence = active; s.silent {
+	p.presence = active
+	if s.silent {
 		p.presence = suspended
 	}
-	switch {
-	case p.presence == current:
-	case s.silent:
-		p.commands = append(p.commands, registry.SuspendSession{Session: s.id, Producer: s.producer})
+	switch p.presence {
+	case current:
+	case suspended:
+		p.add(registry.SuspendSession{Session: s.id, Producer: s.producer})
 	default:
-		p.commands = append(p.commands, registry.ResumeSession{Session: s.id, Producer: s.producer})
+		p.add(registry.ResumeSession{Session: s.id, Producer: s.producer})
 	}
 }
 
-// readNames returns the registry's side of the names in a batch, and with sweep of all names that this peer holds for
-// the nsqd. Each topic comes before its channels.
-func (s *session) readNames(v *store.View, b *batch, sweep, diskLow bool) []nameState {
-	cfg, sorted := &s.m.cfg, slices.Collect(maps.Keys(b.changes))
-	if sweep {
-		sorted = append(sorted, v.Held(cfg.Node, s.producer)...)
-	}
-	slices.SortFunc(sorted, compareNames)
-	names, room := make([]nameState, 0, len(sorted)), cfg.Limits.Room(v)
-	isUnconfirmed := func(name registry.Name) bool { return b.changes[name].unconfirmed }
-	elsewhere := slices.ContainsFunc(sorted, isUnconfirmed) && readProducerRow(v, cfg.Node, s.producer).elsewhere
-	format, _ := v.Format()
-	for _, name := range slices.Compact(sorted) {
-		n := nameState{Name: name, change: b.changes[name]}
-		n.held = v.Holds(cfg.Node, s.producer, name.Topic, name.Channel)
-		n.exists = n.held || v.Exists(name.Topic, name.Channel)
-		if n.spentUpTo != 0 {
-			n.tombstonedAt = v.TombstonedAt(name.Topic, s.producer)
-		}
-		// An ephemeral name is new whenever its only nsqd reconnects, and needs no space once that has left.
-		createsDurable := !n.exists && !registry.IsEphemeral(name.Topic) &&
-			(!registry.IsEphemeral(name.Channel) || !v.Exists(name.Topic, ""))
-		n.deleted = !n.exists && v.DeletedAfter(name, n.after)
-		// Before format 5, a durable channel may be missing only because it went with its ephemeral topic.
-		wasRemoved := !n.exists && isDurable(name) && (n.deleted || v.Exists(name.Topic, ""))
-		if n.obsolete = n.replay && (createsDurable || wasRemoved); n.relisted {
-			n.obsolete = n.deleted
-		}
-		n.postponed = n.unconfirmed && !n.held && elsewhere
-		// A confirmed deletion of these names keeps channels from nsqds.
-		isDurableChannel := name.Channel != "" && isDurable(name)
-		isEphemeralTopic := name.Channel == "" && !isDurable(name)
-		n.inherited = n.unregistered && (isDurableChannel || isEphemeralTopic) && format >= store.RepairFormat
-		n.transient = n.transient && !n.held && !n.deleted && format >= store.RepairFormat
-		switch {
-		case n.held, n.obsolete, n.postponed:
-		case createsDurable && diskLow:
-			n.refusal = ErrDiskLow
-		case !room.register(name):
-			n.refusal = errFull
-		}
-		names = append(names, n)
-	}
-	return names
-}
-
-// completeLocked adds the connections' side to a name.
-func (s *session) completeLocked(b *batch, n *nameState) {
-	// A client that waits for its response is alive, and its OK must stand for an Unregister.
-	n.inherited = n.inherited && n.from != nil && n.from != s.newestLocked() && n.from.awaited != b
-	n.transient = n.transient && !n.inherited
-	if n.postponed {
-		s.doubtLocked(time.Now())
-		return
-	}
-	n.repair = s.m.cfg.RepairChannels && n.Channel == "" && s.newestLocked().mayRepairLocked(n.Topic)
-	n.declared = !n.obsolete && s.declaresLocked(n.Name)
-	n.topicGone = n.transient && !s.declaresLocked(registry.Name{Topic: n.Topic})
-	n.transient = n.transient && !n.declared && n.refusal == nil && (!n.topicGone || registry.IsEphemeral(n.Topic)) &&
-		(n.exists || n.charged || s.m.quota.mayCreate(s.newestLocked().address, n.Name))
-	if !n.declared || n.exists {
-		return
-	}
-	mayCreate := func(c *Connection) bool { return c.declared.has(n.Name) && s.m.quota.mayCreate(c.address, n.Name) }
-	if n.deleted {
-		n.refusal = registry.ErrDeleted
-	}
-	if n.refusal == nil && !n.charged {
-		if n.charged = slices.ContainsFunc(s.connections, mayCreate); !n.charged {
-			n.refusal = errFull
-		}
-	}
-	b.changes[n.Name] = n.change
-}
-
-// addNames adds the commands for names, in which each topic comes before its channels. It returns false if the state's
-// lag may have hidden a difference.
-func (p *plan) addNames(names []nameState, sweep bool) (certain bool) {
-	certain = !sweep
-	released := "" // This topic is released with all its channels.
-	needsRegister := func(n nameState) bool {
-		return n.declared && n.refusal == nil && (!n.held || n.Topic == released)
-	}
+// addNames adds the commands that carry out the action of each name. Each topic must come before its channels.
+func (p *plan) addNames(names []plannedName, sweep bool) {
+	p.needsBarrier = sweep // This peer may hold more names than its state shows.
+	removedTopic := ""     // The plan gives up this topic, and with it all its channels.
 	for i, n := range names {
-		if n.transient && (n.Topic != released || registry.IsEphemeral(n.Topic)) {
-			// The registry must learn that the channel was deleted on the nsqd. Otherwise a repair would create it
-			// again, and an ephemeral topic would be kept for its sake.
-			p.commands = append(p.commands, p.register(n), p.unregister(n.Name))
-			if p.registers = append(p.registers, n.Name); n.topicGone {
-				p.commands = append(p.commands, p.unregister(registry.Name{Topic: n.Topic}))
-			}
-		} else if removal := p.removal(n, sweep); removal != nil && n.Topic != released {
-			if p.commands = append(p.commands, removal); n.Channel == "" {
-				released = n.Topic
-			}
-		} else if n.replay || n.unregistered && !n.declared && n.Topic != released {
-			certain = false
+		if n.kind.isReplay() {
+			p.needsBarrier = true // The state may lack the deletion that makes the replay obsolete.
 		}
-		switch next := names[min(i+1, len(names)-1)]; {
-		case !n.declared:
+		if n.Topic == removedTopic {
+			p.addChannelOfRemovedTopic(n)
 			continue
-		case n.Channel == "" && next.Channel != "" && next.Topic == n.Topic && needsRegister(next):
-			// The channel's command registers the topic too.
-		case needsRegister(n):
-			p.commands = append(p.commands, p.register(n))
-		default:
-			certain = false
 		}
-		if n.refusal == nil {
-			p.registers = append(p.registers, n.Name)
+		p.addRemoval(n)
+		if n.isTopic() && n.action.removes() {
+			removedTopic = n.Topic
+		}
+		if !n.action.isForDeclared() {
+			continue
+		}
+		isRemoved := n.Topic == removedTopic
+		if i+1 < len(names) && n.isTopicOf(names[i+1]) && names[i+1].needsRegister(isRemoved) {
+			p.settle(n) // The channel's command registers the topic too.
+		} else {
+			p.addRegister(n, isRemoved)
 		}
 	}
-	return certain
 }
 
-// removal returns the command that makes this peer give up a name, or nil.
-func (p *plan) removal(n nameState, sweep bool) registry.Command {
+// addChannelOfRemovedTopic adds the commands for a channel that the command for its topic has given up already.
+func (p *plan) addChannelOfRemovedTopic(n plannedName) {
 	switch {
-	// In the new session, an Unregister would be confirmed as a deletion.
-	case n.inherited && n.held && !n.declared:
-		return registry.Release(p.unregister(n.Name))
-	// A topic is unregistered even if it is declared again, because that ends its tombstone.
-	case n.unregistered && n.held && (!n.declared || n.Channel == ""):
-		return p.unregister(n.Name)
-	// As in nsqlookupd, any UNREGISTER removes an ephemeral name that no nsqd has.
-	case n.unregistered && n.exists && !n.declared && !isDurable(n.Name):
-		return p.unregister(n.Name)
-	case sweep && n.held && !n.declared:
-		return registry.Release(p.unregister(n.Name))
+	case n.action.isForDeclared():
+		p.addRegister(n, true)
+	case n.action.reportsDeletion() && registry.IsEphemeral(n.Topic):
+		p.addRemoval(n)
 	}
-	return nil
 }
 
-func (p *plan) register(n nameState) registry.Command {
+// addRemoval adds the commands with which this peer gives up a name, if its action has any.
+func (p *plan) addRemoval(n plannedName) {
+	switch n.action {
+	case doUnregister, doRenew:
+		p.add(p.unregister(n.Name))
+	case doRelease:
+		p.add(registry.Release(p.unregister(n.Name)))
+	case doReportDeletion, doReportDeletionWithTopic:
+		p.add(p.register(n), p.unregister(n.Name))
+		p.settle(n)
+		if n.action == doReportDeletionWithTopic {
+			p.add(p.unregister(registry.Name{Topic: n.Topic}))
+		}
+	case doVerifyGone:
+		p.needsBarrier = true
+	}
+}
+
+// addRegister adds the command for a declared name, unless this peer holds it or must refuse it. topicRemoved says that
+// an earlier command of the plan gives up its topic.
+func (p *plan) addRegister(n plannedName, topicRemoved bool) {
+	if n.needsRegister(topicRemoved) {
+		p.add(p.register(n))
+	} else {
+		p.needsBarrier = true
+	}
+	p.settle(n)
+}
+
+// settle records that a name's REGISTER has its outcome once the plan is committed.
+func (p *plan) settle(n plannedName) {
+	if n.action != doDefer {
+		p.registers = append(p.registers, n.Name)
+	}
+}
+
+func (p *plan) add(commands ...registry.Command) { p.commands = append(p.commands, commands...) }
+
+func (p *plan) register(n plannedName) registry.Command {
 	var command registry.Command = registry.Register(p.unregister(n.Name))
-	if n.repair {
+	if n.wantsRepair {
 		command = registry.RegisterAndRepair{Session: p.id, Producer: p.producer, Topic: n.Topic}
 	}
 	return registry.UnlessDeleted{Command: command, After: n.after}
@@ -253,9 +198,4 @@ func (p *plan) register(n nameState) registry.Command {
 
 func (p *plan) unregister(name registry.Name) registry.Unregister {
 	return registry.Unregister{Session: p.id, Producer: p.producer, Topic: name.Topic, Channel: name.Channel}
-}
-
-// isDurable reports whether a topic or channel stays in the registry when no nsqd has it.
-func isDurable(name registry.Name) bool {
-	return !registry.IsEphemeral(cmp.Or(name.Channel, name.Topic))
 }

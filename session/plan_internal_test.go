@@ -15,24 +15,21 @@ func TestWhatTheRegistrySaysAboutAChange(t *testing.T) {
 	type setting struct{ diskLow, elsewhere, oldFormat bool }
 	each(t, map[setting]map[string]string{
 		{}: {
-			"held": "exists held", "t/c": "exists", "new": "", "gone @3": "deleted", "gone @4": "",
-			"t unconfirmed": "exists",
+			"held": "held", "t/c": "unheld", "new": "", "gone @3": "deleted", "gone @4": "",
+			"t unconfirmed": "unheld",
 
-			"new replay": "obsolete", "t/c replay": "exists", "new# replay": "", "new#/c replay": "",
-			"e#/c replay": "obsolete", "gone#/c replay": "deleted obsolete", "gone# replay": "deleted",
-			"t/gone# replay": "deleted", "new replay relisted": "", "gone replay relisted": "deleted obsolete",
+			"new restored": "obsolete", "t/c restored": "unheld", "new# restored": "", "new#/c restored": "",
+			"e#/c restored": "obsolete", "gone#/c restored": "deleted obsolete", "gone# restored": "deleted",
+			"t/gone# restored": "deleted", "new relisted": "", "gone relisted": "deleted obsolete",
 
-			"t/c unregistered": "exists inherited", "e# unregistered": "exists inherited",
-			"t unregistered": "exists", "t/new# unregistered": "",
-
-			"t/new transient": "transient", "held/c transient": "exists held", "t/gone transient": "deleted",
+			"t/new transient": "", "held/c transient": "held", "t/gone transient": "deleted",
 		},
 		{diskLow: true}: {
-			"t/c": "exists", "new": "diskLow", "t/new": "diskLow", "new/c#": "diskLow", "t/new#": "", "new#": "",
-			"new#/c": "", "new replay": "obsolete",
+			"t/c": "unheld", "new": "noSpace", "t/new": "noSpace", "new/c#": "noSpace", "t/new#": "", "new#": "",
+			"new#/c": "", "new restored": "obsolete",
 		},
-		{elsewhere: true}: {"t unconfirmed": "exists postponed", "held unconfirmed": "exists held", "t": "exists"},
-		{oldFormat: true}: {"t/c unregistered": "exists", "t/new transient": ""},
+		{elsewhere: true}: {"t unconfirmed": "unheld postponed", "held unconfirmed": "held", "t": "unheld"},
+		{oldFormat: true}: {"t/c unregistered": "unheld"},
 	}, func(r *rig, in setting, cases map[string]string) {
 		if in.oldFormat {
 			r.createState(store.RepairFormat - 1)
@@ -45,68 +42,91 @@ func TestWhatTheRegistrySaysAboutAChange(t *testing.T) {
 		}
 		r.look(func(v *store.View) {
 			for text, adds := range cases {
-				n, want := stateOf(text), stateOf(strings.TrimSuffix(text, "transient")+" "+adds)
-				b := &batch{changes: map[registry.Name]change{n.Name: n.change}}
-				r.want(text, r.s.readNames(v, b, false, in.diskLow)[0], want)
+				n := stateOf(text)
+				got := r.s.readNames(v, &batch{changes: map[registry.Name]change{n.Name: n.change}}, false, in.diskLow)
+				r.want(text, got.names[0], stateOf(text+" "+adds))
+				r.want("opt-outs", got.recordsOptOuts, !in.oldFormat)
 			}
 		})
 	})
 }
 
-// The connection declares t/c.
-func TestWhatTheConnectionsSayAboutAName(t *testing.T) {
-	const plenty, none = 100, 0 // These are limits on new names.
-	each(t, map[int]map[string]string{
-		plenty: {
-			"t": "t charged declared", "t exists": "t declared exists", "u": "u", "t obsolete": "t obsolete",
-			"t deleted": "t declared deleted refusedAsDeleted", "u deleted": "u deleted",
-			"t diskLow": "t declared diskLow", "t postponed": "t postponed",
+// decide returns a name with its action.
+func (r *rig) decide(b *batch, n plannedName, recordsOptOuts bool) plannedName {
+	names := []plannedName{n}
+	r.s.decideLocked(b, reading{names: names, recordsOptOuts: recordsOptOuts}, false)
+	return names[0]
+}
 
-			"t/d transient": "t/d transient", "t/c transient exists": "t/c declared exists",
-			"t/d transient full": "t/d full", "u/d transient": "u/d topicGone",
-			"e#/d transient": "e#/d topicGone transient",
+func emptyBatch() *batch { return &batch{changes: map[registry.Name]change{}} }
+
+// The connection declares t/c. Each case is what the registry says about a name, and what the decision adds to it.
+func TestActionForAName(t *testing.T) {
+	type setting struct {
+		newNames  int // newNames is the limit on new names.
+		oldFormat bool
+	}
+	each(t, map[setting]map[string]string{
+		{newNames: 100}: {
+			"t": "register charged", "t unheld": "register", "u": "", "t obsolete": "", "t postponed": "",
+			"t deleted": "defer refusedAsDeleted", "u deleted": "", "t noSpace": "defer diskLow",
+			"t unheld noRoom": "defer full", "t unregistered held": "renew", "t/c unregistered held": "register",
+
+			"t/d transient": "report", "t/c transient unheld": "unregistered register",
+			"t/d transient held": "unregister", "t/d transient deleted": "verifyGone",
+			"t/d transient noRoom": "verifyGone", "u/d transient": "verifyGone", "e#/d transient": "reportWithTopic",
 		},
-		none: {
-			"t": "t declared full", "t charged": "t charged declared", "t/d transient": "t/d",
-			"t/d transient exists": "t/d exists transient", "t/d transient charged": "t/d charged transient",
+		{newNames: 0}: {
+			"t": "defer full", "t charged": "register", "t/d transient": "verifyGone",
+			"t/d transient unheld": "report", "t/d transient charged": "report",
 		},
-	}, func(r *rig, newNames int, cases map[string]string) {
+		{newNames: 100, oldFormat: true}: {"t/d transient": "verifyGone"},
+	}, func(r *rig, in setting, cases map[string]string) {
 		r.declare(r.c, "t/c")
-		r.limit(func(l *Limits) { l.NewNames = newNames })
-		for text, want := range cases {
-			n := stateOf(text)
-			r.s.completeLocked(&batch{changes: map[registry.Name]change{}}, &n)
-			r.want(text, n, want)
+		r.limit(func(l *Limits) { l.NewNames = in.newNames })
+		for text, adds := range cases {
+			r.want(text, r.decide(emptyBatch(), stateOf(text), !in.oldFormat), stateOf(text+" "+adds))
 		}
 	})
 }
 
 func TestOnlyAnEarlierConnectionThatDoesNotWaitBequeathsItsUnregister(t *testing.T) {
 	withRig(t, func(r *rig) {
-		b, waiting, newest := &batch{}, r.connect(theNSQD), r.connect(theNSQD, "t")
+		b, waiting, newest := emptyBatch(), r.connect(theNSQD), r.connect(theNSQD, "t")
 		waiting.awaited = b
-		for _, from := range []*Connection{nil, r.c, waiting, newest} {
-			n, want := stateOf("t/c inherited transient"), "t/c transient"
-			if n.from = from; from == r.c {
-				want = "t/c inherited"
+		for text, tt := range map[string]struct{ usual, inherited action }{
+			"t/c transient":          {doReportDeletion, doVerifyGone},
+			"t/c unregistered held":  {doUnregister, doRelease},
+			"e# unregistered held":   {doUnregister, doRelease},
+			"u unregistered held":    {doUnregister, doUnregister},
+			"t/c# unregistered held": {doUnregister, doUnregister},
+		} {
+			n := stateOf(text)
+			for _, from := range []*Connection{nil, waiting, newest} {
+				n.from = from
+				r.want(fmt.Sprint(text, " from ", slices.Index(r.s.connections, from)),
+					r.decide(b, n, true).action, tt.usual)
 			}
-			r.s.completeLocked(b, &n)
-			r.want(fmt.Sprint("connection ", slices.Index(r.s.connections, from)), n, want)
+			n.from = r.c
+			r.want(text+" from an earlier connection", r.decide(b, n, true).action, tt.inherited)
 		}
+		n := stateOf("t/c unregistered held")
+		n.from = r.c
+		r.want("old format", r.decide(b, n, false).action, doUnregister)
 	})
 }
 
 func TestCommandsForNames(t *testing.T) {
 	// A question mark means that the plan needs a read barrier. The names in brackets count as registered.
 	for names, want := range map[string]string{
-		"t declared":      "+t [t]",
-		"t declared held": "? [t]",
-		"t declared full": "? []",
-		"t exists held":   "[]",
-		"t replay":        "? []",
+		"t declared":        "+t [t]",
+		"t declared held":   "? [t]",
+		"t declared noRoom": "? []",
+		"t held":            "[]",
+		"t restored":        "? []",
 
 		"t declared, t/c declared":           "+t/c [t t/c]",
-		"t declared, t/c declared full":      "+t ? [t]",
+		"t declared, t/c declared noRoom":    "+t ? [t]",
 		"t declared, t/c":                    "+t [t]",
 		"t declared, u declared":             "+t, +u [t u]",
 		"t declared, u/c declared":           "+t, +u/c [t u/c]",
@@ -115,14 +135,14 @@ func TestCommandsForNames(t *testing.T) {
 		"t declared held, t/c declared held": "? [t t/c]",
 
 		"t/c unregistered held":           "-t/c []",
-		"t/c unregistered exists":         "? []",
+		"t/c unregistered unheld":         "? []",
 		"t/c unregistered declared":       "+t/c [t/c]",
 		"t/c unregistered declared held":  "? [t/c]",
 		"t unregistered declared held":    "-t, +t [t]",
-		"e# unregistered exists":          "-e# []",
+		"e# unregistered unheld":          "-e# []",
 		"e# unregistered":                 "? []",
-		"e# unregistered exists declared": "+e# [e#]",
-		"e# exists":                       "[]",
+		"e# unregistered unheld declared": "+e# [e#]",
+		"e# unheld":                       "[]",
 
 		"t unregistered held, t/c unregistered held":                   "-t []",
 		"t unregistered held, u/c unregistered held":                   "-t, -u/c []",
@@ -133,28 +153,38 @@ func TestCommandsForNames(t *testing.T) {
 		"t/c unregistered inherited":               "? []",
 		"t/c unregistered inherited held declared": "? [t/c]",
 
-		"t/c transient":                                  "+t/c, -t/c [t/c]",
-		"t unregistered held, t/c transient":             "-t []",
-		"e# unregistered held, e#/c transient topicGone": "-e#, +e#/c, -e#/c, -e# [e#/c]",
+		"t declared held, t/c transient":       "+t/c, -t/c ? [t t/c]",
+		"t unregistered held, t/c transient":   "-t []",
+		"e# unregistered held, e#/c transient": "-e#, +e#/c, -e#/c, -e# [e#/c]",
 
 		"sweep: t held, t/c held":          "release t ? []",
 		"sweep: t held declared, t/c held": "release t/c ? [t]",
-		"sweep: t exists":                  "? []",
+		"sweep: t unheld":                  "? []",
 	} {
-		var p plan
-		var states []nameState
-		list, sweep := strings.CutPrefix(names, "sweep: ")
-		for text := range strings.SplitSeq(list, ", ") {
-			states = append(states, stateOf(text))
-		}
-		mark, registers := map[bool]string{false: "?"}[p.addNames(states, sweep)], []string{}
-		for _, name := range p.registers {
-			registers = append(registers, textOf(name))
-		}
-		got := fmt.Sprintln(commandsText(p.commands), mark, registers)
-		if !slices.Equal(strings.Fields(got), strings.Fields(want)) {
-			t.Errorf("%s: got %q, want %q", names, got, want)
-		}
+		withRig(t, func(r *rig) {
+			earlier, newest := r.c, r.connect(theNSQD)
+			all := reading{recordsOptOuts: true}
+			list, sweep := strings.CutPrefix(names, "sweep: ")
+			for text := range strings.SplitSeq(list, ", ") {
+				n := stateOf(strings.NewReplacer(" declared", "", " inherited", "").Replace(text))
+				if strings.Contains(text, " declared") {
+					r.declare(newest, textOf(n.Name))
+				}
+				if strings.Contains(text, " inherited") {
+					n.from = earlier
+				}
+				all.names = append(all.names, n)
+			}
+			var p plan
+			r.s.decideLocked(emptyBatch(), all, sweep)
+			p.addNames(all.names, sweep)
+			mark, registers := map[bool]string{true: "?"}[p.needsBarrier], []string{}
+			for _, name := range p.registers {
+				registers = append(registers, textOf(name))
+			}
+			got := fmt.Sprintln(commandsText(p.commands), mark, registers)
+			r.want(names, strings.Fields(got), strings.Fields(want))
+		})
 	}
 }
 
@@ -205,13 +235,13 @@ func TestOnlyAVeryLargeNSQDIsReleasedTopicByTopic(t *testing.T) {
 
 func TestOnlyATombstoneOfTheEarlierRegistrationEnds(t *testing.T) {
 	for _, tt := range []struct {
-		declared     bool
+		action       action
 		tombstonedAt uint64
 		want         int
-	}{{true, 4, 1}, {true, 5, 1}, {true, 6, 0}, {true, 0, 0}, {false, 5, 0}} {
+	}{{doRegister, 4, 1}, {doRegister, 5, 1}, {doRegister, 6, 0}, {doRegister, 0, 0}, {doNothing, 5, 0}} {
 		var p plan
-		n := nameState{declared: tt.declared, tombstonedAt: tt.tombstonedAt, change: change{spentUpTo: 5}}
-		if p.endSpentTombstones([]nameState{n}); len(p.commands) != tt.want {
+		n := plannedName{action: tt.action, tombstonedAt: tt.tombstonedAt, change: change{spentUpTo: 5}}
+		if p.endSpentTombstones([]plannedName{n}); len(p.commands) != tt.want {
 			t.Errorf("%+v: got %v", tt, p.commands)
 		}
 	}

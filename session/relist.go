@@ -15,20 +15,21 @@ import (
 
 // unlistedTopic is a topic that the nsqd declares, and that this peer has not held since a deletion.
 type unlistedTopic struct {
-	deleted  uint64    // deleted is the log index of the latest deletion.
-	since    time.Time // since is when this peer noticed that deletion.
-	relisted bool      // relisted is set if the topic has been relisted since.
+	deletedAt uint64    // deletedAt is the log index of the latest deletion.
+	since     time.Time // since is when this peer noticed that deletion.
+	relisted  bool      // relisted is set if the topic has been relisted since.
 	// elsewhere is set if lookups return the nsqd all the same, because it has registered the topic with another peer.
 	elsewhere bool
 }
 
 // listing is what the registry says about a topic that a session declares.
 type listing struct {
-	s                 *session
-	topic             string
-	deleted, relisted uint64
-	held, elsewhere   bool
-	// recreated has the channels that were deleted and exist again, but that this peer does not hold for the nsqd.
+	s                     *session
+	topic                 string
+	deletedAt, relistedAt uint64 // These are log indexes.
+	held, elsewhere       bool
+	// recreated has the channels that an operator has deleted and then created again. The deletion has removed the
+	// nsqd's registration, and nsqd does not send it again by itself.
 	recreated []string
 }
 
@@ -102,8 +103,8 @@ func (m *Manager) changedTopics() []string {
 	m.mu.Unlock()
 	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		topics = slices.DeleteFunc(topics, func(topic string) bool {
-			deleted, relisted := v.ListingChanges(registry.Name{Topic: topic})
-			return max(deleted, relisted) <= m.listingsChecked
+			deletedAt, relistedAt := v.ListingChanges(registry.Name{Topic: topic})
+			return max(deletedAt, relistedAt) <= m.listingsChecked
 		})
 		return nil
 	})
@@ -129,37 +130,38 @@ func (m *Manager) listingsOf(topics []string) (listings []listing) {
 
 func (l *listing) read(v *store.View) {
 	m := l.s.m
-	l.deleted, l.relisted = v.ListingChanges(registry.Name{Topic: l.topic})
+	l.deletedAt, l.relistedAt = v.ListingChanges(registry.Name{Topic: l.topic})
 	l.held = v.Holds(m.cfg.Node, l.s.producer, l.topic, "")
 	l.elsewhere = !l.held && v.HasRegistered(l.s.producer, l.topic)
-	if !l.held || l.relisted <= m.listingsChecked {
+	if !l.held || l.relistedAt <= m.listingsChecked {
 		return
 	}
 	l.recreated = slices.DeleteFunc(v.Channels(l.topic), func(channel string) bool {
-		deleted, _ := v.ListingChanges(registry.Name{Topic: l.topic, Channel: channel})
-		isUndone := max(deleted, l.deleted) != 0 && deleted <= l.relisted // A later deletion stands.
+		deletedAt, _ := v.ListingChanges(registry.Name{Topic: l.topic, Channel: channel})
+		isUndone := max(deletedAt, l.deletedAt) != 0 && deletedAt <= l.relistedAt // A later deletion stands.
 		return !isUndone || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
 	})
 }
 
 func (l listing) updateLocked(now time.Time) {
 	s, topic := l.s, registry.Name{Topic: l.topic}
-	replay := change{after: l.relisted, replay: true, relisted: true}
+	replay := change{kind: relisted, after: l.relistedAt}
 	for _, channel := range l.recreated {
 		if name := (registry.Name{Topic: l.topic, Channel: channel}); s.declaresLocked(name) {
 			s.queueOnceLocked(name, replay)
 		}
 	}
-	if l.held || l.deleted == 0 || !s.declaresLocked(topic) {
+	if l.held || l.deletedAt == 0 || !s.declaresLocked(topic) {
 		delete(s.unlisted, l.topic)
 		return
 	}
 	u := s.unlisted[l.topic]
-	if u.deleted != l.deleted {
-		u.deleted, u.since = l.deleted, now
+	if u.deletedAt != l.deletedAt {
+		u.deletedAt, u.since = l.deletedAt, now
 	}
-	u.relisted, u.elsewhere = l.relisted != 0, l.elsewhere
-	if s.unlisted[l.topic] = u; !u.relisted || s.m.queued >= maxRestoring {
+	u.relisted, u.elsewhere = l.relistedAt != 0, l.elsewhere
+	s.unlisted[l.topic] = u
+	if !u.relisted || s.m.queued >= maxRestoring {
 		return
 	}
 	for _, c := range s.connections {
@@ -168,7 +170,7 @@ func (l listing) updateLocked(now time.Time) {
 			continue
 		}
 		// The names date from the deletion, so that a repair gives them to an nsqd that has created the topic since.
-		replay.after = l.deleted
+		replay.after = l.deletedAt
 		for _, channel := range append([]string{""}, c.declared.topics[l.topic]...) {
 			s.queueOnceLocked(registry.Name{Topic: l.topic, Channel: channel}, replay)
 		}

@@ -38,7 +38,7 @@ func (s *session) doubtLocked(now time.Time) {
 func (c *Connection) resolveDoubtLocked() {
 	m, commandAt := c.m, c.lastCommand
 	isEvidence := func() bool { return !c.doubtedAt.IsZero() && c.doubtedAt.Sub(commandAt) < nsqdTimeout }
-	if c.resolving || c.phase > established || !isEvidence() {
+	if c.resolving || !c.phase.isLive() || !isEvidence() {
 		return
 	}
 	c.resolving = true
@@ -46,8 +46,9 @@ func (c *Connection) resolveDoubtLocked() {
 		alive := c.confirmAlive(nil)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		switch c.resolving = false; {
-		case !alive || c.phase > established || m.queued >= maxRestoring:
+		c.resolving = false
+		switch {
+		case !alive || !c.phase.isLive() || m.queued >= maxRestoring:
 		case isEvidence():
 			c.aliveAt, c.doubtedAt = commandAt, commandAt
 			c.s.restoreLocked(c)
@@ -60,15 +61,23 @@ func (c *Connection) resolveDoubtLocked() {
 // mayRestoreLocked reports whether the names of a doubted connection are to be registered again. nsqd may have given
 // the connection up long ago and withdrawn names since, so that needs a sign of life if nsqd has another connection.
 func (s *session) mayRestoreLocked(c *Connection) bool {
+	if s.m.queued >= maxRestoring {
+		return false
+	}
 	newest := s.newestLocked()
-	isOnlySource := !s.row.elsewhere && (c == newest || !newest.supersedes(c))
-	return (isOnlySource || !c.aliveAt.Before(c.doubtedAt)) && s.m.queued < maxRestoring
+	isSuperseded := c != newest && newest.supersedes(c)
+	hasOtherConnection := isSuperseded || s.row.elsewhere
+	return c.isConfirmed() || !hasOtherConnection
 }
 
 // restoreLocked queues all names of a connection again. A durable name is created only if its REGISTER is uncommitted.
 func (s *session) restoreLocked(c *Connection) {
-	replay := change{after: c.openIndex, replay: true, unconfirmed: c.aliveAt.Before(c.doubtedAt)}
-	if c.doubtedAt = (time.Time{}); s.presence == lost {
+	replay := change{kind: restored, after: c.openIndex}
+	if !c.isConfirmed() {
+		replay.kind = restoredUnconfirmed
+	}
+	c.doubtedAt = time.Time{}
+	if s.presence == lost {
 		s.reopenLocked()
 	}
 	b := s.scheduleLocked(immediately)
@@ -77,7 +86,7 @@ func (s *session) restoreLocked(c *Connection) {
 			continue
 		}
 		if after, found := c.uncommitted[name]; found {
-			s.queueLocked(name, change{after: after})
+			s.queueLocked(name, change{kind: registered, after: after})
 		} else {
 			s.queueLocked(name, replay)
 		}
@@ -93,7 +102,8 @@ func (s *session) replaceOlderLocked(c *Connection) {
 			older.leaveLocked(closed)
 		case c.replaces(older):
 			s.saveUncommittedLocked(older)
-			if older.leaveLocked(replaced); older.seenStartTime != 0 && older.seenStartTime == c.seenStartTime {
+			older.leaveLocked(replaced)
+			if older.seenStartTime != 0 && older.seenStartTime == c.seenStartTime {
 				s.standby = append(s.standby, older)
 			}
 		}
@@ -102,8 +112,9 @@ func (s *session) replaceOlderLocked(c *Connection) {
 
 // replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
 func (c *Connection) replaces(older *Connection) bool {
-	return c.supersedes(older) && older.awaited == nil && !older.lastCommand.After(c.opened) &&
-		older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
+	isSameNSQD := older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
+	isInUse := older.awaited != nil || older.lastCommand.After(c.opened)
+	return isSameNSQD && !isInUse && c.supersedes(older)
 }
 
 // saveUncommittedLocked records the REGISTERs of a connection that the session forgets when it replaces the connection.
@@ -112,7 +123,7 @@ func (s *session) saveUncommittedLocked(c *Connection) {
 		c.uncommitted = map[registry.Name]uint64{}
 	}
 	save := func(name registry.Name, ch change) {
-		if !ch.replay && c.declared.has(name) {
+		if !ch.kind.isReplay() && c.declared.has(name) {
 			c.uncommitted[name] = max(c.uncommitted[name], ch.after)
 		}
 	}
@@ -167,7 +178,9 @@ func (c *Connection) verifyStandby(idleSince time.Time) {
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil && startTime == c.seenStartTime || c.phase != established || c.lastCommand.After(idleSince) {
+	isRunning := err == nil && startTime == c.seenStartTime
+	isStillIdle := c.phase == established && !c.lastCommand.After(idleSince)
+	if isRunning || !isStillIdle {
 		return
 	}
 	if len(c.s.connections) == 1 {

@@ -25,7 +25,7 @@ func TestRecentCommandResolvesADoubtOnceTheSocketConfirmsIt(t *testing.T) {
 		r.locked(func() { r.s.doubtLocked(time.Now()) })
 		r.locked(func() { tt.change(r) })
 		r.sleep(rto)
-		r.want("restored", r.queued() == "t replay", tt.want)
+		r.want("restored", r.queued() == "t restored", tt.want)
 	})
 }
 
@@ -66,7 +66,7 @@ func TestRestoreRepeatsOnlyTheRegistersThatWereNeverCommitted(t *testing.T) {
 		r.deferName("t/deferred full @3")
 		r.s.inFlight.changes = map[registry.Name]change{nameOf("t/inFlight"): {after: 4}}
 		r.queue("t/queued", change{after: 5})
-		r.queue("t/replayed", change{after: 6, replay: true})
+		r.queue("t/replayed", change{kind: restored, after: 6})
 		r.queue("undeclared", change{after: 7})
 		r.s.saveUncommittedLocked(r.c)
 		r.want("saved", len(r.c.uncommitted), 3)
@@ -77,7 +77,7 @@ func TestRestoreRepeatsOnlyTheRegistersThatWereNeverCommitted(t *testing.T) {
 		r.queue("t", change{after: 8})
 		r.s.restoreLocked(r.c)
 		r.want("queued", r.queued(),
-			"t @8, t/committed replay, t/deferred @3, t/inFlight @4, t/queued @5, t/replayed replay")
+			"t @8, t/committed restored, t/deferred @3, t/inFlight @4, t/queued @5, t/replayed restored")
 	})
 }
 

@@ -235,44 +235,71 @@ func textOf(name registry.Name) string {
 	return strings.ReplaceAll(strings.TrimSuffix(name.Topic+"/"+name.Channel, "/"), "#ephemeral", "#")
 }
 
-// flags returns the boolean fields of a name by the words that the tests use for them.
-func (n *nameState) flags() map[string]*bool {
-	return map[string]*bool{
-		"unregistered": &n.unregistered, "transient": &n.transient, "replay": &n.replay, "relisted": &n.relisted,
-		"unconfirmed": &n.unconfirmed, "charged": &n.charged, "declared": &n.declared, "exists": &n.exists,
-		"held": &n.held, "deleted": &n.deleted, "obsolete": &n.obsolete, "postponed": &n.postponed,
-		"inherited": &n.inherited, "topicGone": &n.topicGone,
+// These are the words that the tests use for the states of a name. The zero values have none.
+var (
+	kinds = map[string]changeKind{
+		"unregistered": unregistered, "transient": transient, "restored": restored,
+		"unconfirmed": restoredUnconfirmed, "relisted": relisted,
 	}
+	standings  = map[string]standing{"deleted": deleted, "unheld": unheld, "held": held}
+	admissions = map[string]admission{
+		"obsolete": obsolete, "postponed": postponed, "noSpace": noSpace, "noRoom": noRoom,
+	}
+	actions = map[string]action{
+		"register": doRegister, "renew": doRenew, "defer": doDefer, "unregister": doUnregister, "release": doRelease,
+		"verifyGone": doVerifyGone, "report": doReportDeletion, "reportWithTopic": doReportDeletionWithTopic,
+	}
+	refusals = map[string]error{"diskLow": ErrDiskLow, "full": errFull, "refusedAsDeleted": registry.ErrDeleted}
+)
+
+// parseWord sets a field if the word is one of its states.
+func parseWord[T any](states map[string]T, word string, field *T) bool {
+	state, found := states[word]
+	if found {
+		*field = state
+	}
+	return found
 }
 
-var refusals = map[string]error{"diskLow": ErrDiskLow, "full": errFull, "refusedAsDeleted": registry.ErrDeleted}
+// appendWord appends the word for a state, if it has one.
+func appendWord[T comparable](words []string, states map[string]T, state T) []string {
+	for word, other := range states {
+		if other == state {
+			return append(words, word)
+		}
+	}
+	return words
+}
 
-// stateOf parses a name that is followed by flags, a refusal, and "@" with change.after.
-func stateOf(text string) nameState {
+// stateOf parses a name that is followed by its states, by "charged", and by "@" with change.after.
+func stateOf(text string) plannedName {
 	words := strings.Fields(text)
-	n := nameState{Name: nameOf(words[0])}
+	n := plannedName{Name: nameOf(words[0])}
 	for _, word := range words[1:] {
-		if refusals[word] != nil {
-			n.refusal = refusals[word]
-		} else if _, err := fmt.Sscanf(word, "@%d", &n.after); err != nil {
-			*n.flags()[word] = true
+		switch {
+		case parseWord(kinds, word, &n.kind), parseWord(standings, word, &n.standing):
+		case parseWord(admissions, word, &n.admission), parseWord(actions, word, &n.action):
+		case parseWord(refusals, word, &n.refusal):
+		case word == "charged":
+			n.charged = true
+		default:
+			if _, err := fmt.Sscanf(word, "@%d", &n.after); err != nil {
+				panic("unknown state " + word)
+			}
 		}
 	}
 	return n
 }
 
 // String is the inverse of stateOf. It sorts the words after the name.
-func (n nameState) String() string {
-	var words []string
-	for word, flag := range n.flags() {
-		if *flag {
-			words = append(words, word)
-		}
-	}
-	for word, err := range refusals {
-		if n.refusal == err { //nolint:errorlint // The refusals are never wrapped.
-			words = append(words, word)
-		}
+func (n plannedName) String() string {
+	words := appendWord(nil, kinds, n.kind)
+	words = appendWord(words, standings, n.standing)
+	words = appendWord(words, admissions, n.admission)
+	words = appendWord(words, actions, n.action)
+	words = appendWord(words, refusals, n.refusal)
+	if n.charged {
+		words = append(words, "charged")
 	}
 	if n.after != 0 {
 		words = append(words, fmt.Sprint("@", n.after))
@@ -288,7 +315,7 @@ func (r *rig) queued() string {
 	}
 	var list []string
 	for _, name := range slices.SortedFunc(maps.Keys(r.s.next.changes), compareNames) {
-		list = append(list, nameState{Name: name, change: r.s.next.changes[name]}.String())
+		list = append(list, plannedName{Name: name, change: r.s.next.changes[name]}.String())
 	}
 	return strings.Join(list, ", ")
 }

@@ -23,6 +23,8 @@ const (
 	lost                      // The leader has closed the session. Nothing is proposed until it is reopened.
 )
 
+func (p presence) isOpen() bool { return p == active || p == suspended }
+
 // session is the presence of an nsqd on this peer, over all its connections. Manager.mu guards the fields after wake.
 type session struct {
 	m        *Manager
@@ -136,7 +138,7 @@ func (s *session) checkLocked(now time.Time, retries int) {
 
 // rowIsCurrentLocked reports whether the session was opened, and s.row was read after that.
 func (s *session) rowIsCurrentLocked() bool {
-	return (s.presence == active || s.presence == suspended) && s.row.index >= s.openedAt
+	return s.presence.isOpen() && s.row.index >= s.openedAt
 }
 
 // reconcileLocked notices that the leader has closed the session, and restores the names that the registry may lack.

@@ -30,7 +30,7 @@ func (s *session) checkSharingLocked(now time.Time) {
 	here := slices.ContainsFunc(s.connections, isLatest)
 	for _, c := range s.connections {
 		info := c.info
-		if !here || info != latest && origin(info) == origin(latest) {
+		if !here || origin(info) == origin(latest) {
 			info.RemoteAddress = latest.RemoteAddress // Each connection has its own port, and may have its own address.
 		}
 		switch {

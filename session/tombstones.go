@@ -31,7 +31,8 @@ func (s *session) markSpentTombstoneLocked(topic string, index uint64) {
 	ch := s.next.changes[name]
 	// The previous registration can be tombstoned until all peers have committed the UNREGISTER. A later tombstone is
 	// meant for the new registration, which may have reached another peer long before this one.
-	if ch.spentUpTo = w.tombstonedAt; time.Since(w.at) < withdrawalDelay {
+	ch.spentUpTo = w.tombstonedAt
+	if time.Since(w.at) < withdrawalDelay {
 		ch.spentUpTo = index
 	}
 	s.next.changes[name] = ch
@@ -40,19 +41,21 @@ func (s *session) markSpentTombstoneLocked(topic string, index uint64) {
 // expireWithdrawnLocked forgets the withdrawn topics that can have no spent tombstone.
 func (s *session) expireWithdrawnLocked(now time.Time) {
 	for topic, w := range s.withdrawn {
-		// After InactiveTimeout, no peer holds the previous registration any longer.
-		if age := now.Sub(w.at); age > s.m.cfg.InactiveTimeout || age > withdrawalDelay && w.tombstonedAt == 0 {
+		lifetime := s.m.cfg.InactiveTimeout // By then, no peer holds the previous registration any longer.
+		if w.tombstonedAt == 0 {
+			lifetime = min(lifetime, withdrawalDelay)
+		}
+		if now.Sub(w.at) > lifetime {
 			delete(s.withdrawn, topic)
 		}
 	}
 }
 
 // endSpentTombstones adds the commands that end the tombstones of the topics that nsqd has created again.
-func (p *plan) endSpentTombstones(names []nameState) {
+func (p *plan) endSpentTombstones(names []plannedName) {
 	for _, n := range names {
-		if n.declared && n.tombstonedAt != 0 && n.tombstonedAt <= n.spentUpTo {
-			end := registry.EndTombstone{Topic: n.Topic, Producer: p.producer, SetAt: n.tombstonedAt}
-			p.commands = append(p.commands, end)
+		if n.action.isForDeclared() && n.tombstonedAt != 0 && n.tombstonedAt <= n.spentUpTo {
+			p.add(registry.EndTombstone{Topic: n.Topic, Producer: p.producer, SetAt: n.tombstonedAt})
 		}
 	}
 }

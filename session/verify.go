@@ -70,7 +70,8 @@ func (c *Connection) startVerificationLocked() *batch {
 
 // retryVerificationLocked starts another attempt if the latest one failed and its backoff has passed.
 func (c *Connection) retryVerificationLocked(now time.Time) {
-	if c.retryAt.IsZero() || now.Before(c.retryAt) || c.phase > established || c.m.retryProbes == maxRetryProbes {
+	isDue := !c.retryAt.IsZero() && !now.Before(c.retryAt)
+	if !isDue || !c.phase.isLive() || c.m.retryProbes == maxRetryProbes {
 		return
 	}
 	c.retryAt = time.Time{}
@@ -94,11 +95,12 @@ func (c *Connection) verify(id registry.SessionID) {
 	if isRetry {
 		m.retryProbes--
 	}
-	if c.attempted, c.verifyErr = true, err; err != nil {
+	c.attempted, c.verifyErr = true, err
+	if err != nil {
 		c.backoff = min(max(2*c.backoff, minVerifyBackoff), maxVerifyBackoff)
 		c.retryAt = time.Now().Add(c.backoff)
 	}
-	if c.phase > established {
+	if !c.phase.isLive() {
 		return
 	}
 	if err == nil {
@@ -134,7 +136,8 @@ func (c *Connection) verifySource() {
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c.ownsAddress = err == nil; c.ownsAddress && c.phase == established {
+	c.ownsAddress = err == nil
+	if c.ownsAddress && c.phase == established {
 		c.s.replaceOlderLocked(c)
 	}
 }
