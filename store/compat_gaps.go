@@ -200,3 +200,12 @@ func (v *View) awaitsFirstNSQD(name Name) bool {
 	unused, found := v.unusedRow(name)
 	return v.tracksChannel(name) && found && unused.use == neverUsed
 }
+
+// updateRepair writes or removes a repair.
+func (c *Change) updateRepair(repair registry.Repair, keep bool) {
+	if keep {
+		c.putRepair(repair)
+	} else {
+		c.endRepair(placementOf(repair))
+	}
+}

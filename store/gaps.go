@@ -66,7 +66,8 @@ func (v *View) ChannelGaps(before int64, limit int) (gaps []registry.ChannelGap)
 		if v.offersDurableChannel(at) {
 			gap.Channel = v.firstMissing(at, v.bareSince(at))
 		}
-		if gaps = append(gaps, gap); len(gaps) >= limit {
+		gaps = append(gaps, gap)
+		if len(gaps) >= limit {
 			break
 		}
 	}
@@ -138,46 +139,92 @@ func (c *Change) openGapsFor(name Name) {
 func (c *Change) updateGaps() {
 	byKey := func(a, b placement) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.nsqd, b.nsqd)) }
 	for _, at := range slices.SortedFunc(maps.Keys(c.reviews), byKey) {
-		c.updateGap(at, c.reviews[at])
+		c.reviewPlacement(at, c.reviews[at])
 	}
 	c.reviews = nil
 }
 
-// updateGap derives the bare, gap and repair rows of a placement from its registrations and the wanted channels.
-func (c *Change) updateGap(at placement, e effect) {
+// placementState is what the registry has of a topic on an nsqd.
+type placementState int
+
+const (
+	notRegistered placementState = iota // No peer holds the topic for the nsqd.
+	bare                                // The topic awaits its first durable channels there.
+	served                              // It has a durable channel there, or has had one that was deleted.
+)
+
+// reviewPlacement derives the bare, gap and repair rows of a placement from its registrations and the wanted channels.
+func (c *Change) reviewPlacement(at placement, e effect) {
 	since := c.bareSince(at)
-	g, open := c.gap(at)
-	repair, repairing := c.repair(at.topic, at.nsqd)
-	if e == mayClose && since == 0 && !open && !repairing {
+	_, hadGap := c.gap(at)
+	repair, hasRepair := c.repair(at.topic, at.nsqd)
+	hasRows := since > 0 || hadGap || hasRepair
+	if e == mayClose && !hasRows {
 		return
 	}
-	registered := c.isRegistered(at, "")
-	bare := registered && (since > 0 || e == mayBeBare) && !c.offersDurableChannel(at)
-	switch {
-	case bare && e == mayBeBare:
+
+	state := c.stateOf(at, since > 0 || e == mayBeBare)
+	if state == bare && e == mayBeBare {
 		since = c.meta.Index
 		c.setBareSince(at, since)
-	case !bare && !repair.Pausing && !repair.Filling:
+	}
+	// The first channel that a repair creates must not keep it from creating the others, even after a restart.
+	if state != bare && !hasBegun(repair) {
 		since = 0
 	}
+	hasGap := c.updateGap(at, e, state, since)
 
-	switch {
-	case !open && e == mayClose:
-	case !registered || c.firstMissing(at, since) == "":
-		open = false
-		c.discard(peersTable, placementKey(gapTag, at))
-	case e > mayClose:
-		open = true
-		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
-	}
-
-	// The first channel that a repair creates must not keep it from creating the others, even after a restart.
-	underWay := repair.Pausing || repair.Filling && (open || !registered && repair.PausedByOther)
-	if !bare && !underWay {
+	underWay := isUnderWay(repair, state, hasGap)
+	if state != bare && !underWay {
 		c.discard(peersTable, placementKey(bareTag, at))
 	}
-	if repairing && (!bare || !open) {
+	switch {
+	case !hasRepair:
+	case state == bare && hasGap: // The reason for the request still holds.
+	case underWay:
 		repair.Hidden = false
-		c.updateRepair(repair, underWay)
+		c.putRepair(repair)
+	default:
+		c.endRepair(at)
 	}
+}
+
+// stateOf returns the state of a placement. Deleting the last channel does not make a topic bare, so the caller says
+// whether it was bare before or may have become so.
+func (v *View) stateOf(at placement, awaitsChannels bool) placementState {
+	switch {
+	case !v.isRegistered(at, ""):
+		return notRegistered
+	case awaitsChannels && !v.offersDurableChannel(at):
+		return bare
+	}
+	return served
+}
+
+// updateGap opens, renews or closes the gap of a placement, and reports whether it has one now.
+func (c *Change) updateGap(at placement, e effect, state placementState, bareSince uint64) (hasGap bool) {
+	g, hadGap := c.gap(at)
+	switch {
+	case !hadGap && e == mayClose: // The leader may have seen channels on the nsqd that are not registered yet.
+		return false
+	case state == notRegistered, c.firstMissing(at, bareSince) == "":
+		c.discard(peersTable, placementKey(gapTag, at))
+		return false
+	case e > mayClose:
+		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
+	}
+	return true
+}
+
+// isUnderWay reports whether a repair that a leader has begun has work left, whatever the nsqd has registered.
+func isUnderWay(r registry.Repair, state placementState, hasGap bool) bool {
+	switch {
+	case r.Pausing: // The pause outlasts a restart of the nsqd, and only a leader can tell that it has ended.
+		return true
+	case !r.Filling:
+		return false
+	case state == notRegistered: // Under someone else's pause, the messages still wait when the nsqd returns.
+		return r.PausedByOther
+	}
+	return hasGap
 }

@@ -7,6 +7,15 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
+// A repair row is in one of three states. docs/dev/registry.md shows the transitions.
+//
+//	requested  A peer has asked for the repair. The row lasts while the topic is bare and has a gap.
+//	pausing    A leader may have paused the topic. The row lasts until a leader has seen it unpaused.
+//	filling    The topic may have only some of its first channels, and lookupd has no pause to undo. The row lasts
+//	           while there is a gap.
+//
+// In each state, Hidden says whether lookups omit the nsqd. If Pausing and Filling are both set, the state is pausing.
+
 // These are the flags of a repair row. Before RepairFormat, only pausingFlag is ever set.
 const (
 	pausingFlag = 1 << iota
@@ -40,10 +49,11 @@ func (v *View) decodeRepair(topic string, row []byte) registry.Repair {
 	repair.Pausing, repair.Filling = flags&pausingFlag != 0, flags&fillingFlag != 0
 	repair.Movable, repair.PausedByOther = flags&movableFlag != 0, flags&pausedByOtherFlag != 0
 	_, rest, _ := decodeSessions(r.rest)
-	var ok bool
-	if repair.NSQD, ok = decodeInfo(rest); !ok {
+	nsqd, ok := decodeInfo(rest)
+	if !ok {
 		v.damaged(peersTable, repairKey(topic, ""))
 	}
+	repair.NSQD = nsqd
 	return repair
 }
 
@@ -70,7 +80,8 @@ func (v *View) Repairs() (repairs []registry.Repair) {
 // RepairTask is a repair, or a gap that has none yet. In that case its Index is 0.
 type RepairTask struct {
 	registry.Repair
-	// Version is the log index of the latest change that the leader must act on. It goes into AdvanceRepair.Index.
+	// Version is the log index of the latest change that the leader must act on. The leader returns it as
+	// AdvanceRepair.Index, which tells the registry whether a step has taken that change into account.
 	Version uint64
 	// Failure is the reason of the gap's latest RepairFailed.
 	Failure string
@@ -102,15 +113,17 @@ func (c *Change) RegisterAndRepair(id registry.SessionID, p registry.ProducerID,
 
 // requestRepair is called before a peer with -repair-channels registers a topic without a channel.
 func (c *Change) requestRepair(at placement) {
-	repair, running := c.repair(at.topic, at.nsqd)
+	repair, exists := c.repair(at.topic, at.nsqd)
 	if c.isRegistered(at, "") {
 		// A peer without the flag may have been first. Consumers may then know the nsqd, so hiding it is pointless.
-		g, open := c.gap(at)
-		if running || g.failure != "" || !open && c.reviews[at] == mayClose {
+		if exists || !c.mayHaveUntriedGap(at) {
 			return
 		}
-	} else if repair.Hidden = true; c.firstMissing(at, c.meta.Index) == "" {
-		return
+	} else {
+		if c.firstMissing(at, c.meta.Index) == "" {
+			return
+		}
+		repair.Hidden = true
 	}
 	_, info, _ := c.sessions(at.nsqd)
 	repair.Index, repair.NSQD = c.meta.Index, c.info(at.nsqd, info)
@@ -118,18 +131,39 @@ func (c *Change) requestRepair(at placement) {
 	c.review(at, mayClose)
 }
 
-// updateRepair writes or removes a repair, and notes what that changes for lookups.
-func (c *Change) updateRepair(repair registry.Repair, keep bool) {
-	name, p := Name{Topic: repair.Topic}, repair.NSQD.ID()
-	h, _, _ := c.registration(registrationKey(name.Topic, "", p))
-	before := c.isShown(name, p, h)
-	if keep {
-		c.replace(peersTable, repairKey(name.Topic, p), encodeRepair(repair))
-	} else {
-		c.discard(peersTable, repairKey(name.Topic, p))
+// mayHaveUntriedGap reports whether a placement has a gap whose repair has not failed, or may get one in this entry.
+func (c *Change) mayHaveUntriedGap(at placement) bool {
+	if g, open := c.gap(at); open {
+		return g.failure == ""
 	}
-	c.noteShown(name.Topic, p, before, c.isShown(name, p, h))
+	return c.reviews[at] > mayClose
 }
+
+// putRepair writes a repair, and notes what that changes for lookups.
+func (c *Change) putRepair(repair registry.Repair) {
+	at := placementOf(repair)
+	before := c.isListed(at)
+	c.replace(peersTable, repairKey(at.topic, at.nsqd), encodeRepair(repair))
+	c.noteShown(at.topic, at.nsqd, before, c.isListed(at))
+}
+
+// endRepair removes a repair if there is one, and notes what that changes for lookups.
+func (c *Change) endRepair(at placement) {
+	before := c.isListed(at)
+	c.discard(peersTable, repairKey(at.topic, at.nsqd))
+	c.noteShown(at.topic, at.nsqd, before, c.isListed(at))
+}
+
+func placementOf(r registry.Repair) placement { return placement{r.Topic, r.NSQD.ID()} }
+
+// isListed reports whether lookups of a topic return an nsqd.
+func (c *Change) isListed(at placement) bool {
+	h, _, _ := c.registration(registrationKey(at.topic, "", at.nsqd))
+	return c.isShown(Name{Topic: at.topic}, at.nsqd, h)
+}
+
+// hasBegun reports whether a leader has begun to create the topic's first channels.
+func hasBegun(r registry.Repair) bool { return r.Pausing || r.Filling }
 
 // AdvanceRepair applies a step of a repair. The caller checks its term. The result is ResultUnchanged if the repair was
 // requested again, or if it has ended and the step is not RepairDone.
@@ -138,55 +172,78 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 		return c.advanceLegacyRepair(step)
 	}
 	at := placement{step.Topic, step.Producer}
-	g, open := c.gap(at)
-	repair, found := c.repair(at.topic, at.nsqd)
+	repair, exists := c.repair(at.topic, at.nsqd)
 	if repair.Index > step.Index {
 		return registry.ResultUnchanged
 	}
 	if step.Step == registry.RepairDone { // The REGISTERs of the new channels may have closed the gap already.
 		c.remember(registry.ChannelsRepaired, Name{Topic: at.topic}, at.nsqd)
 	}
-	if !found {
+	if !exists { // A leader with -repair-channels also closes the gaps for which no peer has requested a repair.
 		nsqd, _, connected := c.Producer(at.nsqd)
-		if !open || !connected || step.Step == registry.RepairList {
+		if _, open := c.gap(at); !open || !connected || step.Step == registry.RepairList {
 			return result(step.Step == registry.RepairDone)
 		}
 		repair = registry.Repair{Topic: at.topic, NSQD: nsqd, Index: step.Index}
 	}
 
-	keep := true
 	switch step.Step {
 	case registry.RepairList:
 		repair.Hidden = false
+		c.putRepair(repair)
 	case registry.RepairPause:
 		c.noteFoundBare(at)
 		repair.Pausing, repair.PausingAt, repair.Movable = true, cmp.Or(repair.PausingAt, c.at), step.Movable
+		c.putRepair(repair)
 	case registry.RepairFill:
 		c.noteFoundBare(at)
 		repair.Filling, repair.PausedByOther = true, true
+		c.putRepair(repair)
 	case registry.RepairMove:
-		if keep = false; !c.movePause(repair, step.To) {
+		if !c.canMovePause(repair, step.To) {
 			return registry.ResultUnchanged
 		}
+		c.movePause(repair, step.To)
 	case registry.RepairFailed:
-		if g.failure = step.Failure; open {
-			c.putGap(at, g)
-		}
-		keep = open && (repair.Pausing || repair.Filling)
-		repair = stillFilling(repair)
+		c.failRepair(repair, step.Failure)
 	case registry.RepairDone, registry.RepairUnneeded:
-		isCurrent := g.index <= step.Index // Otherwise a channel may be missing that the leader did not look for.
-		if isCurrent {
-			c.discard(peersTable, placementKey(gapTag, at))
-		}
-		keep = !isCurrent && repair.Hidden && step.Step == registry.RepairUnneeded
-		if !isCurrent && !keep && (repair.Pausing || repair.Filling) {
-			repair, keep = stillFilling(repair), true
-		}
+		c.finishRepair(repair, step)
 	}
-	c.updateRepair(repair, keep)
 	c.review(at, mayClose)
 	return registry.ResultChanged
+}
+
+// failRepair records the failure in the gap, which stays open so that the leader retries.
+func (c *Change) failRepair(repair registry.Repair, failure string) {
+	at := placementOf(repair)
+	g, open := c.gap(at)
+	if open {
+		g.failure = failure
+		c.putGap(at, g)
+	}
+	if open && hasBegun(repair) {
+		c.putRepair(stillFilling(repair))
+	} else {
+		c.endRepair(at)
+	}
+}
+
+// finishRepair is called when the leader has seen all channels on the nsqd that were wanted at log index step.Index.
+func (c *Change) finishRepair(repair registry.Repair, step registry.AdvanceRepair) {
+	at := placementOf(repair)
+	g, _ := c.gap(at)
+	switch sawLatestGap := g.index <= step.Index; {
+	case sawLatestGap:
+		c.discard(peersTable, placementKey(gapTag, at))
+		c.endRepair(at)
+	// In the remaining cases, a channel may be missing that the leader did not look for.
+	case repair.Hidden && step.Step == registry.RepairUnneeded:
+		c.putRepair(repair)
+	case hasBegun(repair):
+		c.putRepair(stillFilling(repair))
+	default:
+		c.endRepair(at)
+	}
 }
 
 // stillFilling returns what remains of a repair that has no pause to undo, but may have more first channels to create.
@@ -194,20 +251,25 @@ func stillFilling(r registry.Repair) registry.Repair {
 	return registry.Repair{Topic: r.Topic, NSQD: r.NSQD, Index: r.Index, Filling: true, PausedByOther: r.PausedByOther}
 }
 
-// movePause gives the pause of an nsqd that has left to its new ID, and reports whether that is still possible.
-func (c *Change) movePause(from registry.Repair, to registry.ProducerID) bool {
-	_, _, returned := c.sessions(from.NSQD.ID())
-	nsqd, _, connected := c.Producer(to)
+// canMovePause reports whether the pause of an nsqd can still be given to a new ID.
+func (c *Change) canMovePause(from registry.Repair, to registry.ProducerID) bool {
+	_, _, atOldID := c.sessions(from.NSQD.ID())
+	_, _, atNewID := c.sessions(to)
+	hasMoved := atNewID && !atOldID
 	own, _ := c.repair(from.Topic, to)
-	if !from.Movable || returned || !connected || own.Pausing {
-		return false
-	}
-	at := placement{from.Topic, to}
-	if since := c.bareSince(placement{from.Topic, from.NSQD.ID()}); since > c.bareSince(at) {
+	return from.Movable && hasMoved && !own.Pausing
+}
+
+// movePause gives the pause of an nsqd that has left to its new ID.
+func (c *Change) movePause(repair registry.Repair, to registry.ProducerID) {
+	from, at := placementOf(repair), placement{repair.Topic, to}
+	if since := c.bareSince(from); since > c.bareSince(at) {
 		c.setBareSince(at, since)
 	}
-	from.NSQD, from.Index, from.Hidden = nsqd, c.meta.Index, own.Hidden
-	c.updateRepair(from, true)
+	own, _ := c.repair(at.topic, at.nsqd)
+	repair.NSQD, _, _ = c.Producer(to)
+	repair.Index, repair.Hidden = c.meta.Index, own.Hidden
+	c.putRepair(repair)
 	c.review(at, mayOpen)
-	return true
+	c.endRepair(from)
 }

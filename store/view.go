@@ -296,8 +296,8 @@ func (v *View) info(p registry.ProducerID, row []byte) registry.ProducerInfo {
 //   - each peer's number leads back to it
 //   - a name that is marked as unused exists and has no registration
 //   - a topic with an absence exists and has no undrained nsqd
-//   - a gap has its registration unless it is intended, and a repair has its gap unless it is pausing
-//   - a gap lacks a wanted channel, and the rows that say which are wanted belong to names that exist
+//   - the rows of channel repair meet the invariants in docs/dev/registry.md
+//   - a legacy gap has its registration unless it is intended
 //
 // Only tests call it.
 func (v *View) Check() error {

@@ -70,8 +70,11 @@ func (c *Change) setBareSince(at placement, index uint64) {
 func (v *View) wants(at placement, channel string, bareSince uint64) bool {
 	name := Name{Topic: at.topic, Channel: channel}
 	row := v.channelRow(name)
-	return isDurable(channel) && (row.required || row.receivedAfter < bareSince) &&
-		!v.isRetired(name, row) && v.optOutIndex(name, at.nsqd) == 0
+	couldHaveFetched := row.receivedAfter < bareSince
+	if !couldHaveFetched && !row.required {
+		return false
+	}
+	return isDurable(channel) && !v.isRetired(name, row) && v.optOutIndex(name, at.nsqd) == 0
 }
 
 // isRetired reports whether a channel was deleted on its last nsqd. Until that is confirmed, the nsqd may be shutting
