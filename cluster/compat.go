@@ -8,10 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 // These aliases export the documents of the HTTP API, which are defined and documented in internal/api.
@@ -77,23 +74,4 @@ func isA316488(status *peerpb.StatusResponse) bool {
 // canFinishDrains reports whether no member runs build a316488, which would exit on a FinishDrain.
 func (n *Node) canFinishDrains(ctx context.Context) bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Values(n.peers.statuses(ctx, n.raft.members()))), isA316488)
-}
-
-// renewUnindexedDrains sets the drain marks that build a316488 stored without a log index again, so
-// that they are identical on all peers.
-func renewUnindexedDrains(ctx context.Context, state *fsm.FSM, p *proposer) error {
-	var again []registry.Command
-	err := state.View(func(v *store.View) error {
-		for _, id := range v.DrainsOfUnknownIndex() {
-			again = append(again, registry.SetDrain{Producer: id}, registry.SetDrain{Producer: id, On: true})
-		}
-		return nil
-	})
-	if err != nil || len(again) == 0 {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout) // A late retry could undo a cancellation of the drain.
-	defer cancel()
-	_, _, err = p.Propose(ctx, again[:min(len(again), MaxProposalCommands)]...)
-	return err
 }

@@ -153,7 +153,7 @@ func (f *failover) campaign(ctx context.Context, leader registry.NodeID, term ui
 	poll := newFanOut(ctx, without(voters, f.id, leader), f.timeouts.failover.poll,
 		func(ctx context.Context, id registry.NodeID) (*peerpb.StatusResponse, error) {
 			resp := &peerpb.StatusResponse{}
-			return resp, f.net.Call(ctx, id, &peerpb.StatusRequest{PollTerm: term}, resp)
+			return resp, f.net.Call(ctx, id, electionPollRequest(term), resp)
 		})
 	defer poll.close()
 	// A majority that does not support the election yet ends a poll too, because it may do so at the next one.

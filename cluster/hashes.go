@@ -17,14 +17,13 @@ const hashCheckInterval = 10 * time.Second
 
 // hashChecker detects diverging replicas by comparing the hashes of their states at equal indexes.
 type hashChecker struct {
-	id       registry.NodeID
-	log      *slog.Logger
-	metrics  *Metrics
-	onFatal  func(error)
-	raft     *replica
-	fsm      *fsm.FSM
-	peers    *peerClient
-	proposer *proposer
+	id      registry.NodeID
+	log     *slog.Logger
+	metrics *Metrics
+	onFatal func(error)
+	raft    *replica
+	fsm     *fsm.FSM
+	peers   *peerClient
 
 	divergedAt atomic.Uint64 // The index at which the last check found a difference, or 0.
 }
@@ -34,10 +33,6 @@ func (h *hashChecker) run(ctx context.Context) { periodic.Run(ctx, hashCheckInte
 // check stops this peer if a majority agrees on another hash. If it is unclear which peer is wrong,
 // check only reports the difference.
 func (h *hashChecker) check(ctx context.Context) {
-	if err := renewUnindexedDrains(ctx, h.fsm, h.proposer); err != nil {
-		h.log.Warn("cannot compare the registry with the other peers': trying again", "err", err)
-		return
-	}
 	mine, members := h.fsm.HashMarks(), h.raft.members()
 	if len(mine) == 0 {
 		return

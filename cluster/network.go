@@ -37,17 +37,7 @@ func (h handler) Answer(ctx context.Context, request proto.Message) proto.Messag
 	case *peerpb.ConfirmRequest:
 		return n.reader.index.handleConfirm(req)
 	case *peerpb.StatusRequest:
-		if req.PollTerm > 0 {
-			return n.failover.handlePoll(ctx, req.PollTerm)
-		}
-		if len(req.ClientsQuery) > 0 {
-			return n.status.HandleClients(req.ClientsQuery)
-		}
-		if req.PendingChannel != "" {
-			pending := n.cfg.HasPendingChannel(registry.Name{Topic: req.PendingTopic, Channel: req.PendingChannel})
-			return &peerpb.StatusResponse{HasPendingChannel: &pending}
-		}
-		return n.handleStatus(ctx, statusSize(req.Brief))
+		return n.handleQuery(ctx, req)
 	case *peerpb.AgreeRequest:
 		return n.joiner.handleAgree(req)
 	case *peerpb.JoinRequest:

@@ -165,7 +165,6 @@ func (n *Node) wire(stored datadir.Identity) []func(context.Context) {
 	}
 	hashes := &hashChecker{
 		id: id, log: n.log, metrics: cfg.Metrics, onFatal: cfg.OnFatal, raft: n.raft, fsm: n.fsm, peers: n.peers,
-		proposer: n.proposer,
 	}
 	removal := &removalWatch{
 		self: n.identity, dir: cfg.Dir, onFatal: cfg.OnFatal, raft: n.raft, gossip: n.gossip, peers: n.peers,

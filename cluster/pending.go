@@ -21,8 +21,7 @@ func (r *reporter) FindPendingChannel(ctx context.Context, name registry.Name) (
 	for id := range others {
 		go func() {
 			var resp peerpb.StatusResponse
-			req := &peerpb.StatusRequest{PendingTopic: name.Topic, PendingChannel: name.Channel}
-			if r.peers.net.Call(ctx, id, req, &resp) != nil {
+			if r.peers.net.Call(ctx, id, pendingChannelRequest(name), &resp) != nil {
 				resp.Reset()
 			}
 			responses <- resp.HasPendingChannel
@@ -37,4 +36,10 @@ func (r *reporter) FindPendingChannel(ctx context.Context, name registry.Name) (
 		certain = certain && pending != nil
 	}
 	return false, certain
+}
+
+// handlePendingChannel responds to another member's FindPendingChannel.
+func (r *reporter) handlePendingChannel(name registry.Name) *peerpb.StatusResponse {
+	pending := r.cfg.HasPendingChannel(name)
+	return &peerpb.StatusResponse{HasPendingChannel: &pending}
 }

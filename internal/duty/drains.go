@@ -24,7 +24,8 @@ type drainer struct {
 	cfg        Config
 	throttle   *logring.Throttle
 	marks      map[registry.ProducerID]*drainMark
-	observedAt uint64 // The log index at which the marks were read.
+	observedAt uint64                // The log index at which the marks were read.
+	unindexed  []registry.ProducerID // The marks that were stored without a log index, which are not in marks.
 }
 
 // drainMark is what this peer has observed of one mark.
@@ -57,6 +58,7 @@ func (d *drainer) checkAll(ctx context.Context) {
 	if d.cfg.Cluster.Serving() != nil || d.cfg.Cluster.View(d.observe) != nil {
 		return
 	}
+	d.renewUnindexed(ctx)
 	leads := d.cfg.IsLeader()
 	var wg sync.WaitGroup // One hanging nsqd must not delay the others.
 	for _, mark := range d.marks {
@@ -76,10 +78,10 @@ func (d *drainer) observe(v *store.View) error {
 	for _, drain := range v.Drains() {
 		unfinished[drain.Producer] = drain.SetAt
 	}
-	previous, unindexed := d.marks, v.DrainsOfUnknownIndex()
-	d.marks = map[registry.ProducerID]*drainMark{}
+	previous := d.marks
+	d.marks, d.unindexed = map[registry.ProducerID]*drainMark{}, v.DrainsOfUnknownIndex()
 	for _, id := range v.Drained() {
-		if slices.Contains(unindexed, id) {
+		if slices.Contains(d.unindexed, id) {
 			continue
 		}
 		mark, setAt := previous[id], unfinished[id]

@@ -26,7 +26,7 @@ type Cluster interface {
 	Serving() error
 }
 
-// NSQDs is the client with which the leader repairs channels.
+// NSQDs is the client with which the leader repairs channels and confirms deletions.
 type NSQDs = repair.NSQDs
 
 // Config configures Duties. cluster.Config documents the settings, and the defaults of those that may be zero.
@@ -78,14 +78,10 @@ func (d *Duties) Lead(ctx context.Context, term uint64) {
 	wg.Go(func() {
 		proposeAfter(ctx, cfg, cfg.TombstoneLifetime, "remove expired tombstones", (*store.View).Tombstones)
 	})
-	// nsqd sends the same command when a topic is deleted there and when it shuts down. To tell the two apart, the
-	// leader waits to see whether the topic's last nsqd stays connected.
-	wg.Go(func() {
-		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
-	})
+	wg.Go(func() { confirmDeletions(ctx, cfg) })
 	repair.Duty{
 		Term: term, Cluster: cfg.Cluster, NSQDs: cfg.NSQDs, Log: cfg.Log, OnFinish: cfg.OnRepair,
-		Enabled: cfg.RepairChannels, DeletionDelay: cfg.DeletionDelay,
+		Enabled: cfg.RepairChannels,
 	}.Run(ctx)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -33,14 +34,15 @@ var (
 
 // progress is what this leader has learned in its attempts at a task.
 type progress struct {
-	uncertain     bool      // uncertain is set if a pause request has an unknown outcome.
-	unpausedSince time.Time // unpausedSince is zero while lookupd may have the topic paused.
-	pauseErrors   int       // pauseErrors counts the pause requests that have failed since the intent was committed.
-	createErrors  int       // createErrors counts the attempts that failed to create the channels.
-	failures      int       // failures counts all attempts that failed.
-	failure       error     // failure is the latest error.
-	created       bool      // created is set if an attempt has created all channels.
-	overtaken     bool      // overtaken is set if the topic had only some of its first channels and was not paused.
+	// pauseMayArrive is set if a pause request has an unknown outcome. It may be that of an earlier leader.
+	pauseMayArrive bool
+	unpausedSince  time.Time // unpausedSince is zero while lookupd may have the topic paused.
+	pauseErrors    int       // pauseErrors counts the pause requests that have failed since the intent was committed.
+	createErrors   int       // createErrors counts the attempts that failed to create the channels.
+	failures       int       // failures counts all attempts that failed.
+	failure        error     // failure is the latest error.
+	created        bool      // created is set if an attempt has created all channels.
+	overtaken      bool      // overtaken is set if the topic had only some of its first channels and was not paused.
 }
 
 // attempt is one pass over the steps of a repair: prepare, complete and end. It resumes wherever an earlier one has
@@ -50,7 +52,7 @@ type attempt struct {
 	progress
 	task     store.RepairTask
 	began    time.Time // began is when this leader first saw the task.
-	readOnly bool
+	readOnly bool      // readOnly is set if the attempt may only find out that nothing is missing.
 
 	address     string
 	topic       nsqstats.Topic
@@ -61,41 +63,74 @@ type attempt struct {
 	ended       atomic.Bool
 }
 
+// topicState is how an attempt finds a topic on its nsqd.
+type topicState int
+
+const (
+	bareAndFlowing topicState = iota // It has no durable channel, so the first one would take all waiting messages.
+	bareAndPaused                    // It has no durable channel, but lookupd or someone else has paused it.
+	served                           // It has a durable channel.
+)
+
+func stateOf(topic nsqstats.Topic) topicState {
+	switch {
+	case topic.HasDurableChannel():
+		return served
+	case topic.Paused:
+		return bareAndPaused
+	}
+	return bareAndFlowing
+}
+
+// hasBegun reports whether a leader has committed that it is creating the first channels of a task's topic.
+func hasBegun(t store.RepairTask) bool { return t.Pausing || t.Filling }
+
 // prepare reads the topic, and pauses it if it is to get its first channels. It reports whether complete must follow.
 // late outlasts ctx, which ends with the term.
 func (a *attempt) prepare(ctx, late context.Context, isUnique func() bool) (more bool, err error) {
 	early, cancel := context.WithTimeout(ctx, pauseDeadline)
 	defer cancel()
-	if found, err := a.read(early); err != nil {
+	found, err := a.read(early)
+	if err != nil {
 		return false, err
-	} else if !found {
+	}
+	if !found {
 		return false, a.checkGone()
 	}
-	bare := !a.topic.HasDurableChannel()
-	a.filling = bare || a.task.Pausing || a.task.Filling
+	state := stateOf(a.topic)
+	a.filling = state != served || hasBegun(a.task)
 	missing, err := a.missing()
 	switch {
-	case err != nil, len(missing) == 0 && !a.maybePaused:
+	case err != nil:
 		return false, err
+	case len(missing) == 0 && !a.maybePaused: // There is nothing to create and nothing to undo.
+		return false, nil
 	case a.readOnly:
 		return false, errCanceled
-	case bare && !a.topic.Paused: // An existing pause may be an operator's, which must stay.
+	case state == bareAndFlowing:
 		err = a.pause(early, late, isUnique())
-	case bare && !a.task.Pausing && !a.task.Filling && a.hasRepairFormat():
+	case state == bareAndPaused && !hasBegun(a.task) && a.hasRepairFormat(): // The pause is not lookupd's, and stays.
 		err = a.commit(early, a.step(a.task, registry.RepairFill))
 	default:
-		a.overtaken = a.overtaken || a.task.Pausing && !a.topic.Paused && !a.created
+		a.overtaken = a.overtaken || a.isOvertaken()
 		_, err = a.Cluster.ReadBarrier(early) // Like the commits above, this makes every deletion so far visible.
 	}
 	return err == nil, err
 }
 
+// isOvertaken reports whether messages flow to a channel of a topic that lookupd meant to pause for all its channels.
+func (a *attempt) isOvertaken() bool { return a.task.Pausing && !a.topic.Paused && !a.created }
+
 func (a *attempt) read(ctx context.Context) (found bool, err error) {
 	start := time.Now()
-	if a.topic, found, err = a.NSQDs.Topic(ctx, a.address, a.task.Topic); err != nil {
+	a.topic, found, err = a.NSQDs.Topic(ctx, a.address, a.task.Topic)
+	if err != nil {
 		return false, fmt.Errorf("read the topic: %w", err)
 	}
-	a.readAt, a.maybePaused = start, a.maybePaused && a.topic.Paused
+	a.readAt = start
+	if !a.topic.Paused {
+		a.maybePaused = false
+	}
 	return found, nil
 }
 
@@ -135,7 +170,7 @@ func (a *attempt) hasRepairFormat() bool {
 
 // pause commits the intent and pauses the topic.
 func (a *attempt) pause(early, late context.Context, movable bool) error {
-	if a.pauseErrors >= minFailures || a.pauseErrors > 0 && a.task.Failure != "" {
+	if a.pauseErrors >= a.maxPauseRequests() {
 		return a.failure // The intent can be withdrawn only once the earlier requests have had time to arrive.
 	}
 	intent := a.step(a.task, registry.RepairPause)
@@ -153,10 +188,19 @@ func (a *attempt) pause(early, late context.Context, movable bool) error {
 	defer cancel()
 	a.maybePaused = true
 	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, true); err != nil {
-		a.uncertain, a.pauseErrors = true, a.pauseErrors+1
+		a.pauseMayArrive = true
+		a.pauseErrors++
 		return fmt.Errorf("pause the topic: %w", err)
 	}
 	return nil
+}
+
+// maxPauseRequests returns how many pause requests may fail before the intent is withdrawn.
+func (a *attempt) maxPauseRequests() int {
+	if hasFailed(a.task) {
+		return 1
+	}
+	return minFailures
 }
 
 // complete creates the missing channels, and undoes a pause of lookupd.
@@ -174,15 +218,22 @@ func (a *attempt) complete(ctx context.Context) error {
 		err = a.create(ctx) // Channels that were added meanwhile share the pause.
 	}
 	if err != nil {
-		if a.createErrors++; a.createErrors < maxCreateErrors || !a.maybePaused {
-			return err
-		}
-		// If some channels exist, the pause must stay, or the others would miss the waiting messages.
-		if _, readErr := a.read(ctx); readErr != nil || a.topic.HasDurableChannel() {
+		a.createErrors++
+		if !a.mayGiveUpPause(ctx) {
 			return err
 		}
 	}
 	return errors.Join(err, a.unpause(ctx))
+}
+
+// mayGiveUpPause reports whether to unpause a topic although its channels could not be created. If some of them exist,
+// the pause must stay, or the others would miss the waiting messages.
+func (a *attempt) mayGiveUpPause(ctx context.Context) bool {
+	if !a.maybePaused || a.createErrors < maxCreateErrors {
+		return false
+	}
+	_, err := a.read(ctx)
+	return err == nil && stateOf(a.topic) != served
 }
 
 // create creates the missing channels, except for those that are deleted in the meantime.
@@ -221,15 +272,12 @@ func (a *attempt) unpause(ctx context.Context) error {
 // end records the outcome of the attempt, and commits it unless the topic may be paused now or later.
 func (a *attempt) end(ctx context.Context, err error) {
 	defer a.ended.Store(true)
-	if ctx.Err() != nil || errors.Is(err, errCanceled) || a.readOnly && err != nil {
+	isFailedRead := a.readOnly && err != nil
+	if ctx.Err() != nil || errors.Is(err, errCanceled) || isFailedRead {
 		return
 	}
-	log := a.Log.With("nsqd", logring.Clip(a.task.NSQD.ID()), "topic", a.task.Topic)
 	if err != nil {
-		if a.failure, a.failures = err, a.failures+1; a.failures == 1 {
-			log.Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
-				"err", logring.Clip(err.Error()))
-		}
+		a.countFailure(err)
 	}
 	if a.maybePaused {
 		a.unpausedSince = time.Time{}
@@ -238,43 +286,73 @@ func (a *attempt) end(ctx context.Context, err error) {
 	if a.unpausedSince.IsZero() {
 		a.unpausedSince = time.Now()
 	}
-	if a.uncertain && a.readAt.Sub(a.unpausedSince) < settleTime {
+	if a.pauseMayArrive && a.readAt.Sub(a.unpausedSince) < settleTime {
 		return
 	}
-
-	step, isNews := a.outcome(err)
-	if !isNews || a.commit(ctx, step) != nil {
+	if err != nil && !a.shouldRecordFailure() {
+		return
+	}
+	step := a.outcome(err)
+	if a.commit(ctx, step) != nil {
 		return
 	}
 	a.progress = progress{failures: a.failures, createErrors: a.createErrors}
-	if a.succeeded = err == nil; !a.readOnly && (a.succeeded || a.task.Failure == "") {
-		a.OnFinish(step.Step)
-	}
-	if step.Step == registry.RepairDone {
-		log.Info("created the channels of a topic on an nsqd")
-	} else if step.Step == registry.RepairFailed && a.task.Failure == "" {
-		log.Warn("channels of a topic may miss messages of an nsqd", "err", logring.Clip(step.Failure))
+	a.succeeded = err == nil
+	a.report(step)
+}
+
+func (a *attempt) log() *slog.Logger {
+	return a.Log.With("nsqd", logring.Clip(a.task.NSQD.ID()), "topic", a.task.Topic)
+}
+
+// countFailure adds a failure to the progress, and logs the first one.
+func (a *attempt) countFailure(err error) {
+	a.failure = err
+	a.failures++
+	if a.failures == 1 {
+		a.log().Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
+			"err", logring.Clip(err.Error()))
 	}
 }
 
-// outcome returns the step that ends the attempt, and whether the registry should record it.
-func (a *attempt) outcome(err error) (step registry.AdvanceRepair, isNews bool) {
-	step = a.step(a.task, registry.RepairFailed)
+// shouldRecordFailure reports whether a failed attempt commits RepairFailed. The failure must have lasted, and the
+// step must change something: it records the first failure, or withdraws an intent to pause.
+func (a *attempt) shouldRecordFailure() bool {
+	persists := a.failures >= minFailures && time.Since(a.began) >= hideTimeout
+	isNews := !hasFailed(a.task) || a.task.Pausing
+	return persists && isNews
+}
+
+// outcome returns the step that ends the attempt.
+func (a *attempt) outcome(err error) registry.AdvanceRepair {
+	step := a.step(a.task, registry.RepairFailed)
 	switch {
 	case err != nil:
 		text := strings.ReplaceAll(err.Error(), "\n", "; ")
 		step.Failure = strings.ToValidUTF8(text[:min(len(text), registry.MaxRepairFailure)], "")
-		persists := a.failures >= minFailures && time.Since(a.began) >= hideTimeout
-		return step, persists && (a.task.Failure == "" || a.task.Pausing)
 	case a.overtaken:
 		step.Failure = errOvertaken.Error()
 	// With an intent, an earlier leader may have created the channels, or a response may have been lost.
-	case a.created, a.task.Pausing && a.topic.HasDurableChannel():
+	case a.created, a.task.Pausing && stateOf(a.topic) == served:
 		step.Step = registry.RepairDone
 	default:
 		step.Step = registry.RepairUnneeded
 	}
-	return step, true
+	return step
+}
+
+// report counts and logs a committed outcome. A repair that keeps failing is reported once.
+func (a *attempt) report(step registry.AdvanceRepair) {
+	failsAgain := !a.succeeded && hasFailed(a.task)
+	if !a.readOnly && !failsAgain {
+		a.OnFinish(step.Step)
+	}
+	switch {
+	case step.Step == registry.RepairDone:
+		a.log().Info("created the channels of a topic on an nsqd")
+	case step.Step == registry.RepairFailed && !hasFailed(a.task):
+		a.log().Warn("channels of a topic may miss messages of an nsqd", "err", logring.Clip(step.Failure))
+	}
 }
 
 // commit returns nil once a step has taken effect, and this peer has applied it.

@@ -20,7 +20,7 @@ var (
 	errRefused = errors.New("refused")
 	theNSQD    = registry.ProducerInfo{Hostname: "n", BroadcastAddress: "n.1", TCPPort: 4150, HTTPPort: 4151}
 	stepNames  = map[registry.RepairStep]string{
-		0: "confirm", registry.RepairList: "list", registry.RepairPause: "intent", registry.RepairFill: "fill",
+		registry.RepairList: "list", registry.RepairPause: "intent", registry.RepairFill: "fill",
 		registry.RepairMove: "move", registry.RepairDone: "done", registry.RepairUnneeded: "unneeded",
 		registry.RepairFailed: "failed",
 	}
@@ -47,7 +47,7 @@ func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
 		r := &recorder{State: state}
 		r.c = &controller{
 			Duty: Duty{
-				Term: 1, Cluster: r, NSQDs: r, Log: slog.New(slog.NewTextHandler(r, nil)), DeletionDelay: time.Minute,
+				Term: 1, Cluster: r, NSQDs: r, Log: slog.New(slog.NewTextHandler(r, nil)),
 				OnFinish: func(registry.RepairStep) { r.trace = append(r.trace, "finish") },
 			},
 			locating: make(semaphore, 1), relocating: make(semaphore, 1),
@@ -241,10 +241,10 @@ func TestWhenAFailureIsRecorded(t *testing.T) {
 		"recorded, but an intent": {func(a *attempt) { a.task.Failure, a.task.Pausing = "timeout", true }, "failed"},
 		"the topic may be paused": {func(a *attempt) { a.maybePaused = true }, ""},
 		"a pause may still arrive": {func(a *attempt) {
-			a.uncertain, a.unpausedSince = true, a.readAt.Add(-4*time.Second+1)
+			a.pauseMayArrive, a.unpausedSince = true, a.readAt.Add(-4*time.Second+1)
 		}, ""},
 		"a pause can no longer arrive": {func(a *attempt) {
-			a.uncertain, a.unpausedSince = true, a.readAt.Add(-4*time.Second)
+			a.pauseMayArrive, a.unpausedSince = true, a.readAt.Add(-4*time.Second)
 		}, "failed finish WARN"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -261,13 +261,13 @@ func TestWhenAFailureIsRecorded(t *testing.T) {
 
 func TestIntentAloneIsNoRepair(t *testing.T) {
 	a := &attempt{task: store.RepairTask{Repair: registry.Repair{Pausing: true}}}
-	if step, _ := a.outcome(nil); step.Step != registry.RepairUnneeded {
+	if step := a.outcome(nil); step.Step != registry.RepairUnneeded {
 		t.Errorf("a topic without channels ends with the step %s", stepNames[step.Step])
 	}
 }
 
 func TestFailureIsOneShortLineOfUTF8(t *testing.T) {
-	step, _ := new(attempt).outcome(errors.Join(errRefused, errors.New("x"+strings.Repeat("é", 200))))
+	step := new(attempt).outcome(errors.Join(errRefused, errors.New("x"+strings.Repeat("é", 200))))
 	if want := "refused; x" + strings.Repeat("é", 122); step.Failure != want {
 		t.Errorf("got %q, want %q", step.Failure, want)
 	}

@@ -65,13 +65,16 @@ func (c *controller) locate(ctx context.Context, slots semaphore, nsqd registry.
 	return c.NSQDs.Locate(ctx, nsqd)
 }
 
-// namesakes returns the connected nsqds that have the same hostname and ports as an nsqd, but another address.
+// isNamesake reports whether two nsqds have the same hostname and ports, but different addresses.
+func isNamesake(a, b registry.ProducerInfo) bool {
+	samePorts := a.TCPPort == b.TCPPort && a.HTTPPort == b.HTTPPort
+	return a.Hostname == b.Hostname && samePorts && a.BroadcastAddress != b.BroadcastAddress
+}
+
+// namesakes returns the connected namesakes of an nsqd.
 func (c *controller) namesakes(nsqd registry.ProducerInfo) (found []registry.ProducerInfo) {
 	_ = c.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
-		found = slices.DeleteFunc(v.Producers(), func(p registry.ProducerInfo) bool {
-			return p.Hostname != nsqd.Hostname || p.TCPPort != nsqd.TCPPort || p.HTTPPort != nsqd.HTTPPort ||
-				p.BroadcastAddress == nsqd.BroadcastAddress
-		})
+		found = slices.DeleteFunc(v.Producers(), func(p registry.ProducerInfo) bool { return !isNamesake(p, nsqd) })
 		return nil
 	})
 	return found

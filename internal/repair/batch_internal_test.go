@@ -64,48 +64,6 @@ func TestWhichPausesFollowAnNSQD(t *testing.T) {
 	}
 }
 
-// The nsqd has unregistered two channels, or two ephemeral topics. What it cannot confirm waits for DeletionDelay.
-func TestConfirmationOfWhatAnNSQDHasUnregistered(t *testing.T) {
-	for name, tt := range map[string]struct {
-		topic, refused   string
-		channels, topics string
-		took             time.Duration
-	}{
-		"channels are deleted": {"", "", "locate read read confirm confirm", "locate read read", 100 * ms},
-		"one channel is back":  {"a", "", "locate read read confirm confirm", "locate read read", time.Minute},
-		"topics are deleted": {
-			"gone", "", "locate read read confirm confirm", "locate read read confirm confirm", time.Minute,
-		},
-		"unreachable": {"", "locate", "locate confirm confirm", "locate", time.Minute},
-		"unreadable":  {"", "read", "locate read confirm confirm", "locate read", time.Minute},
-	} {
-		t.Run(name, func(t *testing.T) {
-			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
-				r.topic, r.refused = strings.Fields(tt.topic), tt.refused
-				start := time.Now()
-				r.c.confirmOptOuts(t.Context(), theNSQD, []registry.ConfirmOptOut{
-					{Name: registry.Name{Topic: "t", Channel: "a"}}, {Name: registry.Name{Topic: "t", Channel: "b"}},
-				})
-				if r.want(t, tt.channels); time.Since(start) != tt.took {
-					t.Errorf("the opt-outs took %v, want %v", time.Since(start), tt.took)
-				}
-				r.c.confirmDeletions(t.Context(), theNSQD, make([]registry.ConfirmDeletion, 2))
-				r.want(t, tt.topics)
-			})
-		})
-	}
-}
-
-func TestConfirmationIsRetriedUntilTheTermEnds(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
-		ctx, cancel := context.WithTimeout(t.Context(), 600*ms)
-		defer cancel()
-		r.refused = "confirm"
-		r.c.proposeAll(ctx, []registry.Command{registry.ConfirmOptOut{}})
-		r.want(t, "confirm confirm confirm")
-	})
-}
-
 func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
 	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
 		hidden := store.RepairTask{Repair: registry.Repair{Hidden: true}}
@@ -126,7 +84,7 @@ func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
 func TestScanDropsOnlyIdleJobsThatHaveEnded(t *testing.T) {
 	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
 		r.c.jobs = map[key]*job{{topic: "idle"}: {}, {topic: "running"}: {running: &attempt{}}}
-		r.c.scan(t.Context())
+		r.c.scan()
 		if len(r.c.jobs) != 2 || r.c.jobs[key{topic: "running"}] == nil || r.c.jobs[key{"t", theNSQD.ID()}] == nil {
 			t.Errorf("the jobs are %v", r.c.jobs)
 		}

@@ -51,15 +51,30 @@ func (j *job) update(task store.RepairTask, index uint64) {
 	if task.Version != j.task.Version {
 		j.changed = time.Now()
 	}
-	if j.began.IsZero() || task.Hidden && task.Index != j.task.Index { // A restart of the nsqd hides it anew.
-		j.began, j.progress = time.Now(), progress{uncertain: task.Pausing}
+	isHiddenAnew := task.Hidden && task.Index != j.task.Index // The nsqd has restarted, or created the topic again.
+	if j.began.IsZero() || isHiddenAnew {
+		j.began, j.progress = time.Now(), progress{pauseMayArrive: task.Pausing}
 	}
 	j.task, j.scanned = task, index
 }
 
-// isRequested reports whether a leader without -repair-channels must carry out the job too.
+// isRequested reports whether a leader without -repair-channels must carry out the job too. It does not retry a repair
+// that has failed, unless that still hides the nsqd or may have paused its topic.
 func (j *job) isRequested() bool {
-	return j.task.Hidden || j.task.Pausing || j.task.Index != 0 && j.task.Failure == ""
+	if j.task.Hidden || j.task.Pausing {
+		return true
+	}
+	hasRepair := j.task.Index != 0
+	return hasRepair && !hasFailed(j.task)
+}
+
+// hasFailed reports whether the registry has recorded a failure for a task.
+func hasFailed(t store.RepairTask) bool { return t.Failure != "" }
+
+// isUrgent reports whether lookupd may have the topic paused on an nsqd that is running, or may be back any moment.
+func (j *job) isUrgent() bool {
+	isAway := !j.task.Connected && time.Since(j.began) >= awayAge
+	return j.task.Pausing && !isAway
 }
 
 // delay returns the time until the next attempt.
@@ -71,7 +86,7 @@ func (j *job) delay(readOnly bool) time.Duration {
 		return never
 	case readOnly:
 		delay = readOnlyDelay - time.Since(j.changed)
-	case j.task.Pausing && (j.task.Connected || age < awayAge):
+	case j.isUrgent():
 		backoff = min(backoff, maxPausedBackoff)
 	case j.task.Hidden:
 		delay = startDelay - age
@@ -98,7 +113,7 @@ func (j *job) collect() {
 	j.running, j.lastAttempt = nil, time.Now()
 	switch {
 	case !a.began.Equal(j.began): // The nsqd has restarted meanwhile.
-		j.progress.uncertain = j.progress.uncertain || a.uncertain
+		j.progress.pauseMayArrive = j.progress.pauseMayArrive || a.pauseMayArrive
 	case a.succeeded && !j.task.Hidden: // If the gap is still open, it is for a channel that was added meanwhile.
 		j.began, j.progress = time.Now(), progress{}
 	default:

@@ -65,7 +65,7 @@ func TestWhichJobsAreRequested(t *testing.T) {
 
 // The task changes while an attempt runs, and then the attempt ends.
 func TestWhatAJobKeepsOfAnAttempt(t *testing.T) {
-	failed, uncertain := progress{failures: 1}, progress{failures: 1, uncertain: true}
+	failed, uncertain := progress{failures: 1}, progress{failures: 1, pauseMayArrive: true}
 	for name, tt := range map[string]struct {
 		task              registry.Repair
 		attempt, want     progress
@@ -77,10 +77,10 @@ func TestWhatAJobKeepsOfAnAttempt(t *testing.T) {
 		"success, a further gap": {registry.Repair{}, failed, progress{}, true, true},
 		"restart":                {task: registry.Repair{Index: 2, Hidden: true}, attempt: failed, isAnew: true},
 		"restart during a pause request": {
-			registry.Repair{Index: 2, Hidden: true}, uncertain, progress{uncertain: true}, false, true,
+			registry.Repair{Index: 2, Hidden: true}, uncertain, progress{pauseMayArrive: true}, false, true,
 		},
 		"restart after an intent": {
-			registry.Repair{Index: 2, Hidden: true, Pausing: true}, failed, progress{uncertain: true}, false, true,
+			registry.Repair{Index: 2, Hidden: true, Pausing: true}, failed, progress{pauseMayArrive: true}, false, true,
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

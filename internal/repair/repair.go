@@ -8,7 +8,7 @@
 // stays in the registry until some leader has seen the topic unpaused.
 //
 // Duty.Run keeps a job for each topic and nsqd. The jobs of an nsqd that are due together run as a batch, which makes
-// one attempt at each.
+// one attempt at each. docs/dev/registry.md shows the life of a repair.
 package repair
 
 import (
@@ -63,8 +63,6 @@ type Duty struct {
 	// Enabled is the leader's -repair-channels. Without it, the leader only finishes the repairs that other peers have
 	// requested or begun. It compares the other gaps with their nsqds, because registrations can lag.
 	Enabled bool
-	// DeletionDelay is how long an nsqd that cannot be read must stay connected to confirm an opt-out.
-	DeletionDelay time.Duration
 	// OnFinish is called with the outcome of each repair. A repair that keeps failing is reported once.
 	OnFinish func(registry.RepairStep)
 }
@@ -76,10 +74,8 @@ type controller struct {
 	locating, relocating, preparing, completing semaphore
 
 	// Only Run uses the remaining fields.
-	index     uint64 // index is the log index of the latest scan.
-	jobs      map[key]*job
-	optOuts   map[registry.ConfirmOptOut]bool
-	deletions map[registry.ConfirmDeletion]registry.ProducerID
+	index uint64 // index is the log index of the latest scan.
+	jobs  map[key]*job
 }
 
 // Run carries out repairs until ctx is done. It then waits for the attempts that have paused a topic.
@@ -92,12 +88,13 @@ func (d Duty) Run(ctx context.Context) {
 	defer c.workers.Wait()
 	for ctx.Err() == nil {
 		start := time.Now()
-		c.scan(ctx)
+		c.scan()
 		idle := c.dispatch(ctx)
 		// Thousands of gaps that cannot be closed must not keep a busy leader scanning.
 		interval := max(pollInterval, min(4*time.Since(start), startDelay))
 		c.listOverdue(ctx)
-		if sleep(ctx, interval); idle > interval {
+		sleep(ctx, interval)
+		if idle > interval {
 			wait, cancel := context.WithTimeout(ctx, idle-interval)
 			_ = d.Cluster.WaitApplied(wait, c.index+1)
 			cancel()
@@ -106,7 +103,7 @@ func (d Duty) Run(ctx context.Context) {
 }
 
 // scan updates the jobs from the registry, if that has changed.
-func (c *controller) scan(ctx context.Context) {
+func (c *controller) scan() {
 	// An attempt ends only after its commits are applied, so the view below shows them for every job that is idle.
 	for _, j := range c.jobs {
 		j.collect()
@@ -116,7 +113,8 @@ func (c *controller) scan(ctx context.Context) {
 		if index == c.index {
 			return nil
 		}
-		if c.index = index; term != c.Term { // An older state may lack the previous leader's steps.
+		c.index = index
+		if term != c.Term { // An older state may lack the previous leader's steps.
 			return nil
 		}
 		for _, task := range v.RepairTasks() {
@@ -126,8 +124,6 @@ func (c *controller) scan(ctx context.Context) {
 			}
 			c.jobs[k].update(task, index)
 		}
-		c.scanOptOuts(ctx, v)
-		c.scanEphemeralTopics(ctx, v)
 		return nil
 	})
 	if err != nil {
@@ -150,7 +146,8 @@ func (c *controller) dispatch(ctx context.Context) (idle time.Duration) {
 		if delay <= 0 {
 			batches[j.task.NSQD] = append(batches[j.task.NSQD], j.start(c.Duty, readOnly))
 		}
-		if idle = min(idle, delay); j.running != nil || j.task.Hidden {
+		idle = min(idle, delay)
+		if j.running != nil || j.task.Hidden { // The end of an attempt and hideTimeout need polling.
 			idle = 0
 		}
 	}

@@ -149,26 +149,28 @@ func TestRepairUnderAnOperatorsPauseSurvivesTheLeader(t *testing.T) {
 
 func TestUnregisteredChannelAfterTheLossOfTheDisk(t *testing.T) {
 	for name, tt := range map[string]struct {
-		portClosed bool
-		stays      time.Duration
-		want       []string
+		confirmed bool
+		want      []string
 	}{
-		"deleted":                  {stays: 500 * time.Millisecond, want: []string{"a", "c"}},
-		"deleted, but unreachable": {portClosed: true, stays: deletionDelay + time.Second, want: []string{"a", "c"}},
-		"shutting down":            {portClosed: true, stays: deletionDelay - time.Second, want: allChannels},
+		"deleted":       {confirmed: true, want: []string{"a", "c"}},
+		"shutting down": {want: allChannels},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *world) {
 				n := w.startNSQD("n", "t")
 				time.Sleep(time.Minute)
 				w.do(func() {
-					n.stopped = tt.portClosed
 					delete(n.topics["t"].channels, "b")
 					w.applyLocked(func(c *store.Change) { c.Unregister(n.session, n.info().ID(), "t", "b") })
 				})
-				time.Sleep(tt.stays)
+				time.Sleep(time.Second)
 				w.do(func() {
-					n.stopped, n.topics["t"] = false, &topic{depth: backlog, channels: map[string]int{}}
+					w.applyLocked(func(c *store.Change) {
+						if tt.confirmed {
+							c.ConfirmOptOut(c.UnconfirmedOptOuts()[0])
+						}
+					})
+					n.topics["t"] = &topic{depth: backlog, channels: map[string]int{}}
 					n.restartLocked(0)
 				})
 				time.Sleep(time.Minute)

@@ -158,8 +158,8 @@ func (w *world) electLocked() {
 		w.hiddenSince[key] = time.Now()
 	}
 	duty := repair.Duty{
-		Enabled: !w.disabled, DeletionDelay: deletionDelay,
-		Term: w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.DiscardHandler),
+		Enabled: !w.disabled,
+		Term:    w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.DiscardHandler),
 		OnFinish: func(step registry.RepairStep) { w.do(func() { w.results = append(w.results, step) }) },
 	}
 	w.tasks.Go(func() { duty.Run(ctx) })
@@ -280,11 +280,7 @@ func (l *leader) Propose(ctx context.Context, commands ...registry.Command) ([]r
 		l.w.applyLocked(func(c *store.Change) {
 			for _, command := range commands {
 				result := registry.ResultTermEnded
-				if confirm, ok := command.(registry.ConfirmOptOut); ok {
-					result = c.ConfirmOptOut(confirm)
-				} else if confirm, ok := command.(registry.ConfirmDeletion); ok {
-					result = c.ConfirmDeletion(confirm.Topic, confirm.UnregisteredAt)
-				} else if step := command.(registry.AdvanceRepair); step.Term == l.w.term {
+				if step := command.(registry.AdvanceRepair); step.Term == l.w.term {
 					result = c.AdvanceRepair(step)
 				}
 				results = append(results, result)

@@ -66,7 +66,7 @@ func (r *Reporter) clientsOf(ctx context.Context, id registry.NodeID, q clients.
 	}
 	query, _ := json.Marshal(q) // A Query always encodes.
 	switch resp, err := r.cfg.Call(ctx, id, &peerpb.StatusRequest{ClientsQuery: query}); {
-	case err == nil && len(resp.Clients) == 0 && len(resp.About) > 0: // It has sent its ordinary status.
+	case err == nil && len(resp.Clients) == 0 && len(resp.About) > 0: // An older peer ignores the query.
 		report.Coverage = api.CoverageOldRelease
 	case err != nil || json.Unmarshal(resp.Clients, &report) != nil: // A peer that is starting sends neither.
 		report = clients.Report{ClientSource: api.ClientSource{Coverage: api.CoverageNoResponse}}

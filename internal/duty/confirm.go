@@ -1,0 +1,150 @@
+package duty
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/repair"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
+)
+
+// nsqd sends the same UNREGISTER when a name is deleted there and when it shuts down. The leader confirms a deletion in
+// one of two ways. An nsqd that shuts down disconnects soon, so every deletion is confirmed once its session has lasted
+// for DeletionDelay. Such an nsqd has also closed its HTTP port, so a deletion is confirmed earlier if the nsqd
+// responds and lacks the name. The registry ignores a confirmation once the session has ended.
+
+const (
+	// The registry is scanned after each change, with an interval between these limits that grows with a scan's cost.
+	minScanInterval = 50 * time.Millisecond
+	maxScanInterval = 250 * time.Millisecond
+	// readDelay gives an nsqd that is deleting a whole topic the time to finish.
+	readDelay     = 100 * time.Millisecond
+	locateTimeout = 3 * time.Second
+	maxLocating   = 128
+)
+
+// confirmDeletions tells deletions on nsqds from shutdowns, until ctx is done.
+func confirmDeletions(ctx context.Context, cfg Config) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
+	})
+	wg.Go(func() {
+		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted channels", (*store.View).UnconfirmedOptOuts)
+	})
+	c := &earlyConfirmer{cfg: cfg, locating: make(chan struct{}, maxLocating)}
+	c.run(ctx)
+}
+
+// unconfirmed is a name that an nsqd has unregistered, with the command that confirms its deletion.
+type unconfirmed struct {
+	nsqd    registry.ProducerID
+	name    registry.Name
+	confirm registry.Command
+}
+
+// urgent returns the unconfirmed deletions that are worth a request to their nsqd. Until it is confirmed, a deleted
+// channel is still created on other nsqds, and a deleted ephemeral topic counts against the limits.
+func urgent(v *store.View) (all []unconfirmed) {
+	for _, o := range v.UnconfirmedOptOuts() {
+		all = append(all, unconfirmed{nsqd: o.Producer, name: o.Name, confirm: o})
+	}
+	for deletion, nsqd := range v.UnconfirmedEphemeralTopics() {
+		all = append(all, unconfirmed{nsqd: nsqd, name: registry.Name{Topic: deletion.Topic}, confirm: deletion})
+	}
+	return all
+}
+
+// earlyConfirmer confirms deletions by reading their nsqds. It tries each one once, and leaves the rest to the timeout.
+type earlyConfirmer struct {
+	cfg      Config
+	locating chan struct{} // locating is a semaphore for the calls of NSQDs.Locate.
+	workers  sync.WaitGroup
+	tried    map[unconfirmed]bool // tried has the result of the previous scan. Only run uses it.
+}
+
+func (c *earlyConfirmer) run(ctx context.Context) {
+	defer c.workers.Wait()
+	for ctx.Err() == nil {
+		start := time.Now()
+		var index uint64
+		_ = c.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+			index, _ = v.Applied()
+			c.scan(ctx, v)
+			return nil
+		})
+		sleep(ctx, min(max(4*time.Since(start), minScanInterval), maxScanInterval))
+		_ = c.cfg.Cluster.WaitApplied(ctx, index+1) // It fails only at the end of the term.
+	}
+}
+
+// scan starts a worker for each nsqd with deletions that the previous scan did not find.
+func (c *earlyConfirmer) scan(ctx context.Context, v *store.View) {
+	current, added := map[unconfirmed]bool{}, map[registry.ProducerID][]unconfirmed{}
+	for _, u := range urgent(v) {
+		current[u] = true
+		if !c.tried[u] {
+			added[u.nsqd] = append(added[u.nsqd], u)
+		}
+	}
+	c.tried = current
+	for id, deletions := range added {
+		nsqd, _, _ := v.Producer(id)
+		c.workers.Go(func() { c.confirm(ctx, nsqd, deletions) })
+	}
+}
+
+// confirm commits the deletions that a running nsqd bears out.
+func (c *earlyConfirmer) confirm(ctx context.Context, nsqd registry.ProducerInfo, deletions []unconfirmed) {
+	sleep(ctx, readDelay)
+	address, err := c.locate(ctx, nsqd)
+	if err != nil {
+		return
+	}
+	var confirmed []registry.Command
+	for _, u := range deletions {
+		deleted, err := c.isDeleted(ctx, address, u.name)
+		if err != nil {
+			break
+		}
+		if deleted {
+			confirmed = append(confirmed, u.confirm)
+		}
+	}
+	for part := range slices.Chunk(confirmed, repair.MaxProposal) {
+		_, _, _ = c.cfg.Cluster.Propose(ctx, part...) // After an error, the timeout confirms them.
+	}
+}
+
+func (c *earlyConfirmer) locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, _ error) {
+	c.locating <- struct{}{} // Whoever holds a slot returns promptly at the end of the term.
+	defer func() { <-c.locating }()
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	return c.cfg.NSQDs.Locate(ctx, nsqd)
+}
+
+// isDeleted reports whether an nsqd lacks a topic, or has a topic without one of its channels. A channel that has gone
+// with its topic does not count as deleted.
+func (c *earlyConfirmer) isDeleted(ctx context.Context, address string, name registry.Name) (bool, error) {
+	topic, hasTopic, err := c.cfg.NSQDs.Topic(ctx, address, name.Topic)
+	switch {
+	case err != nil:
+		return false, err
+	case name.Channel == "":
+		return !hasTopic, nil
+	}
+	_, hasChannel := topic.Channel(name.Channel)
+	return hasTopic && !hasChannel, nil
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
