@@ -8,8 +8,8 @@ import (
 )
 
 // Three queries travel inside a StatusRequest, because an older peer logs a message that it does not know, whereas it
-// ignores a field. Such a peer responds with its ordinary status, which each caller takes for "unknown". Released peers
-// send the queries this way, so they cannot get messages of their own.
+// ignores a field and responds with its ordinary status. Released peers send the queries this way, so they cannot get
+// messages of their own. Package status builds the third, which is about clients.
 
 func electionPollRequest(term uint64) *peerpb.StatusRequest {
 	return &peerpb.StatusRequest{PollTerm: term}

@@ -130,8 +130,8 @@ func (s *session) decideTransientLocked(n plannedName) action {
 	switch {
 	case n.standing == deleted, n.admission != admitted:
 		return doVerifyGone
-	case !hasTopic && !registry.IsEphemeral(n.Topic): // Deleting a durable topic does not delete its channels.
-		return doVerifyGone
+	case !hasTopic && !registry.IsEphemeral(n.Topic):
+		return doVerifyGone // Deleting a durable topic on an nsqd does not count as deleting its channels.
 	case !n.exists() && !n.charged && !s.m.quota.mayCreate(s.newestLocked().address, n.Name):
 		return doVerifyGone
 	case !hasTopic:

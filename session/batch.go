@@ -53,12 +53,12 @@ type change struct {
 type changeKind int
 
 const (
-	registered   changeKind = iota // A REGISTER has arrived.
+	registered   changeKind = iota // A REGISTER has arrived. A name that only a sweep reads has this kind too.
 	unregistered                   // An UNREGISTER has arrived, and possibly a REGISTER after it.
 	transient                      // The UNREGISTER of a durable channel has arrived while its REGISTER was queued.
 
 	// The remaining kinds are replays: no command has arrived, but the registry may have lost a declared name.
-	restored            // The connection has shown a sign of life since.
+	restored            // The connection has shown a sign of life since it was doubted.
 	restoredUnconfirmed // It has not, so the replay holds only while no other peer has the nsqd.
 	relisted            // An operator has undone the deletions up to change.after, so the replay may create the name.
 )

@@ -69,7 +69,7 @@ type Config struct {
 	WaitForCommit WaitMode
 	// Verifier recognizes nsqds. If it is nil, no client is verified.
 	Verifier Verifier
-	// RepairChannels requests a repair for each verified nsqd that registers a topic without its channels.
+	// RepairChannels requests a repair when an nsqd registers a topic without channels, unless it failed verification.
 	RepairChannels bool
 	// FreeMemory holds how many more bytes the process may use. If it is nil, there is no limit.
 	FreeMemory *atomic.Int64

@@ -9,8 +9,8 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// WaitMode selects the clients whose REGISTER and UNREGISTER wait for the commit. nsqd never reads the responses, and
-// creates topics without their channels until it has received them from all its peers.
+// WaitMode selects the clients whose REGISTER and UNREGISTER wait for the commit. nsqd ignores what the responses
+// say, but creates topics without their channels until all its peers have responded.
 type WaitMode string
 
 // The wait modes.

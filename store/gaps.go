@@ -150,13 +150,13 @@ type placementState int
 const (
 	notRegistered placementState = iota // No peer holds the topic for the nsqd.
 	bare                                // The topic awaits its first durable channels there.
-	served                              // It has a durable channel there, or has had one that was deleted.
+	notBare                             // It has a durable channel there, or has had one that was deleted.
 )
 
 // reviewPlacement derives the bare, gap and repair rows of a placement from its registrations and the wanted channels.
 func (c *Change) reviewPlacement(at placement, e effect) {
 	since := c.bareSince(at)
-	_, hadGap := c.gap(at)
+	g, hadGap := c.gap(at)
 	repair, hasRepair := c.repair(at.topic, at.nsqd)
 	hasRows := since > 0 || hadGap || hasRepair
 	if e == mayClose && !hasRows {
@@ -172,7 +172,16 @@ func (c *Change) reviewPlacement(at placement, e effect) {
 	if state != bare && !hasBegun(repair) {
 		since = 0
 	}
-	hasGap := c.updateGap(at, e, state, since)
+
+	// Only a change opens a gap, because the leader may have seen channels on the nsqd that are not registered yet.
+	mayHaveGap := hadGap || e > mayClose
+	hasGap := mayHaveGap && state != notRegistered && c.firstMissing(at, since) != ""
+	switch {
+	case hasGap && e > mayClose:
+		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
+	case hadGap && !hasGap:
+		c.discard(peersTable, placementKey(gapTag, at))
+	}
 
 	underWay := isUnderWay(repair, state, hasGap)
 	if state != bare && !underWay {
@@ -198,25 +207,10 @@ func (v *View) stateOf(at placement, awaitsChannels bool) placementState {
 	case awaitsChannels && !v.offersDurableChannel(at):
 		return bare
 	}
-	return served
+	return notBare
 }
 
-// updateGap opens, renews or closes the gap of a placement, and reports whether it has one now.
-func (c *Change) updateGap(at placement, e effect, state placementState, bareSince uint64) (hasGap bool) {
-	g, hadGap := c.gap(at)
-	switch {
-	case !hadGap && e == mayClose: // The leader may have seen channels on the nsqd that are not registered yet.
-		return false
-	case state == notRegistered, c.firstMissing(at, bareSince) == "":
-		c.discard(peersTable, placementKey(gapTag, at))
-		return false
-	case e > mayClose:
-		c.putGap(at, gapRow{index: c.meta.Index, at: cmp.Or(g.at, c.at), failure: g.failure})
-	}
-	return true
-}
-
-// isUnderWay reports whether a repair that a leader has begun has work left, whatever the nsqd has registered.
+// isUnderWay reports whether a repair that a leader has begun has work left.
 func isUnderWay(r registry.Repair, state placementState, hasGap bool) bool {
 	switch {
 	case r.Pausing: // The pause outlasts a restart of the nsqd, and only a leader can tell that it has ended.

@@ -107,7 +107,8 @@ func (v *View) UnconfirmedOptOuts() []registry.ConfirmOptOut {
 	return v.unconfirmed([]byte{unconfirmedTag})
 }
 
-// ConfirmOptOut makes an opt-out last until the channel is created again. It does nothing if the opt-out has ended.
+// ConfirmOptOut makes an opt-out last until its nsqd registers the channel again, or an operator requires it anew. It
+// does nothing if the opt-out has ended.
 func (c *Change) ConfirmOptOut(o registry.ConfirmOptOut) registry.Result {
 	key := unconfirmedKey(o.Name, o.Producer)
 	if c.optOutIndex(o.Name, o.Producer) != o.UnregisteredAt || c.get(peersTable, key) == nil {

@@ -10,9 +10,9 @@ import (
 // A repair row is in one of three states. docs/dev/registry.md shows the transitions.
 //
 //	requested  A peer has asked for the repair. The row lasts while the topic is bare and has a gap.
-//	pausing    A leader may have paused the topic. The row lasts until a leader has seen it unpaused.
+//	pausing    A leader may have paused the topic. The row lasts until a leader commits that it is unpaused.
 //	filling    The topic may have only some of its first channels, and lookupd has no pause to undo. The row lasts
-//	           while there is a gap.
+//	           while there is a gap, and under someone else's pause also while the nsqd is away.
 //
 // In each state, Hidden says whether lookups omit the nsqd. If Pausing and Filling are both set, the state is pausing.
 

@@ -82,18 +82,24 @@ func (c *earlyConfirmer) run(ctx context.Context) {
 	}
 }
 
-// scan starts a worker for each nsqd with deletions that the previous scan did not find.
+// scan starts workers for the deletions that the previous scan did not find. An nsqd's topics have a worker of their
+// own, so that they do not wait behind its channels.
 func (c *earlyConfirmer) scan(ctx context.Context, v *store.View) {
-	current, added := map[unconfirmed]bool{}, map[registry.ProducerID][]unconfirmed{}
+	type group struct {
+		nsqd   registry.ProducerID
+		topics bool
+	}
+	current, added := map[unconfirmed]bool{}, map[group][]unconfirmed{}
 	for _, u := range urgent(v) {
 		current[u] = true
 		if !c.tried[u] {
-			added[u.nsqd] = append(added[u.nsqd], u)
+			g := group{nsqd: u.nsqd, topics: u.name.Channel == ""}
+			added[g] = append(added[g], u)
 		}
 	}
 	c.tried = current
-	for id, deletions := range added {
-		nsqd, _, _ := v.Producer(id)
+	for g, deletions := range added {
+		nsqd, _, _ := v.Producer(g.nsqd)
 		c.workers.Go(func() { c.confirm(ctx, nsqd, deletions) })
 	}
 }
