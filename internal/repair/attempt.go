@@ -57,7 +57,7 @@ type attempt struct {
 	address     string
 	topic       nsqstats.Topic
 	readAt      time.Time // readAt is when topic was requested from the nsqd.
-	filling     bool      // filling is set if the topic is to get its first channels.
+	wantsFirst  bool      // wantsFirst is set if the topic is to get its first channels.
 	maybePaused bool      // maybePaused is set unless the topic is known not to be paused by lookupd.
 	succeeded   bool
 	ended       atomic.Bool
@@ -98,7 +98,7 @@ func (a *attempt) prepare(ctx, late context.Context, isUnique func() bool) (more
 		return false, a.checkGone()
 	}
 	state := stateOf(a.topic)
-	a.filling = state != served || hasBegun(a.task)
+	a.wantsFirst = state != served || hasBegun(a.task)
 	missing, err := a.missing()
 	switch {
 	case err != nil:
@@ -153,7 +153,7 @@ func (a *attempt) missing() (names []registry.Name, err error) {
 	err = a.Cluster.View(func(v *store.View) error {
 		for _, channel := range v.Channels(a.task.Topic) {
 			name := registry.Name{Topic: a.task.Topic, Channel: channel}
-			if _, exists := a.topic.Channel(channel); !exists && v.ShouldCreate(a.task.NSQD.ID(), name, a.filling) {
+			if _, exists := a.topic.Channel(channel); !exists && v.ShouldCreate(a.task.NSQD.ID(), name, a.wantsFirst) {
 				names = append(names, name)
 			}
 		}
@@ -242,7 +242,7 @@ func (a *attempt) create(ctx context.Context) error {
 	for _, name := range missing {
 		var wanted bool
 		err := a.Cluster.View(func(v *store.View) error {
-			wanted = v.ShouldCreate(a.task.NSQD.ID(), name, a.filling)
+			wanted = v.ShouldCreate(a.task.NSQD.ID(), name, a.wantsFirst)
 			return nil
 		})
 		if err == nil && wanted {
@@ -316,11 +316,25 @@ func (a *attempt) countFailure(err error) {
 }
 
 // shouldRecordFailure reports whether a failed attempt commits RepairFailed. The failure must have lasted, and the
-// step must change something: it records the first failure, or withdraws an intent to pause.
+// step must withdraw an intent to pause or record the first failure.
 func (a *attempt) shouldRecordFailure() bool {
-	persists := a.failures >= minFailures && time.Since(a.began) >= hideTimeout
-	isNews := !hasFailed(a.task) || a.task.Pausing
-	return persists && isNews
+	switch {
+	case a.failures < minFailures || time.Since(a.began) < hideTimeout:
+		return false
+	case a.task.Pausing:
+		return true
+	}
+	// Without a registration there is no gap to record the failure in. The step would only end a repair that is to
+	// continue when its nsqd returns, because the messages still wait under someone else's pause.
+	return !hasFailed(a.task) && a.isRegistered()
+}
+
+func (a *attempt) isRegistered() (registered bool) {
+	_ = a.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+		registered = v.HasRegistered(a.task.NSQD.ID(), a.task.Topic)
+		return nil
+	})
+	return registered
 }
 
 // outcome returns the step that ends the attempt.

@@ -239,6 +239,10 @@ func TestWhenAFailureIsRecorded(t *testing.T) {
 		"too soon":                {func(a *attempt) { a.began = a.began.Add(1) }, ""},
 		"recorded already":        {func(a *attempt) { a.task.Failure = "timeout" }, ""},
 		"recorded, but an intent": {func(a *attempt) { a.task.Failure, a.task.Pausing = "timeout", true }, "failed"},
+		"the nsqd has left":       {func(a *attempt) { a.task.NSQD.TCPPort++ }, ""},
+		"it has left after an intent": {
+			func(a *attempt) { a.task.NSQD.TCPPort, a.task.Pausing = 1, true }, "failed finish WARN",
+		},
 		"the topic may be paused": {func(a *attempt) { a.maybePaused = true }, ""},
 		"a pause may still arrive": {func(a *attempt) {
 			a.pauseMayArrive, a.unpausedSince = true, a.readAt.Add(-4*time.Second+1)
@@ -250,7 +254,7 @@ func TestWhenAFailureIsRecorded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
 				a := &attempt{Duty: r.c.Duty, began: time.Now().Add(-1700 * ms), readAt: time.Now()}
-				a.failures = 2
+				a.task.Topic, a.task.NSQD, a.failures = "t", theNSQD, 2
 				tt.change(a)
 				a.end(t.Context(), errRefused)
 				r.want(t, tt.want)

@@ -5,7 +5,7 @@
 // pauses such a topic, creates all channels, and unpauses it. If the topic is new, lookups omit the nsqd meanwhile.
 //
 // A pause survives a restart of nsqd. The leader therefore commits its intent before it pauses a topic, and the repair
-// stays in the registry until some leader has seen the topic unpaused.
+// stays in the registry until some leader commits that the topic is unpaused.
 //
 // Duty.Run keeps a job for each topic and nsqd. The jobs of an nsqd that are due together run as a batch, which makes
 // one attempt at each. docs/dev/registry.md shows the life of a repair.
