@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,12 @@ type consensus struct {
 func newConsensus(state *fsm.FSM) consensus { return consensus{fsm: state, head: pin(state)} }
 
 func (c *consensus) index() uint64 { return uint64(len(c.log)) }
+
+// lists reports whether a lookup of a topic returns an nsqd now.
+func (c *consensus) lists(id registry.ProducerID, topic string) bool {
+	t, _ := c.head.Topic(topic)
+	return slices.ContainsFunc(t.Producers, func(p registry.ProducerInfo) bool { return p.ID() == id })
+}
 
 // entry is a committed log entry.
 type entry struct {

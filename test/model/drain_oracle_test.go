@@ -58,9 +58,10 @@ func (o *oracle) trackDrain(c registry.Command, result registry.Result) {
 		set := c.Command.(registry.SetDrain)
 		w.nsqd(set.Producer).requested = set.On
 	case registry.FinishDrain:
+		o.checked(ruleDrained)
 		n := w.nsqd(c.Producer)
 		if result == registry.ResultChanged && n.busy && n.drain.changedAt < w.log[c.SetAt-1].at {
-			w.failf("drained: lookups omit %s, which has had messages throughout its drain", n.address)
+			o.violated(ruleDrained, "lookups omit %s, which has had messages throughout its drain", n.address)
 		}
 	}
 }
@@ -71,9 +72,9 @@ func (o *oracle) checkDrains() {
 		mark, marked := o.reference.Drains[n.id()]
 		switch {
 		case marked != n.requested && (marked || n.hardware == 0): // A drain ends when another host takes the address.
-			o.w.failf("drained: %s has a drain: %t, but operators want: %t", n.address, marked, n.requested)
+			o.violated(ruleDrained, "%s has a drain: %t, but operators want: %t", n.address, marked, n.requested)
 		case marked && n.process != nil && n.httpBlocks == 0 && mark.Finished == n.busy:
-			o.w.failf("drained: %s has messages: %t, and lookups omit it: %[2]t", n.address, n.busy)
+			o.violated(ruleDrained, "%s has messages: %t, and lookups omit it: %[2]t", n.address, n.busy)
 		}
 	}
 }

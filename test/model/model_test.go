@@ -12,10 +12,14 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
+
+// defaultRuns is the number of histories in make test. Fewer say nothing about how often a rule is checked.
+const defaultRuns = 300
 
 // TestSimulation runs one random history for each seed.
 //
@@ -24,12 +28,14 @@ import (
 // A failure prints its seed and history. The seed usually reproduces it, but goroutines that run at the same virtual
 // instant may differ in their order.
 func TestSimulation(t *testing.T) {
-	first, runs := setting(t, "LOOKUPD_MODEL_SEED", 1), setting(t, "LOOKUPD_MODEL_RUNS", 300)
+	first, runs := setting(t, "LOOKUPD_MODEL_SEED", 1), setting(t, "LOOKUPD_MODEL_RUNS", defaultRuns)
 	// The live heap is tiny, so the default setting would collect garbage several times in each history.
 	previous := debug.SetGCPercent(1000)
 	t.Cleanup(func() { debug.SetGCPercent(previous) })
 	maxFailures := setting(t, "LOOKUPD_MODEL_FAILURES", 1)
 	var started, entries, failures atomic.Uint64
+	var mu sync.Mutex // mu guards total.
+	total := newTally(0)
 	for worker := range runtime.GOMAXPROCS(0) {
 		t.Run(fmt.Sprint("worker ", worker), func(t *testing.T) {
 			t.Parallel()
@@ -42,7 +48,11 @@ func TestSimulation(t *testing.T) {
 				var failure string
 				synctest.Test(t, func(t *testing.T) {
 					w := runHistory(t, first+n-1, dir)
-					if entries.Add(w.index()); w.failure != "" {
+					entries.Add(w.index())
+					mu.Lock()
+					total.add(w.oracle.tally)
+					mu.Unlock()
+					if w.failure != "" {
 						failure = fmt.Sprintf("seed %d: %s\n%s", w.seed, w.failure, w.story())
 					}
 				})
@@ -53,7 +63,12 @@ func TestSimulation(t *testing.T) {
 			}
 		})
 	}
-	t.Cleanup(func() { t.Logf("%d histories with %d log entries", min(started.Load(), runs), entries.Load()) })
+	t.Cleanup(func() {
+		t.Logf("%d histories with %d log entries:\n%v", total.histories, entries.Load(), &total)
+		if rare := total.hardlyChecked(); total.histories >= defaultRuns && len(rare) > 0 {
+			t.Errorf("these rules were checked in fewer than %d%% of the histories: %v", minCheckedPercent, rare)
+		}
+	})
 }
 
 func setting(t *testing.T, name string, value uint64) uint64 {

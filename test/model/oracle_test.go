@@ -29,6 +29,8 @@ const (
 type oracle struct {
 	w         *world
 	reference *reference.Registry // It follows the log, and checkState ties it to the product's state.
+	repairs   *repairLog
+	tally     tally
 
 	registrations map[registry.Name][]*registration
 	deletions     []deletion
@@ -36,11 +38,14 @@ type oracle struct {
 	healthySince  map[*node]time.Duration
 
 	deletedOnNSQD, unregisteredAtExit map[registry.Name]bool
+	// outlasted has the ephemeral topics whose UNREGISTER was followed by deletionDelay without the end of its session.
+	outlasted map[registry.Name]bool
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory
 	placements   map[reference.Placement]placed
 	entitlements map[reference.Placement]entitlement // That of the latest topic with each name on each nsqd.
+	pauses       int                                 // The number of times that lookupd has paused a topic.
 }
 
 // stream is what a peer has received on a connection.
@@ -91,9 +96,11 @@ func isEphemeral(name registry.Name) bool {
 }
 
 func newOracle(w *world) oracle {
+	r := reference.New()
 	return oracle{
-		w: w, reference: reference.New(),
+		w: w, reference: r, repairs: newRepairLog(r), tally: newTally(1),
 		deletedOnNSQD: map[registry.Name]bool{}, unregisteredAtExit: map[registry.Name]bool{},
+		outlasted:     map[registry.Name]bool{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
@@ -207,17 +214,26 @@ func (o *oracle) trackPending(s *stream) {
 // checkResponse checks that OK means committed, and that a healthy peer does not make a client time out.
 func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	w := o.w
+	if s.node.dead || cmd.verb != register && cmd.verb != unregister {
+		return
+	}
 	since, healthy := o.healthySince[s.node]
+	mustRespond := healthy && w.now() >= since+2*settleTime
+	if mustRespond {
+		o.checked(ruleResponse)
+	}
 	switch {
-	case s.node.dead || cmd.verb != register && cmd.verb != unregister:
-	case err == nil && !s.effective:
-		w.failf("ok: %s got OK for %v, which is not committed", s.name, cmd)
 	case err == nil:
+		o.checked(ruleOK)
+		if !s.effective {
+			o.violated(ruleOK, "%s got OK for %v, which is not committed", s.name, cmd)
+		}
 	case errors.Is(err, session.ErrAccepted) && w.waitMode != session.WaitAlways:
-	case errors.Is(err, session.ErrUnavailable) && (!healthy || w.now() < since+2*settleTime):
+	case errors.Is(err, session.ErrUnavailable) && !mustRespond:
 	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register && o.cannotConfirm(s, cmd.name):
+		o.exempt(unconfirmedClient)
 	default:
-		w.failf("response: %s got %q for %v", s.name, err, cmd)
+		o.violated(ruleResponse, "%s got %q for %v", s.name, err, cmd)
 	}
 }
 
@@ -238,24 +254,25 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 	w, b := o.w, e.batch
 	fresh := b.Origin == "" || o.reference.Fresh(b.Origin, b.Epoch, b.Number)
 	if fresh != (!e.result.Stale && e.result.Index == e.Index) {
-		w.failf("reference: entry %d has the result %+v, but fresh is %t", e.Index, e.result, fresh)
+		o.violated(ruleReference, "entry %d has the result %+v, but fresh is %t", e.Index, e.result, fresh)
 	}
 	if !fresh || w.failure != "" {
 		return
 	}
-	o.reference.Repairs = repairsOf(w.head.View)
 	for i, c := range b.Commands {
 		// No lookup sees a name that the same entry registers and unregisters.
 		if r, ok := unguarded(c).(registry.Register); !ok ||
 			!slices.Contains(b.Commands[i:], registry.Command(registry.Unregister(r))) {
 			o.checkListing(c, proposedAt, e.result.Results[i])
 		}
+		o.repairs.apply(e.Index, c, e.result.Results[i])
 		err := o.reference.Apply(e.Index, e.Term, c)
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
-			w.failf("reference: %s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
+			o.violated(ruleReference, "%s in entry %d has the result %v, want %v", describe(c), e.Index, got, err)
 		}
 		o.trackDrain(c, e.result.Results[i])
-		if o.trackRepair(c, proposedAt); err == nil {
+		o.trackRepair(c, proposedAt)
+		if err == nil {
 			o.trackChannels(c, e.result.Results[i])
 		}
 		switch c := c.(type) {
@@ -269,13 +286,27 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 			o.trackPending(s)
 		}
 	}
-	for name := range o.reference.Names {
-		if d, stays := o.staysDeleted(name, e.Index); stays {
-			w.failf("deletes: %v is back after the delete in entry %d, without a new REGISTER", name, d.index)
-		}
-	}
+	o.repairs.endEntry()
+	o.checkRepairRows()
+	o.checkDeletes()
 	o.checkRegistered()
 	o.checkRepaired()
+}
+
+// checkDeletes checks that no name exists whose delete is still in force.
+func (o *oracle) checkDeletes() {
+	if len(o.deletions) == 0 {
+		return
+	}
+	index := o.w.index()
+	if _, stays := o.staysDeleted(o.deletions[len(o.deletions)-1].name, index); stays {
+		o.checked(ruleDeletes)
+	}
+	for name := range o.reference.Names {
+		if d, stays := o.staysDeleted(name, index); stays {
+			o.violated(ruleDeletes, "%v is back after the delete in entry %d, without a new REGISTER", name, d.index)
+		}
+	}
 }
 
 // trackVerification is called after an OpenSession. A session without a start time may still hold the names of an
@@ -287,6 +318,7 @@ func (o *oracle) trackVerification(c registry.OpenSession) {
 		case s.node.id == c.Session.Node:
 			s.undated = c.StartTime == 0
 		case s.undated && !open && c.StartTime != 0:
+			o.exempt(undatedSession)
 			s.aliveAt = 0
 		}
 	}
@@ -346,30 +378,35 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 		if name.Topic != topic || name.Channel == "" || registry.IsEphemeral(name.Channel) {
 			continue
 		}
+		o.checked(ruleChannels)
 		if slices.Contains(channels, name.Channel) {
 			if d, stays := o.staysDeleted(name, n.logged); stays {
-				w.failf("channels: %s names %v, though it has applied the delete in entry %d", n.id, name, d.index)
+				o.violated(ruleChannels, "%s names %v, though it has applied the delete in entry %d", n.id, name, d.index)
 			}
 			continue
 		}
-		if o.mayHaveGoneWithTopic(name) {
-			continue
-		}
-		for _, r := range registrations {
-			if r.node == n && r.responded &&
-				!o.deletedBetween(name, r.committed, w.index()) && !o.deletedBetween(name, r.applied, n.state.index) {
-				w.failf("channels: %s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
-			}
+		i := slices.IndexFunc(registrations, func(r *registration) bool {
+			return r.node == n && r.responded &&
+				!o.deletedBetween(name, r.committed, w.index()) && !o.deletedBetween(name, r.applied, n.state.index)
+		})
+		switch {
+		case i < 0:
+		case o.mayHaveGoneWithTopic(name):
+			o.exempt(goneWithTopic)
+		default:
+			r := registrations[i]
+			o.violated(ruleChannels, "%s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
 		}
 	}
 }
 
 // mayHaveGoneWithTopic reports whether lookupd may have removed a durable channel together with its ephemeral topic. An
-// UNREGISTER at a shutdown looks like a deletion once an nsqd really deletes the topic.
+// UNREGISTER at a shutdown looks like a deletion once an nsqd really deletes the topic, or if the session stays open.
 func (o *oracle) mayHaveGoneWithTopic(name registry.Name) bool {
 	topic := registry.Name{Topic: name.Topic}
 	unregistered := o.unregisteredAtExit[name] || o.unregisteredAtExit[topic]
-	return registry.IsEphemeral(name.Topic) && (o.deletedOnNSQD[name] || unregistered && o.deletedOnNSQD[topic])
+	looksDeleted := unregistered && (o.deletedOnNSQD[topic] || o.outlasted[topic])
+	return registry.IsEphemeral(name.Topic) && (o.deletedOnNSQD[name] || looksDeleted)
 }
 
 // checkListing checks, before a command is applied to the reference, that a peer does not guess. It may begin to list
@@ -385,6 +422,7 @@ func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, resu
 	if !ok || result != registry.ResultChanged || o.reference.Offers(m.Producer, name) {
 		return
 	}
+	o.checked(ruleListing)
 	if p := o.w.nsqd(m.Producer).process; p != nil && p.names[name] != nil {
 		return
 	}
@@ -399,7 +437,7 @@ func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, resu
 	if !slices.ContainsFunc(o.registrations[name], func(r *registration) bool {
 		return r.node.id == m.Session.Node && r.info.ID() == m.Producer && r.declaredSince(proposedAt) && !abandoned(r)
 	}) {
-		o.w.failf("listing: %s lists %s for %v, which that nsqd does not have", m.Session.Node, m.Producer, name)
+		o.violated(ruleListing, "%s lists %s for %v, which that nsqd does not have", m.Session.Node, m.Producer, name)
 	}
 }
 
@@ -427,8 +465,15 @@ func (o *oracle) checkWithdrawn() {
 		}
 		for name, registrations := range o.registrations {
 			declared := func(r *registration) bool { return r.info.ID() == id && r.declaredSince(since) }
-			if p.names[name] == nil && o.reference.Offers(id, name) && !slices.ContainsFunc(registrations, declared) {
-				w.failf("withdrawn: lookups still list %s for %v, which that nsqd does not have", id, name)
+			once := func(r *registration) bool { return r.info.ID() == id }
+			if p.names[name] != nil || slices.ContainsFunc(registrations, declared) {
+				continue
+			}
+			if slices.ContainsFunc(registrations, once) {
+				o.checked(ruleWithdrawn)
+			}
+			if o.reference.Offers(id, name) {
+				o.violated(ruleWithdrawn, "lookups still list %s for %v, which that nsqd does not have", id, name)
 			}
 		}
 	}
@@ -444,12 +489,15 @@ func (o *oracle) checkRegistered() {
 		}
 		id := s.info.ID()
 		for name, r := range s.declared {
+			if w.now() < max(r.receivedAt, s.aliveAt)+settleTime {
+				continue
+			}
+			o.checked(ruleRegistered)
 			switch {
-			case w.now() < max(r.receivedAt, s.aliveAt)+settleTime:
 			case o.reference.Names[name][holderOf(id, s.node.id)]:
 				r.settledIndex = cmp.Or(r.settledIndex, w.index())
 			case !o.reference.Offers(id, name) && !o.deletedBetween(name, r.applied, w.index()):
-				w.failf("registered: the registry lacks %v, which %s registered at %v", name, s.name, r.receivedAt)
+				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v", name, s.name, r.receivedAt)
 			}
 		}
 	}
@@ -463,25 +511,26 @@ func (o *oracle) checkConverged() {
 		id, p := n.id(), n.process
 		i := slices.IndexFunc(nodes, func(node registry.Node) bool { return node.ID() == id })
 		if (i >= 0) != (p != nil) || p != nil && nodes[i].Hostname != p.info.Hostname {
-			w.failf("converged: /nodes is %v, and %s is running: %t", nodes, id, p != nil)
+			o.violated(ruleConverged, "/nodes is %v, and %s is running: %t", nodes, id, p != nil)
 		}
 		for name, registrations := range o.registrations {
+			o.checked(ruleConverged)
 			listed, has := o.reference.Offers(id, name), p != nil && p.names[name] != nil
 			inForce := func(r *registration) bool {
 				return r.info.ID() == id && !r.failed && !o.deletedBetween(name, r.committed, w.index())
 			}
 			registered := !o.deletedBetween(name, 0, w.index()) || slices.ContainsFunc(registrations, inForce)
 			if listed && has && name.Channel == "" {
-				listed = o.reference.Lists(id, name.Topic) || o.reference.Drains[id].Finished
+				listed = o.w.lists(id, name.Topic) || o.reference.Drains[id].Finished
 			}
 			if listed && !has || has && registered && !listed {
-				w.failf("converged: %s has %v: %t, but lookups list it: %t", id, name, has, listed)
+				o.violated(ruleConverged, "%s has %v: %t, but lookups list it: %t", id, name, has, listed)
 			}
 		}
 	}
 	for h := range o.reference.Sessions {
 		if !slices.ContainsFunc(o.streams, func(s *stream) bool { return h == holderOf(s.info.ID(), s.node.id) }) {
-			w.failf("converged: %s has a session at %s, but no connection", h.Producer, h.Node)
+			o.violated(ruleConverged, "%s has a session at %s, but no connection", h.Producer, h.Node)
 		}
 	}
 	for name, holders := range o.reference.Names {
@@ -490,14 +539,15 @@ func (o *oracle) checkConverged() {
 		keptByChannels := name.Channel == "" &&
 			(len(o.reference.Lookup(name.Topic).Channels) > 0 || slices.ContainsFunc(o.deletions, ofChannel))
 		if isEphemeral(name) && len(holders) == 0 && !keptByChannels {
-			w.failf("converged: no nsqd has the ephemeral name %v, but it exists", name)
+			o.violated(ruleConverged, "no nsqd has the ephemeral name %v, but it exists", name)
 		}
 	}
 }
 
 // checkState checks that the product's state is consistent and agrees with the reference.
 func (o *oracle) checkState() {
-	if err := checkAgainstReference(o.w.head.View, o.reference); err != nil {
-		o.w.failf("reference: %v", err)
+	o.checked(ruleReference)
+	if err := checkAgainstReference(o.w.head.View, o.reference, o.repairs); err != nil {
+		o.violated(ruleReference, "%v", err)
 	}
 }

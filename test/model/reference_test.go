@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -37,6 +38,10 @@ func compareWithReference(t *testing.T, format int) {
 	t.Cleanup(func() { _ = f.Close() })
 	model, random := reference.New(), rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
+	var repairs *repairLog
+	if format >= store.RepairFormat {
+		repairs = newRepairLog(model)
+	}
 	pruned, spared := 0, 0
 	for index := uint64(1); index <= 7000; index++ {
 		node := registry.NodeID(pick("a-00000001", "b-00000002"))
@@ -68,6 +73,16 @@ func compareWithReference(t *testing.T, format int) {
 					Step: registry.RepairList + registry.RepairStep(random.IntN(5)), Failure: "refused",
 				}
 			}
+		}
+		if format >= store.RepairFormat && random.IntN(5) == 0 {
+			step := registry.AdvanceRepair{
+				Topic: topic, Producer: info.ID(), Index: index - min(index, 1+random.Uint64N(30)), Term: 1,
+				Step: registry.RepairList + registry.RepairStep(random.IntN(7)), Failure: "refused", Movable: true,
+			}
+			if step.Step == registry.RepairMove {
+				step.To = registry.ProducerID(pick("p1:4150", "p2:4150"))
+			}
+			command = step
 		}
 		if format >= store.ConditionFormat && random.IntN(8) == 0 {
 			command = registry.UnlessChanged{After: prune.ListedAt, Command: []registry.Command{
@@ -107,10 +122,13 @@ func compareWithReference(t *testing.T, format int) {
 			t.Fatal(err)
 		}
 		existed := model.Exists(topic, channel)
-		f.Apply(&raft.Log{Index: index, Term: 1, Data: data})
+		applied := f.Apply(&raft.Log{Index: index, Term: 1, Data: data}).(fsm.BatchResult)
 		logged, err := fsm.DecodeBatch(data) // An older format has no room for some fields.
 		if err != nil {
 			t.Fatal(err)
+		}
+		if repairs != nil {
+			repairs.apply(index, logged.Commands[0], applied.Results[0])
 		}
 		_ = model.Apply(index, 1, logged.Commands[0]) // A refusal changes neither.
 		if command == prune && existed && model.Exists(topic, channel) {
@@ -119,10 +137,11 @@ func compareWithReference(t *testing.T, format int) {
 			pruned++
 		}
 		err = f.View(func(v *store.View) error {
-			if format >= store.RepairFormat {
-				model.Repairs = repairsOf(v)
+			if repairs == nil {
+				return checkAgainstReference(v, model, nil)
 			}
-			return checkAgainstReference(v, model)
+			repairs.endEntry()
+			return errors.Join(repairs.checkIntents(v), repairs.checkHidden(v), checkAgainstReference(v, model, repairs))
 		})
 		if err != nil {
 			t.Fatalf("after %#v at index %d: %v", command, index, err)

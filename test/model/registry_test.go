@@ -28,9 +28,18 @@ type answers struct {
 	Repairs  map[reference.Placement]reference.Repair
 }
 
-// checkAgainstReference returns an error unless a state is consistent and agrees with the reference.
-func checkAgainstReference(v *store.View, r *reference.Registry) error {
-	if want, got := answersOfModel(r), answersOf(v); !reflect.DeepEqual(want, got) { // cmp is much slower.
+// checkAgainstReference returns an error unless a state is consistent and agrees with the reference. repairs is nil
+// before store.RepairFormat, where the reference has the repairs itself.
+func checkAgainstReference(v *store.View, r *reference.Registry, repairs *repairLog) error {
+	want, got := answersOfModel(r), answersOf(v)
+	if repairs == nil {
+		want.Repairs, got.Repairs = r.Repairs, repairsOf(v)
+	} else {
+		for topic, t := range want.Lookups {
+			want.Lookups[topic] = repairs.withoutHidden(topic, t)
+		}
+	}
+	if !reflect.DeepEqual(want, got) { // cmp is much slower.
 		return fmt.Errorf("the state differs (-reference +state):\n%s", cmp.Diff(want, got))
 	}
 	return v.Check()
@@ -38,7 +47,7 @@ func checkAgainstReference(v *store.View, r *reference.Registry) error {
 
 // answersOfModel asks the reference.
 func answersOfModel(r *reference.Registry) answers {
-	a := answers{Topics: r.Topics(), Lookups: map[string]registry.Topic{}, Nodes: r.Nodes(), Repairs: r.Repairs}
+	a := answers{Topics: r.Topics(), Lookups: map[string]registry.Topic{}, Nodes: r.Nodes()}
 	for _, topic := range a.Topics {
 		a.Lookups[topic] = r.Lookup(topic)
 	}
@@ -76,7 +85,6 @@ func answersOf(v *store.View) answers {
 		}
 	}
 	slices.Sort(a.Holders)
-	a.Repairs = repairsOf(v)
 	for _, s := range v.Sessions() {
 		a.Sessions = append(a.Sessions, fmt.Sprint(holderOf(s.Producer, s.ID.Node), " ", s.SessionState))
 	}

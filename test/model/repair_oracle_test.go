@@ -45,13 +45,17 @@ func (o *oracle) checkRepaired() {
 			continue
 		}
 		for topic, at := range p.expected {
-			if p.pauses[topic] != nil || !o.reference.Lists(n.id(), topic) {
+			if p.pauses[topic] != nil || !w.lists(n.id(), topic) {
 				continue
 			}
 			delete(p.expected, topic)
 			for name, since := range p.topics[topic].owed {
-				if !p.has(name) && since <= at && o.faultlessSince(n, at-settleTime) {
-					w.failf("repaired: lookups return %s, which lacks %v", n.address, name)
+				if since > at || !o.faultlessSince(n, at-settleTime) {
+					continue
+				}
+				o.checked(ruleRepaired)
+				if !p.has(name) {
+					o.violated(ruleRepaired, "lookups return %s, which lacks %v", n.address, name)
 				}
 			}
 		}
@@ -60,17 +64,30 @@ func (o *oracle) checkRepaired() {
 
 // trackRepair is called after a command was applied to the reference.
 func (o *oracle) trackRepair(c registry.Command, proposedAt time.Duration) {
-	switch c := unguarded(c).(type) {
-	case registry.RegisterAndRepair:
-		at := reference.Placement{Topic: c.Topic, Producer: c.Producer}
-		if r := o.reference.Repairs[at]; r.Hidden && r.Index == o.w.index() {
-			o.checkHiddenLater(at, r.Index)
-		}
-	case registry.AdvanceRepair:
-		// nsqd cannot pause conditionally, so lookupd's own pause begins when it reads the topic.
-		pause := o.w.nsqd(c.Producer).pauses[c.Topic]
-		if c.Step == registry.RepairPause && pause != nil && (pause.seenAt == 0 || pause.seenAt > proposedAt) {
-			pause.ambiguous = true
+	step, ok := c.(registry.AdvanceRepair)
+	if !ok || step.Step != registry.RepairPause {
+		return
+	}
+	// nsqd cannot pause conditionally, so lookupd's own pause begins when it reads the topic.
+	pause := o.w.nsqd(step.Producer).pauses[step.Topic]
+	if pause != nil && (pause.seenAt == 0 || pause.seenAt > proposedAt) {
+		pause.ambiguous = true
+	}
+}
+
+// checkRepairRows checks after each entry that the registry shows the repairs that the log allows.
+func (o *oracle) checkRepairRows() {
+	w := o.w
+	if err := o.repairs.checkIntents(w.head.View); err != nil {
+		o.violated(ruleIntent, "%v", err)
+	}
+	if err := o.repairs.checkHidden(w.head.View); err != nil {
+		o.violated(ruleHidden, "%v", err)
+	}
+	for at, r := range o.repairs.repairs {
+		if r.hiddenSince == w.index() {
+			o.checked(ruleHidden)
+			o.checkHiddenLater(at, r.hiddenSince)
 		}
 	}
 }
@@ -79,48 +96,89 @@ func (o *oracle) trackRepair(c registry.Command, proposedAt time.Duration) {
 func (o *oracle) checkHiddenLater(at reference.Placement, index uint64) {
 	w := o.w
 	w.after(maxHiddenTime, func() {
-		if r := o.reference.Repairs[at]; !r.Hidden || r.Index != index {
+		if o.repairs.repairs[at].hiddenSince != index {
 			return
 		}
 		// Slow messages may still be on their way when a fault ends.
 		if since, healthy := o.healthySince[w.leader]; healthy && since+maxSlowDelay+maxHiddenTime <= w.now() {
-			w.failf("hidden: lookups of %s still omit %s for the repair of entry %d", at.Topic, at.Producer, index)
+			o.violated(ruleHidden, "lookups of %s still omit %s for the repair of entry %d", at.Topic, at.Producer, index)
 		}
 		o.checkHiddenLater(at, index)
 	})
 }
 
-// operatorPause returns the pause that an operator begins now.
-func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
-	return &pause{byOperator: true, ambiguous: slices.ContainsFunc(o.w.allNSQDs(), func(other *nsqd) bool {
-		return other.host == n.host && o.reference.Repairs[placementOf(other, topic)].Pausing
-	})}
-}
-
-// checkUnpause checks a request of lookupd to unpause a topic.
-func (o *oracle) checkUnpause(p *process, topic string) {
-	if pause := p.pauses[topic]; pause != nil && pause.byOperator && !pause.ambiguous {
-		o.w.failf("operator: lookupd has undone an operator's pause of %s on %s", topic, p.address)
-	}
-}
-
-// isFollowingPause reports whether a repair may have paused a topic of a host that has changed its address.
-func (o *oracle) isFollowingPause() bool {
-	for at, repair := range o.reference.Repairs {
-		host := o.w.nsqd(at.Producer).host
-		if repair.Pausing && slices.ContainsFunc(o.w.moved, func(n *nsqd) bool { return n.host == host }) {
+// hasRepair reports whether a repair of a topic meets a condition, at any address that the host of an nsqd has had.
+func (o *oracle) hasRepair(n *nsqd, topic string, condition func(loggedRepair) bool) bool {
+	for at, r := range o.repairs.repairs {
+		if at.Topic == topic && o.w.nsqd(at.Producer).host == n.host && condition(r) {
 			return true
 		}
 	}
 	return false
 }
 
+// operatorPause returns the pause that an operator begins now.
+func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
+	return &pause{byOperator: true, ambiguous: o.hasRepair(n, topic, func(r loggedRepair) bool { return r.pausing })}
+}
+
+// checkPause checks a request of lookupd to pause a topic, when it arrives. Without an intent in the log, no later
+// leader would undo the pause.
+func (o *oracle) checkPause(p *process, topic string) {
+	o.pauses++
+	o.checked(ruleIntent)
+	if !o.repairs.repairs[placementOf(p.nsqd, topic)].pausing {
+		o.violated(ruleIntent, "lookupd pauses %s on %s without an intent in the log", topic, p.address)
+	}
+}
+
+// checkUnpause checks a request of lookupd to unpause a topic.
+func (o *oracle) checkUnpause(p *process, topic string) {
+	switch pause := p.pauses[topic]; {
+	case pause == nil || !pause.byOperator:
+	case pause.ambiguous:
+		o.exempt(overlappingPauses)
+	default:
+		o.violated(ruleOperator, "lookupd has undone an operator's pause of %s on %s", topic, p.address)
+	}
+}
+
+// isFollowingPause reports whether a repair may have paused a topic of a host that has changed its address.
+func (o *oracle) isFollowingPause() bool {
+	for at, repair := range o.repairs.repairs {
+		host := o.w.nsqd(at.Producer).host
+		if repair.pausing && slices.ContainsFunc(o.w.moved, func(n *nsqd) bool { return n.host == host }) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkSettled checks that no repair remains for a running nsqd that the leader can reach. A leader without
+// -repair-channels does not retry a repair that has failed.
+func (o *oracle) checkSettled() {
+	w := o.w
+	if o.pauses > 0 {
+		o.checked(ruleSettled)
+	}
+	for _, task := range w.head.Repairs() {
+		n := w.nsqd(task.NSQD.ID())
+		isRetried := w.leader.repairs || task.Pausing || task.Hidden
+		if n.process != nil && n.httpBlocks == 0 && isRetried {
+			o.violated(ruleSettled, "the repair of %s on %s has not ended: %+v", task.Topic, n.address, task)
+		}
+	}
+}
+
 // checkUnpaused checks that lookupd has left no topic paused on a running nsqd.
 func (o *oracle) checkUnpaused() {
+	if o.pauses > 0 {
+		o.checked(ruleUnpaused)
+	}
 	for _, n := range o.w.nsqds {
 		for topic, pause := range n.pauses {
 			if n.process != nil && !pause.byOperator {
-				o.w.failf("unpaused: lookupd has left %s paused on %s", topic, n.address)
+				o.violated(ruleUnpaused, "lookupd has left %s paused on %s", topic, n.address)
 			}
 		}
 	}
@@ -133,8 +191,11 @@ func (o *oracle) checkCreation(c nsqdClient, n *nsqd, name registry.Name) {
 	if c.node != o.w.leader {
 		index = c.ledUntil
 	}
+	if o.deletedBetween(name, 0, index) {
+		o.checked(ruleRecreated)
+	}
 	if d, stays := o.staysDeleted(name, index); stays && !c.dead {
-		o.w.failf("recreated: %s creates %v after the delete in entry %d", c.id, name, d.index)
+		o.violated(ruleRecreated, "%s creates %v after the delete in entry %d", c.id, name, d.index)
 	}
 	if c.node == o.w.leader && n.has(registry.Name{Topic: name.Topic}) && !n.has(name) {
 		o.checkSpread(n.process, name)

@@ -122,7 +122,10 @@ func (c nsqdClient) SetPaused(ctx context.Context, address, topic string, paused
 			delete(p.pauses, topic)
 			p.pump(topic, byLookupd)
 			c.w.oracle.checkRepaired()
-		} else if p.pauses[topic] == nil {
+			return nil
+		}
+		c.w.oracle.checkPause(p, topic)
+		if p.pauses[topic] == nil {
 			p.pauses[topic] = &pause{anonymous: p.hasNamesake}
 		}
 		return nil

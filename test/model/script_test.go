@@ -47,7 +47,7 @@ func (s *script) run() {
 			s.create, s.consume, s.deleteOnNSQD, s.adminDelete, s.adminDelete, s.tombstone,
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
 			s.startEagerly, s.startEagerly, s.togglePause, s.createInLookupd, s.createInLookupd, s.blockHTTP,
-			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister, s.drain,
+			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister, s.drain, s.deleteRequiredChannel,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -64,8 +64,9 @@ func (s *script) run() {
 
 	index := s.index()
 	s.sleep(pingInterval + time.Second)
+	s.oracle.checked(ruleIdle)
 	if s.index() != index {
-		s.failf("idle: %d entries were written while nothing changed", s.index()-index)
+		s.oracle.violated(ruleIdle, "%d entries were written while nothing changed", s.index()-index)
 	}
 
 	for _, n := range s.nsqds {
@@ -92,6 +93,7 @@ func (s *script) setUp() {
 			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
 			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4),
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
+			foundBareAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			rtt := s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)
@@ -139,6 +141,7 @@ func (s *script) converge() {
 		s.sleep(followTime)
 	}
 	s.oracle.checkUnpaused()
+	s.oracle.checkSettled()
 	s.oracle.checkComplete()
 	s.oracle.checkDrains()
 }
@@ -227,9 +230,8 @@ func (s *script) lookup(topic string) (found []*nsqd) {
 	if s.leader == nil {
 		return nil
 	}
-	t, _ := s.head.Topic(topic)
 	for _, n := range s.nsqds {
-		if slices.ContainsFunc(t.Producers, func(p registry.ProducerInfo) bool { return p.ID() == n.id() }) {
+		if s.lists(n.id(), topic) {
 			found = append(found, n)
 		}
 	}
@@ -283,6 +285,25 @@ func (s *script) createInLookupd() {
 	name := registry.Name{Topic: pick(s, s.topics...), Channel: pick(s, "a", "b", "c")}
 	create := registry.RequireChannel(name)
 	s.admin(pick[registry.Command](s, create, create, registry.CreateChannel(name)), name, nil)
+}
+
+// deleteRequiredChannel deletes an operator's channel on one nsqd, which may then lose its disk. Only that deletion
+// keeps a repair from creating the channel again. Random actions would rarely have that order.
+func (s *script) deleteRequiredChannel() {
+	n, name := pick(s, s.nsqds...), registry.Name{Topic: pick(s, s.topics...), Channel: pick(s, "a", "b", "c")}
+	p := n.process
+	if p == nil {
+		return
+	}
+	s.spawn(func() { p.create(name) })
+	s.admin(registry.RequireChannel(name), name, nil)
+	s.sleep(s.upTo(time.Second, 10*time.Second))
+	p.delete(name)
+	if s.chance(3) {
+		s.sleep(s.upTo(time.Second, 20*time.Second))
+		n.stop(false)
+		s.bringBack(n)
+	}
 }
 
 func (s *script) tombstone() {

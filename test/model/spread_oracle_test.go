@@ -50,7 +50,8 @@ func (o *oracle) trackPlacements() {
 	for at, p := range o.placements {
 		// During a repair, a topic whose last channel goes with a peer's session looks like a new one.
 		has := o.offersDurableChannel(at)
-		if _, isRepairing := o.reference.Repairs[at]; isRepairing && p.hasChannel && !has {
+		if o.repairs.repairs[at].isUnderWay() && p.hasChannel && !has {
+			o.exempt(sessionLostInRepair)
 			p.index = o.w.index()
 		}
 		p.hasChannel = has
@@ -64,12 +65,20 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	r := &removal{process: p, at: w.now(), index: w.index()}
 	// A delete in lookupd alone removes the registration, after which no peer commits the UNREGISTER.
 	r.here = o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
+	if !r.here {
+		o.exempt(unreportedDeletion)
+	}
 	r.everywhere = r.here && !slices.ContainsFunc(w.allNSQDs(), func(n *nsqd) bool {
 		return n != p.nsqd && (n.has(name) || o.reference.Offers(n.id(), name))
 	})
 	t := p.topics[name.Topic]
 	h.removals, t.removals = append(h.removals, r), append(t.removals, r)
-	w.after(deletionDelay+settleTime, func() { r.confirmed = o.isSteady(p, name.Topic, r.at-settleTime) })
+	w.after(deletionDelay+settleTime, func() {
+		r.confirmed = o.isSteady(p, name.Topic, r.at-settleTime)
+		if r.confirmed && w.leader.repairs && p.httpBlocks == 0 && o.isKeptAway(p, name) {
+			o.checked(ruleRevived) // The leader has had time for a repair, and checkSpread would have seen it.
+		}
+	})
 	o.excuse(p.id(), name)
 }
 
@@ -83,41 +92,79 @@ func (h *channelHistory) endRemovals(n *nsqd) {
 // checkWrite checks a request that changes an nsqd.
 func (o *oracle) checkWrite(c nsqdClient, address string) {
 	if o.w.repairMode == repairOff {
-		o.w.failf("off: %s writes to %s without -repair-channels", c.id, address)
+		o.violated(ruleOff, "%s writes to %s without -repair-channels", c.id, address)
 	}
+}
+
+// removalsInForce returns the deletions of a channel that must keep a repair from creating it on a process.
+func (o *oracle) removalsInForce(p *process, name registry.Name) (found []*removal) {
+	for _, r := range o.history(name).removals {
+		if (r.isOn(p) || r.everywhere) && !o.deletedBetween(name, r.index, o.w.index()) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+func (r *removal) isOn(p *process) bool { return r.here && r.process.info == p.info }
+
+// isKnown reports whether the leader must know by now that a deletion concerns a process. Until a deletion is
+// confirmed, other nsqds get the channel, as they would by fetching it.
+func (o *oracle) isKnown(r *removal, p *process, topic string) bool {
+	isNoticed := o.isSteady(r.process, topic, r.at-settleTime) && r.at+noticeTime < o.w.now()
+	return r.confirmed || isNoticed && (r.isOn(p) || r.process.httpBlocks == 0)
+}
+
+// isKeptAway reports whether a process lacks a channel that a repair could create, were it not for a deletion.
+func (o *oracle) isKeptAway(p *process, name registry.Name) bool {
+	mayBeWanted := o.history(name).requiredAt > 0 || !p.hasDurableChannel(name.Topic)
+	isKnown := func(r *removal) bool { return o.isKnown(r, p, name.Topic) }
+	return mayBeWanted && !p.has(name) && slices.ContainsFunc(o.removalsInForce(p, name), isKnown)
 }
 
 // checkSpread checks a request of the leader to create a channel that an nsqd lacks, when it is sent.
 func (o *oracle) checkSpread(p *process, name registry.Name) {
-	w, h, t := o.w, o.history(name), p.topics[name.Topic]
-	for _, r := range h.removals {
-		here := r.here && r.process.info == p.info
-		// Until a deletion is confirmed, other nsqds get the channel, as they would by fetching it.
-		known := r.confirmed || o.isSteady(r.process, name.Topic, r.at-settleTime) && r.at+noticeTime < w.now() &&
-			(here || r.process.httpBlocks == 0)
-		if (here || r.everywhere) && known && !o.deletedBetween(name, r.index, w.index()) {
-			w.failf("revived: %s gets %v, which was deleted on %s at %v", p.address, name, r.process.address, r.at)
+	h, t := o.history(name), p.topics[name.Topic]
+	for _, r := range o.removalsInForce(p, name) {
+		if o.isKnown(r, p, name.Topic) {
+			o.violated(ruleRevived, "%s gets %v, which was deleted on %s at %v", p.address, name, r.process.address, r.at)
 		}
+		o.exempt(unconfirmedDeletion)
 	}
+	if !isDurableChannel(name) {
+		o.violated(ruleSpread, "%s gets the ephemeral channel %v", p.address, name)
+	}
+	if h.requiredAt > 0 {
+		return
+	}
+	o.checked(ruleSpread)
+	isServed := t.servedAt > 0 && !t.foundBare
+	isNewer := h.importedAt == 0 && !o.couldHaveFetched(p, name)
 	switch {
-	case !isDurableChannel(name):
-		w.failf("spread: %s gets the ephemeral channel %v", p.address, name)
-	case h.requiredAt > 0:
+	case !isServed && !isNewer:
 	case slices.ContainsFunc(t.removals, func(r *removal) bool { return !r.confirmed }):
-		// A deletion that lookupd has not confirmed looks like a lost disk.
-	case t.servedAt > 0 && !t.mayFill:
-		w.failf("spread: %s gets %v beside the channel that it has since %v", p.address, name, t.servedAt)
-	case h.importedAt == 0 && !o.couldHaveFetched(p, name):
-		w.failf("spread: %s gets %v, which is newer than its topic", p.address, name)
+		o.exempt(unconfirmedDeletion) // It looks like a lost disk.
+	case isServed && !t.replacedInRepair:
+		o.violated(ruleSpread, "%s gets %v beside the channel that it has since %v", p.address, name, t.servedAt)
+	case !isNewer:
+		o.exempt(replacedInRepair)
+	case o.hasEarlierTopic(p, name.Topic):
+		o.exempt(earlierTopic)
+	default:
+		o.violated(ruleSpread, "%s gets %v, which is newer than its topic", p.address, name)
 	}
+}
+
+// hasEarlierTopic reports whether the registry cannot date a topic of a process, because it still has an earlier topic
+// of that name.
+func (o *oracle) hasEarlierTopic(p *process, topic string) bool {
+	placed, found := o.placements[placementOf(p.nsqd, topic)]
+	return !found || placed.at < p.names[registry.Name{Topic: topic}].createdAt
 }
 
 // couldHaveFetched reports whether a peer may have received a channel before lookupd knew that a process has the topic.
 func (o *oracle) couldHaveFetched(p *process, name registry.Name) bool {
-	placed, found := o.placements[placementOf(p.nsqd, name.Topic)]
-	if !found || placed.at < p.names[registry.Name{Topic: name.Topic}].createdAt {
-		return true // The registry still has an earlier topic of that name, so it cannot date this one.
-	}
+	placed := o.placements[placementOf(p.nsqd, name.Topic)]
 	return slices.ContainsFunc(o.registrations[name], func(r *registration) bool {
 		return min(r.applied, r.node.appliedAt(r.receivedAt-noticeTime)) < placed.index
 	})

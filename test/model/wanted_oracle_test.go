@@ -17,6 +17,8 @@ const (
 	deletionDelay = 10 * time.Second
 	// creationTime is how long a healthy cluster may take to create an operator's channel on the nsqds.
 	creationTime = 2 * time.Second
+	// intentTime is how long after reading a topic a leader may act on having found it without channels.
+	intentTime = 3 * time.Second
 )
 
 // channelHistory is what has happened to a durable channel.
@@ -37,8 +39,10 @@ type entitlement struct {
 	// servedAt is when it first got a durable channel from anyone but lookupd, or 0.
 	servedAt   time.Duration
 	hadChannel bool // It has had a durable channel.
-	mayFill    bool // A repair may have begun while it had no durable channel.
-	removals   []*removal
+	foundBare  bool // A leader has read it while it had no durable channel.
+	// replacedInRepair is set if a leader may take it for the earlier topic that it was repairing.
+	replacedInRepair bool
+	removals         []*removal
 	// interrupted is set if messages may flow before a repair is complete, through no fault of lookupd.
 	interrupted bool
 }
@@ -60,15 +64,20 @@ func (o *oracle) isWanted(n *nsqd, name registry.Name) bool {
 func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 	e := entitlement{owed: map[registry.Name]time.Duration{}}
 	at := placementOf(n, topic)
-	for other := range o.reference.Repairs { // The leader cannot tell this topic from the one that it was repairing.
-		e.mayFill = e.mayFill || other.Topic == topic && o.w.nsqd(other.Producer).host == n.host
-	}
+	foundBareAt, wasFoundBare := n.foundBareAt[topic]
+	mayAwaitIntent := wasFoundBare && o.w.now() < foundBareAt+intentTime
+	e.replacedInRepair = mayAwaitIntent || o.hasRepair(n, topic, loggedRepair.isUnderWay)
 	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
 	_, isPlaced := o.placements[at]
-	_, isRepairing := o.reference.Repairs[at]
-	inherits := isRepairing || isPlaced && !o.offersDurableChannel(at)
 	for name := range o.channels {
-		if name.Topic == topic && o.isWanted(n, name) && (!inherits || o.entitlements[at].owed[name] > 0) {
+		wasOwed := o.entitlements[at].owed[name] > 0
+		switch {
+		case name.Topic != topic || !o.isWanted(n, name):
+		case !wasOwed && o.repairs.repairs[at].isUnderWay():
+			o.exempt(replacedInRepair)
+		case !wasOwed && isPlaced && !o.offersDurableChannel(at):
+			o.exempt(earlierTopic)
+		default:
 			e.owed[name] = o.w.now()
 		}
 	}
@@ -91,12 +100,23 @@ func (o *oracle) moved(n *nsqd) {
 		o.entitlements[placementOf(n, name)] = t.entitlement
 		pause := n.pauses[name]
 		if pause != nil && pause.anonymous {
+			o.exempt(movedInRepair)
 			pause.byOperator, pause.ambiguous = true, true // It is left to the operator.
 		}
 		if t.hadChannel && (pause == nil || pause.byOperator) {
-			clear(t.owed)
+			o.waive(n, t, movedInRepair)
 		}
 	}
+}
+
+// waive ends the entitlement of a topic because of an exemption.
+func (o *oracle) waive(n *nsqd, t *topic, e exemption) {
+	for name := range t.owed {
+		if !n.has(name) && (n.process != nil || !slices.Contains(n.disk, name)) {
+			o.exempt(e)
+		}
+	}
+	clear(t.owed)
 }
 
 // topicRead is called when a leader reads a topic on an nsqd.
@@ -107,8 +127,25 @@ func (o *oracle) topicRead(p *process, topic string) {
 			p.hasNamesake = true
 		}
 	}
-	if t := p.topics[topic]; t != nil && !p.hasDurableChannel(topic) {
-		t.mayFill = true
+	t := p.topics[topic]
+	if t == nil {
+		return
+	}
+	if !p.hasDurableChannel(topic) {
+		t.foundBare, p.foundBareAt[topic] = true, o.w.now()
+	}
+	o.countForbiddenWrites(p, topic)
+}
+
+// countForbiddenWrites counts the checks of the rules that forbid a write. A leader could break them whenever it reads
+// a topic that invites that write.
+func (o *oracle) countForbiddenWrites(p *process, topic string) {
+	if o.w.repairMode == repairOff {
+		o.checked(ruleOff)
+		return
+	}
+	if pause := p.pauses[topic]; pause != nil && pause.byOperator && !pause.ambiguous {
+		o.checked(ruleOperator)
 	}
 }
 
@@ -117,7 +154,7 @@ func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
 	o.history(name).endRemovals(p.nsqd)
 	t := p.topics[name.Topic]
 	if readAt := p.readAt[name.Topic]; by == byLookupd && 0 < readAt && readAt < t.createdAt {
-		clear(t.owed) // The request was meant for an earlier topic, and nsqd has no conditional create.
+		o.waive(p.nsqd, t, replacedInRepair) // The request was meant for an earlier topic, and nsqd has no conditional create.
 	}
 	if t.hadChannel = true; by == byClient {
 		t.servedAt = cmp.Or(t.servedAt, o.w.now())
@@ -170,6 +207,7 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		n := o.w.nsqd(c.Producer)
 		t, placed := n.topics[c.Name.Topic], o.placements[placementOf(n, c.Name.Topic)]
 		if result == registry.ResultChanged && t != nil && placed.at < t.createdAt {
+			o.exempt(earlierTopic)
 			o.excuse(c.Producer, c.Name)
 			o.trackStaleChannel(c.Name)
 		}
@@ -211,7 +249,7 @@ func (o *oracle) trackStaleChannel(name registry.Name) {
 		at, t := placementOf(n, name.Topic), n.topics[name.Topic]
 		placed, found := o.placements[at]
 		if found && t != nil && placed.at < t.createdAt && !o.offersDurableChannel(at) {
-			clear(t.owed)
+			o.waive(n, t, earlierTopic)
 		}
 	}
 }
@@ -237,7 +275,15 @@ func (o *oracle) trackRegister(c registry.Register) {
 
 // trackUnregister excuses a channel if lookupd may take an UNREGISTER for its deletion.
 func (o *oracle) trackUnregister(c registry.Unregister) {
-	name := registry.Name{Topic: c.Topic, Channel: c.Channel}
+	name, h := registry.Name{Topic: c.Topic, Channel: c.Channel}, holderOf(c.Producer, c.Session.Node)
+	if name.Channel == "" && isEphemeral(name) {
+		// A half-open connection of an earlier process can keep the session open after a shutdown.
+		o.w.after(deletionDelay, func() {
+			if o.reference.Sessions[h].ID == c.Session {
+				o.outlasted[name] = true
+			}
+		})
+	}
 	if !isDurableChannel(name) {
 		return
 	}
@@ -248,30 +294,53 @@ func (o *oracle) trackUnregister(c registry.Unregister) {
 	}
 	// The nsqd is shutting down, or deleting the topic. lookupd cannot know that if a fault hides what follows.
 	o.w.after(deletionDelay, func() {
-		h := holderOf(c.Producer, c.Session.Node)
 		if o.reference.Sessions[h].ID == c.Session && o.reference.Names[registry.Name{Topic: c.Topic}][h] {
+			o.exempt(slowShutdown)
 			o.excuse(c.Producer, name)
 		}
 	})
 }
 
-// checkComplete checks that each nsqd has the channels that the two rules ask for, if the leader repairs channels.
+// checkComplete checks that each nsqd has the channels that the two rules ask for, if the leader can create them.
+// Otherwise lookupd must report those that are missing.
 func (o *oracle) checkComplete() {
 	w := o.w
 	for _, n := range w.nsqds {
-		if !w.leader.repairs || n.process == nil || n.httpBlocks > 0 {
-			continue
-		}
 		for name, h := range o.channels {
 			t := n.topics[name.Topic]
+			if n.process == nil || t == nil || !o.reference.Offers(n.id(), registry.Name{Topic: name.Topic}) {
+				continue
+			}
+			isRequired := h.required && o.isWanted(n, name)
+			isOwed := t.owed[name] > 0
 			switch {
-			case t == nil || n.has(name) || !o.reference.Offers(n.id(), registry.Name{Topic: name.Topic}):
-			case h.required && o.isWanted(n, name):
-				w.failf("required: %s lacks %v, which an operator created at %v", n.address, name, h.requiredAt)
-			case t.owed[name] > 0:
-				w.failf("complete: %s lacks %v, which it is owed since %v", n.address, name, t.owed[name])
+			case !w.leader.repairs || n.httpBlocks > 0:
+				o.checkReported(n, name, isRequired || isOwed)
+			case isRequired:
+				o.checked(ruleRequired)
+				if !n.has(name) {
+					o.violated(ruleRequired, "%s lacks %v, which an operator created at %v", n.address, name, h.requiredAt)
+				}
+			case isOwed:
+				o.checked(ruleComplete)
+				if !n.has(name) {
+					o.violated(ruleComplete, "%s lacks %v, which it is owed since %v", n.address, name, t.owed[name])
+				}
+			case o.isKeptAway(n.process, name):
+				o.checked(ruleRevived) // checkSpread has seen no request to create it.
 			}
 		}
+	}
+}
+
+// checkReported checks that lookupd names a channel that an nsqd should have and lacks.
+func (o *oracle) checkReported(n *nsqd, name registry.Name, shouldHave bool) {
+	if !shouldHave || n.has(name) {
+		return
+	}
+	o.checked(ruleReported)
+	if !slices.Contains(o.w.head.MissingChannels(name.Topic, n.id()), name.Channel) {
+		o.violated(ruleReported, "%s lacks %v, and lookupd does not say so", n.address, name)
 	}
 }
 
@@ -280,16 +349,26 @@ func (o *oracle) checkComplete() {
 func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Duration, by actor) {
 	w, t := o.w, p.topics[topic]
 	for name, h := range o.channels {
-		if name.Topic != topic || p.has(name) {
+		if name.Topic != topic {
 			continue
 		}
 		since, owed := t.owed[name]
-		dropped := owed && by == byLookupd && !t.interrupted && (since == t.createdAt || since+creationTime < w.now())
-		late := h.required && o.isWanted(p.nsqd, name) && w.repairMode == repairOn && p.httpBlocks == 0 &&
+		isFirst := owed && by == byLookupd && (since == t.createdAt || since+creationTime < w.now())
+		isRequired := h.required && o.isWanted(p.nsqd, name) && w.repairMode == repairOn && p.httpBlocks == 0 &&
 			h.requiredAt+creationTime < publishedAt && o.isSteady(p, topic, h.requiredAt-settleTime)
 		// While the registry has an earlier topic of this name, it may have that topic's channels too.
-		if dropped || late && o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt {
-			w.failf("delivered: %v on %s misses the message of %v", name, p.address, publishedAt)
+		isDated := o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt
+		switch {
+		case isFirst && !t.interrupted, isRequired && isDated:
+			o.checked(ruleDelivered)
+			if !p.has(name) {
+				o.violated(ruleDelivered, "%v on %s misses the message of %v", name, p.address, publishedAt)
+			}
+		case p.has(name):
+		case isFirst:
+			o.exempt(unpausedInRepair)
+		case isRequired:
+			o.exempt(earlierTopic)
 		}
 	}
 }

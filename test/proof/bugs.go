@@ -335,6 +335,34 @@ func bugList() []bug {
 			},
 			tries: 1, hunt: (*hunter).compareWatches, symptom: "differs from a lookup",
 		},
+		{
+			number: 30, what: "a repair that hides an nsqd which consumers may know already",
+			edits: []overlay.Edit{{
+				File: "store/repairs.go", Old: "repair.Index, repair.NSQD = c.meta.Index,",
+				New: "if $BUG { repair.Hidden = true }; $0",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "hidden: .* that nobody waits for",
+		},
+		{
+			number: 31, what: "an intent to pause that outlives the unpause",
+			edits: []overlay.Edit{{
+				File: "store/repairs.go", Old: "case hasBegun(repair):", New: "case $BUG: c.putRepair(repair); $0",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "intent: .* which no leader has",
+		},
+		{
+			number: 32, what: "an intent to pause that stays at the old address of an nsqd",
+			edits: []overlay.Edit{{File: "store/repairs.go", Old: "c.endRepair(from)", New: "if !$BUG { $0 }"}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "intent: .* which no leader has",
+		},
+		{
+			number: 33, what: "a missing channel that is no longer reported once its repair has failed",
+			edits: []overlay.Edit{{
+				File: "store/wanted.go", Old: "if _, open := v.gap(at); !open {",
+				New: `if g, open := v.gap(at); !open || $BUG && g.failure != "" {`,
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "reported: ",
+		},
 	}
 }
 

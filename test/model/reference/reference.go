@@ -33,8 +33,8 @@ type Registry struct {
 	Tombs    map[string]map[registry.ProducerID]uint64
 	Drains   map[registry.ProducerID]Drain
 	Batches  map[registry.NodeID][2]uint64 // epoch and number of each origin's last one
-	// Repairs is an input from repairFormat on, which the caller sets if any peer repairs channels. The simulation
-	// judges those repairs by their effect on the nsqds.
+	// Repairs has the repairs of cluster formats 5 and 6. It is empty from repairFormat on, and lookups then omit no
+	// nsqd for a repair. The simulation judges those repairs by the log and by their effect on the nsqds.
 	Repairs map[Placement]Repair
 
 	index   uint64                   // index is that of the current command.
