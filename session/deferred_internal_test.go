@@ -37,7 +37,8 @@ func TestWhichRefusalsAreDeferred(t *testing.T) {
 		r.queue("t", n.change)
 		r.s.deferRefusedLocked(r.s.next, []plannedName{stateOf("swept defer full"), n}, 9)
 		for name, d := range r.s.deferred {
-			got += fmt.Sprint(plannedName{Name: name, change: d.change, refusal: d.reason}, " for ", time.Since(d.since))
+			deferred := plannedName{Name: name, change: d.change, refusal: d.reason}
+			got += fmt.Sprint(deferred, " for ", time.Since(d.since))
 		}
 		r.want("deferred", got, want)
 	})

@@ -381,7 +381,8 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 		o.checked(ruleChannels)
 		if slices.Contains(channels, name.Channel) {
 			if d, stays := o.staysDeleted(name, n.logged); stays {
-				o.violated(ruleChannels, "%s names %v, though it has applied the delete in entry %d", n.id, name, d.index)
+				o.violated(ruleChannels, "%s names %v, though it has applied the delete in entry %d",
+					n.id, name, d.index)
 			}
 			continue
 		}
@@ -497,7 +498,8 @@ func (o *oracle) checkRegistered() {
 			case o.reference.Names[name][holderOf(id, s.node.id)]:
 				r.settledIndex = cmp.Or(r.settledIndex, w.index())
 			case !o.reference.Offers(id, name) && !o.deletedBetween(name, r.applied, w.index()):
-				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v", name, s.name, r.receivedAt)
+				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",
+					name, s.name, r.receivedAt)
 			}
 		}
 	}

@@ -141,7 +141,8 @@ func compareWithReference(t *testing.T, format int) {
 				return checkAgainstReference(v, model, nil)
 			}
 			repairs.endEntry()
-			return errors.Join(repairs.checkIntents(v), repairs.checkHidden(v), checkAgainstReference(v, model, repairs))
+			return errors.Join(repairs.checkIntents(v), repairs.checkHidden(v),
+				checkAgainstReference(v, model, repairs))
 		})
 		if err != nil {
 			t.Fatalf("after %#v at index %d: %v", command, index, err)

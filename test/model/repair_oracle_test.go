@@ -101,7 +101,8 @@ func (o *oracle) checkHiddenLater(at reference.Placement, index uint64) {
 		}
 		// Slow messages may still be on their way when a fault ends.
 		if since, healthy := o.healthySince[w.leader]; healthy && since+maxSlowDelay+maxHiddenTime <= w.now() {
-			o.violated(ruleHidden, "lookups of %s still omit %s for the repair of entry %d", at.Topic, at.Producer, index)
+			o.violated(ruleHidden, "lookups of %s still omit %s for the repair of entry %d",
+				at.Topic, at.Producer, index)
 		}
 		o.checkHiddenLater(at, index)
 	})

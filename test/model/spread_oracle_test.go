@@ -127,7 +127,8 @@ func (o *oracle) checkSpread(p *process, name registry.Name) {
 	h, t := o.history(name), p.topics[name.Topic]
 	for _, r := range o.removalsInForce(p, name) {
 		if o.isKnown(r, p, name.Topic) {
-			o.violated(ruleRevived, "%s gets %v, which was deleted on %s at %v", p.address, name, r.process.address, r.at)
+			o.violated(ruleRevived, "%s gets %v, which was deleted on %s at %v",
+				p.address, name, r.process.address, r.at)
 		}
 		o.exempt(unconfirmedDeletion)
 	}

@@ -154,7 +154,8 @@ func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
 	o.history(name).endRemovals(p.nsqd)
 	t := p.topics[name.Topic]
 	if readAt := p.readAt[name.Topic]; by == byLookupd && 0 < readAt && readAt < t.createdAt {
-		o.waive(p.nsqd, t, replacedInRepair) // The request was meant for an earlier topic, and nsqd has no conditional create.
+		// The request was meant for an earlier topic, and nsqd has no conditional create.
+		o.waive(p.nsqd, t, replacedInRepair)
 	}
 	if t.hadChannel = true; by == byClient {
 		t.servedAt = cmp.Or(t.servedAt, o.w.now())
@@ -319,7 +320,8 @@ func (o *oracle) checkComplete() {
 			case isRequired:
 				o.checked(ruleRequired)
 				if !n.has(name) {
-					o.violated(ruleRequired, "%s lacks %v, which an operator created at %v", n.address, name, h.requiredAt)
+					o.violated(ruleRequired, "%s lacks %v, which an operator created at %v",
+						n.address, name, h.requiredAt)
 				}
 			case isOwed:
 				o.checked(ruleComplete)
