@@ -226,6 +226,7 @@ func (t *totals) add(r *round.Result) {
 	t.counts["fallback responses checked"] += r.Witness.Fallbacks
 	t.counts["queued changes checked in time"] += r.Witness.Queued
 	t.counts["late REGISTERs that a delete refused"] += r.Witness.Overtaken
+	t.counts["leaders of a minority (ADR 19)"] += r.MinorityLeaders
 	for _, v := range r.Violations() {
 		t.violations = append(t.violations, fmt.Sprintf("seed %d: %s", r.Seed, v))
 	}

@@ -42,6 +42,8 @@ type Target struct {
 	OldPeers []string
 	// StaleMode is set if the peers run with -on-no-quorum=stale.
 	StaleMode bool
+	// OnMinorityLeader, unless it is nil, is called when a fault has met the five-voter limitation of ADR 19.
+	OnMinorityLeader func()
 	// Secrets are what the peers trust each other by; nil: nothing.
 	Secrets *Secrets
 	// Lookupctl is the executable; "": operators do nothing.

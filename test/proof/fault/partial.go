@@ -16,6 +16,8 @@ import (
 // majorityTimeout is three times the 10 s in which a connected majority must serve, since the machine is overloaded.
 const majorityTimeout = 30 * time.Second
 
+var errMajorityNotServing = fmt.Errorf("%w: a majority is connected but does not serve", ErrViolation)
+
 // partialKinds are the network failures that leave gossip and some Raft traffic intact.
 func partialKinds() []Kind {
 	dials := func(c cutting) func(context.Context, *Target) (string, error) {
@@ -64,7 +66,27 @@ func (t *Target) blockDials(ctx context.Context, c cutting) (string, error) {
 	if err == nil && hasConnectedMajority(t.Cluster.Peers, arrows) {
 		err = t.wantMajorityServing(ctx)
 	}
+	if errors.Is(err, errMajorityNotServing) && t.hasMinorityLeader(ctx, arrows) {
+		met, err = met+"; the leader serves only a minority, as ADR 19 allows", nil
+		if t.OnMinorityLeader != nil {
+			t.OnMinorityLeader()
+		}
+	}
 	return t.ended(ctx, evidence+": "+met, errors.Join(err, remove(rules)))
+}
+
+// hasMinorityLeader reports whether the cluster is in the state that dialGraph.isMinorityLeader describes. It uses the
+// current leader, which may have been elected after the dials were blocked.
+func (t *Target) hasMinorityLeader(ctx context.Context, blocked []arrow) bool {
+	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
+	defer cancel()
+	leader, err := t.waitLead(ctx, nil)
+	if err != nil {
+		return false
+	}
+	g := dialGraph{peers: t.Cluster.Peers, blocked: blocked}
+	serving := g.filter(func(p *supervisor.Peer) bool { return checkServing(ctx, p) == nil })
+	return ctx.Err() == nil && g.isMinorityLeader(leader.peer, serving)
 }
 
 func (t *Target) advertisedPort(p *supervisor.Peer) int {
@@ -109,7 +131,7 @@ func (t *Target) wantMajorityServing(ctx context.Context) error {
 	defer cancel()
 	err := WaitServing(limited, len(t.Cluster.Peers)/2+1, t.Cluster.Peers...)
 	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: a majority is connected but does not serve: %w", ErrViolation, err)
+		return fmt.Errorf("%w: %w", errMajorityNotServing, err)
 	}
 	return err
 }
@@ -122,11 +144,7 @@ func WaitServing(ctx context.Context, n int, peers ...*supervisor.Peer) error {
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
 		var errs []error
 		for _, p := range peers {
-			a, err := openAsker(ctx, p)
-			if err == nil {
-				err = a.Close()
-			}
-			if err != nil {
+			if err := checkServing(ctx, p); err != nil {
 				errs = append(errs, err)
 			}
 		}
@@ -135,4 +153,13 @@ func WaitServing(ctx context.Context, n int, peers ...*supervisor.Peer) error {
 		}
 		return nil
 	})
+}
+
+// checkServing returns nil if the peer responds to a read without the stale header.
+func checkServing(ctx context.Context, p *supervisor.Peer) error {
+	a, err := openAsker(ctx, p)
+	if err != nil {
+		return err
+	}
+	return a.Close()
 }

@@ -83,6 +83,7 @@ type Result struct {
 	Faults            map[string]int            // that took effect, by kind
 	NotRun            map[string]string         // kinds that this machine cannot, and why
 	ReadsDuringFaults int
+	MinorityLeaders   int // MinorityLeaders counts the faults that met the five-voter limitation of ADR 19.
 	Entries           int
 	Witness           check.Verdict
 	Porcupine         check.Verdict
@@ -117,6 +118,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
 	r.result.StaleMode, r.result.OldPeers = cfg.StaleMode, r.target.OldPeers
+	r.target.OnMinorityLeader = func() { r.result.MinorityLeaders++ }
 	if err := r.startLoad(); err != nil {
 		return r.result, err
 	}
@@ -406,7 +408,11 @@ func (r *Result) String() string {
 		ports += fmt.Sprintf(", %v of %s", r.OldPeers, witness.Release)
 	}
 	total, unknown := count(r.Ops)
-	return fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
+	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
 		r.Seed, r.Peers, ports, r.Seconds, total, 100*share(unknown, total), r.ReadsDuringFaults, r.Entries, r.Witness.Checked, r.Porcupine.Checked,
 		slices.Sorted(maps.Keys(r.Faults)), len(r.Violations()))
+	if r.MinorityLeaders > 0 {
+		line += fmt.Sprintf(", %d leaders of a minority (ADR 19)", r.MinorityLeaders)
+	}
+	return line
 }
