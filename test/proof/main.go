@@ -129,13 +129,29 @@ func (h *harness) build(name string, edits ...overlay.Edit) (string, error) {
 	return lab.Build(h.ctx, h.dir, p)
 }
 
-// buildRelease builds the previous release with the witness. It returns "" if the repository lacks that commit.
-func (h *harness) buildRelease() (string, error) {
-	edits, err := witness.ReleaseEdits(h.ctx)
-	if err != nil {
-		return "", notRun("peers of the previous release", err)
+// oldRelease is the release that some peers of a cluster run.
+type oldRelease struct {
+	name   string // name is for witness.ParseRelease.
+	binary string // binary is the release with the witness. It is empty if no peer runs it.
+}
+
+func (o *oldRelease) addFlags(fs *flag.FlagSet) {
+	fs.StringVar(&o.name, "release", "latest", "`name` of the release that some peers run: latest or legacy")
+	fs.StringVar(&o.binary, "old-binary", "", "`path` of that release with the witness")
+}
+
+// buildRelease builds the release and sets its binary, unless it has one or the repository lacks its commit.
+func (h *harness) buildRelease(old *oldRelease) (witness.Release, error) {
+	release, err := witness.ParseRelease(old.name)
+	if err != nil || old.binary != "" {
+		return release, err
 	}
-	return lab.Build(h.ctx, h.dir, fault.WithClock(lab.Release(witness.Release, "lookupd"), edits...))
+	edits, err := release.Edits(h.ctx)
+	if err != nil {
+		return release, notRun("peers of release "+release.Commit, err)
+	}
+	old.binary, err = lab.Build(h.ctx, h.dir, fault.WithClock(lab.Release(release.Commit, "lookupd"), edits...))
+	return release, err
 }
 
 // verdict summarizes a run that ended with err. A run that stopped early is never "ok".

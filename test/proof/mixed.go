@@ -45,6 +45,8 @@ func mixed(ctx context.Context, args []string) error {
 	operators := fs.String("lookupctl", "", "`path` of lookupctl; empty: build one")
 	parallel := fs.Int("parallel", 1, "`number` of rounds that run at once")
 	shipped := fs.Bool("shipped", false, "run lookupd as released, without the witness; fewer checks apply")
+	var old oldRelease
+	old.addFlags(fs)
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -71,14 +73,13 @@ func mixed(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	var old string
 	if !*shipped {
-		if old, err = h.buildRelease(); err != nil {
+		if _, err = h.buildRelease(&old); err != nil {
 			return err
 		}
 	}
 	sum, err := h.mixed(mixedPlan{
-		binary: path, oldBinary: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
+		binary: path, old: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
 		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed, shipped: *shipped,
 	})
 	fmt.Printf("%d rounds: %v, %s\n", sum.rounds, sum.counts, verdict(sum.violations, err))
@@ -92,8 +93,8 @@ type mixedPlan struct {
 	binary string
 	// lookupctl is as in round.Config.
 	lookupctl string
-	// oldBinary, shipped, staleMode and failFast are as in round.Config.
-	oldBinary           string
+	old       oldRelease
+	// shipped, staleMode and failFast are as in round.Config.
 	shipped             bool
 	staleMode, failFast bool
 	parallel            int
@@ -172,7 +173,7 @@ func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	}
 	p.staleMode = seed%5 < 2
 	if seed%3 != 0 || peers == 1 {
-		p.oldBinary = ""
+		p.old = oldRelease{}
 	}
 	return p, seed, peers
 }
@@ -220,7 +221,7 @@ func (t *totals) add(r *round.Result) {
 		t.counts["rounds with -on-no-quorum=stale"]++
 	}
 	if len(r.OldPeers) > 0 {
-		t.counts["rounds with peers of "+witness.Release]++
+		t.counts["rounds with peers of "+r.Release]++
 	}
 	t.counts["operations checked"] += r.Witness.Checked
 	t.counts["fallback responses checked"] += r.Witness.Fallbacks
@@ -249,7 +250,8 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 		Args: []string{
 			"round", "-binary", plan.binary, "-lookupctl", plan.lookupctl, "-dir", dir, "-out", out, "-peers", strconv.Itoa(peers),
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
-			"-old-binary", plan.oldBinary, fmt.Sprint("-stale=", plan.staleMode), fmt.Sprint("-shipped=", plan.shipped),
+			"-release", cmp.Or(plan.old.name, "latest"), "-old-binary", plan.old.binary,
+			fmt.Sprint("-stale=", plan.staleMode), fmt.Sprint("-shipped=", plan.shipped),
 			fmt.Sprint("-fail-fast=", plan.failFast), "-pause", cmp.Or(plan.pause, load.DefaultConfig().Pause).String(),
 			"-inactive", plan.inactive.String(), "-topics", strconv.Itoa(cmp.Or(plan.topics, load.DefaultConfig().Topics)),
 		},
@@ -289,7 +291,8 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.DurationVar(&cfg.Inactive, "inactive", 0, "how `long` a peer's sessions outlive it; 0: longer than the round")
 	fs.IntVar(&cfg.Load.Topics, "topics", cfg.Load.Topics, "`number` of topics that clients share")
 	fs.DurationVar(&cfg.Load.Pause, "pause", cfg.Load.Pause, "mean `interval` between two operations of a client")
-	fs.StringVar(&cfg.OldBinary, "old-binary", "", "`path` of the previous release with the witness, for some peers")
+	var old oldRelease
+	old.addFlags(fs)
 	fs.BoolVar(&cfg.Shipped, "shipped", false, "the binary has no witness")
 	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
 	fs.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first violation")
@@ -300,6 +303,10 @@ func oneRound(ctx context.Context, args []string) error {
 	}
 	var err error
 	if cfg.Kinds, err = faultsNamed(*kinds); err != nil {
+		return err
+	}
+	cfg.OldBinary = old.binary
+	if cfg.Release, err = witness.ParseRelease(old.name); err != nil {
 		return err
 	}
 	if lab.Inside() != "" {

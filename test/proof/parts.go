@@ -28,6 +28,7 @@ type part struct {
 	binary string
 	only   string
 	first  bool
+	old    oldRelease // Only orphans uses old.
 }
 
 // newPart parses the flags of a verb that does something n times, and builds a
@@ -39,6 +40,10 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	binary := fs.String("binary", "", "`path` of a lookupd; empty: build one")
 	only := fs.String("only", "", "part of the `names` of what is done; empty: all")
 	first := fs.Bool("first", false, "end at the first broken promise")
+	var old oldRelease
+	if kind == "orphans" {
+		old.addFlags(fs)
+	}
 	if err := fs.Parse(args); err != nil {
 		return nil, err
 	}
@@ -46,7 +51,7 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	if err != nil {
 		return nil, err
 	}
-	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first}
+	p := &part{harness: h, kind: kind, n: *count, binary: *binary, only: *only, first: *first, old: old}
 	if p.binary == "" {
 		if p.binary, err = h.build("lookupd", edits...); err != nil {
 			h.close()
@@ -232,24 +237,25 @@ func (p *part) returnTrials(n int, seed uint64) (r fault.Returns, err error) {
 	return r, err
 }
 
-// orphans has nsqds withdraw names while a peer is lost. A second cluster loses a peer of the previous release.
+// orphans has nsqds withdraw names while a peer is lost. A second cluster loses a peer of an earlier release.
 func orphans(ctx context.Context, args []string) error {
 	p, err := newPart(ctx, "orphans", 12, args)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	old, err := p.buildRelease()
+	release, err := p.buildRelease(&p.old)
 	if err != nil {
 		return err
 	}
 	counts, violations, err := p.orphanTrials(p.n, p.seed, fault.Plan{})
-	if err != nil || len(violations) > 0 || old == "" {
+	if err != nil || len(violations) > 0 || p.old.binary == "" {
 		return p.done(counts, violations, err)
 	}
-	oldCounts, violations, err := p.orphanTrials(p.n, p.seed+1, fault.Plan{OldLookupd: old, OldPeers: 1})
+	plan := fault.Plan{OldLookupd: p.old.binary, OldFormat: release.Format, OldPeers: 1}
+	oldCounts, violations, err := p.orphanTrials(p.n, p.seed+1, plan)
 	for kind, n := range oldCounts {
-		counts[kind+", peer of "+witness.Release] = n
+		counts[kind+", peer of "+release.Commit] = n
 	}
 	return p.done(counts, violations, err)
 }
@@ -274,8 +280,9 @@ func (p *part) onCluster(name string, seed uint64, plan fault.Plan, trials func(
 	if err != nil {
 		return err
 	}
-	if err = lab.StartCluster(p.ctx, t.Cluster); err == nil && plan.OldPeers == 0 {
-		err = lab.WaitFormat(p.ctx, fsm.NewestFormat, t.Cluster.Peers...)
+	err = lab.StartCluster(p.ctx, t.Cluster)
+	if err == nil {
+		err = lab.WaitFormat(p.ctx, cmp.Or(plan.OldFormat, fsm.NewestFormat), t.Cluster.Peers...)
 	}
 	if err == nil {
 		err = trials(t)

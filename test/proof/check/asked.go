@@ -98,7 +98,7 @@ func newWrites(h *history.History) writes {
 		if b.final++; op.Relist {
 			b.relists++
 		}
-		if op.Kind == history.DeleteChannel && !slices.Contains(h.OldPeers, op.Peer) {
+		if op.Kind == history.DeleteChannel && !slices.Contains(h.LegacyPeers, op.Peer) {
 			b.probes++
 		}
 		all[w] = b
@@ -234,7 +234,7 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
 			if known && opened > 0 && d.mayRestore(s, opened, index) {
 				restore := cause{opened: opened, place: at, restored: s}
-				if restores = append(restores, restore); !s.old {
+				if restores = append(restores, restore); !s.legacy {
 					restore.confirmed = true
 					restores = append(restores, restore)
 				}
@@ -257,14 +257,14 @@ func (d *causes) mayBeQueued(s *connection, op *history.Op, name registry.Name, 
 	if settled >= index {
 		return true
 	}
-	mayBeDeferred := !s.old && op.Kind == history.Register && op.Outcome != history.OK
+	mayBeDeferred := !s.legacy && op.Kind == history.Register && op.Outcome != history.OK
 	return mayBeDeferred && d.deletions.between(name, op.Index, settled)
 }
 
 // mayRestore reports whether the peer may register a connection's names again at an index, because it has opened the
 // session at opened while the connection existed.
 func (d *causes) mayRestore(s *connection, opened, index uint64) bool {
-	if !s.old {
+	if !s.legacy {
 		// One OpenSession can serve several connections, including one that has already gone and is not named in it.
 		return opened > s.opened || slices.ContainsFunc(d.cs.at[seating{s.Producer, s.Peer}], func(c *connection) bool {
 			return c != s && c.Identify <= d.bounds.doneBy(opened)
@@ -287,7 +287,7 @@ func (d *causes) takeAbandoned(c Command) bool {
 		return false
 	}
 	return slices.ContainsFunc(d.cs.registers(c.Origin.Name(), name, d.bounds.doneBy(c.Index)), func(r register) bool {
-		return !r.by.old && r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
+		return !r.by.legacy && r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
 	})
 }
 

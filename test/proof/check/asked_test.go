@@ -108,8 +108,8 @@ func TestCausesOfCommands(t *testing.T) {
 			t.look("t")
 			s.Swept = true
 		}, ""},
-		"removed at once by the previous release": {func(t *tale) {
-			t.h.OldPeers = []string{"b"}
+		"removed at once by the legacy release": {func(t *tale) {
+			t.h.LegacyPeers = []string{"b"}
 			adopted(t)
 			t.wait(4 * time.Second)
 			t.log(unregister(b1))
@@ -137,8 +137,8 @@ func TestCausesOfCommands(t *testing.T) {
 			t.log(unregister(b1))
 			t.look("t")
 		}, "not so often"},
-		"registered twice by the previous release": {func(t *tale) {
-			t.h.OldPeers = []string{"a"}
+		"registered twice by the legacy release": {func(t *tale) {
+			t.h.LegacyPeers = []string{"a"}
 			s := t.connect("s1", a1)
 			t.log(register(a1))
 			t.say(s, yes, "t", t.log(register(a1)))
@@ -156,8 +156,8 @@ func TestCausesOfCommands(t *testing.T) {
 			t.log(register(a1))
 			t.say(s, yes, "t", t.log(register(a1)))
 		}, "not so often"},
-		"registered three times by the previous release": {func(t *tale) {
-			t.h.OldPeers = []string{"a"}
+		"registered three times by the legacy release": {func(t *tale) {
+			t.h.LegacyPeers = []string{"a"}
 			s := t.connect("s1", a1)
 			t.log(register(a1))
 			t.log(register(a1))

@@ -19,9 +19,9 @@ const (
 	// quietPeriod without a REGISTER ends the initial registration. This repeats the documented guarantee, so that a
 	// change in package session cannot weaken the check.
 	quietPeriod = int64(1500 * time.Millisecond)
-	// oldSweepDelay is how long after an IDENTIFY or REGISTER a peer of the previous release waits before it removes
+	// legacySweepDelay is how long after an IDENTIFY or REGISTER a peer of the legacy release waits before it removes
 	// what its nsqd has not declared.
-	oldSweepDelay = int64(5 * time.Second)
+	legacySweepDelay = int64(5 * time.Second)
 	// refusedWithin: E_UNAVAILABLE came within the second that nsqd waits.
 	refusedWithin = int64(time.Second)
 )
@@ -35,7 +35,7 @@ type connection struct {
 	ended  uint64             // the index at which it had surely ended, 0 if none tells
 	ops    []*history.Op      // its changes, in order
 	topics map[string][]*history.Op
-	old    bool // old is set if its peer runs the previous release.
+	legacy bool // legacy is set if its peer runs the legacy release.
 	// announced is set if an OpenSession is known to be due to this connection.
 	announced  bool
 	reverified bool // reverified is set once its session has been reopened with the nsqd's start time.
@@ -75,7 +75,7 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 		suspect: map[*history.Op]bool{},
 	}
 	for _, s := range h.Sessions {
-		c := &connection{Session: s, topics: map[string][]*history.Op{}, old: slices.Contains(h.OldPeers, s.Peer)}
+		c := &connection{Session: s, topics: map[string][]*history.Op{}, legacy: slices.Contains(h.LegacyPeers, s.Peer)}
 		cs.byLabel[s.Label] = c
 		at := seating{s.Producer, s.Peer}
 		cs.at[at] = append(cs.at[at], c)
@@ -103,7 +103,7 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 				by = op.Index
 			}
 			previous := l.Arrived[AnswerKey{c.Label, op.N - 1}]
-			cs.suspect[op] = op.Kind == history.Register && !c.old && dels.between(nameOf(op), previous, op.Index)
+			cs.suspect[op] = op.Kind == history.Register && !c.legacy && dels.between(nameOf(op), previous, op.Index)
 			switch {
 			case !op.Queued:
 				cs.settled[op] = by
@@ -175,7 +175,7 @@ func (cs *connections) takeReopening(s *connection, by int64) bool {
 		}
 	}
 	for _, other := range cs.at[seating{s.Producer, s.Peer}] {
-		if other.IsNSQD && !other.old && !other.reverified && other.Identify <= by {
+		if other.IsNSQD && !other.legacy && !other.reverified && other.Identify <= by {
 			other.reverified = true
 			return true
 		}
@@ -296,7 +296,7 @@ func (c *connection) isRegistering(index uint64, by int64) bool {
 // sweepDue reports whether, in the entry at an index that had taken effect at by, a peer can have removed what the nsqd
 // of these connections had not declared.
 func sweepDue(list []*connection, index uint64, by int64) bool {
-	if len(list) > 0 && !list[0].old {
+	if len(list) > 0 && !list[0].legacy {
 		return !slices.ContainsFunc(list, func(c *connection) bool { return c.isRegistering(index, by) })
 	}
 	type declaring struct{ from, to int64 } // the peer heard it between
@@ -323,7 +323,7 @@ func sweepDue(list []*connection, index uint64, by int64) bool {
 		if i+1 < len(all) {
 			until = min(until, all[i+1].to)
 		}
-		if until-d.from >= oldSweepDelay {
+		if until-d.from >= legacySweepDelay {
 			return true
 		}
 	}

@@ -155,7 +155,7 @@ func (v *Verdict) stayed(l *Log, d *causes) {
 			from, registered := cs.floors[op], op.Kind == history.Register
 			switch {
 			case !registered:
-			case s.old: // After each OpenSession, that release registers all names again.
+			case s.legacy: // After each OpenSession, that release registers all names again.
 				from = max(from, d.opened[s.holder()])
 			case name.Channel == "" && isDurable(name) && d.deletions.isUndone(name.Topic):
 				from = l.Last

@@ -102,7 +102,7 @@ func (t *Target) chooseMember(ctx context.Context) (leader lead, victim *supervi
 		return leader, nil, "", err
 	}
 	victim = chosen[0]
-	// If the only old peer were removed, the leader would raise the format, and that release could not join again.
+	// If the only old peer were removed, the leader might raise the format, and that release could not join again.
 	if slices.Equal(t.OldPeers, []string{victim.Name()}) {
 		victim = without(t.Cluster.Peers, victim)[0]
 	}

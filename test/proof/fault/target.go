@@ -23,8 +23,9 @@ type Plan struct {
 	Lookupd string // the executable
 	Dir     string // takes data directories and logs
 	Peers   int    // called a, b, c and so on
-	// The first OldPeers peers run OldLookupd, the executable of the previous release.
+	// The first OldPeers peers run OldLookupd, the executable of an earlier release with the format OldFormat.
 	OldPeers   int
+	OldFormat  int
 	OldLookupd string
 	// StaleMode runs the peers with -on-no-quorum=stale.
 	StaleMode bool

@@ -178,8 +178,8 @@ type History struct {
 	Sessions []*Session
 	// StaleMode is set if the peers ran with -on-no-quorum=stale.
 	StaleMode bool
-	// OldPeers ran the previous release.
-	OldPeers []string
+	// LegacyPeers ran witness.Legacy. The checks make no exception for peers of the latest release.
+	LegacyPeers []string
 	// Shipped is set if the peers ran without the witness.
 	Shipped bool
 }

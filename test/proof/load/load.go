@@ -20,7 +20,7 @@ import (
 // Peer is where one lookupd takes clients.
 type Peer struct {
 	Name, TCP, HTTP string
-	Old             bool // Old is set if the peer runs the previous release.
+	Legacy          bool // Legacy is set if the peer runs the legacy release.
 }
 
 // Config is a round's load.

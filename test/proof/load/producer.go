@@ -170,9 +170,9 @@ func (p *producer) connect() bool {
 		p.lost()
 		return false
 	}
-	// nsqd up to 1.0.0-compat begins with a PING. Until its first PING, a client of the previous release can get an OK
+	// nsqd up to 1.0.0-compat begins with a PING. Until its first PING, a client of the legacy release can get an OK
 	// that is not linearizable.
-	if peer.Old || p.rand.IntN(4) == 0 {
+	if peer.Legacy || p.rand.IntN(4) == 0 {
 		p.ping()
 	}
 	return p.conn != nil

@@ -37,8 +37,9 @@ type Config struct {
 	Kinds []fault.Kind
 	// Lookupctl is the executable; "": operators do nothing.
 	Lookupctl string
-	// OldBinary is the previous release with the witness. If it is set, some peers, but not all, run it.
+	// OldBinary is Release with the witness. If it is set, some peers, but not all, run it.
 	OldBinary string
+	Release   witness.Release
 	// StaleMode runs the peers with -on-no-quorum=stale.
 	StaleMode bool
 	// FailFast skips the remaining faults and checks after the first violation.
@@ -78,6 +79,7 @@ type Result struct {
 	Secure            bool // mutual TLS between peers, and a gossip key
 	StaleMode         bool
 	OldPeers          []string
+	Release           string // Release is the commit that OldPeers run.
 	Seconds           float64
 	Ops               map[string]map[string]int // by kind and outcome
 	Faults            map[string]int            // that took effect, by kind
@@ -117,7 +119,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		return r.result, err
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
-	r.result.StaleMode, r.result.OldPeers = cfg.StaleMode, r.target.OldPeers
+	r.result.StaleMode, r.result.OldPeers, r.result.Release = cfg.StaleMode, r.target.OldPeers, cfg.Release.Commit
 	r.target.OnMinorityLeader = func() { r.result.MinorityLeaders++ }
 	if err := r.startLoad(); err != nil {
 		return r.result, err
@@ -171,6 +173,14 @@ func (r *run) startCluster(ctx context.Context) error {
 	return lab.StartCluster(ctx, r.target.Cluster)
 }
 
+// legacyPeers returns the names of the peers that run witness.Legacy.
+func (r *run) legacyPeers() []string {
+	if !r.cfg.Release.IsLegacy() {
+		return nil
+	}
+	return r.target.OldPeers
+}
+
 func (r *run) startLoad() (err error) {
 	cfg := r.cfg.Load
 	cfg.Seed, cfg.Host = r.cfg.Seed, supervisor.Loopback
@@ -182,7 +192,7 @@ func (r *run) startLoad() (err error) {
 		for _, p := range r.target.Cluster.Peers {
 			peers = append(peers, load.Peer{
 				Name: p.Name(), TCP: r.target.TCPAddress(p), HTTP: r.target.HTTPAddress(p),
-				Old: slices.Contains(r.target.OldPeers, p.Name()),
+				Legacy: slices.Contains(r.legacyPeers(), p.Name()),
 			})
 		}
 		return peers
@@ -294,7 +304,7 @@ func (r *run) sameState(ctx context.Context) error {
 // judge hands the history to the judges.
 func (r *run) judge() (err error) {
 	h := r.rec.History()
-	h.StaleMode, h.OldPeers, h.Shipped = r.result.StaleMode, r.result.OldPeers, r.cfg.Shipped
+	h.StaleMode, h.LegacyPeers, h.Shipped = r.result.StaleMode, r.legacyPeers(), r.cfg.Shipped
 	if err := h.Write(filepath.Join(r.cfg.Dir, historyFile)); err != nil {
 		return err
 	}
@@ -356,7 +366,7 @@ func (r *run) addUp(h *history.History) {
 	if !slices.ContainsFunc(h.Sessions, func(s *history.Session) bool { return s.Alive && s.Swept }) {
 		r.problem("no peer's names were held against what its nsqd declared")
 	}
-	if len(h.OldPeers) == 0 && r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
+	if len(h.LegacyPeers) == 0 && r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
 		r.problem("no nsqd got ACCEPTED")
 	}
 	for _, why := range Thin(r.result.Ops, r.result.Seconds, r.result.ReadsDuringFaults, len(r.cfg.Kinds) > 0) {
@@ -405,7 +415,7 @@ func (r *Result) String() string {
 		ports += ", -on-no-quorum=stale"
 	}
 	if len(r.OldPeers) > 0 {
-		ports += fmt.Sprintf(", %v of %s", r.OldPeers, witness.Release)
+		ports += fmt.Sprintf(", %v of %s", r.OldPeers, r.Release)
 	}
 	total, unknown := count(r.Ops)
 	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",

@@ -30,7 +30,7 @@ type Answer struct {
 	Label string
 	N     int
 	Index uint64
-	// Arrived is the index that the peer had applied when the change arrived. The previous release leaves it 0.
+	// Arrived is the index that the peer had applied when the change arrived. The legacy release leaves it 0.
 	Arrived uint64
 }
 
@@ -63,7 +63,7 @@ func Answered(label string, n int, index uint64) {
 	Note(Answer{Label: label, N: n, Index: index})
 }
 
-// Note is Answered with all fields. The witness of the previous release calls Answered.
+// Note is Answered with all fields. The witness of the legacy release calls Answered.
 func Note(a Answer) { write(files().answered, a) }
 
 // write hands one note to the kernel in one call: O_APPEND keeps notes of
