@@ -94,8 +94,9 @@ type mixedPlan struct {
 	// lookupctl is as in round.Config.
 	lookupctl string
 	old       oldRelease
-	// shipped, staleMode and failFast are as in round.Config.
+	// shipped, repairChannels, staleMode and failFast are as in round.Config.
 	shipped             bool
+	repairChannels      bool
 	staleMode, failFast bool
 	parallel            int
 	rounds              int
@@ -119,7 +120,7 @@ type mixedPlan struct {
 // mixed runs the rounds and adds them up. The directory of
 // a round that found something is kept.
 func (h *harness) mixed(plan mixedPlan) (*totals, error) {
-	sum := &totals{ops: map[string]map[string]int{}, counts: map[string]int{}}
+	sum := newTotals()
 	if err := lab.Missing(); err != nil {
 		if err := notRun("faults of the network", err); err != nil {
 			return sum, err
@@ -164,7 +165,7 @@ func (h *harness) mixed(plan mixedPlan) (*totals, error) {
 	return sum, failure
 }
 
-// variant returns the plan, the seed and the cluster size of round n. The seed decides the mode and the releases, so
+// variant returns the plan, the seed and the cluster size of round n. The seed decides the flags and the releases, so
 // that it reproduces the round. The periods are coprime, so that all combinations occur.
 func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	seed, peers = p.seed+uint64(n), cmp.Or(p.peers, 3)
@@ -175,6 +176,7 @@ func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	if seed%3 != 0 || peers == 1 {
 		p.old = oldRelease{}
 	}
+	p.repairChannels = seed%7 < 2 && p.old.name != "legacy" // That release lacks the flag.
 	return p, seed, peers
 }
 
@@ -204,6 +206,17 @@ type totals struct {
 	violations        []string
 }
 
+// These are the keys of totals.counts that tooThin reads.
+const (
+	countRepairRounds = "rounds with -repair-channels"
+	countRepairs      = "channel repairs"
+	countHidden       = "nsqds that a repair hid from a lookup"
+)
+
+func newTotals() *totals {
+	return &totals{ops: map[string]map[string]int{}, counts: map[string]int{}}
+}
+
 func (t *totals) add(r *round.Result) {
 	t.rounds++
 	t.faults += len(r.Faults)
@@ -219,6 +232,11 @@ func (t *totals) add(r *round.Result) {
 	}
 	if r.StaleMode {
 		t.counts["rounds with -on-no-quorum=stale"]++
+	}
+	if r.RepairChannels {
+		t.counts[countRepairRounds]++
+		t.counts[countRepairs] += r.Witness.Repairs
+		t.counts[countHidden] += r.Witness.Hidden
 	}
 	if len(r.OldPeers) > 0 {
 		t.counts["rounds with peers of "+r.Release]++
@@ -238,7 +256,13 @@ func (t *totals) tooThin() []string {
 	if t.rounds == 0 {
 		return nil
 	}
-	return round.Thin(t.ops, t.seconds, t.readsDuringFaults, t.faults > 0)
+	why := round.Thin(t.ops, t.seconds, t.readsDuringFaults, t.faults > 0)
+	sawRepairs := t.counts[countRepairs] > 0 && t.counts[countHidden] > 0
+	if t.counts[countRepairRounds] > 0 && !sawRepairs {
+		why = append(why, fmt.Sprintf("the rounds with -repair-channels saw %d repairs and %d hidden nsqds",
+			t.counts[countRepairs], t.counts[countHidden]))
+	}
+	return why
 }
 
 // round runs one round in a process of its own.
@@ -252,6 +276,7 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
 			"-release", cmp.Or(plan.old.name, "latest"), "-old-binary", plan.old.binary,
 			fmt.Sprint("-stale=", plan.staleMode), fmt.Sprint("-shipped=", plan.shipped),
+			fmt.Sprint("-repair-channels=", plan.repairChannels),
 			fmt.Sprint("-fail-fast=", plan.failFast), "-pause", cmp.Or(plan.pause, load.DefaultConfig().Pause).String(),
 			"-inactive", plan.inactive.String(), "-topics", strconv.Itoa(cmp.Or(plan.topics, load.DefaultConfig().Topics)),
 		},
@@ -295,6 +320,7 @@ func oneRound(ctx context.Context, args []string) error {
 	old.addFlags(fs)
 	fs.BoolVar(&cfg.Shipped, "shipped", false, "the binary has no witness")
 	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
+	fs.BoolVar(&cfg.RepairChannels, "repair-channels", false, "run the peers with -repair-channels")
 	fs.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first violation")
 	out := fs.String("out", "", "`path` of the file that takes the result")
 	kinds := fs.String("faults", "", "`names` of the faults, with semicolons; empty: all; none: none")

@@ -8,7 +8,8 @@
 // answers alone, without any index, and looks for one order of all operations
 // on a topic that explains them; the log only tells it which of the changes
 // with an unknown outcome took place, and in which order, which deletes had
-// nothing to delete, and which changes ended an ephemeral topic.
+// nothing to delete, which changes ended an ephemeral topic, and which nsqds a
+// channel repair was hiding.
 package check
 
 import (
@@ -34,11 +35,14 @@ type Command struct {
 	Index, Term uint64
 	Origin      registry.NodeID
 	registry.Command
+	// requestsRepair is set if the Register stands for a RegisterAndRepair.
+	requestsRepair bool
 
 	// Witness sets the remaining fields.
 	Refused error // Refused is why the reference refuses the command there.
 	format  int   // format is the cluster format in which the command is applied.
 	creates bool  // creates is set if the name of a Register, CreateTopic or CreateChannel is new.
+	mayHide bool  // mayHide is set if the command requests a repair for a topic that is new on the nsqd.
 	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
 	closes []registry.SessionID
 	lifts  bool // lifts is set if an EndTombstone finds its tombstone.
@@ -226,11 +230,25 @@ func (l *Log) decode(entries map[uint64]witness.Entry) error {
 			if required, is := c.(registry.RequireChannel); is { // The two differ only for channel repair.
 				c = registry.CreateChannel(required)
 			}
-			l.Commands = append(l.Commands, Command{Index: index, Term: e.Term, Origin: b.Origin, Command: c})
+			command := Command{Index: index, Term: e.Term, Origin: b.Origin}
+			command.Command, command.requestsRepair = withoutRepair(c)
+			l.Commands = append(l.Commands, command)
 			if open, ok := c.(registry.OpenSession); ok {
 				l.Labels[open.Session] = open.Producer.Version
 			}
 		}
 	}
 	return nil
+}
+
+// withoutRepair replaces a RegisterAndRepair, conditional or not, by its Register, and reports whether it did.
+func withoutRepair(c registry.Command) (registry.Command, bool) {
+	switch m := c.(type) {
+	case registry.RegisterAndRepair:
+		return registry.Register{Session: m.Session, Producer: m.Producer, Topic: m.Topic}, true
+	case registry.UnlessDeleted:
+		command, replaced := withoutRepair(m.Command)
+		return registry.UnlessDeleted{Command: command, After: m.After}, replaced
+	}
+	return c, false
 }

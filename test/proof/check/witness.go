@@ -23,6 +23,10 @@ type Verdict struct {
 	Queued int
 	// Overtaken counts the commands that were refused because a delete had overtaken them.
 	Overtaken int
+	// Repairs counts the channel repairs that have created channels on an nsqd.
+	Repairs int
+	// Hidden counts how often a response has omitted an nsqd because of a repair.
+	Hidden int
 }
 
 // maxViolations bounds what is kept: after the first few nothing new is learnt.
@@ -54,7 +58,7 @@ func Witness(h *history.History, l *Log) Verdict {
 	held := l.annotate()
 	dels := newDeletions(h, l)
 	cs := newConnections(h, l, dels)
-	v.replay(h.Ops, l, func(op *history.Op, r *reference.Registry, format int) {
+	v.replay(h.Ops, l, newRepairs(h, l), func(op *history.Op, r *reference.Registry, format int) {
 		response := fallback{
 			read: op, state: r, cs: cs, deletions: dels, format: format, legacy: slices.Contains(h.LegacyPeers, op.Peer),
 		}
@@ -114,6 +118,9 @@ func (l *Log) annotate() *timeline {
 		c := &l.Commands[i]
 		name, mayCreate := registry.Creates(c.plain())
 		existed := r.Exists(name.Topic, name.Channel)
+		if m, registers := c.plain().(registry.Register); registers {
+			c.mayHide = c.requestsRepair && !r.Offers(m.Producer, name)
+		}
 		var sessions map[reference.Holder]registry.SessionState
 		var opener reference.Holder
 		var spendable string // This is the topic that the command may drop.
@@ -152,7 +159,10 @@ func (l *Log) annotate() *timeline {
 }
 
 // replay goes through the log, and calls judge for each answered operation with the state at its index.
-func (v *Verdict) replay(ops []*history.Op, l *Log, judge func(op *history.Op, r *reference.Registry, format int)) {
+func (v *Verdict) replay(
+	ops []*history.Op, l *Log, rs *repairs, judge func(op *history.Op, r *reference.Registry, format int),
+) {
+	v.Repairs = rs.done
 	ops = slices.DeleteFunc(slices.Clone(ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
 	r, next, format := reference.New(), 0, 0
@@ -173,6 +183,7 @@ func (v *Verdict) replay(ops []*history.Op, l *Log, judge func(op *history.Op, r
 			continue
 		}
 		apply(op.Index)
+		v.Hidden += rs.reveal(op, r)
 		judge(op, r, format)
 	}
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
 
+// unpauseTimeout is the longest interval at which a leader retries a repair.
+const unpauseTimeout = 15 * time.Second
+
 // Peer is where one lookupd takes clients.
 type Peer struct {
 	Name, TCP, HTTP string
@@ -39,7 +42,9 @@ type Config struct {
 	Pause time.Duration
 	// StalePercent of the reads ask for stale answers.
 	StalePercent int
-	Seed         uint64
+	// RepairChannels makes the nsqds respond to the requests of channel repair.
+	RepairChannels bool
+	Seed           uint64
 }
 
 // DefaultConfig returns the load of a mixed round.
@@ -55,6 +60,7 @@ type Load struct {
 	ports map[int]*nsqdinfo.Server // ports has the HTTP port of each producer, by its client number.
 
 	clients   sync.WaitGroup
+	producers []*producer
 	followers []*follower
 
 	stop     context.CancelFunc // ends all operations
@@ -93,6 +99,7 @@ func Start(cfg Config, rec *history.Recorder) (*Load, error) {
 	for range cfg.Producers {
 		n, r := client()
 		p := &producer{load: l, client: n, rand: r, isNSQD: n%3 == 1}
+		l.producers = append(l.producers, p)
 		l.settling.Add(1)
 		l.freezing.Add(1)
 		l.clients.Go(func() { p.run(ctx) })
@@ -132,6 +139,21 @@ func Start(cfg Config, rec *history.Recorder) (*Load, error) {
 func (l *Load) Settle() {
 	l.stop()
 	l.settling.Wait()
+}
+
+// Unpaused waits until no nsqd has a paused topic, and returns a problem for each that still has one. Only repairs
+// pause topics.
+func (l *Load) Unpaused() (problems []string) {
+	until := time.Now().Add(unpauseTimeout)
+	for _, p := range l.producers {
+		for len(p.topics.Paused()) > 0 && time.Now().Before(until) {
+			time.Sleep(backOff)
+		}
+		if paused := p.topics.Paused(); len(paused) > 0 {
+			problems = append(problems, fmt.Sprintf("repairs have left %v paused on %s", paused, producerHost(p.client)))
+		}
+	}
+	return problems
 }
 
 // Freeze notes which sessions have lived to the end of the round. What happens

@@ -30,8 +30,9 @@ type producer struct {
 	load      *Load
 	client    int
 	rand      *rand.Rand
-	isNSQD    bool  // isNSQD is set if the producer serves /info, so that it gets ACCEPTED.
-	startTime int64 // startTime is that of an nsqd's current process.
+	isNSQD    bool            // isNSQD is set if the producer serves /info, so that it gets ACCEPTED.
+	startTime int64           // startTime is that of an nsqd's current process.
+	topics    nsqdinfo.Topics // topics has what the current connection has declared, and what repairs have changed.
 
 	conn       *v1.Conn
 	session    *history.Session
@@ -85,6 +86,11 @@ func (p *producer) step(ctx context.Context) {
 		p.change(history.Register)
 	default:
 		p.change(history.Unregister)
+	}
+	for _, name := range p.topics.TakeCreated() {
+		if p.conn != nil {
+			p.send(history.Register, name)
+		}
 	}
 }
 
@@ -161,9 +167,12 @@ func (p *producer) connect() bool {
 		if hostname = host; p.startTime == 0 || p.rand.IntN(3) == 0 { // The nsqd has restarted.
 			p.startTime++
 		}
-		port.Set(nsqdinfo.Info{
-			BroadcastAddress: host, Hostname: hostname, TCPPort: producerTCP, StartTime: p.startTime,
-		})
+		info := nsqdinfo.Info{BroadcastAddress: host, Hostname: hostname, TCPPort: producerTCP, StartTime: p.startTime}
+		if p.load.cfg.RepairChannels {
+			info.Topics = &p.topics
+		}
+		p.topics.DeleteUnpaused() // Each connection declares other names.
+		port.Set(info)
 	}
 	p.conn, p.session, p.changes, p.registered, p.lastPing = conn, s, 0, false, time.Now()
 	if err := conn.Identify(host, hostname, s.Label, producerTCP, port.Port); err != nil {
@@ -213,8 +222,10 @@ func (p *producer) send(kind history.Kind, name registry.Name) history.Outcome {
 	if kind == history.Unregister {
 		word = "UNREGISTER"
 		p.endInitialRegistration()
+		p.topics.Delete(name)
 	} else {
 		p.registered = true
+		p.topics.Create(name)
 	}
 	op := &history.Op{
 		Client: p.client, Kind: kind, Peer: p.session.Peer, Session: p.session.Number, N: p.changes,

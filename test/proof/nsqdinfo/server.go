@@ -1,5 +1,5 @@
 // Package nsqdinfo is the HTTP port of a simulated nsqd. lookupd requests /info there to decide whether the client
-// waits for its commits.
+// waits for its commits, and reads and changes its topics there to repair channels.
 package nsqdinfo
 
 import (
@@ -18,6 +18,8 @@ type Info struct {
 	StartTime        int64  `json:"start_time"`
 
 	Delay time.Duration `json:"-"` // Delay is how long the response takes.
+	// Topics, unless it is nil, makes the Server respond to the requests of channel repair.
+	Topics *Topics `json:"-"`
 }
 
 // Server responds with 404 until Set is called, so its client counts as a script. It is safe for concurrent use.
@@ -55,10 +57,13 @@ func (s *Server) Close() {
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	info := s.info.Load()
-	if info == nil || r.URL.Path != "/info" {
+	switch {
+	case info != nil && r.URL.Path == "/info":
+		time.Sleep(info.Delay)
+		_ = json.NewEncoder(w).Encode(info) // The peer may have died.
+	case info != nil && info.Topics != nil:
+		info.Topics.serve(w, r, info.StartTime)
+	default:
 		http.NotFound(w, r)
-		return
 	}
-	time.Sleep(info.Delay)
-	_ = json.NewEncoder(w).Encode(info) // The peer may have died.
 }

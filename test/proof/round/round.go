@@ -42,6 +42,8 @@ type Config struct {
 	Release   witness.Release
 	// StaleMode runs the peers with -on-no-quorum=stale.
 	StaleMode bool
+	// RepairChannels runs the peers with -repair-channels.
+	RepairChannels bool
 	// FailFast skips the remaining faults and checks after the first violation.
 	FailFast bool
 	// Shipped is set if Binary is built as releases are. The round is then checked by check.Replay.
@@ -78,6 +80,7 @@ type Result struct {
 	Peers             int
 	Secure            bool // mutual TLS between peers, and a gossip key
 	StaleMode         bool
+	RepairChannels    bool
 	OldPeers          []string
 	Release           string // Release is the commit that OldPeers run.
 	Seconds           float64
@@ -120,6 +123,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
 	r.result.StaleMode, r.result.OldPeers, r.result.Release = cfg.StaleMode, r.target.OldPeers, cfg.Release.Commit
+	r.result.RepairChannels = cfg.RepairChannels
 	r.target.OnMinorityLeader = func() { r.result.MinorityLeaders++ }
 	if err := r.startLoad(); err != nil {
 		return r.result, err
@@ -159,6 +163,9 @@ func (r *run) startCluster(ctx context.Context) error {
 		Args: []string{"-inactive-producer-timeout", cmp.Or(r.cfg.Inactive, never).String(), "-tombstone-lifetime", never.String()},
 		Rand: rand.New(rand.NewPCG(r.cfg.Seed, 1)), Log: r.cfg.Log,
 	}
+	if r.cfg.RepairChannels {
+		plan.Args = append(plan.Args, "-repair-channels")
+	}
 	if !r.cfg.Shipped {
 		plan.Clocks, plan.TrailingLogs = true, trailingLogs
 		plan.Env = []string{
@@ -183,7 +190,7 @@ func (r *run) legacyPeers() []string {
 
 func (r *run) startLoad() (err error) {
 	cfg := r.cfg.Load
-	cfg.Seed, cfg.Host = r.cfg.Seed, supervisor.Loopback
+	cfg.Seed, cfg.Host, cfg.RepairChannels = r.cfg.Seed, supervisor.Loopback, r.cfg.RepairChannels
 	if r.cfg.Network != nil {
 		cfg.Host = lab.Address
 	}
@@ -255,6 +262,7 @@ func (r *run) settle(ctx context.Context) error {
 	if err != nil {
 		r.atEnd = append(r.atEnd, fmt.Sprintf("at the end, all healed: %v", err))
 	}
+	r.atEnd = append(r.atEnd, r.load.Unpaused()...)
 	r.atEnd = append(r.atEnd, r.load.Told()...)
 	r.load.ReadAll()
 	r.load.Freeze()
@@ -369,6 +377,9 @@ func (r *run) addUp(h *history.History) {
 	if len(h.LegacyPeers) == 0 && r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
 		r.problem("no nsqd got ACCEPTED")
 	}
+	if r.cfg.RepairChannels && r.result.Witness.Repairs == 0 {
+		r.problem("no channel repair was carried out")
+	}
 	for _, why := range Thin(r.result.Ops, r.result.Seconds, r.result.ReadsDuringFaults, len(r.cfg.Kinds) > 0) {
 		r.problem("%s", why)
 	}
@@ -421,6 +432,9 @@ func (r *Result) String() string {
 	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
 		r.Seed, r.Peers, ports, r.Seconds, total, 100*share(unknown, total), r.ReadsDuringFaults, r.Entries, r.Witness.Checked, r.Porcupine.Checked,
 		slices.Sorted(maps.Keys(r.Faults)), len(r.Violations()))
+	if r.RepairChannels {
+		line += fmt.Sprintf(", %d channel repairs, %d nsqds hidden from lookups", r.Witness.Repairs, r.Witness.Hidden)
+	}
 	if r.MinorityLeaders > 0 {
 		line += fmt.Sprintf(", %d leaders of a minority (ADR 19)", r.MinorityLeaders)
 	}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/lookupd/lookupd/test/proof/check"
+	"github.com/lookupd/lookupd/test/proof/round"
+)
+
+func TestRepairRoundsMustSeeRepairs(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		repair  bool
+		verdict check.Verdict
+		isThin  bool
+	}{
+		{"no repair round", false, check.Verdict{}, false},
+		{"repairs", true, check.Verdict{Repairs: 1, Hidden: 1}, false},
+		{"none was done", true, check.Verdict{Hidden: 1}, true},
+		{"none hid an nsqd", true, check.Verdict{Repairs: 1}, true},
+	} {
+		sum := newTotals()
+		sum.add(&round.Result{
+			RepairChannels: test.repair, Witness: test.verdict,
+			Seconds: 1, Ops: map[string]map[string]int{"lookup": {"ok": round.MinOpsPerSecond}},
+		})
+		if why := sum.tooThin(); (len(why) > 0) != test.isThin {
+			t.Errorf("%s: got %q, want thin=%t", test.name, why, test.isThin)
+		}
+	}
+}
+
+func TestLegacyPeersRunWithoutRepair(t *testing.T) {
+	plan := mixedPlan{old: oldRelease{name: "legacy", binary: "lookupd"}}
+	for n := range 100 {
+		if p, seed, _ := plan.variant(n); p.repairChannels && p.old.binary != "" {
+			t.Errorf("seed %d passes -repair-channels to a release that lacks the flag", seed)
+		}
+	}
+}
