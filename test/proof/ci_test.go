@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -19,5 +20,26 @@ func TestSaidLast(t *testing.T) {
 		if got := saidLast(test.out); got != test.want {
 			t.Errorf("%s: %q, want %q", test.name, got, test.want)
 		}
+	}
+}
+
+func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
+	const rounds = 10
+	if first := stages[0].parts[0]; !strings.HasPrefix(first, fmt.Sprintf("mixed -rounds %d ", rounds)) {
+		t.Fatalf("the first part is %q, want %d mixed rounds", first, rounds)
+	}
+	plan, seen := mixedPlan{seed: defaultSeed, old: oldRelease{name: "latest", binary: "lookupd"}}, map[string]bool{}
+	for n := range rounds {
+		p, _, peers := plan.variant(n)
+		for feature, has := range map[string]bool{
+			"five peers": peers == 5, "stale mode": p.staleMode, "old peers": p.old.binary != "",
+		} {
+			if has {
+				seen[fmt.Sprintf("%s, repair=%t", feature, p.repairChannels)] = true
+			}
+		}
+	}
+	if len(seen) != 6 {
+		t.Errorf("the rounds have %v, want each of three features with and without repair", seen)
 	}
 }

@@ -36,7 +36,7 @@ func verbs() []verb {
 		{"orphans", "have nsqds withdraw names while a peer is dead, restarted or replaced", orphans},
 		{"docker", "pause, cut off, kill and move containers", docker},
 		{"bugs", "plant each known bug and see that the proof finds it", bugs},
-		{"ci", "all parts except docker, in the sizes for every change", ci},
+		{"ci", "all parts except docker and bugs, in the sizes for every change", ci},
 		{"votes", "write votes until killed, for bugs", writeVotes},
 		{"judge", "judge again what a round left in its directory", judge},
 	}

@@ -35,6 +35,7 @@ type Proxy struct {
 	closed bool
 	open   map[net.Conn]bool
 	paths  [directions]path
+	rand   *rand.Rand // rand spreads the delays within the jitter, which a fault draws from the round's seed.
 }
 
 // path is how the proxy treats one direction.
@@ -48,7 +49,7 @@ type path struct {
 // NewProxy serves a listener, which it closes in the end; dial connects to the
 // server.
 func NewProxy(listener net.Listener, dial func() (net.Conn, error)) *Proxy {
-	p := &Proxy{listener: listener, dial: dial, open: map[net.Conn]bool{}}
+	p := &Proxy{listener: listener, dial: dial, open: map[net.Conn]bool{}, rand: rand.New(rand.NewPCG(1, 1))}
 	p.wait.Go(p.accept)
 	return p
 }
@@ -235,7 +236,7 @@ func (p *Proxy) due(d Direction) time.Time {
 	if path.delay == 0 && path.jitter == 0 {
 		return time.Time{}
 	}
-	return time.Now().Add(path.delay + time.Duration(float64(path.jitter)*rand.Float64()))
+	return time.Now().Add(path.delay + time.Duration(float64(path.jitter)*p.rand.Float64()))
 }
 
 // waitFor waits until a chunk is due and nothing is held.
