@@ -150,7 +150,7 @@ func (l *Load) Unpaused() (problems []string) {
 			time.Sleep(backOff)
 		}
 		if paused := p.topics.Paused(); len(paused) > 0 {
-			problems = append(problems, fmt.Sprintf("repairs have left %v paused on %s", paused, producerHost(p.client)))
+			problems = append(problems, fmt.Sprintf("%s still has %v paused", producerHost(p.client), paused))
 		}
 	}
 	return problems

@@ -429,9 +429,10 @@ func (r *Result) String() string {
 		ports += fmt.Sprintf(", %v of %s", r.OldPeers, r.Release)
 	}
 	total, unknown := count(r.Ops)
-	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, %d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
-		r.Seed, r.Peers, ports, r.Seconds, total, 100*share(unknown, total), r.ReadsDuringFaults, r.Entries, r.Witness.Checked, r.Porcupine.Checked,
-		slices.Sorted(maps.Keys(r.Faults)), len(r.Violations()))
+	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, ",
+		r.Seed, r.Peers, ports, r.Seconds, total, 100*share(unknown, total), r.ReadsDuringFaults)
+	line += fmt.Sprintf("%d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
+		r.Entries, r.Witness.Checked, r.Porcupine.Checked, slices.Sorted(maps.Keys(r.Faults)), len(r.Violations()))
 	if r.RepairChannels {
 		line += fmt.Sprintf(", %d channel repairs, %d nsqds hidden from lookups", r.Witness.Repairs, r.Witness.Hidden)
 	}
