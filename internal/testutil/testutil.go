@@ -4,6 +4,7 @@ package testutil
 
 import (
 	"context"
+	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
@@ -25,6 +26,21 @@ func Eventually(t testing.TB, check func() error) {
 	if err := supervisor.Poll(ctx, func(context.Context) error { return check() }); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// DefaultSeed is the default of a test's -seed flag. It is fixed, so that a rare fault does not fail an unrelated
+// change.
+const DefaultSeed = 1
+
+// Seed returns the value of a test's -seed flag, or a fresh seed if that is 0, and logs the result.
+func Seed(t testing.TB, flagValue uint64) uint64 {
+	t.Helper()
+	seed := flagValue
+	if seed == 0 {
+		seed = 1 + uint64(rand.Uint32())
+	}
+	t.Logf("repeat with -seed %d", seed)
+	return seed
 }
 
 // SkipMissing skips a test whose prerequisite, such as root or Docker, is missing.

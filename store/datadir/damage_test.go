@@ -3,6 +3,7 @@ package datadir_test
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -14,12 +15,15 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
 const pageSize = 4096
+
+var seedFlag = flag.Uint64("seed", testutil.DefaultSeed, "seed of the random damage; 0 draws a fresh one")
 
 // usedDir returns a data directory with a log that was used in two terms
 // whose second is 5.
@@ -127,7 +131,7 @@ func TestAnyDamageIsFoundOrHarmless(t *testing.T) {
 		{"cut", func(b []byte, r *rand.Rand) []byte { return b[:r.IntN(len(b))] }},
 		{"appended", func(b []byte, r *rand.Rand) []byte { return append(b, make([]byte, r.IntN(3*pageSize))...) }},
 	}
-	seed := rand.Uint64()
+	seed := testutil.Seed(t, *seedFlag)
 	r := rand.New(rand.NewPCG(seed, 0))
 	found := 0
 	const trials = 96
