@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,12 +14,10 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-var (
-	seedFlag  = flag.Uint64("seed", 0, "seed of the differential test; 0 takes a new one")
-	stepsFlag = flag.Int("steps", 4000, "steps of the differential test")
-)
+var stepsFlag = flag.Int("steps", 4000, "steps of the differential test")
 
 // TestDifferential sends one random stream of valid and invalid commands and
 // requests to nsqlookupd 1.3.0 and to lookupd, each command to the next of three
@@ -42,12 +39,8 @@ func TestDifferentialOfTwoNSQLookupds(t *testing.T) {
 // runDifferential fails the test at the first difference.
 func runDifferential(t *testing.T, other *target) {
 	t.Helper()
-	steps := *stepsFlag
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("repeat with: go test -run %s -seed %d -steps %d", t.Name(), seed, steps)
+	seed, steps := testutil.Seed(t, *seedFlag), *stepsFlag
+	t.Logf("%d steps", steps)
 	tcp, address := oracle(t)
 	d := &differential{
 		gen:  newGenerator(seed),

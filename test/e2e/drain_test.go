@@ -15,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // Each subtest has one address, and goes through the ways to reuse it in a seeded order. After each
@@ -22,11 +23,11 @@ import (
 func TestDrainsHideNoMessages(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	c := w.cluster(1)
+	c, seed := w.cluster(1), testutil.Seed(t, *seedFlag)
 	for i := range 2 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			testDrainsOfOneAddress(t, c, fmt.Sprint("orders", i), rand.New(rand.NewPCG(*seedFlag, uint64(i))))
+			testDrainsOfOneAddress(t, c, fmt.Sprint("orders", i), rand.New(rand.NewPCG(seed, uint64(i))))
 		})
 	}
 }

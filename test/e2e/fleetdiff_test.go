@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -21,13 +20,14 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
 var (
-	seedsFlag   = flag.Int("seeds", 0, "number of seeds of TestFleetDifferential; the default is 8, or 1 with -seed")
+	seedsFlag   = flag.Int("seeds", 0, "number of seeds of TestFleetDifferential; the default is 8, or 1 with -seed N")
 	lookupdFlag = flag.String("lookupd", "", "lookupd executable for TestFleetDifferential, instead of this checkout's")
 )
 
@@ -50,11 +50,8 @@ const (
 // makes an nsqd reconnect would break that, so the test does not run in parallel.
 func TestFleetDifferential(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T, n *network) {
-		first, seeds := *seedFlag, cmp.Or(*seedsFlag, 1)
-		if first == 0 {
-			first, seeds = 1+uint64(rand.Uint32()), cmp.Or(*seedsFlag, 8)
-		}
-		t.Logf("repeat with: go test -run %s -seed %d -seeds %d", t.Name(), first, seeds)
+		first, seeds := testutil.Seed(t, *seedFlag), diffSeedCount()
+		t.Logf("%d seeds", seeds)
 		f := startDiffFleet(t, n)
 		var topics []*diffTopic
 		for i := range seeds {
@@ -71,6 +68,18 @@ func TestFleetDifferential(t *testing.T) {
 		reportDiffTopics(t, topics)
 		sameState(t, f.cluster)
 	})
+}
+
+// diffSeedCount returns how many consecutive seeds to run. A seed that is named on the command line runs alone, unless
+// -seeds asks for more.
+func diffSeedCount() int {
+	count := 8
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "seed" && *seedFlag != 0 {
+			count = 1
+		}
+	})
+	return cmp.Or(*seedsFlag, count)
 }
 
 // diffFleet is what all seeds share.

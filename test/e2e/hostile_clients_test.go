@@ -2,11 +2,11 @@ package e2e_test
 
 import (
 	"context"
-	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"strings"
@@ -62,7 +62,7 @@ func silence(ctx context.Context, a *attacker) {
 
 func magicOnly(ctx context.Context, a *attacker) {
 	a.crowd(ctx, 6, 3000*hostileScale(), func(ctx context.Context, i int) {
-		c, err := a.dial(ctx, sourceOf(mathrand.IntN(64)), a.target(i).TCPAddress())
+		c, err := a.dial(ctx, sourceOf(rand.IntN(64)), a.target(i).TCPAddress())
 		if err != nil {
 			return
 		}
@@ -199,7 +199,7 @@ func hello(ctx context.Context, a *attacker) {
 			return
 		}
 		defer c.Close()
-		if newV1Conn(c).identify(fmt.Sprintf("hello-%d", mathrand.IntN(1000)), fakePort) == nil {
+		if newV1Conn(c).identify(fmt.Sprintf("hello-%d", rand.IntN(1000)), fakePort) == nil {
 			a.count("IDENTIFY")
 		}
 	})
@@ -232,7 +232,8 @@ func registerAll(ctx context.Context, a *attacker) {
 		}
 	})
 	a.crowd(ctx, 2, 100, func(ctx context.Context, i int) {
-		status, _, err := try(ctx, http.MethodPost, a.target(i).URL(fmt.Sprintf("/channel/create?topic=posted&channel=%d", mathrand.IntN(1000))), "", "")
+		path := fmt.Sprintf("/channel/create?topic=posted&channel=%d", rand.IntN(1000))
+		status, _, err := try(ctx, http.MethodPost, a.target(i).URL(path), "", "")
 		if err == nil {
 			a.count(fmt.Sprint(status))
 		}
@@ -276,7 +277,8 @@ func absentTopics(ctx context.Context, a *attacker) {
 	client := &http.Client{Timeout: answerTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
 	defer client.CloseIdleConnections()
 	a.crowd(ctx, 12, 1000*hostileScale(), func(ctx context.Context, i int) {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.target(i).URL(fmt.Sprint("/lookup?topic=absent-", mathrand.IntN(1_000_000))), nil)
+		path := fmt.Sprint("/lookup?topic=absent-", rand.IntN(1_000_000))
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.target(i).URL(path), nil)
 		if err != nil {
 			return
 		}
@@ -292,19 +294,26 @@ func absentTopics(ctx context.Context, a *attacker) {
 }
 
 func garbage(ctx context.Context, a *attacker) {
-	noise := make([]byte, 60_000)
-	_, _ = rand.Read(noise) // never fails
-	a.crowd(ctx, 3, 300*hostileScale(), func(ctx context.Context, i int) {
+	const senders, maxSize = 3, 60_000
+	var sources [senders]*rand.ChaCha8
+	for i := range sources {
+		var seed [32]byte
+		binary.BigEndian.PutUint64(seed[:], a.seed)
+		seed[len(seed)-1] = byte(i)
+		sources[i] = rand.NewChaCha8(seed)
+	}
+	a.crowd(ctx, senders, 300*hostileScale(), func(_ context.Context, i int) {
 		c, err := net.Dial("udp", a.target(i).GossipAddress())
 		if err != nil {
 			return
 		}
 		defer c.Close()
-		for _, size := range []int{0, 1, 1 + mathrand.IntN(1400), mathrand.IntN(len(noise))} {
-			from := mathrand.IntN(len(noise) - size)
-			packet := noise[from : from+size]
+		random := rand.New(sources[i])
+		for _, size := range []int{0, 1, 1 + random.IntN(1400), random.IntN(maxSize)} {
+			packet := make([]byte, size)
+			_, _ = sources[i].Read(packet) // never fails
 			if size > 1 {
-				packet[0] = byte(mathrand.IntN(16)) // a kind of message that there is
+				packet[0] = byte(random.IntN(16)) // a kind of message that there is
 			}
 			if _, err := c.Write(packet); err == nil {
 				a.count("packets")

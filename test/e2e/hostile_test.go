@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // hostileFor is how long each hostile behaviour lasts. Every machine can bear
@@ -64,6 +65,7 @@ type behaviour struct {
 // attacker is what a behaviour has to work with.
 type attacker struct {
 	peers []*supervisor.Peer
+	seed  uint64 // seed selects the bytes of the garbage.
 	work  sync.WaitGroup
 
 	mu     sync.Mutex
@@ -270,7 +272,7 @@ func hostilities(t *testing.T, c *supervisor.Cluster, good *goodFleet, b behavio
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ends := time.Now().Add(*hostileFor)
-	a := &attacker{peers: c.Peers, counts: map[string]int{}}
+	a := &attacker{peers: c.Peers, seed: testutil.Seed(t, *seedFlag), counts: map[string]int{}}
 	peak := peaks(c.Peers)
 	a.work.Go(func() { b.attack(ctx, a) })
 	if b.restartLeader {

@@ -8,11 +8,16 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-var raceDaemon = flag.Bool("race-daemon", false, "build lookupd with the race detector")
+var (
+	raceDaemon = flag.Bool("race-daemon", false, "build lookupd with the race detector")
+	// The tests that read seedFlag must match SEEDED in the Makefile, which gives them fresh seeds at night.
+	seedFlag = flag.Uint64("seed", testutil.DefaultSeed, "seed of the random tests; 0 draws a fresh one for each")
+)
 
 // binaries are the programs that the short suite of make test runs. Other tests build what else they need.
 var binaries struct{ lookupd, nsqd, nsqadmin string }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -35,7 +36,7 @@ import (
 func TestPublishersThroughFaults(t *testing.T) {
 	t.Parallel()
 	inOwnNetwork(t, func(t *testing.T, _ *network) {
-		f := newFaultyFleet(t)
+		f, seed := newFaultyFleet(t), testutil.Seed(t, *seedFlag)
 		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // The collector would close forgotten sockets.
 		socketsBefore := openSockets(t)
 
@@ -43,10 +44,10 @@ func TestPublishersThroughFaults(t *testing.T) {
 		var faultsHaveEnded atomic.Bool
 		// Each half of the plain nsqds has one fault at a time, so two of them always work.
 		for i, half := range [][]*lab.NSQD{f.plain[:2], f.plain[2:]} {
-			faults.Go(func() { f.injectFaults(half, rand.New(rand.NewPCG(*seedFlag, uint64(i)))) })
+			faults.Go(func() { f.injectFaults(half, rand.New(rand.NewPCG(seed, uint64(i)))) })
 		}
 		for i, kind := range f.publisherKinds() {
-			random := rand.New(rand.NewPCG(*seedFlag, uint64(100+i)))
+			random := rand.New(rand.NewPCG(seed, uint64(100+i)))
 			publishers.Go(func() {
 				for !faultsHaveEnded.Load() {
 					f.runPublisher(kind, random)
@@ -59,7 +60,7 @@ func TestPublishersThroughFaults(t *testing.T) {
 
 		// The last publisher stops in the middle of a handshake.
 		must(t, f.plain[0].Signal(syscall.SIGSTOP))
-		f.runPublisher(f.publisherKinds()[0], rand.New(rand.NewPCG(*seedFlag, 200)))
+		f.runPublisher(f.publisherKinds()[0], rand.New(rand.NewPCG(seed, 200)))
 		checkNothingIsLeft(t, socketsBefore)
 		must(t, f.plain[0].Signal(syscall.SIGCONT))
 
