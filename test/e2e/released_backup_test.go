@@ -7,16 +7,25 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 )
 
-// TestReleasedBackupOfRepairs has each released lookupctl save and restore a registry with required channels, a gap, a
-// pause and a channel that was deleted on an nsqd. A restored channel is not required, because it may be a host's own.
 func TestReleasedBackupOfRepairs(t *testing.T) {
 	t.Parallel()
+	testBackupOfRepairs(t, latestRelease)
+}
+
+func TestBackupOfOlderReleases(t *testing.T) {
+	t.Parallel()
+	testBackupOfRepairs(t, olderReleases...)
+}
+
+// testBackupOfRepairs has each release's lookupctl save and restore a registry with required channels, a gap, a
+// pause and a channel that was deleted on an nsqd. A restored channel is not required, because it may be a host's own.
+func testBackupOfRepairs(t *testing.T, commits ...string) {
 	w := newWorld(t)
 	c := w.cluster(1, repairFlag)
 	source := c.Peers[0]
 	deleteChannelsOnAnNSQD(t, w, c)
 	blockRepairs(t, w, c)
-	for _, commit := range releases {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			w, lookupctl := newWorld(t), releaseOf(t, commit, "lookupctl")
 			target := w.cluster(1).Peers[0]

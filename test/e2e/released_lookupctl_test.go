@@ -78,11 +78,20 @@ var changedExitCodes = map[string]map[string]int{
 	"b9a0fdb": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
 }
 
-// TestReleasedLookupctl runs every command of each released lookupctl against the peers of its own release and
-// against today's. Scripts must get the same exit codes, and no JSON field may disappear or change its type.
 func TestReleasedLookupctl(t *testing.T) {
 	t.Parallel()
-	for _, commit := range releases {
+	testReleasedLookupctl(t, latestRelease)
+}
+
+func TestLookupctlOfOlderReleases(t *testing.T) {
+	t.Parallel()
+	testReleasedLookupctl(t, olderReleases...)
+}
+
+// testReleasedLookupctl runs every command of each release's lookupctl against the peers of its own release and
+// against today's. Scripts must get the same exit codes, and no JSON field may disappear or change its type.
+func testReleasedLookupctl(t *testing.T, commits ...string) {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			lookupctl, lookupd := releaseOf(t, commit, "lookupctl"), releaseOf(t, commit, "lookupd")

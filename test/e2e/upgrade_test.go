@@ -18,17 +18,33 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// releases are the commits that users run. Their peers can be upgraded one at a time, and their
-// lookupctl works with today's peers.
-var releases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8"}
+// The releases are the commits that users run. Their peers can be upgraded one at a time, and their lookupctl works
+// with today's peers. The tests of olderReleases must match NIGHTLY in the Makefile.
+const latestRelease = "ed5e1d8"
 
-// TestUpgrade upgrades two peers in every order, and goes back, while nsqds register and consumers
-// look up. In each mixture of releases each peer leads. With the third peer the cluster format may
-// rise, after which there is no way back. If the release has today's format, all peers go back.
+var olderReleases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb"}
+
+// oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,
+// because an upgrade from a later release does not raise the format.
+const oldFormatRelease = "b9a0fdb"
+
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
+	testUpgrades(t, slices.Compact([]string{oldFormatRelease, latestRelease}))
+}
+
+func TestUpgradeOfOlderReleases(t *testing.T) {
+	t.Parallel()
 	// f508f60 is the first recording of format 3, and no release has format 5, which e8627d5 writes.
-	for _, commit := range append([]string{"f508f60", "e8627d5"}, releases...) {
+	commits := append([]string{"f508f60", "e8627d5"}, olderReleases...)
+	testUpgrades(t, slices.DeleteFunc(commits, func(commit string) bool { return commit == oldFormatRelease }))
+}
+
+// testUpgrades upgrades two peers in every order, and goes back, while nsqds register and consumers
+// look up. In each mixture of releases each peer leads. With the third peer the cluster format may
+// rise, after which there is no way back. If the release has today's format, all peers go back.
+func testUpgrades(t *testing.T, commits []string) {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), newerLookupd(t))
