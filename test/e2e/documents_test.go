@@ -227,7 +227,7 @@ func masked(text string) string {
 
 // TestDocuments runs the commands of the documents, page by page and in order.
 func TestDocuments(t *testing.T) {
-	inOwnNetwork(t, func(t *testing.T, n *network) {
+	besideSerialTests(t, func(t *testing.T, n *network) {
 		w := n.documentWorld(t)
 		w.start()
 		defer w.systemd()()

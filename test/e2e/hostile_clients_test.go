@@ -19,6 +19,7 @@ import (
 // TestHostileClients: whatever one client, or many, do on any port, the lookups
 // of the others stay right and fast, and no producer is dropped.
 func TestHostileClients(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	// Small enough to be met in seconds by one machine.
 	c := w.cluster(3, "-max-connections=200", "-max-connections-per-address=40", "-max-registrations=20000")

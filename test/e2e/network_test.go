@@ -20,6 +20,15 @@ func inOwnNetwork(t *testing.T, body func(t *testing.T, n *network)) {
 	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) { body(t, &network{n, t}) })
 }
 
+// besideSerialTests is inOwnNetwork for a long test that mostly waits, but would not survive the stalls that the
+// parallel tests cause. It starts at once, and the serial tests that follow run meanwhile.
+func besideSerialTests(t *testing.T, body func(t *testing.T, n *network)) {
+	t.Helper()
+	wait := lab.StartInOwnNetwork(t, func(t *testing.T, n *lab.Network) { body(t, &network{n, t}) })
+	t.Parallel()
+	wait()
+}
+
 // host adds a host.
 func (n *network) host(name string) *lab.Host {
 	n.t.Helper()

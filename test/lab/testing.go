@@ -70,13 +70,20 @@ const ownNetworkTimeout = 30 * time.Minute
 // additional environment variables. It must be called from a top-level test, once.
 func InOwnNetwork(t *testing.T, body func(*testing.T, *Network), env ...string) {
 	t.Helper()
+	wait := StartInOwnNetwork(t, body, env...)
+	wait()
+}
+
+// StartInOwnNetwork is InOwnNetwork for a test that continues while the process runs. The test must call wait.
+func StartInOwnNetwork(t *testing.T, body func(*testing.T, *Network), env ...string) (wait func()) {
+	t.Helper()
 	if Inside() == t.Name() {
 		n, err := New()
 		if err != nil {
 			t.Fatal(err)
 		}
 		body(t, n)
-		return
+		return func() {}
 	}
 	if err := Missing(); err != nil {
 		testutil.SkipMissing(t, err.Error())
@@ -103,6 +110,12 @@ func InOwnNetwork(t *testing.T, body func(*testing.T, *Network), env ...string) 
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
+	return func() { waitForOwnNetwork(t, p) }
+}
+
+// waitForOwnNetwork waits for the process of StartInOwnNetwork, and gives its output and its result to the test.
+func waitForOwnNetwork(t *testing.T, p *supervisor.Process) {
+	t.Helper()
 	select {
 	case <-p.Exited():
 	case <-time.After(ownNetworkTimeout + testutil.Timeout):
