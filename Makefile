@@ -29,12 +29,17 @@ E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
 # The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|WhyOnLargeFleet)
+# The end-to-end tests that gate no merge, because they are about older releases or run no product code.
+NIGHTLY := ^Test(.*OfOlderReleases|DrainDuringOldUpgrade|ClientsOfAClusterWithAnOldPeer|DifferentialOfTwoNSQLookupds)$$
+# The end-to-end tests that take a seed.
+SEEDED  := ^Test(Differential.*|FleetDifferential|DrainsHideNoMessages|PublishersThroughFaults)$$|^TestHostileClients$$/^X14
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
+	test-main test-discovery test-model test-smoke test-apidiff test-nightly test-seeds seeds-damage seeds-e2e seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
 	image dist package-test up down clean
 
@@ -56,18 +61,45 @@ dev: build
 	./bin/lookupctl dev --load 4
 
 ## test: unit and integration tests, and a short suite with real NSQ programs; RACE=1 adds the race detector (gcc)
-test:
+# Each step is a target, so that make -k runs it even if an earlier one has failed.
+test: test-main test-discovery test-model test-smoke
+
+test-main:
 	$(UNIT) ./...
+
+test-discovery:
 	cd discovery && $(UNIT) ./...
+
+test-model:
 	cd test && $(UNIT) ./model/... ./released/...
+
+test-smoke:
 	$(E2E) -short -run '$(SMOKE)'
 
 ## test-all: every Go test but those of test-kubernetes, once; some need root, Docker and what .ci/install installs
-test-all: test test-tools test-deploy test-e2e test-faults
+test-all: test test-tools test-deploy test-e2e test-nightly test-faults
 
-## test-e2e: the end-to-end tests that make test leaves out
+## test-e2e: the end-to-end tests that make test and make test-nightly leave out
 test-e2e:
-	$(E2E) -skip '$(SMOKE)'
+	$(E2E) -skip '$(SMOKE)|$(NIGHTLY)'
+
+## test-nightly: the end-to-end tests of older releases, and the differential test of two nsqlookupds
+test-nightly:
+	$(E2E) -run '$(NIGHTLY)'
+
+## test-seeds: the random Go tests with fresh seeds, including 100,000 of the simulation; needs root
+test-seeds: seeds-damage seeds-e2e seeds-model
+
+seeds-damage:
+	$(TEST) -count=20 -run '^TestAnyDamageIsFoundOrHarmless$$' ./store/datadir -seed=0
+
+seeds-e2e:
+	$(E2E) -count=5 -run '$(SEEDED)' -seed=0
+
+# The first seed is the time followed by five zeros, so no two runs share a seed.
+seeds-model:
+	cd test && LOOKUPD_MODEL_SEED=$$(date +%s)00000 LOOKUPD_MODEL_RUNS=100000 \
+		$(TEST) -count=1 -timeout 2h -run '^TestSimulation$$' ./model
 
 ## test-deploy: packages, manifests, the Helm chart and documents; the first run compiles Helm, which takes minutes
 test-deploy:
@@ -83,8 +115,10 @@ test-kubernetes:
 	cd test/kubernetes && $(GO) test -count=1 -v -timeout 1h $(KUBERNETES) . -release $(RELEASE)
 
 ## test-tools: the code of the proof, the benchmarks and the API check
-test-tools:
+test-tools: test-apidiff
 	cd test && $(TEST) -count=1 -skip '$(FAULTS)' $$($(GO) list ./... | grep -vE '/test/(e2e|model|released)')
+
+test-apidiff:
 	cd test/apidiff && $(TEST) .
 
 ## test-faults: inject each fault and each disk damage of the proof once
@@ -144,11 +178,18 @@ format: linters
 	if [ -n "$$files" ]; then echo "not gofumpt-ed:"; echo "$$files"; exit 1; fi
 
 vet:
-	for module in $(MODULES); do $(GO) vet -C $$module ./... || exit; done
-	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl
+	status=0; \
+	for module in $(MODULES); do $(GO) vet -C $$module ./... || status=1; done; \
+	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl || status=1; \
+	exit $$status
 
 lint: linters
-	for module in $(MODULES); do (cd $$module && $(STATICCHECK) ./... && $(GOLANGCI) run) || exit; done
+	status=0; \
+	for module in $(MODULES); do \
+		(cd $$module && $(STATICCHECK) ./...) || status=1; \
+		(cd $$module && $(GOLANGCI) run) || status=1; \
+	done; \
+	exit $$status
 
 ## record: what this commit stores, for the tests of the releases after it
 record: build

@@ -7,8 +7,10 @@ permissions: {contents: read}
 jobs:
   test:
     uses: ./.github/workflows/test.yml
+  nightly:
+    uses: ./.github/workflows/nightly.yml
   release:
-    needs: test
+    needs: [test, nightly]
     permissions: {contents: write, packages: write}
     runs-on: ubuntu-24.04
     env: {GH_TOKEN: "${{ github.token }}"}

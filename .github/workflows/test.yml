@@ -19,7 +19,7 @@ jobs:
       matrix:
         target: >-
           ${{ fromJSON(inputs.targets ||
-          '["check", "test RACE=1", "test-tools", "test-deploy", "test-e2e", "fuzz", "gate", "proof"]') }}
+          '["check", "test RACE=1", "test-tools", "test-deploy", "test-e2e", "gate", "proof"]') }}
     env: {LOOKUPD_FAULTS: require}
     steps:
       # The upgrade tests, apidiff and the linter need the commits of earlier releases.
@@ -29,7 +29,7 @@ jobs:
         with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
       - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
-      - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
+      - run: sudo --preserve-env env "PATH=$PATH" make -k ${{ matrix.target }}
       # A round that finds a violation leaves its logs, data and history behind.
       - if: failure() && startsWith(matrix.target, 'proof')
         run: sudo tar czf proof.tgz /tmp/lookupd-proof-*
