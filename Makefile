@@ -129,7 +129,7 @@ test-faults:
 gate:
 	cd test && $(GO) run ./bench gate $(GATE)
 
-## proof: try to break every promise, about 7 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 5 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
@@ -138,11 +138,13 @@ proof-long:
 	cd test && $(GO) build -o ../bin/proof ./proof
 	bin/proof mixed -for 95m
 	bin/proof mixed -shipped -for 20m -round 15s
+	bin/proof mixed -release legacy -for 20m
 	bin/proof powercuts -n 200
 	bin/proof corruption -n 300
 	bin/proof disks
 	bin/proof paused -n 500
 	bin/proof orphans
+	bin/proof orphans -release legacy
 	bin/proof docker
 	bin/proof bugs
 
