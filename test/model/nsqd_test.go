@@ -71,6 +71,7 @@ type process struct {
 	*nsqd
 	info      registry.ProducerInfo
 	startTime int64
+	startedAt time.Duration
 	exiting   bool // It has closed its ports.
 	exited    bool
 	changedAt time.Duration // When it last connected, or created or deleted a name.
@@ -115,6 +116,7 @@ func (n *nsqd) start() {
 	for _, peers := range n.servers {
 		p.clients = append(p.clients, &lookupClient{peers: peers})
 	}
+	p.startedAt = n.w.now()
 	n.process, p.expected = p, map[string]time.Duration{}
 	n.w.notef("%s starts as %s", n.address, p.info.Hostname)
 	maps.DeleteFunc(n.topics, func(topic string, _ *topic) bool {

@@ -38,8 +38,9 @@ type oracle struct {
 	healthySince  map[*node]time.Duration
 
 	deletedOnNSQD, unregisteredAtExit map[registry.Name]bool
-	// outlasted has the ephemeral topics whose UNREGISTER was followed by deletionDelay without the end of its session.
-	outlasted map[registry.Name]bool
+	// mistakenForDeleted has the topics that an nsqd has lost in a way that may look like a deletion, with the reason.
+	mistakenForDeleted map[string]exemption
+	openedAt           map[registry.SessionID]time.Duration
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory
@@ -100,7 +101,7 @@ func newOracle(w *world) oracle {
 	return oracle{
 		w: w, reference: r, repairs: newRepairLog(r), tally: newTally(1),
 		deletedOnNSQD: map[registry.Name]bool{}, unregisteredAtExit: map[registry.Name]bool{},
-		outlasted:     map[registry.Name]bool{},
+		mistakenForDeleted: map[string]exemption{}, openedAt: map[registry.SessionID]time.Duration{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
@@ -265,6 +266,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 			!slices.Contains(b.Commands[i:], registry.Command(registry.Unregister(r))) {
 			o.checkListing(c, proposedAt, e.result.Results[i])
 		}
+		o.trackEphemeralTopics(c)
 		o.repairs.apply(e.Index, c, e.result.Results[i])
 		err := o.reference.Apply(e.Index, e.Term, c)
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {
@@ -390,24 +392,15 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 			return r.node == n && r.responded &&
 				!o.deletedBetween(name, r.committed, w.index()) && !o.deletedBetween(name, r.applied, n.state.index)
 		})
-		switch {
+		switch e, isExempt := o.goneWithTopicBy(name); {
 		case i < 0:
-		case o.mayHaveGoneWithTopic(name):
-			o.exempt(goneWithTopic)
+		case isExempt:
+			o.exempt(e)
 		default:
 			r := registrations[i]
 			o.violated(ruleChannels, "%s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
 		}
 	}
-}
-
-// mayHaveGoneWithTopic reports whether lookupd may have removed a durable channel together with its ephemeral topic. An
-// UNREGISTER at a shutdown looks like a deletion once an nsqd really deletes the topic, or if the session stays open.
-func (o *oracle) mayHaveGoneWithTopic(name registry.Name) bool {
-	topic := registry.Name{Topic: name.Topic}
-	unregistered := o.unregisteredAtExit[name] || o.unregisteredAtExit[topic]
-	looksDeleted := unregistered && (o.deletedOnNSQD[topic] || o.outlasted[topic])
-	return registry.IsEphemeral(name.Topic) && (o.deletedOnNSQD[name] || looksDeleted)
 }
 
 // checkListing checks, before a command is applied to the reference, that a peer does not guess. It may begin to list

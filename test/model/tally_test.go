@@ -52,6 +52,7 @@ const (
 	unreportedDeletion  exemption = "unreported deletion"
 	slowShutdown        exemption = "slow shutdown"
 	goneWithTopic       exemption = "gone with its topic"
+	successor           exemption = "successor"
 	earlierTopic        exemption = "earlier topic"
 	replacedInRepair    exemption = "replaced during a repair"
 	sessionLostInRepair exemption = "session lost during a repair"
@@ -63,7 +64,7 @@ const (
 )
 
 var exemptions = []exemption{
-	unconfirmedDeletion, unreportedDeletion, slowShutdown, goneWithTopic, earlierTopic, replacedInRepair,
+	unconfirmedDeletion, unreportedDeletion, slowShutdown, goneWithTopic, successor, earlierTopic, replacedInRepair,
 	sessionLostInRepair, movedInRepair, overlappingPauses, unpausedInRepair, undatedSession, unconfirmedClient,
 }
 

@@ -129,6 +129,7 @@ func (o *oracle) topicRead(p *process, topic string) {
 	}
 	t := p.topics[topic]
 	if t == nil {
+		o.topicNotFound(p, topic)
 		return
 	}
 	if !p.hasDurableChannel(topic) {
@@ -277,14 +278,6 @@ func (o *oracle) trackRegister(c registry.Register) {
 // trackUnregister excuses a channel if lookupd may take an UNREGISTER for its deletion.
 func (o *oracle) trackUnregister(c registry.Unregister) {
 	name, h := registry.Name{Topic: c.Topic, Channel: c.Channel}, holderOf(c.Producer, c.Session.Node)
-	if name.Channel == "" && isEphemeral(name) {
-		// A half-open connection of an earlier process can keep the session open after a shutdown.
-		o.w.after(deletionDelay, func() {
-			if o.reference.Sessions[h].ID == c.Session {
-				o.outlasted[name] = true
-			}
-		})
-	}
 	if !isDurableChannel(name) {
 		return
 	}
