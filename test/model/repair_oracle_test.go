@@ -64,8 +64,11 @@ func (o *oracle) checkRepaired() {
 
 // trackRepair is called after a command was applied to the reference.
 func (o *oracle) trackRepair(c registry.Command, proposedAt time.Duration) {
-	step, ok := c.(registry.AdvanceRepair)
-	if !ok || step.Step != registry.RepairPause {
+	step, _ := c.(registry.AdvanceRepair)
+	if step.Step == registry.RepairPause || step.Step == registry.RepairFill {
+		o.trackIntent(reference.Placement{Topic: step.Topic, Producer: step.Producer})
+	}
+	if step.Step != registry.RepairPause {
 		return
 	}
 	// nsqd cannot pause conditionally, so lookupd's own pause begins when it reads the topic.

@@ -59,12 +59,29 @@ func (o *oracle) trackPlacements() {
 	}
 }
 
+// trackIntent is called when a leader has committed that it found a topic without a durable channel. If a client's
+// first channel was registered in between, that looks like the registration of an earlier topic.
+func (o *oracle) trackIntent(at reference.Placement) {
+	p, found := o.placements[at]
+	t := o.w.nsqd(at.Producer).topics[at.Topic]
+	if found && p.hasChannel && t != nil && t.servedAt > 0 {
+		o.exempt(overtakenIntent)
+		p.index = o.w.index()
+		o.placements[at] = p
+	}
+}
+
 // channelDeleted is called when a durable channel was deleted on an nsqd.
 func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	w, h := o.w, o.history(name)
 	r := &removal{process: p, at: w.now(), index: w.index()}
 	// A delete in lookupd alone removes the registration, after which no peer commits the UNREGISTER.
-	r.here = o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
+	isHeld := o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
+	// Nor does a peer at which a half-open connection of another host with this address still declares the channel.
+	isShadowed := slices.ContainsFunc(o.streams, func(s *stream) bool {
+		return s.info.ID() == p.id() && s.info.Hostname != p.info.Hostname && s.declared[name] != nil
+	})
+	r.here = isHeld && !isShadowed
 	if !r.here {
 		o.exempt(unreportedDeletion)
 	}

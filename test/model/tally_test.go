@@ -50,11 +50,13 @@ type exemption string
 const (
 	unconfirmedDeletion exemption = "unconfirmed deletion"
 	unreportedDeletion  exemption = "unreported deletion"
+	laggingPeer         exemption = "lagging peer"
 	slowShutdown        exemption = "slow shutdown"
 	goneWithTopic       exemption = "gone with its topic"
 	successor           exemption = "successor"
 	earlierTopic        exemption = "earlier topic"
 	replacedInRepair    exemption = "replaced during a repair"
+	overtakenIntent     exemption = "overtaken intent"
 	sessionLostInRepair exemption = "session lost during a repair"
 	movedInRepair       exemption = "moved during a repair"
 	overlappingPauses   exemption = "overlapping pauses"
@@ -64,8 +66,9 @@ const (
 )
 
 var exemptions = []exemption{
-	unconfirmedDeletion, unreportedDeletion, slowShutdown, goneWithTopic, successor, earlierTopic, replacedInRepair,
-	sessionLostInRepair, movedInRepair, overlappingPauses, unpausedInRepair, undatedSession, unconfirmedClient,
+	unconfirmedDeletion, unreportedDeletion, laggingPeer, slowShutdown, goneWithTopic, successor, earlierTopic,
+	replacedInRepair, overtakenIntent, sessionLostInRepair, movedInRepair, overlappingPauses, unpausedInRepair,
+	undatedSession, unconfirmedClient,
 }
 
 // minCheckedPercent is the share of histories in which each rule must be checked. A rule that the script hardly ever

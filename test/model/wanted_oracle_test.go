@@ -30,7 +30,9 @@ type channelHistory struct {
 	// lookupd may consider the channel deleted on these nsqds since these times, and on all of them since retiredAt.
 	optedOutAt map[registry.ProducerID]time.Duration
 	retiredAt  time.Duration
-	required   bool // It was created by an operator, and not retired since.
+	// confirmedIndex has the entry of each nsqd's latest UNREGISTER that a leader has confirmed as a deletion.
+	confirmedIndex map[registry.ProducerID]uint64
+	required       bool // It was created by an operator, and not retired since.
 }
 
 // entitlement is what the first rule gives to a topic on an nsqd.
@@ -49,7 +51,9 @@ type entitlement struct {
 
 func (o *oracle) history(name registry.Name) *channelHistory {
 	if o.channels[name] == nil {
-		o.channels[name] = &channelHistory{optedOutAt: map[registry.ProducerID]time.Duration{}}
+		o.channels[name] = &channelHistory{
+			optedOutAt: map[registry.ProducerID]time.Duration{}, confirmedIndex: map[registry.ProducerID]uint64{},
+		}
 	}
 	return o.channels[name]
 }
@@ -205,6 +209,9 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 	case registry.Unregister:
 		o.trackUnregister(c)
 	case registry.ConfirmOptOut:
+		if result == registry.ResultChanged {
+			o.history(c.Name).confirmedIndex[c.Producer] = c.UnregisteredAt
+		}
 		// The leader may have missed the channel in a later topic than the one that the registry has.
 		n := o.w.nsqd(c.Producer)
 		t, placed := n.topics[c.Name.Topic], o.placements[placementOf(n, c.Name.Topic)]
@@ -266,6 +273,10 @@ func (o *oracle) trackRegister(c registry.Register) {
 	if !n.has(name) {
 		return
 	}
+	if h.optedOutAt[c.Producer] != 0 && o.arrivedBefore(c, h.confirmedIndex[c.Producer]) {
+		o.exempt(laggingPeer)
+		return
+	}
 	createdAt := n.process.names[name].createdAt
 	if createdAt > h.retiredAt {
 		h.retiredAt = 0
@@ -273,6 +284,16 @@ func (o *oracle) trackRegister(c registry.Register) {
 	if createdAt > h.optedOutAt[c.Producer] {
 		delete(h.optedOutAt, c.Producer)
 	}
+}
+
+// arrivedBefore reports whether a peer had yet to apply an entry when it got an nsqd's latest REGISTER of a name.
+func (o *oracle) arrivedBefore(c registry.Register, index uint64) bool {
+	for _, r := range slices.Backward(o.registrations[registry.Name{Topic: c.Topic, Channel: c.Channel}]) {
+		if r.node.id == c.Session.Node && r.info.ID() == c.Producer {
+			return r.node.appliedAt(r.receivedAt) < index
+		}
+	}
+	return false
 }
 
 // trackUnregister excuses a channel if lookupd may take an UNREGISTER for its deletion.
