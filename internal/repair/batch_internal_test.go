@@ -68,9 +68,9 @@ func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
 	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
 		hidden := store.RepairTask{Repair: registry.Repair{Hidden: true}}
 		r.c.index, r.c.jobs = 2, map[key]*job{
-			{topic: "hidden"}: {task: hidden, scanned: 2, began: time.Now()},
-			{topic: "listed"}: {scanned: 2, began: time.Now()},
-			{topic: "ended"}:  {task: hidden, scanned: 1, began: time.Now()},
+			{topic: "hidden"}: {task: hidden, scanned: 2, hiddenAt: time.Now()},
+			{topic: "listed"}: {scanned: 2, hiddenAt: time.Now()},
+			{topic: "ended"}:  {task: hidden, scanned: 1, hiddenAt: time.Now()},
 		}
 		time.Sleep(1700*ms - 1)
 		r.c.listOverdue(t.Context())

@@ -41,7 +41,8 @@ type job struct {
 	scanned uint64 // scanned is the log index of the latest scan that found the task.
 
 	began, changed, lastAttempt time.Time
-	attempted                   uint64 // attempted is the task's version at the latest attempt.
+	hiddenAt                    time.Time // hiddenAt is when this leader first saw that lookups omit the nsqd.
+	attempted                   uint64    // attempted is the task's version at the latest attempt.
 	progress                    progress
 	running                     *attempt
 }
@@ -51,9 +52,14 @@ func (j *job) update(task store.RepairTask, index uint64) {
 	if task.Version != j.task.Version {
 		j.changed = time.Now()
 	}
-	isHiddenAnew := task.Hidden && task.Index != j.task.Index // The nsqd has restarted, or created the topic again.
-	if j.began.IsZero() || isHiddenAnew {
+	// The nsqd has restarted or created the topic again, or the pause from its old address has moved here.
+	isRenewed := task.Hidden && task.Index != j.task.Index
+	if j.began.IsZero() || isRenewed {
 		j.began, j.progress = time.Now(), progress{pauseMayArrive: task.Pausing}
+		// A move does not interrupt the time for which lookups omit the nsqd.
+		if gotPause := j.task.Hidden && task.Pausing && !j.task.Pausing; !gotPause {
+			j.hiddenAt = j.began
+		}
 	}
 	j.task, j.scanned = task, index
 }

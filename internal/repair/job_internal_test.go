@@ -100,3 +100,28 @@ func TestWhatAJobKeepsOfAnAttempt(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyANewRequestRestartsTheTimeForWhichAnNSQDIsHidden(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before, after registry.Repair
+		want          time.Duration
+	}{
+		"intent":  {registry.Repair{Index: 1}, registry.Repair{Index: 1, Pausing: true}, time.Second},
+		"move":    {registry.Repair{Index: 1}, registry.Repair{Index: 2, Pausing: true}, time.Second},
+		"restart": {registry.Repair{Index: 1}, registry.Repair{Index: 2}, 0},
+		"restart under a pause": {
+			registry.Repair{Index: 1, Pausing: true}, registry.Repair{Index: 2, Pausing: true}, 0,
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var j job
+			tt.before.Hidden, tt.after.Hidden = true, true
+			j.update(store.RepairTask{Repair: tt.before}, 1)
+			time.Sleep(time.Second)
+			j.update(store.RepairTask{Repair: tt.after}, 2)
+			if got := time.Since(j.hiddenAt); got != tt.want {
+				t.Errorf("%s: hidden for %v, want %v", name, got, tt.want)
+			}
+		})
+	}
+}

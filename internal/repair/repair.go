@@ -161,7 +161,7 @@ func (c *controller) dispatch(ctx context.Context) (idle time.Duration) {
 func (c *controller) listOverdue(ctx context.Context) {
 	var overdue []registry.Command
 	for _, j := range c.jobs {
-		if j.scanned == c.index && j.task.Hidden && time.Since(j.began) >= hideTimeout {
+		if j.scanned == c.index && j.task.Hidden && time.Since(j.hiddenAt) >= hideTimeout {
 			overdue = append(overdue, c.step(j.task, registry.RepairList))
 		}
 	}
