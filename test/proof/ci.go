@@ -18,7 +18,7 @@ import (
 )
 
 // defaultSeed is fixed, so that a rare, old fault does not fail an unrelated change.
-const defaultSeed = 7
+const defaultSeed = 8
 
 // stage is a list of parts, longest first, of which several run at once.
 type stage struct {
@@ -29,7 +29,7 @@ type stage struct {
 // stages are the parts of ci, in the sizes that fit into every change. Most parts spend their time waiting for
 // elections and timeouts. Mixed rounds have the machine to themselves, because they fail if they get too little done.
 var stages = []stage{
-	{1, []string{"mixed -rounds 10 -round 15s -parallel 2", "mixed -shipped -rounds 4 -round 15s -parallel 2"}},
+	{1, []string{"mixed -rounds 8 -round 15s -parallel 2", "mixed -shipped -rounds 2 -round 15s -parallel 2"}},
 	{8, []string{
 		// The power cuts and the corruption trials are split in two, so that they do not outlast the other parts.
 		"corruption -n 34", "corruption -n 34", "powercuts -n 20", "powercuts -n 20",

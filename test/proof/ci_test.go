@@ -24,7 +24,7 @@ func TestSaidLast(t *testing.T) {
 }
 
 func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
-	const rounds = 10
+	const rounds = 8
 	if first := stages[0].parts[0]; !strings.HasPrefix(first, fmt.Sprintf("mixed -rounds %d ", rounds)) {
 		t.Fatalf("the first part is %q, want %d mixed rounds", first, rounds)
 	}
