@@ -37,7 +37,6 @@ type nsqd struct {
 	drain
 
 	readAt      map[string]time.Duration // When a leader last read each topic.
-	foundBareAt map[string]time.Duration // When a leader last found each topic without a durable channel.
 	hasNamesake bool                     // At the last read, the registry still had an earlier address of this host.
 	deletedFrom map[string]bool          // The topics that were ever deleted here, or had a channel deleted.
 }

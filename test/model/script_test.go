@@ -93,7 +93,6 @@ func (s *script) setUp() {
 			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
 			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4),
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
-			foundBareAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			rtt := s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)

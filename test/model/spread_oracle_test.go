@@ -29,6 +29,7 @@ type placed struct {
 	at         time.Duration
 	index      uint64
 	hasChannel bool // The registry has a durable channel there.
+	emptied    bool // The last one that it had there was deleted.
 }
 
 func placementOf(n *nsqd, topic string) reference.Placement {
@@ -54,17 +55,22 @@ func (o *oracle) trackPlacements() {
 			o.exempt(sessionLostInRepair)
 			p.index = o.w.index()
 		}
-		p.hasChannel = has
+		p.hasChannel, p.emptied = has, p.emptied && !has
 		o.placements[at] = p
 	}
 }
 
-// trackIntent is called when a leader has committed that it found a topic without a durable channel. If a client's
-// first channel was registered in between, that looks like the registration of an earlier topic.
+// trackIntent is called when a leader has committed that it found a topic without a durable channel.
 func (o *oracle) trackIntent(at reference.Placement) {
-	p, found := o.placements[at]
 	t := o.w.nsqd(at.Producer).topics[at.Topic]
-	if found && p.hasChannel && t != nil && t.servedAt > 0 {
+	if t == nil {
+		return
+	}
+	if !t.foundBare { // The leader has read an earlier topic, and its commit was slow.
+		t.replacedInRepair = true
+	}
+	// If a client's first channel was registered in between, that looks like the registration of an earlier topic.
+	if p := o.placements[at]; p.hasChannel && t.servedAt > 0 {
 		o.exempt(overtakenIntent)
 		p.index = o.w.index()
 		o.placements[at] = p

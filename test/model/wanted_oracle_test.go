@@ -17,8 +17,6 @@ const (
 	deletionDelay = 10 * time.Second
 	// creationTime is how long a healthy cluster may take to create an operator's channel on the nsqds.
 	creationTime = 2 * time.Second
-	// intentTime is how long after reading a topic a leader may act on having found it without channels.
-	intentTime = 3 * time.Second
 )
 
 // channelHistory is what has happened to a durable channel.
@@ -68,9 +66,7 @@ func (o *oracle) isWanted(n *nsqd, name registry.Name) bool {
 func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 	e := entitlement{owed: map[registry.Name]time.Duration{}}
 	at := placementOf(n, topic)
-	foundBareAt, wasFoundBare := n.foundBareAt[topic]
-	mayAwaitIntent := wasFoundBare && o.w.now() < foundBareAt+intentTime
-	e.replacedInRepair = mayAwaitIntent || o.hasRepair(n, topic, loggedRepair.isUnderWay)
+	e.replacedInRepair = o.hasRepair(n, topic, loggedRepair.isUnderWay)
 	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
 	_, isPlaced := o.placements[at]
 	for name := range o.channels {
@@ -137,7 +133,7 @@ func (o *oracle) topicRead(p *process, topic string) {
 		return
 	}
 	if !p.hasDurableChannel(topic) {
-		t.foundBare, p.foundBareAt[topic] = true, o.w.now()
+		t.foundBare = true
 	}
 	o.countForbiddenWrites(p, topic)
 }
@@ -245,7 +241,11 @@ func (o *oracle) createdInLookupd(name registry.Name, required bool) {
 	}
 	for _, n := range w.nsqds {
 		t := n.topics[name.Topic]
-		if t != nil && !t.hadChannel && o.isWanted(n, name) {
+		switch placed := o.placements[placementOf(n, name.Topic)]; {
+		case t == nil || t.hadChannel || !o.isWanted(n, name):
+		case placed.emptied && placed.at < t.createdAt:
+			o.exempt(earlierTopic)
+		default:
 			t.owed[name] = cmp.Or(t.owed[name], w.now())
 		}
 	}
@@ -257,7 +257,12 @@ func (o *oracle) trackStaleChannel(name registry.Name) {
 	for _, n := range o.w.nsqds {
 		at, t := placementOf(n, name.Topic), n.topics[name.Topic]
 		placed, found := o.placements[at]
-		if found && t != nil && placed.at < t.createdAt && !o.offersDurableChannel(at) {
+		if !found || o.offersDurableChannel(at) {
+			continue
+		}
+		placed.emptied = placed.emptied || placed.hasChannel
+		o.placements[at] = placed
+		if t != nil && placed.at < t.createdAt {
 			o.waive(n, t, earlierTopic)
 		}
 	}
