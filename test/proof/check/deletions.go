@@ -20,12 +20,13 @@ type deletions struct {
 	// drops has the indexes at which each ephemeral topic went because its channels had been deleted, and relists
 	// those at which an operator undid the deletions of a topic.
 	drops, relists map[string][]uint64
+	creations      map[registry.Name][]uint64 // creations has the indexes at which each name came into existence.
 }
 
 func newDeletions(h *history.History, l *Log) *deletions {
 	d := &deletions{
 		indexes: map[registry.Name][]uint64{}, ops: map[registry.Name][]*history.Op{}, since: never,
-		drops: map[string][]uint64{}, relists: map[string][]uint64{},
+		drops: map[string][]uint64{}, relists: map[string][]uint64{}, creations: map[registry.Name][]uint64{},
 	}
 	for _, c := range l.Commands {
 		if c.format >= sessionFormat {
@@ -33,6 +34,9 @@ func newDeletions(h *history.History, l *Log) *deletions {
 		}
 		if name, deletes := c.deletes(); deletes {
 			d.indexes[name] = append(d.indexes[name], c.Index)
+		}
+		if name, _ := registry.Creates(c.plain()); c.creates {
+			d.creations[name] = append(d.creations[name], c.Index)
 		}
 		if c.drops != "" {
 			d.drops[c.drops] = append(d.drops[c.drops], c.Index)
@@ -232,8 +236,11 @@ func (d *causes) mayBeListed(del *history.Op, reads map[string][]*history.Op) bo
 			}
 		}
 		deleted := d.deletions.lastAcknowledged(name, func(op *history.Op) bool { return op.Index <= applied })
+		// A deletion hides a queued REGISTER only while the channel does not exist, and the peer may not have applied
+		// whatever has removed it again.
+		isInForce := deleted != nil && !anyBetween(d.deletions.creations[name], deleted.Index, del.Index)
 		if slices.ContainsFunc(d.cs.registers(at.peer, name, del.Return), func(r register) bool {
-			return deleted == nil || !r.RepliedBefore(deleted.Call)
+			return !isInForce || !r.RepliedBefore(deleted.Call)
 		}) {
 			return true
 		}

@@ -168,6 +168,16 @@ func TestDeleteOfAPendingChannel(t *testing.T) {
 			t.listChannels("t", false)
 			t.respond(deleteC, history.OK, probe, listed)
 		}, "no peer can have listed"},
+		"listed again by a peer that has not applied the second delete of its topic": {
+			func(t *tale, s *history.Session) {
+				list(t, s)
+				t.write(deleteT)
+				t.listChannels("t", false)
+				t.write(createC)
+				t.write(deleteT)
+				t.respond(deleteC, history.OK, probe, listed)
+			}, "",
+		},
 		"listed, and created after its delete": {func(t *tale, s *history.Session) {
 			list(t, s)
 			t.respond(deleteC, history.OK, probe, listed)
