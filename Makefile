@@ -125,11 +125,11 @@ test-apidiff:
 test-faults:
 	cd test && $(TEST) -count=1 -p 1 -run '$(FAULTS)' ./proof/fault ./proof/disk
 
-## gate: check that every channel gets its messages while servers and nsqds fail, about 2 minutes; needs root and strace
+## gate: check that every channel gets its messages while servers and nsqds fail, about a minute; needs root and strace
 gate:
 	cd test && $(GO) run ./bench gate $(GATE)
 
-## proof: try to break every promise, about 5 minutes; needs root, loop devices and strace for all of it
+## proof: try to break every promise, about 7 minutes; needs root, loop devices and strace for all of it
 proof:
 	cd test && $(GO) run ./proof ci $(PROOF)
 
