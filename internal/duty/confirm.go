@@ -30,14 +30,21 @@ const (
 func confirmDeletions(ctx context.Context, cfg Config) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() {
-		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics", (*store.View).UnconfirmedDeletions)
-	})
-	wg.Go(func() {
-		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted channels", (*store.View).UnconfirmedOptOuts)
-	})
+	wg.Go(func() { proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", confirmations) })
 	c := &earlyConfirmer{cfg: cfg, locating: make(chan struct{}, maxLocating)}
 	c.run(ctx)
+}
+
+// confirmations returns a command for each unconfirmed deletion. One poll serves both kinds, because an idle leader's
+// CPU time is mostly that of its wakeups.
+func confirmations(v *store.View) (all []registry.Command) {
+	for _, deletion := range v.UnconfirmedDeletions() {
+		all = append(all, deletion)
+	}
+	for _, optOut := range v.UnconfirmedOptOuts() {
+		all = append(all, optOut)
+	}
+	return all
 }
 
 // unconfirmed is a name that an nsqd has unregistered, with the command that confirms its deletion.
