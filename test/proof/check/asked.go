@@ -234,7 +234,8 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
 			if known && opened > 0 && d.mayRestore(s, opened, index) {
 				restore := cause{opened: opened, place: at, restored: s}
-				if restores = append(restores, restore); !s.legacy {
+				restores = append(restores, restore)
+				if !s.legacy {
 					restore.confirmed = true
 					restores = append(restores, restore)
 				}
