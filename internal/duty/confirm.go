@@ -30,7 +30,9 @@ const (
 func confirmDeletions(ctx context.Context, cfg Config) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", confirmations) })
+	wg.Go(func() {
+		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", confirmations)
+	})
 	c := &earlyConfirmer{cfg: cfg, locating: make(chan struct{}, maxLocating)}
 	c.run(ctx)
 }
