@@ -201,6 +201,19 @@ func TestSuspectRegisterIsProposedOnce(t *testing.T) {
 	})
 }
 
+// Each delete overtakes the waiting REGISTER again, and starts a new wait.
+func TestWaitingRegisterOutlastsSeveralDeletions(t *testing.T) {
+	const rto = 200 * time.Millisecond
+	run(t, func(t *testing.T, f *fake) {
+		_, c := connectBeforeDeletion(t, f, session.WaitAlways, &socket{rto: rto})
+		for _, delay := range []time.Duration{rto / 2, 3 * rto / 2} {
+			time.AfterFunc(delay, func() { f.commit(registry.DeleteTopic{Topic: "t"}, registry.CreateTopic{Topic: "t"}) })
+		}
+		check(t, "register", func() error { return c.Register("t", "c") }, nil, 3*rto)
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})
+	})
+}
+
 // wantRegisteredOnce checks that the log has exactly one Register of channel c.
 func wantRegisteredOnce(t *testing.T, f *fake) {
 	t.Helper()

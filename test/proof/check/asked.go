@@ -21,7 +21,8 @@ func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
 	for _, c := range l.Commands {
 		if said, ok := declaration(c.Command); ok {
 			if why := d.wrong(c, said); why != "" {
-				v.violation("index %d: %v of %v by %s at %s: %s", c.Index, said.kind, said.name, said.producer, said.id, why)
+				v.violation("index %d: %v of %v by %s at %s: %s%s",
+					c.Index, said.kind, said.name, said.producer, said.id, why, d.evidence(l, c, said))
 			}
 			continue
 		}
@@ -161,9 +162,9 @@ type cause struct {
 	opened   uint64      // index of the OpenSession before: a refused command is sent again after the next
 	place    place
 	restored *connection // restored is the connection whose names are registered again after the OpenSession.
-	// confirmed is set for a second restore, or the second command for a suspect REGISTER. It follows if the first one
-	// had no evidence that nsqd is alive.
-	confirmed bool
+	// retry is 0 for the first command. A peer retries a restore, or a REGISTER that a delete has overtaken, once it has
+	// evidence that nsqd is alive.
+	retry int
 }
 
 func newCauses(h *history.History, cs *connections, held *timeline, dels *deletions) *causes {
@@ -227,8 +228,8 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 			if d.use(cause{op: op, opened: opened, place: at}) {
 				return true
 			}
-			if d.cs.suspect[op] {
-				restores = append(restores, cause{op: op, opened: opened, place: at, confirmed: true})
+			for i := range d.cs.retries[op] {
+				restores = append(restores, cause{op: op, opened: opened, place: at, retry: i + 1})
 			}
 		}
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
@@ -236,7 +237,7 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 				restore := cause{opened: opened, place: at, restored: s}
 				restores = append(restores, restore)
 				if !s.legacy {
-					restore.confirmed = true
+					restore.retry = 1
 					restores = append(restores, restore)
 				}
 			}

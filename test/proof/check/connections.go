@@ -55,6 +55,8 @@ type connections struct {
 	// suspect has the REGISTERs of a name that was deleted since the previous change on their connection had arrived.
 	// Their client may have given up before that delete, so the peer first waits a retransmission timeout.
 	suspect map[*history.Op]bool
+	// retries has how often a peer may propose a REGISTER again, because deletes have overtaken it.
+	retries map[*history.Op]int
 }
 
 type peerName struct {
@@ -72,7 +74,7 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 		byLabel: map[string]*connection{}, at: map[seating][]*connection{},
 		registered: map[peerName][]register{}, channels: map[string][]registry.Name{},
 		deadlines: newDeadlines(h, l), floors: h.Floors(), settled: map[*history.Op]uint64{},
-		suspect: map[*history.Op]bool{},
+		suspect: map[*history.Op]bool{}, retries: map[*history.Op]int{},
 	}
 	for _, s := range h.Sessions {
 		c := &connection{Session: s, topics: map[string][]*history.Op{}, legacy: slices.Contains(h.LegacyPeers, s.Peer)}
@@ -102,8 +104,11 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 			if op.Outcome == history.OK {
 				by = op.Index
 			}
-			previous := l.Arrived[AnswerKey{c.Label, op.N - 1}]
-			cs.suspect[op] = op.Kind == history.Register && !c.legacy && dels.between(nameOf(op), previous, op.Index)
+			if op.Kind == history.Register && !c.legacy {
+				previous, arrived := l.Arrived[AnswerKey{c.Label, op.N - 1}], l.Arrived[AnswerKey{c.Label, op.N}]
+				cs.suspect[op] = dels.between(nameOf(op), previous, op.Index)
+				cs.retries[op] = dels.overtaking(op, previous, arrived)
+			}
 			switch {
 			case !op.Queued:
 				cs.settled[op] = by

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -63,6 +64,23 @@ func (d *deletions) between(name registry.Name, after, upTo uint64) bool {
 	return slices.ContainsFunc(withTopic(name), func(name registry.Name) bool {
 		return anyBetween(d.indexes[name], after, upTo)
 	})
+}
+
+// overtaking returns how many times deletes can have overtaken a REGISTER before its response. Those between the
+// arrival of the previous change and its own count as one, and each later one counts by itself.
+func (d *deletions) overtaking(op *history.Op, previous, arrived uint64) (times int) {
+	if d.between(nameOf(op), previous, arrived) {
+		times++
+	}
+	responded := cmp.Or(op.Index, never) // A peer that was killed has noted no index.
+	for _, name := range slices.Compact(withTopic(nameOf(op))) {
+		for _, index := range d.indexes[name] {
+			if max(previous, arrived) < index && index <= responded {
+				times++
+			}
+		}
+	}
+	return times
 }
 
 // removed is like between, but also counts the end of an ephemeral topic whose channels have been deleted.

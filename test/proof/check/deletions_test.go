@@ -318,7 +318,34 @@ func TestSuspectRegisterMayWait(t *testing.T) {
 				t.log(registerAfter("t", "c", arrived))
 			}
 		}, "not so often"},
+		"its topic is registered after each delete that overtakes it": {func(t *tale, s *history.Session) {
+			outlastDeletes(t, s, 1)
+		}, ""},
+		"its topic is registered twice after each delete": {func(t *tale, s *history.Session) {
+			outlastDeletes(t, s, 2)
+		}, "not so often"},
 	})
+}
+
+// outlastDeletes lets a client wait for the REGISTER of a deleted channel. Meanwhile an operator twice deletes the
+// topic and creates it again, and each time the peer registers the topic the given number of times.
+func outlastDeletes(t *tale, s *history.Session, times int) {
+	s.IsNSQD = false
+	t.write(createC)
+	t.write(deleteC)
+	called, arrived := t.now, t.l.Last
+	t.log(registerAfter("t", "", arrived))
+	for range 2 {
+		t.write(deleteT)
+		t.write(createT)
+		for range times {
+			t.log(registerAfter("t", "", arrived))
+		}
+	}
+	t.log(registerAfter("t", "c", t.l.Last))
+	t.say(s, history.Register, "t c", t.l.Last)
+	t.l.Arrived[AnswerKey{s.Label, t.answers[s.Label]}] = arrived
+	t.h.Ops[len(t.h.Ops)-1].Call = called
 }
 
 func TestRelistUndoesEarlierDeletes(t *testing.T) {
