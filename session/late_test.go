@@ -207,7 +207,9 @@ func TestWaitingRegisterOutlastsSeveralDeletions(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		_, c := connectBeforeDeletion(t, f, session.WaitAlways, &socket{rto: rto})
 		for _, delay := range []time.Duration{rto / 2, 3 * rto / 2} {
-			time.AfterFunc(delay, func() { f.commit(registry.DeleteTopic{Topic: "t"}, registry.CreateTopic{Topic: "t"}) })
+			time.AfterFunc(delay, func() {
+				f.commit(registry.DeleteTopic{Topic: "t"}, registry.CreateTopic{Topic: "t"})
+			})
 		}
 		check(t, "register", func() error { return c.Register("t", "c") }, nil, 3*rto)
 		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "c"})

@@ -162,8 +162,8 @@ type cause struct {
 	opened   uint64      // index of the OpenSession before: a refused command is sent again after the next
 	place    place
 	restored *connection // restored is the connection whose names are registered again after the OpenSession.
-	// retry is 0 for the first command. A peer retries a restore, or a REGISTER that a delete has overtaken, once it has
-	// evidence that nsqd is alive.
+	// retry is 0 for the first command. A peer retries a restore, or a REGISTER that a delete has overtaken, once it
+	// has evidence that nsqd is alive.
 	retry int
 }
 
