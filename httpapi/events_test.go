@@ -81,25 +81,34 @@ func TestFilteredEventStreamSendsBookmarks(t *testing.T) {
 	p := serveOne(t, func(c *httpapi.Config) { c.Limits().BookmarkInterval = 50 * time.Millisecond })
 	stream := p.client(t)
 	stream.ask("/v1/events?topic=quiet")
-	stream.wantNext(`id: 0` + "\n" + `data: {"index":0,"changes":[]}`)
+	const bookmark = "id: %[1]d\ndata: {\"index\":%[1]d,\"changes\":[]}"
+	stream.wantNext(fmt.Sprintf(bookmark, 0))
 	ctx, stop := context.WithCancel(t.Context())
 	var others sync.WaitGroup
+	defer others.Wait()
+	defer stop()
 	others.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
 			p.cluster.propose(p.id, registry.CreateTopic{Topic: fmt.Sprint("t", i)})
 			time.Sleep(time.Millisecond)
 		}
 	})
-	last := ""
-	for range 3 {
+	// A bookmark repeats the index if nothing was applied during an interval. The connection's deadline ends the test
+	// if the index stops advancing.
+	for last, advances := 0, 0; advances < 3; {
+		var index int
 		next := stream.next()
-		if next == last || !strings.HasSuffix(next, `"changes":[]}`) {
-			t.Errorf("%s after %s", next, last)
+		if _, err := fmt.Sscanf(next, "id: %d", &index); err != nil || next != fmt.Sprintf(bookmark, index) {
+			t.Fatalf("got %q, want a bookmark", next)
 		}
-		last = next
+		if index < last {
+			t.Fatalf("the index went back from %d to %d", last, index)
+		}
+		if index > last {
+			advances++
+		}
+		last = index
 	}
-	stop()
-	others.Wait()
 }
 
 func TestHeadOfEventsDoesNotStream(t *testing.T) {
