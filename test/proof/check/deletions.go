@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -72,10 +71,9 @@ func (d *deletions) overtaking(op *history.Op, previous, arrived uint64) (times 
 	if d.between(nameOf(op), previous, arrived) {
 		times++
 	}
-	responded := cmp.Or(op.Index, never) // A peer that was killed has noted no index.
 	for _, name := range slices.Compact(withTopic(nameOf(op))) {
 		for _, index := range d.indexes[name] {
-			if max(previous, arrived) < index && index <= responded {
+			if max(previous, arrived) < index && index <= op.Index {
 				times++
 			}
 		}

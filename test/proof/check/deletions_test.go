@@ -318,6 +318,14 @@ func TestSuspectRegisterMayWait(t *testing.T) {
 				t.log(registerAfter("t", "c", arrived))
 			}
 		}, "not so often"},
+		"proposed twice although the peer never responded": {func(t *tale, s *history.Session) {
+			arrived := registerDeleted(t, s, false)
+			clear(t.l.Answered)
+			clear(t.l.Arrived)
+			for range 2 {
+				t.log(registerAfter("t", "c", arrived))
+			}
+		}, "not so often"},
 		"its topic is registered after each delete that overtakes it": {func(t *tale, s *history.Session) {
 			outlastDeletes(t, s, 1)
 		}, ""},
