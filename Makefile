@@ -9,7 +9,7 @@ GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
 RELEASE     := ed5e1d8
 # The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
-OLD_FORMAT  := b9a0fdb
+OLD_FORMAT  := ed5e1d8
 MODULES     := . discovery test test/apidiff test/kubernetes deploy
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0

@@ -164,10 +164,10 @@ func TestConfigurationsCount(t *testing.T) {
 }
 
 func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
-	const known = "this release knows formats up to 7"
+	const known = "this release knows formats up to 8"
 	kind63 := []byte{0x0a, 1, 'a', 0x22, 3, 0xfa, 3, 0} // origin "a", a command of kind 63
 	raise, err := proto.Marshal(&fsmpb.Batch{Commands: []*fsmpb.Command{{
-		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 8, Release: "0.9.0"}},
+		Kind: &fsmpb.Command_RaiseFormat{RaiseFormat: &fsmpb.RaiseFormat{Format: 9, Release: "0.9.0"}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -179,8 +179,8 @@ func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
 	}{
 		"R9 newer kind":   {kind63, fsm.ErrUnknownCommand, "field 63 of Command; " + known},
 		"R9 newer field":  {[]byte{0x0a, 1, 'a', 0x38, 1}, fsm.ErrUnknownCommand, "field 7 of Batch"},
-		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 8}, fsm.ErrUnknownCommand, "in format 8; " + known},
-		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 8, and " + known + ": install lookupd 0.9.0"},
+		"R9 newer format": {[]byte{0x0a, 1, 'a', 0x28, 9}, fsm.ErrUnknownCommand, "in format 9; " + known},
+		"R9 raised":       {raise, store.ErrNewerFormat, "uses format 9, and " + known + ": install lookupd 0.9.0"},
 		"garbage":         {[]byte("garbage"), fsm.ErrBadBatch, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

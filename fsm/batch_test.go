@@ -18,7 +18,7 @@ import (
 func everyCommand() fsm.Batch {
 	id, p := registry.SessionID{Node: nodeA, Epoch: 2, Seq: 3}, info("p1")
 	p.TopologyZone, p.TopologyRegion = "zone", "region"
-	return fsm.Batch{Format: 7, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
+	return fsm.Batch{Format: 8, Origin: nodeA, Epoch: 2, Number: 7, Commands: []registry.Command{
 		registry.OpenSession{Session: id, Producer: p, StartTime: 1_766_000_000},
 		registry.CloseSession{Session: id, Producer: p.ID()},
 		registry.SuspendSession{Session: id, Producer: p.ID()},
@@ -44,7 +44,7 @@ func everyCommand() fsm.Batch {
 		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"},
 		registry.AdvanceRepair{
 			Topic: "t", Producer: p.ID(), Index: 3, Term: 4, Step: registry.RepairMove,
-			Failure: "timeout", Movable: true, To: "p2:4150",
+			Failure: "timeout", Movable: true, To: "p2:4150", Hostname: "h",
 		},
 		registry.RecordMembers{
 			Members: registry.Members{ClusterID: "c", Leader: nodeA, Peers: []registry.NodeID{nodeA}}, Term: 4,
@@ -56,6 +56,7 @@ func everyCommand() fsm.Batch {
 			Command: registry.DeletePendingChannel{Topic: "t", Channel: "c", Listed: true}, After: 3,
 		},
 		registry.RelistTopic{Topic: "t"},
+		registry.Forget{Topic: "t", Producer: p.ID(), ListedAt: 4},
 	}}
 }
 
@@ -187,7 +188,7 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		"create_topic", "delete_topic", "create_channel", "delete_channel", "tombstone", "end_tombstone", "noop",
 		"end_orphan", "raise_format", "set_drain", "finish_drain", "set_address", "prune", "acknowledge",
 		"confirm_deletion", "release", "register_and_repair", "advance_repair", "record_members", "record_event",
-		"require_channel", "confirm_opt_out", "delete_pending_channel", "relist_topic",
+		"require_channel", "confirm_opt_out", "delete_pending_channel", "relist_topic", "forget",
 	} {
 		number := i + 1
 		if number > 17 {
@@ -198,6 +199,9 @@ func TestKindsHaveTheirNumbers(t *testing.T) {
 		}
 		if number > 26 {
 			number++ // Neither is 27.
+		}
+		if number > 33 {
+			number++ // Neither is 34.
 		}
 		if string(kinds.Get(i).Name()) != name || int(kinds.Get(i).Number()) != number {
 			t.Errorf("kind %d is %s", kinds.Get(i).Number(), kinds.Get(i).Name())

@@ -8,7 +8,7 @@ import (
 
 // NewestFormat is the newest cluster format that this release knows; it knows all earlier ones too. Package store lists
 // them.
-const NewestFormat = store.RepairFormat
+const NewestFormat = store.IdentityFormat
 
 // DrainFormat is the first format with registry.SetDrain and registry.FinishDrain.
 const DrainFormat = store.DrainFormat

@@ -51,6 +51,8 @@ func apply(c *store.Change, origin registry.NodeID, command registry.Command) re
 		return c.RequireChannel(m.Topic, m.Channel)
 	case registry.ConfirmOptOut:
 		return c.ConfirmOptOut(m)
+	case registry.Forget:
+		return c.Forget(m)
 	case registry.UnlessDeleted:
 		if name, _ := registry.Creates(m.Command); c.DeletedAfter(name, m.After) {
 			return registry.ResultDeleted
@@ -179,6 +181,10 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 			Topic: e.name(c.Name.Topic), Channel: e.name(c.Name.Channel), Producer: e.producer(c.Producer),
 			Index: c.UnregisteredAt,
 		}}
+	case registry.Forget:
+		w.Kind = &fsmpb.Command_Forget{Forget: &fsmpb.Forget{
+			Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.ListedAt,
+		}}
 	case registry.UnlessDeleted:
 		_, creates := registry.Creates(c.Command)
 		e.check(creates, "a condition on a command that creates no name")
@@ -274,13 +280,18 @@ func (e *encoder) command(command registry.Command) *fsmpb.Command {
 }
 
 func (e *encoder) advanceRepair(c registry.AdvanceRepair) *fsmpb.AdvanceRepair {
-	e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairMove, "invalid step")
+	e.check(c.Step >= registry.RepairList && c.Step <= registry.RepairResume, "invalid step")
 	e.check(len(c.Failure) <= registry.MaxRepairFailure, "invalid failure")
 	e.check((c.To != "") == (c.Step == registry.RepairMove) && len(c.To) <= maxProducer, "invalid new address")
-	return &fsmpb.AdvanceRepair{
+	e.check(len(c.Hostname) <= maxProducer, "invalid hostname")
+	m := &fsmpb.AdvanceRepair{
 		Topic: e.name(c.Topic), Producer: e.producer(c.Producer), Index: c.Index, Term: c.Term, Step: uint32(c.Step),
 		Failure: c.Failure, Movable: c.Movable && e.allows(store.RepairFormat), To: string(c.To),
 	}
+	if c.Hostname != "" && e.allows(store.IdentityFormat) {
+		m.Hostname = c.Hostname
+	}
+	return m
 }
 
 func (e *encoder) check(ok bool, problem string) {
@@ -392,7 +403,12 @@ func decodeKind(w *fsmpb.Command) registry.Command {
 		return registry.AdvanceRepair{
 			Topic: m.GetTopic(), Producer: registry.ProducerID(m.GetProducer()), Index: m.GetIndex(), Term: m.GetTerm(),
 			Step: registry.RepairStep(min(m.GetStep(), math.MaxUint8)), Failure: m.GetFailure(),
-			Movable: m.GetMovable(), To: registry.ProducerID(m.GetTo()),
+			Movable: m.GetMovable(), To: registry.ProducerID(m.GetTo()), Hostname: m.GetHostname(),
+		}
+	case *fsmpb.Command_Forget:
+		m := kind.Forget
+		return registry.Forget{
+			Topic: m.GetTopic(), Producer: registry.ProducerID(m.GetProducer()), ListedAt: m.GetIndex(),
 		}
 	case *fsmpb.Command_RequireChannel:
 		return registry.RequireChannel{Topic: kind.RequireChannel.GetTopic(), Channel: kind.RequireChannel.GetChannel()}

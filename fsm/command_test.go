@@ -92,7 +92,7 @@ func TestValidateRefusesMeaninglessCommands(t *testing.T) {
 		registry.Asked{Command: remove, By: "\xff"},
 		registry.RecordEvent{Kind: registry.TopicDeleted},
 		registry.SetAddress{NSQD: "p:1"},
-		registry.AdvanceRepair{Topic: "t", Producer: "p:1", Step: registry.RepairMove + 1},
+		registry.AdvanceRepair{Topic: "t", Producer: "p:1", Step: registry.RepairResume + 1},
 	} {
 		if err := fsm.Validate(command); !errors.Is(err, fsm.ErrBadBatch) {
 			t.Errorf("%#v: %v", command, err)

@@ -43,9 +43,9 @@ func (f *FSM) Save() (file *os.File, info SnapshotInfo, err error) {
 		return nil, info, err
 	}
 	defer s.Release()
-	// Formats 3 to 7 only add rows, and bytes that no older reader of a backup decodes. A reader of format 2 includes
+	// Formats 3 to 8 only add rows, and bytes that no older reader of a backup decodes. A reader of format 2 includes
 	// them in the hash and otherwise skips them, and later readers find them whatever the label says.
-	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.RepairFormat {
+	if format, _ := s.state.Format(); format >= store.PastFormat && format <= store.IdentityFormat {
 		s.state.SetFormat(store.DrainFormat)
 	}
 	if file, err = os.CreateTemp(f.config.Dir, "snapshot-"); err != nil {

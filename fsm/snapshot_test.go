@@ -297,8 +297,8 @@ func TestBadSnapshotChangesNothing(t *testing.T) {
 // TestSnapshotOfANewerFormatIsFatal: a peer that is too old for the cluster may
 // neither go on without it nor ask for it for ever.
 func TestSnapshotOfANewerFormatIsFatal(t *testing.T) {
-	const text = "uses format 8, and this release knows formats up to 7: install lookupd 0.9.0"
-	snapshot := []byte("lookupd\n\x00\x00\x00\x08\x050.9.0 and what only that release can read")
+	const text = "uses format 9, and this release knows formats up to 8: install lookupd 0.9.0"
+	snapshot := []byte("lookupd\n\x00\x00\x00\x09\x050.9.0 and what only that release can read")
 	if _, err := fsm.Inspect(bytes.NewReader(snapshot)); !errors.Is(err, store.ErrNewerFormat) || !strings.Contains(err.Error(), text) {
 		t.Errorf("inspect: %v", err)
 	}

@@ -19,6 +19,7 @@ type (
 		Producer ProducerInfo
 		// StartTime is when the nsqd process started, in Unix seconds by its own clock, or 0 if that is unknown. From
 		// cluster format 5 on, the command first closes the sessions that earlier processes of the nsqd have left.
+		// It must therefore be 0 if such a process still responds.
 		StartTime int64
 	}
 	// CloseSession ends Session unless a newer one of the producer is open on

@@ -31,6 +31,19 @@ type Repair struct {
 	PausedByOther bool
 	// Movable is set if the nsqd's hostname and ports identify it, so that its pause can follow it to a new address.
 	Movable bool
+	// Displaced is set if another host has taken the nsqd's ID. The repair is then not Connected, even if that host is.
+	Displaced bool
+}
+
+// Leftover is what the registry keeps about a topic on an nsqd that has left, because the nsqd may return. If it has no
+// Gap and no OptOuts, the registry only remembers that the topic had no durable channel there.
+type Leftover struct {
+	Topic   string
+	NSQD    ProducerID
+	Gap     bool  // Gap is set if a repair has not finished.
+	Pause   bool  // Pause is set if that repair may have paused the topic.
+	OptOuts int   // OptOuts is the number of channels that were deleted on the nsqd.
+	LeftAt  int64 // LeftAt is when the nsqd left, in Unix milliseconds, or 0 if that is unknown.
 }
 
 // RepairStep is what an AdvanceRepair does. The numbers are stored and never change.
@@ -46,6 +59,8 @@ const (
 	// The following steps need cluster format 7.
 	RepairFill RepairStep = 6 // The leader is about to create the first channels of a topic that someone else paused.
 	RepairMove RepairStep = 7 // The nsqd has returned under a new address with the topic paused.
+	// The following step needs cluster format 8.
+	RepairResume RepairStep = 8 // The nsqd has only reconnected, so the topic wants no more channels than before.
 )
 
 // MaxRepairFailure is the maximum length of AdvanceRepair.Failure in bytes.
@@ -69,6 +84,7 @@ type (
 		Failure     string     // Failure is the reason for RepairFailed.
 		Movable     bool       // Movable is the value that RepairPause gives to Repair.Movable from format 7 on.
 		To          ProducerID // To is the nsqd's new ID for RepairMove.
+		Hostname    string     // Hostname restricts the step to one host's repair from format 8 on, unless it is empty.
 	}
 	// RequireChannel is a CreateChannel after which every nsqd with the topic should have the channel. Before cluster
 	// format 7 it is stored as a CreateChannel.
@@ -79,6 +95,12 @@ type (
 		Name           Name
 		Producer       ProducerID
 		UnregisteredAt uint64
+	}
+	// Forget removes a Leftover, unless it has changed after log index ListedAt. It needs cluster format 8.
+	Forget struct {
+		Topic    string
+		Producer ProducerID
+		ListedAt uint64
 	}
 )
 
@@ -93,3 +115,6 @@ func (RequireChannel) Owner() NodeID { return "" }
 
 // Owner returns "", because any peer may be the leader.
 func (ConfirmOptOut) Owner() NodeID { return "" }
+
+// Owner returns "", because any peer may propose the command.
+func (Forget) Owner() NodeID { return "" }

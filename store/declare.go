@@ -24,6 +24,7 @@ func (c *Change) register(id registry.SessionID, p registry.ProducerID, name Nam
 	ofTopic, _, registered := c.registration(registrationKey(topic, "", p))
 	if !registered {
 		c.dropForeignOptOuts(placement{topic, p})
+		c.displaceForeignRepair(placement{topic, p})
 	}
 	switch {
 	case channel != "":
@@ -80,9 +81,12 @@ func (c *Change) unregister(id registry.SessionID, p registry.ProducerID, name N
 	if why == causeUnregistered {
 		if absence = unregisteredIn(sessions[i], p); name.Channel == "" {
 			c.closeLegacyGap(name.Topic, p, true)
+			c.discard(peersTable, placementKey(awayTag, placement{name.Topic, p}))
 		} else if changed {
 			c.noteChannelDeletedOnNSQD(id.Node, name, p)
 		}
+	} else { // A peer also closes a large session topic by topic.
+		c.recordAway(p, peer)
 	}
 	c.recordReleased(absence)
 	return result(changed)

@@ -38,6 +38,13 @@ const (
 	// RepairFormat records which channels each nsqd should have, and derives the gaps from that. ADR 30 describes its
 	// rows, and ADR 37 what it adds for deletions.
 	RepairFormat = 7
+	// IdentityFormat is the first format in which:
+	//
+	//   - a pause stays with its host when another one takes its address;
+	//   - a new process closes the sessions of an earlier one with another hostname too;
+	//   - a topic without channels is remembered while its nsqd is away, so that a reconnect is no restart;
+	//   - an operator can end what is kept about an nsqd that has left.
+	IdentityFormat = 8
 )
 
 // RequiredFormat returns the first cluster format that has a command, or 0 if every format can express it. That
@@ -51,6 +58,9 @@ func RequiredFormat(command registry.Command) int {
 	case registry.Prune, registry.Acknowledge, registry.ConfirmDeletion:
 		return RetirementFormat
 	case registry.AdvanceRepair:
+		if c.Step == registry.RepairResume {
+			return IdentityFormat
+		}
 		if c.Step > registry.RepairFailed {
 			return RepairFormat
 		}
@@ -59,6 +69,8 @@ func RequiredFormat(command registry.Command) int {
 		return ConditionFormat
 	case registry.ConfirmOptOut:
 		return RepairFormat
+	case registry.Forget:
+		return IdentityFormat
 	}
 	return 0
 }
@@ -79,13 +91,16 @@ func (c *Change) RaiseFormat(format int, release string) registry.Result {
 	if c.hasFormat(format) {
 		return registry.ResultUnchanged
 	}
-	hadLegacyGaps := c.hasLegacyGaps()
+	hadLegacyGaps, hadIdentity := c.hasLegacyGaps(), c.hasFormat(IdentityFormat)
 	c.format = append(binary.BigEndian.AppendUint32(nil, uint32(format)), release...)
 	if err := c.tx.Bucket([]byte(metaBucket)).Put([]byte(formatRow), c.format); err != nil {
 		c.fail(fmt.Errorf("write format: %w", err))
 	}
 	if hadLegacyGaps && !c.hasLegacyGaps() {
 		c.migrateGaps()
+	}
+	if !hadIdentity && c.hasFormat(IdentityFormat) {
+		c.displaceForeignRepairs()
 	}
 	return registry.ResultChanged
 }

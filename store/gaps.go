@@ -137,8 +137,7 @@ func (c *Change) openGapsFor(name Name) {
 
 // updateGaps carries out the reviews of the entry.
 func (c *Change) updateGaps() {
-	byKey := func(a, b placement) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.nsqd, b.nsqd)) }
-	for _, at := range slices.SortedFunc(maps.Keys(c.reviews), byKey) {
+	for _, at := range slices.SortedFunc(maps.Keys(c.reviews), comparePlacements) {
 		c.reviewPlacement(at, c.reviews[at])
 	}
 	c.reviews = nil
@@ -167,6 +166,9 @@ func (c *Change) reviewPlacement(at placement, e effect) {
 	if state == bare && e == mayBeBare {
 		since = c.meta.Index
 		c.setBareSince(at, since)
+	}
+	if state == notBare {
+		c.discard(peersTable, placementKey(awayTag, at))
 	}
 	// The first channel that a repair creates must not keep it from creating the others, even after a restart.
 	if state != bare && !hasBegun(repair) {

@@ -33,6 +33,8 @@ type table uint8
 //	            'C' topic 0 channel            -> channel; which nsqds should have it
 //	            'O' topic 0 channel 0 producer -> opt-out; the channel was deleted on the nsqd
 //	            'U' producer 0 topic 0 channel -> number; the peer that reported an unconfirmed opt-out
+//	            'A' topic 0 producer           -> away; the nsqd has disconnected, and may return with the topic
+//	            'P' producer 0 topic 0 host    -> repair; a pause on a host whose ID another one has taken
 //	            'T'                            -> index; the latest deletion or relisting of any topic
 //	            's' producer 0 number          -> process; the nsqd process whose names that peer holds
 //	            'x' hash of a name (2 bytes)   -> deletion; the latest one of any name with that hash
@@ -93,6 +95,9 @@ const (
 	optOutTag      = 'O'
 	listingTag     = 'T'
 	unconfirmedTag = 'U'
+	// These rows of peers exist since IdentityFormat.
+	awayTag      = 'A'
+	displacedTag = 'P'
 	// The archive must be the last range. View.latest steps back from the end of a range, and bbolt's cursor stops at
 	// a page that the same transaction has emptied, so no rows that get deleted may directly follow a history.
 	archiveTag = 'z'
@@ -128,6 +133,14 @@ func legacyGapKey(topic string, p registry.ProducerID) []byte {
 
 func repairKey(topic string, p registry.ProducerID) []byte {
 	return placementKey(repairTag, placement{topic, p})
+}
+
+func displacedPrefix(p registry.ProducerID) []byte {
+	return []byte(string(displacedTag) + string(p) + "\x00")
+}
+
+func displacedKey(at placement, hostname string) []byte {
+	return append(displacedPrefix(at.nsqd), at.topic+"\x00"+hostname...)
 }
 
 func channelKey(n Name) []byte { return []byte(string(channelRowTag) + n.Topic + "\x00" + n.Channel) }

@@ -143,6 +143,9 @@ func (c *Change) dropTopic(topic string, p registry.ProducerID) {
 	c.dropRegistrations(Name{Topic: topic})
 	c.discard(topicsTable, nameKey(Name{Topic: topic}))
 	c.dropLegacyGaps(topic)
+	for _, at := range c.placements(awayTag, topic) {
+		c.discard(peersTable, placementKey(awayTag, at))
+	}
 	c.discard(peersTable, departureKey(topic))
 	c.discard(peersTable, absenceKey(topic))
 	c.discard(peersTable, unusedKey(Name{Topic: topic}))

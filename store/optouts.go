@@ -22,23 +22,36 @@ func (c *Change) putOptOut(name Name, p registry.ProducerID) {
 	c.replace(peersTable, optOutKey(name, p), appendText(binary.AppendUvarint(nil, c.meta.Index), nsqd.Hostname))
 }
 
+// optOutsOf returns the channels of a topic that an nsqd has opted out of.
+func (v *View) optOutsOf(at placement) (names []Name) {
+	if !v.hasRows(placementKey(optOutTag, placement{topic: at.topic})) {
+		return nil
+	}
+	for _, channel := range v.Channels(at.topic) {
+		if name := (Name{Topic: at.topic, Channel: channel}); v.optOutIndex(name, at.nsqd) != 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// hasRows reports whether a key of the peers table begins with prefix.
+func (v *View) hasRows(prefix []byte) bool {
+	for range v.rows(peersTable, prefix) {
+		return true
+	}
+	return false
+}
+
 // dropForeignOptOuts is called before an nsqd gets a topic. It must not inherit the opt-outs of another host that had
 // its address.
 func (c *Change) dropForeignOptOuts(at placement) {
-	var foreign []Name
-	for key, row := range c.rows(peersTable, placementKey(optOutTag, placement{topic: at.topic})) {
-		channel, p := splitKey(key)
-		if string(p) != string(at.nsqd) {
-			continue
-		}
-		r := reader{rest: row}
+	for _, name := range c.optOutsOf(at) {
+		r := reader{rest: c.get(peersTable, optOutKey(name, at.nsqd))}
 		nsqd, _, _ := c.Producer(at.nsqd)
 		if _, hostname := r.uvarint(), r.text(); hostname != "" && hostname != nsqd.Hostname {
-			foreign = append(foreign, Name{Topic: at.topic, Channel: string(channel)})
+			c.dropOptOut(name, at.nsqd)
 		}
-	}
-	for _, name := range foreign {
-		c.dropOptOut(name, at.nsqd)
 	}
 }
 

@@ -64,15 +64,19 @@ func (v *View) repair(topic string, p registry.ProducerID) (_ registry.Repair, f
 	return registry.Repair{}, false
 }
 
-// Repairs returns the unfinished repairs, by topic and nsqd.
+// Repairs returns the unfinished repairs by topic and nsqd, followed by the pauses that have been displaced.
 func (v *View) Repairs() (repairs []registry.Repair) {
 	for key, row := range v.rows(peersTable, []byte{repairTag}) {
 		topic, p := splitKey(key)
 		repair := v.decodeRepair(string(topic), row)
-		if _, info, connected := v.sessions(registry.ProducerID(p)); connected {
+		repair.Displaced = v.isForeign(repair)
+		if _, info, connected := v.sessions(registry.ProducerID(p)); connected && !repair.Displaced {
 			repair.NSQD, repair.Connected = v.info(registry.ProducerID(p), info), true
 		}
 		repairs = append(repairs, repair)
+	}
+	for d := range v.displacedPauses([]byte{displacedTag}) {
+		repairs = append(repairs, d.Repair)
 	}
 	return repairs
 }
@@ -85,6 +89,16 @@ type RepairTask struct {
 	Version uint64
 	// Failure is the reason of the gap's latest RepairFailed.
 	Failure string
+	// MayResume is set if the nsqd had the topic without a durable channel when it last disconnected. Earlier is the
+	// process that it was then: the leader proposes RepairResume if that is still running.
+	MayResume bool
+	Earlier   EarlierProcess
+}
+
+// EarlierProcess is what the registry remembers of a process that has disconnected.
+type EarlierProcess struct {
+	Hostname  string
+	StartTime int64 // StartTime is 0 if it is unknown.
 }
 
 // RepairTasks returns the leader's work. Before RepairFormat, that includes no gap without a repair.
@@ -93,17 +107,31 @@ func (v *View) RepairTasks() (tasks []RepairTask) {
 		if !repair.Connected && !repair.Pausing {
 			continue
 		}
-		g, _ := v.gap(placement{repair.Topic, repair.NSQD.ID()})
-		tasks = append(tasks, RepairTask{Repair: repair, Version: max(repair.Index, g.index), Failure: g.failure})
+		var g gapRow
+		if repair.Connected { // Otherwise a gap is that of another host.
+			g, _ = v.gap(placementOf(repair))
+		}
+		tasks = append(tasks, v.newTask(repair, g))
 	}
 	for at, g := range v.gaps() {
 		if v.get(peersTable, repairKey(at.topic, at.nsqd)) == nil {
 			_, info, _ := v.sessions(at.nsqd)
 			repair := registry.Repair{Topic: at.topic, NSQD: v.info(at.nsqd, info), Connected: true}
-			tasks = append(tasks, RepairTask{Repair: repair, Version: g.index, Failure: g.failure})
+			tasks = append(tasks, v.newTask(repair, g))
 		}
 	}
 	return tasks
+}
+
+func (v *View) newTask(repair registry.Repair, g gapRow) RepairTask {
+	task := RepairTask{Repair: repair, Version: max(repair.Index, g.index), Failure: g.failure}
+	if g.index == 0 {
+		return task
+	}
+	if away, _ := v.away(placementOf(repair)); away.resumable {
+		task.MayResume, task.Earlier = true, EarlierProcess{Hostname: away.hostname, StartTime: away.startTime}
+	}
+	return task
 }
 
 // RegisterAndRepair is Register for a topic alone, and requests a repair if the nsqd lacks the topic's channels.
@@ -166,21 +194,31 @@ func (c *Change) isListed(at placement) bool {
 func hasBegun(r registry.Repair) bool { return r.Pausing || r.Filling }
 
 // AdvanceRepair applies a step of a repair. The caller checks its term. The result is ResultUnchanged if the repair was
-// requested again, or if it has ended and the step is not RepairDone.
+// requested again, if the step is meant for another host, or if the repair has ended and the step is not RepairDone.
 func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 	if !c.hasFormat(RepairFormat) {
 		return c.advanceLegacyRepair(step)
 	}
 	at := placement{step.Topic, step.Producer}
+	if d, found := c.displaced(at, step.Hostname); found {
+		return c.advanceDisplaced(d, step)
+	}
 	repair, exists := c.repair(at.topic, at.nsqd)
-	if repair.Index > step.Index {
+	nsqd, _, connected := c.Producer(at.nsqd)
+	if connected && c.hasFormat(IdentityFormat) && !c.isForeign(repair) {
+		repair.NSQD = nsqd // Until a leader has begun it, a repair belongs to whichever host has the ID.
+	}
+	isForOtherHost := step.Hostname != "" && step.Hostname != repair.NSQD.Hostname && (exists || connected)
+	if repair.Index > step.Index || isForOtherHost {
 		return registry.ResultUnchanged
+	}
+	if step.Step == registry.RepairResume {
+		return c.resumeBare(at, step.Index)
 	}
 	if step.Step == registry.RepairDone { // The REGISTERs of the new channels may have closed the gap already.
 		c.remember(registry.ChannelsRepaired, Name{Topic: at.topic}, at.nsqd)
 	}
 	if !exists { // A leader with -repair-channels also closes the gaps for which no peer has requested a repair.
-		nsqd, _, connected := c.Producer(at.nsqd)
 		if _, open := c.gap(at); !open || !connected || step.Step == registry.RepairList {
 			return result(step.Step == registry.RepairDone)
 		}
@@ -203,7 +241,8 @@ func (c *Change) AdvanceRepair(step registry.AdvanceRepair) registry.Result {
 		if !c.canMovePause(repair, step.To) {
 			return registry.ResultUnchanged
 		}
-		c.movePause(repair, step.To)
+		c.adoptPause(repair, c.bareSince(at), step.To)
+		c.endRepair(at)
 	case registry.RepairFailed:
 		c.failRepair(repair, step.Failure)
 	case registry.RepairDone, registry.RepairUnneeded:
@@ -253,23 +292,25 @@ func stillFilling(r registry.Repair) registry.Repair {
 
 // canMovePause reports whether the pause of an nsqd can still be given to a new ID.
 func (c *Change) canMovePause(from registry.Repair, to registry.ProducerID) bool {
-	_, _, atOldID := c.sessions(from.NSQD.ID())
-	_, _, atNewID := c.sessions(to)
-	hasMoved := atNewID && !atOldID
+	hasLeft := from.Displaced || c.isForeign(from) || !c.isConnected(from.NSQD.ID())
+	successor, _, hasArrived := c.Producer(to)
+	if c.hasFormat(IdentityFormat) && successor.Hostname != from.NSQD.Hostname {
+		return false
+	}
 	own, _ := c.repair(from.Topic, to)
-	return from.Movable && hasMoved && !own.Pausing
+	return from.Movable && hasLeft && hasArrived && (!own.Pausing || c.isForeign(own))
 }
 
-// movePause gives the pause of an nsqd that has left to its new ID.
-func (c *Change) movePause(repair registry.Repair, to registry.ProducerID) {
-	from, at := placementOf(repair), placement{repair.Topic, to}
-	if since := c.bareSince(from); since > c.bareSince(at) {
-		c.setBareSince(at, since)
+// adoptPause gives a pause to the ID that its host has now. The caller removes the pause from where it was.
+func (c *Change) adoptPause(repair registry.Repair, bareSince uint64, to registry.ProducerID) {
+	at := placement{repair.Topic, to}
+	c.displaceForeignRepair(at)
+	if bareSince > c.bareSince(at) {
+		c.setBareSince(at, bareSince)
 	}
 	own, _ := c.repair(at.topic, at.nsqd)
 	repair.NSQD, _, _ = c.Producer(to)
 	repair.Index, repair.Hidden = c.meta.Index, own.Hidden
 	c.putRepair(repair)
 	c.review(at, mayOpen)
-	c.endRepair(from)
 }

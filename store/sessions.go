@@ -14,10 +14,11 @@ import (
 func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) registry.Result {
 	p := info.ID()
 	peer := c.assignNumber(id.Node)
-	sessions, _, found := c.sessions(p)
+	sessions, previous, found := c.sessions(p)
 	if !found {
 		c.meta.Producers++
 	}
+	isNewHost := c.hasFormat(IdentityFormat) && (!found || c.info(p, previous).Hostname != info.Hostname)
 	opened := session{peer: peer, epoch: id.Epoch, seq: id.Seq}
 	var before []session // if one is replaced, which may have been suspended
 	i := slices.IndexFunc(sessions, func(s session) bool { return s.peer == peer })
@@ -27,7 +28,11 @@ func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) 
 		sessions = append(sessions, opened)
 		slices.SortFunc(sessions, func(a, b session) int { return cmp.Compare(a.peer, b.peer) })
 	case sessions[i].id(id.Node) == id:
-		return result(c.putProducer(p, sessions, info)) // only the info can be new
+		changed := c.putProducer(p, sessions, info) // only the info can be new
+		if isNewHost {
+			c.hostArrived(info)
+		}
+		return result(changed)
 	case sessions[i].id(id.Node).Newer(id):
 		return registry.ResultSessionNotOpen
 	default:
@@ -38,6 +43,9 @@ func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) 
 	if before != nil {
 		c.noteHeard(p, before, sessions)
 		c.lapseSessionOptOuts(peer, p)
+	}
+	if isNewHost {
+		c.hostArrived(info)
 	}
 	// A new process may have lost channels that the leader saw before they were registered.
 	for _, topic := range c.topicsOf(p) {
@@ -93,6 +101,7 @@ func (c *Change) closeSession(id registry.SessionID, p registry.ProducerID, orph
 		}
 	}
 	c.lapseSessionOptOuts(peer, p)
+	c.recordAway(p, peer)
 	c.discard(peersTable, processKey(p, peer))
 	sessions = slices.Delete(sessions, i, i+1)
 	if orphan && len(sessions) > 0 {

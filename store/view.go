@@ -381,6 +381,11 @@ func (v *View) checkGaps(report func(ok bool, format string, args ...any)) {
 		_, open := v.gap(at)
 		open = open || v.get(peersTable, legacyGapKey(at.topic, at.nsqd)) != nil
 		report(open || (repair.Pausing || repair.Filling) && !repair.Hidden, "the repair of %v is outdated", at)
+		own, _ := v.repair(at.topic, at.nsqd)
+		report(!v.isForeign(own) || !v.isRegistered(at, ""), "%v has the repair of another host", at)
+	}
+	for key := range v.rows(peersTable, []byte{awayTag}) {
+		report(v.Exists(parsePlacement(key).topic, ""), "the away row %q has no topic", key)
 	}
 	for key := range v.rows(peersTable, []byte{bareTag}) {
 		at := parsePlacement(key)

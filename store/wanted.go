@@ -148,10 +148,12 @@ func (c *Change) RequireChannel(topic, channel string) registry.Result {
 // introduceChannel is called when a channel is created, and when an nsqd registers one that was retired.
 func (c *Change) introduceChannel(name Name) {
 	row := channelRow{required: c.channelRow(name).required}
-	for p := range c.rows(peersTable, placementKey(bareTag, placement{topic: name.Topic})) {
-		if registry.ProducerID(p) != c.declaring { // The index matters only to topics that are bare already.
-			row.receivedAfter = c.ReceivedAfter
-			break
+	for _, tag := range []byte{bareTag, awayTag} { // The index matters only to topics that are bare already.
+		for p := range c.rows(peersTable, placementKey(tag, placement{topic: name.Topic})) {
+			if registry.ProducerID(p) != c.declaring {
+				row.receivedAfter = c.ReceivedAfter
+				break
+			}
 		}
 	}
 	c.putChannelRow(name, row)

@@ -147,6 +147,7 @@ type Command struct {
 	//	*Command_ConfirmOptOut
 	//	*Command_DeletePendingChannel
 	//	*Command_RelistTopic
+	//	*Command_Forget
 	Kind               isCommand_Kind `protobuf_oneof:"kind"`
 	By                 string         `protobuf:"bytes,18,opt,name=by,proto3" json:"by,omitempty"`                                                                    // address of who asked for it over HTTP; since format 3
 	UnlessDeletedAfter *uint64        `protobuf:"varint,24,opt,name=unless_deleted_after,json=unlessDeletedAfter,proto3,oneof" json:"unless_deleted_after,omitempty"` // a log index; since format 5
@@ -463,6 +464,15 @@ func (x *Command) GetRelistTopic() *Name {
 	return nil
 }
 
+func (x *Command) GetForget() *Forget {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Forget); ok {
+			return x.Forget
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBy() string {
 	if x != nil {
 		return x.By
@@ -615,6 +625,10 @@ type Command_RelistTopic struct {
 	RelistTopic *Name `protobuf:"bytes,33,opt,name=relist_topic,json=relistTopic,proto3,oneof"` // since format 7
 }
 
+type Command_Forget struct {
+	Forget *Forget `protobuf:"bytes,35,opt,name=forget,proto3,oneof"` // since format 8
+}
+
 func (*Command_OpenSession) isCommand_Kind() {}
 
 func (*Command_CloseSession) isCommand_Kind() {}
@@ -674,6 +688,8 @@ func (*Command_ConfirmOptOut) isCommand_Kind() {}
 func (*Command_DeletePendingChannel) isCommand_Kind() {}
 
 func (*Command_RelistTopic) isCommand_Kind() {}
+
+func (*Command_Forget) isCommand_Kind() {}
 
 // Session is a session and the producer that it belongs to.
 type Session struct {
@@ -1498,8 +1514,9 @@ type AdvanceRepair struct {
 	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Step          uint32                 `protobuf:"varint,5,opt,name=step,proto3" json:"step,omitempty"`
 	Failure       string                 `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
-	Movable       bool                   `protobuf:"varint,7,opt,name=movable,proto3" json:"movable,omitempty"` // since format 7
-	To            string                 `protobuf:"bytes,8,opt,name=to,proto3" json:"to,omitempty"`            // since format 7
+	Movable       bool                   `protobuf:"varint,7,opt,name=movable,proto3" json:"movable,omitempty"`  // since format 7
+	To            string                 `protobuf:"bytes,8,opt,name=to,proto3" json:"to,omitempty"`             // since format 7
+	Hostname      string                 `protobuf:"bytes,9,opt,name=hostname,proto3" json:"hostname,omitempty"` // since format 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1590,6 +1607,73 @@ func (x *AdvanceRepair) GetTo() string {
 	return ""
 }
 
+func (x *AdvanceRepair) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+type Forget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Producer      string                 `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Forget) Reset() {
+	*x = Forget{}
+	mi := &file_command_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Forget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Forget) ProtoMessage() {}
+
+func (x *Forget) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Forget.ProtoReflect.Descriptor instead.
+func (*Forget) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Forget) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Forget) GetProducer() string {
+	if x != nil {
+		return x.Producer
+	}
+	return ""
+}
+
+func (x *Forget) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type ConfirmOptOut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1602,7 +1686,7 @@ type ConfirmOptOut struct {
 
 func (x *ConfirmOptOut) Reset() {
 	*x = ConfirmOptOut{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1698,7 @@ func (x *ConfirmOptOut) String() string {
 func (*ConfirmOptOut) ProtoMessage() {}
 
 func (x *ConfirmOptOut) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1711,7 @@ func (x *ConfirmOptOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmOptOut.ProtoReflect.Descriptor instead.
 func (*ConfirmOptOut) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConfirmOptOut) GetTopic() string {
@@ -1670,7 +1754,7 @@ type RecordMembers struct {
 
 func (x *RecordMembers) Reset() {
 	*x = RecordMembers{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1766,7 @@ func (x *RecordMembers) String() string {
 func (*RecordMembers) ProtoMessage() {}
 
 func (x *RecordMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1779,7 @@ func (x *RecordMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMembers.ProtoReflect.Descriptor instead.
 func (*RecordMembers) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecordMembers) GetClusterId() string {
@@ -1736,7 +1820,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1832,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1845,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordEvent) GetKind() string {
@@ -1786,7 +1870,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1882,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1895,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 // RaiseFormat must be understood by all releases: it tells those that are too
@@ -1826,7 +1910,7 @@ type RaiseFormat struct {
 
 func (x *RaiseFormat) Reset() {
 	*x = RaiseFormat{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +1922,7 @@ func (x *RaiseFormat) String() string {
 func (*RaiseFormat) ProtoMessage() {}
 
 func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +1935,7 @@ func (x *RaiseFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormat.ProtoReflect.Descriptor instead.
 func (*RaiseFormat) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RaiseFormat) GetFormat() uint32 {
@@ -1879,7 +1963,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x123\n" +
 	"\bcommands\x18\x04 \x03(\v2\x17.lookupd.fsm.v1.CommandR\bcommands\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\x99\x11\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\"\xcb\x11\n" +
 	"\aCommand\x12@\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x1b.lookupd.fsm.v1.OpenSessionH\x00R\vopenSession\x12>\n" +
 	"\rclose_session\x18\x02 \x01(\v2\x17.lookupd.fsm.v1.SessionH\x00R\fcloseSession\x12B\n" +
@@ -1915,7 +1999,8 @@ const file_command_proto_rawDesc = "" +
 	"\x0frequire_channel\x18\x1e \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\x0erequireChannel\x12G\n" +
 	"\x0fconfirm_opt_out\x18\x1f \x01(\v2\x1d.lookupd.fsm.v1.ConfirmOptOutH\x00R\rconfirmOptOut\x12\\\n" +
 	"\x16delete_pending_channel\x18  \x01(\v2$.lookupd.fsm.v1.DeletePendingChannelH\x00R\x14deletePendingChannel\x129\n" +
-	"\frelist_topic\x18! \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\vrelistTopic\x12\x0e\n" +
+	"\frelist_topic\x18! \x01(\v2\x14.lookupd.fsm.v1.NameH\x00R\vrelistTopic\x120\n" +
+	"\x06forget\x18# \x01(\v2\x16.lookupd.fsm.v1.ForgetH\x00R\x06forget\x12\x0e\n" +
 	"\x02by\x18\x12 \x01(\tR\x02by\x125\n" +
 	"\x14unless_deleted_after\x18\x18 \x01(\x04H\x01R\x12unlessDeletedAfter\x88\x01\x01\x125\n" +
 	"\x14unless_changed_after\x18\x1b \x01(\x04H\x02R\x12unlessChangedAfter\x88\x01\x01\x125\n" +
@@ -1981,7 +2066,7 @@ const file_command_proto_rawDesc = "" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x19\n" +
 	"\btcp_port\x18\x04 \x01(\rR\atcpPort\x12\x1b\n" +
-	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\xc3\x01\n" +
+	"\thttp_port\x18\x05 \x01(\rR\bhttpPort\"\xdf\x01\n" +
 	"\rAdvanceRepair\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\tR\bproducer\x12\x14\n" +
@@ -1990,7 +2075,12 @@ const file_command_proto_rawDesc = "" +
 	"\x04step\x18\x05 \x01(\rR\x04step\x12\x18\n" +
 	"\afailure\x18\x06 \x01(\tR\afailure\x12\x18\n" +
 	"\amovable\x18\a \x01(\bR\amovable\x12\x0e\n" +
-	"\x02to\x18\b \x01(\tR\x02to\"q\n" +
+	"\x02to\x18\b \x01(\tR\x02to\x12\x1a\n" +
+	"\bhostname\x18\t \x01(\tR\bhostname\"P\n" +
+	"\x06Forget\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
+	"\bproducer\x18\x02 \x01(\tR\bproducer\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"q\n" +
 	"\rConfirmOptOut\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x1a\n" +
@@ -2022,7 +2112,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: lookupd.fsm.v1.Batch
 	(*Command)(nil),              // 1: lookupd.fsm.v1.Command
@@ -2040,11 +2130,12 @@ var file_command_proto_goTypes = []any{
 	(*FinishDrain)(nil),          // 13: lookupd.fsm.v1.FinishDrain
 	(*SetAddress)(nil),           // 14: lookupd.fsm.v1.SetAddress
 	(*AdvanceRepair)(nil),        // 15: lookupd.fsm.v1.AdvanceRepair
-	(*ConfirmOptOut)(nil),        // 16: lookupd.fsm.v1.ConfirmOptOut
-	(*RecordMembers)(nil),        // 17: lookupd.fsm.v1.RecordMembers
-	(*RecordEvent)(nil),          // 18: lookupd.fsm.v1.RecordEvent
-	(*Noop)(nil),                 // 19: lookupd.fsm.v1.Noop
-	(*RaiseFormat)(nil),          // 20: lookupd.fsm.v1.RaiseFormat
+	(*Forget)(nil),               // 16: lookupd.fsm.v1.Forget
+	(*ConfirmOptOut)(nil),        // 17: lookupd.fsm.v1.ConfirmOptOut
+	(*RecordMembers)(nil),        // 18: lookupd.fsm.v1.RecordMembers
+	(*RecordEvent)(nil),          // 19: lookupd.fsm.v1.RecordEvent
+	(*Noop)(nil),                 // 20: lookupd.fsm.v1.Noop
+	(*RaiseFormat)(nil),          // 21: lookupd.fsm.v1.RaiseFormat
 }
 var file_command_proto_depIdxs = []int32{
 	1,  // 0: lookupd.fsm.v1.Batch.commands:type_name -> lookupd.fsm.v1.Command
@@ -2060,9 +2151,9 @@ var file_command_proto_depIdxs = []int32{
 	7,  // 10: lookupd.fsm.v1.Command.delete_channel:type_name -> lookupd.fsm.v1.Name
 	10, // 11: lookupd.fsm.v1.Command.tombstone:type_name -> lookupd.fsm.v1.Tombstone
 	11, // 12: lookupd.fsm.v1.Command.end_tombstone:type_name -> lookupd.fsm.v1.EndTombstone
-	19, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
+	20, // 13: lookupd.fsm.v1.Command.noop:type_name -> lookupd.fsm.v1.Noop
 	3,  // 14: lookupd.fsm.v1.Command.end_orphan:type_name -> lookupd.fsm.v1.EndOrphan
-	20, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
+	21, // 15: lookupd.fsm.v1.Command.raise_format:type_name -> lookupd.fsm.v1.RaiseFormat
 	12, // 16: lookupd.fsm.v1.Command.set_drain:type_name -> lookupd.fsm.v1.SetDrain
 	13, // 17: lookupd.fsm.v1.Command.finish_drain:type_name -> lookupd.fsm.v1.FinishDrain
 	14, // 18: lookupd.fsm.v1.Command.set_address:type_name -> lookupd.fsm.v1.SetAddress
@@ -2072,21 +2163,22 @@ var file_command_proto_depIdxs = []int32{
 	6,  // 22: lookupd.fsm.v1.Command.release:type_name -> lookupd.fsm.v1.Declaration
 	6,  // 23: lookupd.fsm.v1.Command.register_and_repair:type_name -> lookupd.fsm.v1.Declaration
 	15, // 24: lookupd.fsm.v1.Command.advance_repair:type_name -> lookupd.fsm.v1.AdvanceRepair
-	17, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
-	18, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
+	18, // 25: lookupd.fsm.v1.Command.record_members:type_name -> lookupd.fsm.v1.RecordMembers
+	19, // 26: lookupd.fsm.v1.Command.record_event:type_name -> lookupd.fsm.v1.RecordEvent
 	7,  // 27: lookupd.fsm.v1.Command.require_channel:type_name -> lookupd.fsm.v1.Name
-	16, // 28: lookupd.fsm.v1.Command.confirm_opt_out:type_name -> lookupd.fsm.v1.ConfirmOptOut
+	17, // 28: lookupd.fsm.v1.Command.confirm_opt_out:type_name -> lookupd.fsm.v1.ConfirmOptOut
 	9,  // 29: lookupd.fsm.v1.Command.delete_pending_channel:type_name -> lookupd.fsm.v1.DeletePendingChannel
 	7,  // 30: lookupd.fsm.v1.Command.relist_topic:type_name -> lookupd.fsm.v1.Name
-	2,  // 31: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
-	2,  // 32: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
-	4,  // 33: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
-	2,  // 34: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	16, // 31: lookupd.fsm.v1.Command.forget:type_name -> lookupd.fsm.v1.Forget
+	2,  // 32: lookupd.fsm.v1.EndOrphan.session:type_name -> lookupd.fsm.v1.Session
+	2,  // 33: lookupd.fsm.v1.OpenSession.session:type_name -> lookupd.fsm.v1.Session
+	4,  // 34: lookupd.fsm.v1.OpenSession.producer:type_name -> lookupd.fsm.v1.Producer
+	2,  // 35: lookupd.fsm.v1.Declaration.session:type_name -> lookupd.fsm.v1.Session
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2125,6 +2217,7 @@ func file_command_proto_init() {
 		(*Command_ConfirmOptOut)(nil),
 		(*Command_DeletePendingChannel)(nil),
 		(*Command_RelistTopic)(nil),
+		(*Command_Forget)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2132,7 +2225,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -26,7 +26,7 @@ var olderReleases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb"}
 
 // oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,
 // because an upgrade from a later release does not raise the format.
-const oldFormatRelease = "b9a0fdb"
+const oldFormatRelease = "ed5e1d8"
 
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
