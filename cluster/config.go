@@ -71,13 +71,13 @@ type Config struct {
 	// DiskLow, if set, reports whether new topics and channels must be rejected.
 	DiskLow func() bool
 	// EmptyProbe returns a function that reports whether a draining nsqd is empty. The leader calls that
-	// function once per DrainInterval. The default queries nsqd without a client certificate.
+	// function once per DrainInterval. The default queries nsqd through NSQDs.
 	EmptyProbe func(registry.ProducerInfo) func(context.Context) (bool, error)
 	// LastPing, if set, returns when an nsqd last sent a command to this peer, or false if it is not connected here.
 	LastPing func(registry.ProducerID) (time.Time, bool)
 	// RepairChannels makes this peer create the channels that nsqds lack while it is the leader.
 	RepairChannels bool
-	// NSQDs is the client with which the leader repairs channels. The default has no client certificate.
+	// NSQDs is the client with which the leader calls nsqds. The default has no client certificate.
 	NSQDs duty.NSQDs
 	// DrainInterval is the time between two probes of a draining nsqd. The default is 5 seconds.
 	DrainInterval time.Duration

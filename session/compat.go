@@ -52,6 +52,20 @@ func reach(ctx context.Context, v Verifier, client registry.ProducerInfo) (start
 	return startTime, true, err
 }
 
+// processFinder is a Verifier that looks for one process, and is separate for the same reason as reacher.
+type processFinder interface {
+	// Responds reports whether the process of an nsqd that started at startTime responds at any of its addresses.
+	Responds(ctx context.Context, nsqd registry.ProducerInfo, startTime int64) bool
+}
+
+func responds(ctx context.Context, v Verifier, nsqd registry.ProducerInfo, startTime int64) bool {
+	if f, ok := v.(processFinder); ok {
+		return f.Responds(ctx, nsqd, startTime)
+	}
+	got, err := v.Verify(ctx, nsqd)
+	return err == nil && got == startTime
+}
+
 // nameLister is the type of the deprecated Config.NSQDs.
 type nameLister interface {
 	ListNames(ctx context.Context, nsqd registry.ProducerInfo) (map[string][]string, error)

@@ -112,7 +112,8 @@ func (s *session) replaceOlderLocked(c *Connection) {
 
 // replaces reports whether an older connection of the session has been given up, or belongs to an earlier process.
 func (c *Connection) replaces(older *Connection) bool {
-	isSameNSQD := older.info.Hostname == c.info.Hostname && older.info.HTTPPort == c.info.HTTPPort
+	isReplacedHost := older.seenStartTime != 0 && older.seenStartTime < c.startTime
+	isSameNSQD := (older.info.Hostname == c.info.Hostname || isReplacedHost) && older.info.HTTPPort == c.info.HTTPPort
 	isInUse := older.awaited != nil || older.lastCommand.After(c.opened)
 	return isSameNSQD && !isInUse && c.supersedes(older)
 }

@@ -64,10 +64,13 @@ func (s *session) checkSharingLocked(now time.Time) {
 }
 
 // origin returns the hostname of an nsqd and the address that it connects from.
-func origin(p registry.ProducerInfo) string {
+func origin(p registry.ProducerInfo) string { return p.Hostname + " (" + sourceHost(p) + ")" }
+
+// sourceHost returns the address that an nsqd connects from, without the port.
+func sourceHost(p registry.ProducerInfo) string {
 	host, _, err := net.SplitHostPort(p.RemoteAddress)
 	if err != nil {
-		host = p.RemoteAddress
+		return p.RemoteAddress
 	}
-	return p.Hostname + " (" + host + ")"
+	return host
 }

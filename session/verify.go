@@ -2,10 +2,9 @@ package session
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -42,11 +41,14 @@ type verification struct {
 	isNSQD bool
 	// ownsAddress is set if the client has connected from the host of that nsqd, so it may replace connections.
 	ownsAddress bool
-	// startTime is when the client's process started, or 0. Only the first attempt sets it: by the time of a retry the
-	// connection may be half open, and the response may come from a later process.
+	// startTime is when the client's process started, or 0. It ends the sessions of earlier processes, so it is not set
+	// if there is a rival. Only the first attempt sets it: by the time of a retry the connection may be half open, and
+	// the response may come from a later process.
 	startTime int64
 	// seenStartTime is the start time from any attempt. It belongs to the client's process or to a later one.
 	seenStartTime int64
+	// rivals has the start times of the other processes with the client's ID that responded too.
+	rivals []int64
 
 	attempted bool      // attempted is set once an attempt has finished.
 	verifyErr error     // verifyErr is the result of the latest attempt.
@@ -85,10 +87,18 @@ func (c *Connection) verify(id registry.SessionID) {
 	m := c.m
 	var startTime int64
 	var atSource bool
+	var rivals []int64
+	began := time.Now()
 	err := m.probe(func(ctx context.Context) (err error) {
 		startTime, atSource, err = reach(ctx, m.cfg.Verifier, c.info)
 		return err
 	})
+	if err == nil {
+		m.mu.Lock()
+		c.trustLocked() // The client need not wait for the search for rivals.
+		m.mu.Unlock()
+		rivals = c.findRivals(startTime, atSource, time.Since(began))
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, isRetry := c.s, c.attempted
@@ -104,9 +114,8 @@ func (c *Connection) verify(id registry.SessionID) {
 		return
 	}
 	if err == nil {
-		c.trustLocked()
-		c.seenStartTime, c.ownsAddress = startTime, atSource
-		if !isRetry {
+		c.seenStartTime, c.ownsAddress, c.rivals = startTime, atSource, rivals
+		if !isRetry && len(rivals) == 0 {
 			c.startTime = startTime
 		}
 		if startTime != s.connections[0].seenStartTime || c.phase == established {
@@ -126,17 +135,18 @@ func (c *Connection) verify(id registry.SessionID) {
 	}
 }
 
-// verifySource lets the client replace older connections if its nsqd responds at the source address too. On a host
-// with two interfaces, the announced address may only have been faster.
+// verifySource lets the client replace older connections if the same process responds at the source address too. On a
+// host with two interfaces, the announced address may only have been faster. Another process there is a clone.
 func (c *Connection) verifySource() {
 	m := c.m
-	err := m.probe(func(ctx context.Context) error {
-		_, err := m.cfg.Verifier.Verify(ctx, c.info)
+	var startTime int64
+	err := m.probe(func(ctx context.Context) (err error) {
+		startTime, err = m.cfg.Verifier.Verify(ctx, c.info)
 		return err
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c.ownsAddress = err == nil
+	c.ownsAddress = err == nil && startTime == c.seenStartTime
 	if c.ownsAddress && c.phase == established {
 		c.s.replaceOlderLocked(c)
 	}
@@ -158,6 +168,9 @@ func (m *Manager) probe(fn func(context.Context) error) error {
 // supersedes reports whether c is evidence against an older connection. A later start time is, whoever the client may
 // be: the nsqd itself has reported that the process of the older connection has exited.
 func (c *Connection) supersedes(older *Connection) bool {
+	if slices.Contains(c.rivals, older.seenStartTime) {
+		return false
+	}
 	if older.seenStartTime == 0 { // WaitNever also serves nsqds behind a firewall, for which there is no evidence.
 		return c.ownsAddress || c.m.cfg.WaitForCommit == WaitNever
 	}
@@ -181,16 +194,8 @@ func (c *Connection) isAccepted() bool {
 	}
 }
 
-// reachErrLocked returns why the latest attempt did not reach the client's nsqd, or nil.
-func (c *Connection) reachErrLocked() error {
-	if errors.Is(c.verifyErr, nsqapi.ErrOtherHostname) {
-		return nil
-	}
-	return c.verifyErr
-}
-
 // mayRepairLocked reports whether the client has no channel of a topic, and may be an nsqd. The verification need not
 // have finished, because the leader repeats it.
 func (c *Connection) mayRepairLocked(topic string) bool {
-	return c.m.cfg.Verifier != nil && c.reachErrLocked() == nil && len(c.declared.topics[topic]) == 0
+	return c.m.cfg.Verifier != nil && c.verifyErr == nil && len(c.declared.topics[topic]) == 0
 }

@@ -169,7 +169,7 @@ func (d *daemon) openNode(nsq *nsqapi.Locator, counters *cluster.Metrics) error 
 	node.RepairChannels = d.cfg.RepairChannels
 	node.WaitForDiskSpace = d.cfg.OnNoQuorum == "stale"
 	node.Metrics, node.Clients = counters, d.clients
-	node.EmptyProbe, node.NSQDs, node.LastPing = nsq.EmptyProbe, nsq, d.lastPing
+	node.NSQDs, node.LastPing = nsq, d.lastPing
 	node.HasPendingChannel = d.hasPendingChannel
 	d.node = cluster.New(node)
 	err := d.node.Open()

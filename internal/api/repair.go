@@ -44,6 +44,10 @@ type PauseGroup struct {
 	NSQD        registry.ProducerID `json:"nsqd"`         // ID of the nsqd on which the topics may be paused.
 	HTTPAddress string              `json:"http_address"` // HTTP address that the nsqd announces.
 	Connected   bool                `json:"connected"`    // True if the nsqd is connected now.
+	// Host name of the nsqd. A pause belongs to its host, so two groups can have the same ID.
+	Hostname string `json:"hostname,omitempty"`
+	// True if another host has taken the nsqd's ID. `connected` is then false, and `http_address` is that host's.
+	Displaced bool `json:"displaced,omitempty"`
 	// `repairing` for the first 10 s, and then `stuck`. It is `away` after 24 hours if the nsqd is not connected.
 	State  PauseState `json:"state"`
 	At     int64      `json:"at"`     // When the oldest of the pauses began, in Unix milliseconds.

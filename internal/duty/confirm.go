@@ -2,10 +2,12 @@ package duty
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -13,8 +15,8 @@ import (
 
 // nsqd sends the same UNREGISTER when a name is deleted there and when it shuts down. The leader confirms a deletion in
 // one of two ways. An nsqd that shuts down disconnects soon, so every deletion is confirmed once its session has lasted
-// for DeletionDelay. Such an nsqd has also closed its HTTP port, so a deletion is confirmed earlier if the nsqd
-// responds and lacks the name. The registry ignores a confirmation once the session has ended.
+// for DeletionDelay. Such an nsqd has also closed its HTTP port, so a deletion is confirmed earlier if the same
+// process responds and lacks the name. The registry ignores a confirmation once the session has ended.
 
 const (
 	// The registry is scanned after each change, with an interval between these limits that grows with a scan's cost.
@@ -27,18 +29,17 @@ const (
 )
 
 // confirmDeletions tells deletions on nsqds from shutdowns, until ctx is done.
-func confirmDeletions(ctx context.Context, cfg Config) {
+func confirmDeletions(ctx context.Context, cfg Config, nsqds *locator) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
 		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", confirmations)
 	})
-	c := &earlyConfirmer{cfg: cfg, locating: make(chan struct{}, maxLocating)}
+	c := &earlyConfirmer{cfg: cfg, nsqds: nsqds, locating: make(chan struct{}, maxLocating)}
 	c.run(ctx)
 }
 
-// confirmations returns a command for each unconfirmed deletion. One poll serves both kinds, because an idle leader's
-// CPU time is mostly that of its wakeups.
+// confirmations returns a command for each unconfirmed deletion.
 func confirmations(v *store.View) (all []registry.Command) {
 	for _, deletion := range v.UnconfirmedDeletions() {
 		all = append(all, deletion)
@@ -71,6 +72,7 @@ func urgent(v *store.View) (all []unconfirmed) {
 // earlyConfirmer confirms deletions by reading their nsqds. It tries each one once, and leaves the rest to the timeout.
 type earlyConfirmer struct {
 	cfg      Config
+	nsqds    *locator
 	locating chan struct{} // locating is a semaphore for the calls of NSQDs.Locate.
 	workers  sync.WaitGroup
 	tried    map[unconfirmed]bool // tried has the result of the previous scan. Only run uses it.
@@ -116,13 +118,13 @@ func (c *earlyConfirmer) scan(ctx context.Context, v *store.View) {
 // confirm commits the deletions that a running nsqd bears out.
 func (c *earlyConfirmer) confirm(ctx context.Context, nsqd registry.ProducerInfo, deletions []unconfirmed) {
 	sleep(ctx, readDelay)
-	address, err := c.locate(ctx, nsqd)
+	target, err := c.locate(ctx, nsqd)
 	if err != nil {
 		return
 	}
 	var confirmed []registry.Command
 	for _, u := range deletions {
-		deleted, err := c.isDeleted(ctx, address, u.name)
+		deleted, err := c.isDeleted(ctx, target, u.name)
 		if err != nil {
 			break
 		}
@@ -135,18 +137,24 @@ func (c *earlyConfirmer) confirm(ctx context.Context, nsqd registry.ProducerInfo
 	}
 }
 
-func (c *earlyConfirmer) locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, _ error) {
+// locate fails unless the process responds that a peer has verified. Its successor would lack an ephemeral topic too.
+func (c *earlyConfirmer) locate(ctx context.Context, nsqd registry.ProducerInfo) (nsqapi.Target, error) {
+	q := c.nsqds.query(nsqd)
+	if q.StartTime == 0 {
+		return nsqapi.Target{}, errors.New("no peer has verified the process")
+	}
+	q.SameProcess = true
 	c.locating <- struct{}{} // Whoever holds a slot returns promptly at the end of the term.
 	defer func() { <-c.locating }()
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	return c.cfg.NSQDs.Locate(ctx, nsqd)
+	return c.cfg.NSQDs.Locate(ctx, q)
 }
 
 // isDeleted reports whether an nsqd lacks a topic, or has a topic without one of its channels. A channel that has gone
 // with its topic does not count as deleted.
-func (c *earlyConfirmer) isDeleted(ctx context.Context, address string, name registry.Name) (bool, error) {
-	topic, hasTopic, err := c.cfg.NSQDs.Topic(ctx, address, name.Topic)
+func (c *earlyConfirmer) isDeleted(ctx context.Context, nsqd nsqapi.Target, name registry.Name) (bool, error) {
+	topic, hasTopic, err := c.cfg.NSQDs.Topic(ctx, nsqd, name.Topic)
 	switch {
 	case err != nil:
 		return false, err

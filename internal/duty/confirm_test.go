@@ -8,6 +8,7 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/duty"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -18,18 +19,20 @@ type readableNSQD struct {
 	duty.NSQDs
 	channels                            []string
 	lacksTopic, unreachable, unreadable bool
+	restarted                           bool // restarted is set if a later process responds than the one that is registered.
 	requests                            atomic.Int32
 }
 
-func (n *readableNSQD) Locate(context.Context, registry.ProducerInfo) (string, error) {
+func (n *readableNSQD) Locate(_ context.Context, q nsqapi.Query) (nsqapi.Target, error) {
 	n.requests.Add(1)
-	if n.unreachable {
-		return "", errInjected
+	isRefused := n.restarted && q.SameProcess && q.StartTime == startTime
+	if n.unreachable || isRefused {
+		return nsqapi.Target{}, errInjected
 	}
-	return "address", nil
+	return nsqapi.Target{}, nil
 }
 
-func (n *readableNSQD) Topic(context.Context, string, string) (topic nsqstats.Topic, found bool, _ error) {
+func (n *readableNSQD) Topic(context.Context, nsqapi.Target, string) (topic nsqstats.Topic, found bool, _ error) {
 	n.requests.Add(1)
 	if n.unreadable {
 		return topic, false, errInjected
@@ -109,6 +112,7 @@ func TestUnregisteredEphemeralTopicGoesAtOnceOnlyIfItsNSQDLacksIt(t *testing.T) 
 		"created again": {&readableNSQD{channels: []string{"c"}}, true},
 		"shutting down": {&readableNSQD{unreachable: true}, true},
 		"unreadable":    {&readableNSQD{unreadable: true}, true},
+		"restarted":     {&readableNSQD{lacksTopic: true, restarted: true}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, fsm.NewestFormat, func(p *peer) {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
-	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -26,8 +25,13 @@ type Cluster interface {
 	Serving() error
 }
 
-// NSQDs is the client with which the leader repairs channels and confirms deletions.
-type NSQDs = repair.NSQDs
+// NSQDs is the client with which the leader repairs channels, confirms deletions and probes drains. nsqapi.Locator
+// documents the methods.
+type NSQDs interface {
+	repair.Client
+	Locate(context.Context, nsqapi.Query) (nsqapi.Target, error)
+	EmptyProbe(query func() nsqapi.Query) func(context.Context) (bool, error)
+}
 
 // Config configures Duties. cluster.Config documents the settings, and the defaults of those that may be zero.
 type Config struct {
@@ -49,24 +53,27 @@ type Config struct {
 }
 
 // Duties are the tasks of one peer.
-type Duties struct{ cfg Config }
+type Duties struct {
+	cfg   Config
+	nsqds *locator
+}
 
 // New returns the duties of a peer. It starts nothing.
 func New(cfg Config) *Duties {
 	cfg.DeletionDelay = cmp.Or(cfg.DeletionDelay, 10*time.Second)
 	cfg.DrainInterval = cmp.Or(cfg.DrainInterval, 5*time.Second)
 	cfg.DrainRetention = cmp.Or(cfg.DrainRetention, 24*time.Hour)
-	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: cfg.Log})
 	if cfg.NSQDs == nil {
-		cfg.NSQDs = locator
+		cfg.NSQDs = nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: cfg.Log})
 	}
+	nsqds := &locator{NSQDs: cfg.NSQDs, cluster: cfg.Cluster}
 	if cfg.EmptyProbe == nil {
-		cfg.EmptyProbe = locator.EmptyProbe
+		cfg.EmptyProbe = nsqds.emptyProbe
 	}
 	if cfg.LastPing == nil {
 		cfg.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
 	}
-	return &Duties{cfg}
+	return &Duties{cfg: cfg, nsqds: nsqds}
 }
 
 // Lead runs the tasks that last for a term, until ctx is done. They keep no state across terms, so a change of leader
@@ -78,9 +85,10 @@ func (d *Duties) Lead(ctx context.Context, term uint64) {
 	wg.Go(func() {
 		proposeAfter(ctx, cfg, cfg.TombstoneLifetime, "remove expired tombstones", (*store.View).Tombstones)
 	})
-	wg.Go(func() { confirmDeletions(ctx, cfg) })
+	wg.Go(func() { confirmDeletions(ctx, cfg, d.nsqds) })
+	wg.Go(func() { expireAway(ctx, cfg) })
 	repair.Duty{
-		Term: term, Cluster: cfg.Cluster, NSQDs: cfg.NSQDs, Log: cfg.Log, OnFinish: cfg.OnRepair,
+		Term: term, Cluster: cfg.Cluster, NSQDs: d.nsqds, Log: cfg.Log, OnFinish: cfg.OnRepair,
 		Enabled: cfg.RepairChannels,
 	}.Run(ctx)
 }
@@ -91,16 +99,29 @@ type delayedCommand interface {
 	comparable
 }
 
-// proposeAfter proposes each command that list has returned without interruption for delay, until ctx is done.
+// proposeAfter proposes each command that list has returned without interruption for delay, until ctx is done. It calls
+// list only if the registry has changed, and does not poll while there is no command.
 func proposeAfter[C delayedCommand](
 	ctx context.Context, cfg Config, delay time.Duration, purpose string, list func(*store.View) []C,
 ) {
+	var listedAt uint64
+	var commands []C
 	firstSeen := map[C]time.Time{}
-	periodic.Run(ctx, min(max(delay/50, 10*time.Millisecond), time.Second/2), func(ctx context.Context) {
-		var commands []C
-		if err := cfg.Cluster.View(func(v *store.View) error { commands = list(v); return nil }); err != nil {
-			cfg.Log.Error("cannot read the registry to "+purpose+": trying again", "err", err)
+	for {
+		sleep(ctx, min(max(delay/50, 10*time.Millisecond), time.Second/2))
+		if ctx.Err() != nil {
 			return
+		}
+		err := cfg.Cluster.View(func(v *store.View) error {
+			if index, _ := v.Applied(); index != listedAt {
+				listedAt, commands = index, list(v)
+			}
+			return nil
+		})
+		if err != nil {
+			listedAt = 0
+			cfg.Log.Error("cannot read the registry to "+purpose+": trying again", "err", err)
+			continue
 		}
 		previous, now := firstSeen, time.Now()
 		firstSeen = map[C]time.Time{}
@@ -114,8 +135,11 @@ func proposeAfter[C delayedCommand](
 		for part := range slices.Chunk(due, repair.MaxProposal) {
 			if _, _, err := cfg.Cluster.Propose(ctx, part...); err != nil {
 				cfg.Log.Warn("cannot "+purpose+" yet, trying again", "err", err)
-				return
+				break
 			}
 		}
-	})
+		if len(commands) == 0 {
+			_ = cfg.Cluster.WaitApplied(ctx, listedAt+1) // It fails only at the end of the term.
+		}
+	}
 }

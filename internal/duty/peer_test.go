@@ -129,7 +129,7 @@ func (p *peer) connect(nsqd registry.ProducerInfo) registry.Register {
 	p.sessions++
 	session := registry.SessionID{Node: node, Epoch: 1, Seq: p.sessions}
 	register := registry.Register{Session: session, Producer: nsqd.ID(), Topic: "orders"}
-	p.commit(registry.OpenSession{Session: session, Producer: nsqd}, register)
+	p.commit(registry.OpenSession{Session: session, Producer: nsqd, StartTime: startTime}, register)
 	return register
 }
 
@@ -146,6 +146,9 @@ func after[T any](p *peer, d time.Duration, query func(*store.View) T) (result T
 	}
 	return result
 }
+
+// startTime is when the process of each nsqd has started.
+const startTime = 1000
 
 // nsqd announces no address that could be dialed.
 var nsqd = registry.ProducerInfo{

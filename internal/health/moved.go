@@ -10,7 +10,7 @@ import (
 )
 
 // MovedPause is the result of looking for a pause of lookupd on another nsqd than the one that lookupd paused. nsqd
-// stores a pause with its data, so the pause survives a change of address.
+// stores a pause with its data, so the pause survives a change of address or host name.
 type MovedPause struct {
 	From        api.PauseGroup
 	NSQD        registry.ProducerID // NSQD is empty if the nsqds that have the topics could not be listed.
@@ -33,8 +33,12 @@ func (m MovedPause) Finding() api.Finding {
 	if m.From.State == api.PauseAway { // After so long, the pause is more likely an operator's.
 		f.Level = api.LevelWarn
 	}
-	f.What = fmt.Sprintf("%s has %s paused; it may be %s under a new address, with a pause of lookupd",
-		m.NSQD, text.Topics(len(m.Topics), []string{m.Topics[0].Name}), m.From.NSQD)
+	suspect := fmt.Sprintf("%s under a new address", m.From.NSQD)
+	if m.NSQD == m.From.NSQD {
+		suspect = fmt.Sprintf("the nsqd of host %s under a new host name", text.Quote(m.From.Hostname))
+	}
+	f.What = fmt.Sprintf("%s has %s paused; it may be %s, with a pause of lookupd",
+		m.NSQD, text.Topics(len(m.Topics), []string{m.Topics[0].Name}), suspect)
 	f.Impact = pauseImpact
 	f.Advice = "the pause may also be an operator's. If it is not, " + UnpauseAdvice
 	if len(m.Topics) > maxGroupTopics {

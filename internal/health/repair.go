@@ -74,13 +74,16 @@ func groupPauses(repairs []registry.Repair, now time.Time) (groups []api.PauseGr
 		if state == api.PauseStuck {
 			stuck++
 		}
-		i := slices.IndexFunc(groups, func(g api.PauseGroup) bool { return g.NSQD == id && g.State == state })
+		i := slices.IndexFunc(groups, func(g api.PauseGroup) bool {
+			return g.NSQD == id && g.Hostname == r.NSQD.Hostname && g.State == state
+		})
 		if i < 0 {
 			if len(groups) == maxGroups {
 				continue
 			}
 			i, groups = len(groups), append(groups, api.PauseGroup{
 				NSQD: id, HTTPAddress: r.NSQD.HTTPAddress(), Connected: r.Connected, State: state, At: r.PausingAt,
+				Hostname: r.NSQD.Hostname, Displaced: r.Displaced,
 			})
 		}
 		g := &groups[i]
@@ -212,20 +215,29 @@ func DescribePause(g api.PauseGroup, now time.Time) api.Finding {
 		What: fmt.Sprintf("lookupd may have paused %s on %s to create channels, and cannot undo that yet",
 			text.Topics(g.Topics, g.First), g.NSQD),
 		Impact:  pauseImpact,
-		Next:    "let the leader reach the nsqd's HTTP port",
+		Next:    "let the leader reach the nsqd's HTTP port, at an address that no other nsqd shares",
 		Command: "curl -X POST " + strings.Join(urls, " "),
 	}
-	if !g.Connected {
+	const forget = "If it has gone for good, lookupctl prune forgets the pause"
+	switch {
+	case g.Displaced: // The command would reach the other host, whose pause may be an operator's.
+		finding.What += fmt.Sprintf(", because another host has taken that address from %s", text.Quote(g.Hostname))
+		finding.Next = "start the nsqd of that host, and let it connect to the peers " +
+			"(lookupctl check finds it under a new address or host name). " + forget
+		finding.Command = ""
+	case g.State == api.PauseAway:
 		finding.What += ", because the nsqd is not connected"
-		finding.Next = "start the nsqd, and let it connect to the peers (lookupctl check finds it at a new address)"
+		finding.Next = forget + ". If it now runs without lookupd, run"
+	case !g.Connected:
+		finding.What += ", because the nsqd is not connected"
+		finding.Next = "start the nsqd, and let it connect to the peers (lookupctl check finds it at a new address). " +
+			forget + ". Or create the missing channels there yourself, and then unpause"
+	default:
+		finding.Next += "; lookupd keeps retrying. Or create the missing channels there yourself, and then unpause"
 	}
 	if g.State == api.PauseAway {
 		finding.Level, finding.Impact = api.LevelOK, "lookupd still undoes the pause if the nsqd returns"
-		finding.Next = "if the nsqd now runs without lookupd, run"
-		return finding
-	}
-	finding.Next += "; lookupd keeps retrying. Or create the missing channels there yourself, and then unpause"
-	if g.Topics > len(g.First) {
+	} else if g.Topics > len(g.First) && !g.Displaced {
 		finding.Next += fmt.Sprintf(" the topics in nsqadmin. For the first %d", len(g.First))
 	}
 	return finding

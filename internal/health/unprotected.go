@@ -130,7 +130,8 @@ func checkCoverage(f Facts, report reportFunc) {
 				id, text.List(peers[id]), reasons[id]),
 			Impact: "if the leader cannot reach an nsqd, channels can miss the first messages of its new topics",
 			Next: "open the nsqd's HTTP port to all peers, or correct its -broadcast-address and " +
-				"-broadcast-http-port. If it requires a client certificate, give the peers -http-client-tls-cert",
+				"-broadcast-http-port, which must lead to this nsqd alone. " +
+				"If it requires a client certificate, give the peers -http-client-tls-cert",
 		})
 	}
 	reportNSQDs(report, findings, "peers also cannot reach or repair these nsqds")

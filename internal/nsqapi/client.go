@@ -23,10 +23,16 @@ import (
 )
 
 const (
-	requestTimeout  = 5 * time.Second
-	maxResponseSize = 64 << 20 // enough for the statistics of 10,000 topics
-	maxRedirects    = 10
-	maxConcurrency  = 32
+	requestTimeout = 5 * time.Second
+	maxRedirects   = 10
+	maxConcurrency = 32
+
+	maxResponseSize = 64 << 20 // This is enough for the statistics of 10,000 topics.
+	maxTopicSize    = 8 << 20  // This is enough for the statistics of a topic with 10,000 channels.
+	maxChangeSize   = 4 << 10  // nsqd responds to a change with nothing, or with an error code.
+	// A Locator reads at most maxLargeResponses responses beyond smallResponseSize at a time.
+	smallResponseSize = 64 << 10
+	maxLargeResponses = 2
 
 	// Without this Accept header, NSQ before 1.0 wraps each response in an envelope.
 	acceptV1 = "application/vnd.nsq; version=1.0"
@@ -39,6 +45,8 @@ const (
 type Client struct {
 	direct   *http.Client
 	upgraded *http.Client // used after an nsqd has replied TLS_REQUIRED over plain HTTP
+	// largeResponses is a semaphore that bounds the memory for responses. It is nil if there is no such limit.
+	largeResponses chan struct{}
 }
 
 // New returns a Client. config may be nil.
@@ -132,27 +140,39 @@ func get[T any](ctx context.Context, c *Client, address, path string, required .
 	return document, nil
 }
 
-// do sends a request and returns the response body. Like nsqadmin, it retries over HTTPS if nsqd requires that.
+// request is a request to one of NSQ's daemons.
+type request struct {
+	method, address, path string
+	body                  []byte
+	limit                 int64 // limit is the maximum size of the response body.
+}
+
+// do sends a request whose response may have up to maxResponseSize bytes.
 func (c *Client) do(ctx context.Context, method, address, path string, body []byte) ([]byte, error) {
+	return c.send(ctx, request{method: method, address: address, path: path, body: body, limit: maxResponseSize})
+}
+
+// send sends a request and returns the response body. Like nsqadmin, it retries over HTTPS if nsqd requires that.
+func (c *Client) send(ctx context.Context, r request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if !strings.Contains(address, "://") {
-		address = "http://" + address
+	if !strings.Contains(r.address, "://") {
+		r.address = "http://" + r.address
 	}
-	target, err := url.Parse(address + path)
+	target, err := url.Parse(r.address + r.path)
 	if err != nil {
 		return nil, err
 	}
-	response, err := roundTrip(ctx, c.direct, method, target, body)
+	response, err := c.roundTrip(ctx, c.direct, target, r)
 	if refusal, ok := errors.AsType[StatusError](err); ok && refusal.HTTPSPort != 0 {
 		target.Scheme, target.Host = "https", net.JoinHostPort(target.Hostname(), strconv.Itoa(refusal.HTTPSPort))
-		return roundTrip(ctx, c.upgraded, method, target, body)
+		return c.roundTrip(ctx, c.upgraded, target, r)
 	}
 	return response, err
 }
 
-func roundTrip(ctx context.Context, hc *http.Client, method string, target *url.URL, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
+func (c *Client) roundTrip(ctx context.Context, hc *http.Client, target *url.URL, r request) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, r.method, target.String(), bytes.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
@@ -163,19 +183,45 @@ func roundTrip(ctx context.Context, hc *http.Client, method string, target *url.
 		return nil, errors.Unwrap(err) // Drop the URL from the *url.Error: callers name the server.
 	}
 	defer response.Body.Close()
-	if response.ContentLength <= maxResponseSize {
-		body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseSize+1))
-	}
-	if response.ContentLength > maxResponseSize || len(body) > maxResponseSize {
-		err = fmt.Errorf("the response exceeds %d MiB", maxResponseSize>>20)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w", method, target, err)
-	}
+	body, err := c.readBody(ctx, response, r.limit)
 	if response.StatusCode != http.StatusOK {
 		refusal := StatusError{Status: response.StatusCode}
 		_ = json.Unmarshal(body, &refusal) // If the body is not JSON, the status is enough.
 		return nil, refusal
 	}
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", r.method, target, err)
+	}
 	return body, nil
+}
+
+// readBody reads a response of up to limit bytes. The rest of a large one waits in the socket until there is a slot.
+func (c *Client) readBody(ctx context.Context, response *http.Response, limit int64) ([]byte, error) {
+	if response.ContentLength > limit {
+		return nil, errTooLarge(limit)
+	}
+	limited := io.LimitReader(response.Body, limit+1)
+	body, err := io.ReadAll(io.LimitReader(limited, smallResponseSize))
+	if err == nil && len(body) == smallResponseSize {
+		if c.largeResponses != nil {
+			select {
+			case c.largeResponses <- struct{}{}:
+				defer func() { <-c.largeResponses }()
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		body, err = io.ReadAll(io.MultiReader(bytes.NewReader(body), limited))
+	}
+	if int64(len(body)) > limit {
+		return nil, errTooLarge(limit)
+	}
+	return body, err
+}
+
+func errTooLarge(limit int64) error {
+	if limit < 1<<20 {
+		return fmt.Errorf("the response exceeds %d KiB", limit>>10)
+	}
+	return fmt.Errorf("the response exceeds %d MiB", limit>>20)
 }

@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
-	"github.com/lookupd/lookupd/registry"
 )
 
 // Sample is one observation of a draining nsqd. The zero value stands for no observation.
@@ -46,17 +45,13 @@ var ErrNoSample = errors.New("this peer must reach its HTTP port")
 
 // EmptyProbe returns a function that locates and samples a draining nsqd. The function returns true once two
 // consecutive calls have found the nsqd idle beyond doubt, and an error if it cannot tell.
-//
-// A drain belongs to one host, and a sample of another would hide messages, so the host name must match too.
-func (l *Locator) EmptyProbe(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
+func (l *Locator) EmptyProbe(query func() Query) func(context.Context) (bool, error) {
 	var last Sample
 	return func(ctx context.Context) (empty bool, _ error) {
 		previous := last
 		last = Sample{}
-		found, err := l.find(ctx, nsqd, policy{byOperator: true})
-		if err == nil {
-			last, err = l.Sample(ctx, NSQD{ID: nsqd.ID(), Hostname: nsqd.Hostname, Address: found.url})
-		}
+		sample, err := l.locateAndSample(ctx, query())
+		last = sample
 		if err != nil {
 			return false, fmt.Errorf("%w: %w", ErrNoSample, err)
 		}
@@ -65,6 +60,22 @@ func (l *Locator) EmptyProbe(nsqd registry.ProducerInfo) func(context.Context) (
 		}
 		return previous.Doubt == nil && last.IdleSince(previous), nil
 	}
+}
+
+// locateAndSample is as strict as a repair, because a sample of another nsqd would hide messages.
+func (l *Locator) locateAndSample(ctx context.Context, q Query) (Sample, error) {
+	target, err := l.locate(ctx, q, policy{byOperator: true})
+	if err != nil {
+		return Sample{}, err
+	}
+	sample, err := l.Sample(ctx, NSQD{ID: target.ID, Hostname: target.Hostname, Address: target.URL})
+	if err == nil {
+		err = target.checkStartTime(sample.StartTime)
+	}
+	if err != nil {
+		return Sample{}, err
+	}
+	return sample, nil
 }
 
 // profileEntry matches an entry of a goroutine profile: a count, and the stack that these goroutines share.

@@ -2,6 +2,7 @@ package nsqapi_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -33,6 +34,10 @@ func fakeNSQD(t *testing.T, bodies map[string]string) registry.ProducerInfo {
 	return registry.ProducerInfo{
 		RemoteAddress: "127.0.0.1:5000", BroadcastAddress: "127.0.0.1", Hostname: "h", TCPPort: 4150, HTTPPort: port,
 	}
+}
+
+func probeOf(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
+	return nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(func() nsqapi.Query { return nsqapi.Query{NSQD: nsqd} })
 }
 
 // stats returns a /stats response with one channel, which has two consumers.
@@ -67,7 +72,7 @@ func TestEmptyProbeNeedsTwoIdleSamples(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bodies := map[string]string{}
-			probe := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, bodies))
+			probe := probeOf(fakeNSQD(t, bodies))
 			sample := func(stats, profile string, want bool, wantErr string) {
 				t.Helper()
 				bodies["/stats"], bodies["/debug/pprof/goroutine"] = stats, profile
@@ -94,7 +99,7 @@ func TestEmptyProbeTellsAMissingSampleFromADoubt(t *testing.T) {
 		"no statistics":       {map[string]string{}, true},
 		"unlisted connection": {map[string]string{statsPath: stats(0, 0), profilePath: profile(3)}, false},
 	} {
-		_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, tt.bodies))(t.Context())
+		_, err := probeOf(fakeNSQD(t, tt.bodies))(t.Context())
 		if err == nil || errors.Is(err, nsqapi.ErrNoSample) != tt.noSample {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -19,10 +19,15 @@ import (
 
 const (
 	// These limit how often the clients of one source address make a peer try an announced address. The burst lets
-	// 1,000 nsqds behind one NAT gateway be verified and repaired at once.
-	announcedPerSecond, announcedBurst = 200, 2000
+	// 1,000 nsqds behind one NAT gateway be verified, checked for coverage and repaired at once.
+	announcedPerSecond, announcedBurst = 200, 3000
 	// maxAnnouncedIPs is how many IP addresses of a host name are tried.
 	maxAnnouncedIPs = 8
+	// announcedHeadStart is how long Locate waits for the announced address before it settles for the source address.
+	announcedHeadStart = 300 * time.Millisecond
+	// confirmations is how many further connections must reach the same process before Locate trusts an address. They
+	// are concurrent, so a load balancer spreads them whether it goes by turns or by load.
+	confirmations = 4
 )
 
 var (
@@ -30,6 +35,10 @@ var (
 	// errNotFound replaces every error of a request to an announced address. The client chooses that address and may
 	// be able to read the peer's status, so details would let it scan the peer's network.
 	errNotFound = errors.New("this nsqd does not respond there")
+	// errShared means that an address may lead to several nsqds.
+	errShared       = errors.New("a shared address gets no changes")
+	errAlternates   = fmt.Errorf("%w: different nsqds respond there in turn", errShared)
+	errOtherProcess = errors.New("another process responds")
 )
 
 // LocatorConfig configures a Locator. All fields are optional.
@@ -43,17 +52,26 @@ type LocatorConfig struct {
 	LoopbackOnly bool
 	// Logger receives, at debug level, why requests to announced addresses failed.
 	Logger *slog.Logger
+	// Network replaces all connections and DNS queries. It is for simulations.
+	Network Network
+}
+
+// Network is a simulated network.
+type Network interface {
+	http.RoundTripper
+	LookupHost(ctx context.Context, host string, useDNS bool) ([]netip.Addr, error)
 }
 
 // Locator is a peer's client for nsqds. It finds the HTTP API of an nsqd from its IDENTIFY, which is untrusted input.
 // It uses no proxy, follows no redirect, and is safe for concurrent use.
 type Locator struct {
-	// Client sends requests to the addresses that Locate returns.
+	// Client sends requests to the targets that Locate returns.
 	*Client
 
-	cfg       LocatorConfig
-	transport *pinnedTransport
-	lookup    func(ctx context.Context, host string, useDNS bool) ([]netip.Addr, error)
+	cfg        LocatorConfig
+	transport  *pinnedTransport
+	lookup     func(ctx context.Context, host string, useDNS bool) ([]netip.Addr, error)
+	responders responders
 
 	mu      sync.Mutex
 	limiter *rate.Addresses
@@ -62,49 +80,77 @@ type Locator struct {
 // NewLocator returns a Locator.
 func NewLocator(cfg LocatorConfig) *Locator {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	transport := newPinnedTransport(upgradeConfig(cfg.TLS))
-	client := &http.Client{
-		Transport:     transport,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	return &Locator{
-		Client: &Client{direct: client, upgraded: client}, cfg: cfg, transport: transport, lookup: lookupHost,
+	l := &Locator{
+		cfg: cfg, transport: newPinnedTransport(upgradeConfig(cfg.TLS)), lookup: lookupHost,
 		limiter: rate.ForAddresses(announcedPerSecond, announcedBurst),
 	}
+	client := &http.Client{
+		Transport:     l.transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	if cfg.Network != nil {
+		client.Transport, l.lookup = cfg.Network, cfg.Network.LookupHost
+	}
+	l.Client = &Client{direct: client, upgraded: client, largeResponses: make(chan struct{}, maxLargeResponses)}
+	return l
+}
+
+// Query says which nsqd Locate is to find.
+type Query struct {
+	NSQD registry.ProducerInfo
+	// StartTime is that of the nsqd's process if the registry knows it, and otherwise 0.
+	StartTime int64
+	// SameProcess refuses a later process of the nsqd.
+	SameProcess bool
+	Sharing     Sharing
+}
+
+// search is a Query with the rules for the addresses.
+type search struct {
+	Query
+	policy
+	// exclusive is set if the address must lead to no other nsqd, because further requests will rely on that.
+	exclusive bool
 }
 
 // location is where an nsqd has just responded.
 type location struct {
-	url       string
-	startTime int64 // startTime is in Unix seconds.
-	atSource  bool  // atSource is set if the response came from the host that the client has connected from.
-	otherHost bool  // otherHost is set if the nsqd reports another host name than the client.
+	Target
+	address    netip.AddrPort
+	serverName string // serverName is the host name that the address was resolved from, if any.
+	atSource   bool   // atSource is set if the response came from the host that the client has connected from.
 }
 
-// ErrOtherHostname means that the nsqd has responded, but with another host name than the client's. Either the host was
-// renamed, or the client is a script that uses the nsqd's address. The nsqd can be repaired in both cases.
-var ErrOtherHostname = errors.New("the nsqd at its address reports another host name")
+// Locate returns the process of an nsqd, at an address that leads to no other nsqd as far as this peer can tell.
+func (l *Locator) Locate(ctx context.Context, q Query) (Target, error) {
+	return l.locate(ctx, q, l.clientPolicy())
+}
 
-func (l location) checkHostname() error {
-	if l.otherHost {
-		return ErrOtherHostname
+func (l *Locator) locate(ctx context.Context, q Query, p policy) (Target, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	found, err := l.find(ctx, search{Query: q, policy: p, exclusive: true})
+	if err != nil {
+		return Target{}, err
 	}
-	return nil
-}
-
-// Locate returns a URL at which an nsqd with this ID has just responded. The URL has an IP address and, if the nsqd
-// requires TLS, the HTTPS port. Use it only with this Locator. Host names are not compared, so the nsqd may be another
-// one that has taken over the address.
-func (l *Locator) Locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, err error) {
-	found, err := l.find(ctx, nsqd, l.clientPolicy())
-	return found.url, err
+	again := Query{NSQD: q.NSQD, StartTime: found.StartTime, SameProcess: found.StartTime != 0}
+	_, errs := Map(make([]struct{}, confirmations), func(struct{}) (location, error) {
+		return l.probe(ctx, again, found.address, found.serverName)
+	})
+	switch {
+	case l.responders.alternates(found.address):
+		return Target{}, errAlternates
+	case cmp.Or(errs...) != nil: // As with errNotFound, the details could reveal what is behind an announced address.
+		return Target{}, errors.New("the nsqd has responded to only some requests")
+	}
+	return found.Target, nil
 }
 
 // Reach checks that the nsqd exists that a client claims to be, and returns its start time in Unix seconds. Unless
 // atSource is true, that does not show that the client is this nsqd.
 func (l *Locator) Reach(ctx context.Context, client registry.ProducerInfo) (startTime int64, atSource bool, err error) {
-	found, err := l.find(ctx, client, l.clientPolicy())
-	return found.startTime, found.atSource, cmp.Or(err, found.checkHostname())
+	found, err := l.find(ctx, search{Query: Query{NSQD: client}, policy: l.clientPolicy()})
+	return found.StartTime, found.atSource, err
 }
 
 // Verify is like Reach, but tries only the host that the client has connected from.
@@ -113,76 +159,176 @@ func (l *Locator) Verify(ctx context.Context, client registry.ProducerInfo) (sta
 	if err != nil {
 		return 0, err
 	}
-	found, err := l.probe(ctx, client, source, "")
-	return found.startTime, cmp.Or(err, found.checkHostname())
+	found, err := l.probe(ctx, Query{NSQD: client}, source, "")
+	return found.StartTime, err
+}
+
+// Responds reports whether the process of an nsqd that started at startTime responds at any of its addresses.
+func (l *Locator) Responds(ctx context.Context, nsqd registry.ProducerInfo, startTime int64) bool {
+	q := Query{NSQD: nsqd, StartTime: startTime, SameProcess: true}
+	_, err := l.find(ctx, search{Query: q, policy: l.clientPolicy()})
+	return err == nil
 }
 
 func (l *Locator) clientPolicy() policy {
 	return policy{allow: l.cfg.Allow, loopbackOnly: l.cfg.LoopbackOnly}
 }
 
-// find tries the source address and the announced one concurrently, because either may drop packets, and returns the
-// first at which the nsqd responds. Its errors are short enough to show to an operator.
-func (l *Locator) find(ctx context.Context, nsqd registry.ProducerInfo, p policy) (location, error) {
-	source, err := sourceHTTPAddress(nsqd)
+// future is the result of a search that runs in the background. Its other fields are valid once done is closed.
+type future struct {
+	done chan struct{}
+	location
+	err error
+}
+
+func startFuture(wg *sync.WaitGroup, fn func() (location, error)) *future {
+	f := &future{done: make(chan struct{})}
+	wg.Go(func() {
+		defer close(f.done)
+		f.location, f.err = fn()
+	})
+	return f
+}
+
+func (f *future) wait() (location, error) {
+	<-f.done
+	return f.location, f.err
+}
+
+// find tries the source address and the announced one concurrently, because either may drop packets. An exclusive
+// search prefers the announced address, where consumers find the nsqd too. Any other search takes the first response.
+// The errors are short enough to show to an operator.
+func (l *Locator) find(ctx context.Context, s search) (location, error) {
+	source, err := sourceHTTPAddress(s.NSQD)
 	if err != nil {
 		return location{}, err
 	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	first := make(chan location, 1)
-	try := func(ip netip.Addr, serverName string) error {
-		found, err := l.probe(ctx, nsqd, netip.AddrPortFrom(ip, source.Port()), serverName)
-		if err != nil {
-			return err
-		}
-		found.atSource = ip == source.Addr()
-		select {
-		case first <- found:
-			cancel()
-		default:
-		}
-		return nil
-	}
 
-	var wg sync.WaitGroup
-	trySource := sync.OnceValue(func() error { return try(source.Addr(), "") })
-	wg.Go(func() { _ = trySource() }) // The error is read below.
-	ips, serverName, announcedErr := l.resolve(ctx, nsqd.BroadcastAddress, source.Addr(), p)
-	errs := make([]error, len(ips))
-	for i, ip := range ips {
-		wg.Go(func() {
-			// The source address is worth a second request only if it needs the host name, as a certificate may.
-			if ip != source.Addr() || trySource() != nil {
-				errs[i] = try(ip, serverName)
-			}
-		})
+	atSource := startFuture(&wg, func() (location, error) {
+		found, err := l.try(ctx, s, source, "")
+		found.atSource = err == nil
+		return found, err
+	})
+	if announced, _ := netip.ParseAddr(s.NSQD.BroadcastAddress); announced.Unmap() == source.Addr() {
+		found, err := atSource.wait()
+		return found, cmp.Or(sharedWith(s.Sharing.Announced), err)
 	}
-	wg.Wait()
-	if len(first) > 0 {
-		return <-first, nil
-	}
-	if len(ips) > 0 {
-		if announcedErr = cmp.Or(errs...); !p.byOperator {
-			l.cfg.Logger.Debug("cannot reach an nsqd at its announced address", "nsqd", nsqd.ID(), "err", announcedErr)
-			announcedErr = errNotFound
+	atAnnounced := startFuture(&wg, func() (location, error) { return l.findAnnounced(ctx, s, source, atSource) })
+
+	select {
+	case <-atAnnounced.done:
+	case <-atSource.done:
+		var headStart time.Duration
+		if s.exclusive {
+			headStart = announcedHeadStart
+		}
+		if atSource.err == nil && s.Sharing.Source == "" && !isClosedWithin(atAnnounced.done, headStart) {
+			return atSource.location, nil
 		}
 	}
+	found, announcedErr := atAnnounced.wait()
 	if announcedErr == nil {
-		return location{}, trySource()
+		return found, nil
 	}
-	return location{}, fmt.Errorf("%w; announced address %.80s: %w", trySource(), nsqd.HTTPAddress(), announcedErr)
+	found, sourceErr := atSource.wait()
+	if sourceErr = cmp.Or(sharedWith(s.Sharing.Source), sourceErr); sourceErr == nil {
+		return found, nil
+	}
+	return location{}, fmt.Errorf("%w; announced address %.80s: %w", sourceErr, s.NSQD.HTTPAddress(), announcedErr)
 }
 
-// resolve returns the IP addresses of an announced host that the policy permits, and its name if it has one. It returns
-// nothing if the host is the source address.
+func isClosedWithin(c <-chan struct{}, d time.Duration) bool {
+	select {
+	case <-c:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// sharedWith returns nil if other is empty, and otherwise the error for an address that this nsqd has too.
+func sharedWith(other registry.ProducerID) error {
+	if other == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: nsqd %.80q has it too", errShared, other)
+}
+
+// findAnnounced returns the first IP address of the announced host at which the nsqd responds.
+func (l *Locator) findAnnounced(
+	ctx context.Context, s search, source netip.AddrPort, atSource *future,
+) (location, error) {
+	if err := sharedWith(s.Sharing.Announced); err != nil {
+		return location{}, err
+	}
+	ips, serverName, err := l.resolve(ctx, s.NSQD.BroadcastAddress, source.Addr(), s.policy)
+	if err != nil {
+		return location{}, err
+	}
+	type result struct {
+		location
+		err error
+	}
+	results := make(chan result, len(ips))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for _, ip := range ips {
+		wg.Go(func() {
+			isSource := ip == source.Addr()
+			// The source address is worth a second request only if it needs the host name, as a certificate may.
+			if isSource && succeeds(ctx, atSource) {
+				results <- result{location: atSource.location}
+				return
+			}
+			found, err := l.try(ctx, s, netip.AddrPortFrom(ip, source.Port()), serverName)
+			found.atSource = isSource
+			results <- result{found, err}
+		})
+	}
+	for range ips {
+		r := <-results
+		if r.err == nil {
+			return r.location, nil
+		}
+		err = cmp.Or(err, r.err)
+	}
+	if s.byOperator || errors.Is(err, errShared) { // The latter means that this nsqd has responded there.
+		return location{}, err
+	}
+	l.cfg.Logger.Debug("cannot reach an nsqd at its announced address", "nsqd", s.NSQD.ID(), "err", err)
+	return location{}, errNotFound
+}
+
+// succeeds waits for a future, and reports whether it has found the nsqd before ctx was done.
+func succeeds(ctx context.Context, f *future) bool {
+	select {
+	case <-f.done:
+		return f.err == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// try probes one address of a search.
+func (l *Locator) try(ctx context.Context, s search, address netip.AddrPort, serverName string) (location, error) {
+	found, err := l.probe(ctx, s.Query, address, serverName)
+	if s.exclusive && err == nil && l.responders.alternates(address) {
+		return location{}, errAlternates
+	}
+	return found, err
+}
+
+// resolve returns the IP addresses of an announced host that the policy permits, and its name if it has one.
 func (l *Locator) resolve(
 	ctx context.Context, host string, source netip.Addr, p policy,
 ) (permitted []netip.Addr, name string, _ error) {
 	literal, err := netip.ParseAddr(host)
-	if literal.Unmap() == source {
-		return nil, "", nil
-	}
 	l.mu.Lock()
 	limited := !p.byOperator && !l.limiter.Try(source, time.Now())
 	l.mu.Unlock()
@@ -196,7 +342,7 @@ func (l *Locator) resolve(
 			return nil, "", errors.New("cannot resolve the host name")
 		}
 	}
-	var refusal error
+	refusal := errors.New("the host name has no address")
 	for _, ip := range ips {
 		ip = ip.Unmap().WithZone("")
 		if err := p.check(ip, source); err != nil {

@@ -103,24 +103,24 @@ func serve(t *testing.T, h http.HandlerFunc) *httptest.Server {
 func TestFindTriesBothAddresses(t *testing.T) {
 	t.Parallel()
 	nsqd, other := serve(t, emptyNSQD(hostName)), serve(t, emptyNSQD("other"))
-	atSource := location{url: "http://" + sourceHTTP, startTime: 7, atSource: true}
-	atAnnounced := location{url: "http://" + hostName + "@" + announcedHTTP, startTime: 7}
+	const atSource, atAnnounced = "http://" + sourceHTTP, "http://" + hostName + "@" + announcedHTTP
 	type servers = map[string]*httptest.Server
 	for name, tt := range map[string]struct {
 		servers servers
-		want    location
+		want    string
 	}{
 		"source refuses":          {servers{announcedHTTP: nsqd}, atAnnounced},
 		"source drops packets":    {servers{sourceHTTP: nil, announcedHTTP: nsqd}, atAnnounced},
 		"source has another nsqd": {servers{sourceHTTP: other, announcedHTTP: nsqd}, atAnnounced},
 		"IPv6 drops packets":      {servers{"[2001:db8::1]:4151": nil, announcedHTTP: nsqd}, atAnnounced},
 		"announced drops packets": {servers{sourceHTTP: nsqd, announcedHTTP: nil}, atSource},
-		"other nsqds at both":     {servers{sourceHTTP: other, announcedHTTP: other}, location{}},
+		"other nsqds at both":     {servers{sourceHTTP: other, announcedHTTP: other}, ""},
 	} {
 		n := &fakeNetwork{servers: tt.servers, resolved: []string{"2001:db8::1", announcedIP}}
 		ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
-		got, err := n.locator(LocatorConfig{}).find(ctx, announcing(hostName), policy{})
-		if got != tt.want || (err != nil) != (tt.want == location{}) || ctx.Err() != nil {
+		got, err := n.locator(LocatorConfig{}).find(ctx, search{Query: Query{NSQD: announcing(hostName)}})
+		isRight := got.URL == tt.want && got.atSource == (tt.want == atSource)
+		if !isRight || (err != nil) != (tt.want == "") || ctx.Err() != nil {
 			t.Errorf("%s: got %+v, %v, with the context error %v; want %+v", name, got, err, ctx.Err(), tt.want)
 		}
 		cancel()
@@ -158,7 +158,7 @@ func TestRefusedAddressesAreNotDialed(t *testing.T) {
 		for ip := range strings.FieldsSeq(tt.ips) {
 			for _, host := range []string{ip, hostName} {
 				n := &fakeNetwork{resolved: []string{ip}}
-				_, err := n.locator(tt.cfg).Locate(t.Context(), announcing(host))
+				_, err := n.locator(tt.cfg).Locate(t.Context(), Query{NSQD: announcing(host)})
 				if !errors.Is(err, tt.want) || !slices.Equal(n.dials(), []string{sourceHTTP}) {
 					t.Errorf("%s at %s: got %v after dialing %v, want %v", host, ip, err, n.dials(), tt.want)
 				}
@@ -176,7 +176,7 @@ func TestOnlySomeAddressesOfANameAreDialed(t *testing.T) {
 	for i := range 100 {
 		n.resolved = append(n.resolved, fmt.Sprint("198.51.100.", i))
 	}
-	_, err := n.locator(LocatorConfig{}).Locate(t.Context(), announcing(hostName))
+	_, err := n.locator(LocatorConfig{}).Locate(t.Context(), Query{NSQD: announcing(hostName)})
 	if err == nil || len(n.dials()) != 1+maxAnnouncedIPs || slices.Contains(n.dials(), "127.0.0.1:4151") {
 		t.Errorf("got %v after dialing %v", err, n.dials())
 	}
@@ -192,7 +192,7 @@ func TestErrorRevealsNothingAboutTheAnnouncedAddress(t *testing.T) {
 		"another nsqd": {announcedHTTP: serve(t, emptyNSQD("secret"))},
 	} {
 		n := &fakeNetwork{servers: servers, resolved: []string{announcedIP}}
-		if _, err := n.locator(LocatorConfig{}).Locate(t.Context(), announcing(hostName)); fmt.Sprint(err) != want {
+		if _, err := n.locator(LocatorConfig{}).Locate(t.Context(), Query{NSQD: announcing(hostName)}); fmt.Sprint(err) != want {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -205,7 +205,7 @@ func TestAnnouncedAddressesAreRateLimitedPerSource(t *testing.T) {
 		expect := func(times int, want error) {
 			t.Helper()
 			for i := range times {
-				if _, err := l.Locate(t.Context(), client); !errors.Is(err, want) {
+				if _, err := l.Locate(t.Context(), Query{NSQD: client}); !errors.Is(err, want) {
 					t.Fatalf("attempt %d: got %v, want %v", i, err, want)
 				}
 			}
@@ -252,13 +252,14 @@ func TestLocatedURLNeedsNoLookupAndNoUpgrade(t *testing.T) {
 			resolved: []string{tt.ip},
 		}
 		l := n.locator(LocatorConfig{TLS: &tls.Config{RootCAs: tt.roots}})
-		address, err := l.Locate(t.Context(), announcing(hostName))
+		target, err := l.Locate(t.Context(), Query{NSQD: announcing(hostName)})
 		if !errors.Is(err, tt.wantErr) {
 			t.Errorf("%s: got %v, want %v", name, err, tt.wantErr)
 		}
 		if err != nil {
 			continue
 		}
+		address := target.URL
 		_, err = l.Info(t.Context(), address)
 		if err != nil || address != "https://"+hostName+"@"+tt.ip+":4152" || n.lookups.Load() != 1 {
 			t.Errorf("%s: got %v at %s after %d lookups", name, err, address, n.lookups.Load())
@@ -295,7 +296,7 @@ func TestWhereADrainFindsItsNSQD(t *testing.T) {
 		nsqd := announcing(tt.announced)
 		nsqd.Hostname = cmp.Or(tt.hostname, nsqd.Hostname)
 		l := n.locator(LocatorConfig{Allow: []netip.Prefix{netip.MustParsePrefix(sourceIP + "/32")}})
-		probe := l.EmptyProbe(nsqd)
+		probe := l.EmptyProbe(func() Query { return Query{NSQD: nsqd} })
 		for _, want := range []bool{false, tt.wantErr == nil} {
 			if empty, err := probe(t.Context()); empty != want || !errors.Is(err, tt.wantErr) {
 				t.Errorf("%s: got %t, %v; want %t, %v", name, empty, err, want, tt.wantErr)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqstats"
@@ -15,7 +16,7 @@ import (
 )
 
 // NSQD identifies an nsqd and says where this host reaches it. Each method that takes an NSQD first
-// calls CheckIdentity.
+// checks that it responds there.
 type NSQD struct {
 	ID       registry.ProducerID // the broadcast address and TCP port that it announces
 	Hostname string
@@ -38,7 +39,22 @@ func (r Resolver) Resolve(announced registry.ProducerInfo) NSQD {
 
 // Info returns the identity of the nsqd at an address.
 func (c *Client) Info(ctx context.Context, address string) (registry.ProducerInfo, error) {
-	return get[registry.ProducerInfo](ctx, c, address, "/info", "broadcast_address", "hostname", "tcp_port")
+	info, err := c.info(ctx, address)
+	return info.ProducerInfo, err
+}
+
+// infoResponse is nsqd's response to /info.
+type infoResponse struct {
+	registry.ProducerInfo
+	StartTime int64 `json:"start_time"`
+}
+
+func (r infoResponse) identity() Identity {
+	return Identity{ID: r.ID(), Hostname: r.Hostname, StartTime: r.StartTime}
+}
+
+func (c *Client) info(ctx context.Context, address string) (infoResponse, error) {
+	return get[infoResponse](ctx, c, address, "/info", "broadcast_address", "hostname", "tcp_port")
 }
 
 // IdentityError means that another nsqd than the expected one responds at an address.
@@ -55,24 +71,41 @@ func (e IdentityError) Error() string {
 // CheckIdentity returns an error unless the nsqd at n.Address is n. It can be another one if a port mapping
 // is wrong, or if private address ranges overlap.
 func (c *Client) CheckIdentity(ctx context.Context, n NSQD) error {
-	info, err := c.Info(ctx, n.Address)
+	_, err := c.identify(ctx, n)
+	return err
+}
+
+func (c *Client) identify(ctx context.Context, n NSQD) (Identity, error) {
+	info, err := c.info(ctx, n.Address)
 	if err != nil {
-		return err
+		return Identity{}, err
 	}
 	// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
 	// versions reject the request for that setting.
 	port, err := get[int](ctx, c, n.Address, "/config/broadcast_tcp_port")
 	info.TCPPort = cmp.Or(port, info.TCPPort)
 	isPortKnown := err == nil || HasStatus(err, http.StatusBadRequest) || HasStatus(err, http.StatusNotFound)
-	switch {
+	switch want := (Identity{ID: n.ID, Hostname: n.Hostname}); {
 	case ctx.Err() != nil: // A request that was cut off does not show that the port is the default.
-		return ctx.Err()
-	case info.Hostname == n.Hostname && info.ID() == n.ID:
-		return nil
+		return Identity{}, ctx.Err()
+	case want.Match(info.identity()) >= SameHost:
+		return info.identity(), nil
 	case info.Hostname == n.Hostname && !isPortKnown:
-		return fmt.Errorf("cannot read the TCP port that the nsqd announces: %w", err)
+		return Identity{}, fmt.Errorf("cannot read the TCP port that the nsqd announces: %w", err)
 	}
-	return IdentityError{Want: n, Got: info}
+	return Identity{}, IdentityError{Want: n, Got: info.ProducerInfo}
+}
+
+// Target is CheckIdentity for a change. It checks several times at once, so that a load balancer shows itself.
+func (c *Client) Target(ctx context.Context, n NSQD) (Target, error) {
+	found, errs := Map(make([]struct{}, confirmations), func(struct{}) (Identity, error) { return c.identify(ctx, n) })
+	if err := cmp.Or(errs...); err != nil {
+		return Target{}, err
+	}
+	if len(slices.Compact(found)) > 1 {
+		return Target{}, fmt.Errorf("%s: %w", n.Address, errAlternates)
+	}
+	return Target{Identity: found[0], URL: n.Address}, nil
 }
 
 // Stats returns an nsqd's statistics for one topic, or for all if topic is empty.
@@ -106,7 +139,7 @@ func (c *Client) TopicNames(ctx context.Context, address string) (names []string
 
 // Create creates a topic or channel on an nsqd.
 func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
-	if err := c.CheckIdentity(ctx, n); err != nil {
+	if _, err := c.Target(ctx, n); err != nil {
 		return err
 	}
 	// Unlike nsqlookupd, nsqd does not create a channel's topic along with it.
@@ -118,7 +151,7 @@ func (c *Client) Create(ctx context.Context, n NSQD, name registry.Name) error {
 
 // Delete deletes a topic or channel on an nsqd, with its messages. It is idempotent.
 func (c *Client) Delete(ctx context.Context, n NSQD, name registry.Name) error {
-	if err := c.CheckIdentity(ctx, n); err != nil {
+	if _, err := c.Target(ctx, n); err != nil {
 		return err
 	}
 	if err := c.change(ctx, n.Address, "delete", name); !HasStatus(err, http.StatusNotFound) {
@@ -128,7 +161,8 @@ func (c *Client) Delete(ctx context.Context, n NSQD, name registry.Name) error {
 }
 
 func (c *Client) change(ctx context.Context, address, verb string, name registry.Name) error {
-	_, err := c.do(ctx, http.MethodPost, address, api.ChangePath(verb, name), nil)
+	path := api.ChangePath(verb, name)
+	_, err := c.send(ctx, request{method: http.MethodPost, address: address, path: path, limit: maxChangeSize})
 	return err
 }
 

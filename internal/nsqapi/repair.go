@@ -9,27 +9,38 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Topic returns the statistics of a topic on the nsqd at an address, without its clients.
-func (c *Client) Topic(ctx context.Context, address, topic string) (_ nsqstats.Topic, found bool, _ error) {
+// Topic returns the statistics of a topic on an nsqd, without its clients. It fails if another process responds.
+func (c *Client) Topic(ctx context.Context, nsqd Target, topic string) (_ nsqstats.Topic, found bool, _ error) {
 	path := "/stats?format=json&include_clients=false&include_mem=false&topic=" + url.QueryEscape(topic)
-	body, err := c.do(ctx, http.MethodGet, address, path, nil)
+	body, err := c.send(ctx, request{method: http.MethodGet, address: nsqd.URL, path: path, limit: maxTopicSize})
 	if err != nil {
 		return nsqstats.Topic{}, false, err
 	}
 	stats, err := nsqstats.Parse(body, topic)
-	t, found := stats.ByName()[topic]
-	return t, found, err
-}
-
-// SetPaused pauses or unpauses a topic on the nsqd at an address.
-func (c *Client) SetPaused(ctx context.Context, address, topic string, paused bool) error {
-	if paused {
-		return c.change(ctx, address, "pause", registry.Name{Topic: topic})
+	if err == nil {
+		err = nsqd.checkStartTime(stats.StartTime)
 	}
-	return c.change(ctx, address, "unpause", registry.Name{Topic: topic})
+	if err != nil {
+		return nsqstats.Topic{}, false, err
+	}
+	t, found := stats.ByName()[topic]
+	return t, found, nil
 }
 
-// CreateChannel creates a channel of an existing topic on the nsqd at an address.
-func (c *Client) CreateChannel(ctx context.Context, address string, name registry.Name) error {
-	return c.change(ctx, address, "create", name)
+// SetPaused pauses or unpauses a topic on an nsqd.
+func (c *Client) SetPaused(ctx context.Context, nsqd Target, topic string, paused bool) error {
+	if paused {
+		return c.change(ctx, nsqd.URL, "pause", registry.Name{Topic: topic})
+	}
+	return c.change(ctx, nsqd.URL, "unpause", registry.Name{Topic: topic})
+}
+
+// CreateTopic creates a topic on an nsqd.
+func (c *Client) CreateTopic(ctx context.Context, nsqd Target, topic string) error {
+	return c.change(ctx, nsqd.URL, "create", registry.Name{Topic: topic})
+}
+
+// CreateChannel creates a channel of an existing topic on an nsqd.
+func (c *Client) CreateChannel(ctx context.Context, nsqd Target, name registry.Name) error {
+	return c.change(ctx, nsqd.URL, "create", name)
 }

@@ -25,13 +25,15 @@ func TestTopic(t *testing.T) {
 		"nsqd 0.3.8 ignores the filter":  {stats(`[{"topic_name":"u",` + fields + `}]`), false, false},
 		"response without a topic list":  {respondWith(http.StatusOK, `{}`), false, true},
 		"topic without its channel list": {stats(`[{"topic_name":"t","depth":5,"message_count":5}]`), false, true},
+		"another process":                {respondWith(http.StatusOK, `{"start_time":2,"topics":null}`), false, true},
 		"error":                          {respondWith(http.StatusNotFound, ""), false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := httptest.NewServer(test.handler)
 			defer server.Close()
-			topic, found, err := nsqapi.New(nil).Topic(t.Context(), server.Listener.Addr().String(), "t")
+			target := nsqapi.Target{Identity: nsqapi.Identity{StartTime: 1}, URL: server.URL}
+			topic, found, err := nsqapi.New(nil).Topic(t.Context(), target, "t")
 			if found != test.found || topic.Paused != test.found || (err != nil) != test.failed {
 				t.Errorf("got %+v, %v, %v", topic, found, err)
 			}
@@ -49,7 +51,7 @@ func TestRepairRequests(t *testing.T) {
 	defer secure.Close()
 	plain := httptest.NewServer(requireTLS(portOf(secure.Listener)))
 	defer plain.Close()
-	c, address := nsqapi.New(nil), plain.Listener.Addr().String()
+	c, target := nsqapi.New(nil), nsqapi.Target{URL: plain.URL}
 	name := registry.Name{Topic: "t#ephemeral", Channel: "c"}
 	expect := func(err error, want string) {
 		t.Helper()
@@ -60,7 +62,7 @@ func TestRepairRequests(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	expect(c.SetPaused(t.Context(), address, name.Topic, true), "POST /topic/pause?topic=t%23ephemeral")
-	expect(c.CreateChannel(t.Context(), address, name), "POST /channel/create?channel=c&topic=t%23ephemeral")
-	expect(c.SetPaused(t.Context(), address, name.Topic, false), "POST /topic/unpause?topic=t%23ephemeral")
+	expect(c.SetPaused(t.Context(), target, name.Topic, true), "POST /topic/pause?topic=t%23ephemeral")
+	expect(c.CreateChannel(t.Context(), target, name), "POST /channel/create?channel=c&topic=t%23ephemeral")
+	expect(c.SetPaused(t.Context(), target, name.Topic, false), "POST /topic/unpause?topic=t%23ephemeral")
 }

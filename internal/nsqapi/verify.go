@@ -18,18 +18,17 @@ import (
 // maxVerifyBytes limits the headers and the body of a response to a probe. nsqd's /info has about 300 bytes.
 const maxVerifyBytes = 8 << 10
 
-// probe checks that the nsqd at an address announces the client's broadcast address and TCP port. serverName is the
-// host name that the address was resolved from, if any. Any client can cause this call, so it sends at most three fixed
-// GET requests, and leaves no connection open.
-func (l *Locator) probe(
-	ctx context.Context, client registry.ProducerInfo, address netip.AddrPort, serverName string,
-) (location, error) {
-	transport := l.transport.newPool(serverName)
-	defer transport.CloseIdleConnections() // This also aborts a dial or a handshake, which would outlive ctx.
-	var info struct {
-		registry.ProducerInfo
-		StartTime int64 `json:"start_time"`
+// probe checks over a new connection that the nsqd at an address is the one in question. serverName is the host name
+// that the address was resolved from, if any. Any client can cause this call, so it sends at most three fixed GET
+// requests, and leaves no connection open.
+func (l *Locator) probe(ctx context.Context, q Query, address netip.AddrPort, serverName string) (location, error) {
+	var transport http.RoundTripper = l.cfg.Network
+	if l.cfg.Network == nil {
+		pool := l.transport.newPool(serverName)
+		defer pool.CloseIdleConnections() // This also aborts a dial or a handshake, which would outlive ctx.
+		transport = pool
 	}
+	var info infoResponse
 	target := url.URL{Scheme: "http", Host: address.String(), Path: "/info"}
 	if serverName != "" {
 		target.User = url.User(serverName)
@@ -42,12 +41,14 @@ func (l *Locator) probe(
 	if err != nil {
 		return location{}, fmt.Errorf("%s: %s", &target, describeFailure(err))
 	}
-	if info.BroadcastAddress == "" {
+	if info.BroadcastAddress == "" || max(len(info.BroadcastAddress), len(info.Hostname)) > registry.MaxFieldLength {
 		return location{}, fmt.Errorf("%s: %w", &target, errNotNSQD)
 	}
-	// A host can be renamed while nsqd runs, so another host name is only a reason to confirm the port.
-	sameHost := info.BroadcastAddress == client.BroadcastAddress
-	if sameHost && (info.TCPPort != client.TCPPort || info.Hostname != client.Hostname) {
+	got := info.identity()
+	l.responders.add(address, got)
+
+	want := Identity{ID: q.NSQD.ID(), Hostname: q.NSQD.Hostname, StartTime: q.StartTime}
+	if info.BroadcastAddress == q.NSQD.BroadcastAddress && want.Match(got) < SameHost {
 		// /info has the port on which nsqd listens. Since version 1.2.1 it can announce another one, and earlier
 		// versions reject the request for that setting.
 		setting := target
@@ -56,13 +57,18 @@ func (l *Locator) probe(
 		if err != nil && !HasStatus(err, http.StatusBadRequest) {
 			return location{}, fmt.Errorf("%s: %s", &setting, describeFailure(err))
 		}
+		got.ID = info.ID()
 	}
-	if !sameHost || info.TCPPort != client.TCPPort {
-		return location{}, fmt.Errorf("%s: belongs to another nsqd, %.80q on host %.64q",
-			&target, info.ID(), info.Hostname)
+	switch match := want.Match(got); {
+	case match == OtherNSQD:
+		return location{}, fmt.Errorf("%s: belongs to another nsqd, %.80q on host %.64q", &target, got.ID, got.Hostname)
+	case match == OtherHost:
+		return location{}, fmt.Errorf("%s: the nsqd there reports another host name, %.64q", &target, got.Hostname)
+	case match == SameHost && q.SameProcess:
+		return location{}, fmt.Errorf("%s: %w", &target, errOtherProcess)
 	}
 	target.Path = ""
-	return location{url: target.String(), startTime: info.StartTime, otherHost: info.Hostname != client.Hostname}, nil
+	return location{Target: Target{Identity: got, URL: target.String()}, address: address, serverName: serverName}, nil
 }
 
 // sourceHTTPAddress returns the client's HTTP port on the host that it has connected from. Any client can
@@ -88,7 +94,7 @@ func isPort(n int) bool { return n > 0 && n <= math.MaxUint16 }
 var errNotNSQD = errors.New("the response is not an nsqd's")
 
 // getUntrusted sends one request, and decodes the size-limited JSON response into document.
-func getUntrusted(ctx context.Context, transport *http.Transport, target url.URL, document any) error {
+func getUntrusted(ctx context.Context, transport http.RoundTripper, target url.URL, document any) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
 		return err

@@ -90,7 +90,10 @@ func TestVerify(t *testing.T) {
 		"other address": {changed("nsqd.invalid", "b", noSetting), 1, `another nsqd, "b:4150" on host "host"`},
 		"other host":    {changed(`"host"`, `"b\n"`, respondWith(http.StatusOK, "6000")), 2, `:6000" on host "b\n"`},
 		"long host": {
-			changed(`"host"`, `"`+strings.Repeat("b", 4000)+`"`, respondWith(http.StatusOK, "6000")), 2, "another nsqd",
+			changed(`"host"`, `"`+strings.Repeat("b", 255)+`"`, respondWith(http.StatusOK, "6000")), 2, "another nsqd",
+		},
+		"longer host than IDENTIFY allows": {
+			changed(`"host"`, `"`+strings.Repeat("b", 4000)+`"`, noSetting), 1, "not an nsqd's",
 		},
 		"other port": {changed("4150", "5000", noSetting), 2, `another nsqd, "nsqd.invalid:5000"`},
 		"other mapped port": {

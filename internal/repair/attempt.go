@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -30,6 +32,7 @@ var (
 	errCanceled  = errors.New("the repair was canceled")
 	errOvertaken = errors.New("another client has created a channel first")
 	errUnpaused  = errors.New("the topic was unpaused or deleted during the repair")
+	errPaused    = errors.New("the topic is still paused")
 )
 
 // progress is what this leader has learned in its attempts at a task.
@@ -45,8 +48,8 @@ type progress struct {
 	overtaken      bool      // overtaken is set if the topic had only some of its first channels and was not paused.
 }
 
-// attempt is one pass over the steps of a repair: prepare, complete and end. It resumes wherever an earlier one has
-// stopped. Its batch owns it until ended is set.
+// attempt is one pass over the steps of a repair: prepare, pause, complete and end. It resumes wherever an earlier one
+// has stopped. Its batch owns it until ended is set.
 type attempt struct {
 	Duty
 	progress
@@ -54,11 +57,12 @@ type attempt struct {
 	began    time.Time // began is when this leader first saw the task.
 	readOnly bool      // readOnly is set if the attempt may only find out that nothing is missing.
 
-	address     string
+	target      nsqapi.Target
 	topic       nsqstats.Topic
-	readAt      time.Time // readAt is when topic was requested from the nsqd.
-	wantsFirst  bool      // wantsFirst is set if the topic is to get its first channels.
-	maybePaused bool      // maybePaused is set unless the topic is known not to be paused by lookupd.
+	readAt      time.Time       // readAt is when topic was requested from the nsqd.
+	wantsFirst  bool            // wantsFirst is set if the topic is to get its first channels.
+	maybePaused bool            // maybePaused is set unless the topic is known not to be paused by lookupd.
+	added       []registry.Name // added has the channels that this attempt has created.
 	succeeded   bool
 	ended       atomic.Bool
 }
@@ -85,37 +89,61 @@ func stateOf(topic nsqstats.Topic) topicState {
 // hasBegun reports whether a leader has committed that it is creating the first channels of a task's topic.
 func hasBegun(t store.RepairTask) bool { return t.Pausing || t.Filling }
 
-// prepare reads the topic, and pauses it if it is to get its first channels. It reports whether complete must follow.
-// late outlasts ctx, which ends with the term.
-func (a *attempt) prepare(ctx, late context.Context, isUnique func() bool) (more bool, err error) {
-	early, cancel := context.WithTimeout(ctx, pauseDeadline)
+// nextStep says how an attempt continues after prepare.
+type nextStep int
+
+const (
+	toEnd nextStep = iota
+	toPause
+	toComplete
+)
+
+// prepare reads the topic, and decides what it needs.
+func (a *attempt) prepare(ctx context.Context) (nextStep, error) {
+	ctx, cancel := context.WithTimeout(ctx, pauseDeadline)
 	defer cancel()
-	found, err := a.read(early)
+	if a.hasOnlyReconnected() {
+		if err := a.commit(ctx, a.step(a.task, registry.RepairResume)); err != nil {
+			return toEnd, err
+		}
+	}
+	found, err := a.read(ctx)
 	if err != nil {
-		return false, err
+		return toEnd, err
 	}
 	if !found {
-		return false, a.checkGone()
+		return toEnd, a.checkGone()
 	}
 	state := stateOf(a.topic)
 	a.wantsFirst = state != served || hasBegun(a.task)
 	missing, err := a.missing()
 	switch {
 	case err != nil:
-		return false, err
+		return toEnd, err
 	case len(missing) == 0 && !a.maybePaused: // There is nothing to create and nothing to undo.
-		return false, nil
+		return toEnd, nil
 	case a.readOnly:
-		return false, errCanceled
+		return toEnd, errCanceled
 	case state == bareAndFlowing:
-		err = a.pause(early, late, isUnique())
+		return toPause, nil
 	case state == bareAndPaused && !hasBegun(a.task) && a.hasRepairFormat(): // The pause is not lookupd's, and stays.
-		err = a.commit(early, a.step(a.task, registry.RepairFill))
+		err = a.commit(ctx, a.step(a.task, registry.RepairFill))
 	default:
 		a.overtaken = a.overtaken || a.isOvertaken()
-		_, err = a.Cluster.ReadBarrier(early) // Like the commits above, this makes every deletion so far visible.
+		_, err = a.Cluster.ReadBarrier(ctx) // Like a commit, this makes every deletion so far visible.
 	}
-	return err == nil, err
+	if err != nil {
+		return toEnd, err
+	}
+	return toComplete, nil
+}
+
+// hasOnlyReconnected reports whether the nsqd may still be the process that had the topic before it disconnected. If
+// that process was never verified, a restart is only a guess, and no reason to create more channels.
+func (a *attempt) hasOnlyReconnected() bool {
+	earlier := nsqapi.Identity{ID: a.target.ID, Hostname: a.task.Earlier.Hostname, StartTime: a.task.Earlier.StartTime}
+	match := earlier.Match(a.target.Identity)
+	return a.task.MayResume && (match == nsqapi.SameProcess || match == nsqapi.SameHost && earlier.StartTime == 0)
 }
 
 // isOvertaken reports whether messages flow to a channel of a topic that lookupd meant to pause for all its channels.
@@ -123,7 +151,7 @@ func (a *attempt) isOvertaken() bool { return a.task.Pausing && !a.topic.Paused 
 
 func (a *attempt) read(ctx context.Context) (found bool, err error) {
 	start := time.Now()
-	a.topic, found, err = a.NSQDs.Topic(ctx, a.address, a.task.Topic)
+	a.topic, found, err = a.NSQDs.Topic(ctx, a.target, a.task.Topic)
 	if err != nil {
 		return false, fmt.Errorf("read the topic: %w", err)
 	}
@@ -168,26 +196,28 @@ func (a *attempt) hasRepairFormat() bool {
 	return format >= store.RepairFormat
 }
 
-// pause commits the intent and pauses the topic.
-func (a *attempt) pause(early, late context.Context, movable bool) error {
+// pause commits the intent and pauses the topic. late outlasts ctx, which ends with the term.
+func (a *attempt) pause(ctx, late context.Context, movable bool) error {
 	if a.pauseErrors >= a.maxPauseRequests() {
 		return a.failure // The intent can be withdrawn only once the earlier requests have had time to arrive.
 	}
+	deadline := a.readAt.Add(pauseDeadline)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	intent := a.step(a.task, registry.RepairPause)
 	intent.Movable = movable
-	if err := a.commit(early, intent); err != nil {
+	if err := a.commit(ctx, intent); err != nil {
 		return err
 	}
 	a.task.Pausing = true
-	if err := early.Err(); err != nil {
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	// The end of the term does not cancel the request. Undoing it could undo the next leader's pause.
-	deadline, _ := early.Deadline()
-	ctx, cancel := context.WithDeadline(late, deadline)
-	defer cancel()
+	late, stop := context.WithDeadline(late, deadline)
+	defer stop()
 	a.maybePaused = true
-	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, true); err != nil {
+	if err := a.NSQDs.SetPaused(late, a.target, a.task.Topic, true); err != nil {
 		a.pauseMayArrive = true
 		a.pauseErrors++
 		return fmt.Errorf("pause the topic: %w", err)
@@ -223,7 +253,31 @@ func (a *attempt) complete(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(err, a.unpause(ctx))
+	if unpauseErr := a.unpause(ctx); unpauseErr != nil {
+		return errors.Join(err, unpauseErr)
+	}
+	return errors.Join(err, a.verify(ctx))
+}
+
+// verify checks that the located process shows what the attempt has changed. A response to a change does not say who
+// has sent it.
+func (a *attempt) verify(ctx context.Context) error {
+	if len(a.added) == 0 && !a.maybePaused {
+		return nil
+	}
+	if _, err := a.read(ctx); err != nil {
+		return err
+	}
+	if a.maybePaused {
+		return errPaused
+	}
+	missing, err := a.missing()
+	for _, name := range missing {
+		if slices.Contains(a.added, name) {
+			return fmt.Errorf("channel %s is still missing", name.Channel)
+		}
+	}
+	return err
 }
 
 // mayGiveUpPause reports whether to unpause a topic although its channels could not be created. If some of them exist,
@@ -246,11 +300,14 @@ func (a *attempt) create(ctx context.Context) error {
 			return nil
 		})
 		if err == nil && wanted {
-			err = a.NSQDs.CreateChannel(ctx, a.address, name)
-			a.topic.Channels = append(a.topic.Channels, nsqstats.Channel{Name: name.Channel})
+			err = a.NSQDs.CreateChannel(ctx, a.target, name)
 		}
 		if err != nil {
 			return fmt.Errorf("create channel %s: %w", name.Channel, err)
+		}
+		if wanted {
+			a.added = append(a.added, name)
+			a.topic.Channels = append(a.topic.Channels, nsqstats.Channel{Name: name.Channel})
 		}
 	}
 	a.created = a.created || len(missing) > 0
@@ -262,10 +319,10 @@ func (a *attempt) unpause(ctx context.Context) error {
 	if !a.maybePaused {
 		return nil
 	}
-	if err := a.NSQDs.SetPaused(ctx, a.address, a.task.Topic, false); err != nil {
+	if err := a.NSQDs.SetPaused(ctx, a.target, a.task.Topic, false); err != nil {
 		return fmt.Errorf("unpause the topic: %w", err)
 	}
-	a.maybePaused, a.unpausedSince = false, time.Now()
+	a.unpausedSince = time.Now()
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -22,7 +23,7 @@ var (
 	stepNames  = map[registry.RepairStep]string{
 		registry.RepairList: "list", registry.RepairPause: "intent", registry.RepairFill: "fill",
 		registry.RepairMove: "move", registry.RepairDone: "done", registry.RepairUnneeded: "unneeded",
-		registry.RepairFailed: "failed",
+		registry.RepairFailed: "failed", registry.RepairResume: "resume",
 	}
 )
 
@@ -33,7 +34,9 @@ type recorder struct {
 	c       *controller
 	topic   []string // topic has the channels on the nsqd, and "paused" or "gone" if that applies.
 	refused string   // refused is the request that fails.
-	trace   []string
+	// misrouted is the request that succeeds without an effect, because it has reached another nsqd.
+	misrouted string
+	trace     []string
 }
 
 func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
@@ -51,7 +54,7 @@ func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
 				OnFinish: func(registry.RepairStep) { r.trace = append(r.trace, "finish") },
 			},
 			locating: make(semaphore, 1), relocating: make(semaphore, 1),
-			preparing: make(semaphore, 1), completing: make(semaphore, 1),
+			preparing: make(semaphore, 1), pausing: make(semaphore, 1), completing: make(semaphore, 1),
 		}
 		r.apply(t, func(c *store.Change) {
 			c.RaiseFormat(format, "test")
@@ -115,14 +118,15 @@ func (r *recorder) Propose(_ context.Context, commands ...registry.Command) ([]r
 	return []registry.Result{registry.ResultChanged}, 0, err
 }
 
-func (r *recorder) Locate(context.Context, registry.ProducerInfo) (string, error) {
+func (r *recorder) Locate(context.Context, registry.ProducerInfo) (nsqapi.Target, error) {
+	target := nsqapi.Target{Identity: nsqapi.Identity{ID: theNSQD.ID(), Hostname: theNSQD.Hostname, StartTime: 7}}
 	if len(r.c.relocating) > 0 {
-		return "", r.request("relocate")
+		return target, r.request("relocate")
 	}
-	return "", r.request("locate")
+	return target, r.request("locate")
 }
 
-func (r *recorder) Topic(context.Context, string, string) (topic nsqstats.Topic, found bool, err error) {
+func (r *recorder) Topic(context.Context, nsqapi.Target, string) (topic nsqstats.Topic, found bool, err error) {
 	for _, word := range r.topic {
 		if word == "paused" {
 			topic.Paused = true
@@ -133,22 +137,29 @@ func (r *recorder) Topic(context.Context, string, string) (topic nsqstats.Topic,
 	return topic, !slices.Contains(r.topic, "gone"), r.request("read")
 }
 
-func (r *recorder) SetPaused(_ context.Context, _, _ string, paused bool) error {
+func (r *recorder) SetPaused(_ context.Context, _ nsqapi.Target, _ string, paused bool) error {
 	if !paused {
+		if r.misrouted != "unpause" {
+			r.topic = slices.DeleteFunc(r.topic, func(word string) bool { return word == "paused" })
+		}
 		return r.request("unpause")
 	}
 	r.topic = append(r.topic, "paused")
 	return r.request("pause")
 }
 
-func (r *recorder) CreateChannel(_ context.Context, _ string, name registry.Name) error {
-	return r.request("+" + name.Channel)
+func (r *recorder) CreateChannel(_ context.Context, _ nsqapi.Target, name registry.Name) error {
+	request := "+" + name.Channel
+	if request != r.refused && request != r.misrouted {
+		r.topic = append(r.topic, name.Channel)
+	}
+	return r.request(request)
 }
 
 func TestStepsOfAnAttempt(t *testing.T) {
-	const done = " done finish INFO"
+	const done = " read done finish INFO"
 	for name, tt := range map[string]struct {
-		topic, refused, failure            string
+		topic, refused, misrouted, failure string
 		pausing, filling, readOnly, legacy bool
 		progress                           progress
 		want                               string
@@ -164,12 +175,12 @@ func TestStepsOfAnAttempt(t *testing.T) {
 			topic: "paused", pausing: true, want: "read barrier read +a +b unpause" + done,
 		},
 		"resumed after the channels": {topic: "paused a b", pausing: true, want: "read barrier read unpause" + done},
-		"resumed after the unpause":  {topic: "a b", pausing: true, want: "read" + done},
+		"resumed after the unpause":  {topic: "a b", pausing: true, want: "read done finish INFO"},
 		"resumed after the fill":     {topic: "paused", filling: true, want: "read barrier read +a +b" + done},
 
-		"overtaken": {topic: "a", pausing: true, want: "read barrier +b failed finish WARN"},
+		"overtaken": {topic: "a", pausing: true, want: "read barrier +b read failed finish WARN"},
 		"overtaken earlier": {
-			topic: "a", progress: progress{overtaken: true}, want: "read barrier +b failed finish WARN",
+			topic: "a", progress: progress{overtaken: true}, want: "read barrier +b read failed finish WARN",
 		},
 		"a channel was added since": {
 			topic: "a", pausing: true, progress: progress{created: true}, want: "read barrier +b" + done,
@@ -192,8 +203,11 @@ func TestStepsOfAnAttempt(t *testing.T) {
 
 		"barrier fails": {topic: "a", refused: "barrier", want: "read barrier WARN"},
 		"intent fails":  {refused: "intent", want: "read intent WARN"},
-		"result fails":  {topic: "a", refused: "done", want: "read barrier +b done"},
+		"result fails":  {topic: "a", refused: "done", want: "read barrier +b read done"},
 		"unpause fails": {refused: "unpause", want: "read intent pause read +a +b unpause WARN"},
+
+		"unpause reaches another nsqd": {misrouted: "unpause", want: "read intent pause read +a +b unpause read WARN"},
+		"create reaches another nsqd":  {topic: "a", misrouted: "+b", want: "read barrier +b read WARN"},
 
 		"third pause request": {refused: "pause", progress: progress{pauseErrors: 2}, want: "read intent pause WARN"},
 		"no fourth":           {progress: progress{pauseErrors: 3, failure: errRefused}, want: "read WARN"},
@@ -206,7 +220,8 @@ func TestStepsOfAnAttempt(t *testing.T) {
 			refused: "+a", progress: progress{createErrors: 2}, want: "read intent pause read +a WARN",
 		},
 		"fourth create fails": {
-			refused: "+a", progress: progress{createErrors: 3}, want: "read intent pause read +a read unpause WARN",
+			refused: "+a", progress: progress{createErrors: 3},
+			want: "read intent pause read +a read unpause read WARN",
 		},
 		"fourth create fails without a pause": {
 			topic: "a", refused: "+b", progress: progress{createErrors: 3}, want: "read barrier +b WARN",
@@ -219,7 +234,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			format := map[bool]int{false: store.RepairFormat, true: store.RepairFormat - 1}[tt.legacy]
 			record(t, format, func(t *testing.T, r *recorder) {
-				r.topic, r.refused = strings.Fields(tt.topic), tt.refused
+				r.topic, r.refused, r.misrouted = strings.Fields(tt.topic), tt.refused, tt.misrouted
 				repair := registry.Repair{Topic: "t", NSQD: theNSQD, Pausing: tt.pausing, Filling: tt.filling}
 				j := job{task: store.RepairTask{Repair: repair, Failure: tt.failure}, progress: tt.progress}
 				r.c.runBatch(t.Context(), theNSQD, []*attempt{j.start(r.c.Duty, tt.readOnly)})

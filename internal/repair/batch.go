@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 const (
@@ -18,6 +18,7 @@ const (
 
 	// These limits keep an nsqd with many topics from delaying the others.
 	maxPreparingPerBatch  = 64
+	maxPausingPerBatch    = maxPausing / 2
 	maxCompletingPerBatch = 8
 )
 
@@ -29,7 +30,7 @@ func (c *controller) runBatch(ctx context.Context, nsqd registry.ProducerInfo, b
 	if slices.ContainsFunc(batch, func(a *attempt) bool { return a.failures < minFailures }) {
 		slots = c.locating
 	}
-	address, err := c.locate(ctx, slots, nsqd)
+	target, err := c.locate(ctx, slots, nsqd)
 	if err != nil {
 		c.followPauses(ctx, nsqd, batch)
 		forEach(batch, maxPreparingPerBatch, c.completing, func(a *attempt) { a.end(ctx, err) })
@@ -40,13 +41,10 @@ func (c *controller) runBatch(ctx context.Context, nsqd registry.ProducerInfo, b
 	late, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, stop) })()
-	isUnique := sync.OnceValue(func() bool { return nsqd.Hostname != "" && len(c.namesakes(nsqd)) == 0 })
-	forEach(batch, maxPreparingPerBatch, c.preparing, func(a *attempt) {
-		a.address = address
-		if more, err := a.prepare(ctx, late, isUnique); !more {
-			a.end(ctx, err)
-		}
-	})
+	for _, a := range batch {
+		a.target = target
+	}
+	c.prepareAll(ctx, late, nsqd, batch)
 	batch = slices.DeleteFunc(batch, func(a *attempt) bool { return a.ended.Load() })
 	forEach(batch, maxCompletingPerBatch, c.completing, func(a *attempt) {
 		if a.maybePaused {
@@ -57,56 +55,33 @@ func (c *controller) runBatch(ctx context.Context, nsqd registry.ProducerInfo, b
 	})
 }
 
-func (c *controller) locate(ctx context.Context, slots semaphore, nsqd registry.ProducerInfo) (string, error) {
+// prepareAll reads the topics of a batch, and pauses those that need it. nsqd applies a pause at once, but responds only
+// after an fsync, one at a time. So a pause request gives up the slot of its read, and hundreds can be in flight.
+func (c *controller) prepareAll(ctx, late context.Context, nsqd registry.ProducerInfo, batch []*attempt) {
+	isUnique := sync.OnceValue(func() bool { return nsqd.Hostname != "" && len(c.namesakes(nsqd)) == 0 })
+	pauses := newPool(maxPausingPerBatch, c.pausing)
+	defer pauses.wait()
+	forEach(batch, maxPreparingPerBatch, c.preparing, func(a *attempt) {
+		switch next, err := a.prepare(ctx); next {
+		case toEnd:
+			a.end(ctx, err)
+		case toPause:
+			pauses.start(func() {
+				if err := a.pause(ctx, late, isUnique()); err != nil {
+					a.end(ctx, err)
+				}
+			})
+		case toComplete:
+		}
+	})
+}
+
+func (c *controller) locate(ctx context.Context, slots semaphore, nsqd registry.ProducerInfo) (nsqapi.Target, error) {
 	slots.acquire()
 	defer slots.release()
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	return c.NSQDs.Locate(ctx, nsqd)
-}
-
-// isNamesake reports whether two nsqds have the same hostname and ports, but different addresses.
-func isNamesake(a, b registry.ProducerInfo) bool {
-	samePorts := a.TCPPort == b.TCPPort && a.HTTPPort == b.HTTPPort
-	return a.Hostname == b.Hostname && samePorts && a.BroadcastAddress != b.BroadcastAddress
-}
-
-// namesakes returns the connected namesakes of an nsqd.
-func (c *controller) namesakes(nsqd registry.ProducerInfo) (found []registry.ProducerInfo) {
-	_ = c.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
-		found = slices.DeleteFunc(v.Producers(), func(p registry.ProducerInfo) bool { return !isNamesake(p, nsqd) })
-		return nil
-	})
-	return found
-}
-
-// followPauses moves the pauses of an nsqd that has left, if it has certainly returned under a new address. After an
-// error, the next batch retries.
-func (c *controller) followPauses(ctx context.Context, nsqd registry.ProducerInfo, batch []*attempt) {
-	batch = slices.DeleteFunc(slices.Clone(batch), func(a *attempt) bool { return !a.task.Movable || a.task.Connected })
-	if len(batch) == 0 {
-		return
-	}
-	successors := c.namesakes(nsqd)
-	if len(successors) != 1 {
-		return
-	}
-	address, err := c.locate(ctx, c.relocating, successors[0])
-	if err != nil {
-		return
-	}
-	forEach(batch, maxCompletingPerBatch, c.completing, func(a *attempt) {
-		topic, _, err := c.NSQDs.Topic(ctx, address, a.task.Topic)
-		if err != nil {
-			return
-		}
-		// If the topic is not paused there now, a later pause is an operator's. This step then clears Movable.
-		step := c.step(a.task, registry.RepairPause)
-		if topic.Paused {
-			step.Step, step.To = registry.RepairMove, successors[0].ID()
-		}
-		_ = c.commit(ctx, step)
-	})
 }
 
 // semaphore needs no context, because whoever holds it returns promptly at the end of the term.
@@ -115,18 +90,34 @@ type semaphore chan struct{}
 func (s semaphore) acquire() { s <- struct{}{} }
 func (s semaphore) release() { <-s }
 
+// pool runs a limited number of calls at a time, each with a slot of a shared semaphore.
+type pool struct {
+	own, shared semaphore
+	calls       sync.WaitGroup
+}
+
+func newPool(limit int, shared semaphore) *pool {
+	return &pool{own: make(semaphore, limit), shared: shared}
+}
+
+// start waits for a slot, and calls fn in the background.
+func (p *pool) start(fn func()) {
+	p.own.acquire()
+	p.shared.acquire()
+	p.calls.Go(func() {
+		defer p.own.release()
+		defer p.shared.release()
+		fn()
+	})
+}
+
+func (p *pool) wait() { p.calls.Wait() }
+
 // forEach calls fn for up to limit items at a time, each with a slot of shared, and waits for all calls.
 func forEach[T any](items []T, limit int, shared semaphore, fn func(T)) {
-	var calls sync.WaitGroup
-	own := make(semaphore, limit)
+	p := newPool(limit, shared)
+	defer p.wait()
 	for _, item := range items {
-		own.acquire()
-		shared.acquire()
-		calls.Go(func() {
-			defer own.release()
-			defer shared.release()
-			fn(item)
-		})
+		p.start(func() { fn(item) })
 	}
-	calls.Wait()
 }

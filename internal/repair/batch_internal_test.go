@@ -85,7 +85,8 @@ func TestScanDropsOnlyIdleJobsThatHaveEnded(t *testing.T) {
 	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
 		r.c.jobs = map[key]*job{{topic: "idle"}: {}, {topic: "running"}: {running: &attempt{}}}
 		r.c.scan()
-		if len(r.c.jobs) != 2 || r.c.jobs[key{topic: "running"}] == nil || r.c.jobs[key{"t", theNSQD.ID()}] == nil {
+		scanned := key{topic: "t", nsqd: theNSQD.ID()}
+		if len(r.c.jobs) != 2 || r.c.jobs[key{topic: "running"}] == nil || r.c.jobs[scanned] == nil {
 			t.Errorf("the jobs are %v", r.c.jobs)
 		}
 		r.want(t, "")

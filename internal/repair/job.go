@@ -26,6 +26,8 @@ const (
 	maxPausedBackoff = time.Second
 	maxBackoff       = 15 * time.Second
 	awayAge          = time.Minute
+	// departedAge is how long the leader keeps trying the address of an nsqd that is not connected.
+	departedAge = 5 * time.Minute
 
 	never = time.Duration(math.MaxInt32) * time.Second
 )
@@ -33,15 +35,29 @@ const (
 type key struct {
 	topic string
 	nsqd  registry.ProducerID
+	// These tell the pause of a host that has lost the ID from the task of the host that has it now.
+	displaced bool
+	hostname  string
+}
+
+func keyOf(t store.RepairTask) key {
+	k := key{topic: t.Topic, nsqd: t.NSQD.ID()}
+	if t.Displaced {
+		k.displaced, k.hostname = true, t.NSQD.Hostname
+	}
+	return k
 }
 
 // job schedules the attempts at a task. Only Duty.Run uses it.
 type job struct {
 	task    store.RepairTask
 	scanned uint64 // scanned is the log index of the latest scan that found the task.
+	// hasSuccessor is set if the task's pause can follow its nsqd to the address of a connected one.
+	hasSuccessor bool
 
 	began, changed, lastAttempt time.Time
 	hiddenAt                    time.Time // hiddenAt is when this leader first saw that lookups omit the nsqd.
+	disconnectedAt              time.Time // disconnectedAt is zero while the nsqd is connected.
 	attempted                   uint64    // attempted is the task's version at the latest attempt.
 	progress                    progress
 	running                     *attempt
@@ -52,6 +68,11 @@ func (j *job) update(task store.RepairTask, index uint64) {
 	if task.Version != j.task.Version {
 		j.changed = time.Now()
 	}
+	if task.Connected {
+		j.disconnectedAt = time.Time{}
+	} else if j.disconnectedAt.IsZero() {
+		j.disconnectedAt = time.Now()
+	}
 	// The nsqd has restarted or created the topic again, or the pause from its old address has moved here.
 	isRenewed := task.Hidden && task.Index != j.task.Index
 	if j.began.IsZero() || isRenewed {
@@ -60,6 +81,8 @@ func (j *job) update(task store.RepairTask, index uint64) {
 		if gotPause := j.task.Hidden && task.Pausing && !j.task.Pausing; !gotPause {
 			j.hiddenAt = j.began
 		}
+	} else if task.NSQD.Hostname != j.task.NSQD.Hostname { // What the attempts have learned is about another host.
+		j.began, j.progress = time.Now(), progress{pauseMayArrive: task.Pausing}
 	}
 	j.task, j.scanned = task, index
 }
@@ -83,12 +106,18 @@ func (j *job) isUrgent() bool {
 	return j.task.Pausing && !isAway
 }
 
+// hasDeparted reports whether the leader no longer sends requests to the address of the job's nsqd. The pause stays in
+// the registry, and the job continues when the nsqd connects, there or at a new address.
+func (j *job) hasDeparted() bool {
+	return j.task.Displaced || !j.disconnectedAt.IsZero() && time.Since(j.disconnectedAt) >= departedAge
+}
+
 // delay returns the time until the next attempt.
 func (j *job) delay(readOnly bool) time.Duration {
 	var delay time.Duration
 	age, backoff := time.Since(j.began), min(max(j.lastAttempt.Sub(j.began)/4, minBackoff), maxBackoff)
 	switch {
-	case j.running != nil, readOnly && j.attempted == j.task.Version:
+	case j.running != nil, readOnly && j.attempted == j.task.Version, j.hasDeparted() && !j.hasSuccessor:
 		return never
 	case readOnly:
 		delay = readOnlyDelay - time.Since(j.changed)

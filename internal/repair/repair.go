@@ -5,7 +5,7 @@
 // pauses such a topic, creates all channels, and unpauses it. If the topic is new, lookups omit the nsqd meanwhile.
 //
 // A pause survives a restart of nsqd. The leader therefore commits its intent before it pauses a topic, and the repair
-// stays in the registry until some leader commits that the topic is unpaused.
+// stays in the registry until some leader has seen the topic unpaused on the same host, or an operator prunes it.
 //
 // Duty.Run keeps a job for each topic and nsqd. The jobs of an nsqd that are due together run as a batch, which makes
 // one attempt at each. docs/dev/registry.md shows the life of a repair.
@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -33,6 +34,7 @@ const (
 	maxLocating   = 128
 	maxRelocating = 32
 	maxPreparing  = 256
+	maxPausing    = 1024
 	maxCompleting = 128
 )
 
@@ -44,14 +46,20 @@ type Cluster interface {
 	Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error)
 }
 
-// NSQDs calls the HTTP API of nsqds. It is safe for concurrent use, and limits the duration of each request.
-type NSQDs interface {
-	// Locate returns the HTTP address of an nsqd, after verifying that this nsqd responds there.
-	Locate(ctx context.Context, nsqd registry.ProducerInfo) (address string, err error)
-	Topic(ctx context.Context, address, topic string) (_ nsqstats.Topic, found bool, _ error)
-	SetPaused(ctx context.Context, address, topic string, paused bool) error
+// Client calls the HTTP API of nsqds. It is safe for concurrent use, and limits the duration of each request.
+type Client interface {
+	// Topic fails if the response is not that of the target's process.
+	Topic(ctx context.Context, nsqd nsqapi.Target, topic string) (_ nsqstats.Topic, found bool, _ error)
+	SetPaused(ctx context.Context, nsqd nsqapi.Target, topic string, paused bool) error
 	// CreateChannel does not create the channel's topic.
-	CreateChannel(ctx context.Context, address string, name registry.Name) error
+	CreateChannel(ctx context.Context, nsqd nsqapi.Target, name registry.Name) error
+}
+
+// NSQDs is a Client that also finds its targets.
+type NSQDs interface {
+	Client
+	// Locate returns a process on the nsqd's host, at an address that leads to no other nsqd.
+	Locate(ctx context.Context, nsqd registry.ProducerInfo) (nsqapi.Target, error)
 }
 
 // Duty is the leader's task of carrying out repairs. It lasts for one term.
@@ -70,8 +78,8 @@ type Duty struct {
 // controller is a running Duty.
 type controller struct {
 	Duty
-	workers                                     sync.WaitGroup
-	locating, relocating, preparing, completing semaphore
+	workers                                              sync.WaitGroup
+	locating, relocating, preparing, pausing, completing semaphore
 
 	// Only Run uses the remaining fields.
 	index uint64 // index is the log index of the latest scan.
@@ -83,7 +91,8 @@ func (d Duty) Run(ctx context.Context) {
 	c := &controller{
 		Duty: d, jobs: map[key]*job{},
 		locating: make(semaphore, maxLocating), relocating: make(semaphore, maxRelocating),
-		preparing: make(semaphore, maxPreparing), completing: make(semaphore, maxCompleting),
+		preparing: make(semaphore, maxPreparing), pausing: make(semaphore, maxPausing),
+		completing: make(semaphore, maxCompleting),
 	}
 	defer c.workers.Wait()
 	for ctx.Err() == nil {
@@ -117,12 +126,14 @@ func (c *controller) scan() {
 		if term != c.Term { // An older state may lack the previous leader's steps.
 			return nil
 		}
+		hosts := sync.OnceValue(func() hosts { return newHosts(v) })
 		for _, task := range v.RepairTasks() {
-			k := key{task.Topic, task.NSQD.ID()}
+			k := keyOf(task)
 			if c.jobs[k] == nil {
 				c.jobs[k] = &job{}
 			}
 			c.jobs[k].update(task, index)
+			c.jobs[k].hasSuccessor = mayMove(task) && len(hosts().namesakes(task.NSQD)) == 1
 		}
 		return nil
 	})
@@ -139,11 +150,15 @@ func (c *controller) scan() {
 // dispatch starts the jobs that are due. It returns how long there is nothing to do unless the registry changes.
 func (c *controller) dispatch(ctx context.Context) (idle time.Duration) {
 	idle = never
-	batches := map[registry.ProducerInfo][]*attempt{}
+	batches, departed := map[registry.ProducerInfo][]*attempt{}, map[registry.ProducerInfo][]*attempt{}
 	for _, j := range c.jobs {
 		readOnly := !c.Enabled && !j.isRequested()
 		delay := j.delay(readOnly)
-		if delay <= 0 {
+		switch {
+		case delay > 0:
+		case j.hasDeparted():
+			departed[j.task.NSQD] = append(departed[j.task.NSQD], j.start(c.Duty, readOnly))
+		default:
 			batches[j.task.NSQD] = append(batches[j.task.NSQD], j.start(c.Duty, readOnly))
 		}
 		idle = min(idle, delay)
@@ -153,6 +168,14 @@ func (c *controller) dispatch(ctx context.Context) (idle time.Duration) {
 	}
 	for nsqd, batch := range batches {
 		c.workers.Go(func() { c.runBatch(ctx, nsqd, batch) })
+	}
+	for nsqd, batch := range departed {
+		c.workers.Go(func() {
+			c.followPauses(ctx, nsqd, batch)
+			for _, a := range batch {
+				a.ended.Store(true)
+			}
+		})
 	}
 	return idle
 }
@@ -171,7 +194,9 @@ func (c *controller) listOverdue(ctx context.Context) {
 }
 
 func (d Duty) step(t store.RepairTask, step registry.RepairStep) registry.AdvanceRepair {
-	return registry.AdvanceRepair{Topic: t.Topic, Producer: t.NSQD.ID(), Index: t.Version, Term: d.Term, Step: step}
+	return registry.AdvanceRepair{
+		Topic: t.Topic, Producer: t.NSQD.ID(), Hostname: t.NSQD.Hostname, Index: t.Version, Term: d.Term, Step: step,
+	}
 }
 
 func sleep(ctx context.Context, d time.Duration) {

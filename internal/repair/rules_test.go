@@ -206,7 +206,7 @@ func TestPauseFollowsAnNSQDOnlyIfItsIdentityIsCertain(t *testing.T) {
 				}
 				data := &topic{depth: backlog, paused: !tt.pausedLater, channels: map[string]int{"a": 0}}
 				moved := &nsqd{
-					w: w, host: tt.returnsAs, topics: map[string]*topic{"t": data},
+					w: w, host: tt.returnsAs, hostname: tt.returnsAs[:1], topics: map[string]*topic{"t": data},
 					session: registry.SessionID{Node: peer, Epoch: 2},
 				}
 				w.do(func() { old.topics, w.nsqds[moved.host] = nil, moved; moved.startLocked() })

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
@@ -79,7 +80,7 @@ func run(t *testing.T, test func(w *world)) {
 			}
 		}()
 		w.do(func() {
-			w.applyLocked(func(c *store.Change) { c.RaiseFormat(store.RepairFormat, "test") })
+			w.applyLocked(func(c *store.Change) { c.RaiseFormat(store.IdentityFormat, "test") })
 			w.electLocked()
 		})
 		test(w)
@@ -308,14 +309,21 @@ func (l *leader) callNSQD(ctx context.Context, kind, host, name string, effect f
 	})
 }
 
-func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (string, error) {
-	host := p.BroadcastAddress
-	return host, l.callNSQD(ctx, "locate", host, "", func(*nsqd, *topic) error { return nil })
+func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (nsqapi.Target, error) {
+	target := nsqapi.Target{URL: p.BroadcastAddress}
+	err := l.callNSQD(ctx, "locate", target.URL, "", func(n *nsqd, _ *topic) error {
+		if n.hostname != p.Hostname {
+			return errors.New("another host responds")
+		}
+		target.Identity = nsqapi.Identity{ID: p.ID(), Hostname: n.hostname, StartTime: n.startTime}
+		return nil
+	})
+	return target, err
 }
 
-func (l *leader) Topic(ctx context.Context, host, name string) (nsqstats.Topic, bool, error) {
+func (l *leader) Topic(ctx context.Context, target nsqapi.Target, name string) (nsqstats.Topic, bool, error) {
 	var stats nsqstats.Topic
-	err := l.callNSQD(ctx, "read", host, name, func(_ *nsqd, t *topic) error {
+	err := l.callNSQD(ctx, "read", target.URL, name, func(_ *nsqd, t *topic) error {
 		if t != nil {
 			stats.Name, stats.Paused = name, t.paused
 			for channel := range t.channels {
@@ -332,9 +340,9 @@ func (l *leader) Topic(ctx context.Context, host, name string) (nsqstats.Topic, 
 
 var errNoTopic = errors.New("status 404 TOPIC_NOT_FOUND")
 
-func (l *leader) SetPaused(ctx context.Context, host, name string, paused bool) error {
+func (l *leader) SetPaused(ctx context.Context, target nsqapi.Target, name string, paused bool) error {
 	kind := map[bool]string{true: "pause", false: "unpause"}[paused]
-	return l.callNSQD(ctx, kind, host, name, func(_ *nsqd, t *topic) error {
+	return l.callNSQD(ctx, kind, target.URL, name, func(_ *nsqd, t *topic) error {
 		if t == nil {
 			return errNoTopic
 		}
@@ -344,13 +352,13 @@ func (l *leader) SetPaused(ctx context.Context, host, name string, paused bool) 
 	})
 }
 
-func (l *leader) CreateChannel(ctx context.Context, host string, name registry.Name) error {
+func (l *leader) CreateChannel(ctx context.Context, target nsqapi.Target, name registry.Name) error {
 	l.w.view(func(v *store.View) {
 		if !v.Exists(name.Topic, name.Channel) || registry.IsEphemeral(name.Channel) {
 			l.w.t.Errorf("lookupd creates %v, which is deleted or ephemeral", name)
 		}
 	})
-	return l.callNSQD(ctx, "create", host, name.Topic, func(n *nsqd, t *topic) error {
+	return l.callNSQD(ctx, "create", target.URL, name.Topic, func(n *nsqd, t *topic) error {
 		if t == nil {
 			return errNoTopic
 		}
@@ -362,7 +370,9 @@ func (l *leader) CreateChannel(ctx context.Context, host string, name registry.N
 // nsqd keeps its topics, their messages and their pauses across a restart. world.mu guards it.
 type nsqd struct {
 	w         *world
-	host      string // host is the address. Its part before the first dot is the hostname.
+	host      string // host is the address.
+	hostname  string // hostname is the part of the address before the first dot, unless a test changes it.
+	startTime int64
 	topics    map[string]*topic
 	session   registry.SessionID
 	stopped   bool
@@ -388,6 +398,7 @@ func (t *topic) pump() {
 // startNSQD starts an nsqd whose topics have a backlog but none of the channels that the registry has.
 func (w *world) startNSQD(host string, topics ...string) *nsqd {
 	n := &nsqd{w: w, host: host, topics: map[string]*topic{}, session: registry.SessionID{Node: peer, Epoch: 1}}
+	n.hostname, _, _ = strings.Cut(host, ".")
 	w.do(func() {
 		w.applyLocked(func(c *store.Change) {
 			for _, name := range topics {
@@ -404,8 +415,7 @@ func (w *world) startNSQD(host string, topics ...string) *nsqd {
 }
 
 func (n *nsqd) info() registry.ProducerInfo {
-	hostname, _, _ := strings.Cut(n.host, ".")
-	return registry.ProducerInfo{Hostname: hostname, BroadcastAddress: n.host, TCPPort: 4150, HTTPPort: 4151}
+	return registry.ProducerInfo{Hostname: n.hostname, BroadcastAddress: n.host, TCPPort: 4150, HTTPPort: 4151}
 }
 
 func (n *nsqd) startLocked() {
@@ -413,9 +423,14 @@ func (n *nsqd) startLocked() {
 		n.w.after(time.Second, n.startLocked)
 		return
 	}
+	n.startTime++
+	n.connectLocked()
+}
+
+func (n *nsqd) connectLocked() {
 	n.session.Seq++
 	n.w.applyLocked(func(c *store.Change) {
-		c.OpenSession(n.session, n.info())
+		c.OpenProcessSession(n.session, n.info(), n.startTime)
 		for name, t := range n.topics {
 			if n.w.disabled {
 				c.Register(n.session, n.info().ID(), name, "")

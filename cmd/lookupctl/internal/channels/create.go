@@ -25,10 +25,14 @@ type Creation struct {
 // on the same pause. After a failure, the error has the state of the topic and the command that finishes the work.
 func (c Creation) Run(ctx context.Context, n nsqapi.NSQD) (warning string, _ error) {
 	name := c.Wanted.Topic.Name
-	if err := c.NSQ.Create(ctx, n, registry.Name{Topic: name}); err != nil {
+	target, err := c.NSQ.Target(ctx, n)
+	if err != nil {
 		return "", err
 	}
-	topic, _, err := c.NSQ.Topic(ctx, n.Address, name)
+	if err := c.NSQ.CreateTopic(ctx, target, name); err != nil {
+		return "", err
+	}
+	topic, _, err := c.NSQ.Topic(ctx, target, name)
 	if err != nil {
 		return "", fmt.Errorf("read the topic: %w", err)
 	}
@@ -47,13 +51,13 @@ func (c Creation) Run(ctx context.Context, n nsqapi.NSQD) (warning string, _ err
 	// An interrupt must not leave the work half done. Each request has a timeout of its own.
 	ctx = context.WithoutCancel(ctx)
 	if pauses {
-		if err := c.NSQ.SetPaused(ctx, n.Address, name, true); err != nil {
+		if err := c.NSQ.SetPaused(ctx, target, name, true); err != nil {
 			return "", unfinished("No channel was created, and the topic may be paused",
 				fmt.Errorf("pause the topic: %w", err))
 		}
 	}
 	for ; len(pending) > 0; pending = pending[1:] {
-		if err := c.NSQ.CreateChannel(ctx, n.Address, registry.Name{Topic: name, Channel: pending[0]}); err != nil {
+		if err := c.NSQ.CreateChannel(ctx, target, registry.Name{Topic: name, Channel: pending[0]}); err != nil {
 			err = fmt.Errorf("create channel %s: %w", pending[0], err)
 			if pauses {
 				err = unfinished("The topic stays paused, so that no channel misses a message", err)
@@ -64,20 +68,20 @@ func (c Creation) Run(ctx context.Context, n nsqapi.NSQD) (warning string, _ err
 		}
 	}
 	if pauses {
-		if err := c.NSQ.SetPaused(ctx, n.Address, name, false); err != nil {
+		if err := c.NSQ.SetPaused(ctx, target, name, false); err != nil {
 			return "", unfinished("All channels exist, but the topic may still be paused",
 				fmt.Errorf("unpause the topic: %w", err))
 		}
 	}
 	if topic.Paused {
-		return c.warnIfPaused(ctx, n)
+		return c.warnIfPaused(ctx, target)
 	}
 	return "", nil
 }
 
 // warnIfPaused reads the topic again, because a pause of the leader has usually ended by now.
-func (c Creation) warnIfPaused(ctx context.Context, n nsqapi.NSQD) (warning string, _ error) {
-	topic, _, err := c.NSQ.Topic(ctx, n.Address, c.Wanted.Topic.Name)
+func (c Creation) warnIfPaused(ctx context.Context, n nsqapi.Target) (warning string, _ error) {
+	topic, _, err := c.NSQ.Topic(ctx, n, c.Wanted.Topic.Name)
 	if err != nil {
 		return "", fmt.Errorf("the channels exist, but the topic was already paused, and may still be: %w", err)
 	}
@@ -87,5 +91,5 @@ func (c Creation) warnIfPaused(ctx context.Context, n nsqapi.NSQD) (warning stri
 	paused := health.PausedTopic{Name: topic.Name, Missing: c.Wanted.Missing(n.ID, topic)}
 	return fmt.Sprintf("Topic %s was already paused on %s, and stays paused. A repair undoes its own pause. "+
 		"If an earlier run of this command has failed, %s: %s",
-		topic.Name, n.ID, health.UnpauseAdvice, health.UnpauseCommand(n.Address, paused)), nil
+		topic.Name, n.ID, health.UnpauseAdvice, health.UnpauseCommand(n.URL, paused)), nil
 }

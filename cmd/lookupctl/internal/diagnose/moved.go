@@ -57,7 +57,9 @@ func (s pauseSearch) run(ctx context.Context) (found []health.MovedPause) {
 			nsqds[h.ID] = resolver.Resolve(h.ProducerInfo)
 		}
 	}
-	delete(nsqds, s.from.NSQD)
+	if !s.from.Displaced { // Otherwise the host that has the ID may be a recreated container with the same data.
+		delete(nsqds, s.from.NSQD)
+	}
 	ids := slices.Sorted(maps.Keys(nsqds))
 	paused, errs := nsqapi.Map(ids, func(id registry.ProducerID) ([]health.PausedTopic, error) {
 		return s.readPaused(ctx, nsqds[id])

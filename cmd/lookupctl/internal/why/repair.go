@@ -16,7 +16,7 @@ import (
 // IsPausedByRepair reports whether the status attributes the pause of a topic on an nsqd to lookupd.
 func IsPausedByRepair(s *api.Status, id registry.ProducerID, topic string) bool {
 	return slices.ContainsFunc(s.Pauses, func(g api.PauseGroup) bool {
-		return g.NSQD == id && slices.Contains(g.First, topic)
+		return g.NSQD == id && !g.Displaced && slices.Contains(g.First, topic)
 	})
 }
 
@@ -29,7 +29,7 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			return e.Name.Topic != "" && t != e.Name.Topic
 		})
 		i := slices.IndexFunc(e.NSQDs, func(n NSQD) bool { return n.ID == g.NSQD && n.HTTPErr == nil })
-		if i >= 0 {
+		if i >= 0 && !g.Displaced { // Another host's statistics say nothing about this pause.
 			topics := e.NSQDs[i].Last.ByName()
 			g.HTTPAddress = e.NSQDs[i].HTTPAddress
 			g.First = slices.DeleteFunc(g.First, func(t string) bool { return !topics[t].Paused })

@@ -22,11 +22,11 @@ const (
 )
 
 // Coverage finds the nsqds that this peer could not repair if it became the leader. For an nsqd that is connected here
-// it uses the result of the verification. It locates any other nsqd itself, until that succeeds once, so an idle fleet
-// causes no requests. It is safe for concurrent use.
+// and shares no address, it uses the result of the verification. It locates any other nsqd itself, until that succeeds
+// once, so an idle fleet causes no requests. It is safe for concurrent use.
 type Coverage struct {
 	View   func(func(*store.View) error) error
-	Locate func(context.Context, registry.ProducerInfo) (address string, err error)
+	Locate func(context.Context, nsqapi.Query) (nsqapi.Target, error)
 	// Verification returns the latest result for an nsqd that is connected to this peer, if there is one.
 	Verification func(registry.ProducerID) (known bool, err error)
 
@@ -37,34 +37,44 @@ type Coverage struct {
 }
 
 type reachability struct {
+	sharing nsqapi.Sharing
 	reached bool
 	err     error // err is nil if the nsqd was reached, or if no attempt has finished.
 	backoff time.Duration
 	retryAt time.Time
 }
 
+// isOutdatedBy reports whether an address of the nsqd has become shared, or is no longer.
+func (r *reachability) isOutdatedBy(now nsqapi.Sharing) bool {
+	return (r.sharing.Announced == "") != (now.Announced == "") || (r.sharing.Source == "") != (now.Source == "")
+}
+
 // Poll locates the nsqds for which an attempt is due. Calls must not overlap.
 func (c *Coverage) Poll(ctx context.Context) {
-	var due []registry.ProducerInfo
+	type attempt struct {
+		query nsqapi.Query
+		*reachability
+	}
+	var due []attempt
 	c.mu.Lock()
 	_ = c.refreshLocked() // The view fails only during shutdown.
 	for nsqd, r := range c.nsqds {
 		if !r.reached && !time.Now().Before(r.retryAt) {
-			due = append(due, nsqd)
+			due = append(due, attempt{nsqapi.Query{NSQD: nsqd, Sharing: r.sharing}, r})
 		}
 	}
 	c.mu.Unlock()
-	nsqapi.Map(due, func(nsqd registry.ProducerInfo) (string, error) {
+	nsqapi.Map(due, func(a attempt) (nsqapi.Target, error) {
 		ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 		defer cancel()
-		address, err := c.Locate(ctx, nsqd)
+		target, err := c.Locate(ctx, a.query)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if r := c.nsqds[nsqd]; r != nil && !r.reached {
-			r.backoff = min(max(2*r.backoff, CoverageInterval), maxLocateBackoff)
-			r.reached, r.err, r.retryAt = err == nil, err, time.Now().Add(r.backoff)
+		if !a.reached {
+			a.backoff = min(max(2*a.backoff, CoverageInterval), maxLocateBackoff)
+			a.reached, a.err, a.retryAt = err == nil, err, time.Now().Add(a.backoff)
 		}
-		return address, err
+		return target, err
 	})
 }
 
@@ -96,18 +106,20 @@ func (c *Coverage) refreshLocked() error {
 		if index == c.index {
 			return nil
 		}
-		nsqds := make(map[registry.ProducerInfo]*reachability, len(c.nsqds))
-		v.ProducersAfter("", "", func(nsqd registry.ProducerInfo, sessions []registry.SessionState) bool {
-			if slices.ContainsFunc(sessions, func(s registry.SessionState) bool { return !s.Suspended }) {
-				nsqds[nsqd] = cmp.Or(c.nsqds[nsqd], &reachability{})
+		active := v.ActiveProducerInfos()
+		fleet, nsqds := nsqapi.NewFleet(active), make(map[registry.ProducerInfo]*reachability, len(active))
+		for _, nsqd := range active {
+			r, sharing := c.nsqds[nsqd], fleet.Sharing(nsqd)
+			if r == nil || r.isOutdatedBy(sharing) {
+				r = &reachability{}
 			}
-			return true
-		})
+			r.sharing, nsqds[nsqd] = sharing, r
+		}
 		c.index, c.nsqds = index, nsqds
 		return nil
 	})
 	for nsqd, r := range c.nsqds {
-		if r.reached {
+		if r.reached || r.sharing != (nsqapi.Sharing{}) { // A verification accepts a shared address.
 			continue
 		}
 		if known, err := c.Verification(nsqd.ID()); known { // The session does the retries while it lasts.

@@ -64,7 +64,10 @@ func (m *MissingNSQDs) Poll(nsq *nsqapi.Locator, view func(func(*store.View) err
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	_, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (string, error) { return nsq.Locate(ctx, p) })
+	_, errs := nsqapi.Map(gone, func(p registry.ProducerInfo) (int64, error) {
+		startTime, _, err := nsq.Reach(ctx, p)
+		return startTime, err
+	})
 	missing := []registry.ProducerID{}
 	for i, p := range gone {
 		if errs[i] == nil {
