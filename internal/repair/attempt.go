@@ -22,6 +22,8 @@ const (
 	pauseDeadline = 3 * time.Second
 	// settleTime is how long a topic must stay unpaused if a pause request may still be on its way.
 	settleTime = pauseDeadline + time.Second
+	// maxReadAge is how long a read shows who is at the address. No other host can take it in less time.
+	maxReadAge = 500 * time.Millisecond
 	// minFailures is how many attempts must fail before the registry records the failure.
 	minFailures = 3
 	// maxCreateErrors limits how long a topic stays paused if none of its channels can be created.
@@ -210,6 +212,11 @@ func (a *attempt) pause(ctx, late context.Context, movable bool) error {
 		return err
 	}
 	a.task.Pausing = true
+	if time.Since(a.readAt) > maxReadAge { // The commit was slow.
+		if _, _, err := a.NSQDs.Topic(ctx, a.target, a.task.Topic); err != nil {
+			return fmt.Errorf("read the topic: %w", err)
+		}
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -235,11 +242,12 @@ func (a *attempt) maxPauseRequests() int {
 
 // complete creates the missing channels, and undoes a pause of lookupd.
 func (a *attempt) complete(ctx context.Context) error {
-	if a.maybePaused || a.topic.Paused { // The nsqd may have restarted while the batch paused its other topics.
+	// The nsqd may have restarted while the batch paused its other topics.
+	if wasPaused := a.maybePaused || a.topic.Paused; wasPaused || time.Since(a.readAt) > maxReadAge {
 		if _, err := a.read(ctx); err != nil {
 			return err
 		}
-		if !a.topic.Paused {
+		if wasPaused && !a.topic.Paused {
 			return errUnpaused
 		}
 	}
