@@ -20,8 +20,9 @@ import (
 // holder is an nsqd that has a given topic or channel.
 type holder struct {
 	nsqapi.NSQD
-	unread int64
-	users  []string // clients that would create the name again
+	unread  nsqstats.Count
+	isEmpty bool     // whether it is proven that no message would be lost
+	users   []string // clients that would create the name again
 }
 
 // findHolders returns the nsqds that have a name. The error lists those that did not respond.
@@ -36,15 +37,15 @@ func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, n
 		if len(stats.Topics) == 0 || name.Channel != "" && len(channels) == 0 {
 			return nil, nil
 		}
-		h := &holder{NSQD: n}
+		h := &holder{NSQD: n, isEmpty: len(channels) > 0}
 		for _, c := range channels {
-			h.unread += c.Unread()
+			h.unread, h.isEmpty = h.unread.Plus(c.Backlog()), h.isEmpty && stats.Topics[0].IsProvenEmpty(c)
 			for _, consumer := range c.Clients {
 				h.users = append(h.users, consumer.String()+" reads "+c.Name)
 			}
 		}
 		if name.Channel == "" {
-			h.unread = stats.Unread()
+			h.unread = stats.Backlog("")
 			for _, publisher := range stats.Producers {
 				if slices.Contains(publisher.Published, nsqstats.Published{Topic: name.Topic}) {
 					h.users = append(h.users, publisher.String()+" publishes")
@@ -60,12 +61,15 @@ func findHolders(ctx context.Context, nsq *nsqapi.Client, nsqds []nsqapi.NSQD, n
 func describeHolders(name registry.Name, holders []*holder, unreachable error) effect {
 	result := effect{text: fmt.Sprintf("%s is on %s.", text.Name(name), text.Plural(len(holders), "nsqd"))}
 	for _, h := range holders {
-		result.text += fmt.Sprintf("\n  %s  %s unread", h.ID, text.Plural(h.unread, "message"))
+		result.text += fmt.Sprintf("\n  %s  %s unread", h.ID, h.unread.Messages())
 		for _, user := range h.users {
 			result.text += "\n    " + user + ", and may create it again"
 		}
-		inUse := h.unread > 0 || len(h.users) > 0
+		inUse := h.unread.N > 0 || len(h.users) > 0
 		result.facts = append(result.facts, fmt.Sprint(h.ID, " ", inUse))
+	}
+	if slices.ContainsFunc(holders, func(h *holder) bool { return h.unread.N == 0 && !h.isEmpty }) {
+		result.text += "\nAn nsqd that has crashed may have unread messages on disk although it counts 0."
 	}
 	if unreachable != nil {
 		result.text += "\n" + unreachable.Error()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -40,6 +41,26 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 	if code, out, _ := call(t, nil, create...); code != exitFailed ||
 		!strings.Contains(out, "127.0.0.1:4150  failed: status 404") {
 		t.Errorf("refused by nsqd: exit code %d: %s", code, out)
+	}
+}
+
+func TestDeletePreviewDoesNotTrustDepthZeroWithoutReadyConsumer(t *testing.T) {
+	t.Parallel()
+	for ready, wantCaveat := range map[int64]bool{0: true, 1: false} {
+		info := registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 4150}
+		channel := nsqstats.Channel{Name: "c", Clients: []nsqstats.Client{{Ready: ready}}}
+		server := newFakePeer(t, map[string]any{
+			"GET /info": info,
+			"GET /stats?format=json&include_mem=false&topic=orders": nsqstats.Stats{
+				Topics: []nsqstats.Topic{{Name: "orders", Channels: []nsqstats.Channel{channel}}},
+			},
+		})
+		name, nsqds := registry.Name{Topic: "orders"}, []nsqapi.NSQD{{ID: info.ID(), Address: server.address}}
+		holders, err := findHolders(t.Context(), nsqapi.New(nil), nsqds, name)
+		must(t, err)
+		if got := describeHolders(name, holders, nil).text; strings.Contains(got, "crashed") != wantCaveat {
+			t.Errorf("RDY %d: %s", ready, got)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -39,15 +40,20 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		Lookupds []string `json:"lookupds"`
 		Error    string   `json:"error,omitempty"`
 		Away     bool     `json:"away,omitempty"` // It has a drain mark and is not connected.
+
+		// IsLowerBound is true if Unread lacks messages that the nsqd has not counted since a crash.
+		IsLowerBound bool `json:"lower_bound,omitempty"`
 	}
 	rows, errs := nsqapi.Map(list.NSQDs, func(n registry.NSQD) (row, error) {
 		stats, statsErr := e.nsq.Stats(ctx, nsqapi.Listed(n), "")
 		lookupds, err := e.nsq.Lookupds(ctx, n.HTTPAddress(), nsqapi.NSQDLookupds)
-		return row{NSQD: n, Unread: stats.Unread(), Lookupds: lookupds}, errors.Join(statsErr, err)
+		unread := stats.Backlog("")
+		r := row{NSQD: n, Unread: unread.N, IsLowerBound: unread.IsLowerBound, Lookupds: lookupds}
+		return r, errors.Join(statsErr, err)
 	})
 	t := output.NewTable("NSQD", "STATE", "UNREAD", "LOOKUPDS", "+HTTP", "+VERSION", "+ZONE")
 	for i, r := range rows {
-		state, unread := "in use", any(r.Unread)
+		state, unread := "in use", countCell(r.Unread, r.IsLowerBound)
 		switch {
 		case errs[i] != nil:
 			state, unread, rows[i].Error = "does not answer from here", "?", errs[i].Error()
@@ -74,6 +80,14 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		noteDeparted(ctx, e)
 	}
 	return nil
+}
+
+// countCell returns the table cell for a number of messages. A lower bound ends with a plus sign.
+func countCell(n int64, isLowerBound bool) any {
+	if isLowerBound {
+		return strconv.FormatInt(n, 10) + "+"
+	}
+	return n
 }
 
 // noteDeparted names the nsqds that have just left. It adds no rows, because scripts would take them for live nsqds.

@@ -141,7 +141,8 @@ func flowTable(d why.Diagnosis, allHosts bool) *output.Table {
 		if c.Channel == "" {
 			name += " (no channel)"
 		}
-		t.Add(name, c.Published, c.Finished, c.Requeued, c.TimedOut, c.Backlog, c.InFlight, c.Deferred,
+		backlog := countCell(c.Backlog, c.IsLowerBound)
+		t.Add(name, c.Published, c.Finished, c.Requeued, c.TimedOut, backlog, c.InFlight, c.Deferred,
 			cmp.Or(strings.Join(hosts, ", "), "none"))
 	}
 	return t
@@ -151,7 +152,7 @@ func nsqdsTable(d why.Diagnosis) *output.Table {
 	t := output.NewTable("NSQD", "LOOKUPS", "UNREAD", "CONSUMERS", "PROBLEM")
 	for _, n := range d.NSQDs {
 		if n.Measured {
-			t.Add(n.ID, n.Lookups, n.Unread, n.Consumers, n.Cause)
+			t.Add(n.ID, n.Lookups, countCell(n.Unread, n.IsLowerBound), n.Consumers, n.Cause)
 		} else {
 			t.Add(n.ID, n.Lookups, "?", "?", n.Cause)
 		}
@@ -162,7 +163,7 @@ func nsqdsTable(d why.Diagnosis) *output.Table {
 func findingsTable(d why.Diagnosis) *output.Table {
 	t := output.NewTable("SUBJECT", "LEVEL", "CAUSE", "NSQDS", "WAITING")
 	for _, f := range d.Findings {
-		subject, waiting := strings.TrimSuffix(f.Topic+"/"+f.Channel, "/"), any(f.Waiting)
+		subject, waiting := strings.TrimSuffix(f.Topic+"/"+f.Channel, "/"), countCell(f.Waiting, f.IsLowerBound)
 		if subject == "" && len(f.NSQDs) > 0 {
 			subject = string(f.NSQDs[0])
 		}

@@ -1,4 +1,9 @@
 // Package nsqstats describes the response of nsqd's /stats. It does no I/O, so diagnosis can depend on it.
+//
+// After a crash, nsqd delivers the messages that it had written to disk since its last sync, but does not count them.
+// A queue's depth is then too low until the queue has been read to its end: it can be 0 with messages on disk, and it
+// becomes negative while they are read. Decoding replaces a negative depth with the number of messages that wait at
+// least, and sets Miscounted. A depth of 0 proves nothing unless the channel [Topic.IsProvenEmpty].
 package nsqstats
 
 import (
@@ -29,6 +34,9 @@ type (
 		Depth    int64     `json:"depth"`         // messages not yet copied to the channels
 		Messages uint64    `json:"message_count"` // messages published since nsqd started
 		Channels []Channel `json:"channels"`
+
+		// Miscounted is true if nsqd has reported a negative depth. Depth is then a lower bound, and at least 1.
+		Miscounted bool `json:"-"`
 	}
 	// Channel is a channel on one nsqd.
 	Channel struct {
@@ -42,6 +50,9 @@ type (
 		Requeued int64    `json:"requeue_count"`
 		TimedOut int64    `json:"timeout_count"`
 		Clients  []Client `json:"clients"`
+
+		// Miscounted is true if nsqd has reported a negative depth. Depth is then a lower bound, and at least 1.
+		Miscounted bool `json:"-"`
 	}
 	// Client is a TCP connection of a consumer or publisher.
 	Client struct {
@@ -102,21 +113,35 @@ func (s Stats) ByName() map[string]Topic {
 	return topics
 }
 
-// Unread returns the number of messages that are queued, in flight or deferred.
+// Unread returns the number of messages that are known to be queued, in flight or deferred.
 func (c Channel) Unread() int64 { return c.Depth + c.InFlight + c.Deferred }
 
-// Unread returns the number of unfinished messages in all topics and channels.
-func (s Stats) Unread() int64 { return s.UnreadIn("") }
+// Unread returns the number of messages that are known to be unfinished in all topics and channels.
+func (s Stats) Unread() int64 { return s.Backlog("").N }
 
-// UnreadIn counts the unfinished messages of one channel, or of all if the name is empty.
-func (s Stats) UnreadIn(channel string) (n int64) {
+// Backlog counts the messages that are queued, in flight or deferred.
+func (c Channel) Backlog() Count { return Count{N: c.Unread(), IsLowerBound: c.Miscounted} }
+
+// Queued counts the messages that the topic has not copied to its channels yet.
+func (t Topic) Queued() Count { return Count{N: t.Depth, IsLowerBound: t.Miscounted} }
+
+// Backlog counts the unfinished messages of one channel, or of all if the name is empty.
+func (s Stats) Backlog(channel string) (sum Count) {
 	for _, t := range s.Topics {
-		n += t.Depth
+		sum = sum.Plus(t.Queued())
 	}
 	for _, c := range s.Channels(channel) {
-		n += c.Unread()
+		sum = sum.Plus(c.Backlog())
 	}
-	return n
+	return sum
+}
+
+// IsProvenEmpty reports whether one of the topic's channels has no message, not even one that nsqd does not count.
+// nsqd would have sent such a message to a consumer that is ready. An ephemeral channel has no queue on disk.
+func (t Topic) IsProvenEmpty(c Channel) bool {
+	isReady := func(consumer Client) bool { return consumer.Ready > 0 }
+	return t.Depth == 0 && c.Unread() == 0 &&
+		(registry.IsEphemeral(c.Name) || !t.Paused && !c.Paused && slices.ContainsFunc(c.Clients, isReady))
 }
 
 // Messages returns the number of messages published since nsqd started.

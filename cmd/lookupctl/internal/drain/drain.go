@@ -9,7 +9,6 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
-	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -65,7 +64,7 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 
 // obstacles describes what keeps an nsqd from becoming empty.
 func obstacles(previous, now nsqapi.Sample) string {
-	s := text.Plural(now.Unread(), "message") + " unread"
+	s := now.Backlog("").Messages() + " unread"
 	for _, t := range now.Topics {
 		switch {
 		case t.Depth > 0 && t.Paused:

@@ -21,8 +21,9 @@ const (
 // describe puts a fault of a topic or channel into words.
 func (p *paths) describe(f *fault) Problem {
 	problem := Problem{
-		Cause: f.cause, Level: api.LevelWarn, Topic: f.Topic, Channel: f.Channel, Waiting: f.waiting,
+		Cause: f.cause, Level: api.LevelWarn, Topic: f.Topic, Channel: f.Channel,
 	}
+	problem.addWaiting(f.waiting)
 	for _, n := range f.nsqds {
 		problem.NSQDs = append(problem.NSQDs, n.ID)
 	}
@@ -30,7 +31,7 @@ func (p *paths) describe(f *fault) Problem {
 	if len(f.nsqds) > 1 {
 		where = fmt.Sprintf("%d of %d nsqds", len(f.nsqds), p.topic(f.Topic).nsqds)
 	}
-	if f.waiting > 0 {
+	if f.waiting.N > 0 {
 		where += ", where " + messagesWait(f.waiting)
 	}
 	if f.Channel == "" {
@@ -46,7 +47,7 @@ func (p *paths) describe(f *fault) Problem {
 
 func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 	isUnlisted := f.cause == CauseTopicDeleted || f.cause == CauseTopicUnregistered
-	if isUnlisted && f.waiting > 0 && !f.isRead && !registry.IsEphemeral(f.Topic) { // No consumer can find them.
+	if isUnlisted && f.waiting.N > 0 && !f.isRead && !registry.IsEphemeral(f.Topic) { // No consumer can find them.
 		problem.Level = api.LevelCrit
 	}
 	switch f.cause {

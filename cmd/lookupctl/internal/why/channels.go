@@ -28,6 +28,9 @@ type ChannelFlow struct {
 	Deferred  int64          `json:"deferred"`
 	Consumers []ConsumerHost `json:"consumers"`
 	Partial   bool           `json:"partial"` // Partial is true if an nsqd with the topic could not be measured.
+
+	// IsLowerBound is true if Backlog lacks messages that an nsqd has not counted since a crash.
+	IsLowerBound bool `json:"lower_bound,omitempty"`
 }
 
 // ConsumerHost sums up a channel's connections from one host name, as the consumers report it.
@@ -85,10 +88,13 @@ func (m *measurement) add(before, topic nsqstats.Topic, flow nsqdFlow) {
 	m.Requeued += flow.Requeued
 	m.TimedOut += flow.TimedOut
 	m.ownTimeouts += ownTimeouts(flow)
-	m.Backlog += topic.Depth + flow.After.Unread()
+	backlog, earlier := topic.Queued().Plus(flow.After.Backlog()), before.Queued().Plus(flow.Before.Backlog())
+	m.Backlog, m.IsLowerBound = m.Backlog+backlog.N, m.IsLowerBound || backlog.IsLowerBound
 	m.InFlight += flow.After.InFlight
 	m.Deferred += flow.After.Deferred
-	m.growth += topic.Depth + flow.After.Unread() - before.Depth - flow.Before.Unread()
+	if !backlog.IsLowerBound && !earlier.IsLowerBound {
+		m.growth += backlog.N - earlier.N
+	}
 	for _, c := range flow.Consumers {
 		use := m.processes[processOf(c.Client)]
 		m.processes[processOf(c.Client)] = processUse{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
@@ -51,10 +52,12 @@ func lacksConsumer(findings []Problem) bool {
 // where a consumer is in fact missing.
 func (e Evidence) clientProblems(others []Problem) []Problem {
 	// unread has the topics that lack a consumer. Their problems get the same backlog.
-	unread, lacksNSQD := map[string]int64{}, len(e.NSQDs) == 0 && !e.NoRegistry
+	unread, lacksNSQD := map[string]nsqstats.Count{}, len(e.NSQDs) == 0 && !e.NoRegistry
 	for _, p := range others {
 		if slices.Contains(consumerIsMissing, p.Cause) {
-			unread[p.Topic] = max(unread[p.Topic], p.Waiting)
+			unread[p.Topic] = nsqstats.Count{
+				N: max(unread[p.Topic].N, p.Waiting), IsLowerBound: unread[p.Topic].IsLowerBound || p.IsLowerBound,
+			}
 		}
 		lacksNSQD = lacksNSQD || slices.Contains(nsqdIsMissing, p.Cause)
 	}
@@ -71,7 +74,8 @@ func (e Evidence) clientProblems(others []Problem) []Problem {
 			p.What += ". If that is an nsqd, consumers do not find its messages, and this diagnosis omits them"
 		case (r.Kind == api.ClientHTTP || health.ExpectsNSQD(r.Kind, r.Reason)) && len(unread) > 0:
 			// Such a client has named no topic.
-			p.Topic, p.Waiting = e.Name.Topic, unread[e.Name.Topic]
+			p.Topic = e.Name.Topic
+			p.addWaiting(unread[e.Name.Topic])
 			p.What += ". This may be why a consumer is missing"
 		default:
 			continue
@@ -94,7 +98,7 @@ func refusalProblem(kind api.ClientKind, reason api.RefusalReason, what, from st
 }
 
 // refusedConsumers returns one problem for each selected topic whose consumers are refused.
-func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
+func (e Evidence) refusedConsumers(unread map[string]nsqstats.Count) (found []Problem) {
 	reasons := map[string]api.RefusalReason{}
 	for _, c := range e.Clients {
 		if _, isUnread := unread[c.Topic]; isUnread && c.Result == api.ResultRefused {
@@ -111,20 +115,22 @@ func (e Evidence) refusedConsumers(unread map[string]int64) (found []Problem) {
 	for _, topic := range slices.Sorted(maps.Keys(reasons)) {
 		from := e.listClients(func(c api.Client) bool { return c.Topic == topic && c.Reason == reasons[topic] })
 		p := refusalProblem(api.ClientConsumer, reasons[topic], "lookupd refuses lookups of topic "+topic, from)
-		p.Topic, p.Waiting = topic, unread[topic]
+		p.Topic = topic
+		p.addWaiting(unread[topic])
 		found = append(found, p)
 	}
 	return found
 }
 
 // misspellings reports consumers that ask for nearly the name of a topic that lacks a consumer.
-func (e Evidence) misspellings(unread map[string]int64) (found []Problem) {
+func (e Evidence) misspellings(unread map[string]nsqstats.Count) (found []Problem) {
 	for _, asked := range slices.Sorted(maps.Keys(e.Resembles)) {
 		topic := e.Resembles[asked]
 		if waiting, isUnread := unread[topic]; isUnread {
 			from := e.listClients(func(c api.Client) bool { return c.Topic == asked && c.Reason == "" })
 			found = append(found, Problem{
-				Cause: CauseTopicMisspelled, Level: api.LevelWarn, Topic: topic, Waiting: waiting,
+				Cause: CauseTopicMisspelled, Level: api.LevelWarn, Topic: topic,
+				Waiting: waiting.N, IsLowerBound: waiting.IsLowerBound,
 				What: fmt.Sprintf("Topic %s lacks a consumer, while %s keeps looking up %q, which does not exist",
 					topic, from, asked),
 				Next:    "If both mean the same topic, correct one of the names. To see who asks",

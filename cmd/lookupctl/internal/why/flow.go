@@ -44,6 +44,7 @@ func judgeFlow(f nsqdFlow) (Cause, consumerFlow) {
 		cause = CauseMessagesDropped
 	case idle && (f.After.Depth > 0 || f.Before.InFlight > 0 && f.After.InFlight > 0):
 		cause = CauseNoProgress
+	case f.Before.Miscounted || f.After.Miscounted: // Lower bounds do not show whether the queue shrinks.
 	case f.After.Depth >= f.Before.Depth && f.After.Depth > max(noise, f.Finished):
 		// A queue that the consumers can clear within one interval is only a burst.
 		cause = CauseBacklogGrowing

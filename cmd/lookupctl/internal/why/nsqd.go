@@ -42,9 +42,10 @@ func (e Evidence) concerns(n NSQD) bool {
 }
 
 // problems returns the faults of the nsqd itself. Both 'why' and 'check' report them.
-func (n NSQD) problems(network string, unread int64) (found []Problem) {
+func (n NSQD) problems(network string, unread nsqstats.Count) (found []Problem) {
 	add := func(p Problem) {
-		p.NSQDs, p.Waiting = []registry.ProducerID{n.ID}, unread
+		p.NSQDs = []registry.ProducerID{n.ID}
+		p.addWaiting(unread)
 		found = append(found, p)
 	}
 	if health := n.Last.Health; health != "" && health != nsqstats.Healthy {
@@ -55,7 +56,7 @@ func (n NSQD) problems(network string, unread int64) (found []Problem) {
 			Next: "Free or repair the disk of its -data-path. nsqd reports the error until its next write succeeds",
 		})
 	}
-	if n.State == registry.IsDrained && unread > 0 {
+	if n.State == registry.IsDrained && unread.N > 0 {
 		add(Problem{
 			Cause: CauseNSQDDrained, Level: api.LevelCrit,
 			What: fmt.Sprintf("%s is drained, so lookups omit it, but it has received messages since: %s",
@@ -116,7 +117,7 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 func (e Evidence) nsqdProblems(nsqds []NSQD) []Problem {
 	var all []Problem
 	for _, n := range nsqds {
-		all = append(all, n.problems(e.Network, n.Last.UnreadIn(e.Name.Channel))...)
+		all = append(all, n.problems(e.Network, n.Last.Backlog(e.Name.Channel))...)
 		if n.HTTPErr == nil && n.First.StartTime != n.Last.StartTime {
 			all = append(all, Problem{
 				Cause: CauseStatsUnavailable, Level: api.LevelUnknown, NSQDs: []registry.ProducerID{n.ID},
@@ -138,7 +139,8 @@ func mergeByCause(problems []Problem, total int) (merged []Problem) {
 			continue
 		}
 		m := &merged[i]
-		m.NSQDs, m.Waiting, m.Level = append(m.NSQDs, p.NSQDs...), m.Waiting+p.Waiting, worse(m.Level, p.Level)
+		m.NSQDs, m.Level = append(m.NSQDs, p.NSQDs...), worse(m.Level, p.Level)
+		m.addWaiting(p.waiting())
 	}
 	for i, m := range merged {
 		if n := len(m.NSQDs); n > 1 && total > 0 {

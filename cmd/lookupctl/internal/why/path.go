@@ -59,7 +59,9 @@ type fault struct {
 	isStale   bool         // whether messages are known to have waited for abandonedAge
 	isRead    bool         // whether a topic that lookups omit has consumers nevertheless
 
-	waiting, arrived, finished, requeued, timedOut, dropped int64
+	waiting nsqstats.Count
+
+	arrived, finished, requeued, timedOut, dropped int64
 }
 
 func tracePaths(e Evidence, nsqds []NSQD, measured measurements) *paths {
@@ -81,7 +83,7 @@ func tracePaths(e Evidence, nsqds []NSQD, measured measurements) *paths {
 			p.traceTopic(n, before[topic.Name], topic)
 		}
 		if e.Name.Topic != "" && len(n.Last.Topics) == 0 {
-			p.add(CauseStatsUnavailable, registry.Name{Topic: e.Name.Topic}, n, 0)
+			p.add(CauseStatsUnavailable, registry.Name{Topic: e.Name.Topic}, n, nsqstats.Count{})
 		}
 	}
 	return p
@@ -123,20 +125,20 @@ func (p *paths) count(n NSQD) {
 	}
 }
 
-func (p *paths) add(cause Cause, name registry.Name, n NSQD, waiting int64) *fault {
+func (p *paths) add(cause Cause, name registry.Name, n NSQD, waiting nsqstats.Count) *fault {
 	key := faultKey{cause, name}
 	if p.faults[key] == nil {
 		p.faults[key] = &fault{faultKey: key}
 	}
 	f := p.faults[key]
-	f.nsqds, f.waiting = append(f.nsqds, n), f.waiting+waiting
+	f.nsqds, f.waiting = append(f.nsqds, n), f.waiting.Plus(waiting)
 	return f
 }
 
 // traceTopic follows one topic of one nsqd. before is the zero value if the topic was created between the samples.
 func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 	name, use := registry.Name{Topic: topic.Name}, p.topic(topic.Name)
-	unread := nsqstats.Stats{Topics: []nsqstats.Topic{topic}}.UnreadIn(p.Name.Channel)
+	unread := nsqstats.Stats{Topics: []nsqstats.Topic{topic}}.Backlog(p.Name.Channel)
 	switch state := n.Topics[topic.Name]; {
 	case before.Name == "" && p.Name.Topic == "":
 		return // Consumers have had no time to find it.
@@ -150,14 +152,14 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			slices.ContainsFunc(topic.Channels, func(c nsqstats.Channel) bool { return len(c.Clients) > 0 })
 		return
 	case state == registry.IsTombstoned:
-		if unread > 0 || use.listed == 0 {
+		if unread.N > 0 || use.listed == 0 {
 			p.add(CauseTopicTombstoned, name, n, unread)
 		}
 		return
 	case topic.Paused && IsPausedByRepair(&p.Status, n.ID, topic.Name):
 		return // pauseProblems reports it, and the repair creates the channels that are missing.
 	case topic.Paused:
-		p.add(CauseTopicPaused, name, n, topic.Depth)
+		p.add(CauseTopicPaused, name, n, topic.Queued())
 	}
 
 	expected := use.channels
@@ -170,7 +172,7 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 		if c, ok := topic.Channel(channel); ok {
 			earlier, existed := before.Channel(channel)
 			if existed && p.lacksInRegistry(channel) {
-				p.add(CauseChannelUnregistered, name, n, 0)
+				p.add(CauseChannelUnregistered, name, n, nsqstats.Count{})
 			}
 			flow := flowBetween(earlier, c)
 			if existed && registry.IsEphemeral(topic.Name) { // The channel does not count what its topic discards.
@@ -179,11 +181,11 @@ func (p *paths) traceTopic(n NSQD, before, topic nsqstats.Topic) {
 			p.traceChannel(n, name, flow)
 		} else if p.Name.Channel != "" || p.channels[name].consumers > 0 && !registry.IsEphemeral(channel) {
 			lacksChannel = true
-			p.add(CauseChannelMissing, name, n, topic.Depth)
+			p.add(CauseChannelMissing, name, n, topic.Queued())
 		}
 	}
 	if len(topic.Channels) == 0 && !lacksChannel {
-		p.add(CauseNoChannel, name, n, topic.Depth)
+		p.add(CauseNoChannel, name, n, topic.Queued())
 	}
 }
 
@@ -212,7 +214,7 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqdFlow) {
 		}
 		cause = CauseMaxInFlightLow
 	}
-	f := p.add(cause, name, n, flow.After.Unread())
+	f := p.add(cause, name, n, flow.After.Backlog())
 	mayBackOff := cause == CauseConsumerNotReady || cause == CauseMaxInFlightLow
 	if len(f.nsqds) == 1 || mayBackOff && consumer.Requeued > f.consumer.Requeued {
 		f.consumer = consumer

@@ -84,7 +84,7 @@ func (p Probe) checkReachable() (found []api.Finding) {
 // checkNSQDs judges each nsqd with the same function as Diagnose, so that the two cannot disagree.
 func (p Probe) checkNSQDs() (found []api.Finding) {
 	for _, n := range p.NSQDs {
-		for _, problem := range n.problems("", n.Last.Unread()) {
+		for _, problem := range n.problems("", n.Last.Backlog("")) {
 			found = append(found, api.Finding{
 				Level: worse(problem.Level, api.LevelWarn), Subject: string(n.ID), What: problem.What,
 				Next: problem.advice(),

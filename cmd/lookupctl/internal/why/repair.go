@@ -34,7 +34,7 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			g.HTTPAddress = e.NSQDs[i].HTTPAddress
 			g.First = slices.DeleteFunc(g.First, func(t string) bool { return !topics[t].Paused })
 			for _, t := range g.First {
-				p.Waiting += topics[t].Depth
+				p.addWaiting(topics[t].Queued())
 			}
 		}
 		switch g.Topics = len(g.First); {

@@ -55,8 +55,13 @@ func flowBetween(before, after nsqstats.Channel) nsqdFlow {
 }
 
 // removed returns the number of messages that left the channel, whether they were finished or discarded. It can be
-// off by a few, because nsqd does not read its counters atomically.
-func (f nsqdFlow) removed() int64 { return f.Arrived + f.Before.Unread() - f.After.Unread() }
+// off by a few, because nsqd does not read its counters atomically. It is 0 if a depth is unknown.
+func (f nsqdFlow) removed() int64 {
+	if f.Before.Miscounted || f.After.Miscounted {
+		return 0
+	}
+	return f.Arrived + f.Before.Unread() - f.After.Unread()
+}
 
 // timeoutsOf returns the number of messages that a consumer received and neither holds nor responded to.
 func timeoutsOf(c nsqstats.Client) int64 { return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight) }

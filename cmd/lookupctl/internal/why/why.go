@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -78,6 +79,17 @@ type Problem struct {
 	What    string                `json:"what"`
 	Next    string                `json:"next"`              // Next tells the operator what to do.
 	Command string                `json:"command,omitempty"` // Command is a shell command to which Next refers.
+
+	// IsLowerBound is true if Waiting lacks messages that an nsqd has not counted since a crash.
+	IsLowerBound bool `json:"lower_bound,omitempty"`
+}
+
+func (p Problem) waiting() nsqstats.Count {
+	return nsqstats.Count{N: p.Waiting, IsLowerBound: p.IsLowerBound}
+}
+
+func (p *Problem) addWaiting(more nsqstats.Count) {
+	p.Waiting, p.IsLowerBound = p.Waiting+more.N, p.IsLowerBound || more.IsLowerBound
 }
 
 // advice returns Next with its command.
@@ -97,6 +109,9 @@ type DiagnosedNSQD struct {
 	Error     string              `json:"error,omitempty"`
 	Measured  bool                `json:"measured"`        // false if Unread and Consumers are unknown
 	Cause     Cause               `json:"cause,omitempty"` // the cause of the worst finding that names this nsqd
+
+	// IsLowerBound is true if Unread lacks messages that the nsqd has not counted since a crash.
+	IsLowerBound bool `json:"lower_bound,omitempty"`
 }
 
 // maxExplained is the number of findings that a verdict explains, so that it fits on one screen.
@@ -234,7 +249,8 @@ func (e Evidence) summarize(nsqds []NSQD, departures []Departure, findings []Pro
 		if err := cmp.Or(n.HTTPErr, n.TCPErr); err != nil {
 			row.Error = err.Error()
 		}
-		row.Unread = n.Last.UnreadIn(e.Name.Channel)
+		unread := n.Last.Backlog(e.Name.Channel)
+		row.Unread, row.IsLowerBound = unread.N, unread.IsLowerBound
 		for _, c := range n.Last.Channels(e.Name.Channel) {
 			row.Consumers += len(c.Clients)
 		}
@@ -270,10 +286,10 @@ func (e Evidence) ago(unixMilli int64) string {
 	return fmt.Sprintf("%s, %v ago", at.Format(time.DateTime), e.Now.Sub(at).Round(time.Second))
 }
 
-// messagesWait returns "1 message waits" or "2 messages wait".
-func messagesWait(n int64) string {
-	if n == 1 {
-		return "1 message waits"
+// messagesWait returns "1 message waits", "2 messages wait" or "at least 2 messages wait".
+func messagesWait(count nsqstats.Count) string {
+	if count.N == 1 {
+		return count.Messages() + " waits"
 	}
-	return fmt.Sprintf("%d messages wait", n)
+	return count.Messages() + " wait"
 }
