@@ -52,6 +52,8 @@ Publishers that use the discovery package leave it at once. Move other publisher
 is left. When the nsqd is empty and no publisher is connected, lookups leave it out, and you can stop it.
 nsqd does not tell a publisher that has not published yet from other programs that are connected. If you have
 moved all publishers, --publishers-moved does not wait for such connections.
+After a crash, nsqd does not count all messages. So in the first 78 seconds after any start, it is empty only
+once each durable channel has had a consumer that was ready.
 It stays drained, also after a restart, until 'lookupctl nsqd undrain'. The drain also ends if an nsqd with
 another host name takes its address, or after it has been away for 24 hours.`
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd is drained, and show what is left")

@@ -8,14 +8,22 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // Sample is one observation of a draining nsqd. The zero value stands for no observation.
 type Sample struct {
 	nsqstats.Stats
-	// Idle is true if the nsqd holds no message and lists no publisher.
+	// At is when the statistics arrived.
+	At time.Time
+	// Uptime is how long the nsqd had been running by its own clock, rounded down. It is 0 if that is unknown.
+	Uptime time.Duration
+	// Idle is true if the nsqd counts no message and lists no publisher. See [ConsumerTracker] for those that it
+	// does not count.
 	Idle bool
 	// Doubt says why an idle nsqd may have a publisher that it does not list. It is nil if there is none.
 	Doubt error
@@ -29,24 +37,125 @@ func (s Sample) IdleSince(previous Sample) bool {
 
 // Sample observes an nsqd.
 func (c *Client) Sample(ctx context.Context, n NSQD) (Sample, error) {
-	stats, err := c.Stats(ctx, n, "")
+	var date time.Time
+	dated := *c
+	dated.direct, dated.upgraded = recordDate(c.direct, &date), recordDate(c.upgraded, &date)
+	stats, err := dated.Stats(ctx, n, "")
 	if err != nil {
 		return Sample{}, err
 	}
-	s := Sample{Stats: stats, Idle: stats.Unread() == 0 && len(stats.Producers) == 0}
+	s := Sample{Stats: stats, At: time.Now(), Idle: stats.Unread() == 0 && len(stats.Producers) == 0}
+	if started := time.Unix(stats.StartTime+1, 0); date.After(started) { // nsqd truncates its start time to seconds.
+		s.Uptime = date.Sub(started)
+	}
 	if s.Idle {
 		s.Doubt = c.checkConnections(ctx, n, stats)
 	}
 	return s, nil
 }
 
+// recordDate returns a copy of an HTTP client that stores the Date header of each response to /stats.
+func recordDate(hc *http.Client, date *time.Time) *http.Client {
+	recording := *hc
+	recording.Transport = dateRecorder{next: hc.Transport, date: date}
+	return &recording
+}
+
+type dateRecorder struct {
+	next http.RoundTripper
+	date *time.Time
+}
+
+// RoundTrip implements http.RoundTripper.
+func (r dateRecorder) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := r.next.RoundTrip(request)
+	if err == nil && strings.HasSuffix(request.URL.Path, "/stats") {
+		*r.date, _ = http.ParseTime(response.Header.Get("Date")) // The zero time stands for a missing header.
+	}
+	return response, err
+}
+
+// rediscoveryTime is how long go-nsq takes at most to find an nsqd with its default settings: a poll interval of 60 s,
+// plus 30 % of jitter.
+const rediscoveryTime = 78 * time.Second
+
+// ConsumerTracker decides whether consumers have had the chance to read the messages that an nsqd may hold without
+// counting them. After a crash, nsqd can report a depth of 0 with messages on disk, and nothing in its API tells a
+// crash from any other start. The zero value is ready to use.
+type ConsumerTracker struct {
+	startTime  int64                  // The start time that the observed process reports.
+	foundBy    time.Time              // When, by this host's clock, consumers will have found that process.
+	provenOnce map[registry.Name]bool // The channels that a sample of that process has proven empty.
+}
+
+// ConsumerWait is what remains to be waited for before an idle nsqd is empty. The zero value means nothing.
+type ConsumerWait struct {
+	// Remaining is the time after which the wait ends even if no consumer returns.
+	Remaining time.Duration
+	// Channels lists the channels that have had no ready consumer. If it is empty, the wait ends with the next sample.
+	Channels []registry.Name
+}
+
+// IsOver reports whether an idle nsqd can be taken for empty.
+func (w ConsumerWait) IsOver() bool { return w.Remaining == 0 }
+
+// String describes a wait that has Channels. It rounds the time up, so that the text does not change with each sample.
+func (w ConsumerWait) String() string {
+	const step = 10 * time.Second
+	names := make([]string, len(w.Channels))
+	for i, name := range w.Channels {
+		names[i] = name.Topic + "/" + name.Channel
+	}
+	if more := len(names) - maxAwaitedNames; more > 0 {
+		names = append(names[:maxAwaitedNames], fmt.Sprintf("%d more", more))
+	}
+	return fmt.Sprintf("nsqd has just started, and after a crash it does not count all messages: "+
+		"waiting up to %.0f seconds for a consumer to read %s",
+		(w.Remaining + step - 1).Truncate(step).Seconds(), strings.Join(names, ", "))
+}
+
+// maxAwaitedNames limits the channels that a ConsumerWait names.
+const maxAwaitedNames = 5
+
+// Observe takes the next sample of an nsqd. The wait is over once the process has run for rediscoveryTime, or an
+// earlier sample has shown each durable channel empty with a ready consumer. It must be an earlier one, because nsqd
+// may have been just about to send that consumer a message.
+func (t *ConsumerTracker) Observe(s Sample) (wait ConsumerWait) {
+	foundBy := s.At.Add(rediscoveryTime - min(s.Uptime, rediscoveryTime))
+	if t.provenOnce == nil || s.StartTime != t.startTime {
+		*t = ConsumerTracker{startTime: s.StartTime, foundBy: foundBy, provenOnce: map[registry.Name]bool{}}
+	} else if foundBy.Before(t.foundBy) {
+		t.foundBy = foundBy
+	}
+	if !s.At.Before(t.foundBy) {
+		return ConsumerWait{}
+	}
+	for _, topic := range s.Topics {
+		for _, c := range topic.Channels {
+			name := registry.Name{Topic: topic.Name, Channel: c.Name}
+			if registry.IsEphemeral(c.Name) || t.provenOnce[name] {
+				continue
+			}
+			wait.Remaining = t.foundBy.Sub(s.At)
+			if topic.IsProvenEmpty(c) {
+				t.provenOnce[name] = true
+			} else {
+				wait.Channels = append(wait.Channels, name)
+			}
+		}
+	}
+	return wait
+}
+
 // ErrNoSample means that a probe got no statistics from an nsqd, which may well be dead.
 var ErrNoSample = errors.New("this peer must reach its HTTP port")
 
 // EmptyProbe returns a function that locates and samples a draining nsqd. The function returns true once two
-// consecutive calls have found the nsqd idle beyond doubt, and an error if it cannot tell.
+// consecutive calls have found the nsqd idle beyond doubt and the [ConsumerWait] is over. It returns an error if it
+// cannot tell.
 func (l *Locator) EmptyProbe(query func() Query) func(context.Context) (bool, error) {
 	var last Sample
+	var consumers ConsumerTracker
 	return func(ctx context.Context) (empty bool, _ error) {
 		previous := last
 		last = Sample{}
@@ -55,10 +164,15 @@ func (l *Locator) EmptyProbe(query func() Query) func(context.Context) (bool, er
 		if err != nil {
 			return false, fmt.Errorf("%w: %w", ErrNoSample, err)
 		}
+		wait := consumers.Observe(last)
 		if last.Doubt != nil {
 			return false, fmt.Errorf("a publisher may be connected (%w): once you have moved all, stop it", last.Doubt)
 		}
-		return previous.Doubt == nil && last.IdleSince(previous), nil
+		idle := previous.Doubt == nil && last.IdleSince(previous)
+		if idle && len(wait.Channels) > 0 {
+			return false, errors.New(wait.String())
+		}
+		return idle && wait.IsOver(), nil
 	}
 }
 

@@ -11,16 +11,21 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
 
-// fakeNSQD serves the current body of each path, and returns what the nsqd announces.
+// fakeNSQD serves the current body of each path, and returns what the nsqd announces. The key "Date" sets that header.
 func fakeNSQD(t *testing.T, bodies map[string]string) registry.ProducerInfo {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, ok := bodies[r.URL.Path]
+		if date, ok := bodies["Date"]; ok {
+			w.Header().Set("Date", date)
+		}
 		if !ok {
 			w.WriteHeader(http.StatusNotFound)
 		}
@@ -102,6 +107,76 @@ func TestEmptyProbeTellsAMissingSampleFromADoubt(t *testing.T) {
 		_, err := probeOf(fakeNSQD(t, tt.bodies))(t.Context())
 		if err == nil || errors.Is(err, nsqapi.ErrNoSample) != tt.noSample {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The nsqd's clock is decades behind that of this host.
+func TestEmptyProbeTakesUptimeFromClockOfNSQD(t *testing.T) {
+	t.Parallel()
+	dateAt := func(uptime int64) string { return time.Unix(1+uptime, 0).UTC().Format(http.TimeFormat) }
+	unready := stats(0, 0)
+	for name, tt := range map[string]struct {
+		date, stats string
+		want        bool
+	}{
+		"just started":        {dateAt(0), unready, false},
+		"almost long enough":  {dateAt(78), unready, false},
+		"long enough":         {dateAt(79), unready, true},
+		"clock was set back":  {dateAt(-3600), unready, false},
+		"no date":             {"", unready, false},
+		"consumer is present": {dateAt(0), strings.Replace(unready, "{}", `{"ready_count":1}`, 1), true},
+	} {
+		bodies := map[string]string{"Date": tt.date, "/stats": tt.stats, "/debug/pprof/goroutine": profile(2)}
+		probe := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, bodies))
+		if empty, err := probe(t.Context()); empty || err != nil {
+			t.Errorf("%s: the first probe returned %v, %v", name, empty, err)
+		}
+		empty, err := probe(t.Context())
+		if empty != tt.want || strings.Contains(fmt.Sprint(err), "for a consumer to read t/c") == tt.want {
+			t.Errorf("%s: got %v, %v", name, empty, err)
+		}
+	}
+}
+
+func TestConsumerTrackerWaitsForEachDurableChannel(t *testing.T) {
+	t.Parallel()
+	type channel = nsqstats.Channel
+	ready := []nsqstats.Client{{}, {Ready: 1}}
+	a, b := channel{Name: "a"}, channel{Name: "b"}
+	readA, readB := channel{Name: "a", Clients: ready}, channel{Name: "b", Clients: ready}
+	at := func(second int64, channels ...channel) nsqapi.Sample {
+		topics := []nsqstats.Topic{{Name: "t", Channels: channels}}
+		return nsqapi.Sample{At: time.Unix(second, 0), Stats: nsqstats.Stats{Topics: topics}}
+	}
+	restarted, pausedTopic, old := at(50, a), at(0, readA), at(5, a)
+	restarted.StartTime, pausedTopic.Topics[0].Paused, old.Uptime = 1, true, time.Hour
+	type samples = []nsqapi.Sample
+	for name, tt := range map[string]struct {
+		samples samples
+		want    int // The seconds that remain.
+	}{
+		"no channel":                 {samples{at(0)}, 0},
+		"ephemeral channel":          {samples{at(0, channel{Name: "a#ephemeral"})}, 0},
+		"no consumer":                {samples{at(0, a), at(70, a)}, 8},
+		"observed for long":          {samples{at(0, a), at(78, a)}, 0},
+		"running for long":           {samples{at(0, a), old}, 0},
+		"consumer has just come":     {samples{at(0, a), at(5, readA)}, 73},
+		"consumer has left":          {samples{at(0, readA), at(5, a)}, 0},
+		"one of two channels":        {samples{at(0, readA, b), at(5, readA, b)}, 73},
+		"both channels in turn":      {samples{at(0, readA, b), at(5, a, readB), at(10, a, b)}, 0},
+		"consumer has not caught up": {samples{at(0, channel{Name: "a", InFlight: 1, Clients: ready}), at(5, a)}, 73},
+		"paused channel":             {samples{at(0, channel{Name: "a", Paused: true, Clients: ready}), at(5, a)}, 73},
+		"paused topic":               {samples{pausedTopic, at(5, a)}, 73},
+		"restart after a consumer":   {samples{at(0, readA), old, restarted}, 78},
+	} {
+		var tracker nsqapi.ConsumerTracker
+		var wait nsqapi.ConsumerWait
+		for _, s := range tt.samples {
+			wait = tracker.Observe(s)
+		}
+		if wait.Remaining != time.Duration(tt.want)*time.Second || wait.IsOver() != (tt.want == 0) {
+			t.Errorf("%s: %v remain, want %d s", name, wait.Remaining, tt.want)
 		}
 	}
 }

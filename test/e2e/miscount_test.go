@@ -2,10 +2,16 @@ package e2e_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
+	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 )
@@ -59,4 +65,39 @@ func TestNegativeDepthIsReadAsLowerBound(t *testing.T) {
 	}
 	s.sh("lookupctl channel create orders archive")
 	s.await(n, func(t nsqstats.Topic) bool { _, repaired := t.Channel("archive"); return repaired })
+}
+
+func TestDrainAfterCrashWaitsForConsumers(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 1)
+	s.topic = "orders"
+	n := s.crashWithUncountedMessages()
+	peer := s.cluster.Peers[0]
+	drain := "lookupctl -a " + peer.HTTPAddress() + " nsqd drain --wait " + n.id()
+	const reason = "for a consumer to read orders/" + sceneChannel
+
+	s.sh("lookupctl nsqd drain " + n.id())
+	eventually(t, func(context.Context) error { // The leader logs this where it would otherwise finish the drain.
+		log, err := os.ReadFile(peer.LogPath())
+		if err == nil && !strings.Contains(string(log), reason) {
+			err = errors.New("the leader does not wait for a consumer")
+		}
+		return err
+	})
+	silent, err := net.Dial("tcp", n.id()) // --publishers-moved decides by itself only if there is such a connection.
+	must(t, err)
+	defer silent.Close()
+	_, err = silent.Write(nsq.MagicV2)
+	must(t, err)
+	out, err := s.shell(within(t, patience), drain+" --publishers-moved --timeout=4s")
+	if err == nil || !strings.Contains(out, reason) {
+		t.Fatalf("got %v, want the drain to wait %s:\n%s", err, reason, out)
+	}
+	must(t, silent.Close())
+
+	var received atomic.Int64
+	s.consumer(nil, func(*nsq.Message) error { received.Add(1); return nil })
+	if out := s.mustShell(drain); !strings.Contains(out, "You can stop it") || received.Load() != uncounted {
+		t.Errorf("%d of %d messages were read:\n%s", received.Load(), uncounted, out)
+	}
 }

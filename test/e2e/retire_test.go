@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -61,6 +62,17 @@ func (o operator) offer(n *nsqd, topic string) {
 	o.await("/debug", `"channel:`+topic+`:c"`)
 }
 
+// drain drains an nsqd that has one offered topic. It has just started, so the drain waits for a consumer.
+func (o operator) drain(n *nsqd, topic string) {
+	o.t.Helper()
+	consumer, err := net.Dial("tcp", n.id())
+	must(o.t, err)
+	o.t.Cleanup(func() { _ = consumer.Close() })
+	_, err = fmt.Fprintf(consumer, "  V2SUB %s c\nRDY 1\n", topic)
+	must(o.t, err)
+	o.run("nsqd drain --wait " + n.id())
+}
+
 func TestPlannedChangesEndGreen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -72,7 +84,7 @@ func TestPlannedChangesEndGreen(t *testing.T) {
 		o.offer(nsqds[name], name)
 	}
 	mustPost(t, nsqds["deleted"].url("/topic/delete?topic=deleted"))
-	o.run("nsqd drain --wait " + nsqds["drained"].id())
+	o.drain(nsqds["drained"], "drained")
 	o.await("/v1/topics/deleted", `"state":"deleted"`)
 	o.awaitLost()
 	o.await("/v1/history?topic=deleted", "topic_withdrawn")
@@ -172,7 +184,7 @@ func TestPageTellsPlannedChangesFromLosses(t *testing.T) {
 		}
 		o.run("topic create planned")
 		mustPost(t, live.url("/topic/delete?topic=trial"))
-		o.run("nsqd drain --wait " + drained.id())
+		o.drain(drained, "monthly")
 		must(t, drained.Stop(patience))
 		must(t, crashed.Kill())
 		o.awaitLost("mails")

@@ -740,6 +740,7 @@ var healthyStates = []whyCase{
 		name: "last nsqd retired", peers: 1, cause: "topic_retired", says: "not in use.*is drained",
 		stage: func(s *scene) remedy {
 			s.queue(0, s.a)
+			s.subscribe(s.a, subscriber{ready: 1}) // The drain of an nsqd that has just started waits for a consumer.
 			s.sh("lookupctl nsqd drain --wait " + s.a.id())
 			s.stop(s.a, 0)
 			s.awaitNSQDs(1)

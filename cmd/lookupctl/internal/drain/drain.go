@@ -31,7 +31,8 @@ type Watcher struct {
 	// PublishersMoved ignores connections that nsqd lists neither as consumers nor as publishers.
 	PublishersMoved bool
 
-	last nsqapi.Sample
+	last      nsqapi.Sample
+	consumers nsqapi.ConsumerTracker
 }
 
 // Poll returns the state of the drain, and for Waiting the reason. Failures that may pass, such as an
@@ -51,19 +52,23 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 	case !list.NSQDs[i].Draining:
 		return Waiting, "", fmt.Errorf("%s is not being drained any more: somebody used 'lookupctl nsqd undrain'", w.ID)
 	}
-	switch w.last, err = w.NSQ.Sample(ctx, nsqapi.Listed(list.NSQDs[i])); {
-	case err != nil:
+	w.last, err = w.NSQ.Sample(ctx, nsqapi.Listed(list.NSQDs[i]))
+	if err != nil {
 		return Waiting, "The nsqd does not answer from here: " + err.Error(), nil
+	}
+	wait := w.consumers.Observe(w.last)
+	switch {
+	case !wait.IsOver(): // This overrides the mark, which may predate a crash of the nsqd.
 	case list.NSQDs[i].Drained && w.last.Idle:
 		return Drained, "", nil
 	case w.PublishersMoved && w.last.Doubt != nil && w.last.IdleSince(previous):
 		return Empty, "", nil
 	}
-	return Waiting, obstacles(previous, w.last), nil
+	return Waiting, obstacles(previous, w.last, wait), nil
 }
 
 // obstacles describes what keeps an nsqd from becoming empty.
-func obstacles(previous, now nsqapi.Sample) string {
+func obstacles(previous, now nsqapi.Sample, wait nsqapi.ConsumerWait) string {
 	s := now.Backlog("").Messages() + " unread"
 	for _, t := range now.Topics {
 		switch {
@@ -91,6 +96,8 @@ func obstacles(previous, now nsqapi.Sample) string {
 	switch {
 	case len(now.Producers) == 0 && len(previous.Topics) > 0 && now.Messages() > previous.Messages():
 		s += "; a program publishes through nsqd's HTTP API"
+	case now.Idle && len(wait.Channels) > 0:
+		s += "; " + wait.String()
 	case now.Idle && now.Doubt == nil:
 		s += "; the leader confirms it within 10 seconds, or its log says why not"
 	}

@@ -6,9 +6,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/drain"
@@ -26,6 +28,8 @@ type scene struct {
 	unlisted                   int  // This counts connections that are neither consumers nor publishers.
 	receiving                  bool // Messages arrive over HTTP, and are read at once.
 	unreachable                bool
+	justStarted                bool
+	consumers                  int // They are all ready.
 }
 
 // watch serves both APIs of a scene from one server.
@@ -49,16 +53,22 @@ func watch(t *testing.T, s scene) *drain.Watcher {
 		mux.HandleFunc("/info", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(info) })
 	}
 	var received atomic.Int64
+	now, consumers := time.Now(), strings.Join(slices.Repeat([]string{`{"ready_count":1}`}, s.consumers), ",")
 	mux.HandleFunc("/stats", func(w http.ResponseWriter, _ *http.Request) {
 		if s.receiving {
 			received.Add(1)
 		}
-		fmt.Fprintf(w, `{"start_time":1,"topics":[{"topic_name":"t","depth":0,"message_count":%d,"channels":[
-			{"channel_name":"c","depth":%d,"in_flight_count":%d,"deferred_count":%d}]}]}`,
-			received.Load(), s.queued, s.inFlight, s.deferred)
+		startTime := int64(1)
+		if s.justStarted {
+			startTime = now.Unix()
+		}
+		fmt.Fprintf(w, `{"start_time":%d,"topics":[{"topic_name":"t","depth":0,"message_count":%d,"channels":[
+			{"channel_name":"c","depth":%d,"in_flight_count":%d,"deferred_count":%d,"clients":[%s]}]}]}`,
+			startTime, received.Load(), s.queued, s.inFlight, s.deferred, consumers)
 	})
 	mux.HandleFunc("/debug/pprof/goroutine", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, "1 @ 0x1\n#\tnsq/nsqd.(*NSQD).Main\n\n%d @ 0x2\n#\tnsq/nsqd.(*protocolV2).IOLoop\n", s.unlisted)
+		fmt.Fprintf(w, "1 @ 0x1\n#\tnsq/nsqd.(*NSQD).Main\n\n%d @ 0x2\n#\tnsq/nsqd.(*protocolV2).IOLoop\n",
+			s.unlisted+s.consumers)
 	})
 	server.Start()
 	t.Cleanup(server.Close)
@@ -89,6 +99,14 @@ func TestPollWaitsUntilItIsSafeToStopTheNSQD(t *testing.T) {
 		"moved, but queued":        {scene: scene{unlisted: 1, queued: 7}, moved: true, reason: "7 messages unread"},
 		"moved, but receiving":     {scene: scene{unlisted: 1, receiving: true}, moved: true, reason: "HTTP API"},
 		"moved, but not confirmed": {moved: true, reason: "the leader confirms it"},
+
+		"started":                {scene: scene{justStarted: true}, reason: "seconds for a consumer to read t/c"},
+		"drained, then started":  {scene: scene{justStarted: true, drained: true}, reason: "has just started"},
+		"started, read, drained": {scene: scene{justStarted: true, consumers: 1, drained: true}, want: drain.Drained},
+		"started and moved":      {scene: scene{justStarted: true, unlisted: 1}, moved: true, reason: "just started"},
+		"started, read and moved": {
+			scene: scene{justStarted: true, consumers: 1, unlisted: 1}, moved: true, want: drain.Empty,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
