@@ -117,11 +117,12 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.save(ctx); err != nil {
-		return err
-	}
 	status, _, err := c.lookupd.Status(ctx)
 	if err != nil {
+		return err
+	}
+	// Nothing may fail between saving and printing, because the file says which channels the operator has seen.
+	if err := c.save(ctx); err != nil {
 		return err
 	}
 	nsqds := "no nsqd"
@@ -131,8 +132,8 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	c.out.Linef("import   creates %s in lookupd", text.Plural(s.Names, "name"))
 	c.out.Linef("add      connects %s to %s as well", nsqds, text.List(s.Peers))
 	c.out.Linef("verify   compares %s", text.Plural(s.Topics, "topic"))
-	c.out.Linef("cutover  disconnects the nsqds from %s\n%s", text.List(c.migration.FromTCP),
-		migrate.Advice(status.Peers))
+	c.out.Linef("cutover  disconnects the nsqds from %s\n%s%s", text.List(c.migration.FromTCP),
+		migrate.Advice(status.Peers), s.Unconfirmed.Advice())
 	if len(s.NSQDs) > 0 {
 		c.out.Linef("Whether the peers reach the nsqds is unknown until add has connected them. verify reports it.")
 	}
@@ -141,14 +142,17 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 }
 
 func (c *migrateCommand) importNames(ctx context.Context) error {
-	diff, err := c.migration.Diff(ctx)
+	changes, withheld, err := c.migration.Import(ctx)
 	if err != nil {
 		return err
 	}
-	if printChanges(c.out, diff.Import); c.dryRun {
-		return nil
+	if len(changes) > 0 || len(withheld.Channels) == 0 { // Otherwise "Nothing differs" would be wrong.
+		printChanges(c.out, changes)
 	}
-	if err := applyChanges(ctx, c.env, diff.Import); err != nil {
+	if c.dryRun {
+		return withheld.Err()
+	}
+	if err := errors.Join(applyChanges(ctx, c.env, changes), withheld.Err()); err != nil {
 		return err
 	}
 	return c.out.Messagef("lookupd has all topics and channels. Next: lookupctl migrate add")

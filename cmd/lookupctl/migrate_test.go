@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -111,6 +112,37 @@ func TestMigratePlanPresentsNoQuorumChoice(t *testing.T) {
 	_, out, stderr := call(t, nil, "migrate", "plan", "--file", file, "--from", old.address, "--from-tcp", "old1")
 	if !strings.Contains(out, "-on-no-quorum=error") || !strings.Contains(out, "-on-no-quorum=stale") {
 		t.Error(out, stderr)
+	}
+}
+
+func TestMigrateDoesNotTakeUnscannedNSQDForProof(t *testing.T) {
+	t.Parallel()
+	old, current, file := newMigration(t)
+	nsqd := newFakePeer(t, map[string]any{
+		"GET /config/" + nsqapi.NSQDLookupds: []string{"old1:4160"}, "GET /info": http.StatusInternalServerError,
+	})
+	info := registry.ProducerInfo{
+		BroadcastAddress: "127.0.0.1", HTTPPort: int(netip.MustParseAddrPort(nsqd.address).Port()),
+	}
+	old.responses["GET /nodes"] = map[string][]registry.Node{"producers": {{ProducerInfo: info}}}
+	old.responses["GET /lookup?topic=old"] = registry.Topic{Channels: []string{"maybe"}}
+	for _, step := range []struct {
+		args string
+		code int
+	}{
+		{"import --dry-run", exitFailed}, // The file is like one of an earlier release, and names no channel.
+		{"plan --from " + old.address, exitOK},
+	} {
+		code, out, stderr := call(t, nil, append(strings.Fields("migrate "+step.args), "--file", file)...)
+		for _, want := range []string{"old/maybe", "no scanned nsqd has", "not be scanned: nsqd " + nsqd.address} {
+			if code != step.code || !strings.Contains(out+stderr, want) {
+				t.Errorf("%s: exit code %d, want %q in: %s%s", step.args, code, want, out, stderr)
+			}
+		}
+	}
+	code, out, stderr := call(t, nil, "migrate", "import", "--file", file)
+	if code != exitOK || !strings.Contains(out, "+ old / maybe") || len(current.changes()) != 1 {
+		t.Errorf("exit code %d after %v: %s%s", code, current.changes(), out, stderr)
 	}
 }
 

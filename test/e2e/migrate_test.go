@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -138,6 +139,59 @@ curl -X POST 'http://nsqd1:4151/channel/create?topic=orders&channel=billing'`}))
 		w.awaitLookup("old2", "nsqd1", "billing")
 		w.runPage("docs/migrate.md")
 	})
+}
+
+// nsqlookupd remembers a channel that was deleted on its only nsqd.
+func TestMigrateImportsDeletedChannelOnlyIfThePlanNamesIt(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, oldTCP, oldHTTP := w.nsqlookupd("old")
+	n, peer := w.nsqd("nsqd", oldTCP), w.cluster(1).Peers[0]
+	mustPost(t, n.url("/topic/create?topic=orders"))
+	create := func(channel string) {
+		mustPost(t, n.url("/channel/create?topic=orders&channel="+channel))
+		eventually(t, func(ctx context.Context) error {
+			body, err := get(ctx, oldHTTP, "/channels?topic=orders")
+			if err == nil && !strings.Contains(body, channel) {
+				err = fmt.Errorf("no %s in %s", channel, body)
+			}
+			return err
+		})
+	}
+	createAndDelete := func(channel string) {
+		create(channel)
+		mustPost(t, n.url("/channel/delete?topic=orders&channel="+channel))
+	}
+	wantImported := func(want ...string) {
+		t.Helper()
+		if got, err := lookupTopic(within(t, patience), peer, "orders"); !slices.Equal(got.Channels, want) {
+			t.Fatalf("lookupd has %v, %v; want %v", got.Channels, err, want)
+		}
+	}
+	plan := "lookupctl migrate plan --from " + oldHTTP + " --to " + peer.HTTPAddress()
+
+	create("used")
+	createAndDelete("abandoned")
+	createAndDelete("kept")
+	out := w.mustShell(plan)
+	if !strings.Contains(out, "2 channels that no running nsqd has:\n  orders/abandoned\n  orders/kept\n") {
+		t.Fatal(out)
+	}
+	w.mustShell("export no_proxy='*'\n" + regexp.MustCompile(`curl .*`).FindString(out)) // It deletes the first one.
+
+	create("new")
+	createAndDelete("late")
+	out, err := w.shell(within(t, patience), "lookupctl migrate import")
+	if err == nil || !strings.Contains(out, "the plan does not name: orders/late\n") {
+		t.Fatalf("%v: %s", err, out)
+	}
+	wantImported("kept", "new", "used")
+
+	if out := w.mustShell(plan); !strings.Contains(out, "1 channel that no running nsqd has:\n  orders/late\n") {
+		t.Fatal(out)
+	}
+	w.mustShell("lookupctl migrate import")
+	wantImported("kept", "late", "new", "used")
 }
 
 // TestMigrate does what docs/migrate.md says, with traffic: to lookupd, back, and there for good.

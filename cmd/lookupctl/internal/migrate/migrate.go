@@ -34,9 +34,12 @@ type Summary struct {
 	Topics int      // topics to verify
 	NSQDs  []string // nsqds that do not have all peers yet
 	Peers  []string // TCP addresses of the peers
+
+	Unconfirmed Unconfirmed // the channels among Names that were found on no nsqd
 }
 
-// Prepare fills in the plan. It keeps the original lists that an earlier run has recorded.
+// Prepare fills in the plan. It keeps the original lists that an earlier run has recorded. The caller must
+// show Summary.Unconfirmed to the operator, because the plan allows the import of these channels.
 func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []string) (Summary, error) {
 	if len(m.From) > 0 && !sameSet(m.From, from) {
 		return Summary{}, usage.Errorf("%s is the plan of another migration, from %s. "+
@@ -93,7 +96,9 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 			s.NSQDs = append(s.NSQDs, t.Address)
 		}
 	}
-	return s, nil
+	s.Unconfirmed, err = m.findUnconfirmed(ctx, diff.Import)
+	m.UnconfirmedChannels = s.Unconfirmed.Paths()
+	return s, err
 }
 
 // Add plans to connect the nsqds and nsqadmins to lookupd as well as to the nsqlookupds.

@@ -19,6 +19,10 @@ type Plan struct {
 	To        []string            `json:"to"`        // HTTP addresses of the peers
 	NSQDs     map[string][]string `json:"nsqds"`     // original lists, by the nsqd's announced HTTP address
 	NSQAdmins map[string][]string `json:"nsqadmins"` // original lists, by the nsqadmin's HTTP address
+
+	// UnconfirmedChannels lists, as TOPIC/CHANNEL, the channels that 'migrate plan' has named because it found them on
+	// no nsqd. 'migrate import' creates no other such channel.
+	UnconfirmedChannels []string `json:"unconfirmed_channels,omitempty"`
 }
 
 // Load reads a plan that may have been edited: any key may be missing, but unknown keys are errors.
