@@ -115,6 +115,18 @@ func TestMigratePlanPresentsNoQuorumChoice(t *testing.T) {
 	}
 }
 
+// A plan of an earlier release names no channel. Without repair, its import spreads none and works as it did.
+func TestMigrateImportsEveryChannelWithoutRepair(t *testing.T) {
+	t.Parallel()
+	old, current, file := newMigration(t)
+	old.responses["GET /lookup?topic=old"] = registry.Topic{Channels: []string{"unseen"}}
+	current.responses["GET /v1/status"] = api.Status{Peers: []api.PeerStatus{{RepairChannels: new(false)}}}
+	code, out, stderr := call(t, nil, "migrate", "import", "--file", file)
+	if code != exitOK || !strings.Contains(out, "+ old / unseen") {
+		t.Errorf("exit code %d: %s%s", code, out, stderr)
+	}
+}
+
 func TestMigrateDoesNotTakeUnscannedNSQDForProof(t *testing.T) {
 	t.Parallel()
 	old, current, file := newMigration(t)

@@ -102,7 +102,7 @@ func records(f Facts) string {
 
 // repairAttempts requires every voter to have tried to reach every nsqd, unless channel repair is off.
 func repairAttempts(f Facts) string {
-	if isRepairOff(&f.Status) {
+	if IsRepairOff(&f.Status) {
 		return ""
 	}
 	reported := allReport(func(p api.PeerStatus) bool { return !isVoter(p) || p.Coverage != nil })

@@ -109,7 +109,7 @@ func checkWaits(f Facts, report reportFunc) {
 
 // checkCoverage reports the nsqds that a voter cannot reach. Only the leader repairs, but any voter can become leader.
 func checkCoverage(f Facts, report reportFunc) {
-	if isRepairOff(&f.Status) {
+	if IsRepairOff(&f.Status) {
 		report(api.Finding{Level: api.LevelOK, What: repairOff})
 		return
 	}
@@ -140,7 +140,8 @@ func checkCoverage(f Facts, report reportFunc) {
 	}
 }
 
-func isRepairOff(s *api.Status) bool {
+// IsRepairOff reports whether all peers are known to run without -repair-channels.
+func IsRepairOff(s *api.Status) bool {
 	return !slices.ContainsFunc(s.Peers, func(p api.PeerStatus) bool {
 		return p.RepairChannels == nil || *p.RepairChannels
 	})

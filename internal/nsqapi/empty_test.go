@@ -128,7 +128,7 @@ func TestEmptyProbeTakesUptimeFromClockOfNSQD(t *testing.T) {
 		"consumer is present": {dateAt(0), strings.Replace(unready, "{}", `{"ready_count":1}`, 1), true},
 	} {
 		bodies := map[string]string{"Date": tt.date, "/stats": tt.stats, "/debug/pprof/goroutine": profile(2)}
-		probe := nsqapi.NewLocator(nsqapi.LocatorConfig{}).EmptyProbe(fakeNSQD(t, bodies))
+		probe := probeOf(fakeNSQD(t, bodies))
 		if empty, err := probe(t.Context()); empty || err != nil {
 			t.Errorf("%s: the first probe returned %v, %v", name, empty, err)
 		}

@@ -146,7 +146,7 @@ func TestMigrateImportsDeletedChannelOnlyIfThePlanNamesIt(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	_, oldTCP, oldHTTP := w.nsqlookupd("old")
-	n, peer := w.nsqd("nsqd", oldTCP), w.cluster(1).Peers[0]
+	n, peer := w.nsqd("nsqd", oldTCP), w.cluster(1, "-repair-channels").Peers[0]
 	mustPost(t, n.url("/topic/create?topic=orders"))
 	create := func(channel string) {
 		mustPost(t, n.url("/channel/create?topic=orders&channel="+channel))

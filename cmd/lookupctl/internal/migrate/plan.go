@@ -21,7 +21,7 @@ type Plan struct {
 	NSQAdmins map[string][]string `json:"nsqadmins"` // original lists, by the nsqadmin's HTTP address
 
 	// UnconfirmedChannels lists, as TOPIC/CHANNEL, the channels that 'migrate plan' has named because it found them on
-	// no nsqd. 'migrate import' creates no other such channel.
+	// no nsqd. With -repair-channels, 'migrate import' creates no other such channel.
 	UnconfirmedChannels []string `json:"unconfirmed_channels,omitempty"`
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
@@ -83,12 +84,19 @@ func (u Unconfirmed) Err() error {
 		u.describe(), text.List(u.Paths()), unscanned)
 }
 
-// Import returns the changes that give lookupd the names of the nsqlookupds. It withholds the channels that it finds
-// on no nsqd, unless the plan names them.
+// Import returns the changes that give lookupd the names of the nsqlookupds. If a repair could spread them, it
+// withholds the channels that it finds on no nsqd, unless the plan names them.
 func (m *Migration) Import(ctx context.Context) (changes []backup.Change, withheld Unconfirmed, _ error) {
 	diff, err := m.Diff(ctx)
 	if err != nil {
 		return nil, withheld, err
+	}
+	status, _, err := m.Lookupd.Status(ctx)
+	if err != nil {
+		return nil, withheld, err
+	}
+	if len(status.Peers) > 0 && health.IsRepairOff(&status) {
+		return diff.Import, withheld, nil
 	}
 	seen := map[string]bool{}
 	for _, path := range m.UnconfirmedChannels {
