@@ -680,6 +680,54 @@ paths:
               schema: {$ref: schema/outcome.json}
               example: {changed: [{topic: orders, channel: old}], skipped: [], index: 22}
         default: {$ref: "#/components/responses/Error"}
+  /v1/leftovers:
+    get:
+      operationId: listLeftovers
+      tags: [Registry]
+      summary: List what the registry keeps about departed nsqds
+      description: |
+        A [leftover](operations.md#leftovers-of-departed-nsqds) is one topic on one nsqd. A page has up to 25,000.
+        Before cluster format 8, the response is `OLD_PEERS`.
+      security: [{lookup: []}, {}]
+      parameters:
+        - {name: prefix, in: query, schema: {type: string}, description: Only topics whose name starts with this.}
+        - $ref: "#/components/parameters/after"
+        - $ref: "#/components/parameters/consistency"
+      responses:
+        "200":
+          description: One page of leftovers.
+          headers: *readHeaders
+          content:
+            application/json:
+              schema: {$ref: schema/leftovers.json}
+              example:
+                leftovers: [{topic: orders, nsqd: "nsqd9:4150", pause: true, gap: true, age_ms: 691200000}]
+                index: 3
+        default: {$ref: "#/components/responses/Error"}
+  /v1/forget:
+    post:
+      operationId: forget
+      tags: [Registry]
+      summary: Forget leftovers of departed nsqds
+      description: |
+        `listed_at` is the `index` of `GET /v1/leftovers`. A leftover is skipped if it has changed or ended since
+        then, for example because its nsqd has returned.
+      security: [{admin: []}, {}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: schema/leftover-selection.json}
+            example: {leftovers: [{topic: orders, nsqd: "nsqd9:4150"}], listed_at: 3}
+      responses:
+        "200":
+          description: The request is committed.
+          headers: *readHeaders
+          content:
+            application/json:
+              schema: {$ref: schema/leftover-outcome.json}
+              example: {changed: [{topic: orders, nsqd: "nsqd9:4150"}], skipped: [], index: 23}
+        default: {$ref: "#/components/responses/Error"}
   /v1/acknowledge:
     post:
       operationId: acknowledge

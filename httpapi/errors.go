@@ -71,6 +71,10 @@ var (
 	errInvalidSelection = apiError{
 		http.StatusBadRequest, api.CodeInvalidBody, `send {"names":[{"topic":"t"}],"listed_at":INDEX}`,
 	}
+	errInvalidLeftovers = apiError{
+		http.StatusBadRequest, api.CodeInvalidBody,
+		`send {"leftovers":[{"topic":"t","nsqd":"host:4150"}],"listed_at":INDEX}`,
+	}
 	errTopicNotFound = apiError{http.StatusNotFound, api.CodeTopicNotFound, "GET /v1/topics lists the topics"}
 	errNotFound      = apiError{
 		http.StatusNotFound, api.CodeNotFound, "docs/http-api.md lists the routes of this version",

@@ -43,7 +43,8 @@ func Documents() map[string]any {
 		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
 		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
 		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{}, "clients": api.Clients{},
-		"watch-list": api.WatchList{}, "watch-change": api.WatchChange{},
+		"leftovers": api.LeftoversPage{}, "leftover-selection": api.LeftoverSelection{},
+		"leftover-outcome": api.LeftoverOutcome{}, "watch-list": api.WatchList{}, "watch-change": api.WatchChange{},
 	}
 }
 

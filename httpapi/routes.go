@@ -132,6 +132,7 @@ func (s *Server) ownRoutes() []route {
 		{get, api.PathWatch, read, e(s.watches.serve), watchPolicy()},
 		{get, api.PathAddresses, read, e(q.listAddresses), policy{}},
 		{get, api.PathUnused, read, e(q.listUnused), policy{}},
+		{get, api.PathLeftovers, read, e(q.listLeftovers), policy{}},
 
 		{put, api.PathNSQDs + "/{nsqd}", admin, e(wr.setDrain), policy{}},
 		{put, api.PathAddresses + "/{nsqd}", admin, e(wr.setAddress), policy{}},
@@ -143,6 +144,7 @@ func (s *Server) ownRoutes() []route {
 		{post, api.PathImport, admin, e(wr.importNames), policy{takesBody: true}},
 		{post, api.PathPrune, admin, e(wr.prune), policy{takesBody: true}},
 		{post, api.PathAcknowledge, admin, e(wr.acknowledge), policy{takesBody: true}},
+		{post, api.PathForget, admin, e(wr.forget), policy{takesBody: true}},
 
 		{get, api.PathConfig, admin, e(process.showConfig), policy{disabled: noProcess}},
 		{put, api.PathLogLevel, admin, e(process.setLogLevel), policy{disabled: noProcess}},

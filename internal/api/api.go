@@ -55,6 +55,8 @@ const (
 	PathUnused         = "/v1/unused"
 	PathPrune          = "/v1/prune"
 	PathAcknowledge    = "/v1/acknowledge"
+	PathLeftovers      = "/v1/leftovers"
+	PathForget         = "/v1/forget"
 	PathConfig         = "/v1/config"
 	PathLogLevel       = "/v1/log-level"
 	PathLogs           = "/v1/logs"

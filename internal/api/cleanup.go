@@ -24,7 +24,7 @@ type UnusedName struct {
 	AgeMS *int64 `json:"age_ms,omitempty"`
 }
 
-// MaxSelectionNames is the maximum number of names in one Selection.
+// MaxSelectionNames is the maximum number of entries in a Selection or a LeftoverSelection.
 const MaxSelectionNames = 256
 
 // Selection is the request body of POST /v1/prune and POST /v1/acknowledge.
