@@ -25,7 +25,7 @@ import (
 
 const day = 24 * time.Hour
 
-// pruneOptions selects the unused names that prune deletes.
+// pruneOptions selects the unused names that prune deletes, and the leftovers that it forgets.
 type pruneOptions struct {
 	olderThan          time.Duration // 0 means any age.
 	neverUsed, unknown bool
@@ -33,9 +33,11 @@ type pruneOptions struct {
 
 // pruneReport is the result of prune.
 type pruneReport struct {
-	Names   []prunedName `json:"names"`
-	Deleted int          `json:"deleted"`
-	DryRun  bool         `json:"dry_run"`
+	Names     []prunedName     `json:"names"`
+	Deleted   int              `json:"deleted"`
+	Leftovers []prunedLeftover `json:"leftovers"`
+	Forgotten int              `json:"forgotten"`
+	DryRun    bool             `json:"dry_run"`
 }
 
 // prunedName is an unused name and what prune does with it.
@@ -44,15 +46,16 @@ type prunedName struct {
 	Keep keepReason `json:"keep,omitempty"` // Keep is empty if prune deletes the name.
 }
 
-// keepReason says why prune does not delete an unused name.
+// keepReason says why prune does not delete an unused name or forget a leftover.
 type keepReason string
 
 const (
-	keepNeverUsed  keepReason = "never_used"
-	keepUnknown    keepReason = "unknown"
-	keepTooRecent  keepReason = "too_recent"
-	keepForChannel keepReason = "has_channel"
-	keepChanged    keepReason = "changed"
+	keepNeverUsed   keepReason = "never_used"
+	keepUnknown     keepReason = "unknown"
+	keepTooRecent   keepReason = "too_recent"
+	keepForChannel  keepReason = "has_channel"
+	keepChanged     keepReason = "changed"
+	keepUnconfirmed keepReason = "unconfirmed"
 )
 
 var pruneActions = map[keepReason]string{
@@ -79,14 +82,18 @@ func newPrune(e *env) *cobra.Command {
 		}
 		return prune(ctx, e, prefix, o)
 	}
-	cmd = e.change("prune [PREFIX]", "Delete the topics and channels that no nsqd has", run)
-	cmd.Long = cmd.Short + `, in all topics or in those that begin with PREFIX.
+	cmd = e.change("prune [PREFIX]", "Delete unused topics and channels, and forget departed nsqds", run)
+	cmd.Long = `Delete the topics and channels that no nsqd has, in all topics or in those that begin with PREFIX.
 It lists them and asks before it deletes. A name that an nsqd registers after the listing is never deleted, and
 a topic is deleted only after all its channels. No messages are deleted, and an nsqd that returns registers its
-names again. Until then, a deleted channel misses the messages that are published to other nsqds.`
+names again. Until then, a deleted channel misses the messages that are published to other nsqds.
+
+It also forgets the leftovers of departed nsqds in these topics: pauses by channel repair, unfinished repairs,
+and which channels were deleted there. If such an nsqd returns after all, its topics may stay paused, and a
+repair may create the deleted channels again.`
 	cmd.Example = "  lookupctl prune --older-than 7d --dry-run\n  lookupctl prune test_"
 	cmd.Flags().Var(values.NewFlag(&o.olderThan, parseAge), "older-than",
-		"delete only names that are known to be unused for this long, such as 7d or 12h")
+		"prune only what is known to be unused or departed for this long, such as 7d or 12h")
 	cmd.Flags().BoolVar(&o.neverUsed, "never-used", false,
 		"also delete names that were created in advance and that no nsqd has registered")
 	cmd.Flags().BoolVar(&o.unknown, "unknown", false,
@@ -99,7 +106,11 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 	if err != nil {
 		return err
 	}
-	report := pruneReport{Names: o.plan(unused.Names), DryRun: e.dryRun}
+	listed, err := listLeftovers(ctx, e, prefix)
+	if err != nil {
+		return err
+	}
+	report := pruneReport{Names: o.plan(unused.Names), Leftovers: o.planLeftovers(listed.Leftovers), DryRun: e.dryRun}
 	var selected, recent []api.Name
 	t := output.NewTable("NAME", "USE", "AGE", "ACTION")
 	for _, n := range report.Names {
@@ -126,32 +137,67 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 		e.out.Notef("Warning: %s had an nsqd within the last day. If that nsqd is only down, deleted channels miss "+
 			"what is published elsewhere until it returns. --older-than 1d spares them.", countNames(recent))
 	}
+	// Any nsqd can leave leftovers that expire by themselves. They must not fail a script that cannot confirm.
+	canConfirm := e.dryRun || e.out.Yes || e.out.InTerminal
+	if !canConfirm && len(selected) == 0 && !slices.ContainsFunc(report.leftovers(""), isPermanent) {
+		report.keepLeftovers(keepUnconfirmed, func(api.LeftoverID) bool { return true })
+	}
+	describeLeftovers(e, &report)
+
+	var actions []string
+	if len(selected) > 0 {
+		actions = append(actions, "delete "+countNames(selected))
+	}
+	if leftovers := report.leftovers(""); len(leftovers) > 0 {
+		actions = append(actions, "forget "+countLeftovers(leftovers))
+	}
 	switch {
-	case len(report.Names) == 0:
+	case len(actions) == 0 && len(report.Names) == 0:
 		e.out.Captionf("Nothing to prune: there is no such topic or channel without an nsqd.")
-	case len(selected) == 0:
+	case len(actions) == 0:
 		e.out.Captionf("Nothing to prune with these options.")
 	case e.dryRun:
-		e.out.Captionf("Would delete %s.", countNames(selected))
+		for _, action := range actions {
+			e.out.Captionf("Would %s.", action)
+		}
 	default:
-		if err := e.confirm(ctx, "Really delete %s?", countNames(selected)); err != nil {
+		if err := e.confirm(ctx, "Really %s?", strings.Join(actions, ", and ")); err != nil {
 			return err
 		}
-		outcome, err := sendSelection(ctx, e, api.PathPrune, selected, unused.Index)
-		if err != nil {
+		// The leftovers come first, because deleting a name removes some of them, which would then count as skipped.
+		if err := forgetLeftovers(ctx, e, &report, listed.Index); err != nil {
 			return err
 		}
-		report.record(outcome)
-		e.out.Captionf("Deleted %s (index %d).", countNames(outcome.Changed), outcome.Index)
-		for _, name := range outcome.Skipped {
-			e.out.Notef("Skipped %s: it was registered or changed after the listing.",
-				text.Name(registry.Name(name)))
+		if err := deleteUnused(ctx, e, &report, selected, unused.Index); err != nil {
+			return err
 		}
 	}
 	if e.out.Format == output.JSON {
 		return e.out.JSON(report)
 	}
 	return nil
+}
+
+// deleteUnused deletes the selected names of a listing, and updates the report.
+func deleteUnused(ctx context.Context, e *env, report *pruneReport, selected []api.Name, listedAt uint64) error {
+	if len(selected) == 0 {
+		return nil
+	}
+	outcome, err := sendSelection(ctx, e, api.PathPrune, selected, listedAt)
+	if err != nil {
+		return err
+	}
+	report.record(outcome)
+	e.out.Captionf("Deleted %s (index %d).", countNames(outcome.Changed), outcome.Index)
+	for _, name := range outcome.Skipped {
+		e.out.Notef("Skipped %s: it was registered or changed after the listing.", text.Name(registry.Name(name)))
+	}
+	return nil
+}
+
+// isTooRecent reports whether --older-than spares something of this age, which is nil if it is unknown.
+func (o pruneOptions) isTooRecent(ageMS *int64) bool {
+	return o.olderThan > 0 && (ageMS == nil || *ageMS < o.olderThan.Milliseconds())
 }
 
 // plan decides for each name whether to delete it. A topic must follow its channels.
@@ -164,7 +210,7 @@ func (o pruneOptions) plan(unused []api.UnusedName) []prunedName {
 			names[i].Keep = keepNeverUsed
 		case n.Use != registry.UseNever && n.Use != registry.UseEnded && !o.unknown:
 			names[i].Keep = keepUnknown
-		case o.olderThan > 0 && (n.AgeMS == nil || *n.AgeMS < o.olderThan.Milliseconds()):
+		case o.isTooRecent(n.AgeMS):
 			names[i].Keep = keepTooRecent
 		case n.Channel == "" && hasChannel[n.Topic]:
 			names[i].Keep = keepForChannel

@@ -25,7 +25,7 @@ func TestPruneSelection(t *testing.T) {
 		name("live/c", registry.UseEnded, time.Hour),
 		name("mixed/planned", registry.UseNever, 9*day), name("mixed", registry.UseEnded, 8*day),
 		name("old", registry.UseUnknown, 0), name("timeless", registry.UseEnded, 0),
-	}}})
+	}}, "GET /v1/leftovers": api.LeftoversPage{}})
 	for flags, want := range map[string]string{
 		"":                             "dead/c dead/ live/c timeless/",
 		"--older-than 7d":              "dead/c dead/",
@@ -98,6 +98,7 @@ func TestPruneWarnsOfClockSkew(t *testing.T) {
 	t.Parallel()
 	p := newFakePeer(t, map[string]any{
 		"GET /v1/unused?limit=1000": api.UnusedPage{},
+		"GET /v1/leftovers":         api.LeftoversPage{},
 		"GET /v1/status": api.Status{Peers: []api.PeerStatus{
 			{Name: "a", ClockOffsetMS: new(int64(0))}, {Name: "b", ClockOffsetMS: new(day.Milliseconds())},
 		}},

@@ -170,6 +170,25 @@ func TestPrune(t *testing.T) {
 	o.run("events dead --people", "topic dead deleted 127.0.0.1")
 }
 
+func TestPruneForgetsADepartedNSQD(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1)
+	o := operator{t, w, c.Peers[0]}
+	live, retired := w.nsqd("live", c.TCPAddresses()...), w.nsqd("retired", c.TCPAddresses()...)
+	mustPost(t, live.url("/topic/create?topic=orders"))
+	mustPost(t, retired.url("/topic/create?topic=orders"))
+	showEverywhere(t, c.Peers, "orders", live.id(), retired.id())
+	must(t, retired.Kill())
+	o.await(api.PathLeftovers, `"topic":"orders","nsqd":"`+retired.id()+`","age_ms":`)
+
+	o.run("prune --older-than 7d", "Keeping 1 leftover of 1 departed nsqd", "Nothing to prune")
+	o.run("prune other", "Nothing to prune")
+	o.run("prune --dry-run", "Would forget 1 leftover of 1 departed nsqd")
+	o.run("prune ord --older-than 1ms", "Forgot 1 leftover of 1 departed nsqd")
+	o.await(api.PathLeftovers, `"leftovers":[]`)
+}
+
 func TestPageTellsPlannedChangesFromLosses(t *testing.T) {
 	t.Parallel()
 	inBrowser(t, func(t *testing.T, b *tab) {

@@ -21,6 +21,9 @@ var ErrNotReady = errors.New("is still starting")
 // ErrInvalidName means that NSQ does not allow the name of a topic or channel.
 var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
 
+// ErrNoLeftovers means that the peer's release or the cluster's format predates the routes for leftovers.
+var ErrNoLeftovers = errors.New("only a cluster in format 8 can forget them: upgrade all peers")
+
 // TooOld returns the error for a feature that a peer's release lacks.
 func TooOld(peer, feature string) error {
 	return fmt.Errorf("peer %s is too old for %s: upgrade it, or choose another with -a", peer, feature)

@@ -80,6 +80,21 @@ func (c *Client) Unused(ctx context.Context, prefix string) (all api.UnusedPage,
 	}
 }
 
+// Leftovers returns all pages of /v1/leftovers as one, with the index of the first and therefore oldest page.
+func (c *Client) Leftovers(ctx context.Context, prefix string) (all api.LeftoversPage, _ error) {
+	for {
+		page, r, err := Get[api.LeftoversPage](ctx, c, api.PathLeftovers, "prefix", prefix, "after", all.Next)
+		if r.Status == http.StatusNotFound || r.Status == http.StatusConflict { // The conflict is OLD_PEERS.
+			return all, ErrNoLeftovers
+		}
+		all.Leftovers = append(all.Leftovers, page.Leftovers...)
+		all.Index, all.Next = cmp.Or(all.Index, page.Index), page.Next
+		if err != nil || all.Next == "" {
+			return all, err
+		}
+	}
+}
+
 // Index returns the log index that a read reflects now.
 func (c *Client) Index(ctx context.Context) (uint64, error) {
 	_, r, err := Get[api.ProducersPage](ctx, c, api.PathProducers, "limit", 1)

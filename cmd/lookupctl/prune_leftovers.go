@@ -1,0 +1,183 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+	"github.com/lookupd/lookupd/registry"
+)
+
+// This file has the part of prune that forgets the leftovers of departed nsqds.
+
+// maxSelectionBytes is the size of the leftovers in one request. It leaves room for the rest of a body of 64 KiB.
+const maxSelectionBytes = 60 << 10
+
+// prunedLeftover is a leftover and what prune does with it.
+type prunedLeftover struct {
+	api.Leftover
+	Keep keepReason `json:"keep,omitempty"` // Keep is empty if prune forgets the leftover.
+}
+
+// listLeftovers returns no leftovers if the cluster cannot forget any. It says so only if an operator may have come to
+// forget a pause.
+func listLeftovers(ctx context.Context, e *env, prefix string) (api.LeftoversPage, error) {
+	page, err := e.lookupd.Leftovers(ctx, prefix)
+	if !errors.Is(err, client.ErrNoLeftovers) {
+		return page, err
+	}
+	status, _, _ := e.lookupd.Status(ctx) // The names can be pruned without the note.
+	hasPrefix := func(topic string) bool { return strings.HasPrefix(topic, prefix) }
+	if slices.ContainsFunc(status.Pauses, func(g api.PauseGroup) bool {
+		return !g.Connected && (g.Topics > len(g.First) || slices.ContainsFunc(g.First, hasPrefix))
+	}) {
+		e.out.Notef("The pauses of departed nsqds stay, because %v.", err)
+	}
+	return api.LeftoversPage{}, nil
+}
+
+// planLeftovers decides for each leftover whether to forget it.
+func (o pruneOptions) planLeftovers(listed []api.Leftover) []prunedLeftover {
+	leftovers := make([]prunedLeftover, len(listed))
+	for i, l := range listed {
+		leftovers[i].Leftover = l
+		if o.isTooRecent(l.AgeMS) {
+			leftovers[i].Keep = keepTooRecent
+		}
+	}
+	return leftovers
+}
+
+// leftovers returns the leftovers that are kept for a reason, or with "" those that prune forgets.
+func (r *pruneReport) leftovers(keep keepReason) (found []api.Leftover) {
+	for _, l := range r.Leftovers {
+		if l.Keep == keep {
+			found = append(found, l.Leftover)
+		}
+	}
+	return found
+}
+
+// keepLeftovers gives a reason to those leftovers that prune was to forget and for which keeps returns true.
+func (r *pruneReport) keepLeftovers(reason keepReason, keeps func(api.LeftoverID) bool) {
+	for i, l := range r.Leftovers {
+		if l.Keep == "" && keeps(l.LeftoverID) {
+			r.Leftovers[i].Keep = reason
+		}
+	}
+}
+
+// isPermanent reports whether a leftover stays until an operator forgets it. The leader expires the others.
+func isPermanent(l api.Leftover) bool { return l.Pause || l.Gap || l.OptOuts > 0 }
+
+// describeLeftovers prints a summary, because there can be leftovers of many thousands of nsqds, and warns of what
+// forgetting them means.
+func describeLeftovers(e *env, report *pruneReport) {
+	if spared := report.leftovers(keepTooRecent); len(spared) > 0 {
+		e.out.Captionf("Keeping %s: not known to be old enough.", countLeftovers(spared))
+	}
+	if spared := report.leftovers(keepUnconfirmed); len(spared) > 0 {
+		e.out.Captionf("Keeping %s: they expire by themselves, and --yes forgets them now.", countLeftovers(spared))
+	}
+	selected := report.leftovers("")
+	var pauses, gaps, optOuts int
+	var paused []string
+	isListed := map[registry.ProducerID]bool{}
+	for _, l := range selected {
+		optOuts += l.OptOuts
+		switch {
+		case l.Pause:
+			pauses++
+			if !isListed[l.NSQD] {
+				isListed[l.NSQD], paused = true, append(paused, text.Quote(string(l.NSQD)))
+			}
+		case l.Gap:
+			gaps++
+		}
+	}
+	if pauses+gaps+optOuts > 0 {
+		e.out.Captionf("Departed nsqds have left %s, %s and %s.", text.Plural(pauses, "pause"),
+			text.Plural(gaps, "other unfinished repair"), text.Plural(optOuts, "deleted channel"))
+	}
+	if pauses > 0 {
+		e.out.Notef("Warning: lookupd may have paused topics on %s. If such an nsqd returns after prune, its topics "+
+			"may stay paused, and check will not name them.", text.List(paused))
+	}
+	if optOuts > 0 {
+		e.out.Notef("Warning: if an nsqd returns after prune, a repair may create the channels again that were " +
+			"deleted there.")
+	}
+	if pauses+optOuts > 0 {
+		e.out.Notef("--older-than spares the nsqds that have left recently.")
+	}
+}
+
+// forgetLeftovers forgets the selected leftovers of a listing, and updates the report.
+func forgetLeftovers(ctx context.Context, e *env, report *pruneReport, listedAt uint64) error {
+	selected := report.leftovers("")
+	if len(selected) == 0 {
+		return nil
+	}
+	skipped := map[api.LeftoverID]bool{}
+	var index uint64
+	for _, batch := range batchLeftovers(selected) {
+		// Strings and numbers always encode.
+		body, _ := json.Marshal(api.LeftoverSelection{Leftovers: batch, ListedAt: listedAt})
+		var outcome api.LeftoverOutcome
+		r, err := e.lookupd.Do(ctx, http.MethodPost, api.PathForget, body)
+		if err == nil {
+			err = json.Unmarshal(r.Body, &outcome)
+		}
+		if err != nil && report.Forgotten > 0 {
+			err = fmt.Errorf("forgot %d of %d leftovers; run the command again for the rest: %w",
+				report.Forgotten, len(selected), err)
+		}
+		if err != nil {
+			e.out.Progressf("")
+			return err
+		}
+		for _, id := range outcome.Skipped {
+			skipped[id] = true
+		}
+		report.Forgotten, index = report.Forgotten+len(outcome.Changed), outcome.Index
+		e.out.Progressf("Forgot %d of %d leftovers", report.Forgotten, len(selected))
+	}
+	e.out.Progressf("")
+	report.keepLeftovers(keepChanged, func(id api.LeftoverID) bool { return skipped[id] })
+	e.out.Captionf("Forgot %s (index %d).", countLeftovers(report.leftovers("")), index)
+	if len(skipped) > 0 {
+		e.out.Notef("Skipped %s that changed or ended after the listing, for example because an nsqd has returned.",
+			text.Plural(len(skipped), "leftover"))
+	}
+	return nil
+}
+
+// batchLeftovers splits leftovers into requests. With long names, the size of a body is the tighter limit.
+func batchLeftovers(leftovers []api.Leftover) (batches [][]api.LeftoverID) {
+	size := 0
+	for _, l := range leftovers {
+		encoded, _ := json.Marshal(l.LeftoverID) // Strings always encode.
+		last := len(batches) - 1
+		if last < 0 || len(batches[last]) == api.MaxSelectionNames || size+len(encoded) > maxSelectionBytes {
+			batches, last, size = append(batches, nil), last+1, 0
+		}
+		batches[last], size = append(batches[last], l.LeftoverID), size+len(encoded)
+	}
+	return batches
+}
+
+// countLeftovers returns a phrase such as "3 leftovers of 1 departed nsqd".
+func countLeftovers(leftovers []api.Leftover) string {
+	nsqds := map[registry.ProducerID]bool{}
+	for _, l := range leftovers {
+		nsqds[l.NSQD] = true
+	}
+	return text.Plural(len(leftovers), "leftover") + " of " + text.Plural(len(nsqds), "departed nsqd")
+}
