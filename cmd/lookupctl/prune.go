@@ -137,9 +137,9 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 		e.out.Notef("Warning: %s had an nsqd within the last day. If that nsqd is only down, deleted channels miss "+
 			"what is published elsewhere until it returns. --older-than 1d spares them.", countNames(recent))
 	}
-	// Any nsqd can leave leftovers that expire by themselves. They must not fail a script that cannot confirm.
+	// Leftovers alone must not fail a script that cannot confirm.
 	canConfirm := e.dryRun || e.out.Yes || e.out.InTerminal
-	if !canConfirm && len(selected) == 0 && !slices.ContainsFunc(report.leftovers(""), isPermanent) {
+	if !canConfirm && len(selected) == 0 {
 		report.keepLeftovers(keepUnconfirmed, func(api.LeftoverID) bool { return true })
 	}
 	describeLeftovers(e, &report)

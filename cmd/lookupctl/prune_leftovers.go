@@ -74,9 +74,6 @@ func (r *pruneReport) keepLeftovers(reason keepReason, keeps func(api.LeftoverID
 	}
 }
 
-// isPermanent reports whether a leftover stays until an operator forgets it. The leader expires the others.
-func isPermanent(l api.Leftover) bool { return l.Pause || l.Gap || l.OptOuts > 0 }
-
 // describeLeftovers prints a summary, because there can be leftovers of many thousands of nsqds, and warns of what
 // forgetting them means.
 func describeLeftovers(e *env, report *pruneReport) {
@@ -84,7 +81,7 @@ func describeLeftovers(e *env, report *pruneReport) {
 		e.out.Captionf("Keeping %s: not known to be old enough.", countLeftovers(spared))
 	}
 	if spared := report.leftovers(keepUnconfirmed); len(spared) > 0 {
-		e.out.Captionf("Keeping %s: they expire by themselves, and --yes forgets them now.", countLeftovers(spared))
+		e.out.Captionf("Keeping %s: --yes forgets them.", countLeftovers(spared))
 	}
 	selected := report.leftovers("")
 	var pauses, gaps, optOuts int

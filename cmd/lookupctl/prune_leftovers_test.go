@@ -64,15 +64,14 @@ func TestPruneSelectsLeftoversByAge(t *testing.T) {
 	}
 }
 
-func TestPruneWithoutTerminalFailsOnlyForPermanentLeftovers(t *testing.T) {
+// A script that has no name to delete must exit with 0, as it does with earlier releases.
+func TestLeftoversAloneDoNotFailPruneWithoutTerminal(t *testing.T) {
 	t.Parallel()
-	for l, want := range map[api.Leftover]int{
-		{}: 0, {Gap: true}: exitUsage, {Gap: true, Pause: true}: exitUsage, {OptOuts: 1}: exitUsage,
-	} {
+	for _, l := range []api.Leftover{{}, {Gap: true}, {Gap: true, Pause: true}, {OptOuts: 1}} {
 		p := newLeftoverPeer(t, leftover("n:1", day, l))
 		code, out, stderr := call(t, nil, "prune", "-a", p.address)
-		if code != want || len(p.bodies) > 0 || strings.Contains(out, "Nothing to prune") != (want == 0) {
-			t.Errorf("%+v: exit code %d, want %d; sent %q\n%s%s", l, code, want, p.bodies, out, stderr)
+		if code != exitOK || len(p.bodies) > 0 || !strings.Contains(out, "--yes forgets them") {
+			t.Errorf("%+v: exit code %d; sent %q\n%s%s", l, code, p.bodies, out, stderr)
 		}
 	}
 }
