@@ -22,7 +22,7 @@ type depths map[string]int64
 
 // hasTopic returns an error unless a topic has exactly these channels, and is paused or not.
 func (n *nsqd) hasTopic(ctx context.Context, name string, paused bool, want depths) error {
-	topic, found, err := statsClient.Topic(ctx, supervisor.Address(n.ports.HTTP), name)
+	topic, found, err := statsClient.Topic(ctx, targetOf(n), name)
 	got := depths{}
 	for _, c := range topic.Channels {
 		got[c.Name] = c.Depth
@@ -213,7 +213,7 @@ func TestChannelCreateDuringARepair(t *testing.T) {
 			held.wait(t)
 			for _, channel := range repairedChannels {
 				eventually(t, func(ctx context.Context) error {
-					topic, _, err := statsClient.Topic(ctx, supervisor.Address(s.n.ports.HTTP), "orders")
+					topic, _, err := statsClient.Topic(ctx, targetOf(s.n.nsqd), "orders")
 					if _, exists := topic.Channel(channel); err == nil && !exists {
 						err = fmt.Errorf("the leader has not created channel %s", channel)
 					}

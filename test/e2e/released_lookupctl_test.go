@@ -76,6 +76,7 @@ var changedExitCodes = map[string]map[string]int{
 		"healthy: nsqd address $nsqd outside --remove": 0, // Its own server refuses to remove the last address.
 	},
 	"b9a0fdb": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
+	"ed5e1d8": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
 }
 
 func TestReleasedLookupctl(t *testing.T) {

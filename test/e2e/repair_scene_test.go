@@ -124,11 +124,14 @@ func postBacklog(t *testing.T, transport *http.Transport, base, topic string) {
 
 var statsClient = nsqapi.New(nil)
 
+// targetOf returns the target for whichever process an nsqd has.
+func targetOf(n *nsqd) nsqapi.Target { return nsqapi.Target{URL: supervisor.Address(n.ports.HTTP)} }
+
 // waitRepaired waits until a topic has all channels and is not paused, and returns the topic.
 func (n *nsqd) waitRepaired(t *testing.T, name string) (topic nsqstats.Topic) {
 	t.Helper()
 	eventually(t, func(ctx context.Context) (err error) {
-		topic, _, err = statsClient.Topic(ctx, supervisor.Address(n.ports.HTTP), name)
+		topic, _, err = statsClient.Topic(ctx, targetOf(n), name)
 		if err == nil && (topic.Paused || topic.Depth > 0 || len(topic.Channels) != len(repairedChannels)) {
 			err = fmt.Errorf("topic %s on %s: %+v", name, n.Name(), topic)
 		}

@@ -116,7 +116,7 @@ func (n *nsqd) lacksMessages(t *testing.T, name string) bool {
 	n.waitRepaired(t, name)
 	// This request returns once nsqd has copied the last message to all channels.
 	mustPost(t, n.url("/topic/pause?topic="+name))
-	topic, _, err := statsClient.Topic(within(t, patience), supervisor.Address(n.ports.HTTP), name)
+	topic, _, err := statsClient.Topic(within(t, patience), targetOf(n), name)
 	must(t, err)
 	return slices.ContainsFunc(topic.Channels, func(c nsqstats.Channel) bool { return c.Messages < backlogSize })
 }
@@ -328,7 +328,7 @@ func TestRepairOf(t *testing.T) {
 			if !strings.Contains(history, "channels_repaired") {
 				return fmt.Errorf("the history is %s", history)
 			}
-			stats, _, err = statsClient.Topic(ctx, supervisor.Address(n.ports.HTTP), topic)
+			stats, _, err = statsClient.Topic(ctx, targetOf(n), topic)
 			return err
 		})
 		if requests := n.requestsWith("pause?"); !stats.Paused || len(requests) > 0 {
