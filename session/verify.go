@@ -130,6 +130,9 @@ func (c *Connection) verify(id registry.SessionID) {
 		s.reopenLocked()
 		s.restoreLocked(c)
 	}
+	if c.startTime != 0 {
+		s.doubtEarlierProcessesLocked(c.startTime)
+	}
 	if s.presence == opening {
 		s.scheduleLocked(c.priorityLocked(registry.Name{}))
 	}
