@@ -15,17 +15,19 @@ import (
 type displacedPause struct {
 	registry.Repair
 	bareSince uint64
+	at        int64 // at is when the pause was displaced, in Unix milliseconds.
 }
 
 func (d displacedPause) key() []byte { return displacedKey(placementOf(d.Repair), d.NSQD.Hostname) }
 
 func (c *Change) putDisplaced(d displacedPause) {
-	c.replace(peersTable, d.key(), append(binary.AppendUvarint(nil, d.bareSince), encodeRepair(d.Repair)...))
+	b := binary.AppendUvarint(binary.AppendUvarint(nil, d.bareSince), uint64(d.at))
+	c.replace(peersTable, d.key(), append(b, encodeRepair(d.Repair)...))
 }
 
 func (v *View) decodeDisplaced(topic string, row []byte) displacedPause {
 	r := reader{rest: row}
-	d := displacedPause{bareSince: r.uvarint()}
+	d := displacedPause{bareSince: r.uvarint(), at: int64(r.uvarint())}
 	d.Repair = v.decodeRepair(topic, r.rest)
 	d.Displaced = true
 	return d
@@ -70,7 +72,7 @@ func (c *Change) displaceForeignRepair(at placement) {
 	}
 	if repair.Pausing {
 		repair.Index, repair.Hidden = c.meta.Index, false
-		c.putDisplaced(displacedPause{Repair: repair, bareSince: c.bareSince(at)})
+		c.putDisplaced(displacedPause{Repair: repair, bareSince: c.bareSince(at), at: c.at})
 	}
 	c.endRepair(at)
 	c.review(at, mayClose)

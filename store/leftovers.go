@@ -97,8 +97,12 @@ func (v *View) Leftovers() []registry.Leftover {
 	for _, repair := range v.Repairs() {
 		if !repair.Connected {
 			l := of(placementOf(repair))
-			l.Gap, l.Pause, l.LeftAt = true, l.Pause || repair.Pausing, max(l.LeftAt, repair.PausingAt)
+			l.Gap, l.Pause = true, l.Pause || repair.Pausing
 		}
+	}
+	for d := range v.displacedPauses([]byte{displacedTag}) {
+		l := of(placementOf(d.Repair))
+		l.LeftAt = max(l.LeftAt, d.at)
 	}
 	for key := range v.rows(peersTable, []byte{optOutTag}) {
 		topic, rest := splitKey(key)
@@ -107,7 +111,7 @@ func (v *View) Leftovers() []registry.Leftover {
 		}
 	}
 	for key := range v.rows(peersTable, []byte{awayTag}) {
-		if at := parsePlacement(key); !v.isConnected(at.nsqd) {
+		if at := parsePlacement(key); all[at] != nil || !v.isConnected(at.nsqd) {
 			away, _ := v.away(at)
 			l := of(at)
 			l.LeftAt = max(l.LeftAt, away.at)
