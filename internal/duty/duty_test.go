@@ -94,3 +94,33 @@ func TestDeletionIsConfirmedOnlyIfTheNSQDStaysConnected(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleLeaderReadsTheRegistryOnlyHourly(t *testing.T) {
+	run(t, fsm.NewestFormat, func(p *peer) {
+		p.disconnect(p.connect(nsqd))
+		p.lead()
+		time.Sleep(time.Minute)
+		before := p.views.Load()
+		time.Sleep(50 * time.Minute)
+		if got := p.views.Load() - before; got != 0 {
+			p.t.Errorf("%d reads", got)
+		}
+	})
+}
+
+func TestOnlyTopicsWithoutOtherLeftoversExpire(t *testing.T) {
+	run(t, fsm.NewestFormat, func(p *peer) {
+		p.cfg.NSQDs = &readableNSQD{}
+		p.lead()
+		session := p.connect(nsqd)
+		p.unregisterChannels(session, "opted-out")
+		time.Sleep(time.Minute)
+		p.disconnect(session)
+		if got := after(p, 23*time.Hour, (*store.View).Leftovers); len(got) != 2 {
+			p.t.Errorf("after 23 hours: %+v", got)
+		}
+		if got := after(p, 2*time.Hour, (*store.View).Leftovers); len(got) != 1 || got[0].OptOuts != 2 {
+			p.t.Errorf("after 25 hours: %+v", got)
+		}
+	})
+}

@@ -29,6 +29,7 @@ type peer struct {
 	t                                  *testing.T
 	cfg                                duty.Config
 	follows, unavailable, failsCommits atomic.Bool
+	views                              atomic.Int64
 
 	mu              sync.Mutex
 	index, sessions uint64
@@ -73,7 +74,7 @@ func (p *peer) commit(commands ...registry.Command) ([]registry.Result, uint64) 
 	defer p.mu.Unlock()
 	p.index++
 	data, err := fsm.EncodeBatch(fsm.Batch{
-		Format: p.format, Origin: node, Epoch: 1, Number: p.index, Commands: commands,
+		Format: p.format, Origin: node, Epoch: 1, Number: p.index, At: time.Now().UnixMilli(), Commands: commands,
 	})
 	if err != nil {
 		p.t.Error(err)
@@ -88,6 +89,11 @@ func (p *peer) Propose(ctx context.Context, commands ...registry.Command) ([]reg
 	}
 	results, index := p.commit(commands...)
 	return results, index, nil
+}
+
+func (p *peer) View(fn func(*store.View) error) error {
+	p.views.Add(1)
+	return p.FSM.View(fn)
 }
 
 func (p *peer) ReadBarrier(context.Context) (uint64, error) {

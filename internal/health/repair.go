@@ -218,6 +218,9 @@ func DescribePause(g api.PauseGroup, now time.Time) api.Finding {
 		Next:    "let the leader reach the nsqd's HTTP port, at an address that no other nsqd shares",
 		Command: "curl -X POST " + strings.Join(urls, " "),
 	}
+	if !g.Connected { // An operator may have unpaused it since.
+		finding.Impact = "while a topic is paused, " + pauseImpact
+	}
 	const forget = "If it has gone for good, lookupctl prune forgets the pause"
 	switch {
 	case g.Displaced: // The command would reach the other host, whose pause may be an operator's.

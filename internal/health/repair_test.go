@@ -192,3 +192,14 @@ func TestSkippedChannelsAreCriticalUnlessRepaired(t *testing.T) {
 		}
 	}
 }
+
+func TestDisplacedPauseGetsNoCommandForTheOtherHost(t *testing.T) {
+	g := api.PauseGroup{
+		NSQD: "n:4150", HTTPAddress: "n:4151", Hostname: "c0ffee", Displaced: true, State: api.PauseStuck,
+		Topics: 1, First: []string{"orders"},
+	}
+	f := health.DescribePause(g, time.Now())
+	if f.Level != api.LevelCrit || f.Command != "" || !strings.Contains(f.What, "c0ffee") {
+		t.Errorf("got %+v", f)
+	}
+}

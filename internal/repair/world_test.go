@@ -190,6 +190,7 @@ func (w *world) count(kinds ...string) (n int) {
 type fault struct {
 	before, after func(*world)  // These are called with the lock, around the effect.
 	delay         time.Duration // delay is how long the request takes. The caller may give up earlier.
+	responseDelay time.Duration // responseDelay is how long the response takes after the effect.
 	drop          bool          // drop makes the request fail without an effect.
 	loseResponse  bool          // loseResponse makes it fail after its effect.
 	late          time.Duration // late makes it fail at once, and take effect that much later.
@@ -239,7 +240,7 @@ func (l *leader) call(ctx context.Context, kind, host string, effect func() erro
 	if f.loseResponse {
 		err = errInjected
 	}
-	return errors.Join(err, wait(latency))
+	return errors.Join(err, wait(latency+f.responseDelay))
 }
 
 func (l *leader) View(fn func(*store.View) error) error {
@@ -323,7 +324,10 @@ func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (nsqapi.Ta
 
 func (l *leader) Topic(ctx context.Context, target nsqapi.Target, name string) (nsqstats.Topic, bool, error) {
 	var stats nsqstats.Topic
-	err := l.callNSQD(ctx, "read", target.URL, name, func(_ *nsqd, t *topic) error {
+	err := l.callNSQD(ctx, "read", target.URL, name, func(n *nsqd, t *topic) error {
+		if n.startTime != target.StartTime {
+			return errors.New("another process responds")
+		}
 		if t != nil {
 			stats.Name, stats.Paused = name, t.paused
 			for channel := range t.channels {
@@ -449,10 +453,14 @@ func (n *nsqd) restartLocked(downtime time.Duration) {
 	if n.stopped {
 		return
 	}
+	n.stopLocked()
+	n.w.after(downtime, n.startLocked)
+}
+
+func (n *nsqd) stopLocked() {
 	n.stopped = true
 	n.w.applyLocked(func(c *store.Change) { c.CloseSession(n.session, n.info().ID()) })
 	maps.DeleteFunc(n.w.hiddenSince, func(key [2]string, _ time.Time) bool { return key[0] == n.host })
-	n.w.after(downtime, n.startLocked)
 }
 
 func (n *nsqd) createChannelLocked(name registry.Name) {
