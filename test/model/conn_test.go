@@ -87,9 +87,10 @@ type command struct {
 // conn is a TCP connection from an nsqd to a peer. The goroutine that runs serve stands in for package tcpproto.
 type conn struct {
 	*link
-	name string
-	node *node
-	info registry.ProducerInfo
+	name    string
+	node    *node
+	info    registry.ProducerInfo
+	process *process
 
 	inFlight, received  []command
 	readable, responded signal
@@ -121,9 +122,12 @@ func dial(p *process, to *peer) *conn {
 	p.changedAt = w.now()
 	c := &conn{
 		link: l, name: fmt.Sprintf("%s#%d at %s", p.address, p.dials, to.id), node: to.node, info: p.info,
-		readable: newSignal(), responded: newSignal(), openedAt: w.now(),
+		process: p, readable: newSignal(), responded: newSignal(), openedAt: w.now(),
 	}
 	c.info.RemoteAddress = fmt.Sprintf("%s:%d", p.ip, 40000+p.dials)
+	if p.balanced {
+		c.info.RemoteAddress = fmt.Sprintf("%s:%d", balancerIP, 40000+p.dials)
+	}
 	l.conns = append(l.conns, c)
 	w.spawn(c.serve)
 	return c

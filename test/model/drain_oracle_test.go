@@ -32,10 +32,15 @@ func (s *script) drain() {
 }
 
 // emptyProbe finds an nsqd empty if it has had no message since the previous probe.
-func (c nsqdClient) emptyProbe(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
+func (c network) emptyProbe(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
 	var previous time.Duration
 	return func(ctx context.Context) (empty bool, _ error) {
-		err := c.request(ctx, string(nsqd.ID()), func(p *process) error {
+		c.w.mu.Lock()
+		defer c.w.mu.Unlock()
+		if c.dead {
+			return false, context.Canceled
+		}
+		err := c.send(ctx, exchange{to: c.w.nsqd(nsqd.ID())}, func(p *process) error {
 			if p.info.Hostname != nsqd.Hostname {
 				return errRefused
 			}

@@ -1,6 +1,8 @@
 package model_test
 
 import (
+	"slices"
+
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -31,6 +33,9 @@ func (o *oracle) trackEphemeralTopics(c registry.Command) {
 		}
 	case registry.Unregister:
 		topic := registry.Name{Topic: c.Topic}
+		if c.Channel == "" && o.holdsChannelOfEarlierProcess(holderOf(c.Producer, c.Session.Node), c.Topic) {
+			o.mistakenForDeleted[c.Topic] = undatedSession
+		}
 		if c.Channel != "" || !o.unregisteredAtExit[topic] {
 			return
 		}
@@ -42,26 +47,48 @@ func (o *oracle) trackEphemeralTopics(c registry.Command) {
 		})
 	case registry.EndOrphan:
 		// The leader takes what the successor at this address has unregistered for a sign that the orphan is outdated.
-		if c.Lost || !o.predates(c.Session, o.w.nsqd(c.Producer).process) {
+		if c.Lost || !o.mayBeMistaken(c.Session, o.w.nsqd(c.Producer).process) {
 			return
 		}
 		for _, name := range o.reference.Held(holderOf(c.Producer, c.Session.Node)) {
-			o.mistakenForDeleted[name.Topic] = successor
+			o.mistakenForDeleted[name.Topic] = undatedSession
 		}
 	}
 }
 
-// topicNotFound is called when a leader finds that a process lacks a topic. If the registry has not noticed a restart
-// yet, the leader takes that for evidence about the earlier process.
+// holdsChannelOfEarlierProcess reports whether a session that was opened without the start time of its process still
+// holds a channel that only an earlier one has registered.
+func (o *oracle) holdsChannelOfEarlierProcess(h holder, topic string) bool {
+	p := o.w.nsqd(h.Producer).process
+	if p != nil && o.startTimes[h] == p.startTime {
+		return false
+	}
+	return slices.ContainsFunc(o.reference.Held(h), func(name registry.Name) bool {
+		isOwn := slices.ContainsFunc(o.registrations[name], func(r *registration) bool { return r.process == p })
+		return name.Topic == topic && name.Channel != "" && !isOwn
+	})
+}
+
+// topicNotFound is called when a leader finds that a process lacks a topic. If the registry has the start time of this
+// process, the leader takes that for evidence about a session without one too.
 func (o *oracle) topicNotFound(p *process, topic string) {
+	if original := o.w.nsqd(p.id()).process; p.isClone && o.isHiddenFromClone(original) {
+		o.mistakenForDeleted[topic] = unreachableOriginal
+	}
 	for h, session := range o.reference.Sessions {
-		if h.Producer == p.id() && o.predates(session.ID, p) {
-			o.mistakenForDeleted[topic] = successor
+		if h.Producer == p.id() && o.isDated(p, false) && o.mayBeMistaken(session.ID, p) {
+			o.mistakenForDeleted[topic] = undatedSession
 		}
 	}
 }
 
-// predates reports whether a session was opened before a process started. p is nil if none is running.
-func (o *oracle) predates(session registry.SessionID, p *process) bool {
-	return p != nil && o.openedAt[session] < p.startedAt
+// mayBeMistaken reports whether a session was opened before a process started, and start times do not show that. p is
+// nil if none is running.
+func (o *oracle) mayBeMistaken(session registry.SessionID, p *process) bool {
+	if p == nil || o.openedAt[session] >= p.startedAt {
+		return false
+	}
+	isVerified := slices.ContainsFunc(o.streams, func(s *stream) bool { return s.process == p && !s.undated })
+	start := o.startTimes[holderOf(p.id(), session.Node)]
+	return !isVerified || start == 0 || start == p.startTime
 }

@@ -27,12 +27,18 @@ type nsqd struct {
 	httpChangedAt   time.Duration
 	channelsBlocked bool // It cannot reach the HTTP ports of the peers.
 	legacy          bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
+	balanced        bool // It connects through the load balancer, which also forwards requests to its HTTP port.
+
+	clone                    *nsqd // A running copy of this host. It is in no list of the world, and stops with the original.
+	clonedAt, cloneStoppedAt time.Duration
+	isClone                  bool
+	notBefore                time.Duration // The host is not up before this time.
 
 	process  *process // It is nil while nsqd is down.
 	disk     []registry.Name
 	topics   map[string]*topic
 	pauses   map[string]*pause // The paused topics. A pause is on the disk if its topic is.
-	hardware int               // It counts the replacements of the host, each of which has a new host name.
+	hardware int               // It is 0 at first, and unique for each replacement, which has a new host name.
 	dials    int
 	drain
 
@@ -56,12 +62,19 @@ func (n *nsqd) has(name registry.Name) bool { return n.process != nil && n.proce
 
 // move gives a stopped nsqd a new address, and returns its successor. That has the same host name and disk.
 func (n *nsqd) move() *nsqd {
-	w, next := n.w, *n
-	w.nsqds[slices.Index(w.nsqds, n)], w.moved = &next, append(w.moved, n)
-	next.address, next.ip = fmt.Sprint(n.host, "-", len(w.moved)), fmt.Sprint("198.51.100.", len(w.moved))
-	next.httpBlocks, next.drain, n.topics, n.pauses = 0, drain{}, nil, nil
-	w.notef("%s moves to %s", n.address, next.address)
-	w.oracle.moved(&next)
+	w, next := n.w, n.successor()
+	w.nsqds[slices.Index(w.nsqds, n)], w.moved = next, append(w.moved, n)
+	n.topics, n.pauses = nil, nil
+	w.oracle.moved(next)
+	return next
+}
+
+// successor returns a copy of a stopped nsqd at a new address.
+func (n *nsqd) successor() *nsqd {
+	next := *n
+	next.ip = n.w.newIP()
+	next.address, next.httpBlocks, next.drain = fmt.Sprint(n.host, "-", n.w.ips), 0, drain{}
+	n.w.notef("%s moves to %s", n.address, next.address)
 	return &next
 }
 
@@ -104,9 +117,13 @@ func (n *nsqd) start() {
 	if n.process != nil || slices.Contains(n.w.moved, n) {
 		return
 	}
+	if wait := n.notBefore - n.w.now(); wait > 0 {
+		n.w.after(wait, n.start)
+		return
+	}
 	p := &process{nsqd: n, startTime: time.Now().Unix(), names: map[registry.Name]*object{}, wake: newSignal()}
 	p.info = registry.ProducerInfo{
-		Hostname: fmt.Sprint(n.host, ".", n.hardware), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
+		Hostname: n.hostname(), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
 		Version: "1.3.0",
 	}
 	if n.legacy {
@@ -142,7 +159,8 @@ func (n *nsqd) stop(crash bool) {
 	if p == nil {
 		return
 	}
-	n.w.notef("%s stops", n.address)
+	n.stopClone()
+	n.w.notef("%s stops at %s", n.address, n.ip)
 	n.process, p.exiting, p.exited = nil, true, true
 	n.disk = slices.DeleteFunc(p.sortedNames(), func(name registry.Name) bool {
 		return registry.IsEphemeral(name.Topic) || registry.IsEphemeral(name.Channel)
@@ -202,7 +220,7 @@ func (p *process) create(name registry.Name) {
 	if p.publish(name.Topic); p.names[topic] == nil || !p.add(name, byClient) {
 		return
 	}
-	if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
+	if pause := p.pauses[name.Topic]; pause == nil || pause.isLeftAlone() {
 		delete(p.expected, name.Topic) // The consumer has come before a repair.
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/test/model/reference"
@@ -41,10 +42,12 @@ type oracle struct {
 	// mistakenForDeleted has the topics that an nsqd has lost in a way that may look like a deletion, with the reason.
 	mistakenForDeleted map[string]exemption
 	openedAt           map[registry.SessionID]time.Duration
+	startTimes         map[holder]int64 // The latest start time that each peer has committed for its session of an nsqd.
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory
 	placements   map[reference.Placement]placed
+	away         map[reference.Placement]absence
 	entitlements map[reference.Placement]entitlement // That of the latest topic with each name on each nsqd.
 	pauses       int                                 // The number of times that lookupd has paused a topic.
 }
@@ -99,12 +102,13 @@ func isEphemeral(name registry.Name) bool {
 func newOracle(w *world) oracle {
 	r := reference.New()
 	return oracle{
-		w: w, reference: r, repairs: newRepairLog(r), tally: newTally(1),
+		w: w, reference: r, repairs: newRepairLog(r, fsm.NewestFormat), tally: newTally(1),
 		deletedOnNSQD: map[registry.Name]bool{}, unregisteredAtExit: map[registry.Name]bool{},
 		mistakenForDeleted: map[string]exemption{}, openedAt: map[registry.SessionID]time.Duration{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
+		away: map[reference.Placement]absence{}, startTimes: map[holder]int64{},
 	}
 }
 
@@ -233,6 +237,8 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	case errors.Is(err, session.ErrUnavailable) && !mustRespond:
 	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register && o.cannotConfirm(s, cmd.name):
 		o.exempt(unconfirmedClient)
+	case errors.Is(err, session.ErrUnavailable) && s.process.clone != nil && o.isHiddenFromClone(s.process):
+		o.exempt(unreachableOriginal)
 	default:
 		o.violated(ruleResponse, "%s got %q for %v", s.name, err, cmd)
 	}
@@ -277,6 +283,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		if err == nil {
 			o.trackChannels(c, e.result.Results[i])
 		}
+		o.trackStartTimes(c, e.result.Results[i])
 		switch c := c.(type) {
 		case registry.OpenSession:
 			o.trackVerification(c)
@@ -490,7 +497,10 @@ func (o *oracle) checkRegistered() {
 			switch {
 			case o.reference.Names[name][holderOf(id, s.node.id)]:
 				r.settledIndex = cmp.Or(r.settledIndex, w.index())
-			case !o.reference.Offers(id, name) && !o.deletedBetween(name, r.applied, w.index()):
+			case o.reference.Offers(id, name) || o.deletedBetween(name, r.applied, w.index()):
+			case o.mayBeReplacedByClone(s):
+				o.exempt(unreachableOriginal)
+			default:
 				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",
 					name, s.name, r.receivedAt)
 			}

@@ -2,7 +2,6 @@ package model_test
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -51,6 +51,7 @@ type node struct {
 	dead        bool
 	repairs     bool   // It runs with -repair-channels.
 	ledUntil    uint64 // The last index of the log when it lost leadership.
+	turns       int    // The number of its requests that the load balancer has passed on.
 
 	state        *version
 	appliedTimes []time.Duration // When it applied each entry, or 0 if that was in its snapshot.
@@ -89,9 +90,10 @@ func (p *peer) start() {
 		n.unapplied.Add(&e.Log)
 	}
 	n.repairs = w.repairMode == repairOn || w.repairMode == repairMixed && w.oneIn(2, string(p.id))
+	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Network: network{n}})
 	n.manager = session.NewManager(session.Config{
 		Node: p.id, Epoch: n.epoch, InactiveTimeout: inactiveTimeout, Cluster: n,
-		Verifier: n, WaitForCommit: w.waitMode, RepairChannels: n.repairs,
+		Verifier: locator, WaitForCommit: w.waitMode, RepairChannels: n.repairs,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	n.manager.Start()
@@ -99,7 +101,7 @@ func (p *peer) start() {
 		Cluster: n, Log: slog.New(slog.DiscardHandler), IsLeader: func() bool { return n.terms.Load() > 0 },
 		CanFinishDrains: func(context.Context) bool { return true }, OnRepair: func(registry.RepairStep) {},
 		TombstoneLifetime: tombstoneLifetime, InactiveTimeout: inactiveTimeout, RepairChannels: n.repairs,
-		NSQDs: nsqdClient{n}, EmptyProbe: nsqdClient{n}.emptyProbe, LastPing: n.manager.LastPing,
+		NSQDs: locator, EmptyProbe: network{n}.emptyProbe, LastPing: n.manager.LastPing,
 	})
 	w.goroutines.Go(func() { n.duties.WatchDrains(n.ctx) })
 	p.node = n
@@ -242,24 +244,6 @@ func (n *node) withPending(command registry.Command) registry.Command {
 		return command
 	}
 	return registry.DeletePendingChannel{Topic: d.Topic, Channel: d.Channel, Listed: listed}
-}
-
-// Verify requests /info from the nsqd that has the client's address now.
-func (n *node) Verify(ctx context.Context, client registry.ProducerInfo) (int64, error) {
-	w := n.w
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	target := w.nsqd(client.ID())
-	w.sleep(w.between(200*time.Microsecond, 5*time.Millisecond, "verify"))
-	switch p := target.process; {
-	case target.httpBlocks > 0 || !target.links[n.peer].up():
-		w.outside(func() { <-ctx.Done() })
-		return 0, ctx.Err()
-	case p == nil || p.exiting || p.info.Hostname != client.Hostname:
-		return 0, errors.New("no such nsqd")
-	default:
-		return p.startTime, nil
-	}
 }
 
 func (n *node) DiskLow() bool { return false }

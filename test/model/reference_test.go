@@ -40,7 +40,7 @@ func compareWithReference(t *testing.T, format int) {
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
 	var repairs *repairLog
 	if format >= store.RepairFormat {
-		repairs = newRepairLog(model)
+		repairs = newRepairLog(model, format)
 	}
 	pruned, spared := 0, 0
 	for index := uint64(1); index <= 7000; index++ {
@@ -78,6 +78,7 @@ func compareWithReference(t *testing.T, format int) {
 			step := registry.AdvanceRepair{
 				Topic: topic, Producer: info.ID(), Index: index - min(index, 1+random.Uint64N(30)), Term: 1,
 				Step: registry.RepairList + registry.RepairStep(random.IntN(7)), Failure: "refused", Movable: true,
+				Hostname: info.Hostname,
 			}
 			if step.Step == registry.RepairMove {
 				step.To = registry.ProducerID(pick("p1:4150", "p2:4150"))
@@ -111,6 +112,9 @@ func compareWithReference(t *testing.T, format int) {
 				return nil
 			})
 			command = commands[random.IntN(len(commands))]
+		}
+		if format >= store.IdentityFormat && random.IntN(40) == 0 {
+			command = registry.Forget{Topic: topic, Producer: info.ID(), ListedAt: index - 1}
 		}
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}

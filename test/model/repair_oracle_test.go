@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -72,9 +73,13 @@ func (o *oracle) trackRepair(c registry.Command, proposedAt time.Duration) {
 		return
 	}
 	// nsqd cannot pause conditionally, so lookupd's own pause begins when it reads the topic.
-	pause := o.w.nsqd(step.Producer).pauses[step.Topic]
-	if pause != nil && (pause.seenAt == 0 || pause.seenAt > proposedAt) {
-		pause.ambiguous = true
+	at := reference.Placement{Topic: step.Topic, Producer: step.Producer}
+	for _, n := range o.w.nsqds {
+		pause := n.pauses[step.Topic]
+		isUnseen := pause != nil && (pause.seenAt == 0 || pause.seenAt > proposedAt)
+		if isUnseen && o.isOnHost(at, loggedRepair{hostname: step.Hostname}, n) {
+			pause.ambiguous = true
+		}
 	}
 }
 
@@ -113,12 +118,18 @@ func (o *oracle) checkHiddenLater(at reference.Placement, index uint64) {
 
 // hasRepair reports whether a repair of a topic meets a condition, at any address that the host of an nsqd has had.
 func (o *oracle) hasRepair(n *nsqd, topic string, condition func(loggedRepair) bool) bool {
-	for at, r := range o.repairs.repairs {
-		if at.Topic == topic && o.w.nsqd(at.Producer).host == n.host && condition(r) {
+	for at, r := range o.repairs.all {
+		if at.Topic == topic && o.isOnHost(at, r, n) && condition(r) {
 			return true
 		}
 	}
 	return false
+}
+
+// isOnHost reports whether a repair that is under way concerns the host of an nsqd. Before cluster format 8 the log has
+// only its address.
+func (o *oracle) isOnHost(at reference.Placement, r loggedRepair, n *nsqd) bool {
+	return cmp.Or(r.hostname, o.w.nsqd(at.Producer).hostname()) == n.hostname()
 }
 
 // operatorPause returns the pause that an operator begins now.
@@ -131,7 +142,7 @@ func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
 func (o *oracle) checkPause(p *process, topic string) {
 	o.pauses++
 	o.checked(ruleIntent)
-	if !o.repairs.repairs[placementOf(p.nsqd, topic)].pausing {
+	if !o.hasRepair(p.nsqd, topic, func(r loggedRepair) bool { return r.pausing }) {
 		o.violated(ruleIntent, "lookupd pauses %s on %s without an intent in the log", topic, p.address)
 	}
 }
@@ -149,9 +160,9 @@ func (o *oracle) checkUnpause(p *process, topic string) {
 
 // isFollowingPause reports whether a repair may have paused a topic of a host that has changed its address.
 func (o *oracle) isFollowingPause() bool {
-	for at, repair := range o.repairs.repairs {
-		host := o.w.nsqd(at.Producer).host
-		if repair.pausing && slices.ContainsFunc(o.w.moved, func(n *nsqd) bool { return n.host == host }) {
+	for at, repair := range o.repairs.all {
+		hasMoved := func(n *nsqd) bool { return n.id() != at.Producer && o.isOnHost(at, repair, n) }
+		if repair.pausing && slices.ContainsFunc(o.w.nsqds, hasMoved) {
 			return true
 		}
 	}
@@ -168,21 +179,26 @@ func (o *oracle) checkSettled() {
 	for _, task := range w.head.Repairs() {
 		n := w.nsqd(task.NSQD.ID())
 		isRetried := w.leader.repairs || task.Pausing || task.Hidden
-		if n.process != nil && n.httpBlocks == 0 && isRetried {
+		if n.process != nil && n.hostname() == task.NSQD.Hostname && n.httpBlocks == 0 && isRetried {
 			o.violated(ruleSettled, "the repair of %s on %s has not ended: %+v", task.Topic, n.address, task)
 		}
 	}
 }
 
-// checkUnpaused checks that lookupd has left no topic paused on a running nsqd.
+// checkUnpaused checks that lookupd has left no topic paused on a running nsqd. If it cannot undo a pause, it must name it.
 func (o *oracle) checkUnpaused() {
 	if o.pauses > 0 {
 		o.checked(ruleUnpaused)
 	}
 	for _, n := range o.w.nsqds {
 		for topic, pause := range n.pauses {
-			if n.process != nil && !pause.byOperator {
+			isUndoable := !pause.orphaned && n.httpBlocks == 0
+			switch {
+			case n.process == nil || pause.byOperator:
+			case isUndoable:
 				o.violated(ruleUnpaused, "lookupd has left %s paused on %s", topic, n.address)
+			case !o.isNamed(n, topic):
+				o.violated(ruleUnpaused, "lookupd has left %s paused on %s, and does not say so", topic, n.address)
 			}
 		}
 	}
@@ -190,7 +206,7 @@ func (o *oracle) checkUnpaused() {
 
 // checkCreation checks a request to create a channel when it is sent. A leader that was deposed in the middle of a
 // repair cannot know the deletes of its successor.
-func (o *oracle) checkCreation(c nsqdClient, n *nsqd, name registry.Name) {
+func (o *oracle) checkCreation(c network, n *nsqd, name registry.Name) {
 	index := o.w.index()
 	if c.node != o.w.leader {
 		index = c.ledUntil

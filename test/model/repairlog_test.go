@@ -2,6 +2,7 @@ package model_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/lookupd/lookupd/registry"
@@ -17,7 +18,10 @@ import (
 // may omit an nsqd, and when a repair may be unfinished. Only the intent to pause is exact.
 type repairLog struct {
 	reference *reference.Registry
+	format    int
 	repairs   map[reference.Placement]loggedRepair
+	// displaced has the repairs that were under way when another host took their nsqd's ID.
+	displaced map[hostPlacement]loggedRepair
 	// These have the last entry that may have added a missing channel, by its topic and by its nsqd.
 	topicChanged map[string]uint64
 	nsqdChanged  map[registry.ProducerID]uint64
@@ -29,11 +33,19 @@ type loggedRepair struct {
 	pausing     bool   // A leader's intent to pause was acknowledged, and no leader has withdrawn it.
 	filling     bool   // A leader may have created only some of the topic's first channels.
 	otherPause  bool   // It began to create them under someone else's pause.
+	hostname    string // The host on which it is under way. It is empty before cluster format 8.
 }
 
-func newRepairLog(r *reference.Registry) *repairLog {
+// hostPlacement is a topic on the nsqd of one host.
+type hostPlacement struct {
+	reference.Placement
+	hostname string
+}
+
+func newRepairLog(r *reference.Registry, format int) *repairLog {
 	return &repairLog{
-		reference: r, repairs: map[reference.Placement]loggedRepair{},
+		reference: r, format: format,
+		repairs: map[reference.Placement]loggedRepair{}, displaced: map[hostPlacement]loggedRepair{},
 		topicChanged: map[string]uint64{}, nsqdChanged: map[registry.ProducerID]uint64{},
 	}
 }
@@ -69,6 +81,13 @@ func (l *repairLog) apply(index uint64, c registry.Command, result registry.Resu
 		l.topicChanged[c.Topic] = index
 	case registry.OpenSession:
 		l.nsqdChanged[c.Producer.ID()] = index
+		if l.format >= store.IdentityFormat {
+			l.changeHost(c.Producer)
+		}
+	case registry.Forget:
+		if result == registry.ResultChanged {
+			l.forget(reference.Placement{Topic: c.Topic, Producer: c.Producer})
+		}
 	case registry.CloseSession:
 		l.nsqdChanged[c.Producer] = index
 	case registry.EndOrphan:
@@ -78,23 +97,67 @@ func (l *repairLog) apply(index uint64, c registry.Command, result registry.Resu
 	}
 }
 
+// changeHost leaves each repair that is under way with its host.
+func (l *repairLog) changeHost(nsqd registry.ProducerInfo) {
+	for at, r := range l.repairs {
+		if at.Producer == nsqd.ID() && r.isUnderWay() && r.hostname != nsqd.Hostname {
+			l.displaced[hostPlacement{at, r.hostname}] = r
+			l.repairs[at] = loggedRepair{hiddenSince: r.hiddenSince}
+		}
+	}
+	for at, r := range l.displaced {
+		if at.Producer == nsqd.ID() && at.hostname == nsqd.Hostname {
+			r.hiddenSince = l.repairs[at.Placement].hiddenSince
+			l.repairs[at.Placement] = r
+			delete(l.displaced, at)
+		}
+	}
+}
+
+// forget ends the repairs of the hosts that are not connected.
+func (l *repairLog) forget(at reference.Placement) {
+	maps.DeleteFunc(l.displaced, func(d hostPlacement, _ loggedRepair) bool { return d.Placement == at })
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(l.reference.Sessions)), func(h holder) bool {
+		return h.Producer == at.Producer
+	}) {
+		delete(l.repairs, at)
+	}
+}
+
+// all yields the repairs of all hosts.
+func (l *repairLog) all(yield func(reference.Placement, loggedRepair) bool) {
+	for at, r := range l.repairs {
+		if !yield(at, r) {
+			return
+		}
+	}
+	for at, r := range l.displaced {
+		if !yield(at.Placement, r) {
+			return
+		}
+	}
+}
+
 // advance follows a step that was acknowledged to the leader.
 func (l *repairLog) advance(step registry.AdvanceRepair) {
 	at := reference.Placement{Topic: step.Topic, Producer: step.Producer}
-	r := l.repairs[at]
+	r, isDisplaced := l.displaced[hostPlacement{at, step.Hostname}]
+	if !isDisplaced {
+		r = l.repairs[at]
+	}
 	switch step.Step {
 	case registry.RepairList:
 		r.hiddenSince = 0
 	case registry.RepairPause:
-		r.pausing = true
+		r.pausing, r.hostname = true, step.Hostname
 	case registry.RepairFill:
-		r.filling, r.otherPause = true, true
+		r.filling, r.otherPause, r.hostname = true, true, step.Hostname
 	case registry.RepairMove:
 		to := reference.Placement{Topic: step.Topic, Producer: step.To}
 		r.hiddenSince = l.repairs[to].hiddenSince
 		l.repairs[to], r = r, loggedRepair{}
 	case registry.RepairFailed:
-		r = loggedRepair{filling: r.isUnderWay(), otherPause: r.otherPause}
+		r = loggedRepair{filling: r.isUnderWay(), otherPause: r.otherPause, hostname: r.hostname}
 	case registry.RepairDone, registry.RepairUnneeded:
 		sawEverything := max(l.topicChanged[at.Topic], l.nsqdChanged[at.Producer]) <= step.Index
 		r.pausing, r.filling = false, r.isUnderWay() && !sawEverything
@@ -102,7 +165,11 @@ func (l *repairLog) advance(step registry.AdvanceRepair) {
 			r.hiddenSince = 0
 		}
 	}
-	l.repairs[at] = r
+	if isDisplaced {
+		l.displaced[hostPlacement{at, step.Hostname}] = r
+	} else {
+		l.repairs[at] = r
+	}
 }
 
 // endEntry ends what the registrations have made pointless. It is called after the reference has applied an entry.
@@ -121,11 +188,15 @@ func (l *repairLog) endEntry() {
 			r.filling = false
 		}
 		r.otherPause = r.otherPause && r.isUnderWay()
+		if !r.isUnderWay() {
+			r.hostname = ""
+		}
 		l.repairs[at] = r
 		if r == (loggedRepair{}) {
 			delete(l.repairs, at)
 		}
 	}
+	maps.DeleteFunc(l.displaced, func(_ hostPlacement, r loggedRepair) bool { return !r.isUnderWay() })
 }
 
 // durableChannels counts the durable channels of a topic that an nsqd has registered, and those that it has not.
@@ -144,18 +215,23 @@ func (l *repairLog) durableChannels(at reference.Placement) (has, lacks int) {
 
 // checkIntents returns an error unless the product shows exactly the acknowledged intents to pause.
 func (l *repairLog) checkIntents(v *store.View) error {
-	shown := map[reference.Placement]bool{}
+	shown, logged := map[hostPlacement]bool{}, map[hostPlacement]bool{}
 	for _, r := range v.Repairs() {
-		at := reference.Placement{Topic: r.Topic, Producer: r.NSQD.ID()}
-		if r.Pausing && !l.repairs[at].pausing {
-			return fmt.Errorf("the registry has an intent to pause %v, which no leader has", at)
+		at := hostPlacement{Placement: reference.Placement{Topic: r.Topic, Producer: r.NSQD.ID()}}
+		if l.format >= store.IdentityFormat {
+			at.hostname = r.NSQD.Hostname
 		}
-		shown[at] = r.Pausing
+		if r.Pausing {
+			shown[at] = true
+		}
 	}
-	for at, r := range l.repairs {
-		if r.pausing && !shown[at] {
-			return fmt.Errorf("the registry has lost the intent to pause %v", at)
+	for at, r := range l.all {
+		if r.pausing {
+			logged[hostPlacement{at, r.hostname}] = true
 		}
+	}
+	if !maps.Equal(shown, logged) {
+		return fmt.Errorf("the registry has the intents to pause %v, but leaders have %v", shown, logged)
 	}
 	return nil
 }

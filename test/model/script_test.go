@@ -48,6 +48,7 @@ func (s *script) run() {
 			s.restartNSQD, s.restartNSQD, s.restartPeer, s.isolatePeer, s.isolatePeer, s.disturbLink, s.disturbCluster,
 			s.startEagerly, s.startEagerly, s.togglePause, s.createInLookupd, s.createInLookupd, s.blockHTTP,
 			s.deleteOnNSQD, s.shutDownNSQD, s.delayRegister, s.drain, s.deleteRequiredChannel,
+			s.cloneNSQD, s.reconnectNSQD,
 		))
 	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
@@ -87,11 +88,12 @@ func (s *script) setUp() {
 		id := registry.NodeID(fmt.Sprintf("p%d-0000000%[1]d", i+1))
 		s.peers = append(s.peers, &peer{w: s.world, id: id, snapshot: s.head.retain()})
 	}
+	balanced := s.chance(4)
 	for i := range 2 + s.rng.IntN(2) {
 		n := &nsqd{
 			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
 			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
-			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4),
+			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4), balanced: balanced,
 			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
@@ -103,8 +105,8 @@ func (s *script) setUp() {
 		for range s.rng.IntN(3) {
 			n.disk = append(n.disk, registry.Name{Topic: pick(s, "t", "t", "u"), Channel: pick(s, "", "a", "b")})
 		}
-		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t",
-			n.address, len(n.servers), n.httpBlocks > 0, n.channelsBlocked, n.legacy)
+		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t, behind a balancer: %t",
+			n.address, len(n.servers), n.httpBlocks > 0, n.channelsBlocked, n.legacy, n.balanced)
 		s.nsqds = append(s.nsqds, n)
 	}
 	for _, p := range s.peers {
@@ -354,19 +356,24 @@ func (s *script) shutDownNSQD() {
 	s.bringBack(n)
 }
 
-// bringBack has a stopped nsqd return with its data, without it, on another host with the same address, with its data
-// under a new address, or never.
+// bringBack has a stopped nsqd return as it was, without its data, under another IP address, announced address or host
+// name, or never.
 func (s *script) bringBack(n *nsqd) {
-	switch s.rng.IntN(7) {
+	switch s.rng.IntN(10) {
 	case 0:
 		return
 	case 1:
 		n.disk = nil
 	case 2:
-		n.disk = nil
-		n.hardware++
+		s.replace(n, false)
 	case 3:
+		s.replace(n, true)
+	case 4:
 		n = n.move()
+	case 5:
+		n = s.swap(n)
+	case 6:
+		n.ip = s.newIP()
 	}
 	s.later(pick(s, s.upTo(2*time.Second), s.duration()), n.start)
 }
@@ -377,7 +384,7 @@ func (s *script) startEagerly() {
 	n, topic := pick(s, s.nsqds...), pick(s, s.topics...)
 	n.stop(false)
 	n.disk = nil
-	s.sleep(s.upTo(time.Second, 5*time.Second))
+	s.sleep(max(s.upTo(time.Second, 5*time.Second), n.notBefore-s.now()))
 	n.start()
 	p := n.process
 	p.add(registry.Name{Topic: topic}, byClient)
@@ -388,9 +395,9 @@ func (s *script) startEagerly() {
 	if s.chance(3) {
 		return
 	}
-	// Each request and each response is a step. The commit of the intent follows the fourth, and takes longest.
+	// Each request and each response is a step. The commit of the intent follows the second, and takes longest.
 	s.repairTraffic = newSignal()
-	for range pick(s, 4, 1+s.rng.IntN(12), 1+s.rng.IntN(12)) {
+	for range pick(s, 2, 1+s.rng.IntN(12), 1+s.rng.IntN(12)) {
 		sent, traffic := false, s.repairTraffic
 		s.outside(func() {
 			select {
@@ -410,6 +417,9 @@ func (s *script) startEagerly() {
 		func() { s.fault("the leader cannot reach "+n.address, n.links[leader].disconnect) },
 		func() { n.stop(s.chance(2)); s.later(s.duration(), n.start) },
 		func() { n.stop(s.chance(2)); s.later(s.duration(), n.move().start) },
+		func() { n.stop(s.chance(2)); s.later(s.duration(), s.swap(n).start) },
+		func() { n.stop(s.chance(2)); s.replace(n, !s.chance(3)); s.later(s.duration(), n.start) },
+		func() { s.clone(n) },
 		func() { s.setPaused(p, topic, true) },
 		func() { p.create(channel) },
 		s.createInLookupd,
@@ -452,9 +462,10 @@ func (s *script) isolatePeer() { s.isolate(pick(s, s.peers...)) }
 // isolate cuts a peer off from the other peers, and perhaps from the nsqds as well.
 func (s *script) isolate(p *peer) {
 	how := pick(s, "is cut off from the peers", "is cut off from everything", "is frozen")
+	nsqds := slices.Clone(s.nsqds) // A host that is added meanwhile has links of its own.
 	s.fault(string(p.id)+" "+how, func(delta int) {
 		p.partitions += delta
-		for _, n := range s.nsqds {
+		for _, n := range nsqds {
 			switch how {
 			case "is cut off from everything":
 				n.links[p].disconnect(delta)
@@ -473,6 +484,21 @@ func (s *script) disturbLink() {
 	} else {
 		s.fault(what+"broken", n.links[p].disconnect)
 	}
+}
+
+// reconnectNSQD cuts an nsqd off from all peers, while a consumer creates a channel for another host alone.
+func (s *script) reconnectNSQD() {
+	n, other, topic := pick(s, s.nsqds...), pick(s, s.nsqds...), pick(s, s.topics...)
+	s.fault("all links from "+n.address+" are broken", func(delta int) {
+		for _, p := range s.peers {
+			n.links[p].disconnect(delta)
+		}
+	})
+	s.later(s.upTo(time.Second, 30*time.Second), func() {
+		if p := other.process; p != nil {
+			s.spawn(func() { p.create(registry.Name{Topic: topic, Channel: "only-" + p.host}) })
+		}
+	})
 }
 
 func (s *script) blockHTTP() {

@@ -1,7 +1,6 @@
 package model_test
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -28,6 +27,7 @@ type removal struct {
 type placed struct {
 	at         time.Duration
 	index      uint64
+	hostname   string
 	hasChannel bool // The registry has a durable channel there.
 	emptied    bool // The last one that it had there was deleted.
 }
@@ -36,15 +36,23 @@ func placementOf(n *nsqd, topic string) reference.Placement {
 	return reference.Placement{Topic: topic, Producer: n.id()}
 }
 
-func (o *oracle) trackPlacements() {
-	maps.DeleteFunc(o.placements, func(at reference.Placement, _ placed) bool {
-		return !o.reference.Offers(at.Producer, registry.Name{Topic: at.Topic})
-	})
+// trackPlacements is called after a command was applied to the reference.
+func (o *oracle) trackPlacements(c registry.Command) {
+	for at, p := range o.placements {
+		if !o.reference.Offers(at.Producer, registry.Name{Topic: at.Topic}) {
+			o.trackAbsence(at, p, c)
+			delete(o.placements, at)
+		}
+	}
 	for name, holders := range o.reference.Names {
 		for h := range holders {
 			at := reference.Placement{Topic: name.Topic, Producer: h.Producer}
 			if _, found := o.placements[at]; !found {
-				o.placements[at] = placed{at: o.w.now(), index: o.w.index()}
+				p := placed{at: o.w.now(), index: o.w.index()}
+				if index, resumed := o.resumedIndex(at); resumed {
+					p.index = index
+				}
+				o.placements[at] = p
 			}
 		}
 	}
@@ -56,6 +64,7 @@ func (o *oracle) trackPlacements() {
 			p.index = o.w.index()
 		}
 		p.hasChannel, p.emptied = has, p.emptied && !has
+		p.hostname = o.reference.Infos[at.Producer].Hostname
 		o.placements[at] = p
 	}
 }
@@ -87,7 +96,9 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	isShadowed := slices.ContainsFunc(o.streams, func(s *stream) bool {
 		return s.info.ID() == p.id() && s.info.Hostname != p.info.Hostname && s.declared[name] != nil
 	})
-	r.here = isHeld && !isShadowed
+	// A peer takes the UNREGISTER of an older connection for a shutdown if a clone has connected since.
+	isCloned := slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info.ID() == p.id() && s.process.isClone })
+	r.here = isHeld && !isShadowed && !isCloned
 	if !r.here {
 		o.exempt(unreportedDeletion)
 	}
@@ -112,13 +123,6 @@ func (h *channelHistory) endRemovals(n *nsqd) {
 	}
 }
 
-// checkWrite checks a request that changes an nsqd.
-func (o *oracle) checkWrite(c nsqdClient, address string) {
-	if o.w.repairMode == repairOff {
-		o.violated(ruleOff, "%s writes to %s without -repair-channels", c.id, address)
-	}
-}
-
 // removalsInForce returns the deletions of a channel that must keep a repair from creating it on a process.
 func (o *oracle) removalsInForce(p *process, name registry.Name) (found []*removal) {
 	for _, r := range o.history(name).removals {
@@ -135,7 +139,7 @@ func (r *removal) isOn(p *process) bool { return r.here && r.process.info == p.i
 // confirmed, other nsqds get the channel, as they would by fetching it.
 func (o *oracle) isKnown(r *removal, p *process, topic string) bool {
 	isNoticed := o.isSteady(r.process, topic, r.at-settleTime) && r.at+noticeTime < o.w.now()
-	return r.confirmed || isNoticed && (r.isOn(p) || r.process.httpBlocks == 0)
+	return r.confirmed || isNoticed && (r.isOn(p) || r.process.httpBlocks == 0 && o.isDated(r.process, false))
 }
 
 // isKeptAway reports whether a process lacks a channel that a repair could create, were it not for a deletion.

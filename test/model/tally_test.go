@@ -31,6 +31,7 @@ const (
 	ruleIntent     rule = "intent"
 	ruleUnpaused   rule = "unpaused"
 	ruleOperator   rule = "operator"
+	ruleIdentified rule = "identified"
 	ruleRecreated  rule = "recreated"
 	ruleDrained    rule = "drained"
 	ruleReference  rule = "reference"
@@ -40,7 +41,8 @@ const (
 var rules = []rule{
 	ruleDeletes, ruleChannels, ruleConverged, ruleRegistered, ruleWithdrawn, ruleListing, ruleOK, ruleResponse,
 	ruleRepaired, ruleComplete, ruleRequired, ruleReported, ruleSettled, ruleDelivered, ruleSpread, ruleRevived,
-	ruleOff, ruleHidden, ruleIntent, ruleUnpaused, ruleOperator, ruleRecreated, ruleDrained, ruleReference, ruleIdle,
+	ruleOff, ruleHidden, ruleIntent, ruleUnpaused, ruleOperator, ruleIdentified, ruleRecreated, ruleDrained,
+	ruleReference, ruleIdle,
 }
 
 // exemption is a situation in which the rules accept either outcome, because lookupd cannot tell two events apart.
@@ -53,7 +55,6 @@ const (
 	laggingPeer         exemption = "lagging peer"
 	slowShutdown        exemption = "slow shutdown"
 	goneWithTopic       exemption = "gone with its topic"
-	successor           exemption = "successor"
 	earlierTopic        exemption = "earlier topic"
 	replacedInRepair    exemption = "replaced during a repair"
 	overtakenIntent     exemption = "overtaken intent"
@@ -63,12 +64,14 @@ const (
 	unpausedInRepair    exemption = "unpaused during a repair"
 	undatedSession      exemption = "undated session"
 	unconfirmedClient   exemption = "unconfirmed client"
+	unreachableOriginal exemption = "unreachable original"
+	joinedBalancer      exemption = "joined the balancer"
 )
 
 var exemptions = []exemption{
-	unconfirmedDeletion, unreportedDeletion, laggingPeer, slowShutdown, goneWithTopic, successor, earlierTopic,
+	unconfirmedDeletion, unreportedDeletion, laggingPeer, slowShutdown, goneWithTopic, earlierTopic,
 	replacedInRepair, overtakenIntent, sessionLostInRepair, movedInRepair, overlappingPauses, unpausedInRepair,
-	undatedSession, unconfirmedClient,
+	undatedSession, unconfirmedClient, unreachableOriginal, joinedBalancer,
 }
 
 // minCheckedPercent is the share of histories in which each rule must be checked. A rule that the script hardly ever

@@ -69,6 +69,7 @@ func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 	e.replacedInRepair = o.hasRepair(n, topic, loggedRepair.isUnderWay)
 	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
 	_, isPlaced := o.placements[at]
+	resumedBy, looksResumed := o.looksResumed(n, topic)
 	for name := range o.channels {
 		wasOwed := o.entitlements[at].owed[name] > 0
 		switch {
@@ -77,6 +78,8 @@ func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 			o.exempt(replacedInRepair)
 		case !wasOwed && isPlaced && !o.offersDurableChannel(at):
 			o.exempt(earlierTopic)
+		case !wasOwed && looksResumed:
+			o.exempt(resumedBy)
 		default:
 			e.owed[name] = o.w.now()
 		}
@@ -99,11 +102,11 @@ func (o *oracle) moved(n *nsqd) {
 	for name, t := range n.topics {
 		o.entitlements[placementOf(n, name)] = t.entitlement
 		pause := n.pauses[name]
-		if pause != nil && pause.anonymous {
+		if pause != nil && pause.anonymous && !pause.byOperator {
 			o.exempt(movedInRepair)
-			pause.byOperator, pause.ambiguous = true, true // It is left to the operator.
+			pause.orphaned = true
 		}
-		if t.hadChannel && (pause == nil || pause.byOperator) {
+		if t.hadChannel && (pause == nil || pause.isLeftAlone()) {
 			o.waive(n, t, movedInRepair)
 		}
 	}
@@ -160,7 +163,7 @@ func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
 	}
 	if t.hadChannel = true; by == byClient {
 		t.servedAt = cmp.Or(t.servedAt, o.w.now())
-		if pause := p.pauses[name.Topic]; pause == nil || pause.byOperator {
+		if pause := p.pauses[name.Topic]; pause == nil || pause.isLeftAlone() {
 			clear(t.owed) // Under lookupd's pause, the channel has taken no message yet.
 		}
 	}
@@ -223,7 +226,7 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 			o.forgive(name)
 		}
 	}
-	o.trackPlacements()
+	o.trackPlacements(c)
 }
 
 // createdInLookupd records an operator's create, or an import if required is false.

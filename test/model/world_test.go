@@ -26,16 +26,17 @@ type world struct {
 
 	mu sync.Mutex
 	consensus
-	oracle   oracle
-	waitMode session.WaitMode
-	peers    []*peer
-	nsqds    []*nsqd
-	moved    []*nsqd // The former addresses of nsqds.
-	failure  string
-	events   []event
+	oracle     oracle
+	waitMode   session.WaitMode
+	peers      []*peer
+	nsqds      []*nsqd
+	moved      []*nsqd // The former addresses of nsqds.
+	ips, hosts int     // These count the IP addresses and the hosts that were added.
+	failure    string
+	events     []event
 
 	repairMode    repairMode
-	repairTraffic signal // It fires when a request of a repair, or its response, is sent.
+	repairTraffic signal // It fires when a request about a topic, or its response, is sent.
 }
 
 // event is a line of the story. It is formatted only after a failure, so its arguments must not change.

@@ -61,6 +61,9 @@ const conditionFormat = 6
 // repairFormat is the first cluster format that derives repairs from the wanted channels.
 const repairFormat = 7
 
+// identityFormat is the first format in which a new process also replaces one with another hostname.
+const identityFormat = 8
+
 // process identifies one run of an nsqd.
 type process struct {
 	hostname  string
@@ -205,7 +208,8 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
 	case registry.RaiseFormat:
 		r.format = max(r.format, m.Format)
-	case registry.Noop, registry.Acknowledge, registry.RecordMembers, registry.RecordEvent, registry.ConfirmOptOut:
+	case registry.Noop, registry.Acknowledge, registry.RecordMembers, registry.RecordEvent, registry.ConfirmOptOut,
+		registry.Forget:
 		// They change no lookup.
 	default:
 		panic(fmt.Sprintf("reference: %T", command)) // a kind that was added and forgotten here
@@ -260,8 +264,10 @@ func (r *Registry) open(id registry.SessionID, info registry.ProducerInfo, start
 		return registry.ErrSessionNotOpen
 	}
 	if r.format >= sessionFormat && startTime > 0 {
+		anyHost := r.format >= identityFormat && r.processes[h].startTime != startTime
 		for other, p := range r.processes {
-			sameNSQD := other.Producer == h.Producer && p.hostname == info.Hostname && p.httpPort == info.HTTPPort
+			sameHost := anyHost || p.hostname == info.Hostname
+			sameNSQD := other.Producer == h.Producer && sameHost && p.httpPort == info.HTTPPort
 			if sameNSQD && p.startTime < startTime {
 				r.close(r.Sessions[other].ID, other.Producer)
 			}

@@ -1,0 +1,149 @@
+package model_test
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/test/model/reference"
+)
+
+// This file says when lookupd must tell one process or host from another.
+
+// repairTime is how long after it has identified an nsqd a leader may still send requests to its address.
+const repairTime = 10 * time.Second
+
+// trackStartTimes is called after a command was applied to the reference.
+func (o *oracle) trackStartTimes(c registry.Command, result registry.Result) {
+	maps.DeleteFunc(o.startTimes, func(h holder, _ int64) bool {
+		_, open := o.reference.Sessions[h]
+		return !open
+	})
+	if open, ok := c.(registry.OpenSession); ok && open.StartTime != 0 && result.Err() == nil {
+		o.startTimes[holderOf(open.Producer.ID(), open.Session.Node)] = open.StartTime
+	}
+}
+
+// isDated reports whether the registry has the start time of a process, and that of no other with its ID. With all, it
+// must have it for each session.
+func (o *oracle) isDated(p *process, all bool) (dated bool) {
+	for h := range o.reference.Sessions {
+		switch start := o.startTimes[h]; {
+		case h.Producer != p.id():
+		case start == p.startTime:
+			dated = true
+		case start != 0 || all:
+			return false
+		}
+	}
+	return dated
+}
+
+// isHiddenFromClone reports whether a process has had a clone, and a peer may have been unable to reach both. The clone
+// then looks like a restart at a new IP address.
+func (o *oracle) isHiddenFromClone(p *process) bool {
+	wasCloned := !p.isClone && p.clonedAt > p.startedAt
+	return wasCloned && (p.httpBlocks > 0 || !o.faultlessSince(p.nsqd, p.clonedAt))
+}
+
+// mayBeReplacedByClone reports whether a connection has yet to show that its process has outlived such a clone.
+func (o *oracle) mayBeReplacedByClone(s *stream) bool {
+	p := s.process
+	isShown := p.clone == nil && s.lastAt > p.cloneStoppedAt && s.lastAt+settleTime < o.w.now()
+	return !isShown && o.isHiddenFromClone(p)
+}
+
+// checkWrite checks a request that changes an nsqd when it is sent, and reports whether it is to arrive.
+func (o *oracle) checkWrite(c network, x exchange, name registry.Name) bool {
+	w := o.w
+	if w.repairMode == repairOff {
+		o.violated(ruleOff, "%s writes to %s without -repair-channels", c.id, x.to.address)
+	}
+	if x.viaBalancer {
+		running := slices.DeleteFunc(slices.Clone(w.nsqds), func(n *nsqd) bool { return n.process == nil })
+		switch {
+		case len(running) == 1 && w.now()-running[0].process.startedAt > repairTime:
+		case slices.ContainsFunc(running, func(n *nsqd) bool { return w.now()-n.process.startedAt <= repairTime }):
+			o.exempt(joinedBalancer)
+			return false
+		default:
+			o.violated(ruleIdentified, "%s writes to %s through the load balancer", c.id, x.to.address)
+		}
+	}
+	if x.to.balanced || x.to.clone != nil {
+		o.checked(ruleIdentified)
+	}
+	if name.Channel != "" {
+		o.checkCreation(c, x.to, name)
+	}
+	return true
+}
+
+// renamed is called when the data of an nsqd has got a new host name. lookupd cannot know that it is the same data.
+func (o *oracle) renamed(n *nsqd) {
+	for name, t := range n.topics {
+		if pause := n.pauses[name]; pause != nil && !pause.byOperator {
+			pause.orphaned = true
+		}
+		if t.hadChannel {
+			o.waive(n, t, movedInRepair)
+		}
+	}
+}
+
+// isNamed reports whether lookupctl check finds a paused topic on an nsqd. It looks on all nsqds that have the topic if
+// the registry has a pause of it on a host that is not connected, and it names a pause that a leader cannot undo.
+func (o *oracle) isNamed(n *nsqd, topic string) bool {
+	return slices.ContainsFunc(o.w.head.Repairs(), func(r registry.Repair) bool {
+		return r.Pausing && r.Topic == topic && (!r.Connected || r.NSQD.ID() == n.id())
+	})
+}
+
+// absence is a placement that has ended without a durable channel, while its nsqd may have kept the topic.
+type absence struct {
+	placed
+	hostname  string
+	startTime int64 // The start time that the registry had, or 0.
+}
+
+// trackAbsence is called when the registry no longer has a topic on an nsqd.
+func (o *oracle) trackAbsence(at reference.Placement, p placed, c registry.Command) {
+	var peer registry.NodeID
+	switch c := c.(type) {
+	case registry.CloseSession:
+		peer = c.Session.Node
+	case registry.EndOrphan:
+		peer = c.Session.Node
+	case registry.Release:
+		peer = c.Session.Node
+	case registry.OpenSession:
+	default:
+		delete(o.away, at)
+		return
+	}
+	o.away[at] = absence{placed: p, hostname: p.hostname, startTime: o.startTimes[holderOf(at.Producer, peer)]}
+}
+
+// resumedIndex returns since when lookupd has known that a process has a topic, if that process has only reconnected.
+func (o *oracle) resumedIndex(at reference.Placement) (_ uint64, resumed bool) {
+	a, n := o.away[at], o.w.nsqd(at.Producer)
+	p, t := n.process, n.topics[at.Topic]
+	if p == nil || t == nil || t.hadChannel || a.hasChannel || a.emptied || registry.IsEphemeral(at.Topic) {
+		return 0, false
+	}
+	isSame := a.startTime == p.startTime && a.at >= max(t.createdAt, p.startedAt)
+	return a.index, isSame && !o.deletedBetween(registry.Name{Topic: at.Topic}, a.index, o.w.index())
+}
+
+// looksResumed returns the exemption by which lookupd may take a new topic for one that was there before a reconnect.
+func (o *oracle) looksResumed(n *nsqd, topic string) (_ exemption, found bool) {
+	switch a, found := o.away[placementOf(n, topic)]; {
+	case !found || a.hasChannel || n.process == nil:
+		return "", false
+	case a.startTime == n.process.startTime:
+		return earlierTopic, true
+	default:
+		return undatedSession, a.startTime == 0 && a.hostname == n.hostname()
+	}
+}
