@@ -7,7 +7,8 @@
 // for clients, and rules that lose, refuse or slow what goes between them. The
 // process itself sits on the clients' switch. Nothing of it is seen outside of
 // the process and its children, and all of it ends with them. Fleet adds latency
-// to that network, and real nsqds behind NAT, with TLS or with changing addresses.
+// to that network, and real nsqds behind NAT or a load balancer, with TLS or with
+// changing addresses. It also clones, swaps and replaces them.
 //
 // The network needs Linux, root and the programs unshare, nsenter, mount, hostname,
 // ip, tc and iptables; Missing says what a machine lacks.

@@ -71,26 +71,40 @@ func NewFleet(n *Network, g *supervisor.Group, cfg FleetConfig) *Fleet {
 
 // NewNSQD returns an nsqd that has not been started. lookupds are the TCP addresses of its lookup servers.
 func (f *Fleet) NewNSQD(kind Kind, lookupds []string, args ...string) (*NSQD, error) {
-	cfg := supervisor.NSQDConfig{
-		Name: fmt.Sprint("nsqd", f.names.Add(1)), Path: f.cfg.NSQD, Dir: f.cfg.Dir,
-		Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151}, Lookupds: lookupds, Args: slices.Clip(args),
-	}
-	d := &NSQD{Data: filepath.Join(cfg.Dir, cfg.Name)}
+	cfg := f.newConfig(lookupds, args)
+	d := &NSQD{Hostname: cfg.Name}
 	if kind == Moving {
 		d.move = func() error { return f.place(d, kind, cfg) }
 	}
 	return d, f.place(d, kind, cfg)
 }
 
+// newConfig returns the settings of an nsqd with a new name, and therefore with an empty disk.
+func (f *Fleet) newConfig(lookupds, args []string) supervisor.NSQDConfig {
+	return supervisor.NSQDConfig{
+		Name: fmt.Sprint("nsqd", f.names.Add(1)), Path: f.cfg.NSQD, Dir: f.cfg.Dir,
+		Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151}, Lookupds: lookupds, Args: slices.Clip(args),
+	}
+}
+
+func (f *Fleet) addHost() (*Host, error) { return f.network.AddHost(fmt.Sprint("n", f.names.Add(1))) }
+
+// install gives an nsqd a process on a host.
+func (f *Fleet) install(d *NSQD, h *Host, cfg supervisor.NSQDConfig) (err error) {
+	cfg.Host = h.Client
+	cfg.Wrap = append(h.Wrap(), "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, d.Hostname)
+	d.machine, d.cfg, d.Data = h, cfg, filepath.Join(cfg.Dir, cfg.Name)
+	d.Process, err = f.group.NewNSQD(cfg)
+	return err
+}
+
 // place gives an nsqd a new host and a process there.
 func (f *Fleet) place(d *NSQD, kind Kind, cfg supervisor.NSQDConfig) error {
-	h, err := f.network.AddHost(fmt.Sprint("n", f.names.Add(1)))
+	h, err := f.addHost()
 	if err != nil {
 		return err
 	}
-	cfg.Host = h.Client
-	cfg.Wrap = append(h.Wrap(), "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, cfg.Name)
-	d.Host, d.Ports = cfg.Host, cfg.Ports
+	d.Host, d.Ports = h.Client, cfg.Ports
 	switch kind {
 	case Plain, Moving:
 	case Published:
@@ -101,7 +115,7 @@ func (f *Fleet) place(d *NSQD, kind Kind, cfg supervisor.NSQDConfig) error {
 	case SNAT:
 		err = h.translateSource()
 	case TLS:
-		dir := d.Data + "-tls"
+		dir := filepath.Join(cfg.Dir, cfg.Name+"-tls")
 		err = secrets.Create(dir, "nsq", secrets.Hosts{Names: []string{cfg.Name}}, time.Now())
 		d.httpsAddress = hostPort(d.Host, 4152)
 		cfg.Args = append(cfg.Args, "-tls-required=true", "-https-address="+d.httpsAddress,
@@ -112,8 +126,7 @@ func (f *Fleet) place(d *NSQD, kind Kind, cfg supervisor.NSQDConfig) error {
 	if err != nil {
 		return fmt.Errorf("place %s: %w", cfg.Name, err)
 	}
-	d.Process, err = f.group.NewNSQD(cfg)
-	return err
+	return f.install(d, h, cfg)
 }
 
 // publishPorts forwards ports of a new address to ports of the host's own, and returns the new address.

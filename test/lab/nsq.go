@@ -1,14 +1,18 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -25,7 +29,12 @@ type NSQD struct {
 	Host  string
 	Ports supervisor.NSQPorts
 	Data  string // Data is the data directory.
+	// Hostname is set if the nsqd belongs to a Fleet, as are machine and cfg.
+	Hostname string
 
+	machine      *Host
+	cfg          supervisor.NSQDConfig
+	httpAddress  string       // httpAddress is set if the announced address does not lead to this nsqd alone.
 	httpsAddress string       // httpsAddress is set if the nsqd requires TLS.
 	move         func() error // move is set if the nsqd gets a new address when it restarts.
 	started      time.Time
@@ -56,7 +65,7 @@ func (d *NSQD) Stop(timeout time.Duration) error {
 	return nil
 }
 
-// WaitReady waits until the nsqd responds at its announced address.
+// WaitReady waits until the nsqd responds at its URL.
 func (d *NSQD) WaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -78,7 +87,7 @@ func (d *NSQD) URL() string {
 	if d.httpsAddress != "" {
 		return "https://" + d.httpsAddress
 	}
-	return "http://" + hostPort(d.Host, d.Ports.HTTP)
+	return "http://" + cmp.Or(d.httpAddress, hostPort(d.Host, d.Ports.HTTP))
 }
 
 // Post sends a request, and returns an error unless the status is 200.
@@ -108,6 +117,54 @@ func (d *NSQD) Topics(ctx context.Context) (map[string]nsqstats.Topic, error) {
 	}
 	stats, err := nsqstats.Parse(body, "")
 	return stats.ByName(), err
+}
+
+// SetLookupds replaces the TCP addresses of the running nsqd's lookup servers. The nsqd then closes its connections to
+// the others, and connects to the new ones. The change lasts until it restarts.
+func (d *NSQD) SetLookupds(ctx context.Context, lookupds ...string) error {
+	body, err := json.Marshal(append([]string{}, lookupds...))
+	if err != nil {
+		return err
+	}
+	_, err = Request(ctx, http.MethodPut, d.URL()+"/config/nsqlookupd_tcp_addresses", string(body))
+	return err
+}
+
+// Write is a POST that an nsqd has logged. nsqd logs all but those that publish.
+type Write struct {
+	URI    string
+	Source string // Source is an IP address.
+}
+
+var loggedWrite = regexp.MustCompile(`INFO: \d+ POST (\S+) \(([\d.]+):\d+\)`)
+
+// Writes returns the writes that other hosts have sent to an nsqd of a Fleet since it got its disk, including those
+// that it has refused. It omits those from the network of this process.
+func (d *NSQD) Writes() ([]Write, error) {
+	log, err := os.ReadFile(d.LogPath())
+	if err != nil {
+		return nil, err
+	}
+	var writes []Write
+	for _, match := range loggedWrite.FindAllStringSubmatch(string(log), -1) {
+		if match[2] != Address {
+			writes = append(writes, Write{URI: match[1], Source: match[2]})
+		}
+	}
+	return writes, nil
+}
+
+// BlockWrites resets each connection on which an nsqd of a Fleet gets a POST to one of the paths, before the nsqd sees
+// the request. The rule stays with the address if the nsqd moves.
+func (d *NSQD) BlockWrites(paths ...string) (*Rule, error) {
+	var filters [][]string
+	for _, path := range paths {
+		filters = append(filters, []string{
+			"-p", "tcp", "-m", "string", "--algo", "bm", "--string", "POST " + path,
+			"-j", "REJECT", "--reject-with", "tcp-reset",
+		})
+	}
+	return d.machine.network.filter(d.machine, filters...)
 }
 
 // NSQLookupdConfig describes an nsqlookupd.
