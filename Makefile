@@ -28,7 +28,7 @@ endif
 E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
 # The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
-BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|RepairOfAReplacement|WhyOnLargeFleet)
+BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|RepairOfAReplacement|RepairOnASlowDisk|WhyOnLargeFleet)
 # The end-to-end tests that gate no merge, because they are about older releases or run no product code.
 NIGHTLY := ^Test(.*OfOlderReleases|DrainDuringOldUpgrade|ClientsOfAClusterWithAnOldPeer|DifferentialOfTwoNSQLookupds)$$
 # The end-to-end tests that take a seed.
