@@ -34,7 +34,7 @@ var arrows = map[string][]string{
 	"internal/periodic":   {},
 	"internal/netmap":     {"internal/values", "registry"},
 	"internal/rate":       {},
-	"internal/repair":     {"internal/logring", "internal/nsqstats", "store", "registry"},
+	"internal/repair":     {"internal/logring", "internal/nsqapi", "internal/nsqstats", "store", "registry"},
 	"internal/secrets":    {"internal/files"},
 	"internal/supervisor": {"internal/api", "internal/v1"},
 	"internal/tcp":        {},
@@ -62,7 +62,8 @@ var arrows = map[string][]string{
 		"internal/clients", "internal/health", "internal/periodic",
 	},
 	"internal/duty": {
-		"store", "registry", "internal/logring", "internal/nsqapi", "internal/periodic", "internal/repair",
+		"store", "registry", "internal/logring", "internal/memo", "internal/nsqapi", "internal/periodic",
+		"internal/repair",
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
