@@ -328,7 +328,7 @@ func TestRepairOf(t *testing.T) {
 			if !strings.Contains(history, "channels_repaired") {
 				return fmt.Errorf("the history is %s", history)
 			}
-			stats, _, err = statsClient.Topic(ctx, targetOf(n), topic)
+			stats, _, err = statsClient.Topic(ctx, targetOf(n.nsqd), topic)
 			return err
 		})
 		if requests := n.requestsWith("pause?"); !stats.Paused || len(requests) > 0 {
