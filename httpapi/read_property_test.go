@@ -164,6 +164,9 @@ func randomCommand(random *rand.Rand, v *store.View, origin registry.NodeID) reg
 	topic, channel := pickOne(random, propertyTopics...), pickOne(random, "c", "d", "e#ephemeral")
 	info := nsqd(pickOne(random, "n1", "n2", "n3"))
 	info.RemoteAddress, info.TopologyZone = fmt.Sprint("10.0.0.1:", index), pickOne(random, "", "<\"é\u2028&")
+	if random.IntN(8) == 0 {
+		info.Hostname = "replacement"
+	}
 	p, id := info.ID(), registry.SessionID{Node: origin, Epoch: 1, Seq: 1}
 	register := registry.Register{Session: id, Producer: p, Topic: topic, Channel: pickOne(random, "", channel)}
 	unregister := registry.Unregister(register)
@@ -224,11 +227,15 @@ func leaderCommands(random *rand.Rand, v *store.View) (all []registry.Command) {
 	for _, c := range v.UnconfirmedOptOuts() {
 		all = append(all, c)
 	}
-	_, term := v.Applied()
+	index, term := v.Applied()
+	for _, l := range v.Leftovers() {
+		all = append(all, registry.Forget{Topic: l.Topic, Producer: l.NSQD, ListedAt: index})
+	}
 	for _, task := range v.RepairTasks() {
 		c := registry.AdvanceRepair{
 			Topic: task.Topic, Producer: task.NSQD.ID(), Index: task.Version, Term: term, Movable: true,
-			Step: registry.RepairList + registry.RepairStep(random.IntN(int(registry.RepairMove))),
+			Hostname: task.NSQD.Hostname,
+			Step: registry.RepairList + registry.RepairStep(random.IntN(int(registry.RepairResume))),
 		}
 		if c.Step == registry.RepairMove {
 			c.To = nsqd("n1").ID()
