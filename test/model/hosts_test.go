@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -82,7 +83,7 @@ func (s *script) clone(n *nsqd) {
 		topics: map[string]*topic{}, pauses: map[string]*pause{}, readAt: map[string]time.Duration{},
 	}
 	s.notef("%s is cloned at %s", n.address, clone.ip)
-	n.clone, n.clonedAt = clone, s.now()
+	n.clone, p.clonedAt = clone, cmp.Or(p.clonedAt, s.now())
 	clone.start()
 	s.later(s.duration(), func() {
 		if n.clone == clone {

@@ -43,8 +43,7 @@ func (o *oracle) isDated(p *process, all bool) (dated bool) {
 // isHiddenFromClone reports whether a process has had a clone, and a peer may have been unable to reach both. The clone
 // then looks like a restart at a new IP address.
 func (o *oracle) isHiddenFromClone(p *process) bool {
-	wasCloned := !p.isClone && p.clonedAt > p.startedAt
-	return wasCloned && (p.httpBlocks > 0 || !o.faultlessSince(p.nsqd, p.clonedAt))
+	return p.clonedAt > 0 && (p.exiting || p.httpBlocks > 0 || !o.faultlessSince(p.nsqd, p.clonedAt))
 }
 
 // mayBeReplacedByClone reports whether a connection has yet to show that its process has outlived such a clone.

@@ -29,10 +29,10 @@ type nsqd struct {
 	legacy          bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
 	balanced        bool // It connects through the load balancer, which also forwards requests to its HTTP port.
 
-	clone                    *nsqd // A running copy of this host. It is in no list of the world, and stops with the original.
-	clonedAt, cloneStoppedAt time.Duration
-	isClone                  bool
-	notBefore                time.Duration // The host is not up before this time.
+	clone          *nsqd // A running copy of this host. It is in no list of the world, and stops with the original.
+	cloneStoppedAt time.Duration
+	isClone        bool
+	notBefore      time.Duration // The host is not up before this time.
 
 	process  *process // It is nil while nsqd is down.
 	disk     []registry.Name
@@ -86,6 +86,7 @@ type process struct {
 	startedAt time.Duration
 	exiting   bool // It has closed its ports.
 	exited    bool
+	clonedAt  time.Duration // When its first clone started, or 0.
 	changedAt time.Duration // When it last connected, or created or deleted a name.
 
 	names    map[registry.Name]*object

@@ -486,15 +486,20 @@ func (s *script) disturbLink() {
 	}
 }
 
-// reconnectNSQD cuts an nsqd off from all peers, while a consumer creates a channel for another host alone.
+// reconnectNSQD cuts an nsqd off from all peers, while a consumer creates a channel for another host alone. The
+// topic is often a new one, because most others have channels.
 func (s *script) reconnectNSQD() {
-	n, other, topic := pick(s, s.nsqds...), pick(s, s.nsqds...), pick(s, s.topics...)
+	n, other, topic := pick(s, s.nsqds...), pick(s, s.nsqds...), pick(s, "logs", "logs", s.topics[0])
+	if p := n.process; p != nil {
+		s.spawn(func() { p.create(registry.Name{Topic: topic}) })
+	}
+	s.sleep(s.upTo(5 * time.Second))
 	s.fault("all links from "+n.address+" are broken", func(delta int) {
 		for _, p := range s.peers {
 			n.links[p].disconnect(delta)
 		}
 	})
-	s.later(s.upTo(time.Second, 30*time.Second), func() {
+	s.later(s.upTo(time.Second, 15*time.Second), func() {
 		if p := other.process; p != nil {
 			s.spawn(func() { p.create(registry.Name{Topic: topic, Channel: "only-" + p.host}) })
 		}

@@ -348,12 +348,14 @@ func bugList() []bug {
 			edits: []overlay.Edit{{
 				File: "store/repairs.go", Old: "case hasBegun(repair):", New: "case $BUG: c.putRepair(repair); $0",
 			}},
-			tries: 1, hunt: (*hunter).simulate, symptom: "intent: .* which no leader has",
+			tries: 1, hunt: (*hunter).simulate, symptom: "intent: the registry has the intents",
 		},
 		{
 			number: 32, what: "an intent to pause that stays at the old address of an nsqd",
-			edits: []overlay.Edit{{File: "store/repairs.go", Old: "c.endRepair(from)", New: "if !$BUG { $0 }"}},
-			tries: 1, hunt: (*hunter).simulate, symptom: "intent: .* which no leader has",
+			edits: []overlay.Edit{{
+				File: "store/repairs.go", Old: "c.adoptPause(repair, c.bareSince(at), step.To)", New: "$0; if $BUG { break }",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "intent: the registry has the intents",
 		},
 		{
 			number: 33, what: "a missing channel that is no longer reported once its repair has failed",
@@ -362,6 +364,24 @@ func bugList() []bug {
 				New: `if g, open := v.gap(at); !open || $BUG && g.failure != "" {`,
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "reported: ",
+		},
+		{
+			number: 34, what: "a repair through the first address that responds",
+			edits: []overlay.Edit{{
+				File: "internal/nsqapi/locate.go", Old: "found, err := l.find(ctx, search{Query: q, policy: p, exclusive",
+				New: "if $BUG { f, err := l.find(ctx, search{Query: Query{NSQD: q.NSQD}, policy: p}); return f.Target, err }; $0",
+			}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "identified: |settled: ",
+		},
+		{
+			number: 35, what: "a clone that ends the sessions of the original",
+			edits: []overlay.Edit{{File: "session/rivals.go", Old: "if len(others) == 0", New: "$0 || $BUG"}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "registered: ",
+		},
+		{
+			number: 36, what: "a reconnect that counts as a restart",
+			edits: []overlay.Edit{{File: "internal/repair/attempt.go", Old: "return a.task.MayResume", New: "$0 && !$BUG"}},
+			tries: 1, hunt: (*hunter).simulate, symptom: "spread: .* newer than its topic",
 		},
 	}
 }
