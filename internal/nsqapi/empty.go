@@ -86,6 +86,7 @@ type ConsumerTracker struct {
 	startTime  int64                  // The start time that the observed process reports.
 	foundBy    time.Time              // When, by this host's clock, consumers will have found that process.
 	provenOnce map[registry.Name]bool // The channels that a sample of that process has proven empty.
+	miscounted map[registry.Name]bool // The channels that have had a negative depth since they were last proven empty.
 }
 
 // ConsumerWait is what remains to be waited for before an idle nsqd is empty. The zero value means nothing.
@@ -94,10 +95,12 @@ type ConsumerWait struct {
 	Remaining time.Duration
 	// Channels lists the channels that have had no ready consumer. If it is empty, the wait ends with the next sample.
 	Channels []registry.Name
+	// Crashed is set if one of them has had a negative depth. That shows a crash, so only a consumer ends the wait.
+	Crashed bool
 }
 
 // IsOver reports whether an idle nsqd can be taken for empty.
-func (w ConsumerWait) IsOver() bool { return w.Remaining == 0 }
+func (w ConsumerWait) IsOver() bool { return w.Remaining == 0 && !w.Crashed }
 
 // String describes a wait that has Channels. It rounds the time up, so that the text does not change with each sample.
 func (w ConsumerWait) String() string {
@@ -109,6 +112,10 @@ func (w ConsumerWait) String() string {
 	if more := len(names) - maxAwaitedNames; more > 0 {
 		names = append(names[:maxAwaitedNames], fmt.Sprintf("%d more", more))
 	}
+	if w.Crashed {
+		return "nsqd has crashed, and does not count all messages: waiting for a consumer to read " +
+			strings.Join(names, ", ")
+	}
 	return fmt.Sprintf("nsqd has just started, and after a crash it does not count all messages: "+
 		"waiting up to %.0f seconds for a consumer to read %s",
 		(w.Remaining + step - 1).Truncate(step).Seconds(), strings.Join(names, ", "))
@@ -119,26 +126,33 @@ const maxAwaitedNames = 5
 
 // Observe takes the next sample of an nsqd. The wait is over once the process has run for rediscoveryTime, or an
 // earlier sample has shown each durable channel empty with a ready consumer. It must be an earlier one, because nsqd
-// may have been just about to send that consumer a message.
+// may have been just about to send that consumer a message. A channel that has had a negative depth always needs such a
+// sample, because its depth can pass through 0 while messages wait.
 func (t *ConsumerTracker) Observe(s Sample) (wait ConsumerWait) {
 	foundBy := s.At.Add(rediscoveryTime - min(s.Uptime, rediscoveryTime))
 	if t.provenOnce == nil || s.StartTime != t.startTime {
-		*t = ConsumerTracker{startTime: s.StartTime, foundBy: foundBy, provenOnce: map[registry.Name]bool{}}
+		*t = ConsumerTracker{
+			startTime: s.StartTime, foundBy: foundBy,
+			provenOnce: map[registry.Name]bool{}, miscounted: map[registry.Name]bool{},
+		}
 	} else if foundBy.Before(t.foundBy) {
 		t.foundBy = foundBy
 	}
-	if !s.At.Before(t.foundBy) {
-		return ConsumerWait{}
-	}
+	remaining := max(0, t.foundBy.Sub(s.At))
 	for _, topic := range s.Topics {
 		for _, c := range topic.Channels {
 			name := registry.Name{Topic: topic.Name, Channel: c.Name}
-			if registry.IsEphemeral(c.Name) || t.provenOnce[name] {
+			if c.Miscounted {
+				t.miscounted[name] = true
+			}
+			isAwaited := t.miscounted[name] || remaining > 0 && !t.provenOnce[name]
+			if registry.IsEphemeral(c.Name) || !isAwaited {
 				continue
 			}
-			wait.Remaining = t.foundBy.Sub(s.At)
+			wait.Remaining, wait.Crashed = remaining, wait.Crashed || t.miscounted[name]
 			if topic.IsProvenEmpty(c) {
 				t.provenOnce[name] = true
+				delete(t.miscounted, name)
 			} else {
 				wait.Channels = append(wait.Channels, name)
 			}

@@ -180,3 +180,27 @@ func TestConsumerTrackerWaitsForEachDurableChannel(t *testing.T) {
 		}
 	}
 }
+
+// A negative depth rises when messages in flight time out, and can reach 0 with messages on disk.
+func TestChannelThatHadANegativeDepthWaitsForAConsumer(t *testing.T) {
+	t.Parallel()
+	var tracker nsqapi.ConsumerTracker
+	ready := []nsqstats.Client{{Ready: 1}}
+	for i, step := range []struct {
+		channel nsqstats.Channel
+		isOver  bool
+	}{
+		{nsqstats.Channel{}, true},
+		{nsqstats.Channel{Depth: 1, Miscounted: true}, false},
+		{nsqstats.Channel{}, false},
+		{nsqstats.Channel{Clients: ready}, false},
+		{nsqstats.Channel{}, true},
+	} {
+		step.channel.Name = "c"
+		sample := nsqapi.Sample{At: time.Unix(int64(3600*i), 0), Uptime: time.Hour}
+		sample.Topics = []nsqstats.Topic{{Name: "t", Channels: []nsqstats.Channel{step.channel}}}
+		if wait := tracker.Observe(sample); wait.IsOver() != step.isOver {
+			t.Errorf("step %d: got %+v", i, wait)
+		}
+	}
+}
