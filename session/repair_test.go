@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -34,6 +35,9 @@ func TestWhichRegisterRequestsARepair(t *testing.T) {
 		"still verifying":    {session.Config{RepairChannels: true, Verifier: &httpPort{delay: time.Second}}, alone, 1},
 		"script":             {session.Config{RepairChannels: true, Verifier: refused}, alone, 0},
 		"without a verifier": {session.Config{RepairChannels: true}, alone, 0},
+		"renamed host": {
+			session.Config{RepairChannels: true, Verifier: &httpPort{err: nsqapi.ErrOtherHostname}}, alone, 1,
+		},
 		"trusted script": {
 			session.Config{RepairChannels: true, Verifier: refused, WaitForCommit: session.WaitNever}, alone, 0,
 		},

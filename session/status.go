@@ -144,7 +144,7 @@ func (m *Manager) Verification(p registry.ProducerID) (known bool, err error) {
 	defer m.mu.Unlock()
 	if s := m.sessions[p]; s != nil && len(s.connections) > 0 {
 		c := s.newestLocked()
-		return c.attempted, c.verifyErr
+		return c.attempted, c.reachErrLocked()
 	}
 	return false, nil
 }

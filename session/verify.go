@@ -2,9 +2,11 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -97,6 +99,10 @@ func (c *Connection) verify(id registry.SessionID) {
 		m.mu.Lock()
 		c.trustLocked() // The client need not wait for the search for rivals.
 		m.mu.Unlock()
+	}
+	// The host was renamed, or the client is a script that uses its nsqd's address. A repair can work in both cases.
+	isRenamed := errors.Is(err, nsqapi.ErrOtherHostname) && atSource
+	if err == nil || isRenamed {
 		rivals = c.findRivals(startTime, atSource, time.Since(began))
 	}
 	m.mu.Lock()
@@ -113,11 +119,12 @@ func (c *Connection) verify(id registry.SessionID) {
 	if !c.phase.isLive() {
 		return
 	}
+	isDated := (err == nil || isRenamed) && !isRetry && len(rivals) == 0
+	if isDated {
+		c.startTime = startTime
+	}
 	if err == nil {
 		c.seenStartTime, c.ownsAddress, c.rivals = startTime, atSource, rivals
-		if !isRetry && len(rivals) == 0 {
-			c.startTime = startTime
-		}
 		if startTime != s.connections[0].seenStartTime || c.phase == established {
 			s.replaceOlderLocked(c)
 		}
@@ -125,13 +132,13 @@ func (c *Connection) verify(id registry.SessionID) {
 			m.startLocked(c.verifySource)
 		}
 	}
-	if c.startTime != 0 && s.proposedID == id {
+	if isDated && c.startTime != 0 && s.proposedID == id {
 		// The session was opened without the start time. Opening it again can make the registry drop all its names.
 		s.reopenLocked()
 		s.restoreLocked(c)
 	}
-	if c.startTime != 0 {
-		s.doubtEarlierProcessesLocked(c.startTime)
+	if isDated {
+		s.doubtEarlierProcessesLocked(c)
 	}
 	if s.presence == opening {
 		s.scheduleLocked(c.priorityLocked(registry.Name{}))
@@ -197,8 +204,16 @@ func (c *Connection) isAccepted() bool {
 	}
 }
 
+// reachErrLocked returns why the latest attempt did not identify the client's nsqd, or nil.
+func (c *Connection) reachErrLocked() error {
+	if errors.Is(c.verifyErr, nsqapi.ErrOtherHostname) && c.startTime != 0 {
+		return nil
+	}
+	return c.verifyErr
+}
+
 // mayRepairLocked reports whether the client has no channel of a topic, and may be an nsqd. The verification need not
 // have finished, because the leader repeats it.
 func (c *Connection) mayRepairLocked(topic string) bool {
-	return c.m.cfg.Verifier != nil && c.verifyErr == nil && len(c.declared.topics[topic]) == 0
+	return c.m.cfg.Verifier != nil && c.reachErrLocked() == nil && len(c.declared.topics[topic]) == 0
 }

@@ -2,6 +2,9 @@ package api
 
 import "github.com/lookupd/lookupd/registry"
 
+// SharedAddressReason is part of the reason for a failed repair if the nsqd's address leads to other nsqds too.
+const SharedAddressReason = "a shared address gets no changes"
+
 // ChannelRepair is the part of the status that concerns topics without their channels.
 type ChannelRepair struct {
 	// Number of topics that have lacked a channel on an nsqd for more than 5 s. A topic counts once for each such nsqd,

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/rate"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -36,10 +37,14 @@ var (
 	// be able to read the peer's status, so details would let it scan the peer's network.
 	errNotFound = errors.New("this nsqd does not respond there")
 	// errShared means that an address may lead to several nsqds.
-	errShared       = errors.New("a shared address gets no changes")
+	errShared       = errors.New(api.SharedAddressReason)
 	errAlternates   = fmt.Errorf("%w: different nsqds respond there in turn", errShared)
+	errSharedID     = fmt.Errorf("%w: another host announces the same address and responds there", errShared)
 	errOtherProcess = errors.New("another process responds")
 )
+
+// ErrOtherHostname means that an nsqd has responded with the right ID, but with another host name.
+var ErrOtherHostname = errors.New("the nsqd there reports another host name")
 
 // LocatorConfig configures a Locator. All fields are optional.
 type LocatorConfig struct {
@@ -111,6 +116,7 @@ type search struct {
 	policy
 	// exclusive is set if the address must lead to no other nsqd, because further requests will rely on that.
 	exclusive bool
+	source    netip.AddrPort // source is the nsqd's HTTP port at its source address. find sets it.
 }
 
 // location is where an nsqd has just responded.
@@ -137,10 +143,10 @@ func (l *Locator) locate(ctx context.Context, q Query, p policy) (Target, error)
 	_, errs := Map(make([]struct{}, confirmations), func(struct{}) (location, error) {
 		return l.probe(ctx, again, found.address, found.serverName)
 	})
-	switch {
-	case l.responders.alternates(found.address):
-		return Target{}, errAlternates
-	case cmp.Or(errs...) != nil: // As with errNotFound, the details could reveal what is behind an announced address.
+	if err := l.responders.check(found.address); err != nil {
+		return Target{}, err
+	}
+	if cmp.Or(errs...) != nil { // As with errNotFound, the details could reveal what is behind an announced address.
 		return Target{}, errors.New("the nsqd has responded to only some requests")
 	}
 	return found.Target, nil
@@ -148,6 +154,9 @@ func (l *Locator) locate(ctx context.Context, q Query, p policy) (Target, error)
 
 // Reach checks that the nsqd exists that a client claims to be, and returns its start time in Unix seconds. Unless
 // atSource is true, that does not show that the client is this nsqd.
+//
+// nsqd keeps announcing the host name that it started with. So if the nsqd at the source address reports another one,
+// Reach returns its start time along with ErrOtherHostname, and that start time identifies it from then on.
 func (l *Locator) Reach(ctx context.Context, client registry.ProducerInfo) (startTime int64, atSource bool, err error) {
 	found, err := l.find(ctx, search{Query: Query{NSQD: client}, policy: l.clientPolicy()})
 	return found.StartTime, found.atSource, err
@@ -203,6 +212,7 @@ func (l *Locator) find(ctx context.Context, s search) (location, error) {
 	if err != nil {
 		return location{}, err
 	}
+	s.source = source
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -210,14 +220,14 @@ func (l *Locator) find(ctx context.Context, s search) (location, error) {
 
 	atSource := startFuture(&wg, func() (location, error) {
 		found, err := l.try(ctx, s, source, "")
-		found.atSource = err == nil
+		found.atSource = err == nil || errors.Is(err, ErrOtherHostname)
 		return found, err
 	})
 	if announced, _ := netip.ParseAddr(s.NSQD.BroadcastAddress); announced.Unmap() == source.Addr() {
 		found, err := atSource.wait()
 		return found, cmp.Or(sharedWith(s.Sharing.Announced), err)
 	}
-	atAnnounced := startFuture(&wg, func() (location, error) { return l.findAnnounced(ctx, s, source, atSource) })
+	atAnnounced := startFuture(&wg, func() (location, error) { return l.findAnnounced(ctx, s, atSource) })
 
 	select {
 	case <-atAnnounced.done:
@@ -234,11 +244,15 @@ func (l *Locator) find(ctx context.Context, s search) (location, error) {
 	if announcedErr == nil {
 		return found, nil
 	}
+	if errors.Is(announcedErr, errSharedID) { // The source address would show only one of the hosts behind this ID.
+		return location{}, announcedErr
+	}
 	found, sourceErr := atSource.wait()
-	if sourceErr = cmp.Or(sharedWith(s.Sharing.Source), sourceErr); sourceErr == nil {
+	sourceErr = cmp.Or(sharedWith(s.Sharing.Source), sourceErr)
+	if sourceErr == nil {
 		return found, nil
 	}
-	return location{}, fmt.Errorf("%w; announced address %.80s: %w", sourceErr, s.NSQD.HTTPAddress(), announcedErr)
+	return found, fmt.Errorf("%w; announced address %.80s: %w", sourceErr, s.NSQD.HTTPAddress(), announcedErr)
 }
 
 func isClosedWithin(c <-chan struct{}, d time.Duration) bool {
@@ -259,13 +273,11 @@ func sharedWith(other registry.ProducerID) error {
 }
 
 // findAnnounced returns the first IP address of the announced host at which the nsqd responds.
-func (l *Locator) findAnnounced(
-	ctx context.Context, s search, source netip.AddrPort, atSource *future,
-) (location, error) {
+func (l *Locator) findAnnounced(ctx context.Context, s search, atSource *future) (location, error) {
 	if err := sharedWith(s.Sharing.Announced); err != nil {
 		return location{}, err
 	}
-	ips, serverName, err := l.resolve(ctx, s.NSQD.BroadcastAddress, source.Addr(), s.policy)
+	ips, serverName, err := l.resolve(ctx, s.NSQD.BroadcastAddress, s.source.Addr(), s.policy)
 	if err != nil {
 		return location{}, err
 	}
@@ -280,13 +292,13 @@ func (l *Locator) findAnnounced(
 	defer cancel()
 	for _, ip := range ips {
 		wg.Go(func() {
-			isSource := ip == source.Addr()
+			isSource := ip == s.source.Addr()
 			// The source address is worth a second request only if it needs the host name, as a certificate may.
 			if isSource && succeeds(ctx, atSource) {
 				results <- result{location: atSource.location}
 				return
 			}
-			found, err := l.try(ctx, s, netip.AddrPortFrom(ip, source.Port()), serverName)
+			found, err := l.try(ctx, s, netip.AddrPortFrom(ip, s.source.Port()), serverName)
 			found.atSource = isSource
 			results <- result{found, err}
 		})
@@ -318,10 +330,19 @@ func succeeds(ctx context.Context, f *future) bool {
 // try probes one address of a search.
 func (l *Locator) try(ctx context.Context, s search, address netip.AddrPort, serverName string) (location, error) {
 	found, err := l.probe(ctx, s.Query, address, serverName)
-	if s.exclusive && err == nil && l.responders.alternates(address) {
-		return location{}, errAlternates
+	if !s.exclusive {
+		return found, err
 	}
-	return found, err
+	switch {
+	case errors.Is(err, ErrOtherHostname) && address != s.source:
+		err = errSharedID
+	case err == nil:
+		err = l.responders.check(address)
+	}
+	if err != nil {
+		return location{}, err
+	}
+	return found, nil
 }
 
 // resolve returns the IP addresses of an announced host that the policy permits, and its name if it has one.

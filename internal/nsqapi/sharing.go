@@ -79,6 +79,7 @@ type responders struct {
 type history struct {
 	processes    []Identity // The latest process to respond is the last.
 	alternatedAt time.Time  // alternatedAt is when a process last responded again after another one had.
+	sameID       bool       // sameID is set if these two processes announce the same address.
 }
 
 func (h history) alternates() bool {
@@ -97,6 +98,8 @@ func (r *responders) add(address netip.AddrPort, process Identity) {
 	case i >= 0 && i == len(h.processes)-1:
 		return
 	case i >= 0:
+		hasSameID := func(other Identity) bool { return other.ID == process.ID }
+		h.sameID = h.sameID && h.alternates() || slices.ContainsFunc(h.processes[i+1:], hasSameID)
 		h.processes, h.alternatedAt = slices.Delete(h.processes, i, i+1), time.Now()
 	case len(h.processes) == maxResponders:
 		h.processes = slices.Delete(h.processes, 0, 1)
@@ -116,9 +119,15 @@ func (r *responders) evictLocked() {
 	r.histories = kept
 }
 
-// alternates reports whether different processes have recently responded in turn at an address.
-func (r *responders) alternates(address netip.AddrPort) bool {
+// check returns an error if different processes have recently responded in turn at an address.
+func (r *responders) check(address netip.AddrPort) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.histories[address].alternates()
+	switch h := r.histories[address]; {
+	case !h.alternates():
+		return nil
+	case h.sameID:
+		return errSharedID
+	}
+	return errAlternates
 }

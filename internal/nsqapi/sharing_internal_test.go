@@ -66,6 +66,33 @@ func inTurn(handlers ...http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { handlers[int(turn.Add(1)-1)%len(handlers)](w, r) }
 }
 
+// onHost makes an nsqd report another host name.
+func onHost(hostname string, nsqd http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		recorder := httptest.NewRecorder()
+		nsqd(recorder, r)
+		_, _ = io.WriteString(w, strings.Replace(recorder.Body.String(), `"h"`, `"`+hostname+`"`, 1))
+	}
+}
+
+func TestStartTimeIdentifiesTheNSQDOfARenamedHost(t *testing.T) {
+	t.Parallel()
+	n := &fakeNetwork{
+		servers:  map[string]*httptest.Server{sourceHTTP: serve(t, onHost("renamed", emptyNSQD(hostName)))},
+		resolved: []string{sourceIP},
+	}
+	l, nsqd := n.locator(LocatorConfig{}), announcing(hostName)
+	startTime, atSource, err := l.Reach(t.Context(), nsqd)
+	if startTime != 7 || !atSource || !errors.Is(err, ErrOtherHostname) {
+		t.Errorf("Reach: got %d, %t, %v", startTime, atSource, err)
+	}
+	for startTime, isFound := range map[int64]bool{0: false, 6: false, 7: true} {
+		if _, err := l.Locate(t.Context(), Query{NSQD: nsqd, StartTime: startTime}); (err == nil) != isFound {
+			t.Errorf("with the start time %d: got %v", startTime, err)
+		}
+	}
+}
+
 func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 	t.Parallel()
 	const atSource, atAnnounced = "http://" + sourceHTTP, "http://" + hostName + "@" + announcedHTTP
@@ -81,6 +108,7 @@ func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 		"it is shared":                    {source: nsqd, announced: nsqd, sharing: Sharing{Announced: "b:1"}, want: atSource},
 		"the source is shared":            {source: nsqd, announced: slow, sharing: Sharing{Source: "b:1"}, want: atAnnounced},
 		"only a shared source responds":   {source: nsqd, announced: other, sharing: Sharing{Source: "b:1"}},
+		"another host has the same ID":    {source: nsqd, announced: onHost("other", nsqd)},
 		"a balancer that nothing reveals": {source: http.NotFound, announced: inTurn(nsqd, other)},
 	} {
 		n := &fakeNetwork{
@@ -119,7 +147,7 @@ func TestOnlyAProcessThatReturnsShowsALoadBalancer(t *testing.T) {
 			for _, startTime := range startTimes {
 				r.add(address, Identity{StartTime: startTime})
 			}
-			if got := r.alternates(address); got != want {
+			if got := r.check(address) != nil; got != want {
 				t.Errorf("after %v: got %t", startTimes, got)
 			}
 		}

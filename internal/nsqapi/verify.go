@@ -63,7 +63,8 @@ func (l *Locator) probe(ctx context.Context, q Query, address netip.AddrPort, se
 	case match == OtherNSQD:
 		return location{}, fmt.Errorf("%s: belongs to another nsqd, %.80q on host %.64q", &target, got.ID, got.Hostname)
 	case match == OtherHost:
-		return location{}, fmt.Errorf("%s: the nsqd there reports another host name, %.64q", &target, got.Hostname)
+		err := fmt.Errorf("%s: %w, %.64q", &target, ErrOtherHostname, got.Hostname)
+		return location{Target: Target{Identity: got}}, err
 	case match == SameHost && q.SameProcess:
 		return location{}, fmt.Errorf("%s: %w", &target, errOtherProcess)
 	}

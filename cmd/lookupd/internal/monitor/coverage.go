@@ -37,11 +37,12 @@ type Coverage struct {
 }
 
 type reachability struct {
-	sharing nsqapi.Sharing
-	reached bool
-	err     error // err is nil if the nsqd was reached, or if no attempt has finished.
-	backoff time.Duration
-	retryAt time.Time
+	sharing   nsqapi.Sharing
+	startTime int64 // startTime identifies the nsqd if its host was renamed. It is 0 if no peer has verified it.
+	reached   bool
+	err       error // err is nil if the nsqd was reached, or if no attempt has finished.
+	backoff   time.Duration
+	retryAt   time.Time
 }
 
 // isOutdatedBy reports whether an address of the nsqd has become shared, or is no longer.
@@ -60,7 +61,7 @@ func (c *Coverage) Poll(ctx context.Context) {
 	_ = c.refreshLocked() // The view fails only during shutdown.
 	for nsqd, r := range c.nsqds {
 		if !r.reached && !time.Now().Before(r.retryAt) {
-			due = append(due, attempt{nsqapi.Query{NSQD: nsqd, Sharing: r.sharing}, r})
+			due = append(due, attempt{nsqapi.Query{NSQD: nsqd, StartTime: r.startTime, Sharing: r.sharing}, r})
 		}
 	}
 	c.mu.Unlock()
@@ -114,6 +115,12 @@ func (c *Coverage) refreshLocked() error {
 				r = &reachability{}
 			}
 			r.sharing, nsqds[nsqd] = sharing, r
+			if r.reached {
+				continue
+			}
+			if processes := v.Processes(nsqd.ID()); len(processes) > 0 {
+				r.startTime = processes[0].StartTime
+			}
 		}
 		c.index, c.nsqds = index, nsqds
 		return nil
