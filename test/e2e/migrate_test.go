@@ -141,6 +141,27 @@ curl -X POST 'http://nsqd1:4151/channel/create?topic=orders&channel=billing'`}))
 	})
 }
 
+func TestMigratePlanNamesAChannelThatARepairWouldSpread(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, oldTCP, oldHTTP := w.nsqlookupd("old")
+	one, two, peer := w.nsqd("one", oldTCP), w.nsqd("two", oldTCP), w.cluster(1).Peers[0]
+	mustPost(t, two.url("/topic/create?topic=logs"))
+	mustPost(t, one.url("/topic/create?topic=logs"))
+	mustPost(t, one.url("/channel/create?topic=logs&channel=host1"))
+	eventually(t, func(ctx context.Context) error {
+		body, err := get(ctx, oldHTTP, "/lookup?topic=logs")
+		if err == nil && (!strings.Contains(body, "host1") || strings.Count(body, "broadcast_address") != 2) {
+			err = fmt.Errorf("incomplete: %s", body)
+		}
+		return err
+	})
+	out := w.mustShell("lookupctl migrate plan --from " + oldHTTP + " --to " + peer.HTTPAddress())
+	if !strings.Contains(out, "their topic without any:\n  logs/host1\n") {
+		t.Error(out)
+	}
+}
+
 // nsqlookupd remembers a channel that was deleted on its only nsqd.
 func TestMigrateImportsDeletedChannelOnlyIfThePlanNamesIt(t *testing.T) {
 	t.Parallel()

@@ -23,6 +23,8 @@ type Unconfirmed struct {
 	Channels []registry.Name
 	// Unscanned lists the nsqds that may have the channels nevertheless, and the nsqlookupds that may know such nsqds.
 	Unscanned []string
+	// Spreading lists the channels that some nsqd has, and that a repair would add to a topic without channels on another.
+	Spreading []registry.Name
 
 	nsqlookupds []string
 }
@@ -42,8 +44,22 @@ With -repair-channels, running nsqds get them too if their topic has no durable 
 channel, it fills the disks. To leave one out, delete it in each nsqlookupd before the import, for example:
 `
 
-// Advice returns a paragraph that names every channel, or "" if there is none.
-func (u Unconfirmed) Advice() string {
+const spreadingAdvice = `With -repair-channels, the other nsqd gets them after the import, and they take its waiting messages. If they are for
+one host only, first create that nsqd's own channel on it.
+`
+
+// Advice returns a paragraph for each kind of channel that the operator must see, or "" if there is none.
+func (u Unconfirmed) Advice() string { return u.adviseOnUnconfirmed() + u.adviseOnSpreading() }
+
+func (u Unconfirmed) adviseOnSpreading() string {
+	if len(u.Spreading) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\nOne nsqd has these channels, and another has their topic without any:\n  %s\n%s",
+		strings.Join(Unconfirmed{Channels: u.Spreading}.Paths(), "\n  "), spreadingAdvice)
+}
+
+func (u Unconfirmed) adviseOnUnconfirmed() string {
 	if len(u.Channels) == 0 {
 		return ""
 	}
@@ -131,13 +147,14 @@ func (m *Migration) findUnconfirmed(ctx context.Context, changes []backup.Change
 		return u, err
 	}
 	var mu sync.Mutex
-	found := map[registry.Name]bool{}
+	found, isBare := map[registry.Name]bool{}, map[string]bool{}
 	addresses := slices.Sorted(maps.Keys(nsqds))
 	_, errs := nsqapi.Map(addresses, func(address string) (any, error) {
 		stats, err := m.NSQ.Stats(ctx, nsqds[address], "")
 		mu.Lock()
 		defer mu.Unlock()
 		for _, topic := range stats.Topics {
+			isBare[topic.Name] = isBare[topic.Name] || !topic.HasDurableChannel()
 			for _, c := range topic.Channels {
 				found[registry.Name{Topic: topic.Name, Channel: c.Name}] = true
 			}
@@ -148,6 +165,11 @@ func (m *Migration) findUnconfirmed(ctx context.Context, changes []backup.Change
 		if errs[i] != nil {
 			m.Warn(fmt.Errorf("the channels of nsqd %s are unknown: %w", address, errs[i]))
 			unscanned = append(unscanned, "nsqd "+address)
+		}
+	}
+	for _, name := range u.Channels {
+		if found[name] && isBare[name.Topic] {
+			u.Spreading = append(u.Spreading, name)
 		}
 	}
 	u.Channels = slices.DeleteFunc(u.Channels, func(name registry.Name) bool { return found[name] })
