@@ -92,9 +92,11 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	r := &removal{process: p, at: w.now(), index: w.index()}
 	// A delete in lookupd alone removes the registration, after which no peer commits the UNREGISTER.
 	isHeld := o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
-	// Nor does a peer at which a half-open connection of another host with this address still declares the channel.
+	// Nor does a peer at which a half-open connection still declares the channel. That of another host is not replaced,
+	// and neither is one of this process if the balancer keeps the peer from verifying the source of the newer one.
 	isShadowed := slices.ContainsFunc(o.streams, func(s *stream) bool {
-		return s.info.ID() == p.id() && s.info.Hostname != p.info.Hostname && s.declared[name] != nil
+		stays := s.info.Hostname != p.info.Hostname || p.balanced && s.halfOpen
+		return s.info.ID() == p.id() && stays && s.declared[name] != nil
 	})
 	// A peer takes the UNREGISTER of an older connection for a shutdown if a clone has connected since.
 	isCloned := slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info.ID() == p.id() && s.process.isClone })

@@ -315,6 +315,11 @@ func (o *oracle) trackUnregister(c registry.Unregister) {
 		o.trackStaleChannel(name)
 		return
 	}
+	// nsqd reports the channels of a deleted topic one by one, perhaps after it has created the topic again.
+	if n := o.w.nsqd(c.Producer); n.deletedFrom[c.Topic] && n.has(registry.Name{Topic: c.Topic}) && !n.has(name) {
+		o.exempt(earlierTopic)
+		delete(n.topics[c.Topic].owed, name)
+	}
 	// The nsqd is shutting down, or deleting the topic. lookupd cannot know that if a fault hides what follows.
 	o.w.after(deletionDelay, func() {
 		if o.reference.Sessions[h].ID == c.Session && o.reference.Names[registry.Name{Topic: c.Topic}][h] {
