@@ -142,7 +142,7 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 	if !canConfirm && len(selected) == 0 {
 		report.keepLeftovers(keepUnconfirmed, func(api.LeftoverID) bool { return true })
 	}
-	describeLeftovers(e, &report)
+	describeLeftovers(ctx, e, &report)
 
 	var actions []string
 	if len(selected) > 0 {
@@ -152,7 +152,7 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 		actions = append(actions, "forget "+countLeftovers(leftovers))
 	}
 	switch {
-	case len(actions) == 0 && len(report.Names) == 0:
+	case len(actions) == 0 && len(report.Names)+len(report.Leftovers) == 0:
 		e.out.Captionf("Nothing to prune: there is no such topic or channel without an nsqd.")
 	case len(actions) == 0:
 		e.out.Captionf("Nothing to prune with these options.")

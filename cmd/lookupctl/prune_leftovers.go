@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/diagnose"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
@@ -76,7 +77,7 @@ func (r *pruneReport) keepLeftovers(reason keepReason, keeps func(api.LeftoverID
 
 // describeLeftovers prints a summary, because there can be leftovers of many thousands of nsqds, and warns of what
 // forgetting them means.
-func describeLeftovers(e *env, report *pruneReport) {
+func describeLeftovers(ctx context.Context, e *env, report *pruneReport) {
 	if spared := report.leftovers(keepTooRecent); len(spared) > 0 {
 		e.out.Captionf("Keeping %s: not known to be old enough.", countLeftovers(spared))
 	}
@@ -84,7 +85,7 @@ func describeLeftovers(e *env, report *pruneReport) {
 		e.out.Captionf("Keeping %s: --yes forgets them.", countLeftovers(spared))
 	}
 	selected := report.leftovers("")
-	var pauses, gaps, optOuts int
+	var pauses, gaps, optOuts, bare int
 	var paused []string
 	isListed := map[registry.ProducerID]bool{}
 	for _, l := range selected {
@@ -97,6 +98,8 @@ func describeLeftovers(e *env, report *pruneReport) {
 			}
 		case l.Gap:
 			gaps++
+		case l.OptOuts == 0:
+			bare++
 		}
 	}
 	if pauses+gaps+optOuts > 0 {
@@ -104,15 +107,30 @@ func describeLeftovers(e *env, report *pruneReport) {
 			text.Plural(gaps, "other unfinished repair"), text.Plural(optOuts, "deleted channel"))
 	}
 	if pauses > 0 {
-		e.out.Notef("Warning: lookupd may have paused topics on %s. If such an nsqd returns after prune, its topics "+
-			"may stay paused, and check will not name them.", text.List(paused))
+		e.out.Notef("Warning: lookupd may have paused topics on %s. If such an nsqd still runs or returns, "+
+			"its topics may stay paused, and after prune check will not name them.", text.List(paused))
+		nameMovedPauses(ctx, e)
+	}
+	if bare > 0 {
+		e.out.Notef("Warning: %s had no channel on the departed nsqd. If that only reconnects after prune, a repair "+
+			"treats it as restarted, and gives it the channels of other hosts.", text.Plural(bare, "topic"))
 	}
 	if optOuts > 0 {
 		e.out.Notef("Warning: if an nsqd returns after prune, a repair may create the channels again that were " +
 			"deleted there.")
 	}
-	if pauses+optOuts > 0 {
+	if pauses+optOuts+bare > 0 {
 		e.out.Notef("--older-than spares the nsqds that have left recently.")
+	}
+}
+
+// nameMovedPauses prints what check finds from the pauses of departed nsqds, which is the last chance to do so.
+func nameMovedPauses(ctx context.Context, e *env) {
+	status, _, _ := e.lookupd.Status(ctx) // Without a status there is only the general warning.
+	for _, f := range diagnose.MovedPauses(ctx, e.lookupd, e.nsq, status) {
+		if f.Level != api.LevelUnknown {
+			e.out.Notef("Warning: %s.\n  -> %s", f.What, f.Next)
+		}
 	}
 }
 

@@ -40,7 +40,8 @@ func (m MovedPause) Finding() api.Finding {
 	f.What = fmt.Sprintf("%s has %s paused; it may be %s, with a pause of lookupd",
 		m.NSQD, text.Topics(len(m.Topics), []string{m.Topics[0].Name}), suspect)
 	f.Impact = pauseImpact
-	f.Advice = "the pause may also be an operator's. If it is not, " + UnpauseAdvice
+	f.Advice = "the pause may also be an operator's. If it is not, " + UnpauseAdvice +
+		" (lookupctl prune then ends the other finding)"
 	if len(m.Topics) > maxGroupTopics {
 		f.Advice += fmt.Sprintf(". For the first %d topics", maxGroupTopics)
 	}

@@ -129,6 +129,14 @@ func verificationFailure(s *api.Status, id registry.ProducerID) string {
 	return ""
 }
 
+// HasSharedAddress reports whether a peer has found that the address of an nsqd leads to other nsqds too. A command
+// for that address would reach them in turn.
+func HasSharedAddress(s *api.Status, id registry.ProducerID) bool {
+	isShared := func(reason string) bool { return strings.Contains(reason, api.SharedAddressReason) }
+	return isShared(verificationFailure(s, id)) ||
+		slices.ContainsFunc(s.Gaps, func(g api.GapGroup) bool { return g.NSQD == id && isShared(g.Failure) })
+}
+
 // expectsRepair reports whether all peers request repairs, and nothing shows that those of an nsqd fail.
 func expectsRepair(s *api.Status, id registry.ProducerID) bool {
 	with, without := repairSettings(s)
@@ -159,6 +167,8 @@ const (
 	gapImpact = "the first consumer to connect takes all waiting messages, and the other channels miss them"
 	// GapAdvice says how to create the channels of a topic by hand without losing messages.
 	GapAdvice = "before a consumer connects, pause the topic on that nsqd, create all its channels, and unpause it"
+	// SharedAddressAdvice replaces the command for an nsqd that has a shared address.
+	SharedAddressAdvice = "use an address that leads to this nsqd alone, which it should also announce"
 )
 
 func checkGaps(f Facts, report reportFunc) {
@@ -179,6 +189,12 @@ func checkGaps(f Facts, report reportFunc) {
 			finding.Next = "start the channel's consumer, or run"
 			finding.Command = text.Command("channel create --nsqd="+text.Quote(string(g.NSQD)), g.First[0], g.Channel)
 		}
+		if HasSharedAddress(&f.Status, g.NSQD) {
+			finding.Next, finding.Command = "create the channels on that nsqd: "+SharedAddressAdvice, ""
+			if g.Channel == "" {
+				finding.Next = GapAdvice + ": " + SharedAddressAdvice
+			}
+		}
 		finding.What += "; " + ExplainGap(&f.Status, g)
 		report(finding)
 	}
@@ -194,7 +210,7 @@ func checkPauses(f Facts, report reportFunc) {
 			rest -= g.Topics
 		}
 		if g.State != api.PauseRepairing {
-			report(DescribePause(g, f.Now))
+			report(DescribePause(&f.Status, g, f.Now))
 		}
 	}
 	if rest > 0 {
@@ -205,7 +221,7 @@ func checkPauses(f Facts, report reportFunc) {
 const pauseImpact = "messages wait on that nsqd, and consumers get none of them"
 
 // DescribePause returns the finding for pauses that are stuck or away.
-func DescribePause(g api.PauseGroup, now time.Time) api.Finding {
+func DescribePause(s *api.Status, g api.PauseGroup, now time.Time) api.Finding {
 	var urls []string
 	for _, topic := range g.First {
 		urls = append(urls, text.NSQDURL(g.HTTPAddress, "unpause", registry.Name{Topic: topic}))
@@ -235,12 +251,15 @@ func DescribePause(g api.PauseGroup, now time.Time) api.Finding {
 		finding.What += ", because the nsqd is not connected"
 		finding.Next = "start the nsqd, and let it connect to the peers (lookupctl check finds it at a new address). " +
 			forget + ". Or create the missing channels there yourself, and then unpause"
+	case HasSharedAddress(s, g.NSQD):
+		finding.Next = "create the missing channels on that nsqd, and then unpause: " + SharedAddressAdvice
+		finding.Command = ""
 	default:
 		finding.Next += "; lookupd keeps retrying. Or create the missing channels there yourself, and then unpause"
 	}
 	if g.State == api.PauseAway {
 		finding.Level, finding.Impact = api.LevelOK, "lookupd still undoes the pause if the nsqd returns"
-	} else if g.Topics > len(g.First) && !g.Displaced {
+	} else if g.Topics > len(g.First) && finding.Command != "" {
 		finding.Next += fmt.Sprintf(" the topics in nsqadmin. For the first %d", len(g.First))
 	}
 	return finding

@@ -198,8 +198,19 @@ func TestDisplacedPauseGetsNoCommandForTheOtherHost(t *testing.T) {
 		NSQD: "n:4150", HTTPAddress: "n:4151", Hostname: "c0ffee", Displaced: true, State: api.PauseStuck,
 		Topics: 1, First: []string{"orders"},
 	}
-	f := health.DescribePause(g, time.Now())
+	f := health.DescribePause(&api.Status{}, g, time.Now())
 	if f.Level != api.LevelCrit || f.Command != "" || !strings.Contains(f.What, "c0ffee") {
 		t.Errorf("got %+v", f)
+	}
+}
+
+func TestSharedAddressGetsNoCommand(t *testing.T) {
+	g := api.PauseGroup{NSQD: "n:4150", Connected: true, State: api.PauseStuck, Topics: 1, First: []string{"orders"}}
+	for failure, hasCommand := range map[string]bool{"timeout": true, api.SharedAddressReason + ": detail": false} {
+		var s api.Status
+		s.Gaps = []api.GapGroup{{NSQD: g.NSQD, Failure: failure}}
+		if f := health.DescribePause(&s, g, time.Now()); (f.Command != "") != hasCommand {
+			t.Errorf("after %q: got %+v", failure, f)
+		}
 	}
 }

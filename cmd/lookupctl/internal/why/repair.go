@@ -45,7 +45,7 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", text.Topics(g.Topics, g.First),
 				g.NSQD)
 		default:
-			f := health.DescribePause(g, e.Now)
+			f := health.DescribePause(&e.Status, g, e.Now)
 			p.Level, p.What, p.Next, p.Command = f.Level, f.What, capitalize(f.Next), f.Command
 		}
 		found = append(found, p)
@@ -81,6 +81,10 @@ func (p *paths) adviseOnGap(problem *Problem, f *fault) {
 		problem.What += "; " + health.ExplainGap(&p.Status, p.Status.Gaps[i])
 	}
 	problem.Next = capitalize(health.GapAdvice)
+	if health.HasSharedAddress(&p.Status, n.ID) {
+		problem.Next, problem.Command = problem.Next+": "+health.SharedAddressAdvice, ""
+		return
+	}
 	if p.Topic == nil { // Only the diagnosis of a single topic knows all its channels.
 		problem.Next, problem.Command = problem.Next+". For the commands, see", text.Command("why", f.Topic)
 		return
