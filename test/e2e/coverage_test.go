@@ -52,8 +52,9 @@ func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
 	wantFinding(api.LevelOK, "every voter has reached")
 
 	time.Sleep(3 * time.Second) // The peers look for work every second.
-	if got := responses.Load(); got != int64(len(c.Peers)) {
-		t.Errorf("the nsqd has responded %d times, want once for each peer", got)
+	// Its own peer verifies it with one request. The other two locate it, which takes five.
+	if got := responses.Load(); got != 1+2*5 {
+		t.Errorf("the nsqd has responded %d times, want one attempt of each peer", got)
 	}
 }
 

@@ -171,8 +171,9 @@ func (r recorder) recordData(ctx context.Context, work string) error {
 		disconnects bool
 	}{
 		{name: "one", tcp: 4150, http: 1, names: []string{"live", "mail#ephemeral", "live logs#ephemeral"}}, // nothing answers at port 1, so it is not empty
-		{name: "two", tcp: 4152, http: port, names: []string{"live", "live mail"}},
+		// The next two share an HTTP port, so the drain finishes only before the second one connects.
 		{name: "three", tcp: 4154, http: port, names: []string{"old", "old mail"}, disconnects: true},
+		{name: "two", tcp: 4152, http: port, names: []string{"live", "live mail"}},
 	} {
 		conn, err := connect(ctx, first, nsqd.name, nsqd.tcp, nsqd.http, nsqd.names)
 		if err != nil {
