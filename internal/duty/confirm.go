@@ -29,7 +29,7 @@ const (
 )
 
 // confirmDeletions tells deletions on nsqds from shutdowns, until ctx is done.
-func confirmDeletions(ctx context.Context, cfg Config, nsqds *locator) {
+func confirmDeletions(ctx context.Context, cfg Config, nsqds *directory) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
@@ -72,7 +72,7 @@ func urgent(v *store.View) (all []unconfirmed) {
 // earlyConfirmer confirms deletions by reading their nsqds. It tries each one once, and leaves the rest to the timeout.
 type earlyConfirmer struct {
 	cfg      Config
-	nsqds    *locator
+	nsqds    *directory
 	locating chan struct{} // locating is a semaphore for the calls of NSQDs.Locate.
 	workers  sync.WaitGroup
 	tried    map[unconfirmed]bool // tried has the result of the previous scan. Only run uses it.

@@ -25,13 +25,8 @@ type Cluster interface {
 	Serving() error
 }
 
-// NSQDs is the client with which the leader repairs channels, confirms deletions and probes drains. nsqapi.Locator
-// documents the methods.
-type NSQDs interface {
-	repair.Client
-	Locate(context.Context, nsqapi.Query) (nsqapi.Target, error)
-	EmptyProbe(query func() nsqapi.Query) func(context.Context) (bool, error)
-}
+// NSQDs is the client with which the leader repairs channels and confirms deletions.
+type NSQDs = repair.NSQDs
 
 // Config configures Duties. cluster.Config documents the settings, and the defaults of those that may be zero.
 type Config struct {
@@ -55,7 +50,7 @@ type Config struct {
 // Duties are the tasks of one peer.
 type Duties struct {
 	cfg   Config
-	nsqds *locator
+	nsqds *directory
 }
 
 // New returns the duties of a peer. It starts nothing.
@@ -63,12 +58,18 @@ func New(cfg Config) *Duties {
 	cfg.DeletionDelay = cmp.Or(cfg.DeletionDelay, 10*time.Second)
 	cfg.DrainInterval = cmp.Or(cfg.DrainInterval, 5*time.Second)
 	cfg.DrainRetention = cmp.Or(cfg.DrainRetention, 24*time.Hour)
-	if cfg.NSQDs == nil {
-		cfg.NSQDs = nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: cfg.Log})
+	locator, isLocator := cfg.NSQDs.(*nsqapi.Locator)
+	if !isLocator {
+		locator = nsqapi.NewLocator(nsqapi.LocatorConfig{Logger: cfg.Log})
 	}
-	nsqds := &locator{NSQDs: cfg.NSQDs, cluster: cfg.Cluster}
+	if cfg.NSQDs == nil {
+		cfg.NSQDs = locator
+	}
+	nsqds := &directory{cluster: cfg.Cluster}
 	if cfg.EmptyProbe == nil {
-		cfg.EmptyProbe = nsqds.emptyProbe
+		cfg.EmptyProbe = func(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
+			return locator.EmptyProbe(func() nsqapi.Query { return nsqds.query(nsqd) })
+		}
 	}
 	if cfg.LastPing == nil {
 		cfg.LastPing = func(registry.ProducerID) (time.Time, bool) { return time.Time{}, false }
@@ -88,8 +89,8 @@ func (d *Duties) Lead(ctx context.Context, term uint64) {
 	wg.Go(func() { confirmDeletions(ctx, cfg, d.nsqds) })
 	wg.Go(func() { expireAway(ctx, cfg) })
 	repair.Duty{
-		Term: term, Cluster: cfg.Cluster, NSQDs: d.nsqds, Log: cfg.Log, OnFinish: cfg.OnRepair,
-		Enabled: cfg.RepairChannels,
+		Term: term, Cluster: cfg.Cluster, NSQDs: cfg.NSQDs, Query: d.nsqds.query, Log: cfg.Log,
+		OnFinish: cfg.OnRepair, Enabled: cfg.RepairChannels,
 	}.Run(ctx)
 }
 

@@ -51,6 +51,7 @@ func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
 		r.c = &controller{
 			Duty: Duty{
 				Term: 1, Cluster: r, NSQDs: r, Log: slog.New(slog.NewTextHandler(r, nil)),
+				Query:    func(registry.ProducerInfo) nsqapi.Query { return nsqapi.Query{} },
 				OnFinish: func(registry.RepairStep) { r.trace = append(r.trace, "finish") },
 			},
 			locating: make(semaphore, 1), relocating: make(semaphore, 1),
@@ -118,7 +119,7 @@ func (r *recorder) Propose(_ context.Context, commands ...registry.Command) ([]r
 	return []registry.Result{registry.ResultChanged}, 0, err
 }
 
-func (r *recorder) Locate(context.Context, registry.ProducerInfo) (nsqapi.Target, error) {
+func (r *recorder) Locate(context.Context, nsqapi.Query) (nsqapi.Target, error) {
 	target := nsqapi.Target{Identity: nsqapi.Identity{ID: theNSQD.ID(), Hostname: theNSQD.Hostname, StartTime: 7}}
 	if len(r.c.relocating) > 0 {
 		return target, r.request("relocate")

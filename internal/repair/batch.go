@@ -81,7 +81,7 @@ func (c *controller) locate(ctx context.Context, slots semaphore, nsqd registry.
 	defer slots.release()
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	return c.NSQDs.Locate(ctx, nsqd)
+	return c.NSQDs.Locate(ctx, c.Query(nsqd))
 }
 
 // semaphore needs no context, because whoever holds it returns promptly at the end of the term.

@@ -46,8 +46,10 @@ type Cluster interface {
 	Propose(ctx context.Context, commands ...registry.Command) ([]registry.Result, uint64, error)
 }
 
-// Client calls the HTTP API of nsqds. It is safe for concurrent use, and limits the duration of each request.
-type Client interface {
+// NSQDs calls the HTTP API of nsqds. It is safe for concurrent use, and limits the duration of each request.
+type NSQDs interface {
+	// Locate returns a process of the nsqd, at an address that leads to no other nsqd.
+	Locate(ctx context.Context, q nsqapi.Query) (nsqapi.Target, error)
 	// Topic fails if the response is not that of the target's process.
 	Topic(ctx context.Context, nsqd nsqapi.Target, topic string) (_ nsqstats.Topic, found bool, _ error)
 	SetPaused(ctx context.Context, nsqd nsqapi.Target, topic string, paused bool) error
@@ -55,19 +57,14 @@ type Client interface {
 	CreateChannel(ctx context.Context, nsqd nsqapi.Target, name registry.Name) error
 }
 
-// NSQDs is a Client that also finds its targets.
-type NSQDs interface {
-	Client
-	// Locate returns a process on the nsqd's host, at an address that leads to no other nsqd.
-	Locate(ctx context.Context, nsqd registry.ProducerInfo) (nsqapi.Target, error)
-}
-
 // Duty is the leader's task of carrying out repairs. It lasts for one term.
 type Duty struct {
 	Term    uint64
 	Cluster Cluster
 	NSQDs   NSQDs
-	Log     *slog.Logger
+	// Query returns what NSQDs.Locate must know about an nsqd.
+	Query func(registry.ProducerInfo) nsqapi.Query
+	Log   *slog.Logger
 	// Enabled is the leader's -repair-channels. Without it, the leader only finishes the repairs that other peers have
 	// requested or begun. It compares the other gaps with their nsqds, because registrations can lag.
 	Enabled bool

@@ -161,6 +161,7 @@ func (w *world) electLocked() {
 	duty := repair.Duty{
 		Enabled: !w.disabled,
 		Term:    w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.DiscardHandler),
+		Query:    func(p registry.ProducerInfo) nsqapi.Query { return nsqapi.Query{NSQD: p} },
 		OnFinish: func(step registry.RepairStep) { w.do(func() { w.results = append(w.results, step) }) },
 	}
 	w.tasks.Go(func() { duty.Run(ctx) })
@@ -310,7 +311,8 @@ func (l *leader) callNSQD(ctx context.Context, kind, host, name string, effect f
 	})
 }
 
-func (l *leader) Locate(ctx context.Context, p registry.ProducerInfo) (nsqapi.Target, error) {
+func (l *leader) Locate(ctx context.Context, q nsqapi.Query) (nsqapi.Target, error) {
+	p := q.NSQD
 	target := nsqapi.Target{URL: p.BroadcastAddress}
 	err := l.callNSQD(ctx, "locate", target.URL, "", func(n *nsqd, _ *topic) error {
 		if n.hostname != p.Hostname {

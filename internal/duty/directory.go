@@ -1,7 +1,6 @@
 package duty
 
 import (
-	"context"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/memo"
@@ -13,28 +12,17 @@ import (
 // fleetMaxAge lets the nsqds that start together share one scan of the registry.
 const fleetMaxAge = 100 * time.Millisecond
 
-// locator adds what the registry knows to each search for an nsqd. It implements repair.NSQDs.
-type locator struct {
-	NSQDs
+// directory adds what the registry knows to each search for an nsqd. It is safe for concurrent use.
+type directory struct {
 	cluster Cluster
 	fleet   memo.Value[nsqapi.Fleet]
 }
 
-// Locate returns the process of an nsqd, which may be a later one than the registry has.
-func (l *locator) Locate(ctx context.Context, nsqd registry.ProducerInfo) (nsqapi.Target, error) {
-	return l.NSQDs.Locate(ctx, l.query(nsqd))
-}
-
-// emptyProbe is the default of Config.EmptyProbe.
-func (l *locator) emptyProbe(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
-	return l.EmptyProbe(func() nsqapi.Query { return l.query(nsqd) })
-}
-
 // query returns the search for an nsqd. The registry has the IDENTIFY data of the last client to connect, which may be
 // a clone, so the source address of a verified process takes precedence.
-func (l *locator) query(nsqd registry.ProducerInfo) nsqapi.Query {
+func (d *directory) query(nsqd registry.ProducerInfo) nsqapi.Query {
 	q := nsqapi.Query{NSQD: nsqd}
-	_ = l.cluster.View(func(v *store.View) error { // View fails only while the peer stops.
+	_ = d.cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		for _, process := range v.Processes(nsqd.ID()) {
 			if process.NSQD.Hostname == nsqd.Hostname && process.NSQD.HTTPPort == nsqd.HTTPPort {
 				q.NSQD, q.StartTime = process.NSQD, process.StartTime
@@ -43,8 +31,8 @@ func (l *locator) query(nsqd registry.ProducerInfo) nsqapi.Query {
 		}
 		return nil
 	})
-	fleet, _ := l.fleet.Get(time.Now, fleetMaxAge, func() (fleet nsqapi.Fleet, err error) {
-		err = l.cluster.View(func(v *store.View) error {
+	fleet, _ := d.fleet.Get(time.Now, fleetMaxAge, func() (fleet nsqapi.Fleet, err error) {
+		err = d.cluster.View(func(v *store.View) error {
 			fleet = nsqapi.NewFleet(v.ActiveProducerInfos())
 			return nil
 		})
