@@ -235,7 +235,7 @@ func leaderCommands(random *rand.Rand, v *store.View) (all []registry.Command) {
 		c := registry.AdvanceRepair{
 			Topic: task.Topic, Producer: task.NSQD.ID(), Index: task.Version, Term: term, Movable: true,
 			Hostname: task.NSQD.Hostname,
-			Step: registry.RepairList + registry.RepairStep(random.IntN(int(registry.RepairResume))),
+			Step:     registry.RepairList + registry.RepairStep(random.IntN(int(registry.RepairResume))),
 		}
 		if c.Step == registry.RepairMove {
 			c.To = nsqd("n1").ID()

@@ -127,6 +127,7 @@ func TestResumedTopicWantsWhatItWantedBefore(t *testing.T) {
 		add         = func(host, channel string) op { return received(0, register(nodeA, 1, host, "t", channel)) }
 		bare, other = add("p1", ""), add("p2", "c")
 		leave, back = closing(nodeA, 1, "p1"), onHost("p1", "a", 10)
+		deleteOwn   = unregister(nodeA, 1, "p1", "t", "own")
 		resume      = stepOn("a", registry.RepairResume, "")
 	)
 	for name, tt := range map[string]struct {
@@ -140,8 +141,7 @@ func TestResumedTopicWantsWhatItWantedBefore(t *testing.T) {
 		"older than the topic":       {[]op{other, bare, add("p2", "d"), leave, back, bare, resume}, "c"},
 		"imported during it":         {[]op{bare, leave, createChannel("t", "c"), back, bare, resume}, "c"},
 		"own channel was deleted": {
-			[]op{other, add("p1", "own"), unregister(nodeA, 1, "p1", "t", "own"), confirmOptOuts, leave, back, bare, resume},
-			"",
+			[]op{other, add("p1", "own"), deleteOwn, confirmOptOuts, leave, back, bare, resume}, "",
 		},
 		"it had a channel": {[]op{add("p1", "c"), leave, back, bare, resume}, "c"},
 		"topic was created again": {

@@ -19,7 +19,7 @@ type readableNSQD struct {
 	duty.NSQDs
 	channels                            []string
 	lacksTopic, unreachable, unreadable bool
-	restarted                           bool // restarted is set if a later process responds than the one that is registered.
+	restarted                           bool // restarted is set if a later process responds.
 	requests                            atomic.Int32
 }
 

@@ -192,7 +192,8 @@ func TestErrorRevealsNothingAboutTheAnnouncedAddress(t *testing.T) {
 		"another nsqd": {announcedHTTP: serve(t, emptyNSQD("secret"))},
 	} {
 		n := &fakeNetwork{servers: servers, resolved: []string{announcedIP}}
-		if _, err := n.locator(LocatorConfig{}).Locate(t.Context(), Query{NSQD: announcing(hostName)}); fmt.Sprint(err) != want {
+		_, err := n.locator(LocatorConfig{}).Locate(t.Context(), Query{NSQD: announcing(hostName)})
+		if fmt.Sprint(err) != want {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

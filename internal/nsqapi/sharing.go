@@ -17,7 +17,7 @@ import (
 // it shares none.
 type Sharing struct {
 	Announced registry.ProducerID // Announced announces the same host and HTTP port.
-	Source    registry.ProducerID // Source connects from the same IP address with the same HTTP port, or announces those.
+	Source    registry.ProducerID // Source has the same source address and HTTP port, or announces those.
 }
 
 // Fleet indexes the HTTP addresses of the connected nsqds.

@@ -105,8 +105,8 @@ func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 	}{
 		"the announced one is slower":     {source: nsqd, announced: slow, want: atAnnounced},
 		"it drops packets":                {source: nsqd, want: atSource},
-		"it is shared":                    {source: nsqd, announced: nsqd, sharing: Sharing{Announced: "b:1"}, want: atSource},
-		"the source is shared":            {source: nsqd, announced: slow, sharing: Sharing{Source: "b:1"}, want: atAnnounced},
+		"it is shared":                    {nsqd, nsqd, Sharing{Announced: "b:1"}, atSource},
+		"the source is shared":            {nsqd, slow, Sharing{Source: "b:1"}, atAnnounced},
 		"only a shared source responds":   {source: nsqd, announced: other, sharing: Sharing{Source: "b:1"}},
 		"another host has the same ID":    {source: nsqd, announced: onHost("other", nsqd)},
 		"a balancer that nothing reveals": {source: http.NotFound, announced: inTurn(nsqd, other)},
@@ -118,7 +118,8 @@ func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 		if tt.announced != nil {
 			n.servers[announcedHTTP] = serve(t, tt.announced)
 		}
-		got, err := n.locator(LocatorConfig{}).Locate(t.Context(), Query{NSQD: announcing(hostName), Sharing: tt.sharing})
+		q := Query{NSQD: announcing(hostName), Sharing: tt.sharing}
+		got, err := n.locator(LocatorConfig{}).Locate(t.Context(), q)
 		if got.URL != tt.want || errors.Is(err, errShared) != (tt.want == "") {
 			t.Errorf("%s: got %q, %v; want %q", name, got.URL, err, tt.want)
 		}
@@ -172,7 +173,7 @@ type endlessNetwork struct {
 	read atomic.Int64
 }
 
-func (n *endlessNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+func (n *endlessNetwork) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: io.NopCloser(n)}, nil
 }
 

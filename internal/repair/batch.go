@@ -55,8 +55,8 @@ func (c *controller) runBatch(ctx context.Context, nsqd registry.ProducerInfo, b
 	})
 }
 
-// prepareAll reads the topics of a batch, and pauses those that need it. nsqd applies a pause at once, but responds only
-// after an fsync, one at a time. So a pause request gives up the slot of its read, and hundreds can be in flight.
+// prepareAll reads the topics of a batch, and pauses those that need it. nsqd applies a pause at once, but responds
+// only after an fsync, one at a time. So a pause request gives up the slot of its read, and hundreds can be in flight.
 func (c *controller) prepareAll(ctx, late context.Context, nsqd registry.ProducerInfo, batch []*attempt) {
 	isUnique := sync.OnceValue(func() bool { return nsqd.Hostname != "" && len(c.namesakes(nsqd)) == 0 })
 	pauses := newPool(maxPausingPerBatch, c.pausing)

@@ -28,7 +28,7 @@ import (
 
 var (
 	seedsFlag   = flag.Int("seeds", 0, "number of seeds of TestFleetDifferential; the default is 8, or 1 with -seed N")
-	lookupdFlag = flag.String("lookupd", "", "lookupd executable for the tests in the fleet, instead of this checkout's")
+	lookupdFlag = flag.String("lookupd", "", "lookupd executable for the fleet's tests, instead of this checkout's")
 )
 
 const (

@@ -42,7 +42,7 @@ type oracle struct {
 	// mistakenForDeleted has the topics that an nsqd has lost in a way that may look like a deletion, with the reason.
 	mistakenForDeleted map[string]exemption
 	openedAt           map[registry.SessionID]time.Duration
-	startTimes         map[holder]int64 // The latest start time that each peer has committed for its session of an nsqd.
+	startTimes         map[holder]int64 // The latest start time that each peer has committed for an nsqd.
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory

@@ -185,7 +185,7 @@ func (o *oracle) checkSettled() {
 	}
 }
 
-// checkUnpaused checks that lookupd has left no topic paused on a running nsqd. If it cannot undo a pause, it must name it.
+// checkUnpaused checks that lookupd has left no topic paused on a running nsqd, or names a pause that it cannot undo.
 func (o *oracle) checkUnpaused() {
 	if o.pauses > 0 {
 		o.checked(ruleUnpaused)

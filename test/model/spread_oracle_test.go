@@ -99,7 +99,9 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 		return s.info.ID() == p.id() && stays && s.declared[name] != nil
 	})
 	// A peer takes the UNREGISTER of an older connection for a shutdown if a clone has connected since.
-	isCloned := slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info.ID() == p.id() && s.process.isClone })
+	isCloned := slices.ContainsFunc(o.streams, func(s *stream) bool {
+		return s.info.ID() == p.id() && s.process.isClone
+	})
 	r.here = isHeld && !isShadowed && !isCloned
 	if !r.here {
 		o.exempt(unreportedDeletion)

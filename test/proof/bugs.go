@@ -353,7 +353,8 @@ func bugList() []bug {
 		{
 			number: 32, what: "an intent to pause that stays at the old address of an nsqd",
 			edits: []overlay.Edit{{
-				File: "store/repairs.go", Old: "c.adoptPause(repair, c.bareSince(at), step.To)", New: "$0; if $BUG { break }",
+				File: "store/repairs.go", Old: "c.adoptPause(repair, c.bareSince(at), step.To)",
+				New: "$0; if $BUG { break }",
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "intent: the registry has the intents",
 		},
@@ -368,8 +369,9 @@ func bugList() []bug {
 		{
 			number: 34, what: "a repair through the first address that responds",
 			edits: []overlay.Edit{{
-				File: "internal/nsqapi/locate.go", Old: "found, err := l.find(ctx, search{Query: q, policy: p, exclusive",
-				New: "if $BUG { f, err := l.find(ctx, search{Query: Query{NSQD: q.NSQD}, policy: p}); return f.Target, err }; $0",
+				File: "internal/nsqapi/locate.go", Old: "found, err := l.find(ctx, search{Query: q, policy: p,",
+				New: "if $BUG { f, err := l.find(ctx, search{Query: Query{NSQD: q.NSQD}, policy: p}); " +
+					"return f.Target, err }; $0",
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "identified: |settled: ",
 		},
@@ -380,7 +382,9 @@ func bugList() []bug {
 		},
 		{
 			number: 36, what: "a reconnect that counts as a restart",
-			edits: []overlay.Edit{{File: "internal/repair/attempt.go", Old: "return a.task.MayResume", New: "$0 && !$BUG"}},
+			edits: []overlay.Edit{{
+				File: "internal/repair/attempt.go", Old: "return a.task.MayResume", New: "$0 && !$BUG",
+			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "spread: .* newer than its topic",
 		},
 	}

@@ -23,7 +23,7 @@ type Unconfirmed struct {
 	Channels []registry.Name
 	// Unscanned lists the nsqds that may have the channels nevertheless, and the nsqlookupds that may know such nsqds.
 	Unscanned []string
-	// Spreading lists the channels that some nsqd has, and that a repair would add to a topic without channels on another.
+	// Spreading lists the channels that one nsqd has, while another has their topic without any.
 	Spreading []registry.Name
 
 	nsqlookupds []string
@@ -44,8 +44,8 @@ With -repair-channels, running nsqds get them too if their topic has no durable 
 channel, it fills the disks. To leave one out, delete it in each nsqlookupd before the import, for example:
 `
 
-const spreadingAdvice = `With -repair-channels, the other nsqd gets them after the import, and they take its waiting messages. If they are for
-one host only, first create that nsqd's own channel on it.
+const spreadingAdvice = `With -repair-channels, the other nsqd gets them after the import, and they take its
+waiting messages. If they are for one host only, first create that nsqd's own channel on it.
 `
 
 // Advice returns a paragraph for each kind of channel that the operator must see, or "" if there is none.
