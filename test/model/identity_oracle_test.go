@@ -53,6 +53,13 @@ func (o *oracle) mayBeReplacedByClone(s *stream) bool {
 	return !isShown && o.isHiddenFromClone(p)
 }
 
+// wasDeletedBehindClone reports whether a channel may have gone with its ephemeral topic, because another nsqd deleted
+// that while such a clone hid a process. A restored connection creates no durable name.
+func (o *oracle) wasDeletedBehindClone(p *process, name registry.Name) bool {
+	_, isGone := o.goneWithTopicBy(name)
+	return isGone && o.isHiddenFromClone(p)
+}
+
 // checkWrite checks a request that changes an nsqd when it is sent, and reports whether it is to arrive.
 func (o *oracle) checkWrite(c network, x exchange, name registry.Name) bool {
 	w := o.w

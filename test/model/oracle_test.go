@@ -498,7 +498,7 @@ func (o *oracle) checkRegistered() {
 			case o.reference.Names[name][holderOf(id, s.node.id)]:
 				r.settledIndex = cmp.Or(r.settledIndex, w.index())
 			case o.reference.Offers(id, name) || o.deletedBetween(name, r.applied, w.index()):
-			case o.mayBeReplacedByClone(s):
+			case o.mayBeReplacedByClone(s), o.wasDeletedBehindClone(s.process, name):
 				o.exempt(unreachableOriginal)
 			default:
 				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",
