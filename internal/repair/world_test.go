@@ -321,7 +321,10 @@ func (l *leader) Locate(ctx context.Context, q nsqapi.Query) (nsqapi.Target, err
 		target.Identity = nsqapi.Identity{ID: p.ID(), Hostname: n.hostname, StartTime: n.startTime}
 		return nil
 	})
-	return target, err
+	if err != nil { // A late request may still set target.
+		return nsqapi.Target{}, err
+	}
+	return target, nil
 }
 
 func (l *leader) Topic(ctx context.Context, target nsqapi.Target, name string) (nsqstats.Topic, bool, error) {
