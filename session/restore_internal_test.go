@@ -230,3 +230,16 @@ func TestOnlyALateStartTimeReopensTheSession(t *testing.T) {
 			r.want("presence", r.s.presence, want)
 		})
 }
+
+func TestProcessThatCouldNotBeProbedCountsAsARival(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.c.seenStartTime = 1000
+		later := r.connect(theNSQD)
+		for range maxProbes {
+			r.m.probes <- struct{}{}
+		}
+		if got := later.findRivals(2000, false, 0); len(got) != 1 || got[0] != 1000 {
+			r.Errorf("without a slot, the rivals are %v", got)
+		}
+	})
+}
