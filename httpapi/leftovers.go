@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -26,7 +27,7 @@ func (q *queries) listLeftovers(w http.ResponseWriter, r *http.Request, query ur
 		page, now := api.LeftoversPage{Leftovers: []api.Leftover{}}, q.now().UnixMilli()
 		page.Index, _ = v.Applied()
 		for _, l := range v.Leftovers() {
-			isAfter := l.Topic > afterTopic || l.Topic == afterTopic && string(l.NSQD) > afterNSQD
+			isAfter := cmp.Or(cmp.Compare(l.Topic, afterTopic), cmp.Compare(string(l.NSQD), afterNSQD)) > 0
 			if !isAfter || !strings.HasPrefix(l.Topic, prefix) {
 				continue
 			}

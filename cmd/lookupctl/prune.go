@@ -197,7 +197,8 @@ func deleteUnused(ctx context.Context, e *env, report *pruneReport, selected []a
 
 // isTooRecent reports whether --older-than spares something of this age, which is nil if it is unknown.
 func (o pruneOptions) isTooRecent(ageMS *int64) bool {
-	return o.olderThan > 0 && (ageMS == nil || *ageMS < o.olderThan.Milliseconds())
+	isOldEnough := ageMS != nil && *ageMS >= o.olderThan.Milliseconds()
+	return o.olderThan > 0 && !isOldEnough
 }
 
 // plan decides for each name whether to delete it. A topic must follow its channels.

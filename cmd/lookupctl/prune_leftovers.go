@@ -37,7 +37,8 @@ func listLeftovers(ctx context.Context, e *env, prefix string) (api.LeftoversPag
 	status, _, _ := e.lookupd.Status(ctx) // The names can be pruned without the note.
 	hasPrefix := func(topic string) bool { return strings.HasPrefix(topic, prefix) }
 	if slices.ContainsFunc(status.Pauses, func(g api.PauseGroup) bool {
-		return !g.Connected && (g.Topics > len(g.First) || slices.ContainsFunc(g.First, hasPrefix))
+		mayBeSelected := g.Topics > len(g.First) || slices.ContainsFunc(g.First, hasPrefix)
+		return !g.Connected && mayBeSelected
 	}) {
 		e.out.Notef("The pauses of departed nsqds stay, because %v.", err)
 	}
@@ -126,11 +127,17 @@ func describeLeftovers(ctx context.Context, e *env, report *pruneReport) {
 
 // nameMovedPauses prints what check finds from the pauses of departed nsqds, which is the last chance to do so.
 func nameMovedPauses(ctx context.Context, e *env) {
-	status, _, _ := e.lookupd.Status(ctx) // Without a status there is only the general warning.
+	status, _, err := e.lookupd.Status(ctx)
+	isIncomplete := err != nil
 	for _, f := range diagnose.MovedPauses(ctx, e.lookupd, e.nsq, status) {
-		if f.Level != api.LevelUnknown {
-			e.out.Notef("Warning: %s.\n  -> %s", f.What, f.Next)
+		if f.Level == api.LevelUnknown {
+			isIncomplete = true
+			continue
 		}
+		e.out.Notef("Warning: %s.\n  -> %s", f.What, f.Next)
+	}
+	if isIncomplete {
+		e.out.Notef("Warning: not every running nsqd could be checked for such a pause. lookupctl check says why.")
 	}
 }
 

@@ -145,7 +145,8 @@ func (t *ConsumerTracker) Observe(s Sample) (wait ConsumerWait) {
 			if c.Miscounted {
 				t.miscounted[name] = true
 			}
-			isAwaited := t.miscounted[name] || remaining > 0 && !t.provenOnce[name]
+			mayBeUndiscovered := remaining > 0 && !t.provenOnce[name]
+			isAwaited := t.miscounted[name] || mayBeUndiscovered
 			if registry.IsEphemeral(c.Name) || !isAwaited {
 				continue
 			}

@@ -36,6 +36,16 @@ func (f *future) wait() (location, error) {
 	return f.location, f.err
 }
 
+// waitTimeout reports whether the search ends before a timeout.
+func (f *future) waitTimeout(timeout time.Duration) bool {
+	select {
+	case <-f.done:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}
+
 // find tries the source address and the announced one concurrently, because either may drop packets. An exclusive
 // search prefers the announced address, where consumers find the nsqd too. Any other search takes the first response.
 // The errors are short enough to show to an operator.
@@ -68,7 +78,7 @@ func (l *Locator) find(ctx context.Context, s search) (location, error) {
 		if s.exclusive {
 			headStart = announcedHeadStart
 		}
-		if atSource.err == nil && s.Sharing.Source == "" && !isClosedWithin(atAnnounced.done, headStart) {
+		if atSource.err == nil && s.Sharing.Source == "" && !atAnnounced.waitTimeout(headStart) {
 			return atSource.location, nil
 		}
 	}
@@ -85,15 +95,6 @@ func (l *Locator) find(ctx context.Context, s search) (location, error) {
 		return found, nil
 	}
 	return found, fmt.Errorf("%w; announced address %.80s: %w", sourceErr, s.NSQD.HTTPAddress(), announcedErr)
-}
-
-func isClosedWithin(c <-chan struct{}, d time.Duration) bool {
-	select {
-	case <-c:
-		return true
-	case <-time.After(d):
-		return false
-	}
 }
 
 // sharedWith returns nil if other is empty, and otherwise the error for an address that this nsqd has too.

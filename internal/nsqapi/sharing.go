@@ -99,7 +99,8 @@ func (r *responders) add(address netip.AddrPort, process Identity) {
 		return
 	case i >= 0:
 		hasSameID := func(other Identity) bool { return other.ID == process.ID }
-		h.sameID = h.sameID && h.alternates() || slices.ContainsFunc(h.processes[i+1:], hasSameID)
+		wasSameID := h.sameID && h.alternates()
+		h.sameID = wasSameID || slices.ContainsFunc(h.processes[i+1:], hasSameID)
 		h.processes, h.alternatedAt = slices.Delete(h.processes, i, i+1), time.Now()
 	case len(h.processes) == maxResponders:
 		h.processes = slices.Delete(h.processes, 0, 1)

@@ -140,8 +140,8 @@ func (s Stats) Backlog(channel string) (sum Count) {
 // nsqd would have sent such a message to a consumer that is ready. An ephemeral channel has no queue on disk.
 func (t Topic) IsProvenEmpty(c Channel) bool {
 	isReady := func(consumer Client) bool { return consumer.Ready > 0 }
-	return t.Depth == 0 && c.Unread() == 0 &&
-		(registry.IsEphemeral(c.Name) || !t.Paused && !c.Paused && slices.ContainsFunc(c.Clients, isReady))
+	isDelivering := !t.Paused && !c.Paused && slices.ContainsFunc(c.Clients, isReady)
+	return t.Depth == 0 && c.Unread() == 0 && (isDelivering || registry.IsEphemeral(c.Name))
 }
 
 // Messages returns the number of messages published since nsqd started.

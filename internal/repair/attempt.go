@@ -145,7 +145,8 @@ func (a *attempt) prepare(ctx context.Context) (nextStep, error) {
 func (a *attempt) hasOnlyReconnected() bool {
 	earlier := nsqapi.Identity{ID: a.target.ID, Hostname: a.task.Earlier.Hostname, StartTime: a.task.Earlier.StartTime}
 	match := earlier.Match(a.target.Identity)
-	return a.task.MayResume && (match == nsqapi.SameProcess || match == nsqapi.SameHost && earlier.StartTime == 0)
+	mayBeSameProcess := match == nsqapi.SameHost && earlier.StartTime == 0
+	return a.task.MayResume && (match == nsqapi.SameProcess || mayBeSameProcess)
 }
 
 // isOvertaken reports whether messages flow to a channel of a topic that lookupd meant to pause for all its channels.

@@ -109,7 +109,8 @@ func (j *job) isUrgent() bool {
 // hasDeparted reports whether the leader no longer sends requests to the address of the job's nsqd. The pause stays in
 // the registry, and the job continues when the nsqd connects, there or at a new address.
 func (j *job) hasDeparted() bool {
-	return j.task.Displaced || !j.disconnectedAt.IsZero() && time.Since(j.disconnectedAt) >= departedAge
+	isLongGone := !j.disconnectedAt.IsZero() && time.Since(j.disconnectedAt) >= departedAge
+	return j.task.Displaced || isLongGone
 }
 
 // delay returns the time until the next attempt.
