@@ -10,7 +10,7 @@ require (
 require (
 	github.com/golang/snappy v0.0.4 // indirect
 	github.com/lookupd/lookupd v0.0.0 // indirect
-	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
 
 replace (
