@@ -13,6 +13,7 @@ import (
 
 	"github.com/lookupd/lookupd/discovery"
 	"github.com/lookupd/lookupd/test/bench/load"
+	"github.com/lookupd/lookupd/test/bench/report"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/lab"
 )
@@ -30,20 +31,20 @@ var followers = []struct {
 	name  string
 	start follower
 }{
-	{"discovery.Connect", followWithConnect},
-	{"discovery.Producer", followWithProducer},
-	{"go-nsq, ?wait=800ms", followWithGoNSQ},
+	{report.Connect, followWithConnect},
+	{report.Producer, followWithProducer},
+	{report.LongPoller, followWithGoNSQ},
 }
 
 // Cost measures what clients cost that follow the nsqds of one topic: idle, and while those are replaced one by one.
-// It returns a table whose first row is the header.
-func Cost(ctx context.Context, cfg Config) (rows [][]string, err error) {
+// It adds the measurements to the run.
+func Cost(ctx context.Context, cfg Config, run *report.Run) (err error) {
 	w, err := newWorld(ctx, cfg)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	c := &costRun{world: w, clients: 500, phase: 10 * time.Second}
+	c := &costRun{world: w, run: run, clients: 500, phase: 10 * time.Second}
 	nsqds := 200
 	if cfg.Quick {
 		c.clients, c.phase, nsqds = 5, time.Second, 5
@@ -55,29 +56,25 @@ func Cost(ctx context.Context, cfg Config) (rows [][]string, err error) {
 	}()
 	for range nsqds {
 		if err := c.addNSQD(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	sleep(ctx, c.phase/2) // The peers check each new nsqd.
-	rows = [][]string{{"client", "nsqds", "B/s of each client", "new connections a second", "peers, % of a core"}}
-	row, err := c.measure(ctx, "none", false)
-	if err != nil {
-		return rows, err
+	if err := c.measure(ctx, report.NoClients, report.DiscoveryIdle); err != nil {
+		return err
 	}
-	rows = append(rows, row)
 	for _, f := range followers {
-		more, err := c.measureClients(ctx, f.name, f.start)
-		if err != nil {
-			return rows, fmt.Errorf("%s: %w", f.name, err)
+		if err := c.measureClients(ctx, f.name, f.start); err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		rows = append(rows, more...)
 	}
-	return rows, nil
+	return nil
 }
 
 // costRun is the state of Cost.
 type costRun struct {
 	*world
+	run     *report.Run
 	clients int
 	phase   time.Duration
 
@@ -96,50 +93,48 @@ func (c *costRun) addNSQD(ctx context.Context) error {
 	return s.Register(costTopic, "c")
 }
 
-func (c *costRun) measureClients(ctx context.Context, name string, start follower) (rows [][]string, _ error) {
+func (c *costRun) measureClients(ctx context.Context, name string, start follower) error {
 	for i := range c.clients {
 		client := c.newClient(i)
 		defer client.CloseIdleConnections()
 		stop, err := start(client, c.peers.HTTPAddresses())
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer stop()
 	}
 	sleep(ctx, c.phase/2) // go-nsq must have polled each peer once.
-	for _, replace := range []bool{false, true} {
-		row, err := c.measure(ctx, name, replace)
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, row)
+	if err := c.measure(ctx, name, report.DiscoveryIdle); err != nil {
+		return err
 	}
-	return rows, nil
+	return c.measure(ctx, name, report.DiscoveryChurn)
 }
 
-// measure returns the row for one phase.
-func (c *costRun) measure(ctx context.Context, name string, replace bool) ([]string, error) {
+// measure runs one phase of a workload with the clients that are running.
+func (c *costRun) measure(ctx context.Context, client, workload string) error {
 	c.bytes.Store(0)
 	c.dials.Store(0)
-	start, cpuBefore, condition := time.Now(), c.peersCPUTime(), "idle"
-	if replace {
-		condition = "4 are replaced each second"
-	}
+	start, cpuBefore := time.Now(), c.peersCPUTime()
 	for step := time.Duration(0); step < c.phase; step += replaceInterval {
-		if replace {
+		if workload == report.DiscoveryChurn {
 			c.fleet[0].Close()
 			c.fleet = c.fleet[1:]
 			if err := c.addNSQD(ctx); err != nil {
-				return nil, err
+				return err
 			}
 		}
 		sleep(ctx, step+replaceInterval-time.Since(start))
 	}
-	perSecond := func(amount float64) string { return fmt.Sprintf("%.0f", amount/time.Since(start).Seconds()) }
-	return []string{
-		name, condition, perSecond(float64(c.bytes.Load()) / float64(c.clients)), perSecond(float64(c.dials.Load())),
-		perSecond(100 * (c.peersCPUTime() - cpuBefore).Seconds()),
-	}, ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	addPerSecond := func(metric string, amount float64) {
+		c.run.Add(report.Key{Workload: workload, System: client, Metric: metric}, amount/time.Since(start).Seconds())
+	}
+	addPerSecond(report.Traffic, float64(c.bytes.Load())/float64(c.clients))
+	addPerSecond(report.NewConnections, float64(c.dials.Load()))
+	addPerSecond(report.Percent, 100*(c.peersCPUTime()-cpuBefore).Seconds())
+	return nil
 }
 
 func (c *costRun) peersCPUTime() (sum time.Duration) {

@@ -42,6 +42,9 @@ const (
 	groupGap   = 10
 )
 
+// markdown returns a paragraph that shows the chart in performance.md.
+func (c chart) markdown() string { return fmt.Sprintf("\n![%s](charts/%s)\n", c.title, c.file) }
+
 func (c chart) svg() string {
 	var largest float64
 	for _, g := range c.groups {

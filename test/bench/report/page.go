@@ -32,10 +32,14 @@ func WritePage(docs string, r *Run) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+	page, err = between(page, discoveryBeginMark, discoveryEndMark, discoveryMarkdown(r))
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
 	if err := os.MkdirAll(filepath.Join(docs, "charts"), 0o755); err != nil {
 		return err
 	}
-	for _, c := range charts(r) {
+	for _, c := range append(charts(r), discoveryChart(r)) {
 		if err := os.WriteFile(filepath.Join(docs, "charts", c.file), []byte(c.svg()), 0o644); err != nil {
 			return err
 		}
@@ -55,7 +59,7 @@ func between(text, begin, end, section string) (string, error) {
 func markdown(r *Run) string {
 	var b strings.Builder
 	for _, c := range charts(r) {
-		fmt.Fprintf(&b, "\n![%s](charts/%s)\n", c.title, c.file)
+		b.WriteString(c.markdown())
 	}
 	b.WriteString("\n| measurement | lookupd | nsqlookupd | etcd |\n|---|---|---|---|\n")
 	for _, row := range pageRows(r) {

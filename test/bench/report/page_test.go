@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-const emptyPage = "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n"
+const emptyPage = "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n" +
+	discoveryBeginMark + "\nold\n" + discoveryEndMark
 
 // docsWith returns a directory whose performance.md has the given text.
 func docsWith(t *testing.T, page string) string {
@@ -48,6 +49,9 @@ func TestWritePage(t *testing.T) {
 	r.Add(Key{FleetWorkload(20, Quiet), Lookupd + Follower, Rate}, 5000)
 	r.Add(Key{FleetWorkload(20, Writes), NSQ, Rate}, 1000)
 	r.Add(Key{FleetWorkload(2000, Writes), Lookupd + Follower, Rate}, 200)
+	r.Add(Key{DiscoveryIdle, Connect, Traffic}, 300)
+	r.Add(Key{DiscoveryChurn, LongPoller, Traffic}, 3000)
+	r.Add(Key{DiscoveryChurn, Producer, Percent}, 16)
 	docs := docsWith(t, emptyPage)
 	if err := WritePage(docs, r); err != nil {
 		t.Fatal(err)
@@ -57,11 +61,12 @@ func TestWritePage(t *testing.T) {
 	for text, want := range map[string]bool{
 		"10 topics | 0.25 ms | some requests failed | not measured |": true,
 		"leader failures | not measured |":                            true,
-		"latency | 3 |":                                               true,
-		`BENCH="-rounds=3"`:                                           true,
-		"before\n":                                                    true,
-		"\nafter\n":                                                   true,
-		"old":                                                         false,
+		"discovery.Producer | not measured | 16.0 % |":                true,
+		"latency | 3 |":     true,
+		`BENCH="-rounds=3"`: true,
+		"before\n":          true,
+		"\nafter\n":         true,
+		"old":               false,
 	} {
 		if strings.Contains(page, text) != want {
 			t.Errorf("page contains %q: want %t:\n%s", text, want, page)
@@ -69,8 +74,9 @@ func TestWritePage(t *testing.T) {
 	}
 
 	for file, want := range map[string][]int{
-		"failover.svg": {maxBar / 10, 0, 0, 0, 0, maxBar},
-		"lookups.svg":  {0, maxBar, 0, 0, maxBar / 5, 0},
+		"discovery.svg": {maxBar / 10, 0, 0, 0, 0, maxBar},
+		"failover.svg":  {maxBar / 10, 0, 0, 0, 0, maxBar},
+		"lookups.svg":   {0, maxBar, 0, 0, maxBar / 5, 0},
 	} {
 		if got := barWidths(t, readFile(t, docs, "charts", file)); !slices.Equal(got, want) {
 			t.Errorf("the bars of %s have the widths %v, want %v", file, got, want)

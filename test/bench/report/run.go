@@ -41,6 +41,8 @@ const (
 	Recovery       = "until all peers serve normally, s"
 	FlooderPercent = "flooding process, % of a core"
 	EndedEarly     = "long polls that ended early"
+	Traffic        = "B/s of each client"
+	NewConnections = "new connections a second"
 )
 
 // Probe is a kind of request that is timed during a flood.

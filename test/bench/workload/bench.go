@@ -71,7 +71,7 @@ func groups() []group {
 		{[]string{"stability"}, (*Bench).stability, 0},
 		{[]string{"availability"}, (*Bench).availability, target.NSQ},
 		{[]string{"delivery"}, (*Bench).delivery, target.NSQ},
-		{[]string{"discovery-cost"}, discovery("discovery-cost", push.Cost), 0},
+		{[]string{"discovery-cost"}, (*Bench).discoveryCost, 0},
 		{[]string{"discovery-latency"}, discovery("discovery-latency", push.Latency), target.NSQ},
 		{[]string{"discovery-faults"}, discovery("discovery-faults", push.Faults), target.NSQ},
 		{[]string{"discovery-publish"}, discovery("discovery-publish", push.Publish), target.NSQ},
