@@ -22,6 +22,8 @@ func newDev(e *env) *cobra.Command {
 		cmd.Flags().IntVar(&cfg.NSQDs, "nsqd",
 			1, fmt.Sprintf("number of nsqds, 0 to %d, if nsqd is on PATH", dev.MaxNSQDs))
 		cmd.Flags().IntVar(&cfg.Load, "load", 0, fmt.Sprintf("number of simulated nsqds, 0 to %d", dev.MaxLoad))
+		cmd.Flags().BoolVar(&cfg.Messages, "messages", false,
+			"keep publishing to the topic orders, and read two channels; needs nsqd and nsq_tail on PATH")
 		return cmd
 	}
 	control := func(verb, short string) *cobra.Command { // These commands call the running dev process.
@@ -36,7 +38,10 @@ func newDev(e *env) *cobra.Command {
 	cmd := up("dev", "Run a test cluster on this machine")
 	cmd.Long = `Runs three real peers on loopback until you press Ctrl-C.
 Also starts nsqd and nsqadmin if they are on PATH. --load adds simulated nsqds: sessions as real ones have them,
-without messages. From another terminal, the sub-commands kill, start and restart one of the processes.`
+without messages. From another terminal, the sub-commands kill, start and restart one of the processes.
+
+With --messages, one more nsqd waits for you to start it. Starting an nsqd then reports when its first message
+reached each consumer, and killing a peer counts the messages that each consumer received.`
 	cmd.PersistentFlags().StringVar(&cfg.Dir, "dir", "",
 		"directory for data and logs; existing data is reused (default: a temporary directory)")
 	cmd.AddCommand(up("up", "Same as dev alone"),

@@ -42,7 +42,7 @@ const (
 )
 
 // programs are the executables that dev runs; those of NSQ may be "".
-type programs struct{ lookupd, nsqd, nsqadmin string }
+type programs struct{ lookupd, nsqd, nsqadmin, nsqTail string }
 
 // findPrograms validates the size and locates the executables.
 func (cfg Config) findPrograms() (p programs, err error) {
@@ -54,15 +54,23 @@ func (cfg Config) findPrograms() (p programs, err error) {
 			return p, usage.Errorf("--%s %d: want %d to %d", limit.name, limit.n, limit.minimum, limit.maximum)
 		}
 	}
+	if cfg.Messages && cfg.NSQDs == 0 {
+		return p, usage.Errorf("--messages needs an nsqd: omit --nsqd 0")
+	}
 	if p.lookupd, err = FindLookupd(); err != nil {
 		return p, err
 	}
 	p.nsqd, _ = exec.LookPath("nsqd")         // optional
 	p.nsqadmin, _ = exec.LookPath("nsqadmin") // optional
+	p.nsqTail, _ = exec.LookPath("nsq_tail")  // optional
 	if p.nsqd == "" && cfg.RequireNSQD && cfg.NSQDs > 0 {
-		err = fmt.Errorf("nsqd is not on PATH, which --nsqd %d requires; install it or omit --nsqd", cfg.NSQDs)
+		return p, fmt.Errorf("nsqd is not on PATH, which --nsqd %d requires; install it or omit --nsqd", cfg.NSQDs)
 	}
-	return p, err
+	hasMessagePrograms := p.nsqd != "" && p.nsqTail != ""
+	if cfg.Messages && !hasMessagePrograms {
+		return p, errors.New("--messages needs nsqd and nsq_tail on PATH; install them, or run make dev, which builds them")
+	}
+	return p, nil
 }
 
 // FindLookupd looks next to this executable, then on PATH.
@@ -89,7 +97,11 @@ type portLayout struct {
 // layout returns the ports that documentation shows, moved by shift.
 func layout(cfg Config, shift int) portLayout {
 	ports := portLayout{admin: shift + 4171}
-	for i := range cfg.NSQDs {
+	nsqds := cfg.NSQDs
+	if cfg.Messages {
+		nsqds++ // The last one is the spare.
+	}
+	for i := range nsqds {
 		first := shift + 4150 + portStep*i
 		ports.nsqds = append(ports.nsqds, supervisor.NSQPorts{TCP: first, HTTP: first + 1})
 	}
@@ -130,10 +142,14 @@ type cluster struct {
 	peers *supervisor.Cluster
 	nsqds []*supervisor.Process // none if the program is not there
 	admin *supervisor.Process   // nil if nsqadmin is not on PATH
-	nsq   []*supervisor.Process // the nsqds and nsqadmin
+	nsq   []*supervisor.Process // all of NSQ's programs
 	load  *supervisor.Load      // nil before start, and without --load
 	ports portLayout
 	cfg   Config
+
+	// These are nil without --messages.
+	spare   *supervisor.Process // spare is an nsqd that only the user starts.
+	traffic *traffic
 
 	mu sync.Mutex // mu lets one subcommand run at a time.
 }
@@ -145,10 +161,12 @@ func newCluster(p programs, dir string, cfg Config) (*cluster, error) {
 		return nil, err
 	}
 	c := &cluster{group: supervisor.NewGroup(), ports: ports, cfg: cfg}
-	// The lookupd on PATH may predate -repair-channels. It would reject the flag, but it ignores the variable.
-	const repair = "LOOKUPD_REPAIR_CHANNELS"
+	// The peers get the recommended settings, unless the user's environment has others. The lookupd on PATH may
+	// predate them. It would reject such a flag, but it ignores a variable.
+	setting := func(name, value string) string { return name + "=" + cmp.Or(os.Getenv(name), value) }
 	c.peers = c.group.NewCluster(supervisor.ClusterConfig{
-		Path: p.lookupd, Dir: dir, Ports: ports.peers, Env: []string{repair + "=" + cmp.Or(os.Getenv(repair), "true")},
+		Path: p.lookupd, Dir: dir, Ports: ports.peers,
+		Env: []string{setting("LOOKUPD_REPAIR_CHANNELS", "true"), setting("LOOKUPD_WAIT_FOR_COMMIT", "never")},
 	})
 	for i, ports := range ports.nsqds {
 		name := "nsqd" // The first has no suffix, so it keeps its data when --nsqd changes.
@@ -174,10 +192,25 @@ func newCluster(p programs, dir string, cfg Config) (*cluster, error) {
 		})
 		c.nsq = append(c.nsq, c.admin)
 	}
+	if cfg.Messages {
+		c.traffic = &traffic{}
+		for i, nsqd := range c.nsqds {
+			c.traffic.addNSQD(nsqd, ports.nsqds[i])
+		}
+		for _, channel := range channels {
+			consumer := c.group.NewProcess(consumerSpec(p.nsqTail, dir, channel, c.peers))
+			c.traffic.consumers = append(c.traffic.consumers, consumer)
+		}
+		c.nsq = append(c.nsq, c.traffic.consumers...)
+		c.nsqds, c.spare = c.nsqds[:cfg.NSQDs], c.nsqds[cfg.NSQDs]
+	}
 	return c, nil
 }
 
 func (c *cluster) close() (err error) {
+	if c.traffic != nil {
+		c.traffic.stop()
+	}
 	if c.load != nil {
 		err = c.load.Close()
 	}
@@ -195,6 +228,9 @@ func (c *cluster) start(ctx context.Context) error {
 		return err
 	}
 	for _, p := range c.nsq {
+		if p == c.spare {
+			continue
+		}
 		if err := p.Start(); err != nil {
 			return err
 		}
@@ -202,9 +238,43 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 	}
+	if c.traffic != nil {
+		if err := c.startTraffic(ctx); err != nil {
+			return err
+		}
+	}
 	if c.cfg.Load == 0 {
 		return nil
 	}
+	return c.startLoad(ctx)
+}
+
+// startTraffic creates the channels, starts publishing, and waits until each consumer has received a message.
+func (c *cluster) startTraffic(ctx context.Context) error {
+	for _, channel := range channels {
+		create := c.peers.Peers[0].URL(api.ChangePath("create", registry.Name{Topic: topic, Channel: channel}))
+		if err := supervisor.Poll(ctx, func(ctx context.Context) error { return post(ctx, create, "") }); err != nil {
+			return err
+		}
+	}
+	c.waitSessions(ctx) // An nsqd fetches the channels of a new topic only from the peers that it has greeted.
+	c.traffic.start()
+	for _, consumer := range c.traffic.consumers {
+		err := supervisor.Poll(ctx, func(context.Context) error {
+			if !strings.Contains(consumer.LogTail(), messagePrefix) {
+				return fmt.Errorf("%s has received no message; see %s", consumer.Name(), consumer.LogPath())
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startLoad starts the simulated nsqds, and waits until they are registered.
+func (c *cluster) startLoad(ctx context.Context) error {
 	const ping = 15 * time.Second // as nsqd does
 	var err error
 	if c.load, err = supervisor.StartLoad(c.peers.TCPAddresses(), c.cfg.Load, ping); err != nil {
@@ -245,6 +315,11 @@ func (c *cluster) describe(ctx context.Context) string {
 	if c.admin != nil {
 		line("ok %-8s  http://%s", c.admin.Name(), supervisor.Address(c.ports.admin))
 	}
+	if c.traffic != nil {
+		for _, consumer := range c.traffic.consumers {
+			line("ok %-8s  nsq_tail reads the channel %s/%s", consumer.Name(), topic, consumer.Name())
+		}
+	}
 	last := c.peers.Peers[len(c.peers.Peers)-1]
 	if c.load != nil {
 		topics := "topic " + supervisor.LoadTopic(0)
@@ -259,9 +334,13 @@ func (c *cluster) describe(ctx context.Context) string {
 	if c.admin == nil {
 		line("-- nsqadmin is not on PATH, so it does not run")
 	}
-	if len(c.nsqds) > 0 {
+	switch {
+	case c.traffic != nil:
+		line("  nsq_tail -lookupd-http-address=%s -topic=%s -n=3     # reads messages", last.HTTPAddress(), topic)
+		line("  lookupctl dev start %s     # adds an nsqd", c.spare.Name())
+	case len(c.nsqds) > 0:
 		line("  curl -d hello 'http://%s/pub?topic=orders'", supervisor.Address(c.ports.nsqds[0].HTTP))
-	} else {
+	default:
 		line("  curl -X POST '%s'", c.peers.Peers[0].URL("/topic/create?topic=orders"))
 	}
 	line("  curl '%s'     # asked %s", last.URL("/lookup?topic=orders"), last.Name())
@@ -271,6 +350,7 @@ func (c *cluster) describe(ctx context.Context) string {
 	if err == nil {
 		line("  lookupctl dev kill %s     # kills the leader", leader.Name())
 	}
+	line("Web page: %s", last.URL("/ui/"))
 	line("Logs and data: %s", filepath.Dir(last.LogPath()))
 	return b.String()
 }
@@ -303,129 +383,4 @@ func (c *cluster) waitSessions(ctx context.Context) []int {
 		return nil
 	})
 	return connected
-}
-
-// do carries out a sub-command.
-func (c *cluster) do(ctx context.Context, verb, name string) (string, error) {
-	var p *supervisor.Process
-	var start func() error
-	peer := c.peers.Peer(name) // nil for NSQ's programs
-	if peer != nil {
-		p, start = peer.Process, peer.Start
-	} else {
-		i := slices.IndexFunc(c.nsq, func(p *supervisor.Process) bool { return p.Name() == name })
-		if i < 0 {
-			return "", fmt.Errorf("no process named %q; processes: %s", name, c.names())
-		}
-		p, start = c.nsq[i], c.nsq[i].Start
-	}
-	if (verb == "kill" || verb == "restart") && !p.Running() {
-		return "", fmt.Errorf("%s does not run; start it with: lookupctl dev start %s", name, name)
-	}
-	started := name + " started"
-	switch verb {
-	case "logs":
-		return fmt.Sprintf("%s%s: %s", p.LogTail(), name, p.LogPath()), nil
-	case "kill":
-		if peer != nil {
-			return c.kill(ctx, peer)
-		}
-		return fmt.Sprintf("  %s killed.", name), p.Kill()
-	case "restart":
-		if err := p.Stop(stopTimeout); err != nil {
-			return "", err
-		}
-		started = name + " stopped and started"
-	}
-	began := time.Now()
-	if err := start(); err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	err := p.WaitReady(ctx)
-	switch {
-	case err == nil:
-		return fmt.Sprintf("  %s. Ready after %.1fs.", started, time.Since(began).Seconds()), nil
-	case p.Running() && len(c.peers.Running()) <= len(c.peers.Peers)/2:
-		return fmt.Sprintf("  %s. Not ready: no quorum, start another.", started), nil
-	}
-	return "", err
-}
-
-func (c *cluster) names() string {
-	var names []string
-	for _, p := range c.peers.Peers {
-		names = append(names, p.Name())
-	}
-	for _, p := range c.nsq {
-		names = append(names, p.Name())
-	}
-	return strings.Join(names, ", ")
-}
-
-// kill sends SIGKILL to a peer, and reports what clients of the other peers saw during the failover.
-func (c *cluster) kill(ctx context.Context, peer *supervisor.Peer) (string, error) {
-	survivors := slices.DeleteFunc(c.peers.Running(), func(p *supervisor.Peer) bool { return p == peer })
-	switch {
-	case len(survivors) == 0:
-		return fmt.Sprintf("  %s killed. No peer is up; nsqds and consumers keep what they know.", peer.Name()),
-			peer.Kill()
-	case len(survivors) <= len(c.peers.Peers)/2:
-		return fmt.Sprintf("  %s killed. No quorum: %d of %d peers up; lookups answer 503, nsqds stay connected.",
-			peer.Name(), len(survivors), len(c.peers.Peers)), peer.Kill()
-	}
-	old, err := c.peers.WaitLeader(ctx)
-	if err != nil {
-		return "", err
-	}
-	before, err := registrations(ctx, survivors[0])
-	if err != nil {
-		return "", err
-	}
-	watch, err := supervisor.NewWatch(ctx, survivors)
-	if err != nil {
-		return "", err
-	}
-	defer watch.Stop()
-	began := time.Now()
-	if err := peer.Kill(); err != nil {
-		return "", err
-	}
-	election, cancel := context.WithTimeout(ctx, electTimeout)
-	defer cancel()
-	leader, err := c.peers.WaitLeader(election)
-	if err != nil {
-		return "", fmt.Errorf("%s was killed, but the others elected no new leader within %v: %w",
-			peer.Name(), electTimeout, err)
-	}
-	said := fmt.Sprintf("New leader %s after %.1fs.", leader.Name(), time.Since(began).Seconds())
-	if old != peer {
-		said = fmt.Sprintf("Leader %s goes on.", leader.Name())
-		time.Sleep(500 * time.Millisecond) // to see what the loss of a follower does
-	}
-	after, err := registrations(ctx, leader)
-	if err != nil {
-		return "", err
-	}
-	report := watch.Stop()
-	lost := len(slices.DeleteFunc(before, func(r string) bool { return slices.Contains(after, r) }))
-	said = fmt.Sprintf("  %s killed. %s Lookups wrong: %d, refused: %d. Registrations lost: %d.",
-		peer.Name(), said, report.Wrong, report.Refused, lost)
-	for _, example := range report.Examples {
-		said += "\n    wrong: " + example
-	}
-	return said, nil
-}
-
-// registrations returns the topics of each producer, as a peer sees them.
-func registrations(ctx context.Context, p *supervisor.Peer) (all []string, err error) {
-	var nodes struct{ Producers []registry.Node }
-	err = p.GetJSON(ctx, "/nodes", &nodes)
-	for _, n := range nodes.Producers {
-		for _, topic := range n.Topics {
-			all = append(all, fmt.Sprint(n.ID(), " ", topic))
-		}
-	}
-	return all, err
 }

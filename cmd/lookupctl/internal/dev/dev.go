@@ -28,6 +28,7 @@ type Config struct {
 
 	Peers, NSQDs int
 	Load         int  // Load is the number of simulated nsqds.
+	Messages     bool // Messages adds a publisher, two consumers and a spare nsqd.
 	RequireNSQD  bool // RequireNSQD makes it an error if the nsqd program is missing.
 }
 

@@ -73,7 +73,7 @@ func TestDevDirectoryIsPrivate(t *testing.T) {
 
 func TestLargestLayoutFitsIntoOneShift(t *testing.T) {
 	t.Parallel()
-	ports := layout(Config{Peers: MaxPeers, NSQDs: MaxNSQDs}, 0).all()
+	ports := layout(Config{Peers: MaxPeers, NSQDs: MaxNSQDs, Messages: true}, 0).all()
 	slices.Sort(ports)
 	if n := len(slices.Compact(slices.Clone(ports))); n != len(ports) || ports[n-1]-ports[0] >= portShift {
 		t.Errorf("%d ports, %d of them different: %v", len(ports), n, ports)
