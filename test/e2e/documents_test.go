@@ -338,7 +338,7 @@ until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
 	}
 }
 
-// TestREADME does what the README says first: build, run, kill the leader, look.
+// TestREADME does what the README says first: build, run, take the tour, and install.
 func TestREADME(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T, _ *network) {
 		root, err := filepath.Abs("../..")
@@ -351,7 +351,7 @@ func TestREADME(t *testing.T) {
 		t.Setenv("TMPDIR", t.TempDir()) // where dev commands find each other
 		w := &documentWorld{world: newWorld(t), files: t.TempDir()}
 		t.Setenv("GOBIN", t.TempDir())
-		try := examplesOf(t, "README.md")[:3]
+		try := examplesOf(t, "README.md")[:5]
 		dev := w.NewProcess(supervisor.Spec{
 			Name: "dev", Path: "/bin/bash", Args: []string{"-euc", strings.Replace(try[0].commands, "make dev", "exec make dev", 1)},
 			Dir: w.files, Log: filepath.Join(w.dir, "dev.log"),
@@ -367,10 +367,12 @@ func TestREADME(t *testing.T) {
 			return err
 		}))
 		w.files = filepath.Join(w.files, "lookupd")
-		try[1].commands = strings.Replace(try[1].commands, "make test", "", 1) // would start this test
+		try[4].commands = strings.Replace(try[4].commands, "make test", "", 1) // would start this test
 		for _, e := range try[1:] {
 			if strings.Contains(e.commands, "dev kill a") { // a leads, unless the machine was busy
 				must(t, w.run(example{commands: "lookupctl leader transfer a"}))
+				// The comparison with the README ignores numbers.
+				e.commands = strings.TrimSpace(e.commands) + " | tee out; grep -q 'Missing: 0' out\n"
 			}
 			if err := w.run(e); err != nil {
 				t.Error(err)
