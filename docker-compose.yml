@@ -1,5 +1,8 @@
-# Three peers that form one cluster:
+# Three peers that form one cluster. For a new one, first choose the recommended settings,
+# unless an exception in docs/configuration.md#recommended-settings applies:
 #
+#   echo LOOKUPD_REPAIR_CHANNELS=true >>.env
+#   echo LOOKUPD_WAIT_FOR_COMMIT=never >>.env
 #   ./deploy/image.sh && docker-compose up -d      (or docker compose)
 #   curl localhost:4161/lookup?topic=orders        any of 4161, 4261, 4361
 #
@@ -37,6 +40,11 @@ x-peer: &peer
     /lookupd -bootstrap-expect=3 -join=lookupd-a,lookupd-b,lookupd-c -network-http-address=host=0.0.0.0:4164
     -peer-tls-cert=/run/secrets/lookupd/peer.pem -peer-tls-key=/run/secrets/lookupd/peer-key.pem
     -peer-tls-root-ca-file=/run/secrets/lookupd/ca.pem -gossip-key-file=/run/secrets/lookupd/gossip.key
+  environment:
+    <<: *environment
+    # These come from .env or your shell. Without a value there, the peers do not get them.
+    LOOKUPD_REPAIR_CHANNELS:
+    LOOKUPD_WAIT_FOR_COMMIT:
   depends_on:
     secrets: {condition: service_completed_successfully}
   read_only: true

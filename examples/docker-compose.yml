@@ -1,6 +1,10 @@
 # Everything together: three lookupd peers, two nsqds, nsqadmin, Prometheus with the alerts,
 # and Grafana with the dashboard. Needs Docker Compose 2.24 or later.
+# For a new cluster, first choose the settings of docs/configuration.md#recommended-settings.
+# In the root of the repository:
 #
+#   echo LOOKUPD_REPAIR_CHANNELS=true >>examples/.env
+#   echo LOOKUPD_WAIT_FOR_COMMIT=never >>examples/.env
 #   docker compose -f examples/docker-compose.yml up -d
 #
 # It is ../docker-compose.yml with all its profiles on.

@@ -23,8 +23,8 @@ func TestOperations(t *testing.T) {
 	o.follow(t, "Install", 3)
 	tr := startTraffic(t, o)
 
-	// Without repairs, nsqds that cannot resolve any peer create topics without their channels.
-	o.run(t, helmUpgrade+"--reuse-values --set repairChannels=true")
+	// Any change of the pod template causes a rolling restart.
+	o.run(t, helmUpgrade+"--reuse-values --set podAnnotations.rollout=second")
 	o.awaitHealthy(t, 3)
 	tr.verify(t, newConnections, keptConnections)
 

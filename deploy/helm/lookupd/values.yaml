@@ -21,13 +21,16 @@ replicaCount: 3
 # that are not connected to it.
 onNoQuorum:
 
-# Set this to "never" in a new cluster. With "auto", the default, an nsqd whose HTTP port the peers
-# cannot reach waits for a commit for each name when it starts. With "always", every nsqd does.
-waitForCommit:
+# For a new cluster, we recommend "--set repairChannels=true,waitForCommit=never". For the exceptions, see
+# https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
 
 # Create a topic's channels on an nsqd that registers it without them, so that no channel misses a
 # new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
 repairChannels: false
+
+# With "auto", the default, an nsqd whose HTTP port the peers cannot reach waits for a commit for
+# each name when it starts. With "always", every nsqd does, and with "never", none.
+waitForCommit:
 
 # "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum. It also
 # fails, as does "helm rollback", if it would delete a peer that is still a member of the cluster.

@@ -17,8 +17,8 @@ var helpSections = []struct{ heading, common, rest string }{
 		"network-http-address max-connections max-connections-per-address",
 	},
 	{
-		"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum",
-		"wait-for-commit repair-channels max-registrations",
+		"Lookups", "inactive-producer-timeout tombstone-lifetime on-no-quorum wait-for-commit repair-channels",
+		"max-registrations",
 	},
 	{"Data", "data-path", "min-free-disk"},
 	{
@@ -45,9 +45,14 @@ Without flags, lookupd runs as a single peer and keeps its data in ./lookupd-dat
 For a three-peer cluster, run 'lookupctl secrets init DIR' once, copy DIR (without
 ca-key.pem) to each host, then run on each:
   lookupd -data-path=/var/lib/lookupd -bootstrap-expect=3 -join=host1,host2,host3 \
+    -repair-channels -wait-for-commit=never \
     -peer-tls-cert=DIR/peer.pem -peer-tls-key=DIR/peer-key.pem \
     -peer-tls-root-ca-file=DIR/ca.pem -gossip-key-file=DIR/gossip.key
 To add a peer later, or to replace a disk, run the same command.
+
+The second line has the recommended settings, which keep channels from missing
+messages. lookupd then writes to nsqds. For the exceptions, see
+https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
 
 You can also set each flag with an environment variable (LOOKUPD_DATA_PATH) or in
 the -config file (data_path). Flags override variables; variables override the file.

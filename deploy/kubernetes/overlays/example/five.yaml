@@ -19,5 +19,7 @@ data:
   LOOKUPD_BOOTSTRAP_EXPECT: "5"
   # A new peer joins no cluster of another name, even if both use one Secret.
   LOOKUPD_CLUSTER_NAME: nsq/lookupd
-  # No nsqd waits for commits when it starts, even if the peers cannot reach its HTTP port.
+  # Recommended for a new cluster, so that no channel misses messages. For the exceptions, see
+  # https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
+  LOOKUPD_REPAIR_CHANNELS: "true"
   LOOKUPD_WAIT_FOR_COMMIT: never
