@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"sigs.k8s.io/yaml"
@@ -16,6 +17,33 @@ func TestWorkflows(t *testing.T) {
 		t.Fatal(files, err)
 	}
 	actionlint.output(t, "", files...)
+}
+
+// Dependabot updates each Go module, except those whose versions are pinned on purpose.
+func TestDependabotCoversModules(t *testing.T) {
+	var config struct {
+		Updates []struct{ Directories []string }
+	}
+	must(t, yaml.Unmarshal([]byte(read(t, "../.github/dependabot.yml")), &config))
+	var updated []string
+	for _, update := range config.Updates {
+		updated = append(updated, update.Directories...)
+	}
+	files, err := run(t, "..", "git", "ls-files", "*go.mod")
+	must(t, err)
+	var want []string
+	for _, file := range strings.Fields(files) {
+		dir := filepath.Dir("/" + file)
+		isOldNSQ := strings.HasPrefix(dir, "/test/e2e/testdata/oldnsq/")
+		if !isOldNSQ && dir != "/discovery" && dir != "/test/kubernetes/kube" {
+			want = append(want, dir)
+		}
+	}
+	slices.Sort(updated)
+	slices.Sort(want)
+	if !slices.Equal(updated, want) {
+		t.Errorf("Dependabot updates %v, want %v", updated, want)
+	}
 }
 
 // The release takes its notes from the section of CHANGELOG.md that has the version's name,

@@ -15,8 +15,8 @@ jobs:
     runs-on: ubuntu-24.04
     env: {GH_TOKEN: "${{ github.token }}"}
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
       # An untracked file in the checkout would stamp the build as dirty.
       - name: Take the notes from the changelog

@@ -23,9 +23,9 @@ jobs:
     env: {LOOKUPD_FAULTS: require}
     steps:
       # The upgrade tests, apidiff and the linter need the commits of earlier releases.
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
       - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
@@ -34,5 +34,5 @@ jobs:
       - if: failure() && startsWith(matrix.target, 'proof')
         run: sudo tar czf proof.tgz /tmp/lookupd-proof-*
       - if: failure() && startsWith(matrix.target, 'proof')
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: {name: "${{ matrix.target }}", path: proof.tgz}
