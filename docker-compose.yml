@@ -69,9 +69,9 @@ x-address: &address
   <<: *common
   image: ${LOOKUPD_IMAGE:-lookupd:dev}
   profiles: [nsq]
-  network_mode: service:lookupd-a # as an admin, who calls from the peer's own host
-  depends_on:
-    lookupd-a: {condition: service_healthy}
+  # Admin calls must come from the peer's own host. This also makes Compose 2 restart the job after the peer,
+  # which a depends_on would turn off. The job is retried until the peer serves.
+  network_mode: service:lookupd-a
   read_only: true
   restart: on-failure
   healthcheck: {disable: true}

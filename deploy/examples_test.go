@@ -41,6 +41,26 @@ func TestComposeExample(t *testing.T) {
 	}
 }
 
+// A container can join the network of another only while that one runs, so Compose must restart the two in order.
+func TestComposeRestartsSharedNetworksInOrder(t *testing.T) {
+	var project struct {
+		Services map[string]struct {
+			NetworkMode string                            `json:"network_mode"`
+			DependsOn   map[string]struct{ Restart bool } `json:"depends_on"`
+		}
+	}
+	must(t, json.Unmarshal([]byte(compose.output(t, "..", "-format", "json", "docker-compose.yml")), &project))
+	if len(project.Services) == 0 {
+		t.Fatal("docker-compose.yml has no services")
+	}
+	for name, s := range project.Services {
+		owner, isShared := strings.CutPrefix(s.NetworkMode, "service:")
+		if isShared && !s.DependsOn[owner].Restart {
+			t.Errorf("Compose restarts %s without waiting for %s", name, owner)
+		}
+	}
+}
+
 // `go get` takes the module discovery from this repository's last commit as it would from
 // GitHub, and it compiles in another module.
 func TestGoGetDiscovery(t *testing.T) {
