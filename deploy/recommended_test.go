@@ -77,6 +77,7 @@ func TestInstructionsHaveRecommendedSettings(t *testing.T) {
 		name, text string
 		spell      spelling
 	}{
+		{"README.md", read(t, "../README.md"), asFlag},
 		{"lookupd -h", example, asFlag},
 		{"install.md for hosts", onHosts, asVariable},
 		{"install.md for containers", inContainers, intoEnvFile(".env")},
