@@ -27,6 +27,9 @@ updates:
       - dependency-name: github.com/hashicorp/raft-boltdb/v2
         versions: ["2.3.1"]
       - dependency-name: github.com/armon/go-metrics
+      # go.mod says how 1.1 changes the help.
+      - dependency-name: github.com/spf13/pflag
+        versions: ["1.1.x"]
       # The tests compare lookupd with this release of NSQ, and use the oldest go-nsq that package discovery supports.
       - dependency-name: github.com/nsqio/*
       # These match the Kubernetes of the test cluster and the Prometheus of docker-compose.yml.
