@@ -144,7 +144,7 @@ func charts(r *Run) []chart {
 			caption: "One server, 32 connections and 100 topics. Another topic is created or deleted every 50 ms.",
 		},
 		{
-			file: "registrations.svg", title: "Durable registrations per second (higher is better)",
+			file: "registrations.svg", title: "Committed registrations per second (higher is better)",
 			groups:  []barGroup{registrations(64), registrations(256)},
 			caption: "nsqlookupd is not shown, because it stores nothing.",
 		},
@@ -188,7 +188,7 @@ func pageRows(r *Run) [][4]string {
 		row("CPU time of a lookup right after its topic has changed, "+NSQDsText(nsqds),
 			FleetWorkload(nsqds, Misses), CPU, Lookupd+Follower, NSQ),
 		row("Lookup right after a write, 99th percentile", Isolated, P99, Lookupd+Follower),
-		row("Durable registration, one client", RegisterWorkload(1), P50, Lookupd+Follower, none, Etcd+Follower),
+		row("Committed registration, one client", RegisterWorkload(1), P50, Lookupd+Follower, none, Etcd+Follower),
 		row("From a new nsqd's first message until a long poll returns it", LongPoll, Milliseconds, Lookupd),
 		row("CPU of three idle servers, share of one core", IdleCluster, Percent, Lookupd, NSQ3, Etcd),
 		{"Requests refused during " + count(4*r.Sizes.Failovers, "leader failure"), refused, "-", "-"},
