@@ -966,33 +966,46 @@ paths:
       tags: [Process]
       summary: Check liveness
       description: It returns 503 only if a restart would help, and so never because other peers are down.
-      responses:
+      responses: &livezResponses
         "200":
           description: The process works.
           content: {text/plain: {schema: {type: string}, example: ok}}
         "503":
           description: The process needs a restart. The body says why.
           content: {text/plain: {schema: {type: string}}}
+    options:
+      operationId: livezOptions
+      tags: [Process]
+      summary: Check liveness with HAProxy's default method
+      description: The response is that of GET.
+      responses: *livezResponses
   /readyz:
     get:
       operationId: readyz
       tags: [Process]
       summary: Check readiness
       description: It returns 503 while the peer is not [ready](http-api.md#readiness) to serve lookups.
-      parameters:
+      parameters: &readyzParameters
         - name: quorum
           in: query
           allowEmptyValue: true
           schema: {type: string}
           description: If present, fail without a quorum even with `-on-no-quorum=stale`.
         - {name: exclude, in: query, schema: {type: string, enum: [quorum]}, description: Ignore a lost quorum.}
-      responses:
+      responses: &readyzResponses
         "200":
           description: The peer is ready. The body has a line for each check.
           content: {text/plain: {schema: {type: string}, example: "[+]state ok\n[+]caught up ok\n[+]quorum ok"}}
         "503":
           description: The peer is not ready. The failed checks start with `[-]`.
           content: {text/plain: {schema: {type: string}}}
+    options:
+      operationId: readyzOptions
+      tags: [Process]
+      summary: Check readiness with HAProxy's default method
+      description: The parameters and the response are those of GET.
+      parameters: *readyzParameters
+      responses: *readyzResponses
   /metrics:
     get:
       operationId: metrics

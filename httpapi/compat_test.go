@@ -74,7 +74,8 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 		}
 		for route := range strings.Lines(string(text)) {
 			method, at, _ := strings.Cut(strings.TrimSpace(route), " ")
-			a := p.do("OPTIONS " + strings.NewReplacer("{", "", "}", "").Replace(at))
+			// No route takes PATCH, so the response lists the methods that the path has.
+			a := p.do("PATCH " + strings.NewReplacer("{", "", "}", "").Replace(at))
 			if !slices.Contains(strings.Split(a.header.Get("Allow"), ", "), method) {
 				t.Errorf("%s: %s %s is gone: %d, Allow: %q", path, method, at, a.status, a.header.Get("Allow"))
 			}

@@ -80,7 +80,7 @@ func FuzzRequest(f *testing.F) {
 		"POST /channel/create?topic=t&channel=n", "POST /channel/create?topic=t",
 		"POST /channel/delete?topic=t&channel=c",
 		"POST /channel/delete?topic=t&channel=absent", "GET /topic/create?topic=t", "HEAD /lookup?topic=t",
-		"OPTIONS /lookup", "PATCH /topics",
+		"OPTIONS /lookup", "OPTIONS /readyz", "PATCH /topics",
 		"GET /lookup/?topic=t", "GET //lookup?topic=t", "GET /LOOKUP?topic=t", "GET http://x/lookup?topic=t",
 		"OPTIONS *", "CONNECT x:1",
 		"GET /livez", "GET /readyz?quorum", "GET /metrics", "GET /v1/status",
@@ -182,7 +182,7 @@ func (a fuzzedAnswer) checkGood() {
 	a.t.Helper()
 	nsq := a.isNSQ()
 	switch {
-	case a.method == http.MethodOptions:
+	case a.method == http.MethodOptions && a.path != "/livez" && a.path != "/readyz":
 		if a.w.Header().Get("Allow") == "" || len(a.body) > 0 {
 			a.wrong("OPTIONS without Allow or with a body")
 		}

@@ -114,6 +114,9 @@ func (s *Server) ownRoutes() []route {
 	return []route{
 		{get, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
 		{get, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
+		// HAProxy's health check sends OPTIONS unless its configuration names a method.
+		{http.MethodOptions, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
+		{http.MethodOptions, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
 		{get, api.PathMetrics, anyone, s.cfg.Metrics, probe},
 		{get, api.PathStatus, anyone, e(diagnosis.status), policy{}},
 		{get, api.PathCheck, anyone, e(diagnosis.check), policy{}},

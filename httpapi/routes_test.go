@@ -133,7 +133,7 @@ func TestOwnRoutesErrors(t *testing.T) {
 	}{
 		{"GET /v1/nope", "NOT_FOUND", "", 404},
 		{"POST /v1/status", "METHOD_NOT_ALLOWED", "GET, HEAD", 405},
-		{"DELETE /livez", "METHOD_NOT_ALLOWED", "GET, HEAD", 405},
+		{"DELETE /livez", "METHOD_NOT_ALLOWED", "GET, HEAD, OPTIONS", 405},
 		{"GET /v1/status", "INTERNAL_ERROR", "", 500},
 	} {
 		a := p.do(test.request)
