@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"log/slog"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/registry"
 )
 
 func TestOddPeerIsFoundByMajority(t *testing.T) {
@@ -26,4 +30,54 @@ func TestOddPeerIsFoundByMajority(t *testing.T) {
 			t.Errorf("%s: %d, %v", name, index, certain)
 		}
 	}
+}
+
+func TestMissingHashesAreNoEvidence(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	h := &hashChecker{
+		id: "a", log: slog.New(slog.DiscardHandler), metrics: NewMetrics(reg),
+		onFatal: func(err error) { t.Error(err) },
+	}
+	mine := []fsm.HashMark{{Index: 1024, Hash: 1}, {Index: 2048, Hash: 2}}
+	same, wrong := map[uint64]uint64{1024: 1, 2048: 2}, map[uint64]uint64{1024: 1, 2048: 9}
+	all := []registry.NodeID{"a", "b", "c"}
+	for _, step := range []struct {
+		name       string
+		others     peerHashes
+		members    []registry.NodeID
+		divergedAt uint64
+		equal      float64 // equal is the total of this step and the earlier ones.
+	}{
+		{"nobody responds", nil, all, 0, 0},
+		{"no common index", peerHashes{"b": {3072: 3}}, all, 0, 0},
+		{"one peer matches", peerHashes{"b": same}, all, 0, 1},
+		{"c differs", peerHashes{"b": same, "c": wrong}, all, 2048, 1},
+		{"c is unreachable", peerHashes{"b": same}, all, 2048, 1},
+		{"c matches only before the difference", peerHashes{"b": same, "c": {1024: 1}}, all, 2048, 1},
+		{"c matches", peerHashes{"c": same}, all, 0, 2},
+		{"c differs again", peerHashes{"c": wrong}, all, 2048, 2},
+		{"c is removed", peerHashes{"b": same}, all[:2], 0, 3},
+	} {
+		h.compare(mine, step.others, step.members)
+		if at, equal := h.divergedAt.Load(), equalChecks(t, reg); at != step.divergedAt || equal != step.equal {
+			t.Fatalf("%s: diverged at %d with %v equal checks, want %d and %v",
+				step.name, at, equal, step.divergedAt, step.equal)
+		}
+	}
+}
+
+func equalChecks(t *testing.T, reg *prometheus.Registry) float64 {
+	t.Helper()
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			if family.GetName() == "lookupd_state_hash_checks_total" && m.GetLabel()[0].GetValue() == "equal" {
+				return m.GetCounter().GetValue()
+			}
+		}
+	}
+	return 0
 }

@@ -61,7 +61,7 @@ type Status struct {
 	Term        uint64 `json:"term"`         // Current Raft term.
 	Index       uint64 `json:"index"`        // Last log index that the responding peer has applied.
 	StateHash   string `json:"state_hash"`   // Hexadecimal hash of the registry at `index`.
-	// Log index at which this peer's hash differed from another peer's, or 0 if they last matched.
+	// Log index at which this peer's hash differed from another peer's, or 0 if no difference is known.
 	StatesDifferAt uint64 `json:"states_differ_at"`
 	// Number of voters that can fail without an outage. It counts those that serve and reach each other.
 	Tolerance int             `json:"tolerance"`
