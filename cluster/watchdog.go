@@ -50,6 +50,14 @@ type progressSignal struct {
 	stalled int // The number of consecutive checks without progress.
 }
 
+// limit returns the number of checks without progress after which the process exits.
+func (s *progressSignal) limit() int {
+	if s.needsRestart {
+		return stuckChecks
+	}
+	return fatalChecks
+}
+
 func progressSignals(
 	ctx context.Context, r *replica, state *fsm.FSM, network *transport.Network, p *proposer,
 ) []*progressSignal {
@@ -129,12 +137,12 @@ func (w *watchdog) check() {
 		w.log.Error("this peer is stuck: it gives up leadership, and exits unless it recovers",
 			"why", worst.problem, "exits_in", (fatalChecks-stuckChecks)*w.interval)
 	}
-	limit := fatalChecks
-	if worst.needsRestart {
-		limit = stuckChecks
-	}
-	if worst.stalled == limit {
-		w.onFatal(fmt.Errorf("%w: %s", ErrStuck, worst.problem))
+	// The limits differ, so the signal that reaches its limit need not be the one that has stalled longest.
+	for _, s := range w.signals {
+		if s.stalled == s.limit() {
+			w.onFatal(fmt.Errorf("%w: %s", ErrStuck, s.problem))
+			return
+		}
 	}
 }
 

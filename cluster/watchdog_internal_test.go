@@ -52,3 +52,28 @@ func TestWatchdogCountsChecksWithoutProgress(t *testing.T) {
 		})
 	}
 }
+
+func TestLongerStallDoesNotMaskHungTransfer(t *testing.T) {
+	const transferHangsAt = 2
+	check, end := 0, 0
+	transfer := func() uint64 {
+		if check < transferHangsAt {
+			return 0
+		}
+		return 1
+	}
+	w := &watchdog{
+		availability: newAvailability(), log: slog.New(slog.DiscardHandler), silence: func(bool) {},
+		onFatal: func(error) { end = check },
+		signals: []*progressSignal{
+			{problem: "replication", sample: func() uint64 { return 1 }},
+			{problem: "transfer", sample: transfer, needsRestart: true},
+		},
+	}
+	for ; check < fatalChecks; check++ {
+		w.check()
+	}
+	if want := transferHangsAt + stuckChecks; end != want {
+		t.Errorf("exited at check %d, want %d", end, want)
+	}
+}
