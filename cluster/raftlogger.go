@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/internal/logring"
 )
@@ -39,6 +40,23 @@ var routine = map[string]bool{
 	"failed to make requestVote RPC": true,
 }
 
+const (
+	replicationFailed = "cannot replicate the log to a peer, retrying"
+	snapshotNotSent   = "cannot send a snapshot to a peer, retrying"
+	requestFailed     = "cannot serve a Raft request of a peer, closing its connection"
+)
+
+// connectionFailures maps the errors that Raft logs when it loses a connection to the warnings that replace them.
+// Every restart of another peer can cause them, and Raft recovers by itself.
+var connectionFailures = map[string]string{
+	"failed to appendEntries to":              replicationFailed,
+	"failed to pipeline appendEntries":        replicationFailed,
+	"failed to start pipeline replication to": replicationFailed,
+	"failed to send snapshot to":              snapshotNotSent,
+	"failed to decode incoming command":       requestFailed,
+	"failed to flush response":                requestFailed,
+}
+
 // sink forwards hclog messages to slog.
 type sink struct {
 	log    *slog.Logger
@@ -52,6 +70,13 @@ func (s *sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 		to = slog.LevelWarn
 	case hclog.Error:
 		to = slog.LevelError
+	}
+	if warning, found := connectionFailures[msg]; found {
+		to, msg, args = slog.LevelWarn, warning, withServerIDs(args)
+	}
+	// The sender of a snapshot logs this, and then "failed to send snapshot to". The receiver's line names no peer.
+	if msg == "failed to install snapshot" && slices.Contains(args, any("peer")) {
+		to = slog.LevelDebug
 	}
 	if to > slog.LevelDebug {
 		if slices.ContainsFunc(args, isClosing) {
@@ -68,6 +93,17 @@ func (s *sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 		}
 	}
 	s.log.Log(context.Background(), to, msg, args...)
+}
+
+// withServerIDs returns a copy of log attributes in which each raft.Server is replaced by its ID.
+func withServerIDs(args []any) []any {
+	args = slices.Clone(args)
+	for i, value := range args {
+		if server, ok := value.(raft.Server); ok {
+			args[i] = string(server.ID)
+		}
+	}
+	return args
 }
 
 // isClosing reports whether a log attribute is the error of a connection that was closed locally.
