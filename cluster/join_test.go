@@ -252,8 +252,9 @@ func TestBootstrapExpectIgnoredAfterJoin(t *testing.T) {
 		if p.ClusterID() != was {
 			t.Errorf("cluster %s became %s", was, p.ClusterID())
 		}
-		if !strings.Contains(log.String(), "-bootstrap-expect has no effect") {
-			t.Error("it is not noted")
+		// The checks still use the flag, so nothing may suggest that it can be removed.
+		if strings.Contains(log.String(), "has no effect") {
+			t.Errorf("the log says that the flag has no effect:\n%s", log.String())
 		}
 	})
 }

@@ -246,9 +246,6 @@ func (n *Node) openLog() (id datadir.Identity, err error) {
 	if id, err = dir.NextEpoch(id, n.raftLog); err != nil {
 		return id, err
 	}
-	if id.ClusterID != "" && n.cfg.BootstrapExpect > 0 {
-		n.log.Info("-bootstrap-expect has no effect: this peer belongs to a cluster already", "cluster", id.ClusterID)
-	}
 	n.identity = newIdentity(id)
 	return id, nil
 }
