@@ -53,12 +53,22 @@ func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Valu
 				Index: p.Last, Began: p.Began, At: p.Ended, Kind: p.Kind, Count: p.Count, Topic: p.Topic,
 				Channel: p.Channel,
 				NSQD:    p.Producer, By: p.By, Peer: p.Origin.Name(), Member: p.Member.Name(),
+				FirstIndex: p.First, RecreatedIndex: recreatedIndex(v, p),
 			})
 		}
 		// Sort by the last change, because a row can be extended after newer rows were added.
 		slices.SortStableFunc(response.Changes, func(a, b api.PastChange) int { return cmp.Compare(b.Index, a.Index) })
 		return response, nil
 	})
+}
+
+// recreatedIndex returns the log index at which a deleted name was created again, or 0. The history alone may not show
+// that, because a run of creations names only its first.
+func recreatedIndex(v *store.View, p registry.Past) uint64 {
+	if p.Kind != registry.TopicDeleted && p.Kind != registry.ChannelDeleted {
+		return 0
+	}
+	return v.CreatedAt(registry.Name{Topic: p.Topic, Channel: p.Channel})
 }
 
 // nsqdsOfTopic returns the nsqds that have the topic or had it last.

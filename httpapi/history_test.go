@@ -51,3 +51,20 @@ func TestHistoryOfATopic(t *testing.T) {
 		t.Errorf("topic=*: %d %s", a.status, a.body)
 	}
 }
+
+func TestHistoryShowsThatADeletedNameIsBack(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
+	for _, change := range []string{"create?topic=a", "create?topic=b", "delete?topic=b", "create?topic=b"} {
+		wantDone(t, p, "POST /topic/"+change)
+	}
+	var got httpapi.History
+	if err := json.Unmarshal([]byte(p.do("GET /v1/history").body), &got); err != nil || len(got.Changes) != 2 {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	run, deletion := got.Changes[0], got.Changes[1]
+	if run.FirstIndex != run.Index-3 || deletion.RecreatedIndex != run.Index {
+		t.Errorf("%+v", got.Changes)
+	}
+}

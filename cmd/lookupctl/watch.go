@@ -95,7 +95,7 @@ lookupd keeps the last 1000 lines, and 1000 older ones of changes that were requ
 // historyTable lists the changes, the oldest first.
 func historyTable(changes []api.PastChange) *output.Table {
 	t := output.NewTable("TIME", "CHANGE", "BY", "VIA")
-	for _, c := range slices.Backward(changes) {
+	for _, c := range inOrderShown(changes) {
 		template, by := cmp.Or(eventTemplates[c.Kind], string(c.Kind)), cmp.Or(c.By, string(c.NSQD))
 		what := describeChange(api.Change{Kind: c.Kind, Topic: c.Topic, Channel: c.Channel, NSQD: c.NSQD})
 		if own, byLeader := leaderTemplates[c.Kind]; byLeader && c.By == "" {
@@ -114,9 +114,11 @@ func historyTable(changes []api.PastChange) *output.Table {
 		case ofNSQD && c.Count > 1:
 			what += fmt.Sprintf(" (%d times)", c.Count)
 		case c.Count > 1:
-			what += fmt.Sprintf(", and %d more", c.Count-1)
+			what += describeRest(c)
+		case isRecreationHidden(c, changes):
+			what += ", and created again later"
 		}
-		t.Add(time.UnixMilli(c.At).Format(time.DateTime), what, by, c.Peer)
+		t.Add(time.UnixMilli(shownTime(c)).Format(time.DateTime), what, by, c.Peer)
 	}
 	return t
 }

@@ -165,13 +165,13 @@ type History struct {
 	Summarized int `json:"summarized,omitempty"`
 }
 
-// PastChange is one change, or a run of Count consecutive changes of the same kind.
+// PastChange is one change, or a run of Count changes of the same kind. Other changes can lie between those of a run.
 type PastChange struct {
 	Index uint64             `json:"index"` // Raft log index of the last change in this entry.
 	Began int64              `json:"began"` // Time of the first change, in Unix milliseconds.
 	At    int64              `json:"at"`    // Time of the last change, in Unix milliseconds.
 	Kind  registry.EventKind `json:"kind"`  // What happened.
-	// Number of consecutive changes of this kind that the entry combines.
+	// Number of changes of this kind that the entry combines. Other changes may have happened between them.
 	Count int    `json:"count"`
 	Topic string `json:"topic,omitempty"` // Topic of the first change.
 	// Channel of the first change.
@@ -181,6 +181,10 @@ type PastChange struct {
 	Peer    string              `json:"peer"`           // Name of the peer that proposed the first change.
 	// Name of the peer that joined, was removed, became the leader, or from which the cluster was recovered.
 	Member string `json:"member,omitempty"`
+	// Raft log index of the first change. Peers of 0.3.0 or earlier do not send it.
+	FirstIndex uint64 `json:"first_index,omitempty"`
+	// For a deletion of a topic or channel that exists again, the Raft log index at which it was last created.
+	RecreatedIndex uint64 `json:"recreated_index,omitempty"`
 }
 
 // MaxCreatedChannels is the maximum number of channels in one request to /channel/create.
