@@ -13,6 +13,7 @@ VOLUME /data
 EXPOSE 4160 4161 4162 4163 4163/udp
 
 # Whether this peer itself serves, not how the cluster is: to restart it mends the former alone.
+# The check finds the daemon's -http-address in LOOKUPD_DATA_PATH.
 HEALTHCHECK --interval=5s --timeout=6s --start-period=15s --retries=3 CMD ["/lookupctl", "check", "--local", "--quiet"]
 
 # No ENTRYPOINT: as with NSQ's image, the command names the program.

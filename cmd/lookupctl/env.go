@@ -32,6 +32,7 @@ type env struct {
 
 	nsqTLS            nsqapi.TLS
 	caFile, tokenFile string
+	localDataPath     string
 	addressGiven      bool
 	dryRun, quiet     bool
 	timeout           time.Duration // the value of --timeout, or 0 if it was not given
@@ -42,6 +43,7 @@ func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	if len(addresses) == 0 {
 		addresses = []string{defaultAddress}
 	}
+	e.localDataPath = localDataPath(getenv)
 	f.StringSliceVarP(&e.lookupd.Addresses, "address", "a", addresses,
 		"HTTP address of a peer, repeatable; the next is tried when one fails (env LOOKUPD_ADDR)")
 	f.StringVarP(&e.out.Format, "output", "o", output.Plain, "table, wide, csv, name, or json")

@@ -41,7 +41,7 @@ func newStatus(e *env, use string) *cobra.Command {
 // localStatus prints the readiness of one peer. The last two parameters are exit codes.
 func localStatus(ctx context.Context, e *env, notReady, unreachable int) error {
 	// Containers use this as their health check, and restarting a peer brings no quorum back.
-	r, err := e.lookupd.OnePeer().Do(ctx, http.MethodGet, api.PathReadyz+"?exclude=quorum", nil)
+	r, err := e.localPeer().Do(ctx, http.MethodGet, api.PathReadyz+"?exclude=quorum", nil)
 	if r.Status == 0 {
 		return exitError{unreachable, err.Error()}
 	}

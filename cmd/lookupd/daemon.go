@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cmd/internal/localpeer"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/metrics"
@@ -227,6 +228,9 @@ func (d *daemon) openHTTP(reg *prometheus.Registry, sessions *session.Manager) (
 	}
 	d.ports.add(d.http.Close)
 	d.httpAdvertised.Store(d.advertised(d.http.Addr()))
+	if err := localpeer.SaveAddress(d.dir.Path(), d.http.Addr().(*net.TCPAddr).AddrPort()); err != nil {
+		d.log.Warn("cannot record the HTTP address: 'lookupctl check --local' may need -a", "err", err)
+	}
 	return nil
 }
 
