@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/logring"
 )
 
 // A peer admits work in a fixed order. Raft and the V1 protocol never wait for this package. Requests of nsqds, probes
@@ -34,19 +33,20 @@ func isConsumer(r *http.Request, route policy) bool {
 // admit blocks until a consumer's request may be served, or returns why it is refused.
 func (m *middleware) admit(r *http.Request, c *limitedConn) error {
 	if shortage := c.AwaitSlot(r.Context(), m.slotTimeout); shortage != "" {
-		m.logOverload(r, string(shortage))
-		return errNoSlot
+		err := m.connections.refusal(shortage)
+		m.logOverload(r, string(shortage), err)
+		return err
 	}
 	if !m.queue.Admit() || hasLeft(r) {
-		m.logOverload(r, reasonOverload)
+		m.logOverload(r, reasonOverload, errQueueTimeout)
 		return errQueueTimeout
 	}
 	return nil
 }
 
-func (m *middleware) logOverload(r *http.Request, reason string) {
+func (m *middleware) logOverload(r *http.Request, reason string, err error) {
 	m.metrics.countRefusal(reason)
-	m.clientLog.Warn("HTTP request refused", "why", reason, "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
+	m.warnRefused(r, reason, err)
 }
 
 // hasLeft reports whether the client has given up a request that had to wait.

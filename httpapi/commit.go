@@ -95,6 +95,9 @@ func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]r
 	if errors.Is(err, cluster.ErrOldPeers) {
 		return nil, 0, errOldPeers // Unlike a row in toAPIError, this keeps the code as the response's message.
 	}
+	if errors.Is(err, store.ErrDiskLow) {
+		return nil, 0, withLimit(err, "the free disk space that -min-free-disk requires")
+	}
 	return results, index, wr.explainTimeout(ctx, err)
 }
 

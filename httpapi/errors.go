@@ -102,7 +102,7 @@ var (
 		http.StatusRequestEntityTooLarge, api.CodeTooManyChanges,
 		"send less at once; docs/http-api.md says how they are counted",
 	}
-	errURLTooLong   = apiError{http.StatusRequestURITooLong, api.CodeURLTooLong, ""}
+	errURLTooLong   = apiError{http.StatusRequestURITooLong, api.CodeURLTooLong, "send less at once"}
 	errNSQDNotFound = apiError{
 		http.StatusNotFound, api.CodeNSQDNotFound,
 		"GET /v1/nsqds lists them; give the broadcast address and the TCP port",

@@ -214,6 +214,10 @@ func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			setting := "-max-connections"
+			if name == "no memory" {
+				setting = "GOMEMLIMIT"
+			}
 			p := fill(t)
 			defer close(p.slow)
 			for range few {
@@ -235,10 +239,13 @@ func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 				if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
 					t.Errorf("%s: %+v", request, a)
 				}
+				wantLimit(t, a, setting)
 			}
-			if a := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent); a.status != 503 {
-				t.Errorf("an operator's stream may keep the reserve: %+v", a)
+			stream := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent)
+			if stream.status != 503 {
+				t.Errorf("an operator's stream may keep the reserve: %+v", stream)
 			}
+			wantLimit(t, stream, setting)
 			reason := strings.TrimPrefix(name, "no ")
 			if reason != "memory" {
 				reason = "connections"

@@ -26,6 +26,8 @@ type responder struct {
 	clients   *clients.Recorder
 	leader    func() string
 	routes    *router
+
+	connections connectionLimits
 }
 
 // fail writes an error response. nsqlookupd's routes get its format, and lookupd's own routes get an api.Error.
@@ -36,8 +38,11 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	if apiErr == errDiskLow {
 		rs.metrics.countRefusal("disk")
-		rs.clientLog.Warn("HTTP request refused: too little free disk space", "uri", logring.Clip(r.RequestURI),
-			"remote", r.RemoteAddr)
+	}
+	hint := cmp.Or(apiErr.hint, "ask another peer, or try again")
+	if limit := limitOf(err); limit != "" { // A header works on every route, also where the body is fixed or empty.
+		w.Header().Set(api.HeaderLimit, limit)
+		hint += ". The limit is " + limit
 	}
 	if apiErr.status == http.StatusServiceUnavailable {
 		// Closing the connection lets a client behind a load balancer retry at another peer.
@@ -60,7 +65,7 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	writeJSON(w, apiErr.status, api.Error{
 		Code: apiErr.message, Message: strings.TrimPrefix(err.Error(), apiErr.message+": "),
-		Hint: cmp.Or(apiErr.hint, "ask another peer, or try again"), Leader: rs.leader(),
+		Hint: hint, Leader: rs.leader(),
 	})
 }
 
@@ -134,8 +139,7 @@ func (rs *responder) refuse(w http.ResponseWriter, r *http.Request, e apiError) 
 
 func (rs *responder) logRefusal(r *http.Request, e apiError) {
 	rs.metrics.countRefusal(strings.ToLower(e.message))
-	rs.clientLog.Warn("HTTP request refused",
-		"why", e.message, "method", logring.Clip(r.Method), "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr)
+	rs.warnRefused(r, e.message, e)
 }
 
 // limitConcurrency responds with 503 while limit requests are already in progress.
@@ -147,7 +151,8 @@ func limitConcurrency(limit int, next endpoint) endpoint {
 			defer func() { <-slots }()
 			return next(w, r, query)
 		default:
-			return fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, limit)
+			err := fmt.Errorf("%w: at most %d of these requests at once", errOverloaded, limit)
+			return withLimit(err, "%d concurrent requests for this route", limit)
 		}
 	}
 }
@@ -163,8 +168,15 @@ func (rs *responder) endpoint(h endpoint) http.Handler {
 		} else {
 			err = h(w, r, query)
 		}
-		if err != nil {
-			rs.fail(w, r, err)
+		if err == nil {
+			return
 		}
+		if apiErr, _ := toAPIError(err); apiErr == errDiskLow {
+			rs.clientLog.Warn("HTTP request refused: too little free disk space", "uri", logring.Clip(r.RequestURI),
+				"remote", r.RemoteAddr, "limit", cmp.Or(limitOf(err), err.Error()))
+		} else if limitOf(err) != "" {
+			rs.warnRefused(r, apiErr.message, err)
+		}
+		rs.fail(w, r, err)
 	})
 }

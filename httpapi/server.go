@@ -250,7 +250,8 @@ func New(cfg Config) *Server {
 	cfg.Counters.server.Store(s)
 	s.responder = &responder{
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters, clients: cfg.Clients,
-		leader: func() string { return cfg.Cluster.Leader() },
+		leader:      func() string { return cfg.Cluster.Leader() },
+		connections: connectionLimits{total: cfg.MaxConnections, perAddress: cfg.MaxConnectionsPerAddress},
 	}
 	s.auth = auth.New(auth.Config{
 		AdminCIDR: cfg.AdminCIDR, AdminHosts: cfg.AdminHosts, AdminTokenFile: cfg.AdminTokenFile,

@@ -91,7 +91,7 @@ func (lp *longPolls) hold(
 ) error {
 	if c := connOf(r); c != nil {
 		if !c.HasSlot() { // Not even an operator may keep a connection beyond the limit.
-			return errNoSlot
+			return lp.connections.refusal(c.Shortage())
 		}
 		c.request.firstBarrier = 0 // A barrier that begins during the wait may miss the change that ends it.
 	}
@@ -99,7 +99,8 @@ func (lp *longPolls) hold(
 	case lp.slots <- struct{}{}:
 		defer func() { <-lp.slots }()
 	default:
-		return errTooManyWaits
+		return withLimit(errTooManyWaits,
+			"%d long polls, watches and event streams, derived from -max-connections", cap(lp.slots))
 	}
 	open := lp.metrics.waiting.WithLabelValues(kind)
 	open.Inc()

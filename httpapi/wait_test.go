@@ -290,9 +290,11 @@ func TestLongPollsAreLimited(t *testing.T) {
 	c := p.client(t)
 	c.ask("/lookup?topic=t&wait=60s&index=1")
 	testutil.Eventually(t, waiting(1))
-	if a := p.do("GET /lookup?topic=t&wait=60s&index=1"); a.status != 429 || a.body != message("TOO_MANY_WAITS") {
-		t.Errorf("%d %s", a.status, a.body)
+	refused := p.do("GET /lookup?topic=t&wait=60s&index=1")
+	if refused.status != 429 || refused.body != message("TOO_MANY_WAITS") {
+		t.Errorf("%d %s", refused.status, refused.body)
 	}
+	wantLimit(t, refused, "1 long polls", "-max-connections")
 	other := p.client(t)
 	for range 2 { // a program that nobody changed gets its answer
 		other.ask("/lookup?topic=t&wait=1s")

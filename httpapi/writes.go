@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -66,7 +65,7 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 	// nsqlookupd ignores a repeated "channel", so further channels have a parameter of their own.
 	channels := append([]string{channel}, query["also"]...)
 	if len(channels) > api.MaxCreatedChannels {
-		return fmt.Errorf("%w: a request can create at most %d channels", errInvalidRequest, api.MaxCreatedChannels)
+		return withLimit(errInvalidRequest, "%d channels in a request", api.MaxCreatedChannels)
 	}
 	if slices.ContainsFunc(channels, func(name string) bool { return !registry.ValidName(name) }) {
 		return errInvalidChannel
@@ -214,17 +213,9 @@ func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondi
 // have no rate limit.
 func (wr *writer) checkLimits(r *http.Request, names ...ImportTopic) error {
 	created := 0
-	check := func(v *store.View) error {
-		room := wr.limits.Room(v)
-		for _, t := range names {
-			for _, channel := range append([]string{""}, t.Channels...) {
-				if !room.Allow(t.Topic, channel) {
-					return errLimit
-				}
-			}
-		}
-		created = room.Created
-		return nil
+	check := func(v *store.View) (err error) {
+		created, err = countNewNames(v, wr.limits, names)
+		return err
 	}
 	err := wr.node.View(check)
 	if errors.Is(err, errLimit) { // This peer may not have applied a recent deletion yet, so catch up and retry.
@@ -239,7 +230,9 @@ func (wr *writer) checkLimits(r *http.Request, names ...ImportTopic) error {
 	from, _ := auth.RemoteIP(r.RemoteAddr)
 	for range created {
 		if !wr.sessions.MayCreate(from) {
-			return errTooManyNames
+			return withLimit(errTooManyNames,
+				"a burst of %d new topics and channels from one IP address, derived from -max-registrations",
+				wr.limits.NewNames)
 		}
 	}
 	return nil

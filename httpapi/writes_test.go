@@ -158,9 +158,11 @@ func TestLowDiskRejectsWrites(t *testing.T) {
 	c := newFakeCluster(t, "a")
 	c.peers[0].fail = store.ErrDiskLow
 	p := serve(t, c.peers[0])
-	if a := p.do("POST /topic/create?topic=a"); a.status != 503 || a.body != message("DISK_LOW") {
+	a := p.do("POST /topic/create?topic=a")
+	if a.status != 503 || a.body != message("DISK_LOW") {
 		t.Errorf("%d %s", a.status, a.body)
 	}
+	wantLimit(t, a, "-min-free-disk")
 }
 
 func TestConsistencyIsNoParameterOfWrites(t *testing.T) {

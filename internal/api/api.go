@@ -68,5 +68,6 @@ const (
 	HeaderError  = "X-Lookupd-Error"    // HeaderError holds the error code of a 503 response.
 	HeaderIndex  = "X-Lookupd-Index"    // HeaderIndex holds the Raft log index that the response reflects.
 	HeaderLeader = "X-Lookupd-Leader"   // HeaderLeader holds the leader's name, or "none".
+	HeaderLimit  = "X-Lookupd-Limit"    // HeaderLimit describes the limit that has refused a request, for people.
 	HeaderStale  = "X-Lookupd-Stale-Ms" // HeaderStale marks a stale response and holds its maximum age.
 )

@@ -50,6 +50,13 @@ func (c *Conn) SetState(state http.ConnState) {
 // HasSlot reports whether the connection may serve consumers, and stay open after its response.
 func (c *Conn) HasSlot() bool { return c.hasSlot.Load() }
 
+// Shortage returns why the connection has no slot, or "" if it has one.
+func (c *Conn) Shortage() Shortage {
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	return c.shortage
+}
+
 // AwaitSlot must be called before a consumer's request is served. If the connection has no slot, it waits for one
 // until the timeout, until ctx is done or until it is displaced. It returns what was lacking, or "" if it succeeds.
 func (c *Conn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {

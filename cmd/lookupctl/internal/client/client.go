@@ -132,7 +132,7 @@ func read(response *http.Response) (Response, error) {
 		return Response{}, fmt.Errorf("%s: %w", peer, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		err = explain(response, body)
+		err = withLimit(explain(response, body), response.Header.Get(api.HeaderLimit))
 	}
 	return Response{
 		Peer: peer, Status: response.StatusCode, Index: response.Header.Get(api.HeaderIndex),

@@ -64,3 +64,25 @@ func TestExpiredCertificateIsNotMistakenForAStoppedPeer(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestErrorNamesTheLimitOnce(t *testing.T) {
+	const limit = "200 topics, derived from -max-registrations"
+	for _, body := range []string{
+		"",
+		`{"message":"LIMIT_REACHED"}`,
+		`{"message":"TOO_MANY_NAMES"}`,
+		`{"code":"LIMIT_REACHED","message":"LIMIT_REACHED","hint":"the limit is ` + limit + `"}`,
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Lookupd-Limit", limit)
+			w.WriteHeader(http.StatusInsufficientStorage)
+			_, _ = w.Write([]byte(body))
+		}))
+		defer server.Close()
+		c := Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: time.Minute}
+		_, err := c.Do(t.Context(), http.MethodPost, "/topic/create?topic=t", nil)
+		if err == nil || strings.Count(err.Error(), limit) != 1 {
+			t.Errorf("%s: %v", body, err)
+		}
+	}
+}

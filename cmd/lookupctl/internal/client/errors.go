@@ -79,3 +79,11 @@ func explain(response *http.Response, body []byte) error {
 	}
 	return fmt.Errorf("%s: %s\n%s", e.Code, e.Message, e.Hint)
 }
+
+// withLimit adds the limit that has refused a request, if there is one and the error's hint does not name it already.
+func withLimit(err error, limit string) error {
+	if limit == "" || strings.Contains(err.Error(), limit) {
+		return err
+	}
+	return fmt.Errorf("%w\nThe limit is %s", err, limit)
+}
