@@ -89,17 +89,21 @@ func TestAnswersDoNotWaitForTheNextCommand(t *testing.T) {
 }
 
 func TestConnectionLimits(t *testing.T) {
-	for name, cfg := range map[string]tcpproto.Config{
-		"total":       {MaxConnections: 2},
-		"per address": {MaxConnectionsPerAddress: 2},
+	for flag, cfg := range map[string]tcpproto.Config{
+		"-max-connections":             {MaxConnections: 2},
+		"-max-connections-per-address": {MaxConnectionsPerAddress: 2},
 	} {
-		t.Run(name, func(t *testing.T) {
-			cfg.Open = (&sessions{}).Open
+		t.Run(flag, func(t *testing.T) {
+			var log lockedBuffer
+			cfg.Open, cfg.Logger = (&sessions{}).Open, slog.New(slog.NewTextHandler(&log, nil))
 			server := open(t, cfg, tcpproto.Limits{})
 			first, second := identified(t, server), identified(t, server)
 			third := dial(t, server)
 			if _, err := third.frame(); err == nil {
 				t.Error("the third connection was served")
+			}
+			if !strings.Contains(log.String(), "("+flag+")") {
+				t.Errorf("the log does not name the flag:\n%s", log.String())
 			}
 			second.send("PING\n")
 			second.want("OK")

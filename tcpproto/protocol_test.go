@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -293,6 +294,19 @@ func TestSessionErrors(t *testing.T) {
 			}
 		})
 	}
+	t.Run("the log names the flag of a limit", func(t *testing.T) {
+		for flag, refusal := range map[string]error{
+			"-max-registrations": session.ErrLimit, "-min-free-disk": session.ErrDiskLow,
+		} {
+			var log lockedBuffer
+			s := &sessions{change: func(...string) error { return refusal }}
+			c := identified(t, serve(t, s, tcpproto.Limits{}, slog.New(slog.NewTextHandler(&log, nil))))
+			c.send("REGISTER t c\n")
+			if _, err := c.frame(); err != nil || !strings.Contains(log.String(), flag) {
+				t.Errorf("%s: %v, log:\n%s", flag, err, log.String())
+			}
+		}
+	})
 	t.Run("stopped at identify", func(t *testing.T) {
 		s := &sessions{refuse: func() error { return session.ErrStopped }}
 		c := dial(t, serve(t, s, tcpproto.Limits{}, nil))

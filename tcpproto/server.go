@@ -186,6 +186,13 @@ func (s *Server) Stats() Stats {
 	return stats
 }
 
+// limitSettings names the settings behind the refused commands of each kind. Only the log shows them, because
+// clients may compare the text of a response.
+var limitSettings = map[string]string{
+	errLimit: "derived from -max-registrations, or from GOMEMLIMIT if memory is low",
+	"disk":   "the free disk space that -min-free-disk requires",
+}
+
 // noteRefused counts a refused connection or command, and may log it.
 func (s *Server) noteRefused(kind, remote, what string) {
 	s.mu.Lock()
@@ -197,7 +204,11 @@ func (s *Server) noteRefused(kind, remote, what string) {
 	r.count++
 	s.mu.Unlock()
 	s.recordRefusal(kind, remote)
-	r.log.Warn("TCP connection or command refused", "kind", kind, "remote", remote, "what", logring.Clip(what))
+	attrs := []any{"kind", kind, "remote", remote, "what", logring.Clip(what)}
+	if setting, found := limitSettings[kind]; found {
+		attrs = append(attrs, "limit", setting)
+	}
+	r.log.Warn("TCP connection or command refused", attrs...)
 }
 
 // accept takes connections until the listener is closed, as fast as they come: nsqds that
@@ -239,7 +250,7 @@ func (s *Server) admit(nc net.Conn, rates *rate.Addresses) {
 	kind, reason := s.add(c)
 	if kind == "" && !rates.Try(c.address, time.Now()) {
 		s.remove(c)
-		kind, reason = "rate", "one address connects too often"
+		kind, reason = "rate", "one address connects too often; the rate grows with -max-connections-per-address"
 	}
 	if kind != "" {
 		s.noteRefused(kind, c.remote, reason)
@@ -260,7 +271,7 @@ func (s *Server) admit(nc net.Conn, rates *rate.Addresses) {
 // add returns why there is no room for c, or "".
 func (s *Server) add(c *conn) (kind, reason string) {
 	if s.cfg.Overloaded != nil && s.cfg.Overloaded() {
-		return "memory", "memory is nearly used up"
+		return "memory", "the memory that GOMEMLIMIT allows is nearly used up"
 	}
 	allows := func(p netip.Prefix) bool { return p.Contains(c.address) }
 	if len(s.cfg.Allow) > 0 && !slices.ContainsFunc(s.cfg.Allow, allows) {
@@ -270,9 +281,10 @@ func (s *Server) add(c *conn) (kind, reason string) {
 	defer s.mu.Unlock()
 	switch {
 	case s.conns >= s.cfg.MaxConnections:
-		return "connections", fmt.Sprintf("more than %d connections", s.cfg.MaxConnections)
+		return "connections", fmt.Sprintf("more than %d connections (-max-connections)", s.cfg.MaxConnections)
 	case s.addresses[c.address] >= s.cfg.MaxConnectionsPerAddress:
-		return "connections", fmt.Sprintf("more than %d connections from one address", s.cfg.MaxConnectionsPerAddress)
+		return "connections", fmt.Sprintf("more than %d connections from one address (-max-connections-per-address)",
+			s.cfg.MaxConnectionsPerAddress)
 	}
 	s.conns++
 	s.addresses[c.address]++
