@@ -101,7 +101,7 @@ func (b *timedBody) Close() error {
 // statusError is a response that has another status than 200.
 type statusError struct {
 	code    int
-	message string // message is the server's explanation, if it has given one.
+	message string // message is the server's error code and explanation, as far as it has given them.
 }
 
 func (e *statusError) Error() string {
@@ -112,12 +112,18 @@ func (e *statusError) Error() string {
 func readStatusError(response *http.Response) *statusError {
 	const maxSize = 4 << 10
 	var body struct {
+		Code    string `json:"code"` // nsqlookupd's routes have no such field, and put the code in Message.
 		Message string `json:"message"`
 	}
 	// The status is the error, so a body that is cut off or is not JSON only lacks an explanation.
 	data, _ := io.ReadAll(io.LimitReader(response.Body, maxSize))
 	_ = json.Unmarshal(data, &body)
-	return &statusError{response.StatusCode, cmp.Or(body.Message, response.Header.Get("X-Lookupd-Error"))}
+	code := cmp.Or(body.Code, response.Header.Get("X-Lookupd-Error"))
+	message := cmp.Or(body.Message, code)
+	if !strings.HasPrefix(message, code) {
+		message = code + ": " + message
+	}
+	return &statusError{response.StatusCode, message}
 }
 
 // statusOf returns the HTTP status in an error, or 0 if it has none.
