@@ -1,7 +1,7 @@
 // Clients: who looks up which topic and whom the peers refuse, as a list and on each topic.
 
 import { age, column, el, link, many, more, mostRows, number, shape, since, tools } from './dom.js';
-import { allowed, denied } from './dialogs.js';
+import { allowed, readOnly } from './dialogs.js';
 import { read } from './live.js';
 
 const reasons = {
@@ -22,7 +22,7 @@ export const clients = {
   clients: ({ query, rows }) => ({ limit: Math.min(rows, mostRows), part: query.get('q') || '', result: query.get('state') || '' }),
   draw({ query, clients: list }) {
     const title = el('h1', {}, 'Clients');
-    if (!list) return [title, el('p.sentence', {}, 'Only admins see who uses lookupd.'), denied()];
+    if (!list) return [title, el('p.sentence', {}, 'Only admins see who uses lookupd.'), readOnly()];
     const filtered = query.get('q') || query.get('state');
     return [
       title,

@@ -1,18 +1,29 @@
 // Changes, each with its consequence first, and the other dialogs: sign in, and find.
 
 import { $, $$, copy, el, link, many, operands, sentence, update } from './dom.js';
-import { read, request, state } from './live.js';
+import { noQuorum, read, request, state } from './live.js';
 
 // ---- Who may change anything ----
 
 export const allowed = () => Boolean(state.me.admin_by);
 
-// button opens the dialog of a change. Only admins see it.
-export const button = (name, text, of, second, kind) => allowed() &&
-  el('button', { type: 'button', class: kind, 'data-do': name, 'data-of': of, 'data-with': second }, `${text}\u2026`);
+// isUnavailable reports whether every change would fail, because this peer has no quorum or does not respond.
+const isUnavailable = () => noQuorum() || state.lost > 0;
 
-// denied says why there are no buttons.
+// button opens the dialog of a change. Only admins see it.
+export const button = (name, text, of, second, kind) => allowed() && el('button', {
+  type: 'button', class: kind, disabled: isUnavailable(), 'data-do': name, 'data-of': of, 'data-with': second,
+}, `${text}\u2026`);
+
+// denied says why the buttons are missing or disabled.
 export function denied() {
+  if (state.lost) return null; // The banner above the view gives the reason.
+  if (noQuorum()) return el('p.note.denied', {}, 'Changes are not possible while this peer has no quorum.');
+  return readOnly();
+}
+
+// readOnly says how to get admin access.
+export function readOnly() {
   if (state.me.admin_by !== '') return null; // an admin, or not known yet
   return el('p.note.denied', {}, 'Read-only. ', state.me.takes_token
     ? [el('button.link', { type: 'button', 'data-do': 'sign-in' }, 'Sign in'), ' with the admin token to make changes.']

@@ -104,6 +104,9 @@ export function address(id) {
   return [first, domain && el('span.domain', {}, domain), port === ':4150' ? el('span.domain', {}, port) : port];
 }
 
+// wrappable lets a long address wrap after a dot or before its port, and not in the middle of a number.
+export const wrappable = text => text.split(/(?<=\.)|(?=:\d+$)/).map(part => [part, el('wbr')]);
+
 // shortAddress is enough to tell nsqds apart in a sentence.
 export const shortAddress = id => {
   const [first, , port] = address(id);

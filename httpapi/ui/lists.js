@@ -4,7 +4,7 @@ import {
   column, commonPart, copy, el, link, many, more, mostRows, number, operands, producerLink, quote, sentence, shape,
   since, style, tools, until,
 } from './dom.js';
-import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
+import { isAlone, isAt, markOrphans, noQuorum, sessionAt, state, withoutQuorum } from './live.js';
 import { button, denied } from './dialogs.js';
 import { consumersOf } from './clients.js';
 
@@ -25,6 +25,14 @@ const httpAddress = p => `${p.broadcast_address.includes(':') ? `[${p.broadcast_
 const inNSQAdmin = path => state.me.nsqadmin_url &&
   el('a', { href: `${state.me.nsqadmin_url.replace(/\/$/, '')}/${path}` }, 'Open in nsqadmin');
 
+// staleNote says that a view shows this peer's own copy of the registry, which no majority has confirmed.
+function staleNote() {
+  if (!noQuorum()) return null;
+  const when = state.known > 0 ? [since(Date.now() - state.known), ' ago'] : 'last';
+  return el('p.incomplete.stale', {}, shape('s-warn'),
+    `This may be out of date: it is what ${state.status.seen_by} knew `, when, '.');
+}
+
 // ---- Topics ----
 
 export const topics = {
@@ -37,7 +45,7 @@ export const topics = {
     const lanes = zones.length > 1 && zones.length < 5 ? zones : [];
     return [
       el('div.title', {}, el('h1', {}, 'Topics'), el('p.actions', {}, button('create-topic', 'Create topic'))),
-      denied(),
+      staleNote(), denied(),
       without ? el('p.sentence', {}, wouldLose(route.query.get('without'), without), ' ', el('a', { href: '#/topics' }, 'Show all topics.'))
         : tools('topics', route.query, 'Part of the name', 'Topics whose name has',
           [['', 'All', all], ['none', 'No nsqd'], ['lost', 'Lost', state.status.lost_topics], ['one', 'One nsqd'], ['tombstoned', 'Tombstoned']]),
@@ -85,20 +93,21 @@ export const topic = {
     producers = producers.filter(p => !hidden.some(h => h.id === p.id && isRepairing(h)));
     const found = producers.filter(p => !p.tombstoned);
     const peer = state.status.peers.find(p => p.name === state.status.seen_by);
+    const mayAcknowledge = !noQuorum() && absence?.lost && ['gone', 'drained'].includes(absence.state);
+    const getsEmptyList = !noQuorum() && !hidden.some(isRepairing);
     const url = `${location.protocol}//${peer?.http_address || location.host}/lookup?topic=${encodeURIComponent(name)}`;
     return [
       el('p.up', {}, el('a', { href: '#/topics' }, 'Topics')),
       el('div.title', {},
         el('div', {}, el('h1', {}, name),
           el('p.sentence', {}, found.length > 0 && refusalOf(name) || foundOf(found, hidden, absence)), copy(`lookupctl why ${operands(name)}`),
-          absence?.lost && ['gone', 'drained'].includes(absence.state) &&
-            el('p.note', {}, 'If that is intended: ', copy(`lookupctl topic ack ${operands(name)}`))),
+          mayAcknowledge && el('p.note', {}, 'If that is intended: ', copy(`lookupctl topic ack ${operands(name)}`))),
         el('p.actions', {}, inNSQAdmin(`topics/${encodeURIComponent(name)}`),
           button('create-channel', 'Create channel', name), button('delete-topic', 'Delete', name))),
-      denied(),
+      staleNote(), denied(),
       el('div.split', {},
         section('producers-title', 'nsqds', producers.length ? producersOf(name, producers)
-          : !hidden.some(isRepairing) && el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
+          : getsEmptyList && el('p.faint', {}, 'Consumers get an empty list until an nsqd has a message for the topic.'),
           hidden.filter(p => p.state !== 'tombstoned').map(p => el('p', { 'data-key': p.id },
             shape(p.state === 'drained' || isRepairing(p) ? 's-wait' : 's-warn'),
             ' ', producerLink(p.id), ` is ${isRepairing(p) ? 'being repaired' : p.state}: lookups leave it out.`))),
@@ -122,7 +131,10 @@ const isRepairing = p => p.state === 'repairing';
 // foundOf says whom consumers of a topic find and, if nobody, why.
 function foundOf(found, hidden, absence) {
   const zones = zonesOf(found).filter(Boolean).length, all = found.length + hidden.length;
-  if (noQuorum() && found.length) return `Consumers that ask get no answer. The last known nsqds are ${number(found.length)}.`;
+  if (noQuorum()) {
+    const last = found.length ? many(found.length, 'nsqd') : 'no nsqd';
+    return `Consumers get ${withoutQuorum()} from this peer. It last knew of ${last} for this topic.`;
+  }
   if (found.length) return `Consumers find ${hidden.length ? `${found.length} of ` : ''}${many(all, 'nsqd')}${zones > 1 ? `, in ${zones} zones` : ''}.`;
   if (hidden.some(isRepairing)) return 'Consumers find no nsqd for a moment, while lookupd creates missing channels.';
   if (!absence) return 'No nsqd has registered this topic.';
@@ -200,7 +212,7 @@ export const producers = {
     const worstFirst = found.toSorted((a, b) => isAlone(b) - isAlone(a) || !!trouble(b) - !!trouble(a));
     const rows = settled(route, worstFirst, p => p.id).slice(0, Math.min(route.rows, mostRows));
     return [
-      el('div', {}, el('h1', {}, 'nsqds'), departed()),
+      el('div', {}, el('h1', {}, 'nsqds'), staleNote(), departed()),
       tools('producers', route.query, 'Address or host name', 'nsqds whose address or host name has',
         kinds.map(([key, name, is]) => [key, name, state.producers.filter(is).length])),
       rows.length > 0 && el('table.list', {},
@@ -227,7 +239,9 @@ function producerRow(p, peers) {
 
 export const producer = {
   path: ({ item }) => `/v1/producers/${encodeURIComponent(item)}`,
-  draw(_, p) {
+  draw(_, registered) {
+    const p = structuredClone(registered);
+    markOrphans(p.sessions);
     const open = p.sessions.filter(s => s.state === 'open').length, marked = mark(state.producers.find(q => q.id === p.id) || {});
     const facts = {
       Address: p.broadcast_address, 'TCP port': p.tcp_port, 'HTTP port': p.http_port, 'Host name': p.hostname,
@@ -242,7 +256,7 @@ export const producer = {
           { draining: ' It is being drained: publishers leave it.', drained: ' It is drained: its channels are empty, and lookups leave it out.' }[marked], ' ', ifItDied(p.id))),
         el('p.actions', {}, inNSQAdmin(`nodes/${encodeURIComponent(httpAddress(p))}`),
           marked ? button('undrain', 'Stop draining', p.id) : button('drain', 'Drain', p.id))),
-      denied(),
+      staleNote(), denied(),
       el('div.split', {},
         el('div', {},
           section('sessions-title', 'Sessions', el('div.scroll', {}, sessionsOf(p))),

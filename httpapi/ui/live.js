@@ -23,6 +23,13 @@ export const state = {
 
 export const noQuorum = () => state.status?.state === 'no_quorum' || state.status?.state === 'starting';
 
+// servesStale reports whether the peer that serves this page runs with -on-no-quorum=stale.
+export const servesStale = () =>
+  state.status.peers.some(p => p.name === state.status.seen_by && p.on_no_quorum === 'stale');
+
+// withoutQuorum says what consumers get from this peer while it has no quorum.
+export const withoutQuorum = () => servesStale() ? 'answers that may be stale' : 'no answer';
+
 export const isAt = (session, peer) => session.id.startsWith(peer.id + '/');
 
 // isAlone: no peer has a connection to the producer, so lookups soon stop returning it.
@@ -32,6 +39,13 @@ export const isAlone = producer => producer.sessions.length > 0 && producer.sess
 export function sessionAt(producer, peer) {
   const session = producer.sessions.find(s => isAt(s, peer));
   return !session ? 'none' : isAlone(producer) ? 'alone' : session.state;
+}
+
+// markOrphans corrects the sessions at peers that are down. The registry still lists them as open, because only a
+// leader knows orphans, and only some seconds after their peer went down.
+export function markOrphans(sessions) {
+  const down = state.status.peers.filter(p => p.health !== 'ok');
+  for (const session of sessions) if (down.some(p => isAt(session, p))) session.state = 'orphan';
 }
 
 // request sends any request to this peer. Its error has words for people.
@@ -126,9 +140,7 @@ export async function refresh() {
   else if (state.status && state.historyError && ![401, 404].includes(state.historyError.status)) await readHistory();
   Object.assign(state, { status, check, lost: 0 });
   if (!producers) return;
-  // Only a leader knows orphans, and some seconds after their peer went down.
-  const down = status.peers.filter(p => p.health !== 'ok');
-  for (const session of producers.flatMap(p => p.sessions)) if (down.some(p => isAt(session, p))) session.state = 'orphan';
+  markOrphans(producers.flatMap(p => p.sessions));
   [state.producers, numbers, producersAt] = [producers, now, Date.now()];
 }
 

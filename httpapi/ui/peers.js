@@ -1,8 +1,8 @@
 // The overview and the peers: the answer, what needs attention, and the picture, in
 // which peers are columns, zones are rows and a square is an nsqd's session.
 
-import { age, commonPart, copy, el, link, many, number, sentence, shape, since, style, until } from './dom.js';
-import { isAlone, isAt, noQuorum, sessionAt, state } from './live.js';
+import { age, commonPart, copy, el, link, many, number, sentence, shape, since, style, until, wrappable } from './dom.js';
+import { isAlone, isAt, noQuorum, servesStale, sessionAt, state, withoutQuorum } from './live.js';
 import { feed, pauseButton } from './events.js';
 import { allowed, button, denied } from './dialogs.js';
 import { departed } from './lists.js';
@@ -10,9 +10,8 @@ import { departed } from './lists.js';
 const isDown = p => p.health !== 'ok';
 const isVoter = p => p.role === 'voter' || p.role === 'leader';
 
-// servesStale reports whether the peer that serves this page runs with -on-no-quorum=stale.
-const servesStale = () => state.status.peers.some(p => p.name === state.status.seen_by && p.on_no_quorum === 'stale');
-const withoutQuorum = () => servesStale() ? 'answers that may be stale' : 'no answer';
+// responds reports whether a peer has answered the latest status request. A stuck peer has.
+const responds = p => p.health !== 'down';
 
 // answer says whether consumers find their producers, and whether they still would if one
 // more peer died: shape, sentence and colour of each line.
@@ -268,27 +267,54 @@ export const peers = {
   draw: () => [
     el('h1', {}, 'Peers'), el('p.sentence', {}, state.status.sentence), denied(),
     el('div.scroll', {}, picture(state.status, true)),
-    el('p.note', {}, 'To add a peer, start it with ', el('code', {}, `-join=${(state.status.peers.find(p => p.name === state.status.seen_by)?.address ?? 'HOST').replace(/:\d+$/, '')}`),
-      '. It becomes a voter once it has caught up and has been stable for 10 s.'),
+    !noQuorum() && howToJoin(state.status),
   ],
 };
 
-function facts({ peers, term, seen_by: serving }) {
-  const row = (name, value, ofDead = () => '\u2013') => el('tr', {}, el('th', { scope: 'row' }, el('span', {}, name)),
-    peers.map(p => el('td', {}, isDown(p) ? ofDead(p) : value(p))));
+function howToJoin({ peers, seen_by: serving }) {
+  const address = peers.find(p => p.name === serving)?.address ?? 'HOST';
+  return el('p.note', {}, 'To add a peer, start it with ', el('code', {}, `-join=${address.replace(/:\d+$/, '')}`),
+    '. It becomes a voter once it has caught up and has been stable for 10 s.');
+}
+
+const unknown = '\u2013';
+
+// reached names the peers that have recently responded to p. A peer keeps listing a contact however old it is. The
+// timeouts are those of cannotReach in internal/health: releases that do not report `serving` poll less often.
+function reached(p, { peers, seen_by: serving }) {
+  if (!p.contacts.length || peers.length === 1) return unknown;
+  const timeout = p.serving === undefined ? 25000 : 7000;
+  const isRecent = q => p.contacts.some(c => c.id === q.id && c.age_ms <= timeout);
+  const hasJustFailed = q => p.name === serving && !responds(q);
+  return peers.filter(q => q !== p && isRecent(q) && !hasJustFailed(q)).map(q => q.name).join(', ') || 'no peer';
+}
+
+function facts(status) {
+  const { peers, term, seen_by: serving } = status;
+  const row = (name, value, ofDead = () => unknown) => el('tr', {}, el('th', { scope: 'row' }, el('span', {}, name)),
+    peers.map(p => el('td', {}, responds(p) ? value(p) : ofDead(p))));
+  const addressRow = (name, field) => {
+    const value = p => p[field] ? wrappable(p[field]) : unknown;
+    return row(name, value, value);
+  };
+  // The status has only this peer's term. Another peer is known to share it only while both of them serve.
+  const sharesTerm = p => p.name === serving || (!noQuorum() && p.serving !== false);
   const ago = p => p.last_contact_ms < 0 ? 'never' : [since(p.last_contact_ms), ' ago'];
-  const others = p => peers.filter(q => q !== p && p.contacts.some(c => c.id === q.id)).map(q => q.name).join(', ');
   const ends = p => p.security?.certificate_ends * 1000;
   return el('tbody.facts', {},
-    row('Sessions', p => number(p.sessions), p => p.orphans > 0 ? [many(p.orphans, 'orphan'), ', end in ', until(p.orphans_end_ms)] : '0'),
-    row('Behind by', p => number(p.lag)),
+    addressRow('HTTP address', 'http_address'),
+    addressRow('TCP address', 'tcp_address'),
+    addressRow('Peer address', 'address'),
+    row('Sessions', p => number(p.sessions),
+      p => p.orphans > 0 ? [many(p.orphans, 'orphan'), ', end in ', until(p.orphans_end_ms)] : unknown),
+    row('Behind by', p => noQuorum() ? unknown : number(p.lag)),
     row('Last contact', p => p.name === serving ? 'serves this page' : ago(p), ago),
-    row('Reaches', p => others(p) || '\u2013'),
+    row('Reaches', p => reached(p, status)),
     row('Version', p => p.version),
-    row('Term', () => number(term)),
+    row('Term', p => sharesTerm(p) ? number(term) : unknown),
     row('Up for', p => age(p.uptime_ms)),
-    row('Free disk', p => p.free_disk ? `${number(Math.round(p.free_disk / 2 ** 30))} GiB` : '\u2013'),
-    row('Certificate', p => ends(p) ? `ends in ${age(ends(p) - Date.now())}` : 'none'),
+    row('Free disk', p => p.free_disk ? `${number(Math.round(p.free_disk / 2 ** 30))} GiB` : unknown),
+    row('Certificate', p => ends(p) ? `ends in ${age(ends(p) - Date.now())}` : p.security ? 'none' : unknown),
     allowed() && peers.length > 1 && el('tr', {}, el('td'), peers.map(p => el('td', {}, el('span.actions', {},
       p.role === 'voter' && !isDown(p) && button('lead', 'Make leader', p.name),
       p.role !== 'joining' && button('remove-peer', 'Remove', p.name))))));
