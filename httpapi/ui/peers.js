@@ -88,7 +88,7 @@ export const overview = {
         el('section', { 'aria-labelledby': 'peers-title' },
           el('h2', { id: 'peers-title' }, 'Peers'),
           el('div.scroll', {}, picture(status, false)),
-          legend(status), whatIf(status), passed(check)),
+          legend(status), whatIf(status), checks(status, check)),
         el('section', { 'aria-labelledby': 'events-title' },
           el('h2', { id: 'events-title' }, 'Events ', pauseButton()), feed(9),
           el('p.note', {}, el('a', { href: '#/events' }, 'All events')))),
@@ -166,15 +166,37 @@ function article({ peers }, [first, ...others]) {
       ` until consumers lose ${many(lost.length, 'nsqd').replace(' ', '\u00a0')}`));
 }
 
-function passed({ findings }) {
-  const ok = findings.filter(f => f.level === 'ok'), rules = new Set(findings.map(f => f.rule));
-  const unknown = findings.filter(f => f.level === 'unknown');
-  const count = rules.size - new Set(findings.filter(f => f.level !== 'ok').map(f => f.rule)).size; // A rule can have several notes.
-  return el('details.checks', {}, el('summary', {}, shape(count === rules.size ? 's-ok' : 's-wait'),
-    `${count} of ${rules.size} checks passed${unknown.length ? `, ${unknown.length} could not run` : ''}`),
-    [...Map.groupBy(unknown, f => f.what)].map(([cause, of]) =>
-      el('p.note.unknown', {}, sentence(`${cause} (${of.map(f => f.rule).join(', ')})`))),
-    el('ul', {}, ok.map(f => el('li', {}, described(f), f.rule === 'verified' && sentence(f.next)))));
+// outcomes sorts the names of the rules by their worst finding, so that each rule counts once.
+function outcomes(findings) {
+  const outcomeOf = rule => {
+    const { level } = findings.find(f => f.rule === rule); // The worst finding comes first.
+    return { ok: 'passed', unknown: 'incomplete' }[level] ?? 'failed';
+  };
+  return { passed: [], failed: [], incomplete: [], ...Object.groupBy(new Set(findings.map(f => f.rule)), outcomeOf) };
+}
+
+function tally({ passed, failed, incomplete }) {
+  return [
+    `${passed.length} of ${passed.length + failed.length + incomplete.length} checks passed`,
+    failed.length > 0 && `${failed.length} found a problem`,
+    incomplete.length > 0 && `${incomplete.length} ${incomplete.length === 1 ? 'is' : 'are'} incomplete`,
+  ].filter(Boolean).join(', ');
+}
+
+// checks summarizes the rules. Most of them need a report from every peer, so a single peer that is down leaves most
+// of them incomplete. The summary then names that one cause, and the numbers move into the details.
+function checks({ peers }, { findings }) {
+  const rules = outcomes(findings), responding = peers.filter(responds).length;
+  const isPartial = responding < peers.length, allPassed = rules.failed.length + rules.incomplete.length === 0;
+  const byCause = Map.groupBy(findings.filter(f => f.level === 'unknown'), f => f.what);
+  const summary = isPartial ? `Checked on ${responding} of ${peers.length} peers` : tally(rules);
+  const note = (text, names) => el('p.note.unknown', {}, sentence(`${text} (${names.join(', ')})`));
+  return el('details.checks', {}, el('summary', {}, shape(allPassed ? 's-ok' : 's-wait'), summary),
+    isPartial && el('p.note.unknown', {}, sentence(tally(rules))),
+    rules.failed.length > 0 && note('found a problem', rules.failed),
+    [...byCause].map(([cause, of]) => note(cause, of.map(f => f.rule))),
+    el('ul', {}, findings.filter(f => f.level === 'ok')
+      .map(f => el('li', {}, described(f), f.rule === 'verified' && sentence(f.next)))));
 }
 
 // ---- The picture ----

@@ -61,7 +61,7 @@ func TestPageLeadsWithTheWorstAndFoldsUnknowns(t *testing.T) {
 		c := newWorld(t).cluster(3, "-min-free-disk=1000000GiB")
 		must(t, follower(t, c).Kill())
 		b.open(leader(t, c).URL("/ui/"))
-		b.click(".checks summary", "could not run")
+		b.click(".checks summary", "Checked on 2 of 3 peers")
 		b.atBothWidths("overview-critical", `document.querySelector("h1").innerText.startsWith("A disk cannot") &&
 			document.querySelector(".checks").innerText.match(/not checked/gi)?.length === 1`)
 		b.wantNoErrors()

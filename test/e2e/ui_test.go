@@ -320,7 +320,7 @@ func (b *tab) losses(c *supervisor.Cluster) {
 	kill(c.Peers[2])
 	b.open(serving.URL("/ui/"))
 	b.sees("Consumers get no answer.")
-	b.waitFor(`/^0 of \d+ checks passed/.test(document.querySelector(".checks summary").textContent)`)
+	b.waitFor(`/^0 of \d+ checks passed/.test(document.querySelector(".checks p").textContent)`)
 	b.shot("noquorum")
 	b.wantAccessible("no quorum")
 	for _, view := range []string{"topics", "topics/order_created", "producers", "peers", "events"} {
