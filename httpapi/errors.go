@@ -92,7 +92,8 @@ var (
 			"tokens for changes in -write-token-file. The admin token is always accepted",
 	}
 	errWrongToken = apiError{
-		http.StatusForbidden, api.CodeWrongToken, "the token is in the file that -admin-token-file names on each peer",
+		http.StatusForbidden, api.CodeWrongToken,
+		"use a token from the file that -admin-token-file or -lookup-token-file names on this peer",
 	}
 	errCrossSite = apiError{
 		http.StatusForbidden, api.CodeCrossSiteRequest, "browsers may not send changes from other sites",

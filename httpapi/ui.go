@@ -52,20 +52,24 @@ func (p *page) showSession(w http.ResponseWriter, r *http.Request, _ url.Values)
 	w.Header().Set("Cache-Control", "no-store")
 	writeDocument(w, struct {
 		AdminBy     string `json:"admin_by"`
+		MayRead     bool   `json:"may_read"`
+		SignedIn    bool   `json:"signed_in"`
 		TakesToken  bool   `json:"takes_token"`
 		NSQAdminURL string `json:"nsqadmin_url"`
-	}{p.auth.AdminBy(r), p.takesToken, p.nsqadminURL})
+	}{p.auth.AdminBy(r), p.auth.MayRead(r), p.auth.IsSignedIn(r), p.takesToken, p.nsqadminURL})
 	return nil
 }
 
-// signIn exchanges the admin token in the Authorization header for a session cookie.
+// signIn exchanges the admin token or lookup token in the Authorization header for a session cookie.
 func (p *page) signIn(w http.ResponseWriter, r *http.Request, _ url.Values) error {
 	cookie, ok := p.auth.SignIn(r)
 	if !ok {
 		p.logRefusal(r, errWrongToken)
-		return fmt.Errorf("%w: this is not the admin token", errWrongToken)
+		return fmt.Errorf("%w: this token is not accepted", errWrongToken)
 	}
-	p.log.Info("admin signed in to the web page", "remote", r.RemoteAddr)
+	if p.auth.AdminBy(r) == "token" { // As on every other route, the use of a lookup token is not logged.
+		p.log.Info("admin signed in to the web page", "remote", r.RemoteAddr)
+	}
 	p.setCookie(w, cookie, auth.CookieLifetime)
 	return nil
 }

@@ -83,6 +83,63 @@ func TestPageModulesHaveNoImportCycle(t *testing.T) {
 	}
 }
 
+func TestLookupTokenSignsInOnlyToRead(t *testing.T) {
+	t.Parallel()
+	const adminToken, writeToken = "admin-0123456789abcdef", "write-0123456789abcdef"
+	for name, adjust := range map[string]func(*httpapi.Config){
+		"alone": func(*httpapi.Config) {},
+		"beside other tokens": func(c *httpapi.Config) {
+			c.AdminTokenFile, c.WriteTokenFile = tokenFile(t, adminToken), tokenFile(t, writeToken)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := tokenFile(t, goodToken)
+			p := serveRemote(t, withUI, adjust, func(c *httpapi.Config) { c.LookupTokenFile = path })
+			want := func(status int, request string, headers ...string) {
+				t.Helper()
+				if a := p.do(request, headers...); a.status != status {
+					t.Errorf("%s %q: %d, want %d", request, headers, a.status, status)
+				}
+			}
+			signIn := func() string {
+				t.Helper()
+				a := p.do("POST /ui/session", "Authorization: Bearer "+goodToken)
+				cookie, _, _ := strings.Cut(a.header.Get("Set-Cookie"), ";")
+				if a.status != 204 || contains(cookie, goodToken) {
+					t.Fatalf("signing in: %d %s", a.status, cookie)
+				}
+				return "Cookie: " + cookie
+			}
+			want(403, "POST /ui/session", "Authorization: Bearer "+goodToken[1:])
+			want(403, "POST /ui/session", "Authorization: Bearer "+writeToken)
+			if a := p.do("GET /ui/session"); !contains(a.body, `"may_read":false,"signed_in":false`) {
+				t.Errorf("before signing in: %s", a.body)
+			}
+
+			cookie := signIn()
+			a := p.do("GET /ui/session", cookie)
+			if !contains(a.body, `"admin_by":"","may_read":true,"signed_in":true`) {
+				t.Errorf("signed in: %s", a.body)
+			}
+			want(200, "GET /v1/topics", cookie)
+			want(401, "GET /v1/topics", cookie, "Sec-Fetch-Site: same-site")
+			want(401, "POST /topic/create?topic=orders", cookie)
+			want(403, "DELETE /v1/peers/b?dry_run", cookie)
+			want(403, "POST /ui/session", cookie) // A session cannot extend itself.
+
+			p.clock.advance(12 * time.Hour)
+			want(401, "GET /v1/topics", cookie)
+
+			cookie = signIn()
+			if err := os.WriteFile(path, []byte("another-0123456789abcdef"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			p.clock.advance(time.Minute)
+			want(401, "GET /v1/topics", cookie)
+		})
+	}
+}
+
 func TestSignInExchangesTheTokenForACookie(t *testing.T) {
 	t.Parallel()
 	path := tokenFile(t, goodToken)

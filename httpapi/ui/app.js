@@ -6,7 +6,7 @@ import { overview, peers, toggleWithout } from './peers.js';
 import { producer, producers, topic, topics } from './lists.js';
 import { clients, readClients } from './clients.js';
 import { events, togglePause } from './events.js';
-import { ask, denied, find, signIn } from './dialogs.js';
+import { ask, denied, find, signIn, signInToRead } from './dialogs.js';
 
 // A view draws itself from the state and, if its path says what to read, from that. A view with
 // a query for clients also gets those.
@@ -32,7 +32,11 @@ function parse() {
 async function load(next = route) {
   const path = next.view.path?.(next);
   const again = next === route || !state.status;
-  const [, answer] = await Promise.allSettled([again && refresh(), path && read(path), again && who()]);
+  const [, answer, access] = await Promise.allSettled([again && refresh(), path && read(path), again && who()]);
+  if (access.value?.changed) {
+    forget();
+    return load(next);
+  }
   if (next.view.clients && !(state.lost && next.clients)) next.clients = await readClients(next.view.clients(next)); // This needs the result of who.
   if (next !== wanted) return; // the user went on
   if (answer.status === 'fulfilled') [next.data, next.error] = [answer.value, null];
@@ -66,10 +70,10 @@ function draw() {
   update($('.brand span'), status?.cluster_name || status?.seen_by);
   update($('#lost'), lost > 0 && gone(lost));
   if (!status) update($('#view'), el('h1', {}, 'lookupd'), el('p.sentence', {}, 'This peer does not answer.'));
-  else if (route.error) update($('#view'), el('h1', {}, title), el('p.sentence', {}, route.error.message), denied());
+  else if (route.error) update($('#view'), el('h1', {}, title), el('p.sentence', {}, route.error.message), signInToRead() || denied());
   else update($('#view'), route.view.draw(route, route.data));
   update($('#about'), status && `lookupd ${status.version}, cluster ${status.cluster_id.slice(0, 8)}`);
-  update($('#me'), me.admin_by === 'cookie' && el('button.quiet', { type: 'button', 'data-do': 'sign-out' }, 'Sign out'));
+  update($('#me'), me.signed_in && el('button.quiet', { type: 'button', 'data-do': 'sign-out' }, 'Sign out'));
 }
 
 // gone offers the other peers when the one that serves this page does not answer.
@@ -112,8 +116,8 @@ const commands = {
   without({ dataset }) { toggleWithout(dataset.of); draw(); },
   find,
   skip() { $('main').focus(); },
-  async 'sign-in'() { if (await signIn()) await another(); },
-  async 'sign-out'() { await request('DELETE', '/ui/session'); await another(); },
+  async 'sign-in'() { if (await signIn()) await load(); },
+  async 'sign-out'() { await request('DELETE', '/ui/session'); await load(); },
 };
 
 document.addEventListener('click', async ({ target }) => {
@@ -140,15 +144,12 @@ document.addEventListener('input', ({ target }) => {
 });
 addEventListener('hashchange', go);
 
-// another user has signed in or out, and sees other things.
-async function another() {
-  forget();
-  await load();
-}
-
-// who reads what the user may do, which ends with the cookie.
+// who reads what the user may do, and reports whether read access has been gained or lost. That also happens when the
+// cookie expires, when its token is revoked, and when the user signs in or out in another tab.
 async function who() {
-  state.me = await read('/ui/session', false);
+  const me = await read('/ui/session', false), before = state.me.may_read;
+  state.me = me;
+  return { changed: before !== undefined && before !== me.may_read };
 }
 
 if (localStorage.theme) document.documentElement.dataset.theme = localStorage.theme;

@@ -22,11 +22,22 @@ export function denied() {
   return readOnly();
 }
 
+const signInButton = () => el('button.link', { type: 'button', 'data-do': 'sign-in' }, 'Sign in');
+
+// needsToken reports whether the peer has a -lookup-token-file, and this user has not signed in.
+const needsToken = () => state.me.may_read === false;
+const acceptedTokens = () =>
+  [needsToken() && 'a lookup token', state.me.takes_token && 'the admin token'].filter(Boolean).join(' or ');
+
+// signInToRead offers the sign-in to a user who may not read the registry.
+export const signInToRead = () => needsToken() &&
+  el('p.note.denied', {}, signInButton(), ` with ${acceptedTokens()} to see topics, nsqds and events.`);
+
 // readOnly says how to get admin access.
 export function readOnly() {
   if (state.me.admin_by !== '') return null; // an admin, or not known yet
   return el('p.note.denied', {}, 'Read-only. ', state.me.takes_token
-    ? [el('button.link', { type: 'button', 'data-do': 'sign-in' }, 'Sign in'), ' with the admin token to make changes.']
+    ? [signInButton(), ' with the admin token to make changes.']
     : ['Changes are possible from the addresses in ', el('code', {}, '-admin-cidr'), ', or with the token of an ', el('code', {}, '-admin-token-file'), '.']);
 }
 
@@ -180,11 +191,14 @@ function open(title, content, verb, kind, { ready, typing, run }) {
   return new Promise(resolve => { dialog.onclose = () => resolve(done); });
 }
 
-// signIn exchanges the admin token for a cookie that scripts cannot read.
+// signIn exchanges a token for a cookie that scripts cannot read.
 export const signIn = () => open('Sign in', [
-  el('p', {}, 'The admin token is in the file that -admin-token-file names on each peer. This browser stays signed in for 12 hours.'),
+  el('p', {},
+    needsToken() && ['A token from the ', el('code', {}, '-lookup-token-file'), ' lets you read. '],
+    state.me.takes_token && ['A token from the ', el('code', {}, '-admin-token-file'), ' lets you make changes. '],
+    'This browser stays signed in for 12 hours.'),
   location.protocol === 'http:' && el('p', {}, 'This connection is not encrypted: others on the network can read the token.'),
-  el('label', {}, 'Admin token', el('input', { name: 'typed', type: 'password', autocomplete: 'current-password', required: '' })),
+  el('label', {}, 'Token', el('input', { name: 'typed', type: 'password', autocomplete: 'current-password', required: '' })),
 ], 'Sign in', '', {
   ready: text => text !== '',
   run: text => request('POST', '/ui/session', { Authorization: `Bearer ${text}` }),

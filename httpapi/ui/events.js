@@ -2,6 +2,7 @@
 
 import { $, el, link, many, number, shape, shortAddress, tools } from './dom.js';
 import { state } from './live.js';
+import { signInToRead } from './dialogs.js';
 
 const name = text => el('b', {}, text);
 const topic = e => el('a', { href: link('topics', e.topic) }, name(e.topic));
@@ -87,6 +88,7 @@ export const events = {
     const [, , is] = groups.find(([key]) => key === query.get('state')) || groups[0], text = query.get('q');
     return [
       el('div.title', {}, el('h1', {}, 'Events'), el('p.actions', {}, pauseButton())),
+      signInToRead(),
       tools('events', query, 'Topic or nsqd', 'Events of a topic or an nsqd', groups.map(([key, name]) => [key, name])),
       feed(200, true, e => is(e) && (!text || [e.topic, e.nsqd, e.peer, e.member, e.by].some(name => name?.includes(text)))),
       el('p.note', {}, 'These are the latest 200 at most. ', state.reach > 0 && `The filters search back to ${time(state.reach)}; changes by people are kept longer. `,

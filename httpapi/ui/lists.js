@@ -5,7 +5,7 @@ import {
   since, style, tools, until,
 } from './dom.js';
 import { isAlone, isAt, markOrphans, noQuorum, sessionAt, state, withoutQuorum } from './live.js';
-import { button, denied } from './dialogs.js';
+import { button, denied, signInToRead } from './dialogs.js';
 import { consumersOf } from './clients.js';
 
 // ---- Parts of topics and producers ----
@@ -205,7 +205,7 @@ export function departed() {
 
 export const producers = {
   draw(route) {
-    if (state.unseen) return [el('h1', {}, 'nsqds'), el('p.sentence', {}, state.unseen.message), denied()];
+    if (state.unseen) return [el('h1', {}, 'nsqds'), el('p.sentence', {}, state.unseen.message), signInToRead()];
     const { peers } = state.status, text = (route.query.get('q') || '').toLowerCase();
     const [, , is] = kinds.find(([key]) => key === route.query.get('state')) || kinds[0];
     const found = state.producers.filter(p => is(p) && [p.id, p.hostname].some(name => name.toLowerCase().includes(text)));

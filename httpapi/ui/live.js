@@ -116,8 +116,16 @@ const isNews = e => !e.index || e.index > remembered || /^producer_/.test(e.kind
 
 let cluster, numbers, producersAt = 0;
 
-// forget has the next refresh read the producers and the history, which another user may see.
-export const forget = () => { [numbers, state.events] = [null, []]; };
+let worker; // It holds the stream of events. Some browsers have none.
+
+// forget drops what was read with the user's previous access, and has the next refresh read it again. The peer checks
+// access to the stream of events only when it opens, so that starts again too.
+export function forget() {
+  [numbers, state.events] = [null, []];
+  tell({ restart: true });
+}
+
+const tell = more => worker?.port.postMessage({ visible: !document.hidden, index: state.status?.index ?? 0, ...more });
 
 // refresh reads the state of the cluster.
 export async function refresh() {
@@ -175,12 +183,12 @@ export function follow(load, changed) {
   setInterval(poll, every);
   document.addEventListener('visibilitychange', poll);
   if (!window.SharedWorker) return; // the state is read all the same, only the list of events stays empty
-  const worker = new SharedWorker('worker.js');
-  const tell = () => worker.port.postMessage({ visible: !document.hidden, index: state.status?.index ?? 0 });
-  document.addEventListener('visibilitychange', tell);
+  worker = new SharedWorker('worker.js');
+  document.addEventListener('visibilitychange', () => tell());
   let waiting, late;
   worker.port.onmessage = ({ data: events }) => {
-    add(events.filter(isNews));
+    const isListed = e => state.events.some(listed => listed.key === e.key); // Another tab can restart the stream.
+    add(events.filter(e => isNews(e) && !isListed(e)));
     if (events.some(e => e.index > remembered && /^(nsqd_|reset)/.test(e.kind))) producersAt = 0;
     late ||= events.some(e => !e.at && e.index > remembered && !/^producer_/.test(e.kind));
     waiting ??= setTimeout(async () => {

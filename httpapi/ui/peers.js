@@ -4,7 +4,7 @@
 import { age, commonPart, copy, el, link, many, number, sentence, shape, since, style, until, wrappable } from './dom.js';
 import { isAlone, isAt, noQuorum, servesStale, sessionAt, state, withoutQuorum } from './live.js';
 import { feed, pauseButton } from './events.js';
-import { allowed, button, denied } from './dialogs.js';
+import { allowed, button, denied, signInToRead } from './dialogs.js';
 import { departed } from './lists.js';
 
 const isDown = p => p.health !== 'ok';
@@ -82,7 +82,7 @@ export const overview = {
             .map(([mark, text, colour]) => el(`span${colour ? '.' + colour : ''}`, {}, shape(mark), text))),
         el('p.sentence', {}, status.sentence),
         status.counts.producers || status.lost_topics ? counts(status) : !noQuorum() && firstStep(status),
-        departed()),
+        departed(), signInToRead()),
       attention(status, check),
       el('div.split', {},
         el('section', { 'aria-labelledby': 'peers-title' },
@@ -287,7 +287,7 @@ function whatIf({ peers, tolerance, counts }) {
 
 export const peers = {
   draw: () => [
-    el('h1', {}, 'Peers'), el('p.sentence', {}, state.status.sentence), denied(),
+    el('h1', {}, 'Peers'), el('p.sentence', {}, state.status.sentence), signInToRead() || denied(),
     el('div.scroll', {}, picture(state.status, true)),
     !noQuorum() && howToJoin(state.status),
   ],

@@ -9,7 +9,12 @@ const recent = []; // the newest first
 let stream, began, last, opened;
 
 onconnect = ({ ports: [tab] }) => {
-  tab.onmessage = ({ data: { visible, index } }) => {
+  tab.onmessage = ({ data: { visible, index, restart } }) => {
+    if (restart) {
+      stream?.close();
+      stream = began = last = null;
+      recent.length = 0;
+    }
     began ??= index;
     last ??= Math.max(0, index - before);
     tabs.set(tab, visible);

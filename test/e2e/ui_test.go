@@ -378,7 +378,7 @@ func testStranger(t *testing.T, b *tab) {
 	b.click("button", "Sign in")
 	b.do(chromedp.SendKeys("#dialog input", token[1:]))
 	b.click("#dialog .primary", "Sign in")
-	b.sees("This is not the admin token.")
+	b.sees("This token is not accepted.")
 	b.wantNoErrors("403")
 	b.do(chromedp.Clear("#dialog input"), chromedp.SendKeys("#dialog input", token))
 	b.shot("sign-in")
@@ -398,39 +398,6 @@ func testStranger(t *testing.T, b *tab) {
 	b.click("button", "Sign out")
 	b.sees("Read-only. Sign in with the admin token to make changes.")
 	b.wantNoErrors("404") // The page may refresh the topic before it learns that the delete succeeded.
-}
-
-// TestPageWithLookupTokens: who has none sees how the cluster is, and nothing of the registry.
-func TestPageWithLookupTokens(t *testing.T) {
-	t.Parallel()
-	inBrowser(t, testLookupTokens)
-}
-
-func testLookupTokens(t *testing.T, b *tab) {
-	w := newWorld(t)
-	file := filepath.Join(w.dir, "token")
-	if err := os.WriteFile(file, []byte("0123456789abcdef-token"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	p := w.NewCluster(supervisor.ClusterConfig{
-		Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1), Args: []string{"-admin-cidr", "192.0.2.0/24", "-lookup-token-file", file},
-	}).Peers[0]
-	w.start(p)
-	b.wantNoErrors("401")
-	b.open(p.URL("/ui/"))
-	b.sees("No nsqd has registered yet.")
-	for _, view := range []string{"", "events"} {
-		b.open(p.URL("/ui/#/" + view))
-		b.sees("Events need a token.")
-	}
-	b.click("button", "Find")
-	b.do(chromedp.KeyEvent("x"))
-	b.sees("Topics cannot be searched. This needs a token.")
-	for _, view := range []string{"topics", "producers"} {
-		b.open(p.URL("/ui/#/" + view))
-		b.sees("This needs a token. Read-only.")
-	}
-	b.wantNoErrors()
 }
 
 // TestPageWithoutNSQDs: the last nsqd goes, with a topic whose name is as long as it can be.

@@ -20,7 +20,7 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
-// The web page exchanges an admin token for a session cookie with this name and lifetime.
+// The web page exchanges an admin token or a lookup token for a session cookie with this name and lifetime.
 const (
 	CookieName     = "lookupd-admin"
 	CookieLifetime = 12 * time.Hour
@@ -58,9 +58,12 @@ func New(cfg Config) *Authorizer {
 }
 
 // MayRead reports whether the request may read the registry.
-func (a *Authorizer) MayRead(r *http.Request) bool { return a.allows(&a.read, r) }
+func (a *Authorizer) MayRead(r *http.Request) bool {
+	return a.allows(&a.read, r) || a.hasCookie(r, a.lookupTokens)
+}
 
-// MayWrite reports whether the request may change the registry.
+// MayWrite reports whether the request may change the registry. The cookie of a lookup token is not enough, because the
+// web page offers changes only to admins.
 func (a *Authorizer) MayWrite(r *http.Request) bool { return a.allows(&a.write, r) }
 
 func (a *Authorizer) allows(file *tokenFile, r *http.Request) bool {
@@ -87,7 +90,7 @@ func (a *Authorizer) AdminBy(r *http.Request) string {
 	switch token, ok := BearerToken(r); {
 	case ok && containsToken(a.adminTokens(), token):
 		return "token"
-	case a.hasValidCookie(r):
+	case a.hasCookie(r, a.adminTokens):
 		return "cookie"
 	case a.isFromAdminNetwork(r):
 		return "network"
@@ -105,6 +108,13 @@ func (a *Authorizer) adminTokens() [][]byte {
 		a.cfg.Log.Warn("cannot read the admin token", "err", err)
 	}
 	return tokens
+}
+
+func (a *Authorizer) lookupTokens() [][]byte {
+	if a.read.path == "" {
+		return nil
+	}
+	return a.tokens(&a.read)
 }
 
 // isFromAdminNetwork rejects proxied requests, because a local proxy would make all of its clients look local.
@@ -131,18 +141,25 @@ func (a *Authorizer) isOwnHost(host string) bool {
 	return slices.ContainsFunc(a.cfg.AdminHosts, matches)
 }
 
-// SignIn returns the value of a session cookie if the request has an admin token. The cookie is signed with that token,
-// so revoking the token ends the session.
+// SignIn returns the value of a session cookie if the request has an admin token or a lookup token. The cookie is
+// signed with that token, so it grants no more than the token does, and revoking the token ends the session.
 func (a *Authorizer) SignIn(r *http.Request) (cookie string, ok bool) {
 	token, ok := BearerToken(r)
-	if !ok || !containsToken(a.adminTokens(), token) {
+	if !ok || !containsToken(slices.Concat(a.adminTokens(), a.lookupTokens()), token) {
 		return "", false
 	}
 	expiry := strconv.FormatInt(a.cfg.Now().Add(CookieLifetime).Unix(), 10)
 	return expiry + "." + sign(token, expiry), true
 }
 
-func (a *Authorizer) hasValidCookie(r *http.Request) bool {
+// IsSignedIn reports whether the request has a valid session cookie.
+func (a *Authorizer) IsSignedIn(r *http.Request) bool {
+	return a.hasCookie(r, a.adminTokens) || a.hasCookie(r, a.lookupTokens)
+}
+
+// hasCookie reports whether the request has an unexpired cookie that is signed with one of the tokens. It loads them
+// only if there is such a cookie to verify, because that may read a file.
+func (a *Authorizer) hasCookie(r *http.Request, tokens func() [][]byte) bool {
 	cookie, err := r.Cookie(CookieName)
 	if err != nil || !a.cfg.AcceptCookies {
 		return false
@@ -156,7 +173,7 @@ func (a *Authorizer) hasValidCookie(r *http.Request) bool {
 		return false
 	}
 	signed := func(token []byte) bool { return hmac.Equal([]byte(signature), []byte(sign(token, expiry))) }
-	return slices.ContainsFunc(a.adminTokens(), signed)
+	return slices.ContainsFunc(tokens(), signed)
 }
 
 func sign(token []byte, expiry string) string {
