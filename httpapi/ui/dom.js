@@ -128,7 +128,10 @@ export const copy = (command, kind = 'button.copy') =>
 export const quote = text => /^\w[\w.:@%+=#/-]*$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 
 export const link = (view, name, query = '') => `#/${view}${name ? '/' + encodeURIComponent(name) : ''}${query && '?' + query}`;
-export const producerLink = id => el('a', { href: link('producers', id) }, address(id));
+export function producerLink(id) {
+  const [first, domain, port] = address(id);
+  return el('a', { href: link('producers', id) }, first, domain, el('wbr'), port);
+}
 
 // operands quotes the arguments of a lookupctl command. It adds "--" if one of them would be taken for a flag.
 export const operands = (...args) => (args.some(arg => arg.startsWith('-')) ? '-- ' : '') + args.map(quote).join(' ');

@@ -34,7 +34,7 @@ const unknownFact = "\u2013"
 type outage struct {
 	*tab
 	peers   []*supervisor.Peer
-	nsqdURL string // This is the first nsqd's view, relative to /ui/#/.
+	nsqdURL string // This is the view of one nsqd, relative to /ui/#/.
 }
 
 func (o outage) view(name string) { o.open(o.peers[2].URL("/ui/#/" + name)) }
@@ -44,12 +44,12 @@ func TestPageThroughAnOutage(t *testing.T) {
 	inBrowser(t, func(t *testing.T, b *tab) {
 		w := newWorld(t)
 		o := outage{tab: b, peers: w.uiCluster().Peers}
-		for _, name := range []string{"n2", "n1"} {
+		for _, name := range []string{"n1", "n2"} {
 			nsqd := w.nsqd(name, o.peers[0].TCPAddress(), o.peers[1].TCPAddress(), o.peers[2].TCPAddress())
-			nsqd.publish(t, "orders", "unread")
+			mustPost(t, nsqd.url("/topic/create?topic=orders"))
+			mustPost(t, nsqd.url("/channel/create?topic=orders&channel=billing"))
 			o.nsqdURL = "producers/" + url.PathEscape(nsqd.id())
 		}
-		mustPost(t, o.peers[2].URL("/channel/create?topic=orders&channel=billing"))
 
 		o.healthy()
 		must(t, o.peers[0].Kill())
