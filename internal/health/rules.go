@@ -152,6 +152,13 @@ func checkQuorum(f Facts, report reportFunc) {
 	switch {
 	case !hasQuorum(&f.Status):
 		report(describeNoQuorum(&f.Status))
+	case !majorityResponds(f.Status.Peers): // The leader may reach voters that this peer does not.
+		report(api.Finding{
+			What:    "the voters that respond to " + f.Status.SeenBy + " are not a majority",
+			Impact:  "the quorum is lost, unless the leader still reaches the others",
+			Next:    cmp.Or(tlsAdvice(&f.Status), "start the missing peers. If they run, fix the network between them"),
+			Runbook: "NoQuorum",
+		})
 	case f.Status.Tolerance == 0 && voters > 1:
 		impact := "one more failure stops lookups and registrations"
 		if stale {
@@ -253,7 +260,7 @@ func checkPeerUp(f Facts, p api.PeerStatus, report reportFunc) {
 			Impact: "the cluster tolerates one failure fewer",
 			Next:   "start it. If it runs, look at its log, and at the network between it and " + f.Status.SeenBy,
 		}
-		if !hasQuorum(&f.Status) {
+		if !hasQuorum(&f.Status) || !majorityResponds(f.Status.Peers) {
 			finding.Impact = ""
 		} else if ShouldOfferRemoval(&f.Status, p) {
 			finding.Next += ". If its host is gone for good"

@@ -62,7 +62,11 @@ func Summarize(s *api.Status, local LocalPeer) {
 			s.Sentence += " This is the view of " + s.SeenBy + "."
 		}
 	case slices.ContainsFunc(s.Peers, isFailing), s.Leader == "", splitBrain, len(links) > 0, diskLow != "":
-		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, CanLose(s.Tolerance))
+		outlook := CanLose(s.Tolerance)
+		if !majorityResponds(s.Peers) { // This peer still serves, or has not noticed yet that it cannot.
+			outlook = "the voters that respond are not a majority"
+		}
+		s.State, s.Sentence = api.StateDegraded, fmt.Sprintf("Degraded. %s; %s.", peers, outlook)
 		if s.Leader == "" {
 			s.Sentence += " An election is in progress."
 		}
