@@ -399,8 +399,12 @@ func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {
 		if unix == 0 || left > warn {
 			return
 		}
+		verb := "expires"
+		if left <= 0 {
+			verb = "expired"
+		}
 		finding := api.Finding{
-			What:   fmt.Sprintf("%s expires on %s", of, expiry.UTC().Format("2006-01-02 15:04 MST")),
+			What:   fmt.Sprintf("%s %s on %s", of, verb, expiry.UTC().Format("2006-01-02 15:04 MST")),
 			Impact: impact, Next: "replace the file; lookupd reloads it automatically",
 		}
 		if left < crit {

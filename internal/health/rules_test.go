@@ -93,6 +93,12 @@ func TestRulesReportProblems(t *testing.T) {
 		{
 			"certificate at its end", "certificates", "the certificate of a expires on ", api.LevelCrit,
 			func(s *api.Status) {
+				s.Peers[0].Security = &api.Security{CertificateEnds: time.Now().Add(time.Hour).Unix()}
+			},
+		},
+		{
+			"expired certificate", "certificates", "the certificate of a expired on ", api.LevelCrit,
+			func(s *api.Status) {
 				s.Peers[0].Security = &api.Security{CertificateEnds: time.Now().Unix()}
 			},
 		},
