@@ -132,9 +132,12 @@ func verificationFailure(s *api.Status, id registry.ProducerID) string {
 // HasSharedAddress reports whether a peer has found that the address of an nsqd leads to other nsqds too. A command
 // for that address would reach them in turn.
 func HasSharedAddress(s *api.Status, id registry.ProducerID) bool {
-	isShared := func(reason string) bool { return strings.Contains(reason, api.SharedAddressReason) }
-	return isShared(verificationFailure(s, id)) ||
-		slices.ContainsFunc(s.Gaps, func(g api.GapGroup) bool { return g.NSQD == id && isShared(g.Failure) })
+	isSharedGap := func(g api.GapGroup) bool { return g.NSQD == id && isSharedAddressReason(g.Failure) }
+	return isSharedAddressReason(verificationFailure(s, id)) || slices.ContainsFunc(s.Gaps, isSharedGap)
+}
+
+func isSharedAddressReason(reason string) bool {
+	return strings.Contains(reason, api.SharedAddressReason)
 }
 
 // expectsRepair reports whether all peers request repairs, and nothing shows that those of an nsqd fail.

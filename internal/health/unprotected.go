@@ -108,6 +108,8 @@ func checkWaits(f Facts, report reportFunc) {
 }
 
 // checkCoverage reports the nsqds that a voter cannot reach. Only the leader repairs, but any voter can become leader.
+// An nsqd that has only a shared address, as behind a load balancer, gets a note, because it loses nothing until it
+// lacks a channel.
 func checkCoverage(f Facts, report reportFunc) {
 	if IsRepairOff(&f.Status) {
 		report(api.Finding{Level: api.LevelOK, What: repairOff})
@@ -115,16 +117,21 @@ func checkCoverage(f Facts, report reportFunc) {
 	}
 	peers, reasons, count := map[registry.ProducerID][]string{}, map[registry.ProducerID]string{}, 0
 	for _, p := range f.Status.Peers {
-		if isVoter(p) && p.Coverage != nil {
-			count = max(count, p.Coverage.Unreachable)
-			for _, n := range p.Coverage.First {
-				peers[n.Producer], reasons[n.Producer] = append(peers[n.Producer], p.Name), n.Reason
+		if !isVoter(p) || p.Coverage == nil {
+			continue
+		}
+		count = max(count, p.Coverage.Unreachable)
+		for _, n := range p.Coverage.First {
+			peers[n.Producer] = append(peers[n.Producer], p.Name)
+			if reasons[n.Producer] == "" || !isSharedAddressReason(n.Reason) { // Keep the more severe reason.
+				reasons[n.Producer] = n.Reason
 			}
 		}
 	}
-	var findings []api.Finding
+	waits := commitWaits(&f.Status)
+	var warnings, notes []api.Finding
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
-		findings = append(findings, api.Finding{
+		finding := api.Finding{
 			Subject: string(id),
 			What: fmt.Sprintf("%s gets no channel repair from %s, which cannot reach it (%s)",
 				id, text.List(peers[id]), reasons[id]),
@@ -132,12 +139,28 @@ func checkCoverage(f Facts, report reportFunc) {
 			Next: "open the nsqd's HTTP port to all peers, or correct its -broadcast-address and " +
 				"-broadcast-http-port, which must lead to this nsqd alone. " +
 				"If it requires a client certificate, give the peers -http-client-tls-cert",
-		})
+		}
+		if isSharedAddressReason(reasons[id]) && !waits[id].failed && !mayHaveGap(&f.Status, id) {
+			finding.Level = api.LevelOK
+			notes = append(notes, finding)
+		} else {
+			warnings = append(warnings, finding)
+		}
 	}
-	reportNSQDs(report, findings, "peers also cannot reach or repair these nsqds")
-	if rest := count - len(findings); rest > 0 {
-		report(api.Finding{What: "channel repair does not cover at least " + text.Plural(rest, "more nsqd")})
+	reportNSQDs(report, warnings, "peers also cannot reach or repair these nsqds")
+	reportNSQDs(report, notes, "these nsqds also have only a shared address, and get no repair")
+	if rest := count - len(peers); rest > 0 {
+		finding := api.Finding{What: "channel repair does not cover at least " + text.Plural(rest, "more nsqd")}
+		if len(warnings) == 0 && len(notes) > 0 { // The named nsqds are the only evidence about the rest.
+			finding.Level, finding.Impact = api.LevelOK, notes[0].Impact
+		}
+		report(finding)
 	}
+}
+
+// mayHaveGap reports whether an nsqd lacks a channel, or the status has no room left to say so.
+func mayHaveGap(s *api.Status, id registry.ProducerID) bool {
+	return len(s.Gaps) == maxGroups || slices.ContainsFunc(s.Gaps, func(g api.GapGroup) bool { return g.NSQD == id })
 }
 
 // IsRepairOff reports whether all peers are known to run without -repair-channels.

@@ -26,6 +26,11 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		}
 		return c
 	}
+	shared := func(count int) *api.RepairCoverage {
+		c := unreachable(1, count)
+		c.First[0].Reason = api.SharedAddressReason + ": different nsqds respond there in turn"
+		return c
+	}
 	const never = "-wait-for-commit=never"
 	for name, tt := range map[string]struct {
 		change func(peers)
@@ -75,6 +80,22 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		"many nsqds": {
 			func(p peers) { p[2].Coverage = unreachable(5, 12) }, "coverage", api.LevelWarn,
 			[]string{"nsqd0:", "nsqd1:", "nsqd2:", "nsqd3:", "nsqd4:", "7 more nsqds"},
+		},
+		"reached only at a shared address": {
+			func(p peers) { p[2].Coverage = shared(1) }, "coverage", api.LevelOK,
+			[]string{"nsqd0:4150", api.SharedAddressReason, "this nsqd alone"},
+		},
+		"more shared addresses than a peer names": {
+			func(p peers) { p[2].Coverage = shared(3) }, "coverage", api.LevelOK, []string{"2 more nsqds"},
+		},
+		"a shared address that does not respond either": {
+			func(p peers) { p[2].Coverage, p[2].Unverified = shared(1), client("timeout", 0, 0) },
+			"coverage", api.LevelWarn,
+			[]string{"nsqd0:4150"},
+		},
+		"shared for one peer, closed for another": {
+			func(p peers) { p[0].Coverage, p[2].Coverage = unreachable(1, 1), shared(1) }, "coverage", api.LevelWarn,
+			[]string{"(timeout)"},
 		},
 		"not tried yet": {
 			func(p peers) { p[0].Coverage.Unchecked = 1 }, "coverage", api.LevelUnknown, []string{"yet by a"},
