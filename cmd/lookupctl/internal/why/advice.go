@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -180,11 +179,11 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 			f.consumer, responses, p.topic(f.Topic).nsqds)
 	case CauseMessagesTimeOut:
 		// The totals of a connection cover more than the samples do.
-		if c := f.consumer; timeoutsOf(c.Client) > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {
+		if c := f.consumer; c.TimedOut > max(minFailures, c.Finished) && p.measured[f.Name].Finished == 0 {
 			problem.Level = api.LevelCrit
 		}
 		problem.What = fmt.Sprintf("Messages of %s time out on %s. %s", channel, where,
-			p.failures(f, "timed out", f.timedOut, timeoutsOf))
+			p.failures(f, "timed out", f.timedOut, f.consumer.TimedOut, f.consumer.RecentTimeouts))
 		problem.Next = fmt.Sprintf("Look at the handler of %s. If it needs this long, "+
 			"raise its msg-timeout, send TOUCH, or lower its max-in-flight", f.consumer)
 		if programOf(f.consumer.Client) == "nsq_to_file" {
@@ -192,7 +191,7 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 		}
 	case CauseMessagesRequeued:
 		problem.What = fmt.Sprintf("Messages of %s are requeued on %s. %s", channel, where,
-			p.failures(f, "requeued", f.requeued, func(c nsqstats.Client) int64 { return c.Requeued }))
+			p.failures(f, "requeued", f.requeued, f.consumer.Requeued, f.consumer.Requeued-f.consumer.Before.Requeued))
 		problem.Next = fmt.Sprintf("Unless it postpones messages on purpose, look for errors in the log of %s",
 			f.consumer)
 	case CauseMessagesDropped:
@@ -233,14 +232,14 @@ const findAllNSQDs = "Consumers find a new nsqd at their next poll, by default w
 	"check their logs for failed connections, and whether they discover nsqds through lookupd or have a fixed list"
 
 // failures gives the numbers for a timeout or requeue: those of the channel, or else those of one consumer.
-func (p *paths) failures(f *fault, verb string, recent int64, count func(nsqstats.Client) int64) string {
+// recent is the channel's count between the samples. total and ownRecent are those of the consumer.
+func (p *paths) failures(f *fault, verb string, recent, total, ownRecent int64) string {
 	if 2*recent > f.finished {
 		return fmt.Sprintf("In %v, %d %s and %d finished", p.Interval, recent, verb, f.finished)
 	}
-	total := count(f.consumer.Client)
 	if 2*total <= f.consumer.Finished { // The consumer used to work, so its totals do not show the fault.
 		return fmt.Sprintf("In %v, %d %s and %d finished on one connection",
-			p.Interval, total-count(f.consumer.Before), verb, f.consumer.Finished-f.consumer.Before.Finished)
+			p.Interval, ownRecent, verb, f.consumer.Finished-f.consumer.Before.Finished)
 	}
 	return fmt.Sprintf("Since one consumer connected, %d %s and %d finished", total, verb, f.consumer.Finished)
 }

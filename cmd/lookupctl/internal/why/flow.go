@@ -57,10 +57,9 @@ func judgeFailures(f nsqdFlow) (Cause, consumerFlow) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
-		timedOutNow := f.TimedOut > 0 && recentTimeouts(c) > 0
-		timedOutEarlier := f.After.TimedOut > 0 && timeoutsOf(c.Client) > c.Finished
+		isTimingOut := c.RecentTimeouts > 0 || c.TimedOut > c.Finished && c.InFlight > 0
 		switch stopped := c.Finished == c.Before.Finished; {
-		case stopped && (timedOutNow || timedOutEarlier && c.InFlight > 0), f.After.TimedOut > 0 && keepsTimingOut(c):
+		case stopped && isTimingOut, keepsTimingOut(c):
 			return CauseMessagesTimeOut, c
 		case stopped && f.Finished == 0 && c.Requeued > c.Finished &&
 			(f.After.Depth > 0 || f.After.Unread() > 0 && c.Requeued >= minFailures):
@@ -90,18 +89,17 @@ func mostlyTimeOut(timedOut, finished int64) bool {
 // keepsTimingOut reports whether most messages of a busy connection have timed out since it was opened, and the samples
 // show no recovery. One finish is no recovery, because its timeout may precede the first sample.
 func keepsTimingOut(c consumerFlow) bool {
-	return mostlyTimeOut(timeoutsOf(c.Client), c.Finished) && c.Before.InFlight+c.InFlight+recentTimeouts(c) > 0 &&
-		c.Finished-c.Before.Finished <= 2*recentTimeouts(c)+1
+	return mostlyTimeOut(c.TimedOut, c.Finished) && c.Before.InFlight+c.InFlight+c.RecentTimeouts > 0 &&
+		c.Finished-c.Before.Finished <= 2*c.RecentTimeouts+1
 }
 
-// recentTimeouts returns the number of messages that timed out on a connection between the samples.
-func recentTimeouts(c consumerFlow) int64 { return max(0, timeoutsOf(c.Client)-timeoutsOf(c.Before)) }
+func recentTimeouts(c consumerFlow) int64 { return c.RecentTimeouts }
 
 // ownTimeouts counts the timeouts of the connected consumers. The messages of a consumer that has disconnected time out
 // later, which is no fault of the others.
 func ownTimeouts(f nsqdFlow) (n int64) {
 	for _, c := range f.Consumers {
-		n += recentTimeouts(c)
+		n += c.RecentTimeouts
 	}
 	return min(n, f.TimedOut) // The count of a connection is inferred, and can be off by a few.
 }
@@ -124,7 +122,7 @@ func isHolding(c consumerFlow) bool {
 func awaitsSync(f nsqdFlow, interval time.Duration) bool {
 	return interval <= syncInterval && f.After.Depth == 0 && len(f.Consumers) > 0 &&
 		!slices.ContainsFunc(f.Consumers, func(c consumerFlow) bool {
-			return programOf(c.Client) != "nsq_to_file" || c.InFlight >= c.Ready || timeoutsOf(c.Client) > 0
+			return programOf(c.Client) != "nsq_to_file" || c.InFlight >= c.Ready || c.TimedOut > 0
 		})
 }
 

@@ -22,6 +22,9 @@ type nsqdFlow struct {
 type consumerFlow struct {
 	nsqstats.Client
 	Before nsqstats.Client // Before is the zero value if the connection is new.
+	// TimedOut counts the messages that timed out since the connection was opened, and RecentTimeouts those between the
+	// samples. nsqd counts timeouts only per channel, so both are inferred, and limited to the channel's counts.
+	TimedOut, RecentTimeouts int64
 }
 
 // flowBetween compares two samples of a channel. If the channel was created between them, before is the zero value.
@@ -43,7 +46,10 @@ func flowBetween(before, after nsqstats.Channel) nsqdFlow {
 	}
 	for _, c := range after.Clients {
 		key := connection{c.RemoteAddress, c.ConnectedAt}
-		f.Consumers = append(f.Consumers, consumerFlow{Client: c, Before: earlier[key]})
+		f.Consumers = append(f.Consumers, consumerFlow{
+			Client: c, Before: earlier[key], TimedOut: min(unaccounted(c), after.TimedOut),
+			RecentTimeouts: max(0, min(unaccounted(c)-unaccounted(earlier[key]), f.TimedOut)),
+		})
 		f.Finished += c.Finished - earlier[key].Finished
 		delete(earlier, key)
 	}
@@ -63,8 +69,11 @@ func (f nsqdFlow) removed() int64 {
 	return f.Arrived + f.Before.Unread() - f.After.Unread()
 }
 
-// timeoutsOf returns the number of messages that a consumer received and neither holds nor responded to.
-func timeoutsOf(c nsqstats.Client) int64 { return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight) }
+// unaccounted returns the number of messages that a consumer received and neither holds nor responded to. They have
+// timed out, or were in flight when the channel was emptied.
+func unaccounted(c nsqstats.Client) int64 {
+	return max(0, c.Delivered-c.Finished-c.Requeued-c.InFlight)
+}
 
 // programOf returns the first product name of a client's user agent, without its version.
 func programOf(c nsqstats.Client) string {

@@ -510,10 +510,14 @@ func TestWhyTellsABatchOfNSQToFileFromAHang(t *testing.T) {
 		"a missed sync":      {toFile, 200, 0, 0, time.Minute, "no_progress"},
 	} {
 		holding := func(n int64) nsqstats.Channel {
-			return nsqstats.Channel{Messages: 900 + n, Depth: test.depth, InFlight: n, Clients: []nsqstats.Client{{
+			consumer := nsqstats.Client{
 				UserAgent: test.userAgent, Ready: test.ready, InFlight: n, Finished: 900,
 				Delivered: 900 + n + test.timedOut,
-			}}}
+			}
+			return nsqstats.Channel{
+				Messages: 900 + n, Depth: test.depth, InFlight: n, TimedOut: test.timedOut,
+				Clients: []nsqstats.Client{consumer},
+			}
 		}
 		nsqds := []why.NSQD{sampled("a:1", holding(10), holding(50))}
 		d := why.Diagnose(why.Evidence{Interval: test.interval, NSQDs: nsqds})
