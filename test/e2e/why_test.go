@@ -393,7 +393,7 @@ var nsqdIncidents = []whyCase{
 	},
 	{
 		name: "topic deleted in lookupd", peers: 1, cause: "topic_deleted", inCheck: true,
-		says: "deleted in lookupd by 127.0.0.1.*50 messages wait.*To keep it, make",
+		says: "deleted in lookupd by 127.0.0.1.*50 messages wait.*To keep it.*topic create",
 		stage: func(s *scene) remedy {
 			s.queue(50, s.a)
 			s.awaitRegisteredChannel()

@@ -2,7 +2,6 @@ package why
 
 import (
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -54,10 +53,9 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		deletion, _ := p.deletion(f.Topic)
 		problem.What = fmt.Sprintf("Topic %s was deleted in lookupd %s, but still exists on %s",
 			f.Topic, deletion, where)
-		problem.Next = fmt.Sprintf("If that was intended, delete it on the nsqds too. "+
-			"To keep it, make %s register it again ('%s' does that within 30 s)",
-			f.repairTarget(), text.Command("topic create", f.Topic))
-		problem.Command = reconnect(f.nsqds[0])
+		problem.Next = "If that was intended, delete it on the nsqds too. " +
+			"To keep it, make lookups return its nsqds again, which takes up to 30 s"
+		problem.Command = text.Command("topic create", f.Topic)
 	case CauseTopicUnregistered:
 		problem.What = fmt.Sprintf("Topic %s exists without being registered on %s", f.Topic, where)
 		if p.NoQuorum {
@@ -67,9 +65,10 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		if obstacle, found := registrationObstacle(p.Check.Findings); found {
 			problem.What += ". This may be the reason: " + strings.TrimSuffix(obstacle.What, ".")
 		}
-		problem.Next = fmt.Sprintf("If 'lookupctl check' or the log of a peer reports a limit, raise it; if a full "+
-			"disk, free some space. If the topic stays unregistered, make %s register it again", f.repairTarget())
-		problem.Command = reconnect(f.nsqds[0])
+		problem.Next = "If 'lookupctl check' or the log of a peer reports a limit, raise it; if a full " +
+			"disk, free some space. Otherwise create the topic, " +
+			"and restart the nsqds that lookups still omit after 30 s"
+		problem.Command = text.Command("topic create", f.Topic)
 	case CauseTopicTombstoned:
 		problem.What = fmt.Sprintf("Topic %s is tombstoned on %s", f.Topic, where)
 		problem.Next = "Wait: the tombstone ends by itself after -tombstone-lifetime"
@@ -220,14 +219,6 @@ func (p *paths) describeConsumers(problem *Problem, f *fault, where string) {
 	}
 }
 
-// repairTarget names the nsqds for advice whose command covers only the first of them.
-func (f *fault) repairTarget() string {
-	if len(f.nsqds) == 1 {
-		return string(f.nsqds[0].ID)
-	}
-	return fmt.Sprintf("each of the %d nsqds, starting with %s,", len(f.nsqds), f.nsqds[0].ID)
-}
-
 const findAllNSQDs = "Consumers find a new nsqd at their next poll, by default within a minute. If this lasts, " +
 	"check their logs for failed connections, and whether they discover nsqds through lookupd or have a fixed list"
 
@@ -266,12 +257,4 @@ func unpause(f *fault) (next, command string) {
 		words = append(words, text.NSQDURL(n.HTTPAddress, "unpause", f.Name))
 	}
 	return advice + ", or run", strings.Join(words, " ")
-}
-
-// reconnect returns a command that empties and restores an nsqd's list of lookupds. The nsqd then registers all its
-// topics again, and keeps its clients. It applies the list asynchronously, hence the pause.
-func reconnect(n NSQD) string {
-	setting := url.URL{Scheme: "http", Host: n.HTTPAddress, Path: "/config/nsqlookupd_tcp_addresses"}
-	return "u=" + text.Quote(setting.String()) +
-		`; l=$(curl -fsS "$u") && curl -X PUT -d '[]' "$u" && sleep 1 && curl -X PUT -d "$l" "$u"`
 }
