@@ -107,13 +107,14 @@ func addCommands(root *cobra.Command, e *env) {
 	}
 	task("Diagnosis", newStatus(e, "status"), newCheck(e), newWhy(e), newClients(e), newEvents(e), newWatch(e))
 	task("Topic and Channel",
-		newLookup(e, "lookup TOPIC"), newTopics(e), newPrune(e),
-		e.view("channels TOPIC", "List the channels of a topic", listChannels),
+		newLookup(e, "lookup TOPIC"), newTopics(e, "topics"), newPrune(e),
+		newChannels(e, "channels TOPIC"),
 		group("topic", "Create, delete, tombstone or acknowledge a topic", hidden(newLookup(e, "show TOPIC")),
+			hidden(newTopics(e, "list")),
 			newCreate(e, "create TOPIC", "Create a topic, or undo its deletion"),
 			newDelete(e, "delete TOPIC", "Delete a topic with its channels"), newAcknowledge(e),
 			e.change("tombstone TOPIC HOST:PORT", "Hide an nsqd from a topic for a while", tombstone)),
-		group("channel", "Create or delete a channel",
+		group("channel", "Create or delete a channel", hidden(newChannels(e, "list TOPIC")),
 			newCreate(e, "create TOPIC CHANNEL...", "Create channels, and their topic"),
 			newDelete(e, "delete TOPIC CHANNEL", "Delete a channel")))
 	task("nsqd and Peer",
@@ -123,7 +124,7 @@ func addCommands(root *cobra.Command, e *env) {
 			newAddress(e), newDrain(e), e.change("undrain NSQD", "Use a drained nsqd again", undrain),
 			e.change("set-lookupds [NSQD...]", "Connect all nsqds, or these, to all peers of the cluster",
 				setLookupds)),
-		group("peer", "Show or remove a peer",
+		group("peer", "Show or remove a peer", hidden(newPeers(e, "list")),
 			e.command("show NAME", "Show all that is known of a peer", showPeer), newPeerRemove(e, "remove NAME")),
 		group("leader", "Show or change the leader",
 			e.command("show", "Print the leader's name", showLeader), newTransfer(e, "transfer [NAME]")),

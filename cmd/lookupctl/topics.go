@@ -39,6 +39,10 @@ func newLookup(e *env, use string) *cobra.Command {
 	return cmd
 }
 
+func newChannels(e *env, use string) *cobra.Command {
+	return e.view(use, "List the channels of a topic", listChannels)
+}
+
 func listChannels(ctx context.Context, e *env, args []string) error {
 	channels, r, err := e.lookupd.Channels(ctx, args[0])
 	if err != nil {
@@ -58,9 +62,9 @@ func nameTable(title string, names []string) *output.Table {
 	return t
 }
 
-func newTopics(e *env) *cobra.Command {
+func newTopics(e *env, use string) *cobra.Command {
 	var state, without string
-	cmd := e.view("topics", "List the topics", func(ctx context.Context, e *env, _ []string) error {
+	cmd := e.view(use, "List the topics", func(ctx context.Context, e *env, _ []string) error {
 		withCounts := e.out.Format == output.Wide || e.out.Format == output.Plain && e.out.OutTerminal
 		if state == "" && without == "" && !withCounts { // Scripts expect only the names.
 			names, r, err := e.lookupd.Topics(ctx)
