@@ -40,6 +40,9 @@ func (p *Printer) Check(check api.Check, format string) {
 		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(escape(line), "|", "/")) // A bar would start performance data.
 	default:
 		findings := fold(check.Findings)
+		if p.OutTerminal && p.Format == Plain { // Scripts read the line of each rule from a pipe.
+			findings = foldPassed(findings)
+		}
 		// The sentence describes only the peers, so it may say "Healthy" in spite of a finding.
 		if len(findings) > 0 && headings[findings[0].Level] != "" && findings[0].What != check.Status {
 			fmt.Fprintln(&b, headings[findings[0].Level], escape(findings[0].What))
@@ -88,4 +91,17 @@ func fold(findings []api.Finding) []api.Finding {
 		}
 	}
 	return slices.Concat(problems, notes, passed)
+}
+
+// foldPassed replaces the rules that have nothing to say with one line, so that they do not scroll a problem away.
+func foldPassed(findings []api.Finding) []api.Finding {
+	hasPassed := func(f api.Finding) bool { return f.Level == api.LevelOK && !f.IsNote() && f.Next == "" }
+	rest := slices.DeleteFunc(slices.Clone(findings), hasPassed)
+	passed := len(findings) - len(rest)
+	if passed < 2 {
+		return findings
+	}
+	return append(rest, api.Finding{
+		Level: api.LevelOK, Rule: fmt.Sprintf("%d rules", passed), What: "found nothing; -o wide lists them",
+	})
 }
