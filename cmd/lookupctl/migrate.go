@@ -152,7 +152,8 @@ func (c *migrateCommand) importNames(ctx context.Context) error {
 	if c.dryRun {
 		return withheld.Err()
 	}
-	if err := errors.Join(applyChanges(ctx, c.env, changes), withheld.Err()); err != nil {
+	err = c.migration.AsAdmin(func(lookupd *client.Client) error { return applyChanges(ctx, c.env, lookupd, changes) })
+	if err := errors.Join(err, withheld.Err()); err != nil {
 		return err
 	}
 	return c.out.Messagef("lookupd has all topics and channels. Next: lookupctl migrate add")

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
@@ -220,7 +221,7 @@ func applyRestore(
 		}
 		changes = slices.DeleteFunc(slices.Clone(changes), backup.Change.IsDeletion)
 	}
-	if err := applyChanges(ctx, e, changes); err != nil {
+	if err := applyChanges(ctx, e, e.lookupd, changes); err != nil {
 		return 0, err
 	}
 	if made += len(changes); made > 0 && status.Format >= store.ConditionFormat {
@@ -231,9 +232,9 @@ func applyRestore(
 	return made, nil
 }
 
-func applyChanges(ctx context.Context, e *env, changes []backup.Change) error {
+func applyChanges(ctx context.Context, e *env, lookupd *client.Client, changes []backup.Change) error {
 	defer e.out.Progressf("")
-	return backup.Apply(ctx, e.lookupd, changes, func(n int) { e.out.Progressf("Applied %d of %d", n, len(changes)) })
+	return backup.Apply(ctx, lookupd, changes, func(n int) { e.out.Progressf("Applied %d of %d", n, len(changes)) })
 }
 
 func printChanges(out *output.Printer, changes []backup.Change) {

@@ -33,7 +33,7 @@ func (m *Migration) UnmovedConsumers(ctx context.Context) ([]Consumer, error) {
 	}
 	lookups := map[hostTopic]api.RefusalReason{} // The value is empty if lookupd serves the host.
 	read := func(topic string) (truncated bool, _ error) {
-		list, err := m.Lookupd.Clients(ctx, client.Filter{Topic: topic})
+		list, err := m.clients(ctx, topic)
 		for _, c := range list.Clients {
 			key := hostTopic{c.Address, c.Topic}
 			if _, seen := lookups[key]; !seen || c.Result != api.ResultRefused {
@@ -88,4 +88,13 @@ func (m *Migration) connectedConsumers(ctx context.Context) ([]Consumer, error) 
 	}
 	key := func(c Consumer) string { return strings.Join([]string{c.Topic, c.Channel, c.Address, c.Hostname}, " ") }
 	return slices.SortedFunc(maps.Keys(found), func(a, b Consumer) int { return strings.Compare(key(a), key(b)) }), err
+}
+
+// clients returns the clients of lookupd, or only the consumers of a topic.
+func (m *Migration) clients(ctx context.Context, topic string) (list api.Clients, err error) {
+	err = m.AsAdmin(func(lookupd *client.Client) error {
+		list, err = lookupd.Clients(ctx, client.Filter{Topic: topic})
+		return err
+	})
+	return list, err
 }
