@@ -251,6 +251,28 @@ func (c *migrateCommand) warnOfConsumers(ctx context.Context) {
 		"Ignore those that connect to nsqds directly, or reach lookupd through a proxy or NAT.")
 }
 
+// warnOfRemainingClients lists the clients that still find their nsqds through lookupd. It does not stop the rollback,
+// because a client that also asks the nsqlookupds looks the same.
+func (c *migrateCommand) warnOfRemainingClients(ctx context.Context) {
+	clients, doubts := c.migration.RemainingClients(ctx)
+	if len(clients) > 0 {
+		c.out.Notef("These clients still use lookupd:")
+		for _, remaining := range clients {
+			role := "publisher or nsqadmin"
+			if remaining.Kind == api.ClientConsumer {
+				role = "consumer of topic " + remaining.Topic
+			}
+			c.out.Notef("  %s at %s (%q): last seen %v ago",
+				role, remaining.Address, remaining.UserAgent, roundAge(remaining.LastMS))
+		}
+		c.out.Notef("Unless they also have the addresses of the nsqlookupds, they find no nsqd after this step. " +
+			"A client that has moved stays in this list until it has missed three polls.")
+	}
+	for _, doubt := range doubts {
+		c.out.Notef("Cannot tell whether all clients have left lookupd: %s", doubt)
+	}
+}
+
 func (c *migrateCommand) rollback(ctx context.Context) error {
 	var diff migrate.Difference
 	s, err := c.migration.Rollback(ctx, c.finish)
@@ -268,6 +290,9 @@ func (c *migrateCommand) rollback(ctx context.Context) error {
 	}
 	if err != nil {
 		c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)
+	}
+	if c.finish {
+		c.warnOfRemainingClients(ctx)
 	}
 	switch {
 	case c.finish && err != nil:
