@@ -158,6 +158,21 @@ func TestMigrateDoesNotTakeUnscannedNSQDForProof(t *testing.T) {
 	}
 }
 
+func TestMigrateVerifyDoesNotAdviseAnImportThatLeavesTheChannelOut(t *testing.T) {
+	t.Parallel()
+	for _, repair := range []bool{true, false} {
+		old, current, file := newMigration(t)
+		old.responses["GET /lookup?topic=old"] = registry.Topic{Channels: []string{"unseen"}}
+		current.responses["GET /v1/topics/old"] = api.TopicState{}
+		current.responses["GET /v1/status"] = api.Status{Peers: []api.PeerStatus{{RepairChannels: &repair}}}
+		code, _, stderr := call(t, nil, "migrate", "verify", "--file", file, "--timeout=1s")
+		advisesPlan, advisesAdd := strings.Contains(stderr, "migrate plan"), strings.Contains(stderr, "migrate add")
+		if code != exitFailed || advisesPlan != repair || advisesAdd == repair {
+			t.Errorf("repair %t: exit code %d: %s", repair, code, stderr)
+		}
+	}
+}
+
 func TestMigratePlanAdvisesOnlyMissingSettings(t *testing.T) {
 	t.Parallel()
 	old, current, file := newMigration(t)

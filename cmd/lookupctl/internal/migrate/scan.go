@@ -97,7 +97,7 @@ func (m *Migration) Diff(ctx context.Context) (d Difference, _ error) {
 	}
 	pairs, err := m.scan(ctx, union(old, current))
 	for _, p := range pairs {
-		d.Import = append(d.Import, backup.Creations(p.current, p.old.Durable())...)
+		d.Import = append(d.Import, p.missingNames()...)
 		d.Export = append(d.Export, backup.Creations(p.old, p.current.Durable())...)
 	}
 	d.Topics = len(old)

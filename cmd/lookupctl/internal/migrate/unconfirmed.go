@@ -107,27 +107,37 @@ func (m *Migration) Import(ctx context.Context) (changes []backup.Change, withhe
 	if err != nil {
 		return nil, withheld, err
 	}
-	status, _, err := m.Lookupd.Status(ctx)
+	withheld, err = m.findWithheld(ctx, diff.Import)
 	if err != nil {
 		return nil, withheld, err
 	}
+	isWithheld := withheld.set()
+	return slices.DeleteFunc(diff.Import, func(c backup.Change) bool { return isWithheld[c.Name()] }), withheld, nil
+}
+
+// findWithheld returns the channels among some changes that Import leaves out.
+func (m *Migration) findWithheld(ctx context.Context, changes []backup.Change) (Unconfirmed, error) {
+	status, _, err := m.Lookupd.Status(ctx)
+	if err != nil {
+		return Unconfirmed{}, err
+	}
 	if len(status.Peers) > 0 && health.IsRepairOff(&status) {
-		return diff.Import, withheld, nil
+		return Unconfirmed{}, nil
 	}
 	seen := map[string]bool{}
 	for _, path := range m.UnconfirmedChannels {
 		seen[path] = true
 	}
-	unseen := slices.DeleteFunc(slices.Clone(diff.Import), func(c backup.Change) bool { return seen[pathOf(c.Name())] })
-	withheld, err = m.findUnconfirmed(ctx, unseen)
-	if err != nil {
-		return nil, withheld, err
+	unseen := slices.DeleteFunc(slices.Clone(changes), func(c backup.Change) bool { return seen[pathOf(c.Name())] })
+	return m.findUnconfirmed(ctx, unseen)
+}
+
+func (u Unconfirmed) set() map[registry.Name]bool {
+	names := map[registry.Name]bool{}
+	for _, name := range u.Channels {
+		names[name] = true
 	}
-	isWithheld := map[registry.Name]bool{}
-	for _, name := range withheld.Channels {
-		isWithheld[name] = true
-	}
-	return slices.DeleteFunc(diff.Import, func(c backup.Change) bool { return isWithheld[c.Name()] }), withheld, nil
+	return names
 }
 
 // findUnconfirmed looks for the channels of some changes on the nsqds. It reads their statistics, because the responses

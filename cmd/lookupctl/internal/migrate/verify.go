@@ -32,12 +32,17 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 	topics = len(pending)
 	var differing []string // the topics that the current pass has found to differ
 	var gaps []gap
-	var result error // the outcome of the last complete pass
+	var result error            // the outcome of the last complete pass
+	var missing []backup.Change // the names that the first pass has not found in lookupd
+	var withheld Unconfirmed
 	lastProgress := time.Now()
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		pairs, err := m.scan(ctx, pending)
 		if firstPass := result == nil; firstPass && len(pairs) > 0 {
 			lastProgress = time.Now()
+			for _, p := range pairs {
+				missing = append(missing, p.missingNames()...)
+			}
 		}
 		for _, p := range pairs {
 			if found := p.gaps(); len(found) > 0 {
@@ -50,7 +55,10 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 		case len(gaps) == 0:
 			return topics, nil
 		default:
-			result, pending = describeGaps(gaps), differing
+			if result == nil && len(missing) > 0 { // This reads all nsqds, so the rechecks do not repeat it.
+				withheld, _ = m.findWithheld(ctx, missing) // After a failure, the usual advice leads to import's own.
+			}
+			result, pending = describeGaps(gaps, withheld), differing
 			differing, gaps = nil, nil
 		}
 		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !client.Sleep(ctx, backoff) {
@@ -60,9 +68,16 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 }
 
 // gap is a name or an nsqd that the nsqlookupds return and lookupd does not.
-type gap struct{ what, advice string }
+type gap struct {
+	what, advice string
+	name         registry.Name // name is the zero value for an nsqd.
+}
 
-const absentAdvice = "Run 'lookupctl migrate import' and 'lookupctl migrate add' again."
+const (
+	absentAdvice   = "Run 'lookupctl migrate import' and 'lookupctl migrate add' again."
+	withheldAdvice = "The import leaves out a channel that it finds on no nsqd, unless the plan names it. " +
+		"Run 'lookupctl migrate plan' again, and then delete the channel in each nsqlookupd, or repeat the import."
+)
 
 var hiddenAdvice = map[registry.NSQDState]string{
 	registry.IsDrained:    "Stop a drained nsqd, or use it again with 'lookupctl nsqd undrain'.",
@@ -71,10 +86,14 @@ var hiddenAdvice = map[registry.NSQDState]string{
 	registry.IsRepairing:  "A channel repair hides an nsqd for 2 s at most: retry.",
 }
 
+// missingNames skips ephemeral names, because nsqlookupd keeps some that no nsqd has any more.
+func (p topicPair) missingNames() []backup.Change {
+	return backup.Creations(p.current, p.old.Durable())
+}
+
 func (p topicPair) gaps() (gaps []gap) {
-	// Ephemeral names are skipped, because nsqlookupd keeps some that no nsqd has any more.
-	for _, c := range backup.Creations(p.current, p.old.Durable()) {
-		gaps = append(gaps, gap{text.Name(c.Name()), absentAdvice})
+	for _, c := range p.missingNames() {
+		gaps = append(gaps, gap{what: text.Name(c.Name()), advice: absentAdvice, name: c.Name()})
 	}
 	states := map[string]registry.NSQDState{}
 	for _, n := range p.state.Producers {
@@ -88,18 +107,22 @@ func (p topicPair) gaps() (gaps []gap) {
 	for _, id := range union(p.oldNSQDs, nil) {
 		what := fmt.Sprintf("nsqd %s of topic %s", id, p.name)
 		if state, registered := states[id]; !registered {
-			gaps = append(gaps, gap{what, absentAdvice})
+			gaps = append(gaps, gap{what: what, advice: absentAdvice})
 		} else if state != registry.IsFound {
-			gaps = append(gaps, gap{what + " is " + string(state), hiddenAdvice[state]})
+			gaps = append(gaps, gap{what: what + " is " + string(state), advice: hiddenAdvice[state]})
 		}
 	}
 	return gaps
 }
 
-func describeGaps(gaps []gap) error {
+func describeGaps(gaps []gap, withheld Unconfirmed) error {
 	const maxLines = 20
 	var lines, advice []string
+	isWithheld := withheld.set()
 	for _, g := range gaps {
+		if isWithheld[g.name] {
+			g.what, g.advice = g.what+" was found on no nsqd", withheldAdvice
+		}
 		lines, advice = append(lines, g.what), append(advice, g.advice)
 	}
 	return fmt.Errorf("lookupd lacks %s that the nsqlookupds have:\n  %s\n%s\n"+
