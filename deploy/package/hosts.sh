@@ -3,7 +3,7 @@
 # on three hosts with systemd, and waits only for what they name: upgrade while messages flow,
 # replace each host, change to HTTPS, start a peer with an old copy of its data, go on with one host.
 # Meanwhile a consumer looks up, and topics are created. Needs the packages of dist/, Docker,
-# debootstrap and root.
+# debootstrap, jq and root.
 #
 #   deploy/package/hosts.sh COMMIT      COMMIT is the release to upgrade from
 . "$(dirname "$0")/lib.sh"
@@ -18,11 +18,23 @@ host() {
 	docker cp --quiet "$work/settings" "$on:/etc/default/lookupd"
 	inside systemctl enable --quiet --now lookupd
 }
-# healthy N: what the documents wait for.
+# healthy N: waits until the peer on host N is in a healthy cluster of any size.
 healthy() {
 	on=$run-host$1
 	eventually 'LOOKUPD_CA_FILE=/etc/lookupd/ca.pem lookupctl status | grep "^Healthy"'
 }
+# safe N: waits on host N with the command that operations.md gives before the next peer is changed.
+safe() {
+	on=$run-host$1
+	await gate
+}
+gate() (
+	# shellcheck disable=SC2317,SC2329 # The command of the manual calls it.
+	lookupctl() { inside env LOOKUPD_CA_FILE=/etc/lookupd/ca.pem lookupctl "$@"; }
+	eval "$gate_command"
+)
+gate_command=$(grep '^lookupctl status -o json | jq ' docs/operations.md)
+command -v jq >/dev/null || missing jq
 # ask ARGUMENT...: lookupctl, with all the addresses that security.md gives to consumers.
 ask() {
 	"$work/lookupctl" --yes --ca-file "$work/secrets/ca.pem" --address "$net.11:4161,https://$net.11:4161,$net.12:4161,https://$net.12:4161,$net.13:4161,https://$net.13:4161" "$@"
@@ -112,7 +124,7 @@ docker rm --force "$on" >/dev/null
 
 step "install $release on three hosts"
 for n in 1 2 3; do host $n old.deb; done
-for n in 1 2 3; do healthy $n; done
+for n in 1 2 3; do safe $n; done
 nsqd 20
 post 20 '/topic/create?topic=orders'
 until ask lookup orders -o name 2>/dev/null | grep -q .; do sleep 0.2; done
@@ -140,7 +152,7 @@ for n in 1 2 3; do
 	on=$run-host$n
 	inside apt install --yes /packages/new.deb >"$work/log" 2>&1 || fail "$(cat "$work/log")"
 	inside systemctl restart lookupd
-	healthy $n
+	safe $n
 	upgraded
 done
 for n in 1 2 3; do
@@ -168,7 +180,7 @@ step "replace all hosts, one after another"
 for n in 1 2 3; do
 	docker rm --force "$run-host$n" >/dev/null
 	host $n
-	healthy $n
+	safe $n
 done
 whole
 
@@ -178,14 +190,14 @@ for n in 1 2 3; do
 	on=$run-host$n
 	docker cp --quiet "$work/settings" "$on:/etc/default/lookupd"
 	inside systemctl restart lookupd
-	healthy $n
+	safe $n
 done
 whole
 
 step "start a peer with an old copy of its data"
 on=$run-host2
 inside sh -c 'systemctl stop lookupd && cp -a /var/lib/lookupd /root/old && systemctl start lookupd'
-healthy 2
+safe 2
 sleep 2 # topics are created
 inside sh -c 'systemctl stop lookupd && rm -r /var/lib/lookupd/* && cp -a /root/old/. /var/lib/lookupd'
 for _ in 1 2 3; do
@@ -195,7 +207,7 @@ for _ in 1 2 3; do
 done
 inside sh -c "journalctl --unit lookupd | grep 'next: .*lookupctl reset' | tail -1"
 inside sh -c 'lookupctl --yes reset /var/lib/lookupd && systemctl start lookupd'
-healthy 2
+safe 2
 whole
 
 step "go on with one host of three"
@@ -209,5 +221,6 @@ for n in 2 3; do
 	host $n
 	healthy $n
 done
+safe 3
 whole
 echo "== all passed"
