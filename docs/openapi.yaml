@@ -1126,15 +1126,17 @@ paths:
                 additionalProperties: false
                 properties:
                   admin_by: {type: string, description: "What grants admin access, or empty if nothing does."}
+                  may_read: {type: boolean, description: True if the user may read the registry.}
+                  signed_in: {type: boolean, description: True if the request has a valid cookie.}
                   takes_token: {type: boolean, description: True if the peer has an -admin-token-file.}
                   nsqadmin_url: {type: string, description: The peer's -nsqadmin-url.}
-              example: {admin_by: network, takes_token: false, nsqadmin_url: ""}
+              example: {admin_by: network, may_read: true, signed_in: false, takes_token: false, nsqadmin_url: ""}
         default: {$ref: "#/components/responses/Error"}
     post:
       operationId: signIn
       tags: [Web page]
-      summary: Exchange the admin token for a cookie
-      description: This route always requires the token. The cookie grants admin access for 12 hours.
+      summary: Exchange the admin token or a lookup token for a cookie
+      description: This route always requires a token. The cookie lasts 12 hours. It grants admin access for the admin token, and only reading for a lookup token.
       security: [{admin: []}]
       responses:
         "204": {description: The cookie is set.}
