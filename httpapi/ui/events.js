@@ -7,13 +7,14 @@ import { signInToRead } from './dialogs.js';
 const name = text => el('b', {}, text);
 const topic = e => el('a', { href: link('topics', e.topic) }, name(e.topic));
 const nsqd = e => !e.nsqd ? name(many(e.count, 'nsqd')) : el('a', { href: link('producers', e.nsqd) }, name(shortAddress(e.nsqd)));
+const recreated = e => e.recreated_index ? ' (created again later)' : '';
 const sentences = {
   topic_created: e => ['topic ', topic(e), ' created'],
-  topic_deleted: e => ['topic ', name(e.topic), ' deleted'],
+  topic_deleted: e => ['topic ', name(e.topic), ' deleted', recreated(e)],
   topic_acknowledged: e => ['loss of ', topic(e), ' acknowledged'],
   topic_withdrawn: e => [topic(e), ' deleted on its last nsqd'],
   channel_created: e => [topic(e), ' has a new channel ', name(e.channel)],
-  channel_deleted: e => [topic(e), ' lost its channel ', name(e.channel)],
+  channel_deleted: e => [topic(e), ' lost its channel ', name(e.channel), recreated(e)],
   channels_repaired: e => ['lookupd gave ', e.nsqd ? nsqd(e) : 'an nsqd', ' the channels of ', topic(e)],
   producer_added: e => [nsqd(e), ' registered ', topic(e)],
   producer_removed: e => [nsqd(e), ' no longer has ', topic(e)],

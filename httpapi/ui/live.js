@@ -104,7 +104,9 @@ async function readHistory() {
   for (const c of changes) c.at += state.ahead;
   remembered = changes[0]?.index ?? 0;
   timeOf = index => changes.findLast(c => c.index >= index)?.at ?? 0;
-  const before = changes.map((c, i) => ({ ...c, key: `h${c.index}.${i}` }));
+  // A run of changes names only its first topic or channel, so it is shown at the time and place of that change.
+  const named = c => c.count > 1 && c.topic && c.first_index ? { ...c, index: c.first_index, at: c.began + state.ahead } : c;
+  const before = changes.map((c, i) => ({ ...named(c), key: `h${c.index}.${i}` }));
   const isRecorded = e => e.kind === 'leader' && changes.some(c => c.kind === 'leader_elected' && c.member === e.peer && Math.abs(c.at - e.at) < 10000);
   const told = state.events.filter(e => isNews(e) && !isRecorded(e));
   state.events = [];

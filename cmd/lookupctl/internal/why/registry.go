@@ -176,6 +176,9 @@ func (e Evidence) deletion(topic string) (description string, found bool) {
 		return "", false
 	}
 	c := e.History[i]
+	if c.RecreatedIndex > 0 { // The creation is part of a run that names another topic.
+		return "", false
+	}
 	if c.By != "" {
 		description = "by " + c.By + " "
 	}
