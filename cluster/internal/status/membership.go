@@ -32,16 +32,25 @@ func DescribeTransfer(t api.Transfer) string {
 
 // DescribeAutopilot summarizes autopilot's view of the cluster.
 func DescribeAutopilot(s api.AutopilotState) string {
-	var unhealthy, joining int
+	var unhealthy, joining, voters, healthyVoters int
 	for _, server := range s.Servers {
 		if !server.Healthy {
 			unhealthy++
+		}
+		if server.Role != api.RoleNonVoter {
+			voters++
+			if server.Healthy {
+				healthyVoters++
+			}
 		}
 		if server.Role == api.RoleNonVoter && !server.NeverVotes {
 			joining++
 		}
 	}
 	tolerance := health.CanLose(s.FailureTolerance)
+	if unhealthy > 0 && !api.NewVoters(voters, healthyVoters).HaveQuorum() {
+		tolerance = "the healthy voters are not a majority"
+	}
 	sentence := fmt.Sprintf("All healthy; %s.", tolerance)
 	if unhealthy > 0 {
 		sentence = fmt.Sprintf("%d of %d peers unhealthy; %s.", unhealthy, len(s.Servers), tolerance)
