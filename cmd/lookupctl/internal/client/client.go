@@ -256,15 +256,15 @@ func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Dura
 		retry(transport)
 	}
 	if forbidden() {
-		retry(peer.pin.apply(fromLoopback(c.Transport)))
+		retry(peer.pin.apply(FromLoopback(c.Transport)))
 	}
 	return response, connected.Load(), err
 }
 
-// fromLoopback returns a transport that dials from a loopback address, which proves to a peer that
+// FromLoopback returns a transport that dials from a loopback address, which proves to a peer that
 // the client runs on its host. The host's other addresses do not: in a rootless Podman container,
 // all clients appear to have the container's address.
-func fromLoopback(transport *http.Transport) *http.Transport {
+func FromLoopback(transport *http.Transport) *http.Transport {
 	transport = transport.Clone()
 	transport.Proxy, transport.DisableKeepAlives = nil, true
 	transport.DialContext = func(ctx context.Context, network, address string) (conn net.Conn, err error) {

@@ -1,10 +1,6 @@
 package migrate
 
 import (
-	"context"
-	"net"
-	"time"
-
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 )
 
@@ -18,21 +14,11 @@ func (m *Migration) AsAdmin(send func(*client.Client) error) error {
 		return send(m.Lookupd)
 	}
 	local := *m.Lookupd
-	local.Transport = local.Transport.Clone()
-	local.Transport.Proxy, local.Transport.DialContext = nil, dialFromLoopback
+	local.Transport = client.FromLoopback(local.Transport)
+	local.Transport.DisableKeepAlives = false // An import sends many requests.
 	defer local.Transport.CloseIdleConnections()
 	if send(&local) == nil {
 		return nil
 	}
 	return send(m.Lookupd)
-}
-
-func dialFromLoopback(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	for _, loopback := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback} {
-		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: loopback}, Timeout: time.Second}
-		if conn, err = dialer.DialContext(ctx, network, address); err == nil {
-			break
-		}
-	}
-	return conn, err
 }
