@@ -8,6 +8,7 @@
 //	raft/raft.db.end     the index that the log has reached
 //	raft/snapshots/      Snapshots
 //	raft/unusable/       damaged snapshots, moved there by Verify
+//	state/               rebuilt at each start; package localpeer keeps the HTTP address there
 //	before-reset-TIME/   all of this, moved there by Reset
 //
 // A start goes through it in this order:
