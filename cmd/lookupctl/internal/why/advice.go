@@ -65,7 +65,8 @@ func (p *paths) describeTopic(problem *Problem, f *fault, where string) {
 		if obstacle, found := registrationObstacle(p.Check.Findings); found {
 			problem.What += ". This may be the reason: " + strings.TrimSuffix(obstacle.What, ".")
 		}
-		problem.Next = "If 'lookupctl check' or the log of a peer reports a limit, raise it; if a full " +
+		problem.Next = "If you have just created the topic, wait 30 s. " +
+			"If 'lookupctl check' or the log of a peer reports a limit, raise it; if a full " +
 			"disk, free some space. Otherwise create the topic, " +
 			"and restart the nsqds that lookups still omit after 30 s"
 		problem.Command = text.Command("topic create", f.Topic)
