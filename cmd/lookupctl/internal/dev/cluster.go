@@ -92,11 +92,12 @@ type portLayout struct {
 	peers []supervisor.PeerPorts
 	nsqds []supervisor.NSQPorts
 	admin int
+	shift int // shift is how far the ports are above the usual ones.
 }
 
 // layout returns the ports that documentation shows, moved by shift.
 func layout(cfg Config, shift int) portLayout {
-	ports := portLayout{admin: shift + 4171}
+	ports := portLayout{admin: shift + 4171, shift: shift}
 	nsqds := cfg.NSQDs
 	if cfg.Messages {
 		nsqds++ // The last one is the spare.
@@ -328,6 +329,9 @@ func (c *cluster) describe(ctx context.Context) string {
 		}
 		line("ok %-8s  %d of %s connected, %s", "load", c.load.Declared(), text.Plural(c.cfg.Load, "nsqd"), topics)
 	}
+	if c.ports.shift > 0 {
+		line("-- one of the usual ports is taken, so all ports are %d higher", c.ports.shift)
+	}
 	if len(c.nsqds) == 0 && c.cfg.NSQDs > 0 {
 		line("-- nsqd is not on PATH, so it does not run")
 	}
@@ -337,7 +341,7 @@ func (c *cluster) describe(ctx context.Context) string {
 	switch {
 	case c.traffic != nil:
 		line("  nsq_tail -lookupd-http-address=%s -topic=%s -n=3     # reads messages", last.HTTPAddress(), topic)
-		line("  lookupctl dev start %s     # adds an nsqd", c.spare.Name())
+		line("  %s     # adds an nsqd", c.cfg.command("start", c.spare.Name()))
 	case len(c.nsqds) > 0:
 		line("  curl -d hello 'http://%s/pub?topic=orders'", supervisor.Address(c.ports.nsqds[0].HTTP))
 	default:
@@ -348,7 +352,7 @@ func (c *cluster) describe(ctx context.Context) string {
 		line("  lookupctl -a %s nsqd sessions", last.HTTPAddress())
 	}
 	if err == nil {
-		line("  lookupctl dev kill %s     # kills the leader", leader.Name())
+		line("  %s     # kills the leader", c.cfg.command("kill", leader.Name()))
 	}
 	line("Web page: %s", last.URL("/ui/"))
 	line("Logs and data: %s", filepath.Dir(last.LogPath()))

@@ -29,7 +29,7 @@ func (c *cluster) do(ctx context.Context, verb, name string) (string, error) {
 		p, start = c.nsq[i], c.nsq[i].Start
 	}
 	if (verb == "kill" || verb == "restart") && !p.Running() {
-		return "", fmt.Errorf("%s does not run; start it with: lookupctl dev start %s", name, name)
+		return "", fmt.Errorf("%s does not run; start it with: %s", name, c.cfg.command("start", name))
 	}
 	started := name + " started"
 	switch verb {
@@ -99,8 +99,19 @@ func (c *cluster) startNSQD(ctx context.Context, nsqd *supervisor.Process, start
 			results = append(results, fmt.Sprintf("reached %s after %.2fs", d.channel, d.delay.Seconds()))
 		}
 	}
-	return fmt.Sprintf("%s\n  Its first message %s. Channel repairs: %s.",
-		report, strings.Join(results, ", and "), c.repairsSince(ctx, began)), nil
+	return fmt.Sprintf("%s\n  Its first message %s. Channel repairs: %s.%s",
+		report, strings.Join(results, ", and "), c.repairsSince(ctx, began), c.stoppedConsumers()), nil
+}
+
+// stoppedConsumers returns a line for each consumer that does not run, so that its backlog is not taken for a loss.
+func (c *cluster) stoppedConsumers() (lines string) {
+	for _, consumer := range c.traffic.consumers {
+		if !consumer.Running() {
+			lines += fmt.Sprintf("\n  %s does not run, so it cannot receive messages: %s",
+				consumer.Name(), c.cfg.command("start", consumer.Name()))
+		}
+	}
+	return lines
 }
 
 // repairsSince returns the number of channel repairs that the history has since a time, or "unknown".
@@ -155,7 +166,7 @@ func (c *cluster) killAndCountMessages(ctx context.Context, peer *supervisor.Pee
 		report += fmt.Sprintf(" Received by %s: %d.", d.channel, d.received)
 		missing += len(batch.messages) - d.received
 	}
-	return fmt.Sprintf("%s Missing: %d.", report, missing), nil
+	return fmt.Sprintf("%s Missing: %d.%s", report, missing, c.stoppedConsumers()), nil
 }
 
 // kill sends SIGKILL to a peer, and reports what clients of the other peers saw during the failover.

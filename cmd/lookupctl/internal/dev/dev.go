@@ -19,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/files"
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // Config holds the flags of the dev commands.
@@ -41,6 +42,21 @@ func (cfg Config) home() string {
 }
 
 func (cfg Config) socket() string { return filepath.Join(cfg.home(), "control.sock") }
+
+// command returns the command line of a subcommand that controls this cluster.
+func (cfg Config) command(verb, process string) string {
+	line := "lookupctl dev " + verb + " " + process
+	if cfg.Dir != "" {
+		line += " --dir " + text.Quote(cfg.Dir)
+	}
+	return line
+}
+
+// storedPeers returns the number of peers that have data in a directory.
+func storedPeers(dir string) int {
+	identities, _ := fs.Glob(os.DirFS(dir), "[a-z]/node.json") // The pattern is valid.
+	return len(identities)
+}
 
 // Up runs the cluster until ctx ends.
 func (cfg Config) Up(ctx context.Context, out *output.Printer) (err error) {
@@ -68,6 +84,10 @@ func (cfg Config) Up(ctx context.Context, out *output.Printer) (err error) {
 				err = errors.Join(err, os.RemoveAll(data))
 			}
 		}()
+	}
+	if stored := storedPeers(data); stored > cfg.Peers {
+		out.Notef("  %s has the data of %d peers. Without a majority of them, the cluster cannot start: use --peers %d",
+			data, stored, stored)
 	}
 	c, err := newCluster(programs, data, cfg)
 	if err != nil {
@@ -145,10 +165,14 @@ func (c *cluster) Do(verbAndName [2]string, message *string) (err error) {
 func (cfg Config) Call(ctx context.Context, verb, name string) (message string, err error) {
 	client, err := rpc.DialHTTP("unix", cfg.socket())
 	if err != nil {
-		return "", fmt.Errorf("no dev cluster answers: %w\nStart one with 'lookupctl dev'", err)
+		return "", fmt.Errorf("no dev cluster answers: %w\nStart one with 'lookupctl dev', "+
+			"or pass the --dir of the one that runs", err)
 	}
 	defer client.Close()
 	defer context.AfterFunc(ctx, func() { _ = client.Close() })() // Closing cancels the call.
 	err = client.Call("dev.Do", [2]string{verb, name}, &message)
+	if ctx.Err() != nil {
+		return "", fmt.Errorf("interrupted, but the dev cluster may still %s %s: %w", verb, name, ctx.Err())
+	}
 	return message, err
 }

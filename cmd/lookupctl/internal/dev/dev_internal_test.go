@@ -79,3 +79,15 @@ func TestLargestLayoutFitsIntoOneShift(t *testing.T) {
 		t.Errorf("%d ports, %d of them different: %v", len(ports), n, ports)
 	}
 }
+
+func TestSuggestedCommandsReachTheSameCluster(t *testing.T) {
+	t.Parallel()
+	for dir, want := range map[string]string{
+		"":        "lookupctl dev kill a",
+		"my data": "lookupctl dev kill a --dir 'my data'",
+	} {
+		if got := (Config{Dir: dir}).command("kill", "a"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
