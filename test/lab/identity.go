@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Disk says what a replacement finds in its data directory.
@@ -33,6 +34,8 @@ func (f *Fleet) Replace(d *NSQD, disk Disk) (*NSQD, error) {
 	if d.Running() {
 		return nil, fmt.Errorf("replace %s: it is still running", d.Name())
 	}
+	// nsqd reports its start time in seconds, and no real host is replaced in the second in which its nsqd started.
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 	cfg := f.newConfig(d.cfg.Lookupds, d.cfg.Args)
 	replacement := &NSQD{Host: d.Host, Ports: d.Ports, Hostname: cfg.Name}
 	if disk == SameDisk {
