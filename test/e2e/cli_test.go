@@ -102,8 +102,9 @@ func TestDevWithLoad(t *testing.T) {
 	if out, _ := lookupctl(t, env, "config", "show", "repair-channels", "-a", address); !strings.Contains(out, "true") {
 		t.Errorf("channel repair is off: %s", out)
 	}
-	if out, _ := lookupctl(t, env, "config", "show", "wait-for-commit", "-a", address); !strings.Contains(out, "never") {
-		t.Errorf("nsqds wait for commits: %s", out)
+	waits, _ := lookupctl(t, env, "config", "show", "wait-for-commit", "-a", address)
+	if !strings.Contains(waits, "never") {
+		t.Errorf("nsqds wait for commits: %s", waits)
 	}
 	eventually(t, func(context.Context) error {
 		out, _ := lookupctl(t, env, "check", "-a", address)
@@ -168,7 +169,8 @@ func TestDev(t *testing.T) {
 	other := map[string]string{"a": "b", "b": "c", "c": "a"}[lead]
 	otherHTTP := "127.0.0.1:" + find(`ok `+other+`  tcp \d+  http (\d+)`)
 	out, code := lookupctl(t, env, "dev", "kill", lead)
-	want := regexp.MustCompile(`^  ` + lead + ` killed\. New leader [abc] after \d+\.\d+s\. Lookups wrong: 0, refused: \d+\. Registrations lost: 0\.\n$`)
+	want := regexp.MustCompile(`^  ` + lead + ` killed\. New leader [abc] after \d+\.\d+s\. ` +
+		`Lookups wrong: 0, refused: \d+\. Registrations lost: 0\.\n$`)
 	if code != 0 || !want.MatchString(out) {
 		t.Errorf("dev kill: exit code %d\n%s", code, out)
 	}

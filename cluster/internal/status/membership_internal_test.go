@@ -13,7 +13,9 @@ func TestAutopilotSummaryAgreesWithItsCounts(t *testing.T) {
 		false: "2 of 3 peers unhealthy; the healthy voters are not a majority.",
 	} {
 		got := DescribeAutopilot(api.AutopilotState{Servers: []api.AutopilotServer{
-			{Role: api.RoleLeader, Healthy: true}, {Role: api.RoleVoter, Healthy: isSecondHealthy}, {Role: api.RoleVoter},
+			{Role: api.RoleLeader, Healthy: true},
+			{Role: api.RoleVoter, Healthy: isSecondHealthy},
+			{Role: api.RoleVoter},
 		}})
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

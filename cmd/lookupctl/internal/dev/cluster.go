@@ -68,7 +68,7 @@ func (cfg Config) findPrograms() (p programs, err error) {
 	}
 	hasMessagePrograms := p.nsqd != "" && p.nsqTail != ""
 	if cfg.Messages && !hasMessagePrograms {
-		return p, errors.New("--messages needs nsqd and nsq_tail on PATH; install them, or run make dev, which builds them")
+		return p, errors.New("--messages needs nsqd and nsq_tail on PATH; install them, or run make dev")
 	}
 	return p, nil
 }
