@@ -59,10 +59,17 @@ func (s *session) decideLocked(b *batch, r reading, sweep bool) {
 			s.decideDeclaredLocked(b, n)
 		case n.kind.isUnregister():
 			n.action = s.decideUnregisteredLocked(b, *n, r.recordsOptOuts)
-		case sweep && n.isHeld():
+		case sweep && n.isHeld() && !s.hasQueuedUnregisterLocked(n.Name):
 			n.action = doRelease
 		}
 	}
+}
+
+// hasQueuedUnregisterLocked reports whether an UNREGISTER has arrived since the batch in flight was taken. A sweep must
+// leave that name to the next batch, because after a Release the registry would never learn of its deletion.
+func (s *session) hasQueuedUnregisterLocked(name registry.Name) bool {
+	ch, _ := s.next.change(name)
+	return ch.kind.isUnregister()
 }
 
 // decideDeclaredLocked sets the action of a name that a connection declares.

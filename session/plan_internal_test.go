@@ -218,6 +218,17 @@ func TestSweepWaitsForCompleteConnections(t *testing.T) {
 	})
 }
 
+// The UNREGISTER arrives while a sweep is in flight, for example during its read barrier.
+func TestSweepLeavesADeletionToItsOwnBatch(t *testing.T) {
+	each(t, map[changeKind]string{unregistered: "-t/c", transient: "-t/c"}, func(r *rig, kind changeKind, want string) {
+		r.declare(r.c, "t")
+		r.hold("t", "t/c")
+		r.queue("t/c", change{kind: kind})
+		r.want("sweep", r.plan(&batch{sweep: true}), "")
+		r.want("next batch", r.plan(r.s.next), want)
+	})
+}
+
 func TestOnlyAVeryLargeNSQDIsReleasedTopicByTopic(t *testing.T) {
 	withRig(t, func(r *rig) {
 		names := make([]string, registry.MaxAdopted-1)
