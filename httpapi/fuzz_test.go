@@ -82,7 +82,7 @@ func FuzzRequest(f *testing.F) {
 		"POST /channel/delete?topic=t&channel=absent", "GET /topic/create?topic=t", "HEAD /lookup?topic=t",
 		"OPTIONS /lookup", "OPTIONS /readyz", "PATCH /topics",
 		"GET /lookup/?topic=t", "GET //lookup?topic=t", "GET /LOOKUP?topic=t", "GET http://x/lookup?topic=t",
-		"OPTIONS *", "CONNECT x:1",
+		"GET /LOOKUP?topic=t#%", "OPTIONS *", "CONNECT x:1",
 		"GET /livez", "GET /readyz?quorum", "GET /metrics", "GET /v1/status",
 		"GET /v1/producers?limit=1&after=h1:4150&prefix=h&state=open",
 		"GET /v1/producers?limit=0", "GET /v1/producers?state=x", "DELETE /v1/status", "GET /v1/x", "GET /v1//status",
@@ -208,7 +208,9 @@ func (a fuzzedAnswer) checkGood() {
 // checkRedirect checks that a redirect leads to a known route on the same host.
 func (a fuzzedAnswer) checkRedirect() {
 	a.t.Helper()
-	to, err := url.Parse(a.w.Header().Get("Location"))
+	// Like nsqlookupd, the redirect repeats the query as it came, even if that is no valid part of a URL.
+	location, _, _ := strings.Cut(a.w.Header().Get("Location"), "?")
+	to, err := url.Parse(location)
 	if err != nil || !strings.HasPrefix(to.Path, "/") || strings.HasPrefix(to.Path, "//") {
 		a.wrong("redirect to %v, %v", to, err)
 	}
