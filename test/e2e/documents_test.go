@@ -381,5 +381,8 @@ func TestREADME(t *testing.T) {
 		if err := dev.Stop(patience); err != nil {
 			t.Error(err)
 		}
+		if supervisor.WantOK(t.Context(), "http://127.0.0.1:4261/ping") == nil {
+			t.Error("make dev has exited, but its peers still run")
+		}
 	})
 }
