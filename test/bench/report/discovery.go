@@ -30,7 +30,7 @@ func discoveryChart(r *Run) chart {
 		return barGroup{title, []bar{
 			{Connect, lookupdColor, r.read(workload, Connect, Traffic)},
 			{Producer, lookupdColor, r.read(workload, Producer, Traffic)},
-			{LongPoller, nsqColor, r.read(workload, LongPoller, Traffic)},
+			{"go-nsq", nsqColor, r.read(workload, LongPoller, Traffic)},
 		}}
 	}
 	return chart{
