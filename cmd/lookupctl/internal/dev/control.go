@@ -28,7 +28,8 @@ func (c *cluster) do(ctx context.Context, verb, name string) (string, error) {
 		}
 		p, start = c.nsq[i], c.nsq[i].Start
 	}
-	if (verb == "kill" || verb == "restart") && !p.Running() {
+	stopsProcess := verb == "kill" || verb == "restart"
+	if stopsProcess && !p.Running() {
 		return "", fmt.Errorf("%s does not run; start it with: %s", name, c.cfg.command("start", name))
 	}
 	started := name + " started"
