@@ -351,8 +351,12 @@ func (p pings) Sessions() []session.Status {
 	return all
 }
 
-// clock is a monotonic clock that only tests move.
-type clock struct{ offset atomic.Int64 }
+// clock is a monotonic clock that only tests move, so that no cache expires because the machine is slow. Each reading
+// adds a nanosecond, which keeps the readings in order.
+type clock struct {
+	start  time.Time
+	offset atomic.Int64
+}
 
-func (c *clock) now() time.Time          { return time.Now().Add(time.Duration(c.offset.Load())) }
+func (c *clock) now() time.Time          { return c.start.Add(time.Duration(c.offset.Add(1))) }
 func (c *clock) advance(d time.Duration) { c.offset.Add(int64(d)) }

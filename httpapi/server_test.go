@@ -31,7 +31,7 @@ type peer struct {
 // serve opens a Server for the node; adjust may change its Config.
 func serve(t testing.TB, n *fakeNode, adjust ...func(*httpapi.Config)) *peer {
 	t.Helper()
-	p := &peer{fakeNode: n, t: t, clock: &clock{}}
+	p := &peer{fakeNode: n, t: t, clock: &clock{start: time.Now()}}
 	cfg := httpapi.DefaultConfig()
 	cfg.Address, cfg.Version = "127.0.0.1:0", "9.8.7"
 	cfg.Cluster, cfg.Sessions, cfg.Now = n, pings{}, p.clock.now
