@@ -36,6 +36,15 @@ func TestEphemeralTopicGoesWithItsLastDurableChannel(t *testing.T) {
 		"another channel deleted": {
 			ops: []op{createChannel(topic, "d"), deleted, deleteChannel(topic, "d")}, stays: true,
 		},
+		"a drained nsqd left without the channel": {
+			ops: []op{register(nodeA, 2, "p2", topic, ""), drained("p2"), deleted, otherCrashed, confirmDeletions},
+		},
+		"a drained nsqd left with a channel": {
+			ops: []op{otherHas, drained("p2"), deleted, otherCrashed, confirmDeletions}, stays: true,
+		},
+		"a drained nsqd still has it": {
+			ops: []op{register(nodeA, 2, "p2", topic, ""), drained("p2"), deleted, confirmDeletions}, stays: true,
+		},
 		"in the previous format": {format: store.ConditionFormat, ops: []op{deleted, confirmDeletions}, stays: true},
 	} {
 		t.Run(name, func(t *testing.T) {

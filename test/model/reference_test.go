@@ -26,7 +26,7 @@ func TestStateAgreesWithTheReference(t *testing.T) {
 	}
 }
 
-func compareWithReference(t *testing.T, format int) {
+func newStateMachine(t *testing.T) *fsm.FSM {
 	t.Helper()
 	f, err := fsm.New(fsm.Config{
 		Dir: stateDir(t), ClusterID: func() string { return "c" }, Logger: slog.New(slog.DiscardHandler),
@@ -36,6 +36,12 @@ func compareWithReference(t *testing.T, format int) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+func compareWithReference(t *testing.T, format int) {
+	t.Helper()
+	f := newStateMachine(t)
 	model, random := reference.New(), rand.New(rand.NewPCG(1, 1))
 	pick := func(of ...string) string { return of[random.IntN(len(of))] }
 	var repairs *repairLog
@@ -155,4 +161,60 @@ func compareWithReference(t *testing.T, format int) {
 	if pruned < 50 || spared < 50 {
 		t.Errorf("only %d names were pruned and %d spared", pruned, spared)
 	}
+}
+
+// TestEphemeralTopicWithDrains compares the state with the reference while drained and undrained nsqds give up one
+// ephemeral topic. With many names and commands, those orders of events are too rare.
+func TestEphemeralTopicWithDrains(t *testing.T) {
+	t.Parallel()
+	const topic = "e#ephemeral"
+	f, model, random := newStateMachine(t), reference.New(), rand.New(rand.NewPCG(1, 1))
+	repairs := newRepairLog(model, fsm.NewestFormat)
+	session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
+	var confirmations []registry.ConfirmDeletion
+	for index := uint64(1); index <= 5000; index++ {
+		info := registry.ProducerInfo{BroadcastAddress: fmt.Sprint("p", random.IntN(2)), TCPPort: 4150, HTTPPort: 4151}
+		commands := []registry.Command{
+			registry.OpenSession{Session: session, Producer: info},
+			registry.OpenSession{Session: session, Producer: info},
+			registry.CloseSession{Session: session, Producer: info.ID()},
+			registry.Register{Session: session, Producer: info.ID(), Topic: topic},
+			registry.Register{Session: session, Producer: info.ID(), Topic: topic, Channel: "c"},
+			registry.Unregister{Session: session, Producer: info.ID(), Topic: topic},
+			registry.Release{Session: session, Producer: info.ID(), Topic: topic},
+			nextDrainStep(model, info.ID()),
+		}
+		for _, confirm := range confirmations {
+			commands = append(commands, confirm)
+		}
+		command := commands[random.IntN(len(commands))]
+		if index == 1 {
+			command = registry.RaiseFormat{Format: fsm.NewestFormat, Release: "model"}
+		}
+		data, err := fsm.EncodeBatch(fsm.Batch{
+			Format: fsm.NewestFormat, Origin: session.Node, Epoch: 1, Number: index,
+			Commands: []registry.Command{command},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.Apply(&raft.Log{Index: index, Term: 1, Data: data})
+		_ = model.Apply(index, 1, command) // A refusal changes neither.
+		err = f.View(func(v *store.View) error {
+			confirmations = v.UnconfirmedDeletions()
+			return checkAgainstReference(v, model, repairs)
+		})
+		if err != nil {
+			t.Fatalf("after %#v at index %d: %v", command, index, err)
+		}
+	}
+}
+
+// nextDrainStep returns the command that starts, finishes or removes the drain of an nsqd, whichever comes next.
+func nextDrainStep(model *reference.Registry, p registry.ProducerID) registry.Command {
+	drain, marked := model.Drains[p]
+	if marked && !drain.Finished {
+		return registry.FinishDrain{Producer: p, SetAt: drain.SetAt}
+	}
+	return registry.SetDrain{Producer: p, On: !marked}
 }

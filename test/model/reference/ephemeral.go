@@ -8,48 +8,75 @@ import (
 
 // end is how a name lost its last holder.
 type end struct {
-	index    uint64
-	producer registry.ProducerID
-	// withdrawnIn is set if the nsqd unregistered the name. That session must stay open until the confirmation.
-	withdrawnIn registry.SessionID
-	confirmed   bool
-	recreated   bool // recreated is set if an operator has created the name since.
+	withdrawn bool // withdrawn is set if the nsqd unregistered the name.
+	recreated bool // recreated is set if an operator has created the name since.
 }
 
-func (e end) isWithdrawn() bool { return e.withdrawnIn != registry.SessionID{} }
+// absence is how a topic lost its last undrained nsqd.
+type absence struct {
+	index    uint64
+	producer registry.ProducerID
+	// withdrawnIn is set if the nsqd unregistered the topic. That session must stay open until the confirmation.
+	withdrawnIn registry.SessionID
+	confirmed   bool
+}
 
-// noteWithdrawn marks those of the names that have just lost their last holder as withdrawn in the session of h.
-func (r *Registry) noteWithdrawn(names []registry.Name, h Holder) {
-	for _, name := range names {
-		if e, found := r.ends[name]; found && r.format >= repairFormat {
-			e.withdrawnIn = r.Sessions[h].ID
-			r.ends[name] = e
+// noteGivenUp is called when no peer holds a name for p any more.
+func (r *Registry) noteGivenUp(name registry.Name, p registry.ProducerID) {
+	wasLast, withdrawn := len(r.Names[name]) == 0, r.withdrawing != registry.SessionID{}
+	if wasLast {
+		r.ends[name] = end{withdrawn: withdrawn && r.format >= repairFormat}
+	}
+	if name.Channel != "" {
+		return
+	}
+	if wasLast && withdrawn { // The very last nsqd can delete the topic even if it is drained.
+		delete(r.absences, name.Topic)
+	}
+	r.updateAbsence(name.Topic, p)
+}
+
+// updateAbsence begins or ends the absence of a topic, after a change of p's registration or drain.
+func (r *Registry) updateAbsence(topic string, p registry.ProducerID) {
+	for h := range r.Names[registry.Name{Topic: topic}] {
+		if !r.Drains[h.Producer].Finished {
+			delete(r.absences, topic)
+			return
+		}
+	}
+	if _, found := r.absences[topic]; !found {
+		r.absences[topic] = absence{index: r.index, producer: p, withdrawnIn: r.withdrawing}
+	}
+}
+
+// noteDrainChanged is called when the drain of p has finished or was removed.
+func (r *Registry) noteDrainChanged(p registry.ProducerID) {
+	for _, topic := range r.Topics() {
+		if r.Offers(p, registry.Name{Topic: topic}) {
+			r.updateAbsence(topic, p)
 		}
 	}
 }
 
 // endOrphan closes a session. Unless it is lost, the nsqd has withdrawn what only that session held.
 func (r *Registry) endOrphan(m registry.EndOrphan) {
-	before := r.Held(Holder{m.Producer, m.Session.Node})
-	if r.close(m.Session, m.Producer); m.Lost {
-		return
-	}
 	for _, node := range r.peers {
-		if h := (Holder{m.Producer, node}); r.Sessions[h] != (registry.SessionState{}) {
-			r.noteWithdrawn(before, h)
-			return
+		session, isOpen := r.Sessions[Holder{m.Producer, node}]
+		if isOpen && node != m.Session.Node && !m.Lost {
+			r.withdrawing = session.ID
+			break
 		}
 	}
+	r.close(m.Session, m.Producer)
 }
 
 func (r *Registry) confirmDeletion(m registry.ConfirmDeletion) {
-	name := registry.Name{Topic: m.Topic}
-	e := r.ends[name]
-	session := r.Sessions[Holder{e.producer, e.withdrawnIn.Node}]
-	if r.Exists(m.Topic, "") && e.index == m.UnregisteredAt && e.isWithdrawn() && !e.confirmed &&
-		session == (registry.SessionState{ID: e.withdrawnIn}) {
-		e.confirmed = true
-		r.ends[name] = e
+	a := r.absences[m.Topic]
+	session, isOpen := r.Sessions[Holder{a.producer, a.withdrawnIn.Node}]
+	isConnected := isOpen && session == registry.SessionState{ID: a.withdrawnIn}
+	if isConnected && a.index == m.UnregisteredAt && !a.confirmed {
+		a.confirmed = true
+		r.absences[m.Topic] = a
 		r.dropIfSpent(m.Topic)
 	}
 }
@@ -59,7 +86,7 @@ func (r *Registry) dropIfSpent(topic string) {
 	last, ended := r.ends[registry.Name{Topic: topic}]
 	isNeeded := func(channel string) bool {
 		e := r.ends[registry.Name{Topic: topic, Channel: channel}]
-		return !registry.IsEphemeral(channel) && (!e.isWithdrawn() || e.recreated || !last.confirmed)
+		return !registry.IsEphemeral(channel) && (!e.withdrawn || e.recreated || !r.absences[topic].confirmed)
 	}
 	if r.format >= repairFormat && registry.IsEphemeral(topic) && ended && !last.recreated &&
 		!slices.ContainsFunc(r.Lookup(topic).Channels, isNeeded) {

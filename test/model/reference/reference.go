@@ -50,6 +50,10 @@ type Registry struct {
 	// ends says how each name lost its last holder, until it gets another.
 	ends  map[registry.Name]end
 	peers []registry.NodeID // peers is in the order of their first sessions.
+
+	absences map[string]absence
+	// withdrawing is the session in which the current command's nsqd unregisters names. It is zero for other commands.
+	withdrawing registry.SessionID
 }
 
 // sessionFormat is the first cluster format with conditional commands and start times, and without adoption.
@@ -90,6 +94,7 @@ func New() *Registry {
 		drainedAt: map[registry.ProducerID]uint64{},
 		created:   map[registry.Name]uint64{},
 		ends:      map[registry.Name]end{},
+		absences:  map[string]absence{},
 	}
 }
 
@@ -105,7 +110,7 @@ func (r *Registry) Fresh(origin registry.NodeID, epoch, number uint64) bool {
 
 // Apply does one command at index and returns its refusal.
 func (r *Registry) Apply(index, term uint64, command registry.Command) error {
-	r.index = index
+	r.index, r.withdrawing = index, registry.SessionID{}
 	switch m := command.(type) {
 	case registry.OpenSession:
 		return r.open(m.Session, m.Producer, m.StartTime)
@@ -131,12 +136,12 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 		r.advanceRepair(m)
 	case registry.Unregister:
 		h, name := Holder{m.Producer, m.Session.Node}, registry.Name{Topic: m.Topic, Channel: m.Channel}
-		held, before := r.Names[name][h], r.Held(h)
+		held := r.Names[name][h]
+		r.withdrawing = m.Session
 		if err := r.unregister(m.Session, m.Producer, m.Topic, m.Channel); err != nil {
 			return err
 		}
 		r.noteUnregistered(h, name, held)
-		r.noteWithdrawn(before, h)
 	case registry.Release:
 		return r.unregister(m.Session, m.Producer, m.Topic, m.Channel)
 	case registry.UnlessDeleted:
@@ -197,12 +202,14 @@ func (r *Registry) Apply(index, term uint64, command registry.Command) error {
 	case registry.SetDrain:
 		if _, marked := r.Drains[m.Producer]; !m.On {
 			delete(r.Drains, m.Producer)
+			r.noteDrainChanged(m.Producer)
 		} else if !marked {
 			r.Drains[m.Producer] = Drain{SetAt: index}
 		}
 	case registry.FinishDrain:
-		if r.Drains[m.Producer].SetAt == m.SetAt {
+		if r.Drains[m.Producer] == (Drain{SetAt: m.SetAt}) {
 			r.Drains[m.Producer] = Drain{SetAt: m.SetAt, Finished: true}
+			r.noteDrainChanged(m.Producer)
 		}
 	case registry.Prune:
 		r.prune(registry.Name{Topic: m.Topic, Channel: m.Channel}, m.ListedAt)
@@ -346,6 +353,9 @@ func (r *Registry) register(m registry.Register, wantsRepair bool) error {
 		r.Names[name][h] = true
 		delete(r.ends, name)
 	}
+	if !r.Drains[m.Producer].Finished {
+		delete(r.absences, m.Topic)
+	}
 	return nil
 }
 
@@ -367,10 +377,11 @@ func (r *Registry) release(name registry.Name, h Holder) {
 	if r.Names[name][h] {
 		delete(r.Names[name], h)
 		r.touched[name] = r.index
-		if len(r.Names[name]) == 0 {
-			r.ends[name] = end{index: r.index, producer: h.Producer}
+		if r.Offers(h.Producer, name) {
+			return
 		}
-		if name.Channel == "" && !r.Offers(h.Producer, name) {
+		r.noteGivenUp(name, h.Producer)
+		if name.Channel == "" {
 			r.closeGap(Placement{name.Topic, h.Producer}, false)
 		}
 	}
@@ -448,6 +459,7 @@ func (r *Registry) hasDurableChannel(topic string) bool {
 func (r *Registry) deleteTopic(topic string) {
 	maps.DeleteFunc(r.Names, func(n registry.Name, _ map[Holder]bool) bool { return n.Topic == topic })
 	delete(r.Tombs, topic)
+	delete(r.absences, topic)
 	for at := range r.gaps {
 		if at.Topic == topic {
 			r.closeGap(at, true)
