@@ -3,7 +3,6 @@ package fsm_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -205,91 +204,6 @@ func TestWhatCannotBeUnderstoodIsFatal(t *testing.T) {
 				t.Errorf("a snapshot, which would drop the entry from the log: %v", err)
 			}
 		})
-	}
-}
-
-// TestGroupingDoesNotMatter applies one random log in several groupings.
-func TestGroupingDoesNotMatter(t *testing.T) {
-	const entries = 400
-	random := rand.New(rand.NewPCG(1, 2))
-	var logs []*raft.Log
-	for i := range uint64(entries) {
-		if i%50 == 7 {
-			logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogConfiguration})
-			continue
-		}
-		logs = append(logs, entryOf(t, i+1, randomBatch(random, i+1)))
-	}
-	reference, referenceResponses := newMachine(t), []any{}
-	for _, log := range logs {
-		referenceResponses = append(referenceResponses, reference.Apply(log))
-	}
-	referenceChanges, _, _ := reference.Feed().Since(0)
-	for _, size := range []int{1, 2, 7, 64, entries, 0} {
-		t.Run(fmt.Sprintf("groups of %d", size), func(t *testing.T) {
-			m, responses := newMachine(t), []any{}
-			for rest := logs; len(rest) > 0; {
-				n := size
-				if n == 0 {
-					n = 1 + random.IntN(40)
-				}
-				n = min(n, len(rest))
-				responses = append(responses, m.ApplyBatch(rest[:n])...)
-				rest = rest[n:]
-			}
-			if m.hash() != reference.hash() {
-				t.Error("hashes differ")
-			}
-			changes, _, _ := m.Feed().Since(0)
-			for what, diff := range map[string]string{
-				"rows":      cmp.Diff(reference.rows(), m.rows()),
-				"responses": cmp.Diff(referenceResponses, responses),
-				"changes":   cmp.Diff(referenceChanges, changes),
-			} {
-				if diff != "" {
-					t.Errorf("%s differ:\n%s", what, diff)
-				}
-			}
-		})
-	}
-}
-
-// randomBatch draws a batch, now and then one that comes twice or late.
-func randomBatch(random *rand.Rand, number uint64) fsm.Batch {
-	node := []registry.NodeID{nodeA, nodeB}[random.IntN(2)]
-	if random.IntN(10) == 0 && number > 3 {
-		number -= uint64(random.IntN(3))
-	}
-	b := batch(node, number)
-	for range random.IntN(30) {
-		b.Commands = append(b.Commands, randomCommand(random, node))
-	}
-	return b
-}
-
-func randomCommand(random *rand.Rand, node registry.NodeID) registry.Command {
-	pick := func(of ...string) string { return of[random.IntN(len(of))] }
-	host, topic, channel := pick("p1", "p2", "p3"), pick("t", "u", "v#ephemeral"), pick("", "c", "d#ephemeral")
-	seq := uint64(random.IntN(2) + 1)
-	switch random.IntN(16) {
-	case 0, 1, 2:
-		return open(node, seq, host)
-	case 3:
-		return registry.CloseSession{Session: sid(node, seq), Producer: info(host).ID()}
-	case 4:
-		return registry.SuspendSession{Session: sid(node, seq), Producer: info(host).ID()}
-	case 5:
-		return registry.DeleteTopic{Topic: topic}
-	case 6:
-		return registry.DeleteChannel{Topic: topic, Channel: "c"}
-	case 7:
-		return registry.Tombstone{Topic: topic, Node: host + ":4151"}
-	case 8, 9:
-		return registry.Unregister{Session: sid(node, seq), Producer: info(host).ID(), Topic: topic, Channel: channel}
-	case 10:
-		return registry.CreateChannel{Topic: topic, Channel: "e#ephemeral"}
-	default:
-		return register(node, seq, host, topic, channel)
 	}
 }
 

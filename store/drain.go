@@ -94,7 +94,7 @@ func (c *Change) SetDrain(p registry.ProducerID, on bool) registry.Result {
 		c.note(registry.NSQDUndrained, Name{}, p)
 		if d.finished {
 			c.noteLookups(p, registry.ProducerAdded)
-			for _, topic := range c.registeredBy(p) {
+			for _, topic := range c.topicsOf(p) {
 				c.endAbsence(topic, p)
 			}
 		}
@@ -112,7 +112,7 @@ func (c *Change) FinishDrain(p registry.ProducerID, setAt uint64) registry.Resul
 	c.noteLookups(p, registry.ProducerRemoved)
 	c.put(peersTable, drainKey(p), d.encode(), drain{setAt: setAt, finished: true}.encode())
 	c.note(registry.NSQDDrained, Name{}, p)
-	for _, topic := range c.registeredBy(p) {
+	for _, topic := range c.topicsOf(p) {
 		c.beginAbsence(topic, absenceRow{cause: causeDrained, producer: p})
 	}
 	return registry.ResultChanged

@@ -236,16 +236,16 @@ func (i *topicIndex) remove(transaction int, removed []indexed) {
 	}
 }
 
-// topicsOf returns the topics that p may have registered, sorted. A view that is older
-// than the last removal gets all topics.
+// topicsOf returns the topics that any peer holds for p, sorted. It checks the index against the rows, because the
+// surplus of the index depends on which entries share a transaction, and that differs from peer to peer.
 func (v *View) topicsOf(p registry.ProducerID) []string {
 	v.index.mu.Lock()
 	old := v.tx.ID() < v.index.removed
 	topics := slices.Collect(maps.Keys(v.index.topics[p]))
 	v.index.mu.Unlock()
-	if old {
-		return v.Topics()
+	if old { // The index may lack a registration that this view still has.
+		topics = v.Topics()
 	}
 	slices.Sort(topics)
-	return topics
+	return slices.DeleteFunc(topics, func(topic string) bool { return !v.isRegistered(placement{topic, p}, "") })
 }
