@@ -207,6 +207,11 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		o.trackRegister(c)
 	case registry.Unregister:
 		o.trackUnregister(c)
+	case registry.Release: // A peer can still hold a channel whose deletion another one has reported.
+		name := registry.Name{Topic: c.Topic, Channel: c.Channel}
+		if isDurableChannel(name) && o.history(name).optedOutAt[c.Producer] != 0 {
+			o.trackStaleChannel(name)
+		}
 	case registry.ConfirmOptOut:
 		if result == registry.ResultChanged {
 			o.history(c.Name).confirmedIndex[c.Producer] = c.UnregisteredAt
