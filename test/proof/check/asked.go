@@ -228,7 +228,7 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 			if d.use(cause{op: op, opened: opened, place: at}) {
 				return true
 			}
-			for i := range d.cs.retries[op] {
+			for i := range d.retries(op, at, index) {
 				restores = append(restores, cause{op: op, opened: opened, place: at, retry: i + 1})
 			}
 		}
@@ -244,6 +244,17 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 		}
 	}
 	return slices.ContainsFunc(restores, d.use)
+}
+
+// retries returns how many more commands about a name a change may have caused by an index. The response to a queued
+// REGISTER is not its end: until its channel is committed, the peer may register the topic again after each delete.
+func (d *causes) retries(op *history.Op, at place, index uint64) int {
+	isForTopic := op.Kind == history.Register && op.Channel != "" && at.name.Channel == ""
+	isCommitted := d.used[cause{op: op, opened: d.opened[at.holder], place: place{at.holder, nameOf(op)}}]
+	if isForTopic && op.Queued && !isCommitted {
+		return d.cs.retries[op] + d.deletions.count(at.name, op.Index, index)
+	}
+	return d.cs.retries[op]
 }
 
 // use uses up a cause, and returns false if that has happened before.

@@ -71,9 +71,14 @@ func (d *deletions) overtaking(op *history.Op, previous, arrived uint64) (times 
 	if d.between(nameOf(op), previous, arrived) {
 		times++
 	}
-	for _, name := range slices.Compact(withTopic(nameOf(op))) {
+	return times + d.count(nameOf(op), max(previous, arrived), op.Index)
+}
+
+// count returns how many times the name was deleted after one index, and at or before another.
+func (d *deletions) count(name registry.Name, after, upTo uint64) (times int) {
+	for _, name := range slices.Compact(withTopic(name)) {
 		for _, index := range d.indexes[name] {
-			if max(previous, arrived) < index && index <= op.Index {
+			if after < index && index <= upTo {
 				times++
 			}
 		}

@@ -332,7 +332,32 @@ func TestSuspectRegisterMayWait(t *testing.T) {
 		"its topic is registered twice after each delete": {func(t *tale, s *history.Session) {
 			outlastDeletes(t, s, 2)
 		}, "not so often"},
+		"its topic is registered again after it has timed out": {func(t *tale, s *history.Session) {
+			timeOutBetweenDeletes(t, s, "", "c")
+		}, ""},
+		"its topic is registered twice more after it has timed out": {func(t *tale, s *history.Session) {
+			timeOutBetweenDeletes(t, s, "", "", "c")
+		}, "not so often"},
+		"its topic is registered again after its channel": {func(t *tale, s *history.Session) {
+			timeOutBetweenDeletes(t, s, "c", "")
+		}, "not so often"},
 	})
+}
+
+// timeOutBetweenDeletes lets the REGISTER of a channel time out. An operator deletes the channel, the peer registers
+// the topic, and the operator deletes the topic and creates both again. The peer then registers the given channels.
+func timeOutBetweenDeletes(t *tale, s *history.Session, channels ...string) {
+	s.IsNSQD = false
+	t.write(createC)
+	arrived := t.l.Last
+	t.accept(s, history.Register, "t c")
+	t.write(deleteC)
+	t.log(registerAfter("t", "", arrived))
+	t.write(deleteT)
+	t.write(createC)
+	for _, channel := range channels {
+		t.log(registerAfter("t", channel, arrived))
+	}
 }
 
 // outlastDeletes lets a client wait for the REGISTER of a deleted channel. Meanwhile an operator twice deletes the

@@ -43,6 +43,8 @@ type Command struct {
 	format  int   // format is the cluster format in which the command is applied.
 	creates bool  // creates is set if the name of a Register, CreateTopic or CreateChannel is new.
 	mayHide bool  // mayHide is set if the command requests a repair for a topic that is new on the nsqd.
+	// forOtherHost is set if an AdvanceRepair has no effect on lookups, because another host has taken its nsqd's ID.
+	forOtherHost bool
 	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
 	closes []registry.SessionID
 	lifts  bool // lifts is set if an EndTombstone finds its tombstone.

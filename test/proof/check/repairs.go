@@ -31,7 +31,7 @@ func newRepairs(h *history.History, l *Log) *repairs {
 		if c.Term != term {
 			term, rs.terms = c.Term, append(rs.terms, c.Index)
 		}
-		if c.Refused != nil {
+		if c.Refused != nil || c.forOtherHost {
 			continue
 		}
 		switch m := c.plain().(type) {

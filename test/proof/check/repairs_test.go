@@ -28,6 +28,11 @@ func TestRepairMayHideAnNSQD(t *testing.T) {
 	advance := func(t *tale, step registry.RepairStep, index uint64) {
 		t.log(registry.AdvanceRepair{Topic: "t", Producer: nsqd.ID(), Index: index, Term: 1, Step: step})
 	}
+	listOtherHost := func(t *tale) {
+		t.log(registry.AdvanceRepair{
+			Topic: "t", Producer: nsqd.ID(), Index: t.l.Last, Term: 1, Step: registry.RepairList, Hostname: "other",
+		})
+	}
 	serve := func(t *tale, d time.Duration) {
 		for until := t.now + int64(d); t.now < until; t.wait(100 * time.Millisecond) {
 			t.look("t")
@@ -42,6 +47,7 @@ func TestRepairMayHideAnNSQD(t *testing.T) {
 		{"requested", request, true},
 		{"pausing", func(t *tale) { request(t); advance(t, registry.RepairPause, t.l.Last) }, true},
 		{"an earlier repair is done", func(t *tale) { request(t); advance(t, registry.RepairDone, 1) }, true},
+		{"another host is listed", func(t *tale) { request(t); listOtherHost(t) }, true},
 		{"after 2 s", func(t *tale) { request(t); serve(t, 2*time.Second) }, true},
 		{"after an outage", func(t *tale) { request(t); t.wait(time.Minute) }, true},
 
@@ -50,6 +56,7 @@ func TestRepairMayHideAnNSQD(t *testing.T) {
 		{"listed by the leader", func(t *tale) { request(t); advance(t, registry.RepairList, t.l.Last) }, false},
 		{"done", func(t *tale) { request(t); advance(t, registry.RepairDone, t.l.Last) }, false},
 		{"with a channel", func(t *tale) { request(t); register(t, "c", false) }, false},
+		{"4 s after another host", func(t *tale) { request(t); listOtherHost(t); serve(t, 4*time.Second) }, false},
 		{"after 4 s", func(t *tale) { request(t); serve(t, 4*time.Second) }, false},
 	} {
 		tl := &tale{answers: map[string]int{}}

@@ -139,6 +139,8 @@ func (l *Log) annotate() *timeline {
 			spendable, onlyPending = m.Topic, m.Listed && !r.Exists(m.Topic, m.Channel)
 		case registry.ConfirmDeletion:
 			spendable = m.Topic
+		case registry.AdvanceRepair:
+			c.forOtherHost = m.Hostname != "" && m.Hostname != r.Infos[m.Producer].Hostname
 		case registry.EndTombstone:
 			c.lifts = r.Tombs[m.Topic][m.Producer] == m.SetAt
 		}
