@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -144,6 +145,33 @@ func TestHungWriteIsReported(t *testing.T) {
 	if err := <-result; !errors.Is(err, raftlog.ErrDiskHung) {
 		t.Errorf("a write that came back too late returned %v", err)
 	}
+}
+
+// Raft panics on some errors of its log, which would replace the exit code of the process that OnFatal is ending.
+func TestNoErrorIsReturnedDuringOnFatal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, disk, f := sickLog(t, time.Second)
+		disk.hang = make(chan struct{})
+		f.ch = make(chan error) // OnFatal blocks until f.wait.
+		results := make(chan error, 3)
+		go func() { results <- l.StoreLog(command(1, 1, "x")) }()
+		time.Sleep(2 * time.Second)
+
+		close(disk.hang)
+		go func() { results <- l.SetUint64([]byte("CurrentTerm"), 2) }()
+		go func() { results <- l.GetLog(1, &raft.Log{}) }()
+		synctest.Wait()
+		if n := len(results); n > 0 {
+			t.Errorf("%d operations returned before OnFatal did", n)
+		}
+
+		reported := f.wait(t)
+		for range cap(results) {
+			if err := <-results; !errors.Is(err, reported) {
+				t.Errorf("got %v, want %v", err, reported)
+			}
+		}
+	})
 }
 
 func TestWatchStopped(t *testing.T) {

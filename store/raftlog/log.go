@@ -43,8 +43,8 @@ type Config struct {
 	// be used: a failed write (the kernel may take pages that it could not
 	// write for clean ones, so trying again may succeed without having
 	// written), damage found while running, an operation that hangs. It must
-	// end the process without touching the disk again. Tests may let it
-	// return: every later operation then fails with that error.
+	// end the process without touching the disk again. Other operations block
+	// meanwhile. Tests may let it return: every operation then fails with that error.
 	OnFatal func(error)
 	// HungAfter is how long an operation may take, 0 for 10 s.
 	HungAfter time.Duration
@@ -100,7 +100,9 @@ func Open(path string, found Contents, cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	guard := &diskGuard{path: path, onFatal: cfg.OnFatal, hungAfter: cfg.HungAfter, retry: cfg.Retry}
+	guard := &diskGuard{
+		path: path, onFatal: cfg.OnFatal, hungAfter: cfg.HungAfter, retry: cfg.Retry, reported: make(chan struct{}),
+	}
 	return &Log{
 		backend: store, guard: guard, stored: cfg.Stored,
 		path: path, found: found, stable: found.Stable,
@@ -317,15 +319,16 @@ type diskGuard struct {
 	hungAfter time.Duration
 	retry     func(func() error) error
 
-	once    sync.Once
-	failure atomic.Pointer[error]
+	once     sync.Once
+	failure  atomic.Pointer[error]
+	reported chan struct{} // reported is closed when onFatal has returned.
 }
 
 // run returns op's error as it is. It is fatal, unless it says that there is
 // nothing to read, or that the log was closed.
 func (g *diskGuard) run(what string, op func() error) error {
-	if failure := g.failure.Load(); failure != nil {
-		return *failure
+	if failure := g.reportedFailure(); failure != nil {
+		return failure
 	}
 	err := g.retry(func() error {
 		stop := startWatch(g.hungAfter, func() {
@@ -342,14 +345,26 @@ func (g *diskGuard) run(what string, op func() error) error {
 	}
 	// An operation that came back too late was not in time: the process is
 	// ending, nobody may act on it.
-	if failure := g.failure.Load(); failure != nil {
-		return *failure
+	if failure := g.reportedFailure(); failure != nil {
+		return failure
 	}
 	return err
 }
 
+// reportedFailure returns the fatal error, or nil if there is none. It waits while onFatal is ending the process,
+// because Raft would panic on the error, and the process would have the wrong exit code.
+func (g *diskGuard) reportedFailure() error {
+	failure := g.failure.Load()
+	if failure == nil {
+		return nil
+	}
+	<-g.reported
+	return *failure
+}
+
 func (g *diskGuard) fatal(err error) {
 	g.once.Do(func() {
+		defer close(g.reported)
 		err := fmt.Errorf("%s: %w", g.path, err)
 		g.failure.Store(&err)
 		g.onFatal(err)
