@@ -84,6 +84,7 @@ func (s *script) clone(n *nsqd) {
 	}
 	s.notef("%s is cloned at %s", n.address, clone.ip)
 	n.clone, p.clonedAt = clone, cmp.Or(p.clonedAt, s.now())
+	s.oracle.cloned(p)
 	clone.start()
 	s.later(s.duration(), func() {
 		if n.clone == clone {

@@ -21,6 +21,8 @@ type removal struct {
 	// These say where it is in force. It is everywhere if no other nsqd had the channel.
 	here, everywhere bool
 	confirmed        bool // No fault has kept lookupd from telling it from a shutdown.
+	// lapsed is set if a clone has replaced the nsqd's session before a leader had confirmed the deletion.
+	lapsed bool
 }
 
 // placed says since when the registry has had a topic on an nsqd.
@@ -112,12 +114,25 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	t := p.topics[name.Topic]
 	h.removals, t.removals = append(h.removals, r), append(t.removals, r)
 	w.after(deletionDelay+settleTime, func() {
-		r.confirmed = o.isSteady(p, name.Topic, r.at-settleTime)
+		r.confirmed = !r.lapsed && o.isSteady(p, name.Topic, r.at-settleTime)
 		if r.confirmed && w.leader.repairs && p.httpBlocks == 0 && o.isKeptAway(p, name) {
 			o.checked(ruleRevived) // The leader has had time for a repair, and checkSpread would have seen it.
 		}
 	})
 	o.excuse(p.id(), name)
+}
+
+// cloned is called when a clone of a process starts. To a deletion that awaits its confirmation, the clone's session
+// looks like a restart.
+func (o *oracle) cloned(p *process) {
+	for _, h := range o.channels {
+		for _, r := range h.removals {
+			isPending := !r.confirmed && h.confirmedIndex[p.id()] <= r.index
+			if r.process == p && isPending {
+				r.lapsed = true
+			}
+		}
+	}
 }
 
 // endRemovals is called when an nsqd has created the channel again.
@@ -142,7 +157,7 @@ func (r *removal) isOn(p *process) bool { return r.here && r.process.info == p.i
 // isKnown reports whether the leader must know by now that a deletion concerns a process. Until a deletion is
 // confirmed, other nsqds get the channel, as they would by fetching it.
 func (o *oracle) isKnown(r *removal, p *process, topic string) bool {
-	isNoticed := o.isSteady(r.process, topic, r.at-settleTime) && r.at+noticeTime < o.w.now()
+	isNoticed := !r.lapsed && o.isSteady(r.process, topic, r.at-settleTime) && r.at+noticeTime < o.w.now()
 	return r.confirmed || isNoticed && (r.isOn(p) || r.process.httpBlocks == 0 && o.isDated(r.process, false))
 }
 
