@@ -22,6 +22,9 @@ func (o *oracle) trackStartTimes(c registry.Command, result registry.Result) {
 	})
 	if open, ok := c.(registry.OpenSession); ok && open.StartTime != 0 && result.Err() == nil {
 		o.startTimes[holderOf(open.Producer.ID(), open.Session.Node)] = open.StartTime
+		if p := o.w.nsqd(open.Producer.ID()).process; p != nil && p.startTime < open.StartTime {
+			p.supersededAt = o.w.now()
+		}
 	}
 }
 
@@ -49,7 +52,7 @@ func (o *oracle) isHiddenFromClone(p *process) bool {
 // mayBeReplacedByClone reports whether a connection has yet to show that its process has outlived such a clone.
 func (o *oracle) mayBeReplacedByClone(s *stream) bool {
 	p := s.process
-	isShown := p.clone == nil && s.lastAt > p.cloneStoppedAt && s.lastAt+settleTime < o.w.now()
+	isShown := p.clone == nil && s.lastAt > max(p.cloneStoppedAt, p.supersededAt) && s.lastAt+settleTime < o.w.now()
 	return !isShown && o.isHiddenFromClone(p)
 }
 

@@ -88,6 +88,8 @@ type process struct {
 	exited    bool
 	clonedAt  time.Duration // When its first clone started, or 0.
 	changedAt time.Duration // When it last connected, or created or deleted a name.
+	// supersededAt is when the start time of a clone was last committed. That can be long after the clone has stopped.
+	supersededAt time.Duration
 
 	names    map[registry.Name]*object
 	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.
