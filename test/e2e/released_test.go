@@ -15,8 +15,10 @@ import (
 
 // TestReleasedData starts three peers on the data directories of three peers of an earlier
 // release. They answer as those did, take changes, and agree.
+//
+// It does not run in parallel, because the peers first dial their recorded ports. A cluster of another test that had
+// one of those would report them as a foreign cluster.
 func TestReleasedData(t *testing.T) {
-	t.Parallel()
 	recordings, err := filepath.Glob("../released/testdata/*/backup.snap") // the first release has none, and another layout
 	if err != nil || len(recordings) < 2 {
 		t.Fatal(recordings, err)
