@@ -86,7 +86,8 @@ func (r *Registry) dropIfSpent(topic string) {
 	last, ended := r.ends[registry.Name{Topic: topic}]
 	isNeeded := func(channel string) bool {
 		e := r.ends[registry.Name{Topic: topic, Channel: channel}]
-		return !registry.IsEphemeral(channel) && (!e.withdrawn || e.recreated || !r.absences[topic].confirmed)
+		isDeleted := e.withdrawn && !e.recreated && r.absences[topic].confirmed
+		return !registry.IsEphemeral(channel) && !isDeleted
 	}
 	if r.format >= repairFormat && registry.IsEphemeral(topic) && ended && !last.recreated &&
 		!slices.ContainsFunc(r.Lookup(topic).Channels, isNeeded) {
