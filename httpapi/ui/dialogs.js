@@ -38,7 +38,7 @@ export function readOnly() {
   if (state.me.admin_by !== '') return null; // an admin, or not known yet
   return el('p.note.denied', {}, 'Read-only. ', state.me.takes_token
     ? [signInButton(), ' with the admin token to make changes.']
-    : ['Changes are possible from the addresses in ', el('code', {}, '-admin-cidr'), ', or with the token of an ', el('code', {}, '-admin-token-file'), '.']);
+    : ['This page allows changes from the addresses in ', el('code', {}, '-admin-cidr'), ', or with the token of an ', el('code', {}, '-admin-token-file'), '.']);
 }
 
 // ---- Changes ----
@@ -194,7 +194,7 @@ function open(title, content, verb, kind, { ready, typing, run }) {
 // signIn exchanges a token for a cookie that scripts cannot read.
 export const signIn = () => open('Sign in', [
   el('p', {},
-    needsToken() && ['A token from the ', el('code', {}, '-lookup-token-file'), ' lets you read. '],
+    needsToken() && ['A token from the ', el('code', {}, '-lookup-token-file'), ' lets you view this page. '],
     state.me.takes_token && ['A token from the ', el('code', {}, '-admin-token-file'), ' lets you make changes. '],
     'This browser stays signed in for 12 hours.'),
   location.protocol === 'http:' && el('p', {}, 'This connection is not encrypted: others on the network can read the token.'),

@@ -98,9 +98,11 @@ export const overview = {
 
 function counts({ seen_by: peer, counts }) {
   const changed = state.events[0]?.at, of = (view, n, one) => el('a', { href: `#/${view}` }, el('b', {}, number(n)), ` ${one}${n === 1 ? '' : 's'}`);
+  // Without a quorum, the latest event can be a peer's failure, which is newer than the counts.
+  const showsLastChange = changed > 0 && !noQuorum();
   return el('p.counts', {}, noQuorum() && state.known > 0 && `What ${peer} knew ${age(Date.now() - state.known)} ago: `,
     of('topics', counts.topics, 'topic'), ', ', of('producers', counts.producers, 'nsqd'), '.',
-    changed > 0 && [' Last change ', since(Date.now() - changed), ' ago.'], !noQuorum() && ` As seen by ${peer}.`);
+    showsLastChange && [' Last change ', since(Date.now() - changed), ' ago.'], !noQuorum() && ` As seen by ${peer}.`);
 }
 
 function firstStep({ peers }) {

@@ -117,5 +117,6 @@ func (o outage) noQuorum() {
 	o.atBothWidths("no-quorum-nsqd", stale+" && "+changesAre("disabled"))
 	o.view("")
 	o.click(".checks summary", "Checked on 1 of 3 peers")
-	o.atBothWidths("no-quorum-overview", countsAddUp)
+	o.sees("What lookup-c knew")
+	o.atBothWidths("no-quorum-overview", countsAddUp+" && !"+hasText("Last change"))
 }
