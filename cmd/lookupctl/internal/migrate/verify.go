@@ -33,6 +33,7 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 	var differing []string // the topics that the current pass has found to differ
 	var gaps []gap
 	var result error            // the outcome of the last complete pass
+	var failure error           // the last error that interrupted a pass
 	var missing []backup.Change // the names that the first pass has not found in lookupd
 	var withheld Unconfirmed
 	lastProgress := time.Now()
@@ -49,9 +50,11 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 				differing, gaps = append(differing, p.name), append(gaps, found...)
 			}
 		}
+		retryWasCutOff := failure != nil && len(pairs) == 0 && ctx.Err() != nil
 		switch pending = pending[len(pairs):]; {
+		case retryWasCutOff: // The earlier failure names the cause, whereas err blames whichever request was open.
 		case err != nil: // The pass resumes at the topic that failed.
-			err = fmt.Errorf("%d of %d topics are not compared yet: %w", len(pending), topics, err)
+			failure = fmt.Errorf("%d of %d topics are not compared yet: %w", len(pending), topics, err)
 		case len(gaps) == 0:
 			return topics, nil
 		default:
@@ -62,7 +65,7 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 			differing, gaps = nil, nil
 		}
 		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !client.Sleep(ctx, backoff) {
-			return topics, cmp.Or(result, err)
+			return topics, cmp.Or(result, failure)
 		}
 	}
 }

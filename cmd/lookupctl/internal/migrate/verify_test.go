@@ -103,3 +103,35 @@ func TestVerifyStopsAtTimeout(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Both cases end the context during a retry. The error decides the exit code, so it must name what held Verify up.
+func TestVerifyInterruptedDuringRetry(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		hangingTopic string
+		wantCanceled bool
+	}{
+		"the failure lasts":     {hangingTopic: "t0", wantCanceled: false},
+		"the failure has ended": {hangingTopic: "t9", wantCanceled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			m := newVerification(t, func(topic string, n int) registry.NSQDState {
+				if topic == "t0" && n == 1 {
+					return "error"
+				}
+				if topic == tc.hangingTopic {
+					cancel()
+					<-t.Context().Done()
+				}
+				return registry.IsFound
+			})
+			_, err := m.Verify(ctx, 0)
+			if err == nil || errors.Is(err, context.Canceled) != tc.wantCanceled {
+				t.Errorf("got %v; want the context's error: %t", err, tc.wantCanceled)
+			}
+		})
+	}
+}
