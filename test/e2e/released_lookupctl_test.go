@@ -211,7 +211,9 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string
 		wg.Go(func() { r.run("no quorum", group, "-y", "-o=json", "--timeout=5s") })
 	}
 	wg.Wait()
-	r.run("no quorum", last, "-y", "-o=json", "--timeout=5s")
+	// Up to 0.3.0, verify and cutover exit with 1 instead of 4 if the timeout interrupts a retry. Their backoffs add up
+	// to 2.54 s and then 4.54 s, so this timeout expires during a backoff unless the requests take almost 2 s in all.
+	r.run("no quorum", last, "-y", "-o=json", "--timeout=4.5s")
 
 	stopPeer(t, a)
 	r.run("stopped", offlineCommands, "-y", "-o=json")
