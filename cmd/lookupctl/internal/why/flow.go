@@ -57,8 +57,8 @@ func judgeFailures(f nsqdFlow) (Cause, consumerFlow) {
 	// A message times out after a minute by default, and a consumer that requeues one backs off, so two samples
 	// rarely differ. The totals of a connection that has stopped finishing messages still show the fault.
 	for _, c := range f.Consumers {
-		maxTimedOutEarlier := c.TimedOut > c.Finished && c.InFlight > 0
-		isTimingOut := c.RecentTimeouts > 0 || maxTimedOutEarlier
+		timeoutsExceedFinishes := c.TimedOut > c.Finished && c.InFlight > 0
+		isTimingOut := c.RecentTimeouts > 0 || timeoutsExceedFinishes
 		switch stopped := c.Finished == c.Before.Finished; {
 		case stopped && isTimingOut, keepsTimingOut(c):
 			return CauseMessagesTimeOut, c
