@@ -30,6 +30,7 @@ var onlineCommands = [][]string{
 	{"autopilot state", "autopilot config", "config show", "log-level", "log-level info", "logs -n 1", "debug"},
 	{"topics", "topics --state one", "channels orders", "lookup orders", "lookup missing", "topic show orders"},
 	{"producers", "producer show $nsqd", "nsqd list", "topics --without $nsqd"},
+	{"nsqd sessions", "nsqd show $nsqd", "clients"},
 	{"topics --stale", "channels orders --stale", "lookup orders --stale", "producers --stale", "nsqd list --stale"},
 	{"why", "why orders", "why orders archive --exit-code", "why missing"},
 	{"topic create t", "channel create t c --everywhere", "channel delete t c", "topic delete t --everywhere"},

@@ -81,4 +81,12 @@ func TestRecord(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+	// The recorder finds the commands in the help. These are from its first group, a nested list and its last group.
+	commands, err := os.ReadFile(filepath.Join(dir, "commands.txt"))
+	must(t, err)
+	for _, command := range []string{"check", "topic create", "version"} {
+		if !strings.Contains(string(commands), "\nlookupctl "+command+"\n") {
+			t.Errorf("commands.txt lacks 'lookupctl %s'", command)
+		}
+	}
 }

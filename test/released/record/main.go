@@ -116,7 +116,7 @@ func (r recorder) recordInterfaces(ctx context.Context) error {
 var (
 	routeOfDocument = regexp.MustCompile("(?m)^\\| \\[?`([A-Z]+ /(?:v1/|livez|readyz|metrics)[^?` ]*)")
 	flagOfHelp      = regexp.MustCompile(`(?m)^\s+(?:-\w, )?(--[\w-]+)`)
-	commandsOfHelp  = regexp.MustCompile(`(?mi)^(?:available )?commands:\n((?:  .*\n)+)`)
+	commandsOfHelp  = regexp.MustCompile(`(?mi)^(?:\w.* )?commands:\n((?:  .*\n)+)`)
 	commandOfHelp   = regexp.MustCompile(`(?m)^  ([\w-]+)`)
 )
 
@@ -132,7 +132,7 @@ func (r recorder) commands(ctx context.Context, path ...string) ([]string, error
 	}
 	slices.Sort(flags)
 	lines := append([]string{strings.TrimSpace("lookupctl " + strings.Join(path, " "))}, slices.Compact(flags)...)
-	if list := commandsOfHelp.FindStringSubmatch(help); list != nil {
+	for _, list := range commandsOfHelp.FindAllStringSubmatch(help, -1) { // The help may group its commands.
 		for _, match := range commandOfHelp.FindAllStringSubmatch(list[1], -1) {
 			below, err := r.commands(ctx, append(slices.Clone(path), match[1])...)
 			if err != nil {
