@@ -7,7 +7,7 @@ STATICCHECK := "$(TOOLS)/staticcheck"
 GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
-RELEASE     := ed5e1d8
+RELEASE     := 0752148
 # The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
 OLD_FORMAT  := ed5e1d8
 MODULES     := . discovery test test/apidiff test/kubernetes deploy
@@ -197,7 +197,7 @@ lint: linters
 
 ## record: what this commit stores, for the tests of the releases after it
 record: build
-	cd test && $(GO) run ./released/record ../bin released/testdata/$$(git rev-parse --short HEAD)
+	cd test && $(GO) run ./released/record ../bin released/testdata/$$(git rev-parse --short=7 HEAD)
 
 ## fuzz: each fuzz target for FUZZTIME, 10s by default
 fuzz:

@@ -17,7 +17,7 @@ import (
 
 // accepted lists the incompatible changes since the latest release that CHANGELOG.md explains, such
 // as a rise of fsm.NewestFormat. Each entry is a whole message of apidiff.
-var accepted = []string{"./fsm.NewestFormat: value changed from 7 to 8"}
+var accepted []string
 
 func main() {
 	log.SetFlags(0)

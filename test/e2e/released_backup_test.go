@@ -7,14 +7,16 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 )
 
+// TestReleasedBackupOfRepairs includes oldFormatRelease, because only a lookupctl of a lower format has to skip rows.
 func TestReleasedBackupOfRepairs(t *testing.T) {
 	t.Parallel()
-	testBackupOfRepairs(t, latestRelease)
+	testBackupOfRepairs(t, slices.Compact([]string{oldFormatRelease, latestRelease})...)
 }
 
 func TestBackupOfOlderReleases(t *testing.T) {
 	t.Parallel()
-	testBackupOfRepairs(t, olderReleases...)
+	commits := slices.Clone(olderReleases)
+	testBackupOfRepairs(t, slices.DeleteFunc(commits, func(commit string) bool { return commit == oldFormatRelease })...)
 }
 
 // testBackupOfRepairs has each release's lookupctl save and restore a registry with required channels, a gap, a

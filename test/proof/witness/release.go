@@ -20,12 +20,7 @@ type Release struct {
 
 // Latest returns the latest release. TestLatestIsTheMakefilesRelease fails if it is outdated.
 func Latest() Release {
-	// Its witness does not know that an OK can rest on a RegisterAndRepair. Later releases need no patch.
-	repair := overlay.Edit{
-		File: "cmd/lookupd/witness.go", Old: "case registry.Unregister:",
-		New: "case registry.RegisterAndRepair: n.latest[c.Producer] = max(n.latest[c.Producer], index); $0",
-	}
-	return Release{Commit: "ed5e1d8", Format: 7, patches: []overlay.Edit{repair}}
+	return Release{Commit: "0752148", Format: 8}
 }
 
 // Legacy returns the release for which the checks have exceptions. Its clusters stay in a format that does not record
