@@ -23,7 +23,7 @@ const (
 const hedgeInterval = time.Second
 
 // delivery takes one message to an nsqd. It makes one attempt at a time, except that a slow attempt stays open beside
-// the next one, because it may still succeed. Only the goroutine in deliver accesses the fields.
+// the next one, because it may still succeed. Only the goroutine in run accesses the fields.
 type delivery struct {
 	message  message
 	wake     chan struct{} // wake receives a value when an attempt is done or stalls.
@@ -46,10 +46,13 @@ type attempt struct {
 	request nsqconn.Request
 }
 
-// deliver returns nil once an nsqd has taken the message. It retries until the message is refused for good, ctx is
-// done, or the pool is closed.
-func deliver(ctx context.Context, p *pool, m message) error {
-	d := &delivery{message: m, wake: make(chan struct{}, 1), connectBudget: 1}
+func newDelivery(m message) *delivery {
+	return &delivery{message: m, wake: make(chan struct{}, 1), connectBudget: 1}
+}
+
+// run returns nil once an nsqd has taken the message. It retries until the message is refused for good, ctx is done, or
+// the pool is closed.
+func (d *delivery) run(ctx context.Context, p *pool) error {
 	defer d.withdraw()
 	var roundEnd, hedgeDue <-chan time.Time
 	for {
@@ -84,7 +87,7 @@ func deliver(ctx context.Context, p *pool, m message) error {
 			d.startNextRound()
 		case <-hedgeDue:
 			hedgeDue = time.After(hedgeInterval)
-			if !d.needsAttempt() {
+			if d.isQueued() {
 				p.hedge(d)
 			}
 		}
@@ -127,6 +130,18 @@ func (d *delivery) collectResults() (isFinal bool, result error) {
 // needsAttempt reports whether all open attempts have stalled, or there is none.
 func (d *delivery) needsAttempt() bool {
 	return !slices.ContainsFunc(d.attempts, func(a *attempt) bool { return !a.conn.Stalled() })
+}
+
+// isQueued reports whether the message waits behind others on a connection that moves. If it is the oldest on such a
+// connection, it is being uploaded or is about to get its response, and a copy would only compete with it.
+func (d *delivery) isQueued() bool {
+	isNext := func(a *attempt) bool { return a.conn.IsOldest(&a.request) && !a.conn.Stalled() }
+	return !d.needsAttempt() && !slices.ContainsFunc(d.attempts, isNext)
+}
+
+// hasFailedAttempt reports whether an nsqd has failed or refused the message, or has left it without a response.
+func (d *delivery) hasFailedAttempt() bool {
+	return d.lastFailure != nil || d.lastRefusal != nil || len(d.attempts) > 0
 }
 
 func (d *delivery) isWaitingFor(t *target) bool {

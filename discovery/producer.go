@@ -11,6 +11,8 @@ import (
 	"time"
 
 	nsq "github.com/nsqio/go-nsq"
+
+	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
 )
 
 // PublishTimeout is the maximum time for which a Producer tries to publish a message, unless the method takes a
@@ -37,7 +39,8 @@ var (
 // [Options.PublishFilter] selects the nsqds. The MaxInFlight of each consumer must be at least their number.
 //
 // If an nsqd fails, or does not respond for a second, the Producer ejects it and sends the message to another one. A
-// message may therefore arrive more than once, as always with NSQ. [State] describes how an nsqd returns.
+// message may therefore arrive more than once, as always with NSQ. That second begins only when the message's upload
+// has ended or stands still. [State] describes how an nsqd returns.
 //
 // An nsqd that gets a new topic while it cannot reach lookupd does not learn the topic's channels, and those without a
 // connected consumer miss messages. Start lookupd with -repair-channels to prevent that.
@@ -58,9 +61,8 @@ type Producer struct {
 // NewProducer returns a Producer that gets its nsqds from the lookupds. It does not wait for them: the first message
 // does, or [Producer.Ping]. The caller must call [Producer.Stop].
 //
-// The config applies to the connections to the nsqds, for example its TLS settings and its AuthSecret. To notice a
-// frozen nsqd, the Producer always asks for heartbeats, and shortens HeartbeatInterval to 2 s and ReadTimeout to 5 s.
-// nsqd then allows 4 s for the upload of a message. A WriteTimeout above 4 s raises these times, up to a minute.
+// The config applies to the connections to the nsqds, for example its TLS settings and its AuthSecret. An upload has at
+// least its WriteTimeout, so the Producer asks nsqd for fewer heartbeats than HeartbeatInterval if that is necessary.
 func NewProducer(config *nsq.Config, lookupds ...string) (*Producer, error) {
 	return NewProducerWith(config, Options{}, lookupds...)
 }
@@ -73,7 +75,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	if err := options.validateLimits(); err != nil {
 		return nil, err
 	}
-	connConfig := withShortHeartbeats(*config)
+	connConfig := withHeartbeats(*config)
 	if err := connConfig.Validate(); err != nil {
 		return nil, err
 	}
@@ -102,15 +104,20 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	return p, nil
 }
 
-// withShortHeartbeats returns a config with which a frozen nsqd is noticed on an idle connection within seconds.
-func withShortHeartbeats(config nsq.Config) nsq.Config {
-	// nsqd closes the connection if a command takes longer than two intervals to arrive.
-	interval := min(max(config.WriteTimeout/2, 2*time.Second), 30*time.Second)
-	if config.HeartbeatInterval > 0 {
-		interval = min(interval, config.HeartbeatInterval)
+// withHeartbeats returns a config whose heartbeats leave an upload its WriteTimeout. nsqd closes a connection two
+// intervals after its last command, which may have been the response to a heartbeat, so only one interval is certain.
+func withHeartbeats(config nsq.Config) nsq.Config {
+	const nsqdDefault = 30 * time.Second
+	isShortened := config.HeartbeatInterval > 0 && config.HeartbeatInterval < nsqdDefault
+	switch {
+	case config.WriteTimeout > nsqdDefault:
+		config.HeartbeatInterval = nsqconn.NoHeartbeats // nsqd may refuse a longer interval, but never this.
+	case isShortened && config.HeartbeatInterval >= config.WriteTimeout:
+		config.ReadTimeout = max(config.ReadTimeout, 2*config.HeartbeatInterval)
+	default:
+		config.HeartbeatInterval = 0 // This selects nsqd's default, even if its -max-heartbeat-interval is lower.
+		config.ReadTimeout = max(config.ReadTimeout, 2*nsqdDefault)
 	}
-	config.HeartbeatInterval = interval
-	config.ReadTimeout = min(max(config.ReadTimeout, 2*interval), 2*interval+time.Second)
 	return config
 }
 
@@ -172,9 +179,9 @@ func (p *Producer) NSQDs() []NSQDStatus { return p.pool.statuses() }
 
 // Stop publishes the pending messages, and closes all connections. Later calls to publish fail with [ErrStopped].
 //
-// Stop waits for up to [PublishTimeout]. A message that is not published by then fails with an error that wraps
-// ErrStopped. Stop also waits until the results of [Producer.PublishAsync] have been sent, unless the program receives
-// none for a second. The rest are sent later, so their channels must stay open.
+// Stop waits for up to [PublishTimeout]. A message that is not published by then fails with ErrStopped, which is
+// wrapped with the reason if an attempt has failed. Stop also waits until the results of [Producer.PublishAsync] have
+// been sent, unless the program receives none for a second. The rest are sent later, so their channels must stay open.
 //
 // It is safe to call Stop more than once.
 func (p *Producer) Stop() {
@@ -224,11 +231,16 @@ func (p *Producer) publish(ctx context.Context, m message) error {
 
 // deliver publishes an accepted message.
 func (p *Producer) deliver(ctx context.Context, m message) error {
-	err := deliver(ctx, p.pool, m)
-	if err == nil || errors.Is(err, ErrInvalid) || !p.isStopping() {
+	d := newDelivery(m)
+	err := d.run(ctx, p.pool)
+	switch {
+	case err == nil, errors.Is(err, ErrInvalid), !p.isStopping():
 		return err
+	case d.hasFailedAttempt():
+		return fmt.Errorf("%w: %w", ErrStopped, err)
+	default:
+		return ErrStopped // Programs that come from go-nsq compare its counterpart with ==.
 	}
-	return fmt.Errorf("%w: %w", ErrStopped, err)
 }
 
 func withTimeout(publish func(context.Context) error) error {

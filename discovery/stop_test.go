@@ -69,6 +69,19 @@ func TestStopReportsMessagesThatItCannotPublish(t *testing.T) {
 	}
 }
 
+func TestMessageWithoutAnAttemptFailsWithErrStoppedItself(t *testing.T) {
+	t.Parallel()
+	p := newProducer(t, discovery.Options{}, newLookupd(t).URL)
+	done := make(chan *nsq.ProducerTransaction, 1)
+	mustPublishAsync(t, p, 1, done)
+	p.Stop()
+	for _, err := range []error{receive(t, done, "the result").Error, p.Publish("orders", []byte("m"))} {
+		if !errors.Is(err, discovery.ErrStopped) || err.Error() != discovery.ErrStopped.Error() {
+			t.Errorf("got %v, want ErrStopped and nothing else", err)
+		}
+	}
+}
+
 // The test is not parallel, because it replaces the default logger.
 func TestFailureWithoutChannelOrLoggerReachesDefaultLogger(t *testing.T) {
 	lines := make(chan string, 100)

@@ -94,7 +94,7 @@ func TestProducerNegotiatesWhatItsConfigAsksFor(t *testing.T) {
 	w := newWorld(t)
 	c := w.cluster(1)
 	tlsArgs, tlsConfig := w.requireTLS()
-	plain := w.listedNSQD(c, "plain")
+	plain := w.listedNSQD(c, "plain", "-max-heartbeat-interval=10s")
 	strict := w.listedNSQD(c, "strict", slices.Concat(tlsArgs, w.requireAuth("orders"))...)
 
 	// client is what nsqd's /stats says about a connection.
@@ -108,6 +108,9 @@ func TestProducerNegotiatesWhatItsConfigAsksFor(t *testing.T) {
 	wanted := map[client]*lab.NSQD{
 		{ID: "plain"}:                  plain,
 		{ID: "no-heartbeats"}:          plain,
+		{ID: "short-heartbeats"}:       plain,
+		{ID: "slow-link"}:              plain,
+		{ID: "very-slow-link"}:         plain,
 		{ID: "deflate", Deflate: true}: plain,
 		{ID: "snappy", Snappy: true}:   plain,
 
@@ -121,8 +124,15 @@ func TestProducerNegotiatesWhatItsConfigAsksFor(t *testing.T) {
 		config := nsq.NewConfig()
 		config.ClientID, config.Deflate, config.Snappy = want.ID, want.Deflate, want.Snappy
 		config.TlsV1, config.TlsConfig, config.AuthSecret = true, tlsConfig, nsqdSecret
-		if want.ID == "no-heartbeats" {
-			config.HeartbeatInterval = -1
+		switch want.ID {
+		case "no-heartbeats":
+			config.HeartbeatInterval, config.ReadTimeout = -1, time.Second
+		case "short-heartbeats":
+			config.HeartbeatInterval, config.ReadTimeout = 2*time.Second, 5*time.Second
+		case "slow-link":
+			config.WriteTimeout = 30 * time.Second
+		case "very-slow-link":
+			config.WriteTimeout, config.HeartbeatInterval, config.ReadTimeout = time.Minute, time.Second, time.Second
 		}
 		p := producerFor(t, c, config, d)
 		producers = append(producers, p)
@@ -137,7 +147,7 @@ func TestProducerNegotiatesWhatItsConfigAsksFor(t *testing.T) {
 		}
 	}
 
-	// Neither side may time out on an idle connection. The longer timeout is 5 s.
+	// Neither side may time out on an idle connection. With short heartbeats, the longer timeout is 5 s.
 	eventually(t, func(context.Context) error {
 		for _, p := range producers {
 			must(t, p.Publish("orders", large))

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -17,15 +18,11 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// StallTimeout is how long nsqd may take for the handshake, or for its next response, until the connection counts as
-// stalled. A stalled connection stays open, because nsqd may only be slow.
-const StallTimeout = time.Second
-
 // Callbacks report the changes of a connection before its requests learn of them. They may call the methods of Conn.
 type Callbacks struct {
 	// OnEstablished is called when the handshake has succeeded.
 	OnEstablished func()
-	// OnStalled is called when a stall begins, and OnResumed when a response has ended it.
+	// OnStalled is called when a stall begins, and OnResumed when a response or a moving upload has ended it.
 	OnStalled, OnResumed func()
 	// OnClosed is called once, with the reason. After it has returned, Send must not be called.
 	OnClosed func(error)
@@ -44,7 +41,13 @@ type Request struct {
 	// These fields are guarded by Conn.mu.
 	done bool
 	err  error
+	// uploadEnd is the number of bytes that the socket has sent up to the end of a large command. It is the maximum
+	// while the command is being written, and 0 for a small one.
+	uploadEnd int64
 }
+
+// isLarge reports whether the upload of the command is worth following. A smaller one takes only a few packets.
+func (r *Request) isLarge() bool { return len(r.Command) >= 8<<10 }
 
 func (r *Request) wake() {
 	select {
@@ -70,9 +73,9 @@ type Conn struct {
 	queued       []*Request // queued has the requests that have not been written.
 	inFlight     []*Request // inFlight has the written requests, in the order in which nsqd responds.
 	heartbeatDue bool       // heartbeatDue is true if nsqd's last heartbeat still needs a response.
-	lastProgress time.Time  // lastProgress is when the wait for the next response began.
-	stallTimer   *time.Timer
+	progress     progress
 	shuttingDown bool
+	closed       bool
 	interrupt    context.CancelFunc // interrupt ends Run. It does nothing before Run has begun.
 }
 
@@ -80,11 +83,12 @@ type Conn struct {
 func New(address string, config *nsq.Config, callbacks Callbacks) *Conn {
 	c := &Conn{
 		address: address, config: config, callbacks: callbacks,
-		wakeWriter: make(chan struct{}, 1), lastProgress: time.Now(), interrupt: func() {},
+		wakeWriter: make(chan struct{}, 1), interrupt: func() {},
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stallTimer = time.AfterFunc(StallTimeout, c.checkStall)
+	c.progress.timer = time.AfterFunc(sampleInterval, c.checkProgress)
+	c.noteProgressLocked()
 	return c
 }
 
@@ -106,7 +110,8 @@ func (c *Conn) Run(ctx context.Context) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stallTimer.Stop()
+	c.closed = true
+	c.progress.timer.Stop()
 	for i, r := range slices.Concat(c.inFlight, c.queued) {
 		r.finishLocked(errorOf(r, i == 0, err))
 	}
@@ -156,11 +161,11 @@ func (c *Conn) Established() bool {
 	return c.established
 }
 
-// Stalled reports whether nsqd has owed a response for StallTimeout.
-func (c *Conn) Stalled() bool {
+// IsOldest reports whether nsqd's next response is for this request.
+func (c *Conn) IsOldest(r *Request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.isStalledLocked()
+	return len(c.inFlight) > 0 && c.inFlight[0] == r
 }
 
 // Load returns the number of requests that are not done.
@@ -173,15 +178,6 @@ func (c *Conn) Load() int {
 func (c *Conn) loadLocked() int { return len(c.queued) + len(c.inFlight) }
 
 func (c *Conn) isWaitingLocked() bool { return !c.established || c.loadLocked() > 0 }
-
-func (c *Conn) isStalledLocked() bool {
-	return c.isWaitingLocked() && time.Since(c.lastProgress) >= StallTimeout
-}
-
-func (c *Conn) noteProgressLocked() {
-	c.lastProgress = time.Now()
-	c.stallTimer.Reset(StallTimeout)
-}
 
 func (c *Conn) interruptIfShutDownLocked() {
 	if !c.shuttingDown {
@@ -199,20 +195,6 @@ func (c *Conn) wakeWriterLocked() {
 	}
 }
 
-// checkStall runs when StallTimeout has passed without progress, which is normal for an idle connection.
-func (c *Conn) checkStall() {
-	if !c.Stalled() {
-		return
-	}
-	c.callbacks.OnStalled()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, r := range slices.Concat(c.inFlight, c.queued) {
-		r.wake()
-	}
-	c.interruptIfShutDownLocked()
-}
-
 // serve returns the reason why the connection has ended.
 func (c *Conn) serve(ctx context.Context) error {
 	socket, err := dial(ctx, c.address, c.config)
@@ -221,6 +203,9 @@ func (c *Conn) serve(ctx context.Context) error {
 	}
 	defer socket.Close()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
+	c.mu.Lock()
+	c.progress.socket = socket
+	c.mu.Unlock()
 	s, err := handshake(socket, c.address, c.config)
 	if err != nil {
 		return err
@@ -233,7 +218,7 @@ func (c *Conn) serve(ctx context.Context) error {
 
 	readEnded, writeResult := make(chan struct{}), make(chan error, 1)
 	go func() {
-		err := c.writeLoop(s, readEnded)
+		err := c.writeLoop(s, socket, readEnded)
 		// nsqd closes the connection after a refusal, which may fail a write. The reader must still get that refusal
 		// and the responses before it.
 		select {
@@ -255,15 +240,15 @@ func (c *Conn) serve(ctx context.Context) error {
 
 // writeLoop writes until a write fails or stop is closed. It flushes when the queue is empty, so that concurrent
 // requests share a system call.
-func (c *Conn) writeLoop(s *stream, stop <-chan struct{}) error {
+func (c *Conn) writeLoop(s *stream, socket *socket, stop <-chan struct{}) error {
 	for {
 		select {
 		case <-c.wakeWriter:
 		case <-stop:
 			return nil
 		}
-		for command := c.nextCommand(); command != nil; command = c.nextCommand() {
-			if _, err := s.writer.Write(command); err != nil {
+		for r := c.nextRequest(); r != nil; r = c.nextRequest() {
+			if err := c.write(s, socket, r); err != nil {
 				return err
 			}
 		}
@@ -273,19 +258,34 @@ func (c *Conn) writeLoop(s *stream, stop <-chan struct{}) error {
 	}
 }
 
-// nextCommand returns what to write next, or nil. From then on, its request is in flight.
-func (c *Conn) nextCommand() []byte {
+// write writes the command of a request. It flushes a large one, to learn where that ends after TLS and compression.
+func (c *Conn) write(s *stream, socket *socket, r *Request) error {
+	if _, err := s.writer.Write(r.Command); err != nil || !r.isLarge() {
+		return err
+	}
+	err := s.writer.Flush()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.uploadEnd = socket.sent.Load()
+	return err
+}
+
+// nextRequest returns what to write next, or nil. From then on it is in flight, unless it responds to a heartbeat.
+func (c *Conn) nextRequest() *Request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.heartbeatDue {
 		c.heartbeatDue = false
-		return []byte("NOP\n")
+		return &Request{Command: []byte("NOP\n")}
 	}
 	for len(c.queued) > 0 {
 		r := pop(&c.queued)
 		if r.Command != nil {
+			if r.isLarge() {
+				r.uploadEnd = math.MaxInt64
+			}
 			c.inFlight = append(c.inFlight, r)
-			return r.Command
+			return r
 		}
 		r.finishLocked(nil)
 		c.interruptIfShutDownLocked()

@@ -14,6 +14,9 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
+// NoHeartbeats is the HeartbeatInterval that turns heartbeats off, as in go-nsq. ReadTimeout is then not used.
+const NoHeartbeats = -1
+
 // identifyRequest is the body of IDENTIFY, without the fields that concern only consumers.
 type identifyRequest struct {
 	ClientID           string `json:"client_id"`
@@ -72,6 +75,9 @@ func (s *stream) identify(config *nsq.Config) (features nsq.IdentifyResponse, _ 
 		ClientID: config.ClientID, Hostname: config.Hostname, UserAgent: config.UserAgent,
 		HeartbeatInterval: config.HeartbeatInterval.Milliseconds(), FeatureNegotiation: true,
 		TLSv1: config.TlsV1, Deflate: config.Deflate, DeflateLevel: config.DeflateLevel, Snappy: config.Snappy,
+	}
+	if config.HeartbeatInterval == NoHeartbeats {
+		request.HeartbeatInterval = -1
 	}
 	body, err := json.Marshal(request)
 	if err != nil {

@@ -1,14 +1,9 @@
 package nsqconn
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
-	"net"
-	"os"
-	"time"
 
 	nsq "github.com/nsqio/go-nsq"
 )
@@ -16,42 +11,6 @@ import (
 // maxFrameSize limits a frame, in bytes. Publishers get only short ones, but a server that is no nsqd may seem to
 // announce gigabytes.
 const maxFrameSize = 64 << 10
-
-// socket is a TCP connection whose reads and writes fail after a time without progress.
-type socket struct {
-	net.Conn
-	readTimeout, writeTimeout time.Duration
-}
-
-func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
-	dialer := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	return &socket{Conn: conn, readTimeout: config.ReadTimeout, writeTimeout: config.WriteTimeout}, nil
-}
-
-func (s *socket) Read(p []byte) (int, error) {
-	if err := s.SetReadDeadline(time.Now().Add(s.readTimeout)); err != nil {
-		return 0, err
-	}
-	return s.Conn.Read(p)
-}
-
-func (s *socket) Write(p []byte) (written int, _ error) {
-	for {
-		if err := s.SetWriteDeadline(time.Now().Add(s.writeTimeout)); err != nil {
-			return written, err
-		}
-		n, err := s.Conn.Write(p[written:])
-		written += n
-		isSlowButProgressing := n > 0 && errors.Is(err, os.ErrDeadlineExceeded)
-		if !isSlowButProgressing {
-			return written, err
-		}
-	}
-}
 
 // stream is a socket with the encryption and the compression that have been negotiated.
 type stream struct {

@@ -1,0 +1,104 @@
+package nsqconn
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// StallTimeout is how long a connection may wait without progress until it counts as stalled. Progress is the end
+	// of the handshake, a response, or a move of the oldest request's upload. Later uploads do not count, because the
+	// kernel of a frozen nsqd still acknowledges them. A stalled connection stays open, because nsqd may only be slow.
+	StallTimeout = time.Second
+	// sampleInterval is how often a connection that waits for a response checks its upload.
+	sampleInterval = StallTimeout / 4
+	// minWriteTimeout replaces a shorter WriteTimeout, which a few retransmissions would exceed.
+	minWriteTimeout = 5 * time.Second
+)
+
+// progress is what a Conn knows about its wait for the next response. Its fields are guarded by Conn.mu.
+type progress struct {
+	timer  *time.Timer // timer calls checkProgress.
+	socket *socket     // socket is nil until the dial has succeeded.
+
+	last          time.Time // last is the time of the last progress, or when the wait began.
+	stallReported bool
+
+	delivered int64     // delivered is the socket's count at the last sample.
+	moved     time.Time // moved is when that count last changed, or when the wait began.
+}
+
+// Stalled reports whether the connection has waited for StallTimeout without progress.
+func (c *Conn) Stalled() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.isStalledLocked()
+}
+
+func (c *Conn) isStalledLocked() bool {
+	return c.isWaitingLocked() && time.Since(c.progress.last) >= StallTimeout
+}
+
+func (c *Conn) noteProgressLocked() {
+	now := time.Now()
+	c.progress.last, c.progress.moved, c.progress.stallReported = now, now, false
+	c.progress.timer.Reset(sampleInterval)
+}
+
+// checkProgress runs for as long as the connection waits. It reports the beginning of a stall, and its end if the
+// upload moves again.
+func (c *Conn) checkProgress() {
+	c.mu.Lock()
+	if c.closed || !c.isWaitingLocked() {
+		c.mu.Unlock()
+		return
+	}
+	wasStalled := c.progress.stallReported
+	c.sampleUploadLocked()
+	isStalled := c.isStalledLocked()
+	c.progress.stallReported = isStalled
+	if isStalled {
+		c.progress.timer.Reset(StallTimeout) // Many nsqds may be frozen for long, so a stall is sampled less often.
+	} else {
+		c.progress.timer.Reset(sampleInterval)
+	}
+	c.mu.Unlock()
+
+	switch {
+	case isStalled && !wasStalled:
+		c.reportStall()
+	case wasStalled && !isStalled:
+		c.callbacks.OnResumed()
+	}
+}
+
+// sampleUploadLocked notes progress if the oldest request's upload has moved. It ends the connection if nsqd's host
+// takes no more bytes, for example because a NAT has forgotten the connection, which a new one can cure.
+func (c *Conn) sampleUploadLocked() {
+	p := &c.progress
+	if p.socket == nil {
+		return
+	}
+	delivered, isAll := p.socket.delivered()
+	hasMoved := delivered != p.delivered
+	p.delivered = delivered
+	isUploadingOldest := len(c.inFlight) > 0 && delivered < c.inFlight[0].uploadEnd
+	switch {
+	case hasMoved && isUploadingOldest:
+		c.noteProgressLocked()
+	case hasMoved, isAll:
+		p.moved = time.Now()
+	case time.Since(p.moved) >= max(c.config.WriteTimeout, minWriteTimeout):
+		c.interrupt()
+	}
+}
+
+func (c *Conn) reportStall() {
+	c.callbacks.OnStalled()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range slices.Concat(c.inFlight, c.queued) {
+		r.wake()
+	}
+	c.interruptIfShutDownLocked()
+}

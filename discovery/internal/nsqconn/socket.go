@@ -1,0 +1,62 @@
+package nsqconn
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+)
+
+// maxWriteSize limits one write to the kernel, in bytes, so that the count of sent bytes grows during a long upload.
+const maxWriteSize = 32 << 10
+
+// socket is a TCP connection that counts the bytes it sends. Its writes have no deadline, because one that blocks may
+// belong to an upload that is moving. Conn closes the socket if it is not.
+type socket struct {
+	net.Conn
+	readTimeout time.Duration // readTimeout is 0 for none.
+	sent        atomic.Int64  // sent includes the write that is in progress.
+}
+
+func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
+	dialer := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	if config.HeartbeatInterval == NoHeartbeats {
+		return &socket{Conn: conn}, nil
+	}
+	return &socket{Conn: conn, readTimeout: config.ReadTimeout}, nil
+}
+
+func (s *socket) Read(p []byte) (int, error) {
+	if s.readTimeout > 0 {
+		if err := s.SetReadDeadline(time.Now().Add(s.readTimeout)); err != nil {
+			return 0, err
+		}
+	}
+	return s.Conn.Read(p)
+}
+
+func (s *socket) Write(p []byte) (written int, _ error) {
+	for written < len(p) {
+		size := min(len(p)-written, maxWriteSize)
+		s.sent.Add(int64(size))
+		n, err := s.Conn.Write(p[written : written+size])
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// delivered returns how many bytes nsqd's host has acknowledged, and whether that is all of them. The count can be too
+// high by the write that is in progress. Where the kernel does not tell, it is the number of sent bytes.
+func (s *socket) delivered() (count int64, isAll bool) {
+	pending := unacknowledgedBytes(s.Conn)
+	return s.sent.Load() - pending, pending == 0
+}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package nsqconn
+
+import "net"
+
+// unacknowledgedBytes returns 0, so an upload counts as delivered once the kernel has taken it.
+func unacknowledgedBytes(net.Conn) int64 { return 0 }

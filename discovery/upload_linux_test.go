@@ -1,0 +1,116 @@
+package discovery_test
+
+import (
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	nsq "github.com/nsqio/go-nsq"
+
+	"github.com/lookupd/lookupd/discovery"
+)
+
+// slowLinkRate is the speed of a slowLink towards its nsqd, in bytes a second.
+const slowLinkRate = 200 << 10
+
+// slowLink relays connections to an nsqd. Its small receive buffer keeps it from acknowledging much more than it has
+// passed on.
+type slowLink struct {
+	address string
+	// generation is increased to make the link forget its connections without closing them, as a NAT may.
+	generation atomic.Int64
+}
+
+func newSlowLink(t *testing.T, nsqd *fakeNSQD) *slowLink {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	link := &slowLink{address: listener.Addr().String()}
+	block, _ := hang(t)
+	go func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			go link.relay(client.(*net.TCPConn), nsqd.address, block)
+		}
+	}()
+	return link
+}
+
+func (l *slowLink) relay(client *net.TCPConn, nsqd string, block func()) {
+	const chunk = 16 << 10
+	defer client.Close()
+	server, err := net.Dial("tcp", nsqd)
+	if err != nil || client.SetReadBuffer(chunk) != nil {
+		return
+	}
+	defer server.Close()
+	go func() { _, _ = io.Copy(client, server) }()
+	buffer := make([]byte, chunk)
+	for generation := l.generation.Load(); l.generation.Load() == generation; {
+		n, err := client.Read(buffer)
+		if _, writeErr := server.Write(buffer[:n]); err != nil || writeErr != nil {
+			return
+		}
+		time.Sleep(time.Duration(n) * time.Second / slowLinkRate)
+	}
+	block()
+}
+
+func TestMovingUploadIsNotCopied(t *testing.T) {
+	t.Parallel()
+	nsqds, _ := newNSQDs(t, 2)
+	addresses := []string{newSlowLink(t, nsqds[0]).address, newSlowLink(t, nsqds[1]).address}
+	p := newProducer(t, discovery.Options{}, newLookupd(t, addresses...).URL)
+	publishUntil(t, p, discovery.StateReady, addresses...)
+	before := totalAttempts(nsqds)
+	if err := p.Publish("orders", make([]byte, 3*slowLinkRate)); err != nil {
+		t.Fatal(err)
+	}
+	if got := totalAttempts(nsqds) - before; got != 1 {
+		t.Errorf("the message was sent %d times", got)
+	}
+	for _, n := range p.NSQDs() {
+		if n.State != discovery.StateReady {
+			t.Errorf("%s is %s: %v", n.Address, n.State, n.Err)
+		}
+	}
+}
+
+// The link goes on acknowledging the second message, like the kernel of a frozen nsqd.
+func TestLaterUploadDoesNotHideAStall(t *testing.T) {
+	t.Parallel()
+	nsqd := newNSQD(t, nil)
+	link := newSlowLink(t, nsqd)
+	p := newProducer(t, discovery.Options{}, newLookupd(t, link.address).URL)
+	publishUntil(t, p, discovery.StateReady, link.address)
+	block, resume := hang(t)
+	defer resume()
+	nsqd.onPublish(func(string) string { block(); return "" })
+	before, started := nsqd.attemptCount(), time.Now()
+	const uploadTime = 5
+	for _, size := range []int{16 << 10, uploadTime * slowLinkRate} {
+		if err := p.PublishAsync("orders", make([]byte, size), make(chan *nsq.ProducerTransaction, 1)); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the first message has arrived", func() bool { return nsqd.attemptCount() > before })
+	}
+	awaitState(t, p, discovery.StateEjected, link.address)
+	if took := time.Since(started); took > (uploadTime-1)*time.Second {
+		t.Errorf("the nsqd was ejected only after %v", took)
+	}
+}
+
+func TestConnectionThatTakesNoMoreBytesIsReplaced(t *testing.T) {
+	t.Parallel()
+	link := newSlowLink(t, newNSQD(t, nil))
+	p := newProducer(t, discovery.Options{}, newLookupd(t, link.address).URL)
+	publishUntil(t, p, discovery.StateReady, link.address)
+	link.generation.Add(1)
+	if err := p.Publish("orders", make([]byte, slowLinkRate)); err != nil {
+		t.Error(err)
+	}
+}
