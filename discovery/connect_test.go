@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -59,7 +60,7 @@ func acceptingNSQD(t *testing.T) (string, <-chan net.Conn) {
 	return listener.Addr().String(), conns
 }
 
-// go-nsq would wait a minute for each of three attempts, which is far more than testTimeout.
+// go-nsq would wait for each of three attempts to time out.
 func TestHungPeerHoldsUpNeitherConnectNorStop(t *testing.T) {
 	t.Parallel()
 	for name, options := range map[string]discovery.Options{
@@ -84,8 +85,12 @@ func TestHungPeerHoldsUpNeitherConnectNorStop(t *testing.T) {
 			mustConnect(t, consumer, options, freezing)
 			frozen.Store(true)
 			receive(t, pollHangs, "a poll")
+			stopped := time.Now()
 			consumer.Stop()
 			receive(t, consumer.StopChan, "the consumer to stop")
+			if took := time.Since(stopped); took >= 10*time.Second {
+				t.Errorf("Stop took %v", took)
+			}
 		})
 		t.Run(name+", hung from the start", func(t *testing.T) {
 			t.Parallel()
@@ -113,22 +118,62 @@ func TestConnectReturnsWhileAllPeersHang(t *testing.T) {
 	receive(t, consumer.StopChan, "the consumer to stop")
 }
 
+// Only go-nsq's polls list the nsqd, and each one that reaches the slow peer follows one that has timed out.
+func TestPollsOutlastTheQueueOfAPeer(t *testing.T) {
+	t.Parallel()
+	address, conns := acceptingNSQD(t)
+	state := newLookupd(t, address)
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !isPollOfGoNSQ(r) {
+			http.NotFound(w, r)
+			return
+		}
+		delayed(5500*time.Millisecond, state.Config.Handler)(w, r)
+	}))
+	t.Cleanup(slow.Close)
+	var polls atomic.Int64
+	hanging := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isPollOfGoNSQ(r) && polls.Add(1) > 1 {
+			<-r.Context().Done()
+		}
+		fmt.Fprint(w, `{"producers":[]}`)
+	}))
+	t.Cleanup(hanging.Close)
+	config := nsq.NewConfig()
+	config.LookupdPollInterval = 10 * time.Millisecond
+	options := discovery.Options{Client: &http.Client{}}
+	mustConnect(t, newConsumer(t, config), options, markedAddress(hanging), markedAddress(slow))
+	_ = receive(t, conns, "a connection").Close()
+}
+
 func TestTokenAppliesToThePollsOfGoNSQ(t *testing.T) {
 	t.Parallel()
-	state, polled := newLookupd(t), make(chan struct{}, 100)
-	lookupd := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if got := r.Header.Get("Authorization"); got != "Bearer for-lookupd" {
-			t.Errorf("%s: got the token %q", r.URL, got)
-		}
-		if !isWatch(r) {
-			polled <- struct{}{}
-		}
-		state.Config.Handler.ServeHTTP(w, r)
-	})
-	config := nsq.NewConfig()
-	config.AuthSecret = "for-nsqd"
-	mustConnect(t, newConsumer(t, config), discovery.Options{AuthSecret: "for-lookupd"}, lookupd)
-	receive(t, polled, "a poll")
+	for name, other := range map[string]string{
+		"the other peer serves":        newLookupd(t).URL,
+		"the other peer is down":       "127.0.0.1:1",
+		"the other peer hangs":         hungPeer(t),
+		"the other peer has no quorum": serve(t, unavailable("NO_QUORUM")),
+		"the other peer is overloaded": serve(t, unavailable("OVERLOADED")),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			state, tokens := newLookupd(t), make(chan string, 100)
+			lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if isPollOfGoNSQ(r) {
+					tokens <- r.Header.Get("Authorization")
+				}
+				state.Config.Handler.ServeHTTP(w, r)
+			}))
+			t.Cleanup(lookupd.Close)
+			config := nsq.NewConfig()
+			config.AuthSecret = "for-nsqd"
+			options := discovery.Options{AuthSecret: "for-lookupd"}
+			mustConnect(t, newConsumer(t, config), options, markedAddress(lookupd), other)
+			if got := receive(t, tokens, "a poll"); got != "Bearer for-lookupd" {
+				t.Errorf("the poll has the token %q", got)
+			}
+		})
+	}
 }
 
 // tokenTransport is a program's own way to send a token.
@@ -152,58 +197,33 @@ func TestProgramKeepsTheClientThatItGaveToGoNSQ(t *testing.T) {
 		mustConnect(t, consumer, discovery.Options{}, lookupd.URL, newLookupd(t).URL)
 		_ = receive(t, conns, "a connection").Close()
 	})
-	t.Run("with a token", func(t *testing.T) {
+	for name, refuse := range refusals() {
+		t.Run("with a token, for which a gateway "+name, func(t *testing.T) {
+			t.Parallel()
+			address, conns := acceptingNSQD(t)
+			state := newLookupd(t, address)
+			gateway := serve(t, func(w http.ResponseWriter, r *http.Request) {
+				if r.Header.Get("X-Token") == "" {
+					delayed(300*time.Millisecond, refuse)(w, r) // The other address responds first.
+					return
+				}
+				state.Config.Handler.ServeHTTP(w, r)
+			})
+			consumer := newConsumer(t, nsq.NewConfig())
+			consumer.SetLookupdHttpClient(&http.Client{Transport: tokenTransport{}})
+			mustConnect(t, consumer, discovery.Options{}, gateway, newLookupd(t).URL)
+			_ = receive(t, conns, "a connection").Close()
+		})
+	}
+	t.Run("with a proxy, without which all addresses seem down", func(t *testing.T) {
 		t.Parallel()
 		address, conns := acceptingNSQD(t)
-		state := newLookupd(t, address)
-		lookupd := serve(t, func(w http.ResponseWriter, r *http.Request) {
-			switch {
-			case isWatch(r): // An older peer refuses an unknown route before it looks for a token.
-				http.NotFound(w, r)
-			case r.Header.Get("X-Token") == "":
-				w.WriteHeader(http.StatusUnauthorized)
-			default:
-				state.Config.Handler.ServeHTTP(w, r)
-			}
-		})
+		proxy := &url.URL{Scheme: "http", Host: newLookupd(t, address).Listener.Addr().String()}
 		consumer := newConsumer(t, nsq.NewConfig())
-		consumer.SetLookupdHttpClient(&http.Client{Transport: tokenTransport{}})
-		mustConnect(t, consumer, discovery.Options{}, lookupd, nsqlookupd(t, 200, `{"producers":[]}`))
+		consumer.SetLookupdHttpClient(&http.Client{Transport: &http.Transport{Proxy: http.ProxyURL(proxy)}})
+		mustConnect(t, consumer, discovery.Options{}, "127.0.0.1:1")
 		_ = receive(t, conns, "a connection").Close()
 	})
-}
-
-// The watch lists the nsqd all the time, as it does if a restart and the start of a repair fall into one of its pauses.
-func TestLostNSQDIsRedialedOnlyAfterAFreshLookupListsIt(t *testing.T) {
-	t.Parallel()
-	address, conns := acceptingNSQD(t)
-	state, lookups := newLookupd(t, address), make(chan struct{}, 100)
-	var hidden atomic.Bool
-	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isWatch(r) || !isPollOfGoNSQ(r) && !hidden.Load() {
-			state.Config.Handler.ServeHTTP(w, r)
-			return
-		}
-		w.Header().Set("X-Lookupd-Index", "1")
-		fmt.Fprint(w, `{"producers":[]}`)
-		if !isPollOfGoNSQ(r) {
-			lookups <- struct{}{}
-		}
-	}))
-	t.Cleanup(lookupd.Close)
-	mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{}, markedAddress(lookupd))
-
-	first := receive(t, conns, "the first connection")
-	hidden.Store(true)
-	_ = first.Close()
-	for range 3 {
-		receive(t, lookups, "a lookup")
-	}
-	if len(conns) > 0 {
-		t.Fatal("the consumer has dialed an nsqd that lookups hide")
-	}
-	hidden.Store(false)
-	_ = receive(t, conns, "the second connection").Close()
 }
 
 func TestChangesOfTheListCauseNoLookups(t *testing.T) {
@@ -217,7 +237,8 @@ func TestChangesOfTheListCauseNoLookups(t *testing.T) {
 	}))
 	t.Cleanup(lookupd.Close)
 	consumer := newConsumer(t, nsq.NewConfig())
-	mustConnect(t, consumer, discovery.Options{}, markedAddress(lookupd))
+	options := discovery.Options{Client: &http.Client{}} // Connect would try the default client with a lookup.
+	mustConnect(t, consumer, options, markedAddress(lookupd))
 	var open []net.Conn
 	for range 3 {
 		address, conns := acceptingNSQD(t)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,15 +18,18 @@ const (
 	checkInterval = time.Second
 	// maxRedialBackoff is the longest delay between two attempts to reach an nsqd, each of which costs a lookup.
 	maxRedialBackoff = 15 * time.Second
+	// suspicionTimeout is how long lookups may keep listing an nsqd that has stopped, because a peer has stopped just
+	// before it. A suspicion ends at the next check after this time, and so lasts for about 6 s.
+	suspicionTimeout = 5500 * time.Millisecond
 )
 
 // connector keeps a consumer connected to the nsqds of its topic. It never disconnects from one that leaves the list,
 // because that nsqd may still hold messages.
 //
-// It dials an nsqd when the watch adds it. After a failed dial or a lost connection, it dials again only once a fresh
-// lookup has listed the nsqd. The nsqd may have restarted with an empty disk and be hidden until its channels are
-// repaired, which the watch may not have reported yet. A consumer that subscribed earlier would take the backlog of all
-// channels.
+// It dials an nsqd when the watch adds it. After a failed dial or a lost connection, the nsqd may have restarted with
+// an empty disk, and a consumer that subscribed before its repair would take the backlog of all channels. So the
+// connector dials again only once a fresh lookup has listed the nsqd. Even that listing may still be the old process's,
+// so it is suspect until a lookup has omitted the nsqd, or until suspicionTimeout has passed.
 //
 // Only the goroutine in run accesses the fields. The others report to it through the channels.
 type connector struct {
@@ -51,7 +55,11 @@ type listing struct {
 	cancel    context.CancelFunc
 	dialing   bool
 	connected bool // connected is the outcome of the last dial.
+	// suspectSince is when the nsqd may have stopped although it is still listed. It is zero if there is no suspicion.
+	suspectSince time.Time
 }
+
+func (n *listing) isSuspect() bool { return !n.suspectSince.IsZero() }
 
 type dialResult struct {
 	nsqd    *listing
@@ -73,16 +81,11 @@ func newConnector(consumer *nsq.Consumer, watcher *Watcher) *connector {
 	return c
 }
 
-// run works until ctx is done. It sends the result of the watcher's first search to firstSearch, which must have room.
-func (c *connector) run(ctx context.Context, firstSearch chan<- search) {
+// run works until ctx is done.
+func (c *connector) run(ctx context.Context) {
 	defer c.stop()
 	lists := make(chan List)
-	var once sync.Once
-	c.start(func() {
-		c.watcher.run(ctx,
-			func(list List) { send(ctx, lists, list) },
-			func(found search) { once.Do(func() { firstSearch <- found }) })
-	})
+	c.start(func() { c.watcher.run(ctx, func(list List) { send(ctx, lists, list) }, func(search) {}) })
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
 	for {
@@ -95,6 +98,7 @@ func (c *connector) run(ctx context.Context, firstSearch chan<- search) {
 			c.applyDial(result)
 		case <-check.C:
 			c.checkConnections()
+			c.expireSuspicions()
 		case <-c.redial.C:
 			c.start(func() {
 				list, err := c.watcher.lookup(ctx)
@@ -138,9 +142,16 @@ func (c *connector) applyList(ctx context.Context, list List) {
 // applyLookup dials every nsqd that a fresh lookup has confirmed. go-nsq skips those that it is connected to.
 func (c *connector) applyLookup(result lookupResult) {
 	c.redialPending = false
+	if result.err != nil {
+		c.scheduleRedial()
+		return
+	}
 	var confirmed []*listing
 	for address, n := range c.nsqds {
 		_, listed := result.list.search(address)
+		if !listed {
+			n.suspectSince = time.Time{} // The old process is gone, so the next listing is that of a new one.
+		}
 		if listed && !n.dialing {
 			confirmed = append(confirmed, n)
 		}
@@ -148,10 +159,8 @@ func (c *connector) applyLookup(result lookupResult) {
 			c.scheduleRedial()
 		}
 	}
-	if result.err != nil {
-		c.scheduleRedial()
-	}
-	c.dial(confirmed, true)
+	c.checkConnections() // The lookup says nothing about a connection that was lost since the last check.
+	c.dial(slices.DeleteFunc(confirmed, (*listing).isSuspect), true)
 }
 
 func (c *connector) applyDial(result dialResult) {
@@ -161,12 +170,13 @@ func (c *connector) applyDial(result dialResult) {
 	case result.isRetry:
 		c.scheduleRedial()
 	default:
+		result.nsqd.suspectSince = time.Now()
 		c.redialSoon()
 	}
 }
 
 // checkConnections looks for lost connections. go-nsq reveals only how many it has, including those to nsqds that are
-// not listed, so any drop in the surplus counts as a loss.
+// not listed, so any drop in the surplus counts as a loss, and makes all connected listings suspect.
 func (c *connector) checkConnections() {
 	surplus := c.consumer.Stats().Connections
 	for _, n := range c.nsqds {
@@ -176,11 +186,26 @@ func (c *connector) checkConnections() {
 	}
 	switch {
 	case surplus < c.surplus:
+		for _, n := range c.nsqds {
+			if n.connected {
+				n.suspectSince = time.Now()
+			}
+		}
 		c.redialSoon()
 	case surplus < 0:
 		c.scheduleRedial()
 	}
 	c.surplus = surplus
+}
+
+// expireSuspicions redials the nsqds that lookups have listed for too long to be outdated.
+func (c *connector) expireSuspicions() {
+	for _, n := range c.nsqds {
+		if n.isSuspect() && time.Since(n.suspectSince) >= suspicionTimeout {
+			n.suspectSince = time.Time{}
+			c.redialSoon()
+		}
+	}
 }
 
 // redialSoon handles a new failure, which must not wait for the backoff of an nsqd that has long been unreachable.

@@ -10,12 +10,8 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// Connect waits this long for the first response of any peer, and then for go-nsq's first poll. Both go on in the
-// background if they take longer.
-const (
-	firstSearchTimeout = 3 * time.Second
-	firstPollTimeout   = time.Second
-)
+// firstPollTimeout is how long Connect waits for go-nsq's first poll, which goes on in the background if it takes longer.
+const firstPollTimeout = time.Second
 
 // Connect replaces consumer.ConnectToNSQLookupds. The consumer then connects to a new nsqd within milliseconds, instead
 // of at go-nsq's next poll, up to a minute later. Call it after AddHandler, with the consumer's topic. Consumer.Stop
@@ -27,9 +23,12 @@ const (
 // Connect returns within a few seconds. Like go-nsq, it does not fail if no lookupd responds, but keeps trying.
 //
 // go-nsq goes on polling, which also finds the nsqds of any nsqlookupd among the addresses. Its polls get the package's
-// HTTP client and Options.AuthSecret if Options.Client is set, or if a peer accepts the default client during Connect.
-// Otherwise go-nsq keeps the client that it has, and a hung peer can delay Consumer.Stop by up to three times the
-// config's LookupdPollTimeout.
+// HTTP client and Options.AuthSecret if Options.Client is set, or if during Connect an address accepts the default
+// client and none refuses it. Otherwise go-nsq keeps the client that it has, and a hung peer can delay Consumer.Stop by
+// up to three times the config's LookupdPollTimeout.
+//
+// An address that is down during Connect cannot refuse. So if one needs a client that the program has given to
+// Consumer.SetLookupdHttpClient, pass that to ConnectWith too.
 func Connect(consumer *nsq.Consumer, topic string, lookupds ...string) error {
 	return ConnectWith(consumer, topic, Options{}, lookupds...)
 }
@@ -57,26 +56,32 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 		consumer.ChangeMaxInFlight(0)
 	}()
 	ctx, cancel := context.WithCancel(untilStop)
-	firstSearch := make(chan search, 1)
 	go func() {
 		defer cancel()
 		if !nsq.IsValidTopicName(topic) { // This is no error, because go-nsq polls for the consumer's own topic.
 			if options.Logger != nil {
 				options.Logger.Warn("cannot watch an invalid topic, so only go-nsq polls", "topic", topic)
 			}
-			firstSearch <- search{}
 			return
 		}
 		watcher := &Watcher{topic: topic, addresses: addresses, filter: options.Filter, logger: options.Logger}
-		newConnector(consumer, watcher).run(ctx, firstSearch)
+		newConnector(consumer, watcher).run(ctx)
 	}()
 
-	if options.Client != nil || canReplacePollClient(addresses, firstSearch) {
-		transport := &pollTransport{ctx: untilStop, addresses: addresses}
+	pollCtx, cancelPolls := context.WithCancel(untilStop)
+	if options.Client != nil || canReplacePollClient(addresses, topic) {
+		transport := &pollTransport{ctx: pollCtx, addresses: addresses}
 		consumer.SetLookupdHttpClient(&http.Client{Transport: transport})
 	}
 	polling, lookupds := make(chan error, 1), slices.Clone(lookupds)
-	go func() { polling <- consumer.ConnectToNSQLookupds(lookupds) }()
+	go func() {
+		defer cancelPolls()
+		polling <- consumer.ConnectToNSQLookupds(lookupds)
+		// StopChan is closed only when go-nsq's current poll has ended, so the polls must be cancelled before that.
+		for pollCtx.Err() == nil && !isStopping(consumer) {
+			sleep(pollCtx, checkInterval)
+		}
+	}()
 	select {
 	case err = <-polling:
 	case <-time.After(firstPollTimeout):
@@ -87,18 +92,9 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 	return err
 }
 
-// canReplacePollClient reports whether the default client is known to work for go-nsq's polls. The program may have
-// given go-nsq a client with a CA, a token or a proxy, and go-nsq offers no way to find out.
-func canReplacePollClient(addresses []*address, firstSearch <-chan search) bool {
-	for _, a := range addresses {
-		if a.byName.url.Scheme != addresses[0].byName.url.Scheme {
-			return false // A response over HTTP says nothing about the certificates of the others.
-		}
-	}
-	select {
-	case found := <-firstSearch:
-		return found.clientWasAccepted()
-	case <-time.After(firstSearchTimeout):
-		return false
-	}
+// isStopping reports whether Consumer.Stop has been called. go-nsq reveals that only in the error with which it refuses
+// a new address, and has no sentinel for it. The empty address is invalid, so the call never has an effect.
+func isStopping(consumer *nsq.Consumer) bool {
+	err := consumer.ConnectToNSQLookupd("")
+	return err != nil && err.Error() == "consumer stopped"
 }

@@ -68,6 +68,7 @@ func TestStopWhileConnecting(t *testing.T) {
 // TestReconnects: a consumer comes back to an nsqd that has closed its connection, also while the
 // lookups have it all the time and go-nsq itself does not find it.
 func TestReconnects(t *testing.T) {
+	t.Parallel()
 	nsqd, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

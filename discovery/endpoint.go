@@ -7,19 +7,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 )
 
+// idleTimeout is how long a server may be silent before it counts as hung. A watch gets a heartbeat every second.
+const idleTimeout = 2500 * time.Millisecond
+
+// Only these headers and error codes show that lookupd itself has responded, and not a proxy in front of it.
 const (
-	// idleTimeout is how long a server may be silent before it counts as hung. A watch gets a heartbeat every second.
-	idleTimeout = 2500 * time.Millisecond
-	// maxResponseTimeout is how long a request waits for its response if no server is quicker.
-	maxResponseTimeout = 10 * time.Second
-	// hedgeDelay is how long a request may take before it is also sent to the next endpoint.
-	hedgeDelay = 200 * time.Millisecond
+	headerError = "X-Lookupd-Error"
+	headerIndex = "X-Lookupd-Index"
+	headerStale = "X-Lookupd-Stale-Ms"
+
+	codeNoQuorum   = "NO_QUORUM"
+	codeNotReady   = "NOT_READY"
+	codeOverloaded = "OVERLOADED"
 )
 
 var errTimeout = errors.New("timed out waiting for a response")
@@ -36,7 +42,7 @@ type endpoint struct {
 // other routes are relative to it. The address's parameters, such as network, are kept.
 func (e endpoint) newRequest(ctx context.Context, route string, parameters url.Values) *http.Request {
 	u := *e.url
-	addressIsTheRoute := route == "/lookup" && u.Path != "" && u.Path != "/"
+	addressIsTheRoute := route == routeLookup && u.Path != "" && u.Path != "/"
 	if !addressIsTheRoute {
 		u = *u.ResolveReference(&url.URL{Path: "." + route})
 	}
@@ -51,23 +57,43 @@ func (e endpoint) newRequest(ctx context.Context, route string, parameters url.V
 	return (&http.Request{Method: http.MethodGet, URL: &u, Header: http.Header{}}).WithContext(ctx)
 }
 
-// asksForStaleData reports whether the program has chosen stale responses, which are then no reason to leave a peer.
-func (e endpoint) asksForStaleData() bool { return e.url.Query().Get("consistency") == "stale" }
+// consistency returns the parameter of that name in the address, or "" if it has none.
+func (e endpoint) consistency() string { return e.url.Query().Get("consistency") }
 
-// do sends a request with the endpoint's token. It fails with errTimeout if the response does not begin within the
-// timeout, and so does each read of the body after idleTimeout.
-func (e endpoint) do(request *http.Request, timeout time.Duration) (*http.Response, error) {
-	ctx, cancel := context.WithCancelCause(request.Context())
-	request = request.Clone(ctx)
+// asksForStaleData reports whether stale responses were chosen, which are then no reason to leave a peer.
+func (e endpoint) asksForStaleData() bool { return e.consistency() == "stale" }
+
+// withStaleData returns a copy of the endpoint whose requests need no quorum.
+func (e endpoint) withStaleData() endpoint {
+	u, query := *e.url, e.url.Query()
+	query.Set("consistency", "stale")
+	u.RawQuery = query.Encode()
+	e.url = &u
+	return e
+}
+
+// send sends a request with the endpoint's token.
+func (e endpoint) send(request *http.Request) (*http.Response, error) {
 	if e.secret != "" {
+		request = request.Clone(request.Context())
 		request.Header.Set("Authorization", "Bearer "+e.secret)
 	}
-	timer := time.AfterFunc(timeout, func() { cancel(errTimeout) })
 	response, err := e.client.Do(request)
-	timer.Stop()
 	if err != nil {
 		// The cause of a url.Error says enough, because callers name the endpoint.
-		err = cmp.Or(context.Cause(ctx), errors.Unwrap(err), err)
+		return nil, cmp.Or(context.Cause(request.Context()), errors.Unwrap(err), err)
+	}
+	return response, nil
+}
+
+// do is send, but fails with errTimeout if the response does not begin within the timeout. So does each read of the
+// body after idleTimeout.
+func (e endpoint) do(request *http.Request, timeout time.Duration) (*http.Response, error) {
+	ctx, cancel := context.WithCancelCause(request.Context())
+	timer := time.AfterFunc(timeout, func() { cancel(errTimeout) })
+	response, err := e.send(request.WithContext(ctx))
+	timer.Stop()
+	if err != nil {
 		cancel(nil)
 		return nil, err
 	}
@@ -100,12 +126,13 @@ func (b *timedBody) Close() error {
 
 // statusError is a response that has another status than 200.
 type statusError struct {
-	code    int
+	status  int
+	code    string // code is the error code that lookupd sends beside the message, or empty.
 	message string // message is the server's error code and explanation, as far as it has given them.
 }
 
 func (e *statusError) Error() string {
-	return strings.TrimSuffix(fmt.Sprintf("%d %s: %s", e.code, http.StatusText(e.code), e.message), ": ")
+	return strings.TrimSuffix(fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.message), ": ")
 }
 
 // readStatusError reads the body of an error response.
@@ -118,68 +145,25 @@ func readStatusError(response *http.Response) *statusError {
 	// The status is the error, so a body that is cut off or is not JSON only lacks an explanation.
 	data, _ := io.ReadAll(io.LimitReader(response.Body, maxSize))
 	_ = json.Unmarshal(data, &body)
-	code := cmp.Or(body.Code, response.Header.Get("X-Lookupd-Error"))
+	code := cmp.Or(body.Code, response.Header.Get(headerError))
 	message := cmp.Or(body.Message, code)
 	if !strings.HasPrefix(message, code) {
 		message = code + ": " + message
 	}
-	return &statusError{response.StatusCode, message}
+	return &statusError{status: response.StatusCode, code: code, message: message}
 }
 
-// statusOf returns the HTTP status in an error, or 0 if it has none.
-func statusOf(err error) int {
+// errorCodeOf returns the error code of the response that err describes, or "" if there is none.
+func errorCodeOf(err error) string {
 	var status *statusError
 	if errors.As(err, &status) {
 		return status.code
 	}
-	return 0
+	return ""
 }
 
-// hedge calls try for one endpoint after another, until it returns a final result. It starts the next call when one
-// has returned, or after hedgeDelay, so that a hung server delays nobody for long.
-//
-// It returns the results in the order in which they arrived, so only the last can be final. It cancels the calls that
-// are still running and waits for them. The contexts of the others end with ctx.
-func hedge[T any](ctx context.Context, endpoints []endpoint, try func(context.Context, endpoint) (T, bool)) []T {
-	type attempt struct {
-		index  int
-		result T
-		final  bool
-	}
-	finished := make(chan attempt)
-	running, next := map[int]context.CancelFunc{}, 0
-	startNext := func() {
-		if next == len(endpoints) {
-			return
-		}
-		attemptCtx, cancel := context.WithCancel(ctx)
-		running[next] = cancel
-		go func(index int) {
-			result, final := try(attemptCtx, endpoints[index])
-			finished <- attempt{index, result, final}
-		}(next)
-		next++
-	}
-	defer func() {
-		for _, cancel := range running {
-			cancel()
-		}
-		for range running {
-			<-finished
-		}
-	}()
-
-	var results []T
-	for startNext(); len(running) > 0; startNext() {
-		select {
-		case <-time.After(hedgeDelay):
-		case a := <-finished:
-			delete(running, a.index)
-			results = append(results, a.result)
-			if a.final {
-				return results
-			}
-		}
-	}
-	return results
+// isDialError reports whether a request has failed for lack of a connection, as any other one would.
+func isDialError(err error) bool {
+	var opErr *net.OpError
+	return errors.As(err, &opErr) && opErr.Op == "dial"
 }

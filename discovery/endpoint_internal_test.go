@@ -29,7 +29,7 @@ func TestStatusErrorHasTheErrorCode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = openStream(context.Background(), addresses[0].byName, "orders", maxResponseTimeout)
+		_, err = openStream(context.Background(), addresses[0].byName, "orders", openTimeout)
 		if err == nil || err.Error() != test.want {
 			t.Errorf("%s: got %v, want %s", test.body, err, test.want)
 		}

@@ -88,6 +88,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	if err != nil {
 		return nil, err
 	}
+	watcher.prefersStaleToNone = true
 
 	p := &Producer{
 		pool: newPool(&connConfig, options),

@@ -2,12 +2,17 @@ package discovery
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"net/http"
-	"slices"
-	"strings"
 	"time"
+)
+
+const (
+	// openTimeout is how long a server has for the first response to any of the requests below. Even the last of them
+	// then outlasts the 5 s for which an overloaded peer queues it, and a message that has waited for a hung server
+	// still has a part of PublishTimeout left.
+	openTimeout = 7 * time.Second
+	// fallbackDelay is how long a request may take before the next simpler one is sent beside it. A proxy that buffers
+	// the first cannot be told from a peer that queues both.
+	fallbackDelay = time.Second
 )
 
 // subscription delivers the lists that follow the first one from a peer.
@@ -22,9 +27,9 @@ type subscription interface {
 type sourceKind int
 
 const (
-	sourceFailed     sourceKind = iota
-	sourceNSQLookupd            // The server cannot report changes, and may know only some of the nsqds.
-	sourceFallback              // The peer has no quorum, so another one may know more.
+	sourceFailed   sourceKind = iota
+	sourcePolled              // The list is from nsqlookupd or from /nodes, which report neither changes nor drains.
+	sourceFallback            // The peer has no quorum, so another one may know more.
 	sourceCurrent
 )
 
@@ -33,9 +38,10 @@ type source struct {
 	kind         sourceKind
 	endpoint     endpoint
 	list         List
-	subscription subscription // subscription is nil unless the server is a lookupd.
+	subscription subscription // subscription is nil for sourceFailed and sourcePolled.
+	isNSQLookupd bool         // isNSQLookupd is true if the list has come without any sign of lookupd.
 	err          error        // err is set for sourceFailed.
-	watchErr     error        // watchErr says why the watch has failed, if a lookup has taken its place.
+	watchErr     error        // watchErr says why the watch has failed, if it has.
 }
 
 // kindOf ranks a peer by its latest list.
@@ -46,106 +52,68 @@ func kindOf(e endpoint, list List) sourceKind {
 	return sourceCurrent
 }
 
-// opener makes an attempt to reach an endpoint.
-type opener func(ctx context.Context, e endpoint, topic string, timeout time.Duration) source
+// opener makes an attempt to reach an endpoint. The subscription of the result ends with ctx.
+type opener func(ctx context.Context, e endpoint, topic string) source
 
-// openWatch starts a watch, or falls back to openLookup if that may work where the watch does not.
-func openWatch(ctx context.Context, e endpoint, topic string, timeout time.Duration) source {
-	s, err := openStream(ctx, e, topic, timeout)
-	mayBeBuffered := errors.Is(err, errTimeout)
-	switch {
-	case err == nil:
-		return source{kind: kindOf(e, s.list), endpoint: e, list: s.list, subscription: s}
-	case mayBeBuffered, mayLackRoute(err), errors.Is(err, errNoStream):
-		fallback := openLookup(ctx, e, topic, timeout)
-		fallback.watchErr = err
-		return fallback
+// openWatch starts a watch, or falls back to the requests of openLookup.
+func openWatch(ctx context.Context, e endpoint, topic string) source {
+	var watchErr error
+	watch := func(ctx context.Context, timeout time.Duration) (source, bool) {
+		s, err := openStream(ctx, e, topic, timeout)
+		if err != nil {
+			watchErr = err
+			// A peer that has no room for a watch may still serve a lookup, so OVERLOADED is not final here.
+			return source{endpoint: e, err: err}, isDialError(err) || errorCodeOf(err) == codeNoQuorum
+		}
+		return source{kind: kindOf(e, s.list), endpoint: e, list: s.list, subscription: s}, true
 	}
-	return source{endpoint: e, err: err}
+	found := tryInTurn(ctx, append([]listRequest{watch}, lookupRequests(e, topic)...))
+	found.watchErr = watchErr
+	return found
 }
 
 // openLookup requests the list once. Its subscription continues with long polls.
-func openLookup(ctx context.Context, e endpoint, topic string, timeout time.Duration) source {
-	response, err := lookup(ctx, e, topic, "", timeout)
-	switch {
-	case err != nil:
-		return source{endpoint: e, err: err}
-	case response.index == "":
-		return source{kind: sourceNSQLookupd, endpoint: e, list: response.list}
-	}
-	return source{
-		kind: kindOf(e, response.list), endpoint: e, list: response.list,
-		subscription: &longPoll{
-			ctx: ctx, endpoint: e, topic: topic, index: response.index, timeout: timeout,
-			expiry: time.Now().Add(longPollLifetime),
-		},
-	}
+func openLookup(ctx context.Context, e endpoint, topic string) source {
+	return tryInTurn(ctx, lookupRequests(e, topic))
 }
 
-// search is the result of trying the endpoints until one was current.
-type search struct {
-	// source is the best one. If that is an nsqlookupd, its list has the nsqds of all that have responded.
-	source
-	attempts []source
-}
+// listRequest is one way to get a list from a server. Its result is final if a simpler request cannot do better.
+type listRequest func(ctx context.Context, timeout time.Duration) (_ source, isFinal bool)
 
-// findSource tries the endpoints of the addresses. The subscription of the result ends with ctx.
-func findSource(ctx context.Context, addresses []*address, open opener, topic string, timeout time.Duration) search {
-	attempts := hedge(ctx, endpointsOf(ctx, addresses), func(ctx context.Context, e endpoint) (source, bool) {
-		s := open(ctx, e, topic, timeout)
-		return s, s.kind == sourceCurrent
+// tryInTurn sends requests from the best to the simplest. It returns the first final result, or else that of the
+// simplest request.
+func tryInTurn(ctx context.Context, requests []listRequest) source {
+	deadline := time.Now().Add(openTimeout)
+	results := hedge(ctx, requests, fallbackDelay, func(ctx context.Context, request listRequest) (source, bool) {
+		return request(ctx, time.Until(deadline))
 	})
-	best := slices.MaxFunc(attempts, func(a, b source) int { return int(a.kind - b.kind) })
-	var union []NSQD
-	for _, s := range attempts {
-		if s.subscription != nil && s.subscription != best.subscription {
-			s.subscription.close()
-		}
-		if s.kind == sourceNSQLookupd {
-			union = append(union, s.list.NSQDs...)
-		}
-	}
-	if best.kind == sourceNSQLookupd {
-		best.list.NSQDs = sortByAddress(union)
-	}
-	return search{best, attempts}
+	return results[len(results)-1]
 }
 
-var errNSQLookupd = errors.New("it is an nsqlookupd")
+// lookupRequests returns the plain requests for a list, the better one first.
+func lookupRequests(e endpoint, topic string) []listRequest {
+	if topic != "" {
+		return []listRequest{lookupRequest(e, routeLookup, topic)}
+	}
+	return []listRequest{lookupRequest(e, routeNSQDs, topic), lookupRequest(e, routeNodes, topic)}
+}
 
-// reasons says for each endpoint why it cannot be watched. Its text does not depend on the order of the attempts.
-func (s search) reasons() error {
-	var errs []error
-	for _, attempt := range s.attempts {
-		err := attempt.err
-		if attempt.kind == sourceNSQLookupd {
-			err = errNSQLookupd
-		}
+func lookupRequest(e endpoint, route, topic string) listRequest {
+	return func(ctx context.Context, timeout time.Duration) (source, bool) {
+		response, err := lookup(ctx, e, route, topic, "", timeout)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", attempt.endpoint.name, err))
+			// A proxy can send any status for one route. Only lookupd's own codes apply to the simpler ones too.
+			code := errorCodeOf(err)
+			return source{endpoint: e, err: err}, isDialError(err) || code == codeNoQuorum || code == codeOverloaded
 		}
-	}
-	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-	return errors.Join(errs...)
-}
-
-func (s search) allTimedOut() bool {
-	return !slices.ContainsFunc(s.attempts, func(a source) bool { return !errors.Is(a.err, errTimeout) })
-}
-
-func (s search) anyFailed() bool {
-	return slices.ContainsFunc(s.attempts, func(a source) bool { return a.kind == sourceFailed })
-}
-
-// clientWasAccepted reports whether a server has accepted the package's HTTP client, and none has refused it.
-func (s search) clientWasAccepted() (accepted bool) {
-	for _, attempt := range s.attempts {
-		switch status := statusOf(attempt.err); {
-		case status == http.StatusUnauthorized, status == http.StatusForbidden:
-			return false
-		case attempt.err == nil, status == http.StatusServiceUnavailable:
-			accepted = true
+		isLookupd := response.index != "" || route == routeNSQDs
+		if !isLookupd || route == routeNodes {
+			return source{kind: sourcePolled, endpoint: e, list: response.list, isNSQLookupd: !isLookupd}, false
 		}
+		polls := &longPoll{
+			ctx: ctx, endpoint: e, route: route, topic: topic, index: response.index,
+			expiry: time.Now().Add(longPollLifetime),
+		}
+		return source{kind: kindOf(e, response.list), endpoint: e, list: response.list, subscription: polls}, true
 	}
-	return accepted
 }

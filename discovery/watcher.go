@@ -28,6 +28,8 @@ type Watcher struct {
 	addresses []*address
 	filter    nsq.DiscoveryFilter
 	logger    *slog.Logger
+	// prefersStaleToNone is set for a Producer, which cannot do anything without a list.
+	prefersStaleToNone bool
 }
 
 // NewWatcher returns a Watcher for the nsqds of a topic, which need not exist yet. With an empty topic, it follows all
@@ -73,7 +75,7 @@ func (w *Watcher) Run(ctx context.Context, onChange func(List)) error {
 // run follows the list until ctx is done. It calls onChange with each new list, and onSearch with the result of each
 // search for a source. Neither may block for long.
 func (w *Watcher) run(ctx context.Context, onChange func(List), onSearch func(search)) {
-	r := &watchRun{Watcher: w, onChange: onChange, onSearch: onSearch, backoff: minBackoff, timeout: idleTimeout}
+	r := &watchRun{Watcher: w, onChange: onChange, onSearch: onSearch, drains: knownDrains{}, backoff: minBackoff}
 	for ctx.Err() == nil {
 		sleep(ctx, jitter(r.connect(ctx)))
 		// A request that times out leaves an HTTP/2 connection open, and the next search must not reuse a dead one.
@@ -85,7 +87,7 @@ func (w *Watcher) run(ctx context.Context, onChange func(List), onSearch func(se
 func (w *Watcher) lookup(ctx context.Context) (List, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := findSource(ctx, w.addresses, openLookup, w.topic, maxResponseTimeout)
+	found := findSource(ctx, endpointsOf(ctx, w.addresses), openLookup, w.topic)
 	if found.kind == sourceFailed {
 		return List{}, found.reasons()
 	}
@@ -104,17 +106,18 @@ type watchRun struct {
 	onChange func(List)
 	onSearch func(search)
 
-	reported *List  // reported is the list of the last call of onChange, or nil before the first.
-	logged   string // logged identifies the last message, and is empty while a watch is open.
-	backoff  time.Duration
-	timeout  time.Duration // timeout is how long the next search waits for each response.
+	reported  *List  // reported is the list of the last call of onChange, or nil before the first.
+	knowsNSQD bool   // knowsNSQD is true once a list with an nsqd has been reported.
+	logged    string // logged identifies the last message, and is empty while a watch is open.
+	drains    knownDrains
+	backoff   time.Duration
 }
 
 // connect finds the best source and follows it for as long as possible. It returns the delay before the next call.
 func (r *watchRun) connect(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := findSource(ctx, r.addresses, openWatch, r.topic, r.timeout)
+	found := findSource(ctx, endpointsOf(ctx, r.addresses), openWatch, r.topic)
 	if found.subscription != nil {
 		defer found.subscription.close()
 	}
@@ -123,37 +126,46 @@ func (r *watchRun) connect(ctx context.Context) time.Duration {
 	}
 	r.onSearch(found)
 	r.log(ctx, found)
-	// Servers that are slow rather than hung would never be used with a fixed timeout.
-	if found.allTimedOut() {
-		r.timeout = min(2*r.timeout, maxResponseTimeout)
-	} else {
-		r.timeout = idleTimeout
-	}
 
 	switch found.kind {
-	case sourceNSQLookupd:
-		r.report(found.list)
-		publisherIsWaiting := r.topic == "" && len(found.list.NSQDs) == 0
-		if publisherIsWaiting {
-			break
-		}
-		if found.anyFailed() { // That may be a lookupd that is restarting.
-			return r.nextBackoff(pollInterval)
-		}
-		return pollInterval
 	case sourceFallback, sourceCurrent:
 		started := time.Now()
 		r.follow(found.source)
 		if time.Since(started) >= stableDuration {
 			r.backoff = minBackoff
 		}
+		return r.nextBackoff(maxBackoff)
+	case sourcePolled:
+		r.report(found.kind, found.list)
 	}
-	return r.nextBackoff(maxBackoff)
+	if r.prefersStaleToNone && !r.knowsNSQD {
+		r.reportStaleList(ctx, found.staleEndpoints())
+	}
+
+	publisherIsWaiting := r.topic == "" && len(found.list.NSQDs) == 0
+	switch {
+	case found.kind == sourceFailed, publisherIsWaiting:
+		return r.nextBackoff(maxBackoff)
+	case found.foundOnlyNSQLookupds():
+		return pollInterval
+	default: // A lookupd may be restarting, or its proxy may refuse the better requests only briefly.
+		return r.nextBackoff(pollInterval)
+	}
+}
+
+// reportStaleList reports a list from one of the endpoints, but does not follow it.
+func (r *watchRun) reportStaleList(ctx context.Context, endpoints []endpoint) {
+	if len(endpoints) == 0 {
+		return
+	}
+	if found := findSource(ctx, endpoints, openLookup, r.topic); found.kind != sourceFailed {
+		r.report(found.kind, found.list)
+	}
 }
 
 // follow reports the lists of a peer until the subscription ends, or until another peer may be better.
 func (r *watchRun) follow(s source) {
-	r.report(s.list)
+	r.report(s.kind, s.list)
 	// A fallback list is reported only if the search has just shown that no peer has a quorum.
 	var acceptFallbackUntil time.Time
 	if s.kind == sourceFallback {
@@ -167,13 +179,19 @@ func (r *watchRun) follow(s source) {
 		if kindOf(s.endpoint, list) == sourceFallback && time.Now().After(acceptFallbackUntil) {
 			return
 		}
-		r.report(list)
+		r.report(s.kind, list)
 	}
 }
 
 // report calls onChange unless it has the list already. The filter runs each time, because its choice may change too.
-func (r *watchRun) report(list List) {
+func (r *watchRun) report(from sourceKind, list List) {
+	if from == sourcePolled {
+		r.drains.mark(list)
+	} else {
+		r.drains.update(list, time.Now())
+	}
 	list = list.filtered(r.filter)
+	r.knowsNSQD = r.knowsNSQD || len(list.NSQDs) > 0
 	if r.reported == nil || !r.reported.equal(list) {
 		r.reported = &list
 		r.onChange(List{NSQDs: slices.Clone(list.NSQDs), Stale: list.Stale})
@@ -188,8 +206,8 @@ func (r *watchRun) log(ctx context.Context, found search) {
 		return
 	case found.kind == sourceFailed:
 		message, reason = "cannot get the list of nsqds from any lookupd", found.reasons()
-	case found.kind == sourceNSQLookupd:
-		message, reason = "no lookupd can be watched, so nsqlookupd is polled", found.reasons()
+	case found.kind == sourcePolled:
+		message, reason = "no lookupd can be watched, so the list is polled", found.reasons()
 	case found.watchErr != nil:
 		level, message = slog.LevelInfo, "lookupd cannot be watched, so it is long-polled"
 	default:

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/discovery"
+	"github.com/lookupd/lookupd/discovery/discoverytest"
 )
 
 // testTimeout only turns a hang into a failure.
@@ -94,40 +95,27 @@ func writeEvents(w http.ResponseWriter, text string) {
 	w.(http.Flusher).Flush()
 }
 
-func TestWatcherFollowsChangesWithAndWithoutTheWatch(t *testing.T) {
+func TestWatcherFollowsChangesWithTheWatchAlone(t *testing.T) {
 	t.Parallel()
-	for name, refuseWatch := range map[string]http.HandlerFunc{
-		"the watch works":             nil,
-		"an older peer":               http.NotFound,
-		"too many watchers":           func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(429) },
-		"a server that ignores paths": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
-		"a proxy that buffers it all": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
-		"a proxy that buffers content": func(w http.ResponseWriter, r *http.Request) {
-			writeEvents(w, "")
-			<-r.Context().Done()
-		},
-	} {
-		for _, topic := range []string{"orders", ""} {
-			t.Run(fmt.Sprintf("%s, topic %q", name, topic), func(t *testing.T) {
-				t.Parallel()
-				lookupd := newLookupd(t)
-				lists := watch(t, topic, discovery.Options{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
-					if refuseWatch == nil && !isWatch(r) {
-						t.Errorf("unexpected request for %s", r.URL)
-					}
-					if refuseWatch != nil && isWatch(r) {
-						refuseWatch(w, r)
-						return
-					}
-					lookupd.Config.Handler.ServeHTTP(w, r)
-				}))
-				wantList(t, lists)
-				for _, nsqds := range [][]string{{"b:1"}, {"a:1", "b:1", "c:1"}, {"a:1", "d:1"}, nil} {
-					lookupd.Set("orders", nsqds...)
-					wantList(t, lists, nsqds...)
-				}
-			})
-		}
+	for _, topic := range []string{"orders", ""} {
+		lookupd := newLookupd(t)
+		lists := watch(t, topic, discovery.Options{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if !isWatch(r) {
+				t.Errorf("unexpected request for %s", r.URL)
+			}
+			lookupd.Config.Handler.ServeHTTP(w, r)
+		}))
+		wantChanges(t, lookupd, lists)
+	}
+}
+
+// wantChanges checks that a watcher follows an empty server through some changes.
+func wantChanges(t *testing.T, lookupd *discoverytest.Server, lists <-chan discovery.List) {
+	t.Helper()
+	wantList(t, lists)
+	for _, nsqds := range [][]string{{"b:1"}, {"a:1", "b:1", "c:1"}, {"a:1", "d:1"}, nil} {
+		lookupd.Set("orders", nsqds...)
+		wantList(t, lists, nsqds...)
 	}
 }
 
@@ -226,18 +214,6 @@ func TestWatcherReportsNoListWithoutEvidence(t *testing.T) {
 	if len(lists) > 0 {
 		t.Errorf("got the list %+v", <-lists)
 	}
-}
-
-func TestWatcherWaitsLongerIfEveryServerIsSlow(t *testing.T) {
-	t.Parallel()
-	lookupd := newLookupd(t, "a:1")
-	wantList(t, watch(t, "orders", discovery.Options{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-time.After(3 * time.Second):
-			lookupd.Config.Handler.ServeHTTP(w, r)
-		case <-r.Context().Done():
-		}
-	})), "a:1")
 }
 
 func TestSlowCallbackGetsOnlyTheLatestList(t *testing.T) {
