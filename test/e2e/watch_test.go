@@ -90,9 +90,15 @@ func TestDiscoveryFollowsPeersThroughTheirUpgrade(t *testing.T) {
 
 func TestReleasedDiscoveryWorksWithTodaysPeers(t *testing.T) {
 	t.Parallel()
+	for _, release := range []string{lastWithoutWatch, latestRelease} {
+		t.Run(release, func(t *testing.T) { runReleasedDiscovery(t, release) })
+	}
+}
+
+func runReleasedDiscovery(t *testing.T, release string) {
 	example := func(name string) string {
 		return lab.MustBuild(t, lab.Program{
-			Name: filepath.Join(lastWithoutWatch, name), Commit: lastWithoutWatch, Module: "discovery",
+			Name: filepath.Join(release, name), Commit: release, Module: "discovery",
 			Package: "./examples/" + name, Flags: []string{"-buildvcs=false"},
 		})
 	}
