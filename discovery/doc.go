@@ -15,7 +15,6 @@
 // for all of its addresses. Every peer knows every nsqd, so one that responds is enough. The examples expect a peer at
 // 127.0.0.1:4161.
 //
-// The package keeps a stream open to one peer, which sends the list of nsqds once and then its changes. It falls back
-// to long polls for peers of lookupd 0.3.0 or earlier and for proxies that buffer responses, and to polls for
-// nsqlookupd.
+// The package keeps a stream open to one peer, which sends the list of nsqds once and then its changes. If a server or
+// a proxy does not serve that stream, the package falls back to long polls, and then to plain polls.
 package discovery

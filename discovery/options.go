@@ -10,9 +10,10 @@ import (
 
 // Options configures ConnectWith, NewProducerWith and NewWatcher. The zero value selects the defaults.
 type Options struct {
-	// Client sends the requests to lookupd, for example with a private CA. Its Timeout is not used, because a watch
-	// never ends: each request fails after a few seconds without a response. The addresses of a DNS name are tried
-	// separately only if its Transport is nil or an *http.Transport. The default client uses no proxy.
+	// Client sends the requests to lookupd, including go-nsq's own polls, for example with a private CA. Its Timeout is
+	// not used, because a watch never ends: each request fails after at most 10 s without a response. The addresses of
+	// a DNS name are tried separately only if its Transport is nil or an *http.Transport. The default client uses no
+	// proxy.
 	Client *http.Client
 
 	// AuthSecret is the token for peers that require one for lookups. For a Producer, it defaults to the AuthSecret of
