@@ -39,7 +39,8 @@ type connector struct {
 	dialed   chan dialResult
 	lookedUp chan lookupResult
 
-	nsqds map[string]*listing // nsqds has the addresses in the watcher's list.
+	nsqds   map[string]*listing // nsqds has the addresses in the watcher's list.
+	hasList bool                // hasList is true once the first list has been applied.
 	// surplus is by how many the consumer's connections exceeded the connected listings at the last check.
 	surplus int
 
@@ -55,11 +56,21 @@ type listing struct {
 	cancel    context.CancelFunc
 	dialing   bool
 	connected bool // connected is the outcome of the last dial.
+	// appeared is when the nsqd joined the list. It is zero for one of the first list, whose age is unknown.
+	appeared time.Time
+	// wasConnected is true if go-nsq already had a connection to the address at the first dial.
+	wasConnected bool
 	// suspectSince is when the nsqd may have stopped although it is still listed. It is zero if there is no suspicion.
 	suspectSince time.Time
 }
 
 func (n *listing) isSuspect() bool { return !n.suspectSince.IsZero() }
+
+// mayHaveOldConnection reports whether the nsqd has returned before go-nsq had finished closing the connection to its
+// previous process. The loss of that connection says nothing about this listing.
+func (n *listing) mayHaveOldConnection() bool {
+	return n.wasConnected && time.Since(n.appeared) < suspicionTimeout
+}
 
 type dialResult struct {
 	nsqd    *listing
@@ -132,10 +143,14 @@ func (c *connector) applyList(ctx context.Context, list List) {
 		if c.nsqds[nsqd.Address] == nil {
 			n := &listing{address: nsqd.Address}
 			n.ctx, n.cancel = context.WithCancel(ctx)
+			if c.hasList {
+				n.appeared = time.Now()
+			}
 			c.nsqds[n.address] = n
 			added = append(added, n)
 		}
 	}
+	c.hasList = true
 	c.dial(added, false)
 }
 
@@ -164,13 +179,19 @@ func (c *connector) applyLookup(result lookupResult) {
 }
 
 func (c *connector) applyDial(result dialResult) {
-	result.nsqd.dialing, result.nsqd.connected = false, result.err == nil
+	n, wasConnected := result.nsqd, errors.Is(result.err, nsq.ErrAlreadyConnected)
+	n.dialing, n.connected = false, result.err == nil || wasConnected
+	if !result.isRetry {
+		n.wasConnected = wasConnected
+	}
 	switch {
-	case result.err == nil:
+	case n.connected:
 	case result.isRetry:
 		c.scheduleRedial()
 	default:
-		result.nsqd.suspectSince = time.Now()
+		if n.appeared.IsZero() { // The listing may have been outdated before the consumer started.
+			n.suspectSince = time.Now()
+		}
 		c.redialSoon()
 	}
 }
@@ -187,7 +208,7 @@ func (c *connector) checkConnections() {
 	switch {
 	case surplus < c.surplus:
 		for _, n := range c.nsqds {
-			if n.connected {
+			if n.connected && !n.mayHaveOldConnection() {
 				n.suspectSince = time.Now()
 			}
 		}
@@ -250,21 +271,18 @@ func (c *connector) start(task func()) {
 	}()
 }
 
-// connectToNSQD returns nil if the consumer has a connection to the nsqd, or if go-nsq is making one.
+// connectToNSQD returns nil if it has made a connection, and nsq.ErrAlreadyConnected if go-nsq has or is making one.
 func connectToNSQD(consumer *nsq.Consumer, address string) error {
+	if err := consumer.ConnectToNSQD(address); err != nil {
+		return err
+	}
+	// A consumer that was stopped meanwhile would be left with a connection and no handler. Another call reveals that.
 	err := consumer.ConnectToNSQD(address)
-	if err == nil {
-		// A consumer that was stopped meanwhile would be left with a connection and no handler. Only another call
-		// reveals that.
-		err = consumer.ConnectToNSQD(address)
-		if err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) {
-			_ = consumer.DisconnectFromNSQD(address)
-		}
+	if err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) {
+		_ = consumer.DisconnectFromNSQD(address)
+		return err
 	}
-	if errors.Is(err, nsq.ErrAlreadyConnected) {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // send sends a value, unless ctx is done first.

@@ -115,24 +115,99 @@ func TestNSQDThatWasGoneIsDialedAsSoonAsItReturns(t *testing.T) {
 	})
 }
 
-// A consumer that starts while a listing is outdated has no connection to lose, but its dial fails.
-func TestListingWhoseFirstDialFailsIsNotRedialedAtOnce(t *testing.T) {
+func TestLookupForAnotherNSQDDoesNotRedialALostOne(t *testing.T) {
 	t.Parallel()
-	nsqd, err := net.Listen("tcp", "127.0.0.1:0")
+	address, conns := acceptingNSQD(t)
+	state, lookups := newLookupd(t, address), make(chan struct{}, 100)
+	lookupd := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case isPollOfGoNSQ(r):
+			omitAll(w, r)
+		case isWatch(r):
+			state.Config.Handler.ServeHTTP(w, r)
+		default:
+			lookups <- struct{}{}
+			delayed(300*time.Millisecond, state.Config.Handler)(w, r) // go-nsq notices the loss meanwhile.
+		}
+	})
+	mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{Client: &http.Client{}}, lookupd+"/?index=go-nsq")
+	first := receive(t, conns, "the first connection")
+	unreachable, _ := refusingNSQD(t)
+	state.Set("orders", address, unreachable)
+	receive(t, lookups, "a lookup")
+	lost := time.Now()
+	_ = first.Close()
+	_ = receive(t, conns, "the second connection").Close()
+	if after := time.Since(lost); after < outdatedFor {
+		t.Errorf("the consumer has dialed again after %v", after)
+	}
+}
+
+// go-nsq closes a connection only when the handlers are done with its messages, and the nsqd may be back before that.
+func TestOldConnectionDoesNotDelayAnNSQDThatHasReturned(t *testing.T) {
+	t.Parallel()
+	address, conns := acceptingNSQD(t)
+	state := newLookupd(t, address)
+	lookupd := intercept(t, isPollOfGoNSQ, http.HandlerFunc(omitAll), state.Config.Handler)
+	mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{}, lookupd+"/?index=go-nsq")
+	old := receive(t, conns, "the first connection")
+	// A connection to another nsqd shows that the consumer has got each change.
+	var others []string
+	for _, listed := range [][]string{nil, {address}} {
+		other, otherConns := acceptingNSQD(t)
+		others = append(others, other)
+		state.Set("orders", append(listed, others...)...)
+		defer receive(t, otherConns, "the consumer to get the change").Close()
+	}
+	time.Sleep(300 * time.Millisecond) // The dials of one change are spread over this time.
+	lost := time.Now()
+	_ = old.Close()
+	_ = receive(t, conns, "the second connection").Close()
+	if after := time.Since(lost); after >= outdatedFor {
+		t.Errorf("the consumer has dialed again only after %v", after)
+	}
+}
+
+// A consumer that starts while a listing is outdated has no connection to lose, but its dial fails.
+func TestFailedDialIsRepeatedAtOnceOnlyIfTheListingIsNew(t *testing.T) {
+	t.Parallel()
+	for name, isNew := range map[string]bool{"it is in the first list": false, "the watch has added it": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			address, dials := refusingNSQD(t)
+			state := newLookupd(t, address)
+			other, otherConns := acceptingNSQD(t)
+			if isNew {
+				state.Set("orders", other)
+			}
+			lookupd := intercept(t, isPollOfGoNSQ, http.HandlerFunc(omitAll), state.Config.Handler)
+			mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{}, lookupd+"/?index=go-nsq")
+			if isNew {
+				defer receive(t, otherConns, "the consumer to get the first list").Close()
+				state.Set("orders", other, address)
+			}
+			first := receive(t, dials, "the first dial")
+			if after := receive(t, dials, "the second dial").Sub(first); isNew != (after < outdatedFor) {
+				t.Errorf("the consumer has dialed again after %v", after)
+			}
+		})
+	}
+}
+
+// refusingNSQD returns the address of a server that closes each connection, and the times at which it has done so.
+func refusingNSQD(t *testing.T) (string, <-chan time.Time) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nsqd.Close()
+	t.Cleanup(func() { _ = listener.Close() })
 	dials := make(chan time.Time, 100)
 	go func() {
-		for conn, err := nsqd.Accept(); err == nil; conn, err = nsqd.Accept() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 			dials <- time.Now()
 			_ = conn.Close()
 		}
 	}()
-	mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{}, markedAddress(lookupdThatKnows(t, nsqd)))
-	first := receive(t, dials, "the first dial")
-	if after := receive(t, dials, "the second dial").Sub(first); after < outdatedFor {
-		t.Errorf("the consumer has dialed again after %v", after)
-	}
+	return listener.Addr().String(), dials
 }
