@@ -31,7 +31,7 @@ SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsApp
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|RepairOfAReplacement|RepairOnASlowDisk|WhyOnLargeFleet)
 # The end-to-end tests that gate no merge, because they are about older releases or run no product code.
 NIGHTLY := ^Test(.*OfOlderReleases|DrainDuringOldUpgrade|ClientsOfAClusterWithAnOldPeer|DifferentialOfTwoNSQLookupds)$$
-# The end-to-end tests that take a seed.
+# The end-to-end tests that take a seed, apart from that of seeds-discovery.
 SEEDED  := ^Test(Differential.*|FleetDifferential|DrainsHideNoMessages|PublishersThroughFaults)$$|^TestHostileClients$$/^X14
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
@@ -39,7 +39,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	test-main test-discovery test-model test-smoke test-apidiff test-nightly test-seeds seeds-damage seeds-e2e seeds-model \
+	test-main test-discovery test-model test-smoke test-apidiff test-nightly test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
 	image dist package-test up down clean
 
@@ -90,13 +90,16 @@ test-nightly:
 	$(E2E) -run '$(NIGHTLY)'
 
 ## test-seeds: the random Go tests with fresh seeds, including 100,000 of the simulation; needs root
-test-seeds: seeds-damage seeds-e2e seeds-model
+test-seeds: seeds-damage seeds-e2e seeds-discovery seeds-model
 
 seeds-damage:
 	$(TEST) -count=20 -run '^TestAnyDamageIsFoundOrHarmless$$' ./store/datadir -seed=0
 
 seeds-e2e:
 	$(E2E) -count=5 -run '$(SEEDED)' -seed=0
+
+seeds-discovery:
+	$(E2E) -run '^TestDiscoverySideBySide$$' -seed=0 -seeds=200
 
 # The first seed is the time followed by five zeros, so no two runs share a seed.
 seeds-model:

@@ -27,7 +27,7 @@ import (
 )
 
 var (
-	seedsFlag   = flag.Int("seeds", 0, "number of seeds of TestFleetDifferential; the default is 8, or 1 with -seed N")
+	seedsFlag   = flag.Int("seeds", 0, "number of seeds, in tests with several; the default is 8, or 1 with -seed N")
 	lookupdFlag = flag.String("lookupd", "", "lookupd executable for the fleet's tests, instead of this checkout's")
 )
 
@@ -50,7 +50,7 @@ const (
 // makes an nsqd reconnect would break that, so the test does not run in parallel.
 func TestFleetDifferential(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T, n *network) {
-		first, seeds := testutil.Seed(t, *seedFlag), diffSeedCount()
+		first, seeds := testutil.Seed(t, *seedFlag), seedCount()
 		t.Logf("%d seeds", seeds)
 		f := startDiffFleet(t, n)
 		var topics []*diffTopic
@@ -70,9 +70,9 @@ func TestFleetDifferential(t *testing.T) {
 	})
 }
 
-// diffSeedCount returns how many consecutive seeds to run. A seed that is named on the command line runs alone, unless
+// seedCount returns how many consecutive seeds to run. A seed that is named on the command line runs alone, unless
 // -seeds asks for more.
-func diffSeedCount() int {
+func seedCount() int {
 	count := 8
 	flag.Visit(func(f *flag.Flag) {
 		if f.Name == "seed" && *seedFlag != 0 {

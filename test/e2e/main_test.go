@@ -15,7 +15,7 @@ import (
 
 var (
 	raceDaemon = flag.Bool("race-daemon", false, "build lookupd with the race detector")
-	// The tests that read seedFlag must match SEEDED in the Makefile, which gives them fresh seeds at night.
+	// The tests that read seedFlag must be part of test-seeds in the Makefile, which gives them fresh seeds at night.
 	seedFlag = flag.Uint64("seed", testutil.DefaultSeed, "seed of the random tests; 0 draws a fresh one for each")
 )
 
