@@ -10,7 +10,7 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// firstPollTimeout is how long Connect waits for go-nsq's first poll, which goes on in the background if it takes longer.
+// firstPollTimeout is how long Connect waits for go-nsq's first poll, which then goes on in the background.
 const firstPollTimeout = time.Second
 
 // Connect replaces consumer.ConnectToNSQLookupds. The consumer then connects to a new nsqd within milliseconds, instead

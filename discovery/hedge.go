@@ -15,7 +15,9 @@ const hedgeDelay = 200 * time.Millisecond
 //
 // It returns the results in the order of the choices, except that a final result comes last. It cancels the calls that
 // are still running with errTimeout, and waits for them. The contexts of the others end with ctx.
-func hedge[C, R any](ctx context.Context, choices []C, delay time.Duration, try func(context.Context, C) (R, bool)) []R {
+func hedge[C, R any](
+	ctx context.Context, choices []C, delay time.Duration, try func(context.Context, C) (R, bool),
+) []R {
 	type attempt struct {
 		index  int
 		result R

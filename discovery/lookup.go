@@ -41,7 +41,9 @@ type listedNSQD struct {
 
 // lookup requests the nsqds of a topic, or those for publishers if the topic is empty. Given an index, it is a long
 // poll.
-func lookup(ctx context.Context, e endpoint, route, topic, index string, timeout time.Duration) (lookupResponse, error) {
+func lookup(
+	ctx context.Context, e endpoint, route, topic, index string, timeout time.Duration,
+) (lookupResponse, error) {
 	parameters := url.Values{}
 	if index != "" {
 		parameters = url.Values{"index": {index}, "wait": {longPollWait.String()}}

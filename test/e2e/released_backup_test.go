@@ -16,7 +16,8 @@ func TestReleasedBackupOfRepairs(t *testing.T) {
 func TestBackupOfOlderReleases(t *testing.T) {
 	t.Parallel()
 	commits := slices.Clone(olderReleases)
-	testBackupOfRepairs(t, slices.DeleteFunc(commits, func(commit string) bool { return commit == oldFormatRelease })...)
+	isTestedAtMerge := func(commit string) bool { return commit == oldFormatRelease }
+	testBackupOfRepairs(t, slices.DeleteFunc(commits, isTestedAtMerge)...)
 }
 
 // testBackupOfRepairs has each release's lookupctl save and restore a registry with required channels, a gap, a
