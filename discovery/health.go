@@ -23,7 +23,7 @@ func (p *pool) connectLocked(t *target, l lane) *nsqconn.Conn {
 		return t.conns[l]
 	}
 	var conn *nsqconn.Conn
-	conn = nsqconn.New(t.Address, p.config, nsqconn.Callbacks{
+	conn = nsqconn.New(t.Address, p.config, &p.uplink, nsqconn.Callbacks{
 		OnEstablished: func() {
 			p.update(t, func() {
 				if l == mainLane { // A handshake counts as the probe, even if it was slow or made for a message.

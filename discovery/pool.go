@@ -22,6 +22,7 @@ type pool struct {
 	zone   string
 	filter NSQDFilter
 	logger *slog.Logger
+	uplink nsqconn.Uplink
 
 	ctx     context.Context // ctx ends when the pool is closed.
 	cancel  context.CancelFunc

@@ -2,6 +2,7 @@ package discovery_test
 
 import (
 	"io"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,8 @@ type slowLink struct {
 	address string
 	// generation is increased to make the link forget its connections without closing them, as a NAT may.
 	generation atomic.Int64
+	// delay is a time for which the link stands still once, after the next read.
+	delay atomic.Int64
 }
 
 func newSlowLink(t *testing.T, nsqd *fakeNSQD) *slowLink {
@@ -55,7 +58,7 @@ func (l *slowLink) relay(client *net.TCPConn, nsqd string, block func()) {
 		if _, writeErr := server.Write(buffer[:n]); err != nil || writeErr != nil {
 			return
 		}
-		time.Sleep(time.Duration(n) * time.Second / slowLinkRate)
+		time.Sleep(time.Duration(n)*time.Second/slowLinkRate + time.Duration(l.delay.Swap(0)))
 	}
 	block()
 }
@@ -77,6 +80,49 @@ func TestMovingUploadIsNotCopied(t *testing.T) {
 		if n.State != discovery.StateReady {
 			t.Errorf("%s is %s: %v", n.Address, n.State, n.Err)
 		}
+	}
+}
+
+// On a shared link, one upload can take all the bandwidth while another waits for its retransmissions.
+func TestUploadThatWaitsForAnotherHasNotStalled(t *testing.T) {
+	t.Parallel()
+	nsqds, _ := newNSQDs(t, 2)
+	moving, waiting := newSlowLink(t, nsqds[0]), newSlowLink(t, nsqds[1])
+	lines := make(chan string, 100)
+	options := discovery.Options{Logger: slog.New(slog.NewTextHandler(lineWriter(lines), nil))}
+	p := newProducer(t, options, newLookupd(t, moving.address, waiting.address).URL)
+	publishUntil(t, p, discovery.StateReady, moving.address, waiting.address)
+	waiting.delay.Store(int64(2 * time.Second))
+	done := make(chan *nsq.ProducerTransaction, 2)
+	for range cap(done) {
+		if err := p.PublishAsync("orders", make([]byte, 3*slowLinkRate), done); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantPublished(t, done, cap(done))
+	if len(lines) > 0 {
+		t.Error(<-lines)
+	}
+}
+
+func TestQueuedMessagesAreNotCopiedWhileSeveralUploadsAreSlow(t *testing.T) {
+	t.Parallel()
+	nsqds, _ := newNSQDs(t, 3)
+	addresses := []string{newSlowLink(t, nsqds[0]).address, newSlowLink(t, nsqds[1]).address}
+	lookupd := newLookupd(t, addresses...)
+	p := newProducer(t, discovery.Options{}, lookupd.URL)
+	publishUntil(t, p, discovery.StateReady, addresses...)
+	done := make(chan *nsq.ProducerTransaction, 10)
+	for range cap(done) {
+		if err := p.PublishAsync("orders", make([]byte, slowLinkRate), done); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantPublished(t, done, 1)
+	lookupd.Set("orders", append(addresses, nsqds[2].address)...)
+	wantPublished(t, done, cap(done)-1)
+	if got := nsqds[2].attemptCount(); got > 0 {
+		t.Errorf("%d messages were copied to the idle nsqd", got)
 	}
 }
 

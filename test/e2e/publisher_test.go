@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -155,6 +156,32 @@ func TestProducerNegotiatesWhatItsConfigAsksFor(t *testing.T) {
 		return wantReady(producers...)
 	})
 	stays(t, time.Now().Add(6*time.Second), func(context.Context) error { return wantReady(producers...) })
+}
+
+// A message would otherwise be the first to find that a host is off, or that a NAT has forgotten the connection.
+func TestProducerNoticesThatAnIdleConnectionIsDead(t *testing.T) {
+	t.Parallel()
+	inOwnNetwork(t, func(t *testing.T, _ *network) {
+		w := newWorld(t)
+		c := w.cluster(1)
+		d := w.listedNSQD(c, "nsqd")
+		p := producerFor(t, c, nsq.NewConfig(), d)
+		must(t, p.Publish("orders", []byte("m")))
+		drop := exec.Command("iptables", "-A", "INPUT", "-p", "tcp", "--dport", fmt.Sprint(d.Ports.TCP), "-j", "DROP")
+		if out, err := drop.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		dropped := time.Now()
+		testutil.Eventually(t, func() error {
+			if wantReady(p) == nil {
+				return errors.New("the nsqd is still ready")
+			}
+			return nil
+		})
+		if took := time.Since(dropped); took > 20*time.Second { // The first heartbeat comes after 30 s.
+			t.Errorf("the publisher has noticed it after %v", took)
+		}
+	})
 }
 
 func wantReady(producers ...*discovery.Producer) error {

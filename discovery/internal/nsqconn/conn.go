@@ -65,6 +65,7 @@ func (r *Request) finishLocked(err error) {
 type Conn struct {
 	address    string
 	config     *nsq.Config
+	uplink     *Uplink
 	callbacks  Callbacks
 	wakeWriter chan struct{}
 
@@ -80,9 +81,9 @@ type Conn struct {
 }
 
 // New returns a connection that Run must establish. Requests may be sent before that.
-func New(address string, config *nsq.Config, callbacks Callbacks) *Conn {
+func New(address string, config *nsq.Config, uplink *Uplink, callbacks Callbacks) *Conn {
 	c := &Conn{
-		address: address, config: config, callbacks: callbacks,
+		address: address, config: config, uplink: uplink, callbacks: callbacks,
 		wakeWriter: make(chan struct{}, 1), interrupt: func() {},
 	}
 	c.mu.Lock()

@@ -12,7 +12,8 @@ const (
 	StallTimeout = time.Second
 	// sampleInterval is how often a connection that waits for a response checks its upload.
 	sampleInterval = StallTimeout / 4
-	// minWriteTimeout replaces a shorter WriteTimeout, which a few retransmissions would exceed.
+	// minWriteTimeout is how long a connection stays open while nsqd's host acknowledges nothing. A longer WriteTimeout
+	// applies during the upload of a large message.
 	minWriteTimeout = 5 * time.Second
 )
 
@@ -72,8 +73,9 @@ func (c *Conn) checkProgress() {
 	}
 }
 
-// sampleUploadLocked notes progress if the oldest request's upload has moved. It ends the connection if nsqd's host
-// takes no more bytes, for example because a NAT has forgotten the connection, which a new one can cure.
+// sampleUploadLocked notes progress if the oldest request's upload has moved, and postpones a stall while the bytes may
+// be waiting for the uplink. It ends the connection if nsqd's host takes no more bytes, for example because a NAT has
+// forgotten the connection, which a new one can cure.
 func (c *Conn) sampleUploadLocked() {
 	p := &c.progress
 	if p.socket == nil {
@@ -83,13 +85,21 @@ func (c *Conn) sampleUploadLocked() {
 	hasMoved := delivered != p.delivered
 	p.delivered = delivered
 	isUploadingOldest := len(c.inFlight) > 0 && delivered < c.inFlight[0].uploadEnd
+	timeout := minWriteTimeout
+	if isUploadingOldest {
+		timeout = max(timeout, c.config.WriteTimeout)
+	}
+	if hasMoved || isAll {
+		p.moved = time.Now()
+	}
 	switch {
 	case hasMoved && isUploadingOldest:
+		c.uplink.noteUpload(c)
 		c.noteProgressLocked()
-	case hasMoved, isAll:
-		p.moved = time.Now()
-	case time.Since(p.moved) >= max(c.config.WriteTimeout, minWriteTimeout):
+	case time.Since(p.moved) >= timeout:
 		c.interrupt()
+	case !isAll && c.uplink.IsBusyFor(c) && !p.stallReported:
+		p.last = time.Now()
 	}
 }
 

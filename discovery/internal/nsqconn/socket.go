@@ -21,7 +21,9 @@ type socket struct {
 }
 
 func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
-	dialer := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout}
+	// Heartbeats are too rare to reveal a dead host before a message is sent to it, or to keep the state of a NAT.
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 4}
+	dialer := net.Dialer{LocalAddr: config.LocalAddr, Timeout: config.DialTimeout, KeepAliveConfig: keepAlive}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
