@@ -3,6 +3,7 @@ package discovery
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -41,6 +42,8 @@ type connector struct {
 
 	nsqds   map[string]*listing // nsqds has the addresses in the watcher's list.
 	hasList bool                // hasList is true once the first list has been applied.
+	// departed has the times at which nsqds have recently left the list.
+	departed map[string]time.Time
 	// surplus is by how many the consumer's connections exceeded the connected listings at the last check.
 	surplus int
 
@@ -56,21 +59,18 @@ type listing struct {
 	cancel    context.CancelFunc
 	dialing   bool
 	connected bool // connected is the outcome of the last dial.
-	// appeared is when the nsqd joined the list. It is zero for one of the first list, whose age is unknown.
-	appeared time.Time
-	// wasConnected is true if go-nsq already had a connection to the address at the first dial.
-	wasConnected bool
+	isNew     bool // isNew is false for an nsqd of the first list, whose listing may be of any age.
+	// returned is when the nsqd came back to the list, if go-nsq may then have had the connection to its old process.
+	returned time.Time
 	// suspectSince is when the nsqd may have stopped although it is still listed. It is zero if there is no suspicion.
 	suspectSince time.Time
 }
 
 func (n *listing) isSuspect() bool { return !n.suspectSince.IsZero() }
 
-// mayHaveOldConnection reports whether the nsqd has returned before go-nsq had finished closing the connection to its
-// previous process. The loss of that connection says nothing about this listing.
-func (n *listing) mayHaveOldConnection() bool {
-	return n.wasConnected && time.Since(n.appeared) < suspicionTimeout
-}
+// mayHaveOldConnection reports whether the nsqd has just returned, before go-nsq had finished closing the connection to
+// its old process. The loss of that connection says nothing about this listing.
+func (n *listing) mayHaveOldConnection() bool { return time.Since(n.returned) < suspicionTimeout }
 
 type dialResult struct {
 	nsqd    *listing
@@ -86,7 +86,8 @@ type lookupResult struct {
 func newConnector(consumer *nsq.Consumer, watcher *Watcher) *connector {
 	c := &connector{
 		consumer: consumer, watcher: watcher, dialed: make(chan dialResult), lookedUp: make(chan lookupResult),
-		nsqds: map[string]*listing{}, redial: time.NewTimer(0), redialBackoff: minBackoff,
+		nsqds: map[string]*listing{}, departed: map[string]time.Time{},
+		redial: time.NewTimer(0), redialBackoff: minBackoff,
 	}
 	c.redial.Stop()
 	return c
@@ -132,19 +133,21 @@ func (c *connector) stop() {
 
 // applyList forgets the nsqds that have left the list, and dials the new ones.
 func (c *connector) applyList(ctx context.Context, list List) {
+	maps.DeleteFunc(c.departed, func(_ string, at time.Time) bool { return time.Since(at) >= suspicionTimeout })
 	for address, n := range c.nsqds {
 		if _, listed := list.search(address); !listed {
 			n.cancel()
 			delete(c.nsqds, address)
+			c.departed[address] = time.Now()
 		}
 	}
 	var added []*listing
 	for _, nsqd := range list.NSQDs {
 		if c.nsqds[nsqd.Address] == nil {
-			n := &listing{address: nsqd.Address}
+			n := &listing{address: nsqd.Address, isNew: c.hasList}
 			n.ctx, n.cancel = context.WithCancel(ctx)
-			if c.hasList {
-				n.appeared = time.Now()
+			if _, hasDeparted := c.departed[n.address]; hasDeparted {
+				n.returned = time.Now()
 			}
 			c.nsqds[n.address] = n
 			added = append(added, n)
@@ -181,15 +184,15 @@ func (c *connector) applyLookup(result lookupResult) {
 func (c *connector) applyDial(result dialResult) {
 	n, wasConnected := result.nsqd, errors.Is(result.err, nsq.ErrAlreadyConnected)
 	n.dialing, n.connected = false, result.err == nil || wasConnected
-	if !result.isRetry {
-		n.wasConnected = wasConnected
+	if !wasConnected {
+		n.returned = time.Time{} // go-nsq dials only when the old connection has gone.
 	}
 	switch {
 	case n.connected:
 	case result.isRetry:
 		c.scheduleRedial()
 	default:
-		if n.appeared.IsZero() { // The listing may have been outdated before the consumer started.
+		if !n.isNew { // The listing may have been outdated before the consumer started.
 			n.suspectSince = time.Now()
 		}
 		c.redialSoon()

@@ -168,6 +168,34 @@ func TestOldConnectionDoesNotDelayAnNSQDThatHasReturned(t *testing.T) {
 	}
 }
 
+// The connection that go-nsq has made by itself must not be taken for one to an earlier process.
+func TestNSQDThatGoNSQHasFoundFirstIsNotRedialedAtOnce(t *testing.T) {
+	t.Parallel()
+	address, conns := acceptingNSQD(t)
+	other, otherConns := acceptingNSQD(t)
+	state := newLookupd(t, other)
+	lookupd := intercept(t, isPollOfGoNSQ, newLookupd(t, address).Config.Handler, state.Config.Handler)
+	consumer := newConsumer(t, nsq.NewConfig())
+	mustConnect(t, consumer, discovery.Options{}, lookupd+"/?index=go-nsq")
+	first := receive(t, conns, "the connection of go-nsq")
+	defer receive(t, otherConns, "the consumer to get the first list").Close()
+	// go-nsq must not poll again, so it gets an address that is down instead.
+	if err := consumer.ConnectToNSQLookupd("127.0.0.1:1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := consumer.DisconnectFromNSQLookupd(lookupd + "/?index=go-nsq"); err != nil {
+		t.Fatal(err)
+	}
+	state.Set("orders", other, address)
+	time.Sleep(300 * time.Millisecond) // The consumer gets the change meanwhile.
+	lost := time.Now()
+	_ = first.Close()
+	_ = receive(t, conns, "the second connection").Close()
+	if after := time.Since(lost); after < outdatedFor {
+		t.Errorf("the consumer has dialed again after %v", after)
+	}
+}
+
 // A consumer that starts while a listing is outdated has no connection to lose, but its dial fails.
 func TestFailedDialIsRepeatedAtOnceOnlyIfTheListingIsNew(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -77,7 +78,10 @@ func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor
 	}
 	var polls pollCounter
 	for range consumers {
-		consumer := newConsumer(t, lab.ConsumerConfig{Topic: "orders", Channel: "billing"})
+		consumer := newConsumer(t, lab.ConsumerConfig{
+			Topic: "orders", Channel: "billing", PollInterval: 5 * time.Minute,
+			Configure: func(config *nsq.Config) { config.LookupdPollJitter = 1 }, // This delays the second poll most.
+		})
 		consumer.SetLogger(&polls, nsq.LogLevelInfo)
 		must(t, discovery.Connect(consumer.Consumer, "orders", c.HTTPAddresses()...))
 	}
@@ -108,13 +112,22 @@ func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor
 	})
 
 	disturb(t, w, c)
+	pollsBefore := polls.Load()
 	must(t, n.Kill())
 	must(t, os.RemoveAll(n.Data))
 	must(t, os.Mkdir(n.Data, 0o700))
 	time.Sleep(downtime)
-	pollsBefore, started := polls.Load(), time.Now()
+	started := time.Now()
 	must(t, n.Start())
 	publishBacklogTo(t, n, "orders")
+	eventually(t, func(ctx context.Context) error {
+		topics, err := n.Topics(ctx)
+		if err == nil && len(topics["orders"].Channels) == 0 {
+			err = errors.New("the topic has no channel")
+		}
+		return err
+	})
+	pollCameFirst := polls.Load() > pollsBefore
 	waitSubscribed()
 	t.Logf("%s: the consumers have returned after %v", t.Name(), time.Since(started).Round(time.Millisecond))
 
@@ -122,7 +135,7 @@ func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor
 	mustPost(t, n.URL()+"/topic/unpause?topic=orders")
 	switch got := waitSubscribed()["archive"]; {
 	case got == backlogSize:
-	case polls.Load() > pollsBefore:
+	case pollCameFirst:
 		// go-nsq makes its second poll at a random time, which is the limit that docs/channel-repair.md states.
 		t.Logf("a poll of go-nsq has come before the repair, and archive has %d of %d messages", got, backlogSize)
 	default:
