@@ -2,65 +2,62 @@ package httpapi
 
 import (
 	"fmt"
-	"net/http"
-	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 )
 
-// A peer admits work in a fixed order. Raft and the V1 protocol never wait for this package. Requests of nsqds, probes
-// and operators are served at once, on any connection. A consumer's request needs a connection slot, and then passes
-// the queue, which gives it the CPU time that the others leave.
-
-// abandonAfter is how long a request must have waited before a closed connection means that its client has left. Some
-// clients close their sending side right after the request, and nsqlookupd responds to them.
-const abandonAfter = time.Second
-
-// reasonOverload is the value of the "reason" label for a request that has waited too long for CPU time.
-const reasonOverload = "overload"
-
-var (
-	errNoSlot       = fmt.Errorf("%w: no room for more connections", errOverloaded)
-	errQueueTimeout = fmt.Errorf("%w: this peer gets more requests than it can serve", errOverloaded)
-)
+var errQueueTimeout = fmt.Errorf("%w: this peer gets more requests than it can serve", errOverloaded)
 
 // isConsumer reports whether a request belongs to the lowest class. This is no access control: a client chooses its
 // class, as it chooses its route.
-func isConsumer(r *http.Request, route policy) bool {
-	return route.forConsumers && r.UserAgent() != api.UserAgent
-}
+func isConsumer(r *request) bool { return r.route.forConsumers && r.UserAgent() != api.UserAgent }
 
 // admit blocks until a consumer's request may be served, or returns why it is refused.
-func (m *middleware) admit(r *http.Request, c *limitedConn) error {
-	if shortage := c.AwaitSlot(r.Context(), m.slotTimeout); shortage != "" {
-		err := m.connections.refusal(shortage)
-		m.logOverload(r, string(shortage), err)
-		return err
+func (m *middleware) admit(r *request) error {
+	// The query is parsed only if that can matter, which it cannot for a request that has a slot.
+	needsHold := !r.HasSlot() && r.route.needsHold != nil && r.route.needsHold(r.URL.Query())
+	var err error
+	shortage := r.AdmitConsumer(needsHold)
+	switch {
+	case shortage == "":
+		return nil
+	case shortage == front.CPU:
+		err = errQueueTimeout
+	case needsHold:
+		err = m.holdRefusal(r, shortage)
+	default:
+		err = m.slotRefusal(shortage)
 	}
-	if !m.queue.Admit() || hasLeft(r) {
-		m.logOverload(r, reasonOverload, errQueueTimeout)
-		return errQueueTimeout
-	}
-	return nil
+	m.metrics.countRefusal(string(shortage))
+	m.warnRefused(r, string(shortage), err)
+	return err
 }
 
-func (m *middleware) logOverload(r *http.Request, reason string, err error) {
-	m.metrics.countRefusal(reason)
-	m.warnRefused(r, reason, err)
+var errNoSlot = fmt.Errorf("%w: no room for more connections", errOverloaded)
+
+const memoryLimit = "the memory for consumers, derived from GOMEMLIMIT"
+
+// slotRefusal returns the error for a request whose connection has no slot.
+func (rs *responder) slotRefusal(shortage front.Shortage) error {
+	if shortage == front.Memory {
+		return withLimit(errNoSlot, memoryLimit)
+	}
+	return withLimit(errNoSlot, "%d HTTP connections, derived from -max-connections, "+
+		"and %d from one IP address, set by -max-connections-per-address", rs.capacity.Max, rs.capacity.MaxPerAddress)
 }
 
-// hasLeft reports whether the client has given up a request that had to wait.
-func hasLeft(r *http.Request) bool {
-	if r.Context().Err() == nil {
-		return false
+// holdRefusal returns the error for a request that cannot be held. Released clients depend on its status: package
+// discovery falls back to lookups after a 429, whereas lookupctl tries the next peer only after a 503.
+func (rs *responder) holdRefusal(r *request, shortage front.Shortage) error {
+	err := errNoSlot
+	if isConsumer(r) {
+		err = errTooManyWaits
 	}
-	c := connOf(r)
-	return c != nil && time.Since(c.request.arrived) >= abandonAfter
-}
-
-// resume must be called after a request has waited for something that can wake many requests at once.
-func (rd *reader) resume(r *http.Request) {
-	if c := connOf(r); c != nil && c.request.isConsumer {
-		rd.queue.Resume()
+	if shortage == front.Memory {
+		return withLimit(err, memoryLimit)
 	}
+	return withLimit(err, "%d long polls, watches and event streams, derived from -max-connections, "+
+		"and %d from one IP address, set by -max-connections-per-address",
+		rs.capacity.MaxHeld, rs.capacity.MaxPerAddress)
 }

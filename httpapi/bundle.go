@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,13 +25,13 @@ type bundle struct {
 	metrics    http.Handler
 }
 
-func (b *bundle) serve(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (b *bundle) serve(w http.ResponseWriter, r *request, _ url.Values) error {
 	w.Header().Set("Content-Type", "application/gzip")
 	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="lookupd-%s.tar.gz"`, b.process.name()))
 	if r.Method == http.MethodHead {
 		return nil
 	}
-	if err := b.write(r.Context(), w); err != nil {
+	if err := b.write(w, r); err != nil {
 		b.process.log.Warn("support bundle download was cut off: download it again", "err", err, "remote", r.RemoteAddr)
 		panic(http.ErrAbortHandler) // Abort, so that the client notices the truncation.
 	}
@@ -41,13 +40,13 @@ func (b *bundle) serve(w http.ResponseWriter, r *http.Request, _ url.Values) err
 
 // write builds the archive. A part that fails is listed in errors.txt instead of failing the whole bundle, because
 // bundles are needed most when something is broken.
-func (b *bundle) write(ctx context.Context, w io.Writer) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
+func (b *bundle) write(w io.Writer, r *request) error {
+	plain, err := http.NewRequestWithContext(r.Context(), http.MethodGet, "/", nil)
 	if err != nil {
 		return err
 	}
 	profile := func(name string, debug int) endpoint {
-		return func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+		return func(w http.ResponseWriter, _ *request, _ url.Values) error {
 			return pprof.Lookup(name).WriteTo(w, debug)
 		}
 	}
@@ -62,23 +61,23 @@ func (b *bundle) write(ctx context.Context, w io.Writer) error {
 		{"check.json", b.diagnosis.check},
 		{"autopilot.json", b.membership.autopilot},
 		{"config.json", b.process.showConfig},
-		{"metrics.txt", func(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-			b.metrics.ServeHTTP(w, r)
+		{"metrics.txt", func(w http.ResponseWriter, r *request, _ url.Values) error {
+			b.metrics.ServeHTTP(w, r.Request)
 			return nil
 		}},
 		{"goroutines.txt", profile("goroutine", 1)}, // Debug level 1 groups identical stacks.
 		{"heap.pprof", profile("heap", 0)},
-		{"log.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+		{"log.txt", func(w http.ResponseWriter, _ *request, _ url.Values) error {
 			_, err := b.process.latestLines(w, url.Values{"lines": {strconv.Itoa(maxLogLines)}})
 			return err
 		}},
-		{"errors.txt", func(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+		{"errors.txt", func(w http.ResponseWriter, _ *request, _ url.Values) error {
 			_, err := failed.WriteTo(w)
 			return err
 		}},
 	} {
 		body := bodyOnly{new(bytes.Buffer), http.Header{}}
-		if err := part.handler(body, request, nil); err != nil {
+		if err := part.handler(body, &request{Request: plain, Exchange: r.Exchange}, nil); err != nil {
 			fmt.Fprintf(&failed, "%s: %v\n", part.name, err)
 			continue
 		}

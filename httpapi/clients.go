@@ -24,7 +24,7 @@ type clientSource interface {
 
 var _ clientSource = (*cluster.Node)(nil)
 
-func (s *Server) listClients(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+func (s *Server) listClients(w http.ResponseWriter, r *request, query url.Values) (err error) {
 	source, ok := s.cfg.Cluster.(clientSource)
 	if !ok {
 		return errNotFound
@@ -41,39 +41,24 @@ func (s *Server) listClients(w http.ResponseWriter, r *http.Request, query url.V
 	return err
 }
 
-// lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.
-type lookupOutcome struct {
-	topic   string // topic saves parsing the query a second time.
-	unknown bool   // unknown is true if a long poll or a watch returns empty lists in place of a 404.
-}
-
-// outcomeOf returns where a handler notes its outcome.
-func outcomeOf(w http.ResponseWriter) *lookupOutcome {
-	if sw, ok := w.(*statusWriter); ok {
-		return &sw.lookup
-	}
-	return &lookupOutcome{}
-}
-
 // recordClient adds a finished request to the view of the clients, if it is one with which consumers or publishers
 // discover topics and nsqds.
-func (m *middleware) recordClient(w *statusWriter, r *http.Request, route policy) {
-	c, ok := r.Context().Value(connKey{}).(*limitedConn)
-	if !ok || m.clients == nil || r.Method != http.MethodGet {
+func (rs *responder) recordClient(r *request) {
+	if rs.clients == nil || r.Method != http.MethodGet {
 		return
 	}
-	kind := route.client
-	if route.topicOptional && w.lookup.topic == "" && !r.URL.Query().Has("topic") {
+	client, kind := r.Client(), r.route.client
+	if r.route.topicOptional && r.lookup.topic == "" && !r.URL.Query().Has("topic") {
 		kind = api.ClientHTTP
 	}
-	id := api.ClientID{Kind: kind, Address: c.address, UserAgent: r.UserAgent()}
+	id := api.ClientID{Kind: kind, Address: client.Address, UserAgent: r.UserAgent()}
 	fromPage := strings.Contains(r.Referer(), uiPrefix)
 	switch {
 	case id.UserAgent == api.UserAgent:
 		return
 	case fromPage:
 	case kind == api.ClientConsumer:
-		if id.Topic = w.lookup.topic; id.Topic == "" {
+		if id.Topic = r.lookup.topic; id.Topic == "" {
 			id.Topic = r.URL.Query().Get("topic")
 		}
 		if id.Topic == "" {
@@ -83,33 +68,33 @@ func (m *middleware) recordClient(w *statusWriter, r *http.Request, route policy
 		return
 	}
 	// The page counts here too, because browsers abort a handshake before they accept a certificate as an exception.
-	if !c.admitted && c.HasSlot() && w.code() != http.StatusForbidden {
-		c.admitted = true
-		m.clients.Admit(api.ClientHTTP, c.address)
+	if !client.Recorded && r.HasSlot() && r.response.code() != http.StatusForbidden {
+		client.Recorded = true
+		rs.clients.Admit(api.ClientHTTP, client.Address)
 	}
 	if !fromPage {
-		result, reason := resultOf(w, r, id.Kind)
-		m.clients.Record(id, result, reason)
+		result, reason := resultOf(r, id.Kind)
+		rs.clients.Record(id, result, reason)
 	}
 }
 
 // resultOf classifies the response to a request that recordClient records.
-func resultOf(w *statusWriter, r *http.Request, kind api.ClientKind) (api.ClientResult, api.RefusalReason) {
-	switch status := w.code(); {
-	case status == http.StatusNotFound || w.lookup.unknown:
+func resultOf(r *request, kind api.ClientKind) (api.ClientResult, api.RefusalReason) {
+	switch status := r.response.code(); {
+	case status == http.StatusNotFound || r.lookup.unknown:
 		return api.ResultUnknownTopic, ""
 	case status == http.StatusOK && kind == api.ClientConsumer:
 		return api.ResultFound, ""
 	case status == http.StatusOK:
 		return api.ResultServed, ""
 	case status == http.StatusUnauthorized:
-		if _, hasToken := auth.BearerToken(r); hasToken {
+		if _, hasToken := auth.BearerToken(r.Request); hasToken {
 			return api.ResultRefused, api.ReasonWrongToken
 		}
 		return api.ResultRefused, api.ReasonNoToken
 	case status == http.StatusForbidden: // Only refusePlainHTTP responds to these routes with 403.
 		return api.ResultRefused, api.ReasonPlainHTTP
-	case status == http.StatusTooManyRequests || w.Header().Get(api.HeaderError) == api.CodeOverloaded:
+	case status == http.StatusTooManyRequests || r.response.Header().Get(api.HeaderError) == api.CodeOverloaded:
 		return api.ResultRefused, api.ReasonLimit
 	case status >= http.StatusInternalServerError:
 		return api.ResultUnavailable, ""

@@ -23,7 +23,7 @@ const maxCommitAttempts = 10
 // batch until it has a result. So each destructive command is refused if its target has changed after an index at which
 // the client was known to wait. If the client is still waiting then, the refused commands are proposed again.
 func (wr *writer) commit(
-	w http.ResponseWriter, r *http.Request, check precondition, commands ...registry.Command,
+	w http.ResponseWriter, r *request, check precondition, commands ...registry.Command,
 ) ([]registry.Result, uint64, error) {
 	if check != nil { // A precondition must see every write that was acknowledged before the request.
 		if _, err := wr.awaitQuorum(); err != nil {
@@ -84,7 +84,7 @@ func withCondition(command registry.Command, after uint64, weak bool) registry.C
 }
 
 // proposeOnce waits for the results even if the client leaves, so that only a timeout ends the wait.
-func (wr *writer) proposeOnce(r *http.Request, commands []registry.Command) ([]registry.Result, uint64, error) {
+func (wr *writer) proposeOnce(r *request, commands []registry.Command) ([]registry.Result, uint64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wr.timeout)
 	defer cancel()
 	asked := make([]registry.Command, len(commands))
@@ -119,7 +119,7 @@ func (wr *writer) explainTimeout(ctx context.Context, err error) error {
 
 // admit returns the index and format of a state that meets the precondition, and after which the client was still
 // waiting.
-func (wr *writer) admit(r *http.Request, check precondition) (index uint64, format int, err error) {
+func (wr *writer) admit(r *request, check precondition) (index uint64, format int, err error) {
 	err = wr.node.View(func(v *store.View) error {
 		index, _ = v.Applied()
 		if format, _ = v.Format(); check == nil {
@@ -134,7 +134,7 @@ func (wr *writer) admit(r *http.Request, check precondition) (index uint64, form
 }
 
 // withClientAddress adds the client's IP address to a command, for the change history.
-func withClientAddress(r *http.Request, c registry.Command) registry.Command {
+func withClientAddress(r *request, c registry.Command) registry.Command {
 	if by := clientAddress(r); by != "" {
 		return registry.Asked{Command: c, By: by}
 	}
@@ -142,7 +142,7 @@ func withClientAddress(r *http.Request, c registry.Command) registry.Command {
 }
 
 // clientAddress returns the client's IP address, or "" if it is unknown.
-func clientAddress(r *http.Request) string {
+func clientAddress(r *request) string {
 	if address, known := auth.RemoteIP(r.RemoteAddr); known {
 		return address.String()
 	}

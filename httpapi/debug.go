@@ -21,7 +21,7 @@ const (
 
 // debug streams the whole registry, which can be gigabytes. Each chunk is read in its own transaction, so the response
 // is not a consistent snapshot.
-func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) debug(w http.ResponseWriter, r *request, query url.Values) error {
 	info, err := q.await(r, query)
 	if err != nil {
 		return err
@@ -29,7 +29,7 @@ func (q *queries) debug(w http.ResponseWriter, r *http.Request, query url.Values
 	d := dump{sessions: q.sessions, out: []byte("{"), encoded: map[producerKey][]byte{}}
 	var corrected *fallback.Dump
 	if info.mode.isCorrected() {
-		policy := q.routes.policyOf(r).policy
+		policy := r.route.policy
 		err := q.readFallback(policy, "", &info, func(v fallback.View) error { corrected = v.Dump(); return nil })
 		if err != nil {
 			return err

@@ -48,19 +48,19 @@ func (d *diagnosis) cachedStatus(maxAge time.Duration) (api.Status, error) {
 
 // maxAge returns how old a cached result may be. Admins bypass the caches, so that they see the effect of their own
 // changes.
-func (d *diagnosis) maxAge(r *http.Request) time.Duration {
-	if d.auth.AdminBy(r) != "" {
+func (d *diagnosis) maxAge(r *request) time.Duration {
+	if d.auth.AdminBy(r.Request) != "" {
 		return 0
 	}
 	return maxStatusAge
 }
 
-func (d *diagnosis) status(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (d *diagnosis) status(w http.ResponseWriter, r *request, _ url.Values) error {
 	status, err := d.cachedStatus(d.maxAge(r))
 	if err != nil {
 		return err
 	}
-	if !d.auth.MayRead(r) {
+	if !d.auth.MayRead(r.Request) {
 		status = health.RedactStatus(status)
 	}
 	d.setReadHeaders(w, cluster.ReadInfo{Index: status.Index, Leader: status.Leader})
@@ -89,12 +89,12 @@ func (d *diagnosis) cachedCheck(ctx context.Context, maxAge time.Duration) (chec
 }
 
 // check serves the findings of all health rules.
-func (d *diagnosis) check(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (d *diagnosis) check(w http.ResponseWriter, r *request, _ url.Values) error {
 	last, err := d.cachedCheck(context.WithoutCancel(r.Context()), d.maxAge(r))
 	if err != nil {
 		return err
 	}
-	if !d.auth.MayRead(r) {
+	if !d.auth.MayRead(r.Request) {
 		last.check = health.RedactCheck(last.check)
 	}
 	d.setReadHeaders(w, last.at)

@@ -1,8 +1,8 @@
 // Package httpapi serves nsqlookupd's HTTP API, with the same bodies, status codes, headers and redirects, and
 // lookupd's own routes for health, status and administration.
 //
-// The package does not use Raft or bbolt directly. Server owns the listeners, and routes.go declares each route with
-// its access check, its handler and its policy.
+// The package does not use Raft or bbolt directly. Package front owns the connections, and routes.go declares each
+// route with its access check, its handler and its policy.
 //
 // Invariants:
 //   - A successful registry read is linearizable unless it has the X-Lookupd-Stale-Ms header. A read that cannot be

@@ -132,7 +132,7 @@ var (
 	}
 	errTooManyWaits = apiError{
 		http.StatusTooManyRequests, api.CodeTooManyWaits,
-		"ask another peer, poll without ?wait, or raise -max-connections",
+		"ask another peer, poll without ?wait, or raise the limit",
 	}
 	errOldPeers = apiError{
 		http.StatusConflict, api.CodeOldPeers,

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -20,7 +21,7 @@ import (
 const servingCheckInterval = time.Second
 
 // events streams changes as they are applied, starting after the client's last index or at the current one.
-func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (lp *longPolls) events(w http.ResponseWriter, r *request, query url.Values) error {
 	// A peer that is cut off applies no changes, so its stream would wrongly suggest that there are none. Unless the
 	// client asked for stale data, refuse or end the stream, so that the client resumes at another peer.
 	if !query.Has("consistency") {
@@ -36,7 +37,7 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 			return errInvalidIndex
 		}
 	}
-	return lp.hold(w, r, kindEvents, math.MaxInt64, func(ctx context.Context) {
+	return lp.hold(w, r, kindEvents, math.MaxInt64, func(held front.Held) {
 		lp.setReadHeaders(w, info.ReadInfo)
 		w.Header().Set(headerType, "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
@@ -47,7 +48,7 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 		} else {
 			out.send("", api.Changes{Index: since})
 		}
-		for out.err == nil && ctx.Err() == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
+		for out.err == nil && r.Method == http.MethodGet { // A HEAD request gets only the headers.
 			if info.mode == modeCurrent && lp.changes.NoQuorumSince() > 0 {
 				return
 			}
@@ -61,10 +62,14 @@ func (lp *longPolls) events(w http.ResponseWriter, r *http.Request, query url.Va
 			if time.Since(out.sent) >= lp.limits.BookmarkInterval {
 				out.send("", api.Changes{Index: since})
 			}
-			idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, lp.limits.BookmarkInterval))
-			_ = lp.changes.Feed().Wait(idle, since)
-			cancel()
-			lp.resume(r)
+			isHeld := held.Wait(func(ctx context.Context) {
+				idle, cancel := context.WithTimeout(ctx, min(servingCheckInterval, lp.limits.BookmarkInterval))
+				defer cancel()
+				_ = lp.changes.Feed().Wait(idle, since)
+			})
+			if !isHeld {
+				return
+			}
 		}
 	})
 }

@@ -1,15 +1,24 @@
 package httpapi
 
 import (
+	"net"
 	"net/http"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // Handler is what Open serves, for tests that need no socket.
-func (s *Server) Handler() http.Handler { return s.guard }
+func (s *Server) Handler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		socket, _ := net.Pipe()
+		if err := s.front.ServeOne(socket, w, r); err != nil {
+			panic(err)
+		}
+	})
+}
 
 // Limits exposes the internal limits, so that a test can lower them.
 func (c *Config) Limits() *limits { return &c.limits }
@@ -25,7 +34,7 @@ const (
 )
 
 // AbandonAfter is how long a request must have waited to be dropped for a closed connection.
-const AbandonAfter = abandonAfter
+const AbandonAfter = front.AbandonAfter
 
 // MaxQueuedMessages is how far a watcher may fall behind.
 const MaxQueuedMessages = maxQueuedMessages
@@ -49,4 +58,7 @@ func Documents() map[string]any {
 }
 
 // WaitingForSlots returns the number of requests that wait for a connection slot.
-func (s *Server) WaitingForSlots() int { return s.limiter.Waiting() }
+func (s *Server) WaitingForSlots() int {
+	forSlot, _ := s.front.Waiting()
+	return forSlot
+}

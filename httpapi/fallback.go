@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"errors"
-	"net/http"
 	"net/url"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -83,13 +82,13 @@ func checkedByHandler(fallback.View, string) bool { return true }
 // readChannels returns the channels of a topic, including those that this peer has not applied yet. nsqd creates only
 // the channels that it is told about, and any other one would miss the topic's first messages. It updates info to
 // match the result.
-func (rd *reader) readChannels(r *http.Request, query url.Values, info *readInfo) ([]string, error) {
+func (rd *reader) readChannels(r *request, query url.Values, info *readInfo) ([]string, error) {
 	topic := query.Get("topic")
 	var channels, waiting []string
 	if rd.local != nil && !query.Has("consistency") {
 		waiting = rd.local.WaitingChannels(topic)
 	}
-	err := rd.readState(rd.routes.policyOf(r).policy, topic, info, func(v discoveryView, _ *store.View) error {
+	err := rd.readState(r.route.policy, topic, info, func(v discoveryView, _ *store.View) error {
 		channels = v.Channels(topic)
 		return nil
 	})

@@ -12,7 +12,7 @@ import (
 const minGzipSize = 4 << 10
 
 // encodeFor returns the bytes to send to a client. If they are compressed, it sets the headers that say so.
-func (rd *reader) encodeFor(w http.ResponseWriter, r *http.Request, body *cache.Body) []byte {
+func (rd *reader) encodeFor(w http.ResponseWriter, r *request, body *cache.Body) []byte {
 	if len(body.Plain) < minGzipSize || !acceptsGzip(r) {
 		return body.Plain
 	}
@@ -26,7 +26,7 @@ func (rd *reader) encodeFor(w http.ResponseWriter, r *http.Request, body *cache.
 }
 
 // acceptsGzip reports whether the request's Accept-Encoding header names gzip, with a weight above zero.
-func acceptsGzip(r *http.Request) bool {
+func acceptsGzip(r *request) bool {
 	for _, header := range r.Header.Values("Accept-Encoding") {
 		for element := range strings.SplitSeq(strings.ToLower(header), ",") {
 			coding, parameter, hasWeight := strings.Cut(element, ";")

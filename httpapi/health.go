@@ -21,12 +21,12 @@ type probes struct {
 }
 
 // ping serves /ping. As in nsqlookupd, the response has no X-NSQ-Content-Type header.
-func ping(w http.ResponseWriter, _ *http.Request) {
+func ping(w http.ResponseWriter, _ *request) {
 	_, _ = io.WriteString(w, "OK") // A write fails only if the client has disconnected.
 }
 
 // livez ignores the state of the cluster, because restarting a peer does not restore a quorum.
-func (p *probes) livez(w http.ResponseWriter, _ *http.Request) {
+func (p *probes) livez(w http.ResponseWriter, _ *request) {
 	if err := p.node.Alive(); err != nil {
 		writeText(w, http.StatusServiceUnavailable, err.Error()+"\n")
 		return
@@ -37,7 +37,7 @@ func (p *probes) livez(w http.ResponseWriter, _ *http.Request) {
 // readyz reports whether lookups work on this peer. Fallback responses count unless the request has
 // ?quorum, and ?exclude=quorum ignores a lost quorum altogether. A peer that has not caught up since
 // its start is never ready, because rolling restarts rely on that.
-func (p *probes) readyz(w http.ResponseWriter, r *http.Request) {
+func (p *probes) readyz(w http.ResponseWriter, r *request) {
 	status := http.StatusOK
 	body := "[+]state ok\n" // The state is always loaded before the server opens.
 	fail := func(text string) {

@@ -15,7 +15,7 @@ import (
 )
 
 // history lists recent changes and who made them.
-func (q *queries) history(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) error {
 	people, err := boolParam(query, "people")
 	if err != nil {
 		return err

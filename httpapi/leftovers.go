@@ -16,7 +16,7 @@ import (
 const maxNSQDIDLength = registry.MaxFieldLength + len("[]:65535")
 
 // listLeftovers lists what the registry keeps about the nsqds that have left. The cursor is "topic/nsqd".
-func (q *queries) listLeftovers(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) listLeftovers(w http.ResponseWriter, r *request, query url.Values) error {
 	prefix := query.Get("prefix")
 	afterTopic, afterNSQD, _ := strings.Cut(query.Get("after"), "/")
 	return q.serveUncached(w, r, query, q.scan, func(v *store.View) (any, error) {
@@ -50,7 +50,7 @@ func (q *queries) listLeftovers(w http.ResponseWriter, r *http.Request, query ur
 }
 
 // forget removes the selected leftovers that have not changed since they were listed.
-func (wr *writer) forget(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (wr *writer) forget(w http.ResponseWriter, r *request, _ url.Values) error {
 	var s api.LeftoverSelection
 	if err := decodeBody(r, &s, errInvalidLeftovers); err != nil {
 		return err

@@ -3,9 +3,7 @@ package httpapi
 import (
 	"errors"
 	"fmt"
-	"net/http"
 
-	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -39,7 +37,7 @@ func limitOf(err error) string {
 }
 
 // warnRefused logs a refused request, with the limit that has caused err if there is one.
-func (rs *responder) warnRefused(r *http.Request, why string, err error) {
+func (rs *responder) warnRefused(r *request, why string, err error) {
 	attrs := []any{
 		"why", why, "method", logring.Clip(r.Method), "uri", logring.Clip(r.RequestURI), "remote", r.RemoteAddr,
 	}
@@ -47,18 +45,6 @@ func (rs *responder) warnRefused(r *http.Request, why string, err error) {
 		attrs = append(attrs, "limit", limit)
 	}
 	rs.clientLog.Warn("HTTP request refused", attrs...)
-}
-
-// connectionLimits are the numbers of HTTP connections that get a slot.
-type connectionLimits struct{ total, perAddress int }
-
-// refusal returns the error for a request whose connection has no slot.
-func (l connectionLimits) refusal(shortage connlimit.Shortage) error {
-	if shortage == connlimit.Memory {
-		return withLimit(errNoSlot, "the memory for consumers, derived from GOMEMLIMIT")
-	}
-	return withLimit(errNoSlot, "%d HTTP connections, derived from -max-connections, "+
-		"and %d from one IP address, set by -max-connections-per-address", l.total, l.perAddress)
 }
 
 // countNewNames returns how many of the names do not exist yet, or an error if the registry has no room for them.

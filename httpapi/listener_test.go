@@ -233,7 +233,7 @@ func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 				}
 			}
 			for _, request := range []string{
-				"GET /lookup?topic=t", "GET /nodes", "GET /v1/nsqds", "GET /v1/watch?topic=t", "GET /v1/events",
+				"GET /lookup?topic=t", "GET /nodes", "GET /v1/nsqds", "GET /lookup?topic=t&wait=1s",
 			} {
 				a := p.do(request)
 				if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
@@ -241,6 +241,7 @@ func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 				}
 				wantLimit(t, a, setting)
 			}
+			wantTooManyWaits(t, p, setting)
 			stream := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent)
 			if stream.status != 503 {
 				t.Errorf("an operator's stream may keep the reserve: %+v", stream)

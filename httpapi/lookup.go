@@ -23,14 +23,14 @@ type queries struct {
 	version  string
 }
 
-func (q *queries) info(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+func (q *queries) info(w http.ResponseWriter, _ *request, _ url.Values) error {
 	writeJSON(w, http.StatusOK, map[string]string{"version": q.version})
 	return nil
 }
 
-func (q *queries) lookup(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) lookup(w http.ResponseWriter, r *request, query url.Values) error {
 	topic := query.Get("topic")
-	outcomeOf(w).topic = topic
+	r.lookup.topic = topic
 	switch {
 	case !query.Has("topic"):
 		return errMissingTopic
@@ -46,7 +46,7 @@ func (q *queries) lookup(w http.ResponseWriter, r *http.Request, query url.Value
 }
 
 // serveTopic responds with a topic's channels and nsqds, or returns errTopicNotFound. It returns the log index too.
-func (rd *reader) serveTopic(w http.ResponseWriter, r *http.Request, query url.Values, topic string) (uint64, error) {
+func (rd *reader) serveTopic(w http.ResponseWriter, r *request, query url.Values, topic string) (uint64, error) {
 	return rd.serveCached(w, r, query, topic, func(v discoveryView, network clientNetwork) (any, error) {
 		if state, ok := v.(*store.View); ok && state.Exists(topic, "") {
 			return encodeTopic(state, topic, network), nil
@@ -77,7 +77,7 @@ func encodeTopic(v *store.View, topic string, network clientNetwork) json.RawMes
 	return bytes.Join(append(parts, []byte("]}")), nil)
 }
 
-func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) channels(w http.ResponseWriter, r *request, query url.Values) error {
 	if !query.Has("topic") {
 		return errMissingTopic
 	}
@@ -97,14 +97,14 @@ func (q *queries) channels(w http.ResponseWriter, r *http.Request, query url.Val
 	return err
 }
 
-func (q *queries) topics(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) topics(w http.ResponseWriter, r *request, query url.Values) error {
 	_, err := q.serveCached(w, r, query, "/topics", func(v discoveryView, _ clientNetwork) (any, error) {
 		return map[string][]string{"topics": v.Topics()}, nil
 	})
 	return err
 }
 
-func (q *queries) nodes(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) nodes(w http.ResponseWriter, r *request, query url.Values) error {
 	_, err := q.serveCached(w, r, query, api.PathNodes, func(v discoveryView, network clientNetwork) (any, error) {
 		all := v.Nodes()
 		for i := range all {

@@ -25,7 +25,7 @@ type membership struct {
 	node membershipManager
 }
 
-func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (m *membership) autopilot(w http.ResponseWriter, r *request, _ url.Values) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), statusTimeout)
 	defer cancel()
 	state, err := m.node.AutopilotState(ctx)
@@ -38,7 +38,7 @@ func (m *membership) autopilot(w http.ResponseWriter, r *http.Request, _ url.Val
 }
 
 // changeContext returns the context for a membership change. The client can shorten its timeout with ?timeout=.
-func (m *membership) changeContext(r *http.Request, query url.Values) (context.Context, context.CancelFunc, error) {
+func (m *membership) changeContext(r *request, query url.Values) (context.Context, context.CancelFunc, error) {
 	timeout := membershipTimeout
 	if text := query.Get("timeout"); text != "" {
 		own, err := values.Duration(text)
@@ -65,7 +65,7 @@ func changeError(ctx context.Context, err error) error {
 	return err
 }
 
-func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+func (m *membership) removePeer(w http.ResponseWriter, r *request, query url.Values) (err error) {
 	how := cluster.RemoveHow{By: clientAddress(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (m *membership) removePeer(w http.ResponseWriter, r *http.Request, query ur
 	return nil
 }
 
-func (m *membership) transferLeader(w http.ResponseWriter, r *http.Request, query url.Values) (err error) {
+func (m *membership) transferLeader(w http.ResponseWriter, r *request, query url.Values) (err error) {
 	how := cluster.TransferHow{To: query.Get("to"), By: clientAddress(r)}
 	if how.DryRun, err = boolParam(query, "dry_run"); err != nil {
 		return err

@@ -60,7 +60,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 
 func (m *Metrics) queueLength() float64 {
 	if s := m.server.Load(); s != nil {
-		return float64(s.limiter.Waiting() + s.queue.Len())
+		forSlot, forCPU := s.front.Waiting()
+		return float64(forSlot + forCPU)
 	}
 	return 0
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,83 +12,75 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
-// middleware is the server's http.Handler, and has the access checks that wrap the route handlers.
+// middleware receives every request, and has the access checks that wrap the route handlers.
 type middleware struct {
 	*responder
 	auth        *auth.Authorizer
-	queue       *admission.Queue
-	barriers    *barrierLog
-	slotTimeout time.Duration
+	routes      *router
 	now         func() time.Time
 	https       bool
 	crossOrigin http.CrossOriginProtection
 }
 
-// ServeHTTP logs and measures each request, and recovers from panics in handlers.
-func (m *middleware) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// serve logs and measures each request, and recovers from panics in handlers.
+func (m *middleware) serve(w http.ResponseWriter, raw *http.Request, exchange *front.Exchange) {
 	start := m.now()
-	method, route, uri := r.Method, m.routes.policyOf(r), r.RequestURI // httprouter modifies r when it redirects.
-	sw := &statusWriter{ResponseWriter: w}
-	connHistoryOf(r).add(r)
+	r := &request{
+		Request: raw, Exchange: exchange, route: m.routes.policyOf(raw), response: statusWriter{ResponseWriter: w},
+	}
+	sw := &r.response
+	method, uri := r.Method, r.RequestURI // httprouter modifies r when it redirects.
 	defer func() {
 		if p := recover(); p != nil {
 			m.recovered(sw, r, p)
 		}
-		m.recordClient(sw, r, route.policy)
+		m.recordClient(r)
 		took := m.now().Sub(start)
-		if !sw.longPoll {
-			m.metrics.requests.WithLabelValues(route.label, strconv.Itoa(sw.code())).Observe(took.Seconds())
+		if !r.wasHeld {
+			m.metrics.requests.WithLabelValues(r.route.label, strconv.Itoa(sw.code())).Observe(took.Seconds())
 		}
 		if m.log.Enabled(r.Context(), slog.LevelDebug) {
 			m.log.Debug("request", "method", logring.Clip(method), "uri", logring.Clip(uri),
 				"status", sw.code(), "remote", r.RemoteAddr, "took", took)
 		}
 	}()
-	m.dispatch(sw, r, route)
+	m.dispatch(sw, r)
 }
 
 // dispatch passes a request to its router, unless one of the checks that apply to every request refuses it.
-func (m *middleware) dispatch(w http.ResponseWriter, r *http.Request, route pathPolicy) {
-	c := connOf(r)
-	if c != nil {
-		c.request = requestState{
-			arrived: time.Now(), isConsumer: isConsumer(r, route.policy), firstBarrier: m.barriers.next(),
-		}
-		if c.request.isConsumer {
-			if err := m.admit(r, c); err != nil {
-				m.fail(w, r, err)
-				return
-			}
-		}
-		if !c.HasSlot() {
-			w.Header().Set("Connection", "close")
-		}
+func (m *middleware) dispatch(w http.ResponseWriter, r *request) {
+	var notAdmitted error
+	if isConsumer(r) {
+		notAdmitted = m.admit(r)
+	}
+	if !r.HasSlot() {
+		w.Header().Set("Connection", "close")
 	}
 	switch {
-	case m.https && !route.plainHTTP && c.Conn.Conn.(*tlsOrPlain).secure.Load() == nil:
+	case notAdmitted != nil:
+		m.fail(w, r, notAdmitted)
+	case m.https && !r.route.plainHTTP && !r.UsesTLS():
 		m.refusePlainHTTP(w, r)
-	case m.crossOrigin.Check(r) != nil:
+	case m.crossOrigin.Check(r.Request) != nil:
 		m.refuse(w, r, errCrossSite)
 	default:
-		if refusal, ok := limitSize(w, r, route.takesBody); !ok {
+		if refusal, ok := limitSize(w, r, r.route.takesBody); !ok {
 			m.refuse(w, r, refusal)
-		} else if route.isOwn {
-			m.routes.own.ServeHTTP(w, r)
 		} else {
-			m.routes.legacy.ServeHTTP(w, r)
+			m.routes.serve(w, r)
 		}
 	}
 }
 
 // recovered responds with 500 after a panic. If the response has already begun, it aborts the connection, so that the
 // client does not take a partial response for a complete one.
-func (m *middleware) recovered(w *statusWriter, r *http.Request, p any) {
+func (m *middleware) recovered(w *statusWriter, r *request, p any) {
 	if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 		panic(http.ErrAbortHandler)
 	}
@@ -110,7 +101,7 @@ const (
 
 // limitSize rejects oversized URLs and bodies. For routes that take no body, it reads and discards the body first, as
 // nsqlookupd does.
-func limitSize(w http.ResponseWriter, r *http.Request, takesBody bool) (refusal apiError, ok bool) {
+func limitSize(w http.ResponseWriter, r *request, takesBody bool) (refusal apiError, ok bool) {
 	switch {
 	case len(r.RequestURI) > maxURL:
 		return errURLTooLong, false
@@ -130,7 +121,7 @@ func limitSize(w http.ResponseWriter, r *http.Request, takesBody bool) (refusal 
 }
 
 // refusePlainHTTP responds like nsqd, which makes NSQ's programs retry over HTTPS.
-func (m *middleware) refusePlainHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *middleware) refusePlainHTTP(w http.ResponseWriter, r *request) {
 	m.metrics.countRefusal("tls_required") // This is not logged, because NSQ's programs always try HTTP first.
 	w.Header().Set("Connection", "close")
 	if strings.HasPrefix(r.URL.Path, v1Prefix) {
@@ -143,56 +134,20 @@ func (m *middleware) refusePlainHTTP(w http.ResponseWriter, r *http.Request) {
 	}{errTLSRequired.message, r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).Port})
 }
 
-// allowLongResponse prepares a streamed or delayed response. It clears the read deadline, whose expiry net/http would
-// mistake for a disconnect, and turns off buffering in nginx.
-func allowLongResponse(w http.ResponseWriter) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // This fails only for a test's recorder.
-	w.Header().Set("X-Accel-Buffering", "no")
-}
-
-// statusWriter records the status code of a response.
-type statusWriter struct {
-	http.ResponseWriter
-	status   int  // status is 0 until the response begins.
-	longPoll bool // longPoll marks a long poll, which is left out of the latency histogram.
-	lookup   lookupOutcome
-}
-
-func (w *statusWriter) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
-	}
-	w.ResponseWriter.WriteHeader(status)
-}
-
-func (w *statusWriter) Write(b []byte) (int, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
-	}
-	return w.ResponseWriter.Write(b)
-}
-
-// Unwrap lets http.ResponseController reach the connection.
-func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// code returns the status code. Like net/http, it defaults to 200 if the handler wrote nothing.
-func (w *statusWriter) code() int { return cmp.Or(w.status, http.StatusOK) }
-
 // admin requires admin access, and writes one audit log line for each request that has it.
-func (m *middleware) admin(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		by := m.auth.AdminBy(r)
+func (m *middleware) admin(next handler) handler {
+	return func(w http.ResponseWriter, r *request) {
+		by := m.auth.AdminBy(r.Request)
 		if by == "" {
 			m.refuse(w, r, errForbidden)
 			return
 		}
-		allowLongResponse(w)
-		sw := &statusWriter{ResponseWriter: w}
+		r.AllowLongResponse(w)
 		method, uri, completed := r.Method, r.RequestURI, false
 		defer func() { // An aborted download must be logged too, because it has still exposed data.
 			attrs := []slog.Attr{
 				slog.String("method", method), slog.String("uri", logring.Clip(uri)), slog.String("allowed_by", by),
-				slog.String("remote", r.RemoteAddr), slog.Int("status", sw.code()),
+				slog.String("remote", r.RemoteAddr), slog.Int("status", r.response.code()),
 			}
 			if index := w.Header()[api.HeaderIndex]; len(index) > 0 {
 				attrs = append(attrs, slog.String("index", index[0]))
@@ -202,43 +157,43 @@ func (m *middleware) admin(next http.Handler) http.Handler {
 			}
 			m.log.LogAttrs(r.Context(), slog.LevelInfo, "admin request", attrs...)
 		}()
-		next.ServeHTTP(sw, r)
+		next(w, r)
 		completed = true
-	})
+	}
 }
 
 // unaudited requires admin access, but writes no audit log line.
-func (m *middleware) unaudited(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.auth.AdminBy(r) == "" {
+func (m *middleware) unaudited(next handler) handler {
+	return func(w http.ResponseWriter, r *request) {
+		if m.auth.AdminBy(r.Request) == "" {
 			m.refuse(w, r, errForbidden)
 			return
 		}
-		next.ServeHTTP(w, r)
-	})
+		next(w, r)
+	}
 }
 
 // reader requires a token for reading, if any is configured.
-func (m *middleware) reader(next http.Handler) http.Handler { return m.withToken(m.auth.MayRead, next) }
+func (m *middleware) reader(next handler) handler { return m.withToken(m.auth.MayRead, next) }
 
 // writer requires a token for changes, if any is configured.
-func (m *middleware) writer(next http.Handler) http.Handler {
+func (m *middleware) writer(next handler) handler {
 	return m.withToken(m.auth.MayWrite, next)
 }
 
 // withToken responds with 401 unless allowed accepts the request.
-func (m *middleware) withToken(allowed func(*http.Request) bool, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if allowed(r) {
-			next.ServeHTTP(w, r)
+func (m *middleware) withToken(allowed func(*http.Request) bool, next handler) handler {
+	return func(w http.ResponseWriter, r *request) {
+		if allowed(r.Request) {
+			next(w, r)
 			return
 		}
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lookupd"`)
 		m.logRefusal(r, errUnauthorized)
 		reason := "this needs a token"
-		if _, hasToken := auth.BearerToken(r); hasToken {
+		if _, hasToken := auth.BearerToken(r.Request); hasToken {
 			reason = "this token is not accepted"
 		}
 		m.fail(w, r, fmt.Errorf("%w: %s", errUnauthorized, reason))
-	})
+	}
 }

@@ -48,15 +48,15 @@ func networksOf(v *store.View) *networks {
 
 // of returns the client's network, or "" if it has none. ?network= takes precedence over the listener's network, and
 // that over the most specific range that contains the client's address.
-func (n *networks) of(r *http.Request, query url.Values) (string, error) {
+func (n *networks) of(r *request, query url.Values) (string, error) {
 	if name := query.Get("network"); name != "" {
 		if network, _, err := registry.ParseNetwork(name); err == nil && n.names[network] {
 			return network, nil
 		}
 		return "", fmt.Errorf("%w: no nsqd has an address in %.64q", errUnknownNetwork, name)
 	}
-	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok && c.network != "" {
-		return c.network, nil
+	if network := r.Client().Network; network != "" {
+		return network, nil
 	}
 	if len(n.clients) == 0 {
 		return "", nil
@@ -86,7 +86,7 @@ type clientNetwork struct {
 }
 
 // of returns the client's network in the state v.
-func (c *networkCache) of(v *store.View, r *http.Request, query url.Values) (clientNetwork, error) {
+func (c *networkCache) of(v *store.View, r *request, query url.Values) (clientNetwork, error) {
 	return c.choose(v, func(n *networks) (string, error) { return n.of(r, query) })
 }
 
@@ -112,7 +112,7 @@ func (c *networkCache) choose(v *store.View, nameIn func(*networks) (string, err
 }
 
 // announced translates an nsqd's HTTP address in the client's network back to the address that the nsqd announces.
-func (wr *writer) announced(r *http.Request, query url.Values, topic, node string) (string, error) {
+func (wr *writer) announced(r *request, query url.Values, topic, node string) (string, error) {
 	if _, err := wr.awaitQuorum(); err != nil {
 		return "", err
 	}
@@ -142,14 +142,14 @@ func seenAddresses(v *store.View, announced registry.ProducerInfo) (all []api.Se
 	return all
 }
 
-func (q *queries) listAddresses(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) listAddresses(w http.ResponseWriter, r *request, query url.Values) error {
 	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		return api.Addresses{Addresses: v.Addresses()}, nil
 	})
 }
 
 // setAddress sets or removes where clients in a network reach an nsqd.
-func (wr *writer) setAddress(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) setAddress(w http.ResponseWriter, r *request, query url.Values) error {
 	remove, err := boolParam(query, "remove")
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ const (
 )
 
 // producers lists the registered nsqds with their sessions, one page at a time.
-func (q *queries) producers(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) producers(w http.ResponseWriter, r *request, query url.Values) error {
 	state := query.Get("state")
 	if !slices.Contains([]string{"", api.SessionOpen, api.SessionSuspended, api.SessionOrphan}, state) {
 		return errInvalidState
@@ -56,7 +56,7 @@ func (q *queries) producers(w http.ResponseWriter, r *http.Request, query url.Va
 	})
 }
 
-func (q *queries) showProducer(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) showProducer(w http.ResponseWriter, r *request, query url.Values) error {
 	id, known := registry.ProducerID(r.PathValue("producer")), q.sessionStates(r.Context())
 	return q.serveUncached(w, r, query, q.node.View, func(v *store.View) (any, error) {
 		info, sessions, found := v.Producer(id)
@@ -134,7 +134,7 @@ func (k sessionStates) session(state registry.SessionState) api.ProducerSession 
 func seconds(d time.Duration) *float64 { return new(d.Round(time.Millisecond).Seconds()) }
 
 // nsqds lists the nsqds that publishers can use. Those in the zone given by ?zone= come first.
-func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) nsqds(w http.ResponseWriter, r *request, query url.Values) error {
 	zone := query.Get("zone")
 	cacheKey := api.PathNSQDs + "?zone=" + zone
 	if query.Has("wait") {
@@ -168,7 +168,7 @@ func (q *queries) nsqds(w http.ResponseWriter, r *http.Request, query url.Values
 const exporterPort = "9117"
 
 // targets lists the Prometheus exporters that run beside the nsqds, all at one port.
-func (q *queries) targets(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) targets(w http.ResponseWriter, r *request, query url.Values) error {
 	port := exporterPort
 	if query.Has("port") {
 		port = query.Get("port")
@@ -197,7 +197,7 @@ func (q *queries) targets(w http.ResponseWriter, r *http.Request, query url.Valu
 }
 
 // setDrain starts or cancels the drain of an nsqd.
-func (wr *writer) setDrain(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) setDrain(w http.ResponseWriter, r *request, query url.Values) error {
 	on, err := boolParam(query, "drain")
 	if err != nil || !query.Has("drain") {
 		return errInvalidDrain

@@ -43,14 +43,14 @@ type processHandlers struct {
 	closing <-chan struct{}
 }
 
-func (p *processHandlers) showConfig(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+func (p *processHandlers) showConfig(w http.ResponseWriter, _ *request, _ url.Values) error {
 	writeDocument(w, api.Settings{SeenBy: p.name(), Version: p.version, Settings: p.process.Settings()})
 	return nil
 }
 
-func (p *processHandlers) setLogLevel(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (p *processHandlers) setLogLevel(w http.ResponseWriter, r *request, query url.Values) error {
 	level := query.Get("level")
-	before, err := p.process.SetLogLevel(level, p.auth.AdminBy(r)+" "+r.RemoteAddr)
+	before, err := p.process.SetLogLevel(level, p.auth.AdminBy(r.Request)+" "+r.RemoteAddr)
 	if err == nil {
 		writeDocument(w, api.LogLevel{Level: level, Before: before})
 	}
@@ -59,14 +59,15 @@ func (p *processHandlers) setLogLevel(w http.ResponseWriter, r *http.Request, qu
 
 // logs returns the handler for recent log lines. With ?follow, it streams until the client or the server closes.
 func (p *processHandlers) logs() endpoint {
-	following := limitConcurrency(maxFollowers, func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	following := limitConcurrency(maxFollowers, func(w http.ResponseWriter, r *request, query url.Values) error {
 		next, err := p.latestLines(w, query)
 		if err == nil && r.Method != http.MethodHead {
+			defer r.RequireAcks()()
 			p.follow(w, r, next)
 		}
 		return err
 	})
-	return func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	return func(w http.ResponseWriter, r *request, query url.Values) error {
 		follow, err := boolParam(query, "follow")
 		if err != nil {
 			return err
@@ -94,7 +95,7 @@ func (p *processHandlers) latestLines(w http.ResponseWriter, query url.Values) (
 
 // follow streams log lines, starting at line number next. A slow client never blocks the logger: it misses lines, and
 // is told how many.
-func (p *processHandlers) follow(w http.ResponseWriter, r *http.Request, next uint64) {
+func (p *processHandlers) follow(w http.ResponseWriter, r *request, next uint64) {
 	for {
 		lines, first, more := p.process.Log().From(next)
 		if lost := first - next; lost > 0 {

@@ -28,7 +28,7 @@ func TestLogFollowerIsToldOfASingleSkippedLine(t *testing.T) {
 	close(closing)
 	handlers := &processHandlers{process: logOnly{ring: ring}, closing: closing}
 	response := httptest.NewRecorder()
-	handlers.follow(response, httptest.NewRequest(http.MethodGet, "/v1/logs?follow", nil), next)
+	handlers.follow(response, &request{Request: httptest.NewRequest(http.MethodGet, "/v1/logs?follow", nil)}, next)
 	if got := response.Body.String(); !strings.HasPrefix(got, "... 1 ") || !strings.HasSuffix(got, "line 1\nline 2\n") {
 		t.Errorf("got %q, want a notice and the last two lines", got)
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/cache"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -29,9 +28,6 @@ type reader struct {
 	networks           *networkCache
 	cache              cache.Responses[*networks]
 	compressor         *cache.Compressor
-	inFlight           cache.InFlight
-	queue              *admission.Queue
-	barriers           *barrierLog
 	scans              chan struct{} // scans is a semaphore for scans of the whole registry.
 }
 
@@ -68,7 +64,7 @@ func parseConsistency(query url.Values) (cluster.Consistency, error) {
 // serveCached responds with the JSON that read returns for the client's network, and caches it under key. It returns
 // the log index of the state that it has read, also if read fails.
 func (rd *reader) serveCached(
-	w http.ResponseWriter, r *http.Request, query url.Values, key string, read discoveryRead,
+	w http.ResponseWriter, r *request, query url.Values, key string, read discoveryRead,
 ) (index uint64, err error) {
 	info, err := rd.await(r, query)
 	if err != nil {
@@ -79,23 +75,10 @@ func (rd *reader) serveCached(
 		rd.setReadHeaders(w, info.ReadInfo)
 	}
 	if err == nil {
-		rd.send(w, r, body)
+		setJSONHeaders(w)
+		r.Send(w, rd.encodeFor(w, r, body))
 	}
 	return info.Index, err
-}
-
-// send writes a response.
-func (rd *reader) send(w http.ResponseWriter, r *http.Request, response *cache.Body) {
-	body := rd.encodeFor(w, r, response)
-	switch c := connOf(r); {
-	case c == nil:
-	case len(body) > maxCorkedBody:
-		defer rd.inFlight.Add(body, c.socket)()
-	case r.ProtoAtLeast(1, 1): // net/http then ends the response with another write after the handler has returned.
-		c.corked = true
-		defer func() { c.corked = false }()
-	}
-	writeBytes(w, http.StatusOK, body)
 }
 
 // beginScan waits for the scans before it, for at most ScanTimeout. Only one runs at a time, which leaves CPU time for
@@ -122,16 +105,8 @@ func (rd *reader) scan(fn func(*store.View) error) error {
 }
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
-func (rd *reader) await(r *http.Request, query url.Values) (readInfo, error) {
-	return rd.awaitWithPolicy(r.Context(), rd.routes.policyOf(r).policy, query, func() (cluster.ReadInfo, error) {
-		if c := connOf(r); c != nil && c.request.firstBarrier > 0 {
-			if info, ok := rd.barriers.since(c.request.firstBarrier); ok {
-				return info, nil
-			}
-		}
-		defer rd.resume(r)
-		return rd.barriers.run(rd.awaitQuorum)
-	})
+func (rd *reader) await(r *request, query url.Values) (readInfo, error) {
+	return rd.awaitWithPolicy(r.Context(), r.route.policy, query, r.Barrier)
 }
 
 // awaitWithPolicy is await for a read that is not tied to one request. It calls barrier unless the query asks for
@@ -185,13 +160,13 @@ func (rd *reader) awaitStale(ctx context.Context, mode readMode, reason string) 
 }
 
 // cached returns the cached response for the client's network, or nil, and the log index at which it was current.
-func (rd *reader) cached(r *http.Request, query url.Values, key string) (*cache.Body, uint64) {
+func (rd *reader) cached(r *request, query url.Values, key string) (*cache.Body, uint64) {
 	return rd.cache.Get(key, func(n *networks) (string, error) { return n.of(r, query) })
 }
 
 // render returns the body for serveCached, and sets info.Index.
 func (rd *reader) render(
-	r *http.Request, query url.Values, key string, info *readInfo, read discoveryRead,
+	r *request, query url.Values, key string, info *readInfo, read discoveryRead,
 ) (body *cache.Body, err error) {
 	var cachedAt uint64
 	cacheable := !info.mode.isCorrected()
@@ -203,14 +178,14 @@ func (rd *reader) render(
 	if cacheable && isCurrent() {
 		return body, nil
 	}
-	policy := rd.routes.policyOf(r).policy
+	policy := r.route.policy
 	if !policy.singleTopic {
 		end, err := rd.beginScan()
 		if err != nil {
 			return nil, err
 		}
 		defer end()
-		if hasLeft(r) {
+		if r.ClientLeft() {
 			return nil, errQueueTimeout
 		}
 	} else if cacheable {
@@ -252,7 +227,7 @@ func (rd *reader) render(
 
 // serveUncached responds with the JSON that read returns. Pass node.View as view, or scan for an expensive read.
 func (rd *reader) serveUncached(
-	w http.ResponseWriter, r *http.Request, query url.Values, view func(func(*store.View) error) error,
+	w http.ResponseWriter, r *request, query url.Values, view func(func(*store.View) error) error,
 	read func(*store.View) (any, error),
 ) error {
 	info, err := rd.await(r, query)

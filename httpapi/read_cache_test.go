@@ -163,9 +163,13 @@ func TestConcurrentMissesShareOneLookup(t *testing.T) {
 	for range readers {
 		go func() { bodies <- p.lookupAddress("t") }()
 	}
-	for range readers {
-		p.slow <- struct{}{} // This lets one reader pass its barrier.
-	}
+	testutil.Eventually(t, func() error {
+		if n := p.reading.Load(); n < readers {
+			return fmt.Errorf("%d readers wait for their barriers", n)
+		}
+		return nil
+	})
+	close(p.slow)
 	<-held.opened
 	close(held.letGo)
 	first := <-bodies

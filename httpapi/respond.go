@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/logring"
@@ -25,13 +26,11 @@ type responder struct {
 	metrics   *Metrics
 	clients   *clients.Recorder
 	leader    func() string
-	routes    *router
-
-	connections connectionLimits
+	capacity  front.Limits
 }
 
 // fail writes an error response. nsqlookupd's routes get its format, and lookupd's own routes get an api.Error.
-func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
+func (rs *responder) fail(w http.ResponseWriter, r *request, err error) {
 	apiErr, known := toAPIError(err)
 	if !known {
 		rs.log.Error("HTTP request failed", "uri", logring.Clip(r.RequestURI), "err", err)
@@ -50,12 +49,12 @@ func (rs *responder) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("Connection", "close")
 		w.Header().Set(api.HeaderError, apiErr.message)
 		rs.setLeaderHeader(w, "")
-		if rs.routes.policyOf(r).empty503 {
+		if r.route.empty503 {
 			w.WriteHeader(apiErr.status)
 			return
 		}
 	}
-	if !rs.routes.policyOf(r).isOwn {
+	if !r.route.isOwn {
 		message := apiErr.message
 		if apiErr == errUnknownNetwork { // Add the details, because NSQ clients log only this field.
 			message = err.Error()
@@ -117,9 +116,13 @@ func writeDocument(w http.ResponseWriter, body any) {
 	writeBytes(w, http.StatusOK, bytes.ReplaceAll(b.Bytes(), []byte("<"), []byte(`\u003c`)))
 }
 
-func writeBytes(w http.ResponseWriter, status int, body []byte) {
+func setJSONHeaders(w http.ResponseWriter) {
 	w.Header()[headerType] = typeJSON
 	w.Header()[headerNSQ] = nsqOne
+}
+
+func writeBytes(w http.ResponseWriter, status int, body []byte) {
+	setJSONHeaders(w)
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // A write fails only if the client has disconnected.
 }
@@ -131,13 +134,13 @@ func writeDone(w http.ResponseWriter) {
 }
 
 // refuse rejects a request from a misbehaving or unauthorized client, and closes its connection.
-func (rs *responder) refuse(w http.ResponseWriter, r *http.Request, e apiError) {
+func (rs *responder) refuse(w http.ResponseWriter, r *request, e apiError) {
 	w.Header().Set("Connection", "close")
 	rs.logRefusal(r, e)
 	rs.fail(w, r, fmt.Errorf("%w: %s", e, http.StatusText(e.status)))
 }
 
-func (rs *responder) logRefusal(r *http.Request, e apiError) {
+func (rs *responder) logRefusal(r *request, e apiError) {
 	rs.metrics.countRefusal(strings.ToLower(e.message))
 	rs.warnRefused(r, e.message, e)
 }
@@ -145,7 +148,7 @@ func (rs *responder) logRefusal(r *http.Request, e apiError) {
 // limitConcurrency responds with 503 while limit requests are already in progress.
 func limitConcurrency(limit int, next endpoint) endpoint {
 	slots := make(chan struct{}, limit)
-	return func(w http.ResponseWriter, r *http.Request, query url.Values) error {
+	return func(w http.ResponseWriter, r *request, query url.Values) error {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -158,12 +161,12 @@ func limitConcurrency(limit int, next endpoint) endpoint {
 }
 
 // endpoint is a handler that receives the parsed query and returns an error instead of writing it.
-type endpoint func(w http.ResponseWriter, r *http.Request, query url.Values) error
+type endpoint func(w http.ResponseWriter, r *request, query url.Values) error
 
-func (rs *responder) endpoint(h endpoint) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func (rs *responder) endpoint(h endpoint) handler {
+	return func(w http.ResponseWriter, r *request) {
 		query, err := url.ParseQuery(r.URL.RawQuery)
-		if err != nil && !rs.routes.policyOf(r).lenientQuery {
+		if err != nil && !r.route.lenientQuery {
 			err = errInvalidRequest
 		} else {
 			err = h(w, r, query)
@@ -178,5 +181,5 @@ func (rs *responder) endpoint(h endpoint) http.Handler {
 			rs.warnRefused(r, apiErr.message, err)
 		}
 		rs.fail(w, r, err)
-	})
+	}
 }

@@ -34,7 +34,7 @@ type pathPolicy struct {
 func newRouter(rs *responder, legacy, own []route) *router {
 	rt := &router{legacy: httprouter.New(), own: http.NewServeMux(), exact: map[string]pathPolicy{}}
 	failWith := func(err error) http.Handler {
-		return rs.endpoint(func(http.ResponseWriter, *http.Request, url.Values) error { return err })
+		return rs.endpoint(func(http.ResponseWriter, *request, url.Values) error { return err })
 	}
 	rt.legacy.NotFound, rt.legacy.MethodNotAllowed = failWith(errNotFound), failWith(errMethodNotAllowed)
 	for _, row := range legacy {
@@ -53,16 +53,16 @@ func newRouter(rs *responder, legacy, own []route) *router {
 		}
 	}
 	for path, allowed := range methods {
-		rt.own.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+		rt.own.Handle(path, handler(func(w http.ResponseWriter, r *request) {
 			w.Header().Set("Allow", strings.Replace(strings.Join(allowed, ", "), "GET", "GET, HEAD", 1))
 			refusal := errMethodNotAllowed
 			refusal.hint = "use " + strings.Join(allowed, " or ")
 			rs.fail(w, r, fmt.Errorf("%w: %s is not possible here", refusal, r.Method))
-		})
+		}))
 	}
-	rt.own.HandleFunc(v1Prefix, func(w http.ResponseWriter, r *http.Request) {
+	rt.own.Handle(v1Prefix, handler(func(w http.ResponseWriter, r *request) {
 		rs.fail(w, r, fmt.Errorf("%w: there is no route %s", errNotFound, logring.Clip(r.URL.Path)))
-	})
+	}))
 	return rt
 }
 
@@ -77,6 +77,28 @@ func (rt *router) addPolicy(row route, isOwn bool) {
 	} else {
 		rt.prefixes = append(rt.prefixes, p)
 	}
+}
+
+// routed carries a request through the two routers, which know only the types of net/http. The request's context could
+// do so too, but that would copy the request for each lookup.
+type routed struct {
+	http.ResponseWriter
+	request *request
+}
+
+// serve calls the handler of a request.
+func (rt *router) serve(w http.ResponseWriter, r *request) {
+	if r.route.isOwn {
+		rt.own.ServeHTTP(routed{w, r}, r.Request)
+	} else {
+		rt.legacy.ServeHTTP(routed{w, r}, r.Request)
+	}
+}
+
+// ServeHTTP is the other end of router.serve.
+func (h handler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	carrier := w.(routed)
+	h(carrier.ResponseWriter, carrier.request)
 }
 
 // policyOf returns the policy for the path of a request, whether or not a handler exists for it.

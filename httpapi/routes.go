@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"net/http/pprof"
+	"net/url"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -11,8 +12,8 @@ import (
 // route is one row of the route table. CONTRIBUTING.md says how to document a new one.
 type route struct {
 	method, path string
-	access       func(http.Handler) http.Handler
-	handler      http.Handler
+	access       func(handler) handler
+	handler      handler
 	policy       policy
 }
 
@@ -34,24 +35,30 @@ type policy struct {
 	// evidence, if set, lets a peer fall back before it has caught up. It reports whether the peer knows anything about
 	// what the request asks for. An empty list would make some clients disconnect from their nsqds.
 	evidence func(v fallback.View, topic string) bool
+	// needsHold, if set, reports whether a request is refused unless it can be held.
+	needsHold func(url.Values) bool
 }
 
 const get, post, put, del = http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete
 
-func anyone(next http.Handler) http.Handler { return next }
+func anyone(next handler) handler { return next }
+
+func always(url.Values) bool { return true }
 
 // watchPolicy is the policy of /v1/watch. Its streams, which outlive the request that starts them, need it too.
 func watchPolicy() policy {
-	return policy{forConsumers: true, client: api.ClientConsumer, topicOptional: true, evidence: watchHasNSQDs}
+	return policy{
+		forConsumers: true, client: api.ClientConsumer, topicOptional: true, evidence: watchHasNSQDs, needsHold: always,
+	}
 }
 
 // legacyRoutes returns nsqlookupd's routes.
 func (s *Server) legacyRoutes() []route {
 	e, q, wr := s.endpoint, s.queries, s.writer
 	read, write, admin := s.guard.reader, s.guard.writer, s.guard.admin
-	profiling, index := policy{group: api.PathPprof, takesBody: true}, http.HandlerFunc(pprof.Index)
+	profiling, index := policy{group: api.PathPprof, takesBody: true}, standard(pprof.Index)
 	return []route{
-		{get, api.PathPing, anyone, http.HandlerFunc(ping), policy{plainHTTP: true}},
+		{get, api.PathPing, anyone, ping, policy{plainHTTP: true}},
 		{get, api.PathInfo, anyone, e(q.info), policy{forConsumers: true, lenientQuery: true}},
 		// nsqd calls this route. It cannot send a token and may not trust the certificate. After any error it would
 		// create the topic without its channels, which would then miss messages.
@@ -60,6 +67,7 @@ func (s *Server) legacyRoutes() []route {
 		}},
 		{get, api.PathLookup, read, e(q.lookup), policy{
 			forConsumers: true, singleTopic: true, empty503: true, client: api.ClientConsumer, evidence: topicHasNSQDs,
+			needsHold: waitsWithIndex,
 		}},
 		{get, api.PathTopics, read, e(q.topics), policy{
 			forConsumers: true, lenientQuery: true, client: api.ClientHTTP, evidence: hasTopics,
@@ -87,10 +95,10 @@ func (s *Server) legacyRoutes() []route {
 		{get, api.PathPprof + "/goroutine", admin, index, profiling},
 		{get, api.PathPprof + "/heap", admin, index, profiling},
 		{get, api.PathPprof + "/threadcreate", admin, index, profiling},
-		{get, api.PathPprof + "/cmdline", admin, http.HandlerFunc(pprof.Cmdline), profiling},
-		{get, api.PathPprof + "/profile", admin, http.HandlerFunc(pprof.Profile), profiling},
-		{get, api.PathPprof + "/symbol", admin, http.HandlerFunc(pprof.Symbol), profiling},
-		{post, api.PathPprof + "/symbol", admin, http.HandlerFunc(pprof.Symbol), profiling},
+		{get, api.PathPprof + "/cmdline", admin, standard(pprof.Cmdline), profiling},
+		{get, api.PathPprof + "/profile", admin, standard(pprof.Profile), profiling},
+		{get, api.PathPprof + "/symbol", admin, standard(pprof.Symbol), profiling},
+		{post, api.PathPprof + "/symbol", admin, standard(pprof.Symbol), profiling},
 	}
 }
 
@@ -112,12 +120,12 @@ func (s *Server) ownRoutes() []route {
 	probe, ui := policy{plainHTTP: true}, policy{group: uiPrefix, disabled: !s.cfg.UI}
 	noProcess := s.cfg.Process == nil
 	return []route{
-		{get, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
-		{get, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
+		{get, api.PathLivez, anyone, s.probes.livez, probe},
+		{get, api.PathReadyz, anyone, s.probes.readyz, probe},
 		// HAProxy's health check sends OPTIONS unless its configuration names a method.
-		{http.MethodOptions, api.PathLivez, anyone, http.HandlerFunc(s.probes.livez), probe},
-		{http.MethodOptions, api.PathReadyz, anyone, http.HandlerFunc(s.probes.readyz), probe},
-		{get, api.PathMetrics, anyone, s.cfg.Metrics, probe},
+		{http.MethodOptions, api.PathLivez, anyone, s.probes.livez, probe},
+		{http.MethodOptions, api.PathReadyz, anyone, s.probes.readyz, probe},
+		{get, api.PathMetrics, anyone, standard(s.cfg.Metrics.ServeHTTP), probe},
 		{get, api.PathStatus, anyone, e(diagnosis.status), policy{}},
 		{get, api.PathCheck, anyone, e(diagnosis.check), policy{}},
 		{get, api.PathAutopilot, anyone, e(members.autopilot), policy{}},
@@ -128,10 +136,12 @@ func (s *Server) ownRoutes() []route {
 		{get, api.PathProducers + "/{producer}", read, e(q.showProducer), policy{}},
 		{get, api.PathV1Topics, read, e(q.listTopics), policy{}},
 		{get, api.PathV1Topics + "/{topic}", read, e(q.showTopic), policy{}},
-		{get, api.PathNSQDs, read, e(q.nsqds), policy{forConsumers: true, client: api.ClientHTTP, evidence: hasNSQDs}},
+		{get, api.PathNSQDs, read, e(q.nsqds), policy{
+			forConsumers: true, client: api.ClientHTTP, evidence: hasNSQDs, needsHold: waitsWithIndex,
+		}},
 		{get, api.PathTargets, read, e(q.targets), policy{forConsumers: true}},
 		{get, api.PathHistory, read, e(q.history), policy{}},
-		{get, api.PathEvents, read, e(s.polls.events), policy{forConsumers: true}},
+		{get, api.PathEvents, read, e(s.polls.events), policy{forConsumers: true, needsHold: always}},
 		{get, api.PathWatch, read, e(s.watches.serve), watchPolicy()},
 		{get, api.PathAddresses, read, e(q.listAddresses), policy{}},
 		{get, api.PathUnused, read, e(q.listUnused), policy{}},

@@ -43,7 +43,7 @@ func allRoutes() []route {
 // TestEachRouteGetsItsPolicy fails if a row is shadowed by another with the same path or prefix.
 func TestEachRouteGetsItsPolicy(t *testing.T) {
 	t.Parallel()
-	routes := New(DefaultConfig()).routes
+	routes := New(DefaultConfig()).guard.routes
 	for _, row := range allRoutes() {
 		path := regexp.MustCompile(`{\w+}`).ReplaceAllString(row.path, "name")
 		got := routes.policyOf(httptest.NewRequest(row.method, path, nil))
@@ -58,19 +58,19 @@ func TestNewRouteIsOneRow(t *testing.T) {
 	t.Parallel()
 	s := New(DefaultConfig())
 	s.leader = func() string { return "" }
-	echo := s.endpoint(func(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+	echo := s.endpoint(func(w http.ResponseWriter, r *request, _ url.Values) error {
 		body, err := io.ReadAll(r.Body)
 		writeText(w, http.StatusOK, r.PathValue("name")+string(body))
 		return err
 	})
-	s.routes = newRouter(s.responder, s.legacyRoutes(), append(s.ownRoutes(),
+	s.guard.routes = newRouter(s.responder, s.legacyRoutes(), append(s.ownRoutes(),
 		route{get, "/echo/{name}", anyone, echo, policy{takesBody: true}},
 		route{put, "/echo/{name}", anyone, echo, policy{takesBody: true}},
 	))
 	for method, want := range map[string]string{get: "ab", put: "ab", del: `"hint":"use GET or PUT"`} {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(method, "/echo/a", strings.NewReader("b"))
 		s.Handler().ServeHTTP(w, r)
-		if label := s.routes.policyOf(r).label; !strings.Contains(w.Body.String(), want) || label != "/echo" {
+		if label := s.guard.routes.policyOf(r).label; !strings.Contains(w.Body.String(), want) || label != "/echo" {
 			t.Errorf("%s: got %s with the label %s, want %s", method, w.Body, label, want)
 		}
 	}

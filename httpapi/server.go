@@ -4,25 +4,21 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/httpapi/internal/admission"
 	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/httpapi/internal/cache"
-	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/fallback"
 	"github.com/lookupd/lookupd/internal/logring"
@@ -99,18 +95,13 @@ type sessions interface {
 
 // limits holds timeouts and capacities that users cannot configure. They are fields so that tests can lower them.
 type limits struct {
-	HeaderTimeout     time.Duration
-	ReadTimeout       time.Duration
-	WriteTimeout      time.Duration // WriteTimeout applies to each write, not to the whole response.
-	IdleTimeout       time.Duration
+	front.Timeouts
 	QuorumTimeout     time.Duration // QuorumTimeout is how long a read or write waits for the cluster.
-	QueueTimeout      time.Duration // QueueTimeout is how long a consumer's request waits for CPU time.
-	SlotTimeout       time.Duration // SlotTimeout is how long it waits for a connection slot.
 	ScanTimeout       time.Duration // ScanTimeout is how long a scan of the whole registry waits for others.
-	MinIdle           time.Duration // MinIdle is how long a connection is idle before a new one may replace it.
-	LongPolls         int           // LongPolls limits concurrent long polls; 0 means 80% of the connections.
+	LongPolls         int           // LongPolls limits held requests; 0 means 80% of the connections.
 	BookmarkInterval  time.Duration // BookmarkInterval is how often an idle event stream sends its index.
 	HeartbeatInterval time.Duration // HeartbeatInterval is how often an idle watch gets a message.
+	MinWatchLifetime  time.Duration // A watch ends after between one and two times MinWatchLifetime.
 	// MaxWaitWithoutIndex is short, because a go-nsq consumer cannot stop while its lookup is in progress.
 	MaxWaitWithoutIndex time.Duration
 }
@@ -169,7 +160,8 @@ type Config struct {
 	// Registry limits the number of topics and channels that clients can create.
 	Registry session.Limits
 	// MaxConnections and MaxConnectionsPerAddress limit open connections, in total and per IP address. An idle
-	// connection is closed before a consumer is refused. See also Reserve.
+	// connection is closed before a consumer is refused. An address gets up to half as many again if its watches and
+	// long polls would otherwise leave its lookups fewer than that. See also Reserve.
 	MaxConnections, MaxConnectionsPerAddress int
 	limits                                   limits
 	// Now returns the current time. Tests replace it.
@@ -191,15 +183,19 @@ func DefaultConfig() Config {
 		Now:       time.Now,
 		Registry:  session.LimitsFor(session.DefaultRegistrations),
 		limits: limits{
-			HeaderTimeout:       5 * time.Second,
-			ReadTimeout:         10 * time.Second,
-			WriteTimeout:        30 * time.Second,
-			IdleTimeout:         120 * time.Second,
+			Timeouts: front.Timeouts{
+				HeaderTimeout: 5 * time.Second,
+				ReadTimeout:   10 * time.Second,
+				WriteTimeout:  30 * time.Second,
+				IdleTimeout:   120 * time.Second,
+				QueueTimeout:  5 * time.Second,
+				SlotTimeout:   2 * time.Second,
+				AckTimeout:    25 * time.Second,
+				MinIdle:       100 * time.Millisecond,
+			},
 			QuorumTimeout:       900 * time.Millisecond,
-			QueueTimeout:        5 * time.Second,
-			SlotTimeout:         2 * time.Second,
 			ScanTimeout:         10 * time.Second,
-			MinIdle:             100 * time.Millisecond,
+			MinWatchLifetime:    5 * time.Minute,
 			BookmarkInterval:    15 * time.Second,
 			HeartbeatInterval:   time.Second,
 			MaxWaitWithoutIndex: time.Second,
@@ -213,8 +209,7 @@ type Server struct {
 	*responder
 	auth    *auth.Authorizer
 	guard   *middleware
-	limiter *connlimit.Limiter
-	queue   *admission.Queue
+	front   *front.Server
 	cfg     Config
 	queries *queries
 	polls   *longPolls
@@ -222,13 +217,10 @@ type Server struct {
 	writer  *writer
 	probes  *probes
 
-	ctx     context.Context // ctx is canceled by Close, which ends streams and long polls.
+	ctx     context.Context // ctx is canceled by Close, which ends the background tasks.
 	stop    context.CancelFunc
 	running sync.WaitGroup
-
-	listener atomic.Pointer[limitedListener] // listener is the main listener, or nil before Open.
-	mu       sync.Mutex                      // mu is held during Open, and guards server.
-	server   *http.Server
+	opening sync.Mutex // opening keeps Close from waiting for the tasks while Open starts them.
 }
 
 // New returns a Server. Call Open to start listening.
@@ -245,35 +237,30 @@ func New(cfg Config) *Server {
 	if cfg.Overloaded == nil {
 		cfg.Overloaded = func() bool { return false }
 	}
-	queue := admission.New(cfg.limits.QueueTimeout)
-	s := &Server{cfg: cfg, limiter: newLimiter(cfg, queue), queue: queue}
-	cfg.Counters.server.Store(s)
+	s := &Server{cfg: cfg}
 	s.responder = &responder{
 		log: cfg.Logger, clientLog: logring.NewThrottle(cfg.Logger), metrics: cfg.Counters, clients: cfg.Clients,
-		leader:      func() string { return cfg.Cluster.Leader() },
-		connections: connectionLimits{total: cfg.MaxConnections, perAddress: cfg.MaxConnectionsPerAddress},
+		leader: func() string { return cfg.Cluster.Leader() },
+		capacity: front.Limits{
+			Max: cfg.MaxConnections, MaxPerAddress: cfg.MaxConnectionsPerAddress, Reserve: Reserve(cfg.MaxConnections),
+			MaxHeld: cmp.Or(cfg.limits.LongPolls, max(1, cfg.MaxConnections*4/5)), MaxHeaderBytes: maxHeader,
+		},
 	}
 	s.auth = auth.New(auth.Config{
 		AdminCIDR: cfg.AdminCIDR, AdminHosts: cfg.AdminHosts, AdminTokenFile: cfg.AdminTokenFile,
 		LookupTokenFile: cfg.LookupTokenFile, WriteTokenFile: cfg.WriteTokenFile,
 		AcceptCookies: cfg.UI, Now: cfg.Now, Log: s.clientLog,
 	})
-	s.guard = &middleware{
-		responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil,
-		queue: s.queue, barriers: &barrierLog{}, slotTimeout: cfg.limits.SlotTimeout,
-	}
+	s.guard = &middleware{responder: s.responder, auth: s.auth, now: cfg.Now, https: cfg.Certificate != nil}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	reads := &reader{
 		responder: s.responder, node: cfg.Cluster, limits: cfg.limits, staleWithoutQuorum: cfg.OnNoQuorumStale,
 		local: cfg.Local, tombstoneLifetime: cfg.TombstoneLifetime, networks: &networkCache{},
-		compressor: cache.NewCompressor(), queue: s.queue, barriers: s.guard.barriers, scans: make(chan struct{}, 1),
+		compressor: cache.NewCompressor(), scans: make(chan struct{}, 1),
 	}
-	s.polls = &longPolls{
-		reader: reads, changes: cfg.Cluster, closing: s.ctx,
-		slots: make(chan struct{}, cmp.Or(cfg.limits.LongPolls, max(1, cfg.MaxConnections*4/5))),
-	}
+	s.polls = &longPolls{reader: reads, changes: cfg.Cluster}
 	s.watches = &watches{
-		longPolls: s.polls, guard: s.guard, pacer: newWatchPacer(), streams: map[watchKey]*watchStream{},
+		longPolls: s.polls, auth: s.auth, pacer: newWatchPacer(), streams: map[watchKey]*watchStream{},
 	}
 	s.queries = &queries{reader: reads, polls: s.polls, sessions: cfg.Sessions, now: cfg.Now, version: cfg.Version}
 	s.writer = &writer{
@@ -285,110 +272,66 @@ func New(cfg Config) *Server {
 		node: cfg.Cluster, awaitQuorum: reads.awaitQuorum, filesUnusable: cfg.Closed,
 		staleWithoutQuorum: cfg.OnNoQuorumStale,
 	}
-	s.routes = newRouter(s.responder, s.legacyRoutes(), s.ownRoutes())
+	s.guard.routes = newRouter(s.responder, s.legacyRoutes(), s.ownRoutes())
+	s.front = s.newFront()
+	cfg.Counters.server.Store(s)
 	return s
+}
+
+// Reserve returns how many connections are accepted beyond Config.MaxConnections, for nsqds, probes and operators.
+func Reserve(maxConnections int) int { return max(1, min(64, maxConnections/4)) }
+
+func (s *Server) newFront() *front.Server {
+	listeners := []front.Listener{{Address: s.cfg.Address}}
+	for _, l := range s.cfg.NetworkListeners {
+		listeners = append(listeners, front.Listener(l))
+	}
+	return front.New(front.Config{
+		Listeners: listeners, Certificate: s.cfg.Certificate, Limits: s.capacity, Timeouts: s.cfg.limits.Timeouts,
+		Handler: s.guard.serve, Barrier: s.queries.awaitQuorum,
+		Clients: s.clients, Log: s.log, ClientLog: s.clientLog,
+		MemoryLow: func(open int) bool { return s.cfg.MemoryLow(open) || s.cfg.Overloaded() },
+		OnCount:   func(open int) { s.metrics.connections.Set(float64(open)) },
+		OnEvict: func(shortage front.Shortage) {
+			if shortage == "" {
+				s.metrics.closedIdle.Inc()
+			} else {
+				s.metrics.countRefusal(string(shortage))
+			}
+		},
+	})
 }
 
 // Open binds all listen addresses and starts serving.
 func (s *Server) Open() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.server != nil {
-		return errors.New("httpapi: already open")
-	}
-	stopQueue, err := s.queue.Start()
-	if err != nil {
+	s.opening.Lock()
+	defer s.opening.Unlock()
+	if err := s.front.Open(); err != nil {
 		return err
 	}
-	var listeners []*limitedListener
-	for _, spec := range append([]NetworkListener{{Address: s.cfg.Address}}, s.cfg.NetworkListeners...) {
-		listener, err := s.listen(spec)
-		if err != nil {
-			stopQueue()
-			for _, open := range listeners {
-				err = errors.Join(err, open.Close())
-			}
-			return err
-		}
-		listeners = append(listeners, listener)
-	}
-	s.listener.Store(listeners[0])
-	limits := s.cfg.limits
-	s.server = &http.Server{
-		Handler:           s.guard,
-		ReadHeaderTimeout: limits.HeaderTimeout,
-		ReadTimeout:       limits.ReadTimeout,
-		IdleTimeout:       limits.IdleTimeout,
-		ConnState:         func(c net.Conn, state http.ConnState) { c.(*limitedConn).SetState(state) },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, connKey{}, c)
-		},
-		MaxHeaderBytes: maxHeader,
-		ErrorLog:       slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
-	}
-	s.running.Go(func() {
-		<-s.ctx.Done()
-		stopQueue()
-	})
-	s.running.Go(func() { s.queries.prefetchBarriers(s.ctx) })
 	s.running.Go(func() { s.writer.deletions.follow(s.ctx) })
 	s.running.Go(func() { s.polls.notifier.Run(s.ctx, s.cfg.Cluster.Feed()) })
 	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.polls.wakeIfUnavailable) })
 	s.running.Go(func() { periodic.Run(s.ctx, time.Second, s.shedMemory) })
-	for _, listener := range listeners {
-		s.running.Go(func() {
-			if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-				s.cfg.Logger.Error("HTTP listener failed: restart lookupd", "err", err)
-			}
-		})
-	}
 	return nil
 }
 
 // shedMemory gives up what consumers hold while memory is low: first the cache, and their connections once the peer has
 // to refuse nsqds.
 func (s *Server) shedMemory(context.Context) {
-	if s.limiter.MemoryLow() {
+	if s.front.MemoryLow() {
 		s.queries.cache.Clear()
 	}
 	if s.cfg.Overloaded() {
-		s.limiter.Shed()
+		s.front.Shed()
 	}
-}
-
-func (s *Server) listen(spec NetworkListener) (*limitedListener, error) {
-	// TCP keepalive detects a dead client after 30 s.
-	lc := net.ListenConfig{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3},
-	}
-	inner, err := lc.Listen(context.Background(), "tcp", spec.Address)
-	if err != nil {
-		return nil, fmt.Errorf("listen for HTTP on %s: %w", spec.Address, err)
-	}
-	listener := &limitedListener{
-		Listener: inner, responder: s.responder, limiter: s.limiter, network: spec.Network,
-		queue: s.queue, closing: s.ctx, writeTimeout: s.cfg.limits.WriteTimeout,
-	}
-	if s.cfg.Certificate != nil {
-		listener.tls = &tls.Config{
-			// HTTP/2 would bypass the connection limits.
-			MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
-			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.cfg.Certificate(), nil },
-		}
-	}
-	return listener, nil
 }
 
 // Addr returns the address of the main listener, or nil before Open.
-func (s *Server) Addr() net.Addr {
-	if listener := s.listener.Load(); listener != nil {
-		return listener.Addr()
-	}
-	return nil
-}
+func (s *Server) Addr() net.Addr { return s.front.Addr() }
 
 // Connections returns the number of connections that are not idle, in total and for the busiest client address.
-func (s *Server) Connections() (inUse, fromOneAddress int) { return s.limiter.Active() }
+func (s *Server) Connections() (inUse, fromOneAddress int) { return s.front.Active() }
 
 // SetStopping makes /readyz fail from now on.
 func (s *Server) SetStopping() { s.probes.stopping.Store(true) }
@@ -398,17 +341,9 @@ func (s *Server) SetStopping() { s.probes.stopping.Store(true) }
 func (s *Server) Close(ctx context.Context) error {
 	s.SetStopping()
 	s.stop()
-	s.mu.Lock()
-	server := s.server
-	s.mu.Unlock()
-	if server == nil {
-		return nil
-	}
-	err := server.Shutdown(ctx)
-	if err != nil && errors.Is(err, ctx.Err()) {
-		s.cfg.Logger.Warn("HTTP requests were cut off: they did not end in time")
-		err = server.Close()
-	}
+	err := s.front.Close(ctx)
+	s.opening.Lock()
+	defer s.opening.Unlock()
 	s.running.Wait()
 	return err
 }

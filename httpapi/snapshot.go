@@ -17,7 +17,7 @@ import (
 const maxSnapshotDownloads = 2 // Each download needs a temporary file.
 
 // saveSnapshot streams the state as package fsm writes it.
-func (q *queries) saveSnapshot(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (q *queries) saveSnapshot(w http.ResponseWriter, r *request, query url.Values) error {
 	consistency, err := parseConsistency(query)
 	if err != nil {
 		return err
@@ -47,13 +47,13 @@ func (q *queries) saveSnapshot(w http.ResponseWriter, r *http.Request, query url
 }
 
 // snapshotSaved records that a client has stored a backup. A finished download alone does not prove that.
-func (q *queries) snapshotSaved(http.ResponseWriter, *http.Request, url.Values) error {
+func (q *queries) snapshotSaved(http.ResponseWriter, *request, url.Values) error {
 	q.metrics.backup.SetToCurrentTime()
 	return nil
 }
 
 // snapshotRestored adds a restore to the history. A restore takes many requests, so only the client knows its end.
-func (wr *writer) snapshotRestored(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (wr *writer) snapshotRestored(w http.ResponseWriter, r *request, _ url.Values) error {
 	if _, err := wr.awaitQuorum(); err != nil { // Without a quorum, fail before anything can be committed later.
 		return err
 	}
@@ -62,7 +62,7 @@ func (wr *writer) snapshotRestored(w http.ResponseWriter, r *http.Request, _ url
 
 // importNames creates and deletes topics and channels in one log entry. Only a deletion that conflicts with a
 // concurrent change follows in another.
-func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (wr *writer) importNames(w http.ResponseWriter, r *request, _ url.Values) error {
 	commands, err := wr.importCommands(r)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (wr *writer) importNames(w http.ResponseWriter, r *http.Request, _ url.Valu
 }
 
 // decodeBody parses a request body that must be one JSON document without unknown fields.
-func decodeBody(r *http.Request, document any, invalid apiError) error {
+func decodeBody(r *request, document any, invalid apiError) error {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(document); err != nil {
@@ -99,7 +99,7 @@ func decodeBody(r *http.Request, document any, invalid apiError) error {
 }
 
 // importCommands validates the whole request body and converts it to commands.
-func (wr *writer) importCommands(r *http.Request) (commands []registry.Command, err error) {
+func (wr *writer) importCommands(r *request) (commands []registry.Command, err error) {
 	var names api.Import
 	if err := decodeBody(r, &names, errInvalidBody); err != nil {
 		return nil, err

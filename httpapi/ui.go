@@ -30,7 +30,7 @@ type page struct {
 }
 
 // pageFiles serves the embedded files.
-func pageFiles() http.Handler {
+func pageFiles() handler {
 	hash := sha256.New()
 	names, _ := fs.Glob(uiFiles, "ui/*") // The pattern is valid.
 	for _, name := range names {
@@ -38,17 +38,17 @@ func pageFiles() http.Handler {
 		hash.Write(text)
 	}
 	tag, server := fmt.Sprintf("%q", hex.EncodeToString(hash.Sum(nil)[:8])), http.FileServerFS(uiFiles)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return func(w http.ResponseWriter, r *request) {
 		w.Header().Set("Content-Security-Policy", uiPolicy)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-cache") // Browsers must revalidate, because an upgrade changes the files.
 		w.Header().Set("ETag", tag)
-		server.ServeHTTP(w, r)
-	})
+		server.ServeHTTP(w, r.Request)
+	}
 }
 
 // showSession tells the page what its user may do.
-func (p *page) showSession(w http.ResponseWriter, r *http.Request, _ url.Values) error {
+func (p *page) showSession(w http.ResponseWriter, r *request, _ url.Values) error {
 	w.Header().Set("Cache-Control", "no-store")
 	writeDocument(w, struct {
 		AdminBy     string `json:"admin_by"`
@@ -56,25 +56,25 @@ func (p *page) showSession(w http.ResponseWriter, r *http.Request, _ url.Values)
 		SignedIn    bool   `json:"signed_in"`
 		TakesToken  bool   `json:"takes_token"`
 		NSQAdminURL string `json:"nsqadmin_url"`
-	}{p.auth.AdminBy(r), p.auth.MayRead(r), p.auth.IsSignedIn(r), p.takesToken, p.nsqadminURL})
+	}{p.auth.AdminBy(r.Request), p.auth.MayRead(r.Request), p.auth.IsSignedIn(r.Request), p.takesToken, p.nsqadminURL})
 	return nil
 }
 
 // signIn exchanges the admin token or lookup token in the Authorization header for a session cookie.
-func (p *page) signIn(w http.ResponseWriter, r *http.Request, _ url.Values) error {
-	cookie, ok := p.auth.SignIn(r)
+func (p *page) signIn(w http.ResponseWriter, r *request, _ url.Values) error {
+	cookie, ok := p.auth.SignIn(r.Request)
 	if !ok {
 		p.logRefusal(r, errWrongToken)
 		return fmt.Errorf("%w: this token is not accepted", errWrongToken)
 	}
-	if p.auth.AdminBy(r) == "token" { // As on every other route, the use of a lookup token is not logged.
+	if p.auth.AdminBy(r.Request) == "token" { // As on every other route, the use of a lookup token is not logged.
 		p.log.Info("admin signed in to the web page", "remote", r.RemoteAddr)
 	}
 	p.setCookie(w, cookie, auth.CookieLifetime)
 	return nil
 }
 
-func (p *page) signOut(w http.ResponseWriter, _ *http.Request, _ url.Values) error {
+func (p *page) signOut(w http.ResponseWriter, _ *request, _ url.Values) error {
 	p.setCookie(w, "", -time.Second)
 	return nil
 }

@@ -6,11 +6,10 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/httpapi/internal/longpoll"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/registry"
@@ -28,8 +27,6 @@ type longPolls struct {
 	*reader
 	changes  changeSource
 	notifier longpoll.Notifier
-	slots    chan struct{} // slots is a semaphore that limits the number of waiting requests.
-	closing  context.Context
 }
 
 // wakeIfUnavailable ends all long polls while this peer cannot serve. It applies no changes then, so
@@ -47,6 +44,8 @@ type waitParams struct {
 	hasIndex bool
 }
 
+func waitsWithIndex(query url.Values) bool { return query.Has("wait") && query.Has("index") }
+
 func parseWaitParams(query url.Values) (w waitParams, err error) {
 	if w.timeout, err = values.Duration(query.Get("wait")); err != nil || w.timeout < 0 {
 		return w, errInvalidWait
@@ -62,7 +61,7 @@ func parseWaitParams(query url.Values) (w waitParams, err error) {
 // awaitChange blocks until the topic may have changed after the client's index, or until the wait expires. It returns
 // at once for an index from the future, which must come from another cluster. cacheKey is that of the response.
 func (lp *longPolls) awaitChange(
-	w http.ResponseWriter, r *http.Request, query url.Values, topic, cacheKey string, client waitParams,
+	w http.ResponseWriter, r *request, query url.Values, topic, cacheKey string, client waitParams,
 ) error {
 	info, err := lp.await(r, query)
 	if err == nil && !info.mode.isCorrected() {
@@ -80,40 +79,38 @@ func (lp *longPolls) awaitChange(
 	if body, _ := lp.cached(r, query, cacheKey); body != nil {
 		filter.ResponseSize = len(body.Plain)
 	}
-	return lp.hold(w, r, kindWait, timeout, func(ctx context.Context) {
-		lp.notifier.Wait(ctx, lp.changes.Feed(), filter)
-	})
+	return lp.hold(w, r, kindWait, timeout, lp.waitFor(filter))
 }
 
-// hold runs wait in a long-poll slot. Its context ends at the timeout, on disconnect, or when the server closes.
+// waitFor returns what a long poll does while it is held.
+func (lp *longPolls) waitFor(filter longpoll.Filter) func(front.Held) {
+	return func(held front.Held) {
+		held.Wait(func(ctx context.Context) { lp.notifier.Wait(ctx, lp.changes.Feed(), filter) })
+	}
+}
+
+// hold calls serve while the request is held, or returns why the request is refused.
 func (lp *longPolls) hold(
-	w http.ResponseWriter, r *http.Request, kind string, timeout time.Duration, wait func(context.Context),
+	w http.ResponseWriter, r *request, kind string, timeout time.Duration, serve func(front.Held),
 ) error {
-	if c := connOf(r); c != nil {
-		if !c.HasSlot() { // Not even an operator may keep a connection beyond the limit.
-			return lp.connections.refusal(c.Shortage())
-		}
-		c.request.firstBarrier = 0 // A barrier that begins during the wait may miss the change that ends it.
+	if shortage := lp.tryHold(w, r, kind, timeout, serve); shortage != "" {
+		lp.metrics.countRefusal(string(shortage))
+		return lp.holdRefusal(r, shortage)
 	}
-	select {
-	case lp.slots <- struct{}{}:
-		defer func() { <-lp.slots }()
-	default:
-		return withLimit(errTooManyWaits,
-			"%d long polls, watches and event streams, derived from -max-connections", cap(lp.slots))
-	}
-	open := lp.metrics.waiting.WithLabelValues(kind)
-	open.Inc()
-	defer open.Dec()
-	if sw, ok := w.(*statusWriter); ok {
-		sw.longPoll = true
-	}
-	allowLongResponse(w)
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
-	defer cancel()
-	defer context.AfterFunc(lp.closing, cancel)()
-	wait(ctx)
 	return nil
+}
+
+// tryHold is front.Exchange.Hold with metrics.
+func (lp *longPolls) tryHold(
+	w http.ResponseWriter, r *request, kind string, timeout time.Duration, serve func(front.Held),
+) front.Shortage {
+	return r.Hold(w, timeout, func(held front.Held) {
+		r.wasHeld = true
+		open := lp.metrics.waiting.WithLabelValues(kind)
+		open.Inc()
+		defer open.Dec()
+		serve(held)
+	})
 }
 
 // These are the values of the "kind" label of lookupd_waiting_requests.
@@ -125,75 +122,32 @@ const (
 
 // lookupAndWait serves /lookup with ?wait=. An unknown topic gets an empty list instead of a 404, after which go-nsq
 // would retry immediately.
-func (lp *longPolls) lookupAndWait(w http.ResponseWriter, r *http.Request, query url.Values, topic string) error {
+func (lp *longPolls) lookupAndWait(w http.ResponseWriter, r *request, query url.Values, topic string) error {
 	client, err := parseWaitParams(query)
 	if err != nil {
 		return err
 	}
-	history := connHistoryOf(r)
+	history := r.Client()
 	if client.hasIndex {
 		if err := lp.awaitChange(w, r, query, topic, topic, client); err != nil {
 			return err
 		}
-	} else if history.repeats(r) {
+	} else if history.Repeats(r.Request) {
 		// Consumers care only about new nsqds, so other changes do not end the wait. Their poll interval
 		// already limits what they cost, so they are not paced.
-		filter := longpoll.Filter{Topic: topic, After: history.lastIndex, OnlyNewProducers: true}
+		filter := longpoll.Filter{Topic: topic, After: history.LastIndex, OnlyNewProducers: true}
 		timeout := min(client.timeout, lp.limits.MaxWaitWithoutIndex)
-		// If no slot is free, respond without waiting.
-		_ = lp.hold(w, r, kindWait, timeout, func(ctx context.Context) {
-			lp.notifier.Wait(ctx, lp.changes.Feed(), filter)
-		})
+		// go-nsq has no fallback, so a request that cannot be held is served at once.
+		lp.tryHold(w, r, kindWait, timeout, lp.waitFor(filter))
 	}
-	history.lastIndex = 0
+	history.LastIndex = 0
 	index, err := lp.serveTopic(w, r, query, topic)
 	if errors.Is(err, errTopicNotFound) {
-		outcomeOf(w).unknown, err = true, nil
+		r.lookup.unknown, err = true, nil
 		writeJSON(w, http.StatusOK, registry.Topic{Channels: []string{}, Producers: []registry.ProducerInfo{}})
 	}
 	if err == nil {
-		history.lastIndex = index
+		history.LastIndex = index
 	}
 	return err
-}
-
-// connHistory records the earlier requests on a connection. Only the goroutine that serves it may access it.
-type connHistory struct {
-	uri         string
-	fingerprint string // fingerprint holds the method and headers of the last long poll.
-	shared      bool   // shared is true if several clients may be using the connection.
-	lastIndex   uint64 // lastIndex is the log index of the last response, or 0 if that failed.
-}
-
-// connHistoryOf returns the history of the request's connection.
-func connHistoryOf(r *http.Request) *connHistory {
-	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
-		return &c.history
-	}
-	return &connHistory{shared: true}
-}
-
-// add records a request. A connection that is used for different URIs counts as shared.
-func (c *connHistory) add(r *http.Request) {
-	c.shared = c.shared || c.uri != "" && c.uri != r.RequestURI
-	c.uri = r.RequestURI
-}
-
-// repeats reports whether the client has already received a response to this same request. It returns false if any
-// header suggests a proxy, which could be forwarding the request for a different client.
-func (c *connHistory) repeats(r *http.Request) bool {
-	fingerprint := []string{r.Method}
-	for name, values := range r.Header {
-		switch name {
-		case "User-Agent", "Accept", "Accept-Encoding", "Authorization":
-			fingerprint = append(fingerprint, name+": "+strings.Join(values, ","))
-		default:
-			c.shared = true
-		}
-	}
-	slices.Sort(fingerprint)
-	now := strings.Join(fingerprint, "\n")
-	c.shared = c.shared || !r.ProtoAtLeast(1, 1) || c.fingerprint != "" && c.fingerprint != now
-	c.fingerprint = now
-	return !c.shared && c.lastIndex > 0
 }

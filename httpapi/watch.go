@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"sync"
 
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
+	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -17,7 +19,7 @@ import (
 // share one watchStream.
 type watches struct {
 	*longPolls
-	guard *middleware
+	auth  *auth.Authorizer
 	pacer watchPacer
 
 	mu      sync.Mutex
@@ -31,9 +33,9 @@ type watchKey struct {
 	consistency string // consistency is the query parameter, or empty without one.
 }
 
-func (ws *watches) serve(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (ws *watches) serve(w http.ResponseWriter, r *request, query url.Values) error {
 	topic := query.Get("topic")
-	outcomeOf(w).topic = topic
+	r.lookup.topic = topic
 	if err := validateWatchQuery(query); err != nil {
 		return err
 	}
@@ -50,8 +52,10 @@ func (ws *watches) serve(w http.ResponseWriter, r *http.Request, query url.Value
 	if err != nil {
 		return err
 	}
-	refusal := ws.hold(w, r, kindWatch, math.MaxInt64, func(ctx context.Context) {
-		err = ws.watch(ctx, w, r, key, info)
+	// Clients choose a peer only when they connect, so a new or restarted one gets watchers only if watches end.
+	lifetime := ws.limits.MinWatchLifetime + rand.N(ws.limits.MinWatchLifetime)
+	refusal := ws.hold(w, r, kindWatch, lifetime, func(held front.Held) {
+		err = ws.watch(held, w, r, key, info)
 	})
 	return cmp.Or(refusal, err)
 }
@@ -76,11 +80,9 @@ func validateWatchQuery(query url.Values) error {
 	return nil
 }
 
-// watch subscribes a client and sends it messages until ctx is done. It returns an error only before the response has
+// watch subscribes a client and sends it messages while it is held. It returns an error only before the response has
 // begun. Later it just ends the response, and the client learns the reason when it reconnects.
-func (ws *watches) watch(
-	ctx context.Context, w http.ResponseWriter, r *http.Request, key watchKey, info readInfo,
-) error {
+func (ws *watches) watch(held front.Held, w http.ResponseWriter, r *request, key watchKey, info readInfo) error {
 	stream := ws.acquireStream(key)
 	defer ws.releaseStream(stream)
 	messages, err := stream.subscribe(&info)
@@ -100,31 +102,31 @@ func (ws *watches) watch(
 	}
 	query := r.URL.Query()
 	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case m, subscribed := <-messages:
-			ws.resume(r)
-			if !subscribed || !ws.mayContinue(r, query, key, m) || ws.deliver(w, r, m) != nil {
-				return nil
+		var m watchMessage
+		var subscribed bool
+		isHeld := held.Wait(func(ctx context.Context) {
+			select {
+			case <-ctx.Done():
+			case m, subscribed = <-messages:
 			}
+		})
+		if !isHeld || !subscribed || !ws.mayContinue(r, query, key, m) || ws.deliver(w, r, m) != nil {
+			return nil
 		}
 	}
 }
 
 // mayContinue repeats the checks that a long poll would pass with each request: the client's token may have been
 // revoked, or a change of the networks may have moved it to another list.
-func (ws *watches) mayContinue(r *http.Request, query url.Values, key watchKey, m watchMessage) bool {
+func (ws *watches) mayContinue(r *request, query url.Values, key watchKey, m watchMessage) bool {
 	network, err := m.networks.of(r, query)
-	return err == nil && network == key.network && ws.guard.auth.MayRead(r)
+	return err == nil && network == key.network && ws.auth.MayRead(r.Request)
 }
 
 // deliver writes a message, and records it like the response to a long poll, so that the client shows as active.
-func (ws *watches) deliver(w http.ResponseWriter, r *http.Request, m watchMessage) error {
-	if sw, ok := w.(*statusWriter); ok {
-		sw.lookup.unknown = m.unknownTopic
-		ws.guard.recordClient(sw, r, watchPolicy())
-	}
+func (ws *watches) deliver(w http.ResponseWriter, r *request, m watchMessage) error {
+	r.lookup.unknown = m.unknownTopic
+	ws.recordClient(r)
 	if _, err := w.Write(m.event); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ type writer struct {
 	timeout     time.Duration
 }
 
-func (wr *writer) createTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) createTopic(w http.ResponseWriter, r *request, query url.Values) error {
 	topic, err := validName(query, "topic", errMissingTopic, errInvalidTopic)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (wr *writer) createTopic(w http.ResponseWriter, r *http.Request, query url.
 	return wr.propose(w, r, nil, registry.CreateTopic{Topic: topic})
 }
 
-func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) createChannel(w http.ResponseWriter, r *request, query url.Values) error {
 	topic, channel, err := topicAndChannel(query)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (wr *writer) createChannel(w http.ResponseWriter, r *http.Request, query ur
 }
 
 // isRequired reports whether a request creates its channels for every nsqd that has the topic.
-func isRequired(r *http.Request, query url.Values) (bool, error) {
+func isRequired(r *request, query url.Values) (bool, error) {
 	if query.Has("required") {
 		return boolParam(query, "required")
 	}
@@ -106,11 +106,11 @@ func isRequired(r *http.Request, query url.Values) (bool, error) {
 	return r.UserAgent() != api.UserAgent, nil
 }
 
-func (wr *writer) deleteTopic(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) deleteTopic(w http.ResponseWriter, r *request, query url.Values) error {
 	return wr.proposeRemoval(w, r, query, registry.DeleteTopic{Topic: query.Get("topic")})
 }
 
-func (wr *writer) tombstone(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) tombstone(w http.ResponseWriter, r *request, query url.Values) error {
 	if topic := query.Get("topic"); query.Has("topic") && topic != "*" && !query.Has("node") {
 		return errMissingNode
 	}
@@ -121,7 +121,7 @@ func (wr *writer) tombstone(w http.ResponseWriter, r *http.Request, query url.Va
 	return wr.proposeRemoval(w, r, query, registry.Tombstone{Topic: query.Get("topic"), Node: node})
 }
 
-func (wr *writer) deleteChannel(w http.ResponseWriter, r *http.Request, query url.Values) error {
+func (wr *writer) deleteChannel(w http.ResponseWriter, r *request, query url.Values) error {
 	topic, channel, err := topicAndChannel(query)
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ var _ pendingSource = (*cluster.Node)(nil)
 // deletePendingChannel deletes a channel that was not in the registry, because a peer may have listed it while its
 // REGISTER was queued. If no peer has, the deletion leaves no trace: that would hold back a concurrent REGISTER.
 func (wr *writer) deletePendingChannel(
-	w http.ResponseWriter, r *http.Request, peers pendingSource, name registry.Name,
+	w http.ResponseWriter, r *request, peers pendingSource, name registry.Name,
 ) error {
 	if found, certain := peers.FindPendingChannel(context.WithoutCancel(r.Context()), name); found || !certain {
 		return wr.propose(w, r, nil,
@@ -160,7 +160,7 @@ func (wr *writer) deletePendingChannel(
 // proposeRemoval handles a topic deletion or a tombstone, which succeed even if the topic does not exist. It rejects
 // "*", which is a wildcard in nsqlookupd. An invalid name needs no proposal, but still requires a quorum.
 func (wr *writer) proposeRemoval(
-	w http.ResponseWriter, r *http.Request, query url.Values, command registry.Command,
+	w http.ResponseWriter, r *request, query url.Values, command registry.Command,
 ) error {
 	topic := query.Get("topic")
 	switch {
@@ -182,7 +182,7 @@ func (wr *writer) proposeRemoval(
 
 // propose commits commands, logs who made the change and writes the response. It returns an error if the commit fails
 // or the state machine rejects one of them.
-func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondition, c ...registry.Command) error {
+func (wr *writer) propose(w http.ResponseWriter, r *request, check precondition, c ...registry.Command) error {
 	results, index, err := wr.commit(w, r, check, c...)
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (wr *writer) propose(w http.ResponseWriter, r *http.Request, check precondi
 
 // checkLimits returns an error if creating the names would exceed a registry limit or the client's rate limit. Admins
 // have no rate limit.
-func (wr *writer) checkLimits(r *http.Request, names ...ImportTopic) error {
+func (wr *writer) checkLimits(r *request, names ...ImportTopic) error {
 	created := 0
 	check := func(v *store.View) (err error) {
 		created, err = countNewNames(v, wr.limits, names)
@@ -224,7 +224,7 @@ func (wr *writer) checkLimits(r *http.Request, names ...ImportTopic) error {
 		}
 		err = wr.node.View(check)
 	}
-	if err != nil || created == 0 || wr.auth.AdminBy(r) != "" {
+	if err != nil || created == 0 || wr.auth.AdminBy(r.Request) != "" {
 		return err
 	}
 	from, _ := auth.RemoteIP(r.RemoteAddr)

@@ -1,4 +1,4 @@
-package cache
+package front
 
 import (
 	"container/list"
@@ -12,10 +12,10 @@ const (
 	minInFlightBodies = 8
 )
 
-// InFlight bounds the memory of the responses that are being sent. A client that does not read keeps its body in
-// memory after the cache has replaced it. Making other clients wait for it would let it block them, so InFlight closes
+// inFlight bounds the memory of the responses that are being sent. A client that does not read keeps its body in
+// memory after the cache has replaced it. Making other clients wait for it would let it block them, so inFlight closes
 // its connection instead. The zero value is ready for concurrent use.
-type InFlight struct {
+type inFlight struct {
 	mu     sync.Mutex
 	byData map[*byte]*list.Element
 	bodies list.List // bodies holds *sending values. The one that was least recently added to is at the front.
@@ -30,7 +30,7 @@ type sending struct {
 
 // Add notes that a body, which must not be empty, is being sent to a connection until done is called. If that exceeds
 // the limit, it closes the connections of the oldest bodies.
-func (f *InFlight) Add(body []byte, conn io.Closer) (done func()) {
+func (f *inFlight) Add(body []byte, conn io.Closer) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	entry := f.byData[&body[0]]
@@ -63,7 +63,7 @@ func (f *InFlight) Add(body []byte, conn io.Closer) (done func()) {
 	}
 }
 
-func (f *InFlight) removeLocked(entry *list.Element) {
+func (f *inFlight) removeLocked(entry *list.Element) {
 	s := f.bodies.Remove(entry).(*sending)
 	delete(f.byData, &s.data[0])
 	f.size -= len(s.data)

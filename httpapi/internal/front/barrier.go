@@ -1,4 +1,4 @@
-package httpapi
+package front
 
 import (
 	"context"
@@ -47,16 +47,19 @@ func (l *barrierLog) run(barrier func() (cluster.ReadInfo, error)) (cluster.Read
 
 // prefetchBarriers runs barriers while the queue is congested, so that the round trip to the leader overlaps with the
 // time in the queue instead of following it. It returns when ctx is done.
-func (rd *reader) prefetchBarriers(ctx context.Context) {
+func (s *Server) prefetchBarriers(ctx context.Context) {
 	const barriersPerDelay = 2
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case delay := <-rd.queue.Congested():
-			next := time.Now().Add(delay / barriersPerDelay)
-			_, _ = rd.barriers.run(rd.awaitQuorum) // After a failure, each request runs a barrier of its own.
-			sleep(ctx, time.Until(next))
+		case delay := <-s.queue.Congested():
+			next := time.After(delay / barriersPerDelay)
+			_, _ = s.barriers.run(s.cfg.Barrier) // After a failure, each request runs a barrier of its own.
+			select {
+			case <-ctx.Done():
+			case <-next:
+			}
 		}
 	}
 }

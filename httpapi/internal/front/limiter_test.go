@@ -1,4 +1,4 @@
-package connlimit_test
+package front
 
 import (
 	"context"
@@ -10,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/lookupd/lookupd/httpapi/internal/connlimit"
 )
 
 const (
@@ -19,33 +17,33 @@ const (
 	slotTimeout = 2 * time.Second
 )
 
-// rig is a Limiter in a synctest bubble.
+// rig is a limiter in a synctest bubble.
 type rig struct {
-	*connlimit.Limiter
+	*limiter
 	t         *testing.T
 	memoryLow bool
 	busy      bool
 }
 
-func run(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
+func runLimiter(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t}
-		r.Limiter = connlimit.New(connlimit.Config{
-			Max: total, MaxPerAddress: perAddress, Reserve: reserve, MinIdle: minIdle,
-			Busy:      func() bool { return r.busy },
+		r.limiter = newLimiter(Config{
+			Limits:    Limits{Max: total, MaxPerAddress: perAddress, Reserve: reserve, MaxHeld: total * 4 / 5},
+			Timeouts:  Timeouts{MinIdle: minIdle},
 			MemoryLow: func(int) bool { return r.memoryLow },
 			OnCount: func(open int) {
 				if open > total+reserve {
 					t.Errorf("%d connections are open", open)
 				}
 			},
-			OnEvict: func(connlimit.Shortage) {},
-		})
+			OnEvict: func(Shortage) {},
+		}, func() bool { return r.busy })
 		test(r)
 	})
 }
 
-func (r *rig) tryAdmit(host byte) (*connlimit.Conn, error) {
+func (r *rig) tryAdmit(host byte) (*limitedConn, error) {
 	server, client := net.Pipe()
 	r.t.Cleanup(func() { client.Close() })
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
@@ -53,7 +51,7 @@ func (r *rig) tryAdmit(host byte) (*connlimit.Conn, error) {
 	return r.Admit(ctx, server, server, netip.AddrFrom4([4]byte{192, 0, 2, host}))
 }
 
-func (r *rig) admit(host byte, wantSlot bool) *connlimit.Conn {
+func (r *rig) admit(host byte, wantSlot bool) *limitedConn {
 	r.t.Helper()
 	c, err := r.tryAdmit(host)
 	if err != nil {
@@ -66,7 +64,7 @@ func (r *rig) admit(host byte, wantSlot bool) *connlimit.Conn {
 }
 
 // awaitRequest reads as net/http does, and closes the connection and the returned channel when that fails.
-func (r *rig) awaitRequest(c *connlimit.Conn) <-chan struct{} {
+func (r *rig) awaitRequest(c *limitedConn) <-chan struct{} {
 	closed := make(chan struct{})
 	go func() {
 		_, _ = c.Read(make([]byte, 1))
@@ -77,14 +75,14 @@ func (r *rig) awaitRequest(c *connlimit.Conn) <-chan struct{} {
 	return closed
 }
 
-func (r *rig) idle(c *connlimit.Conn) <-chan struct{} {
+func (r *rig) idle(c *limitedConn) <-chan struct{} {
 	c.SetState(http.StateIdle)
 	return r.awaitRequest(c)
 }
 
 // awaitSlot serves a consumer's request, and closes the connection if that is refused.
-func (r *rig) awaitSlot(c *connlimit.Conn) <-chan connlimit.Shortage {
-	result := make(chan connlimit.Shortage, 1)
+func (r *rig) awaitSlot(c *limitedConn) <-chan Shortage {
+	result := make(chan Shortage, 1)
 	c.SetState(http.StateActive)
 	go func() {
 		shortage := c.AwaitSlot(r.t.Context(), slotTimeout)
@@ -108,7 +106,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 func TestLimitsApplyUntilASlotIsReleased(t *testing.T) {
-	run(t, 3, 2, 8, func(r *rig) {
+	runLimiter(t, 3, 2, 8, func(r *rig) {
 		first := r.admit(1, true)
 		r.admit(1, true)
 		r.admit(1, false)
@@ -122,7 +120,7 @@ func TestLimitsApplyUntilASlotIsReleased(t *testing.T) {
 }
 
 func TestLongestIdleConnectionIsEvicted(t *testing.T) {
-	run(t, 3, 2, 1, func(r *rig) {
+	runLimiter(t, 3, 2, 1, func(r *rig) {
 		older, newer := r.idle(r.admit(1, true)), r.idle(r.admit(1, true))
 		r.admit(1, false) // Both may be about to send their next request.
 		time.Sleep(minIdle)
@@ -134,28 +132,28 @@ func TestLongestIdleConnectionIsEvicted(t *testing.T) {
 }
 
 func TestRequestsGetSlotsInOrderOrTimeOut(t *testing.T) {
-	run(t, 8, 1, 1, func(r *rig) {
+	runLimiter(t, 8, 1, 1, func(r *rig) {
 		start, holder := time.Now(), r.admit(1, true)
 		first, second := r.awaitSlot(r.admit(1, false)), r.awaitSlot(r.admit(1, false))
 		r.idle(holder)
 		if shortage := <-first; shortage != "" || time.Since(start) > 2*minIdle {
 			r.t.Errorf("the first request lacks %q after %v", shortage, time.Since(start))
 		}
-		if shortage := <-second; shortage != connlimit.Connections || time.Since(start) != slotTimeout {
+		if shortage := <-second; shortage != Connections || time.Since(start) != slotTimeout {
 			r.t.Errorf("the second request lacks %q after %v", shortage, time.Since(start))
 		}
 	})
 }
 
 func TestOneAddressCannotKeepOthersOut(t *testing.T) {
-	run(t, 4, 1, 1, func(r *rig) {
+	runLimiter(t, 4, 1, 1, func(r *rig) {
 		r.admit(1, true)
-		var waiting []<-chan connlimit.Shortage
+		var waiting []<-chan Shortage
 		for range 4 { // These use the reserve and all unused capacity.
 			waiting = append(waiting, r.awaitSlot(r.admit(1, false)))
 		}
 		r.admit(2, true)
-		if shortage := <-waiting[0]; shortage != connlimit.Connections || len(waiting[1]) > 0 {
+		if shortage := <-waiting[0]; shortage != Connections || len(waiting[1]) > 0 {
 			r.t.Errorf("the oldest request lacks %q, and the next one has ended: %t", shortage, len(waiting[1]) > 0)
 		}
 	})
@@ -171,7 +169,7 @@ func TestDisplacementIsPacedOnlyAtTheTotalLimitOfABusyServer(t *testing.T) {
 		{total: 1},
 		{total: 2, busy: true}, // Only the limit of the address is reached.
 	} {
-		run(t, test.total, 1, 1, func(r *rig) {
+		runLimiter(t, test.total, 1, 1, func(r *rig) {
 			r.busy = test.busy
 			r.admit(1, true)
 			start := time.Now()
@@ -187,7 +185,7 @@ func TestDisplacementIsPacedOnlyAtTheTotalLimitOfABusyServer(t *testing.T) {
 
 func TestEvictionIsPacedUnlessClientsAreDormant(t *testing.T) {
 	for idle, paced := range map[time.Duration]bool{minIdle: true, time.Second: false} {
-		run(t, 8, 2, 1, func(r *rig) {
+		runLimiter(t, 8, 2, 1, func(r *rig) {
 			r.idle(r.admit(1, true))
 			r.idle(r.admit(1, true))
 			time.Sleep(idle)
@@ -198,7 +196,7 @@ func TestEvictionIsPacedUnlessClientsAreDormant(t *testing.T) {
 }
 
 func TestSilentClientsCannotBlockTheReserve(t *testing.T) {
-	run(t, 1, 1, 1, func(r *rig) {
+	runLimiter(t, 1, 1, 1, func(r *rig) {
 		r.admit(1, true)
 		silent, start := r.awaitRequest(r.admit(1, false)), time.Now()
 		r.admit(1, false)
@@ -209,7 +207,7 @@ func TestSilentClientsCannotBlockTheReserve(t *testing.T) {
 }
 
 func TestRequestOfAnNSQDIsNotDisplaced(t *testing.T) {
-	run(t, 1, 1, 1, func(r *rig) {
+	runLimiter(t, 1, 1, 1, func(r *rig) {
 		r.admit(1, true)
 		nsqd := r.admit(1, false)
 		nsqd.SetState(http.StateActive)
@@ -222,29 +220,106 @@ func TestRequestOfAnNSQDIsNotDisplaced(t *testing.T) {
 }
 
 func TestLowMemoryStopsGrowthAboveAMinimum(t *testing.T) {
-	run(t, 64, 64, 1, func(r *rig) {
+	runLimiter(t, 64, 64, 1, func(r *rig) {
 		r.memoryLow = true
 		r.admit(1, true)
 		r.admit(1, true)
 		first := r.awaitSlot(r.admit(1, false))
 		r.admit(1, false) // Unused capacity does not count now.
-		if shortage := <-first; shortage != connlimit.Memory {
+		if shortage := <-first; shortage != Memory {
 			r.t.Errorf("the request lacks %q", shortage)
 		}
 	})
 }
 
 func TestShedClosesIdleConnectionsAndThenConsumers(t *testing.T) {
-	run(t, 3, 3, 1, func(r *rig) {
+	runLimiter(t, 3, 3, 1, func(r *rig) {
 		operator, consumer, idle := r.admit(1, true), r.admit(1, true), r.idle(r.admit(1, true))
 		operator.SetState(http.StateActive)
 		<-r.awaitSlot(consumer)
-		isOpen := func(c *connlimit.Conn) bool { return !errors.Is(c.SetDeadline(time.Time{}), io.ErrClosedPipe) }
+		isOpen := func(c *limitedConn) bool { return !errors.Is(c.SetDeadline(time.Time{}), io.ErrClosedPipe) }
 		if r.Shed(); !isClosed(idle) || !isOpen(consumer) {
 			r.t.Errorf("first: idle closed: %t, consumer open: %t", isClosed(idle), isOpen(consumer))
 		}
 		if r.Shed(); isOpen(consumer) || !isOpen(operator) {
 			r.t.Errorf("second: consumer open: %t, operator open: %t", isOpen(consumer), isOpen(operator))
+		}
+	})
+}
+
+// holdAll opens connections whose requests are held, until one is refused. That one is closed again.
+func (r *rig) holdAll() (held []*limitedConn, _ Shortage) {
+	for {
+		c := r.admit(1, true)
+		<-r.awaitSlot(c)
+		if shortage := c.BeginHold(); shortage != "" {
+			c.Close()
+			return held, shortage
+		}
+		held = append(held, c)
+	}
+}
+
+func TestHeldRequestsLeaveAReserve(t *testing.T) {
+	for _, test := range []struct {
+		total, perAddress int
+		shortage          Shortage
+		held, reserve     int
+	}{
+		{total: 20, perAddress: 100, shortage: Connections, held: 16, reserve: 4},
+		{total: 100, perAddress: 10, shortage: Connections, held: 10, reserve: 5},
+		{total: 100, perAddress: 1, shortage: Connections, held: 1, reserve: 1},
+		{total: 320, perAddress: 100, shortage: Memory, held: 10, reserve: 3},
+	} {
+		runLimiter(t, test.total, test.perAddress, 3, func(r *rig) {
+			r.memoryLow = test.shortage == Memory
+			held, shortage := r.holdAll()
+			if len(held) != test.held || shortage != test.shortage {
+				r.t.Fatalf("%+v: %d requests are held, and the next lacks %q", test, len(held), shortage)
+			}
+			for range test.reserve {
+				if r.admit(1, true).BeginHold() == "" {
+					r.t.Errorf("%+v: a held request has taken the reserve", test)
+				}
+			}
+			r.admit(1, false)
+			held[0].EndHold()
+			if shortage := held[0].BeginHold(); shortage != "" {
+				r.t.Errorf("%+v: the next long poll on a connection lacks %q", test, shortage)
+			}
+			for _, c := range held {
+				c.Close()
+				c.EndHold() // This must not count a second time.
+			}
+			if r.all.held != 0 {
+				r.t.Errorf("%+v: %d requests are still held", test, r.all.held)
+			}
+		})
+	}
+}
+
+// The idle connections of go-nsq use up whatever memory consumers get.
+func TestHeldRequestsReplaceIdleConnectionsWhileMemoryIsLow(t *testing.T) {
+	const fit, reserve = 20, 3
+	runLimiter(t, 64, 64, reserve, func(r *rig) {
+		for range fit {
+			r.idle(r.admit(1, true))
+		}
+		time.Sleep(dormantAfter)
+		r.memoryLow = true
+		if held, _ := r.holdAll(); len(held) != fit-reserve {
+			r.t.Errorf("%d requests are held", len(held))
+		}
+	})
+}
+
+func TestShedClosesHeldRequestsBeforeTheReserve(t *testing.T) {
+	runLimiter(t, 32, 4, 2, func(r *rig) {
+		r.holdAll()
+		idle, lookup := r.idle(r.admit(1, true)), r.admit(1, true)
+		<-r.awaitSlot(lookup)
+		if shed := r.chooseToShed(); len(shed) != 1 || !shed[0].isHeld || isClosed(idle) {
+			r.t.Errorf("%d busy connections are shed, and the idle one: %t", len(shed), isClosed(idle))
 		}
 	})
 }

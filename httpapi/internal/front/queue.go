@@ -1,14 +1,4 @@
-// Package admission lets consumers' requests use only the CPU time that the rest of the process leaves.
-//
-// Go's scheduler has no priorities. If thousands of handlers are runnable, each of Raft's messages waits behind all of
-// them, and the runtime polls the network only every 10 ms while it has goroutines to run. A semaphore does not help:
-// a handler that holds a slot while it waits for the leader or for a slow client would block the others.
-//
-// A Queue therefore limits what is runnable, and a request holds nothing once it has passed. The Queue releases
-// requests for one time slice, and then yields until the runtime has polled the network and run what that has woken.
-// To learn when this has happened, it writes a byte to a pipe, for which it waits in the network poller. Only the
-// latency of other work depends on the scheduler: in any order of goroutines, every request leaves the Queue.
-package admission
+package front
 
 import (
 	"fmt"
@@ -18,33 +8,44 @@ import (
 	"time"
 )
 
+// The queue lets consumers' requests use only the CPU time that the rest of the process leaves.
+//
+// Go's scheduler has no priorities. If thousands of handlers are runnable, each of Raft's messages waits behind all of
+// them, and the runtime polls the network only every 10 ms while it has goroutines to run. A semaphore does not help:
+// a handler that holds a slot while it waits for the leader or for a slow client would block the others.
+//
+// The queue therefore limits what is runnable, and a request holds nothing once it has passed. The queue releases
+// requests for one time slice, and then yields until the runtime has polled the network and run what that has woken.
+// To learn when this has happened, it writes a byte to a pipe, for which it waits in the network poller. Only the
+// latency of other work depends on the scheduler: in any order of goroutines, every request leaves the queue.
+
 const (
 	// burst is how many requests pass without waiting between two yields.
 	burst = 128
-	// timeSlice is how long the Queue releases waiting requests before it yields.
+	// timeSlice is how long the queue releases waiting requests before it yields.
 	timeSlice = time.Millisecond
-	// congestedAfter is the delay from which the Queue reports that it is congested.
+	// congestedAfter is the delay from which the queue reports that it is congested.
 	congestedAfter = 5 * time.Millisecond
 	// maxOvertakenDelay is the delay of resumed requests up to which new ones may pass them.
 	maxOvertakenDelay = 40 * time.Millisecond
 )
 
-type state int
+type queueState int
 
 const (
-	stopped   state = iota // The Queue is not started, and all requests pass.
-	passing                // Nobody waits, and requests pass until the burst is used up.
-	yielding               // Requests wait until the byte has arrived through the pipe.
-	releasing              // Each released request releases the next one, until the time slice ends.
+	stopped   queueState = iota // The queue is not started, and all requests pass.
+	passing                     // Nobody waits, and requests pass until the burst is used up.
+	yielding                    // Requests wait until the byte has arrived through the pipe.
+	releasing                   // Each released request releases the next one, until the time slice ends.
 )
 
-// Queue admits requests in the order of their arrival. It is safe for concurrent use.
-type Queue struct {
+// queue admits requests in the order of their arrival. It is safe for concurrent use.
+type queue struct {
 	timeout   time.Duration
 	congested chan time.Duration
 
 	mu       sync.Mutex
-	state    state
+	state    queueState
 	pipe     *os.File  // pipe is the end to write to.
 	passed   int       // passed counts the requests that have not waited, in the current burst or time slice.
 	released int       // released counts the waiters that were released, but have not run yet.
@@ -53,16 +54,16 @@ type Queue struct {
 	resumed  waitList  // These have, and are released first.
 }
 
-// New returns a Queue that refuses a request after it has waited for timeout. It delays nobody until Start is called.
-func New(timeout time.Duration) *Queue {
-	return &Queue{timeout: timeout, congested: make(chan time.Duration)}
+// newQueue returns a queue that refuses a request after it has waited for timeout. It delays nobody until Start is called.
+func newQueue(timeout time.Duration) *queue {
+	return &queue{timeout: timeout, congested: make(chan time.Duration)}
 }
 
 // Congested returns a channel that delivers the delay of the oldest request, for as long as that is noticeable.
-func (q *Queue) Congested() <-chan time.Duration { return q.congested }
+func (q *queue) Congested() <-chan time.Duration { return q.congested }
 
-// Start starts the Queue's goroutine. The returned function stops it, and lets all requests pass from then on.
-func (q *Queue) Start() (stop func(), err error) {
+// Start starts the queue's goroutine. The returned function stops it, and lets all requests pass from then on.
+func (q *queue) Start() (stop func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start the request queue: %w", err)
@@ -80,7 +81,7 @@ func (q *Queue) Start() (stop func(), err error) {
 }
 
 // run begins a time slice for each byte in the pipe, until the other end is closed.
-func (q *Queue) run(pipe *os.File) {
+func (q *queue) run(pipe *os.File) {
 	defer pipe.Close()
 	buffer := make([]byte, 1)
 	for {
@@ -99,23 +100,23 @@ func (q *Queue) run(pipe *os.File) {
 }
 
 // Admit blocks until a new request may begin. It returns false if that took longer than the timeout.
-func (q *Queue) Admit() bool { return q.wait(&q.arrived) <= q.timeout }
+func (q *queue) Admit() bool { return q.wait(&q.arrived) <= q.timeout }
 
 // Resume blocks until a request that has waited for something else may continue. Without it, an event for which
 // thousands of requests wait would make all of them runnable at once.
-func (q *Queue) Resume() { q.wait(&q.resumed) }
+func (q *queue) Resume() { q.wait(&q.resumed) }
 
 // Len returns the number of requests that are waiting.
-func (q *Queue) Len() int {
+func (q *queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.lenLocked()
 }
 
-func (q *Queue) lenLocked() int { return q.arrived.len + q.resumed.len }
+func (q *queue) lenLocked() int { return q.arrived.len + q.resumed.len }
 
 // wait returns how long the caller has waited in the list.
-func (q *Queue) wait(list *waitList) time.Duration {
+func (q *queue) wait(list *waitList) time.Duration {
 	q.mu.Lock()
 	if q.state == passing && q.passed == burst {
 		q.yieldLocked()
@@ -140,13 +141,13 @@ func (q *Queue) wait(list *waitList) time.Duration {
 
 // mayOvertakeLocked reports whether a new request may pass the resumed ones. It usually waits for the leader next,
 // which it can do while they run.
-func (q *Queue) mayOvertakeLocked() bool {
+func (q *queue) mayOvertakeLocked() bool {
 	onlyResumedWait := q.arrived.len == 0 && q.resumed.len > 0
 	return onlyResumedWait && q.passed < burst && q.resumed.delay(time.Now()) < maxOvertakenDelay
 }
 
 // beginSlice releases one request for each thread that can run one.
-func (q *Queue) beginSlice() {
+func (q *queue) beginSlice() {
 	now, threads := time.Now(), runtime.GOMAXPROCS(0)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -164,7 +165,7 @@ func (q *Queue) beginSlice() {
 
 // passOn is called by a released request when it begins to run. Its successor can run only once a thread is free, so
 // the time slice holds fewer requests the more they cost.
-func (q *Queue) passOn(now time.Time) {
+func (q *queue) passOn(now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.released--
@@ -182,7 +183,7 @@ func (q *Queue) passOn(now time.Time) {
 
 // releaseNextLocked wakes the next request, of which there must be one. One that has timed out goes first, so that
 // resumed requests cannot delay its refusal.
-func (q *Queue) releaseNextLocked(now time.Time) {
+func (q *queue) releaseNextLocked(now time.Time) {
 	list := &q.resumed
 	timedOut := q.arrived.len > 0 && q.arrived.delay(now) > q.timeout
 	if timedOut || q.resumed.len == 0 {
@@ -192,13 +193,13 @@ func (q *Queue) releaseNextLocked(now time.Time) {
 	list.pop().ready <- struct{}{}
 }
 
-func (q *Queue) yieldLocked() {
+func (q *queue) yieldLocked() {
 	q.state = yielding
 	// The pipe is empty, so this does not block. It fails only if the pipe is closed, and then run releases everybody.
 	_, _ = q.pipe.Write([]byte{0})
 }
 
-// waiter is a request in a Queue.
+// waiter is a request in a queue.
 type waiter struct {
 	ready chan struct{} // ready has a buffer for the one value that releases the request.
 	since time.Time

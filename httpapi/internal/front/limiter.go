@@ -1,13 +1,4 @@
-// Package connlimit limits the connections of an HTTP server, in total and per client IP address.
-//
-// A connection needs a slot to serve consumers. Clients keep connections open that they rarely use: go-nsq does so for
-// 90 s after each poll. At a limit, the connection that has been idle longest is therefore evicted.
-//
-// If none is idle, the new connection is still accepted, because only its request shows whether it comes from an
-// nsqd, a probe or an operator. Such an overflow connection serves one of those requests at once, whereas a consumer's
-// request waits for a slot. Overflow connections may use a small reserve and the capacity that no slot is using. Once
-// that is full too, the oldest one is displaced.
-package connlimit
+package front
 
 import (
 	"container/list"
@@ -22,13 +13,27 @@ import (
 	"github.com/lookupd/lookupd/internal/tcp"
 )
 
-// Shortage names the resource whose lack keeps a connection from getting a slot.
+// The limiter limits connections, in total and per client IP address.
+//
+// A connection needs a slot to serve consumers. Clients keep connections open that they rarely use: go-nsq does so for
+// 90 s after each poll. At a limit, the connection that has been idle longest is therefore evicted.
+//
+// If none is idle, the new connection is still accepted, because only its request shows whether it comes from an
+// nsqd, a probe or an operator. Such an overflow connection serves one of those requests at once, whereas a consumer's
+// request waits for a slot. Overflow connections may use a small reserve and the capacity that no slot is using. Once
+// that is full too, the oldest one is displaced.
+//
+// A held request keeps its slot for minutes, and cannot be evicted. Each limit therefore has slots that held requests
+// cannot take: those above MaxHeld in total, half of MaxPerAddress for an address, and Reserve while memory is low.
+
+// Shortage names the resource whose lack keeps a request from being served or held.
 type Shortage string
 
 // These values are also used as metric labels.
 const (
 	Memory      Shortage = "memory"
 	Connections Shortage = "connections"
+	CPU         Shortage = "overload"
 )
 
 const (
@@ -45,40 +50,26 @@ const (
 	dormantAfter = time.Second
 )
 
-// Config configures a Limiter. All functions are required. They run while the Limiter's lock is held.
-type Config struct {
-	Max, MaxPerAddress, Reserve int
-	// MinIdle is how long a connection must have been idle to be evicted. A busy client would reconnect at once and
-	// evict the next one.
-	MinIdle time.Duration
-
-	// Busy reports whether requests are waiting for CPU time.
-	Busy func() bool
-	// MemoryLow reports whether the number of open connections must not grow.
-	MemoryLow func(open int) bool
-	OnCount   func(open int) // OnCount receives the number of open connections after each change.
-	// OnEvict is called when a connection is closed for the sake of others. The shortage is empty if it was idle.
-	OnEvict func(Shortage)
-}
-
-// Limiter assigns slots to connections. It is safe for concurrent use.
-type Limiter struct {
+// limiter assigns slots to connections. It is safe for concurrent use.
+type limiter struct {
 	cfg    Config
+	busy   func() bool // busy reports whether requests are waiting for CPU time.
 	churn  *rate.Limiter
 	closed chan struct{} // closed tells Admit that a connection has been closed.
 
 	mu        sync.Mutex
-	open      map[*Conn]struct{} // open has every connection until it is closed, with or without a slot.
+	open      map[*limitedConn]struct{} // open has every connection until it is closed, with or without a slot.
 	all       pool
 	waiting   int // waiting counts the requests in AwaitSlot.
 	byAddress map[netip.Addr]*address
-	overflow  list.List // overflow holds the *Conn values that can be displaced, with the oldest at the front.
+	overflow  list.List // overflow holds the *limitedConn values that can be displaced, with the oldest at the front.
 }
 
 // pool is a set of slots that share one limit.
 type pool struct {
-	capacity, used int
-	idle           list.List // idle holds *Conn values, with the longest idle at the front.
+	used int
+	held int       // held counts the used slots whose requests are held.
+	idle list.List // idle holds *limitedConn values, with the longest idle at the front.
 }
 
 // address is the state of one client IP address.
@@ -90,18 +81,18 @@ type address struct {
 	head chan struct{}
 }
 
-// New returns a Limiter with no connections.
-func New(cfg Config) *Limiter {
-	return &Limiter{
-		cfg: cfg, churn: rate.NewLimiter(churnRate, max(1, cfg.Reserve)), closed: make(chan struct{}, 1),
-		open: map[*Conn]struct{}{}, all: pool{capacity: cfg.Max}, byAddress: map[netip.Addr]*address{},
+// newLimiter returns a limiter with no connections.
+func newLimiter(cfg Config, busy func() bool) *limiter {
+	return &limiter{
+		cfg: cfg, busy: busy, churn: rate.NewLimiter(churnRate, max(1, cfg.Reserve)), closed: make(chan struct{}, 1),
+		open: map[*limitedConn]struct{}{}, byAddress: map[netip.Addr]*address{},
 	}
 }
 
 // Admit accounts for a new connection, and gives it a slot if there is one. It blocks while there is no capacity even
 // for an overflow connection, and fails only if ctx is done. conn may wrap the socket, for example with TLS.
-func (l *Limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.Addr) (*Conn, error) {
-	c := &Conn{Conn: conn, socket: socket, limiter: l, awaitsRequest: true}
+func (l *limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.Addr) (*limitedConn, error) {
+	c := &limitedConn{Conn: conn, socket: socket, limiter: l, awaitsRequest: true}
 	for !l.tryAdmit(c, from) {
 		if l.mustPace() {
 			if err := l.churn.Wait(ctx); err != nil {
@@ -121,14 +112,14 @@ func (l *Limiter) Admit(ctx context.Context, conn, socket net.Conn, from netip.A
 
 // mustPace reports whether displacements must be slowed down. That delays every new connection, so it happens only if
 // they would take CPU time from requests, and never because a few addresses exceed their own limits.
-func (l *Limiter) mustPace() bool {
+func (l *limiter) mustPace() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	hasNoSlots := l.all.used >= l.all.capacity || l.mustNotGrowLocked()
-	return hasNoSlots && l.cfg.Busy()
+	hasNoSlots := l.all.used >= l.cfg.Max || l.mustNotGrowLocked()
+	return hasNoSlots && l.busy()
 }
 
-func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
+func (l *limiter) tryAdmit(c *limitedConn, from netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isFullLocked() {
@@ -140,7 +131,7 @@ func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
 	}
 	c.address = l.byAddress[from]
 	if c.address == nil {
-		c.address = &address{pool: pool{capacity: l.cfg.MaxPerAddress}, ip: from, head: make(chan struct{}, 1)}
+		c.address = &address{ip: from, head: make(chan struct{}, 1)}
 		l.byAddress[from] = c.address
 	}
 	c.address.open++
@@ -153,7 +144,7 @@ func (l *Limiter) tryAdmit(c *Conn, from netip.Addr) bool {
 }
 
 // isFullLocked reports whether another connection would exceed the file descriptors or the memory that clients may use.
-func (l *Limiter) isFullLocked() bool {
+func (l *limiter) isFullLocked() bool {
 	if l.mustNotGrowLocked() {
 		return len(l.open) >= l.all.used+l.cfg.Reserve
 	}
@@ -161,28 +152,54 @@ func (l *Limiter) isFullLocked() bool {
 }
 
 // minSlots is the number of slots that remain while memory is low, so that a large registry does not stop all lookups.
-func (l *Limiter) minSlots() int { return l.cfg.Max / 32 }
+func (l *limiter) minSlots() int { return l.cfg.Max / 32 }
 
-func (l *Limiter) mustNotGrowLocked() bool {
-	return l.all.used >= l.minSlots() && l.cfg.MemoryLow(len(l.open))
+// lowMemoryCapacityLocked returns the number of slots that may be used even while memory is low.
+func (l *limiter) lowMemoryCapacityLocked() int {
+	if l.all.held == 0 {
+		return l.minSlots()
+	}
+	return max(l.minSlots(), l.all.held+l.cfg.Reserve)
+}
+
+// capacityLocked returns the number of slots that an address may use.
+func (l *limiter) capacityLocked(a *address) int {
+	reserve := max(1, l.cfg.MaxPerAddress/2)
+	return max(l.cfg.MaxPerAddress, a.held+reserve)
+}
+
+// holdShortageLocked returns why an address may not have another request held, or "" if it may.
+func (l *limiter) holdShortageLocked(a *address) Shortage {
+	takesReserve := l.all.used-l.all.held <= l.cfg.Reserve
+	switch {
+	case l.all.held >= l.cfg.MaxHeld, a.held >= l.cfg.MaxPerAddress:
+		return Connections
+	case takesReserve && l.all.held >= l.minSlots() && l.cfg.MemoryLow(len(l.open)):
+		return Memory
+	}
+	return ""
+}
+
+func (l *limiter) mustNotGrowLocked() bool {
+	return l.all.used >= l.lowMemoryCapacityLocked() && l.cfg.MemoryLow(len(l.open))
 }
 
 // MemoryLow calls Config.MemoryLow with the current number of connections.
-func (l *Limiter) MemoryLow() bool {
+func (l *limiter) MemoryLow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.cfg.MemoryLow(len(l.open))
 }
 
 // displace ends the oldest overflow connection that has had the time to send its request, if there is one.
-func (l *Limiter) displace() {
+func (l *limiter) displace() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.isFullLocked() {
 		return
 	}
 	for e := l.overflow.Front(); e != nil; e = e.Next() {
-		c := e.Value.(*Conn)
+		c := e.Value.(*limitedConn)
 		switch {
 		case c.stopWaiting != nil:
 			c.stopWaiting()
@@ -203,19 +220,19 @@ type evictionPolicy func(idle time.Duration) bool
 func evictAny(time.Duration) bool { return true }
 
 // mayEvict is the policy for a request that can still wait.
-func (l *Limiter) mayEvict(idle time.Duration) bool {
+func (l *limiter) mayEvict(idle time.Duration) bool {
 	return idle >= dormantAfter || idle >= l.cfg.MinIdle && l.churn.Allow()
 }
 
 // assignSlotLocked gives a connection a slot, for which it may evict an idle one. If it fails, it sets the
 // connection's shortage.
-func (l *Limiter) assignSlotLocked(c *Conn, mayEvict evictionPolicy) bool {
+func (l *limiter) assignSlotLocked(c *limitedConn, mayEvict evictionPolicy) bool {
 	var full *pool
 	shortage := Connections
 	switch {
-	case c.address.used >= c.address.capacity:
+	case c.address.used >= l.capacityLocked(c.address):
 		full = &c.address.pool
-	case l.all.used >= l.all.capacity:
+	case l.all.used >= l.cfg.Max:
 		full = &l.all
 	case l.mustNotGrowLocked():
 		full, shortage = &l.all, Memory
@@ -233,9 +250,9 @@ func (l *Limiter) assignSlotLocked(c *Conn, mayEvict evictionPolicy) bool {
 }
 
 // evictLocked frees the slot of the connection in p that has been idle longest, if the policy allows that.
-func (l *Limiter) evictLocked(p *pool, mayEvict evictionPolicy) bool {
+func (l *limiter) evictLocked(p *pool, mayEvict evictionPolicy) bool {
 	for p.idle.Len() > 0 {
-		c := p.idle.Front().Value.(*Conn)
+		c := p.idle.Front().Value.(*limitedConn)
 		if tcp.HasInput(c.socket) { // Its next request has arrived.
 			c.leaveIdleLocked()
 			continue
@@ -252,25 +269,33 @@ func (l *Limiter) evictLocked(p *pool, mayEvict evictionPolicy) bool {
 }
 
 // Shed closes an eighth of the consumers' connections to free memory, beginning with those that are idle.
-func (l *Limiter) Shed() {
+func (l *limiter) Shed() {
 	for _, c := range l.chooseToShed() {
 		_ = c.socket.Close() // The goroutine that serves the connection then releases its slot.
 	}
 }
 
-// chooseToShed evicts idle connections, and returns the busy ones that must be closed too.
-func (l *Limiter) chooseToShed() (busy []*Conn) {
+// chooseToShed evicts idle connections, and returns the busy ones that must be closed too. It spares the
+// slots that remain while memory is low.
+func (l *limiter) chooseToShed() (busy []*limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	excess := min(l.all.used-l.minSlots(), l.all.used/8+1)
-	for excess > 0 && l.evictLocked(&l.all, evictAny) {
-		excess--
+	quota := l.all.used/8 + 1
+	excessOrdinary, excessHeld := l.all.used-l.lowMemoryCapacityLocked(), l.all.held-l.minSlots()
+	for quota > 0 && excessOrdinary > 0 && l.evictLocked(&l.all, evictAny) {
+		quota--
+		excessOrdinary--
 	}
 	for c := range l.open {
-		if len(busy) >= excess {
+		if len(busy) >= quota {
 			break
 		}
-		if c.HasSlot() && c.servesConsumer.Load() {
+		excess := &excessOrdinary
+		if c.isHeld {
+			excess = &excessHeld
+		}
+		if *excess > 0 && c.HasSlot() && c.servesConsumer.Load() {
+			*excess--
 			busy = append(busy, c)
 			l.cfg.OnEvict(Memory)
 		}
@@ -278,18 +303,19 @@ func (l *Limiter) chooseToShed() (busy []*Conn) {
 	return busy
 }
 
-// Active returns the number of slots whose connections are not idle, in total and for the busiest address.
-func (l *Limiter) Active() (total, busiest int) {
+// Active returns the number of slots whose connections are not idle, in total and for the busiest address. An
+// address that uses its reserve counts as being at its limit.
+func (l *limiter) Active() (total, busiest int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range l.byAddress {
 		busiest = max(busiest, a.used-a.idle.Len())
 	}
-	return l.all.used - l.all.idle.Len(), busiest
+	return l.all.used - l.all.idle.Len(), min(busiest, l.cfg.MaxPerAddress)
 }
 
 // Waiting returns the number of requests that wait for a slot.
-func (l *Limiter) Waiting() int {
+func (l *limiter) Waiting() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.waiting

@@ -1,4 +1,4 @@
-package cache
+package front
 
 import "testing"
 
@@ -13,7 +13,7 @@ func TestInFlightClosesOnlyTheOldestBeyondTheLimit(t *testing.T) {
 	const size = maxInFlightBytes / 16
 	memory := make([]byte, 2*size) // Bodies that overlap count separately, which keeps the test small.
 	body := func(i int) []byte { return memory[i : i+size] }
-	var f InFlight
+	var f inFlight
 	var finish []func()
 	add := func(i int) *closeCounter {
 		conn := &closeCounter{}

@@ -1,4 +1,4 @@
-package admission
+package front
 
 import (
 	"os"
@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-func start(t *testing.T) (q *Queue, stop func()) {
+func startQueue(t *testing.T) (q *queue, stop func()) {
 	t.Helper()
-	q = New(time.Hour)
+	q = newQueue(time.Hour)
 	stop, err := q.Start()
 	if err != nil {
 		t.Fatal(err)
@@ -27,12 +27,12 @@ func spin(d time.Duration) {
 	}
 }
 
-// The test counts requests instead of measuring time, so a busy machine does not disturb it. Without a Queue, about all
+// The test counts requests instead of measuring time, so a busy machine does not disturb it. Without a queue, about all
 // of them run before the message is read.
 func TestNetworkInputOvertakesRequests(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const clients, cost = 1000, 100 * time.Microsecond
-	q, _ := start(t)
+	q, _ := startQueue(t)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestNetworkInputOvertakesRequests(t *testing.T) {
 }
 
 func TestRequestsThatBlockDelayNobody(t *testing.T) {
-	q, _ := start(t)
+	q, _ := startQueue(t)
 	const clients = 1000
 	var admitted, finished sync.WaitGroup
 	admitted.Add(clients)
@@ -91,7 +91,7 @@ func TestRequestsThatBlockDelayNobody(t *testing.T) {
 }
 
 func TestStopReleasesEverybody(t *testing.T) {
-	q, stop := start(t)
+	q, stop := startQueue(t)
 	q.mu.Lock()
 	q.state = yielding // No byte is in the pipe, so no time slice begins.
 	q.mu.Unlock()
@@ -112,7 +112,7 @@ func TestStopReleasesEverybody(t *testing.T) {
 }
 
 func TestOrderOfRelease(t *testing.T) {
-	q, now := New(time.Second), time.Now()
+	q, now := newQueue(time.Second), time.Now()
 	enqueue := func(list *waitList, waited time.Duration) *waiter {
 		w := &waiter{ready: make(chan struct{}, 1), since: now.Add(-waited)}
 		list.push(w)
@@ -139,7 +139,7 @@ func TestOvertakingIsBounded(t *testing.T) {
 		"many have passed":           {resumedWaited: -time.Hour, passed: burst},
 		"a new request waits":        {resumedWaited: -time.Hour, othersArrived: true},
 	} {
-		q := New(time.Second)
+		q := newQueue(time.Second)
 		q.passed = test.passed
 		q.resumed.push(&waiter{since: time.Now().Add(-test.resumedWaited)})
 		if test.othersArrived {

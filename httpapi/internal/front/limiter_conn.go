@@ -1,6 +1,7 @@
-package connlimit
+package front
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"net"
@@ -12,11 +13,11 @@ import (
 	"github.com/lookupd/lookupd/internal/tcp"
 )
 
-// Conn is a connection that a Limiter accounts for until it is closed. Only the goroutine that serves it may call
-// SetState and AwaitSlot.
-type Conn struct {
+// limitedConn is a connection that a limiter accounts for until it is closed. Only the goroutine that serves it may
+// call SetState and AwaitSlot.
+type limitedConn struct {
 	net.Conn
-	limiter *Limiter
+	limiter *limiter
 	socket  net.Conn
 
 	awaitsRequest   bool        // awaitsRequest is true until the headers of a request have arrived.
@@ -28,6 +29,7 @@ type Conn struct {
 	address       *address
 	shortage      Shortage  // shortage says why the connection has no slot.
 	since         time.Time // since is when the connection became idle, or an overflow connection.
+	isHeld        bool      // isHeld is true from BeginHold until EndHold.
 	reading       bool      // reading is true while an idle or overflow connection is in Read.
 	interrupted   bool      // interrupted is true once the connection may not wait for a request any more.
 	stopWaiting   func()    // stopWaiting ends the wait for a slot, if there is one.
@@ -37,7 +39,7 @@ type Conn struct {
 
 // SetState must be called from http.Server.ConnState. A connection counts as idle only once it blocks in Read, because
 // a pipelined request may already be buffered.
-func (c *Conn) SetState(state http.ConnState) {
+func (c *limitedConn) SetState(state http.ConnState) {
 	switch state {
 	case http.StateIdle:
 		c.awaitsRequest, c.betweenRequests = true, true
@@ -48,18 +50,50 @@ func (c *Conn) SetState(state http.ConnState) {
 }
 
 // HasSlot reports whether the connection may serve consumers, and stay open after its response.
-func (c *Conn) HasSlot() bool { return c.hasSlot.Load() }
+func (c *limitedConn) HasSlot() bool { return c.hasSlot.Load() }
 
-// Shortage returns why the connection has no slot, or "" if it has one.
-func (c *Conn) Shortage() Shortage {
+// HoldShortage returns why a request could not be held now even with a slot, or "" if it could.
+func (c *limitedConn) HoldShortage() Shortage {
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
-	return c.shortage
+	return c.limiter.holdShortageLocked(c.address)
+}
+
+// BeginHold counts the current request as held. It returns what was lacking, or "" if it succeeds.
+func (c *limitedConn) BeginHold() Shortage {
+	l := c.limiter
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !c.HasSlot() { // Not even an operator may keep a connection beyond the limit.
+		return cmp.Or(c.shortage, Connections)
+	}
+	if shortage := l.holdShortageLocked(c.address); shortage != "" {
+		return shortage
+	}
+	c.isHeld = true
+	c.address.held++
+	l.all.held++
+	return ""
+}
+
+// EndHold undoes BeginHold.
+func (c *limitedConn) EndHold() {
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	c.endHoldLocked()
+}
+
+func (c *limitedConn) endHoldLocked() {
+	if c.isHeld {
+		c.isHeld = false
+		c.address.held--
+		c.limiter.all.held--
+	}
 }
 
 // AwaitSlot must be called before a consumer's request is served. If the connection has no slot, it waits for one
 // until the timeout, until ctx is done or until it is displaced. It returns what was lacking, or "" if it succeeds.
-func (c *Conn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {
+func (c *limitedConn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {
 	c.servesConsumer.Store(true)
 	if c.HasSlot() {
 		return ""
@@ -89,7 +123,7 @@ func (c *Conn) AwaitSlot(ctx context.Context, timeout time.Duration) Shortage {
 }
 
 // pollForSlot tries to get a slot until ctx is done. The requests of one address do so in the order of their arrival.
-func (c *Conn) pollForSlot(ctx context.Context) bool {
+func (c *limitedConn) pollForSlot(ctx context.Context) bool {
 	select {
 	case c.address.head <- struct{}{}:
 		defer func() { <-c.address.head }()
@@ -112,8 +146,8 @@ func (c *Conn) pollForSlot(ctx context.Context) bool {
 	}
 }
 
-// Read lets the Limiter interrupt an idle connection, and an overflow connection whose request has not arrived.
-func (c *Conn) Read(b []byte) (int, error) {
+// Read lets the limiter interrupt an idle connection, and an overflow connection whose request has not arrived.
+func (c *limitedConn) Read(b []byte) (int, error) {
 	isIdle := c.awaitsRequest && c.betweenRequests
 	isPendingOverflow := c.awaitsRequest && !c.HasSlot()
 	if !isIdle && !isPendingOverflow {
@@ -126,7 +160,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func (c *Conn) beginRead() bool {
+func (c *limitedConn) beginRead() bool {
 	l := c.limiter
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -141,7 +175,7 @@ func (c *Conn) beginRead() bool {
 	return true
 }
 
-func (c *Conn) endRead() {
+func (c *limitedConn) endRead() {
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
 	c.reading, c.betweenRequests = false, false
@@ -149,7 +183,7 @@ func (c *Conn) endRead() {
 }
 
 // Close releases the slot and closes the connection. It is safe to call more than once.
-func (c *Conn) Close() error {
+func (c *limitedConn) Close() error {
 	err := c.Conn.Close()
 	l := c.limiter
 	l.mu.Lock()
@@ -174,27 +208,28 @@ func (c *Conn) Close() error {
 
 // isRequestOverdueLocked reports whether an overflow connection has had enough time to send its request. Silence in the
 // kernel's backlog counts, so that silent connections cannot hold up those behind them.
-func (c *Conn) isRequestOverdueLocked() bool {
+func (c *limitedConn) isRequestOverdueLocked() bool {
 	return max(time.Since(c.since), tcp.SilentFor(c.socket)) >= requestGrace && !tcp.HasInput(c.socket)
 }
 
 // interruptLocked ends the Read in progress. It does not close the connection, so that a request that has just been
 // read still gets its response.
-func (c *Conn) interruptLocked() {
+func (c *limitedConn) interruptLocked() {
 	c.interrupted = true
 	_ = c.SetReadDeadline(time.Unix(1, 0)) // This fails only if the connection is already closed.
 }
 
-func (c *Conn) releaseSlotLocked() {
+func (c *limitedConn) releaseSlotLocked() {
 	if c.HasSlot() {
 		c.leaveIdleLocked()
+		c.endHoldLocked()
 		c.hasSlot.Store(false)
 		c.address.used--
 		c.limiter.all.used--
 	}
 }
 
-func (c *Conn) leaveIdleLocked() {
+func (c *limitedConn) leaveIdleLocked() {
 	if c.idleEntries[0] != nil {
 		c.address.idle.Remove(c.idleEntries[0])
 		c.limiter.all.idle.Remove(c.idleEntries[1])
@@ -202,7 +237,7 @@ func (c *Conn) leaveIdleLocked() {
 	}
 }
 
-func (c *Conn) leaveOverflowLocked() {
+func (c *limitedConn) leaveOverflowLocked() {
 	if c.overflowEntry != nil {
 		c.limiter.overflow.Remove(c.overflowEntry)
 		c.overflowEntry = nil

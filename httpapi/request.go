@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/lookupd/lookupd/httpapi/internal/front"
+)
+
+// request is what a handler gets. The Exchange is its only access to the connection.
+type request struct {
+	*http.Request
+	*front.Exchange
+	route    pathPolicy
+	response statusWriter
+	wasHeld  bool // wasHeld leaves the request out of the latency histogram.
+	lookup   lookupOutcome
+}
+
+// lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.
+type lookupOutcome struct {
+	topic   string // topic saves parsing the query a second time.
+	unknown bool   // unknown is true if a long poll or a watch returns empty lists in place of a 404.
+}
+
+// handler serves a route.
+type handler func(http.ResponseWriter, *request)
+
+// standard adapts a handler of package net/http.
+func standard(h http.HandlerFunc) handler {
+	return func(w http.ResponseWriter, r *request) { h(w, r.Request) }
+}
+
+// statusWriter records the status code of a response.
+type statusWriter struct {
+	http.ResponseWriter
+	status int // status is 0 until the response begins.
+}
+
+func (w *statusWriter) WriteHeader(status int) {
+	if w.status == 0 {
+		w.status = status
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *statusWriter) Write(b []byte) (int, error) {
+	if w.status == 0 {
+		w.status = http.StatusOK
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// Unwrap lets http.ResponseController reach the connection.
+func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// code returns the status code. Like net/http, it defaults to 200 if the handler wrote nothing.
+func (w *statusWriter) code() int { return cmp.Or(w.status, http.StatusOK) }
