@@ -156,7 +156,7 @@ func TestUnrelatedWritesKeepALookupCached(t *testing.T) {
 func TestConcurrentMissesShareOneLookup(t *testing.T) {
 	t.Parallel()
 	const readers = 8
-	p, held := serveHeld(t)
+	p, held := serveHeld(t, func(c *httpapi.Config) { c.Limits().QuorumTimeout = testutil.Timeout })
 	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
 	p.slow = make(chan struct{})
 	bodies := make(chan *byte, readers)

@@ -102,7 +102,7 @@ func (ws *watches) watch(held front.Held, w http.ResponseWriter, r *request, key
 	}
 	query := r.URL.Query()
 	for {
-		var m watchMessage
+		var m *watchMessage
 		var subscribed bool
 		isHeld := held.Wait(func(ctx context.Context) {
 			select {
@@ -118,13 +118,13 @@ func (ws *watches) watch(held front.Held, w http.ResponseWriter, r *request, key
 
 // mayContinue repeats the checks that a long poll would pass with each request: the client's token may have been
 // revoked, or a change of the networks may have moved it to another list.
-func (ws *watches) mayContinue(r *request, query url.Values, key watchKey, m watchMessage) bool {
+func (ws *watches) mayContinue(r *request, query url.Values, key watchKey, m *watchMessage) bool {
 	network, err := m.networks.of(r, query)
 	return err == nil && network == key.network && ws.auth.MayRead(r.Request)
 }
 
 // deliver writes a message, and records it like the response to a long poll, so that the client shows as active.
-func (ws *watches) deliver(w http.ResponseWriter, r *request, m watchMessage) error {
+func (ws *watches) deliver(w http.ResponseWriter, r *request, m *watchMessage) error {
 	r.lookup.unknown = m.unknownTopic
 	ws.recordClient(r)
 	if _, err := w.Write(m.event); err != nil {

@@ -13,7 +13,7 @@ import (
 // maxQueuedMessages is how far a subscriber may fall behind before it is dropped.
 const maxQueuedMessages = 64
 
-// watchMessage is one message of a stream. All subscribers share its contents.
+// watchMessage is one message of a stream. All subscribers share it.
 type watchMessage struct {
 	event        []byte    // event is the encoded server-sent event.
 	networks     *networks // networks is the table that the list was read with.
@@ -34,11 +34,11 @@ type watchStream struct {
 	mu          sync.Mutex
 	list        watchedList
 	listEvent   []byte // listEvent caches the encoding of list for new subscribers.
-	subscribers map[chan watchMessage]bool
+	subscribers map[chan *watchMessage]bool
 }
 
 func startWatchStream(polls *longPolls, pacer watchPacer, key watchKey) *watchStream {
-	s := &watchStream{polls: polls, pacer: pacer, key: key, subscribers: map[chan watchMessage]bool{}}
+	s := &watchStream{polls: polls, pacer: pacer, key: key, subscribers: map[chan *watchMessage]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	s.stop = func() {
@@ -51,7 +51,7 @@ func startWatchStream(polls *longPolls, pacer watchPacer, key watchKey) *watchSt
 
 // subscribe returns a channel whose first message is the complete list, and which is closed if the subscriber is
 // dropped. The list is read anew, so it is as consistent as the caller's barrier. It sets info.Index.
-func (s *watchStream) subscribe(info *readInfo) (chan watchMessage, error) {
+func (s *watchStream) subscribe(info *readInfo) (chan *watchMessage, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, err := s.refreshLocked(info); err != nil {
@@ -60,13 +60,13 @@ func (s *watchStream) subscribe(info *readInfo) (chan watchMessage, error) {
 	if s.listEvent == nil {
 		s.listEvent = encodeEvent(api.WatchEventList, api.WatchList{NSQDs: s.list.nsqds, Stale: s.list.isStale()})
 	}
-	messages := make(chan watchMessage, maxQueuedMessages)
+	messages := make(chan *watchMessage, maxQueuedMessages)
 	messages <- s.messageLocked(s.listEvent)
 	s.subscribers[messages] = true
 	return messages, nil
 }
 
-func (s *watchStream) unsubscribe(messages chan watchMessage) {
+func (s *watchStream) unsubscribe(messages chan *watchMessage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.subscribers, messages)
@@ -164,8 +164,8 @@ func (s *watchStream) refreshLocked(info *readInfo) (changed bool, err error) {
 	return true, nil
 }
 
-func (s *watchStream) messageLocked(event []byte) watchMessage {
-	return watchMessage{event: event, networks: s.list.networks, unknownTopic: s.list.unknownTopic}
+func (s *watchStream) messageLocked(event []byte) *watchMessage {
+	return &watchMessage{event: event, networks: s.list.networks, unknownTopic: s.list.unknownTopic}
 }
 
 // broadcastLocked queues an event for every subscriber. It never blocks, but drops those whose queue is full.
