@@ -11,6 +11,11 @@ const (
 	maxConsumerMemoryPercent = 80
 	// minNSQDMemory is the least number of bytes that is kept. Under a flood, the live heap varies by about half of it.
 	minNSQDMemory = 24 << 20
+	// minConsumerLimit takes precedence over minNSQDMemory, which would leave consumers nothing of a small limit.
+	minConsumerLimit = 32 << 20
+	// So many connections fit into so many bytes, so only their measured memory counts. The estimate is for the worst
+	// case, and would refuse half of them.
+	fewConnections, fewConnectionsMemory = 512, 25 << 20
 	// connectionMemory is the number of bytes that a watch takes, which is the most expensive kind of connection.
 	connectionMemory = 50 << 10
 	// connectionWarmUp is how long a new connection may take to allocate that.
@@ -19,7 +24,7 @@ const (
 
 // consumerLimit returns the memory in use from which consumers get no more, for a value of GOMEMLIMIT. It is never 0.
 func consumerLimit(total uint64) uint64 {
-	refusesNSQDs := max(total/100*maxMemoryPercent, minNSQDMemory+1)
+	refusesNSQDs := max(total/100*maxMemoryPercent, minNSQDMemory+minConsumerLimit)
 	return max(1, min(total/100*maxConsumerMemoryPercent, refusesNSQDs-minNSQDMemory))
 }
 
@@ -62,6 +67,9 @@ func (m *consumerMemory) isFullWith(connections int) bool {
 func (m *consumerMemory) isFull() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	unmeasured := uint64(max(0, m.connections-m.measured))
+	var unmeasured uint64
+	if m.connections > fewConnections || m.limit < fewConnectionsMemory {
+		unmeasured = uint64(max(0, m.connections-m.measured))
+	}
 	return m.limit > 0 && m.inUse+unmeasured*connectionMemory > m.limit
 }

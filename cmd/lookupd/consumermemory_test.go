@@ -6,7 +6,7 @@ import (
 )
 
 func TestConsumerMemoryCountsConnectionsUntilTheyAreMeasured(t *testing.T) {
-	const base, fit = 10 << 20, 100
+	const base, fit = 10 << 20, 1000
 	m, now := &consumerMemory{limit: base + fit*connectionMemory}, time.Now()
 	m.update(use{inUse: base}, now)
 	if m.isFullWith(fit) || !m.isFullWith(fit+1) {
@@ -34,9 +34,29 @@ func TestConsumerMemoryCountsConnectionsUntilTheyAreMeasured(t *testing.T) {
 
 func TestConsumerLimitKeepsEnoughOfASmallLimit(t *testing.T) {
 	const mib = 1 << 20
-	for total, want := range map[uint64]uint64{1000 * mib: 800 * mib, 100 * mib: 66 * mib, 10 * mib: 1} {
+	for total, want := range map[uint64]uint64{
+		1000 * mib: 800 * mib, 100 * mib: 66 * mib, 50 * mib: 32 * mib, 25 * mib: 20 * mib, 1: 1,
+	} {
 		if got := consumerLimit(total); got != want {
 			t.Errorf("of %d bytes: got %d, want %d", total, got, want)
 		}
+	}
+}
+
+func TestLongPollsThatFitASmallLimitAreNotRefused(t *testing.T) {
+	const base, polls, perPoll = 9 << 20, 500, 30 << 10
+	for _, total := range []uint64{32 << 20, 48 << 20} {
+		m := &consumerMemory{limit: consumerLimit(total)}
+		m.update(use{inUse: base + polls*perPoll}, time.Now())
+		if m.isFullWith(polls) {
+			t.Errorf("%d long polls fill %d bytes", polls, total)
+		}
+		m.update(use{inUse: total * 85 / 100}, time.Now())
+		if !m.isFull() {
+			t.Errorf("consumers may take the nsqds' share of %d bytes", total)
+		}
+	}
+	if tiny := (&consumerMemory{limit: consumerLimit(24 << 20), inUse: base}); !tiny.isFullWith(polls) {
+		t.Error("a burst that cannot fit is not stopped")
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -18,22 +20,12 @@ import (
 const (
 	memoryCheckInterval = 100 * time.Millisecond
 	diskCheckInterval   = time.Second
-	gcTuneInterval      = time.Second
 	// memoryRecheckInterval is how often garbage is collected while memory is high. Only a collection shows that memory
 	// has become free, and a peer that refuses work would otherwise run one only every two minutes.
 	memoryRecheckInterval = 5 * time.Second
 
 	// maxMemoryPercent is the share of GOMEMLIMIT above which new connections and registrations are refused.
 	maxMemoryPercent = 90
-
-	// minGCHeadroom is how much the heap may always grow between collections. With Go's default and
-	// a small registry, a busy peer spends a quarter of its time in the collector.
-	minGCHeadroom = 32 << 20
-	// minGOGC applies to large heaps, where the default of 100 would waste memory.
-	minGOGC = 50
-	// minGCInterval is how long after a collection the heap may grow twice as far. A busy peer would otherwise spend a
-	// fifth of its CPU time in the collector.
-	minGCInterval = 5 * time.Second
 )
 
 // pressure monitors memory and disk space, so that the peer can refuse work before it runs out of
@@ -54,9 +46,12 @@ type pressure struct {
 	checkedIndex uint64                 // Only checkSnapshot uses this.
 }
 
+// hasExplicitMemoryLimit reports whether the operator has chosen a limit, or "off". Only such a limit causes refusals.
+func hasExplicitMemoryLimit() bool { return os.Getenv("GOMEMLIMIT") != "" }
+
 func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 	p := &pressure{log: log, dataPath: cfg.DataPath, minFreeDisk: cfg.MinFreeDisk}
-	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
+	if limit := debug.SetMemoryLimit(-1); hasExplicitMemoryLimit() && limit != math.MaxInt64 {
 		p.maxMemory = uint64(limit) / 100 * maxMemoryPercent
 		p.consumers.limit = consumerLimit(uint64(limit))
 	}
@@ -70,9 +65,12 @@ func (p *pressure) start(every func(time.Duration, func())) {
 	p.measureDisk(0)
 	if os.Getenv("GOGC") == "" { // An explicit GOGC takes precedence.
 		var tuner gcTuner
-		tune := func() { debug.SetGCPercent(tuner.gogc(memoryUse(), time.Now())) }
-		tune()
-		every(gcTuneInterval, tune)
+		every(gcTuneInterval, tuner.tune)
+	}
+	if !hasExplicitMemoryLimit() {
+		container := containerLimit{log: p.log, read: memlimit.FromCgroup}
+		container.apply()
+		every(containerCheckInterval, container.apply)
 	}
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
@@ -89,6 +87,7 @@ type use struct {
 	live        uint64 // The heap that survived the last garbage collection.
 	inUse       uint64 // The live heap plus stacks and runtime metadata.
 	collections uint64 // The number of garbage collections so far.
+	allocated   uint64 // The sum of all allocations so far.
 }
 
 // memoryUse excludes garbage, because the collector lets that grow up to GOMEMLIMIT anyway.
@@ -96,6 +95,7 @@ func memoryUse() use {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/gc/cycles/total:gc-cycles"},
+		{Name: "/gc/heap/allocs:bytes"},
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"},
@@ -103,9 +103,11 @@ func memoryUse() use {
 		{Name: "/memory/classes/heap/released:bytes"},
 	}
 	metrics.Read(samples)
-	u := use{live: samples[0].Value.Uint64(), collections: samples[1].Value.Uint64()}
-	u.inUse = u.live + samples[2].Value.Uint64()
-	for _, s := range samples[3:] {
+	u := use{
+		live: samples[0].Value.Uint64(), collections: samples[1].Value.Uint64(), allocated: samples[2].Value.Uint64(),
+	}
+	u.inUse = u.live + samples[3].Value.Uint64()
+	for _, s := range samples[4:] {
 		u.inUse -= min(u.inUse, s.Value.Uint64())
 	}
 	return u
@@ -129,29 +131,6 @@ func (p *pressure) measureMemory() {
 	} else {
 		p.log.Info("memory use is back to normal: accepting new connections", "in_use", used)
 	}
-}
-
-// gcTuner adjusts GOGC to the size of the live heap and to the frequency of collections. GOMEMLIMIT still applies.
-type gcTuner struct {
-	collections uint64
-	collectedAt time.Time
-}
-
-// gogc returns the value for the time until the next measurement.
-func (t *gcTuner) gogc(u use, now time.Time) int {
-	if u.collections != t.collections {
-		t.collections, t.collectedAt = u.collections, now
-	}
-	if now.Sub(t.collectedAt) < minGCInterval {
-		return 2 * gogcFor(u.live)
-	}
-	return gogcFor(u.live)
-}
-
-// gogcFor returns the GOGC value that leaves at least minGCHeadroom above the live heap.
-func gogcFor(live uint64) int {
-	const least = 4 << 20 // The live heap is reported as 0 until the first collection.
-	return max(minGOGC, int(minGCHeadroom*100/max(live, least)))
 }
 
 // isDiskLow reports whether new topics and channels must be refused.

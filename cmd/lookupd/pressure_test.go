@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -103,48 +102,6 @@ func TestPeerRejectsNewNamesWhileItsNextSnapshotWouldFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitProblem(false)
-}
-
-func TestGOGCFor(t *testing.T) {
-	t.Parallel()
-	const mb = 1 << 20
-	for _, row := range []struct {
-		live uint64
-		want int
-	}{
-		{0, 800},
-		{4 * mb, 800},
-		{8 * mb, 400},
-		{20 * mb, 160},
-		{32 * mb, 100},
-		{40 * mb, 80},
-		{64 * mb, 50},
-		{300 * mb, 50},
-	} {
-		if got := gogcFor(row.live); got != row.want {
-			t.Errorf("%d MiB in use: %d, want %d", row.live/mb, got, row.want)
-		}
-	}
-}
-
-func TestHeapGrowsFurtherOnlyRightAfterACollection(t *testing.T) {
-	var tuner gcTuner
-	start := time.Now()
-	for _, step := range []struct {
-		after       time.Duration
-		collections uint64
-		want        int
-	}{
-		{0, 0, minGOGC},
-		{time.Second, 1, 2 * minGOGC},
-		{minGCInterval, 1, 2 * minGOGC},
-		{minGCInterval + time.Second, 1, minGOGC},
-	} {
-		got := tuner.gogc(use{live: 1 << 30, collections: step.collections}, start.Add(step.after))
-		if got != step.want {
-			t.Errorf("after %v: got %d, want %d", step.after, got, step.want)
-		}
-	}
 }
 
 func TestDefaultDiskThresholdGrowsWithTheState(t *testing.T) {

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"errors"
+	"log/slog"
+	"math"
+	"runtime/debug"
+	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/lookupd/lookupd/internal/values"
+)
+
+const (
+	gcTuneInterval = 250 * time.Millisecond
+	// The heap may grow between two collections by what the peer has allocated in about gcWindow. With Go's default and
+	// a small registry, a busy peer spends a quarter of its time in the collector.
+	gcWindow = 2 * time.Second
+	// maxGCHeadroom limits that growth, unless the live heap is larger.
+	maxGCHeadroom = 64 << 20
+	// minGOGC applies to a peer that allocates little, for which the default of 100 would waste memory.
+	minGOGC = 50
+	// minHeap is the size to which the runtime applies GOGC while the live heap is smaller.
+	minHeap = 4 << 20
+)
+
+// gcTuner adjusts GOGC to the rate of allocation. A memory limit still applies.
+type gcTuner struct {
+	allocated uint64 // allocated is use.allocated at the last call.
+	recent    uint64 // recent is a moving sum of the allocations, which decays over gcWindow.
+	applied   int
+}
+
+// tune must be called once per gcTuneInterval.
+func (t *gcTuner) tune() {
+	if gogc := t.gogc(memoryUse()); gogc != t.applied { // Each change briefly stops the world.
+		t.applied = gogc
+		debug.SetGCPercent(gogc)
+	}
+}
+
+// gogc returns the value for the time until the next call.
+func (t *gcTuner) gogc(u use) int {
+	t.recent -= t.recent / uint64(gcWindow/gcTuneInterval)
+	t.recent += u.allocated - t.allocated
+	t.allocated = u.allocated
+	headroom := min(t.recent, max(maxGCHeadroom, u.live))
+	return max(minGOGC, int(headroom*100/max(u.live, minHeap)))
+}
+
+const (
+	// containerCheckInterval is how often the limit is read, because a running container can be resized.
+	containerCheckInterval = 30 * time.Second
+	// goMemoryPercent is the Go runtime's share of a container. The rest is for the program's code, the mapped files
+	// and the kernel's sockets.
+	goMemoryPercent = 75
+)
+
+// containerLimit keeps the garbage collector's memory limit below that of the process's cgroup.
+type containerLimit struct {
+	log   *slog.Logger
+	read  memlimit.Provider
+	bytes uint64 // bytes is the cgroup's limit at the last call of apply, or 0 if there was none.
+}
+
+func (c *containerLimit) apply() {
+	bytes, err := c.read()
+	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) {
+		c.log.Debug("the memory limit of the cgroup is not known", "err", err)
+		return
+	}
+	if bytes == c.bytes {
+		return
+	}
+	c.bytes = bytes
+	if bytes == 0 {
+		debug.SetMemoryLimit(math.MaxInt64)
+		c.log.Info("the memory limit of the cgroup was removed")
+		return
+	}
+	target := int64(float64(bytes) * goMemoryPercent / 100)
+	debug.SetMemoryLimit(target)
+	c.log.Info("collecting garbage to stay within the memory limit of the cgroup",
+		"limit", values.Bytes(bytes).String(), "target", values.Bytes(target).String())
+}
