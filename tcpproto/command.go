@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
@@ -89,5 +90,6 @@ func (c *conn) names(word, params string, hasParams bool) (topic, channel string
 	case channel != "" && !registry.ValidName(channel):
 		err = clientErrorf(errBadChannel, "%s channel name '%s' is not valid", word, channel)
 	}
-	return topic, channel, err
+	// Sessions keep the names. Most nsqds have the same ones, and a substring would keep its whole line in memory.
+	return unique.Make(topic).Value(), unique.Make(channel).Value(), err
 }

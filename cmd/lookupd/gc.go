@@ -19,8 +19,9 @@ const (
 	gcWindow = 2 * time.Second
 	// maxGCHeadroom limits that growth, unless the live heap is larger.
 	maxGCHeadroom = 64 << 20
-	// minGOGC applies to a peer that allocates little, for which the default of 100 would waste memory.
-	minGOGC = 50
+	// A peer that allocates little gets half of its live heap, up to quietGCHeadroom, and at least minGOGC percent.
+	quietGCHeadroom = 24 << 20
+	minGOGC         = 25
 	// minHeap is the size to which the runtime applies GOGC while the live heap is smaller.
 	minHeap = 4 << 20
 )
@@ -45,8 +46,9 @@ func (t *gcTuner) gogc(u use) int {
 	t.recent -= t.recent / uint64(gcWindow/gcTuneInterval)
 	t.recent += u.allocated - t.allocated
 	t.allocated = u.allocated
-	headroom := min(t.recent, max(maxGCHeadroom, u.live))
-	return max(minGOGC, int(headroom*100/max(u.live, minHeap)))
+	live := max(u.live, minHeap)
+	quiet, busy := min(live/2, quietGCHeadroom), min(t.recent, max(live, maxGCHeadroom))
+	return max(minGOGC, int(max(quiet, busy)*100/live))
 }
 
 const (

@@ -25,10 +25,10 @@ func TestGOGCFollowsTheRateOfAllocation(t *testing.T) {
 		live, perSecond uint64
 		want            int
 	}{
-		{"before the first collection", time.Second, 0, 0, minGOGC},
-		{"ordinary load", time.Minute, 8 * mib, mib, minGOGC},
+		{"before the first collection", time.Second, 0, 0, 50},
+		{"ordinary load", time.Minute, 8 * mib, mib, 50},
 		{"burst", time.Second, 8 * mib, 200 * mib, 800},
-		{"after the burst", 15 * time.Second, 8 * mib, mib, minGOGC},
+		{"after the burst", 15 * time.Second, 8 * mib, mib, 50},
 		{"burst in a large heap", time.Minute, 200 * mib, 200 * mib, 100},
 		{"ordinary load in a large heap", 15 * time.Second, 200 * mib, 10 * mib, minGOGC},
 	} {

@@ -4,6 +4,7 @@ package cache
 
 import (
 	"hash/crc32"
+	"strings"
 	"sync"
 )
 
@@ -66,7 +67,8 @@ func (c *Responses[N]) Put(resource, network string, index uint64, networks N, b
 	if c.entries == nil || networks != c.networks && index >= c.index {
 		c.networks, c.entries, c.size = networks, map[key]entry{}, 0
 	}
-	k := key{resource, network}
+	// The strings may be parts of a request, which they would keep in memory.
+	k := key{strings.Clone(resource), strings.Clone(network)}
 	size := sizeOf(k, body.Plain)
 	if networks != c.networks || index < c.entries[k].index || size > maxBytes {
 		return
