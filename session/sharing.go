@@ -30,7 +30,8 @@ func (s *session) checkSharingLocked(now time.Time) {
 	here := slices.ContainsFunc(s.connections, isLatest)
 	for _, c := range s.connections {
 		info := c.info
-		if !here || origin(info) == origin(latest) {
+		sameOrigin := info.Hostname == latest.Hostname && sourceHost(info) == sourceHost(latest)
+		if !here || sameOrigin {
 			info.RemoteAddress = latest.RemoteAddress // Each connection has its own port, and may have its own address.
 		}
 		switch {

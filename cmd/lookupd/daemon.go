@@ -25,8 +25,8 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/metrics"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/monitor"
 	"github.com/lookupd/lookupd/httpapi"
-	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
+	"github.com/lookupd/lookupd/internal/memo"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/secrets"
@@ -59,6 +59,7 @@ type daemon struct {
 	// These hold the advertised addresses as strings, once the listeners are open.
 	httpAdvertised, tcpAdvertised atomic.Value
 	limits                        atomic.Pointer[[]cluster.LimitUse] // limits is nil until the first measurement.
+	findings                      memo.Value[sessionFindings]
 	missing                       monitor.MissingNSQDs
 	http                          *httpapi.Server
 	certificate                   *secrets.Reloader[*secrets.Certificates] // certificate is nil without HTTPS.
@@ -267,54 +268,6 @@ func (d *daemon) lastPing(nsqd registry.ProducerID) (time.Time, bool) {
 func (d *daemon) hasPendingChannel(name registry.Name) bool {
 	sessions := d.sessions.Load()
 	return sessions != nil && slices.Contains(sessions.Local().WaitingChannels(name.Topic), name.Channel)
-}
-
-const (
-	// maxListedClients limits the length of PeerStatus.WithoutChannels.
-	maxListedClients = 10
-	// maxListedUnprotected limits the lists of clients that wait for commits, and of nsqds that repair does not cover.
-	maxListedUnprotected = 100
-)
-
-// describe adds to this peer's status what the node does not know.
-func (d *daemon) describe(p *cluster.PeerStatus) {
-	p.HTTPAddress, _ = d.httpAdvertised.Load().(string)
-	p.TCPAddress, _ = d.tcpAdvertised.Load().(string)
-	p.FreeDisk, p.Security = d.pressure.disk.Load(), d.security()
-	if low := d.pressure.isDiskLow(); low || p.FreeDisk > 0 { // Otherwise the disk could not be measured.
-		p.DiskLow = &low
-	}
-	if problem := d.pressure.diskProblem.Load(); problem != nil {
-		p.DiskProblem = *problem
-	}
-	p.OnNoQuorum, p.RepairChannels = api.NoQuorumMode(d.cfg.OnNoQuorum), new(d.cfg.RepairChannels)
-	p.WaitForCommit = d.cfg.WaitForCommit
-	if sessions := d.sessions.Load(); sessions != nil {
-		stats := sessions.Stats()
-		p.Sessions, p.Pending, p.PendingMS = stats.Sessions, stats.DeclaredPending, stats.PendingFor.Milliseconds()
-		p.Refused, p.Missing = stats.Refused, d.missing.List(d.node.View)
-		p.Shared = append(p.Shared, sessions.SharedAddresses()...)
-		p.UnlistedTopics, p.Unlisted = describeUnlisted(sessions.Unlisted())
-		without := sessions.WithoutChannels()
-		p.WithoutChannels = without[:min(len(without), maxListedClients)]
-		for _, c := range sessions.Waiting() {
-			list := &p.Unverified
-			if c.Reason == "" {
-				list = &p.Waiting
-			}
-			if len(*list) < maxListedUnprotected {
-				*list = append(*list, api.UnverifiedClient{
-					Producer: c.Producer, Reason: c.Reason, WaitedMS: c.Waited.Milliseconds(), Names: c.Names,
-				})
-			}
-		}
-	}
-	if coverage := d.coverage.Load(); coverage != nil {
-		p.Coverage = coverage.Report(maxListedUnprotected)
-	}
-	if limits := d.limits.Load(); limits != nil {
-		p.Limits = *limits
-	}
 }
 
 // announce logs the version, the listen addresses and any risky settings at startup.
