@@ -14,7 +14,7 @@ import (
 
 const (
 	gcTuneInterval = 250 * time.Millisecond
-	// The heap may grow between two collections by what the peer has allocated in about gcWindow. With Go's default and
+	// The heap may grow between two collections by what the peer currently allocates in gcWindow. With Go's default and
 	// a small registry, a busy peer spends a quarter of its time in the collector.
 	gcWindow = 2 * time.Second
 	// maxGCHeadroom limits that growth, unless the live heap is larger.
@@ -29,7 +29,7 @@ const (
 // gcTuner adjusts GOGC to the rate of allocation. A memory limit still applies.
 type gcTuner struct {
 	allocated uint64 // allocated is use.allocated at the last call.
-	recent    uint64 // recent is a moving sum of the allocations, which decays over gcWindow.
+	recent    uint64 // recent is the bytes allocated per gcWindow. It rises at once, and decays gradually.
 	applied   int
 }
 
@@ -43,8 +43,8 @@ func (t *gcTuner) tune() {
 
 // gogc returns the value for the time until the next call.
 func (t *gcTuner) gogc(u use) int {
-	t.recent -= t.recent / uint64(gcWindow/gcTuneInterval)
-	t.recent += u.allocated - t.allocated
+	const intervals = uint64(gcWindow / gcTuneInterval)
+	t.recent = max(t.recent-t.recent/intervals, (u.allocated-t.allocated)*intervals)
 	t.allocated = u.allocated
 	live := max(u.live, minHeap)
 	quiet, busy := min(live/2, quietGCHeadroom), min(t.recent, max(live, maxGCHeadroom))
