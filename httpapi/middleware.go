@@ -177,9 +177,7 @@ func (m *middleware) unaudited(next handler) handler {
 func (m *middleware) reader(next handler) handler { return m.withToken(m.auth.MayRead, next) }
 
 // writer requires a token for changes, if any is configured.
-func (m *middleware) writer(next handler) handler {
-	return m.withToken(m.auth.MayWrite, next)
-}
+func (m *middleware) writer(next handler) handler { return m.withToken(m.auth.MayWrite, next) }
 
 // withToken responds with 401 unless allowed accepts the request.
 func (m *middleware) withToken(allowed func(*http.Request) bool, next handler) handler {

@@ -13,8 +13,8 @@ const (
 	minNSQDMemory = 24 << 20
 	// minConsumerLimit takes precedence over minNSQDMemory, which would leave consumers nothing of a small limit.
 	minConsumerLimit = 32 << 20
-	// So many connections fit into so many bytes, so only their measured memory counts. The estimate is for the worst
-	// case, and would refuse half of them.
+	// If consumers get at least fewConnectionsMemory bytes, up to fewConnections count only with their measured memory.
+	// That many long polls fit, but the estimate below is for the worst case and would refuse half of them.
 	fewConnections, fewConnectionsMemory = 512, 25 << 20
 	// connectionMemory is the number of bytes that a watch takes, which is the most expensive kind of connection.
 	connectionMemory = 50 << 10
