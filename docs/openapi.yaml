@@ -565,7 +565,8 @@ paths:
       responses:
         "200":
           description: >-
-            An endless stream. The `data` of a `list` matches [watch-list.json](schema/watch-list.json), and that of a
+            A stream that ends after 5 to 10 minutes.
+            The `data` of a `list` matches [watch-list.json](schema/watch-list.json), and that of a
             `change` [watch-change.json](schema/watch-change.json).
           headers: *readHeaders
           content:
