@@ -1,15 +1,8 @@
 package main
 
 import (
-	"errors"
-	"log/slog"
-	"math"
 	"runtime/debug"
 	"time"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
-	"github.com/lookupd/lookupd/internal/values"
 )
 
 const (
@@ -34,8 +27,8 @@ type gcTuner struct {
 }
 
 // tune must be called once per gcTuneInterval.
-func (t *gcTuner) tune() {
-	if gogc := t.gogc(memoryUse()); gogc != t.applied { // Each change briefly stops the world.
+func (t *gcTuner) tune(u use) {
+	if gogc := t.gogc(u); gogc != t.applied { // Each change briefly stops the world.
 		t.applied = gogc
 		debug.SetGCPercent(gogc)
 	}
@@ -49,40 +42,4 @@ func (t *gcTuner) gogc(u use) int {
 	live := max(u.live, minHeap)
 	quiet, busy := min(live/2, quietGCHeadroom), min(t.recent, max(live, maxGCHeadroom))
 	return max(minGOGC, int(max(quiet, busy)*100/live))
-}
-
-const (
-	// containerCheckInterval is how often the limit is read, because a running container can be resized.
-	containerCheckInterval = 30 * time.Second
-	// goMemoryPercent is the Go runtime's share of a container. The rest is for the program's code, the mapped files
-	// and the kernel's sockets.
-	goMemoryPercent = 75
-)
-
-// containerLimit keeps the garbage collector's memory limit below that of the process's cgroup.
-type containerLimit struct {
-	log   *slog.Logger
-	read  memlimit.Provider
-	bytes uint64 // bytes is the cgroup's limit at the last call of apply, or 0 if there was none.
-}
-
-func (c *containerLimit) apply() {
-	bytes, err := c.read()
-	if err != nil && !errors.Is(err, memlimit.ErrNoLimit) {
-		c.log.Debug("the memory limit of the cgroup is not known", "err", err)
-		return
-	}
-	if bytes == c.bytes {
-		return
-	}
-	c.bytes = bytes
-	if bytes == 0 {
-		debug.SetMemoryLimit(math.MaxInt64)
-		c.log.Info("the memory limit of the cgroup was removed")
-		return
-	}
-	target := int64(float64(bytes) * goMemoryPercent / 100)
-	debug.SetMemoryLimit(target)
-	c.log.Info("collecting garbage to stay within the memory limit of the cgroup",
-		"limit", values.Bytes(bytes).String(), "target", values.Bytes(target).String())
 }

@@ -63,15 +63,19 @@ func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 func (p *pressure) start(every func(time.Duration, func())) {
 	p.measureMemory()
 	p.measureDisk(0)
-	if os.Getenv("GOGC") == "" { // An explicit GOGC takes precedence.
-		var tuner gcTuner
-		every(gcTuneInterval, tuner.tune)
+	var tuner gcTuner
+	container := containerLimit{log: p.log, read: memlimit.FromCgroup}
+	tuneGC := func() { // Explicit settings take precedence.
+		measured := memoryUse()
+		if os.Getenv("GOGC") == "" {
+			tuner.tune(measured)
+		}
+		if !hasExplicitMemoryLimit() {
+			container.apply(measured, time.Now())
+		}
 	}
-	if !hasExplicitMemoryLimit() {
-		container := containerLimit{log: p.log, read: memlimit.FromCgroup}
-		container.apply()
-		every(containerCheckInterval, container.apply)
-	}
+	tuneGC()
+	every(gcTuneInterval, tuneGC)
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
 		every(memoryRecheckInterval, func() {
@@ -86,6 +90,7 @@ func (p *pressure) start(every func(time.Duration, func())) {
 type use struct {
 	live        uint64 // The heap that survived the last garbage collection.
 	inUse       uint64 // The live heap plus stacks and runtime metadata.
+	fragmented  uint64 // The gaps between heap objects, which cannot be returned to the system.
 	collections uint64 // The number of garbage collections so far.
 	allocated   uint64 // The sum of all allocations so far.
 }
@@ -105,6 +110,7 @@ func memoryUse() use {
 	metrics.Read(samples)
 	u := use{
 		live: samples[0].Value.Uint64(), collections: samples[1].Value.Uint64(), allocated: samples[2].Value.Uint64(),
+		fragmented: samples[5].Value.Uint64(),
 	}
 	u.inUse = u.live + samples[3].Value.Uint64()
 	for _, s := range samples[4:] {
