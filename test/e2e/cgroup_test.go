@@ -29,7 +29,8 @@ func TestCollectorFollowsTheCgroupUnlessGOMEMLIMITIsSet(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			for file, line := range map[string]string{
-				"cgroup": test.cgroup, "mountinfo": "2 1 0:1 / " + dir + " rw - " + test.filesystem, test.file: "67108864",
+				"cgroup": test.cgroup, "mountinfo": "2 1 0:1 / " + dir + " rw - " + test.filesystem,
+				test.file: "67108864",
 			} {
 				must(t, os.WriteFile(filepath.Join(dir, file), []byte(line+"\n"), 0o600))
 			}

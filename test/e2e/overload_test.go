@@ -99,7 +99,9 @@ func TestMoreConsumersThanWatchesBehindOneAddress(t *testing.T) {
 	c := w.cluster(1, fmt.Sprint("-max-connections-per-address=", limit))
 	var inboxes []*lab.Consumer
 	for i := range consumers {
-		inbox := newConsumer(t, lab.ConsumerConfig{Topic: "orders", Channel: fmt.Sprint(i), PollInterval: 5 * time.Minute})
+		inbox := newConsumer(t, lab.ConsumerConfig{
+			Topic: "orders", Channel: fmt.Sprint(i), PollInterval: 5 * time.Minute,
+		})
 		must(t, discovery.Connect(inbox.Consumer, "orders", c.HTTPAddresses()...))
 		inboxes = append(inboxes, inbox)
 	}

@@ -54,7 +54,7 @@ type queue struct {
 	resumed  waitList  // These have, and are released first.
 }
 
-// newQueue returns a queue that refuses a request after it has waited for timeout. It delays nobody until Start is called.
+// newQueue returns a queue that refuses a request after it has waited for timeout. It delays nobody before Start.
 func newQueue(timeout time.Duration) *queue {
 	return &queue{timeout: timeout, congested: make(chan time.Duration)}
 }
