@@ -27,7 +27,7 @@ const day = 24 * time.Hour
 
 // pruneOptions selects the unused names that prune deletes, and the leftovers that it forgets.
 type pruneOptions struct {
-	olderThan          time.Duration // 0 means any age.
+	olderThan          time.Duration // 0 means names of any age, and leftovers of defaultLeftoverAge.
 	neverUsed, unknown bool
 }
 
@@ -78,7 +78,7 @@ func newPrune(e *env) *cobra.Command {
 		case len(args) > 0 && !registry.ValidName(prefix):
 			return usage.Errorf("%q is not the beginning of a topic name; PREFIX takes no wildcards", prefix)
 		case o.unknown && o.olderThan > 0:
-			return usage.Errorf("--unknown selects names of unknown age, so it cannot be combined with --older-than")
+			return usage.Errorf("--unknown selects what has no known age, so it cannot be combined with --older-than")
 		}
 		return prune(ctx, e, prefix, o)
 	}
@@ -90,14 +90,15 @@ names again. Until then, a deleted channel misses the messages that are publishe
 
 It also forgets the leftovers of departed nsqds in these topics: pauses by channel repair, unfinished repairs,
 and which channels were deleted there. If such an nsqd returns after all, its topics may stay paused, and a
-repair may create the deleted channels again.`
+repair may create the deleted channels again. So without --older-than, it keeps the leftovers that are younger
+than 7 days or of unknown age. Deleting a topic erases the age of its leftovers; --unknown includes those.`
 	cmd.Example = "  lookupctl prune --older-than 7d --dry-run\n  lookupctl prune test_"
 	cmd.Flags().Var(values.NewFlag(&o.olderThan, parseAge), "older-than",
-		"prune only what is known to be unused or departed for this long, such as 7d or 12h")
+		"prune only what is known to be unused or departed for this long, such as 7d or 12h (default for leftovers: 7d)")
 	cmd.Flags().BoolVar(&o.neverUsed, "never-used", false,
 		"also delete names that were created in advance and that no nsqd has registered")
 	cmd.Flags().BoolVar(&o.unknown, "unknown", false,
-		"also delete names whose use and age are unknown, because they predate cluster format 4")
+		"also forget leftovers of unknown age, and delete names of whose use lookupd has no record")
 	return cmd
 }
 
@@ -142,6 +143,7 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 	if !canConfirm && len(selected) == 0 {
 		report.keepLeftovers(keepUnconfirmed, func(api.LeftoverID) bool { return true })
 	}
+	describeKeptLeftovers(e.out, &report, selected)
 	describeLeftovers(ctx, e, &report)
 
 	var actions []string
@@ -153,7 +155,7 @@ func prune(ctx context.Context, e *env, prefix string, o pruneOptions) error {
 	}
 	switch {
 	case len(actions) == 0 && len(report.Names)+len(report.Leftovers) == 0:
-		e.out.Captionf("Nothing to prune: there is no such topic or channel without an nsqd.")
+		e.out.Captionf("Nothing to prune.")
 	case len(actions) == 0:
 		e.out.Captionf("Nothing to prune with these options.")
 	case e.dryRun:
@@ -286,19 +288,9 @@ func parseAge(s string) (time.Duration, error) {
 	return age, nil
 }
 
-// formatAge rounds down, so that a name never looks older than --older-than finds it.
 func formatAge(ms *int64) string {
 	if ms == nil {
 		return "unknown"
 	}
-	switch age := time.Duration(*ms) * time.Millisecond; {
-	case age >= 2*day:
-		return fmt.Sprintf("%dd", age/day)
-	case age >= 2*time.Hour:
-		return fmt.Sprintf("%dh", age/time.Hour)
-	case age >= 2*time.Minute:
-		return fmt.Sprintf("%dm", age/time.Minute)
-	default:
-		return fmt.Sprintf("%ds", age/time.Second)
-	}
+	return text.Age(time.Duration(*ms) * time.Millisecond)
 }

@@ -11,12 +11,18 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/diagnose"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
 // This file has the part of prune that forgets the leftovers of departed nsqds.
+
+// defaultLeftoverAge is how long an nsqd must have been away before prune forgets it without --older-than. A scheduled
+// prune must not forget an nsqd that is only restarting or under repair.
+const defaultLeftoverAge = 7 * day
 
 // maxSelectionBytes is the size of the leftovers in one request. It leaves room for the rest of a body of 64 KiB.
 const maxSelectionBytes = 60 << 10
@@ -49,12 +55,24 @@ func listLeftovers(ctx context.Context, e *env, prefix string) (api.LeftoversPag
 func (o pruneOptions) planLeftovers(listed []api.Leftover) []prunedLeftover {
 	leftovers := make([]prunedLeftover, len(listed))
 	for i, l := range listed {
-		leftovers[i].Leftover = l
-		if o.isTooRecent(l.AgeMS) {
-			leftovers[i].Keep = keepTooRecent
-		}
+		leftovers[i] = prunedLeftover{Leftover: l, Keep: o.reasonToKeep(l)}
 	}
 	return leftovers
+}
+
+// reasonToKeep returns "" if prune is to forget a leftover.
+func (o pruneOptions) reasonToKeep(l api.Leftover) keepReason {
+	switch {
+	case o.isTooRecent(l.AgeMS):
+		return keepTooRecent
+	case o.olderThan > 0:
+		return ""
+	case l.AgeMS == nil && !o.unknown:
+		return keepUnknown
+	case l.AgeMS != nil && *l.AgeMS < defaultLeftoverAge.Milliseconds():
+		return keepTooRecent
+	}
+	return ""
 }
 
 // leftovers returns the leftovers that are kept for a reason, or with "" those that prune forgets.
@@ -76,15 +94,42 @@ func (r *pruneReport) keepLeftovers(reason keepReason, keeps func(api.LeftoverID
 	}
 }
 
+// describeKeptLeftovers says which flag would include the leftovers that prune keeps while it deletes these names.
+func describeKeptLeftovers(out *output.Printer, report *pruneReport, deleting []api.Name) {
+	isDeleting := map[api.Name]bool{}
+	for _, name := range deleting {
+		isDeleting[name] = true
+	}
+	var recent, undated []api.Leftover
+	var ages []int64
+	losesAge := false
+	for _, l := range slices.Concat(report.leftovers(keepTooRecent), report.leftovers(keepUnknown)) {
+		if l.AgeMS == nil {
+			undated = append(undated, l)
+			continue
+		}
+		recent, ages = append(recent, l), append(ages, *l.AgeMS)
+		losesAge = losesAge || isDeleting[api.Name{Topic: l.Topic}]
+	}
+	if len(recent) > 0 {
+		out.Captionf("Keeping %s: not old enough. To include them, pass %s.",
+			countLeftovers(recent), health.OlderThanFlag(slices.Min(ages)))
+	}
+	if losesAge {
+		out.Captionf("Deleting a topic erases the age of its leftovers. After that, only --unknown includes them.")
+	}
+	if len(undated) > 0 {
+		out.Captionf("Keeping %s: the age is unknown. To include them, pass --unknown and no --older-than.",
+			countLeftovers(undated))
+	}
+	if unconfirmed := report.leftovers(keepUnconfirmed); len(unconfirmed) > 0 {
+		out.Captionf("Keeping %s: --yes forgets them.", countLeftovers(unconfirmed))
+	}
+}
+
 // describeLeftovers prints a summary, because there can be leftovers of many thousands of nsqds, and warns of what
 // forgetting them means.
 func describeLeftovers(ctx context.Context, e *env, report *pruneReport) {
-	if spared := report.leftovers(keepTooRecent); len(spared) > 0 {
-		e.out.Captionf("Keeping %s: not known to be old enough.", countLeftovers(spared))
-	}
-	if spared := report.leftovers(keepUnconfirmed); len(spared) > 0 {
-		e.out.Captionf("Keeping %s: --yes forgets them.", countLeftovers(spared))
-	}
 	selected := report.leftovers("")
 	var pauses, gaps, optOuts, bare int
 	var paused []string
@@ -119,9 +164,6 @@ func describeLeftovers(ctx context.Context, e *env, report *pruneReport) {
 	if optOuts > 0 {
 		e.out.Notef("Warning: if an nsqd returns after prune, a repair may create the channels again that were " +
 			"deleted there.")
-	}
-	if pauses+optOuts+bare > 0 {
-		e.out.Notef("--older-than spares the nsqds that have left recently.")
 	}
 }
 

@@ -38,7 +38,8 @@ func TestPruneSelectsLeftoversByAge(t *testing.T) {
 		leftover("paused:1", time.Hour, api.Leftover{Pause: true, Gap: true}),
 		leftover("timeless:1", 0, api.Leftover{OptOuts: 2}))
 	for flags, want := range map[string]string{
-		"": "old:1 paused:1 timeless:1", "--older-than 1m": "old:1 paused:1", "--older-than 7d": "old:1",
+		"": "old:1", "--unknown": "old:1 timeless:1",
+		"--older-than 1m": "old:1 paused:1", "--older-than 7d": "old:1",
 	} {
 		_, out, stderr := call(t, nil, strings.Fields("prune --dry-run -o json -a "+p.address+" "+flags)...)
 		var report pruneReport
@@ -55,8 +56,11 @@ func TestPruneSelectsLeftoversByAge(t *testing.T) {
 			t.Errorf("prune %s: warnings %q", flags, stderr)
 		}
 	}
-	code, _, stderr := callAtTerminal(t, "n\n", "prune", "-a", p.address)
-	if code != exitFailed || !strings.Contains(stderr, "Really forget 3 leftovers of 3 departed nsqds?") {
+	code, out, stderr := callAtTerminal(t, "n\n", "prune", "-a", p.address)
+	if !strings.Contains(out, "pass --older-than=60m") || !strings.Contains(out, "pass --unknown") {
+		t.Errorf("prune does not say how to include the rest:\n%s", out)
+	}
+	if code != exitFailed || !strings.Contains(stderr, "Really forget 1 leftover of 1 departed nsqd?") {
 		t.Errorf("declined: exit code %d\n%s", code, stderr)
 	}
 	if len(p.bodies) > 0 {
@@ -68,7 +72,7 @@ func TestPruneSelectsLeftoversByAge(t *testing.T) {
 func TestLeftoversAloneDoNotFailPruneWithoutTerminal(t *testing.T) {
 	t.Parallel()
 	for _, l := range []api.Leftover{{}, {Gap: true}, {Gap: true, Pause: true}, {OptOuts: 1}} {
-		p := newLeftoverPeer(t, leftover("n:1", day, l))
+		p := newLeftoverPeer(t, leftover("n:1", 8*day, l))
 		code, out, stderr := call(t, nil, "prune", "-a", p.address)
 		if code != exitOK || len(p.bodies) > 0 || !strings.Contains(out, "--yes forgets them") {
 			t.Errorf("%+v: exit code %d; sent %q\n%s%s", l, code, p.bodies, out, stderr)
@@ -78,7 +82,7 @@ func TestLeftoversAloneDoNotFailPruneWithoutTerminal(t *testing.T) {
 
 func TestPruneForgetsBeforeItDeletes(t *testing.T) {
 	t.Parallel()
-	gone, back := leftover("gone:1", day, api.Leftover{OptOuts: 1}), leftover("back:1", day, api.Leftover{})
+	gone, back := leftover("gone:1", 8*day, api.Leftover{OptOuts: 1}), leftover("back:1", 8*day, api.Leftover{})
 	name := api.Name{Topic: "orders", Channel: "c"}
 	p := newFakePeer(t, map[string]any{
 		"GET /v1/unused?limit=1000&prefix=o": api.UnusedPage{
@@ -117,7 +121,7 @@ func TestPruneSummarizesAndBatchesManyLeftovers(t *testing.T) {
 		if i >= 19_000 { // JSON needs six bytes for each of these characters.
 			host += strings.Repeat("<", 240)
 		}
-		leftovers[i] = leftover(host+":4150", day, api.Leftover{Pause: true, Gap: true})
+		leftovers[i] = leftover(host+":4150", 8*day, api.Leftover{Pause: true, Gap: true})
 	}
 	p := newLeftoverPeer(t, leftovers...)
 	code, out, stderr := call(t, nil, "prune", "-y", "-a", p.address)

@@ -56,4 +56,7 @@ type PauseGroup struct {
 	At     int64      `json:"at"`     // When the oldest of the pauses began, in Unix milliseconds.
 	Topics int        `json:"topics"` // Number of topics.
 	First  []string   `json:"first"`  // Names of up to 100 topics, the oldest pause first.
+	// Milliseconds since the nsqd left, as /v1/leftovers has it for the first topic, or -1 if that is unknown. It is
+	// absent if the nsqd is connected.
+	LeftoverAgeMS *int64 `json:"leftover_age_ms,omitempty"`
 }

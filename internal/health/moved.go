@@ -41,7 +41,7 @@ func (m MovedPause) Finding() api.Finding {
 		m.NSQD, text.Topics(len(m.Topics), []string{m.Topics[0].Name}), suspect)
 	f.Impact = pauseImpact
 	f.Advice = "the pause may also be an operator's. If it is not, " + UnpauseAdvice +
-		" (lookupctl prune then ends the other finding)"
+		" (the other finding has the prune command that ends it afterwards)"
 	if len(m.Topics) > maxGroupTopics {
 		f.Advice += fmt.Sprintf(". For the first %d topics", maxGroupTopics)
 	}

@@ -31,6 +31,7 @@ const (
 type RepairSource interface {
 	ChannelGaps(before int64, limit int) []registry.ChannelGap
 	Repairs() []registry.Repair
+	Leftovers() []registry.Leftover
 }
 
 // SummarizeRepairs groups the gaps and the pauses in the registry by nsqd.
@@ -38,6 +39,7 @@ func SummarizeRepairs(source RepairSource, now time.Time) api.ChannelRepair {
 	gaps := source.ChannelGaps(now.Add(-minGapAge).UnixMilli(), maxCountedGaps)
 	summary := api.ChannelRepair{ChannelGaps: len(gaps), Gaps: groupGaps(gaps)}
 	summary.Pauses, summary.StuckPauses = groupPauses(source.Repairs(), now)
+	setLeftoverAges(summary.Pauses, source, now)
 	return summary
 }
 
@@ -240,7 +242,7 @@ func DescribePause(s *api.Status, g api.PauseGroup, now time.Time) api.Finding {
 	if !g.Connected { // An operator may have unpaused it since.
 		finding.Impact = "while a topic is paused, " + pauseImpact
 	}
-	const forget = "If it has gone for good, lookupctl prune forgets the pause"
+	forget := "If it has gone for good, " + forgetAdvice(g)
 	switch {
 	case g.Displaced: // The command would reach the other host, whose pause may be an operator's.
 		finding.What += fmt.Sprintf(", because another host has taken that address from %s", text.Quote(g.Hostname))

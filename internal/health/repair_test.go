@@ -15,8 +15,9 @@ import (
 
 // repairSource is a registry with gaps and repairs.
 type repairSource struct {
-	gaps    []registry.ChannelGap
-	repairs []registry.Repair
+	gaps      []registry.ChannelGap
+	repairs   []registry.Repair
+	leftovers []registry.Leftover
 }
 
 func (s repairSource) ChannelGaps(before int64, limit int) []registry.ChannelGap {
@@ -25,6 +26,8 @@ func (s repairSource) ChannelGaps(before int64, limit int) []registry.ChannelGap
 }
 
 func (s repairSource) Repairs() []registry.Repair { return slices.Clone(s.repairs) }
+
+func (s repairSource) Leftovers() []registry.Leftover { return s.leftovers }
 
 // status returns the status of a healthy cluster with this registry. The flags are those of the peers a, b and c.
 func (s repairSource) status(flags ...bool) *api.Status {
@@ -211,6 +214,27 @@ func TestSharedAddressGetsNoCommand(t *testing.T) {
 		s.Gaps = []api.GapGroup{{NSQD: g.NSQD, Failure: failure}}
 		if f := health.DescribePause(&s, g, time.Now()); (f.Command != "") != hasCommand {
 			t.Errorf("after %q: got %+v", failure, f)
+		}
+	}
+}
+
+func TestPauseAdviceHasThePruneThatForgetsIt(t *testing.T) {
+	t.Parallel()
+	for want, leftAt := range map[string]int64{
+		"(lookupctl prune --older-than=5m orders)":  time.Now().Add(-5*time.Minute - 10*time.Second).UnixMilli(),
+		"(lookupctl prune --older-than=1ms orders)": time.Now().Add(time.Minute).UnixMilli(), // The clocks differ.
+		"(lookupctl prune --unknown orders)":        0,
+	} {
+		status := repairSource{
+			repairs: []registry.Repair{pause("orders", "n", time.Hour, false)},
+			leftovers: []registry.Leftover{
+				{Topic: "orders", NSQD: "n:1", LeftAt: leftAt},
+				{Topic: "orders", NSQD: "other:1", LeftAt: 1},
+				{Topic: "other", NSQD: "n:1", LeftAt: 1},
+			},
+		}.status()
+		if f := health.DescribePause(status, status.Pauses[0], time.Now()); !strings.Contains(f.Next, want) {
+			t.Errorf("got %q, want %q", f.Next, want)
 		}
 	}
 }

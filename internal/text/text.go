@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
@@ -78,3 +79,18 @@ func NSQDURL(address, action string, name registry.Name) string {
 
 // OneLine makes a string that a client has chosen fit into a message.
 func OneLine(s string) string { return fmt.Sprintf("%.80s", strings.ReplaceAll(s, "\n", " ")) }
+
+// Age formats a duration in one unit, as prune's --older-than accepts it. It rounds down, so that nothing looks older
+// than that flag finds it.
+func Age(age time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case age >= 2*day:
+		return fmt.Sprintf("%dd", age/day)
+	case age >= 2*time.Hour:
+		return fmt.Sprintf("%dh", age/time.Hour)
+	case age >= 2*time.Minute:
+		return fmt.Sprintf("%dm", age/time.Minute)
+	}
+	return fmt.Sprintf("%ds", age/time.Second)
+}

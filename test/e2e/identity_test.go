@@ -260,7 +260,7 @@ func TestCheckNamesThePauseOfARecreatedContainer(t *testing.T) {
 		})
 		f.world.mustShell(command)
 		waitComplete(t, recreated, "orders")
-		f.world.mustShell(f.lookupctl() + " prune")
+		f.pruneAsAdvised(t, "--older-than")
 		f.waitHealthy(t)
 		f.waitListed(t, "orders", recreated)
 	})

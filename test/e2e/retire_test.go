@@ -184,7 +184,8 @@ func TestPruneForgetsADepartedNSQD(t *testing.T) {
 
 	o.run("prune --older-than 7d", "Keeping 1 leftover of 1 departed nsqd", "Nothing to prune")
 	o.run("prune other", "Nothing to prune")
-	o.run("prune --dry-run", "Would forget 1 leftover of 1 departed nsqd")
+	o.run("prune", "Keeping 1 leftover of 1 departed nsqd", "pass --older-than=")
+	o.run("prune --older-than 1ms --dry-run", "Would forget 1 leftover of 1 departed nsqd")
 	o.run("prune ord --older-than 1ms", "Forgot 1 leftover of 1 departed nsqd")
 	o.await(api.PathLeftovers, `"leftovers":[]`)
 }

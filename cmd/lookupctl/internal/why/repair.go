@@ -24,6 +24,7 @@ func IsPausedByRepair(s *api.Status, id registry.ProducerID, topic string) bool 
 // statistics show to be unpaused.
 func (e Evidence) pauseProblems() (found []Problem) {
 	for _, g := range e.Status.Pauses {
+		all := g.First
 		p := Problem{Cause: CauseRepairPaused, Topic: e.Name.Topic, NSQDs: []registry.ProducerID{g.NSQD}}
 		g.First = slices.DeleteFunc(slices.Clone(g.First), func(t string) bool {
 			return e.Name.Topic != "" && t != e.Name.Topic
@@ -45,6 +46,9 @@ func (e Evidence) pauseProblems() (found []Problem) {
 			p.What = fmt.Sprintf("lookupd has paused %s on %s to create channels", text.Topics(g.Topics, g.First),
 				g.NSQD)
 		default:
+			if g.First[0] != all[0] { // The status has the age of the first topic's leftover only.
+				g.LeftoverAgeMS = nil
+			}
 			f := health.DescribePause(&e.Status, g, e.Now)
 			p.Level, p.What, p.Next, p.Command = f.Level, f.What, capitalize(f.Next), f.Command
 		}

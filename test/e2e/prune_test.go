@@ -1,0 +1,55 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// The first prune deletes the topic, and with it the record of when its only nsqd left.
+func TestScheduledPruneKeepsThePauseOfARestartingNSQD(t *testing.T) {
+	inRepairFleet(t, func(t *testing.T, f *repairFleet) {
+		d := f.pauseInRepair(t)
+		f.waitSessions(t, 0)
+		for _, want := range []string{"Deleted 1 topic", "the age is unknown"} {
+			out := f.world.mustShell(f.lookupctl() + " prune --never-used")
+			if !strings.Contains(out, want) || strings.Contains(out, "Forgot") {
+				t.Fatalf("want %q, and nothing forgotten:\n%s", want, out)
+			}
+		}
+		f.createChannels(t, "orders")
+		f.world.start(d)
+		f.connect(t, d)
+		waitComplete(t, d, "orders")
+	})
+}
+
+func TestAdvisedPruneForgetsThePauseOfADeletedTopic(t *testing.T) {
+	inRepairFleet(t, func(t *testing.T, f *repairFleet) {
+		f.pauseInRepair(t)
+		f.waitSessions(t, 0)
+		f.world.mustShell(f.lookupctl() + " topic delete orders")
+		f.pruneAsAdvised(t, "--unknown")
+		f.waitHealthy(t)
+	})
+}
+
+// pruneAsAdvised waits until check advises a prune of the topic orders with a flag, and runs that command.
+func (f *repairFleet) pruneAsAdvised(t *testing.T, flag string) {
+	t.Helper()
+	advice := regexp.MustCompile(`\(lookupctl( prune ` + flag + `\S* orders)\)`)
+	var match []string
+	eventually(t, func(ctx context.Context) error {
+		out, _ := f.world.shell(ctx, f.lookupctl()+" check") // The pause makes it fail.
+		match = advice.FindStringSubmatch(out)
+		if match == nil {
+			return fmt.Errorf("no advice to prune with %s:\n%s", flag, out)
+		}
+		return nil
+	})
+	if out := f.world.mustShell(f.lookupctl() + match[1]); !strings.Contains(out, "Forgot 1 leftover") {
+		t.Fatalf("%s:\n%s", match[0], out)
+	}
+}
