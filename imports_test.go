@@ -90,7 +90,7 @@ var arrows = map[string][]string{
 	"cmd/lookupctl": {
 		"cmd/internal", "cluster/offline", "fsm", "store", "registry", "internal/api", "internal/files",
 		"internal/health", "internal/netmap", "internal/nsqapi", "internal/nsqstats", "internal/secrets",
-		"internal/supervisor", "internal/tcp", "internal/text", "internal/values",
+		"internal/supervisor", "internal/tcp", "internal/text", "internal/v1", "internal/values",
 	},
 }
 

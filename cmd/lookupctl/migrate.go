@@ -5,25 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
-	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
 )
+
+const defaultPlanFile = "lookupctl-migration.json"
 
 const afterCutover = "The nsqds use lookupd alone. You can stop the nsqlookupds once no consumer asks them. " +
 	"To go back: lookupctl migrate rollback"
@@ -72,7 +68,7 @@ them on both sides. When all consumers have the addresses of the nsqlookupds, ru
 	cmd.Long = cmd.Short + `.
 The steps are plan, import, add, verify and cutover. You can repeat each one, and go back at any time with
 rollback. plan writes a file for the other steps: keep it until you have stopped the nsqlookupds.`
-	cmd.PersistentFlags().StringVar(&c.migration.File, "file", "lookupctl-migration.json", "the plan's file")
+	cmd.PersistentFlags().StringVar(&c.migration.File, "file", defaultPlanFile, "the plan's file")
 	return cmd
 }
 
@@ -165,7 +161,7 @@ func (c *migrateCommand) add(ctx context.Context) error {
 		return err
 	}
 	done := fmt.Sprintf("lookupd knows all nsqds: %d. Next: lookupctl migrate verify", len(c.migration.NSQDs))
-	if err := c.apply(ctx, s, done); err != nil {
+	if err := c.apply(ctx, s, nil, done); err != nil {
 		return err
 	}
 	c.warnOfUnprotected(ctx)
@@ -195,9 +191,11 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.warnOfUnprotected(ctx)
-	c.warnOfConsumers(ctx)
-	return c.apply(ctx, s, afterCutover)
+	warn := func() {
+		c.warnOfUnprotected(ctx)
+		c.warnOfConsumers(ctx)
+	}
+	return c.apply(ctx, s, warn, afterCutover)
 }
 
 // coverageTimeout exceeds the time in which peers give up on an nsqd that drops their packets.
@@ -288,31 +286,34 @@ func (c *migrateCommand) rollback(ctx context.Context) error {
 		}
 		c.out.Linef("%s", change)
 	}
-	if err != nil {
-		c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)
-	}
-	if c.finish {
-		c.warnOfRemainingClients(ctx)
+	warn := func() {
+		if err != nil {
+			c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)
+		}
+		if c.finish {
+			c.warnOfRemainingClients(ctx)
+		}
 	}
 	switch {
 	case c.finish && err != nil:
-		return c.apply(ctx, s, "The nsqds of the plan use the nsqlookupds alone, as before. Others may be missing: "+
-			"before you stop lookupd, check the settings of each nsqd that was started after the cutover.")
+		return c.apply(ctx, s, warn, "The nsqds of the plan use the nsqlookupds alone, as before. "+
+			"Others may be missing: before you stop lookupd, "+
+			"check the settings of each nsqd that was started after the cutover.")
 	case c.finish:
-		return c.apply(ctx, s, "The nsqds use the nsqlookupds alone, as before. You can stop lookupd.")
+		return c.apply(ctx, s, warn, "The nsqds use the nsqlookupds alone, as before. You can stop lookupd.")
 	}
-	return c.apply(ctx, s, "The nsqds use the nsqlookupds again, and still lookupd. "+
+	return c.apply(ctx, s, warn, "The nsqds use the nsqlookupds again, and still lookupd. "+
 		"Now give your consumers the addresses of the nsqlookupds. Then: lookupctl migrate rollback --finish")
 }
 
 // apply saves the plan, so that a rollback finds every nsqd that is about to change, and then applies s.
-func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, done string) error {
+func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, warn func(), done string) error {
 	if err := c.save(ctx); err != nil && s.IsRollback() {
 		c.out.Notef("The rollback continues, although the plan cannot be saved: %v", err)
 	} else if err != nil {
 		return err
 	}
-	if err := applySwitch(ctx, c.env, s); errors.Is(err, errNotChanged) && s.HasFailedNSQD() {
+	if err := applySwitch(ctx, c.env, s, warn); errors.Is(err, errNotChanged) && s.HasFailedNSQD() {
 		return fmt.Errorf("%w\nIf an nsqd is gone for good, delete it from %s", err, c.migration.File)
 	} else if err != nil {
 		return err
@@ -321,74 +322,4 @@ func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, done stri
 		c.out.Linef("%s", done)
 	}
 	return nil
-}
-
-func setLookupds(ctx context.Context, e *env, names []string) error {
-	s, err := migrate.ToAllPeers(ctx, e.lookupd, e.nsq, names)
-	if err != nil {
-		return err
-	}
-	return applySwitch(ctx, e, s)
-}
-
-// errNotChanged means that a confirmed switch has failed for some of its targets.
-var errNotChanged = errors.New("programs were not changed")
-
-// applySwitch shows the changes of s, asks for confirmation, applies them and reports the failures.
-func applySwitch(ctx context.Context, e *env, s *migrate.Switch) error {
-	t := output.NewTable("PROGRAM", "ADD", "REMOVE")
-	for _, target := range s.Targets {
-		if add, remove := target.Diff(); len(add)+len(remove) > 0 {
-			t.Add(target.Address, strings.Join(add, " "), strings.Join(remove, " "))
-		}
-	}
-	var err error
-	if len(t.Rows) > 0 || e.out.Format == output.JSON {
-		if err = e.out.Table(t.Rows, t); err == nil && len(t.Rows) > 0 && !e.dryRun {
-			err = e.confirm(ctx, "Change %s?", text.Plural(len(t.Rows), "list"))
-		}
-	}
-	if err != nil || e.dryRun {
-		return err
-	}
-	if err = s.Apply(ctx); err == nil {
-		printSettings(e.out, s.Targets)
-	}
-	var failed []error
-	for _, target := range s.Targets {
-		if target.Setting == nsqapi.NSQAdminLookupds && nsqapi.HasStatus(target.Err, http.StatusForbidden) {
-			e.out.Notef("nsqadmin %s takes changes only from its own host. Restart it with the setting above.",
-				target.Address)
-		} else if target.Err != nil {
-			failed = append(failed, fmt.Errorf("%s: %w", target.Address, target.Err))
-		}
-	}
-	if len(failed) == 0 {
-		return err
-	}
-	return errors.Join(err, fmt.Errorf("%d of %d %w; run the command again when they answer: %w",
-		len(failed), len(s.Targets), errNotChanged, errors.Join(failed...)))
-}
-
-// printSettings prints the lists as configuration lines and as flags, because nsqd and nsqadmin forget the change on
-// restart.
-func printSettings(out *output.Printer, targets []*migrate.Target) {
-	printAs := func(format func(*migrate.Target) string) {
-		byLine := map[string][]string{}
-		for _, t := range targets {
-			line := format(t)
-			byLine[line] = append(byLine[line], t.Address)
-		}
-		for _, line := range slices.Backward(slices.Sorted(maps.Keys(byLine))) { // This puts nsqadmin's setting last.
-			out.Linef("  %s   # %s", line, text.List(byLine[line]))
-		}
-	}
-	out.Linef("To keep this after a restart, put it into the configuration files:")
-	printAs(func(t *migrate.Target) string {
-		return fmt.Sprintf("%s = [%s]", t.Setting, strings.Join(mapped(t.Want, strconv.Quote), ", "))
-	})
-	out.Linef("Flags override the files. If a program gets its lookupd addresses as flags, replace them with:")
-	printAs(func(t *migrate.Target) string {
-		return strings.Join(mapped(t.Want, func(a string) string { return t.Flag() + "=" + text.Quote(a) }), " ")
-	})
 }

@@ -52,6 +52,7 @@ func listNSQDs(ctx context.Context, e *env, _ []string) error {
 		return r, errors.Join(statsErr, err)
 	})
 	t := output.NewTable("NSQD", "STATE", "UNREAD", "LOOKUPDS", "+HTTP", "+VERSION", "+ZONE")
+	t.SortByName = true
 	for i, r := range rows {
 		state, unread := "in use", countCell(r.Unread, r.IsLowerBound)
 		switch {
@@ -120,6 +121,7 @@ func newSessions(e *env, use string) *cobra.Command {
 		}
 		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION", "SESSIONS",
 			"+REMOTE ADDRESS", "+ZONE", "+REGION")
+		t.SortByName = true
 		for _, p := range producers {
 			peers := strings.Join(mapped(p.Sessions, describeSession), ", ")
 			t.Add(p.ID, p.HTTPPort, p.Hostname, p.Version, peers, p.RemoteAddress, p.TopologyZone, p.TopologyRegion)

@@ -29,6 +29,7 @@ func newLookup(e *env, use string) *cobra.Command {
 		}
 		e.out.Captionf("%s: %s, %s", args[0], text.Plural(len(topic.Producers), "nsqd"), channels)
 		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION")
+		t.SortByName = true
 		for _, p := range topic.Producers {
 			t.Add(p.ID(), p.HTTPPort, p.Hostname, p.Version)
 		}

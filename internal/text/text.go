@@ -2,10 +2,12 @@
 package text
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -93,4 +95,20 @@ func Age(age time.Duration) string {
 		return fmt.Sprintf("%dm", age/time.Minute)
 	}
 	return fmt.Sprintf("%ds", age/time.Second)
+}
+
+var digitsOrText = regexp.MustCompile(`\d+|\D+`)
+
+// CompareNames orders host names and addresses for people: nsqd2 comes before nsqd10.
+func CompareNames(a, b string) int {
+	compareParts := func(a, b string) int {
+		x, errA := strconv.ParseUint(a, 10, 64)
+		y, errB := strconv.ParseUint(b, 10, 64)
+		if errA != nil || errB != nil {
+			// Without the colon, a host comes before the longer names that begin with it.
+			return cmp.Compare(strings.TrimSuffix(a, ":"), strings.TrimSuffix(b, ":"))
+		}
+		return cmp.Compare(x, y)
+	}
+	return slices.CompareFunc(digitsOrText.FindAllString(a, -1), digitsOrText.FindAllString(b, -1), compareParts)
 }

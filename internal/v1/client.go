@@ -1,6 +1,6 @@
 // Package v1 is the client's side of the V1 protocol, which nsqds speak with
-// lookupd: simulated producers and tests use it. It sends what it is given, right
-// or wrong, and keeps no session alive by itself.
+// lookupd: simulated producers, probes and tests use it. It sends what it is given,
+// right or wrong, and keeps no session alive by itself.
 package v1
 
 import (

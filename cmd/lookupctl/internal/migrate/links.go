@@ -119,7 +119,8 @@ func memberAddresses(peers []api.PeerStatus) (addresses []string, _ error) {
 		}
 		if p.TCPAddress == "" {
 			return nil, fmt.Errorf("%s is down, so its address is not known: "+
-				"start it, or remove it for good with 'lookupctl peer remove %s'", p.Name, p.Name)
+				"start it, or wait for it. Only if its host is gone for good: %s",
+				p.Name, text.Command("peer remove", p.Name))
 		}
 		addresses = append(addresses, p.TCPAddress)
 	}

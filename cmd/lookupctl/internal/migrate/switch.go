@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
@@ -71,33 +70,6 @@ func newSwitch(ctx context.Context, nsq *nsqapi.Client, targets []*Target, keep 
 		return nil, t.Err
 	})
 	return &Switch{Targets: targets, nsq: nsq, links: l}
-}
-
-// ToAllPeers plans to give the named nsqds, or all nsqds, exactly the addresses of the cluster's peers.
-func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, names []string) (*Switch, error) {
-	peers, err := peerAddresses(ctx, lookupd)
-	if err != nil {
-		return nil, err
-	}
-	nsqds, err := lookupd.FindNSQDs(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	if len(nsqds) == 0 {
-		return nil, errors.New("no nsqd is connected: start them with -lookupd-tcp-address=" +
-			strings.Join(peers, " -lookupd-tcp-address="))
-	}
-	known, err := locate(ctx, lookupd)
-	if err != nil {
-		return nil, err
-	}
-	var targets []*Target
-	for _, announced := range slices.Sorted(maps.Keys(known)) {
-		if slices.Contains(nsqds, known[announced]) {
-			targets = append(targets, known.target(announced, peers))
-		}
-	}
-	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd, peers}), nil
 }
 
 // IsRollback reports whether s moves the targets back to the nsqlookupds.

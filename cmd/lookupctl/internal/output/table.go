@@ -1,17 +1,24 @@
 package output
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // Table is a list of rows. The first column names each row.
 type Table struct {
 	columns []string
 	Rows    [][]any
+	// SortByName sorts the rows in Plain and Wide by their first column, with numbers in numerical order.
+	SortByName bool
+	// GroupEqualRows merges the rows in Plain that differ only in their first column.
+	GroupEqualRows bool
 }
 
 // NewTable returns an empty table. A column whose title starts with "+" appears only in Wide and CSV.
@@ -52,7 +59,7 @@ func (p *Printer) layout(t *Table) table.Writer {
 	}
 	w.AppendHeader(header)
 	w.SetColumnConfigs(configs)
-	for _, row := range t.Rows {
+	for _, row := range p.arrange(t) {
 		cells := make(table.Row, len(row))
 		for i, value := range row {
 			cells[i] = p.cell(value)
@@ -60,6 +67,34 @@ func (p *Printer) layout(t *Table) table.Writer {
 		w.AppendRow(cells)
 	}
 	return w
+}
+
+// arrange returns the rows as people read them best. Formats for programs have all rows in their original order.
+func (p *Printer) arrange(t *Table) [][]any {
+	rows := slices.Clone(t.Rows)
+	if t.SortByName && p.Format != CSV {
+		slices.SortStableFunc(rows, func(a, b []any) int { return text.CompareNames(fmt.Sprint(a[0]), fmt.Sprint(b[0])) })
+	}
+	if t.GroupEqualRows && p.Format == Plain {
+		return groupEqualRows(rows)
+	}
+	return rows
+}
+
+func groupEqualRows(rows [][]any) (grouped [][]any) {
+	others := map[int]int{} // This counts the rows that were merged into each one of grouped.
+	for _, row := range rows {
+		i := slices.IndexFunc(grouped, func(first []any) bool { return slices.Equal(first[1:], row[1:]) })
+		if i < 0 {
+			grouped = append(grouped, slices.Clone(row))
+			continue
+		}
+		others[i]++
+	}
+	for i, count := range others {
+		grouped[i][0] = fmt.Sprintf("%v and %d more", grouped[i][0], count)
+	}
+	return grouped
 }
 
 const red, green, yellow, reset = "\x1b[31m", "\x1b[32m", "\x1b[33m", "\x1b[0m"

@@ -17,7 +17,8 @@ import (
 // to notice a lost connection, and another to reconnect.
 const connectGrace = 35 * time.Second
 
-const setLookupds = "lookupctl nsqd set-lookupds connects all nsqds to all peers"
+const setLookupds = "lookupctl nsqd set-lookupds connects all nsqds to all peers. " +
+	"During a migration, run it in the directory of the plan, so that it keeps every nsqlookupd"
 
 // Probe holds what 'lookupctl check' has observed from its own host.
 type Probe struct {
@@ -148,7 +149,7 @@ func (p Probe) checkLookupds() (found []api.Finding) {
 			Subject: address, Impact: "each of their changes can take a second longer",
 			What: "nothing answers from here at " + address + ", which these nsqds still know: " +
 				text.List(stray[address]),
-			Next: "if a peer belongs there, start it. Otherwise " + setLookupds,
+			Next: "if a peer or an nsqlookupd belongs there, start it. Otherwise " + setLookupds,
 		})
 	}
 	return found

@@ -1,0 +1,103 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/nsqapi"
+)
+
+// This file plans the Switch of 'lookupctl nsqd set-lookupds'.
+
+// ToAllPeers plans to give the named nsqds, or all nsqds, exactly the addresses of the cluster's peers. See
+// KeepNSQLookupds for the addresses that must stay.
+func ToAllPeers(ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, names []string) (*Switch, error) {
+	peers, err := peerAddresses(ctx, lookupd)
+	if err != nil {
+		return nil, err
+	}
+	nsqds, err := lookupd.FindNSQDs(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	if len(nsqds) == 0 {
+		return nil, errors.New("no nsqd is connected: add -lookupd-tcp-address=" +
+			strings.Join(peers, " -lookupd-tcp-address=") +
+			" to their flags. If they use nsqlookupd, see 'lookupctl migrate'")
+	}
+	known, err := locate(ctx, lookupd)
+	if err != nil {
+		return nil, err
+	}
+	var targets []*Target
+	for _, announced := range slices.Sorted(maps.Keys(known)) {
+		if slices.Contains(nsqds, known[announced]) {
+			targets = append(targets, known.target(announced, peers))
+		}
+	}
+	return newSwitch(ctx, nsq, targets, false, peerLinks{lookupd, peers}), nil
+}
+
+// OtherLookupds has the addresses that the nsqds know besides those of lookupd. Each list is sorted.
+type OtherLookupds struct {
+	Listed     []string // These stay, because a migration file lists them.
+	Responding []string // These stay, because an nsqlookupd responds there.
+	Unreached  []string // These are removed, although it is unknown what runs there.
+}
+
+// KeepNSQLookupds changes s so that it removes no nsqlookupd, because consumers may still depend on it. listed has the
+// addresses that are known to be those of nsqlookupds. It probes the others that s would remove.
+func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLookupds, error) {
+	var addresses []string
+	for _, t := range s.Targets {
+		_, remove := t.Diff()
+		for _, address := range subtract(remove, listed) {
+			addresses = append(addresses, address, t.fromThisHost(address))
+		}
+	}
+	kinds := probeAll(ctx, union(addresses, nil))
+
+	var others OtherLookupds
+	for _, t := range s.Targets {
+		_, remove := t.Diff()
+		for _, address := range remove {
+			one := []string{address}
+			switch kind := kinds[t.fromThisHost(address)]; {
+			case slices.Contains(listed, address):
+				t.Want, others.Listed = union(t.Want, one), union(others.Listed, one)
+			// If the nsqd runs on this host, its nsqlookupd may listen on loopback only.
+			case kind == serverNSQLookupd, kinds[address] == serverNSQLookupd:
+				t.Want, others.Responding = union(t.Want, one), union(others.Responding, one)
+			case kind == serverUnreached:
+				others.Unreached = union(others.Unreached, one)
+			}
+		}
+	}
+	for _, t := range s.Targets {
+		if t.Err != nil { // Its list is unknown, but the operator copies Want into its configuration file.
+			t.Want = union(t.Want, slices.Concat(others.Listed, others.Responding))
+		}
+	}
+	return others, ctx.Err()
+}
+
+// fromThisHost returns where to dial an address in the target's list. A loopback address means the target's host.
+func (t *Target) fromThisHost(address string) string {
+	host, port, err := net.SplitHostPort(address)
+	targetHost, _, _ := net.SplitHostPort(t.Address) // The address was joined from a host and a port.
+	if err != nil || !isOwnHost(host) || isOwnHost(targetHost) {
+		return address
+	}
+	return net.JoinHostPort(targetHost, port)
+}
+
+// isOwnHost reports whether a host stands for the machine of whoever dials it.
+func isOwnHost(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "" || host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
+}

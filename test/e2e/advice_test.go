@@ -1,0 +1,86 @@
+package e2e_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// These tests run the commands that lookupctl advises while a migration is under way.
+
+// mustHaveInOrder fails the test unless the output has the parts, one after another.
+func mustHaveInOrder(t *testing.T, out string, parts ...string) {
+	t.Helper()
+	rest := out
+	for _, part := range parts {
+		_, after, found := strings.Cut(rest, part)
+		if !found {
+			t.Fatalf("%q is missing or out of order in:\n%s", part, out)
+		}
+		rest = after
+	}
+}
+
+func TestSetLookupdsKeepsNSQLookupds(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1)
+	peerTCP := c.TCPAddresses()[0]
+	alias := strings.Replace(peerTCP, "127.0.0.1", "localhost", 1)
+	_, responding, _ := w.nsqlookupd("old")
+	const listed, gone = "127.0.0.1:1", "127.0.0.1:2" // Nothing listens at these ports.
+	var nsqds []*nsqd
+	for _, name := range []string{"one", "two"} {
+		n := w.nsqd(name, alias, responding, listed, gone)
+		n.publish(t, "orders", name)
+		nsqds = append(nsqds, n)
+	}
+	showEverywhere(t, c.Peers, "orders", nsqds[0].id(), nsqds[1].id())
+	setLookupds := func(plan string, want ...string) string {
+		t.Helper()
+		must(t, os.WriteFile(filepath.Join(w.dir, "lookupctl-migration.json"), []byte(plan), 0o600))
+		out := w.mustShell("lookupctl -a " + c.Peers[0].HTTPAddress() + " nsqd set-lookupds")
+		slices.Sort(want)
+		for _, n := range nsqds {
+			var got []string
+			must(t, json.Unmarshal([]byte(mustGet(t, n.url("/config/nsqlookupd_tcp_addresses"))), &got))
+			if !slices.Equal(got, want) {
+				t.Fatalf("%s has %v, want %v:\n%s", n.Name(), got, want, out)
+			}
+		}
+		return out
+	}
+
+	out := setLookupds(`{"from_tcp": [`, peerTCP, alias, responding, listed, gone)
+	mustHaveInOrder(t, out, "the migration file cannot be read")
+
+	out = setLookupds(`{"from_tcp": ["`+listed+`"]}`, peerTCP, responding, listed)
+	mustHaveInOrder(t, out, "and 1 more", "Keeping "+responding+",", "Keeping "+listed+",", "migrate cutover",
+		"Warning: this removes "+gone+", where", "-lookupd-tcp-address="+responding)
+	if clients := mustGet(t, c.Peers[0].URL("/v1/clients?result=refused")); strings.Contains(clients, "bad_request") {
+		t.Errorf("the probe counts as a refused client: %s", clients)
+	}
+}
+
+func TestCutoverWarnsNextToItsPrompt(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, oldTCP, oldHTTP := w.nsqlookupd("old")
+	n, peer := w.nsqd("nsqd", oldTCP), w.cluster(1).Peers[0]
+	must(t, newInbox(t, "orders").ConnectToNSQD(n.id()))
+	eventually(t, func(ctx context.Context) error {
+		body, err := get(ctx, oldHTTP, "/lookup?topic=orders")
+		if err == nil && !strings.Contains(body, `"channels":["`) {
+			return fmt.Errorf("the consumer has not subscribed: %s", body)
+		}
+		return err
+	})
+	w.mustShell("lookupctl migrate plan --from " + oldHTTP + " --to " + peer.HTTPAddress() + "; lookupctl migrate add")
+	out, _ := w.shell(within(t, patience), "command lookupctl migrate cutover") // It fails, because it cannot ask.
+	mustHaveInOrder(t, out, "REMOVE", "These consumers are connected", "Change 1 list?")
+}
