@@ -22,7 +22,10 @@ import (
 	"github.com/lookupd/lookupd/internal/values"
 )
 
-const defaultAddress = "127.0.0.1:4161"
+const (
+	defaultAddress = "127.0.0.1:4161"
+	defaultTimeout = 5 * time.Second
+)
 
 // env holds what the commands depend on. The global flags configure it, and setup completes it.
 type env struct {
@@ -48,7 +51,8 @@ func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 		"HTTP address of a peer, repeatable; the next is tried when one fails (env LOOKUPD_ADDR)")
 	f.StringVarP(&e.out.Format, "output", "o", output.Plain, "table, wide, csv, name, or json")
 	f.Var(values.NewFlag(&e.lookupd.Timeout, values.Duration), "timeout",
-		"time limit for each request to lookupd; if given, also for all of 'nsqd drain --wait' and 'migrate verify'")
+		"time limit for each request to lookupd; if given, "+
+			"also for all of 'status --wait-voters', 'nsqd drain --wait' and 'migrate verify'")
 	f.BoolVar(&e.lookupd.Stale, "stale", false, "accept possibly outdated data from one peer; works without a quorum")
 	f.BoolVarP(&e.out.Yes, "yes", "y", false, "do not ask before a change")
 	f.BoolVar(&e.out.NoColor, "no-color", getenv("NO_COLOR") != "" || getenv("TERM") == "dumb",

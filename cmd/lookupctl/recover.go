@@ -135,7 +135,7 @@ func reset(ctx context.Context, e *env, dir string, force bool) error {
 			why, next := "the others have no majority without it", "Add a third peer first"
 			if len(r.NonVoters) > 0 { // A peer that was just reset does not vote at first.
 				why, next = idNames(r.NonVoters)+" did not vote yet when it stopped",
-					"Start it again, and reset it when 'lookupctl status' says Healthy and can lose 1"
+					"Start it again, and reset it when 'lookupctl status --wait-voters=3' succeeds"
 			}
 			return fmt.Errorf("the cluster needs %s: %s. %s. If the cluster is to go on without it, "+
 				"or was recovered, add --force", r.ID.Name(), why, next)

@@ -15,7 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lookupd/lookupd/cmd/internal/build"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/text"
@@ -24,14 +26,27 @@ import (
 
 func newStatus(e *env, use string) *cobra.Command {
 	var local bool
+	var voters int
+	var cmd *cobra.Command
 	run := func(ctx context.Context, e *env, _ []string) error {
-		if local {
+		waits := cmd.Flags().Changed("wait-voters")
+		switch {
+		case waits && local, waits && cmd.Flags().Changed("watch"):
+			return usage.Errorf("--wait-voters cannot be combined with --local or --watch")
+		case waits:
+			return waitForVoters(ctx, e, voters)
+		case local:
 			return localStatus(ctx, e, exitUnhealthy, exitFailed)
 		}
 		return showStatus(ctx, e)
 	}
-	cmd := e.view(use, "Show cluster health and how many more peers may fail", run)
-	cmd.Long = cmd.Short + ".\nExit codes: 0 healthy, 3 not healthy, 4 no quorum, 1 no peer answers."
+	cmd = e.view(use, "Show cluster health and how many more peers may fail", run)
+	cmd.Long = cmd.Short + `.
+Exit codes: 0 healthy, 3 not healthy, 4 no quorum, 1 no peer answers.
+With --wait-voters, it exits with 0 only once you may restart or replace the next peer. A given --timeout ends
+the wait with one of the other codes.`
+	cmd.Flags().IntVar(&voters, "wait-voters", 0,
+		"wait until the cluster is healthy with exactly this many voters, so that you may change the next peer")
 	cmd.Flags().BoolVar(&local, "local", false,
 		"check only the local peer (exit code 0 or 3); for container health checks")
 	cmd.Flags().BoolVarP(&e.quiet, "quiet", "q", false, "print nothing; only set the exit code")
@@ -64,6 +79,11 @@ func showStatus(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+	return printStatus(e, s, r)
+}
+
+// printStatus prints a status and its response, and returns the exit code for the cluster's state.
+func printStatus(e *env, s api.Status, r client.Response) error {
 	line := clusterPrefix(s) + s.Sentence
 	if s.Leader != "" {
 		line += fmt.Sprintf("   leader %s (term %d)", s.Leader, s.Term)

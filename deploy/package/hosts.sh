@@ -3,7 +3,7 @@
 # on three hosts with systemd, and waits only for what they name: upgrade while messages flow,
 # replace each host, change to HTTPS, start a peer with an old copy of its data, go on with one host.
 # Meanwhile a consumer looks up, and topics are created. Needs the packages of dist/, Docker,
-# debootstrap, jq and root.
+# debootstrap and root.
 #
 #   deploy/package/hosts.sh COMMIT      COMMIT is the release to upgrade from
 . "$(dirname "$0")/lib.sh"
@@ -23,18 +23,12 @@ healthy() {
 	on=$run-host$1
 	eventually 'LOOKUPD_CA_FILE=/etc/lookupd/ca.pem lookupctl status | grep "^Healthy"'
 }
-# safe N: waits on host N with the command that operations.md gives before the next peer is changed.
+# safe N: waits until the peer on host N allows the next change. The host's own lookupctl may be an older one.
 safe() {
 	on=$run-host$1
-	await gate
+	"$work/lookupctl" --ca-file "$work/secrets/ca.pem" --address "$net.1$1:4161" status --wait-voters=3 --timeout=2m >/dev/null ||
+		fail "the cluster cannot spare a peer"
 }
-gate() (
-	# shellcheck disable=SC2317,SC2329 # The command of the manual calls it.
-	lookupctl() { inside env LOOKUPD_CA_FILE=/etc/lookupd/ca.pem lookupctl "$@"; }
-	eval "$gate_command"
-)
-gate_command=$(grep '^lookupctl status -o json | jq ' docs/operations.md)
-command -v jq >/dev/null || missing jq
 # ask ARGUMENT...: lookupctl, with all the addresses that security.md gives to consumers.
 ask() {
 	"$work/lookupctl" --yes --ca-file "$work/secrets/ca.pem" --address "$net.11:4161,https://$net.11:4161,$net.12:4161,https://$net.12:4161,$net.13:4161,https://$net.13:4161" "$@"

@@ -13,7 +13,8 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// changeGate is the command that the manual gives for the question whether the next peer may be changed.
+// changeGate asks whether the next peer may be changed, with the jq program that scripts have copied from the manual
+// of 0.4.0.
 type changeGate struct {
 	t             *testing.T
 	command, path string
@@ -24,10 +25,8 @@ func newChangeGate(t *testing.T, voters int) changeGate {
 	if _, err := exec.LookPath("jq"); err != nil {
 		testutil.SkipMissing(t, "jq")
 	}
-	command := examplesOf(t, "docs/operations.md")[0].commands
-	if voters == 5 { // The manual says so below the command.
-		command = strings.Replace(command, ".tolerance >= 1", ".tolerance >= 2", 1)
-	}
+	command := fmt.Sprintf(`lookupctl status -o json | jq -en 'input | .state == "healthy" and .tolerance >= %d `+
+		`and all(.peers[]; .version != "")'`, voters/2)
 	return changeGate{t: t, command: command, path: searchPath(t)}
 }
 
@@ -54,15 +53,21 @@ func (g changeGate) mustRefuse(when string, peers ...*supervisor.Peer) {
 func (g changeGate) await(asked, changed *supervisor.Peer) {
 	g.t.Helper()
 	eventually(g.t, func(ctx context.Context) error { return g.ask(ctx, asked) })
+	mustVote(g.t, asked, changed)
+}
+
+// mustVote fails the test unless the changed peer serves, and is a voter in the view of asked.
+func mustVote(t *testing.T, asked, changed *supervisor.Peer) {
+	t.Helper()
 	var status struct{ Peers []struct{ Name, Role string } }
-	ctx := within(g.t, patience)
-	must(g.t, errors.Join(changed.Ready(ctx), asked.GetJSON(ctx, "/v1/status", &status)))
+	ctx := within(t, patience)
+	must(t, errors.Join(changed.Ready(ctx), asked.GetJSON(ctx, "/v1/status", &status)))
 	for _, p := range status.Peers {
 		if p.Name == changed.Name() && (p.Role == "voter" || p.Role == "leader") {
 			return
 		}
 	}
-	g.t.Fatalf("%s does not vote yet: %+v", changed.Name(), status.Peers)
+	t.Fatalf("%s does not vote yet: %+v", changed.Name(), status.Peers)
 }
 
 // TestChangeGate upgrades a peer of the latest release, and then replaces it. It asks at once after each step, on the
@@ -99,4 +104,31 @@ func TestChangeGate(t *testing.T) {
 			gate.await(second, first)
 		})
 	}
+}
+
+// TestWaitVoters upgrades a peer of the latest release and replaces another, with the command of the manual.
+func TestWaitVoters(t *testing.T) {
+	t.Parallel()
+	old, w := releaseOf(t, latestRelease, "lookupd"), newWorld(t)
+	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
+	w.startRelease(c)
+	w.install(binaries.lookupd)
+	upgraded, replaced, unchanged := c.Peers[0], c.Peers[1], c.Peers[2]
+	command := strings.TrimSpace(examplesOf(t, "docs/operations.md")[0].commands) + " -a "
+
+	must(t, errors.Join(upgraded.Stop(patience), upgraded.Start()))
+	w.mustShell(command + upgraded.HTTPAddress()) // This port is still closed at first.
+	mustVote(t, unchanged, upgraded)
+
+	lead(t, unchanged)
+	retryCodes(t, "DELETE", unchanged.URL("/v1/peers/"+replaced.Name()))
+	must(t, errors.Join(replaced.Kill(), os.RemoveAll(replaced.DataPath())))
+	out, err := w.shell(within(t, patience), command+unchanged.HTTPAddress()+" --timeout=3s")
+	if err == nil || !strings.Contains(out, "timed out after 3s") {
+		t.Fatalf("without a replacement: %v\n%s", err, out)
+	}
+
+	must(t, replaced.Start())
+	w.mustShell(command + unchanged.HTTPAddress())
+	mustVote(t, unchanged, replaced)
 }

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+func TestStatusWaitsForVoters(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*api.Status)
+		code   int
+		reason string
+	}{
+		"healthy": {change: func(*api.Status) {}},
+		"with a non-voter": {change: func(s *api.Status) {
+			s.Peers = append(s.Peers, api.PeerStatus{Name: "d", Role: api.RoleNonVoter, Version: "0.1.0"})
+		}},
+		"shrunk":    {func(s *api.Status) { s.Peers = s.Peers[:2] }, exitUnhealthy, "2 voters, not 3"},
+		"grown":     {func(s *api.Status) { s.Peers = append(s.Peers, s.Peers[0]) }, exitUnhealthy, "4 voters, not 3"},
+		"opening":   {func(s *api.Status) { s.Peers[2].Version = "" }, exitUnhealthy, "Still starting: c"},
+		"cut off":   {func(s *api.Status) { s.Tolerance = 0 }, exitUnhealthy, "reach each other"},
+		"degraded":  {func(s *api.Status) { s.State = api.StateDegraded }, exitUnhealthy, "timed out"},
+		"no quorum": {func(s *api.Status) { s.State = api.StateNoQuorum }, exitNoQuorum, "No quorum"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			status := testutil.HealthyStatus()
+			tt.change(status)
+			p := newFakePeer(t, map[string]any{"GET /v1/status": status})
+			code, out, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=2s", "-o=json", "-a", p.address)
+			if code != tt.code || !strings.Contains(stderr, tt.reason) || !json.Valid([]byte(out)) {
+				t.Errorf("exit code %d\n%s%s", code, out, stderr)
+			}
+		})
+	}
+}
+
+func TestStatusDoesNotWaitInVain(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{"GET /v1/status": http.StatusForbidden})
+	for flags, want := range map[string]int{
+		"--wait-voters=0":         exitUsage,
+		"--wait-voters=2":         exitUsage,
+		"--wait-voters=3 --local": exitUsage,
+		"--wait-voters=3 --watch": exitUsage,
+		"--wait-voters=3":         exitFailed,
+	} {
+		if code, _, stderr := call(t, nil, strings.Fields("status -a "+p.address+" "+flags)...); code != want {
+			t.Errorf("%s: exit code %d, want %d\n%s", flags, code, want, stderr)
+		}
+	}
+}

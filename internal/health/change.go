@@ -1,0 +1,30 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
+)
+
+// ObstacleToChange says why an operator must not restart or replace the next peer yet, or returns "" if that is safe.
+// It needs the expected number of voters, because a cluster whose replacement has not joined is healthy too.
+func ObstacleToChange(s api.Status, voters int) string {
+	actual := countPeers(s.Peers, isVoter)
+	// A peer responds while it opens its data, but without any details.
+	starting := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Version == "" })
+	switch {
+	case s.State == api.StateNoQuorum: // Its sentence changes every second.
+		return "No quorum. " + peersUp(s.Peers) + "."
+	case s.State != api.StateHealthy:
+		return cmp.Or(s.Sentence, "The response has no status.")
+	case actual != voters:
+		return fmt.Sprintf("The cluster has %s, not %d.", text.Plural(actual, "voter"), voters)
+	case starting != "":
+		return "Still starting: " + starting + "."
+	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
+		return "Not all voters reach each other."
+	}
+	return ""
+}
