@@ -111,6 +111,8 @@ func removePeer(ctx context.Context, e *env, name string, force bool) error {
 	}
 	if e.out.Format != output.JSON {
 		e.out.Linef("%s", plan.Sentence)
+	} else if !e.out.Yes {
+		e.out.Notef("%s", plan.Sentence)
 	}
 	if err := e.confirm(ctx, "Remove %s (%s)?", plan.Name, plan.ID); err != nil {
 		return err

@@ -141,6 +141,8 @@ func reset(ctx context.Context, e *env, dir string, force bool) error {
 				"or was recovered, add --force", r.ID.Name(), why, next)
 		}
 	}
+	e.out.Notef("Warning: reset does not contact the other peers. This one can rejoin only if they have a quorum " +
+		"without it, so check 'lookupctl status' at one of them first.")
 	if e.dryRun {
 		return nil
 	}

@@ -275,7 +275,7 @@ func checkRepairSetting(f Facts, report reportFunc) {
 		report(api.Finding{
 			What:   fmt.Sprintf("-repair-channels is set on %s, but not on %s", with, without),
 			Impact: "consumers can find a new nsqd before it has its channels, which then miss messages",
-			Next:   "give all peers the same setting, and restart them one at a time",
+			Next:   "give all peers the same setting, and restart them " + oneAtATime,
 		})
 	}
 }

@@ -24,6 +24,9 @@ const (
 	slowWritesWarn  = 3 // A single slow write may only mean that the whole host paused.
 )
 
+// oneAtATime ends advice to restart peers. A restart while another peer is down can cost the quorum.
+const oneAtATime = "one at a time, and only while all others are up"
+
 const waitForStart = "wait a few seconds. If it keeps restarting, see its log"
 
 // rules lists the rules in the order of their output. Scripts depend on the names.
@@ -294,8 +297,8 @@ func checkForeignClusters(f Facts, report reportFunc) {
 					What: fmt.Sprintf("%s at %s belongs to another cluster, %.64q",
 						other.ID.Name(), other.Address, other.ClusterID),
 					Impact: "the two clusters return different results",
-					Next: "if you want both clusters, correct -join on both sides and restart their peers in turn. " +
-						"Otherwise keep the one that you have recovered or restored, or else the largest, " +
+					Next: "if you want both clusters, correct -join on both sides and restart their peers " + oneAtATime +
+						". Otherwise keep the one that you have recovered or restored, or else the largest, " +
 						"and merge the other into it: see docs/runbooks/SeparateClusters.md",
 				})
 			}
@@ -308,8 +311,8 @@ func checkStateHashes(f Facts, report reportFunc) {
 		report(api.Finding{
 			Level: api.LevelCrit, What: fmt.Sprintf("peers have different states at entry %d", at),
 			Impact: "lookups return different results on different peers",
-			Next: "compare state_hash at one index in /v1/status of each peer; stop the odd one, " +
-				"run 'lookupctl reset' on its data directory and start it with -join",
+			Next: "compare state_hash at one index in /v1/status of each peer. Once all other peers are up, " +
+				"stop the odd one, run 'lookupctl reset' on its data directory and start it with -join",
 		})
 	}
 }
@@ -353,7 +356,7 @@ func checkVersions(f Facts, report reportFunc) {
 		report(api.Finding{
 			What:   "versions differ: " + strings.Join(parts, "; "),
 			Impact: "some features of the newer release need it on every peer",
-			Next:   "finish the upgrade; 'lookupctl status' names the next peer",
+			Next:   "finish the upgrade once all peers are up; 'lookupctl status' then names the next peer",
 		})
 	}
 }
@@ -439,7 +442,7 @@ func checkOrphans(f Facts, report reportFunc) {
 		report(api.Finding{
 			What:    "only peers that are no longer members had a connection to " + text.Plural(n, "nsqd"),
 			Impact:  "such an nsqd disappears from lookups after -inactive-producer-timeout",
-			Next:    "give it the addresses of the current peers. To find it",
+			Next:    "add the addresses of the current peers to its configuration. To find it",
 			Command: text.Command[string]("nsqd sessions --state=orphan"),
 		})
 	}
@@ -596,8 +599,8 @@ func checkMissingNSQDs(f Facts, report reportFunc) {
 		report(api.Finding{
 			Subject: string(id), What: string(id) + " runs, but is registered at no peer any more",
 			Impact: "consumers do not find it, and its messages wait",
-			Next: "put the addresses of the peers into its configuration, and restart it; " +
-				"'lookupctl nsqd set-lookupds' prints the line",
+			Next: "add the addresses of the peers to its configuration, and restart it. " +
+				"During a migration, keep those of the nsqlookupds; after a rollback, stop lookupd instead",
 		})
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-const registerAgain = "Give it the peers' addresses as -lookupd-tcp-address. If it has them, look at its log: " +
+const registerAgain = "Add the peers' addresses to its -lookupd-tcp-address. If it has them, look at its log: " +
 	"it tries to reconnect every 15 s"
 
 // Departure is an nsqd that has left the registry without being drained, and so may hold messages.

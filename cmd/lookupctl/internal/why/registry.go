@@ -15,7 +15,7 @@ import (
 
 const (
 	noNSQDConnected = "no nsqd is connected to this cluster"
-	connectNSQDs    = "Start the nsqds with the peers' addresses as -lookupd-tcp-address. " +
+	connectNSQDs    = "Add the peers' addresses to the -lookupd-tcp-address of the nsqds. " +
 		"If they have them, look at their logs"
 )
 
