@@ -60,6 +60,9 @@ func localStatus(ctx context.Context, e *env, notReady, unreachable int) error {
 	if r.Status == 0 {
 		return exitError{unreachable, err.Error()}
 	}
+	if errors.Is(err, client.ErrNotLookupd) {
+		return exitError{notReady, err.Error()}
+	}
 	if e.out.Linef("%s", bytes.TrimSpace(r.Body)); err != nil {
 		return exitError{code: notReady}
 	}

@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
-// These tests run the commands that lookupctl advises while a migration is under way.
+// These tests cover what lookupctl advises and warns of, mostly while a migration is under way.
 
 // mustHaveInOrder fails the test unless the output has the parts, one after another.
 func mustHaveInOrder(t *testing.T, out string, parts ...string) {
@@ -83,4 +85,43 @@ func TestCutoverWarnsNextToItsPrompt(t *testing.T) {
 	w.mustShell("lookupctl migrate plan --from " + oldHTTP + " --to " + peer.HTTPAddress() + "; lookupctl migrate add")
 	out, _ := w.shell(within(t, patience), "command lookupctl migrate cutover") // It fails, because it cannot ask.
 	mustHaveInOrder(t, out, "REMOVE", "These consumers are connected", "Change 1 list?")
+}
+
+func TestLookupctlChangesNothingAtAnNSQLookupd(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, _, old := w.nsqlookupd("old")
+	mustPost(t, "http://"+old+"/channel/create?topic=orders&channel=billing")
+	before := mustGet(t, "http://"+old+"/lookup?topic=orders")
+	for _, command := range []string{
+		"status", "status --local", "status --wait-voters=3", "check", "snapshot save backup", "prune",
+		"channel create orders audit", "channel delete orders billing", "topic delete orders",
+	} {
+		out, err := w.shell(within(t, patience), "lookupctl -a "+old+" "+command)
+		if err == nil || !strings.Contains(out, "is an nsqlookupd") {
+			t.Errorf("%s: %v\n%s", command, err, out)
+		}
+	}
+	if after := mustGet(t, "http://"+old+"/lookup?topic=orders"); after != before {
+		t.Errorf("the topic was %s, and is now %s", before, after)
+	}
+}
+
+func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.mustShell("lookupctl secrets init secrets --http 127.0.0.1")
+	dir := filepath.Join(w.dir, "secrets")
+	c := w.NewCluster(supervisor.ClusterConfig{
+		Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1),
+		Args: []string{"-http-tls-cert=" + dir + "/http.pem", "-http-tls-key=" + dir + "/http-key.pem", "-http-tls-required"},
+	})
+	must(t, c.Peers[0].Start())
+	command := "lookupctl topics -a " + c.Peers[0].HTTPAddress()
+	eventually(t, func(ctx context.Context) error {
+		_, err := w.shell(ctx, command+" --ca-file secrets/ca.pem")
+		return err
+	})
+	out, _ := w.shell(within(t, patience), command) // It fails without the CA.
+	mustHaveInOrder(t, out, "certificate is not trusted", "unknown authority", "--ca-file")
 }

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -181,11 +180,7 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 	if failed != nil {
 		return failed, nil
 	}
-	err, advice := errors.Join(errs...), "is lookupd running there? -a names other addresses"
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		advice = "renew the certificate, or correct this host's clock: docs/runbooks/CertificateEnds.md"
-	}
-	return nil, fmt.Errorf("no peer answers: %w; %s", err, advice)
+	return nil, explainFailures(errs)
 }
 
 func (c *Client) newRequest(ctx context.Context, method, address, path string, body []byte) (*http.Request, error) {
@@ -245,7 +240,7 @@ func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Dura
 	// A request that was refused with 403 changed nothing, so it is safe to retry in another way.
 	forbidden := func() bool { return err == nil && response.StatusCode == http.StatusForbidden }
 	retry := func(transport *http.Transport) {
-		if next, nextErr := send(transport); connected.Load() {
+		if next, nextErr := send(transport); connected.Load() || isCertificateError(nextErr) {
 			response, err = next, nextErr
 		}
 	}

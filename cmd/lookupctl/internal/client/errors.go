@@ -2,6 +2,8 @@ package client
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +19,10 @@ var ErrNoQuorum = errors.New("cannot reach a majority of the peers")
 
 // ErrNotReady means that the peer has not caught up with the cluster since it started.
 var ErrNotReady = errors.New("is still starting")
+
+// ErrNotLookupd means that another NSQ program has responded. On a host that runs both, nsqlookupd has the default port.
+var ErrNotLookupd = errors.New("is an nsqlookupd or another NSQ program, not a lookupd: " +
+	"pass the HTTP address of a peer with -a, or set LOOKUPD_ADDR")
 
 // ErrInvalidName means that NSQ does not allow the name of a topic or channel.
 var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
@@ -60,6 +66,8 @@ func explain(response *http.Response, body []byte) error {
 		return fmt.Errorf("%s %w. Run 'lookupctl status' to see which are down. %s", peer, ErrNoQuorum, next)
 	case e.Code == api.CodeNotFound && !strings.HasSuffix(request.URL.Path, "/"): // The slash means an empty name.
 		return TooOld(peer, request.URL.Path)
+	case e.Code == "" && e.Message == api.CodeNotFound: // lookupd adds a code if it lacks one of its own routes.
+		return fmt.Errorf("%s %w", peer, ErrNotLookupd)
 	case code == api.CodeTopicNotFound:
 		topic := cmp.Or(request.URL.Query().Get("topic"), path.Base(request.URL.Path))
 		return fmt.Errorf("topic %q is not known: it was deleted, or has never been registered or created", topic)
@@ -78,6 +86,27 @@ func explain(response *http.Response, body []byte) error {
 		return fmt.Errorf("%s: %s", code, e.Hint)
 	}
 	return fmt.Errorf("%s: %s\n%s", e.Code, e.Message, e.Hint)
+}
+
+// explainFailures turns the errors of all peers, of which none has responded, into one that says what to do.
+func explainFailures(errs []error) error {
+	err := errors.Join(errs...)
+	if !isCertificateError(err) {
+		return fmt.Errorf("no peer answers: %w; is lookupd running there? -a names other addresses", err)
+	}
+	next := "pass the certificate of its CA with --ca-file, or set LOOKUPD_CA_FILE"
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+		next = "renew the certificate, or correct this host's clock: docs/runbooks/CertificateEnds.md"
+	}
+	if _, ok := errors.AsType[x509.HostnameError](err); ok {
+		next = "pass a name that is in the certificate with -a"
+	}
+	return fmt.Errorf("the peer's certificate is not trusted: %w; %s", err, next)
+}
+
+func isCertificateError(err error) bool {
+	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	return ok
 }
 
 // withLimit adds the limit that has refused a request, if there is one and the error's hint does not name it already.
