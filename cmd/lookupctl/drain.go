@@ -30,7 +30,8 @@ func newDrain(e *env) *cobra.Command {
 			e.out.Notef("--publishers-moved has no effect without --wait.")
 		}
 		id := nsqds[0].ID
-		result := fmt.Sprintf("Publishers leave %s. Lookups return it until it is empty.", id)
+		result := fmt.Sprintf("%s is draining. Lookups return it until it is empty.\n"+
+			"Move its publishers now. Those that use package discovery leave by themselves.", id)
 		// The warning is optional: an old peer does not provide these counts.
 		page, _, _ := client.Get[api.TopicsPage](ctx, e.lookupd, api.PathV1Topics, "limit", 1, "without", id)
 		if page.Without != nil && page.Without.Topics > 0 {
@@ -104,7 +105,7 @@ func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 		case state != drain.Waiting:
 			e.out.Linef("%s %s", w.ID, drainResults[state])
 			if state != drain.Stopped {
-				e.out.Notef("Programs that publish over HTTP cannot be detected: move them before you stop it.")
+				e.out.Notef("An HTTP publisher shows only while it publishes: move all before you stop the nsqd.")
 			}
 			return nil
 		case reason != last:

@@ -66,7 +66,7 @@ func TestWhyNoMessages(t *testing.T) {
 	mustPost(t, c.Peers[1].URL("/topic/delete?topic=mails"))
 	says("events --people", "topic mails deleted")
 	says("events --people", "127.0.0.1")
-	says("nsqd drain "+only.id()+" --yes", "Publishers leave")
+	says("nsqd drain "+only.id()+" --yes", "Move its publishers")
 	says("events", "nsqd "+only.id()+" is being drained")
 	leads := leader(t, c)
 	if err := leads.Kill(); err != nil {

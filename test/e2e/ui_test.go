@@ -242,7 +242,7 @@ func (b *tab) actions(c *supervisor.Cluster) {
 	b.click("button", "Drain")
 	b.sees("In the cluster prod-eu")
 	confirm("")
-	b.sees("publishers leave it")
+	b.sees("move its publishers")
 	b.click("button", "Stop draining")
 	confirm("")
 	b.sees("Drain\u2026")

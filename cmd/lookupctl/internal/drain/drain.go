@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -23,6 +24,9 @@ const (
 	Stopped       // It was drained, and is no longer connected.
 )
 
+// httpPublisherTTL is how long after its last message an HTTP publisher counts as a reason to wait.
+const httpPublisherTTL = time.Minute
+
 // Watcher follows the drain of one nsqd.
 type Watcher struct {
 	Lookupd *client.Client
@@ -31,8 +35,9 @@ type Watcher struct {
 	// PublishersMoved ignores connections that nsqd lists neither as consumers nor as publishers.
 	PublishersMoved bool
 
-	last      nsqapi.Sample
-	consumers nsqapi.ConsumerTracker
+	last        nsqapi.Sample
+	consumers   nsqapi.ConsumerTracker
+	publishedAt time.Time // publishedAt is when a sample last showed a message of an HTTP publisher.
 }
 
 // Poll returns the state of the drain, and for Waiting the reason. Failures that may pass, such as an
@@ -56,6 +61,9 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 	if err != nil {
 		return Waiting, "The nsqd does not answer from here: " + err.Error(), nil
 	}
+	if hasHTTPPublisher(previous, w.last) {
+		w.publishedAt = w.last.At
+	}
 	wait := w.consumers.Observe(w.last)
 	switch {
 	case !wait.IsOver(): // This overrides the mark, which may predate a crash of the nsqd.
@@ -64,11 +72,17 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 	case w.PublishersMoved && w.last.Doubt != nil && w.last.IdleSince(previous):
 		return Empty, "", nil
 	}
-	return Waiting, obstacles(previous, w.last, wait), nil
+	return Waiting, obstacles(w.last, wait, w.publishedAt), nil
+}
+
+// hasHTTPPublisher reports whether messages have arrived between two samples, of which neither lists a publisher.
+func hasHTTPPublisher(previous, now nsqapi.Sample) bool {
+	isSameProcess := !previous.At.IsZero() && previous.StartTime == now.StartTime
+	return isSameProcess && len(previous.Producers)+len(now.Producers) == 0 && now.Messages() > previous.Messages()
 }
 
 // obstacles describes what keeps an nsqd from becoming empty.
-func obstacles(previous, now nsqapi.Sample, wait nsqapi.ConsumerWait) string {
+func obstacles(now nsqapi.Sample, wait nsqapi.ConsumerWait, publishedAt time.Time) string {
 	s := now.Backlog("").Messages() + " unread"
 	for _, t := range now.Topics {
 		switch {
@@ -93,12 +107,15 @@ func obstacles(previous, now nsqapi.Sample, wait nsqapi.ConsumerWait) string {
 		s += fmt.Sprintf("; a publisher may be connected (%v). If you have moved all, add --publishers-moved",
 			now.Doubt)
 	}
+	hasPublisher := now.At.Sub(publishedAt) < httpPublisherTTL
+	if hasPublisher {
+		s += fmt.Sprintf("; a program publishes through nsqd's HTTP API (last message at %s): move it",
+			publishedAt.Format(time.TimeOnly))
+	}
 	switch {
-	case len(now.Producers) == 0 && len(previous.Topics) > 0 && now.Messages() > previous.Messages():
-		s += "; a program publishes through nsqd's HTTP API"
 	case now.Idle && len(wait.Channels) > 0:
 		s += "; " + wait.String()
-	case now.Idle && now.Doubt == nil:
+	case now.Idle && now.Doubt == nil && !hasPublisher:
 		s += "; the leader confirms it within 10 seconds, or its log says why not"
 	}
 	return s

@@ -27,6 +27,7 @@ type scene struct {
 	queued, inFlight, deferred int
 	unlisted                   int  // This counts connections that are neither consumers nor publishers.
 	receiving                  bool // Messages arrive over HTTP, and are read at once.
+	receivesOnce               bool // One such message arrives after the first sample.
 	unreachable                bool
 	justStarted                bool
 	consumers                  int // They are all ready.
@@ -57,6 +58,9 @@ func watch(t *testing.T, s scene) *drain.Watcher {
 	mux.HandleFunc("/stats", func(w http.ResponseWriter, _ *http.Request) {
 		if s.receiving {
 			received.Add(1)
+		}
+		if s.receivesOnce {
+			defer received.Store(1)
 		}
 		startTime := int64(1)
 		if s.justStarted {
@@ -127,5 +131,17 @@ func TestPollFailsOnceTheDrainIsCancelled(t *testing.T) {
 	t.Parallel()
 	if state, _, err := watch(t, scene{undrained: true}).Poll(t.Context()); err == nil || state != drain.Waiting {
 		t.Errorf("Poll() = %v, %v", state, err)
+	}
+}
+
+func TestPollKeepsShowingAnHTTPPublisherBetweenItsMessages(t *testing.T) {
+	t.Parallel()
+	w := watch(t, scene{receivesOnce: true})
+	for i := range 4 {
+		_, reason, err := w.Poll(t.Context())
+		showsPublisher := strings.Contains(reason, "move it") && !strings.Contains(reason, "within 10 seconds")
+		if want := i > 0; err != nil || showsPublisher != want {
+			t.Errorf("poll %d: %q, %v", i, reason, err)
+		}
 	}
 }
