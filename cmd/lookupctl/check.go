@@ -42,6 +42,7 @@ func newCheck(e *env) *cobra.Command {
 			findings := health.CheckSize(status, expect)
 			if withProbe {
 				p := diagnose.Probe(ctx, lookupd.AllowStale(), e.nsq, status)
+				p.Check = check
 				findings = append(findings, p.Findings()...)
 				findings = append(findings, diagnose.MovedPauses(ctx, lookupd.AllowStale(), e.nsq, status)...)
 				p.CorrectAdvice(check)

@@ -92,7 +92,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		{"as many as expected", "--expect 3", api.LevelOK, good, up, "Healthy.\n", 0},
 		{
 			"nagios", "--format nagios", api.LevelWarn, good, up,
-			"LOOKUPD WARNING - Healthy. 0 critical, 1 warnings.; b is 900 entries behind\n", 1,
+			"LOOKUPD WARNING - Healthy. 0 critical, 1 warning.; b is 900 entries behind\n", 1,
 		},
 		{
 			"prometheus", "--format prometheus", api.LevelWarn, good, up,

@@ -60,6 +60,10 @@ func (c *Check) Add(f Finding) {
 	}
 	c.Level, c.Sentence = c.Findings[0].Level, c.Status
 	if count[LevelCrit]+count[LevelWarn] > 0 {
-		c.Sentence = fmt.Sprintf("%s %d critical, %d warnings.", c.Status, count[LevelCrit], count[LevelWarn])
+		noun := "warnings"
+		if count[LevelWarn] == 1 {
+			noun = "warning"
+		}
+		c.Sentence = fmt.Sprintf("%s %d critical, %d %s.", c.Status, count[LevelCrit], count[LevelWarn], noun)
 	}
 }

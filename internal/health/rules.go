@@ -456,7 +456,8 @@ func checkOrphansOfPeer(_ Facts, p api.PeerStatus, report reportFunc) {
 			next = "wait for nsqds to reconnect, which takes up to 30 s"
 		}
 		report(api.Finding{
-			What:   fmt.Sprintf("%d sessions of %s have no connection; they end in %s", p.Orphans, p.Name, expiry),
+			What: text.Count(p.Orphans, "session of "+p.Name+" has no connection; it ends in ",
+				"sessions of "+p.Name+" have no connection; they end in ") + expiry.String(),
 			Impact: "nsqds that have not reconnected by then disappear from lookups", Next: next,
 		})
 	}
@@ -466,8 +467,9 @@ func checkPending(_ Facts, p api.PeerStatus, report reportFunc) {
 	if p.Pending > 0 && p.PendingMS > maxPendingAge.Milliseconds() {
 		report(api.Finding{
 			SinceMS: &p.PendingMS,
-			What:    fmt.Sprintf("%d registrations that nsqds declared to %s are not committed", p.Pending, p.Name),
-			Impact:  "only fallback responses list these nsqds for the topics in question",
+			What: text.Count(p.Pending, "registration that an nsqd declared to "+p.Name+" is not committed",
+				"registrations that nsqds declared to "+p.Name+" are not committed"),
+			Impact: "only fallback responses list these nsqds for the topics in question",
 			Next: "restore the quorum, or fix a full or slow disk, a limit or a lagging peer; " +
 				p.Name + " retries by itself",
 		})
@@ -514,7 +516,7 @@ func checkLostTopics(f Facts, report reportFunc) {
 		report(finding)
 	}
 	if rest := f.Status.LostTopics - named; rest > 0 {
-		report(api.Finding{What: fmt.Sprintf("and %d more topics, of other nsqds", rest)})
+		report(api.Finding{What: "and " + text.Plural(rest, "more topic") + ", of other nsqds"})
 	}
 	checkUnlistedTopics(f, report)
 }
@@ -682,7 +684,9 @@ func CheckSize(s api.Status, expected int) []api.Finding {
 	run := func(f Facts, report reportFunc) {
 		if members := CountMembers(f.Status.Peers); members > 0 && members != expected {
 			report(api.Finding{
-				Level: api.LevelCrit, What: fmt.Sprintf("%d peers are members, %d are expected", members, expected),
+				Level: api.LevelCrit,
+				What: text.Count(members, "peer is a member", "peers are members") + ", " +
+					text.Count(expected, "is expected", "are expected"),
 				Next: "start the missing ones with -join, or correct --expect",
 			})
 		}

@@ -80,7 +80,7 @@ func TestNoSummaryContradictsItsCounts(t *testing.T) {
 		}
 		peerCounts := fmt.Sprintf("%d of %d peers up", up, len(s.Peers))
 		hasProblems := levels[api.LevelCrit]+levels[api.LevelWarn] > 0
-		problemCounts := fmt.Sprintf(" %d critical, %d warnings.", levels[api.LevelCrit], levels[api.LevelWarn])
+		problemCounts := fmt.Sprintf(" %d critical, %d warning", levels[api.LevelCrit], levels[api.LevelWarn])
 
 		for contradiction, found := range map[string]bool{
 			"miscounts the peers":         !strings.Contains(s.Sentence, peerCounts),

@@ -26,6 +26,14 @@ func Plural[N int | int64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// Count is Plural for a phrase that needs more than an "s", such as "1 peer is" or "2 peers are".
+func Count(n int, one, several string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, several)
+}
+
 // List joins the first MaxListed names with commas, and counts the rest.
 func List(names []string) string {
 	if more := len(names) - MaxListed; more > 0 {

@@ -381,7 +381,7 @@ func (c *cluster) waitSessions(ctx context.Context) []int {
 				}
 			}
 			if connected[i] < len(c.peers.Peers) {
-				return fmt.Errorf("%s is connected to only %d peers", nsqd.Name(), connected[i])
+				return fmt.Errorf("%s is connected to only %s", nsqd.Name(), text.Plural(connected[i], "peer"))
 			}
 		}
 		return nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // NagiosCodes are the numbers of the levels, both as exit codes of check and in its output.
@@ -40,6 +41,9 @@ func (p *Printer) Check(check api.Check, format string) {
 		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(escape(line), "|", "/")) // A bar would start performance data.
 	default:
 		findings := fold(check.Findings)
+		if p.Format == Plain {
+			findings = foldSimilar(findings)
+		}
 		if p.OutTerminal && p.Format == Plain { // Scripts read the line of each rule from a pipe.
 			findings = foldPassed(findings)
 		}
@@ -91,6 +95,38 @@ func fold(findings []api.Finding) []api.Finding {
 		}
 	}
 	return slices.Concat(problems, notes, passed)
+}
+
+// foldSimilar shortens each large group of findings that have the same advice for different subjects to its first
+// finding, and a line that names the other subjects. One fault often affects all nsqds.
+func foldSimilar(findings []api.Finding) (folded []api.Finding) {
+	const minGroupSize = 4
+	type group struct {
+		level              api.Level
+		rule, impact, next string
+	}
+	groupOf := func(f api.Finding) group {
+		return group{level: f.Level, rule: f.Rule, impact: f.Impact, next: strings.ReplaceAll(f.Next, f.Subject, "")}
+	}
+	subjects := map[group][]string{}
+	for _, f := range findings {
+		if g := groupOf(f); f.Subject != "" && !slices.Contains(subjects[g], f.Subject) {
+			subjects[g] = append(subjects[g], f.Subject)
+		}
+	}
+	isShown := map[group]bool{}
+	for _, f := range findings {
+		switch g := groupOf(f); {
+		case f.Subject == "" || len(subjects[g]) < minGroupSize:
+			folded = append(folded, f)
+		case !isShown[g]:
+			isShown[g] = true
+			others := slices.SortedFunc(slices.Values(subjects[g][1:]), text.CompareNames)
+			what := "likewise " + strings.Join(others, ", ") + "; -o wide shows each"
+			folded = append(folded, f, api.Finding{Level: f.Level, Rule: f.Rule, What: what})
+		}
+	}
+	return folded
 }
 
 // foldPassed replaces the rules that have nothing to say with one line, so that they do not scroll a problem away.

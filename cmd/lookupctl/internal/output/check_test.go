@@ -16,7 +16,7 @@ func TestCheckFoldsPassedRulesOnlyOnATerminal(t *testing.T) {
 	check.Add(api.Finding{Rule: "departed", Level: api.LevelOK, What: "one left", Impact: "messages wait"})
 	check.Add(api.Finding{Rule: "clocks", Level: api.LevelWarn, What: "skew"})
 	const (
-		problems = "Warning: skew\nHealthy. 0 critical, 1 warnings.\nwarn  clocks        skew\n" +
+		problems = "Warning: skew\nHealthy. 0 critical, 1 warning.\nwarn  clocks        skew\n" +
 			"ok    departed      one left\n                    -> messages wait\n"
 		listed = "ok    lag           no lag\nok    disk          enough space\n"
 		folded = "ok    2 rules       found nothing; -o wide lists them\n"
@@ -33,6 +33,27 @@ func TestCheckFoldsPassedRulesOnlyOnATerminal(t *testing.T) {
 		p.Check(check, test.format)
 		if out.String() != problems+test.want {
 			t.Errorf("terminal %t, format %s: got\n%s", test.terminal, test.format, &out)
+		}
+	}
+}
+
+func TestCheckGroupsFindingsWithTheSameAdvice(t *testing.T) {
+	t.Parallel()
+	var check api.Check
+	for _, id := range []string{"n1:1", "n10:1", "n2:1", "n3:1"} {
+		check.Add(api.Finding{Rule: "drained", Level: api.LevelWarn, Subject: id, What: id, Next: "undrain " + id})
+	}
+	check.Add(api.Finding{Rule: "drained", Level: api.LevelWarn, Subject: "n4:1", Next: "other advice"})
+	for format, commands := range map[string]int{output.Plain: 1, output.Wide: 4, output.JSON: 4} {
+		var out strings.Builder
+		p := output.Printer{Streams: output.Streams{Out: &out}, Format: format}
+		p.Check(check, format)
+		got := out.String()
+		if strings.Count(got, "undrain") != commands || !strings.Contains(got, "other advice") {
+			t.Errorf("%s: want %d commands and the other advice:\n%s", format, commands, got)
+		}
+		if format == output.Plain && !strings.Contains(got, "likewise n2:1, n3:1, n10:1;") {
+			t.Errorf("the other nsqds are not named:\n%s", got)
 		}
 	}
 }

@@ -23,6 +23,7 @@ const setLookupds = "lookupctl nsqd set-lookupds connects all nsqds to all peers
 // Probe holds what 'lookupctl check' has observed from its own host.
 type Probe struct {
 	Status    api.Status
+	Check     api.Check // what the queried peer has found
 	Now       time.Time
 	PeerPings Pings
 	NSQDs     []NSQD // each with one sample, which has topics only if the nsqd is drained
@@ -91,29 +92,55 @@ func (p Probe) checkNSQDs() (found []api.Finding) {
 				Next: problem.advice(),
 			})
 		}
-		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
-			found = append(found, api.Finding{
-				Level: api.LevelWarn, Subject: string(n.ID),
-				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
-				Impact: "consumers do not find it for these topics",
-				Next:   "they were deleted in lookupd, or wait for room; see " + text.Command("why", topics[0]),
-			})
+	}
+	return worstProbes(append(found, p.checkUnregistered()...), p.Skipped)
+}
+
+// checkUnregistered returns one finding for all nsqds that have unregistered topics, because they usually have one
+// cause. It omits the deleted topics that the rule "topics" reports.
+func (p Probe) checkUnregistered() []api.Finding {
+	var ids, topics []string
+	for _, n := range p.NSQDs {
+		if rest := slices.DeleteFunc(slices.Clone(p.Unregistered[n.ID]), p.isReportedAsDeleted); len(rest) > 0 {
+			ids, topics = append(ids, string(n.ID)), append(topics, rest...)
 		}
 	}
-	return worstProbes(found, p.Skipped)
+	if len(ids) == 0 {
+		return nil
+	}
+	slices.SortFunc(ids, text.CompareNames)
+	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
+	who := ids[0] + " has"
+	if len(ids) > 1 {
+		who = text.List(ids) + " have"
+	}
+	return []api.Finding{{
+		Level: api.LevelWarn, Subject: ids[0],
+		What:   fmt.Sprintf("%s topics that are not registered: %s", who, text.List(topics)),
+		Impact: "consumers do not find such an nsqd for these topics",
+		Next:   "they were deleted in lookupd, or wait for room; see " + text.Command("why", topics[0]),
+	}}
+}
+
+// isReportedAsDeleted reports whether the peer's check warns that nsqds still have a topic that was deleted in lookupd.
+func (p Probe) isReportedAsDeleted(topic string) bool {
+	isWarning := func(f api.Finding) bool { return f.Rule == "topics" && f.Level == api.LevelWarn }
+	isTopic := func(u api.UnlistedTopic) bool { return u.Topic == topic && !u.Recent }
+	hasTopic := func(peer api.PeerStatus) bool { return slices.ContainsFunc(peer.Unlisted, isTopic) }
+	return slices.ContainsFunc(p.Status.Peers, hasTopic) && slices.ContainsFunc(p.Check.Findings, isWarning)
 }
 
 // worstProbes returns the worst findings of a rule that has probed many servers, and warns if time ran out.
 func worstProbes(found []api.Finding, skipped int) []api.Finding {
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
-		return cmp.Or(api.CompareLevels(b.Level, a.Level), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(api.CompareLevels(b.Level, a.Level), text.CompareNames(a.Subject, b.Subject))
 	})
 	if more := len(found) - text.MaxListed; more > 0 {
 		what := fmt.Sprintf("and %d more", more)
 		found = append(found[:text.MaxListed], api.Finding{Level: api.LevelWarn, What: what})
 	}
 	if skipped > 0 {
-		what := fmt.Sprintf("%d addresses were not asked in time", skipped)
+		what := text.Count(skipped, "address was", "addresses were") + " not asked in time"
 		found = append(found, api.Finding{Level: api.LevelWarn, What: what, Next: "give a longer --timeout"})
 	}
 	return found

@@ -2,12 +2,14 @@ package why_test
 
 import (
 	"io"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/why"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
 )
 
 // healthyProbe returns a probe of the nsqd n1, which has had a session with each peer for an hour.
@@ -75,5 +77,23 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 		if got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
+	}
+}
+
+func TestUnregisteredTopicsAreOneFinding(t *testing.T) {
+	t.Parallel()
+	p := healthyProbe()
+	p.NSQDs = []why.NSQD{{ID: "n10"}, {ID: "n2"}}
+	p.Unregistered = map[registry.ProducerID][]string{"n10": {"orders"}, "n2": {"orders"}}
+	p.Status.Peers[0].Unlisted = []api.UnlistedTopic{{Topic: "orders"}}
+	warnings := func() []api.Finding {
+		return slices.DeleteFunc(p.Findings(), func(f api.Finding) bool { return f.Level != api.LevelWarn })
+	}
+	if got := warnings(); len(got) != 1 || got[0].What != "n2, n10 have topics that are not registered: orders" {
+		t.Errorf("before the peer's check reports the deletion: %+v", got)
+	}
+	p.Check.Add(api.Finding{Rule: "topics", Level: api.LevelWarn})
+	if got := warnings(); len(got) > 0 {
+		t.Errorf("the deletion is reported twice: %+v", got)
 	}
 }
