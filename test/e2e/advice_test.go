@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
@@ -124,4 +125,46 @@ func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
 	})
 	out, _ := w.shell(within(t, patience), command) // It fails without the CA.
 	mustHaveInOrder(t, out, "certificate is not trusted", "unknown authority", "--ca-file")
+}
+
+// The neighbour announces the HTTP port of another nsqd on its host, as a container without -broadcast-http-port does.
+func TestCheckNamesTheNeighbourThatEndsARepair(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1, repairFlag)
+	o := operator{t, w, c.Peers[0]}
+	correct := w.nsqd("correct", c.TCPAddresses()...)
+	neighbour := w.startNSQD(supervisor.NSQDConfig{
+		Name: "neighbour", Lookupds: c.TCPAddresses(),
+		Args: []string{fmt.Sprint("-broadcast-http-port=", correct.ports.HTTP)},
+	})
+	correct.publish(t, "orders", "early")
+	showEverywhere(t, c.Peers, "orders", correct.id())
+	o.await(api.PathProducers, neighbour.id())
+	o.run("channel create orders billing archive")
+
+	eventually(t, func(ctx context.Context) error {
+		out, _ := w.shell(ctx, "lookupctl check -o json -a "+o.p.HTTPAddress()) // The warnings make it fail.
+		var check api.Check
+		if err := json.Unmarshal([]byte(out), &check); err != nil {
+			return err
+		}
+		for _, rule := range []string{"gaps", "nsqds"} {
+			if !slices.ContainsFunc(check.Findings, func(f api.Finding) bool {
+				return f.Rule == rule && strings.Contains(f.Next, "-broadcast-address of "+neighbour.id())
+			}) {
+				return fmt.Errorf("the rule %s does not ask to correct the neighbour: %s", rule, out)
+			}
+		}
+		return nil
+	})
+
+	must(t, neighbour.Stop(patience))
+	eventually(t, func(context.Context) error {
+		topic := correct.stats(t, "orders")[0]
+		if len(topic.Channels) != 2 || topic.Channels[0].Depth != 1 || topic.Channels[1].Depth != 1 {
+			return fmt.Errorf("not both channels have the message: %+v", topic)
+		}
+		return nil
+	})
 }

@@ -99,7 +99,9 @@ func contact(ctx context.Context, nsq *nsqapi.Client, t Target, topic string) wh
 		// A drained nsqd is spared the connection if possible, because the leader could take it for a publisher.
 		handshake()
 	}
-	_, n.IsOther = errors.AsType[nsqapi.IdentityError](n.HTTPErr)
+	if other, ok := errors.AsType[nsqapi.IdentityError](n.HTTPErr); ok {
+		n.IsOther, n.Responder = true, other.Got.ID()
+	}
 	n.Hangs = connected && errors.Is(n.TCPErr, os.ErrDeadlineExceeded) && n.HTTPErr != nil
 	n.First = n.Last
 	return n

@@ -28,8 +28,9 @@ type NSQD struct {
 type Contact struct {
 	HTTPAddress, TCPAddress string
 	HTTPErr, TCPErr         error
-	Hangs                   bool // Hangs is true if the nsqd accepts connections, but responds on neither port.
-	IsOther                 bool // IsOther is true if HTTPAddress leads to another nsqd.
+	Hangs                   bool                // Hangs is true if the nsqd accepts connections, but responds on neither port.
+	IsOther                 bool                // IsOther is true if HTTPAddress leads to another nsqd.
+	Responder               registry.ProducerID // Responder is the ID of that nsqd.
 }
 
 func hasNSQD(nsqds []NSQD, id registry.ProducerID) bool {
@@ -89,7 +90,8 @@ func (n NSQD) contactProblem(network string) (Problem, bool) {
 		p.Next, p.Command = "Give each nsqd an address of its own", setAddress
 	case n.IsOther:
 		p.Cause, p.What = CauseAddressWrong, fmt.Sprintf("%s has a wrong address: %v", n.ID, n.HTTPErr)
-		p.Next, p.Command = "Correct its -broadcast-address and ports, or its address in this network", setAddress
+		p.Next = "Correct its -broadcast-address and -broadcast-http-port, or its address in this network"
+		p.Command = setAddress
 	case n.Hangs:
 		p.Cause, p.What = CauseNSQDHangs, fmt.Sprintf("%s accepts connections, but does not respond", n.ID)
 		p.Next = "Look at its host: the process may be frozen, short of memory, or blocked by its disk"

@@ -61,8 +61,9 @@ func (p Probe) Findings() []api.Finding {
 }
 
 // CorrectAdvice changes the findings about lost topics whose nsqd this host has found running. The peers need half a
-// minute to notice that, and until then advise to start it.
+// minute to notice that, and until then advise to start it. It also names the nsqd to correct if two share an address.
 func (p Probe) CorrectAdvice(check api.Check) {
+	p.blameNeighbours(check)
 	for i, f := range check.Findings {
 		if f.Rule == "topics" && p.Running[registry.ProducerID(f.Subject)] {
 			f.Next, f.Advice, f.Command = "It runs, but is registered at no peer. "+registerAgain, "", ""
@@ -85,11 +86,16 @@ func (p Probe) checkReachable() (found []api.Finding) {
 
 // checkNSQDs judges each nsqd with the same function as Diagnose, so that the two cannot disagree.
 func (p Probe) checkNSQDs() (found []api.Finding) {
+	neighbours := p.mistakenNeighbours()
 	for _, n := range p.NSQDs {
 		for _, problem := range n.problems("", n.Last.Backlog("")) {
+			next := problem.advice()
+			if problem.Cause == CauseAddressWrong && slices.Contains(neighbours[n.Responder], string(n.ID)) {
+				next = adviseOnNeighbours(n.Responder, neighbours[n.Responder])
+			}
 			found = append(found, api.Finding{
 				Level: worse(problem.Level, api.LevelWarn), Subject: string(n.ID), What: problem.What,
-				Next: problem.advice(),
+				Next: next,
 			})
 		}
 	}
