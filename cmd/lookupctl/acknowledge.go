@@ -77,6 +77,13 @@ func lostTopicsOf(ctx context.Context, e *env, nsqd registry.ProducerID) (lost [
 	if err != nil {
 		return nil, err
 	}
+	isLostBy := func(topic api.TopicCounts) bool { return topic.Absence != nil && topic.Absence.NSQD == nsqd }
+	if nsqd != "" && !slices.ContainsFunc(list.Topics, isLostBy) {
+		// The registry has the HTTP address of an nsqd only while that is connected.
+		if p, err := findRegistered(ctx, e.lookupd, string(nsqd)); err == nil {
+			nsqd = p.ID
+		}
+	}
 	matched := false
 	for _, topic := range list.Topics {
 		switch a := topic.Absence; {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,16 +141,41 @@ func describeSession(s api.ProducerSession) string {
 }
 
 func newShowNSQD(e *env) *cobra.Command {
-	return e.command("show ADDRESS", "Show an nsqd (broadcast address and TCP port) and its sessions", showNSQD)
+	return e.command("show ADDRESS", "Show an nsqd (by TCP or HTTP address) and its sessions", showNSQD)
+}
+
+// findRegistered returns the nsqd that has an ID, or else the only one with that HTTP address or host name. Unlike
+// FindNSQDs, it also finds one that is silent.
+func findRegistered(ctx context.Context, lookupd *client.Client, name string) (api.ProducerState, error) {
+	producers, err := lookupd.Producers(ctx, name, "")
+	if err != nil {
+		return api.ProducerState{}, err
+	}
+	if i := slices.IndexFunc(producers, func(p api.ProducerState) bool { return string(p.ID) == name }); i >= 0 {
+		return producers[i], nil
+	}
+	producers, err = lookupd.Producers(ctx, "", "")
+	resolver := lookupd.Resolver(ctx)
+	producers = slices.DeleteFunc(producers, func(p api.ProducerState) bool {
+		return !p.IsCalled(name) && resolver.Resolve(p.ProducerInfo).Address != name
+	})
+	switch {
+	case err != nil:
+		return api.ProducerState{}, err
+	case len(producers) == 0:
+		return api.ProducerState{}, fmt.Errorf("no nsqd %q; lookupctl nsqd sessions lists them", name)
+	case len(producers) > 1:
+		return api.ProducerState{}, fmt.Errorf("%d nsqds are called %q: give the address and the TCP port, such as %s",
+			len(producers), name, producers[0].ID)
+	}
+	return producers[0], nil
 }
 
 func showNSQD(ctx context.Context, e *env, args []string) error {
-	producers, err := e.lookupd.Producers(ctx, args[0], "")
-	i := slices.IndexFunc(producers, func(p api.ProducerState) bool { return string(p.ID) == args[0] })
-	if i < 0 {
-		return cmp.Or(err, fmt.Errorf("no nsqd %q; lookupctl nsqd sessions lists them", args[0]))
+	p, err := findRegistered(ctx, e.lookupd, args[0])
+	if err != nil {
+		return err
 	}
-	p := producers[i]
 	e.out.Captionf("%s: host %s, HTTP port %d, version %s, comes from %s",
 		p.ID, p.Hostname, p.HTTPPort, p.Version, p.RemoteAddress)
 	t := output.NewTable("PEER", "STATE", "LAST PING", "ENDS IN", "PENDING", "+SESSION")

@@ -211,3 +211,27 @@ func TestSetLookupds(t *testing.T) {
 		})
 	}
 }
+
+func TestCommandsTakeEitherAddressOfAnNSQD(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1)
+	o, n := operator{t, w, c.Peers[0]}, w.nsqd("nsqd", c.TCPAddresses()...)
+	o.offer(n, "orders")
+	addresses := []string{n.id(), producerID(n.host, n.ports.HTTP)}
+	for _, address := range addresses {
+		for _, command := range []string{
+			"nsqd show %s", "nsqd drain %s --dry-run", "nsqd undrain %s", "nsqd address %s outside h --dry-run",
+			"channel create orders c --nsqd %s",
+		} {
+			o.run(fmt.Sprintf(command, address), n.id())
+		}
+		o.run("topics --without "+address, "orders")
+		o.run("nsqd set-lookupds " + address)
+	}
+	for _, address := range addresses {
+		o.run("topic tombstone orders "+address, "Tombstoned")
+		o.awaitLost("orders")
+		o.run("topic ack --nsqd "+address, "The topics of "+n.id())
+	}
+}
