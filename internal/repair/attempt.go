@@ -26,6 +26,9 @@ const (
 	maxReadAge = 500 * time.Millisecond
 	// minFailures is how many attempts must fail before the registry records the failure.
 	minFailures = 3
+	// maxLoggedError limits an error in the log, because it may quote the nsqd. The cause comes last, so this leaves
+	// room for a URL with the longest names before it.
+	maxLoggedError = 1024
 	// maxCreateErrors limits how long a topic stays paused if none of its channels can be created.
 	maxCreateErrors = 4
 )
@@ -377,7 +380,7 @@ func (a *attempt) countFailure(err error) {
 	a.failures++
 	if a.failures == 1 {
 		a.log().Warn("cannot create the channels of a topic on an nsqd yet", "may_be_paused", a.maybePaused,
-			"err", logring.Clip(err.Error()))
+			"err", fmt.Sprintf("%.*s", maxLoggedError, err))
 	}
 }
 
@@ -431,7 +434,7 @@ func (a *attempt) report(step registry.AdvanceRepair) {
 	case step.Step == registry.RepairDone:
 		a.log().Info("created the channels of a topic on an nsqd")
 	case step.Step == registry.RepairFailed && !hasFailed(a.task):
-		a.log().Warn("channels of a topic may miss messages of an nsqd", "err", logring.Clip(step.Failure))
+		a.log().Warn("channels of a topic may miss messages of an nsqd", "err", step.Failure)
 	}
 }
 

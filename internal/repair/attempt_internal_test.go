@@ -292,3 +292,15 @@ func TestFailureIsOneShortLineOfUTF8(t *testing.T) {
 		t.Errorf("got %q, want %q", step.Failure, want)
 	}
 }
+
+func TestLogHasTheCauseAfterALongURL(t *testing.T) {
+	t.Parallel()
+	const cause = "the response exceeds 8 MiB"
+	var log strings.Builder
+	a := attempt{Duty: Duty{Log: slog.New(slog.NewTextHandler(&log, nil))}}
+	host, topic := strings.Repeat("h", registry.MaxFieldLength), strings.Repeat("t", 64)
+	a.countFailure(errors.New("GET http://" + host + ":4151/stats?format=json&topic=" + topic + ": " + cause))
+	if !strings.Contains(log.String(), cause) {
+		t.Error(log.String())
+	}
+}
