@@ -125,7 +125,7 @@ func (r *reporter) local() status.Local {
 		Term: r.raft.CurrentTerm(), DivergedAt: r.divergedAt(), Members: r.raft.members(),
 		Contacts: r.peers.contacts.list(r.self.id, r.raft.memberSet()), Ready: a.Ready() == nil,
 		Unavailable: unavailable, UnavailableFor: a.UnavailableFor(), StuckFor: a.stuck.age(),
-		OnlyWritesFail: errors.Is(unavailable, errCommitTimeout),
+		OnlyWritesFail: errors.Is(unavailable, errCommitTimeout), GossipAddress: r.gossip.Addr(),
 	}
 	for _, m := range r.gossip.Foreign() {
 		local.Foreign = append(local.Foreign,

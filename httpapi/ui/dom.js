@@ -69,6 +69,9 @@ export function update(place, ...children) {
 // sentence makes one of the server's words.
 export const sentence = text => text ? `${text[0].toUpperCase()}${text.slice(1)}${/[.!?:]$/.test(text) ? '' : '.'} ` : '';
 export const number = n => n.toLocaleString('en');
+// byID orders nsqds by host and port, with numbers in order: nsqd2 comes before nsqd10.
+const collator = new Intl.Collator('en', { numeric: true });
+export const byID = (a, b) => collator.compare(a.id, b.id);
 export const many = (n, one) => `${number(n)} ${one}${n === 1 ? '' : 's'}`;
 
 // age writes how long something takes or has taken.

@@ -1,7 +1,7 @@
 // Topics and producers: the lists, and one topic or producer in full.
 
 import {
-  column, commonPart, copy, el, link, many, more, mostRows, number, operands, producerLink, quote, sentence, shape,
+  byID, column, commonPart, copy, el, link, many, more, mostRows, number, operands, producerLink, quote, sentence, shape,
   since, style, tools, until,
 } from './dom.js';
 import { isAlone, isAt, markOrphans, noQuorum, sessionAt, state, withoutQuorum } from './live.js';
@@ -161,7 +161,7 @@ function producersOf(topic, producers) {
     el('td.num', {}, !p.tombstoned && button('tombstone', 'Tombstone', topic, httpAddress(p), 'quiet')));
   return el('table.list.zoned', {}, el('caption.sr', {}, 'nsqds of the topic, by zone'),
     el('thead.sr', {}, el('tr', {}, column('Zone'), column('nsqd'), column('State', '.wide'), column('Action'))),
-    zones.map(zone => el('tbody', { 'data-key': zone }, producers.filter(p => p.topology_zone === zone).map(row))));
+    zones.map(zone => el('tbody', { 'data-key': zone }, producers.filter(p => p.topology_zone === zone).sort(byID).map(row))));
 }
 
 // answerOf writes what /lookup answers, a producer a line.

@@ -1,7 +1,7 @@
 // What this page knows of the cluster, and how it stays up to date: it reads the state
 // every few seconds, and a stream of events tells it what changes in between.
 
-import { sentence } from './dom.js';
+import { byID, sentence } from './dom.js';
 
 const every = 5000; // ms between two reads
 const producersAge = 30000; // ms after which producers are read again even if no number has changed
@@ -86,7 +86,7 @@ async function readProducers() {
     const [all, { nsqds }] = await Promise.all([pages(), read('/v1/nsqds')]);
     state.unseen = null;
     const marks = new Map(nsqds.map(n => [n.id, n]));
-    return all.map(p => ({ ...p, draining: marks.get(p.id)?.draining, drained: marks.get(p.id)?.drained }));
+    return all.sort(byID).map(p => ({ ...p, draining: marks.get(p.id)?.draining, drained: marks.get(p.id)?.drained }));
   } catch (error) {
     if (error.status !== 401) throw error;
     state.unseen = error; // -lookup-token-file: this user sees numbers alone

@@ -296,8 +296,10 @@ export const peers = {
 };
 
 function howToJoin({ peers, seen_by: serving }) {
-  const address = peers.find(p => p.name === serving)?.address ?? 'HOST';
-  return el('p.note', {}, 'To add a peer, start it with ', el('code', {}, `-join=${address.replace(/:\d+$/, '')}`),
+  const peer = peers.find(p => p.name === serving), defaultPort = '4163';
+  const host = peer?.address.replace(/:\d+$/, '') ?? 'HOST', port = peer?.gossip_address?.split(':').at(-1) ?? defaultPort;
+  const join = port === defaultPort ? host : `${host}:${port}`;
+  return el('p.note', {}, 'To add a peer, start it with ', el('code', {}, `-join=${join}`),
     '. It becomes a voter once it has caught up and has been stable for 10 s.');
 }
 

@@ -89,8 +89,10 @@ type PeerStatus struct {
 	Address     string `json:"address"`      // Host and port that other peers dial.
 	HTTPAddress string `json:"http_address"` // HTTP address that the peer advertises to nsqds.
 	TCPAddress  string `json:"tcp_address"`  // Address at which nsqds register.
-	NonVoter    bool   `json:"non_voter"`    // True if the peer was started with -non-voter.
-	Lag         uint64 `json:"lag"`          // Number of committed log entries that the peer has yet to apply.
+	// Gossip address of the peer, whose port belongs into -join. It is absent if unknown.
+	GossipAddress string `json:"gossip_address,omitempty"`
+	NonVoter      bool   `json:"non_voter"` // True if the peer was started with -non-voter.
+	Lag           uint64 `json:"lag"`       // Number of committed log entries that the peer has yet to apply.
 	// Milliseconds since the peer last responded to the reporting peer, or -1 if it never has.
 	LastContactMS int64  `json:"last_contact_ms"`
 	Version       string `json:"version"` // The peer's version of lookupd.

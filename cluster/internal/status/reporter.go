@@ -45,6 +45,7 @@ type Config struct {
 type Local struct {
 	Leader           registry.NodeID // Leader is empty if none is known.
 	ClusterID        string
+	GossipAddress    string
 	Term, DivergedAt uint64
 	Members          []registry.NodeID
 	Contacts         []api.PeerContact
@@ -85,6 +86,7 @@ func (r *Reporter) Details() []byte {
 	p.Address, p.NonVoter, p.Version = r.cfg.Address, r.cfg.NonVoter, r.cfg.Version
 	p.BootstrapExpect, p.UptimeMS = r.cfg.BootstrapExpect, time.Since(r.started).Milliseconds()
 	p.Contacts, p.Foreign = local.Contacts, append(p.Foreign, local.Foreign...)
+	p.GossipAddress = local.GossipAddress
 	p.SlowWrites, p.LogWrites = r.cfg.Observer.summarizeWrites()
 	p.Refusing, p.Serving = new(r.cfg.Observer.clients.Refusing()), new(local.Unavailable == nil)
 	if local.Unavailable != nil {
