@@ -12,6 +12,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -80,7 +81,8 @@ func TestNoSummaryContradictsItsCounts(t *testing.T) {
 		}
 		peerCounts := fmt.Sprintf("%d of %d peers up", up, len(s.Peers))
 		hasProblems := levels[api.LevelCrit]+levels[api.LevelWarn] > 0
-		problemCounts := fmt.Sprintf(" %d critical, %d warning", levels[api.LevelCrit], levels[api.LevelWarn])
+		problemCounts := fmt.Sprintf(" %d critical, %s.", levels[api.LevelCrit],
+			text.Plural(levels[api.LevelWarn], "warning"))
 
 		for contradiction, found := range map[string]bool{
 			"miscounts the peers":         !strings.Contains(s.Sentence, peerCounts),

@@ -115,7 +115,7 @@ func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
 	dir := filepath.Join(w.dir, "secrets")
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1),
-		Args: []string{"-http-tls-cert=" + dir + "/http.pem", "-http-tls-key=" + dir + "/http-key.pem", "-http-tls-required"},
+		Args: []string{"-http-tls-cert=" + dir + "/http.pem", "-http-tls-key=" + dir + "/http-key.pem"},
 	})
 	must(t, c.Peers[0].Start())
 	command := "lookupctl topics -a " + c.Peers[0].HTTPAddress()
