@@ -8,21 +8,25 @@ import (
 	"testing"
 )
 
-// The first prune deletes the topic, and with it the record of when its only nsqd left.
+// The first prune deletes the topic, and with it the record of when its nsqds left.
 func TestScheduledPruneKeepsThePauseOfARestartingNSQD(t *testing.T) {
 	inRepairFleet(t, func(t *testing.T, f *repairFleet) {
+		earlier := f.startNSQD(t) // A plain prune deletes only the channels that an nsqd has had.
+		createByHand(t, earlier, "orders", repairedChannels...)
+		f.connect(t, earlier)
+		f.waitListed(t, "orders", earlier)
 		d := f.pauseInRepair(t)
+		must(t, earlier.Stop(patience))
 		f.waitSessions(t, 0)
 		for _, want := range []string{"Deleted 1 topic", "the age is unknown"} {
-			out := f.world.mustShell(f.lookupctl() + " prune --never-used")
+			out := f.world.mustShell(f.lookupctl() + " prune")
 			if !strings.Contains(out, want) || strings.Contains(out, "Forgot") {
 				t.Fatalf("want %q, and nothing forgotten:\n%s", want, out)
 			}
 		}
-		f.createChannels(t, "orders")
 		f.world.start(d)
 		f.connect(t, d)
-		waitComplete(t, d, "orders")
+		eventually(t, func(ctx context.Context) error { return hasTopic(ctx, d, "orders", topicState{paused: false}) })
 	})
 }
 
