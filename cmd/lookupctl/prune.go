@@ -94,7 +94,8 @@ repair may create the deleted channels again. So without --older-than, it keeps 
 than 7 days or of unknown age. Deleting a topic erases the age of its leftovers; --unknown includes those.`
 	cmd.Example = "  lookupctl prune --older-than 7d --dry-run\n  lookupctl prune test_"
 	cmd.Flags().Var(values.NewFlag(&o.olderThan, parseAge), "older-than",
-		"prune only what is known to be unused or departed for this long, such as 7d or 12h (default for leftovers: 7d)")
+		"prune only what is known to be unused or departed for this long, such as 7d or 12h "+
+			"(default for leftovers: 7d)")
 	cmd.Flags().BoolVar(&o.neverUsed, "never-used", false,
 		"also delete names that were created in advance and that no nsqd has registered")
 	cmd.Flags().BoolVar(&o.unknown, "unknown", false,

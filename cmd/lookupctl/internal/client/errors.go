@@ -20,7 +20,7 @@ var ErrNoQuorum = errors.New("cannot reach a majority of the peers")
 // ErrNotReady means that the peer has not caught up with the cluster since it started.
 var ErrNotReady = errors.New("is still starting")
 
-// ErrNotLookupd means that another NSQ program has responded. On a host that runs both, nsqlookupd has the default port.
+// ErrNotLookupd means that another NSQ program has responded, such as an nsqlookupd that has the default port.
 var ErrNotLookupd = errors.New("is an nsqlookupd or another NSQ program, not a lookupd: " +
 	"pass the HTTP address of a peer with -a, or set LOOKUPD_ADDR")
 

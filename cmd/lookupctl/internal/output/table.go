@@ -73,7 +73,9 @@ func (p *Printer) layout(t *Table) table.Writer {
 func (p *Printer) arrange(t *Table) [][]any {
 	rows := slices.Clone(t.Rows)
 	if t.SortByName && p.Format != CSV {
-		slices.SortStableFunc(rows, func(a, b []any) int { return text.CompareNames(fmt.Sprint(a[0]), fmt.Sprint(b[0])) })
+		slices.SortStableFunc(rows, func(a, b []any) int {
+			return text.CompareNames(fmt.Sprint(a[0]), fmt.Sprint(b[0]))
+		})
 	}
 	if t.GroupEqualRows && p.Format == Plain {
 		return groupEqualRows(rows)

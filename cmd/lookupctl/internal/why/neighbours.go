@@ -44,11 +44,13 @@ func (p Probe) blameNeighbours(check api.Check) {
 		if len(neighbours[id]) == 0 || !health.HasSharedAddress(&p.Status, id) {
 			continue
 		}
-		switch advice := adviseOnNeighbours(id, neighbours[id]); {
+		advice := adviseOnNeighbours(id, neighbours[id])
+		byHand, hasStepsByHand := strings.CutSuffix(f.Next, ": "+health.SharedAddressAdvice)
+		switch {
 		case f.Rule == "coverage":
 			check.Findings[i].Next = advice
-		case strings.HasSuffix(f.Next, health.SharedAddressAdvice): // The channels can also be created by hand.
-			check.Findings[i].Next = advice + ". Meanwhile, " + strings.TrimSuffix(f.Next, ": "+health.SharedAddressAdvice)
+		case hasStepsByHand:
+			check.Findings[i].Next = advice + ". Or, at an address that leads to " + f.Subject + " alone, " + byHand
 		}
 	}
 }

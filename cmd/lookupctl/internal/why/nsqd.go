@@ -28,9 +28,10 @@ type NSQD struct {
 type Contact struct {
 	HTTPAddress, TCPAddress string
 	HTTPErr, TCPErr         error
-	Hangs                   bool                // Hangs is true if the nsqd accepts connections, but responds on neither port.
-	IsOther                 bool                // IsOther is true if HTTPAddress leads to another nsqd.
-	Responder               registry.ProducerID // Responder is the ID of that nsqd.
+	Hangs                   bool // Hangs is true if the nsqd accepts connections, but responds on neither port.
+	IsOther                 bool // IsOther is true if HTTPAddress leads to another nsqd.
+	// Responder is the ID of that other nsqd.
+	Responder registry.ProducerID
 }
 
 func hasNSQD(nsqds []NSQD, id registry.ProducerID) bool {
