@@ -26,7 +26,11 @@ var errNotChanged = errors.New("programs were not changed")
 func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) error {
 	t := output.NewTable("PROGRAM", "ADD", "REMOVE")
 	t.SortByName, t.GroupEqualRows = true, true
+	var unread []string
 	for _, target := range s.Targets {
+		if target.Err != nil {
+			unread = append(unread, target.Address)
+		}
 		if add, remove := target.Diff(); len(add)+len(remove) > 0 {
 			t.Add(target.Address, strings.Join(add, " "), strings.Join(remove, " "))
 		}
@@ -35,6 +39,9 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) er
 		if err := e.out.Table(t.Rows, t); err != nil {
 			return err
 		}
+	}
+	if len(unread) > 0 {
+		e.out.Notef("Warning: cannot read the addresses of %s, which will not change.", text.List(unread))
 	}
 	if warn != nil {
 		warn()
@@ -70,6 +77,10 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) er
 // printSettings prints the lists as configuration lines and as flags, because nsqd and nsqadmin forget the change on
 // restart.
 func printSettings(out *output.Printer, targets []*migrate.Target) {
+	targets = slices.DeleteFunc(slices.Clone(targets), func(t *migrate.Target) bool { return t.Want == nil })
+	if len(targets) == 0 {
+		return
+	}
 	printAs := func(format func(*migrate.Target) string) {
 		byLine := map[string][]string{}
 		for _, t := range targets {

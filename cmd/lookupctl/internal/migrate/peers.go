@@ -64,23 +64,22 @@ func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLoo
 
 	var others OtherLookupds
 	for _, t := range s.Targets {
+		if t.Err != nil { // Its nsqlookupds are unknown, and the operator would copy Want into its configuration.
+			t.Want = nil
+		}
 		_, remove := t.Diff()
 		for _, address := range remove {
 			one := []string{address}
-			switch kind := kinds[t.fromThisHost(address)]; {
+			// The nsqd may run on this host or on another, so both results count for a loopback address.
+			found := []serverKind{kinds[address], kinds[t.fromThisHost(address)]}
+			switch {
 			case slices.Contains(listed, address):
 				t.Want, others.Listed = union(t.Want, one), union(others.Listed, one)
-			// If the nsqd runs on this host, its nsqlookupd may listen on loopback only.
-			case kind == serverNSQLookupd, kinds[address] == serverNSQLookupd:
+			case slices.Contains(found, serverNSQLookupd):
 				t.Want, others.Responding = union(t.Want, one), union(others.Responding, one)
-			case kind == serverUnreached:
+			case slices.Contains(found, serverUnreached):
 				others.Unreached = union(others.Unreached, one)
 			}
-		}
-	}
-	for _, t := range s.Targets {
-		if t.Err != nil { // Its list is unknown, but the operator copies Want into its configuration file.
-			t.Want = union(t.Want, slices.Concat(others.Listed, others.Responding))
 		}
 	}
 	return others, ctx.Err()

@@ -25,7 +25,7 @@ const (
 type Target struct {
 	Address string   // its HTTP address in this host's network
 	Setting string   // nsqapi.NSQDLookupds or nsqapi.NSQAdminLookupds
-	Want    []string // the new list
+	Want    []string // the new list, or nil if that is unknown
 	Err     error    // the first failure, after which the target is left alone
 
 	current   []string
