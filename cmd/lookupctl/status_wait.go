@@ -25,6 +25,9 @@ type statusPoll struct {
 
 // isRefused reports whether the request has failed for a reason that waiting does not end, such as a wrong address.
 func (p statusPoll) isRefused() bool {
+	if errors.Is(p.err, client.ErrUntrusted) {
+		return true
+	}
 	isClientError := p.response.Status >= http.StatusBadRequest && p.response.Status < http.StatusInternalServerError
 	return isClientError && p.response.Status != http.StatusTooManyRequests
 }

@@ -118,13 +118,15 @@ func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
 		Args: []string{"-http-tls-cert=" + dir + "/http.pem", "-http-tls-key=" + dir + "/http-key.pem"},
 	})
 	must(t, c.Peers[0].Start())
-	command := "lookupctl topics -a " + c.Peers[0].HTTPAddress()
+	lookupctl := "lookupctl -a " + c.Peers[0].HTTPAddress() + " "
 	eventually(t, func(ctx context.Context) error {
-		_, err := w.shell(ctx, command+" --ca-file secrets/ca.pem")
+		_, err := w.shell(ctx, lookupctl+"topics --ca-file secrets/ca.pem")
 		return err
 	})
-	out, _ := w.shell(within(t, patience), command) // It fails without the CA.
-	mustHaveInOrder(t, out, "certificate is not trusted", "unknown authority", "--ca-file")
+	for _, command := range []string{"topics", "status --wait-voters=3"} {
+		out, _ := w.shell(within(t, patience), lookupctl+command) // It fails without the CA.
+		mustHaveInOrder(t, out, "lookupctl: the peer's certificate is not trusted", "unknown authority", "--ca-file")
+	}
 }
 
 // The neighbour announces the HTTP port of another nsqd on its host, as a container without -broadcast-http-port does.
@@ -167,4 +169,20 @@ func TestCheckNamesTheNeighbourThatEndsARepair(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestSetLookupdsPrintsNoSettingsForAnNSQDThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1)
+	n := w.startNSQD(supervisor.NSQDConfig{
+		Name: "nsqd", Lookupds: c.TCPAddresses(), Args: []string{"-broadcast-http-port=1"},
+	})
+	o := operator{t, w, c.Peers[0]}
+	o.await(api.PathProducers, n.id())
+	o.run("nsqd set-lookupds --dry-run", "cannot read the addresses of 127.0.0.1:1")
+	out, err := w.shell(within(t, patience), "lookupctl nsqd set-lookupds -a "+o.p.HTTPAddress())
+	if err == nil || strings.Contains(out, o.p.TCPAddress()) {
+		t.Errorf("%v:\n%s", err, out)
+	}
 }

@@ -24,6 +24,9 @@ var ErrNotReady = errors.New("is still starting")
 var ErrNotLookupd = errors.New("is an nsqlookupd or another NSQ program, not a lookupd: " +
 	"pass the HTTP address of a peer with -a, or set LOOKUPD_ADDR")
 
+// ErrUntrusted means that no peer has responded, and that the certificate of one could not be verified.
+var ErrUntrusted = errors.New("the peer's certificate is not trusted")
+
 // ErrInvalidName means that NSQ does not allow the name of a topic or channel.
 var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
 
@@ -101,7 +104,7 @@ func explainFailures(errs []error) error {
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		next = "pass a name that is in the certificate with -a"
 	}
-	return fmt.Errorf("the peer's certificate is not trusted: %w; %s", err, next)
+	return fmt.Errorf("%w: %w; %s", ErrUntrusted, err, next)
 }
 
 func isCertificateError(err error) bool {

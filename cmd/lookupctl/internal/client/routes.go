@@ -153,7 +153,7 @@ func (c *Client) FindNSQDs(ctx context.Context, names ...string) (found []nsqapi
 		if matches := len(found) - i; matches == 0 {
 			return nil, fmt.Errorf("nsqd %q is not connected; lookupctl nsqd list shows all", name)
 		} else if matches > 1 {
-			return nil, fmt.Errorf("%d nsqds are called %q: give the address and the port, such as %s",
+			return nil, fmt.Errorf("%d nsqds are called %q: give the address and the TCP port, such as %s",
 				matches, name, found[i].ID)
 		}
 	}
