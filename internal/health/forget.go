@@ -57,5 +57,6 @@ func forgetAdvice(g api.PauseGroup) string {
 	if g.Topics > 1 {
 		advice += " of each topic"
 	}
-	return advice + ", which also deletes the unused topics and channels with that prefix"
+	return advice + ". Try that with --dry-run first: in all topics with that prefix, " +
+		"it can also forget other departed nsqds, and delete unused topics and channels"
 }

@@ -140,6 +140,9 @@ func checkCoverage(f Facts, report reportFunc) {
 				"-broadcast-http-port, which must lead to this nsqd alone. " +
 				"If it requires a client certificate, give the peers -http-client-tls-cert",
 		}
+		if isSharedAddressReason(reasons[id]) {
+			finding.Next += ". If another nsqd announces its address by mistake, correct that one instead"
+		}
 		if isSharedAddressReason(reasons[id]) && !waits[id].failed && !mayHaveGap(&f.Status, id) {
 			finding.Level = api.LevelOK
 			notes = append(notes, finding)
