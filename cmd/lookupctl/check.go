@@ -42,7 +42,10 @@ func newCheck(e *env) *cobra.Command {
 			findings := health.CheckSize(status, expect)
 			if withProbe {
 				p := diagnose.Probe(ctx, lookupd.AllowStale(), e.nsq, status)
-				p.Check = check
+				isShortText := e.out.Format == output.Plain && cmp.Or(format, "text") == "text"
+				if isShortText { // Programs keep getting a finding for each nsqd.
+					p.OmitDeletedTopics(check)
+				}
 				findings = append(findings, p.Findings()...)
 				findings = append(findings, diagnose.MovedPauses(ctx, lookupd.AllowStale(), e.nsq, status)...)
 				p.CorrectAdvice(check)

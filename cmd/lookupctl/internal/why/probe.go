@@ -23,7 +23,6 @@ const setLookupds = "lookupctl nsqd set-lookupds connects all nsqds to all peers
 // Probe holds what 'lookupctl check' has observed from its own host.
 type Probe struct {
 	Status    api.Status
-	Check     api.Check // what the queried peer has found
 	Now       time.Time
 	PeerPings Pings
 	NSQDs     []NSQD // each with one sample, which has topics only if the nsqd is drained
@@ -98,42 +97,34 @@ func (p Probe) checkNSQDs() (found []api.Finding) {
 				Next: next,
 			})
 		}
-	}
-	return worstProbes(append(found, p.checkUnregistered()...), p.Skipped)
-}
-
-// checkUnregistered returns one finding for all nsqds that have unregistered topics, because they usually have one
-// cause. It omits the deleted topics that the rule "topics" reports.
-func (p Probe) checkUnregistered() []api.Finding {
-	var ids, topics []string
-	for _, n := range p.NSQDs {
-		if rest := slices.DeleteFunc(slices.Clone(p.Unregistered[n.ID]), p.isReportedAsDeleted); len(rest) > 0 {
-			ids, topics = append(ids, string(n.ID)), append(topics, rest...)
+		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
+			found = append(found, api.Finding{
+				Level: api.LevelWarn, Subject: string(n.ID),
+				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
+				Impact: "consumers do not find it for these topics",
+				Next:   "they were deleted in lookupd, or wait for room; see " + text.Command("why", topics[0]),
+			})
 		}
 	}
-	if len(ids) == 0 {
-		return nil
-	}
-	slices.SortFunc(ids, text.CompareNames)
-	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
-	who := ids[0] + " has"
-	if len(ids) > 1 {
-		who = text.List(ids) + " have"
-	}
-	return []api.Finding{{
-		Level: api.LevelWarn, Subject: ids[0],
-		What:   fmt.Sprintf("%s topics that are not registered: %s", who, text.List(topics)),
-		Impact: "consumers do not find such an nsqd for these topics",
-		Next:   "they were deleted in lookupd, or wait for room; see " + text.Command("why", topics[0]),
-	}}
+	return worstProbes(found, p.Skipped)
 }
 
-// isReportedAsDeleted reports whether the peer's check warns that nsqds still have a topic that was deleted in lookupd.
-func (p Probe) isReportedAsDeleted(topic string) bool {
+// OmitDeletedTopics removes from Unregistered the topics whose deletion the rule "topics" of a check reports, which it
+// does once for all nsqds.
+func (p Probe) OmitDeletedTopics(check api.Check) {
 	isWarning := func(f api.Finding) bool { return f.Rule == "topics" && f.Level == api.LevelWarn }
-	isTopic := func(u api.UnlistedTopic) bool { return u.Topic == topic && !u.Recent }
-	hasTopic := func(peer api.PeerStatus) bool { return slices.ContainsFunc(peer.Unlisted, isTopic) }
-	return slices.ContainsFunc(p.Status.Peers, hasTopic) && slices.ContainsFunc(p.Check.Findings, isWarning)
+	if !slices.ContainsFunc(check.Findings, isWarning) { // The check may be older than the status.
+		return
+	}
+	isReported := map[string]bool{}
+	for _, peer := range p.Status.Peers {
+		for _, u := range peer.Unlisted {
+			isReported[u.Topic] = isReported[u.Topic] || !u.Recent
+		}
+	}
+	for id, topics := range p.Unregistered {
+		p.Unregistered[id] = slices.DeleteFunc(topics, func(topic string) bool { return isReported[topic] })
+	}
 }
 
 // worstProbes returns the worst findings of a rule that has probed many servers, and warns if time ran out.

@@ -80,20 +80,17 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 	}
 }
 
-func TestUnregisteredTopicsAreOneFinding(t *testing.T) {
+func TestDeletedTopicIsOmittedOnlyIfTheCheckReportsIt(t *testing.T) {
 	t.Parallel()
 	p := healthyProbe()
-	p.NSQDs = []why.NSQD{{ID: "n10"}, {ID: "n2"}}
-	p.Unregistered = map[registry.ProducerID][]string{"n10": {"orders"}, "n2": {"orders"}}
-	p.Status.Peers[0].Unlisted = []api.UnlistedTopic{{Topic: "orders"}}
-	warnings := func() []api.Finding {
-		return slices.DeleteFunc(p.Findings(), func(f api.Finding) bool { return f.Level != api.LevelWarn })
+	p.Unregistered = map[registry.ProducerID][]string{"n1": {"deleted", "recent", "refused"}}
+	p.Status.Peers[0].Unlisted = []api.UnlistedTopic{{Topic: "deleted"}, {Topic: "recent", Recent: true}}
+	p.OmitDeletedTopics(api.Check{})
+	if got := p.Unregistered["n1"]; len(got) != 3 {
+		t.Errorf("before the check reports the deletion: %v", got)
 	}
-	if got := warnings(); len(got) != 1 || got[0].What != "n2, n10 have topics that are not registered: orders" {
-		t.Errorf("before the peer's check reports the deletion: %+v", got)
-	}
-	p.Check.Add(api.Finding{Rule: "topics", Level: api.LevelWarn})
-	if got := warnings(); len(got) > 0 {
-		t.Errorf("the deletion is reported twice: %+v", got)
+	p.OmitDeletedTopics(api.Check{Findings: []api.Finding{{Rule: "topics", Level: api.LevelWarn}}})
+	if got := p.Unregistered["n1"]; !slices.Equal(got, []string{"recent", "refused"}) {
+		t.Errorf("once it does: %v", got)
 	}
 }
