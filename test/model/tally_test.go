@@ -85,6 +85,7 @@ type count struct{ times, histories int }
 // the product could have broken it.
 type tally struct {
 	histories int
+	exempted  int // The number of histories that have used any exemption.
 	checks    map[rule]count
 	uses      map[exemption]count
 }
@@ -101,6 +102,8 @@ func (o *oracle) checked(r rule) {
 // exempt counts a use of an exemption in this history.
 func (o *oracle) exempt(e exemption) {
 	o.tally.uses[e] = count{times: o.tally.uses[e].times + 1, histories: 1}
+	o.tally.exempted = 1
+	o.w.notef("the exemption %q applies", e)
 }
 
 // violated fails the history.
@@ -110,6 +113,7 @@ func (o *oracle) violated(r rule, format string, args ...any) {
 
 func (t *tally) add(other tally) {
 	t.histories += other.histories
+	t.exempted += other.exempted
 	addCounts(t.checks, other.checks)
 	addCounts(t.uses, other.uses)
 }
@@ -130,6 +134,9 @@ func (t *tally) hardlyChecked() (found []rule) {
 	return found
 }
 
+// exemptedPercent returns the share of histories that have used any exemption.
+func (t *tally) exemptedPercent() float64 { return 100 * float64(t.exempted) / float64(t.histories) }
+
 func (t *tally) String() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -141,6 +148,7 @@ func (t *tally) String() string {
 	for _, e := range exemptions {
 		fmt.Fprintf(w, "%s\t%d\t%d\n", e, t.uses[e].times, t.uses[e].histories)
 	}
+	fmt.Fprintf(w, "any exemption\t\t%d (%.1f%%)\n", t.exempted, t.exemptedPercent())
 	_ = w.Flush() // A strings.Builder does not fail.
 	return b.String()
 }
