@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/lookupd/lookupd/registry"
@@ -8,16 +9,51 @@ import (
 
 // This file says when lookupd may remove a durable channel together with its ephemeral topic.
 
-// goneWithTopicBy returns the exemption by which lookupd may have removed a durable channel, if there is one.
+// nameOnNSQD is a topic or channel on the nsqd at one address.
+type nameOnNSQD struct {
+	name registry.Name
+	nsqd registry.ProducerID
+}
+
+// drop is the removal of a durable channel with its ephemeral topic. It excuses the loss of earlier REGISTERs only.
+type drop struct {
+	index     uint64
+	exemption exemption
+}
+
+// trackDrops is called after a command was applied to the reference.
+func (o *oracle) trackDrops() {
+	index := o.w.index()
+	isGone := func(name registry.Name, _ registry.ProducerID) bool {
+		return !o.reference.Exists(name.Topic, name.Channel)
+	}
+	for name, id := range o.lastNSQD {
+		if !isDurableChannel(name) || !isGone(name, id) {
+			continue
+		}
+		isByOperator := o.deletedBetween(name, index-1, index)
+		if e, found := o.goneWithTopicBy(name); found && !isByOperator {
+			o.drops[name] = drop{index: index, exemption: e}
+		}
+	}
+	maps.DeleteFunc(o.lastNSQD, isGone)
+	for name, holders := range o.reference.Names {
+		if !registry.IsEphemeral(name.Topic) {
+			continue
+		}
+		for h := range holders { // A command concerns one nsqd, so only one is left before the last one goes.
+			o.lastNSQD[name] = h.Producer
+		}
+	}
+}
+
+// goneWithTopicBy returns the exemption by which lookupd may remove a durable channel now, if there is one.
 func (o *oracle) goneWithTopicBy(name registry.Name) (_ exemption, found bool) {
-	topic := registry.Name{Topic: name.Topic}
-	// An UNREGISTER at a shutdown looks like a deletion once an nsqd really deletes the topic.
-	unregistered := o.unregisteredAtExit[name] || o.unregisteredAtExit[topic]
-	looksDeleted := unregistered && o.deletedOnNSQD[topic]
-	switch {
-	case !isEphemeral(topic):
-		return "", false
-	case o.deletedOnNSQD[name] || looksDeleted:
+	topic, last := registry.Name{Topic: name.Topic}, o.lastNSQD[name]
+	// An UNREGISTER at a shutdown counts as a deletion once the topic's last nsqd really deletes the topic.
+	unregistered := o.unregisteredAtExit[nameOnNSQD{name, last}] || o.unregisteredAtExit[nameOnNSQD{topic, last}]
+	looksDeleted := unregistered && o.deletedOnNSQD[nameOnNSQD{topic, o.lastNSQD[topic]}]
+	if o.deletedOnNSQD[nameOnNSQD{name, last}] || looksDeleted {
 		return goneWithTopic, true
 	}
 	e, found := o.mistakenForDeleted[name.Topic]
@@ -36,7 +72,7 @@ func (o *oracle) trackEphemeralTopics(c registry.Command) {
 		if c.Channel == "" && o.holdsChannelOfEarlierProcess(holderOf(c.Producer, c.Session.Node), c.Topic) {
 			o.mistakenForDeleted[c.Topic] = undatedSession
 		}
-		if c.Channel != "" || !o.unregisteredAtExit[topic] {
+		if c.Channel != "" || !o.unregisteredAtExit[nameOnNSQD{topic, c.Producer}] {
 			return
 		}
 		// A half-open connection of an earlier process can keep the session open after a shutdown.

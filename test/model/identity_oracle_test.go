@@ -21,9 +21,10 @@ func (o *oracle) trackStartTimes(c registry.Command, result registry.Result) {
 		return !open
 	})
 	if open, ok := c.(registry.OpenSession); ok && open.StartTime != 0 && result.Err() == nil {
-		o.startTimes[holderOf(open.Producer.ID(), open.Session.Node)] = open.StartTime
-		if p := o.w.nsqd(open.Producer.ID()).process; p != nil && p.startTime < open.StartTime {
-			p.supersededAt = o.w.now()
+		h := holderOf(open.Producer.ID(), open.Session.Node)
+		o.startTimes[h], o.startHosts[h] = open.StartTime, open.Producer.Hostname
+		if p := o.w.nsqd(h.Producer).process; p != nil && p.startTime < open.StartTime {
+			o.trackClone(p)
 		}
 	}
 }
@@ -49,18 +50,33 @@ func (o *oracle) isHiddenFromClone(p *process) bool {
 	return p.clonedAt > 0 && (p.exiting || p.httpBlocks > 0 || !o.faultlessSince(p.nsqd, p.clonedAt))
 }
 
+// trackClone is called when a clone's start time is committed, and when one of its connections ends. original is nil
+// if it has stopped.
+func (o *oracle) trackClone(original *process) {
+	if original != nil && o.isHiddenFromClone(original) {
+		original.supersededAt = o.w.now()
+	}
+}
+
+// isCloneConnected reports whether a peer has a connection from a clone of a process.
+func (o *oracle) isCloneConnected(p *process) bool {
+	return slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info.ID() == p.id() && s.process.isClone })
+}
+
 // mayBeReplacedByClone reports whether a connection has yet to show that its process has outlived such a clone.
 func (o *oracle) mayBeReplacedByClone(s *stream) bool {
 	p := s.process
+	if o.isCloneConnected(p) && o.isHiddenFromClone(p) {
+		return true
+	}
 	isShown := p.clone == nil && s.lastAt > max(p.cloneStoppedAt, p.supersededAt) && s.lastAt+settleTime < o.w.now()
-	return !isShown && o.isHiddenFromClone(p)
+	return p.supersededAt > 0 && !isShown
 }
 
-// wasDeletedBehindClone reports whether a channel may have gone with its ephemeral topic, because another nsqd deleted
-// that while such a clone hid a process. A restored connection creates no durable name.
-func (o *oracle) wasDeletedBehindClone(p *process, name registry.Name) bool {
-	_, isGone := o.goneWithTopicBy(name)
-	return isGone && o.isHiddenFromClone(p)
+// wasDroppedBehindClone reports whether a channel has gone with its ephemeral topic since a REGISTER, while such a
+// clone may have hidden the process. A restored connection creates no durable name.
+func (o *oracle) wasDroppedBehindClone(r *registration, name registry.Name) bool {
+	return r.applied < o.drops[name].index && r.process.supersededAt > 0
 }
 
 // checkWrite checks a request that changes an nsqd when it is sent, and reports whether it is to arrive.
@@ -93,6 +109,7 @@ func (o *oracle) checkWrite(c network, x exchange, name registry.Name) bool {
 func (o *oracle) renamed(n *nsqd) {
 	for name, t := range n.topics {
 		if pause := n.pauses[name]; pause != nil && !pause.byOperator {
+			o.relax(movedInRepair)
 			pause.orphaned = true
 		}
 		if t.hadChannel {
@@ -126,12 +143,22 @@ func (o *oracle) trackAbsence(at reference.Placement, p placed, c registry.Comma
 		peer = c.Session.Node
 	case registry.Release:
 		peer = c.Session.Node
-	case registry.OpenSession:
+	case registry.OpenSession: // It has closed the sessions that had the start time of an earlier process.
+		for h := range o.startTimes {
+			if h.Producer == at.Producer && o.startTimes[h] < c.StartTime {
+				peer = h.Node
+			}
+		}
 	default:
 		delete(o.away, at)
 		return
 	}
-	o.away[at] = absence{placed: p, hostname: p.hostname, startTime: o.startTimes[holderOf(at.Producer, peer)]}
+	// If a new host has connected at the address, the topic counts as that host's, which had not been verified.
+	a := absence{placed: p, hostname: p.hostname}
+	if h := holderOf(at.Producer, peer); o.startHosts[h] == p.hostname {
+		a.startTime = o.startTimes[h]
+	}
+	o.away[at] = a
 }
 
 // resumedIndex returns since when lookupd has known that a process has a topic, if that process has only reconnected.
@@ -150,7 +177,7 @@ func (o *oracle) looksResumed(n *nsqd, topic string) (_ exemption, found bool) {
 	switch a, found := o.away[placementOf(n, topic)]; {
 	case !found || a.hasChannel || n.process == nil:
 		return "", false
-	case a.startTime == n.process.startTime:
+	case a.startTime >= n.process.startTime: // A later start time is that of a clone, which has hidden this process.
 		return earlierTopic, true
 	default:
 		return undatedSession, a.startTime == 0 && a.hostname == n.hostname()

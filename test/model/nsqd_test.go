@@ -88,7 +88,8 @@ type process struct {
 	exited    bool
 	clonedAt  time.Duration // When its first clone started, or 0.
 	changedAt time.Duration // When it last connected, or created or deleted a name.
-	// supersededAt is when the start time of a clone was last committed. That can be long after the clone has stopped.
+	// supersededAt is when a peer may last have taken a clone for its successor, because a fault had hidden this
+	// process. That can be long after the clone has stopped.
 	supersededAt time.Duration
 
 	names    map[registry.Name]*object
@@ -182,7 +183,7 @@ func (p *process) beginExit(pending []registry.Name) {
 	p.exiting, p.changedAt = true, p.w.now()
 	for _, name := range pending {
 		p.notifications = append(p.notifications, &object{name: name, deleted: true})
-		p.w.oracle.unregisteredAtExit[name] = true
+		p.w.oracle.unregisteredAtExit[nameOnNSQD{name, p.id()}] = true
 	}
 	p.wake.notify()
 }
@@ -259,7 +260,7 @@ func (p *process) delete(name registry.Name) {
 	o.deleted, p.changedAt = true, p.w.now()
 	delete(p.names, name)
 	delete(p.expected, name.Topic)
-	p.deletedFrom[name.Topic], p.w.oracle.deletedOnNSQD[name] = true, true
+	p.deletedFrom[name.Topic], p.w.oracle.deletedOnNSQD[nameOnNSQD{name, p.id()}] = true, true
 	p.notifications = append(p.notifications, o)
 	p.wake.notify()
 	if isDurableChannel(name) && p.topics[name.Topic] != nil {

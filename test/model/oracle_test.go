@@ -38,11 +38,17 @@ type oracle struct {
 	streams       []*stream // One for each connection that is open at a peer.
 	healthySince  map[*node]time.Duration
 
-	deletedOnNSQD, unregisteredAtExit map[registry.Name]bool
+	deletedOnNSQD, unregisteredAtExit map[nameOnNSQD]bool
+	// unregisteredIndex has the last entry in which a peer has unregistered each name.
+	unregisteredIndex map[nameOnNSQD]uint64
+	// lastNSQD has the last nsqd that the registry has listed for each ephemeral topic and each of its channels.
+	lastNSQD map[registry.Name]registry.ProducerID
+	drops    map[registry.Name]drop // The latest excused drop of each channel.
 	// mistakenForDeleted has the topics that an nsqd has lost in a way that may look like a deletion, with the reason.
 	mistakenForDeleted map[string]exemption
 	openedAt           map[registry.SessionID]time.Duration
-	startTimes         map[holder]int64 // The latest start time that each peer has committed for an nsqd.
+	startTimes         map[holder]int64  // The latest start time that each peer has committed for an nsqd.
+	startHosts         map[holder]string // The host name that came with that start time.
 
 	creations    map[registry.Name]uint64 // The last entry in which an operator created or imported each name.
 	channels     map[registry.Name]*channelHistory
@@ -59,6 +65,10 @@ type stream struct {
 	aliveAt  time.Duration // The first command since the peer has recovered from its last fault, or 0.
 	evicted  bool
 	undated  bool // The peer has opened its session without the start time of the process.
+
+	// mistakenAt is when its session was last closed as that of an earlier process, and restoringAt is when the next
+	// command arrived. Each is 0 until then.
+	mistakenAt, restoringAt time.Duration
 
 	lastAt time.Duration // When the last command arrived.
 
@@ -103,12 +113,14 @@ func newOracle(w *world) oracle {
 	r := reference.New()
 	return oracle{
 		w: w, reference: r, repairs: newRepairLog(r, fsm.NewestFormat), tally: newTally(1),
-		deletedOnNSQD: map[registry.Name]bool{}, unregisteredAtExit: map[registry.Name]bool{},
+		deletedOnNSQD: map[nameOnNSQD]bool{}, unregisteredAtExit: map[nameOnNSQD]bool{},
+		unregisteredIndex: map[nameOnNSQD]uint64{},
+		lastNSQD:          map[registry.Name]registry.ProducerID{}, drops: map[registry.Name]drop{},
 		mistakenForDeleted: map[string]exemption{}, openedAt: map[registry.SessionID]time.Duration{},
 		registrations: map[registry.Name][]*registration{}, healthySince: map[*node]time.Duration{},
 		creations: map[registry.Name]uint64{}, channels: map[registry.Name]*channelHistory{},
 		placements: map[reference.Placement]placed{}, entitlements: map[reference.Placement]entitlement{},
-		away: map[reference.Placement]absence{}, startTimes: map[holder]int64{},
+		away: map[reference.Placement]absence{}, startTimes: map[holder]int64{}, startHosts: map[holder]string{},
 	}
 }
 
@@ -155,6 +167,9 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 	if since, healthy := o.healthySince[c.node]; healthy && s.aliveAt < since+settleTime {
 		s.aliveAt = w.now()
 	}
+	if s.mistakenAt > 0 {
+		s.restoringAt = cmp.Or(s.restoringAt, w.now())
+	}
 	s.lastAt = w.now()
 	s.pending, s.effective = cmd, false
 	o.trackPending(s)
@@ -196,6 +211,9 @@ func (s *stream) withdraw(matches func(registry.Name) bool) {
 // closed records the end of a connection at its peer. An eviction is the peer's own doing, and withdraws nothing.
 func (o *oracle) closed(c *conn) {
 	s := o.streamOf(c)
+	if c.process.isClone {
+		o.trackClone(o.w.nsqd(c.info.ID()).process)
+	}
 	if !s.evicted {
 		s.withdraw(func(registry.Name) bool { return true })
 	}
@@ -253,7 +271,11 @@ func (o *oracle) cannotConfirm(s *stream, name registry.Name) bool {
 			needed += s.socket().RTO
 		}
 	}
-	return needed > nsqdTimeout/2 || needed > 0 && (s.closedAt > 0 || s.changedAt > s.openedAt)
+	if needed == 0 {
+		return false
+	}
+	isRecovering := s.changedAt > s.openedAt && s.lastAt < s.changedAt+settleTime
+	return needed > nsqdTimeout/2 || s.closedAt > 0 || !s.up() || isRecovering
 }
 
 // committed judges a new log entry.
@@ -283,7 +305,6 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 		if err == nil {
 			o.trackChannels(c, e.result.Results[i])
 		}
-		o.trackStartTimes(c, e.result.Results[i])
 		switch c := c.(type) {
 		case registry.OpenSession:
 			o.trackVerification(c)
@@ -291,6 +312,8 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 			name, _ := registry.Target(c)
 			o.deletions = append(o.deletions, deletion{name, e.Index, w.now(), err == nil})
 		}
+		o.trackDrops()
+		o.trackStartTimes(c, e.result.Results[i])
 		for _, s := range o.streams {
 			o.trackPending(s)
 		}
@@ -322,15 +345,24 @@ func (o *oracle) checkDeletes() {
 // earlier process, so the first peer to verify the new one may close it. It is restored after the next command.
 func (o *oracle) trackVerification(c registry.OpenSession) {
 	for _, s := range o.streams {
-		switch _, open := o.reference.Sessions[holderOf(s.info.ID(), s.node.id)]; {
+		h := holderOf(s.info.ID(), s.node.id)
+		_, open := o.reference.Sessions[h]
+		heldEarlierProcess := 0 < o.startTimes[h] && o.startTimes[h] < c.StartTime
+		switch {
 		case s.info.ID() != c.Producer.ID():
 		case s.node.id == c.Session.Node:
 			s.undated = c.StartTime == 0
-		case s.undated && !open && c.StartTime != 0:
-			o.exempt(undatedSession)
-			s.aliveAt = 0
+		case s.undated && s.closedAt == 0 && heldEarlierProcess && !open:
+			o.relax(undatedSession)
+			s.mistakenAt, s.restoringAt = o.w.now(), 0
 		}
 	}
+}
+
+// awaitsRestore reports whether a session was closed by mistake, and its peer has not had time to restore it.
+func (s *stream) awaitsRestore() bool {
+	isDue := s.restoringAt > 0 && s.restoringAt+settleTime <= s.w.now()
+	return s.mistakenAt > 0 && !isDue
 }
 
 // staysDeleted reports whether an acknowledged delete up to an index is still in force for a name. It is until an nsqd
@@ -395,17 +427,16 @@ func (o *oracle) checkChannels(n *node, topic string, channels []string) {
 			}
 			continue
 		}
-		i := slices.IndexFunc(registrations, func(r *registration) bool {
-			return r.node == n && r.responded &&
-				!o.deletedBetween(name, r.committed, w.index()) && !o.deletedBetween(name, r.applied, n.state.index)
-		})
-		switch e, isExempt := o.goneWithTopicBy(name); {
-		case i < 0:
-		case isExempt:
-			o.exempt(e)
-		default:
-			r := registrations[i]
-			o.violated(ruleChannels, "%s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
+		for _, r := range registrations {
+			isDeleted := o.deletedBetween(name, r.committed, w.index()) ||
+				o.deletedBetween(name, r.applied, n.state.index)
+			switch d := o.drops[name]; {
+			case r.node != n || !r.responded || isDeleted:
+			case r.applied < d.index:
+				o.exempt(d.exemption)
+			default:
+				o.violated(ruleChannels, "%s omits %v, which %s registered at %v", n.id, name, r.name, r.receivedAt)
+			}
 		}
 	}
 }
@@ -498,7 +529,9 @@ func (o *oracle) checkRegistered() {
 			case o.reference.Names[name][holderOf(id, s.node.id)]:
 				r.settledIndex = cmp.Or(r.settledIndex, w.index())
 			case o.reference.Offers(id, name) || o.deletedBetween(name, r.applied, w.index()):
-			case o.mayBeReplacedByClone(s), o.wasDeletedBehindClone(s.process, name):
+			case s.awaitsRestore():
+				o.exempt(undatedSession)
+			case o.mayBeReplacedByClone(s), o.wasDroppedBehindClone(r, name):
 				o.exempt(unreachableOriginal)
 			default:
 				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",

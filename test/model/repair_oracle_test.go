@@ -18,11 +18,11 @@ const maxHiddenTime = 2 * time.Second
 const followTime = 30 * time.Second
 
 // expectChannels is called when an nsqd has created a topic. Nothing is promised if consumers may know the nsqd
-// already, or if someone has deleted the topic or its channels there.
+// already.
 func (o *oracle) expectChannels(p *process, topic registry.Name) {
 	w := o.w
 	declared := func(r *registration) bool { return r.info.ID() == p.id() && r.declaredSince(w.now()-time.Second) }
-	if w.repairMode != repairOn || p.httpBlocks > 0 || p.deletedFrom[topic.Topic] ||
+	if w.repairMode != repairOn || p.httpBlocks > 0 ||
 		o.reference.Offers(p.id(), topic) || slices.ContainsFunc(o.registrations[topic], declared) {
 		return
 	}
@@ -50,6 +50,9 @@ func (o *oracle) checkRepaired() {
 				continue
 			}
 			delete(p.expected, topic)
+			if o.faultlessSince(n, at-settleTime) {
+				o.countWaived(p, topic)
+			}
 			for name, since := range p.topics[topic].owed {
 				if since > at || !o.faultlessSince(n, at-settleTime) {
 					continue
@@ -76,8 +79,12 @@ func (o *oracle) trackRepair(c registry.Command, proposedAt time.Duration) {
 	at := reference.Placement{Topic: step.Topic, Producer: step.Producer}
 	for _, n := range o.w.nsqds {
 		pause := n.pauses[step.Topic]
-		isUnseen := pause != nil && (pause.seenAt == 0 || pause.seenAt > proposedAt)
-		if isUnseen && o.isOnHost(at, loggedRepair{hostname: step.Hostname}, n) {
+		if pause == nil {
+			continue
+		}
+		isUnseen := pause.seenAt == 0 || pause.seenAt > proposedAt
+		followsRead := pause.precedingReadAt > 0 && proposedAt < pause.precedingReadAt+repairTime
+		if isUnseen && followsRead && o.isOnHost(at, loggedRepair{hostname: step.Hostname}, n) {
 			pause.ambiguous = true
 		}
 	}
@@ -134,7 +141,8 @@ func (o *oracle) isOnHost(at reference.Placement, r loggedRepair, n *nsqd) bool 
 
 // operatorPause returns the pause that an operator begins now.
 func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
-	return &pause{byOperator: true, ambiguous: o.hasRepair(n, topic, func(r loggedRepair) bool { return r.pausing })}
+	hasIntent := o.hasRepair(n, topic, func(r loggedRepair) bool { return r.pausing })
+	return &pause{byOperator: true, precedingReadAt: n.readAt[topic], ambiguous: hasIntent}
 }
 
 // checkPause checks a request of lookupd to pause a topic, when it arrives. Without an intent in the log, no later
@@ -199,6 +207,8 @@ func (o *oracle) checkUnpaused() {
 				o.violated(ruleUnpaused, "lookupd has left %s paused on %s", topic, n.address)
 			case !o.isNamed(n, topic):
 				o.violated(ruleUnpaused, "lookupd has left %s paused on %s, and does not say so", topic, n.address)
+			case pause.orphaned:
+				o.exempt(movedInRepair)
 			}
 		}
 	}

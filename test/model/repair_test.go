@@ -17,8 +17,9 @@ const (
 
 // pause is the pause of a topic on an nsqd. nsqd does not know who asked for it, but the oracle does.
 type pause struct {
-	byOperator bool
-	seenAt     time.Duration // When a leader first read it, or 0.
+	byOperator      bool
+	seenAt          time.Duration // When a leader first read it, or 0.
+	precedingReadAt time.Duration // When a leader last read the topic before an operator paused it, or 0.
 	// ambiguous is set if an operator's pause fell within a repair's own, so that no leader can tell them apart.
 	ambiguous bool
 	// anonymous is set if lookupd knew another nsqd with the same host name, and so cannot follow it to a new address.

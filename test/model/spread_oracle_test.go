@@ -21,6 +21,11 @@ type removal struct {
 	// These say where it is in force. It is everywhere if no other nsqd had the channel.
 	here, everywhere bool
 	confirmed        bool // No fault has kept lookupd from telling it from a shutdown.
+	unreported       bool // The peers may commit nothing for its UNREGISTER.
+	// acknowledged is set once a leader has committed its confirmation, whatever faults there were.
+	acknowledged bool
+	// contested is set if a late REGISTER has made lookupd believe since then that another nsqd has the channel.
+	contested bool
 	// lapsed is set if a clone has replaced the nsqd's session before a leader had confirmed the deletion.
 	lapsed bool
 }
@@ -32,6 +37,11 @@ type placed struct {
 	hostname   string
 	hasChannel bool // The registry has a durable channel there.
 	emptied    bool // The last one that it had there was deleted.
+	// channelIndex is the last entry during which the registry had a durable channel there, or 0.
+	channelIndex uint64
+	// By the exemption renewedBy, lookupd may take the topic for one that is as new as the entry renewedIndex.
+	renewedIndex uint64
+	renewedBy    exemption
 }
 
 func placementOf(n *nsqd, topic string) reference.Placement {
@@ -55,20 +65,34 @@ func (o *oracle) trackPlacements(c registry.Command) {
 					p.index = index
 				}
 				o.placements[at] = p
+				o.endWaivers(at)
 			}
 		}
 	}
 	for at, p := range o.placements {
 		// During a repair, a topic whose last channel goes with a peer's session looks like a new one.
 		has := o.offersDurableChannel(at)
-		if o.repairs.repairs[at].isUnderWay() && p.hasChannel && !has {
-			o.exempt(sessionLostInRepair)
-			p.index = o.w.index()
+		if has || p.hasChannel {
+			p.channelIndex = o.w.index()
+			delete(o.away, at)
+		}
+		if o.repairs.repairs[at].isUnderWay() && p.hasChannel && !has && !isDeletion(c) {
+			o.relax(sessionLostInRepair)
+			p.renewedIndex, p.renewedBy = o.w.index(), sessionLostInRepair
 		}
 		p.hasChannel, p.emptied = has, p.emptied && !has
 		p.hostname = o.reference.Infos[at.Producer].Hostname
 		o.placements[at] = p
 	}
+}
+
+// isDeletion reports whether a command deletes a channel in lookupd, or may report its deletion on an nsqd.
+func isDeletion(c registry.Command) bool {
+	switch c.(type) {
+	case registry.DeleteChannel, registry.DeletePendingChannel, registry.Unregister:
+		return true
+	}
+	return false
 }
 
 // trackIntent is called when a leader has committed that it found a topic without a durable channel.
@@ -82,8 +106,8 @@ func (o *oracle) trackIntent(at reference.Placement) {
 	}
 	// If a client's first channel was registered in between, that looks like the registration of an earlier topic.
 	if p := o.placements[at]; p.hasChannel && t.servedAt > 0 {
-		o.exempt(overtakenIntent)
-		p.index = o.w.index()
+		o.relax(overtakenIntent)
+		p.renewedIndex, p.renewedBy = o.w.index(), overtakenIntent
 		o.placements[at] = p
 	}
 }
@@ -92,6 +116,14 @@ func (o *oracle) trackIntent(at reference.Placement) {
 func (o *oracle) channelDeleted(p *process, name registry.Name) {
 	w, h := o.w, o.history(name)
 	r := &removal{process: p, at: w.now(), index: w.index()}
+	t := p.topics[name.Topic]
+	h.removals, t.removals = append(h.removals, r), append(t.removals, r)
+	w.after(deletionDelay+settleTime, func() { o.confirmRemoval(r, name) })
+	if !o.reference.Exists(name.Topic, name.Channel) && o.deletedBetween(name, 0, w.index()) {
+		// This completes a delete in lookupd, as nsqadmin does. No nsqd may get the channel until someone creates it
+		// again, and then this one is owed it like any other.
+		return
+	}
 	// A delete in lookupd alone removes the registration, after which no peer commits the UNREGISTER.
 	isHeld := o.reference.Offers(p.id(), name) || !o.deletedBetween(name, 0, w.index())
 	// Nor does a peer at which a half-open connection still declares the channel. That of another host is not replaced,
@@ -101,25 +133,24 @@ func (o *oracle) channelDeleted(p *process, name registry.Name) {
 		return s.info.ID() == p.id() && stays && s.declared[name] != nil
 	})
 	// A peer takes the UNREGISTER of an older connection for a shutdown if a clone has connected since.
-	isCloned := slices.ContainsFunc(o.streams, func(s *stream) bool {
-		return s.info.ID() == p.id() && s.process.isClone
-	})
-	r.here = isHeld && !isShadowed && !isCloned
-	if !r.here {
-		o.exempt(unreportedDeletion)
+	isCloned := o.isCloneConnected(p)
+	r.here, r.unreported = true, !isHeld || isShadowed || isCloned
+	if r.unreported {
+		o.relax(unreportedDeletion)
 	}
-	r.everywhere = r.here && !slices.ContainsFunc(w.allNSQDs(), func(n *nsqd) bool {
+	r.everywhere = !slices.ContainsFunc(w.allNSQDs(), func(n *nsqd) bool {
 		return n != p.nsqd && (n.has(name) || o.reference.Offers(n.id(), name))
 	})
-	t := p.topics[name.Topic]
-	h.removals, t.removals = append(h.removals, r), append(t.removals, r)
-	w.after(deletionDelay+settleTime, func() {
-		r.confirmed = !r.lapsed && o.isSteady(p, name.Topic, r.at-settleTime)
-		if r.confirmed && w.leader.repairs && p.httpBlocks == 0 && o.isKeptAway(p, name) {
-			o.checked(ruleRevived) // The leader has had time for a repair, and checkSpread would have seen it.
-		}
-	})
 	o.excuse(p.id(), name)
+}
+
+// confirmRemoval is called when a healthy cluster must have confirmed the deletion of a channel.
+func (o *oracle) confirmRemoval(r *removal, name registry.Name) {
+	p := r.process
+	r.confirmed = !r.lapsed && o.isSteady(p, name.Topic, r.at-settleTime)
+	if r.confirmed && o.w.leader.repairs && p.httpBlocks == 0 && o.isKeptAway(p, name) {
+		o.checked(ruleRevived) // The leader has had time for a repair, and checkSpread would have seen it.
+	}
 }
 
 // cloned is called when a clone of a process starts. To a deletion that awaits its confirmation, the clone's session
@@ -132,6 +163,46 @@ func (o *oracle) cloned(p *process) {
 				r.lapsed = true
 			}
 		}
+	}
+}
+
+// acknowledge is called when a leader has confirmed that an nsqd has deleted the channel.
+func (h *channelHistory) acknowledge(c registry.ConfirmOptOut) {
+	h.confirmedIndex[c.Producer] = c.UnregisteredAt
+	for _, r := range h.removals {
+		if r.process.id() == c.Producer && r.index < c.UnregisteredAt {
+			r.acknowledged = true
+		}
+	}
+}
+
+// trackLateRegister is called when the channel is registered for an nsqd that no longer has it.
+func (h *channelHistory) trackLateRegister(id registry.ProducerID) {
+	h.undoConfirmations(id)
+	for _, r := range h.removals {
+		if r.process.id() != id {
+			r.contested = true
+		}
+	}
+}
+
+// undoConfirmations is called when a late command may have ended the deletions of the channel on an nsqd.
+func (h *channelHistory) undoConfirmations(id registry.ProducerID) {
+	for _, r := range h.removals {
+		if r.process.id() == id {
+			r.acknowledged = false
+		}
+	}
+}
+
+// trackLateHost is called when a session is opened. If a fault has delayed that of a host which has been replaced,
+// lookupd takes it for the next host at the address, and forgets what was deleted on the present one.
+func (o *oracle) trackLateHost(info registry.ProducerInfo) {
+	if info.Hostname == o.w.nsqd(info.ID()).hostname() {
+		return
+	}
+	for _, h := range o.channels {
+		h.undoConfirmations(info.ID())
 	}
 }
 
@@ -157,8 +228,18 @@ func (r *removal) isOn(p *process) bool { return r.here && r.process.info == p.i
 // isKnown reports whether the leader must know by now that a deletion concerns a process. Until a deletion is
 // confirmed, other nsqds get the channel, as they would by fetching it.
 func (o *oracle) isKnown(r *removal, p *process, topic string) bool {
+	switch {
+	case r.acknowledged && r.isOn(p), r.acknowledged && !r.contested:
+		return true
+	case r.unreported:
+		return false
+	}
 	isNoticed := !r.lapsed && o.isSteady(r.process, topic, r.at-settleTime) && r.at+noticeTime < o.w.now()
-	return r.confirmed || isNoticed && (r.isOn(p) || r.process.httpBlocks == 0 && o.isDated(r.process, false))
+	if r.isOn(p) {
+		return r.confirmed || isNoticed
+	}
+	isRead := isNoticed && r.process.httpBlocks == 0 && o.isDated(r.process, false)
+	return r.confirmed || isRead
 }
 
 // isKeptAway reports whether a process lacks a channel that a repair could create, were it not for a deletion.
@@ -172,11 +253,15 @@ func (o *oracle) isKeptAway(p *process, name registry.Name) bool {
 func (o *oracle) checkSpread(p *process, name registry.Name) {
 	h, t := o.history(name), p.topics[name.Topic]
 	for _, r := range o.removalsInForce(p, name) {
-		if o.isKnown(r, p, name.Topic) {
+		switch {
+		case o.isKnown(r, p, name.Topic):
 			o.violated(ruleRevived, "%s gets %v, which was deleted on %s at %v",
 				p.address, name, r.process.address, r.at)
+		case r.unreported:
+			o.exempt(unreportedDeletion)
+		default:
+			o.exempt(unconfirmedDeletion)
 		}
-		o.exempt(unconfirmedDeletion)
 	}
 	if !isDurableChannel(name) {
 		o.violated(ruleSpread, "%s gets the ephemeral channel %v", p.address, name)
@@ -186,33 +271,35 @@ func (o *oracle) checkSpread(p *process, name registry.Name) {
 	}
 	o.checked(ruleSpread)
 	isServed := t.servedAt > 0 && !t.foundBare
-	isNewer := h.importedAt == 0 && !o.couldHaveFetched(p, name)
+	placed, isPlaced := o.placements[placementOf(p.nsqd, name.Topic)]
+	isNewer := h.importedAt == 0 && !o.wasReceivedBefore(name, placed.index)
+	mayHaveLapsed := slices.ContainsFunc(t.removals, func(r *removal) bool { return !r.confirmed && !r.acknowledged })
+	isUnderWay := o.hasRepair(p.nsqd, name.Topic, loggedRepair.isUnderWay)
+	isMistaken := t.replacedInRepair && isUnderWay
+	// The registry dates a topic only once it has lost the channels of an earlier one with that name.
+	hasEarlierTopic := placed.at < p.names[registry.Name{Topic: name.Topic}].createdAt
 	switch {
 	case !isServed && !isNewer:
-	case slices.ContainsFunc(t.removals, func(r *removal) bool { return !r.confirmed }):
+	case mayHaveLapsed && !isServed:
 		o.exempt(unconfirmedDeletion) // It looks like a lost disk.
-	case isServed && !t.replacedInRepair:
+	case isServed && !isMistaken:
 		o.violated(ruleSpread, "%s gets %v beside the channel that it has since %v", p.address, name, t.servedAt)
 	case !isNewer:
 		o.exempt(replacedInRepair)
-	case o.hasEarlierTopic(p, name.Topic):
+	case o.wasReceivedBefore(name, placed.renewedIndex):
+		o.exempt(placed.renewedBy)
+	case !isPlaced && isUnderWay:
+		o.exempt(sessionLostInRepair)
+	case hasEarlierTopic && o.wasReceivedBefore(name, placed.channelIndex):
 		o.exempt(earlierTopic)
 	default:
 		o.violated(ruleSpread, "%s gets %v, which is newer than its topic", p.address, name)
 	}
 }
 
-// hasEarlierTopic reports whether the registry cannot date a topic of a process, because it still has an earlier topic
-// of that name.
-func (o *oracle) hasEarlierTopic(p *process, topic string) bool {
-	placed, found := o.placements[placementOf(p.nsqd, topic)]
-	return !found || placed.at < p.names[registry.Name{Topic: topic}].createdAt
-}
-
-// couldHaveFetched reports whether a peer may have received a channel before lookupd knew that a process has the topic.
-func (o *oracle) couldHaveFetched(p *process, name registry.Name) bool {
-	placed := o.placements[placementOf(p.nsqd, name.Topic)]
+// wasReceivedBefore reports whether a peer may have received a channel before it applied an entry.
+func (o *oracle) wasReceivedBefore(name registry.Name, index uint64) bool {
 	return slices.ContainsFunc(o.registrations[name], func(r *registration) bool {
-		return min(r.applied, r.node.appliedAt(r.receivedAt-noticeTime)) < placed.index
+		return min(r.applied, r.node.appliedAt(r.receivedAt-noticeTime)) < index
 	})
 }

@@ -78,6 +78,9 @@ var exemptions = []exemption{
 // reaches, or that exemptions have hollowed out, proves nothing.
 const minCheckedPercent = 2
 
+// anyExemption is the key under which a tally counts all exemptions together.
+const anyExemption exemption = "any exemption"
+
 // count says how often something happened, and in how many histories.
 type count struct{ times, histories int }
 
@@ -85,25 +88,40 @@ type count struct{ times, histories int }
 // the product could have broken it.
 type tally struct {
 	histories int
-	exempted  int // The number of histories that have used any exemption.
 	checks    map[rule]count
-	uses      map[exemption]count
+	// applied counts the situations in which an exemption has relaxed a rule. excused counts those of their outcomes
+	// that would have broken the rule.
+	applied, excused map[exemption]count
 }
 
 func newTally(histories int) tally {
-	return tally{histories: histories, checks: map[rule]count{}, uses: map[exemption]count{}}
+	return tally{
+		histories: histories, checks: map[rule]count{}, applied: map[exemption]count{}, excused: map[exemption]count{},
+	}
 }
 
 // checked counts a check of a rule in this history.
 func (o *oracle) checked(r rule) {
-	o.tally.checks[r] = count{times: o.tally.checks[r].times + 1, histories: 1}
+	countOne(o.tally.checks, r)
 }
 
-// exempt counts a use of an exemption in this history.
-func (o *oracle) exempt(e exemption) {
-	o.tally.uses[e] = count{times: o.tally.uses[e].times + 1, histories: 1}
-	o.tally.exempted = 1
+// relax counts a situation after which an exemption lets the rules accept more outcomes.
+func (o *oracle) relax(e exemption) {
 	o.w.notef("the exemption %q applies", e)
+	countOne(o.tally.applied, e, anyExemption)
+}
+
+// exempt counts an outcome that the rules accept only because of an exemption.
+func (o *oracle) exempt(e exemption) {
+	o.relax(e)
+	countOne(o.tally.excused, e, anyExemption)
+}
+
+// countOne counts an event in the tally of a single history.
+func countOne[K comparable](counts map[K]count, keys ...K) {
+	for _, key := range keys {
+		counts[key] = count{times: counts[key].times + 1, histories: 1}
+	}
 }
 
 // violated fails the history.
@@ -113,9 +131,9 @@ func (o *oracle) violated(r rule, format string, args ...any) {
 
 func (t *tally) add(other tally) {
 	t.histories += other.histories
-	t.exempted += other.exempted
 	addCounts(t.checks, other.checks)
-	addCounts(t.uses, other.uses)
+	addCounts(t.applied, other.applied)
+	addCounts(t.excused, other.excused)
 }
 
 func addCounts[K comparable](to, from map[K]count) {
@@ -134,8 +152,8 @@ func (t *tally) hardlyChecked() (found []rule) {
 	return found
 }
 
-// exemptedPercent returns the share of histories that have used any exemption.
-func (t *tally) exemptedPercent() float64 { return 100 * float64(t.exempted) / float64(t.histories) }
+// percent returns the share of the histories in which something happened.
+func (t *tally) percent(c count) float64 { return 100 * float64(c.histories) / float64(t.histories) }
 
 func (t *tally) String() string {
 	var b strings.Builder
@@ -144,11 +162,12 @@ func (t *tally) String() string {
 	for _, r := range rules {
 		fmt.Fprintf(w, "%s\t%d\t%d\n", r, t.checks[r].times, t.checks[r].histories)
 	}
-	fmt.Fprintln(w, "exemption\tuses\thistories")
+	fmt.Fprintln(w, "exemption\tapplied in\texcused an outcome in")
 	for _, e := range exemptions {
-		fmt.Fprintf(w, "%s\t%d\t%d\n", e, t.uses[e].times, t.uses[e].histories)
+		fmt.Fprintf(w, "%s\t%d\t%d\n", e, t.applied[e].histories, t.excused[e].histories)
 	}
-	fmt.Fprintf(w, "any exemption\t\t%d (%.1f%%)\n", t.exempted, t.exemptedPercent())
+	fmt.Fprintf(w, "%s\t%.1f%%\t%.1f%%\n",
+		anyExemption, t.percent(t.applied[anyExemption]), t.percent(t.excused[anyExemption]))
 	_ = w.Flush() // A strings.Builder does not fail.
 	return b.String()
 }

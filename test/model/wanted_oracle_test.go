@@ -2,6 +2,7 @@ package model_test
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 )
 
 // This file says which channels an nsqd must get, and which messages they must receive. spread_oracle_test.go says
-// which channels it must not get. Between the two lie the cases that lookupd cannot decide.
+// which channels it must not get. Between the two lie the exemptions.
 
 const (
 	// deletionDelay is how long a session must outlast an UNREGISTER to show that nsqd was not shutting down.
@@ -35,7 +36,8 @@ type channelHistory struct {
 
 // entitlement is what the first rule gives to a topic on an nsqd.
 type entitlement struct {
-	owed map[registry.Name]time.Duration // The channels that it must get, and since when.
+	owed   map[registry.Name]time.Duration // The channels that it must get, and since when.
+	waived map[registry.Name]exemption     // The channels that it would be owed without an exemption.
 	// servedAt is when it first got a durable channel from anyone but lookupd, or 0.
 	servedAt   time.Duration
 	hadChannel bool // It has had a durable channel.
@@ -43,8 +45,7 @@ type entitlement struct {
 	// replacedInRepair is set if a leader may take it for the earlier topic that it was repairing.
 	replacedInRepair bool
 	removals         []*removal
-	// interrupted is set if messages may flow before a repair is complete, through no fault of lookupd.
-	interrupted bool
+	unpausedAt       time.Duration // When an operator last unpaused it, or 0.
 }
 
 func (o *oracle) history(name registry.Name) *channelHistory {
@@ -64,7 +65,7 @@ func (o *oracle) isWanted(n *nsqd, name registry.Name) bool {
 
 // entitle returns the entitlement of a topic that an nsqd creates now.
 func (o *oracle) entitle(n *nsqd, topic string) entitlement {
-	e := entitlement{owed: map[registry.Name]time.Duration{}}
+	e := entitlement{owed: map[registry.Name]time.Duration{}, waived: map[registry.Name]exemption{}}
 	at := placementOf(n, topic)
 	e.replacedInRepair = o.hasRepair(n, topic, loggedRepair.isUnderWay)
 	// If the registry still has an earlier topic without channels, it has no sign that this one is newer.
@@ -75,11 +76,11 @@ func (o *oracle) entitle(n *nsqd, topic string) entitlement {
 		switch {
 		case name.Topic != topic || !o.isWanted(n, name):
 		case !wasOwed && o.repairs.repairs[at].isUnderWay():
-			o.exempt(replacedInRepair)
+			o.waiveChannel(e, name, replacedInRepair)
 		case !wasOwed && isPlaced && !o.offersDurableChannel(at):
-			o.exempt(earlierTopic)
+			o.waiveChannel(e, name, earlierTopic)
 		case !wasOwed && looksResumed:
-			o.exempt(resumedBy)
+			o.waiveChannel(e, name, resumedBy)
 		default:
 			e.owed[name] = o.w.now()
 		}
@@ -100,26 +101,18 @@ func (o *oracle) offersDurableChannel(at reference.Placement) bool {
 // moved is called when an nsqd has got a new address. lookupd recognizes it there only by a pause of its own.
 func (o *oracle) moved(n *nsqd) {
 	for name, t := range n.topics {
+		// The old address keeps the entitlement that it had.
+		t.owed, t.waived = maps.Clone(t.owed), maps.Clone(t.waived)
 		o.entitlements[placementOf(n, name)] = t.entitlement
 		pause := n.pauses[name]
 		if pause != nil && pause.anonymous && !pause.byOperator {
-			o.exempt(movedInRepair)
+			o.relax(movedInRepair)
 			pause.orphaned = true
 		}
 		if t.hadChannel && (pause == nil || pause.isLeftAlone()) {
 			o.waive(n, t, movedInRepair)
 		}
 	}
-}
-
-// waive ends the entitlement of a topic because of an exemption.
-func (o *oracle) waive(n *nsqd, t *topic, e exemption) {
-	for name := range t.owed {
-		if !n.has(name) && (n.process != nil || !slices.Contains(n.disk, name)) {
-			o.exempt(e)
-		}
-	}
-	clear(t.owed)
 }
 
 // topicRead is called when a leader reads a topic on an nsqd.
@@ -165,6 +158,7 @@ func (o *oracle) channelAdded(p *process, name registry.Name, by actor) {
 		t.servedAt = cmp.Or(t.servedAt, o.w.now())
 		if pause := p.pauses[name.Topic]; pause == nil || pause.isLeftAlone() {
 			clear(t.owed) // Under lookupd's pause, the channel has taken no message yet.
+			clear(t.waived)
 		}
 	}
 }
@@ -186,6 +180,7 @@ func (o *oracle) forgive(name registry.Name) {
 	for _, n := range o.w.nsqds {
 		if !o.isWanted(n, name) {
 			delete(o.entitlements[placementOf(n, name.Topic)].owed, name)
+			delete(o.entitlements[placementOf(n, name.Topic)].waived, name)
 		}
 	}
 }
@@ -203,6 +198,8 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		o.createdInLookupd(registry.Name(c), true)
 	case registry.DeleteChannel:
 		o.trackStaleChannel(registry.Name(c))
+	case registry.OpenSession:
+		o.trackLateHost(c.Producer)
 	case registry.Register:
 		o.trackRegister(c)
 	case registry.Unregister:
@@ -214,12 +211,13 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		}
 	case registry.ConfirmOptOut:
 		if result == registry.ResultChanged {
-			o.history(c.Name).confirmedIndex[c.Producer] = c.UnregisteredAt
+			o.history(c.Name).acknowledge(c)
 		}
 		// The leader may have missed the channel in a later topic than the one that the registry has.
 		n := o.w.nsqd(c.Producer)
 		t, placed := n.topics[c.Name.Topic], o.placements[placementOf(n, c.Name.Topic)]
-		if result == registry.ResultChanged && t != nil && placed.at < t.createdAt {
+		isLaterTopic := t != nil && placed.at < t.createdAt
+		if result == registry.ResultChanged && isLaterTopic {
 			o.exempt(earlierTopic)
 			o.excuse(c.Producer, c.Name)
 			o.trackStaleChannel(c.Name)
@@ -249,14 +247,26 @@ func (o *oracle) createdInLookupd(name registry.Name, required bool) {
 	}
 	for _, n := range w.nsqds {
 		t := n.topics[name.Topic]
-		switch placed := o.placements[placementOf(n, name.Topic)]; {
+		switch {
 		case t == nil || t.hadChannel || !o.isWanted(n, name):
-		case placed.emptied && placed.at < t.createdAt:
-			o.exempt(earlierTopic)
+		case o.looksEmptied(n, name.Topic):
+			o.relax(earlierTopic)
+			t.waived[name] = earlierTopic
 		default:
+			delete(t.waived, name)
 			t.owed[name] = cmp.Or(t.owed[name], w.now())
 		}
 	}
+}
+
+// looksEmptied reports whether lookupd may take a topic for an earlier one whose last channel was deleted.
+func (o *oracle) looksEmptied(n *nsqd, topic string) bool {
+	at := placementOf(n, topic)
+	isEmptied := func(p placed) bool { return p.emptied && p.at < n.topics[topic].createdAt }
+	if _, looksResumed := o.looksResumed(n, topic); looksResumed && isEmptied(o.away[at].placed) {
+		return true
+	}
+	return isEmptied(o.placements[at])
 }
 
 // trackStaleChannel is called when a channel was deleted. If the registry had it from an nsqd's earlier topic, the new
@@ -284,6 +294,7 @@ func (o *oracle) trackRegister(c registry.Register) {
 	}
 	h := o.history(name)
 	if !n.has(name) {
+		h.trackLateRegister(c.Producer)
 		return
 	}
 	if h.optedOutAt[c.Producer] != 0 && o.arrivedBefore(c, h.confirmedIndex[c.Producer]) {
@@ -312,6 +323,7 @@ func (o *oracle) arrivedBefore(c registry.Register, index uint64) bool {
 // trackUnregister excuses a channel if lookupd may take an UNREGISTER for its deletion.
 func (o *oracle) trackUnregister(c registry.Unregister) {
 	name, h := registry.Name{Topic: c.Topic, Channel: c.Channel}, holderOf(c.Producer, c.Session.Node)
+	o.unregisteredIndex[nameOnNSQD{name, c.Producer}] = o.w.index()
 	if !isDurableChannel(name) {
 		return
 	}
@@ -322,12 +334,13 @@ func (o *oracle) trackUnregister(c registry.Unregister) {
 	}
 	// nsqd reports the channels of a deleted topic one by one, perhaps after it has created the topic again.
 	if n := o.w.nsqd(c.Producer); n.deletedFrom[c.Topic] && n.has(registry.Name{Topic: c.Topic}) && !n.has(name) {
-		o.exempt(earlierTopic)
-		delete(n.topics[c.Topic].owed, name)
+		o.waiveChannel(n.topics[c.Topic].entitlement, name, earlierTopic)
 	}
 	// The nsqd is shutting down, or deleting the topic. lookupd cannot know that if a fault hides what follows.
+	topic, index := registry.Name{Topic: c.Topic}, o.w.index()
 	o.w.after(deletionDelay, func() {
-		if o.reference.Sessions[h].ID == c.Session && o.reference.Names[registry.Name{Topic: c.Topic}][h] {
+		keptTopic := o.reference.Names[topic][h] && o.unregisteredIndex[nameOnNSQD{topic, c.Producer}] <= index
+		if o.reference.Sessions[h].ID == c.Session && keptTopic && !o.reference.Names[name][h] {
 			o.exempt(slowShutdown)
 			o.excuse(c.Producer, name)
 		}
@@ -346,6 +359,9 @@ func (o *oracle) checkComplete() {
 			}
 			isRequired := h.required && o.isWanted(n, name)
 			isOwed := t.owed[name] > 0
+			if e, isWaived := t.waived[name]; isWaived && !n.has(name) && !o.isReported(n, name) {
+				o.exempt(e)
+			}
 			switch {
 			case !w.leader.repairs || n.httpBlocks > 0:
 				o.checkReported(n, name, isRequired || isOwed)
@@ -373,15 +389,22 @@ func (o *oracle) checkReported(n *nsqd, name registry.Name, shouldHave bool) {
 		return
 	}
 	o.checked(ruleReported)
-	if !slices.Contains(o.w.head.MissingChannels(name.Topic, n.id()), name.Channel) {
+	if !o.isReported(n, name) {
 		o.violated(ruleReported, "%s lacks %v, and lookupd does not say so", n.address, name)
 	}
+}
+
+func (o *oracle) isReported(n *nsqd, name registry.Name) bool {
+	return slices.Contains(o.w.head.MissingChannels(name.Topic, n.id()), name.Channel)
 }
 
 // checkDelivery is called when a message goes to the channels that a topic has. If lookupd has caused that, they must
 // include all that the topic is owed. In a healthy cluster, they must include those that an operator has created.
 func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Duration, by actor) {
 	w, t := o.w, p.topics[topic]
+	if by == byLookupd {
+		o.countWaived(p, topic)
+	}
 	for name, h := range o.channels {
 		if name.Topic != topic {
 			continue
@@ -392,8 +415,9 @@ func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Durati
 			h.requiredAt+creationTime < publishedAt && o.isSteady(p, topic, h.requiredAt-settleTime)
 		// While the registry has an earlier topic of this name, it may have that topic's channels too.
 		isDated := o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt
+		isInterrupted := t.unpausedAt > 0 && w.now() < t.unpausedAt+noticeTime
 		switch {
-		case isFirst && !t.interrupted, isRequired && isDated:
+		case isFirst && !isInterrupted, isRequired && isDated:
 			o.checked(ruleDelivered)
 			if !p.has(name) {
 				o.violated(ruleDelivered, "%v on %s misses the message of %v", name, p.address, publishedAt)
