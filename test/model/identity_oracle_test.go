@@ -79,30 +79,21 @@ func (o *oracle) wasDroppedBehindClone(r *registration, name registry.Name) bool
 	return r.applied < o.drops[name].index && r.process.supersededAt > 0
 }
 
-// checkWrite checks a request that changes an nsqd when it is sent, and reports whether it is to arrive.
-func (o *oracle) checkWrite(c network, x exchange, name registry.Name) bool {
+// checkWrite checks a request that changes an nsqd when it is sent.
+func (o *oracle) checkWrite(c network, x exchange, name registry.Name) {
 	w := o.w
 	if w.repairMode == repairOff {
 		o.violated(ruleOff, "%s writes to %s without -repair-channels", c.id, x.to.address)
 	}
 	if x.viaBalancer {
-		running := slices.DeleteFunc(slices.Clone(w.nsqds), func(n *nsqd) bool { return n.process == nil })
-		switch {
-		case len(running) == 1 && w.now()-running[0].process.startedAt > repairTime:
-		case slices.ContainsFunc(running, func(n *nsqd) bool { return w.now()-n.process.startedAt <= repairTime }):
-			o.exempt(joinedBalancer)
-			return false
-		default:
-			o.violated(ruleIdentified, "%s writes to %s through the load balancer", c.id, x.to.address)
-		}
+		o.checkBalancedWrite(c, x, name.Topic)
 	}
 	if x.to.balanced || x.to.clone != nil {
 		o.checked(ruleIdentified)
 	}
-	if name.Channel != "" {
+	if name.Channel != "" && !x.isStray() {
 		o.checkCreation(c, x.to, name)
 	}
-	return true
 }
 
 // renamed is called when the data of an nsqd has got a new host name. lookupd cannot know that it is the same data.

@@ -81,12 +81,19 @@ func (c network) RoundTrip(r *http.Request) (*http.Response, error) {
 	query := r.URL.Query()
 	name := registry.Name{Topic: query.Get("topic"), Channel: query.Get("channel")}
 	x := exchange{to: c.route(r.URL.Hostname()), viaBalancer: r.URL.Hostname() == balancerIP, isStep: name.Topic != ""}
-	if r.Method == http.MethodPost && x.to != nil && !w.oracle.checkWrite(c, x, name) {
-		return nil, errRefused
+	isWrite := r.Method == http.MethodPost
+	switch {
+	case x.viaBalancer && isWrite:
+		x.meantFor = c.readViaBalancer[name.Topic]
+	case x.viaBalancer && x.isStep:
+		c.readViaBalancer[name.Topic] = x.to
+	}
+	if isWrite && x.to != nil {
+		w.oracle.checkWrite(c, x, name)
 	}
 	var document any
 	err := c.send(r.Context(), x, func(p *process) (err error) {
-		document, err = c.serve(p, r.URL.Path, name)
+		document, err = c.serve(p, x, r.URL.Path, name)
 		return err
 	})
 	if err != nil {
@@ -101,7 +108,12 @@ type exchange struct {
 	to          *nsqd // It is nil if no host has the address.
 	viaBalancer bool  // The balancer reaches an nsqd whose HTTP port is blocked for the peers.
 	isStep      bool  // It concerns a topic, as the steps of a repair do.
+	// meantFor is set for a write through the balancer. It is the nsqd on which the peer has last read the topic.
+	meantFor *nsqd
 }
+
+// isStray reports whether the balancer passes a write to another nsqd than the one that it is meant for.
+func (x exchange) isStray() bool { return x.meantFor != nil && x.meantFor != x.to }
 
 // send has the process on a host handle a request. A fault of the link loses the request or the response.
 func (c network) send(ctx context.Context, x exchange, handle func(*process) error) error {
@@ -135,7 +147,7 @@ func (c network) send(ctx context.Context, x exchange, handle func(*process) err
 }
 
 // serve is nsqd's HTTP API.
-func (c network) serve(p *process, path string, name registry.Name) (document any, _ error) {
+func (c network) serve(p *process, x exchange, path string, name registry.Name) (document any, _ error) {
 	switch path {
 	case "/info":
 		return struct {
@@ -151,11 +163,14 @@ func (c network) serve(p *process, path string, name registry.Name) (document an
 		return nil, errNoTopic
 	}
 	c.w.notef("%s requests %s of %v on %s", c.id, path, name, p.address)
+	if x.isStray() {
+		c.w.oracle.disturbedByBalancer(p.nsqd, name.Topic)
+	}
 	switch path {
 	case "/topic/pause":
-		c.pause(p, name.Topic)
+		c.pause(p, x, name.Topic)
 	case "/topic/unpause":
-		c.unpause(p, name.Topic)
+		c.unpause(p, x, name.Topic)
 	case "/channel/create":
 		p.add(name, byLookupd)
 	default:

@@ -52,6 +52,8 @@ type node struct {
 	repairs     bool   // It runs with -repair-channels.
 	ledUntil    uint64 // The last index of the log when it lost leadership.
 	turns       int    // The number of its requests that the load balancer has passed on.
+	// readViaBalancer has the nsqd to which the load balancer has passed its latest read of each topic.
+	readViaBalancer map[string]*nsqd
 
 	state        *version
 	appliedTimes []time.Duration // When it applied each entry, or 0 if that was in its snapshot.
@@ -84,6 +86,7 @@ func (p *peer) start() {
 	p.starts++
 	n := &node{peer: p, epoch: p.starts, state: p.snapshot.retain(), wake: newSignal()}
 	n.appliedTimes, n.applied = make([]time.Duration, p.snapshot.index), make(chan struct{})
+	n.readViaBalancer = map[string]*nsqd{}
 	n.ctx, n.cancel = context.WithCancel(w.ctx)
 	n.barrierSince.Store(int64(w.now()))
 	for _, e := range w.log[p.snapshot.index:p.logged] {

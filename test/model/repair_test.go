@@ -26,10 +26,11 @@ type pause struct {
 	anonymous bool
 	// orphaned is set if lookupd cannot know that this is its own pause. It must then leave it to the operator.
 	orphaned bool
+	stray    bool // lookupd has meant it for another nsqd behind the load balancer.
 }
 
 // isLeftAlone reports whether no leader will undo the pause.
-func (p *pause) isLeftAlone() bool { return p.byOperator || p.orphaned }
+func (p *pause) isLeftAlone() bool { return p.byOperator || p.orphaned || p.stray }
 
 // readTopic returns the statistics of a topic, if the process has it.
 func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
@@ -54,15 +55,19 @@ func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
 	return []nsqstats.Topic{stats}
 }
 
-func (c network) pause(p *process, topic string) {
-	c.w.oracle.checkPause(p, topic)
+func (c network) pause(p *process, x exchange, topic string) {
+	if !x.isStray() {
+		c.w.oracle.checkPause(p, topic)
+	}
 	if p.pauses[topic] == nil {
-		p.pauses[topic] = &pause{anonymous: p.hasNamesake}
+		p.pauses[topic] = &pause{anonymous: p.hasNamesake, stray: x.isStray()}
 	}
 }
 
-func (c network) unpause(p *process, topic string) {
-	c.w.oracle.checkUnpause(p, topic)
+func (c network) unpause(p *process, x exchange, topic string) {
+	if !x.isStray() {
+		c.w.oracle.checkUnpause(p, topic)
+	}
 	delete(p.pauses, topic)
 	p.pump(topic, byLookupd)
 	c.w.oracle.checkRepaired()

@@ -84,18 +84,11 @@ func (s *script) setUp() {
 	s.topics = pick(s, []string{"t"}, []string{"t", "u"}, []string{"t", "t", "e#ephemeral"}, []string{"e#ephemeral"})
 	s.repairMode = pick(s, repairOff, repairOn, repairOn, repairMixed)
 	s.notef("-wait-for-commit=%s, -repair-channels is %s", s.waitMode, s.repairMode)
-	for i := range 3 {
-		id := registry.NodeID(fmt.Sprintf("p%d-0000000%[1]d", i+1))
-		s.peers = append(s.peers, &peer{w: s.world, id: id, snapshot: s.head.retain()})
-	}
+	s.addPeers()
 	balanced := s.chance(4)
-	for i := range 2 + s.rng.IntN(2) {
-		n := &nsqd{
-			w: s.world, address: fmt.Sprint("n", i+1), ip: fmt.Sprint("192.0.2.", i+1), links: map[*peer]*link{},
-			host: fmt.Sprint("n", i+1), topics: map[string]*topic{},
-			httpBlocks: pick(s, 0, 0, 0, 1), channelsBlocked: s.chance(6), legacy: s.chance(4), balanced: balanced,
-			pauses: map[string]*pause{}, deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
-		}
+	for range 2 + s.rng.IntN(2) {
+		n := s.addNSQD()
+		n.httpBlocks, n.channelsBlocked, n.legacy, n.balanced = pick(s, 0, 0, 0, 1), s.chance(6), s.chance(4), balanced
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			rtt := s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)
 			n.links[s.peers[i]] = &link{w: s.world, rtt: rtt}
@@ -107,7 +100,6 @@ func (s *script) setUp() {
 		}
 		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t, behind a balancer: %t",
 			n.address, len(n.servers), n.httpBlocks > 0, n.channelsBlocked, n.legacy, n.balanced)
-		s.nsqds = append(s.nsqds, n)
 	}
 	for _, p := range s.peers {
 		s.sleep(s.upTo(time.Second))
@@ -118,6 +110,26 @@ func (s *script) setUp() {
 		n.start()
 		s.sleep(s.upTo(3 * time.Second))
 	}
+}
+
+// addPeers adds the three peers, without starting them.
+func (s *script) addPeers() {
+	for i := range 3 {
+		id := registry.NodeID(fmt.Sprintf("p%d-0000000%[1]d", i+1))
+		s.peers = append(s.peers, &peer{w: s.world, id: id, snapshot: s.head.retain()})
+	}
+}
+
+// addNSQD adds a stopped nsqd that has no links and no servers yet.
+func (s *script) addNSQD() *nsqd {
+	number := len(s.nsqds) + 1
+	n := &nsqd{
+		w: s.world, host: fmt.Sprint("n", number), address: fmt.Sprint("n", number), ip: fmt.Sprint("192.0.2.", number),
+		links: map[*peer]*link{}, topics: map[string]*topic{}, pauses: map[string]*pause{},
+		deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
+	}
+	s.nsqds = append(s.nsqds, n)
+	return n
 }
 
 // converge waits for the end of all faults, and then for as long as the cluster may take to recover.
