@@ -27,8 +27,8 @@ func (o *oracle) checkBalancedWrite(c network, x exchange, topic string) {
 	}
 }
 
-// disturbedByBalancer is called for both nsqds when a write that is meant for one reaches the other. On either, messages
-// may then flow before the topic has all its channels.
+// disturbedByBalancer is called for both nsqds when a write that is meant for one reaches the other. On either,
+// messages may then flow before the topic has all its channels.
 func (o *oracle) disturbedByBalancer(n *nsqd, topic string) {
 	if t := n.topics[topic]; t != nil {
 		o.waive(n, t, joinedBalancer)

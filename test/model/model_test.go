@@ -68,6 +68,9 @@ func TestSimulation(t *testing.T) {
 		if rare := total.hardlyChecked(); total.histories >= defaultRuns && len(rare) > 0 {
 			t.Errorf("these rules were checked in fewer than %d%% of the histories: %v", minCheckedPercent, rare)
 		}
+		if err := total.checkExemptions(); total.histories >= defaultRuns && err != nil {
+			t.Error(err)
+		}
 	})
 }
 

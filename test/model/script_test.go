@@ -123,8 +123,9 @@ func (s *script) addPeers() {
 // addNSQD adds a stopped nsqd that has no links and no servers yet.
 func (s *script) addNSQD() *nsqd {
 	number := len(s.nsqds) + 1
+	host := fmt.Sprint("n", number)
 	n := &nsqd{
-		w: s.world, host: fmt.Sprint("n", number), address: fmt.Sprint("n", number), ip: fmt.Sprint("192.0.2.", number),
+		w: s.world, host: host, address: host, ip: fmt.Sprint("192.0.2.", number),
 		links: map[*peer]*link{}, topics: map[string]*topic{}, pauses: map[string]*pause{},
 		deletedFrom: map[string]bool{}, readAt: map[string]time.Duration{},
 	}

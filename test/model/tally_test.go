@@ -2,6 +2,8 @@ package model_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
@@ -45,38 +47,16 @@ var rules = []rule{
 	ruleReference, ruleIdle,
 }
 
-// exemption is a situation in which the rules accept either outcome, because lookupd cannot tell two events apart.
-// docs/dev/testing.md describes each one.
-type exemption string
-
-const (
-	unconfirmedDeletion exemption = "unconfirmed deletion"
-	unreportedDeletion  exemption = "unreported deletion"
-	laggingPeer         exemption = "lagging peer"
-	slowShutdown        exemption = "slow shutdown"
-	goneWithTopic       exemption = "gone with its topic"
-	earlierTopic        exemption = "earlier topic"
-	replacedInRepair    exemption = "replaced during a repair"
-	overtakenIntent     exemption = "overtaken intent"
-	sessionLostInRepair exemption = "session lost during a repair"
-	movedInRepair       exemption = "moved during a repair"
-	overlappingPauses   exemption = "overlapping pauses"
-	unpausedInRepair    exemption = "unpaused during a repair"
-	undatedSession      exemption = "undated session"
-	unconfirmedClient   exemption = "unconfirmed client"
-	unreachableOriginal exemption = "unreachable original"
-	joinedBalancer      exemption = "joined the balancer"
-)
-
-var exemptions = []exemption{
-	unconfirmedDeletion, unreportedDeletion, laggingPeer, slowShutdown, goneWithTopic, earlierTopic,
-	replacedInRepair, overtakenIntent, sessionLostInRepair, movedInRepair, overlappingPauses, unpausedInRepair,
-	undatedSession, unconfirmedClient, unreachableOriginal, joinedBalancer,
-}
-
 // minCheckedPercent is the share of histories in which each rule must be checked. A rule that the script hardly ever
 // reaches, or that exemptions have hollowed out, proves nothing.
 const minCheckedPercent = 2
+
+// These bound the share of histories in which any exemption applies, and in which one excuses an outcome. They leave
+// room for the variance of a short run.
+const (
+	maxAppliedPercent = 30
+	maxExcusedPercent = 20
+)
 
 // anyExemption is the key under which a tally counts all exemptions together.
 const anyExemption exemption = "any exemption"
@@ -107,6 +87,9 @@ func (o *oracle) checked(r rule) {
 
 // relax counts a situation after which an exemption lets the rules accept more outcomes.
 func (o *oracle) relax(e exemption) {
+	if _, isDocumented := limits[e]; !isDocumented {
+		o.w.failf("the exemption %q has no limit in the manual", e)
+	}
 	o.w.notef("the exemption %q applies", e)
 	countOne(o.tally.applied, e, anyExemption)
 }
@@ -155,6 +138,16 @@ func (t *tally) hardlyChecked() (found []rule) {
 // percent returns the share of the histories in which something happened.
 func (t *tally) percent(c count) float64 { return 100 * float64(c.histories) / float64(t.histories) }
 
+// checkExemptions returns an error if too many histories have used an exemption.
+func (t *tally) checkExemptions() error {
+	applied, excused := t.percent(t.applied[anyExemption]), t.percent(t.excused[anyExemption])
+	if applied > maxAppliedPercent || excused > maxExcusedPercent {
+		return fmt.Errorf("exemptions applied in %.1f%% of the histories and excused an outcome in %.1f%%, "+
+			"want at most %d%% and %d%%", applied, excused, maxAppliedPercent, maxExcusedPercent)
+	}
+	return nil
+}
+
 func (t *tally) String() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -163,7 +156,7 @@ func (t *tally) String() string {
 		fmt.Fprintf(w, "%s\t%d\t%d\n", r, t.checks[r].times, t.checks[r].histories)
 	}
 	fmt.Fprintln(w, "exemption\tapplied in\texcused an outcome in")
-	for _, e := range exemptions {
+	for _, e := range slices.Sorted(maps.Keys(limits)) {
 		fmt.Fprintf(w, "%s\t%d\t%d\n", e, t.applied[e].histories, t.excused[e].histories)
 	}
 	fmt.Fprintf(w, "%s\t%.1f%%\t%.1f%%\n",
