@@ -23,8 +23,12 @@ func (o *oracle) trackStartTimes(c registry.Command, result registry.Result) {
 	if open, ok := c.(registry.OpenSession); ok && open.StartTime != 0 && result.Err() == nil {
 		h := holderOf(open.Producer.ID(), open.Session.Node)
 		o.startTimes[h], o.startHosts[h] = open.StartTime, open.Producer.Hostname
-		if p := o.w.nsqd(h.Producer).process; p != nil && p.startTime < open.StartTime {
+		switch p := o.w.nsqd(h.Producer).process; {
+		case p == nil:
+		case p.startTime < open.StartTime:
 			o.trackClone(p)
+		case p.startTime == open.StartTime && p.info.Hostname != open.Producer.Hostname:
+			p.mistakenFor = open.Producer.Hostname
 		}
 	}
 }

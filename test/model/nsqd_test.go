@@ -91,6 +91,9 @@ type process struct {
 	// supersededAt is when a peer may last have taken a clone for its successor, because a fault had hidden this
 	// process. That can be long after the clone has stopped.
 	supersededAt time.Duration
+	// mistakenFor is the name of an earlier host at its address, if a peer has committed its start time for that host.
+	// A peer does so if it reads that host's IDENTIFY late, because it then seems to have been renamed.
+	mistakenFor string
 
 	names    map[registry.Name]*object
 	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.

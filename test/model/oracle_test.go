@@ -149,7 +149,7 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 	switch cmd.verb {
 	case register:
 		for _, name := range slices.Compact([]registry.Name{{Topic: cmd.name.Topic}, cmd.name}) {
-			r := o.newRegistration(s)
+			r := o.newRegistration(s, name)
 			s.withdraw(func(other registry.Name) bool { return other == name })
 			s.declared[name], o.registrations[name], added = r, append(o.registrations[name], r), append(added, r)
 		}
@@ -184,7 +184,7 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 
 // newRegistration returns the record of a REGISTER that has just arrived. At first the peer knows only that nsqd has
 // sent it after the previous command. A peer notices its own progress within a second.
-func (o *oracle) newRegistration(s *stream) *registration {
+func (o *oracle) newRegistration(s *stream, name registry.Name) *registration {
 	w, applied, sentAfter := o.w, s.node.state.index, s.lastAt
 	r := &registration{stream: s, receivedAt: w.now(), committed: w.index(), late: s.closedAt > 0 && !s.halfOpen}
 	if socket := s.socket(); socket.Closed || socket.Unacknowledged {
@@ -192,7 +192,12 @@ func (o *oracle) newRegistration(s *stream) *registration {
 	}
 	r.applied = s.node.appliedAt(sentAfter - time.Second)
 	w.after(suspicionTime, func() {
-		if s.closedAt == 0 && !s.failed && r.withdrawnAt == 0 && s.changedAt < r.receivedAt {
+		hasOutlived := s.closedAt == 0 && !s.failed && r.withdrawnAt == 0 && s.changedAt < r.receivedAt
+		switch {
+		case !hasOutlived:
+		case o.deletedBetween(name, r.applied, applied) && o.mayBeReplacedByClone(s):
+			o.exempt(unreachableOriginal) // The peer takes the clone for evidence that this client has left.
+		default:
 			r.applied = applied
 		}
 	})
