@@ -110,6 +110,7 @@ func (o *oracle) holdsChannelOfEarlierProcess(h holder, topic string) bool {
 func (o *oracle) topicNotFound(p *process, topic string) {
 	if original := o.w.nsqd(p.id()).process; p.isClone && o.isHiddenFromClone(original) {
 		o.mistakenForDeleted[topic] = unreachableOriginal
+		o.cloneRead(original, topic)
 	}
 	for h, session := range o.reference.Sessions {
 		if h.Producer == p.id() && o.isDated(p, false) && o.mayBeMistaken(session.ID, p) {

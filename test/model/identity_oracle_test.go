@@ -62,6 +62,16 @@ func (o *oracle) trackClone(original *process) {
 	}
 }
 
+// cloneRead is called when a leader looks for a topic on a clone, because it cannot reach the original. It finds no
+// pause there, and may end the repair.
+func (o *oracle) cloneRead(original *process, topic string) {
+	if pause := original.pauses[topic]; pause != nil && !pause.byOperator {
+		o.relax(unreachableOriginal)
+		pause.lostBy = unreachableOriginal
+		o.waive(original.nsqd, original.topics[topic], unreachableOriginal)
+	}
+}
+
 // isCloneConnected reports whether a peer has a connection from a clone of a process.
 func (o *oracle) isCloneConnected(p *process) bool {
 	return slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info.ID() == p.id() && s.process.isClone })

@@ -207,8 +207,8 @@ func (o *oracle) checkUnpaused() {
 			isUndoable := !pause.orphaned && n.httpBlocks == 0
 			switch {
 			case n.process == nil || pause.byOperator:
-			case pause.stray:
-				o.exempt(joinedBalancer)
+			case pause.lostBy != "":
+				o.exempt(pause.lostBy)
 			case isUndoable:
 				o.violated(ruleUnpaused, "lookupd has left %s paused on %s", topic, n.address)
 			case !o.isNamed(n, topic):

@@ -26,11 +26,12 @@ type pause struct {
 	anonymous bool
 	// orphaned is set if lookupd cannot know that this is its own pause. It must then leave it to the operator.
 	orphaned bool
-	stray    bool // lookupd has meant it for another nsqd behind the load balancer.
+	// lostBy is the exemption by which the registry may have no record of this pause of lookupd, if there is one.
+	lostBy exemption
 }
 
 // isLeftAlone reports whether no leader will undo the pause.
-func (p *pause) isLeftAlone() bool { return p.byOperator || p.orphaned || p.stray }
+func (p *pause) isLeftAlone() bool { return p.byOperator || p.orphaned || p.lostBy != "" }
 
 // readTopic returns the statistics of a topic, if the process has it.
 func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
@@ -56,11 +57,14 @@ func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
 }
 
 func (c network) pause(p *process, x exchange, topic string) {
-	if !x.isStray() {
+	added := &pause{anonymous: p.hasNamesake}
+	if x.isStray() {
+		added.lostBy = joinedBalancer
+	} else {
 		c.w.oracle.checkPause(p, topic)
 	}
 	if p.pauses[topic] == nil {
-		p.pauses[topic] = &pause{anonymous: p.hasNamesake, stray: x.isStray()}
+		p.pauses[topic] = added
 	}
 }
 
