@@ -24,6 +24,7 @@ const (
 	sessionLostInRepair exemption = "session lost during a repair"
 	movedInRepair       exemption = "moved during a repair"
 	overlappingPauses   exemption = "overlapping pauses"
+	unpausedInRepair    exemption = "unpaused during a repair"
 	undatedSession      exemption = "undated session"
 	unconfirmedClient   exemption = "unconfirmed client"
 	unreachableOriginal exemption = "unreachable original"
@@ -51,6 +52,7 @@ var limits = map[exemption]limit{
 	sessionLostInRepair: {repairPage, "disturbed repair"},
 	movedInRepair:       {repairPage, "moved nsqd"},
 	overlappingPauses:   {repairPage, "manual pause"},
+	unpausedInRepair:    {repairPage, "manual pause"},
 	undatedSession:      {repairPage, "unverified restart"},
 	joinedBalancer:      {repairPage, "newly shared address"},
 	unconfirmedClient:   {limitationsPage, "slow link"},

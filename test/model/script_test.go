@@ -458,6 +458,7 @@ func (s *script) setPaused(p *process, topic string, paused bool) {
 	} else {
 		delete(p.pauses, topic)
 		delete(p.expected, topic) // The operator may have interrupted a repair.
+		p.topics[topic].unpausedAt = s.now()
 		p.pump(topic, byClient)
 	}
 }

@@ -45,6 +45,7 @@ type entitlement struct {
 	// replacedInRepair is set if a leader may take it for the earlier topic that it was repairing.
 	replacedInRepair bool
 	removals         []*removal
+	unpausedAt       time.Duration // When an operator last unpaused it, or 0.
 }
 
 func (o *oracle) history(name registry.Name) *channelHistory {
@@ -414,13 +415,16 @@ func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Durati
 			h.requiredAt+creationTime < publishedAt && o.isSteady(p, topic, h.requiredAt-settleTime)
 		// While the registry has an earlier topic of this name, it may have that topic's channels too.
 		isDated := o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt
+		isInterrupted := t.unpausedAt > 0 && w.now() < t.unpausedAt+noticeTime
 		switch {
-		case isFirst, isRequired && isDated:
+		case isFirst && !isInterrupted, isRequired && isDated:
 			o.checked(ruleDelivered)
 			if !p.has(name) {
 				o.violated(ruleDelivered, "%v on %s misses the message of %v", name, p.address, publishedAt)
 			}
 		case p.has(name):
+		case isFirst:
+			o.exempt(unpausedInRepair)
 		case isRequired:
 			o.exempt(earlierTopic)
 		}
