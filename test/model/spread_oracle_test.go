@@ -37,6 +37,8 @@ type placed struct {
 	hostname   string
 	hasChannel bool // The registry has a durable channel there.
 	emptied    bool // The last one that it had there was deleted.
+	// listedIndex is the entry that has registered the topic. After a reconnect, index is an earlier one.
+	listedIndex uint64
 	// channelIndex is the last entry during which the registry had a durable channel there, or 0.
 	channelIndex uint64
 	// By the exemption renewedBy, lookupd may take the topic for one that is as new as the entry renewedIndex.
@@ -60,7 +62,7 @@ func (o *oracle) trackPlacements(c registry.Command) {
 		for h := range holders {
 			at := reference.Placement{Topic: name.Topic, Producer: h.Producer}
 			if _, found := o.placements[at]; !found {
-				p := placed{at: o.w.now(), index: o.w.index()}
+				p := placed{at: o.w.now(), index: o.w.index(), listedIndex: o.w.index()}
 				if index, resumed := o.resumedIndex(at); resumed {
 					p.index = index
 				}
@@ -272,6 +274,9 @@ func (o *oracle) checkSpread(p *process, name registry.Name) {
 	o.checked(ruleSpread)
 	isServed := t.servedAt > 0 && !t.foundBare
 	placed, isPlaced := o.placements[placementOf(p.nsqd, name.Topic)]
+	if placed.at < p.startedAt { // After a restart, it no longer matters that the earlier process had only reconnected.
+		placed.index = placed.listedIndex
+	}
 	isNewer := h.importedAt == 0 && !o.wasReceivedBefore(name, placed.index)
 	mayHaveLapsed := slices.ContainsFunc(t.removals, func(r *removal) bool { return !r.confirmed && !r.acknowledged })
 	isUnderWay := o.hasRepair(p.nsqd, name.Topic, loggedRepair.isUnderWay)
