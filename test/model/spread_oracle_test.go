@@ -255,7 +255,9 @@ func (o *oracle) isKeptAway(p *process, name registry.Name) bool {
 func (o *oracle) checkSpread(p *process, name registry.Name) {
 	h, t := o.history(name), p.topics[name.Topic]
 	for _, r := range o.removalsInForce(p, name) {
-		switch {
+		switch d := o.drops[name]; {
+		case r.index < d.index: // The registry has forgotten the deletion together with the channel.
+			o.exempt(d.exemption)
 		case o.isKnown(r, p, name.Topic):
 			o.violated(ruleRevived, "%s gets %v, which was deleted on %s at %v",
 				p.address, name, r.process.address, r.at)
