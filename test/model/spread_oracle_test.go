@@ -231,7 +231,9 @@ func (r *removal) isOn(p *process) bool { return r.here && r.process.info == p.i
 // confirmed, other nsqds get the channel, as they would by fetching it.
 func (o *oracle) isKnown(r *removal, p *process, topic string) bool {
 	switch {
-	case r.acknowledged && r.isOn(p), r.acknowledged && !r.contested:
+	case r.contested && !r.isOn(p):
+		return false
+	case r.acknowledged:
 		return true
 	case r.unreported:
 		return false
