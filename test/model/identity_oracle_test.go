@@ -93,6 +93,16 @@ func (o *oracle) wasDroppedBehindClone(r *registration, name registry.Name) bool
 	return r.applied < o.drops[name].index && r.process.supersededAt > 0
 }
 
+// staysDroppedBehindClone reports whether that has happened since the latest REGISTER of a channel by a process.
+func (o *oracle) staysDroppedBehindClone(p *process, name registry.Name) bool {
+	for _, r := range slices.Backward(o.registrations[name]) {
+		if r.process == p {
+			return o.wasDroppedBehindClone(r, name)
+		}
+	}
+	return false
+}
+
 // checkWrite checks a request that changes an nsqd when it is sent.
 func (o *oracle) checkWrite(c network, x exchange, name registry.Name) {
 	w := o.w

@@ -566,7 +566,11 @@ func (o *oracle) checkConverged() {
 			if listed && has && name.Channel == "" {
 				listed = o.w.lists(id, name.Topic) || o.reference.Drains[id].Finished
 			}
-			if listed && !has || has && registered && !listed {
+			isOutdated, isMissing := listed && !has, has && registered && !listed
+			switch {
+			case isMissing && o.staysDroppedBehindClone(p, name):
+				o.exempt(unreachableOriginal)
+			case isOutdated || isMissing:
 				o.violated(ruleConverged, "%s has %v: %t, but lookups list it: %t", id, name, has, listed)
 			}
 		}
