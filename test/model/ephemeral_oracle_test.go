@@ -56,6 +56,10 @@ func (o *oracle) goneWithTopicBy(name registry.Name) (_ exemption, found bool) {
 	if o.deletedOnNSQD[nameOnNSQD{name, last}] || looksDeleted {
 		return goneWithTopic, true
 	}
+	// An nsqd that reconnects declares its present names first, and may then still unregister an earlier topic.
+	if at := (nameOnNSQD{topic, last}); o.deletedOnNSQD[at] && o.unregisteredIndex[at] > 0 {
+		return earlierTopic, true
+	}
 	e, found := o.mistakenForDeleted[name.Topic]
 	return e, found
 }
