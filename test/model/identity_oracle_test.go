@@ -87,6 +87,14 @@ func (o *oracle) mayBeReplacedByClone(s *stream) bool {
 	return p.supersededAt > 0 && !isShown
 }
 
+// awaitsSecondPing reports whether an ephemeral name may still be missing after such a clone. If the name was ever
+// deleted in lookupd, the peer restores it only after a further command has shown that the nsqd keeps it.
+func (o *oracle) awaitsSecondPing(s *stream, name registry.Name) bool {
+	since := s.process.supersededAt
+	isRecent := since > 0 && o.w.now() < since+2*pingInterval+settleTime
+	return isRecent && isEphemeral(name) && o.deletedBetween(name, 0, o.w.index())
+}
+
 // wasDroppedBehindClone reports whether a channel has gone with its ephemeral topic since a REGISTER, while such a
 // clone may have hidden the process. A restored connection creates no durable name.
 func (o *oracle) wasDroppedBehindClone(r *registration, name registry.Name) bool {

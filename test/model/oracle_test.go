@@ -536,7 +536,7 @@ func (o *oracle) checkRegistered() {
 			case o.reference.Offers(id, name) || o.deletedBetween(name, r.applied, w.index()):
 			case s.awaitsRestore():
 				o.exempt(undatedSession)
-			case o.mayBeReplacedByClone(s), o.wasDroppedBehindClone(r, name):
+			case o.mayBeReplacedByClone(s), o.wasDroppedBehindClone(r, name), o.awaitsSecondPing(s, name):
 				o.exempt(unreachableOriginal)
 			default:
 				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",
