@@ -466,6 +466,9 @@ func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, resu
 	abandoned := func(r *registration) bool {
 		back := r.node.contactAt
 		renewed := r.renewedAt > 0 && r.renewedAt < back // The latest outage has merely delayed the proposal.
+		if o.wasRepeatedInOutage(r, name) {
+			return false
+		}
 		return r.settledIndex > 0 && !renewed && r.closedAt > 0 && r.closedAt < back && back < proposedAt &&
 			slices.ContainsFunc(o.streams, func(s *stream) bool {
 				return s.node != r.node && s.info.ID() == m.Producer && o.works(s) && s.aliveAt+settleTime < back
@@ -476,6 +479,15 @@ func (o *oracle) checkListing(c registry.Command, proposedAt time.Duration, resu
 	}) {
 		o.violated(ruleListing, "%s lists %s for %v, which that nsqd does not have", m.Session.Node, m.Producer, name)
 	}
+}
+
+// wasRepeatedInOutage reports whether a later connection has repeated a REGISTER, which the peer could not commit
+// before its latest outage ended. The peer then commits that REGISTER, and restores nothing.
+func (o *oracle) wasRepeatedInOutage(r *registration, name registry.Name) bool {
+	return slices.ContainsFunc(o.registrations[name], func(later *registration) bool {
+		isRepetition := later.node == r.node && later.info.ID() == r.info.ID() && later.openedAt > r.openedAt
+		return isRepetition && later.settledIndex == 0 && later.receivedAt < r.node.contactAt
+	})
 }
 
 // declaredSince reports whether an nsqlookupd would have had the registration at some time from t on.

@@ -106,8 +106,8 @@ func (o *oracle) trackIntent(at reference.Placement) {
 	if !t.foundBare { // The leader has read an earlier topic, and its commit was slow.
 		t.replacedInRepair = true
 	}
-	// If a client's first channel was registered in between, that looks like the registration of an earlier topic.
-	if p := o.placements[at]; p.hasChannel && t.servedAt > 0 {
+	// If a channel was registered in between, that looks like the registration of an earlier topic.
+	if p := o.placements[at]; p.hasChannel && t.hadChannel {
 		o.relax(overtakenIntent)
 		p.renewedIndex, p.renewedBy = o.w.index(), overtakenIntent
 		o.placements[at] = p

@@ -200,6 +200,11 @@ func (o *oracle) trackChannels(c registry.Command, result registry.Result) {
 		o.trackStaleChannel(registry.Name(c))
 	case registry.OpenSession:
 		o.trackLateHost(c.Producer)
+		o.trackEndedSessions(c.Producer.ID())
+	case registry.CloseSession:
+		o.trackEndedSessions(c.Producer)
+	case registry.EndOrphan:
+		o.trackEndedSessions(c.Producer)
 	case registry.Register:
 		o.trackRegister(c)
 	case registry.Unregister:
@@ -243,7 +248,7 @@ func (o *oracle) createdInLookupd(name registry.Name, required bool) {
 		h.importedAt = w.now()
 	}
 	for _, r := range h.removals {
-		r.here, r.everywhere = false, false
+		r.here, r.everywhere, r.acknowledged = false, false, false
 	}
 	for _, n := range w.nsqds {
 		t := n.topics[name.Topic]
@@ -282,6 +287,19 @@ func (o *oracle) trackStaleChannel(name registry.Name) {
 		o.placements[at] = placed
 		if t != nil && placed.at < t.createdAt {
 			o.waive(n, t, earlierTopic)
+		}
+	}
+}
+
+// trackEndedSessions is called when sessions of an nsqd may have ended. Like a Release, that can take the last channel
+// from a topic after another peer has reported its deletion.
+func (o *oracle) trackEndedSessions(id registry.ProducerID) {
+	for name, h := range o.channels {
+		at := reference.Placement{Topic: name.Topic, Producer: id}
+		keepsTopic := o.reference.Offers(id, registry.Name{Topic: name.Topic})
+		lostLastChannel := o.placements[at].hasChannel && !o.offersDurableChannel(at)
+		if h.optedOutAt[id] != 0 && keepsTopic && lostLastChannel {
+			o.trackStaleChannel(name)
 		}
 	}
 }
