@@ -141,6 +141,16 @@ func (o *oracle) renamed(n *nsqd) {
 	}
 }
 
+// isRepairedAsEarlierHost reports whether a pausing repair belongs to a host for which a peer has mistaken a process.
+func (o *oracle) isRepairedAsEarlierHost(p *process, topic string) bool {
+	for at, r := range o.repairs.all {
+		if at == placementOf(p.nsqd, topic) && r.pausing && r.hostname == p.mistakenFor {
+			return true
+		}
+	}
+	return false
+}
+
 // isNamed reports whether lookupctl check finds a paused topic on an nsqd. It looks on all nsqds that have the topic if
 // the registry has a pause of it on a host that is not connected, and it names a pause that a leader cannot undo.
 func (o *oracle) isNamed(n *nsqd, topic string) bool {

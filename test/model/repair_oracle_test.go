@@ -150,9 +150,9 @@ func (o *oracle) operatorPause(n *nsqd, topic string) *pause {
 func (o *oracle) checkPause(p *process, topic string) {
 	o.pauses++
 	o.checked(ruleIntent)
-	switch atAddress := o.repairs.repairs[placementOf(p.nsqd, topic)]; {
+	switch {
 	case o.hasRepair(p.nsqd, topic, func(r loggedRepair) bool { return r.pausing }):
-	case atAddress.pausing && atAddress.hostname == p.mistakenFor:
+	case o.isRepairedAsEarlierHost(p, topic):
 		o.exempt(undatedSession)
 	default:
 		o.violated(ruleIntent, "lookupd pauses %s on %s without an intent in the log", topic, p.address)

@@ -291,6 +291,8 @@ func (o *oracle) checkSpread(p *process, name registry.Name) {
 	case !isServed && !isNewer:
 	case mayHaveLapsed && !isServed:
 		o.exempt(unconfirmedDeletion) // It looks like a lost disk.
+	case o.isRepairedAsEarlierHost(p, name.Topic):
+		o.exempt(undatedSession)
 	case isServed && !isMistaken:
 		o.violated(ruleSpread, "%s gets %v beside the channel that it has since %v", p.address, name, t.servedAt)
 	case !isNewer:
@@ -299,7 +301,7 @@ func (o *oracle) checkSpread(p *process, name registry.Name) {
 		o.exempt(placed.renewedBy)
 	case !isPlaced && isUnderWay:
 		o.exempt(sessionLostInRepair)
-	case hasEarlierTopic && o.wasReceivedBefore(name, placed.channelIndex):
+	case hasEarlierTopic && o.wasReceivedBefore(name, placed.channelIndex), h.undated:
 		o.exempt(earlierTopic)
 	default:
 		o.violated(ruleSpread, "%s gets %v, which is newer than its topic", p.address, name)
