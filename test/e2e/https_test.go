@@ -89,8 +89,9 @@ func TestNSQOverHTTPS(t *testing.T) {
 	if printed, code := lookupctl(t, nil, "topics", "-o", "name", "--ca-file", ca, "-a", p.HTTPAddress()); code != 0 || printed != "orders\n" {
 		t.Errorf("by an address without https://: %d %s", code, printed)
 	}
-	if printed, code := lookupctl(t, nil, "topics", "-a", p.HTTPAddress()); code != 1 || !strings.Contains(printed, "-a https://") {
-		t.Errorf("without TLS: %d %s", code, printed)
+	printed, code := lookupctl(t, nil, "topics", "-a", p.HTTPAddress())
+	if code != 1 || !strings.Contains(printed, "certificate is not trusted") {
+		t.Errorf("without https:// and the authority: %d %s", code, printed)
 	}
 	if printed, code := lookupctl(t, nil, "topics", "-a", address); code != 1 || !strings.Contains(printed, "certificate") {
 		t.Errorf("without the authority: %d %s", code, printed)
