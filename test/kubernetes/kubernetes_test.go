@@ -38,9 +38,9 @@ func TestOperations(t *testing.T) {
 		{"Scale", scale, []route{peerNames}},
 		{"ReplaceDisk", replaceDisk, allRoutes},
 		{"LoseNode", loseNode, []route{peerNames}},
+		{"NoQuorumStale", noQuorumStale, nil},
 		{"NoQuorumError", noQuorumError, nil},
 		{"Recover", recoverFromTwoLostVolumes, nil},
-		{"NoQuorumStale", noQuorumStale, nil},
 	} {
 		if !t.Run(step.name, func(t *testing.T) {
 			step.run(t, o, tr)
@@ -181,7 +181,11 @@ func survivor(t *testing.T) string {
 	return peers(t)["lookupd-0"].Status.PodIP + ":4161"
 }
 
-func noQuorumError(t *testing.T, o operator, _ *traffic) {
+// noQuorumError goes from the recommended setting back to the default, which the later steps keep.
+func noQuorumError(t *testing.T, o operator, tr *traffic) {
+	o.run(t, helmUpgrade+"--reuse-values --set onNoQuorum=")
+	o.awaitHealthy(t, 3)
+	tr.verify(t, newConnections, keptConnections)
 	withoutQuorum(t, o, func() {
 		o.run(t, "kubectl -n nsq wait --for=condition=Ready=false pod/lookupd-0")
 		if err := lookUp(lookupdClient, survivor(t), ordersTopic); !errors.Is(err, unavailable) {
@@ -191,9 +195,6 @@ func noQuorumError(t *testing.T, o operator, _ *traffic) {
 }
 
 func noQuorumStale(t *testing.T, o operator, tr *traffic) {
-	o.run(t, helmUpgrade+"--reuse-values --set onNoQuorum=stale")
-	o.awaitHealthy(t, 3)
-	tr.verify(t, newConnections, keptConnections)
 	withoutQuorum(t, o, func() {
 		time.Sleep(10 * time.Second) // By now, a failing readiness probe would have taken the pod out of the Service.
 		if err := lookUp(lookupdClient, service, ordersTopic, tr.nsqds...); err != nil {

@@ -12,24 +12,26 @@ image:
   tag:
 imagePullSecrets: []
 
-# Three, or five to survive the loss of two. Two peers lose their quorum when either fails: if you
-# cannot run three, set onNoQuorum to stale. Remove a peer from the cluster before you lower this.
+# Three, or five to survive the loss of two. Two peers lose their quorum when either fails.
+# Remove a peer from the cluster before you lower this.
 replicaCount: 3
+
+# For a new cluster, we recommend "--set onNoQuorum=stale,repairChannels=true,waitForCommit=never".
+# For the exceptions, see
+# https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
 
 # With "error", the default, lookups fail with 503 without a quorum and are never out of date.
 # With "stale", any surviving peer keeps discovery working as nsqlookupd would, but may miss nsqds
 # that are not connected to it.
 onNoQuorum:
 
-# For a new cluster, we recommend "--set repairChannels=true,waitForCommit=never". For the exceptions, see
-# https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
-
 # Create a topic's channels on an nsqd that registers it without them, so that no channel misses a
 # new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
 repairChannels: false
 
 # With "auto", the default, an nsqd whose HTTP port the peers cannot reach waits for a commit for
-# each name when it starts. With "always", every nsqd does, and with "never", none.
+# each name when it starts. With "always", every nsqd does, and with "never", none. Every
+# registration is committed in each case.
 waitForCommit:
 
 # "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum. It also

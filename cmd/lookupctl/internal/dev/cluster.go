@@ -162,8 +162,8 @@ func newCluster(p programs, dir string, cfg Config) (*cluster, error) {
 		return nil, err
 	}
 	c := &cluster{group: supervisor.NewGroup(), ports: ports, cfg: cfg}
-	// The peers get the recommended settings, unless the user's environment has others. The lookupd on PATH may
-	// predate them. It would reject such a flag, but it ignores a variable.
+	// The peers get the settings that protect channels, unless the user's environment has others. The lookupd on PATH
+	// may predate them. It would reject such a flag, but it ignores a variable.
 	setting := func(name, value string) string { return name + "=" + cmp.Or(os.Getenv(name), value) }
 	c.peers = c.group.NewCluster(supervisor.ClusterConfig{
 		Path: p.lookupd, Dir: dir, Ports: ports.peers,
