@@ -116,7 +116,7 @@ func (d *duties) tryRaiseFormat(ctx context.Context) error {
 	if err := d.proposer.appendIdempotent(ctx, raise); err != nil {
 		return err
 	}
-	d.log.Info("from now on only peers with release "+raise.Release+" or newer can join", "format", raise.Format)
+	d.log.Info("raised the cluster format; only peers that support it can join", "format", raise.Format)
 	d.configurer.recordMembersLocked(ctx, "")
 	return nil
 }
