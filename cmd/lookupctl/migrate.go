@@ -125,7 +125,7 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	if len(s.NSQDs) > 0 {
 		nsqds = text.Plural(len(s.NSQDs), "nsqd") + " (" + text.List(s.NSQDs) + ")"
 	}
-	c.out.Linef("import   creates %s in lookupd", text.Plural(s.Names, "name"))
+	c.out.Linef("import   creates %s in lookupd", countNames(s.Names))
 	c.out.Linef("add      connects %s to %s as well", nsqds, text.List(s.Peers))
 	c.out.Linef("verify   compares %s", text.Plural(s.Topics, "topic"))
 	c.out.Linef("cutover  disconnects the nsqds from %s\n%s%s", text.List(c.migration.FromTCP),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -30,10 +31,10 @@ type Migration struct {
 
 // Summary is what the steps after Prepare will do.
 type Summary struct {
-	Names  int      // topics and channels to import
-	Topics int      // topics to verify
-	NSQDs  []string // nsqds that do not have all peers yet
-	Peers  []string // TCP addresses of the peers
+	Names  []api.Name // topics and channels to import
+	Topics int        // topics to verify
+	NSQDs  []string   // nsqds that do not have all peers yet
+	Peers  []string   // TCP addresses of the peers
 
 	Unconfirmed Unconfirmed // the channels among Names that were found on no nsqd
 }
@@ -50,7 +51,10 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 	if err != nil {
 		return Summary{}, err
 	}
-	s := Summary{Names: len(diff.Import), Topics: diff.Topics}
+	s := Summary{Topics: diff.Topics}
+	for _, change := range diff.Import {
+		s.Names = append(s.Names, api.Name(change.Name()))
+	}
 	if s.Peers, err = peerAddresses(ctx, m.Lookupd); err != nil {
 		return s, err
 	}
