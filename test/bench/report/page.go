@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// The lines of performance.md between which a run is written.
+// The lines of a page between which a run is written.
 const (
 	beginMark = "<!-- begin of what bench report writes -->"
 	endMark   = "<!-- end of what bench report writes -->"
 )
 
-// WritePage writes a run into performance.md and the folder charts, both in the directory docs. It refuses a run that
-// a reader could not repeat.
+// WritePage writes a run into performance.md and the folder charts, and its command into dev/benchmarks.md, all in the
+// directory docs. It refuses a run that a reader could not repeat.
 func WritePage(docs string, r *Run) error {
 	switch {
 	case r.Quick:
@@ -36,6 +36,9 @@ func WritePage(docs string, r *Run) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+	if err := writeSource(filepath.Join(docs, "dev", "benchmarks.md"), r); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(filepath.Join(docs, "charts"), 0o755); err != nil {
 		return err
 	}
@@ -43,6 +46,18 @@ func WritePage(docs string, r *Run) error {
 		if err := os.WriteFile(filepath.Join(docs, "charts", c.file), []byte(c.svg()), 0o644); err != nil {
 			return err
 		}
+	}
+	return os.WriteFile(path, []byte(page), 0o644)
+}
+
+func writeSource(path string, r *Run) error {
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	page, err := between(string(old), beginMark, endMark, sourceMarkdown(r))
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	return os.WriteFile(path, []byte(page), 0o644)
 }
@@ -65,6 +80,12 @@ func markdown(r *Run) string {
 	for _, row := range pageRows(r) {
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(row[:], " | "))
 	}
+	return b.String() + "\n"
+}
+
+// sourceMarkdown says how to repeat a run.
+func sourceMarkdown(r *Run) string {
+	var b strings.Builder
 	fmt.Fprintf(&b, "\nMeasured with lookupd %s, nsqlookupd %s and etcd %s on %s with %s:\n",
 		r.Commit, r.Versions["nsqlookupd"], r.Versions["etcd"], r.Machine.Processor, count(r.Machine.Cores, "core"))
 	fmt.Fprintf(&b, "`make bench BENCH=\"%s\"`\n\n", strings.Join(r.Flags, " "))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 const emptyPage = "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n" +
@@ -16,7 +17,10 @@ const emptyPage = "before\n" + beginMark + "\nold\n" + endMark + "\nafter\n" +
 func docsWith(t *testing.T, page string) string {
 	t.Helper()
 	docs := t.TempDir()
-	if err := os.WriteFile(filepath.Join(docs, "performance.md"), []byte(page), 0o600); err != nil {
+	if err := os.CopyFS(docs, fstest.MapFS{
+		"performance.md":    {Data: []byte(page)},
+		"dev/benchmarks.md": {Data: []byte(beginMark + "\nold\n" + endMark)},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	return docs
@@ -57,7 +61,7 @@ func TestWritePage(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	page := readFile(t, docs, "performance.md")
+	page := readFile(t, docs, "performance.md") + readFile(t, docs, "dev", "benchmarks.md")
 	for text, want := range map[string]bool{
 		"10 topics | 0.25 ms | some requests failed | not measured |": true,
 		"leader failures | not measured |":                            true,
