@@ -151,7 +151,10 @@ func TestDocumentedCommandsExist(t *testing.T) {
 }
 
 // Every link to a file or to a heading leads somewhere.
-func TestLinks(t *testing.T) { checkLinks(t, documents(t)) }
+func TestLinks(t *testing.T) {
+	checkLinks(t, documents(t))
+	checkLinks(t, documentsIn(t, "..", "C*.md", "discovery/README.md", "docs/dev/*.md", "docs/dev/adr/*.md"))
+}
 
 // So do those of the documents that are in the packages, without the rest of the repository.
 func TestPackagedLinks(t *testing.T) {
@@ -160,6 +163,22 @@ func TestPackagedLinks(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	checkLinks(t, documentsIn(t, dir, "*.md", "docs/*.md", "docs/runbooks/*.md"))
+}
+
+// Programs, alerts and packages print links to the manual on main. Those of every release must keep working.
+func TestPrintedLinks(t *testing.T) {
+	const link = `docs/(runbooks/)?[A-Za-z-]+\.md(#[a-z0-9-]+)?`
+	for _, commit := range append(releasedCommits(t), "HEAD") {
+		t.Run(commit, func(t *testing.T) {
+			out, err := run(t, "..", "git", "grep", "-ohE", link, commit, "--", ":!*.md", ":!*_test.go", ":!test")
+			if err != nil {
+				t.Fatal(err, out)
+			}
+			for _, target := range strings.Fields(out) {
+				checkLinks(t, map[string]string{"../" + commit: "[](" + target + ")"})
+			}
+		})
+	}
 }
 
 func checkLinks(t *testing.T, documents map[string]string) {
@@ -186,8 +205,11 @@ func checkLinks(t *testing.T, documents map[string]string) {
 	}
 }
 
-// anchors are the names that GitHub gives to headings.
+// anchors are the names that GitHub gives to headings, and the explicit ones that keep old links working.
 func anchors(text string) (names []string) {
+	for _, m := range regexp.MustCompile(`<a id="([^"]+)">`).FindAllStringSubmatch(text, -1) {
+		names = append(names, m[1])
+	}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
 		name := regexp.MustCompile(`[^a-z0-9 _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
 		names = append(names, strings.ReplaceAll(name, " ", "-"))

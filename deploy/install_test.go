@@ -34,7 +34,7 @@ func TestInstallFromTheArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	script := documented(t, "../docs/install.md", "From the tar.gz")
+	script := documented(t, "../docs/install-other.md", "From the tar.gz")
 	script = strings.NewReplacer(" /", " "+root+"/", "systemd-sysusers ", "systemd-sysusers --root="+root+" ", "systemctl ", ": ").Replace(script)
 	cmd := exec.Command("sh", "-euc", script)
 	cmd.Dir = archive

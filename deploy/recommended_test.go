@@ -72,15 +72,14 @@ func TestInstructionsHaveRecommendedSettings(t *testing.T) {
 	help, err := run(t, "", filepath.Join(bin, "lookupd"), "-h")
 	must(t, err)
 	example, _, _ := strings.Cut(help, "\nNetwork:\n")
-	onHosts, inContainers, _ := strings.Cut(read(t, "../docs/install.md"), "\n## Containers\n")
 	for _, place := range []struct {
 		name, text string
 		spell      spelling
 	}{
-		{"README.md", read(t, "../README.md"), asFlag},
 		{"lookupd -h", example, asFlag},
-		{"install.md for hosts", onHosts, asVariable},
-		{"install.md for containers", inContainers, intoEnvFile(".env")},
+		{"install.md", read(t, "../docs/install.md"), asVariable},
+		{"install-other.md without a package", read(t, "../docs/install-other.md"), asFlag},
+		{"install-other.md for containers", read(t, "../docs/install-other.md"), intoEnvFile(".env")},
 		{"production.md", read(t, "../docs/production.md"), asFlag},
 		{"kubernetes.md", read(t, "../docs/kubernetes.md"), asHelmValue},
 		{"lookupd.toml", read(t, "../docs/lookupd.toml"), asKey},

@@ -104,15 +104,23 @@ func distinctDeployments(t *testing.T) map[string]deployment {
 		distinct[name] = d
 	}
 	renderRelease(t, "today", "..", add)
-	// The recordings from before the first release have no routes.txt.
-	for _, path := range glob(t, "../test/released/testdata/*/routes.txt") {
-		commit, source := filepath.Base(filepath.Dir(path)), t.TempDir()
+	for _, commit := range releasedCommits(t) {
+		source := t.TempDir()
 		if err := overlay.Checkout(t.Context(), "..", commit, source); err != nil {
 			testutil.SkipMissing(t, err.Error())
 		}
 		renderRelease(t, commit, source, add)
 	}
 	return distinct
+}
+
+// releasedCommits returns the recorded releases. The recordings from before the first release have no routes.txt.
+func releasedCommits(t *testing.T) (commits []string) {
+	t.Helper()
+	for _, path := range glob(t, "../test/released/testdata/*/routes.txt") {
+		commits = append(commits, filepath.Base(filepath.Dir(path)))
+	}
+	return commits
 }
 
 var (

@@ -21,25 +21,28 @@ import (
 // notRun are the command blocks of documents that no test can run, by page and a part of the
 // block, with the reason. deploy.TestDocumentedCommandsExist checks their flags.
 var notRun = map[string]map[string]string{
-	"README.md": {
-		"lookupd -data-path": "needs three hosts; the containers of TestCompose run the same line",
-		"make test":          "this is such a run",
-	},
 	"docs/networks.md": {"docker network inspect": "needs Docker: TestCompose runs it"},
 	"docs/install.md": {
-		"make build dist":     "builds all that a release has",
+		"make build deb":    "builds a package",
+		"scp dist":          "needs other hosts",
+		"dpkg -i":           "needs a released package and systemd",
+		"LOOKUPD_BOOTSTRAP": "is a file with settings",
+		"systemctl enable":  "needs systemd",
+		"nsqd --lookupd":    "these run until they are stopped",
+	},
+	"docs/install-other.md": {
+		"make up":             "needs Docker: TestCompose starts the same peers",
+		"docker compose":      "needs Docker",
+		"make dist":           "builds all that a release has",
 		"install bin/lookupd": "needs the tar.gz: deploy.TestInstallFromTheArchive runs it",
-		"dpkg -i":             "needs a released package and systemd",
-		"LOOKUPD_BOOTSTRAP":   "is a file with settings",
-		"systemctl enable":    "needs systemd",
-		"nsqd --lookupd":      "these run until they are stopped",
-		"./deploy/image.sh":   "needs Docker: TestCompose runs it",
+		"lookupd -data-path":  "needs three hosts",
 		"userdel lookupd":     "needs the user that a package creates",
 	},
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
 	"docs/upgrade.md":    {"apt install": "needs a released package and systemd"},
-	"docs/security.md":   {"nft -f": "changes a firewall"},
-	"docs/operations.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
+	"docs/security.md":   {"nft -f": "changes a firewall", "-g lookupd": "needs the group that a package creates"},
+	"docs/backup.md":     {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
+	"docs/production.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 }
 
 // example is a command block of a document, with the output that is shown below it.
@@ -60,20 +63,20 @@ func examplesOf(t *testing.T, path string) (all []example) {
 }
 
 // hosts are the names that the documents use.
-const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd new1 admin1
-127.0.0.2 host2 lookup2 new2
-127.0.0.3 host3 lookup3 new3
+const hosts = `127.0.0.1 localhost host1 lookup1 nsqd1 lookupd admin1
+127.0.0.2 host2 lookup2
+127.0.0.3 host3 lookup3
 127.0.0.4 host4
 127.0.0.5 old1
 127.0.0.6 old2
 `
 
-// documentWorld is where the commands of a page run: on the host of peer a, whose cluster also has b
-// and c, and an nsqd. It has mounts of its own, so /var/lib and /etc are not this machine's.
+// documentWorld is where the commands of a page run: on host1, whose cluster also has host2 and host3,
+// and an nsqd. It has mounts of its own, so /var/lib and /etc are not this machine's.
 type documentWorld struct {
 	*world
 	cluster *supervisor.Cluster
-	newB    *supervisor.Peer // replaces b, on host4
+	newPeer *supervisor.Peer // newPeer is the one that "systemctl enable" starts.
 	files   string
 }
 
@@ -96,7 +99,7 @@ func (n *network) documentWorld(t *testing.T) *documentWorld {
 	mount("-t", "overlay", "overlay", "-o", "lowerdir=/etc,upperdir="+upper+",workdir="+work, "/etc")
 	if err := errors.Join(
 		os.WriteFile("/etc/hosts", []byte(hosts), 0o644), os.MkdirAll("/etc/lookupd", 0o750),
-		os.Symlink("/var/lib/a", "/var/lib/lookupd"),
+		os.Symlink("/var/lib/host1", "/var/lib/lookupd"),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +107,8 @@ func (n *network) documentWorld(t *testing.T) *documentWorld {
 }
 
 // peer returns a peer that has the usual ports of 127.0.0.number, and that clients reach at host.
-func (w *documentWorld) peer(name, host string, number int) *supervisor.Peer {
+func (w *documentWorld) peer(host string, number int) *supervisor.Peer {
+	name := fmt.Sprint("host", number)
 	return w.NewPeer(supervisor.PeerConfig{
 		Name: name, Path: binaries.lookupd, Dir: "/var/lib", Log: filepath.Join(w.dir, name+".log"),
 		Ports: supervisor.PeerPorts{TCP: 4160, HTTP: 4161, Peer: 4162, Gossip: 4163},
@@ -113,12 +117,12 @@ func (w *documentWorld) peer(name, host string, number int) *supervisor.Peer {
 	})
 }
 
-// startPeers runs a, b and c on the hosts whose names are host followed by 1, 2 and 3.
+// startPeers runs three peers on the hosts whose names are host followed by 1, 2 and 3.
 func (w *documentWorld) startPeers(host string) {
 	w.t.Helper()
 	w.cluster = &supervisor.Cluster{}
-	for i, name := range []string{"a", "b", "c"} {
-		w.cluster.Peers = append(w.cluster.Peers, w.peer(name, host, i+1))
+	for i := range 3 {
+		w.cluster.Peers = append(w.cluster.Peers, w.peer(host, i+1))
 	}
 	w.startCluster(w.cluster)
 }
@@ -135,7 +139,7 @@ func (w *documentWorld) startNSQAdminAt4171(lookupds ...string) {
 func (w *documentWorld) start() {
 	w.t.Helper()
 	w.startPeers("127.0.0.")
-	w.newB = w.peer("b", "127.0.0.", 4)
+	w.newPeer = w.peer("127.0.0.", 4)
 	nsqd := w.startNSQD(supervisor.NSQDConfig{Name: "nsqd1", Host: "nsqd1", Ports: supervisor.NSQPorts{TCP: 4150, HTTP: 4151}, Lookupds: w.cluster.TCPAddresses()})
 	if status, answer := post(w.t.(*testing.T), nsqd.url("/topic/create?topic=orders"), "", ""); status != 200 {
 		w.t.Fatal(answer)
@@ -146,7 +150,7 @@ func (w *documentWorld) start() {
 // awaitLookup waits until the host's lookup of the topic orders contains all of the parts.
 func (w *documentWorld) awaitLookup(host string, parts ...string) {
 	w.t.Helper()
-	const relistTimeout = 30 * time.Second // what operations.md allows after a deletion
+	const relistTimeout = 30 * time.Second // what topics.md allows after a deletion
 	t := w.t.(*testing.T)
 	must(t, supervisor.Poll(within(t, relistTimeout+patience), func(ctx context.Context) error {
 		status, body, err := supervisor.Get(ctx, "http://"+host+":4161/lookup?topic=orders")
@@ -159,13 +163,13 @@ func (w *documentWorld) awaitLookup(host string, parts ...string) {
 	}))
 }
 
-// systemd does for peer a what systemctl does for the service, as there is no systemd here.
-// The pages enable the service only to replace peer b.
+// systemd does for host1 what systemctl does for the service, as there is no systemd here.
+// The pages enable the service only to start a new peer.
 func (w *documentWorld) systemd() (stop func()) {
 	server := &http.Server{Addr: "127.0.0.1:1", ReadHeaderTimeout: patience, Handler: http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		peer := w.cluster.Peers[0]
 		if r.URL.Path == "/enable" {
-			peer = w.newB
+			peer = w.newPeer
 		}
 		var err error
 		if r.URL.Path != "/start" && peer.Running() {
@@ -194,7 +198,7 @@ const beforeCommands = `lookupctl() {
 }
 curl() { command curl -fsS -m 60 "$@"; }
 systemctl() { command curl -fsS -m 120 "http://127.0.0.1:1/$1"; }
-journalctl() { cat "$LOGS"/a.log; }
+journalctl() { cat "$LOGS"/host1.log; }
 `
 
 func (w *documentWorld) run(e example) error {
@@ -233,7 +237,7 @@ func TestDocuments(t *testing.T) {
 		defer w.systemd()()
 		pages := []string{
 			"docs/install.md", "docs/http-api.md", "docs/diagnosis.md", "docs/networks.md", "docs/monitoring.md",
-			"docs/clients.md", "docs/security.md", "docs/kubernetes.md", "docs/upgrade.md",
+			"docs/clients.md", "docs/security.md", "docs/kubernetes.md", "docs/upgrade.md", "docs/install-other.md",
 		}
 		runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
 		if err != nil {
@@ -242,7 +246,9 @@ func TestDocuments(t *testing.T) {
 		for _, path := range runbooks {
 			pages = append(pages, strings.TrimPrefix(path, "../../"))
 		}
-		pages = append(pages, "docs/operations.md", "docs/recovery.md") // which take peers away
+		// These pages restart peers, or take peers and topics away.
+		pages = append(pages, "docs/production.md", "docs/peers.md", "docs/operations.md", "docs/drain.md",
+			"docs/topics.md", "docs/backup.md", "docs/recovery.md")
 		// This page creates channels that the other pages do not expect.
 		pages = append(pages, "docs/channel-repair.md")
 		covered := map[string]bool{"README.md": true, "docs/migrate.md": true} // They have their own tests.
@@ -262,14 +268,9 @@ func TestDocuments(t *testing.T) {
 	})
 }
 
-// restoreC adds peer c again after a page has removed it, and leaves a as the leader.
-func (w *documentWorld) restoreC() error {
-	c := w.cluster.Peers[2]
-	return errors.Join(
-		c.Stop(patience), w.run(example{commands: "lookupctl reset /var/lib/c"}),
-		c.Start(), c.WaitReady(within(w.t, patience)),
-		w.run(example{commands: "lookupctl status\nlookupctl leader transfer a"}),
-	)
+// leadFromHost1 makes host1 the leader, because the removal of a leader prints more than the pages show.
+func (w *documentWorld) leadFromHost1() error {
+	return w.run(example{commands: "lookupctl leader transfer host1"})
 }
 
 func (w *documentWorld) runPage(page string) {
@@ -277,15 +278,28 @@ func (w *documentWorld) runPage(page string) {
 	before := map[string]func() error{
 		"openssl req":               func() error { return w.run(example{commands: "cp secrets/ca.pem secrets/ca-key.pem ."}) },
 		"-in /etc/lookupd/peer.pem": func() error { return w.run(example{commands: "cp secrets/peer.pem /etc/lookupd"}) },
-		"peer remove c":             func() error { return w.run(example{commands: "lookupctl leader transfer a"}) }, // else c may lead, and more is printed
-		"peer remove b": func() error { // host2 is lost, and host4 takes its place
-			b := w.cluster.Peers[1]
-			w.cluster.Peers[1] = w.newB
-			return errors.Join(w.restoreC(), b.Kill(), os.RemoveAll(b.DataPath()))
+		"./bin/lookupctl": func() error {
+			return w.run(example{commands: `mkdir bin && ln -s "$(type -P lookupctl)" bin`})
+		},
+		"peer remove host2": w.leadFromHost1,
+		"nsqd set-lookupds": func() error {
+			if page != "docs/peers.md" {
+				return nil
+			}
+			removed := w.cluster.Peers[1]
+			w.cluster.Peers[1] = w.newPeer
+			return removed.Stop(patience)
+		},
+		"peer remove host3": func() error { // host3 loses its disk.
+			w.newPeer = w.cluster.Peers[2]
+			return errors.Join(w.leadFromHost1(), w.newPeer.Kill(), os.RemoveAll(w.newPeer.DataPath()))
 		},
 		"4171/config": func() error {
 			w.startNSQAdminAt4171("host1:4161", "host2:4161")
 			return nil
+		},
+		"billing archive --everywhere": func() error { // drain.md ends with a drained nsqd.
+			return w.run(example{commands: "lookupctl nsqd undrain nsqd1:4150"})
 		},
 		"prune test_": func() error {
 			return w.run(example{commands: `curl -X POST 'http://nsqd1:4151/topic/create?topic=test_1'
@@ -299,7 +313,7 @@ until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
 			return errors.Join(err, w.run(example{commands: "lookupctl topic delete orders"}))
 		},
 		"lookupctl lookup orders\n": func() error {
-			if page == "docs/operations.md" {
+			if page == "docs/topics.md" {
 				w.awaitLookup("host1", "nsqd1", "billing", "archive")
 			}
 			return nil
@@ -312,7 +326,7 @@ until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
 		},
 		"recover plan": func() error { // the others are lost, but for their disks
 			return errors.Join(w.cluster.Peers[1].Kill(), w.cluster.Peers[2].Kill(), os.MkdirAll("/mnt/host2", 0o700), os.MkdirAll("/mnt/host3", 0o700),
-				os.Symlink("/var/lib/b", "/mnt/host2/lookupd"), os.Symlink("/var/lib/c", "/mnt/host3/lookupd"))
+				os.Symlink("/var/lib/host4", "/mnt/host2/lookupd"), os.Symlink("/var/lib/host3", "/mnt/host3/lookupd"))
 		},
 	}
 	reasons := maps.Clone(notRun[page])

@@ -118,7 +118,7 @@ func consumersOf(t *testing.T, n *nsqd) (lines []string) {
 func TestMigrateOutput(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T, n *network) {
 		w := n.documentWorld(t)
-		w.startPeers("new")
+		w.startPeers("host")
 		for _, host := range []string{"old1", "old2"} {
 			w.world.start(w.NewProcess(supervisor.Spec{
 				Name: host, Path: nsqlookupdPath(t), Log: filepath.Join(w.dir, host+".log"),
@@ -278,7 +278,8 @@ func TestMigrate(t *testing.T) {
 				}
 			}
 			words := strings.NewReplacer("old1:4161", http1, "old2:4161", http2, "admin1:4171", strings.TrimPrefix(admin, "http://"),
-				"new1:4161", c.Peers[0].HTTPAddress(), "new2:4161", c.Peers[1].HTTPAddress(), "new3:4161", c.Peers[2].HTTPAddress())
+				"host1:4161", c.Peers[0].HTTPAddress(), "host2:4161", c.Peers[1].HTTPAddress(),
+				"host3:4161", c.Peers[2].HTTPAddress())
 			var blocks []string
 			for _, e := range examplesOf(t, "docs/migrate.md") {
 				blocks = append(blocks, words.Replace(e.commands))

@@ -16,7 +16,7 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// TestHostsThatCallThemselvesLoopback: the README's command on three hosts of stock
+// TestHostsThatCallThemselvesLoopback: the command of lookupd -h on three hosts of stock
 // Debian, whose /etc/hosts says "127.0.1.1 host". One of them has no name at all at first.
 func TestHostsThatCallThemselvesLoopback(t *testing.T) {
 	t.Parallel()
