@@ -33,7 +33,7 @@ var notRun = map[string]map[string]string{
 	"docs/install-other.md": {
 		"make up":             "needs Docker: TestCompose starts the same peers",
 		"docker compose":      "needs Docker",
-		"make dist":           "builds all that a release has",
+		"make build dist":     "builds all that a release has",
 		"install bin/lookupd": "needs the tar.gz: deploy.TestInstallFromTheArchive runs it",
 		"lookupd -data-path":  "needs three hosts",
 		"userdel lookupd":     "needs the user that a package creates",
