@@ -41,7 +41,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
 	test-main test-discovery test-model test-smoke test-apidiff test-nightly test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
-	image dist package-test up down clean
+	image deb dist package-test up down clean
 
 all: build
 
@@ -213,6 +213,10 @@ generate:
 ## image: the container image, from binaries built here; pulls nothing
 image:
 	./deploy/image.sh
+
+## deb: only the .deb for this machine's architecture, into ./dist
+deb:
+	./deploy/dist.sh --deb
 
 ## dist: all that a release publishes, into ./dist
 dist:

@@ -2,31 +2,45 @@
 # Builds what a release publishes, in dist/: .deb, .rpm and tar.gz for linux/amd64 and
 # arm64, a tar.gz for darwin/arm64 to try it out, an SBOM for each program, and
 # SHA256SUMS. Needs go, git, tar, gzip and sha256sum. The same commit and the same Go
-# give the same bytes.
+# give the same bytes. Each run replaces all of dist/.
+#
+#   deploy/dist.sh         everything
+#   deploy/dist.sh --deb   only the .deb for this machine's architecture
 set -eu
+case $* in "" | --deb) ;; *) echo "usage: $0 [--deb]" >&2 && exit 2 ;; esac
 cd "$(dirname "$0")/.."
 NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
 SBOM=github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 rm -rf dist
-mkdir -p dist/work/host dist/work/man dist/work/completions
+mkdir -p dist/work/man dist/work/completions
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 
-# build OS ARCH DIR; with "" for OS and ARCH, for this machine. Stack traces do not need what
-# -s -w leaves out.
+# build OS ARCH: builds the programs into bin/dist/OS-ARCH. They stay there, so that Go links them again only after a
+# change. Stack traces do not need what -s -w leaves out.
 build() {
-	GOOS=$1 GOARCH=$2 CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o "$3/" ./cmd/lookupd ./cmd/lookupctl
+	GOOS=$1 GOARCH=$2 CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o "bin/dist/$1-$2/" ./cmd/lookupd ./cmd/lookupctl
 }
 
-build "" "" dist/work/host
-VERSION=$(dist/work/host/lookupd -version | sed 's/^lookupd v\([^ +]*\).*/\1/') # without the commit
+# package FORMAT ARCH: packs the programs for Linux. Most of nfpm is never used here, so it is compiled without
+# optimization.
+package() {
+	ARCH=$2 go run -gcflags='github.com/...=-N -l -dwarf=false' $NFPM package \
+		--config deploy/package/nfpm.yaml --packager "$1" --target dist/
+}
+
+host_os=$(go env GOHOSTOS)
+host_arch=$(go env GOHOSTARCH)
+host=bin/dist/$host_os-$host_arch
+build "$host_os" "$host_arch"
+VERSION=$("$host/lookupd" -version | sed 's/^lookupd v\([^ +]*\).*/\1/') # without the commit
 export VERSION
 for shell in bash zsh fish; do
-	dist/work/host/lookupctl completion $shell >dist/work/completions/lookupctl.$shell
+	"$host/lookupctl" completion $shell >dist/work/completions/lookupctl.$shell
 done
-dist/work/host/lookupctl man dist/work/man
-deploy/manual.sh dist/work/host/lookupd >dist/work/man/lookupd.1
+"$host/lookupctl" man dist/work/man
+deploy/manual.sh "$host/lookupd" >dist/work/man/lookupd.1
 gzip -n9 dist/work/man/*
 deploy/copyright.sh >dist/work/copyright
 cat >dist/work/changelog <<CHANGELOG
@@ -37,13 +51,22 @@ lookupd ($VERSION) stable; urgency=medium
  -- The lookupd authors <lookupd@users.noreply.github.com>  $(LC_ALL=C date -uRd "@$SOURCE_DATE_EPOCH")
 CHANGELOG
 gzip -n9 dist/work/changelog
+deploy/documents.sh dist/work/documents
+
+if [ "${1:-}" = --deb ]; then
+	build linux "$host_arch"
+	package deb "$host_arch"
+	rm -rf dist/work
+	exit
+fi
 
 # archive OS ARCH [FOLDER ...]: a tar.gz of the programs, their documents and the folders.
 archive() {
 	name=lookupd-$VERSION-$1-$2
 	tree=dist/work/$name
-	mkdir -p "$tree"
-	build "$1" "$2" "$tree/bin"
+	mkdir -p "$tree/bin"
+	build "$1" "$2"
+	cp "bin/dist/$1-$2/lookupd" "bin/dist/$1-$2/lookupctl" "$tree/bin"
 	shift 2
 	cp -r dist/work/completions dist/work/man dist/work/copyright dist/work/documents/* "$@" "$tree"
 	chmod -R u=rwX,go=rX "$tree"
@@ -51,14 +74,11 @@ archive() {
 		gzip -n9 >"dist/$name.tar.gz"
 }
 
-deploy/documents.sh dist/work/documents
 archive darwin arm64
-for ARCH in amd64 arm64; do
-	export ARCH
-	archive linux "$ARCH" deploy/systemd deploy/prometheus deploy/grafana deploy/kubernetes deploy/helm
-	for packager in deb rpm; do
-		go run $NFPM package --config deploy/package/nfpm.yaml --packager $packager --target dist/
-	done
+for arch in amd64 arm64; do
+	archive linux "$arch" deploy/systemd deploy/prometheus deploy/grafana deploy/kubernetes deploy/helm
+	package deb "$arch"
+	package rpm "$arch"
 done
 for program in lookupd lookupctl; do
 	go run -trimpath $SBOM bin -json -std -noserial -notimestamp -version "v$VERSION" -output "dist/$program-$VERSION.cdx.json" \

@@ -13,8 +13,8 @@ description: |
   its peers share one registry through Raft, and keep it on disk.
 contents:
   - {dst: /usr/share/lookupd, type: dir}
-  - {src: "dist/work/lookupd-${VERSION}-linux-${ARCH}/bin/lookupd", dst: /usr/bin/lookupd, expand: true}
-  - {src: "dist/work/lookupd-${VERSION}-linux-${ARCH}/bin/lookupctl", dst: /usr/bin/lookupctl, expand: true}
+  - {src: "bin/dist/linux-${ARCH}/lookupd", dst: /usr/bin/lookupd, expand: true, file_info: {mode: 0755}}
+  - {src: "bin/dist/linux-${ARCH}/lookupctl", dst: /usr/bin/lookupctl, expand: true, file_info: {mode: 0755}}
   - {src: deploy/systemd/lookupd.service, dst: /usr/lib/systemd/system/lookupd.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/lookupd-backup.service, dst: /usr/lib/systemd/system/lookupd-backup.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/lookupd-backup.timer, dst: /usr/lib/systemd/system/lookupd-backup.timer, file_info: {mode: 0644}}

@@ -54,6 +54,17 @@ upgrade() {
 	upgraded
 }
 
+step "make deb gives the .deb of make dist"
+mv dist "$work/dist"
+status=0
+make --silent deb || status=$?
+mv dist "$work/deb"
+mv "$work/dist" dist
+[ $status = 0 ] || fail "make deb failed"
+set -- "$work"/deb/*
+[ $# = 1 ] || fail "make deb left more than the package: $*"
+cmp "$1" dist/lookupd_*_"$arch.deb" || fail "the packages differ"
+
 step "build the packages of $release"
 packages "$release"
 
