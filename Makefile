@@ -11,6 +11,8 @@ RELEASE     := 0752148
 # The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
 OLD_FORMAT  := ed5e1d8
 MODULES     := . discovery test test/apidiff test/kubernetes deploy
+# Compose is either a plugin of docker or a program of its own.
+COMPOSE      = $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # The same settings for all, so that tests find in Go's cache what build compiled.
 export CGO_ENABLED := 0
 export GOFLAGS += -trimpath
@@ -229,10 +231,11 @@ package-test: dist
 
 ## up: three peers in containers        down: stop them, keep their data
 up: image
-	docker-compose up -d
+	$(COMPOSE) up -d
 
+# Compose 2 leaves the services of a profile running unless the profile is named.
 down:
-	docker-compose down
+	$(COMPOSE) --profile nsq --profile monitoring down
 
 clean:
 	rm -rf bin dist

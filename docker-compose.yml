@@ -3,12 +3,12 @@
 #
 #   echo LOOKUPD_REPAIR_CHANNELS=true >>.env
 #   echo LOOKUPD_WAIT_FOR_COMMIT=never >>.env
-#   ./deploy/image.sh && docker-compose up -d      (or docker compose)
+#   make up
 #   curl localhost:4161/lookup?topic=orders        any of 4161, 4261, 4361
 #
 # With nsqd and nsqadmin (http://localhost:4171):
 #
-#   docker-compose --profile nsq up -d
+#   docker compose --profile nsq up -d             or docker-compose, if that is what you have
 #
 # Consumers on this host then ask localhost:4164 (or 4264, 4364).
 #

@@ -155,3 +155,29 @@ func (v volume) create(t *testing.T, dir string) string {
 	}
 	return source
 }
+
+// make up and make down use whichever Compose is installed, and the plugin if both are.
+func TestMakeFindsCompose(t *testing.T) {
+	const works, fails = "#!/bin/sh\necho \"${0##*/} $*\"\n", "#!/bin/sh\necho unknown command >&2\nexit 1\n"
+	for _, c := range []struct {
+		name     string
+		programs map[string]string
+		want     string
+	}{
+		{"plugin", map[string]string{"docker": works}, "docker compose"},
+		{"program", map[string]string{"docker": fails, "docker-compose": works}, "docker-compose"},
+		{"both", map[string]string{"docker": works, "docker-compose": works}, "docker compose"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			for name, script := range c.programs {
+				must(t, os.WriteFile(filepath.Join(dir, name), []byte(script), 0o755))
+			}
+			out, err := run(t, "..", "env", "-i", "PATH="+dir, tool(t, "make"), "-s", "--old-file=image", "up", "down")
+			want := c.want + " up -d\n" + c.want + " --profile nsq --profile monitoring down\n"
+			if err != nil || out != want {
+				t.Errorf("got %q (%v), want %q", out, err, want)
+			}
+		})
+	}
+}
