@@ -1,6 +1,7 @@
 # Three peers that form one cluster. For a new one, first choose the recommended settings,
 # unless an exception in docs/configuration.md#recommended-settings applies:
 #
+#   echo LOOKUPD_ON_NO_QUORUM=stale >>.env
 #   echo LOOKUPD_REPAIR_CHANNELS=true >>.env
 #   echo LOOKUPD_WAIT_FOR_COMMIT=never >>.env
 #   make up
@@ -43,6 +44,7 @@ x-peer: &peer
   environment:
     <<: *environment
     # These come from .env or your shell. Without a value there, the peers do not get them.
+    LOOKUPD_ON_NO_QUORUM:
     LOOKUPD_REPAIR_CHANNELS:
     LOOKUPD_WAIT_FOR_COMMIT:
   depends_on:

@@ -3,6 +3,7 @@
 # For a new cluster, first choose the settings of docs/configuration.md#recommended-settings.
 # In the root of the repository:
 #
+#   echo LOOKUPD_ON_NO_QUORUM=stale >>examples/.env
 #   echo LOOKUPD_REPAIR_CHANNELS=true >>examples/.env
 #   echo LOOKUPD_WAIT_FOR_COMMIT=never >>examples/.env
 #   docker compose -f examples/docker-compose.yml up -d
