@@ -28,7 +28,7 @@ const (
 
 var verifiedRule = rule{
 	name: "verified", run: checkWaits, needs: needs{peerSessions},
-	passed:   "no nsqd registers name by name because its HTTP port cannot be verified, and none waits long",
+	passed:   "no nsqd is slowed down by waiting for commits",
 	redacted: "a client waits for a commit for each name that it registers",
 }
 
