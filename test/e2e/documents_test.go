@@ -27,6 +27,7 @@ var notRun = map[string]map[string]string{
 		"scp dist":          "needs other hosts",
 		"dpkg -i":           "needs a released package and systemd",
 		"LOOKUPD_BOOTSTRAP": "is a file with settings",
+		"LOOKUPD_TCP_":      "is a file with settings",
 		"systemctl enable":  "needs systemd",
 		"nsqd --lookupd":    "these run until they are stopped",
 	},
