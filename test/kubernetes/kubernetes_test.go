@@ -37,9 +37,11 @@ func TestOperations(t *testing.T) {
 		{"DeleteAllPods", deleteAllPods, nil},
 		{"Scale", scale, []route{peerNames}},
 		{"ReplaceDisk", replaceDisk, allRoutes},
-		{"LoseNode", loseNode, []route{peerNames}},
 		{"NoQuorumStale", noQuorumStale, nil},
 		{"NoQuorumError", noQuorumError, nil},
+		// For two minutes after this step, conntrack still sends some new connections to the lost pod. No step that
+		// expects a flawless Service may follow it.
+		{"LoseNode", loseNode, []route{peerNames}},
 		{"Recover", recoverFromTwoLostVolumes, nil},
 	} {
 		if !t.Run(step.name, func(t *testing.T) {
