@@ -26,6 +26,7 @@ const (
 	overlappingPauses   exemption = "overlapping pauses"
 	unpausedInRepair    exemption = "unpaused during a repair"
 	undatedSession      exemption = "undated session"
+	lateSession         exemption = "late session"
 	unconfirmedClient   exemption = "unconfirmed client"
 	unreachableOriginal exemption = "unreachable original"
 	joinedBalancer      exemption = "joined the balancer"
@@ -54,6 +55,7 @@ var limits = map[exemption]limit{
 	overlappingPauses:   {repairPage, "manual pause"},
 	unpausedInRepair:    {repairPage, "manual pause"},
 	undatedSession:      {repairPage, "unverified restart"},
+	lateSession:         {repairPage, "late session"},
 	joinedBalancer:      {repairPage, "newly shared address"},
 	unconfirmedClient:   {limitationsPage, "slow link"},
 	unreachableOriginal: {limitationsPage, "clone"},

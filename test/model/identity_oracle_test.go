@@ -151,6 +151,12 @@ func (o *oracle) isRepairedAsEarlierHost(p *process, topic string) bool {
 	return false
 }
 
+// isListedAsLateHost reports whether a late session has left the name of a replaced host in the registry. The leader
+// then finds another host at the address than it expects, and repairs nothing there.
+func (o *oracle) isListedAsLateHost(p *process) bool {
+	return p.lateHost != "" && o.reference.Infos[p.id()].Hostname == p.lateHost
+}
+
 // isNamed reports whether lookupctl check finds a paused topic on an nsqd. It looks on all nsqds that have the topic if
 // the registry has a pause of it on a host that is not connected, and it names a pause that a leader cannot undo.
 func (o *oracle) isNamed(n *nsqd, topic string) bool {

@@ -94,6 +94,9 @@ type process struct {
 	// mistakenFor is the name of an earlier host at its address, if a peer has committed its start time for that host.
 	// A peer does so if it reads that host's IDENTIFY late, because it then seems to have been renamed.
 	mistakenFor string
+	// lateHost is the name of an earlier host at its address, if a half-open connection of that host has opened a
+	// session since this process started.
+	lateHost string
 
 	names    map[registry.Name]*object
 	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.

@@ -58,7 +58,11 @@ func (o *oracle) checkRepaired() {
 					continue
 				}
 				o.checked(ruleRepaired)
-				if !p.has(name) {
+				switch {
+				case p.has(name):
+				case o.isListedAsLateHost(p):
+					o.exempt(lateSession)
+				default:
 					o.violated(ruleRepaired, "lookups return %s, which lacks %v", n.address, name)
 				}
 			}

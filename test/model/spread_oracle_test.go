@@ -200,8 +200,13 @@ func (h *channelHistory) undoConfirmations(id registry.ProducerID) {
 // trackLateHost is called when a session is opened. If a fault has delayed that of a host which has been replaced,
 // lookupd takes it for the next host at the address, and forgets what was deleted on the present one.
 func (o *oracle) trackLateHost(info registry.ProducerInfo) {
-	if info.Hostname == o.w.nsqd(info.ID()).hostname() {
+	n := o.w.nsqd(info.ID())
+	if info.Hostname == n.hostname() {
 		return
+	}
+	isHalfOpen := slices.ContainsFunc(o.streams, func(s *stream) bool { return s.info == info && s.halfOpen })
+	if isHalfOpen && n.process != nil {
+		n.process.lateHost = info.Hostname
 	}
 	for _, h := range o.channels {
 		h.undoConfirmations(info.ID())
