@@ -28,6 +28,7 @@ const (
 	undatedSession      exemption = "undated session"
 	lateSession         exemption = "late session"
 	unconfirmedClient   exemption = "unconfirmed client"
+	deferredRestore     exemption = "deferred restore"
 	unreachableOriginal exemption = "unreachable original"
 	joinedBalancer      exemption = "joined the balancer"
 )
@@ -58,6 +59,7 @@ var limits = map[exemption]limit{
 	lateSession:         {repairPage, "late session"},
 	joinedBalancer:      {repairPage, "newly shared address"},
 	unconfirmedClient:   {limitationsPage, "slow link"},
+	deferredRestore:     {limitationsPage, "reused ephemeral name"},
 	unreachableOriginal: {limitationsPage, "clone"},
 }
 

@@ -550,12 +550,27 @@ func (o *oracle) checkRegistered() {
 				o.exempt(undatedSession)
 			case o.mayBeReplacedByClone(s), o.wasDroppedBehindClone(r, name), o.awaitsSecondPing(s, name):
 				o.exempt(unreachableOriginal)
+			case o.isRestoreDeferred(r, name):
+				o.exempt(deferredRestore)
 			default:
 				o.violated(ruleRegistered, "the registry lacks %v, which %s registered at %v",
 					name, s.name, r.receivedAt)
 			}
 		}
 	}
+}
+
+// isRestoreDeferred reports whether a peer that has reopened a session may still wait for nsqd to show that it keeps an
+// ephemeral name. The peer no longer knows when the REGISTER arrived, so any delete since the start of the connection
+// may have followed it.
+func (o *oracle) isRestoreDeferred(r *registration, name registry.Name) bool {
+	reopenedAt := o.openedAt[o.reference.Sessions[holderOf(r.info.ID(), r.node.id)].ID]
+	wasDeleted := o.deletedBetween(name, r.node.appliedAt(r.openedAt-noticeTime), o.w.index())
+	if !isEphemeral(name) || !wasDeleted || reopenedAt <= r.receivedAt {
+		return false
+	}
+	restoredAt := max(reopenedAt, r.renewedAt)
+	return o.w.now() < restoredAt+confirmationDelay+pingInterval+settleTime
 }
 
 // checkConverged checks that lookups list exactly the running nsqds and what they have. As with nsqlookupd, a name
