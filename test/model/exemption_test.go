@@ -15,6 +15,7 @@ type exemption string
 const (
 	unconfirmedDeletion exemption = "unconfirmed deletion"
 	unreportedDeletion  exemption = "unreported deletion"
+	staleRegistration   exemption = "stale registration"
 	laggingPeer         exemption = "lagging peer"
 	slowShutdown        exemption = "slow shutdown"
 	goneWithTopic       exemption = "gone with its topic"
@@ -45,6 +46,7 @@ const (
 var limits = map[exemption]limit{
 	unconfirmedDeletion: {repairPage, "missed deletion"},
 	unreportedDeletion:  {repairPage, "missed deletion"},
+	staleRegistration:   {repairPage, "missed deletion"},
 	laggingPeer:         {repairPage, "false deletion"},
 	slowShutdown:        {repairPage, "false deletion"},
 	goneWithTopic:       {repairPage, "ephemeral topic"},

@@ -28,6 +28,8 @@ type removal struct {
 	contested bool
 	// lapsed is set if a clone has replaced the nsqd's session before a leader had confirmed the deletion.
 	lapsed bool
+	// stillListed is set if the registry still had the deleted channel on the nsqd when an operator created it again.
+	stillListed bool
 }
 
 // placed says since when the registry has had a topic on an nsqd.

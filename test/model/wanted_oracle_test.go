@@ -256,6 +256,7 @@ func (o *oracle) createdInLookupd(name registry.Name, required bool) {
 	}
 	for _, r := range h.removals {
 		r.here, r.everywhere, r.acknowledged = false, false, false
+		r.stillListed = !r.process.has(name) && o.reference.Offers(r.process.id(), name)
 	}
 	for _, n := range w.nsqds {
 		t := n.topics[name.Topic]
@@ -441,8 +442,9 @@ func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Durati
 		// While the registry has an earlier topic of this name, it may have that topic's channels too.
 		isDated := o.placements[placementOf(p.nsqd, topic)].at >= t.createdAt
 		isInterrupted := t.unpausedAt > 0 && w.now() < t.unpausedAt+noticeTime
+		looksPresent := isRequired && o.isListedByDeadConnection(p, name, publishedAt)
 		switch {
-		case isFirst && !isInterrupted, isRequired && isDated:
+		case isFirst && !isInterrupted, isRequired && isDated && !looksPresent:
 			o.checked(ruleDelivered)
 			if !p.has(name) {
 				o.violated(ruleDelivered, "%v on %s misses the message of %v", name, p.address, publishedAt)
@@ -450,10 +452,23 @@ func (o *oracle) checkDelivery(p *process, topic string, publishedAt time.Durati
 		case p.has(name):
 		case isFirst:
 			o.exempt(unpausedInRepair)
+		case looksPresent:
+			o.exempt(staleRegistration)
 		case isRequired:
 			o.exempt(earlierTopic)
 		}
 	}
+}
+
+// isListedByDeadConnection reports whether a connection that nsqd has given up has kept a deleted channel registered
+// until shortly before a time. The leader sees no gap until that connection ends.
+func (o *oracle) isListedByDeadConnection(p *process, name registry.Name, at time.Duration) bool {
+	isMissed := func(r *removal) bool { return r.process.id() == p.id() && r.stillListed }
+	isStale := func(r *registration) bool {
+		return r.info.ID() == p.id() && r.closedAt > 0 && r.declaredSince(at-settleTime)
+	}
+	return slices.ContainsFunc(o.history(name).removals, isMissed) &&
+		slices.ContainsFunc(o.registrations[name], isStale)
 }
 
 // isSteady reports whether a process has had a topic, and the cluster has known that, without any fault since a time.
