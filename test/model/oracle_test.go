@@ -89,7 +89,7 @@ type registration struct {
 	respondedIndex uint64        // The last index of the log when the peer responded.
 	settledIndex   uint64        // The last index of the log when the REGISTER had surely taken effect, or 0.
 	confirmedAt    time.Duration // The latest command on the connection that did not withdraw the name.
-	renewedAt      time.Duration // The first such command outside an outage since the registry lost the name.
+	renewedAt      time.Duration // The first such command since the peer could know that the registry lost the name.
 	withdrawnAt    time.Duration // When an UNREGISTER arrived or the connection ended, or 0.
 }
 
@@ -160,7 +160,7 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 		r.confirmedAt = w.now()
 		if o.reference.Names[name][holderOf(c.info.ID(), c.node.id)] {
 			r.renewedAt = 0
-		} else if c.node.inContact {
+		} else if c.node.inContact || r.isKnownToBeLost(name) {
 			r.renewedAt = cmp.Or(r.renewedAt, w.now())
 		}
 	}
@@ -180,6 +180,15 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 		s.pending, s.evicted = command{}, errors.Is(err, errEvicted)
 		o.checkResponse(s, cmd, err)
 	}
+}
+
+// isKnownToBeLost reports whether a peer has applied the loss of a name whose connection nsqd still uses. A command
+// then makes the peer restore the name, even if an outage holds up the commit.
+func (r *registration) isKnownToBeLost(name registry.Name) bool {
+	state := r.node.state
+	wasHeld := 0 < r.settledIndex && r.settledIndex <= state.index
+	isInUse := r.closedAt == 0 && !r.node.dead
+	return wasHeld && isInUse && !state.Holds(r.node.id, r.info.ID(), name.Topic, name.Channel)
 }
 
 // newRegistration returns the record of a REGISTER that has just arrived. At first the peer knows only that nsqd has
