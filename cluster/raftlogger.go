@@ -78,10 +78,10 @@ func (s *sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	if msg == "failed to install snapshot" && slices.Contains(args, any("peer")) {
 		to = slog.LevelDebug
 	}
+	if slices.ContainsFunc(args, isClosing) {
+		to = slog.LevelDebug
+	}
 	if to > slog.LevelDebug {
-		if slices.ContainsFunc(args, isClosing) {
-			to = slog.LevelDebug
-		}
 		key := msg
 		for i := 0; i+1 < len(args); i += 2 {
 			if args[i] == "peer" || args[i] == "server-id" {
