@@ -109,7 +109,7 @@ func TestDevWithLoad(t *testing.T) {
 	eventually(t, func(context.Context) error {
 		out, _ := lookupctl(t, env, "check", "-a", address)
 		for _, want := range []string{
-			"12 of 12 answer from here", "no nsqd registers name by name", "no nsqd lacks a channel",
+			"12 of 12 answer from here", "no nsqd is slowed down by waiting for commits", "no nsqd lacks a channel",
 		} {
 			if !strings.Contains(out, want) {
 				return fmt.Errorf("check does not say %q: %s", want, out)
