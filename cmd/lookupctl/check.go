@@ -42,7 +42,7 @@ func newCheck(e *env) *cobra.Command {
 			findings := health.CheckSize(status, expect)
 			if withProbe {
 				p := diagnose.Probe(ctx, lookupd.AllowStale(), e.nsq, status)
-				isShortText := e.out.Format == output.Plain && cmp.Or(format, "text") == "text"
+				isShortText := e.out.MayGroup() && cmp.Or(format, "text") == "text"
 				if isShortText { // Programs keep getting a finding for each nsqd.
 					p.OmitDeletedTopics(check)
 				}

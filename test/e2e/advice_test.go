@@ -63,7 +63,7 @@ func TestSetLookupdsKeepsNSQLookupds(t *testing.T) {
 	mustHaveInOrder(t, out, "the migration file cannot be read")
 
 	out = setLookupds(`{"from_tcp": ["`+listed+`"]}`, peerTCP, responding, listed)
-	mustHaveInOrder(t, out, "and 1 more", "Keeping "+responding+",", "Keeping "+listed+",", "migrate cutover",
+	mustHaveInOrder(t, out, "REMOVE", "Keeping "+responding+",", "Keeping "+listed+",", "migrate cutover",
 		"Warning: this removes "+gone+", where", "-lookupd-tcp-address="+responding)
 	if clients := mustGet(t, c.Peers[0].URL("/v1/clients?result=refused")); strings.Contains(clients, "bad_request") {
 		t.Errorf("the probe counts as a refused client: %s", clients)

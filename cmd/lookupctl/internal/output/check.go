@@ -41,11 +41,8 @@ func (p *Printer) Check(check api.Check, format string) {
 		fmt.Fprintln(&b, "LOOKUPD", strings.ReplaceAll(escape(line), "|", "/")) // A bar would start performance data.
 	default:
 		findings := fold(check.Findings)
-		if p.Format == Plain {
-			findings = foldSimilar(findings)
-		}
-		if p.OutTerminal && p.Format == Plain { // Scripts read the line of each rule from a pipe.
-			findings = foldPassed(findings)
+		if p.MayGroup() {
+			findings = foldPassed(foldSimilar(findings))
 		}
 		// The sentence describes only the peers, so it may say "Healthy" in spite of a finding.
 		if len(findings) > 0 && headings[findings[0].Level] != "" && findings[0].What != check.Status {

@@ -37,22 +37,28 @@ func TestCheckFoldsPassedRulesOnlyOnATerminal(t *testing.T) {
 	}
 }
 
-func TestCheckGroupsFindingsWithTheSameAdvice(t *testing.T) {
+func TestCheckGroupsFindingsWithTheSameAdviceOnlyOnATerminal(t *testing.T) {
 	t.Parallel()
 	var check api.Check
 	for _, id := range []string{"n1:1", "n10:1", "n2:1", "n3:1"} {
 		check.Add(api.Finding{Rule: "drained", Level: api.LevelWarn, Subject: id, What: id, Next: "undrain " + id})
 	}
 	check.Add(api.Finding{Rule: "drained", Level: api.LevelWarn, Subject: "n4:1", Next: "other advice"})
-	for format, commands := range map[string]int{output.Plain: 1, output.Wide: 4, output.JSON: 4} {
+	for _, test := range []struct {
+		terminal bool
+		format   string
+		commands int
+	}{
+		{true, output.Plain, 1}, {true, output.Wide, 4}, {true, output.JSON, 4}, {false, output.Plain, 4},
+	} {
 		var out strings.Builder
-		p := output.Printer{Streams: output.Streams{Out: &out}, Format: format}
-		p.Check(check, format)
+		p := output.Printer{Streams: output.Streams{Out: &out, OutTerminal: test.terminal}, Format: test.format}
+		p.Check(check, test.format)
 		got := out.String()
-		if strings.Count(got, "undrain") != commands || !strings.Contains(got, "other advice") {
-			t.Errorf("%s: want %d commands and the other advice:\n%s", format, commands, got)
+		if strings.Count(got, "undrain") != test.commands || !strings.Contains(got, "other advice") {
+			t.Errorf("%+v: want that many commands and the other advice:\n%s", test, got)
 		}
-		if format == output.Plain && !strings.Contains(got, "likewise n2:1, n3:1, n10:1;") {
+		if test.commands == 1 && !strings.Contains(got, "likewise n2:1, n3:1, n10:1;") {
 			t.Errorf("the other nsqds are not named:\n%s", got)
 		}
 	}

@@ -17,7 +17,7 @@ type Table struct {
 	Rows    [][]any
 	// SortByName sorts the rows in Plain and Wide by their first column, with numbers in numerical order.
 	SortByName bool
-	// GroupEqualRows merges the rows in Plain that differ only in their first column.
+	// GroupEqualRows merges the rows that differ only in their first column, if the Printer may group them.
 	GroupEqualRows bool
 }
 
@@ -26,6 +26,10 @@ func NewTable(columns ...string) *Table { return &Table{columns: columns, Rows: 
 
 // Add appends a row.
 func (t *Table) Add(cells ...any) { t.Rows = append(t.Rows, cells) }
+
+// MayGroup reports whether similar rows and findings may be merged. Only a person at a terminal gains from that, and a
+// script that reads a pipe needs a line for each.
+func (p *Printer) MayGroup() bool { return p.OutTerminal && p.Format == Plain }
 
 // Table prints a table, or in JSON the document from which it was made.
 func (p *Printer) Table(document any, t *Table) error {
@@ -77,7 +81,7 @@ func (p *Printer) arrange(t *Table) [][]any {
 			return text.CompareNames(fmt.Sprint(a[0]), fmt.Sprint(b[0]))
 		})
 	}
-	if t.GroupEqualRows && p.Format == Plain {
+	if t.GroupEqualRows && p.MayGroup() {
 		return groupEqualRows(rows)
 	}
 	return rows

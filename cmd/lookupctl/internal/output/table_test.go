@@ -38,10 +38,24 @@ func TestOnlyTablesForPeopleAreSortedAndGrouped(t *testing.T) {
 		JSON:  `[["n19:1","a"],["n1:1","a"],["n2:1","b"],["n:1","c"]]`,
 	} {
 		var out strings.Builder
-		p := Printer{Streams: Streams{Out: &out}, Format: format}
+		p := Printer{Streams: Streams{Out: &out, OutTerminal: true}, Format: format}
 		err := p.Table(table.Rows, table)
 		if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != want {
 			t.Errorf("%s: got %q, %v; want %q", format, got, err, want)
 		}
+	}
+}
+
+func TestPipeGetsEveryRow(t *testing.T) {
+	t.Parallel()
+	table := NewTable("NSQD", "ADD")
+	table.GroupEqualRows = true
+	table.Add("n1:1", "a")
+	table.Add("n2:1", "a")
+	var out strings.Builder
+	p := Printer{Streams: Streams{Out: &out}, Format: Plain}
+	err := p.Table(table.Rows, table)
+	if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != "NSQD ADD n1:1 a n2:1 a" {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
