@@ -16,7 +16,8 @@ func newSetLookupds(e *env) *cobra.Command {
 	cmd := e.change("set-lookupds [NSQD...]", "Connect all nsqds, or these, to all peers of the cluster", setLookupds)
 	cmd.Long = cmd.Short + `.
 It removes their other addresses, except those of nsqlookupds, which 'lookupctl migrate cutover' removes. It keeps
-an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.`
+an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.
+It ignores that file if a peer has one of its addresses, and no nsqlookupd responds at any other.`
 	return cmd
 }
 
@@ -59,6 +60,8 @@ func describeOtherLookupds(out *output.Printer, others migrate.OtherLookupds, pl
 		out.Notef("Keeping %s, where an nsqlookupd responds.", text.List(others.Responding))
 	}
 	switch {
+	case others.IsMigrationOver:
+		out.Notef("Ignoring %s, because peers have replaced its nsqlookupds. You can delete the file.", defaultPlanFile)
 	case len(others.Listed) == 0:
 	case planErr != nil:
 		out.Notef("Keeping %s, because the migration file cannot be read: %v", text.List(others.Listed), planErr)

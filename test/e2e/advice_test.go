@@ -68,6 +68,15 @@ func TestSetLookupdsKeepsNSQLookupds(t *testing.T) {
 	if clients := mustGet(t, c.Peers[0].URL("/v1/clients?result=refused")); strings.Contains(clients, "bad_request") {
 		t.Errorf("the probe counts as a refused client: %s", clients)
 	}
+
+	// A peer has taken the address of one nsqlookupd, and another is down, but the third is still in use.
+	plan := fmt.Sprintf(`{"from_tcp": [%q, %q, %q]}`, peerTCP, listed, responding)
+	out = setLookupds(plan, peerTCP, responding, listed)
+	mustHaveInOrder(t, out, "which lookupctl-migration.json lists")
+
+	// None of the file's nsqlookupds responds. The one that does respond is not in the file, and stays for that reason.
+	out = setLookupds(fmt.Sprintf(`{"from_tcp": [%q, %q]}`, peerTCP, listed), peerTCP, responding)
+	mustHaveInOrder(t, out, "Ignoring lookupctl-migration.json", "Warning: this removes "+listed+", where")
 }
 
 func TestCutoverWarnsNextToItsPrompt(t *testing.T) {

@@ -48,21 +48,40 @@ type OtherLookupds struct {
 	Listed     []string // These stay, because a migration file lists them.
 	Responding []string // These stay, because an nsqlookupd responds there.
 	Unreached  []string // These are removed, although it is unknown what runs there.
+
+	// IsMigrationOver is true if the addresses in the migration file count no more than others do.
+	IsMigrationOver bool
 }
 
 // KeepNSQLookupds changes s so that it removes no nsqlookupd, because consumers may still depend on it. listed has the
-// addresses that are known to be those of nsqlookupds. It probes the others that s would remove.
+// addresses of the nsqlookupds in the migration file. They stay even if they are down, unless that migration is over: a
+// peer has taken one of them, and no nsqlookupd responds at any other.
 func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLookupds, error) {
+	otherListed := subtract(listed, s.peers())
+	hasListedPeer := len(otherListed) < len(listed)
 	var addresses []string
 	for _, t := range s.Targets {
 		_, remove := t.Diff()
-		for _, address := range subtract(remove, listed) {
+		inDoubt := subtract(remove, listed)
+		if hasListedPeer {
+			inDoubt = union(inDoubt, otherListed)
+		}
+		for _, address := range inDoubt {
 			addresses = append(addresses, address, t.fromThisHost(address))
 		}
 	}
 	kinds := probeAll(ctx, union(addresses, nil))
+	hasKind := func(t *Target, address string, kind serverKind) bool {
+		// The nsqd may run on this host or on another, so both results count for a loopback address.
+		return kinds[address] == kind || kinds[t.fromThisHost(address)] == kind
+	}
 
-	var others OtherLookupds
+	others := OtherLookupds{IsMigrationOver: hasListedPeer}
+	for _, t := range s.Targets {
+		if slices.ContainsFunc(otherListed, func(a string) bool { return hasKind(t, a, serverNSQLookupd) }) {
+			others.IsMigrationOver = false
+		}
+	}
 	for _, t := range s.Targets {
 		if t.Err != nil { // Its nsqlookupds are unknown, and the operator would copy Want into its configuration.
 			t.Want = nil
@@ -70,19 +89,23 @@ func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLoo
 		_, remove := t.Diff()
 		for _, address := range remove {
 			one := []string{address}
-			// The nsqd may run on this host or on another, so both results count for a loopback address.
-			found := []serverKind{kinds[address], kinds[t.fromThisHost(address)]}
 			switch {
-			case slices.Contains(listed, address):
+			case slices.Contains(listed, address) && !others.IsMigrationOver:
 				t.Want, others.Listed = union(t.Want, one), union(others.Listed, one)
-			case slices.Contains(found, serverNSQLookupd):
+			case hasKind(t, address, serverNSQLookupd):
 				t.Want, others.Responding = union(t.Want, one), union(others.Responding, one)
-			case slices.Contains(found, serverUnreached):
+			case hasKind(t, address, serverUnreached):
 				others.Unreached = union(others.Unreached, one)
 			}
 		}
 	}
 	return others, ctx.Err()
+}
+
+// peers returns the TCP addresses of the peers to which s moves its targets, if it does.
+func (s *Switch) peers() []string {
+	links, _ := s.links.(peerLinks)
+	return links.addresses
 }
 
 // fromThisHost returns where to dial an address in the target's list. A loopback address means the target's host.

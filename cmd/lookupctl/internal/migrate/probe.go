@@ -3,9 +3,12 @@ package migrate
 import (
 	"context"
 	"errors"
-	"os"
+	"fmt"
+	"io"
+	"syscall"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	v1 "github.com/lookupd/lookupd/internal/v1"
 )
@@ -24,11 +27,19 @@ const (
 	lineTimeout = 5 * time.Second
 	// probeTimeout limits each step of a probe. It leaves a busy peer the time to enforce lineTimeout.
 	probeTimeout = lineTimeout + 2*time.Second
+	// restartDelay is how long an nsqlookupd may be down during a probe without being taken for gone.
+	restartDelay = 7 * time.Second
 )
+
+// dialFunc connects to the server that is being probed.
+type dialFunc func(context.Context) (*v1.Conn, error)
 
 // probeAll probes TCP addresses concurrently.
 func probeAll(ctx context.Context, addresses []string) map[string]serverKind {
-	kinds, _ := nsqapi.Map(addresses, func(address string) (serverKind, error) { return probe(ctx, address), nil })
+	kinds, _ := nsqapi.Map(addresses, func(address string) (serverKind, error) {
+		dial := func(ctx context.Context) (*v1.Conn, error) { return v1.Dial(ctx, address, probeTimeout) }
+		return probe(ctx, dial), nil
+	})
 	byAddress := map[string]serverKind{}
 	for i, address := range addresses {
 		byAddress[address] = kinds[i]
@@ -36,25 +47,55 @@ func probeAll(ctx context.Context, addresses []string) map[string]serverKind {
 	return byAddress
 }
 
-// probe tells an nsqlookupd from a lookupd by an unfinished line: only lookupd closes the connection after a timeout.
+// probe finds out what kind of server dial reaches. One that goes down meanwhile is probed again later: a removed peer
+// has exited for good, but an nsqlookupd that restarts is back by then.
+func probe(ctx context.Context, dial dialFunc) serverKind {
+	kind, wentDown := probeOnce(ctx, dial)
+	if wentDown && client.Sleep(ctx, restartDelay) {
+		kind, _ = probeOnce(ctx, dial)
+	}
+	return kind
+}
+
+// probeOnce tells an nsqlookupd from a lookupd by an unfinished line, after which only lookupd closes the connection.
 // The quicker ways have side effects. IDENTIFY would register an nsqd that does not exist, and a command that only
 // lookupd refuses would make 'lookupctl check' warn of this host.
-func probe(ctx context.Context, address string) serverKind {
-	conn, err := v1.Dial(ctx, address, probeTimeout)
+func probeOnce(ctx context.Context, dial dialFunc) (_ serverKind, wentDown bool) {
+	ctx, closeConns := context.WithCancel(ctx)
+	defer closeConns()
+	conn, err := dialAndPing(ctx, dial)
 	if err != nil {
-		return serverUnreached
+		return serverUnreached, isClosedByServer(err)
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	start := time.Now()
-	if response, err := conn.Call("  V1PING\n"); err != nil || response != "OK" {
-		return serverUnreached
+	if _, err := conn.Call("PING"); !isClosedByServer(err) {
+		return serverNSQLookupd, false
 	}
-	_, err = conn.Call("PING")
-	isClosed := err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
-	// An earlier end has another reason, such as a restart. The margin allows for clocks that run at different rates.
-	if isClosed && time.Since(start) > lineTimeout*9/10 {
-		return serverLookupd
+	// The margin allows for clocks that run at different rates.
+	if time.Since(start) < lineTimeout*9/10 {
+		return serverNSQLookupd, true
 	}
-	return serverNSQLookupd
+	// This looks like lookupd's timeout, unless the server has stopped at just that moment.
+	if _, err := dialAndPing(ctx, dial); err != nil {
+		return serverNSQLookupd, true
+	}
+	return serverLookupd, false
+}
+
+// dialAndPing returns a connection on which the server has responded to a PING. It is closed when ctx ends.
+func dialAndPing(ctx context.Context, dial dialFunc) (*v1.Conn, error) {
+	conn, err := dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	response, err := conn.Call("  V1PING\n")
+	if err == nil && response != "OK" {
+		err = fmt.Errorf("the response to PING is %q", response)
+	}
+	return conn, err
+}
+
+func isClosedByServer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
