@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
@@ -71,7 +72,7 @@ func usesNagiosCodes(cmd *cobra.Command) bool {
 
 // newRoot returns the command tree.
 func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
-	e := &env{out: out, lookupd: &client.Client{Timeout: defaultTimeout}}
+	e := &env{out: out, lookupd: &client.Client{Timeout: defaultTimeout, Started: time.Now()}}
 	e.lookupd.DNS = client.NewDNS(net.DefaultResolver.LookupNetIP)
 	root := group("lookupctl", "Inspect and operate lookupd clusters")
 	addCommands(root, e)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
@@ -38,6 +39,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 		return usage.Errorf("--wait-voters=%d would never pass: a cluster needs %d voters to spare one",
 			voters, minVotersToWait)
 	}
+	e.lookupd.OutwaitStatusCache(ctx) // The timeout begins afterwards, so that a short one still allows a request.
 	if e.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, e.timeout)
@@ -54,7 +56,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 		var obstacle string
 		switch {
 		case poll.err == nil:
-			obstacle = health.ObstacleToChange(poll.status, voters)
+			obstacle = health.ObstacleToChange(poll.status, voters, time.Now())
 		case poll.isRefused():
 			return poll.err
 		case ctx.Err() != nil: // A request that was cut off says less than the one before.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -21,6 +22,13 @@ func TestStatusWaitsForVoters(t *testing.T) {
 		"with a non-voter": {change: func(s *api.Status) {
 			s.Peers = append(s.Peers, api.PeerStatus{Name: "d", Role: api.RoleNonVoter, Version: "0.1.0"})
 		}},
+		"with a valid certificate": {change: func(s *api.Status) {
+			s.Peers[2].Security.CertificateEnds = time.Now().Add(time.Hour).Unix()
+		}},
+		"with an expired certificate": {
+			func(s *api.Status) { s.Peers[2].Security.CertificateEnds = time.Now().Unix() - 1 },
+			exitUnhealthy, "certificate has expired on c",
+		},
 		"shrunk":    {func(s *api.Status) { s.Peers = s.Peers[:2] }, exitUnhealthy, "2 voters, not 3"},
 		"grown":     {func(s *api.Status) { s.Peers = append(s.Peers, s.Peers[0]) }, exitUnhealthy, "4 voters, not 3"},
 		"opening":   {func(s *api.Status) { s.Peers[2].Version = "" }, exitUnhealthy, "Still starting: c"},
@@ -54,5 +62,14 @@ func TestStatusDoesNotWaitInVain(t *testing.T) {
 		if code, _, stderr := call(t, nil, strings.Fields("status -a "+p.address+" "+flags)...); code != want {
 			t.Errorf("%s: exit code %d, want %d\n%s", flags, code, want, stderr)
 		}
+	}
+}
+
+func TestShortTimeoutStillAllowsAStatusRequest(t *testing.T) {
+	t.Parallel()
+	p := newFakePeer(t, map[string]any{"GET /v1/status": testutil.HealthyStatus()})
+	// This timeout is shorter than the wait for the peers' cache.
+	if code, _, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=1.4s", "-a", p.address); code != exitOK {
+		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }

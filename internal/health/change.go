@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/text"
@@ -10,10 +11,15 @@ import (
 
 // ObstacleToChange says why an operator must not restart or replace the next peer yet, or returns "" if that is safe.
 // It needs the expected number of voters, because a cluster whose replacement has not joined is healthy too.
-func ObstacleToChange(s api.Status, voters int) string {
+func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 	actual := countPeers(s.Peers, isVoter)
 	// A peer responds while it opens its data, but without any details.
 	starting := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Version == "" })
+	// Open connections outlive a certificate, so the cluster is healthy until a restarted peer needs new ones.
+	expired := peerNames(s.Peers, func(p api.PeerStatus) bool {
+		hasCertificate := p.Security != nil && p.Security.CertificateEnds != 0
+		return hasCertificate && p.Security.CertificateEnds <= now.Unix()
+	})
 	switch {
 	case s.State == api.StateNoQuorum: // Its sentence changes every second.
 		return "No quorum. " + peersUp(s.Peers) + "."
@@ -23,6 +29,8 @@ func ObstacleToChange(s api.Status, voters int) string {
 		return fmt.Sprintf("The cluster has %s, not %d.", text.Plural(actual, "voter"), voters)
 	case starting != "":
 		return "Still starting: " + starting + "."
+	case expired != "":
+		return "The peer certificate has expired on " + expired + ". Replace the file; lookupd reloads it."
 	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
 		return "Not all voters reach each other."
 	}

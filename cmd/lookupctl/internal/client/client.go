@@ -38,6 +38,7 @@ type Client struct {
 	Timeout   time.Duration      // limits each request, including failover
 	Stale     bool               // requests stale reads, which need no quorum
 	OnStale   func(ageMS string) // if set, is called for each stale response
+	Started   time.Time          // when the command began; see OutwaitStatusCache
 
 	preferred []endpoint // if set, replaces Addresses; see PreferQuorum
 }

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -19,7 +20,18 @@ import (
 
 const pageSize = 1000
 
-// Status returns the cluster's status.
+// statusCacheDelay exceeds the second for which peers of every release cache their status. The margin is for a peer
+// that was told to stop, or was removed, just before.
+const statusCacheDelay = 1500 * time.Millisecond
+
+// OutwaitStatusCache returns once no peer can still serve a status from before c.Started, or ctx has ended. Only admins
+// bypass that cache, and a status does not tell its age.
+func (c *Client) OutwaitStatusCache(ctx context.Context) {
+	Sleep(ctx, time.Until(c.Started.Add(statusCacheDelay)))
+}
+
+// Status returns the cluster's status, which may be a second old. A command that gates or makes a change because of
+// the peers in it must call OutwaitStatusCache first.
 func (c *Client) Status(ctx context.Context) (api.Status, Response, error) {
 	return Get[api.Status](ctx, c, api.PathStatus)
 }

@@ -99,6 +99,7 @@ func (d directory) target(announced string, want []string) *Target {
 // peerAddresses returns the TCP addresses at which nsqds reach the members of the cluster. A busy peer may miss
 // one status request, so it counts as down only when the client's timeout has passed.
 func peerAddresses(ctx context.Context, lookupd *client.Client) ([]string, error) {
+	lookupd.OutwaitStatusCache(ctx)
 	deadline := time.Now().Add(lookupd.Timeout)
 	for {
 		status, _, err := lookupd.Status(ctx)
