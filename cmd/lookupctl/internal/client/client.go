@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -151,7 +150,12 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 		// A name is resolved only when its turn comes, and within its share, because the lookup may hang.
 		share := time.Until(deadline) / time.Duration(len(pending))
 		shareEnd := time.Now().Add(share)
-		pending = append(c.expand(ctx, pending[0], share), pending[1:]...)
+		peers, err := c.expand(ctx, pending[0], share)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		pending = append(peers, pending[1:]...)
 		share = min(time.Until(shareEnd), time.Until(deadline)/time.Duration(len(pending)))
 		peer := pending[0]
 		request, err := c.newRequest(ctx, method, peer.address, path, body)
@@ -211,15 +215,20 @@ func (c *Client) newRequest(ctx context.Context, method, address, path string, b
 // timeout covers only connecting: after that, it is too late to try another peer.
 func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Duration) (*http.Response, bool, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
-	timer := time.AfterFunc(timeout, func() { cancel(errors.New("no answer in time")) })
+	timer := time.AfterFunc(timeout, func() { cancel(errNoAnswer) })
 	defer timer.Stop()
 	var connected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
-		connected.Store(true)
-		if request.Method != http.MethodGet {
-			timer.Stop()
-		}
-	}})
+	var resolving atomic.Pointer[string] // The transport resolves a name that is not pinned, and that of a proxy.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(info httptrace.DNSStartInfo) { resolving.Store(&info.Host) },
+		DNSDone:  func(httptrace.DNSDoneInfo) { resolving.Store(nil) },
+		GotConn: func(httptrace.GotConnInfo) {
+			connected.Store(true)
+			if request.Method != http.MethodGet {
+				timer.Stop()
+			}
+		},
+	})
 	var refusal []byte
 	send := func(transport *http.Transport) (*http.Response, error) {
 		clone := request.Clone(ctx)
@@ -238,6 +247,9 @@ func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Dura
 		transport = c.DNS.transport(c.Transport, peer.pin)
 	}
 	response, err := send(transport)
+	if host := resolving.Load(); err != nil && host != nil && !connected.Load() {
+		return nil, false, dnsTimeout(*host)
+	}
 	// A request that was refused with 403 changed nothing, so it is safe to retry in another way.
 	forbidden := func() bool { return err == nil && response.StatusCode == http.StatusForbidden }
 	retry := func(transport *http.Transport) {

@@ -9,11 +9,15 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 )
 
 const (
 	// dnsTTL is how long the addresses of a name are cached. Some commands send thousands of requests.
 	dnsTTL = 5 * time.Second
+	// lookupTimeout limits a DNS lookup that no request waits for any more. http.DefaultTransport allows as much.
+	lookupTimeout = 30 * time.Second
 	// fallbackDelay is how long a dial waits before it also tries the other IP version. net.Dialer waits as long.
 	fallbackDelay = 300 * time.Millisecond
 )
@@ -24,7 +28,8 @@ type LookupFunc func(ctx context.Context, network, host string) ([]netip.Addr, e
 // DNS finds the peers behind a DNS name. An http.Transport alone stays with the first address that accepts
 // connections, even if that peer is frozen or has no quorum. DNS is safe for concurrent use.
 type DNS struct {
-	lookup LookupFunc
+	lookup  LookupFunc
+	lookups singleflight.Group
 
 	mu         sync.Mutex
 	names      map[string]resolvedName
@@ -46,21 +51,41 @@ func NewDNS(lookup LookupFunc) *DNS {
 	return &DNS{lookup: lookup, names: map[string]resolvedName{}, transports: map[transportKey]*http.Transport{}}
 }
 
-// resolve returns the addresses of a host, or the last known ones if the lookup fails. Known addresses keep their
-// order, so that the requests of one command reach the same peer even if the name server rotates its records.
-func (d *DNS) resolve(ctx context.Context, host string) []netip.Addr {
+// resolve returns the addresses of a host, or the last known ones if the lookup fails. If ctx ends first, the lookup
+// goes on for the next request, because a slow name server would otherwise fail every poll of a command.
+func (d *DNS) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	d.mu.Lock()
 	cached := d.names[host]
 	d.mu.Unlock()
-	if time.Now().Before(cached.expires) {
-		return cached.ips
+	if len(cached.ips) > 0 && time.Now().Before(cached.expires) {
+		return cached.ips, nil
 	}
-	found, err := d.lookup(ctx, "ip", host)
+	done := d.lookups.DoChan(host, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookupTimeout)
+		defer cancel()
+		found, err := d.lookup(ctx, "ip", host)
+		return d.update(host, found), err
+	})
+	select {
+	case result := <-done:
+		if ips := result.Val.([]netip.Addr); len(ips) > 0 {
+			return ips, nil
+		}
+		return nil, result.Err
+	case <-ctx.Done():
+		d.update(host, nil) // This request has no time left, but the next one can use the last known addresses.
+		return nil, dnsTimeout(host)
+	}
+}
 
+// update renews the cache entry of a host, and returns its addresses. They stay the same if none were found. Known
+// addresses keep their order, so that the requests of one command reach the same peer even if the name server rotates
+// its records.
+func (d *DNS) update(host string, found []netip.Addr) []netip.Addr {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ips := d.names[host].ips
-	if err == nil {
+	if len(found) > 0 {
 		var current []netip.Addr
 		for _, ip := range found {
 			current = append(current, ip.Unmap())
@@ -112,34 +137,35 @@ func (c *Client) endpoints() []endpoint {
 	return endpoints
 }
 
-// expand returns an endpoint for each peer behind e. It returns e itself unless that is a name of several peers, so
-// the transport resolves all other names and reports their errors. The timeout limits the DNS lookup.
-func (c *Client) expand(ctx context.Context, e endpoint, timeout time.Duration) []endpoint {
+// expand returns an endpoint for each peer behind e. It returns e itself if there is nothing to resolve, and along with
+// an error. The timeout limits the DNS lookup.
+func (c *Client) expand(ctx context.Context, e endpoint, timeout time.Duration) ([]endpoint, error) {
 	unchanged := []endpoint{e}
 	if c.DNS == nil || e.pin.isSet() {
-		return unchanged
+		return unchanged, nil
 	}
 	request, err := c.newRequest(ctx, http.MethodGet, e.address, "", nil)
 	if err != nil {
-		return unchanged
+		return unchanged, nil
 	}
 	host := request.URL.Hostname()
 	_, err = netip.ParseAddr(host)
 	isOneHost := err == nil || strings.EqualFold(host, "localhost")
 	if isOneHost || c.usesProxy(request) { // A proxy resolves the name itself, possibly in another network.
-		return unchanged
+		return unchanged, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	pins := pinsOf(host, c.DNS.resolve(ctx, host))
-	if len(pins) < 2 {
-		return unchanged
+	ips, err := c.DNS.resolve(ctx, host)
+	if len(ips) == 0 {
+		return unchanged, err
 	}
+	pins := pinsOf(host, ips)
 	endpoints := make([]endpoint, len(pins))
 	for i, p := range pins {
 		endpoints[i] = endpoint{e.address, p}
 	}
-	return endpoints
+	return endpoints, nil
 }
 
 func (c *Client) usesProxy(request *http.Request) bool {

@@ -286,6 +286,94 @@ func TestHungLookupLeavesTimeForNextAddress(t *testing.T) {
 	}
 }
 
+// slowDNSClient returns a client whose name server takes delay for each lookup, in the time of synctest. lookups counts
+// those of the transport too. No peer accepts a connection, so a request that gets so far fails with ECONNREFUSED.
+func slowDNSClient(delay time.Duration, lookups *atomic.Int32, ips ...netip.Addr) *Client {
+	lookup := func(_ context.Context, _, host string) ([]netip.Addr, error) {
+		lookups.Add(1)
+		time.Sleep(delay)
+		if len(ips) == 0 {
+			return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+		}
+		return ips, nil
+	}
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		if strings.HasPrefix(address, clusterName) {
+			if _, err := lookup(ctx, "ip", clusterName); err != nil {
+				return nil, err
+			}
+		}
+		return nil, syscall.ECONNREFUSED
+	}
+	return &Client{
+		Addresses: []string{clusterName}, Timeout: 5 * time.Second,
+		Transport: &http.Transport{DialContext: dial}, DNS: NewDNS(lookup),
+	}
+}
+
+func TestNameIsResolvedOnceForARequest(t *testing.T) {
+	t.Parallel()
+	for want, ips := range map[string][]netip.Addr{
+		"connection refused": {netip.MustParseAddr("192.0.2.1")},
+		"no such host":       nil,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var lookups atomic.Int32
+			_, err := slowDNSClient(3*time.Second, &lookups, ips...).Do(t.Context(), http.MethodGet, "/", nil)
+			if !strings.Contains(fmt.Sprint(err), want) || lookups.Load() != 1 {
+				t.Errorf("got %v after %d DNS lookups, want %s after one", err, lookups.Load(), want)
+			}
+			time.Sleep(time.Minute) // This lets a second lookup end.
+		})
+	}
+}
+
+func TestSlowLookupIsBlamedAndServesTheNextRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var lookups atomic.Int32
+		c := slowDNSClient(8*time.Second, &lookups, netip.MustParseAddr("192.0.2.1"))
+		_, err := c.Do(t.Context(), http.MethodGet, "/", nil)
+		if got := fmt.Sprint(err); !strings.Contains(got, "DNS is slow") || strings.Contains(got, "running") {
+			t.Errorf("the first request: %s", got)
+		}
+		_, err = c.Do(t.Context(), http.MethodGet, "/", nil)
+		if !errors.Is(err, syscall.ECONNREFUSED) || lookups.Load() != 1 {
+			t.Errorf("the second request: %v after %d DNS lookups", err, lookups.Load())
+		}
+
+		// The next lookup times out too. The request after that does not wait for it, because it knows an address.
+		time.Sleep(dnsTTL)
+		c.Timeout = time.Second
+		_, _ = c.Do(t.Context(), http.MethodGet, "/", nil)
+		if _, err := c.Do(t.Context(), http.MethodGet, "/", nil); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("with a known address: %v", err)
+		}
+		time.Sleep(time.Minute) // This lets the lookup end.
+	})
+}
+
+func TestSlowLookupOfTheTransportIsBlamed(t *testing.T) {
+	t.Parallel()
+	nameServer, err := net.ListenPacket("udp", "127.0.0.1:0") // It never responds.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nameServer.Close()
+	dialer := net.Dialer{Resolver: &net.Resolver{
+		PreferGo: true,
+		Dial: func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial("udp", nameServer.LocalAddr().String())
+		},
+	}}
+	transport := &http.Transport{DialContext: dialer.DialContext}
+	c := Client{Addresses: []string{"lookupd.test"}, Timeout: 2 * time.Second, Transport: transport}
+	_, err = c.OnePeer().Do(t.Context(), http.MethodGet, "/", nil)
+	if !strings.Contains(fmt.Sprint(err), "DNS is slow") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestConnectionsToEachPeerAreReused(t *testing.T) {
 	t.Parallel()
 	n := newFakeNetwork(t, "192.0.2.1", "192.0.2.2")
@@ -326,8 +414,8 @@ func TestResolveCachesAndKeepsOrder(t *testing.T) {
 		} {
 			time.Sleep(step.wait)
 			records = step.records
-			if got := fmt.Sprint(dns.resolve(t.Context(), clusterName)); got != step.want {
-				t.Errorf("step %d: got %s, want %s", i, got, step.want)
+			if got, err := dns.resolve(t.Context(), clusterName); err != nil || fmt.Sprint(got) != step.want {
+				t.Errorf("step %d: got %s, %v; want %s", i, got, err, step.want)
 			}
 		}
 	})

@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -32,6 +34,14 @@ var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 6
 
 // ErrNoLeftovers means that the peer's release or the cluster's format predates the routes for leftovers.
 var ErrNoLeftovers = errors.New("only a cluster in format 8 can forget them: upgrade all peers")
+
+// errNoAnswer means that a peer or a name server has used up its share of the timeout.
+var errNoAnswer = errors.New("no answer in time")
+
+// dnsTimeout returns the error for a request whose time has run out during a DNS lookup.
+func dnsTimeout(host string) error {
+	return &net.DNSError{Name: host, Err: errNoAnswer.Error(), IsTimeout: true}
+}
 
 // TooOld returns the error for a feature that a peer's release lacks.
 func TooOld(peer, feature string) error {
@@ -95,7 +105,11 @@ func explain(response *http.Response, body []byte) error {
 func explainFailures(errs []error) error {
 	err := errors.Join(errs...)
 	if !isCertificateError(err) {
-		return fmt.Errorf("no peer answers: %w; is lookupd running there? -a names other addresses", err)
+		next := "is lookupd running there? -a names other addresses"
+		if slices.ContainsFunc(errs, isDNSTimeout) {
+			next = "DNS is slow or down: repair it, raise --timeout, or pass an IP address with -a"
+		}
+		return fmt.Errorf("no peer answers: %w; %s", err, next)
 	}
 	next := "pass the certificate of its CA with --ca-file, or set LOOKUPD_CA_FILE"
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
@@ -105,6 +119,11 @@ func explainFailures(errs []error) error {
 		next = "pass a name that is in the certificate with -a"
 	}
 	return fmt.Errorf("%w: %w; %s", ErrUntrusted, err, next)
+}
+
+func isDNSTimeout(err error) bool {
+	dnsErr, ok := errors.AsType[*net.DNSError](err)
+	return ok && dnsErr.IsTimeout
 }
 
 func isCertificateError(err error) bool {

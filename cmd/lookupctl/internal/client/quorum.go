@@ -23,8 +23,11 @@ type probe struct {
 // skipped lists the earlier peers that reported such a view.
 func (c Client) PreferQuorum(ctx context.Context) (_ *Client, skipped []string) {
 	given := c.endpoints()
-	if len(given) == 1 && len(c.expand(ctx, given[0], min(minStatusTimeout, c.Timeout))) == 1 {
-		return &c, nil
+	if len(given) == 1 {
+		// The caller's own request waits for the rest of a slow lookup, and reports its error.
+		if peers, _ := c.expand(ctx, given[0], min(minStatusTimeout, c.Timeout)); len(peers) == 1 {
+			return &c, nil
+		}
 	}
 	var requests sync.WaitGroup
 	defer requests.Wait()
@@ -39,7 +42,7 @@ func (c Client) PreferQuorum(ctx context.Context) (_ *Client, skipped []string) 
 	for i, e := range given {
 		probes[i] = make(chan []probe, 1)
 		requests.Go(func() {
-			peers := c.expand(ctx, e, timeout(len(given)))
+			peers, _ := c.expand(ctx, e, timeout(len(given))) // After an error, the status request fails too.
 			var started []probe
 			for _, peer := range peers {
 				p, one := probe{peer, make(chan api.State, 1)}, c
