@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 // Both addresses of a name accept connections, and the first peer responds with 503. A command about one peer must
@@ -69,6 +71,50 @@ func TestOnlyClusterCommandsTryEachAddressOfName(t *testing.T) {
 			defer second.mu.Unlock()
 			if failedOver := len(second.asked) > 0; failedOver != test.failsOver {
 				t.Errorf("the second peer got %q", second.asked)
+			}
+		})
+	}
+}
+
+func TestWriteWaitsForADeadAddressOnlyOnce(t *testing.T) {
+	t.Parallel()
+	const dead, alive = "192.0.2.1", "192.0.2.2"
+	for name, test := range map[string]struct {
+		addresses []string
+		succeeds  bool
+	}{
+		"two addresses":      {[]string{dead, alive}, true},
+		"one name with both": {[]string{"lookupd.test"}, true},
+		"only the dead one":  {[]string{dead}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set(api.HeaderIndex, "1")
+			}))
+			defer peer.Close()
+			var waits atomic.Int32
+			dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+				if strings.HasPrefix(address, dead+":") {
+					waits.Add(1)
+					<-t.Context().Done()
+					return nil, t.Context().Err()
+				}
+				return new(net.Dialer).DialContext(ctx, network, peer.Listener.Addr().String())
+			}
+			lookup := func(context.Context, string, string) ([]netip.Addr, error) {
+				return []netip.Addr{netip.MustParseAddr(dead), netip.MustParseAddr(alive)}, nil
+			}
+			e := &env{
+				out: &output.Printer{Streams: output.Streams{Out: io.Discard, Err: io.Discard}},
+				lookupd: &client.Client{
+					Addresses: test.addresses, Timeout: 4 * time.Second,
+					Transport: &http.Transport{DialContext: dial}, DNS: client.NewDNS(lookup),
+				},
+			}
+			err := createChannels(t.Context(), e, "orders", []string{"archive", "billing"}, true)
+			if (err == nil) != test.succeeds || waits.Load() != 1 {
+				t.Errorf("got %v after %d waits", err, waits.Load())
 			}
 		})
 	}

@@ -139,8 +139,10 @@ func TestWriteFailsOver(t *testing.T) {
 		good.address); code != 0 {
 		t.Errorf("after one that is down: %s%s", out, stderr)
 	}
-	cut := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		panic(http.ErrAbortHandler)
+	cut := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			panic(http.ErrAbortHandler)
+		}
 	}))
 	defer cut.Close()
 	before := len(good.changes())

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -208,21 +207,14 @@ func post(ctx context.Context, e *env, path, result string) error {
 
 // commit changes the registry and returns the log index of the change.
 func commit(ctx context.Context, e *env, path string) (index string, _ error) {
-	if err := refuseOtherPrograms(ctx, e); err != nil {
+	lookupd, err := e.lookupd.PrepareWrite(ctx)
+	if err != nil {
 		return "", err
 	}
+	e.lookupd = lookupd // The rest of the command need not wait for a dead peer either.
 	r, err := e.lookupd.Do(ctx, http.MethodPost, path, nil)
 	if err == nil && r.Index == "" { // The request may have gone to another address than the check.
 		err = fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
 	}
 	return r.Index, err
-}
-
-// refuseOtherPrograms fails if the address is that of an nsqlookupd or nsqd, which have the same routes for changes
-// and would apply them. It leaves all other failures to the change itself.
-func refuseOtherPrograms(ctx context.Context, e *env) error {
-	if _, err := e.lookupd.Do(ctx, http.MethodGet, api.PathLivez, nil); errors.Is(err, client.ErrNotLookupd) {
-		return err
-	}
-	return nil
 }

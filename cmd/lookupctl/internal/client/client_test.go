@@ -86,3 +86,13 @@ func TestErrorNamesTheLimitOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowPeerStillGetsAWrite(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(freeze))
+	defer server.Close()
+	c := Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: 2 * time.Second}
+	if _, err := c.PrepareWrite(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

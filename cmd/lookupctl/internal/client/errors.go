@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -119,6 +120,10 @@ func explainFailures(errs []error) error {
 		next = "pass a name that is in the certificate with -a"
 	}
 	return fmt.Errorf("%w: %w; %s", ErrUntrusted, err, next)
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, errNoAnswer) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func isDNSTimeout(err error) bool {
