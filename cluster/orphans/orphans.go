@@ -145,7 +145,7 @@ func (d Duty) endGroups(ctx context.Context, groups []Group, empty map[registry.
 			continue
 		}
 		delete(empty, g.Peer)
-		d.Log.Warn("peer restarted or stayed down: removing its nsqds that have not reconnected",
+		d.Log.Warn("peer restarted or stayed down: removing the nsqds that have no other session",
 			"peer", g.Peer, "sessions", len(ends[g.Peer]), "before_epoch", g.Epoch)
 		done = d.End(ctx, ends[g.Peer]) && done
 	}

@@ -459,7 +459,7 @@ func checkOrphansOfPeer(_ Facts, p api.PeerStatus, report reportFunc) {
 		report(api.Finding{
 			What: text.Count(p.Orphans, "session of "+p.Name+" has no connection; it ends in ",
 				"sessions of "+p.Name+" have no connection; they end in ") + expiry.String(),
-			Impact: "nsqds that have not reconnected by then disappear from lookups", Next: next,
+			Impact: "an nsqd that is connected to no peer by then disappears from lookups", Next: next,
 		})
 	}
 }
