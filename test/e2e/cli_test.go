@@ -193,6 +193,11 @@ func TestDev(t *testing.T) {
 		}
 	}
 	eventually(t, func(context.Context) error { return statusIs(t, otherHTTP, 0, "Healthy.") })
+	out, _ = lookupctl(t, env, "dev", "kill", "a")
+	second, _ := lookupctl(t, env, "dev", "kill", "b")
+	if !strings.Contains(second, "lookups answer 503") {
+		t.Errorf("dev does not keep the default of -on-no-quorum:\n%s%s", out, second)
+	}
 
 	if err := dev.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)

@@ -393,6 +393,13 @@ func TestREADME(t *testing.T) {
 				t.Error(err)
 			}
 		}
+		// The tour has killed a. With the recommended settings, the last peer serves lookups on its own.
+		killed := example{commands: "./bin/lookupctl dev kill c | grep 'lookups return the last known nsqds'\n"}
+		must(t, w.run(killed))
+		eventually(t, func(context.Context) error { return statusIs(t, "127.0.0.1:4261", exitNoQuorum, "No quorum") })
+		if body := mustGet(t, "http://127.0.0.1:4261/lookup?topic=orders"); !strings.Contains(body, `"tcp_port":4150`) {
+			t.Errorf("the last peer does not return the nsqd: %s", body)
+		}
 		if err := dev.Stop(patience); err != nil {
 			t.Error(err)
 		}

@@ -178,8 +178,9 @@ func (c *cluster) kill(ctx context.Context, peer *supervisor.Peer) (string, erro
 		return fmt.Sprintf("  %s killed. No peer is up; nsqds and consumers keep what they know.", peer.Name()),
 			peer.Kill()
 	case len(survivors) <= len(c.peers.Peers)/2:
-		return fmt.Sprintf("  %s killed. No quorum: %d of %d peers up; lookups answer 503, nsqds stay connected.",
-			peer.Name(), len(survivors), len(c.peers.Peers)), peer.Kill()
+		lookups := lookupsWithoutQuorum(ctx, survivors[0])
+		return fmt.Sprintf("  %s killed. No quorum: %d of %d peers up; %s, nsqds stay connected.",
+			peer.Name(), len(survivors), len(c.peers.Peers), lookups), peer.Kill()
 	}
 	old, err := c.peers.WaitLeader(ctx)
 	if err != nil {
@@ -222,6 +223,25 @@ func (c *cluster) kill(ctx context.Context, peer *supervisor.Peer) (string, erro
 		said += "\n    wrong: " + example
 	}
 	return said, nil
+}
+
+// lookupsWithoutQuorum says how a peer responds to lookups while it has no quorum. It asks the peer, because the
+// setting may come from the environment or from a file.
+func lookupsWithoutQuorum(ctx context.Context, p *supervisor.Peer) string {
+	const statusTimeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var status api.Status
+	_ = p.GetJSON(ctx, api.PathStatus, &status) // After an error, the setting is unknown.
+	for _, peer := range status.Peers {
+		switch peer.OnNoQuorum { // All peers of dev have the same settings.
+		case api.NoQuorumStale:
+			return "lookups return the last known nsqds"
+		case api.NoQuorumError:
+			return "lookups answer 503"
+		}
+	}
+	return "lookups depend on -on-no-quorum"
 }
 
 // registrations returns the topics of each producer, as a peer sees them.
