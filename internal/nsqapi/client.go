@@ -89,6 +89,12 @@ func HasStatus(err error, status int) bool {
 	return ok && e.Status == status
 }
 
+// IsTCPPort reports whether an HTTP request has failed because it has reached the TCP port of an nsqd, an nsqlookupd or
+// a peer. All of them respond with E_BAD_PROTOCOL, which net/http only quotes in the text of its error.
+func IsTCPPort(err error) bool {
+	return err != nil && strings.Contains(err.Error(), `E_BAD_PROTOCOL"`)
+}
+
 // Map calls fn for all items concurrently, up to a limit, so that one hanging server does not delay
 // the others. It returns the results and errors in the order of the items.
 func Map[T, R any](items []T, fn func(T) (R, error)) ([]R, []error) {

@@ -117,6 +117,56 @@ func TestLookupctlChangesNothingAtAnNSQLookupd(t *testing.T) {
 	}
 }
 
+func TestLookupctlNamesAWrongPort(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, oldTCP, oldHTTP := w.nsqlookupd("old")
+	n, peer := w.nsqd("nsqd", oldTCP), w.cluster(1).Peers[0]
+	const definite, possible = "is a TCP port", "is that its HTTP port?"
+	peerPort := supervisor.Address(peer.Ports().Peer)
+	for command, want := range map[string]string{
+		"status -a " + peer.TCPAddress():                                   definite,
+		"topic create orders -a " + peer.TCPAddress():                      definite,
+		"leader transfer -a " + peer.TCPAddress():                          definite,
+		"topics -a " + n.id():                                              definite,
+		"topic create orders -a " + peerPort:                               possible,
+		"migrate plan --from " + oldHTTP + " --to " + peer.TCPAddress():    definite,
+		"migrate plan --from " + oldTCP + " --to " + peer.HTTPAddress():    "--from needs the HTTP port",
+		"migrate plan --from " + n.url("") + " --to " + peer.HTTPAddress(): "--from needs the HTTP port",
+	} {
+		out, err := w.shell(within(t, patience), "lookupctl "+command)
+		misleads := strings.Contains(out, `\x00`) || strings.Contains(out, "may have been applied")
+		if err == nil || !strings.Contains(out, want) || misleads {
+			t.Errorf("%s: %v, want %q in:\n%s", command, err, want, out)
+		}
+	}
+}
+
+func TestLookupctlAdvisesItsOwnCommands(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(3, stableLeader)
+	asked, needed, down := c.Peers[0], c.Peers[1], c.Peers[2]
+	lead(t, asked)
+	must(t, down.Kill())
+	for command, want := range map[string]string{
+		"peer remove nobody":                     "'lookupctl status' lists the peers",
+		"peer remove --dry-run " + needed.Name(): "--force removes this peer anyway",
+		"nsqd undrain nobody:1":                  "'lookupctl nsqd list' lists",
+		"nsqd address nobody:1 outside --remove": "'lookupctl nsqd address' lists",
+		"nsqd sessions --state nonsense":         "--state takes",
+		"log-level nonsense":                     "give debug",
+	} {
+		eventually(t, func(ctx context.Context) error { // The leader needs a moment to miss the peer that is down.
+			out, err := w.shell(ctx, "lookupctl -a "+asked.HTTPAddress()+" "+command)
+			if err == nil || !strings.Contains(out, want) || strings.Contains(out, "/v1/") {
+				return fmt.Errorf("%s: failed: %t, want %q in:\n%s", command, err != nil, want, out)
+			}
+			return nil
+		})
+	}
+}
+
 func TestLookupctlNamesAnUntrustedCertificate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

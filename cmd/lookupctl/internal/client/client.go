@@ -22,6 +22,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/tcp"
 )
@@ -250,7 +251,7 @@ func (c *Client) newRequest(ctx context.Context, method, address, path string, b
 	return request, nil
 }
 
-// attempt sends a request to one peer, and reports whether it got a connection. For a write, the
+// attempt sends a request to one peer, and reports whether it may have arrived. For a write, the
 // timeout covers only connecting: after that, it is too late to try another peer.
 func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Duration) (*http.Response, bool, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
@@ -288,6 +289,9 @@ func (c *Client) attempt(request *http.Request, peer endpoint, timeout time.Dura
 	response, err := send(transport)
 	if host := resolving.Load(); err != nil && host != nil && !connected.Load() {
 		return nil, false, dnsTimeout(*host)
+	}
+	if nsqapi.IsTCPPort(err) { // Such a server has not applied the request, so the next address may get it.
+		return nil, false, fmt.Errorf("%s %w", request.URL.Host, errTCPPort)
 	}
 	// A request that was refused with 403 changed nothing, so it is safe to retry in another way.
 	forbidden := func() bool { return err == nil && response.StatusCode == http.StatusForbidden }

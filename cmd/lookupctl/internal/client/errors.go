@@ -39,6 +39,9 @@ var ErrNoLeftovers = errors.New("only a cluster in format 8 can forget them: upg
 // errNoAnswer means that a peer or a name server has used up its share of the timeout.
 var errNoAnswer = errors.New("no answer in time")
 
+// errTCPPort means that an address has the port on which a server speaks NSQ's TCP protocol.
+var errTCPPort = errors.New("is a TCP port, not an HTTP port")
+
 // dnsTimeout returns the error for a request whose time has run out during a DNS lookup.
 func dnsTimeout(host string) error {
 	return &net.DNSError{Name: host, Err: errNoAnswer.Error(), IsTimeout: true}
@@ -60,11 +63,29 @@ var advice = map[string]string{
 		"Without the token, -a must be the peer's own name, an IP address or localhost, not a DNS alias",
 }
 
+// hints replaces those hints of the HTTP API that name its routes or query parameters. The keys are error codes.
+var hints = map[string]string{
+	api.CodePeerNotFound:  "'lookupctl status' lists the peers",
+	api.CodeAmbiguousName: "give the id in place of the name; 'lookupctl status -o wide' lists both",
+	api.CodeWouldLoseQuorum: "start the peers that are down, or remove one of them first; " +
+		"--force removes this peer anyway, and the cluster is then down until they return",
+	api.CodeNSQDNotFound:    "'lookupctl nsqd list' lists the nsqds; give the broadcast address and the TCP port",
+	api.CodeNoAddress:       "'lookupctl nsqd address' lists all",
+	api.CodeUnknownNetwork:  "'lookupctl nsqd address' lists the networks in which nsqds have addresses",
+	api.CodeInvalidAddress:  "'lookupctl nsqd address --help' shows the usage",
+	api.CodeLastAddress:     "finish the upgrade first, or move the consumers and then add --force",
+	api.CodeInvalidArgLevel: "give debug, info, warn, error or fatal",
+	api.CodeInvalidArgState: "--state takes open, suspended or orphan for nsqds, and none, lost, one or tombstoned " +
+		"for topics",
+	api.CodeTooManyWaits: "choose another peer with -a, or raise the limit",
+}
+
 // explain turns a response other than 200 into an error that says what to do.
 func explain(response *http.Response, body []byte) error {
 	request, peer := response.Request, response.Request.URL.Host
 	var e api.Error
 	_ = json.Unmarshal(body, &e) // If the body is not JSON, the status is reported.
+	e.Hint = cmp.Or(hints[e.Code], e.Hint)
 	// The routes of nsqlookupd have no code field. They put the code in the message or in a header.
 	switch code := cmp.Or(e.Code, e.Message, response.Header.Get(api.HeaderError)); {
 	case advice[code] != "":
@@ -106,8 +127,11 @@ func explain(response *http.Response, body []byte) error {
 func explainFailures(errs []error) error {
 	err := errors.Join(errs...)
 	if !isCertificateError(err) {
-		next := "is lookupd running there? -a names other addresses"
-		if slices.ContainsFunc(errs, isDNSTimeout) {
+		next := "is lookupd running there, and is that its HTTP port? -a names other addresses"
+		switch {
+		case errors.Is(err, errTCPPort):
+			next = "pass the HTTP port of a peer, which is 4161 by default"
+		case slices.ContainsFunc(errs, isDNSTimeout):
 			next = "DNS is slow or down: repair it, raise --timeout, or pass an IP address with -a"
 		}
 		return fmt.Errorf("no peer answers: %w; %s", err, next)

@@ -19,6 +19,9 @@ import (
 // nsqlookupds serve production, and each of their lookups walks the whole registry.
 const batchSize = 4
 
+// errWrongPort means that something responds at an address of --from, but not as an nsqlookupd does over HTTP.
+var errWrongPort = errors.New("wrong port: --from needs the HTTP port of an nsqlookupd, which is 4161 by default")
+
 // topicPair is one topic as both sides know it.
 type topicPair struct {
 	name         string
@@ -33,6 +36,9 @@ func (m *Migration) oldTopics(ctx context.Context) ([]string, error) {
 	lists, errs := nsqapi.Map(m.From, func(address string) ([]string, error) { return m.NSQ.Topics(ctx, address) })
 	m.sources = nil
 	for i, address := range m.From {
+		if nsqapi.IsTCPPort(errs[i]) || nsqapi.HasStatus(errs[i], http.StatusNotFound) {
+			errs[i] = errWrongPort
+		}
 		if errs[i] != nil {
 			m.Warn(fmt.Errorf("%s is left out: %w", address, errs[i]))
 		} else {
