@@ -176,6 +176,52 @@ func TestTokenAppliesToThePollsOfGoNSQ(t *testing.T) {
 	}
 }
 
+func TestConnectWaitsForNoSilentAddressOnceOneHasAccepted(t *testing.T) {
+	t.Parallel()
+	const probeTimeout = 2500 * time.Millisecond // A Connect that waits for a silent address takes at least this long.
+	for name, accepting := range map[string]string{
+		"a peer":                  newLookupd(t).URL,
+		"a peer without a quorum": serve(t, unavailable("NO_QUORUM")),
+		"nsqlookupd":              nsqlookupd(t, http.StatusOK, `{"producers":[]}`),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			began := time.Now()
+			mustConnect(t, newConsumer(t, nsq.NewConfig()), discovery.Options{}, accepting, hungPeer(t))
+			if took := time.Since(began); took >= probeTimeout {
+				t.Errorf("Connect took %v", took)
+			}
+		})
+	}
+}
+
+// Only the package's client adds Options.AuthSecret, so the token shows which client a poll has used.
+func TestRefusalDoesNotCountWithoutAClientOfTheProgram(t *testing.T) {
+	t.Parallel()
+	for name, delays := range map[string]struct{ refusal, acceptance time.Duration }{
+		"the refusal comes first": {acceptance: 300 * time.Millisecond},
+		"the refusal comes last":  {refusal: 300 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			state, tokens := newLookupd(t), make(chan string, 100)
+			lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if isPollOfGoNSQ(r) {
+					tokens <- r.Header.Get("Authorization")
+				}
+				delayed(delays.acceptance, state.Config.Handler)(w, r)
+			}))
+			t.Cleanup(lookupd.Close)
+			refusing := serve(t, delayed(delays.refusal, http.NotFoundHandler()))
+			options := discovery.Options{AuthSecret: "for-lookupd"}
+			mustConnect(t, newConsumer(t, nsq.NewConfig()), options, markedAddress(lookupd), refusing)
+			if got := receive(t, tokens, "a poll"); got != "Bearer for-lookupd" {
+				t.Errorf("the poll has the token %q", got)
+			}
+		})
+	}
+}
+
 // tokenTransport is a program's own way to send a token.
 type tokenTransport struct{}
 

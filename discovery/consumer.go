@@ -24,11 +24,12 @@ const firstPollTimeout = time.Second
 //
 // go-nsq goes on polling, which also finds the nsqds of any nsqlookupd among the addresses. Its polls get the package's
 // HTTP client and Options.AuthSecret if Options.Client is set, or if during Connect an address accepts the default
-// client and none refuses it. Otherwise go-nsq keeps the client that it has, and a hung peer can delay Consumer.Stop by
-// up to three times the config's LookupdPollTimeout.
+// client. Otherwise go-nsq keeps the client that it has, and a hung peer can delay Consumer.Stop by up to three times
+// the config's LookupdPollTimeout.
 //
-// An address that is down during Connect cannot refuse. So if one needs a client that the program has given to
-// Consumer.SetLookupdHttpClient, pass that to ConnectWith too.
+// If the program has given a client to Consumer.SetLookupdHttpClient, pass that to ConnectWith too. Otherwise Connect
+// waits up to 2.5 s for all addresses, and replaces that client if one accepts the default client and none refuses it.
+// An address that is down during Connect cannot refuse.
 func Connect(consumer *nsq.Consumer, topic string, lookupds ...string) error {
 	return ConnectWith(consumer, topic, Options{}, lookupds...)
 }
@@ -69,7 +70,7 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 	}()
 
 	pollCtx, cancelPolls := context.WithCancel(untilStop)
-	if options.Client != nil || canReplacePollClient(addresses, topic) {
+	if options.Client != nil || canReplacePollClient(consumer, addresses, topic) {
 		transport := &pollTransport{ctx: pollCtx, addresses: addresses}
 		consumer.SetLookupdHttpClient(&http.Client{Transport: transport})
 	}

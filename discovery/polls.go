@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"reflect"
 	"time"
 
 	nsq "github.com/nsqio/go-nsq"
@@ -71,31 +72,61 @@ func poll(e endpoint, request *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// canReplacePollClient reports whether the default client works for go-nsq's polls. The program may have given go-nsq
-// a client with a CA, a token or a proxy, and go-nsq offers no way to find out. So each address gets a lookup with the
-// default client: one must accept it, and none may refuse it.
-func canReplacePollClient(addresses []*address, topic string) bool {
+// canReplacePollClient reports whether the default client works for go-nsq's polls. Each address gets a lookup with
+// that client, and one must accept it. If the program may have given go-nsq a client with a CA, a token or a proxy,
+// none may refuse it either. Otherwise a refusal does not count, because go-nsq's client would get it too.
+func canReplacePollClient(consumer *nsq.Consumer, addresses []*address, topic string) bool {
 	if !nsq.IsValidTopicName(topic) {
 		return false // No lookup would be like go-nsq's.
 	}
+	refusalsCount := mayHaveOwnClient(consumer)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), idleTimeout, errTimeout)
 	defer cancel()
+	probe := func(ctx context.Context, e endpoint, topic string) source {
+		attempt := openLookup(ctx, e, topic)
+		if isAcceptance(attempt.err) && !refusalsCount {
+			cancel() // The search may otherwise wait for a silent IP address of the same name.
+		}
+		return attempt
+	}
 	searches := make(chan search, len(addresses))
 	for _, a := range addresses {
-		go func() { searches <- findSource(ctx, a.endpoints(ctx), openLookup, topic) }()
+		go func() {
+			// The watcher shares the result of the DNS query, so the end of the probe must not make that fail.
+			endpoints := a.endpoints(context.WithoutCancel(ctx))
+			searches <- findSource(ctx, endpoints, probe, topic)
+		}()
 	}
+
 	var accepted, refused bool
 	for range addresses {
 		for _, attempt := range (<-searches).attempts {
-			switch code := errorCodeOf(attempt.err); {
-			case attempt.err == nil, code == codeNoQuorum, code == codeNotReady:
-				accepted = true // A peer checks the token before it finds that it cannot read.
-			case isDialError(attempt.err), errors.Is(attempt.err, errTimeout), code == codeOverloaded:
-				// The server has not looked at the request, so this says nothing about the client.
-			default:
-				refused = true
-			}
+			accepted = accepted || isAcceptance(attempt.err)
+			refused = refused || isRefusal(attempt.err)
+		}
+		if accepted && !refusalsCount {
+			return true
 		}
 	}
 	return accepted && !refused
+}
+
+// isAcceptance reports whether the result of a lookup shows that the server accepts the client. A peer checks the token
+// before it finds that it cannot read.
+func isAcceptance(err error) bool {
+	code := errorCodeOf(err)
+	return err == nil || code == codeNoQuorum || code == codeNotReady
+}
+
+// isRefusal reports whether a server has looked at a lookup, and has not accepted it.
+func isRefusal(err error) bool {
+	wasNotExamined := isDialError(err) || errors.Is(err, errTimeout) || errorCodeOf(err) == codeOverloaded
+	return !wasNotExamined && !isAcceptance(err)
+}
+
+// mayHaveOwnClient reports whether the program may have called Consumer.SetLookupdHttpClient. go-nsq has no method that
+// tells, so this reads its private field. If a version of go-nsq lacks that field, every consumer may have a client.
+func mayHaveOwnClient(consumer *nsq.Consumer) bool {
+	client := reflect.ValueOf(consumer).Elem().FieldByName("lookupdHttpClient")
+	return !client.IsValid() || !client.IsZero()
 }
