@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -116,6 +117,37 @@ func TestConnectReturnsWhileAllPeersHang(t *testing.T) {
 	mustConnect(t, consumer, discovery.Options{Client: &http.Client{}}, peer)
 	consumer.Stop()
 	receive(t, consumer.StopChan, "the consumer to stop")
+}
+
+// go-nsq's first poll skips an nsqd that the package is dialing, and go-nsq can panic if it is stopped during a dial.
+func TestConnectWaitsForItsOwnDialUpToALimit(t *testing.T) {
+	t.Parallel()
+	const limit = 250 * time.Millisecond
+	for name, handshake := range map[string]time.Duration{
+		"the nsqd is slow": limit / 5,
+		"the nsqd hangs":   2 * testTimeout,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dialing := make(chan struct{})
+			noteDial := sync.OnceFunc(func() { close(dialing) })
+			state := newLookupd(t, newNSQD(t, func() { noteDial(); time.Sleep(handshake) }).address)
+			lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if isPollOfGoNSQ(r) {
+					<-dialing
+				}
+				state.Config.Handler.ServeHTTP(w, r)
+			}))
+			t.Cleanup(lookupd.Close)
+			t.Cleanup(noteDial)
+			consumer, began := newConsumer(t, nsq.NewConfig()), time.Now()
+			mustConnect(t, consumer, discovery.Options{}, markedAddress(lookupd))
+			isConnected := consumer.Stats().Connections > 0
+			if took := time.Since(began); !isConnected && took < limit {
+				t.Errorf("Connect has returned after %v, during its dial", took)
+			}
+		})
+	}
 }
 
 // Only go-nsq's polls list the nsqd, and each one that reaches the slow peer follows one that has timed out.

@@ -32,11 +32,13 @@ const (
 // connector dials again only once a fresh lookup has listed the nsqd. Even that listing may still be the old process's,
 // so it is suspect until a lookup has omitted the nsqd, or until suspicionTimeout has passed.
 //
-// Only the goroutine in run accesses the fields. The others report to it through the channels.
+// Only the goroutine in run changes the fields, apart from running and dials. The others report to it through the
+// channels.
 type connector struct {
 	consumer *nsq.Consumer
 	watcher  *Watcher
 	running  sync.WaitGroup
+	dials    dialCounter
 	dialed   chan dialResult
 	lookedUp chan lookupResult
 
@@ -255,15 +257,29 @@ func (c *connector) scheduleRedial() {
 func (c *connector) dial(nsqds []*listing, isRetry bool) {
 	for i, n := range nsqds {
 		n.dialing = true
+		if i == 0 || isRetry {
+			c.startDial(n, isRetry)
+			continue
+		}
 		c.start(func() {
-			if i > 0 && !isRetry {
-				sleep(n.ctx, rand.N(dialSpread))
-			}
-			if n.ctx.Err() == nil {
-				send(n.ctx, c.dialed, dialResult{n, isRetry, connectToNSQD(c.consumer, n.address)})
-			}
+			sleep(n.ctx, rand.N(dialSpread))
+			c.startDial(n, isRetry)
 		})
 	}
+}
+
+// startDial counts a dial before its goroutine runs, so that Connect cannot miss one that is about to begin.
+//
+// A dial does not count while it waits for its turn in dialSpread. go-nsq's first poll usually connects to that nsqd
+// meanwhile, so Connect would wait for nothing. If the consumer is stopped before that turn, go-nsq refuses the dial.
+func (c *connector) startDial(n *listing, isRetry bool) {
+	c.dials.begin()
+	c.start(func() {
+		defer c.dials.end()
+		if n.ctx.Err() == nil {
+			send(n.ctx, c.dialed, dialResult{n, isRetry, connectToNSQD(c.consumer, n.address)})
+		}
+	})
 }
 
 func (c *connector) start(task func()) {

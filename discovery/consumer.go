@@ -10,8 +10,12 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
-// firstPollTimeout is how long Connect waits for go-nsq's first poll, which then goes on in the background.
-const firstPollTimeout = time.Second
+const (
+	// firstPollTimeout is how long Connect waits for go-nsq's first poll, which then goes on in the background.
+	firstPollTimeout = time.Second
+	// firstDialTimeout is how long Connect then waits for the package's own dials, which also go on.
+	firstDialTimeout = 250 * time.Millisecond
+)
 
 // Connect replaces consumer.ConnectToNSQLookupds. The consumer then connects to a new nsqd within milliseconds, instead
 // of at go-nsq's next poll, up to a minute later. Call it after AddHandler, with the consumer's topic. Consumer.Stop
@@ -57,6 +61,8 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 		consumer.ChangeMaxInFlight(0)
 	}()
 	ctx, cancel := context.WithCancel(untilStop)
+	watcher := &Watcher{topic: topic, addresses: addresses, filter: options.Filter, logger: options.Logger}
+	connector := newConnector(consumer, watcher)
 	go func() {
 		defer cancel()
 		if !nsq.IsValidTopicName(topic) { // This is no error, because go-nsq polls for the consumer's own topic.
@@ -65,8 +71,7 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 			}
 			return
 		}
-		watcher := &Watcher{topic: topic, addresses: addresses, filter: options.Filter, logger: options.Logger}
-		newConnector(consumer, watcher).run(ctx)
+		connector.run(ctx)
 	}()
 
 	pollCtx, cancelPolls := context.WithCancel(untilStop)
@@ -89,8 +94,11 @@ func ConnectWith(consumer *nsq.Consumer, topic string, options Options, lookupds
 	}
 	if err != nil {
 		cancel()
+		return err
 	}
-	return err
+	// The poll skips an nsqd that the connector is dialing, and go-nsq can panic if it is stopped during a dial.
+	connector.dials.wait(firstDialTimeout)
+	return nil
 }
 
 // isStopping reports whether Consumer.Stop has been called. go-nsq reveals that only in the error with which it refuses
