@@ -125,6 +125,7 @@ func (c *Conn) Send(r *Request) {
 	defer c.mu.Unlock()
 	if !c.isWaitingLocked() {
 		c.noteProgressLocked()
+		c.progress.lastSample = nil
 	}
 	c.queued = append(c.queued, r)
 	c.wakeWriterLocked()

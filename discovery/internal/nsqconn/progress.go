@@ -25,8 +25,10 @@ type progress struct {
 	last          time.Time // last is the time of the last progress, or when the wait began.
 	stallReported bool
 
-	delivered int64     // delivered is the socket's count at the last sample.
-	moved     time.Time // moved is when that count last changed, or when the wait began.
+	// lastSample is nil until the first sample of a wait. One from before the wait would make the bytes of earlier
+	// requests count as a move of this one.
+	lastSample *sample
+	moved      time.Time // moved is when the upload last moved, or when the wait began.
 }
 
 // Stalled reports whether the connection has waited for StallTimeout without progress.
@@ -81,15 +83,15 @@ func (c *Conn) sampleUploadLocked() {
 	if p.socket == nil {
 		return
 	}
-	delivered, isAll := p.socket.delivered()
-	hasMoved := delivered != p.delivered
-	p.delivered = delivered
-	isUploadingOldest := len(c.inFlight) > 0 && delivered < c.inFlight[0].uploadEnd
+	current := p.socket.sample()
+	hasMoved := current.hasMovedSince(p.lastSample)
+	p.lastSample = &current
+	isUploadingOldest := len(c.inFlight) > 0 && current.delivered < c.inFlight[0].uploadEnd
 	timeout := minWriteTimeout
 	if isUploadingOldest {
 		timeout = max(timeout, c.config.WriteTimeout)
 	}
-	if hasMoved || isAll {
+	if hasMoved || current.isAllDelivered {
 		p.moved = time.Now()
 	}
 	switch {
@@ -98,7 +100,7 @@ func (c *Conn) sampleUploadLocked() {
 		c.noteProgressLocked()
 	case time.Since(p.moved) >= timeout:
 		c.interrupt()
-	case !isAll && c.uplink.IsBusyFor(c) && !p.stallReported:
+	case !current.isAllDelivered && c.uplink.IsBusyFor(c) && !p.stallReported:
 		p.last = time.Now()
 	}
 }

@@ -18,6 +18,7 @@ type socket struct {
 	net.Conn
 	readTimeout time.Duration // readTimeout is 0 for none.
 	sent        atomic.Int64  // sent includes the write that is in progress.
+	writing     atomic.Bool   // writing is true during Write.
 }
 
 func dial(ctx context.Context, address string, config *nsq.Config) (*socket, error) {
@@ -44,6 +45,8 @@ func (s *socket) Read(p []byte) (int, error) {
 }
 
 func (s *socket) Write(p []byte) (written int, _ error) {
+	s.writing.Store(true)
+	defer s.writing.Store(false)
 	for written < len(p) {
 		size := min(len(p)-written, maxWriteSize)
 		s.sent.Add(int64(size))
@@ -56,9 +59,26 @@ func (s *socket) Write(p []byte) (written int, _ error) {
 	return written, nil
 }
 
-// delivered returns how many bytes nsqd's host has acknowledged, and whether that is all of them. The count can be too
-// high by the write that is in progress. Where the kernel does not tell, it is the number of sent bytes.
-func (s *socket) delivered() (count int64, isAll bool) {
+// sample is the state of a socket's upload at one moment.
+type sample struct {
+	// delivered is how many bytes nsqd's host has acknowledged. During a write, it is too high by what the kernel has
+	// not taken yet. Where the kernel does not tell, it is the number of sent bytes.
+	delivered      int64
+	isAllDelivered bool
+	isWriting      bool
+}
+
+func (s *socket) sample() sample {
 	pending := unacknowledgedBytes(s.Conn)
-	return s.sent.Load() - pending, pending == 0
+	return sample{delivered: s.sent.Load() - pending, isAllDelivered: pending == 0, isWriting: s.writing.Load()}
+}
+
+// hasMovedSince reports whether nsqd's host has acknowledged bytes since an earlier sample, which may be nil.
+func (s sample) hasMovedSince(earlier *sample) bool {
+	if earlier == nil {
+		return false
+	}
+	// A write that has begun to block raises the count without any acknowledgement.
+	hasBegunToBlock := s.isWriting && !earlier.isWriting
+	return s.delivered != earlier.delivered && !hasBegunToBlock
 }
