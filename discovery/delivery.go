@@ -26,6 +26,7 @@ const hedgeInterval = time.Second
 // the next one, because it may still succeed. Only the goroutine in run accesses the fields.
 type delivery struct {
 	message  message
+	began    time.Time
 	wake     chan struct{} // wake receives a value when an attempt is done or stalls.
 	attempts []*attempt    // attempts has those that are open, oldest first.
 
@@ -47,7 +48,7 @@ type attempt struct {
 }
 
 func newDelivery(m message) *delivery {
-	return &delivery{message: m, wake: make(chan struct{}, 1), connectBudget: 1}
+	return &delivery{message: m, began: time.Now(), wake: make(chan struct{}, 1), connectBudget: 1}
 }
 
 // run returns nil once an nsqd has taken the message. It retries until the message is refused for good, ctx is done, or
@@ -57,6 +58,9 @@ func (d *delivery) run(ctx context.Context, p *pool) error {
 	var roundEnd, hedgeDue <-chan time.Time
 	for {
 		if isFinal, err := d.collectResults(); isFinal {
+			if err == nil {
+				p.quick.notePublished(d)
+			}
 			return err
 		}
 		if err := ctx.Err(); err != nil {
@@ -87,7 +91,7 @@ func (d *delivery) run(ctx context.Context, p *pool) error {
 			d.startNextRound()
 		case <-hedgeDue:
 			hedgeDue = time.After(hedgeInterval)
-			if d.isQueued() {
+			if d.needsHedge(ctx, p) {
 				p.hedge(d)
 			}
 		}
@@ -132,12 +136,37 @@ func (d *delivery) needsAttempt() bool {
 	return !slices.ContainsFunc(d.attempts, func(a *attempt) bool { return !a.conn.Stalled() })
 }
 
-// isQueued reports whether the message waits behind others on a connection that moves. If it is the oldest on such a
-// connection, it is being uploaded or is about to get its response, and a copy would only compete with it.
-func (d *delivery) isQueued() bool {
-	isNext := func(a *attempt) bool { return a.conn.IsOldest(&a.request) && !a.conn.Stalled() }
-	return !d.needsAttempt() && !slices.ContainsFunc(d.attempts, isNext)
+// needsHedge reports whether a copy could help a message whose connection moves, but has not delivered it yet.
+func (d *delivery) needsHedge(ctx context.Context, p *pool) bool {
+	switch {
+	case d.needsAttempt():
+		return false // No connection moves, so run looks for any other nsqd.
+	case d.isLate(ctx) && p.quick.hasOvertaken(d):
+		return true // The message may miss its deadline, and the uplink is not what is slow.
+	case d.isNext():
+		return false // A copy would only compete with it.
+	default:
+		// The message is queued behind others. If the uplink is busy, a copy would only add to that.
+		return !p.uplink.IsBusyFor(d.lastConn())
+	}
 }
+
+// isLate reports whether the message has used half of the time until its deadline.
+func (d *delivery) isLate(ctx context.Context) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	return hasDeadline && time.Until(deadline) <= time.Since(d.began)
+}
+
+// isNext reports whether the message is the oldest on a connection that moves. It is then being uploaded, or is about
+// to get its response.
+func (d *delivery) isNext() bool {
+	return slices.ContainsFunc(d.attempts, func(a *attempt) bool {
+		return a.conn.IsOldest(&a.request) && !a.conn.Stalled()
+	})
+}
+
+// lastConn returns the connection of the latest open attempt, of which there must be one.
+func (d *delivery) lastConn() *nsqconn.Conn { return d.attempts[len(d.attempts)-1].conn }
 
 // hasFailedAttempt reports whether an nsqd has failed or refused the message, or has left it without a response.
 func (d *delivery) hasFailedAttempt() bool {

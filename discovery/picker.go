@@ -46,16 +46,15 @@ func (p *pool) send(d *delivery) (changed <-chan struct{}, _ error) {
 	return nil, nil
 }
 
-// hedge adds an attempt to a delivery that is queued at a slow nsqd, if another nsqd has less than half of the load.
-// If all are equally slow, or the uplink is busy, a copy of the message would only add to that.
+// hedge adds an attempt to a delivery that waits for a slow nsqd, if another nsqd has less than half of the load.
+// If all are equally slow, a copy of the message would only add to that.
 func (p *pool) hedge(d *delivery) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	conn := d.attempts[len(d.attempts)-1].conn
-	if p.isClosed() || p.uplink.IsBusyFor(conn) {
+	if p.isClosed() {
 		return
 	}
-	load := conn.Load()
+	load := d.lastConn().Load()
 	isBetter := func(t *target) bool { return 2*t.load() < load && p.isEligibleLocked(t, d) }
 	needsTest := func(t *target) bool { return t.load() == 0 && isBetter(t) }
 	for _, zone := range p.groups.zones() {

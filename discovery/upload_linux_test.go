@@ -1,9 +1,12 @@
 package discovery_test
 
 import (
+	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -80,6 +83,67 @@ func TestMovingUploadIsNotCopied(t *testing.T) {
 		if n.State != discovery.StateReady {
 			t.Errorf("%s is %s: %v", n.Address, n.State, n.Err)
 		}
+	}
+}
+
+// slowUploadSize is a size whose upload over a slowLink takes twice as long as discovery.PublishTimeout.
+const slowUploadSize = 20 * slowLinkRate
+
+// startSlowUpload publishes a message over a slowLink, and then makes a second nsqd with a fast link ready. It returns
+// that nsqd, and a channel for the result of the message.
+func startSlowUpload(t *testing.T, timeout time.Duration) (*discovery.Producer, *fakeNSQD, <-chan error) {
+	t.Helper()
+	slow, fast := newNSQD(t, nil), newNSQD(t, nil)
+	link := newSlowLink(t, slow)
+	lookupd := newLookupd(t, link.address)
+	p := newProducer(t, discovery.Options{MaxMessageSize: slowUploadSize}, lookupd.URL)
+	publishUntil(t, p, discovery.StateReady, link.address)
+
+	before, result := slow.attemptCount(), make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		result <- p.PublishContext(ctx, "orders", make([]byte, slowUploadSize))
+	}()
+	eventually(t, "the upload has begun", func() bool { return slow.attemptCount() > before })
+	lookupd.Set("orders", link.address, fast.address)
+	awaitState(t, p, discovery.StateIdle, fast.address)
+	publishUntil(t, p, discovery.StateReady, fast.address)
+	return p, fast, result
+}
+
+// publishUntilResult publishes messages of a size until there is a result, which it returns.
+func publishUntilResult(t *testing.T, p *discovery.Producer, size int, result <-chan error) error {
+	t.Helper()
+	for {
+		if err := p.Publish("orders", make([]byte, size)); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case err := <-result:
+			return err
+		case <-time.After(time.Second / 2):
+		}
+	}
+}
+
+func TestOvertakenUploadIsCopiedBeforeItsDeadline(t *testing.T) {
+	t.Parallel()
+	p, _, result := startSlowUpload(t, discovery.PublishTimeout)
+	if err := publishUntilResult(t, p, slowUploadSize*2/3, result); err != nil {
+		t.Error(err)
+	}
+}
+
+// A small message is also quick on a link that is too slow for the large one, so it does not show a better way.
+func TestUploadIsNotCopiedForMuchSmallerMessagesThatOvertakeIt(t *testing.T) {
+	t.Parallel()
+	p, fast, result := startSlowUpload(t, 5*time.Second)
+	if err := publishUntilResult(t, p, slowUploadSize/100, result); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want a timeout", err)
+	}
+	if slices.ContainsFunc(fast.received(), func(body string) bool { return len(body) == slowUploadSize }) {
+		t.Error("the message was copied")
 	}
 }
 

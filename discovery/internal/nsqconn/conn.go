@@ -18,6 +18,10 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 )
 
+// LargeSize is the size in bytes from which the upload of a command is worth following. A smaller one takes only a few
+// packets.
+const LargeSize = 8 << 10
+
 // Callbacks report the changes of a connection before its requests learn of them. They may call the methods of Conn.
 type Callbacks struct {
 	// OnEstablished is called when the handshake has succeeded.
@@ -46,8 +50,7 @@ type Request struct {
 	uploadEnd int64
 }
 
-// isLarge reports whether the upload of the command is worth following. A smaller one takes only a few packets.
-func (r *Request) isLarge() bool { return len(r.Command) >= 8<<10 }
+func (r *Request) isLarge() bool { return len(r.Command) >= LargeSize }
 
 func (r *Request) wake() {
 	select {
