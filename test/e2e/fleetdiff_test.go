@@ -70,10 +70,12 @@ func TestFleetDifferential(t *testing.T) {
 	})
 }
 
+const defaultSeedCount = 8
+
 // seedCount returns how many consecutive seeds to run. A seed that is named on the command line runs alone, unless
 // -seeds asks for more.
 func seedCount() int {
-	count := 8
+	count := defaultSeedCount
 	flag.Visit(func(f *flag.Flag) {
 		if f.Name == "seed" && *seedFlag != 0 {
 			count = 1

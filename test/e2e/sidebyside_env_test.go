@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // requestKind is what a proxy's rules can tell apart.
@@ -78,6 +79,7 @@ const (
 	outageClosed  peerOutage = "closed port"
 	outageHung    peerOutage = "hung"
 	outageGateway peerOutage = "502"
+	outageDropped peerOutage = "dropped packets"
 )
 
 // addressPlan describes one address of the clients. All but its key apply only once the faults have begun.
@@ -98,6 +100,11 @@ func (a addressPlan) passes(kinds ...requestKind) bool {
 	return a.Outage == outageNone && slices.ContainsFunc(kinds, isOpen)
 }
 
+// respondsAtOnce reports whether a lookup reaches the server without a delay, also right after the faults have begun.
+func (a addressPlan) respondsAtOnce() bool {
+	return a.Outage == outageNone && a.Delay == 0 && a.Blocked[requestLookup] == 0
+}
+
 // clientEnvironment is what one seed of TestDiscoverySideBySide has drawn.
 type clientEnvironment struct {
 	Addresses  []addressPlan
@@ -106,6 +113,7 @@ type clientEnvironment struct {
 	Token      bool
 	OwnClient  bool // OwnClient means that the program has an HTTP client that adds a key.
 	PassClient bool // PassClient means that consumers also pass that client as Options.Client.
+	Dozen      bool // Dozen means that a program with a dozen consumers starts during the faults.
 }
 
 func drawClientEnvironment(seed uint64) clientEnvironment {
@@ -153,7 +161,25 @@ func drawClientEnvironment(seed uint64) clientEnvironment {
 		}
 		env.Addresses = append(env.Addresses, a)
 	}
+	for peer, outage := range env.Outages {
+		if outage != outageNone && chance(50) {
+			env.dropPacketsOf(peer, random)
+		}
+	}
+	// go-nsq's first poll goes to the first address. If that is slow, a dozen plain consumers need a minute to start.
+	env.Dozen = env.hasQuorum() && env.Addresses[0].respondsAtOnce()
 	return env
+}
+
+// dropPacketsOf switches off the host of a peer, and gives its address to the clients if they do not have it yet.
+func (e *clientEnvironment) dropPacketsOf(peer int, random *rand.Rand) {
+	e.Outages[peer] = outageDropped
+	i := slices.IndexFunc(e.Addresses, func(a addressPlan) bool { return a.Peer == peer })
+	if i < 0 {
+		i = random.IntN(len(e.Addresses) + 1)
+		e.Addresses = slices.Insert(e.Addresses, i, addressPlan{Peer: peer})
+	}
+	e.Addresses[i].Outage = outageDropped
 }
 
 func (e clientEnvironment) hasQuorum() bool {
@@ -168,6 +194,20 @@ func (e clientEnvironment) peerPasses(kinds ...requestKind) bool {
 
 func (e clientEnvironment) nsqlookupdPasses(kind requestKind) bool {
 	return slices.ContainsFunc(e.Addresses, func(a addressPlan) bool { return a.isNSQLookupd() && a.passes(kind) })
+}
+
+// A change of drawClientEnvironment gives the seeds other environments, and CI must keep meeting this one.
+func TestDefaultSeedsStartADozenConsumersWhilePacketsAreDropped(t *testing.T) {
+	t.Parallel()
+	isDropped := func(a addressPlan) bool { return a.Outage == outageDropped }
+	for i := range uint64(defaultSeedCount) {
+		env := drawClientEnvironment(testutil.DefaultSeed + i)
+		// With a client of its own, the program passes Options.Client, and Connect probes no address.
+		if env.Dozen && !env.OwnClient && slices.ContainsFunc(env.Addresses, isDropped) {
+			return
+		}
+	}
+	t.Error("no default seed of TestDiscoverySideBySide draws both")
 }
 
 // keyTransport is the program's own HTTP client.
@@ -196,8 +236,10 @@ func startPlannedProxy(t *testing.T, plan addressPlan, server string) *plannedPr
 	forward.Transport, forward.ErrorLog = &http.Transport{DisableKeepAlives: true}, log.New(io.Discard, "", 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	p := &plannedProxy{plan: plan, forward: forward, endRequests: cancel}
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // lab.DropPackets needs plain TCP.
 	// A port that a closed proxy has released must not be given to the server of another seed.
-	listener, err := net.Listen("tcp", testutil.FreeAddress(t))
+	listener, err := config.Listen(ctx, "tcp", testutil.FreeAddress(t))
 	must(t, err)
 	p.Server = &httptest.Server{Listener: listener, Config: &http.Server{
 		Handler: p, BaseContext: func(net.Listener) context.Context { return ctx },
@@ -207,7 +249,10 @@ func startPlannedProxy(t *testing.T, plan addressPlan, server string) *plannedPr
 	return p
 }
 
-func (p *plannedProxy) beginFaults() {
+func (p *plannedProxy) beginFaults(t *testing.T) {
+	if p.plan.Outage == outageDropped {
+		must(t, lab.DropPackets(p.Listener.(*net.TCPListener)))
+	}
 	p.faultsBegan.Store(new(time.Now()))
 	p.CloseClientConnections()
 	if p.plan.Outage == outageClosed {
@@ -225,10 +270,12 @@ func (p *plannedProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	began := p.faultsBegan.Load()
 	hasRecovered := began != nil && p.plan.Briefly && time.Since(*began) > briefFault
 	blocked := p.plan.Blocked[kindOfRequest(r)]
+	// The kernel may have accepted a connection just before it began to drop packets.
+	isSilent := p.plan.Outage == outageHung || p.plan.Outage == outageDropped
 	switch {
 	case p.plan.WithoutKey != 0 && r.Header.Get(keyHeader) == "":
 		p.plan.WithoutKey.ServeHTTP(w, r)
-	case began != nil && p.plan.Outage == outageHung:
+	case began != nil && isSilent:
 		obstacleBuffer.ServeHTTP(w, r)
 	case began == nil, hasRecovered:
 		p.forward.ServeHTTP(w, r)

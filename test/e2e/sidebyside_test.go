@@ -30,7 +30,8 @@ const (
 
 // TestDiscoverySideBySide runs clients of package discovery beside those of plain go-nsq, in an environment that each
 // seed draws. Whatever the plain ones find or deliver, the package's must too, and a publisher must not forget a drain.
-// Some clients start before the faults, and the others during them.
+// Some clients start before the faults, and the others during them. A program with a dozen consumers must not take much
+// longer to start than with plain go-nsq.
 func TestDiscoverySideBySide(t *testing.T) {
 	t.Parallel()
 	first := testutil.Seed(t, *seedFlag)
@@ -51,6 +52,9 @@ func TestDiscoverySideBySide(t *testing.T) {
 		s.beginFaults()
 		lateProducer := s.newProducer()
 		consumers = append(consumers, s.startConsumers("late")...)
+		if env.Dozen {
+			consumers = append(consumers, s.compareStartOfADozen()...)
+		}
 		added := s.startNSQD("added", true)
 		s.compareConsumers(consumers, added, s.startNSQD("unmigrated", false))
 		s.comparePublishers(lateProducer)
@@ -118,7 +122,7 @@ func (s *sideBySide) beginFaults() {
 		}
 	}
 	for _, proxy := range s.proxies {
-		proxy.beginFaults()
+		proxy.beginFaults(s.t)
 	}
 	for i, p := range s.cluster.Peers {
 		if s.env.Outages[i] != outageNone {
@@ -162,20 +166,22 @@ type sideConsumer struct {
 	seldomPolls bool
 }
 
+func (s *sideBySide) newSideConsumer(channel string, pollInterval time.Duration, secret string) sideConsumer {
+	c := newConsumer(s.t, lab.ConsumerConfig{
+		Topic: "orders", Channel: channel, PollInterval: pollInterval,
+		Configure: func(config *nsq.Config) { config.LookupdPollTimeout, config.AuthSecret = plainTimeout, secret },
+	})
+	if client := s.ownClient(); client != nil {
+		c.SetLookupdHttpClient(client)
+	}
+	return sideConsumer{Consumer: c, channel: channel, seldomPolls: pollInterval == 0}
+}
+
 // startConsumers starts a plain consumer, the same one with Connect, and one that relies on the package alone.
 func (s *sideBySide) startConsumers(prefix string) []sideConsumer {
-	newSideConsumer := func(name string, pollInterval time.Duration, secret string) sideConsumer {
-		c := newConsumer(s.t, lab.ConsumerConfig{
-			Topic: "orders", Channel: prefix + "-" + name, PollInterval: pollInterval,
-			Configure: func(config *nsq.Config) { config.LookupdPollTimeout, config.AuthSecret = plainTimeout, secret },
-		})
-		if client := s.ownClient(); client != nil {
-			c.SetLookupdHttpClient(client)
-		}
-		return sideConsumer{Consumer: c, channel: prefix + "-" + name, seldomPolls: pollInterval == 0}
-	}
-	connected, watching := newSideConsumer("connect", time.Second, s.token()), newSideConsumer("watch", 0, "")
-	plain := newSideConsumer("plain", time.Second, s.token())
+	plain := s.newSideConsumer(prefix+"-plain", time.Second, s.token())
+	connected := s.newSideConsumer(prefix+"-connect", time.Second, s.token())
+	watching := s.newSideConsumer(prefix+"-watch", 0, "")
 
 	// The watching consumer passes all that it has, and the other one as little as the README allows.
 	complete, minimal := discovery.Options{Client: s.ownClient(), AuthSecret: s.token()}, discovery.Options{}
@@ -194,6 +200,36 @@ func (s *sideBySide) startConsumers(prefix string) []sideConsumer {
 	connecting.Wait()
 	must(s.t, errors.Join(errs[:]...))
 	return []sideConsumer{plain, connected, watching}
+}
+
+// compareStartOfADozen connects a dozen consumers one after the other, as a service does when it starts. Each follows a
+// plain one, so that both kinds meet the same load of the machine. It returns those of the package.
+func (s *sideBySide) compareStartOfADozen() (consumers []sideConsumer) {
+	const (
+		dozen = 12
+		// maxExtraTime is more than the 1.25 s for which Connect may wait for go-nsq's first poll and for its own
+		// dials. A Connect that waits for a silent address takes 2.5 s.
+		maxExtraTime = dozen * 1500 * time.Millisecond
+	)
+	options := discovery.Options{Client: s.ownClient(), AuthSecret: s.token()}
+	var plainTook, connectTook time.Duration
+	for i := range dozen {
+		plain := s.newSideConsumer(fmt.Sprint("dozen-plain-", i), 0, s.token())
+		began := time.Now()
+		must(s.t, plain.ConnectToNSQLookupds(s.addresses))
+		plainTook += time.Since(began)
+
+		connected := s.newSideConsumer(fmt.Sprint("dozen-connect-", i), 0, s.token())
+		began = time.Now()
+		must(s.t, discovery.ConnectWith(connected.Consumer.Consumer, "orders", options, s.addresses...))
+		connectTook += time.Since(began)
+		consumers = append(consumers, connected)
+	}
+	s.t.Logf("a dozen consumers have started in %v with plain go-nsq, and in %v with Connect", plainTook, connectTook)
+	if connectTook > plainTook+maxExtraTime {
+		s.t.Errorf("Connect has delayed their start by more than %v", maxExtraTime)
+	}
+	return consumers
 }
 
 // compareConsumers publishes to two new nsqds. It expects the same of the plain consumers and the package's, so the
