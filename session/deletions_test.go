@@ -320,3 +320,37 @@ func TestWithdrawalDoesNotRepeatACommittedRegister(t *testing.T) {
 		})
 	}
 }
+
+// The index says how old a channel is. Without it, a repair would give the channel to nsqds whose topics are older.
+func TestRecreatedChannelKeepsTheIndexOfItsRegister(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		time.Sleep(time.Second)
+		accept(t, c, name{"t", "c"})
+		time.Sleep(time.Second)
+
+		f.set(false, false) // The batch with the UNREGISTER is taken, but is not planned until there is a leader.
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		time.Sleep(time.Second)
+		var arrivedAt uint64
+		f.look(func(v *store.View) { arrivedAt, _ = v.Applied() })
+		accept(t, c, name{"t", "c"})
+		earlierEntries := f.entries()
+		f.set(true, true)
+		time.Sleep(time.Second)
+
+		var indexes []uint64
+		f.be(func() {
+			for _, command := range slices.Concat(f.log[earlierEntries:]...) {
+				guard, _ := command.(registry.UnlessDeleted)
+				if register, _ := guard.Command.(registry.Register); register.Channel == "c" {
+					indexes = append(indexes, guard.After)
+				}
+			}
+		})
+		if want := []uint64{arrivedAt}; !slices.Equal(indexes, want) {
+			t.Errorf("the channel was registered with the indexes %v, want %v", indexes, want)
+		}
+	})
+}
