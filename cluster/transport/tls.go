@@ -107,7 +107,7 @@ type tlsConn struct{ *tls.Conn }
 // Close closes the TCP connection.
 func (c tlsConn) Close() error { return c.NetConn().Close() }
 
-// warnInterval is how often a certificate's end is worth a line.
+// warnInterval is how often the same warning about the certificate is repeated.
 const warnInterval = 24 * time.Hour
 
 // renewLoop looks for new certificates and for connections that were made with
@@ -115,12 +115,17 @@ const warnInterval = 24 * time.Hour
 func (n *Network) renewLoop() {
 	tick := time.NewTicker(n.timings.renew)
 	defer tick.Stop()
-	for warned := (time.Time{}); ; {
-		if now := time.Now(); now.Sub(warned) >= warnInterval {
-			if warning := n.tls.Current().Warning(now); warning != "" {
-				n.cfg.Logger.Warn(warning, "ends", n.tls.Current().Ends(), "file", n.cfg.Certificates.Certificate)
-			}
-			warned = now
+	var (
+		lastWarning string
+		warnedAt    time.Time
+	)
+	for {
+		now, current := time.Now(), n.tls.Current()
+		warning := current.Warning(now)
+		isRepetition := warning == lastWarning && now.Sub(warnedAt) < warnInterval
+		if warning != "" && !isRepetition {
+			n.cfg.Logger.Warn(warning, "ends", current.Ends(), "file", n.cfg.Certificates.Certificate)
+			lastWarning, warnedAt = warning, now
 		}
 		select {
 		case <-n.ctx.Done():

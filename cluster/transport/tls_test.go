@@ -589,3 +589,45 @@ func TestOpenWithBadCertificates(t *testing.T) {
 	secretstest.Replace(t, bad.Authorities, secretstest.PEM(authority))
 	testutil.Eventually(t, func() error { return errors.Join(both()...) })
 }
+
+// awaitLines waits until a text is in the log n times.
+func awaitLines(t *testing.T, log *lockedBuffer, text string, n int) {
+	t.Helper()
+	testutil.Eventually(t, func() error {
+		if got := strings.Count(log.String(), text); got != n {
+			return fmt.Errorf("%q is in the log %d times, want %d:\n%s", text, got, n, log.String())
+		}
+		return nil
+	})
+}
+
+func TestCertificateExpiryIsLoggedWhenItHappens(t *testing.T) {
+	t.Parallel()
+	authority := secretstest.NewAuthority(t)
+	expiring := authority.Issue(t, secretstest.Valid(-time.Hour, 2*time.Second))
+	files := secretstest.Write(t, t.TempDir(), expiring, secretstest.PEM(authority))
+	var log lockedBuffer
+	newAddresses().openSecure(t, nodeA, &handler{}, files, eager, &log)
+	const expired = "the certificate of this peer has expired"
+	awaitLines(t, &log, expired, 1)
+	time.Sleep(20 * eager.every) // Further checks must not repeat the warning.
+	awaitLines(t, &log, expired, 1)
+}
+
+// An issuer of short-lived certificates may renew each of them only when it is about to expire.
+func TestLateRenewalsDoNotRepeatTheWarning(t *testing.T) {
+	t.Parallel()
+	authority, dir := secretstest.NewAuthority(t), t.TempDir()
+	install := func(age, left time.Duration) secrets.Files {
+		return secretstest.Write(t, dir, authority.Issue(t, secretstest.Valid(-age, left)), secretstest.PEM(authority))
+	}
+	const endsSoon, reloaded = "ends soon", "reloaded peer certificates"
+	var log lockedBuffer
+	newAddresses().openSecure(t, nodeA, &handler{}, install(50*time.Minute, 10*time.Minute), eager, &log)
+	awaitLines(t, &log, endsSoon, 1)
+	for i, age := range []time.Duration{time.Minute, 50 * time.Minute, time.Minute} {
+		install(age, time.Hour-age)
+		awaitLines(t, &log, reloaded, i+1)
+	}
+	awaitLines(t, &log, endsSoon, 1)
+}

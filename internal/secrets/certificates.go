@@ -241,7 +241,8 @@ func (c *Certificates) Lifetime() time.Duration {
 // Same reports whether both were loaded from the same bytes.
 func (c *Certificates) Same(other *Certificates) bool { return c.content == other.content }
 
-// Warning returns what an operator should know at that time, or "".
+// Warning returns what an operator should know at that time, or "". The text has no dates or durations, so it changes
+// only if the condition does.
 func (c *Certificates) Warning(now time.Time) string {
 	switch left := c.ends.Sub(now); {
 	case isOff(now):
