@@ -103,3 +103,29 @@ func TestPeerWithLostDiskIsReplacedWhileDNSIsStale(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerReplacesAStaleAddressWhileDNSIsSlow(t *testing.T) {
+	zone := nameServer(t)
+	zone.hosts.Store("a", "127.0.0.2")
+	ports, err := testutil.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := ":" + strconv.Itoa(ports[0])
+	p := startPeer(t, "a", func(c *cluster.Config) {
+		c.GossipAddress, c.GossipAdvertise = "127.0.0.1"+port, "a.example."+port
+	})
+	awaitAdvertised := func(want string) {
+		t.Helper()
+		testutil.Eventually(t, func() error {
+			if got := p.GossipAddr(); got != want {
+				return fmt.Errorf("it advertises %q, want %s", got, want)
+			}
+			return nil
+		})
+	}
+	awaitAdvertised("127.0.0.2" + port)
+	zone.slow.Store(true)
+	zone.hosts.Store("a", "127.0.0.1")
+	awaitAdvertised("127.0.0.1" + port)
+}

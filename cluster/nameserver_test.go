@@ -3,11 +3,13 @@ package cluster_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -37,10 +39,14 @@ func init() {
 	}}
 }
 
+// slowLookup is longer than a starting peer waits for DNS, and shorter than the resolver's default timeout of 5 s.
+const slowLookup = 2500 * time.Millisecond
+
 // dnsZone controls the responses of nameServer.
 type dnsZone struct {
 	down  atomic.Bool
-	hosts sync.Map // Maps the first label of a name to its IPv4 address, as a string.
+	slow  atomic.Bool // slow delays each response by slowLookup.
+	hosts sync.Map    // Maps the first label of a name to its IPv4 address, as a string.
 }
 
 // nameServer resolves each name that is not in the zone to 127.0.0.1.
@@ -75,7 +81,12 @@ func nameServer(t *testing.T) *dnsZone {
 				answer = append(answer, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 1, 0, 4)
 				answer = append(answer, net.ParseIP(ip.(string)).To4()...)
 			}
-			_, _ = conn.WriteTo(answer, from) // as lost ones, it is asked for again
+			respond := func() { _, _ = conn.WriteTo(answer, from) } // The resolver retries if this fails.
+			if zone.slow.Load() {
+				time.AfterFunc(slowLookup, respond)
+			} else {
+				respond()
+			}
 		}
 	}()
 	own := &nameServerOfTest
@@ -116,4 +127,25 @@ func TestNameServerDown(t *testing.T) {
 	leader.start()
 	leader.waitReady()
 	leader.propose(registry.CreateTopic{Topic: "back"})
+}
+
+func TestNewPeersFormAClusterWhileDNSIsSlow(t *testing.T) {
+	nameServer(t).slow.Store(true)
+	ports, err := testutil.FreePorts(4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	nameOf := func(port int) string { return fmt.Sprintf("port-%d.example.:%d", port, port) }
+	var peers []*testPeer
+	for i, name := range []string{"a", "b"} {
+		peerPort, gossipPort := ports[2+i], ports[i]
+		peers = append(peers, startPeer(t, name, func(c *cluster.Config) {
+			c.PeerAddress, c.PeerAdvertise = fmt.Sprint("127.0.0.1:", peerPort), nameOf(peerPort)
+			c.GossipAddress, c.GossipAdvertise = fmt.Sprint("127.0.0.1:", gossipPort), nameOf(gossipPort)
+			c.BootstrapExpect, c.Join = 2, []string{nameOf(ports[0]), nameOf(ports[1])}
+		}))
+	}
+	for _, p := range peers {
+		p.waitReady()
+	}
 }

@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
@@ -161,12 +160,13 @@ func resolveSeeds(ctx context.Context, entry string) (all []seed) {
 	if err != nil {
 		return nil // validated
 	}
-	ips, err := net.DefaultResolver.LookupHost(ctx, host) // an IP address is its own
+	// Unlike LookupHost, this returns as soon as ctx is canceled. An IP address resolves to itself.
+	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	if err != nil {
 		return []seed{{entry: entry, err: err}}
 	}
 	for _, ip := range ips {
-		all = append(all, seed{entry: entry, address: net.JoinHostPort(ip, port)})
+		all = append(all, seed{entry: entry, address: net.JoinHostPort(ip.String(), port)})
 	}
 	return all
 }
@@ -196,8 +196,6 @@ func isLocal(ip net.IP) bool {
 		return ok && network.IP.Equal(ip)
 	})
 }
-
-const resolveTimeout = 2 * time.Second
 
 // errNoAddress: this host has no address for others, or its name none, at least not yet.
 var errNoAddress = errors.New("no address to advertise to other peers yet")
@@ -229,8 +227,6 @@ func (g *Gossip) newAddress(ctx context.Context) net.IP {
 		g.bound.IsUnspecified() && isLocal(current) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
 	if ip, _, err := g.outside(ctx, host, g.bound); err == nil && !ip.Equal(current) {
 		return ip
 	}
@@ -249,18 +245,32 @@ func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (ip net
 	for _, entry := range g.cfg.Join {
 		seeds = append(seeds, resolveSeeds(ctx, entry)...)
 	}
-	// The last two are nobody's (RFC 5737, RFC 3849): the way there is the default route.
-	for _, s := range append(seeds, seed{address: "192.0.2.1:9"}, seed{address: "[2001:db8::1]:9"}) {
-		c, err := net.Dial("udp", s.address) // sends nothing
+	if source := sourceIP(seeds); source != nil {
+		return source, true, nil
+	}
+	if ctx.Err() != nil { // DNS may only be slow, and the names in -join may lead to another interface.
+		return nil, false, fmt.Errorf("%w: %w", errNoAddress, ctx.Err())
+	}
+	// These addresses are nobody's (RFC 5737, RFC 3849), so the default route leads to them.
+	if source := sourceIP([]seed{{address: "192.0.2.1:9"}, {address: "[2001:db8::1]:9"}}); source != nil {
+		return source, true, nil
+	}
+	return nil, false, fmt.Errorf("%w: %s is %s here, and no interface leads to other peers: "+
+		"set -peer-advertise-address and -gossip-advertise-address", errNoAddress, host, ip)
+}
+
+// sourceIP returns the address of the first interface other than loopback that leads to one of the seeds, or nil.
+func sourceIP(seeds []seed) net.IP {
+	for _, s := range seeds {
+		c, err := net.Dial("udp", s.address) // This sends nothing.
 		if err != nil {
 			continue
 		}
 		ip := c.LocalAddr().(*net.UDPAddr).IP
-		_ = c.Close() // as above
+		_ = c.Close()
 		if ip.IsGlobalUnicast() {
-			return ip, true, nil
+			return ip
 		}
 	}
-	return nil, false, fmt.Errorf("%w: %s is %s here, and no interface leads to other peers: "+
-		"set -peer-advertise-address and -gossip-advertise-address", errNoAddress, host, ip)
+	return nil
 }

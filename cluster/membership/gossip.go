@@ -25,6 +25,9 @@ import (
 
 const (
 	gossipLeave = time.Second
+	// openResolveTimeout is how long Open waits for DNS. Run waits as long as the resolver does, because each name
+	// server that does not respond adds seconds to a lookup that then succeeds.
+	openResolveTimeout = 2 * time.Second
 	// maxMembers is how many peers are taken notice of: strangers cannot fill the memory.
 	maxMembers = 64
 	// maxForeign and foreignFor are how many peers of other clusters are remembered, and for how long.
@@ -114,7 +117,9 @@ func Open(cfg Config) (*Gossip, error) {
 			return nil, fmt.Errorf("gossip key: %w", err)
 		}
 	}
-	err := g.listen(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), openResolveTimeout)
+	defer cancel()
+	err := g.listen(ctx)
 	if errors.Is(err, errNoAddress) {
 		err = nil
 	}
@@ -123,8 +128,6 @@ func Open(cfg Config) (*Gossip, error) {
 
 // listen opens the gossip port. After errNoAddress it may be called again.
 func (g *Gossip) listen(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
 	mc := memberlist.DefaultLANConfig()
 	self := g.cfg.Self()
 	// Each start is a new member: the old one, which others may still think

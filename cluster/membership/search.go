@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -25,50 +26,80 @@ const (
 // search keeps this peer in the gossip pool under its current address, until ctx is done. It owns the memberlist
 // instance until then.
 func (g *Gossip) search(ctx context.Context, servers func() map[registry.NodeID]bool) {
-	var nextDial, nextCheck time.Time
 	for {
-		if g.list.Load() != nil && time.Now().After(nextCheck) {
-			nextCheck = time.Now().Add(ownAddressInterval)
-			if ip := g.newAddress(ctx); ip != nil {
-				g.log.Info("this peer has a new address: restarting gossip", "old", g.Addr(), "new", ip)
-				if err := g.Close(); err != nil {
-					g.log.Warn("cannot stop gossip", "err", err)
-				}
+		for g.list.Load() == nil && !g.listenAgain(ctx) {
+			if !sleep(ctx, joinInterval) {
+				return
 			}
 		}
-		if g.list.Load() == nil {
-			nextDial = time.Time{}
-			g.listenAgain(ctx)
+		ip := g.dialUntilMoved(ctx, servers)
+		if ctx.Err() != nil {
+			return
 		}
-		if g.list.Load() != nil && (time.Now().After(nextDial) || g.isIsolated(servers())) {
+		g.log.Info("this peer has a new address: restarting gossip", "old", g.Addr(), "new", ip)
+		if err := g.Close(); err != nil {
+			g.log.Warn("cannot stop gossip", "err", err)
+		}
+	}
+}
+
+// dialUntilMoved keeps dialing absent peers. It returns this peer's new IP address, or nil once ctx is done.
+func (g *Gossip) dialUntilMoved(ctx context.Context, servers func() map[registry.NodeID]bool) net.IP {
+	moved := make(chan net.IP)
+	go func() { moved <- g.awaitNewAddress(ctx) }() // A slow lookup of this peer's name must not delay the dials.
+	var nextDial time.Time
+	for {
+		if time.Now().After(nextDial) || g.isIsolated(servers()) {
 			g.dialSeeds(ctx)
 			nextDial = time.Now().Add(rejoinInterval + rand.N(rejoinInterval))
 		}
 		select {
-		case <-ctx.Done():
-			return
+		case ip := <-moved:
+			return ip
 		case <-time.After(joinInterval):
 		}
 	}
 }
 
-// listenAgain opens the gossip port after Open could not, or after the address has changed.
-func (g *Gossip) listenAgain(ctx context.Context) {
+// awaitNewAddress returns the IP address that should replace the advertised one, or nil once ctx is done.
+func (g *Gossip) awaitNewAddress(ctx context.Context) net.IP {
+	for sleep(ctx, ownAddressInterval) {
+		if ip := g.newAddress(ctx); ip != nil {
+			return ip
+		}
+	}
+	return nil
+}
+
+// sleep reports whether the duration has passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// listenAgain opens the gossip port after Open could not, or after the address has changed. It reports whether
+// it has succeeded.
+func (g *Gossip) listenAgain(ctx context.Context) bool {
 	g.mu.Lock()
 	clear(g.members) // A new instance would never report that they have left.
 	g.dialed = dialResult{absent: g.dialed.absent}
 	g.mu.Unlock()
 	if err := g.listen(ctx); err != nil {
-		if !g.logged.Seen(err.Error()) {
+		if ctx.Err() == nil && !g.logged.Seen(err.Error()) {
 			g.log.Warn("gossip cannot start, trying again", "err", err)
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.dialed.absent = []string{err.Error()}
-		return
+		return false
 	}
 	g.log.Info("gossip: listening", "advertised", g.Addr())
 	g.Announce() // An announcement during listen was lost.
+	return true
 }
 
 // isIsolated reports whether this peer is new, sees no other peer, or sees no majority of its cluster.
