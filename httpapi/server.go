@@ -190,7 +190,7 @@ func DefaultConfig() Config {
 				IdleTimeout:   120 * time.Second,
 				QueueTimeout:  5 * time.Second,
 				SlotTimeout:   2 * time.Second,
-				AckTimeout:    25 * time.Second,
+				AckTimeout:    27 * time.Second, // With the 15 s between bookmarks, this stays below 45 s.
 				MinIdle:       100 * time.Millisecond,
 			},
 			QuorumTimeout:       900 * time.Millisecond,

@@ -43,3 +43,12 @@ func SilentFor(c net.Conn) time.Duration {
 	}
 	return 0
 }
+
+// UnresponsiveFor returns the time since the other side's last acknowledgement if it owes one, and otherwise 0. A
+// receiver that has stopped reading owes none, as long as it responds to the kernel's probes. Only Linux reports it.
+func UnresponsiveFor(c net.Conn) time.Duration {
+	if conn, ok := c.(*net.TCPConn); ok {
+		return unresponsiveFor(conn)
+	}
+	return 0
+}

@@ -41,14 +41,32 @@ func unreadBytes(conn *net.TCPConn) (n uint32) {
 	return n
 }
 
-// silentFor returns 0 if the connection is closed.
-func silentFor(conn *net.TCPConn) (d time.Duration) {
+// readInfo returns the zero value if the connection is closed.
+func readInfo(conn *net.TCPConn) (info unix.TCPInfo) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-				d = time.Duration(info.Last_data_recv) * time.Millisecond
+			if read, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+				info = *read
 			}
 		})
 	}
-	return d
+	return info
+}
+
+func silentFor(conn *net.TCPConn) time.Duration {
+	return time.Duration(readInfo(conn).Last_data_recv) * time.Millisecond
+}
+
+func unresponsiveFor(conn *net.TCPConn) time.Duration {
+	info := readInfo(conn)
+	// A receiver whose buffer is full may discard data, but still responds to each retransmission. Both fields are
+	// the milliseconds since the event.
+	sentSinceLastAck := info.Last_data_sent < info.Last_ack_recv
+	ignoresData := info.Unacked > 0 && sentSinceLastAck
+	// The kernel sends probes while it cannot send data. They can be two minutes apart, so one may be lost.
+	ignoresProbes := info.Probes > 1
+	if ignoresData || ignoresProbes {
+		return time.Duration(info.Last_ack_recv) * time.Millisecond
+	}
+	return 0
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"net/http"
 	"time"
-
-	"github.com/lookupd/lookupd/internal/tcp"
 )
 
 // Held is a request that may wait for changes: a long poll, a watch or an event stream.
@@ -37,13 +35,4 @@ func (h Held) Wait(block func(context.Context)) bool {
 	e.firstBarrier = e.server.barriers.next() // A barrier that began during the wait may miss the change that ended it.
 	e.resume()
 	return h.ctx.Err() == nil
-}
-
-// RequireAcks makes the connection fail once the client has acknowledged nothing for AckTimeout, until undo is called.
-// TCP keepalive is off while data is unacknowledged, so a stream to a dead client would otherwise last 15 minutes.
-// Downloads must not use it, because it also resets a client that has only stopped reading.
-func (e *Exchange) RequireAcks() (undo func()) {
-	// If these calls fail, the connection is closed or keeps the kernel's timeout.
-	_ = tcp.SetUserTimeout(e.conn.socket, e.server.cfg.AckTimeout)
-	return func() { _ = tcp.SetUserTimeout(e.conn.socket, 0) }
 }

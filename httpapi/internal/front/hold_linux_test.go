@@ -1,10 +1,18 @@
 package front
 
 import (
+	"context"
+	"crypto/tls"
 	"io"
+	"net"
 	"net/http"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func TestClientMayPauseADownloadAfterALongPoll(t *testing.T) {
@@ -18,4 +26,136 @@ func TestClientMayPauseADownloadAfterALongPoll(t *testing.T) {
 	if n, err := io.Copy(io.Discard, response.Body); err != nil {
 		t.Errorf("after %d bytes: %v", n, err)
 	}
+}
+
+// quickAckTimeout exceeds the kernel's first retransmission timeouts and window probes, which begin at 200 ms.
+const quickAckTimeout = time.Second
+
+// stream is a held request whose response has begun.
+type stream struct {
+	socket net.Conn // socket is the client's end.
+	body   io.Reader
+	send   chan<- []byte
+	ended  <-chan struct{} // ended is closed once the request is no longer held.
+}
+
+// streamClient describes the client of a stream.
+type streamClient struct {
+	useTLS bool
+	// discards makes the client's buffer smaller than the window that it has advertised. Once that buffer is full, its
+	// kernel discards data, so the server retransmits that instead of probing the closed window.
+	discards bool
+}
+
+// withStream runs a test for each kind of client.
+func withStream(t *testing.T, test func(*testing.T, stream)) {
+	t.Parallel()
+	clients := map[string]streamClient{"plain": {}, "TLS": {useTLS: true}, "discards": {discards: true}}
+	for name, client := range clients {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, openStream(t, client))
+		})
+	}
+}
+
+func openStream(t *testing.T, client streamClient) stream {
+	t.Helper()
+	certificate := secretstest.NewAuthority(t).Issue(t, secretstest.Host("peer.example")).TLS(t)
+	messages, ended := make(chan []byte, 1), make(chan struct{})
+	s := openServer(t, func(w http.ResponseWriter, e *Exchange) {
+		defer close(ended)
+		if err := e.conn.socket.(*net.TCPConn).SetWriteBuffer(windowFiller); err != nil {
+			t.Error(err)
+		}
+		e.Hold(w, time.Hour, func(h Held) {
+			for isHeld := true; isHeld; {
+				_ = http.NewResponseController(w).Flush() // A failure also ends the hold.
+				isHeld = h.Wait(func(ctx context.Context) {
+					select {
+					case <-ctx.Done():
+					case message := <-messages:
+						_, _ = w.Write(message)
+					}
+				})
+			}
+		})
+	}, func(c *Config) {
+		c.AckTimeout = quickAckTimeout
+		c.Certificate = func() *tls.Certificate { return &certificate }
+	})
+	socket, readBuffer := s.dial(), windowFiller/4
+	if client.discards {
+		readBuffer = windowFiller / 16
+	}
+	if err := socket.(*net.TCPConn).SetReadBuffer(readBuffer); err != nil {
+		t.Fatal(err)
+	}
+	conn := socket
+	if client.useTLS {
+		conn = tls.Client(socket, &tls.Config{InsecureSkipVerify: true})
+	}
+	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	return stream{socket: socket, body: s.receive(conn).Body, send: messages, ended: ended}
+}
+
+// windowFiller is a size that exceeds the receive buffer of a stream's client, but fits into the server's send buffer.
+const windowFiller = 256 << 10
+
+// die makes the client drop all packets, like a gateway that has forgotten the connection.
+func (s stream) die(t *testing.T) {
+	t.Helper()
+	raw, err := s.socket.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	closed := raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll)
+	})
+	if closed != nil || err != nil {
+		t.Fatal(closed, err)
+	}
+}
+
+func (s stream) awaitEnd(t *testing.T) {
+	t.Helper()
+	select {
+	case <-s.ended:
+	case <-time.After(testutil.Timeout):
+		t.Error("the request is still held")
+	}
+}
+
+func TestClientThatPausesReadingKeepsItsStream(t *testing.T) {
+	withStream(t, func(t *testing.T, s stream) {
+		s.send <- make([]byte, windowFiller)
+		select {
+		case <-s.ended:
+			t.Fatal("the stream has ended")
+		case <-time.After(3 * quickAckTimeout): // By then, the kernel's retries are more than that timeout apart.
+		}
+		if n, err := io.CopyN(io.Discard, s.body, windowFiller); err != nil {
+			t.Errorf("after %d bytes: %v", n, err)
+		}
+	})
+}
+
+func TestDeadClientLosesItsStream(t *testing.T) {
+	withStream(t, func(t *testing.T, s stream) {
+		s.die(t)
+		s.send <- []byte("the only message")
+		s.awaitEnd(t)
+	})
+}
+
+func TestClientThatDiesWithAClosedWindowLosesItsStream(t *testing.T) {
+	withStream(t, func(t *testing.T, s stream) {
+		s.send <- make([]byte, windowFiller)
+		time.Sleep(quickAckTimeout / 2) // The window closes meanwhile.
+		s.die(t)
+		s.awaitEnd(t)
+	})
 }

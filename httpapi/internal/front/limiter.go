@@ -303,6 +303,19 @@ func (l *limiter) chooseToShed() (busy []*limitedConn) {
 	return busy
 }
 
+// SocketsThatRequireAcks returns the sockets of the open connections to which Exchange.RequireAcks applies.
+func (l *limiter) SocketsThatRequireAcks() []net.Conn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	sockets := make([]net.Conn, 0, l.all.held)
+	for c := range l.open {
+		if c.requiresAcks.Load() {
+			sockets = append(sockets, c.socket)
+		}
+	}
+	return sockets
+}
+
 // Active returns the number of slots whose connections are not idle, in total and for the busiest address. An
 // address that uses its reserve counts as being at its limit.
 func (l *limiter) Active() (total, busiest int) {

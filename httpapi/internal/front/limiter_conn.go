@@ -23,6 +23,7 @@ type limitedConn struct {
 	awaitsRequest   bool        // awaitsRequest is true until the headers of a request have arrived.
 	betweenRequests bool        // betweenRequests is true from a response until the next Read returns.
 	servesConsumer  atomic.Bool // servesConsumer is true from AwaitSlot until the response is complete.
+	requiresAcks    atomic.Bool // requiresAcks is true while Exchange.RequireAcks applies.
 	hasSlot         atomic.Bool // hasSlot changes only while limiter.mu is held.
 
 	// The remaining fields are guarded by limiter.mu.

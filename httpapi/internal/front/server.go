@@ -117,6 +117,7 @@ func (s *Server) Open() error {
 		stopQueue()
 	})
 	s.running.Go(func() { s.prefetchBarriers(s.ctx) })
+	s.running.Go(func() { s.closeDeadClients(s.ctx) })
 	for _, l := range listeners {
 		s.running.Go(func() {
 			if err := s.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
