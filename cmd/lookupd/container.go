@@ -42,12 +42,13 @@ func (c *containerLimit) apply(u use, now time.Time) {
 	}
 	limit := int64(math.MaxInt64)
 	if c.bytes > 0 {
-		needed := int64(float64(u.inUse+u.fragmented) * (1 + minGarbageShare))
+		occupied := u.inUse + u.fragmented
+		needed := int64(float64(occupied) * (1 + minGarbageShare))
 		limit = max(c.target(), needed)
-		if int64(u.inUse) > c.target() && !c.warned {
+		if needed > c.target() && !c.warned {
 			c.warned = true
 			c.log.Warn("the memory limit of the cgroup is almost reached: raise it, or set GOMEMLIMIT to refuse work",
-				"limit", values.Bytes(c.bytes).String(), "in_use", u.inUse)
+				"limit", values.Bytes(c.bytes).String(), "in_use", occupied)
 		}
 	}
 	if limit != c.applied { // Each change briefly stops the world.
