@@ -235,9 +235,18 @@ func TestNewPeerExplainsAWrongGossipKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	member := startPeer(t, "a", withOwnKey)
-	startPeer(t, "b", func(c *cluster.Config) {
-		withOwnKey(c)
-		c.Join = []string{member.GossipAddr()}
-	}).waitsFor("all peers need the same -gossip-key-file")
+	withoutKey := func(*cluster.Config) {}
+	for name, test := range map[string]struct{ member, joiner func(*cluster.Config) }{
+		"different keys":            {withOwnKey, withOwnKey},
+		"only the member has one":   {withOwnKey, withoutKey},
+		"only the new peer has one": {withoutKey, withOwnKey},
+	} {
+		t.Run(name, func(t *testing.T) {
+			member := startPeer(t, "a", test.member)
+			startPeer(t, "b", func(c *cluster.Config) {
+				test.joiner(c)
+				c.Join = []string{member.GossipAddr()}
+			}).waitsFor("all peers need the same -gossip-key-file")
+		})
+	}
 }

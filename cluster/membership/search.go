@@ -174,14 +174,22 @@ func (g *Gossip) summarize(byEntry [][]seed) dialResult {
 			}
 		}
 		if len(seeds) > 0 && !slices.ContainsFunc(seeds, func(s seed) bool { return s.err == nil }) {
-			reason := lastWords(seeds[0].err)
-			if strings.Contains(reason, "crypt") { // memberlist has several texts about encrypting and decrypting.
-				reason += " (all peers need the same -gossip-key-file)"
-			}
-			absent = append(absent, seeds[0].entry+": "+reason)
+			absent = append(absent, seeds[0].entry+": "+explainDial(seeds[0].err))
 		}
 	}
 	return dialResult{done: true, onlyOwn: forwarded+others == 0, alone: own > 0 && others == 0, absent: absent}
+}
+
+// explainDial returns why a seed has failed, with advice if the cause is probably a setting.
+func explainDial(err error) string {
+	reason := lastWords(err)
+	switch {
+	case reason == errNoGossip.Error(): // memberlist returns only the text.
+		return reason + " (-join needs the gossip port, which is " + gossipPort + " by default)"
+	case strings.Contains(reason, "crypt"): // memberlist has several texts about encrypting and decrypting.
+		return reason + " (all peers need the same -gossip-key-file)"
+	}
+	return reason
 }
 
 // reportDial logs a failed dial, and notes if an address in -join belongs to another cluster.

@@ -2,8 +2,11 @@ package membership
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -11,7 +14,11 @@ import (
 // bindAttempts is how often port 0 is tried. The kernel chooses a free TCP port, whose UDP counterpart may be in use.
 const bindAttempts = 10
 
-// wrappingTransport is memberlist's default transport, but passes inbound connections through Config.WrapInbound.
+// errNoGossip means that a dialed address is probably another port than the gossip port. A frozen peer causes it too.
+var errNoGossip = errors.New("it accepts connections, but does not respond to gossip")
+
+// wrappingTransport is memberlist's default transport, but passes inbound connections through Config.WrapInbound, and
+// makes each outbound one a dialedConn.
 type wrappingTransport struct {
 	*memberlist.NetTransport
 	streams chan net.Conn
@@ -56,6 +63,15 @@ func (t *wrappingTransport) relay(ctx context.Context, wrap func(net.Conn) net.C
 // StreamCh implements memberlist.Transport.
 func (t *wrappingTransport) StreamCh() <-chan net.Conn { return t.streams }
 
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
+func (t *wrappingTransport) DialAddressTimeout(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.NetTransport.DialAddressTimeout(address, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return &dialedConn{Conn: conn}, nil
+}
+
 // Shutdown implements memberlist.Transport. It stops the relay last, because the listener blocks without a receiver.
 func (t *wrappingTransport) Shutdown() error {
 	err := t.NetTransport.Shutdown()
@@ -63,3 +79,28 @@ func (t *wrappingTransport) Shutdown() error {
 	t.running.Wait()
 	return err
 }
+
+// dialedConn is a connection whose Read fails with errNoGossip unless a gossip response arrives. memberlist would
+// report the response of any other server as that of a peer without a key.
+type dialedConn struct {
+	net.Conn
+	hasResponded bool
+}
+
+func (c *dialedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	switch {
+	case c.hasResponded:
+		return n, err
+	case n == 0:
+		return 0, fmt.Errorf("%w: %w", err, errNoGossip)
+	case !isResponseType(b[0]):
+		return 0, errNoGossip
+	}
+	c.hasResponded = true
+	return n, err
+}
+
+// isResponseType reports whether a response of memberlist, encrypted or not, can begin with a byte. Its message types
+// are small numbers, whereas the V1 protocol responds with a length that begins with 0, and HTTP with text.
+func isResponseType(first byte) bool { return first > 0 && first < ' ' }
