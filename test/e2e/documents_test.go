@@ -374,6 +374,8 @@ func TestREADME(t *testing.T) {
 		if err := dev.Start(); err != nil {
 			t.Fatal(err)
 		}
+		// After a failure, killing make would leave the cluster running.
+		t.Cleanup(func() { _ = dev.Stop(patience) })
 		must(t, supervisor.Poll(within(t, 5*patience), func(context.Context) error { // it builds first
 			out, err := os.ReadFile(dev.LogPath())
 			if err == nil && !strings.Contains(string(out), "Logs and data:") {
