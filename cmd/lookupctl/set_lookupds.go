@@ -17,7 +17,8 @@ func newSetLookupds(e *env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 It removes their other addresses, except those of nsqlookupds, which 'lookupctl migrate cutover' removes. It keeps
 an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.
-It ignores that file if a peer has one of its addresses, and no nsqlookupd responds at any other.`
+If a peer has one of that file's addresses and no nsqlookupd responds at any other, it removes those that refuse
+connections.`
 	return cmd
 }
 
@@ -59,9 +60,11 @@ func describeOtherLookupds(out *output.Printer, others migrate.OtherLookupds, pl
 	if len(others.Responding) > 0 {
 		out.Notef("Keeping %s, where an nsqlookupd responds.", text.List(others.Responding))
 	}
+	if others.IsMigrationOver {
+		out.Notef("%s seems outdated: a peer has one of its addresses, and none of its nsqlookupds responds.",
+			defaultPlanFile)
+	}
 	switch {
-	case others.IsMigrationOver:
-		out.Notef("Ignoring %s, because peers have replaced its nsqlookupds. You can delete the file.", defaultPlanFile)
 	case len(others.Listed) == 0:
 	case planErr != nil:
 		out.Notef("Keeping %s, because the migration file cannot be read: %v", text.List(others.Listed), planErr)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // These tests cover what lookupctl advises and warns of, mostly while a migration is under way.
@@ -76,7 +78,28 @@ func TestSetLookupdsKeepsNSQLookupds(t *testing.T) {
 
 	// None of the file's nsqlookupds responds. The one that does respond is not in the file, and stays for that reason.
 	out = setLookupds(fmt.Sprintf(`{"from_tcp": [%q, %q]}`, peerTCP, listed), peerTCP, responding)
-	mustHaveInOrder(t, out, "Ignoring lookupctl-migration.json", "Warning: this removes "+listed+", where")
+	mustHaveInOrder(t, out, "seems outdated", "Warning: this removes "+listed+", where")
+}
+
+// A silent address is no evidence that its nsqlookupd is gone: a firewall may keep out only the operator's host.
+func TestSetLookupdsKeepsASilentAddressOfAnOutdatedPlan(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	peer := w.cluster(1).Peers[0]
+	silent, err := net.Listen("tcp", testutil.FreeAddress(t))
+	must(t, err)
+	defer silent.Close()
+	n := w.nsqd("nsqd", peer.TCPAddress(), silent.Addr().String())
+	n.publish(t, "orders", "hello")
+	showEverywhere(t, []*supervisor.Peer{peer}, "orders", n.id())
+	plan := fmt.Appendf(nil, `{"from_tcp": [%q, %q]}`, peer.TCPAddress(), silent.Addr())
+	must(t, os.WriteFile(filepath.Join(w.dir, "lookupctl-migration.json"), plan, 0o600))
+
+	out := w.mustShell("lookupctl -a " + peer.HTTPAddress() + " nsqd set-lookupds")
+	if got := mustGet(t, n.url("/config/nsqlookupd_tcp_addresses")); !strings.Contains(got, silent.Addr().String()) {
+		t.Errorf("the nsqd has only %s:\n%s", got, out)
+	}
+	mustHaveInOrder(t, out, "seems outdated", "Keeping "+silent.Addr().String(), "delete the file")
 }
 
 func TestCutoverWarnsNextToItsPrompt(t *testing.T) {
@@ -129,7 +152,7 @@ func TestLookupctlNamesAWrongPort(t *testing.T) {
 		"topic create orders -a " + peer.TCPAddress():                      definite,
 		"leader transfer -a " + peer.TCPAddress():                          definite,
 		"topics -a " + n.id():                                              definite,
-		"topic create orders -a " + peerPort:                               possible,
+		"topics -a " + peerPort:                                            possible,
 		"migrate plan --from " + oldHTTP + " --to " + peer.TCPAddress():    definite,
 		"migrate plan --from " + oldTCP + " --to " + peer.HTTPAddress():    "--from needs the HTTP port",
 		"migrate plan --from " + n.url("") + " --to " + peer.HTTPAddress(): "--from needs the HTTP port",

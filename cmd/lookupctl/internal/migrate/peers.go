@@ -49,52 +49,52 @@ type OtherLookupds struct {
 	Responding []string // These stay, because an nsqlookupd responds there.
 	Unreached  []string // These are removed, although it is unknown what runs there.
 
-	// IsMigrationOver is true if the addresses in the migration file count no more than others do.
+	// IsMigrationOver is true if peers seem to have replaced the nsqlookupds of the migration file.
 	IsMigrationOver bool
 }
 
 // KeepNSQLookupds changes s so that it removes no nsqlookupd, because consumers may still depend on it. listed has the
 // addresses of the nsqlookupds in the migration file. They stay even if they are down, unless that migration is over: a
-// peer has taken one of them, and no nsqlookupd responds at any other.
+// peer has taken one of them, and no nsqlookupd responds at any other. Even then a silent one stays, because it may be
+// behind a firewall.
 func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLookupds, error) {
-	otherListed := subtract(listed, s.peers())
-	hasListedPeer := len(otherListed) < len(listed)
-	var addresses []string
+	var unlisted []string
+	removesListed := false
 	for _, t := range s.Targets {
 		_, remove := t.Diff()
-		inDoubt := subtract(remove, listed)
-		if hasListedPeer {
-			inDoubt = union(inDoubt, otherListed)
-		}
-		for _, address := range inDoubt {
-			addresses = append(addresses, address, t.fromThisHost(address))
+		rest := subtract(remove, listed)
+		unlisted = append(unlisted, t.dialAddresses(rest...)...)
+		removesListed = removesListed || len(rest) < len(remove)
+	}
+	otherListed := subtract(listed, s.peers())
+	hasListedPeer := len(otherListed) < len(listed)
+	mayBeOver := removesListed && hasListedPeer
+	var expected []string
+	if mayBeOver {
+		for _, t := range s.Targets {
+			expected = union(expected, t.dialAddresses(otherListed...))
 		}
 	}
-	kinds := probeAll(ctx, union(addresses, nil))
-	hasKind := func(t *Target, address string, kind serverKind) bool {
-		// The nsqd may run on this host or on another, so both results count for a loopback address.
-		return kinds[address] == kind || kinds[t.fromThisHost(address)] == kind
+	kinds := probeAll(ctx, union(unlisted, expected), expected)
+	hasKind := func(addresses []string, kind serverKind) bool {
+		return slices.ContainsFunc(addresses, func(address string) bool { return kinds[address] == kind })
 	}
 
-	others := OtherLookupds{IsMigrationOver: hasListedPeer}
-	for _, t := range s.Targets {
-		if slices.ContainsFunc(otherListed, func(a string) bool { return hasKind(t, a, serverNSQLookupd) }) {
-			others.IsMigrationOver = false
-		}
-	}
+	others := OtherLookupds{IsMigrationOver: mayBeOver && !hasKind(expected, serverNSQLookupd)}
 	for _, t := range s.Targets {
 		if t.Err != nil { // Its nsqlookupds are unknown, and the operator would copy Want into its configuration.
 			t.Want = nil
 		}
 		_, remove := t.Diff()
 		for _, address := range remove {
-			one := []string{address}
+			one, probed := []string{address}, t.dialAddresses(address)
+			isReleased := others.IsMigrationOver && !hasKind(probed, serverUnreached)
 			switch {
-			case slices.Contains(listed, address) && !others.IsMigrationOver:
+			case slices.Contains(listed, address) && !isReleased:
 				t.Want, others.Listed = union(t.Want, one), union(others.Listed, one)
-			case hasKind(t, address, serverNSQLookupd):
+			case hasKind(probed, serverNSQLookupd):
 				t.Want, others.Responding = union(t.Want, one), union(others.Responding, one)
-			case hasKind(t, address, serverUnreached):
+			case hasKind(probed, serverUnreached), hasKind(probed, serverAbsent):
 				others.Unreached = union(others.Unreached, one)
 			}
 		}
@@ -106,6 +106,15 @@ func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLoo
 func (s *Switch) peers() []string {
 	links, _ := s.links.(peerLinks)
 	return links.addresses
+}
+
+// dialAddresses returns where to probe addresses of the target's list. The nsqd may run on this host or on another, so
+// a loopback address gives two.
+func (t *Target) dialAddresses(addresses ...string) (all []string) {
+	for _, address := range addresses {
+		all = append(all, address, t.fromThisHost(address))
+	}
+	return all
 }
 
 // fromThisHost returns where to dial an address in the target's list. A loopback address means the target's host.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"syscall"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 type serverKind int
 
 const (
-	serverUnreached  serverKind = iota // Nothing responds to a PING from this host.
+	serverUnreached  serverKind = iota // Nothing responds to a PING from this host, but a firewall may be the reason.
+	serverAbsent                       // The host refuses connections to that port.
 	serverLookupd                      // The address is another name of a peer, or leads to one through a proxy.
 	serverNSQLookupd                   // The server responds, and has not shown itself to be a lookupd.
 )
@@ -34,11 +36,11 @@ const (
 // dialFunc connects to the server that is being probed.
 type dialFunc func(context.Context) (*v1.Conn, error)
 
-// probeAll probes TCP addresses concurrently.
-func probeAll(ctx context.Context, addresses []string) map[string]serverKind {
+// probeAll probes TCP addresses concurrently. expected has those among them at which an nsqlookupd may be restarting.
+func probeAll(ctx context.Context, addresses, expected []string) map[string]serverKind {
 	kinds, _ := nsqapi.Map(addresses, func(address string) (serverKind, error) {
 		dial := func(ctx context.Context) (*v1.Conn, error) { return v1.Dial(ctx, address, probeTimeout) }
-		return probe(ctx, dial), nil
+		return probe(ctx, dial, slices.Contains(expected, address)), nil
 	})
 	byAddress := map[string]serverKind{}
 	for i, address := range addresses {
@@ -47,11 +49,13 @@ func probeAll(ctx context.Context, addresses []string) map[string]serverKind {
 	return byAddress
 }
 
-// probe finds out what kind of server dial reaches. One that goes down meanwhile is probed again later: a removed peer
-// has exited for good, but an nsqlookupd that restarts is back by then.
-func probe(ctx context.Context, dial dialFunc) serverKind {
+// probe finds out what kind of server dial reaches. One that goes down meanwhile, or is expected but absent, is probed
+// again later: a removed peer has exited for good, but an nsqlookupd that restarts is back by then.
+func probe(ctx context.Context, dial dialFunc, isExpected bool) serverKind {
 	kind, wentDown := probeOnce(ctx, dial)
-	if wentDown && client.Sleep(ctx, restartDelay) {
+	isMissing := isExpected && kind == serverAbsent
+	mayBeRestarting := wentDown || isMissing
+	if mayBeRestarting && client.Sleep(ctx, restartDelay) {
 		kind, _ = probeOnce(ctx, dial)
 	}
 	return kind
@@ -64,6 +68,9 @@ func probeOnce(ctx context.Context, dial dialFunc) (_ serverKind, wentDown bool)
 	ctx, closeConns := context.WithCancel(ctx)
 	defer closeConns()
 	conn, err := dialAndPing(ctx, dial)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return serverAbsent, false
+	}
 	if err != nil {
 		return serverUnreached, isClosedByServer(err)
 	}

@@ -56,7 +56,7 @@ func TestProbeTellsARestartFromAnExit(t *testing.T) {
 	for down := 250 * time.Millisecond; down <= lineTimeout; down += 250 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			exit := []outage{{down, time.Hour}}
-			if got := probe(t.Context(), dialWithOutages(serverLookupd, exit)); got != serverUnreached {
+			if got := probe(t.Context(), dialWithOutages(serverLookupd, exit), false); got != serverAbsent {
 				t.Errorf("a peer that exits after %v is of kind %d", down, got)
 			}
 		})
@@ -64,7 +64,8 @@ func TestProbeTellsARestartFromAnExit(t *testing.T) {
 	for down := 250 * time.Millisecond; down <= probeTimeout; down += 250 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			restart := []outage{{down, down + downtime}}
-			if got := probe(t.Context(), dialWithOutages(serverNSQLookupd, restart)); got != serverNSQLookupd {
+			got := probe(t.Context(), dialWithOutages(serverNSQLookupd, restart), false)
+			if got != serverNSQLookupd {
 				t.Errorf("an nsqlookupd that restarts after %v is of kind %d", down, got)
 			}
 		})
@@ -75,7 +76,7 @@ func TestProbeKeepsAServerThatGoesDownTwice(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		outages := []outage{{time.Second, 2 * time.Second}, {9 * time.Second, time.Hour}}
-		if got := probe(t.Context(), dialWithOutages(serverNSQLookupd, outages)); got != serverNSQLookupd {
+		if got := probe(t.Context(), dialWithOutages(serverNSQLookupd, outages), false); got != serverNSQLookupd {
 			t.Errorf("got kind %d", got)
 		}
 	})
@@ -86,8 +87,21 @@ func TestServerThatStaysUpIsProbedOnce(t *testing.T) {
 	for kind, want := range map[serverKind]time.Duration{serverLookupd: lineTimeout, serverNSQLookupd: probeTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			if got := probe(t.Context(), dialWithOutages(kind, nil)); got != kind || time.Since(start) != want {
+			got := probe(t.Context(), dialWithOutages(kind, nil), true)
+			if got != kind || time.Since(start) != want {
 				t.Errorf("got kind %d after %v, want %d after %v", got, time.Since(start), kind, want)
+			}
+		})
+	}
+}
+
+func TestOnlyAnExpectedServerIsAwaitedIfItIsDownAtFirst(t *testing.T) {
+	t.Parallel()
+	for isExpected, want := range map[bool]serverKind{true: serverNSQLookupd, false: serverAbsent} {
+		synctest.Test(t, func(t *testing.T) {
+			dial := dialWithOutages(serverNSQLookupd, []outage{{0, 5 * time.Second}})
+			if got := probe(t.Context(), dial, isExpected); got != want {
+				t.Errorf("expected: %t; got kind %d, want %d", isExpected, got, want)
 			}
 		})
 	}
