@@ -81,16 +81,20 @@ func TestWriteWaitsForADeadAddressOnlyOnce(t *testing.T) {
 	const dead, alive = "192.0.2.1", "192.0.2.2"
 	for name, test := range map[string]struct {
 		addresses []string
-		succeeds  bool
+		hasQuorum bool
 	}{
 		"two addresses":      {[]string{dead, alive}, true},
 		"one name with both": {[]string{"lookupd.test"}, true},
+		"no quorum":          {[]string{dead, alive}, false},
 		"only the dead one":  {[]string{dead}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set(api.HeaderIndex, "1")
+				if r.Method == http.MethodPost && !test.hasQuorum {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
 			}))
 			defer peer.Close()
 			var waits atomic.Int32
@@ -113,9 +117,24 @@ func TestWriteWaitsForADeadAddressOnlyOnce(t *testing.T) {
 				},
 			}
 			err := createChannels(t.Context(), e, "orders", []string{"archive", "billing"}, true)
-			if (err == nil) != test.succeeds || waits.Load() != 1 {
+			if (err == nil) != test.hasQuorum || waits.Load() != 1 {
 				t.Errorf("got %v after %d waits", err, waits.Load())
 			}
 		})
+	}
+}
+
+func TestWaitThatEndsDuringALookupBlamesDNS(t *testing.T) {
+	t.Parallel()
+	hang := func(context.Context, string, string) ([]netip.Addr, error) {
+		<-t.Context().Done()
+		return nil, t.Context().Err()
+	}
+	e := &env{timeout: time.Second, lookupd: &client.Client{
+		Addresses: []string{"lookupd.test"}, Timeout: time.Second,
+		Transport: &http.Transport{}, DNS: client.NewDNS(hang),
+	}}
+	if err := waitForVoters(t.Context(), e, 3); err == nil || !strings.Contains(err.Error(), "DNS is slow") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
 	"os"
 	"time"
 
@@ -73,7 +72,7 @@ func usesNagiosCodes(cmd *cobra.Command) bool {
 // newRoot returns the command tree.
 func newRoot(out *output.Printer, getenv func(string) string) *cobra.Command {
 	e := &env{out: out, lookupd: &client.Client{Timeout: defaultTimeout, Started: time.Now()}}
-	e.lookupd.DNS = client.NewDNS(net.DefaultResolver.LookupNetIP)
+	e.lookupd.DNS = client.NewDNS(client.SystemLookup)
 	root := group("lookupctl", "Inspect and operate lookupd clusters")
 	addCommands(root, e)
 	root.AddCommand(aliases(e)...)

@@ -59,7 +59,10 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 			obstacle = health.ObstacleToChange(poll.status, voters, time.Now())
 		case poll.isRefused():
 			return poll.err
-		case ctx.Err() != nil: // A request that was cut off says less than the one before.
+		case ctx.Err() != nil && lastObstacle != "": // A request that was cut off says less than the one before.
+			continue
+		case ctx.Err() != nil:
+			last = poll
 			continue
 		default:
 			obstacle = poll.err.Error()

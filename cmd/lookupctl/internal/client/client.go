@@ -109,43 +109,37 @@ func Send[T any](ctx context.Context, c *Client, method, path string, pairs ...a
 func (c *Client) Do(ctx context.Context, method, path string, body []byte) (Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	result, err := c.failover(ctx, method, path, body)
+	response, _, err := c.failover(ctx, method, path, body)
 	if err != nil {
 		return Response{}, err
 	}
-	return read(result.response)
+	return read(response)
 }
 
 // PrepareWrite fails if the address is that of an nsqlookupd or nsqd, which have the same routes for changes and would
-// apply them. Otherwise it returns a copy of c that begins with the peer that has responded, so that the write does not
-// wait for a dead one again.
+// apply them. Otherwise it returns a copy of c that begins with the peer that has responded, and omits those that were
+// dead, so that the write does not wait for them again. It leaves all other failures to the write itself.
 func (c Client) PrepareWrite(ctx context.Context) (*Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	result, err := c.failover(ctx, http.MethodGet, api.PathLivez, nil)
-	switch {
-	case err != nil && result.hasSlowPeer: // A write gives such a peer the whole timeout, so it may still succeed.
-		return &c, nil
-	case err != nil:
+	response, candidates, err := c.failover(ctx, http.MethodGet, api.PathLivez, nil)
+	if err == nil {
+		_, err = read(response)
+	}
+	if len(candidates) == 0 || errors.Is(err, ErrNotLookupd) {
 		return nil, err
 	}
-	// The write itself reports any other refusal.
-	if _, err := read(result.response); errors.Is(err, ErrNotLookupd) {
-		return nil, err
-	}
-	if result.order != nil {
-		c.preferred = result.order
-	}
+	c.preferred = candidates
 	return &c, nil
 }
 
 // Stream starts a download. The timeout applies only until the headers arrive. The caller closes the body.
 func (c *Client) Stream(ctx context.Context, path string, pairs ...any) (*http.Response, error) {
-	result, err := c.failover(ctx, http.MethodGet, Path(path, pairs...), nil)
-	if err == nil && result.response.StatusCode != http.StatusOK {
-		_, err = read(result.response)
+	response, _, err := c.failover(ctx, http.MethodGet, Path(path, pairs...), nil)
+	if err == nil && response.StatusCode != http.StatusOK {
+		_, err = read(response)
 	}
-	return result.response, err
+	return response, err
 }
 
 func read(response *http.Response) (Response, error) {
@@ -164,30 +158,25 @@ func read(response *http.Response) (Response, error) {
 	}, err
 }
 
-// failoverResult is what failover has found out.
-type failoverResult struct {
-	response *http.Response
-	// order has the peer that has served the request, then the untried ones, and last those that have failed. It is nil
-	// if all have failed.
-	order []endpoint
-	// hasSlowPeer is true if a peer has accepted a connection, but has not responded within its share of the time.
-	hasSlowPeer bool
-}
-
 // failover tries the peers in order, and gives each an equal share of the remaining time. It
 // moves on after a 5xx status, because the next peer may have a quorum. It does not retry a write
 // whose response was lost, because that write may have been applied.
-func (c *Client) failover(ctx context.Context, method, path string, body []byte) (result failoverResult, _ error) {
+//
+// It also returns the candidates for a further request: the peer that has served this one, the untried ones, and last
+// those that have failed but may be alive.
+func (c *Client) failover(
+	ctx context.Context, method, path string, body []byte,
+) (_ *http.Response, candidates []endpoint, _ error) {
 	deadline := time.Now().Add(c.Timeout)
+	var failed *http.Response
 	var errs []error
-	var failed []endpoint
-	for pending := c.endpoints(); len(pending) > 0; failed, pending = append(failed, pending[0]), pending[1:] {
+	for pending := c.endpoints(); len(pending) > 0; pending = pending[1:] {
 		// A name is resolved only when its turn comes, and within its share, because the lookup may hang.
 		share := time.Until(deadline) / time.Duration(len(pending))
 		shareEnd := time.Now().Add(share)
 		peers, err := c.expand(ctx, pending[0], share)
 		if err != nil {
-			errs = append(errs, err)
+			errs, candidates = append(errs, err), append(candidates, pending[0])
 			continue
 		}
 		pending = append(peers, pending[1:]...)
@@ -195,7 +184,7 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 		peer := pending[0]
 		request, err := c.newRequest(ctx, method, peer.address, path, body)
 		if err != nil {
-			return result, err
+			return nil, nil, err
 		}
 		response, connected, err := c.attempt(request, peer, share)
 		if err != nil && peer.pin.isSet() {
@@ -203,29 +192,27 @@ func (c *Client) failover(ctx context.Context, method, path string, body []byte)
 		}
 		switch {
 		case err != nil && connected && method != http.MethodGet:
-			return result, fmt.Errorf("%w. The change may have been applied: check before you repeat it", err)
+			return nil, nil, fmt.Errorf("%w. The change may have been applied: check before you repeat it", err)
 		case err != nil:
 			errs = append(errs, err)
-			if connected && isTimeout(err) {
-				result.hasSlowPeer = true
-			}
 		case response.StatusCode >= http.StatusInternalServerError:
-			result.response = response
+			failed = response
 		case response.StatusCode == http.StatusForbidden && c.Token == "":
-			// A later peer may run on this host, and so need no token.
-			result.response = cmp.Or(result.response, response)
+			failed = cmp.Or(failed, response) // A later peer may run on this host, and so need no token.
 		default:
 			if age := response.Header.Get(api.HeaderStale); age != "" && c.OnStale != nil {
 				c.OnStale(age)
 			}
-			result.response, result.order = response, slices.Concat(pending, failed)
-			return result, nil
+			return response, slices.Concat(pending, candidates), nil
+		}
+		if isDead := err != nil && !connected && !isDNSTimeout(err); !isDead {
+			candidates = append(candidates, peer)
 		}
 	}
-	if result.response != nil {
-		return result, nil
+	if failed != nil {
+		return failed, candidates, nil
 	}
-	return result, explainFailures(errs)
+	return nil, candidates, explainFailures(errs)
 }
 
 func (c *Client) newRequest(ctx context.Context, method, address, path string, body []byte) (*http.Request, error) {

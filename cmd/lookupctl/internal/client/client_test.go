@@ -87,12 +87,14 @@ func TestErrorNamesTheLimitOnce(t *testing.T) {
 	}
 }
 
-func TestSlowPeerStillGetsAWrite(t *testing.T) {
+func TestServerThatFailsOnlyTheCheckStillGetsAWrite(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(freeze))
-	defer server.Close()
-	c := Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: 2 * time.Second}
-	if _, err := c.PrepareWrite(t.Context()); err != nil {
-		t.Error(err)
+	for name, handler := range map[string]http.HandlerFunc{"slow": freeze, "closes": dropConnection, "503": noQuorum} {
+		server := httptest.NewServer(handler)
+		defer server.Close()
+		c := Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: 2 * time.Second}
+		if _, err := c.PrepareWrite(t.Context()); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/singleflight"
 )
 
 const (
@@ -25,11 +23,16 @@ const (
 // LookupFunc resolves a host name. It has the signature of net.Resolver.LookupNetIP.
 type LookupFunc func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
+// SystemLookup is the LookupFunc of this host. Each call has a resolver of its own, because a shared one would make it
+// wait for an earlier lookup of the same name, whose packet may have been lost.
+func SystemLookup(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	return new(net.Resolver).LookupNetIP(ctx, network, host)
+}
+
 // DNS finds the peers behind a DNS name. An http.Transport alone stays with the first address that accepts
 // connections, even if that peer is frozen or has no quorum. DNS is safe for concurrent use.
 type DNS struct {
-	lookup  LookupFunc
-	lookups singleflight.Group
+	lookup LookupFunc
 
 	mu         sync.Mutex
 	names      map[string]resolvedName
@@ -39,6 +42,7 @@ type DNS struct {
 type resolvedName struct {
 	ips     []netip.Addr
 	expires time.Time
+	found   chan struct{} // found is closed when the next lookup succeeds. It is nil until a request waits for that.
 }
 
 type transportKey struct {
@@ -51,54 +55,78 @@ func NewDNS(lookup LookupFunc) *DNS {
 	return &DNS{lookup: lookup, names: map[string]resolvedName{}, transports: map[transportKey]*http.Transport{}}
 }
 
-// resolve returns the addresses of a host, or the last known ones if the lookup fails. If ctx ends first, the lookup
-// goes on for the next request, because a slow name server would otherwise fail every poll of a command.
+// resolve returns the addresses of a host, or the last known ones if the lookup fails.
+//
+// If ctx ends first, the lookup goes on, because a slow name server would otherwise fail every poll of a command. The
+// next request still begins its own, in case a packet was lost, and takes whichever result comes first.
 func (d *DNS) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
-	d.mu.Lock()
-	cached := d.names[host]
-	d.mu.Unlock()
-	if len(cached.ips) > 0 && time.Now().Before(cached.expires) {
-		return cached.ips, nil
+	ips, found := d.cached(host)
+	if ips != nil {
+		return ips, nil
 	}
-	done := d.lookups.DoChan(host, func() (any, error) {
+	done := make(chan error, 1)
+	go func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookupTimeout)
 		defer cancel()
-		found, err := d.lookup(ctx, "ip", host)
-		return d.update(host, found), err
-	})
+		ips, err := d.lookup(ctx, "ip", host)
+		d.update(host, ips)
+		done <- err
+	}()
+	var err error
 	select {
-	case result := <-done:
-		if ips := result.Val.([]netip.Addr); len(ips) > 0 {
-			return ips, nil
-		}
-		return nil, result.Err
+	case err = <-done:
+	case <-found:
 	case <-ctx.Done():
 		d.update(host, nil) // This request has no time left, but the next one can use the last known addresses.
 		return nil, dnsTimeout(host)
 	}
+	if ips, _ := d.cached(host); ips != nil {
+		return ips, nil
+	}
+	return nil, err
 }
 
-// update renews the cache entry of a host, and returns its addresses. They stay the same if none were found. Known
-// addresses keep their order, so that the requests of one command reach the same peer even if the name server rotates
-// its records.
-func (d *DNS) update(host string, found []netip.Addr) []netip.Addr {
+// cached returns the addresses of a host if they have not expired. Otherwise it returns a channel that is closed when a
+// lookup has found some.
+func (d *DNS) cached(host string) (ips []netip.Addr, found <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	ips := d.names[host].ips
+	name := d.names[host]
+	if len(name.ips) > 0 && time.Now().Before(name.expires) {
+		return name.ips, nil
+	}
+	if name.found == nil {
+		name.found = make(chan struct{})
+		d.names[host] = name
+	}
+	return nil, name.found
+}
+
+// update renews the cache entry of a host. Its addresses stay the same if none were found. Known addresses keep their
+// order, so that the requests of one command reach the same peer even if the name server rotates its records.
+func (d *DNS) update(host string, found []netip.Addr) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	name := d.names[host]
+	name.expires = time.Now().Add(dnsTTL)
 	if len(found) > 0 {
 		var current []netip.Addr
 		for _, ip := range found {
 			current = append(current, ip.Unmap())
 		}
-		ips = slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return !slices.Contains(current, ip) })
+		isGone := func(ip netip.Addr) bool { return !slices.Contains(current, ip) }
+		name.ips = slices.DeleteFunc(slices.Clone(name.ips), isGone)
 		for _, ip := range current {
-			if !slices.Contains(ips, ip) {
-				ips = append(ips, ip)
+			if !slices.Contains(name.ips, ip) {
+				name.ips = append(name.ips, ip)
 			}
 		}
+		if name.found != nil {
+			close(name.found)
+			name.found = nil
+		}
 	}
-	d.names[host] = resolvedName{ips: ips, expires: time.Now().Add(dnsTTL)}
-	return ips
+	d.names[host] = name
 }
 
 // transport returns the pinned copy of base. Each peer needs its own, because a transport pools connections by name.

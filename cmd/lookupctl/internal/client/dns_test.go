@@ -338,18 +338,41 @@ func TestSlowLookupIsBlamedAndServesTheNextRequest(t *testing.T) {
 			t.Errorf("the first request: %s", got)
 		}
 		_, err = c.Do(t.Context(), http.MethodGet, "/", nil)
-		if !errors.Is(err, syscall.ECONNREFUSED) || lookups.Load() != 1 {
-			t.Errorf("the second request: %v after %d DNS lookups", err, lookups.Load())
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("the second request: %v", err)
 		}
 
-		// The next lookup times out too. The request after that does not wait for it, because it knows an address.
-		time.Sleep(dnsTTL)
+		// A later lookup times out too. The request after that does not wait for it, because it knows an address.
+		time.Sleep(time.Minute)
 		c.Timeout = time.Second
 		_, _ = c.Do(t.Context(), http.MethodGet, "/", nil)
 		if _, err := c.Do(t.Context(), http.MethodGet, "/", nil); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("with a known address: %v", err)
 		}
 		time.Sleep(time.Minute) // This lets the lookup end.
+	})
+}
+
+func TestNextRequestDoesNotWaitForALostLookup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var lookups atomic.Int32
+		c := slowDNSClient(0, new(atomic.Int32))
+		c.DNS = NewDNS(func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+			if lookups.Add(1) == 1 {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil
+		})
+		c, err := c.PrepareWrite(t.Context())
+		if err == nil {
+			_, err = c.Do(t.Context(), http.MethodPost, "/", nil)
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("got %v", err)
+		}
+		time.Sleep(lookupTimeout) // This lets the first lookup end.
 	})
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -144,10 +143,6 @@ func explainFailures(errs []error) error {
 		next = "pass a name that is in the certificate with -a"
 	}
 	return fmt.Errorf("%w: %w; %s", ErrUntrusted, err, next)
-}
-
-func isTimeout(err error) bool {
-	return errors.Is(err, errNoAnswer) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func isDNSTimeout(err error) bool {

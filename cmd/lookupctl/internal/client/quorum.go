@@ -24,7 +24,7 @@ type probe struct {
 func (c Client) PreferQuorum(ctx context.Context) (_ *Client, skipped []string) {
 	given := c.endpoints()
 	if len(given) == 1 {
-		// The caller's own request waits for the rest of a slow lookup, and reports its error.
+		// The caller's own request has more time for a slow lookup, and reports its error.
 		if peers, _ := c.expand(ctx, given[0], min(minStatusTimeout, c.Timeout)); len(peers) == 1 {
 			return &c, nil
 		}
