@@ -60,11 +60,10 @@ func describeOtherLookupds(out *output.Printer, others migrate.OtherLookupds, pl
 	if len(others.Responding) > 0 {
 		out.Notef("Keeping %s, where an nsqlookupd responds.", text.List(others.Responding))
 	}
-	if others.IsMigrationOver {
+	switch {
+	case len(others.Listed) == 0 && others.IsMigrationOver:
 		out.Notef("%s seems outdated: a peer has one of its addresses, and none of its nsqlookupds responds.",
 			defaultPlanFile)
-	}
-	switch {
 	case len(others.Listed) == 0:
 	case planErr != nil:
 		out.Notef("Keeping %s, because the migration file cannot be read: %v", text.List(others.Listed), planErr)

@@ -99,7 +99,7 @@ func TestSetLookupdsKeepsASilentAddressOfAnOutdatedPlan(t *testing.T) {
 	if got := mustGet(t, n.url("/config/nsqlookupd_tcp_addresses")); !strings.Contains(got, silent.Addr().String()) {
 		t.Errorf("the nsqd has only %s:\n%s", got, out)
 	}
-	mustHaveInOrder(t, out, "seems outdated", "Keeping "+silent.Addr().String(), "delete the file")
+	mustHaveInOrder(t, out, "Keeping "+silent.Addr().String(), "delete the file")
 }
 
 func TestCutoverWarnsNextToItsPrompt(t *testing.T) {

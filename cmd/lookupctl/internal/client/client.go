@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
@@ -205,7 +206,9 @@ func (c *Client) failover(
 			}
 			return response, slices.Concat(pending, candidates), nil
 		}
-		if isDead := err != nil && !connected && !isDNSTimeout(err); !isDead {
+		// A host that refuses the connection is up, and trying it again costs no time.
+		mayBeAlive := err == nil || connected || errors.Is(err, syscall.ECONNREFUSED) || isDNSTimeout(err)
+		if mayBeAlive {
 			candidates = append(candidates, peer)
 		}
 	}

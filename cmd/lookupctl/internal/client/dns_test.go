@@ -460,3 +460,17 @@ func TestPreferQuorumTriesEachAddressOfName(t *testing.T) {
 		t.Errorf("got state %q: %v", status.State, err)
 	}
 }
+
+func TestPeerThatRestartsDuringTheCheckStillGetsTheWrite(t *testing.T) {
+	t.Parallel()
+	n := newFakeNetwork(t, "192.0.2.1", "192.0.2.2")
+	n.server("192.0.2.2", noQuorum).Start()
+	c, err := n.client("192.0.2.1", "192.0.2.2").PrepareWrite(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.server("192.0.2.1", echoHost).Start()
+	if _, err := c.Do(t.Context(), http.MethodPost, "/", nil); err != nil {
+		t.Error(err)
+	}
+}
