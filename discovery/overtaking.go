@@ -7,37 +7,43 @@ import (
 	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
 )
 
-// quickDeliveryLifetime is how long a quick delivery is remembered in preference to smaller ones. It is short enough
-// that a smaller one can still overtake a message with the default timeout before that has passed.
-const quickDeliveryLifetime = PublishTimeout / 2
+// overtakingFactor is how many times faster a later message must be to have overtaken a slow one. TCP does not divide a
+// full link evenly, so smaller factors are common among uploads that share the publisher's own link. A larger one would
+// leave no time for the copy of a large message on a moderately fast link.
+const overtakingFactor = 20
 
-// quickDelivery remembers the largest message that has lately been published within hedgeInterval. If that has
+// latestDelivery remembers the large message that began last among those that have been published. If that has
 // overtaken a slow upload, the slow link is that of one nsqd and not the publisher's own, so a copy can help.
 // It is safe for concurrent use, and the zero value is ready to use.
-type quickDelivery struct {
+type latestDelivery struct {
 	mu    sync.Mutex
-	size  int
 	began time.Time
+	took  time.Duration
+	size  int
 }
 
 // notePublished must be called when an nsqd has taken the message of a delivery.
-func (q *quickDelivery) notePublished(d *delivery) {
+func (l *latestDelivery) notePublished(d *delivery) {
 	size := len(d.message.command)
-	if size < nsqconn.LargeSize || time.Since(d.began) >= hedgeInterval {
-		return
+	if size < nsqconn.LargeSize {
+		return // The time of a small message says nothing about the bandwidth.
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	hasExpired := d.began.Sub(q.began) >= quickDeliveryLifetime
-	if size >= q.size || hasExpired {
-		q.size, q.began = size, d.began
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if d.began.After(l.began) {
+		l.began, l.took, l.size = d.began, time.Since(d.began), size
 	}
 }
 
-// hasOvertaken reports whether the quick delivery began after d, and had at least half of its size. A much smaller
-// message would also be quick on a link that is too slow for d.
-func (q *quickDelivery) hasOvertaken(d *delivery) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.began.After(d.began) && 2*q.size >= len(d.message.command)
+// hasOvertaken reports whether the latest delivery began after d, and was so fast that at its pace, d could have been
+// published overtakingFactor times by now.
+func (l *latestDelivery) hasOvertaken(d *delivery) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.began.After(d.began) {
+		return false
+	}
+	relativeSize := float64(len(d.message.command)) / float64(l.size)
+	timeForCopy := time.Duration(relativeSize * float64(l.took))
+	return timeForCopy <= time.Since(d.began)/overtakingFactor
 }

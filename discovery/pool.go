@@ -23,7 +23,7 @@ type pool struct {
 	filter NSQDFilter
 	logger *slog.Logger
 	uplink nsqconn.Uplink
-	quick  quickDelivery
+	latest latestDelivery
 
 	ctx     context.Context // ctx ends when the pool is closed.
 	cancel  context.CancelFunc

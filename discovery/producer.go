@@ -40,8 +40,8 @@ var (
 //
 // If an nsqd fails, or does not respond for a second, the Producer ejects it and sends the message to another one. A
 // message may therefore arrive more than once, as always with NSQ. That second begins only when the message's upload
-// has ended or stands still. A slow upload that later messages have overtaken also goes to another nsqd, once it has
-// used half of the time until its deadline. [State] describes how an nsqd returns.
+// has ended or stands still. A slow upload also goes to another nsqd if it has used half of the time until its
+// deadline, and a later large message has been many times faster. [State] describes how an nsqd returns.
 //
 // An nsqd that gets a new topic while it cannot reach lookupd does not learn the topic's channels, and those without a
 // connected consumer miss messages. Start lookupd with -repair-channels to prevent that.

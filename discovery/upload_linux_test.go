@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"sync/atomic"
@@ -14,15 +15,18 @@ import (
 	nsq "github.com/nsqio/go-nsq"
 
 	"github.com/lookupd/lookupd/discovery"
+	"github.com/lookupd/lookupd/discovery/discoverytest"
 )
 
-// slowLinkRate is the speed of a slowLink towards its nsqd, in bytes a second.
+// slowLinkRate is the initial speed of a slowLink towards its nsqd, in bytes a second.
 const slowLinkRate = 200 << 10
 
 // slowLink relays connections to an nsqd. Its small receive buffer keeps it from acknowledging much more than it has
 // passed on.
 type slowLink struct {
 	address string
+	// rate is the speed towards the nsqd, in bytes a second.
+	rate atomic.Int64
 	// generation is increased to make the link forget its connections without closing them, as a NAT may.
 	generation atomic.Int64
 	// delay is a time for which the link stands still once, after the next read.
@@ -37,6 +41,7 @@ func newSlowLink(t *testing.T, nsqd *fakeNSQD) *slowLink {
 	}
 	t.Cleanup(func() { _ = listener.Close() })
 	link := &slowLink{address: listener.Addr().String()}
+	link.rate.Store(slowLinkRate)
 	block, _ := hang(t)
 	go func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
@@ -61,7 +66,7 @@ func (l *slowLink) relay(client *net.TCPConn, nsqd string, block func()) {
 		if _, writeErr := server.Write(buffer[:n]); err != nil || writeErr != nil {
 			return
 		}
-		time.Sleep(time.Duration(n)*time.Second/slowLinkRate + time.Duration(l.delay.Swap(0)))
+		time.Sleep(time.Duration(n)*time.Second/time.Duration(l.rate.Load()) + time.Duration(l.delay.Swap(0)))
 	}
 	block()
 }
@@ -89,27 +94,39 @@ func TestMovingUploadIsNotCopied(t *testing.T) {
 // slowUploadSize is a size whose upload over a slowLink takes twice as long as discovery.PublishTimeout.
 const slowUploadSize = 20 * slowLinkRate
 
-// startSlowUpload publishes a message over a slowLink, and then makes a second nsqd with a fast link ready. It returns
-// that nsqd, and a channel for the result of the message.
-func startSlowUpload(t *testing.T, timeout time.Duration) (*discovery.Producer, *fakeNSQD, <-chan error) {
-	t.Helper()
-	slow, fast := newNSQD(t, nil), newNSQD(t, nil)
-	link := newSlowLink(t, slow)
-	lookupd := newLookupd(t, link.address)
-	p := newProducer(t, discovery.Options{MaxMessageSize: slowUploadSize}, lookupd.URL)
-	publishUntil(t, p, discovery.StateReady, link.address)
+// slowRoute is a Producer whose only nsqd so far is behind a slowLink.
+type slowRoute struct {
+	producer *discovery.Producer
+	lookupd  *discoverytest.Server
+	link     *slowLink
+	nsqd     *fakeNSQD
+}
 
-	before, result := slow.attemptCount(), make(chan error, 1)
+func newSlowRoute(t *testing.T) *slowRoute {
+	t.Helper()
+	nsqd := newNSQD(t, nil)
+	link := newSlowLink(t, nsqd)
+	lookupd := newLookupd(t, link.address)
+	p := newProducer(t, discovery.Options{MaxMessageSize: 2 * slowUploadSize}, lookupd.URL)
+	publishUntil(t, p, discovery.StateReady, link.address)
+	return &slowRoute{producer: p, lookupd: lookupd, link: link, nsqd: nsqd}
+}
+
+// startUpload publishes a message of slowUploadSize, and then makes the nsqd at another address ready. It returns a
+// channel for the result of the message.
+func (r *slowRoute) startUpload(t *testing.T, timeout time.Duration, other string) <-chan error {
+	t.Helper()
+	before, result := r.nsqd.attemptCount(), make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		result <- p.PublishContext(ctx, "orders", make([]byte, slowUploadSize))
+		result <- r.producer.PublishContext(ctx, "orders", make([]byte, slowUploadSize))
 	}()
-	eventually(t, "the upload has begun", func() bool { return slow.attemptCount() > before })
-	lookupd.Set("orders", link.address, fast.address)
-	awaitState(t, p, discovery.StateIdle, fast.address)
-	publishUntil(t, p, discovery.StateReady, fast.address)
-	return p, fast, result
+	eventually(t, "the upload has begun", func() bool { return r.nsqd.attemptCount() > before })
+	r.lookupd.Set("orders", r.link.address, other)
+	awaitState(t, r.producer, discovery.StateIdle, other)
+	publishUntil(t, r.producer, discovery.StateReady, other)
+	return result
 }
 
 // publishUntilResult publishes messages of a size until there is a result, which it returns.
@@ -129,21 +146,59 @@ func publishUntilResult(t *testing.T, p *discovery.Producer, size int, result <-
 
 func TestOvertakenUploadIsCopiedBeforeItsDeadline(t *testing.T) {
 	t.Parallel()
-	p, _, result := startSlowUpload(t, discovery.PublishTimeout)
-	if err := publishUntilResult(t, p, slowUploadSize*2/3, result); err != nil {
+	route := newSlowRoute(t)
+	result := route.startUpload(t, discovery.PublishTimeout, newNSQD(t, nil).address)
+	if err := publishUntilResult(t, route.producer, slowUploadSize*2/3, result); err != nil {
 		t.Error(err)
 	}
 }
 
-// A small message is also quick on a link that is too slow for the large one, so it does not show a better way.
-func TestUploadIsNotCopiedForMuchSmallerMessagesThatOvertakeIt(t *testing.T) {
+func TestEarlierLargerMessageDoesNotHideThatAnUploadWasOvertaken(t *testing.T) {
 	t.Parallel()
-	p, fast, result := startSlowUpload(t, 5*time.Second)
-	if err := publishUntilResult(t, p, slowUploadSize/100, result); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want a timeout", err)
+	route := newSlowRoute(t)
+	route.link.rate.Store(math.MaxInt64)
+	if err := route.producer.Publish("orders", make([]byte, slowUploadSize+1)); err != nil {
+		t.Fatal(err)
 	}
-	if slices.ContainsFunc(fast.received(), func(body string) bool { return len(body) == slowUploadSize }) {
-		t.Error("the message was copied")
+	route.link.rate.Store(slowLinkRate)
+
+	// The upload needs 20 s. A timeout close to that lets the later message overtake it even on a busy machine.
+	result := route.startUpload(t, 18*time.Second, newNSQD(t, nil).address)
+	if err := route.producer.Publish("orders", make([]byte, slowUploadSize)); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-result; err != nil {
+		t.Error(err)
+	}
+}
+
+// On the publisher's own slow link, a later message can also take less than a second, because it is small or gets more
+// than its share. That does not show a better way.
+func TestUploadIsNotCopiedUnlessLaterMessagesAreMuchFaster(t *testing.T) {
+	t.Parallel()
+	for name, later := range map[string]struct {
+		size int
+		rate int64
+	}{
+		"they are much smaller": {size: slowUploadSize / 100, rate: slowLinkRate},
+		// At this rate, a copy would take two thirds of a second, which is too much of the 5 s that the upload waits.
+		"they are not fast enough": {size: slowUploadSize * 3 / 5, rate: slowUploadSize * 3 / 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			other := newNSQD(t, nil)
+			link := newSlowLink(t, other)
+			link.rate.Store(later.rate)
+			route := newSlowRoute(t)
+			result := route.startUpload(t, 5*time.Second, link.address)
+			err := publishUntilResult(t, route.producer, later.size, result)
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want a timeout", err)
+			}
+			if slices.ContainsFunc(other.received(), func(body string) bool { return len(body) == slowUploadSize }) {
+				t.Error("the message was copied")
+			}
+		})
 	}
 }
 
