@@ -254,6 +254,36 @@ func TestRefusalDoesNotCountWithoutAClientOfTheProgram(t *testing.T) {
 	}
 }
 
+func TestPollsReachAGatewayThatWantsTheTokenOfGoNSQ(t *testing.T) {
+	t.Parallel()
+	for name, gateway := range map[string]struct {
+		secret, authorization string
+		rejection             int
+	}{
+		"it responds with 401": {"for-gateway", "Bearer for-gateway", http.StatusUnauthorized},
+		"it responds with 403": {"for-gateway", "Bearer for-gateway", http.StatusForbidden},
+		"go-nsq has no token":  {"", "", http.StatusUnauthorized},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			address, conns := acceptingNSQD(t)
+			state := newLookupd(t, address)
+			gatewayURL := serve(t, func(w http.ResponseWriter, r *http.Request) {
+				if r.Header.Get("Authorization") != gateway.authorization {
+					w.WriteHeader(gateway.rejection)
+					return
+				}
+				state.Config.Handler.ServeHTTP(w, r)
+			})
+			config := nsq.NewConfig()
+			config.AuthSecret = gateway.secret
+			options := discovery.Options{AuthSecret: "for-lookupd"}
+			mustConnect(t, newConsumer(t, config), options, gatewayURL, newLookupd(t).URL)
+			_ = receive(t, conns, "a connection to the nsqd that only the gateway lists").Close()
+		})
+	}
+}
+
 // tokenTransport is a program's own way to send a token.
 type tokenTransport struct{}
 

@@ -35,7 +35,7 @@ func (t *pollTransport) RoundTrip(request *http.Request) (*http.Response, error)
 	defer cancel()
 	endpoints := t.endpointsFor(ctx, request)
 	results := hedge(ctx, endpoints, hedgeDelay, func(ctx context.Context, e endpoint) (pollResult, bool) {
-		response, err := poll(e, request.WithContext(ctx))
+		response, err := pollWithEitherToken(e, request.WithContext(ctx))
 		if err != nil {
 			return pollResult{err: err}, false
 		}
@@ -57,6 +57,22 @@ func (t *pollTransport) endpointsFor(ctx context.Context, request *http.Request)
 	return []endpoint{{client: t.addresses[0].byName.client}}
 }
 
+// pollWithEitherToken polls with the endpoint's token. If the server rejects that, it repeats the request as go-nsq
+// has made it, because a gateway in front of an nsqlookupd may want the AuthSecret of go-nsq's config instead.
+func pollWithEitherToken(e endpoint, request *http.Request) (*http.Response, error) {
+	response, err := poll(e, request)
+	if err != nil {
+		return nil, err
+	}
+	isRejected := response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden
+	wasTokenReplaced := e.secret != "" && request.Header.Get("Authorization") != "Bearer "+e.secret
+	if isRejected && wasTokenReplaced {
+		e.secret = ""
+		return poll(e, request)
+	}
+	return response, nil
+}
+
 // poll returns a response whose body has been read, so that it outlives the request's context.
 func poll(e endpoint, request *http.Request) (*http.Response, error) {
 	response, err := e.send(request)
@@ -74,7 +90,8 @@ func poll(e endpoint, request *http.Request) (*http.Response, error) {
 
 // canReplacePollClient reports whether the default client works for go-nsq's polls. Each address gets a lookup with
 // that client, and one must accept it. If the program may have given go-nsq a client with a CA, a token or a proxy,
-// none may refuse it either. Otherwise a refusal does not count, because go-nsq's client would get it too.
+// none may refuse it either. Otherwise a refusal does not count, because a poll with a rejected token is repeated as
+// go-nsq's client would have sent it.
 func canReplacePollClient(consumer *nsq.Consumer, addresses []*address, topic string) bool {
 	if !nsq.IsValidTopicName(topic) {
 		return false // No lookup would be like go-nsq's.
