@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -212,9 +213,17 @@ func (d *causes) wrong(c Command, said declared) string {
 	return "nobody asked for it, or not so often"
 }
 
-// take uses up a cause for a command about a name, if there is one.
+// candidate is a cause that can explain a command, and the last index at which it could explain one.
+type candidate struct {
+	cause
+	deadline uint64
+}
+
+// take uses up a cause for a command about a name, if there is one. It takes the cause that expires first, because the
+// others can still explain a later command.
 func (d *causes) take(index uint64, by int64, at place, list []*connection) bool {
-	opened, restores := d.opened[at.holder], []cause(nil)
+	opened := d.opened[at.holder]
+	var changes, repeats []candidate
 	for _, s := range list {
 		known := false
 		for _, op := range s.topics[at.name.Topic] {
@@ -222,28 +231,29 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 				continue
 			}
 			known = known || op.Kind == history.Register
-			if !d.mayBeQueued(s, op, at.name, index) {
+			deadline := d.queuedUntil(s, op, at.name)
+			if deadline < index {
 				continue
 			}
-			if d.use(cause{op: op, opened: opened, place: at}) {
-				return true
-			}
+			changes = append(changes, candidate{cause{op: op, opened: opened, place: at}, deadline})
 			for i := range d.retries(op, at, index) {
-				restores = append(restores, cause{op: op, opened: opened, place: at, retry: i + 1})
+				repeats = append(repeats, candidate{cause{op: op, opened: opened, place: at, retry: i + 1}, deadline})
 			}
 		}
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
 			if known && opened > 0 && d.mayRestore(s, opened, index) {
-				restore := cause{opened: opened, place: at, restored: s}
-				restores = append(restores, restore)
+				restore := candidate{cause{opened: opened, place: at, restored: s}, never}
+				repeats = append(repeats, restore)
 				if !s.legacy {
 					restore.retry = 1
-					restores = append(restores, restore)
+					repeats = append(repeats, restore)
 				}
 			}
 		}
 	}
-	return slices.ContainsFunc(restores, d.use)
+	candidates := slices.Concat(changes, repeats)
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.deadline, b.deadline) })
+	return slices.ContainsFunc(candidates, func(c candidate) bool { return d.use(c.cause) })
 }
 
 // retries returns how many more commands about a name a change may have caused by an index. The response to a queued
@@ -264,14 +274,15 @@ func (d *causes) use(c cause) bool {
 	return unused
 }
 
-// mayBeQueued reports whether the peer may still have had to commit a change of a name at an index.
-func (d *causes) mayBeQueued(s *connection, op *history.Op, name registry.Name, index uint64) bool {
+// queuedUntil returns the last index at which the peer may still have had to commit a change of a name. A REGISTER
+// that has met a delete and got no OK may be deferred for any time.
+func (d *causes) queuedUntil(s *connection, op *history.Op, name registry.Name) uint64 {
 	settled := d.cs.settled[op]
-	if settled >= index {
-		return true
-	}
 	mayBeDeferred := !s.legacy && op.Kind == history.Register && op.Outcome != history.OK
-	return mayBeDeferred && d.deletions.between(name, op.Index, settled)
+	if mayBeDeferred && d.deletions.between(name, op.Index, settled) {
+		return never
+	}
+	return settled
 }
 
 // mayRestore reports whether the peer may register a connection's names again at an index, because it has opened the

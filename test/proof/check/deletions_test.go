@@ -341,7 +341,30 @@ func TestSuspectRegisterMayWait(t *testing.T) {
 		"its topic is registered again after its channel": {func(t *tale, s *history.Session) {
 			timeOutBetweenDeletes(t, s, "c", "")
 		}, "not so often"},
+		"committed after the OK of its client's next REGISTER": {func(t *tale, s *history.Session) {
+			repeatAfterTimeout(t, s, 1)
+		}, ""},
+		"committed twice after the OK of its client's next REGISTER": {func(t *tale, s *history.Session) {
+			repeatAfterTimeout(t, s, 2)
+		}, "not so often"},
 	})
+}
+
+// repeatAfterTimeout lets a delete overtake the REGISTER of a topic, which times out. The client sends it again and
+// gets OK. The peer then registers the topic the given number of times.
+func repeatAfterTimeout(t *tale, s *history.Session, times int) {
+	s.IsNSQD = false
+	t.write(createT)
+	arrived := t.l.Last
+	t.accept(s, history.Register, "t")
+	t.write(deleteT)
+	t.log(registerAfter("t", "", arrived))
+	deleted := t.l.Last
+	t.say(s, history.Register, "t", t.log(registerAfter("t", "", deleted)))
+	t.l.Arrived[AnswerKey{s.Label, t.answers[s.Label]}] = deleted
+	for range times {
+		t.log(registerAfter("t", "", deleted))
+	}
 }
 
 // timeOutBetweenDeletes lets the REGISTER of a channel time out. An operator deletes the channel, the peer registers
