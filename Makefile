@@ -28,6 +28,8 @@ endif
 # These tests build the programs themselves, so Go's test cache would miss a change.
 # Each runs several processes, and too many at once starve each other into timeouts.
 E2E    := cd test && $(TEST) -parallel 6 -count=1 ./e2e
+# With -v, a search prints the failing seeds that it tolerates.
+SIMULATION := $(TEST) -v -count=1 -timeout 2h -run '^TestSimulation$$' ./model
 # The end-to-end tests of make test, and those with a deadline or budget that make budgets tightens.
 SMOKE   := ^Test(Conformance.*|NSQSeesThreePeersAsOne|LeaderKilledWhileTopicsAppear|AllKilledAndRestarted|NoQuorum|Connect)$$
 BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|Hostile|Disconnected|Partition|NSQDWhose|NSQDGoes|RegisterThrough|RepairOf$$|RepairOfAReplacement|RepairOnASlowDisk|WhyOnLargeFleet)
@@ -41,7 +43,8 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	test-main test-discovery test-model test-smoke test-apidiff test-nightly test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
+	test-main test-discovery test-model test-smoke test-apidiff test-nightly nightly-e2e nightly-model \
+	test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
 	image deb dist package-test up down clean
 
@@ -88,9 +91,14 @@ test-all: test test-tools test-deploy test-e2e test-nightly test-faults
 test-e2e:
 	$(E2E) -skip '$(SMOKE)|$(NIGHTLY)'
 
-## test-nightly: the end-to-end tests of older releases, and the differential test of two nsqlookupds
-test-nightly:
+## test-nightly: the end-to-end tests of older releases and of two nsqlookupds, and 50,000 fixed seeds of the simulation
+test-nightly: nightly-e2e nightly-model
+
+nightly-e2e:
 	$(E2E) -run '$(NIGHTLY)'
+
+nightly-model:
+	cd test && LOOKUPD_MODEL_SEED=1 LOOKUPD_MODEL_RUNS=50000 $(SIMULATION)
 
 ## test-seeds: the random Go tests with fresh seeds, including 100,000 of the simulation; needs root
 test-seeds: seeds-damage seeds-e2e seeds-discovery seeds-model
@@ -106,8 +114,7 @@ seeds-discovery:
 
 # The first seed is the time followed by five zeros, so no two runs share a seed.
 seeds-model:
-	cd test && LOOKUPD_MODEL_SEED=$$(date +%s)00000 LOOKUPD_MODEL_RUNS=100000 \
-		$(TEST) -count=1 -timeout 2h -run '^TestSimulation$$' ./model
+	cd test && LOOKUPD_MODEL_SEARCH=1 LOOKUPD_MODEL_SEED=$$(date +%s)00000 LOOKUPD_MODEL_RUNS=100000 $(SIMULATION)
 
 ## test-deploy: packages, manifests, the Helm chart and documents; the first run compiles Helm, which takes minutes
 test-deploy:

@@ -3,7 +3,6 @@ package model_test
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
@@ -13,19 +12,9 @@ import (
 // TestJoiningTheBalancer shows the worst outcome that the exemption "joined the balancer" accepts, which random
 // histories hardly ever reach. The pause of a repair arrives at the wrong nsqd, stays there, and is not reported.
 func TestJoiningTheBalancer(t *testing.T) {
-	dir := stateDir(t)
-	synctest.Test(t, func(t *testing.T) {
-		w, err := newWorld(1, dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := w.run(newScript(w).joinBalancerBeforePause); err != nil {
-			t.Error(err)
-		}
-		if w.failure != "" {
-			t.Errorf("%s\n%s", w.failure, w.story())
-		}
-	})
+	if result := runHistory(t, 1, stateDir(t), (*script).joinBalancerBeforePause); result.failure != nil {
+		t.Errorf("%s\n%s", result.failure.message, result.story)
+	}
 }
 
 // joinBalancerBeforePause starts a second nsqd behind the load balancer when the leader has read a topic on the first.

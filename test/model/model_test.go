@@ -7,6 +7,7 @@
 package model_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -21,12 +22,11 @@ import (
 // defaultRuns is the number of histories in make test. Fewer say nothing about how often a rule is checked.
 const defaultRuns = 300
 
-// TestSimulation runs one random history for each seed.
+// TestSimulation runs one random history for each seed of a range. These variables steer it:
 //
-//	LOOKUPD_MODEL_SEED=7 LOOKUPD_MODEL_RUNS=1000 go test -run Simulation ./model
-//
-// A failure prints its seed and history. The seed usually reproduces it, but goroutines that run at the same virtual
-// instant may differ in their order.
+//   - LOOKUPD_MODEL_SEED is the first seed, and LOOKUPD_MODEL_RUNS is the number of seeds.
+//   - LOOKUPD_MODEL_SEARCH=1 says that the seeds are fresh, so that a few of them may fail. See tolerance.
+//   - LOOKUPD_MODEL_FAILURES is the number of failures, beyond the tolerated ones, at which the run stops.
 func TestSimulation(t *testing.T) {
 	first, runs := setting(t, "LOOKUPD_MODEL_SEED", 1), setting(t, "LOOKUPD_MODEL_RUNS", defaultRuns)
 	// The live heap is tiny, so the default setting would collect garbage several times in each history.
@@ -34,8 +34,12 @@ func TestSimulation(t *testing.T) {
 	t.Cleanup(func() { debug.SetGCPercent(previous) })
 	maxFailures := setting(t, "LOOKUPD_MODEL_FAILURES", 1)
 	var started, entries, failures atomic.Uint64
-	var mu sync.Mutex // mu guards total.
-	total := newTally(0)
+	var mu sync.Mutex // mu guards total and allowed.
+	total, allowed := newTally(0), tolerance{}
+	if setting(t, "LOOKUPD_MODEL_SEARCH", 0) != 0 {
+		allowed = searchTolerance(runs)
+	}
+	t.Logf("%d seeds from %d", runs, first)
 	for worker := range runtime.GOMAXPROCS(0) {
 		t.Run(fmt.Sprint("worker ", worker), func(t *testing.T) {
 			t.Parallel()
@@ -45,20 +49,18 @@ func TestSimulation(t *testing.T) {
 				if n > runs {
 					return
 				}
-				var failure string
-				synctest.Test(t, func(t *testing.T) {
-					w := runHistory(t, first+n-1, dir)
-					entries.Add(w.index())
-					mu.Lock()
-					total.add(w.oracle.tally)
-					mu.Unlock()
-					if w.failure != "" {
-						failure = fmt.Sprintf("seed %d: %s\n%s", w.seed, w.failure, w.story())
-					}
-				})
-				if failure != "" { // A failure inside the bubble would end this worker.
+				result := runHistory(t, first+n-1, dir, (*script).run)
+				entries.Add(result.entries)
+				mu.Lock()
+				total.add(result.tally)
+				err := allowed.admit(result.failure)
+				mu.Unlock()
+				switch {
+				case err != nil:
 					failures.Add(1)
-					t.Error(failure)
+					t.Errorf("%v\n%v\n%s", result.failure, err, result.story)
+				case result.failure != nil:
+					t.Logf("tolerated: %v", result.failure)
 				}
 			}
 		})
@@ -98,20 +100,51 @@ func stateDir(t *testing.T) string {
 	return dir
 }
 
-// runHistory runs the history of a seed and returns the stopped world.
-func runHistory(t *testing.T, seed uint64, parent string) *world {
+// failure is the first thing that went wrong in a history.
+type failure struct {
+	seed uint64
+	// rule is the rule that was broken. It is empty for other failures, such as a state machine that has stopped.
+	rule    rule
+	message string
+}
+
+// String returns the failure with the command that repeats it. That command runs the seed several times, because
+// goroutines that run at the same virtual instant may differ in their order.
+func (f *failure) String() string {
+	return fmt.Sprintf("seed %d: %s: %s\n"+
+		"repeat it with: LOOKUPD_MODEL_SEED=%[1]d LOOKUPD_MODEL_RUNS=1 "+
+		"go test -C test -count=20 -failfast -run '^TestSimulation$' ./model",
+		f.seed, cmp.Or(f.rule, "no rule"), f.message)
+}
+
+// historyResult is what remains of a history after its world has stopped.
+type historyResult struct {
+	entries uint64 // entries is the length of the log.
+	tally   tally
+	failure *failure
+	story   string // story is set only after a failure.
+}
+
+// runHistory runs a script in a new world in virtual time. The world's state is in a directory below parent.
+func runHistory(t *testing.T, seed uint64, parent string, run func(*script)) (result historyResult) {
 	t.Helper()
 	dir, err := os.MkdirTemp(parent, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	w, err := newWorld(seed, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := w.run(newScript(w).run); err != nil {
-		t.Error(err)
-	}
-	return w
+	synctest.Test(t, func(t *testing.T) {
+		w, err := newWorld(seed, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.run(func() { run(newScript(w)) }); err != nil {
+			t.Errorf("seed %d: %v", seed, err)
+		}
+		result = historyResult{entries: w.index(), tally: w.oracle.tally, failure: w.failure}
+		if w.failure != nil {
+			result.story = w.story()
+		}
+	})
+	return result
 }

@@ -26,7 +26,9 @@ const (
 )
 
 // oracle judges what users can observe. It knows what the nsqds have, which commands reached which peer, and what
-// operators deleted. It does not know how sessions work.
+// operators deleted. nsqd's protocol does not say when a name was created or why it went, so a peer has to infer that.
+// To tell a documented limit from a fault, the oracle repeats parts of that inference, as in looksResumed, looksEmptied
+// and trackStaleChannel. The two can disagree in a rare history, and docs/dev/testing.md says what to do then.
 type oracle struct {
 	w         *world
 	reference *reference.Registry // It follows the log, and checkState ties it to the product's state.
@@ -299,7 +301,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 	if fresh != (!e.result.Stale && e.result.Index == e.Index) {
 		o.violated(ruleReference, "entry %d has the result %+v, but fresh is %t", e.Index, e.result, fresh)
 	}
-	if !fresh || w.failure != "" {
+	if !fresh || w.failure != nil {
 		return
 	}
 	for i, c := range b.Commands {

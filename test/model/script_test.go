@@ -56,7 +56,7 @@ func (s *script) run() {
 		pick(s, actions...)()
 		s.sleep(s.upTo(20*time.Millisecond, pace/10, pace/2, pace))
 		s.probe(pick(s, s.topics...))
-		if s.failure != "" {
+		if s.failure != nil {
 			return
 		}
 	}

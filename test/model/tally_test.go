@@ -109,7 +109,7 @@ func countOne[K comparable](counts map[K]count, keys ...K) {
 
 // violated fails the history.
 func (o *oracle) violated(r rule, format string, args ...any) {
-	o.w.failf(string(r)+": "+format, args...)
+	o.w.fail(r, fmt.Sprintf(format, args...))
 }
 
 func (t *tally) add(other tally) {

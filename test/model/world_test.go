@@ -32,7 +32,7 @@ type world struct {
 	nsqds      []*nsqd
 	moved      []*nsqd // The former addresses of nsqds.
 	ips, hosts int     // These count the IP addresses and the hosts that were added.
-	failure    string
+	failure    *failure
 	events     []event
 
 	repairMode    repairMode
@@ -159,16 +159,19 @@ func (w *world) between(low, high time.Duration, salt string) time.Duration {
 }
 
 func (w *world) notef(format string, args ...any) {
-	if w.failure == "" {
+	if w.failure == nil {
 		w.events = append(w.events, event{w.now(), format, args})
 	}
 }
 
-// failf records the first failure of the history.
-func (w *world) failf(format string, args ...any) {
-	if w.failure == "" && w.ctx.Err() == nil {
-		w.notef("FAILED: "+format, args...)
-		w.failure = fmt.Sprintf(format, args...)
+// failf fails the history for a reason that no rule of the oracle covers.
+func (w *world) failf(format string, args ...any) { w.fail("", fmt.Sprintf(format, args...)) }
+
+// fail records the first failure of the history.
+func (w *world) fail(broken rule, message string) {
+	if w.failure == nil && w.ctx.Err() == nil {
+		w.notef("FAILED: %s", message)
+		w.failure = &failure{seed: w.seed, rule: broken, message: message}
 	}
 }
 
