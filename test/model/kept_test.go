@@ -13,7 +13,7 @@ type keptSeed struct {
 	history string // history says what happens in it.
 }
 
-// keptSeeds has the seeds whose failure has led to a change. docs/dev/testing.md says when to add one.
+// keptSeeds has the seeds whose failure has led to a change of the oracle. docs/dev/testing.md says when to add one.
 var keptSeeds = []keptSeed{
 	{
 		2931, ruleRevived,
@@ -22,6 +22,10 @@ var keptSeeds = []keptSeed{
 	{
 		5461, ruleRevived,
 		"A delayed REGISTER undoes a confirmed deletion.",
+	},
+	{
+		1001046, ruleSettled,
+		"A pause follows its nsqd to a new address just before the 60 s end, and the repair needs a moment more.",
 	},
 	{
 		179884952122269, ruleChannels,

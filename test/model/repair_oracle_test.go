@@ -178,7 +178,7 @@ func (o *oracle) checkUnpause(p *process, topic string) {
 func (o *oracle) isFollowingPause() bool {
 	for at, repair := range o.repairs.all {
 		hasMoved := func(n *nsqd) bool { return n.id() != at.Producer && o.isOnHost(at, repair, n) }
-		if repair.pausing && slices.ContainsFunc(o.w.nsqds, hasMoved) {
+		if repair.pausing && (repair.moved || slices.ContainsFunc(o.w.nsqds, hasMoved)) {
 			return true
 		}
 	}

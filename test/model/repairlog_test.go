@@ -31,6 +31,7 @@ type repairLog struct {
 type loggedRepair struct {
 	hiddenSince uint64 // The entry whose request allows lookups to omit the nsqd, or 0.
 	pausing     bool   // A leader's intent to pause was acknowledged, and no leader has withdrawn it.
+	moved       bool   // That intent has followed its nsqd from an earlier address.
 	filling     bool   // A leader may have created only some of the topic's first channels.
 	otherPause  bool   // It began to create them under someone else's pause.
 	hostname    string // The host on which it is under way. It is empty before cluster format 8.
@@ -154,13 +155,13 @@ func (l *repairLog) advance(step registry.AdvanceRepair) {
 		r.filling, r.otherPause, r.hostname = true, true, step.Hostname
 	case registry.RepairMove:
 		to := reference.Placement{Topic: step.Topic, Producer: step.To}
-		r.hiddenSince = l.repairs[to].hiddenSince
+		r.hiddenSince, r.moved = l.repairs[to].hiddenSince, true
 		l.repairs[to], r = r, loggedRepair{}
 	case registry.RepairFailed:
 		r = loggedRepair{filling: r.isUnderWay(), otherPause: r.otherPause, hostname: r.hostname}
 	case registry.RepairDone, registry.RepairUnneeded:
 		sawEverything := max(l.topicChanged[at.Topic], l.nsqdChanged[at.Producer]) <= step.Index
-		r.pausing, r.filling = false, r.isUnderWay() && !sawEverything
+		r.pausing, r.moved, r.filling = false, false, r.isUnderWay() && !sawEverything
 		if step.Step == registry.RepairDone {
 			r.hiddenSince = 0
 		}

@@ -11,7 +11,7 @@ import (
 // Any other rule has held in every history so far, so one failure of it is a reason to stop.
 var toleratedRules = []rule{
 	ruleChannels, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired, ruleReported,
-	ruleRevived, ruleSpread, ruleUnpaused,
+	ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
 }
 
 // A search tolerates one failing seed in seedsPerFailure. That is several times the rate at which fresh seeds fail.
@@ -65,10 +65,14 @@ func TestSearchToleratesOnlyAFewFailuresOfKnownRules(t *testing.T) {
 	}
 }
 
-func TestEachToleratedRuleHasAKeptSeed(t *testing.T) {
-	for _, r := range toleratedRules {
-		if !slices.ContainsFunc(keptSeeds, func(kept keptSeed) bool { return kept.rule == r }) {
-			t.Errorf("a search tolerates the rule %q, which no kept seed has broken", r)
-		}
+func TestToleratedRulesAreThoseOfTheKeptSeeds(t *testing.T) {
+	var want []rule
+	for _, kept := range keptSeeds {
+		want = append(want, kept.rule)
+	}
+	slices.Sort(want)
+	want = slices.Compact(want)
+	if !slices.Equal(toleratedRules, want) {
+		t.Errorf("toleratedRules is %v, but the kept seeds have broken %v", toleratedRules, want)
 	}
 }
