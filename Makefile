@@ -37,13 +37,16 @@ BUDGETS := ^Test(MajorityServes|Conformance|LeaderKilled|NoQuorum|GracefulStop|H
 NIGHTLY := ^Test(.*OfOlderReleases|DrainDuringOldUpgrade|ClientsOfAClusterWithAnOldPeer|DifferentialOfTwoNSQLookupds)$$
 # The end-to-end tests that take a seed, apart from that of seeds-discovery.
 SEEDED  := ^Test(Differential.*|FleetDifferential|DrainsHideNoMessages|PublishersThroughFaults)$$|^TestHostileClients$$/^X14
+# The tests of deploy that make test leaves out. They compile a tool such as Helm, download something, or need a program
+# that not every machine has.
+NEEDS_TOOLS := ^Test(Helm|Compose|ReleasedDeployments|Workflows|GoGet|AlertsFire|Systemd|InstallFrom|PackageDocuments|PackagedLinks)
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	test-main test-discovery test-model test-smoke test-apidiff test-nightly nightly-e2e nightly-model \
+	test-main test-discovery test-model test-docs test-smoke test-apidiff test-nightly nightly-e2e nightly-model \
 	test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
 	image deb dist package-test up down clean
@@ -68,9 +71,9 @@ dev: build
 	$(GO) build -C test -o ../bin/ $(addprefix github.com/nsqio/nsq/apps/,nsqd nsqadmin nsq_tail)
 	PATH="$(CURDIR)/bin:$$PATH" LOOKUPD_ON_NO_QUORUM="$${LOOKUPD_ON_NO_QUORUM:-stale}" exec ./bin/lookupctl dev --messages
 
-## test: unit and integration tests, and a short suite with real NSQ programs; RACE=1 adds the race detector (gcc)
+## test: unit and integration tests, checks of the documents, and a short suite with real NSQ programs; RACE=1 adds the race detector (gcc)
 # Each step is a target, so that make -k runs it even if an earlier one has failed.
-test: test-main test-discovery test-model test-smoke
+test: test-main test-discovery test-model test-docs test-smoke
 
 test-main:
 	$(UNIT) ./...
@@ -80,6 +83,9 @@ test-discovery:
 
 test-model:
 	cd test && $(UNIT) ./model/... ./released/...
+
+test-docs:
+	cd deploy && $(TEST) -count=1 -skip '$(NEEDS_TOOLS)' .
 
 test-smoke:
 	$(E2E) -short -run '$(SMOKE)'

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // documents are those that operators read, with their paths.
@@ -115,6 +117,7 @@ func (c *command) check(words []string) string {
 
 // Every command and flag that a document shows exists.
 func TestDocumentedCommandsExist(t *testing.T) {
+	t.Parallel()
 	tree, flags := helpTree(t), daemonFlags(t)
 	checked := 0
 	for path, text := range documents(t) {
@@ -152,6 +155,7 @@ func TestDocumentedCommandsExist(t *testing.T) {
 
 // Every link to a file or to a heading leads somewhere.
 func TestLinks(t *testing.T) {
+	t.Parallel()
 	checkLinks(t, documents(t))
 	checkLinks(t, documentsIn(t, "..", "C*.md", "discovery/README.md", "docs/dev/*.md", "docs/dev/adr/*.md"))
 }
@@ -167,9 +171,13 @@ func TestPackagedLinks(t *testing.T) {
 
 // Programs, alerts and packages print links to the manual on main. Those of every release must keep working.
 func TestPrintedLinks(t *testing.T) {
+	t.Parallel()
 	const link = `docs/(runbooks/)?[A-Za-z-]+\.md(#[a-z0-9-]+)?`
 	for _, commit := range append(releasedCommits(t), "HEAD") {
 		t.Run(commit, func(t *testing.T) {
+			if _, err := run(t, "..", "git", "cat-file", "-e", commit); err != nil {
+				testutil.SkipMissing(t, "the full git history")
+			}
 			out, err := run(t, "..", "git", "grep", "-ohE", link, commit, "--", ":!*.md", ":!*_test.go", ":!test")
 			if err != nil {
 				t.Fatal(err, out)

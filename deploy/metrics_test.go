@@ -101,6 +101,7 @@ func dashboardQueries(t *testing.T) []string {
 // Every metric that alerts, dashboard and documents name is on the /metrics of a
 // real cluster, with these labels.
 func TestMetricsExist(t *testing.T) {
+	t.Parallel()
 	shown, types := liveMetrics(t)
 	t.Run("reference", func(t *testing.T) { checkMetricsPage(t, shown, types) })
 	var queries []string

@@ -1,0 +1,104 @@
+package deploy_test
+
+import (
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	chartStatefulSet = chart + "/templates/statefulset.yaml"
+	baseStatefulSet  = "kubernetes/base/statefulset.yaml"
+	podGracePeriod   = "terminationGracePeriodSeconds"
+)
+
+// TestGracePeriodsOutlastTheStopTimeout checks that no service manager kills a peer while it is shutting down cleanly.
+func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
+	for _, d := range []struct {
+		file, key string
+		settings  []string // settings has patterns for the files in which the deployment configures lookupd.
+	}{
+		{"../docker-compose.yml", "stop_grace_period", []string{"../docker-compose.yml", "../examples/*.yml"}},
+		{"systemd/lookupd.service", "TimeoutStopSec", []string{"systemd/*"}},
+		{chartStatefulSet, podGracePeriod, []string{chart + "/*.yaml", chart + "/templates/*"}},
+		{baseStatefulSet, podGracePeriod, []string{"kubernetes/base/*", "kubernetes/overlays/*/*"}},
+	} {
+		grace, delay, timeout := gracePeriod(t, d.file, d.key), signalDelay(t, d.file), longestStopTimeout(t, d.settings)
+		if grace <= delay+timeout {
+			t.Errorf("%s: %s is %v, and must be longer than %v, because -stop-timeout is %v and SIGTERM comes after %v",
+				filepath.Join("deploy", d.file), d.key, grace, delay+timeout, timeout, delay)
+		}
+	}
+	// TestHelmChart compares the whole base with the chart, but it needs Helm.
+	inChart, inBase := gracePeriod(t, chartStatefulSet, podGracePeriod), gracePeriod(t, baseStatefulSet, podGracePeriod)
+	if inChart != inBase {
+		t.Errorf("%s is %v in deploy/%s, and %v in deploy/%s",
+			podGracePeriod, inChart, chartStatefulSet, inBase, baseStatefulSet)
+	}
+}
+
+// gracePeriod returns the duration that a YAML file or a unit assigns to a key.
+func gracePeriod(t *testing.T, file, key string) time.Duration {
+	t.Helper()
+	matches := regexp.MustCompile(`(?m)^ *`+key+`[:=] *(\S+)`).FindAllStringSubmatch(read(t, file), -1)
+	if len(matches) != 1 {
+		t.Fatalf("%s sets %s %d times, want once", file, key, len(matches))
+	}
+	return parseSeconds(t, matches[0][1])
+}
+
+// signalDelay returns how much of a pod's grace period its preStop hook takes. It is zero for a file without one.
+func signalDelay(t *testing.T, file string) time.Duration {
+	t.Helper()
+	_, hook, found := strings.Cut(read(t, file), "preStop:")
+	if !found {
+		return 0
+	}
+	match := regexp.MustCompile(`^[\s{]*sleep:[\s{]*seconds: (\d+)`).FindStringSubmatch(hook)
+	if match == nil {
+		t.Fatalf("%s: this test does not know how long the preStop hook takes", file)
+	}
+	return parseSeconds(t, match[1])
+}
+
+// parseSeconds parses a duration. A number without a unit is in seconds.
+func parseSeconds(t *testing.T, value string) time.Duration {
+	t.Helper()
+	if seconds, err := strconv.Atoi(value); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	duration, err := time.ParseDuration(value)
+	must(t, err)
+	return duration
+}
+
+// stopTimeoutSetting matches -stop-timeout with its value, as a flag, a variable or a key of the config file.
+var stopTimeoutSetting = regexp.MustCompile(`(?i)stop[-_]timeout *[=:] *["']?(\d[\w.]*)`)
+
+// longestStopTimeout returns the longest of the default of -stop-timeout and the values that some files give it.
+func longestStopTimeout(t *testing.T, patterns []string) time.Duration {
+	t.Helper()
+	longest := effectiveStopTimeout(t)
+	for _, text := range documentsIn(t, ".", patterns...) {
+		for _, match := range stopTimeoutSetting.FindAllStringSubmatch(text, -1) {
+			longest = max(longest, effectiveStopTimeout(t, "-stop-timeout="+match[1]))
+		}
+	}
+	return longest
+}
+
+// effectiveStopTimeout asks lookupd for the -stop-timeout that it has with some flags.
+func effectiveStopTimeout(t *testing.T, flags ...string) time.Duration {
+	t.Helper()
+	out, err := run(t, "", filepath.Join(bin, "lookupd"), append(flags, "-print-config")...)
+	match := stopTimeoutSetting.FindStringSubmatch(out)
+	if err != nil || match == nil {
+		t.Fatalf("lookupd %v -print-config has no stop_timeout: %v\n%s", flags, err, out)
+	}
+	timeout, err := time.ParseDuration(match[1])
+	must(t, err)
+	return timeout
+}
