@@ -28,6 +28,31 @@ func Eventually(t testing.TB, check func() error) {
 	}
 }
 
+// Receive returns the next value of a channel, or the zero value once it is closed. After Timeout it fails the test
+// with a message that ends in expected, such as "the server to close".
+func Receive[T any](t testing.TB, c <-chan T, expected string) T {
+	t.Helper()
+	var value T
+	select {
+	case value = <-c:
+	case <-time.After(Timeout):
+		t.Fatalf("waited %v for %s", Timeout, expected)
+	}
+	return value
+}
+
+// Await runs a function that may block, and fails the test like Receive if it does not return. The function runs in
+// another goroutine, which the failed test leaves behind, so it must not call t.Fatal.
+func Await(t testing.TB, block func(), expected string) {
+	t.Helper()
+	returned := make(chan struct{})
+	go func() {
+		defer close(returned)
+		block()
+	}()
+	Receive(t, returned, expected)
+}
+
 // DefaultSeed is the default of a test's -seed flag. It is fixed, so that a rare fault does not fail an unrelated
 // change.
 const DefaultSeed = 1

@@ -122,11 +122,7 @@ func (s stream) die(t *testing.T) {
 
 func (s stream) awaitEnd(t *testing.T) {
 	t.Helper()
-	select {
-	case <-s.ended:
-	case <-time.After(testutil.Timeout):
-		t.Error("the request is still held")
-	}
+	testutil.Receive(t, s.ended, "the server to end the held request of a dead client")
 }
 
 func TestClientThatPausesReadingKeepsItsStream(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const (
@@ -27,6 +29,7 @@ type rig struct {
 
 func runLimiter(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(synctest.Wait) // Connections call OnCount as they close, which must not fail a test that has ended.
 		r := &rig{t: t}
 		r.limiter = newLimiter(Config{
 			Limits:    Limits{Max: total, MaxPerAddress: perAddress, Reserve: reserve, MaxHeld: total * 4 / 5},
@@ -43,19 +46,22 @@ func runLimiter(t *testing.T, total, perAddress, reserve int, test func(*rig)) {
 	})
 }
 
-func (r *rig) tryAdmit(host byte) (*limitedConn, error) {
+func (r *rig) tryAdmit(host byte) (c *limitedConn, err error) {
+	r.t.Helper()
 	server, client := net.Pipe()
 	r.t.Cleanup(func() { client.Close() })
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
 	defer cancel()
-	return r.Admit(ctx, server, server, netip.AddrFrom4([4]byte{192, 0, 2, host}))
+	from := netip.AddrFrom4([4]byte{192, 0, 2, host})
+	testutil.Await(r.t, func() { c, err = r.Admit(ctx, server, server, from) }, "Admit to end with its context")
+	return c, err
 }
 
 func (r *rig) admit(host byte, wantSlot bool) *limitedConn {
 	r.t.Helper()
 	c, err := r.tryAdmit(host)
 	if err != nil {
-		r.t.Fatalf("host %d: %v", host, err)
+		r.t.Fatalf("host %d was not admitted: %v", host, err)
 	}
 	if c.HasSlot() != wantSlot {
 		r.t.Fatalf("host %d has a slot: %t", host, c.HasSlot())
@@ -93,6 +99,13 @@ func (r *rig) awaitSlot(c *limitedConn) <-chan Shortage {
 	}()
 	synctest.Wait()
 	return result
+}
+
+// outcome waits for a result of awaitSlot. A plain receive could hang, because synctest sees no deadlock for as long
+// as a request polls for a slot.
+func (r *rig) outcome(result <-chan Shortage) Shortage {
+	r.t.Helper()
+	return testutil.Receive(r.t, result, "a request to get a slot or be refused")
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -136,10 +149,10 @@ func TestRequestsGetSlotsInOrderOrTimeOut(t *testing.T) {
 		start, holder := time.Now(), r.admit(1, true)
 		first, second := r.awaitSlot(r.admit(1, false)), r.awaitSlot(r.admit(1, false))
 		r.idle(holder)
-		if shortage := <-first; shortage != "" || time.Since(start) > 2*minIdle {
+		if shortage := r.outcome(first); shortage != "" || time.Since(start) > 2*minIdle {
 			r.t.Errorf("the first request lacks %q after %v", shortage, time.Since(start))
 		}
-		if shortage := <-second; shortage != Connections || time.Since(start) != slotTimeout {
+		if shortage := r.outcome(second); shortage != Connections || time.Since(start) != slotTimeout {
 			r.t.Errorf("the second request lacks %q after %v", shortage, time.Since(start))
 		}
 	})
@@ -153,7 +166,7 @@ func TestOneAddressCannotKeepOthersOut(t *testing.T) {
 			waiting = append(waiting, r.awaitSlot(r.admit(1, false)))
 		}
 		r.admit(2, true)
-		if shortage := <-waiting[0]; shortage != Connections || len(waiting[1]) > 0 {
+		if shortage := r.outcome(waiting[0]); shortage != Connections || len(waiting[1]) > 0 {
 			r.t.Errorf("the oldest request lacks %q, and the next one has ended: %t", shortage, len(waiting[1]) > 0)
 		}
 	})
@@ -226,7 +239,7 @@ func TestLowMemoryStopsGrowthAboveAMinimum(t *testing.T) {
 		r.admit(1, true)
 		first := r.awaitSlot(r.admit(1, false))
 		r.admit(1, false) // Unused capacity does not count now.
-		if shortage := <-first; shortage != Memory {
+		if shortage := r.outcome(first); shortage != Memory {
 			r.t.Errorf("the request lacks %q", shortage)
 		}
 	})
@@ -236,7 +249,7 @@ func TestShedClosesIdleConnectionsAndThenConsumers(t *testing.T) {
 	runLimiter(t, 3, 3, 1, func(r *rig) {
 		operator, consumer, idle := r.admit(1, true), r.admit(1, true), r.idle(r.admit(1, true))
 		operator.SetState(http.StateActive)
-		<-r.awaitSlot(consumer)
+		r.outcome(r.awaitSlot(consumer))
 		isOpen := func(c *limitedConn) bool { return !errors.Is(c.SetDeadline(time.Time{}), io.ErrClosedPipe) }
 		if r.Shed(); !isClosed(idle) || !isOpen(consumer) {
 			r.t.Errorf("first: idle closed: %t, consumer open: %t", isClosed(idle), isOpen(consumer))
@@ -249,15 +262,18 @@ func TestShedClosesIdleConnectionsAndThenConsumers(t *testing.T) {
 
 // holdAll opens connections whose requests are held, until one is refused. That one is closed again.
 func (r *rig) holdAll() (held []*limitedConn, _ Shortage) {
-	for {
+	r.t.Helper()
+	for range r.cfg.Max {
 		c := r.admit(1, true)
-		<-r.awaitSlot(c)
+		r.outcome(r.awaitSlot(c))
 		if shortage := c.BeginHold(); shortage != "" {
 			c.Close()
 			return held, shortage
 		}
 		held = append(held, c)
 	}
+	r.t.Fatalf("held requests have taken all %d slots, want one to be refused", r.cfg.Max)
+	return nil, ""
 }
 
 func TestHeldRequestsLeaveAReserve(t *testing.T) {
@@ -317,7 +333,7 @@ func TestShedClosesHeldRequestsBeforeTheReserve(t *testing.T) {
 	runLimiter(t, 32, 4, 2, func(r *rig) {
 		r.holdAll()
 		idle, lookup := r.idle(r.admit(1, true)), r.admit(1, true)
-		<-r.awaitSlot(lookup)
+		r.outcome(r.awaitSlot(lookup))
 		if shed := r.chooseToShed(); len(shed) != 1 || !shed[0].isHeld || isClosed(idle) {
 			r.t.Errorf("%d busy connections are shed, and the idle one: %t", len(shed), isClosed(idle))
 		}

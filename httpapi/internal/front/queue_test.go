@@ -1,6 +1,7 @@
 package front
 
 import (
+	"fmt"
 	"os"
 	"runtime"
 	"slices"
@@ -8,15 +9,18 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func startQueue(t *testing.T) (q *queue, stop func()) {
 	t.Helper()
 	q = newQueue(time.Hour)
-	stop, err := q.Start()
+	blockingStop, err := q.Start()
 	if err != nil {
 		t.Fatal(err)
 	}
+	stop = func() { testutil.Await(t, blockingStop, "the queue to stop") }
 	t.Cleanup(stop)
 	return q, stop
 }
@@ -32,6 +36,9 @@ func spin(d time.Duration) {
 func TestNetworkInputOvertakesRequests(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const clients, cost = 1000, 100 * time.Microsecond
+	// The flood ends once this many requests have run before one message is read. It could otherwise keep the test from
+	// running for minutes.
+	const starvedAfter = 10 * clients
 	q, _ := startQueue(t)
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -39,18 +46,25 @@ func TestNetworkInputOvertakesRequests(t *testing.T) {
 	}
 	defer r.Close()
 	defer w.Close()
+	if err := r.SetReadDeadline(time.Now().Add(testutil.Timeout)); err != nil {
+		t.Fatal(err)
+	}
 
 	var served, sentAt atomic.Int64
 	var done atomic.Bool
 	var flood sync.WaitGroup
-	defer flood.Wait()
+	defer func() { testutil.Await(t, flood.Wait, "the queue to release the remaining requests") }()
 	defer done.Store(true)
 	for range clients {
 		flood.Go(func() {
 			for !done.Load() {
 				q.Admit()
 				spin(cost)
-				if n := served.Add(1); n%100 == 0 && sentAt.CompareAndSwap(0, n) {
+				n := served.Add(1)
+				if sent := sentAt.Load(); sent > 0 && n-sent > starvedAfter {
+					done.Store(true)
+				}
+				if n%100 == 0 && sentAt.CompareAndSwap(0, n) {
 					_, _ = w.Write([]byte{0}) // The test fails by timeout if this does.
 				}
 			}
@@ -59,9 +73,12 @@ func TestNetworkInputOvertakesRequests(t *testing.T) {
 	var delays []int64
 	for range 9 {
 		if _, err := r.Read(make([]byte, 1)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("the queue has released %d requests, want enough for the next message: %v", served.Load(), err)
 		}
 		delays = append(delays, served.Load()-sentAt.Swap(0))
+		if done.Load() {
+			t.Fatalf("over %d requests ran before a message was read, want the queue to hold them back", starvedAfter)
+		}
 	}
 	slices.Sort(delays)
 	if median := delays[len(delays)/2]; median > 3*int64(timeSlice/cost) {
@@ -84,7 +101,7 @@ func TestRequestsThatBlockDelayNobody(t *testing.T) {
 			q.Resume()
 		})
 	}
-	finished.Wait()
+	testutil.Await(t, finished.Wait, "the queue to admit and resume all requests")
 	if n := q.Len(); n != 0 {
 		t.Errorf("%d requests are left", n)
 	}
@@ -98,14 +115,19 @@ func TestStopReleasesEverybody(t *testing.T) {
 	var requests sync.WaitGroup
 	for i, wait := range []func(){func() { q.Admit() }, q.Resume} {
 		requests.Go(wait)
-		for q.Len() <= i {
-			runtime.Gosched()
-		}
+		testutil.Eventually(t, func() error {
+			if n := q.Len(); n <= i {
+				return fmt.Errorf("%d requests wait in the queue, want %d", n, i+1)
+			}
+			return nil
+		})
 	}
 	stop()
-	requests.Wait()
+	testutil.Await(t, requests.Wait, "the stopped queue to release its requests")
 	for range 2 * burst {
-		if !q.Admit() {
+		var admitted bool
+		testutil.Await(t, func() { admitted = q.Admit() }, "a request to pass the stopped queue")
+		if !admitted {
 			t.Fatal("a stopped queue has refused a request")
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -57,7 +58,10 @@ func openServer(t *testing.T, handle func(http.ResponseWriter, *Exchange), adjus
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.Close(t.Context()); err != nil { // The context is done by now, so Close does not wait.
+		var err error
+		// The context is done by now, so Close does not wait.
+		testutil.Await(t, func() { err = s.Close(t.Context()) }, "the server to close")
+		if err != nil {
 			t.Error(err)
 		}
 	})
@@ -66,7 +70,7 @@ func openServer(t *testing.T, handle func(http.ResponseWriter, *Exchange), adjus
 
 func (s testServer) dial() net.Conn {
 	s.t.Helper()
-	conn, err := net.Dial("tcp", s.Addr().String())
+	conn, err := net.DialTimeout("tcp", s.Addr().String(), testutil.Timeout)
 	if err == nil {
 		s.t.Cleanup(func() { conn.Close() })
 		err = conn.SetDeadline(time.Now().Add(testutil.Timeout))
@@ -92,7 +96,7 @@ func (s testServer) receive(conn net.Conn) *http.Response {
 	s.t.Helper()
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		s.t.Fatal(err)
+		s.t.Fatalf("want a response, got: %v", err)
 	}
 	return response
 }
@@ -104,11 +108,16 @@ func (s testServer) stallQueue() {
 	s.queue.state = yielding
 }
 
-func (s testServer) awaitQueued() {
+// awaitQueued waits until a client's request is in the stalled queue. It fails at once if the client gets a response
+// instead.
+func (s testServer) awaitQueued(hasResponse func() bool) {
 	s.t.Helper()
 	testutil.Eventually(s.t, func() error {
+		if hasResponse() {
+			s.t.Fatal("the server has responded, want the request to wait in the queue")
+		}
 		if _, n := s.Waiting(); n != 1 {
-			return fmt.Errorf("%d requests wait in the queue", n)
+			return fmt.Errorf("%d requests wait in the queue, want 1", n)
 		}
 		return nil
 	})
@@ -129,7 +138,7 @@ func TestRequestPassesTheQueueAfterEachWait(t *testing.T) {
 				wait(w, e)
 			})
 			conn := s.send()
-			s.awaitQueued()
+			s.awaitQueued(func() bool { return tcp.HasInput(conn) })
 			s.queue.beginSlice()
 			s.receive(conn)
 		})
@@ -142,9 +151,9 @@ func TestTLSHandshakePassesTheQueue(t *testing.T) {
 	s.stallQueue()
 	client, result := tls.Client(s.dial(), &tls.Config{InsecureSkipVerify: true}), make(chan error, 1)
 	go func() { result <- client.Handshake() }()
-	s.awaitQueued()
+	s.awaitQueued(func() bool { return len(result) > 0 })
 	s.queue.beginSlice()
-	if err := <-result; err != nil {
+	if err := testutil.Receive(t, result, "the handshake to end"); err != nil {
 		t.Error(err)
 	}
 }
@@ -159,7 +168,7 @@ func TestBarriersArePrefetchedWhileRequestsQueue(t *testing.T) {
 		s.stallQueue()
 		conn := s.send()
 		defer conn.Close()
-		s.awaitQueued()
+		s.awaitQueued(func() bool { return tcp.HasInput(conn) })
 		time.AfterFunc(congestedAfter, s.queue.beginSlice)
 		s.receive(conn)
 		return errors.New("no barrier has been prefetched")
