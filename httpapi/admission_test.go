@@ -157,7 +157,7 @@ func TestWaitingRequestDoesNotUseAnEarlierBarrier(t *testing.T) {
 	p := serveObserved(t, n, oneSlot)
 	holder := p.dial()
 	ask(t, holder, "/lookup?topic=t")
-	n.finish <- struct{}{}
+	testutil.Await(t, func() { n.finish <- struct{}{} }, "the lookup to run a barrier")
 	readResponse(t, holder, "GET") // The cache now has the old response.
 
 	n.barriers.Store(0)

@@ -102,7 +102,7 @@ func TestAbandonedWriteIsDropped(t *testing.T) {
 			p := serveOne(t, n.install)
 			before, conn := n.hash(), p.dial()
 			send(t, conn, request, body)
-			<-n.beforeView.reached
+			testutil.Receive(t, n.beforeView.reached, "the request to read the state")
 			conn.Close()
 			close(n.beforeView.resume)
 			p.awaitIdle()
@@ -122,7 +122,7 @@ func TestAbandonedPeerRemovalIsDropped(t *testing.T) {
 	conn := p.dial()
 	send(t, conn, "GET /topics", "")
 	send(t, conn, "DELETE /v1/peers/b", "")
-	<-n.beforeView.reached
+	testutil.Receive(t, n.beforeView.reached, "the request to read the state")
 	conn.Close()
 	close(n.beforeView.resume)
 	p.awaitIdle()
@@ -137,7 +137,7 @@ func TestWritePausedBeforeItsCommit(t *testing.T) {
 			conn := p.dial()
 			defer conn.Close()
 			send(t, conn, "POST /topic/delete?topic=t", "")
-			<-n.beforePropose.reached
+			testutil.Receive(t, n.beforePropose.reached, "the request to propose its change")
 			if !clientWaits {
 				conn.Close()
 			}
@@ -281,7 +281,7 @@ func TestCanceledMembershipChangeIsNoLackOfQuorum(t *testing.T) {
 	conn := serveOne(t, func(c *httpapi.Config) { c.Cluster = leavingNode{c.Cluster.(*fakeNode), started} }).dial()
 	defer func() { _ = conn.Close() }()
 	send(t, conn, "POST "+api.PathLeaderTransfer, "")
-	<-started
+	testutil.Receive(t, started, "the transfer to start")
 	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -58,13 +59,16 @@ func TestLargeDebugResponseIsReadInChunks(t *testing.T) {
 		}
 	}
 	n.views = 0
-	response, err := http.Get("http://" + p.addr + "/debug")
+	client := &http.Client{Timeout: testutil.Timeout}
+	response, err := client.Get("http://" + p.addr + "/debug")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
 	if part, err := io.ReadAll(response.Body); err == nil {
 		t.Errorf("%d bytes look like the whole", len(part))
+	} else if isTimeout(err) {
+		t.Errorf("want the server to abort the response, got: %v", err)
 	}
 }
 

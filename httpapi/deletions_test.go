@@ -88,7 +88,7 @@ func TestRepeatedChannelDeleteWaitsForLocalApply(t *testing.T) {
 	go func() { got <- b.do("POST /channel/delete?topic=t&channel=c") }()
 	testutil.Eventually(t, func() error { return c.logIsAtLeast(3) })
 	c.setPaused(c.peers[1], false)
-	if a := <-got; a.status != 200 || a.header.Get("X-Lookupd-Index") != "3" {
+	if a := testutil.Receive(t, got, "a response"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "3" {
 		t.Errorf("%d %s %v", a.status, a.body, a.header)
 	}
 }

@@ -72,7 +72,7 @@ func TestHTTPS(t *testing.T) {
 		}
 	}
 	// Many requests on one connection, as consumers send them.
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: testutil.Timeout}
 	defer client.CloseIdleConnections()
 	for range 50 {
 		response, err := client.Get("https://" + p.addr + "/topics")
@@ -208,7 +208,7 @@ func TestCloseAbortsStalledTLSClients(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := p.server.Close(ctx); err != nil {
+	if err := p.close(ctx); err != nil {
 		t.Error(err)
 	}
 	if open, _ := p.server.Connections(); open > 0 {
@@ -229,7 +229,7 @@ func TestPlainRequestDoesNotBlockClose(t *testing.T) {
 	plain := p.dial()
 	defer plain.Close()
 	ask(t, plain, "/topics")
-	<-began
+	testutil.Receive(t, began, "the request to begin")
 	closed := make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -246,7 +246,7 @@ func TestPlainRequestDoesNotBlockClose(t *testing.T) {
 	if a := readResponse(t, plain, "GET"); a.status != 403 {
 		t.Errorf("%+v", a)
 	}
-	if err := <-closed; err != nil {
+	if err := testutil.Receive(t, closed, "the server to close"); err != nil {
 		t.Error(err)
 	}
 }

@@ -157,7 +157,7 @@ func TestSlowClientsAreClosed(t *testing.T) {
 		if _, err := io.WriteString(conn, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		<-asked
+		testutil.Receive(t, asked, "the request to reach its handler")
 		// Nothing is read: the server must give up by itself.
 		testutil.Eventually(t, func() error {
 			if n := served(t); n > 0 {

@@ -212,7 +212,7 @@ func TestCloseEndsLogStreams(t *testing.T) {
 	process.say("one")
 	r := following(t, p, "")
 	nextLine(t, r, "one")
-	if err := p.server.Close(t.Context()); err != nil {
+	if err := p.close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.ReadString('\n'); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {

@@ -19,12 +19,17 @@ type heldViews struct {
 	*fakeNode
 	opened chan struct{}
 	letGo  chan struct{}
+	// testEnded lets go of the views of a failed test, whose cleanup could otherwise not close the state.
+	testEnded <-chan struct{}
 }
 
 func (n *heldViews) View(fn func(*store.View) error) error {
 	return n.fsm.View(func(v *store.View) error {
 		n.opened <- struct{}{}
-		<-n.letGo
+		select {
+		case <-n.letGo:
+		case <-n.testEnded:
+		}
 		return fn(v)
 	})
 }
@@ -33,7 +38,7 @@ func serveHeld(t *testing.T, adjust ...func(*httpapi.Config)) (*peer, *heldViews
 	t.Helper()
 	held := &heldViews{
 		fakeNode: newFakeCluster(t, "a").peers[0],
-		opened:   make(chan struct{}, 100), letGo: make(chan struct{}),
+		opened:   make(chan struct{}, 100), letGo: make(chan struct{}), testEnded: t.Context().Done(),
 	}
 	return serve(t, held.fakeNode, append(adjust, func(c *httpapi.Config) { c.Cluster = held })...), held
 }
@@ -46,17 +51,19 @@ func TestReadersShareARendering(t *testing.T) {
 	p, held := serveHeld(t)
 	old, answers := make(chan answer, 1), make(chan answer, readers)
 	go func() { old <- p.do("GET /topics") }()
-	<-held.opened
+	testutil.Receive(t, held.opened, "a request to read the state")
 	p.cluster.propose(p.id, registry.CreateTopic{Topic: "new"})
 	for range readers {
 		go func() { answers <- p.do("GET /topics") }()
 	}
 	close(held.letGo)
-	if a := <-old; a.status != 200 || a.header.Get("X-Lookupd-Index") != "0" {
+	a := testutil.Receive(t, old, "the first response")
+	if a.status != 200 || a.header.Get("X-Lookupd-Index") != "0" {
 		t.Errorf("the first: %d %s %v", a.status, a.body, a.header)
 	}
 	for range readers {
-		if a := <-answers; a.status != 200 || a.body != `{"topics":["new"]}` || a.header.Get("X-Lookupd-Index") != "1" {
+		a := testutil.Receive(t, answers, "a response")
+		if a.status != 200 || a.body != `{"topics":["new"]}` || a.header.Get("X-Lookupd-Index") != "1" {
 			t.Errorf("%d %s %v", a.status, a.body, a.header)
 		}
 	}
@@ -89,16 +96,17 @@ func TestDebugIsLimited(t *testing.T) {
 	for range 3 {
 		go func() { answers <- p.do("GET /debug") }()
 	}
-	if a := <-answers; a.status != 503 || a.body != message("OVERLOADED") || a.header.Get("Retry-After") == "" {
+	a := testutil.Receive(t, answers, "one request to be refused")
+	if a.status != 503 || a.body != message("OVERLOADED") || a.header.Get("Retry-After") == "" {
 		t.Errorf("one too many: %d %s", a.status, a.body)
 	}
-	<-held.opened
+	testutil.Receive(t, held.opened, "a request to read the state")
 	if n := len(held.opened); n > 0 {
 		t.Errorf("%d read beside the first", n)
 	}
 	close(held.letGo)
 	for range 2 {
-		if a := <-answers; a.status != 200 {
+		if a := testutil.Receive(t, answers, "a response"); a.status != 200 {
 			t.Errorf("%d %s", a.status, a.body)
 		}
 	}
@@ -170,11 +178,11 @@ func TestConcurrentMissesShareOneLookup(t *testing.T) {
 		return nil
 	})
 	close(p.slow)
-	<-held.opened
+	testutil.Receive(t, held.opened, "a request to read the state")
 	close(held.letGo)
-	first := <-bodies
+	first := testutil.Receive(t, bodies, "a response")
 	for range readers - 1 {
-		if <-bodies != first {
+		if testutil.Receive(t, bodies, "a response") != first {
 			t.Error("a reader has rendered its own response")
 		}
 	}

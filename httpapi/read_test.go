@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -168,7 +169,7 @@ func TestLinearizableReadShowsWhatWasWrittenThroughAnotherPeer(t *testing.T) {
 	got := make(chan answer, 1)
 	go func() { got <- b.do("GET /topics") }()
 	c.setPaused(c.peers[1], false)
-	if a := <-got; a.body != `{"topics":["new"]}` {
+	if a := testutil.Receive(t, got, "a response"); a.body != `{"topics":["new"]}` {
 		t.Errorf("linearizable: %d %s", a.status, a.body)
 	}
 }

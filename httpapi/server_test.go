@@ -45,12 +45,20 @@ func serve(t testing.TB, n *fakeNode, adjust ...func(*httpapi.Config)) *peer {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		if err := server.Close(ctx); err != nil {
+		if err := p.close(ctx); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	})
 	p.server, p.addr = server, server.Addr().String()
 	return p
+}
+
+// close closes the server, and fails the test if that hangs.
+func (p *peer) close(ctx context.Context) error {
+	p.t.Helper()
+	var err error
+	testutil.Await(p.t, func() { err = p.server.Close(ctx) }, "the server to close")
+	return err
 }
 
 func serveOne(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
@@ -177,10 +185,10 @@ func TestCloseLetsOpenRequestsEndAndMayBeCalledTwice(t *testing.T) {
 	if a := readResponse(t, conn, "GET"); a.status != http.StatusOK {
 		t.Errorf("the open request ended with %d", a.status)
 	}
-	if err := <-closed; err != nil {
+	if err := testutil.Receive(t, closed, "the server to close"); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	if err := p.server.Close(context.Background()); err != nil {
+	if err := p.close(context.Background()); err != nil {
 		t.Errorf("second Close: %v", err)
 	}
 }
@@ -189,7 +197,7 @@ func TestCloseIsBounded(t *testing.T) {
 	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	n.slow = make(chan struct{})
-	p := serve(t, n)
+	p := serve(t, n, func(c *httpapi.Config) { c.Limits().QuorumTimeout = time.Hour }) // Only Close ends the request.
 	defer close(n.slow)
 	conn := p.dial()
 	defer conn.Close()
@@ -199,7 +207,7 @@ func TestCloseIsBounded(t *testing.T) {
 	testutil.Eventually(t, n.isReading)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	if err := p.server.Close(ctx); err != nil { // Aborting a slow request is not an error.
+	if err := p.close(ctx); err != nil { // Aborting a slow request is not an error.
 		t.Errorf("Close: %v", err)
 	}
 	waitClosed(t, conn, testutil.Timeout)

@@ -42,7 +42,7 @@ func (c *client) answer() (status int, body string, header http.Header) {
 	c.t.Helper()
 	resp, err := http.ReadResponse(c.in, nil)
 	if err != nil {
-		c.t.Fatal(err)
+		c.t.Fatalf("want a response, got: %v", err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -279,7 +279,7 @@ func TestLongPollsEndWithClientOrServer(t *testing.T) {
 	if status, body, _ := stays.answer(); status != 200 || !strings.Contains(body, `"one"`) {
 		t.Errorf("%d %s", status, body)
 	}
-	if err := <-ended; err != nil {
+	if err := testutil.Receive(t, ended, "the server to close"); err != nil {
 		t.Error(err)
 	}
 }

@@ -146,6 +146,7 @@ func TestFirstListOfAWatchIsLinearizable(t *testing.T) {
 		c.setPaused(b.fakeNode, true)
 		a.producer(i+1, nsqd(fmt.Sprint("n", i)), [2]string{"t"})
 		resume := time.AfterFunc(5*time.Millisecond, func() { c.setPaused(b.fakeNode, false) })
+		defer resume.Stop() // After a failure, the timer must not use the closed cluster.
 		listed = append(listed, fmt.Sprintf(`{"address":"n%d:4150"}`, i))
 		b.watch(t, "topic=t").want("list", `{"nsqds":[`+strings.Join(listed, ",")+`]}`)
 		resume.Stop()
@@ -293,11 +294,7 @@ func TestWatcherThatNeverReadsIsDroppedAndDelaysNobody(t *testing.T) {
 		other.want("change", fmt.Sprintf(`{"updated":[{"address":"n%d:4150"}]}`, i))
 	}
 	close(stalled.resume)
-	select {
-	case <-ended:
-	case <-time.After(testutil.Timeout):
-		t.Fatal("the watcher that fell behind is still subscribed")
-	}
+	testutil.Receive(t, ended, "the server to drop the watcher that fell behind")
 	if stalled.written > httpapi.MaxQueuedMessages+1 {
 		t.Errorf("%d messages were kept for it", stalled.written)
 	}
