@@ -20,7 +20,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files and docs/schema")
 
 // golden compares a document with its file in testdata/golden. What differs
 // from run to run is replaced first: old, new, old, new.
@@ -31,19 +31,7 @@ func golden(t *testing.T, name, body string, replace ...string) {
 		t.Fatalf("%v in %s", err, body)
 	}
 	indented.WriteByte('\n')
-	path := filepath.Join("testdata", "golden", name+".json")
-	if *update {
-		if err := os.WriteFile(path, indented.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(indented.Bytes(), want) {
-		t.Errorf("%s differs; go test -update writes it anew:\n%s\nwant:\n%s", path, indented.Bytes(), want)
-	}
+	testutil.Golden(t, filepath.Join("testdata", "golden", name+".json"), indented.String(), *update)
 }
 
 // threePeers is a status in which a is down and c lags.

@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"go/ast"
 	"go/parser"
@@ -18,6 +17,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // schemas is the directory of the published JSON schemas.
@@ -172,20 +172,7 @@ func TestSchemas(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text = append(text, '\n')
-		path := filepath.Join(schemas, name+".json")
-		if *update {
-			if err := os.WriteFile(path, text, 0o644); err != nil { //nolint:gosec // it is documentation
-				t.Fatal(err)
-			}
-		}
-		want, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !bytes.Equal(text, want) {
-			t.Errorf("%s is out of date: run 'go test -run TestSchemas -update' in this package", path)
-		}
+		testutil.Golden(t, filepath.Join(schemas, name+".json"), string(text)+"\n", *update)
 	}
 	if files := readFiles(t, filepath.Join(schemas, "*.json")); len(files) != len(documents) {
 		t.Errorf("%d schemas for the documents %v", len(files), slices.Sorted(maps.Keys(documents)))

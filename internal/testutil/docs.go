@@ -20,15 +20,7 @@ func GeneratedSection(t testing.TB, path, text string, update bool) {
 	if !found {
 		t.Fatalf("%s has no section for %s", path, t.Name())
 	}
-	want := before + begin + text + "\n" + end + after
-	switch {
-	case update:
-		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-			t.Error(err)
-		}
-	case want != string(page):
-		t.Errorf("%s is out of date: run 'go test -run %s -update' in this package", path, t.Name())
-	}
+	Golden(t, path, before+begin+text+"\n"+end+after, update)
 }
 
 // TableRows returns the rows of a Markdown page's tables whose first cell is a name in backticks.

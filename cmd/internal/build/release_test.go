@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 var update = flag.Bool("update", false, "copy the version into the files that repeat it")
@@ -49,17 +51,10 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	} {
 		path, pattern := filepath.Join(root, file), regexp.MustCompile(prefixAndVersion)
 		got := readFile(t, path)
-		want := pattern.ReplaceAllString(got, "${1}"+release)
-		switch {
-		case !pattern.MatchString(got):
+		if !pattern.MatchString(got) {
 			t.Errorf("%s has no version that matches %s", file, pattern)
-		case *update:
-			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-				t.Error(err)
-			}
-		case got != want:
-			t.Errorf("%s has another version than %s: run 'go test -update' in this package", file, release)
 		}
+		testutil.Golden(t, path, pattern.ReplaceAllString(got, "${1}"+release), *update)
 	}
 	heading := regexp.MustCompile(`(?m)^## \S+`).FindString(readFile(t, filepath.Join(root, "CHANGELOG.md")))
 	if want := "## " + release; heading != want {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // A migration file that somebody has edited is read as it is meant, or refused.
@@ -79,7 +81,7 @@ func TestReleasedPlanRoundTrips(t *testing.T) {
 			t.Fatal(err)
 		}
 		if after.String() != string(before) {
-			t.Errorf("%s is written as %s, and was %s: %v", path, &after, before, err)
+			t.Errorf("%s is not written as its release wrote it:\n%s", path, testutil.Diff(path, after.String()))
 		}
 	}
 }
