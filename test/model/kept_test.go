@@ -107,6 +107,10 @@ var keptSeeds = []keptSeed{
 		179885890855113, ruleListing,
 		"A peer queues a restore during an outage, and is frozen for 24 s before it can commit it.",
 	},
+	{
+		179890159332155, ruleResponse,
+		"A clone replaces the connection of an nsqd that waits for a REGISTER, and stops before the response.",
+	},
 }
 
 func TestKeptSeedsPass(t *testing.T) {

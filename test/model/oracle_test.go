@@ -261,6 +261,7 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	if mustRespond {
 		o.checked(ruleResponse)
 	}
+	hasMetClone := s.process.clone != nil || s.process.cloneStoppedAt >= s.lastAt // A clone has run during the command.
 	switch {
 	case err == nil:
 		o.checked(ruleOK)
@@ -271,7 +272,7 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	case errors.Is(err, session.ErrUnavailable) && !mustRespond:
 	case errors.Is(err, session.ErrUnavailable) && cmd.verb == register && o.cannotConfirm(s, cmd.name):
 		o.exempt(unconfirmedClient)
-	case errors.Is(err, session.ErrUnavailable) && s.process.clone != nil && o.isHiddenFromClone(s.process):
+	case errors.Is(err, session.ErrUnavailable) && hasMetClone && o.isHiddenFromClone(s.process):
 		o.exempt(unreachableOriginal)
 	default:
 		o.violated(ruleResponse, "%s got %q for %v", s.name, err, cmd)

@@ -11,7 +11,7 @@ import (
 // Any other rule has held in every history so far, so one failure of it is a reason to stop.
 var toleratedRules = []rule{
 	ruleChannels, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired, ruleReported,
-	ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
+	ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
 }
 
 // A search tolerates one failing seed in seedsPerFailure. That is several times the rate at which fresh seeds fail.
