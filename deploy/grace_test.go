@@ -26,7 +26,8 @@ func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 		{chartStatefulSet, podGracePeriod, []string{chart + "/*.yaml", chart + "/templates/*"}},
 		{baseStatefulSet, podGracePeriod, []string{"kubernetes/base/*", "kubernetes/overlays/*/*"}},
 	} {
-		grace, delay, timeout := gracePeriod(t, d.file, d.key), signalDelay(t, d.file), longestStopTimeout(t, d.settings)
+		grace, delay := gracePeriod(t, d.file, d.key), signalDelay(t, d.file)
+		timeout := longestStopTimeout(t, d.settings)
 		if grace <= delay+timeout {
 			t.Errorf("%s: %s is %v, and must be longer than %v, because -stop-timeout is %v and SIGTERM comes after %v",
 				filepath.Join("deploy", d.file), d.key, grace, delay+timeout, timeout, delay)

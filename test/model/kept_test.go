@@ -119,7 +119,8 @@ func TestKeptSeedsPass(t *testing.T) {
 		t.Run(fmt.Sprint(kept.seed), func(t *testing.T) {
 			t.Parallel()
 			if result := runHistory(t, kept.seed, dir, (*script).run); result.failure != nil {
-				t.Errorf("%v\nit was kept for the rule %q: %s\n%s", result.failure, kept.rule, kept.history, result.story)
+				t.Errorf("%v\nit was kept for the rule %q: %s\n%s",
+					result.failure, kept.rule, kept.history, result.story)
 			}
 		})
 	}
