@@ -15,6 +15,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const chart = "helm/lookupd"
@@ -72,11 +74,7 @@ func TestHelmChart(t *testing.T) {
 		t.Errorf("kustomization.yaml has the resources %v, want %v", base.Resources, want)
 	}
 	for name, text := range files {
-		if path := "kubernetes/base/" + name; *update {
-			write(t, path, text)
-		} else if read(t, path) != text {
-			t.Errorf("%s is out of date: run 'go test -run %s -update' in this package", path, t.Name())
-		}
+		testutil.Golden(t, "kubernetes/base/"+name, text, *update)
 	}
 	// "helm upgrade --reuse-values" takes the defaults of the chart that was installed.
 	first := renderBase(t, "extraEnv=null", "extraVolumes=null", "extraVolumeMounts=null", "service=null",

@@ -31,14 +31,17 @@ func Golden(t testing.TB, path, text string, update bool) {
 }
 
 // Diff returns the unified diff from the file at path to text, or the reason why there is none, for a failure message.
-// It runs diff(1), because every module that imports this package would have to require a library.
+// It runs git, because every module that imports this package would have to require a library.
 func Diff(path, text string) string {
-	cmd := exec.Command("diff", "-u", "-L", "stored", "-L", "generated", path, "-")
+	cmd := exec.Command("git", "diff", "--no-index", "--no-color", "--no-ext-diff", "--", path, "-")
 	cmd.Stdin = strings.NewReader(text)
 	output, err := cmd.CombinedOutput()
 	const inputsDiffer = 1
 	if err != nil && cmd.ProcessState.ExitCode() != inputsDiffer {
-		return fmt.Sprintf("%sdiff has failed: %v", output, err)
+		return fmt.Sprintf("%sgit diff has failed: %v", output, err)
+	}
+	if _, hunks, found := strings.Cut(string(output), "\n@@"); found {
+		return "--- stored\n+++ generated\n@@" + hunks // This header is clearer than git's.
 	}
 	return string(output)
 }

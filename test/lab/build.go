@@ -109,12 +109,4 @@ func (p Program) build(ctx context.Context, root, path string) error {
 }
 
 // Root returns the top directory of the repository that contains the working directory.
-func Root() (string, error) {
-	dir, err := os.Getwd()
-	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "cmd", "lookupd")); err == nil {
-			return dir, nil
-		}
-	}
-	return "", errors.Join(err, errors.New("the working directory is not in lookupd's repository"))
-}
+func Root() (string, error) { return testutil.Root() }
