@@ -111,6 +111,10 @@ var keptSeeds = []keptSeed{
 		179890159332155, ruleResponse,
 		"A clone replaces the connection of an nsqd that waits for a REGISTER, and stops before the response.",
 	},
+	{
+		179890240445186, ruleComplete,
+		"An nsqd moves in the middle of a repair, and an operator unpauses the topic before the repair has followed.",
+	},
 }
 
 func TestKeptSeedsPass(t *testing.T) {

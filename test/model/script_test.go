@@ -459,6 +459,7 @@ func (s *script) setPaused(p *process, topic string, paused bool) {
 		delete(p.pauses, topic)
 		delete(p.expected, topic) // The operator may have interrupted a repair.
 		p.topics[topic].unpausedAt = s.now()
+		s.oracle.unpaused(p.nsqd, topic)
 		p.pump(topic, byClient)
 	}
 }

@@ -10,8 +10,8 @@ import (
 // toleratedRules are the rules that the kept seeds once broke. The oracle is known to lack rare histories for them.
 // Any other rule has held in every history so far, so one failure of it is a reason to stop.
 var toleratedRules = []rule{
-	ruleChannels, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired, ruleReported,
-	ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
+	ruleChannels, ruleComplete, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired,
+	ruleReported, ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
 }
 
 // A search tolerates one failing seed in seedsPerFailure. That is several times the rate at which fresh seeds fail.
