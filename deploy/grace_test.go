@@ -15,7 +15,7 @@ const (
 	podGracePeriod   = "terminationGracePeriodSeconds"
 )
 
-// TestGracePeriodsOutlastTheStopTimeout checks that no service manager kills a peer while it is shutting down cleanly.
+// TestGracePeriodsOutlastTheStopTimeout checks that nothing that starts a peer kills it during a clean shutdown.
 func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 	for _, d := range []struct {
 		file, key string
@@ -25,11 +25,15 @@ func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 		{"systemd/lookupd.service", "TimeoutStopSec", []string{"systemd/*"}},
 		{chartStatefulSet, podGracePeriod, []string{chart + "/*.yaml", chart + "/templates/*"}},
 		{baseStatefulSet, podGracePeriod, []string{"kubernetes/base/*", "kubernetes/overlays/*/*"}},
+		{"../cmd/lookupctl/internal/dev/cluster.go", "stopTimeout", nil},
+		{"../internal/supervisor/group.go", "stopTimeout", nil},
+		{"../test/proof/fault/kill.go", "stopTimeout", nil},
+		{"../test/bench/workload/huge.go", "stopTimeout", nil},
 	} {
 		grace, delay := gracePeriod(t, d.file, d.key), signalDelay(t, d.file)
 		timeout := longestStopTimeout(t, d.settings)
 		if grace <= delay+timeout {
-			t.Errorf("%s: %s is %v, and must be longer than %v, because -stop-timeout is %v and SIGTERM comes after %v",
+			t.Errorf("%s: %s is %v, and must be longer than %v (-stop-timeout %v, preStop delay %v)",
 				filepath.Join("deploy", d.file), d.key, grace, delay+timeout, timeout, delay)
 		}
 	}
@@ -41,12 +45,13 @@ func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 	}
 }
 
-// gracePeriod returns the duration that a YAML file or a unit assigns to a key.
+// gracePeriod returns the duration that a YAML file or a unit assigns to a key, or a Go file to a constant.
 func gracePeriod(t *testing.T, file, key string) time.Duration {
 	t.Helper()
-	matches := regexp.MustCompile(`(?m)^ *`+key+`[:=] *(\S+)`).FindAllStringSubmatch(read(t, file), -1)
+	assignment := regexp.MustCompile(`(?m)^\s*(?:const )?` + key + ` *[:=] *(\S+)(?: \* time\.Second)? *(?:#|//|$)`)
+	matches := assignment.FindAllStringSubmatch(read(t, file), -1)
 	if len(matches) != 1 {
-		t.Fatalf("%s sets %s %d times, want once", file, key, len(matches))
+		t.Fatalf("%s sets %s to a number of seconds %d times, want once", file, key, len(matches))
 	}
 	return parseSeconds(t, matches[0][1])
 }

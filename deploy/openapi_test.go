@@ -41,7 +41,7 @@ func loadRoutes(t *testing.T) (routes []*routers.Route) {
 		t.Fatal(err)
 	}
 	if err := spec.Validate(t.Context()); err != nil {
-		t.Fatal(withoutSchema(err))
+		t.Fatalf("docs/openapi.yaml must be corrected by hand: %s", withoutSchema(err))
 	}
 	for path, item := range spec.Paths.Map() {
 		for method, operation := range item.Operations() {

@@ -265,7 +265,8 @@ func TestStopTimeoutIsValidatedAndSplit(t *testing.T) {
 		}
 		if handOver, requests := stopTimes(cfg.StopTimeout); cfg.StopTimeout != test.want ||
 			handOver != test.handOver || requests != test.requests {
-			t.Errorf("%v: %s, %s, %s", test.args, cfg.StopTimeout, handOver, requests)
+			t.Errorf("with the flags %q, -stop-timeout is %s (%s for the transfer, %s for requests), want %s (%s, %s)",
+				test.args, cfg.StopTimeout, handOver, requests, test.want, test.handOver, test.requests)
 		}
 	}
 	for _, value := range []string{"0", "-1s", "999ms", "10m1s", "5", "x"} {

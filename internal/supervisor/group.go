@@ -11,7 +11,7 @@ import (
 // ErrClosed: the group is closed and starts nothing more.
 var ErrClosed = errors.New("supervisor is closed")
 
-// stopTimeout is how long Close lets a child end by itself; lookupd promises 5 s, on a machine that has time for it.
+// stopTimeout is how long Close lets a child end by itself; it exceeds lookupd's default -stop-timeout.
 const stopTimeout = 20 * time.Second
 
 // Group owns child processes. All methods may be called from any goroutine.

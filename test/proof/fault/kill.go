@@ -81,7 +81,7 @@ func endedBy(p *supervisor.Peer, want os.Signal) (string, error) {
 	return fmt.Sprintf("%s ended by signal %v", p.Name(), want), nil
 }
 
-// stopTimeout is how long a peer may take to stop; lookupd promises 5 s.
+// stopTimeout is how long a peer may take to stop; it exceeds lookupd's default -stop-timeout.
 const stopTimeout = 10 * time.Second
 
 // stop ends a peer as its operator would, and proves that it ended by itself.
