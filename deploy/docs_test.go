@@ -157,7 +157,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 func TestLinks(t *testing.T) {
 	t.Parallel()
 	checkLinks(t, documents(t))
-	checkLinks(t, documentsIn(t, "..", "C*.md", "discovery/README.md", "docs/dev/*.md", "docs/dev/adr/*.md"))
+	checkLinks(t, documentsIn(t, "..",
+		"CHANGELOG.md", "CONTRIBUTING.md", "discovery/README.md", "docs/dev/*.md", "docs/dev/adr/*.md"))
 }
 
 // So do those of the documents that are in the packages, without the rest of the repository.
@@ -178,7 +179,8 @@ func TestPrintedLinks(t *testing.T) {
 			if _, err := run(t, "..", "git", "cat-file", "-e", commit); err != nil {
 				testutil.SkipMissing(t, "the full git history")
 			}
-			out, err := run(t, "..", "git", "grep", "-ohE", link, commit, "--", ":!*.md", ":!*_test.go", ":!test")
+			out, err := run(t, "..", "git", "grep", "--no-color", "--no-line-number", "--no-column", "-ohE", link,
+				commit, "--", ":!*.md", ":!*_test.go", ":!test")
 			if err != nil {
 				t.Fatal(err, out)
 			}

@@ -1,6 +1,7 @@
 package deploy_test
 
 import (
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -9,9 +10,10 @@ import (
 	"time"
 )
 
+// The paths in this file begin at the root of the checkout.
 const (
-	chartStatefulSet = chart + "/templates/statefulset.yaml"
-	baseStatefulSet  = "kubernetes/base/statefulset.yaml"
+	chartStatefulSet = "deploy/helm/lookupd/templates/statefulset.yaml"
+	baseStatefulSet  = "deploy/kubernetes/base/statefulset.yaml"
 	podGracePeriod   = "terminationGracePeriodSeconds"
 )
 
@@ -19,29 +21,28 @@ const (
 func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 	for _, d := range []struct {
 		file, key string
-		settings  []string // settings has patterns for the files in which the deployment configures lookupd.
+		settings  []string // settings has the files and directories in which the deployment configures lookupd.
 	}{
-		{"../docker-compose.yml", "stop_grace_period", []string{"../docker-compose.yml", "../examples/*.yml"}},
-		{"systemd/lookupd.service", "TimeoutStopSec", []string{"systemd/*"}},
-		{chartStatefulSet, podGracePeriod, []string{chart + "/*.yaml", chart + "/templates/*"}},
-		{baseStatefulSet, podGracePeriod, []string{"kubernetes/base/*", "kubernetes/overlays/*/*"}},
-		{"../cmd/lookupctl/internal/dev/cluster.go", "stopTimeout", nil},
-		{"../internal/supervisor/group.go", "stopTimeout", nil},
-		{"../test/proof/fault/kill.go", "stopTimeout", nil},
-		{"../test/bench/workload/huge.go", "stopTimeout", nil},
+		{"docker-compose.yml", "stop_grace_period", []string{"docker-compose.yml", "examples/docker-compose.yml"}},
+		{"deploy/systemd/lookupd.service", "TimeoutStopSec", []string{"deploy/systemd"}},
+		{chartStatefulSet, podGracePeriod, []string{"deploy/helm"}},
+		{baseStatefulSet, podGracePeriod, []string{"deploy/kubernetes"}},
+		{"cmd/lookupctl/internal/dev/cluster.go", "stopTimeout", nil},
+		{"internal/supervisor/group.go", "stopTimeout", nil},
+		{"test/proof/fault/kill.go", "stopTimeout", nil},
+		{"test/bench/workload/huge.go", "stopTimeout", nil},
 	} {
 		grace, delay := gracePeriod(t, d.file, d.key), signalDelay(t, d.file)
 		timeout := longestStopTimeout(t, d.settings)
 		if grace <= delay+timeout {
 			t.Errorf("%s: %s is %v, and must be longer than %v (-stop-timeout %v, preStop delay %v)",
-				filepath.Join("deploy", d.file), d.key, grace, delay+timeout, timeout, delay)
+				d.file, d.key, grace, delay+timeout, timeout, delay)
 		}
 	}
 	// TestHelmChart compares the whole base with the chart, but it needs Helm.
 	inChart, inBase := gracePeriod(t, chartStatefulSet, podGracePeriod), gracePeriod(t, baseStatefulSet, podGracePeriod)
 	if inChart != inBase {
-		t.Errorf("%s is %v in deploy/%s, and %v in deploy/%s",
-			podGracePeriod, inChart, chartStatefulSet, inBase, baseStatefulSet)
+		t.Errorf("%s is %v in %s, and %v in %s", podGracePeriod, inChart, chartStatefulSet, inBase, baseStatefulSet)
 	}
 }
 
@@ -49,7 +50,7 @@ func TestGracePeriodsOutlastTheStopTimeout(t *testing.T) {
 func gracePeriod(t *testing.T, file, key string) time.Duration {
 	t.Helper()
 	assignment := regexp.MustCompile(`(?m)^\s*(?:const )?` + key + ` *[:=] *(\S+)(?: \* time\.Second)? *(?:#|//|$)`)
-	matches := assignment.FindAllStringSubmatch(read(t, file), -1)
+	matches := assignment.FindAllStringSubmatch(read(t, "../"+file), -1)
 	if len(matches) != 1 {
 		t.Fatalf("%s sets %s to a number of seconds %d times, want once", file, key, len(matches))
 	}
@@ -59,7 +60,7 @@ func gracePeriod(t *testing.T, file, key string) time.Duration {
 // signalDelay returns how much of a pod's grace period its preStop hook takes. It is zero for a file without one.
 func signalDelay(t *testing.T, file string) time.Duration {
 	t.Helper()
-	_, hook, found := strings.Cut(read(t, file), "preStop:")
+	_, hook, found := strings.Cut(read(t, "../"+file), "preStop:")
 	if !found {
 		return 0
 	}
@@ -81,30 +82,37 @@ func parseSeconds(t *testing.T, value string) time.Duration {
 	return duration
 }
 
-// stopTimeoutSetting matches -stop-timeout with its value, as a flag, a variable or a key of the config file.
-var stopTimeoutSetting = regexp.MustCompile(`(?i)stop[-_]timeout *[=:] *["']?(\d[\w.]*)`)
+var (
+	// stopTimeoutSetting matches -stop-timeout as a flag, a variable or a key, and the first number that follows it.
+	// Kubernetes has the value of a variable on the next line.
+	stopTimeoutSetting = regexp.MustCompile(`(?i)stop[-_]timeout[^\d\n]*(?:\n *value:[^\d\n]*)?(\d[\w.]*)`)
+	comment            = regexp.MustCompile(`#.*`)
+)
 
 // longestStopTimeout returns the longest of the default of -stop-timeout and the values that some files give it.
-func longestStopTimeout(t *testing.T, patterns []string) time.Duration {
+func longestStopTimeout(t *testing.T, paths []string) time.Duration {
 	t.Helper()
 	longest := effectiveStopTimeout(t)
-	for _, text := range documentsIn(t, ".", patterns...) {
-		for _, match := range stopTimeoutSetting.FindAllStringSubmatch(text, -1) {
-			longest = max(longest, effectiveStopTimeout(t, "-stop-timeout="+match[1]))
+	for _, path := range paths {
+		for _, file := range checkoutFiles(t, path) {
+			text := comment.ReplaceAllString(read(t, "../"+file), "")
+			for _, match := range stopTimeoutSetting.FindAllStringSubmatch(text, -1) {
+				longest = max(longest, effectiveStopTimeout(t, "-stop-timeout="+match[1]))
+			}
 		}
 	}
 	return longest
 }
 
-// effectiveStopTimeout asks lookupd for the -stop-timeout that it has with some flags.
+// effectiveStopTimeout asks lookupd for the -stop-timeout that it has with some flags and no variables.
 func effectiveStopTimeout(t *testing.T, flags ...string) time.Duration {
 	t.Helper()
-	out, err := run(t, "", filepath.Join(bin, "lookupd"), append(flags, "-print-config")...)
-	match := stopTimeoutSetting.FindStringSubmatch(out)
+	cmd := exec.Command(filepath.Join(bin, "lookupd"), append(flags, "-print-config")...)
+	cmd.Env = []string{}
+	out, err := cmd.CombinedOutput()
+	match := stopTimeoutSetting.FindSubmatch(out)
 	if err != nil || match == nil {
 		t.Fatalf("lookupd %v -print-config has no stop_timeout: %v\n%s", flags, err, out)
 	}
-	timeout, err := time.ParseDuration(match[1])
-	must(t, err)
-	return timeout
+	return parseSeconds(t, string(match[1]))
 }

@@ -8,44 +8,54 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// checkoutFiles returns the paths of the checkout's files from its root, including new ones that git does not ignore.
-func checkoutFiles(t *testing.T) (files []string) {
+// checkoutFiles returns the paths, from the root of the checkout, that git ls-files prints with some arguments.
+func checkoutFiles(t *testing.T, args ...string) (files []string) {
 	t.Helper()
-	out, err := run(t, "..", "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-	if err != nil {
-		t.Fatal(err, out)
+	if _, err := os.Stat("../.git"); err != nil {
+		testutil.SkipMissing(t, "a git checkout")
+	}
+	out, err := run(t, "..", "git", append([]string{"ls-files", "-z"}, args...)...)
+	if err != nil || out == "" {
+		t.Fatalf("git ls-files %q lists nothing: %v\n%s", args, err, out)
 	}
 	for file := range strings.SplitSeq(strings.TrimSuffix(out, "\x00"), "\x00") {
-		if _, err := os.Stat("../" + file); err == nil { // git lists a deleted file until the deletion is staged.
+		// git also lists a file whose deletion is not staged, and the directory of a nested repository.
+		if info, err := os.Stat("../" + file); err == nil && !info.IsDir() {
 			files = append(files, file)
 		}
 	}
 	return files
 }
 
-// pagesOf returns the text of the pages that describe today's code, by path.
-func pagesOf(t *testing.T, files []string) map[string]string {
+// sources returns all files of the checkout, including new ones that git does not track yet.
+func sources(t *testing.T) []string {
 	t.Helper()
-	pages := map[string]string{}
-	for _, file := range files {
-		if path.Ext(file) == ".md" && file != "CHANGELOG.md" && !strings.Contains(file, "/testdata/") {
-			pages[file] = read(t, "../"+file)
-		}
+	return checkoutFiles(t, "--cached", "--others", "--exclude-standard")
+}
+
+// pages returns the text of the tracked pages that describe today's code, by path.
+func pages(t *testing.T) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	for _, file := range checkoutFiles(t, "*.md", ":!CHANGELOG.md", ":!*/testdata/*") {
+		all[file] = read(t, "../"+file)
 	}
-	return pages
+	return all
 }
 
 var (
 	// pathWord matches a word that may be a path or a pattern of paths. A URL is one word.
 	pathWord = regexp.MustCompile(`[\w.*/:-]*[\w*]`)
 	// sourceFile and sourceTree match relative paths: that of a source file, and any in a directory that has code.
-	sourceFile = regexp.MustCompile(`^[^/:][^:]*\.(go|proto|js|sh)$`)
+	sourceFile = regexp.MustCompile(`^[a-z*][^:]*\.(go|proto|js|sh)$`)
 	sourceTree = regexp.MustCompile(
 		`^(cluster|cmd|deploy|discovery|fsm|httpapi|internal|registry|session|store|tcpproto|test)/[^:]+$`)
-	// leadingDots matches the beginning of a path that is relative to its page or to a module.
-	leadingDots = regexp.MustCompile(`^(\.\.?/)+`)
+	// decoration matches the dots that begin a relative path, and a line number after it.
+	decoration = regexp.MustCompile(`^(\.\.?/)+|:[\d-]+$`)
 	// symbol matches the exported name that may follow the path of a package.
 	symbol = regexp.MustCompile(`\.[A-Z][\w.]*$`)
 )
@@ -73,7 +83,7 @@ func missingSources(text string, paths []string) (missing []string) {
 		})
 	}
 	for _, word := range pathWord.FindAllString(text, -1) {
-		name := leadingDots.ReplaceAllString(word, "")
+		name := decoration.ReplaceAllString(word, "")
 		isSource := sourceFile.MatchString(name) || sourceTree.MatchString(name)
 		if isSource && !exists(name) && !exists(symbol.ReplaceAllString(name, "")) {
 			missing = append(missing, word)
@@ -83,9 +93,8 @@ func missingSources(text string, paths []string) (missing []string) {
 }
 
 func TestPagesNameOnlySourcesThatExist(t *testing.T) {
-	files := checkoutFiles(t)
-	paths := shortPaths(files)
-	for page, text := range pagesOf(t, files) {
+	paths := shortPaths(sources(t))
+	for page, text := range pages(t) {
 		for _, name := range missingSources(text, paths) {
 			t.Errorf("%s names %s, which does not exist", page, name)
 		}
@@ -95,19 +104,18 @@ func TestPagesNameOnlySourcesThatExist(t *testing.T) {
 func TestMovedSourceCountsAsMissing(t *testing.T) {
 	paths := shortPaths([]string{"httpapi/internal/front/listener.go"})
 	const present = "`front/listener.go`, listen*.go, [it](../../httpapi/internal/), httpapi/internal/front.Server, " +
-		"https://example.com/raft/api.go. "
-	const gone = "See `httpapi/listener.go`, `./httpapi/front` and conn.go."
-	want := []string{"httpapi/listener.go", "./httpapi/front", "conn.go"}
+		"https://example.com/raft/api.go, Node.js. "
+	const gone = "See `httpapi/listener.go`, `./httpapi/front` and conn.go:12."
+	want := []string{"httpapi/listener.go", "./httpapi/front", "conn.go:12"}
 	if got := missingSources(present+gone, paths); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestPagesNameOnlyTestsThatExist(t *testing.T) {
-	files := checkoutFiles(t)
 	var tests []string
 	declaration := regexp.MustCompile(`(?m)^func (\w+)\(`)
-	for _, file := range files {
+	for _, file := range sources(t) {
 		if strings.HasSuffix(file, "_test.go") {
 			for _, match := range declaration.FindAllStringSubmatch(read(t, "../"+file), -1) {
 				tests = append(tests, match[1])
@@ -115,7 +123,7 @@ func TestPagesNameOnlyTestsThatExist(t *testing.T) {
 		}
 	}
 	mention := regexp.MustCompile(`\b(Test|Fuzz|Benchmark)[A-Z]\w+`)
-	for page, text := range pagesOf(t, files) {
+	for page, text := range pages(t) {
 		for _, name := range mention.FindAllString(text, -1) {
 			// As with go test -run, the beginning of a name stands for several tests.
 			if !slices.ContainsFunc(tests, func(test string) bool { return strings.HasPrefix(test, name) }) {

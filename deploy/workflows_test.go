@@ -29,10 +29,8 @@ func TestDependabotCoversModules(t *testing.T) {
 	for _, update := range config.Updates {
 		updated = append(updated, update.Directories...)
 	}
-	files, err := run(t, "..", "git", "ls-files", "*go.mod")
-	must(t, err)
 	var want []string
-	for _, file := range strings.Fields(files) {
+	for _, file := range checkoutFiles(t, "*go.mod") {
 		dir := filepath.Dir("/" + file)
 		isOldNSQ := strings.HasPrefix(dir, "/test/e2e/testdata/oldnsq/")
 		if !isOldNSQ && dir != "/discovery" && dir != "/test/kubernetes/kube" {

@@ -33,7 +33,7 @@ func Golden(t testing.TB, path, text string, update bool) {
 // Diff returns the unified diff from the file at path to text, or the reason why there is none, for a failure message.
 // It runs git, because every module that imports this package would have to require a library.
 func Diff(path, text string) string {
-	cmd := exec.Command("git", "diff", "--no-index", "--no-color", "--no-ext-diff", "--", path, "-")
+	cmd := exec.Command("git", "diff", "--no-index", "--no-color", "--no-ext-diff", "-U3", "--", path, "-")
 	cmd.Stdin = strings.NewReader(text)
 	output, err := cmd.CombinedOutput()
 	const inputsDiffer = 1
