@@ -213,7 +213,8 @@ func (d *causes) wrong(c Command, said declared) string {
 	return "nobody asked for it, or not so often"
 }
 
-// candidate is a cause that can explain a command, and the last index at which it could explain one.
+// candidate is a cause that can explain a command, and the last index at which it could explain one. A restore has the
+// deadline never, so that it is tried after all requests.
 type candidate struct {
 	cause
 	deadline uint64
