@@ -39,7 +39,7 @@ NIGHTLY := ^Test(.*OfOlderReleases|DrainDuringOldUpgrade|ClientsOfAClusterWithAn
 SEEDED  := ^Test(Differential.*|FleetDifferential|DrainsHideNoMessages|PublishersThroughFaults)$$|^TestHostileClients$$/^X14
 # The tests of deploy that make test leaves out. They compile a tool such as Helm, download something, or need a program
 # that not every machine has.
-NEEDS_TOOLS := ^Test(Helm|Compose|ReleasedDeployments|Workflows|GoGet|AlertsFire|Systemd|InstallFrom|PackageDocuments|PackagedLinks)
+NEEDS_TOOLS := ^Test(Helm|Compose|ReleasedDeployments|Workflows|ReleaseNotes|GoGet|AlertsFire|Systemd|InstallFrom|PackageDocuments|PackagedLinks)
 # The slow tests of test/proof, which inject faults into real clusters.
 FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInTheMiddle|DockerRound|PowerCuts|Corruptions|Failures)$$
 
@@ -104,7 +104,7 @@ nightly-e2e:
 	$(E2E) -run '$(NIGHTLY)'
 
 nightly-model:
-	cd test && LOOKUPD_MODEL_SEED=1 LOOKUPD_MODEL_RUNS=50000 $(SIMULATION)
+	cd test && LOOKUPD_MODEL_SEARCH=0 LOOKUPD_MODEL_SEED=1 LOOKUPD_MODEL_RUNS=50000 $(SIMULATION)
 
 ## test-seeds: the random Go tests with fresh seeds, including 100,000 of the simulation; needs root
 test-seeds: seeds-damage seeds-e2e seeds-discovery seeds-model

@@ -12,9 +12,7 @@ import (
 // TestJoiningTheBalancer shows the worst outcome that the exemption "joined the balancer" accepts, which random
 // histories hardly ever reach. The pause of a repair arrives at the wrong nsqd, stays there, and is not reported.
 func TestJoiningTheBalancer(t *testing.T) {
-	if result := runHistory(t, 1, stateDir(t), (*script).joinBalancerBeforePause); result.failure != nil {
-		t.Errorf("%s\n%s", result.failure.message, result.story)
-	}
+	runScenario(t, (*script).joinBalancerBeforePause)
 }
 
 // joinBalancerBeforePause starts a second nsqd behind the load balancer when the leader has read a topic on the first.

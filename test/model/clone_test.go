@@ -11,9 +11,7 @@ import (
 // TestBriefCloneMayFailARegister shows the limit "clone" with a clone that has stopped again before the original gets
 // its response.
 func TestBriefCloneMayFailARegister(t *testing.T) {
-	if result := runHistory(t, 1, stateDir(t), (*script).cloneDuringARegister); result.failure != nil {
-		t.Errorf("%s\n%s", result.failure.message, result.story)
-	}
+	runScenario(t, (*script).cloneDuringARegister)
 }
 
 // cloneDuringARegister registers a channel of a topic that has just been deleted, so that the peer waits one

@@ -108,13 +108,18 @@ type failure struct {
 	message string
 }
 
+// summary returns the rule and the message.
+func (f *failure) summary() string {
+	return fmt.Sprintf("%s: %s", cmp.Or(f.rule, "no rule"), f.message)
+}
+
 // String returns the failure with the command that repeats it. That command runs the seed several times, because
 // goroutines that run at the same virtual instant may differ in their order.
 func (f *failure) String() string {
-	return fmt.Sprintf("seed %d: %s: %s\n"+
+	return fmt.Sprintf("seed %d: %s\n"+
 		"repeat it with: LOOKUPD_MODEL_SEED=%[1]d LOOKUPD_MODEL_RUNS=1 "+
 		"go test -C test -count=20 -failfast -run '^TestSimulation$' ./model",
-		f.seed, cmp.Or(f.rule, "no rule"), f.message)
+		f.seed, f.summary())
 }
 
 // historyResult is what remains of a history after its world has stopped.
@@ -147,4 +152,12 @@ func runHistory(t *testing.T, seed uint64, parent string, run func(*script)) (re
 		}
 	})
 	return result
+}
+
+// runScenario runs a script that was written for one history, and fails the test if that breaks a rule.
+func runScenario(t *testing.T, scenario func(*script)) {
+	t.Helper()
+	if result := runHistory(t, 1, stateDir(t), scenario); result.failure != nil {
+		t.Errorf("%s\n%s", result.failure.summary(), result.story)
+	}
 }

@@ -11,9 +11,7 @@ import (
 // TestUnpauseMayEndTheRepairOfAMovedNSQD shows the limit "moved nsqd" where the repair could have followed its nsqd,
 // but an operator has removed the pause by which the leader recognizes the topic.
 func TestUnpauseMayEndTheRepairOfAMovedNSQD(t *testing.T) {
-	if result := runHistory(t, 1, stateDir(t), (*script).unpauseAfterAMove); result.failure != nil {
-		t.Errorf("%s\n%s", result.failure.message, result.story)
-	}
+	runScenario(t, (*script).unpauseAfterAMove)
 }
 
 // unpauseAfterAMove lets an nsqd crash when a repair has created the first of two channels. It returns at a new
