@@ -4,11 +4,14 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 const recommendedLink = "configuration.md#recommended-settings"
@@ -135,6 +138,24 @@ func TestHelmInstallsRecommendedSettings(t *testing.T) {
 	}
 	if !strings.Contains(byDefault, recommendedLink) || strings.Contains(asDocumented, recommendedLink) {
 		t.Error("the notes must recommend the settings exactly if they are off")
+	}
+}
+
+// TestEnvironmentOverridesTheSettingOfMakeDev replaces lookupctl with a script that prints the setting. TestREADME runs
+// the real one.
+func TestEnvironmentOverridesTheSettingOfMakeDev(t *testing.T) {
+	const variable = "LOOKUPD_ON_NO_QUORUM"
+	dir := t.TempDir()
+	write(t, dir+"/Makefile", read(t, "../Makefile"))
+	must(t, os.Mkdir(dir+"/bin", 0o755))
+	must(t, testutil.WriteProgram(dir+"/bin/lookupctl", []byte("#!/bin/sh\necho $"+variable+"\n")))
+	for value, want := range map[string]string{"": recommended(t)["on-no-quorum"], "error": "error"} {
+		// With GO=true, make builds nothing.
+		out, err := run(t, dir, "env", "-i", "PATH="+os.Getenv("PATH"), variable+"="+value,
+			tool(t, "make"), "-s", "GO=true", "dev")
+		if err != nil || out != want+"\n" {
+			t.Errorf("with %s=%s, lookupctl gets %q (%v), want %q", variable, value, out, err, want)
+		}
 	}
 }
 

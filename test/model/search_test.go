@@ -8,7 +8,7 @@ import (
 )
 
 // toleratedRules are the rules that the kept seeds once broke. The oracle is known to lack rare histories for them.
-// Any other rule has held in every history so far, so one failure of it is a reason to stop.
+// One failure of any other rule fails a search.
 var toleratedRules = []rule{
 	ruleChannels, ruleComplete, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired,
 	ruleReported, ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
