@@ -34,55 +34,92 @@ const (
 	joinedBalancer      exemption = "joined the balancer"
 )
 
-// limit is a row in one of the manual's tables of limits.
-type limit struct{ page, name string }
+// rareCasesPage is the page of the manual whose tables state the limits.
+const rareCasesPage = "rare-cases.md"
 
-const (
-	repairPage      = "channel-repair.md"
-	limitationsPage = "limitations.md"
-)
-
-// limits has the limit that admits each exemption. A history fails if it uses an exemption that is missing here.
-var limits = map[exemption]limit{
-	unconfirmedDeletion: {repairPage, "missed deletion"},
-	unreportedDeletion:  {repairPage, "missed deletion"},
-	staleRegistration:   {repairPage, "missed deletion"},
-	laggingPeer:         {repairPage, "false deletion"},
-	slowShutdown:        {repairPage, "false deletion"},
-	goneWithTopic:       {repairPage, "ephemeral topic"},
-	earlierTopic:        {repairPage, "recreated topic"},
-	replacedInRepair:    {repairPage, "recreated topic"},
-	overtakenIntent:     {repairPage, "disturbed repair"},
-	sessionLostInRepair: {repairPage, "disturbed repair"},
-	movedInRepair:       {repairPage, "moved nsqd"},
-	overlappingPauses:   {repairPage, "manual pause"},
-	unpausedInRepair:    {repairPage, "manual pause"},
-	undatedSession:      {repairPage, "unverified restart"},
-	lateSession:         {repairPage, "late session"},
-	joinedBalancer:      {repairPage, "newly shared address"},
-	unconfirmedClient:   {limitationsPage, "slow link"},
-	deferredRestore:     {limitationsPage, "reused ephemeral name"},
-	unreachableOriginal: {limitationsPage, "clone"},
+// limits names the row of rareCasesPage that admits each exemption. A history fails if it uses an exemption that is
+// missing here.
+var limits = map[exemption]string{
+	unconfirmedDeletion: "missed deletion",
+	unreportedDeletion:  "missed deletion",
+	staleRegistration:   "missed deletion",
+	laggingPeer:         "false deletion",
+	slowShutdown:        "false deletion",
+	goneWithTopic:       "ephemeral topic",
+	earlierTopic:        "recreated topic",
+	replacedInRepair:    "recreated topic",
+	overtakenIntent:     "disturbed repair",
+	sessionLostInRepair: "disturbed repair",
+	movedInRepair:       "moved nsqd",
+	overlappingPauses:   "manual pause",
+	unpausedInRepair:    "manual pause",
+	undatedSession:      "unverified restart",
+	lateSession:         "late session",
+	joinedBalancer:      "newly shared address",
+	unconfirmedClient:   "slow link",
+	deferredRestore:     "reused ephemeral name",
+	unreachableOriginal: "clone",
 }
 
 // TestExemptionsAreDocumented checks that the manual states the limit of each exemption, and that the description of
 // the simulation names that limit.
 func TestExemptionsAreDocumented(t *testing.T) {
-	for e, l := range limits {
-		checkTableRow(t, l.page, l.name)
-		checkTableRow(t, "dev/testing.md", l.name, string(e))
+	for e, limit := range limits {
+		checkTableRow(t, rareCasesPage, limit)
+		checkTableRow(t, "dev/testing.md", limit, string(e))
+	}
+}
+
+// TestEachLimitOfRepairNamesItsResult checks that no limit of channel repair falls outside the results that the guide
+// explains. Operators weigh the feature by those results, without reading the tables.
+func TestEachLimitOfRepairNamesItsResult(t *testing.T) {
+	headings := map[string]string{
+		"late repair":      "A repair is late or absent",
+		"unwanted channel": "An nsqd gets a channel that nobody wants there",
+		"pause":            "A pause is left or lost",
+		"omission":         "Lookups omit an nsqd or a channel",
+	}
+	guide := readPage(t, "channel-repair.md")
+	for result, heading := range headings {
+		if !strings.Contains(guide, "\n### "+heading+"\n") {
+			t.Errorf("docs/channel-repair.md has no section %q for the result %q", heading, result)
+		}
+	}
+
+	_, section, _ := strings.Cut(readPage(t, rareCasesPage), "\n## Channel repair\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	rows := 0
+	for line := range strings.Lines(section) {
+		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| limit |") {
+			continue
+		}
+		rows++
+		cells := strings.Split(strings.Trim(line, "| \n"), " | ")
+		for result := range strings.SplitSeq(cells[len(cells)-1], ", ") {
+			if headings[result] == "" {
+				t.Errorf("the limit %q has the result %q, which docs/channel-repair.md does not explain", cells[0], result)
+			}
+		}
+	}
+	if rows == 0 {
+		t.Errorf("docs/%s has no limits of channel repair", rareCasesPage)
 	}
 }
 
 // checkTableRow checks that a page has a table row that begins with some cells.
 func checkTableRow(t *testing.T, page string, cells ...string) {
 	t.Helper()
+	row := fmt.Sprintf("| %s |", strings.Join(cells, " | "))
+	if !strings.Contains(readPage(t, page), "\n"+row) {
+		t.Errorf("docs/%s has no row that begins with %q", page, row)
+	}
+}
+
+func readPage(t *testing.T, page string) string {
+	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
 	if err != nil {
 		t.Fatal(err)
 	}
-	row := fmt.Sprintf("| %s |", strings.Join(cells, " | "))
-	if !strings.Contains(string(text), "\n"+row) {
-		t.Errorf("docs/%s has no row that begins with %q", page, row)
-	}
+	return string(text)
 }
