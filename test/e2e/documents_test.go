@@ -325,6 +325,14 @@ until lookupctl prune test_ --dry-run | grep test_1; do sleep 0.1; done`})
 		"lookupd.snap --dry-run": func() error {
 			return w.run(example{commands: "lookupctl topic delete orders"})
 		},
+		"systemctl enable": func() error {
+			if page != "docs/recovery.md" {
+				return nil
+			}
+			// Two new hosts replace the lost ones. The page's command starts the second.
+			w.newPeer = w.peer("127.0.0.", 8)
+			return w.peer("127.0.0.", 7).Start()
+		},
 		"recover plan": func() error { // the others are lost, but for their disks
 			return errors.Join(w.cluster.Peers[1].Kill(), w.cluster.Peers[2].Kill(), os.MkdirAll("/mnt/host2", 0o700), os.MkdirAll("/mnt/host3", 0o700),
 				os.Symlink("/var/lib/host4", "/mnt/host2/lookupd"), os.Symlink("/var/lib/host3", "/mnt/host3/lookupd"))
