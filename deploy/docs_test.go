@@ -191,6 +191,36 @@ func TestPrintedLinks(t *testing.T) {
 	}
 }
 
+// TestLinksOfReleasedPackages checks the links from the manual in each released package to files that the package
+// lacks, such as docs/dev. documents.sh has made those lead to main on the web.
+func TestLinksOfReleasedPackages(t *testing.T) {
+	t.Parallel()
+	isPackaged := func(path string) bool {
+		isManual := strings.HasPrefix(path, "docs/") && !strings.HasPrefix(path, "docs/dev/")
+		return isManual || path == "README.md" || path == "CHANGELOG.md"
+	}
+	for _, commit := range releasedCommits(t) {
+		t.Run(commit, func(t *testing.T) {
+			if _, err := run(t, "..", "git", "cat-file", "-e", commit); err != nil {
+				testutil.SkipMissing(t, "the full git history")
+			}
+			// Each line of the output is COMMIT:PAGE:](TARGET).
+			out, err := run(t, "..", "git", "grep", "--no-color", "--no-line-number", "--no-column", "-oE",
+				`\]\([^):# ][^): ]*\)`, commit, "--", "*.md")
+			if err != nil {
+				t.Fatal(err, out)
+			}
+			for _, match := range strings.Fields(out) {
+				page, link, _ := strings.Cut(strings.TrimPrefix(match, commit+":"), ":](")
+				target := filepath.Join(filepath.Dir(page), strings.TrimSuffix(link, ")"))
+				if file, _, _ := strings.Cut(target, "#"); isPackaged(page) && !isPackaged(file) {
+					checkLinks(t, map[string]string{"../" + commit: "[](" + target + ")"})
+				}
+			}
+		})
+	}
+}
+
 func checkLinks(t *testing.T, documents map[string]string) {
 	t.Helper()
 	for path, text := range documents {
