@@ -52,7 +52,8 @@ func (e *env) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	f.StringVarP(&e.out.Format, "output", "o", output.Plain, "table, wide, csv, name, or json")
 	f.Var(values.NewFlag(&e.lookupd.Timeout, values.Duration), "timeout",
 		"time limit for each request to lookupd; if given, "+
-			"also for all of 'status --wait-voters', 'nsqd drain --wait' and 'migrate verify'")
+			"also for all of 'status --wait-voters', 'nsqd drain --wait', and the comparison in "+
+			"'migrate verify' and 'migrate cutover'")
 	f.BoolVar(&e.lookupd.Stale, "stale", false, "accept possibly outdated data from one peer; works without a quorum")
 	f.BoolVarP(&e.out.Yes, "yes", "y", false, "do not ask before a change")
 	f.BoolVar(&e.out.NoColor, "no-color", getenv("NO_COLOR") != "" || getenv("TERM") == "dumb",
