@@ -15,11 +15,13 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 var picture = flag.Bool("picture", false, "write docs/ui.png, the README's picture of the web page")
 
-// TestReadmePicture shows a cluster that has lost one of its peers.
+// TestReadmePicture shows the cluster of make dev at the end of the README's tour, when it has lost a peer.
 func TestReadmePicture(t *testing.T) {
 	if !*picture {
 		t.Skip("this only regenerates docs/ui.png: pass -picture")
@@ -28,15 +30,16 @@ func TestReadmePicture(t *testing.T) {
 }
 
 func takePicture(t *testing.T, b *tab) {
-	w := newWorld(t)
-	c := w.uiCluster()
-	b.open(c.Peers[1].URL("/ui/")) // before there are events, so that it knows their time
-	nsqds(t, c)
-	b.sees("41 nsqds")
-	if err := c.Peers[0].Kill(); err != nil {
-		t.Fatal(err)
+	lab.MustBuild(t, lab.NSQCommand("nsq_tail"))
+	t.Setenv("LOOKUPD_ON_NO_QUORUM", "stale")
+	_, env, _ := startDev(t, t.TempDir(), "--messages")
+	b.open("http://127.0.0.1:4261/ui/") // The page knows the time only of events that happen while it is open.
+	for _, step := range [][]string{{"dev", "start", "nsqd2"}, {"dev", "kill", "a"}} {
+		if out, code := lookupctl(t, env, step...); code != 0 {
+			t.Fatalf("%v: exit code %d: %s", step, code, out)
+		}
 	}
-	b.sees("until consumers lose 3 nsqds")
+	b.sees("a is down")
 	b.do(chromedp.EmulateViewport(1200, 900))
 	js[bool](b, `(document.documentElement.style.setProperty("--sans", "Inter, system-ui, sans-serif"), true)`) // most desktops have such a font
 	time.Sleep(2 * time.Second)                                                                                 // the newest event is tinted
