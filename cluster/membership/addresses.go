@@ -241,15 +241,13 @@ func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (ip net
 	if err != nil || !ip.IsLoopback() || bound.IsLoopback() || net.ParseIP(host) != nil {
 		return ip, false, err
 	}
-	seeds := g.cfg.Book.seeds()
-	for _, entry := range g.cfg.Join {
-		seeds = append(seeds, resolveSeeds(ctx, entry)...)
-	}
-	if source := sourceIP(seeds); source != nil {
+	if source := sourceIP(g.cfg.Book.seeds()); source != nil {
 		return source, true, nil
 	}
-	if ctx.Err() != nil { // DNS may only be slow, and the names in -join may lead to another interface.
-		return nil, false, fmt.Errorf("%w: %w", errNoAddress, ctx.Err())
+	for _, entry := range g.cfg.Join { // Each lookup can take seconds, so this stops at the first that helps.
+		if source := sourceIP(resolveSeeds(ctx, entry)); source != nil {
+			return source, true, nil
+		}
 	}
 	// These addresses are nobody's (RFC 5737, RFC 3849), so the default route leads to them.
 	if source := sourceIP([]seed{{address: "192.0.2.1:9"}, {address: "[2001:db8::1]:9"}}); source != nil {

@@ -2,8 +2,11 @@ package membership
 
 import (
 	"context"
-	"errors"
+	"fmt"
+	"log/slog"
 	"net"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,10 +55,12 @@ func TestShutdownDoesNotWaitForDNS(t *testing.T) {
 	}
 }
 
-// On a host with several interfaces, the default route may not lead to the peers in -join.
-func TestInterfaceIsNotGuessedWhileJoinIsUnresolved(t *testing.T) {
+// Debian gives the host's name a loopback address. Gossip must then start without the names in -join if DNS is slow.
+func TestUnresolvedJoinLeavesTheChoiceOfAnInterfaceToTheDefaultRoute(t *testing.T) {
 	queried := silenceDNS(t)
 	g := quietGossip(Member{ID: "a-00000001"})
+	wantIP, _, wantErr := g.outside(t.Context(), "localhost", net.IPv4zero) // The host may have no default route.
+
 	g.cfg.Join = []string{"b.example."}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
@@ -63,7 +68,45 @@ func TestInterfaceIsNotGuessedWhileJoinIsUnresolved(t *testing.T) {
 		cancel()
 	}()
 	ip, _, err := g.outside(ctx, "localhost", net.IPv4zero)
-	if !errors.Is(err, errNoAddress) || !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, %v; want no address because the lookup was cut off", ip, err)
+	if !ip.Equal(wantIP) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
+		t.Errorf("got %v, %v; want %v, %v as without -join", ip, err, wantIP, wantErr)
+	}
+}
+
+func TestChoiceOfAnInterfaceResolvesNoNameOnceASeedHasARoute(t *testing.T) {
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := slices.IndexFunc(addresses, func(a net.Addr) bool { return a.(*net.IPNet).IP.IsGlobalUnicast() })
+	if i < 0 {
+		t.Skip("this host has only loopback and link-local addresses")
+	}
+	own := addresses[i].(*net.IPNet).IP
+
+	queried := silenceDNS(t)
+	g := quietGossip(Member{ID: "a-00000001"})
+	g.cfg.Join = []string{net.JoinHostPort(own.String(), gossipPort), "b.example."}
+	ctx, cancel := context.WithTimeout(t.Context(), testutil.Timeout)
+	defer cancel()
+	ip, _, err := g.outside(ctx, "localhost", net.IPv4zero)
+	if !ip.Equal(own) || len(queried) > 0 {
+		t.Errorf("got %v, %v after %d DNS queries; want %v without any", ip, err, len(queried), own)
+	}
+}
+
+func TestStatusNamesAFailedLookupOfTheOwnNameRightAfterOpen(t *testing.T) {
+	silenceDNS(t)
+	g, err := Open(Config{
+		Address: "127.0.0.1:0", Advertise: "a.example.:4163", Join: []string{"b.example."}, Book: &AddressBook{},
+		Self:   func() Member { return Member{ID: "a-00000001", Expect: 3} },
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = g.Close() })
+	if waiting := g.Plan().Waiting; !strings.Contains(fmt.Sprint(waiting), "lookup a.example.") {
+		t.Errorf("the status does not name the lookup: %v", waiting)
 	}
 }

@@ -121,7 +121,8 @@ func Open(cfg Config) (*Gossip, error) {
 	defer cancel()
 	err := g.listen(ctx)
 	if errors.Is(err, errNoAddress) {
-		err = nil
+		g.reportListenFailure(err) // The next attempt can wait long for DNS.
+		return g, nil
 	}
 	return g, err
 }

@@ -89,17 +89,24 @@ func (g *Gossip) listenAgain(ctx context.Context) bool {
 	g.dialed = dialResult{absent: g.dialed.absent}
 	g.mu.Unlock()
 	if err := g.listen(ctx); err != nil {
-		if ctx.Err() == nil && !g.logged.Seen(err.Error()) {
-			g.log.Warn("gossip cannot start, trying again", "err", err)
+		if ctx.Err() == nil {
+			g.reportListenFailure(err)
 		}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.dialed.absent = []string{err.Error()}
 		return false
 	}
 	g.log.Info("gossip: listening", "advertised", g.Addr())
 	g.Announce() // An announcement during listen was lost.
 	return true
+}
+
+// reportListenFailure puts the reason why the gossip port is not open into the log and the status.
+func (g *Gossip) reportListenFailure(err error) {
+	if !g.logged.Seen(err.Error()) {
+		g.log.Warn("gossip cannot start, trying again", "err", err)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.dialed.absent = []string{err.Error()}
 }
 
 // isIsolated reports whether this peer is new, sees no other peer, or sees no majority of its cluster.
