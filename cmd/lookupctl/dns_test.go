@@ -52,7 +52,7 @@ func TestOnlyClusterCommandsTryEachAddressOfName(t *testing.T) {
 				}
 				return new(net.Dialer).DialContext(ctx, network, first.Listener.Addr().String())
 			}
-			lookup := func(context.Context, string, string) ([]netip.Addr, error) {
+			lookup := func(context.Context, string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")}, nil
 			}
 			cmd := test.command(&env{
@@ -106,7 +106,7 @@ func TestWriteWaitsForADeadAddressOnlyOnce(t *testing.T) {
 				}
 				return new(net.Dialer).DialContext(ctx, network, peer.Listener.Addr().String())
 			}
-			lookup := func(context.Context, string, string) ([]netip.Addr, error) {
+			lookup := func(context.Context, string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr(dead), netip.MustParseAddr(alive)}, nil
 			}
 			e := &env{
@@ -126,7 +126,7 @@ func TestWriteWaitsForADeadAddressOnlyOnce(t *testing.T) {
 
 func TestWaitThatEndsDuringALookupBlamesDNS(t *testing.T) {
 	t.Parallel()
-	hang := func(context.Context, string, string) ([]netip.Addr, error) {
+	hang := func(context.Context, string) ([]netip.Addr, error) {
 		<-t.Context().Done()
 		return nil, t.Context().Err()
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 )
 
 const (
@@ -20,13 +21,20 @@ const (
 	fallbackDelay = 300 * time.Millisecond
 )
 
-// LookupFunc resolves a host name. It has the signature of net.Resolver.LookupNetIP.
-type LookupFunc func(ctx context.Context, network, host string) ([]netip.Addr, error)
+// LookupFunc returns the IPv4 and IPv6 addresses of a host name.
+type LookupFunc func(ctx context.Context, host string) ([]netip.Addr, error)
 
 // SystemLookup is the LookupFunc of this host. Each call has a resolver of its own, because a shared one would make it
 // wait for an earlier lookup of the same name, whose packet may have been lost.
-func SystemLookup(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	return new(net.Resolver).LookupNetIP(ctx, network, host)
+func SystemLookup(ctx context.Context, host string) ([]netip.Addr, error) {
+	found, err := new(net.Resolver).LookupIPAddr(ctx, host) // LookupNetIP would drop the zone of a link-local address.
+	var ips []netip.Addr
+	for _, address := range found {
+		if ip, isValid := netip.AddrFromSlice(address.IP); isValid {
+			ips = append(ips, ip.WithZone(address.Zone))
+		}
+	}
+	return ips, err
 }
 
 // DNS finds the peers behind a DNS name. An http.Transport alone stays with the first address that accepts
@@ -68,7 +76,7 @@ func (d *DNS) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookupTimeout)
 		defer cancel()
-		ips, err := d.lookup(ctx, "ip", host)
+		ips, err := d.lookup(ctx, host)
 		d.update(host, ips)
 		done <- err
 	}()
@@ -179,7 +187,10 @@ func (c *Client) expand(ctx context.Context, e endpoint, timeout time.Duration) 
 	host := request.URL.Hostname()
 	_, err = netip.ParseAddr(host)
 	isOneHost := err == nil || strings.EqualFold(host, "localhost")
-	if isOneHost || c.usesProxy(request) { // A proxy resolves the name itself, possibly in another network.
+	// The transport converts an international name to Punycode before it resolves it.
+	isInternational := strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII })
+	// A proxy resolves the name itself, possibly in another network.
+	if isOneHost || isInternational || c.usesProxy(request) {
 		return unchanged, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

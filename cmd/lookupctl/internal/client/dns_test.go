@@ -72,7 +72,7 @@ func (n *fakeNetwork) dial(ctx context.Context, network, address string) (net.Co
 }
 
 func (n *fakeNetwork) client(addresses ...string) *Client {
-	lookup := func(context.Context, string, string) ([]netip.Addr, error) {
+	lookup := func(context.Context, string) ([]netip.Addr, error) {
 		n.lookups.Add(1)
 		return n.ips, nil
 	}
@@ -271,13 +271,39 @@ func TestProxyResolvesName(t *testing.T) {
 	n.wantRequests("192.0.2.9")
 }
 
+func TestInternationalNameIsDialedAsPunycode(t *testing.T) {
+	t.Parallel()
+	n := newFakeNetwork(t, "192.0.2.1")
+	n.server("192.0.2.1", echoHost).Start()
+	c := n.client("bücher.example")
+	c.DNS = NewDNS(func(_ context.Context, host string) ([]netip.Addr, error) {
+		return nil, &net.DNSError{Name: host, IsNotFound: true} // A resolver does not convert the name.
+	})
+	c.Transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		return n.dial(ctx, network, strings.Replace(address, "xn--bcher-kva.example", clusterName, 1))
+	}
+	if _, err := c.Do(t.Context(), http.MethodGet, "/", nil); err != nil {
+		t.Error(err)
+	}
+	n.wantRequests("192.0.2.1")
+}
+
+func TestSystemLookupKeepsTheZoneOfALinkLocalAddress(t *testing.T) {
+	t.Parallel()
+	const address = "fe80::5%eth0" // An IP address resolves to itself, as it would from the hosts file.
+	ips, err := SystemLookup(t.Context(), address)
+	if err != nil || len(ips) != 1 || ips[0].String() != address {
+		t.Errorf("got %v, %v", ips, err)
+	}
+}
+
 func TestHungLookupLeavesTimeForNextAddress(t *testing.T) {
 	t.Parallel()
 	n := newFakeNetwork(t, "192.0.2.1")
 	n.server("192.0.2.1", echoHost).Start()
 	c := n.client("hangs.test", "192.0.2.1")
 	c.Timeout = 4 * time.Second
-	c.DNS = NewDNS(func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+	c.DNS = NewDNS(func(ctx context.Context, _ string) ([]netip.Addr, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	})
@@ -289,7 +315,7 @@ func TestHungLookupLeavesTimeForNextAddress(t *testing.T) {
 // slowDNSClient returns a client whose name server takes delay for each lookup, in the time of synctest. lookups counts
 // those of the transport too. No peer accepts a connection, so a request that gets so far fails with ECONNREFUSED.
 func slowDNSClient(delay time.Duration, lookups *atomic.Int32, ips ...netip.Addr) *Client {
-	lookup := func(_ context.Context, _, host string) ([]netip.Addr, error) {
+	lookup := func(_ context.Context, host string) ([]netip.Addr, error) {
 		lookups.Add(1)
 		time.Sleep(delay)
 		if len(ips) == 0 {
@@ -299,7 +325,7 @@ func slowDNSClient(delay time.Duration, lookups *atomic.Int32, ips ...netip.Addr
 	}
 	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, clusterName) {
-			if _, err := lookup(ctx, "ip", clusterName); err != nil {
+			if _, err := lookup(ctx, clusterName); err != nil {
 				return nil, err
 			}
 		}
@@ -358,7 +384,7 @@ func TestNextRequestDoesNotWaitForALostLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lookups atomic.Int32
 		c := slowDNSClient(0, new(atomic.Int32))
-		c.DNS = NewDNS(func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+		c.DNS = NewDNS(func(ctx context.Context, _ string) ([]netip.Addr, error) {
 			if lookups.Add(1) == 1 {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -417,7 +443,7 @@ func TestResolveCachesAndKeepsOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var records string
-		dns := NewDNS(func(context.Context, string, string) (ips []netip.Addr, _ error) {
+		dns := NewDNS(func(context.Context, string) (ips []netip.Addr, _ error) {
 			if records == "" {
 				return nil, errors.New("no name server responds")
 			}
