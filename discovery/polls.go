@@ -89,14 +89,14 @@ func poll(e endpoint, request *http.Request) (*http.Response, error) {
 }
 
 // canReplacePollClient reports whether the default client works for go-nsq's polls. Each address gets a lookup with
-// that client, and one must accept it. If the program may have given go-nsq a client with a CA, a token or a proxy,
-// none may refuse it either. Otherwise a refusal does not count, because a poll with a rejected token is repeated as
-// go-nsq's client would have sent it.
+// that client, and one must accept it. If go-nsq's client may differ from it in a CA, a token or a proxy, none may
+// refuse it either. Otherwise a refusal does not count, because a poll with a rejected token is repeated as go-nsq's
+// client would have sent it.
 func canReplacePollClient(consumer *nsq.Consumer, addresses []*address, topic string) bool {
 	if !nsq.IsValidTopicName(topic) {
 		return false // No lookup would be like go-nsq's.
 	}
-	refusalsCount := mayHaveOwnClient(consumer)
+	refusalsCount := mayHaveOwnClient(consumer) || isDefaultTransportReplaced()
 	ctx, cancel := context.WithTimeoutCause(context.Background(), idleTimeout, errTimeout)
 	defer cancel()
 	probe := func(ctx context.Context, e endpoint, topic string) source {
@@ -146,4 +146,11 @@ func isRefusal(err error) bool {
 func mayHaveOwnClient(consumer *nsq.Consumer) bool {
 	client := reflect.ValueOf(consumer).Elem().FieldByName("lookupdHttpClient")
 	return !client.IsValid() || !client.IsZero()
+}
+
+// isDefaultTransportReplaced reports whether the program has wrapped http.DefaultTransport, as tracing libraries do. The
+// default client then uses that wrapper with whatever proxy it has, whereas go-nsq's client connects directly.
+func isDefaultTransportReplaced() bool {
+	_, isPlain := http.DefaultTransport.(*http.Transport)
+	return !isPlain
 }

@@ -48,6 +48,35 @@ func TestPrivateFieldOfGoNSQRevealsTheProgramsClient(t *testing.T) {
 	}
 }
 
+// refusingProxy is a wrapped transport whose proxy refuses one host.
+type refusingProxy struct {
+	http.RoundTripper
+	host string
+}
+
+func (p refusingProxy) RoundTrip(request *http.Request) (*http.Response, error) {
+	if request.URL.Host == p.host {
+		return &http.Response{StatusCode: http.StatusForbidden, Body: http.NoBody, Request: request}, nil
+	}
+	return p.RoundTripper.RoundTrip(request)
+}
+
+// This test replaces http.DefaultTransport, so it must not be parallel.
+func TestGoNSQKeepsItsClientIfAWrappedDefaultTransportIsRefused(t *testing.T) {
+	const nsqlookupd = "192.0.2.1:4161"
+	original := http.DefaultTransport
+	t.Cleanup(func() { http.DefaultTransport = original })
+	http.DefaultTransport = refusingProxy{RoundTripper: original, host: nsqlookupd}
+
+	addresses, err := parseAddresses([]string{newPeerWithoutQuorum(t).URL, nsqlookupd}, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if canReplacePollClient(newIdleConsumer(t), addresses, "orders") {
+		t.Error("go-nsq's polls would get a client that cannot reach the nsqlookupd")
+	}
+}
+
 func TestProbeWaitsForNoSilentIPAddressOfANameThatHasAccepted(t *testing.T) {
 	t.Parallel()
 	peer := newPeerWithoutQuorum(t)
