@@ -141,7 +141,7 @@ func (d *delivery) needsHedge(ctx context.Context, p *pool) bool {
 	switch {
 	case d.needsAttempt():
 		return false // No connection moves, so run looks for any other nsqd.
-	case d.isLate(ctx) && p.latest.hasOvertaken(d):
+	case d.isLate(ctx) && !p.compresses() && p.latest.hasOvertaken(d):
 		return true // The message may miss its deadline, and the uplink is not what is slow.
 	case d.isNext():
 		return false // A copy would only compete with it.

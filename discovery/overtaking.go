@@ -47,3 +47,7 @@ func (l *latestDelivery) hasOvertaken(d *delivery) bool {
 	timeForCopy := time.Duration(relativeSize * float64(l.took))
 	return timeForCopy <= time.Since(d.began)/overtakingFactor
 }
+
+// compresses reports whether the config asks for compression. The sizes of two messages then do not say how many bytes
+// each puts on the link, so a fast one is no evidence of a faster link.
+func (p *pool) compresses() bool { return p.config.Deflate || p.config.Snappy }

@@ -102,12 +102,16 @@ type slowRoute struct {
 	nsqd     *fakeNSQD
 }
 
-func newSlowRoute(t *testing.T) *slowRoute {
+func newSlowRoute(t *testing.T, config *nsq.Config) *slowRoute {
 	t.Helper()
 	nsqd := newNSQD(t, nil)
 	link := newSlowLink(t, nsqd)
 	lookupd := newLookupd(t, link.address)
-	p := newProducer(t, discovery.Options{MaxMessageSize: 2 * slowUploadSize}, lookupd.URL)
+	p, err := discovery.NewProducerWith(config, discovery.Options{MaxMessageSize: 2 * slowUploadSize}, lookupd.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Stop)
 	publishUntil(t, p, discovery.StateReady, link.address)
 	return &slowRoute{producer: p, lookupd: lookupd, link: link, nsqd: nsqd}
 }
@@ -146,7 +150,7 @@ func publishUntilResult(t *testing.T, p *discovery.Producer, size int, result <-
 
 func TestOvertakenUploadIsCopiedBeforeItsDeadline(t *testing.T) {
 	t.Parallel()
-	route := newSlowRoute(t)
+	route := newSlowRoute(t, nsq.NewConfig())
 	result := route.startUpload(t, discovery.PublishTimeout, newNSQD(t, nil).address)
 	if err := publishUntilResult(t, route.producer, slowUploadSize*2/3, result); err != nil {
 		t.Error(err)
@@ -155,7 +159,7 @@ func TestOvertakenUploadIsCopiedBeforeItsDeadline(t *testing.T) {
 
 func TestEarlierLargerMessageDoesNotHideThatAnUploadWasOvertaken(t *testing.T) {
 	t.Parallel()
-	route := newSlowRoute(t)
+	route := newSlowRoute(t, nsq.NewConfig())
 	route.link.rate.Store(math.MaxInt64)
 	if err := route.producer.Publish("orders", make([]byte, slowUploadSize+1)); err != nil {
 		t.Fatal(err)
@@ -189,9 +193,33 @@ func TestUploadIsNotCopiedUnlessLaterMessagesAreMuchFaster(t *testing.T) {
 			other := newNSQD(t, nil)
 			link := newSlowLink(t, other)
 			link.rate.Store(later.rate)
-			route := newSlowRoute(t)
+			route := newSlowRoute(t, nsq.NewConfig())
 			result := route.startUpload(t, 5*time.Second, link.address)
 			err := publishUntilResult(t, route.producer, later.size, result)
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want a timeout", err)
+			}
+			if slices.ContainsFunc(other.received(), func(body string) bool { return len(body) == slowUploadSize }) {
+				t.Error("the message was copied")
+			}
+		})
+	}
+}
+
+// A message that compresses well is fast even on the publisher's own slow link, where a copy would only compete with the
+// upload. The fake nsqd declines compression, so a fast link stands in for that here.
+func TestUploadIsNotCopiedAfterAFastMessageThatMayHaveBeenCompressed(t *testing.T) {
+	t.Parallel()
+	for _, compression := range []string{"deflate", "snappy"} {
+		t.Run(compression, func(t *testing.T) {
+			t.Parallel()
+			config := nsq.NewConfig()
+			if err := config.Set(compression, true); err != nil {
+				t.Fatal(err)
+			}
+			other, route := newNSQD(t, nil), newSlowRoute(t, config)
+			result := route.startUpload(t, 5*time.Second, other.address)
+			err := publishUntilResult(t, route.producer, slowUploadSize*2/3, result)
 			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %v, want a timeout", err)
 			}
