@@ -256,30 +256,52 @@ func TestRefusalDoesNotCountWithoutAClientOfTheProgram(t *testing.T) {
 
 func TestPollsReachAGatewayThatWantsTheTokenOfGoNSQ(t *testing.T) {
 	t.Parallel()
-	for name, gateway := range map[string]struct {
-		secret, authorization string
-		rejection             int
-	}{
-		"it responds with 401": {"for-gateway", "Bearer for-gateway", http.StatusUnauthorized},
-		"it responds with 403": {"for-gateway", "Bearer for-gateway", http.StatusForbidden},
-		"go-nsq has no token":  {"", "", http.StatusUnauthorized},
+	for name, refuse := range refusals() {
+		for secret, authorization := range map[string]string{"for-gateway": "Bearer for-gateway", "": ""} {
+			t.Run(fmt.Sprintf("it wants %q, and otherwise %s", secret, name), func(t *testing.T) {
+				t.Parallel()
+				address, conns := acceptingNSQD(t)
+				state := newLookupd(t, address)
+				gatewayURL := serve(t, func(w http.ResponseWriter, r *http.Request) {
+					if r.Header.Get("Authorization") != authorization {
+						refuse(w, r)
+						return
+					}
+					state.Config.Handler.ServeHTTP(w, r)
+				})
+				config := nsq.NewConfig()
+				config.AuthSecret = secret
+				options := discovery.Options{AuthSecret: "for-lookupd"}
+				mustConnect(t, newConsumer(t, config), options, gatewayURL, newLookupd(t).URL)
+				_ = receive(t, conns, "a connection to the nsqd that only the gateway lists").Close()
+			})
+		}
+	}
+}
+
+func TestPollIsNotRepeatedWithAnotherTokenAfterAResponseOfAPeer(t *testing.T) {
+	t.Parallel()
+	for name, respond := range map[string]http.HandlerFunc{
+		"it is overloaded": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Lookupd-Error", "OVERLOADED")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		},
+		"it does not know the topic": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Lookupd-Index", "1")
+			w.WriteHeader(http.StatusNotFound)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			address, conns := acceptingNSQD(t)
-			state := newLookupd(t, address)
-			gatewayURL := serve(t, func(w http.ResponseWriter, r *http.Request) {
-				if r.Header.Get("Authorization") != gateway.authorization {
-					w.WriteHeader(gateway.rejection)
-					return
+			peer := serve(t, func(w http.ResponseWriter, r *http.Request) {
+				if got := r.Header.Get("Authorization"); got != "Bearer for-lookupd" {
+					t.Errorf("the peer got the authorization %q", got)
 				}
-				state.Config.Handler.ServeHTTP(w, r)
+				respond(w, r)
 			})
-			config := nsq.NewConfig()
-			config.AuthSecret = gateway.secret
-			options := discovery.Options{AuthSecret: "for-lookupd"}
-			mustConnect(t, newConsumer(t, config), options, gatewayURL, newLookupd(t).URL)
-			_ = receive(t, conns, "a connection to the nsqd that only the gateway lists").Close()
+			// Connect returns after go-nsq's first poll.
+			options := discovery.Options{AuthSecret: "for-lookupd", Client: &http.Client{}}
+			mustConnect(t, newConsumer(t, nsq.NewConfig()), options, peer)
 		})
 	}
 }

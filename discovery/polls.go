@@ -3,6 +3,7 @@ package discovery
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -57,35 +58,47 @@ func (t *pollTransport) endpointsFor(ctx context.Context, request *http.Request)
 	return []endpoint{{client: t.addresses[0].byName.client}}
 }
 
-// pollWithEitherToken polls with the endpoint's token. If the server rejects that, it repeats the request as go-nsq
-// has made it, because a gateway in front of an nsqlookupd may want the AuthSecret of go-nsq's config instead.
+// pollWithEitherToken polls with the endpoint's token. If the server may have rejected that, it repeats the request as
+// go-nsq has made it, because a gateway in front of an nsqlookupd may want the AuthSecret of go-nsq's config, or none.
 func pollWithEitherToken(e endpoint, request *http.Request) (*http.Response, error) {
-	response, err := poll(e, request)
-	if err != nil {
-		return nil, err
-	}
-	isRejected := response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden
+	response, body, err := poll(e, request)
 	wasTokenReplaced := e.secret != "" && request.Header.Get("Authorization") != "Bearer "+e.secret
-	if isRejected && wasTokenReplaced {
-		e.secret = ""
-		return poll(e, request)
+	if !wasTokenReplaced || !mayRejectToken(response, body, err) {
+		return response, err
 	}
-	return response, nil
+	e.secret = ""
+	second, body, secondErr := poll(e, request)
+	if secondErr != nil || mayRejectToken(second, body, nil) {
+		return response, err // The first failure is the one that go-nsq should log.
+	}
+	return second, nil
 }
 
-// poll returns a response whose body has been read, so that it outlives the request's context.
-func poll(e endpoint, request *http.Request) (*http.Response, error) {
+// mayRejectToken reports whether the result of a poll may be due to its token. A gateway can reject one with any
+// status, with a page for signing in, or by closing the connection.
+func mayRejectToken(response *http.Response, body []byte, err error) bool {
+	if err != nil {
+		return isRefusal(err)
+	}
+	if response.Header.Get(headerIndex) != "" || response.Header.Get(headerError) != "" {
+		return false // A peer has served the lookup, or cannot serve any.
+	}
+	return response.StatusCode != http.StatusOK || !json.Valid(body)
+}
+
+// poll returns a response and its body. The body has been read, so that the response outlives the request's context.
+func poll(e endpoint, request *http.Request) (*http.Response, []byte, error) {
 	response, err := e.send(request)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	body, err := io.ReadAll(response.Body)
 	_ = response.Body.Close()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	response.Body = io.NopCloser(bytes.NewReader(body))
-	return response, nil
+	return response, body, nil
 }
 
 // canReplacePollClient reports whether the default client works for go-nsq's polls. Each address gets a lookup with
