@@ -161,8 +161,8 @@ func mayHaveOwnClient(consumer *nsq.Consumer) bool {
 	return !client.IsValid() || !client.IsZero()
 }
 
-// isDefaultTransportReplaced reports whether the program has wrapped http.DefaultTransport, as tracing libraries do. The
-// default client then uses that wrapper with whatever proxy it has, whereas go-nsq's client connects directly.
+// isDefaultTransportReplaced reports whether the program has wrapped http.DefaultTransport, as tracing libraries do.
+// The default client then uses that wrapper with whatever proxy it has, whereas go-nsq's client connects directly.
 func isDefaultTransportReplaced() bool {
 	_, isPlain := http.DefaultTransport.(*http.Transport)
 	return !isPlain

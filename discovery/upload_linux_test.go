@@ -206,8 +206,8 @@ func TestUploadIsNotCopiedUnlessLaterMessagesAreMuchFaster(t *testing.T) {
 	}
 }
 
-// A message that compresses well is fast even on the publisher's own slow link, where a copy would only compete with the
-// upload. The fake nsqd declines compression, so a fast link stands in for that here.
+// A message that compresses well is fast even on the publisher's own slow link, where a copy would only compete with
+// the upload. The fake nsqd declines compression, so a fast link stands in for that here.
 func TestUploadIsNotCopiedAfterAFastMessageThatMayHaveBeenCompressed(t *testing.T) {
 	t.Parallel()
 	for _, compression := range []string{"deflate", "snappy"} {

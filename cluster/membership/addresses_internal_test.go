@@ -80,7 +80,7 @@ func TestChoiceOfAnInterfaceResolvesNoNameOnceASeedHasARoute(t *testing.T) {
 	}
 	i := slices.IndexFunc(addresses, func(a net.Addr) bool { return a.(*net.IPNet).IP.IsGlobalUnicast() })
 	if i < 0 {
-		t.Skip("this host has only loopback and link-local addresses")
+		testutil.SkipMissing(t, "an IP address other than loopback")
 	}
 	own := addresses[i].(*net.IPNet).IP
 

@@ -97,7 +97,7 @@ func TestEachLimitOfRepairNamesItsResult(t *testing.T) {
 		cells := strings.Split(strings.Trim(line, "| \n"), " | ")
 		for result := range strings.SplitSeq(cells[len(cells)-1], ", ") {
 			if headings[result] == "" {
-				t.Errorf("the limit %q has the result %q, which docs/channel-repair.md does not explain", cells[0], result)
+				t.Errorf("the limit %q has the result %q, which the guide does not explain", cells[0], result)
 			}
 		}
 	}
