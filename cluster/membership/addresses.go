@@ -160,13 +160,14 @@ func resolveSeeds(ctx context.Context, entry string) (all []seed) {
 	if err != nil {
 		return nil // validated
 	}
-	// Unlike LookupHost, this returns as soon as ctx is canceled. An IP address resolves to itself.
-	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	// The first address can decide which interface this peer advertises. Unlike LookupIPAddr, LookupHost keeps the
+	// order of the hosts file, and reads that even after ctx is done. An IP address resolves to itself.
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return []seed{{entry: entry, err: err}}
 	}
 	for _, ip := range ips {
-		all = append(all, seed{entry: entry, address: net.JoinHostPort(ip.String(), port)})
+		all = append(all, seed{entry: entry, address: net.JoinHostPort(ip, port)})
 	}
 	return all
 }

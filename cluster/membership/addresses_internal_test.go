@@ -17,7 +17,20 @@ import (
 // once a query has begun. The test must not be parallel.
 func silenceDNS(t *testing.T) (queried <-chan struct{}) {
 	t.Helper()
-	queries, ended := make(chan struct{}, 1), t.Context().Done()
+	return failDNSAfter(t, t.Context().Done())
+}
+
+// failDNS is like silenceDNS, but the queries fail at once.
+func failDNS(t *testing.T) (queried <-chan struct{}) {
+	t.Helper()
+	now := make(chan struct{})
+	close(now)
+	return failDNSAfter(t, now)
+}
+
+func failDNSAfter(t *testing.T, released <-chan struct{}) (queried <-chan struct{}) {
+	t.Helper()
+	queries := make(chan struct{}, 1)
 	original := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = original })
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -25,47 +38,52 @@ func silenceDNS(t *testing.T) (queried <-chan struct{}) {
 		case queries <- struct{}{}:
 		default:
 		}
-		<-ended
+		<-released
 		return nil, net.ErrClosed
 	}}
 	return queries
 }
 
-func TestShutdownDoesNotWaitForDNS(t *testing.T) {
-	for name, lookUp := range map[string]func(context.Context){
-		"own name": func(ctx context.Context) { _, _ = resolve(ctx, "a.example.", nil) },
-		"-join":    func(ctx context.Context) { resolveSeeds(ctx, "b.example.") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			queried := silenceDNS(t)
-			ctx, cancel := context.WithCancel(t.Context())
-			returned := make(chan struct{})
-			go func() {
-				defer close(returned)
-				lookUp(ctx)
-			}()
-			<-queried
-			cancel()
-			select {
-			case <-returned:
-			case <-time.After(testutil.Timeout):
-				t.Error("the lookup still waits for the name server")
-			}
-		})
+func TestShutdownDoesNotWaitForTheLookupOfTheOwnName(t *testing.T) {
+	queried := silenceDNS(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	returned := make(chan struct{})
+	go func() {
+		defer close(returned)
+		_, _ = resolve(ctx, "a.example.", nil)
+	}()
+	<-queried
+	cancel()
+	select {
+	case <-returned:
+	case <-time.After(testutil.Timeout):
+		t.Error("the lookup still waits for the name server")
+	}
+}
+
+// A slow lookup of an earlier name in -join may have used up the time.
+func TestHostsFileResolvesJoinAfterTheTimeForDNSIsUp(t *testing.T) {
+	failDNS(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 20 { // A lookup that races with ctx would succeed now and then.
+		if seeds := resolveSeeds(ctx, "localhost"); len(seeds) == 0 || seeds[0].err != nil {
+			t.Fatalf("got %+v", seeds)
+		}
 	}
 }
 
 // Debian gives the host's name a loopback address. Gossip must then start without the names in -join if DNS is slow.
 func TestUnresolvedJoinLeavesTheChoiceOfAnInterfaceToTheDefaultRoute(t *testing.T) {
-	queried := silenceDNS(t)
 	g := quietGossip(Member{ID: "a-00000001"})
 	wantIP, _, wantErr := g.outside(t.Context(), "localhost", net.IPv4zero) // The host may have no default route.
 
 	g.cfg.Join = []string{"b.example."}
 	ctx, cancel := context.WithCancel(t.Context())
+	queried := failDNSAfter(t, ctx.Done())
 	go func() {
 		<-queried
-		cancel()
+		cancel() // The time for DNS is up.
 	}()
 	ip, _, err := g.outside(ctx, "localhost", net.IPv4zero)
 	if !ip.Equal(wantIP) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
@@ -84,12 +102,10 @@ func TestChoiceOfAnInterfaceResolvesNoNameOnceASeedHasARoute(t *testing.T) {
 	}
 	own := addresses[i].(*net.IPNet).IP
 
-	queried := silenceDNS(t)
+	queried := failDNS(t)
 	g := quietGossip(Member{ID: "a-00000001"})
 	g.cfg.Join = []string{net.JoinHostPort(own.String(), gossipPort), "b.example."}
-	ctx, cancel := context.WithTimeout(t.Context(), testutil.Timeout)
-	defer cancel()
-	ip, _, err := g.outside(ctx, "localhost", net.IPv4zero)
+	ip, _, err := g.outside(t.Context(), "localhost", net.IPv4zero)
 	if !ip.Equal(own) || len(queried) > 0 {
 		t.Errorf("got %v, %v after %d DNS queries; want %v without any", ip, err, len(queried), own)
 	}
