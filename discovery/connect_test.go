@@ -279,12 +279,15 @@ func TestPollsReachAGatewayThatWantsTheTokenOfGoNSQ(t *testing.T) {
 	}
 }
 
-func TestPollIsNotRepeatedWithAnotherTokenAfterAResponseOfAPeer(t *testing.T) {
+func TestPollIsNotRepeatedWithAnotherTokenIfTheServerHasAcceptedIt(t *testing.T) {
 	t.Parallel()
 	for name, respond := range map[string]http.HandlerFunc{
 		"it is overloaded": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("X-Lookupd-Error", "OVERLOADED")
 			w.WriteHeader(http.StatusServiceUnavailable)
+		},
+		"it is an nsqlookupd without the topic": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"message":"TOPIC_NOT_FOUND"}`, http.StatusNotFound)
 		},
 		"it does not know the topic": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("X-Lookupd-Index", "1")

@@ -34,7 +34,7 @@ const (
 // If the program has given a client to Consumer.SetLookupdHttpClient, pass that to ConnectWith too. Otherwise Connect
 // waits up to 2.5 s for all addresses, and replaces that client if one accepts the default client and none refuses it.
 // An address that is down during Connect cannot refuse. The same wait applies if the program has wrapped
-// http.DefaultTransport.
+// http.DefaultTransport, or has set its RootCAs.
 func Connect(consumer *nsq.Consumer, topic string, lookupds ...string) error {
 	return ConnectWith(consumer, topic, Options{}, lookupds...)
 }

@@ -23,6 +23,7 @@ func unavailable(code string) http.HandlerFunc {
 func refusals() map[string]http.HandlerFunc {
 	all := map[string]http.HandlerFunc{
 		"sends a page":          func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>Sign in</html>") },
+		"sends other JSON":      func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"ok":false}`) },
 		"closes the connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	}
 	for _, status := range []int{401, 404, 503} {

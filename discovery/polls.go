@@ -3,7 +3,6 @@ package discovery
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -83,7 +82,10 @@ func mayRejectToken(response *http.Response, body []byte, err error) bool {
 	if response.Header.Get(headerIndex) != "" || response.Header.Get(headerError) != "" {
 		return false // A peer has served the lookup, or cannot serve any.
 	}
-	return response.StatusCode != http.StatusOK || !json.Valid(body)
+	unread := *response
+	unread.Body = io.NopCloser(bytes.NewReader(body))
+	_, err = readNSQDs(&unread, routeLookup)
+	return isRefusal(err)
 }
 
 // poll returns a response and its body. The body has been read, so that the response outlives the request's context.
@@ -109,7 +111,7 @@ func canReplacePollClient(consumer *nsq.Consumer, addresses []*address, topic st
 	if !nsq.IsValidTopicName(topic) {
 		return false // No lookup would be like go-nsq's.
 	}
-	refusalsCount := mayHaveOwnClient(consumer) || isDefaultTransportReplaced()
+	refusalsCount := mayHaveOwnClient(consumer) || isDefaultTransportCustomized()
 	ctx, cancel := context.WithTimeoutCause(context.Background(), idleTimeout, errTimeout)
 	defer cancel()
 	probe := func(ctx context.Context, e endpoint, topic string) source {
@@ -161,9 +163,13 @@ func mayHaveOwnClient(consumer *nsq.Consumer) bool {
 	return !client.IsValid() || !client.IsZero()
 }
 
-// isDefaultTransportReplaced reports whether the program has wrapped http.DefaultTransport, as tracing libraries do.
-// The default client then uses that wrapper with whatever proxy it has, whereas go-nsq's client connects directly.
-func isDefaultTransportReplaced() bool {
-	_, isPlain := http.DefaultTransport.(*http.Transport)
-	return !isPlain
+// isDefaultTransportCustomized reports whether the program has wrapped http.DefaultTransport, as tracing libraries do,
+// or has given it CAs of its own. The default client inherits those CAs, or the wrapper's proxy. go-nsq's does not.
+func isDefaultTransportCustomized() bool {
+	transport, isPlain := http.DefaultTransport.(*http.Transport)
+	if !isPlain {
+		return true
+	}
+	config := transport.Clone().TLSClientConfig // The original's first request may be setting that field.
+	return config != nil && config.RootCAs != nil
 }

@@ -2,6 +2,8 @@ package discovery
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"net/http"
@@ -74,6 +76,23 @@ func TestGoNSQKeepsItsClientIfAWrappedDefaultTransportIsRefused(t *testing.T) {
 	}
 	if canReplacePollClient(newIdleConsumer(t), addresses, "orders") {
 		t.Error("go-nsq's polls would get a client that cannot reach the nsqlookupd")
+	}
+}
+
+// This test replaces http.DefaultTransport, so it must not be parallel.
+func TestGoNSQKeepsItsClientIfTheCAsOfTheDefaultTransportRefuseAServer(t *testing.T) {
+	original := http.DefaultTransport
+	t.Cleanup(func() { http.DefaultTransport = original })
+	http.DefaultTransport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: x509.NewCertPool()}}
+	gateway := httptest.NewTLSServer(http.NotFoundHandler())
+	t.Cleanup(gateway.Close)
+
+	addresses, err := parseAddresses([]string{newPeerWithoutQuorum(t).URL, gateway.URL}, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if canReplacePollClient(newIdleConsumer(t), addresses, "orders") {
+		t.Error("go-nsq's polls would get a client that does not trust the gateway")
 	}
 }
 
