@@ -8,10 +8,10 @@ import (
 	"github.com/lookupd/lookupd/internal/tcp"
 )
 
-// ackChecks is the number of checks in a row that a client must fail. They are spread over AckTimeout. One
-// check would not do, because on an idle stream it may come right after a write. Each further one would cost a system
-// call for every held request.
-const ackChecks = 2
+// ackChecks is the number of checks in a row that a client must fail. They are spread over AckTimeout. On an idle
+// stream, the first may come right after a write, which leaves the client three quarters of AckTimeout to acknowledge
+// it. Each further check would cost a system call for every held request.
+const ackChecks = 4
 
 // RequireAcks has the connection closed if the client responds to no packet for AckTimeout, until undo is called. TCP
 // keepalive is off while data is unacknowledged, so a stream to a dead client would otherwise last 15 minutes.

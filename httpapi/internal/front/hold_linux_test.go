@@ -54,12 +54,12 @@ func withStream(t *testing.T, test func(*testing.T, stream)) {
 	for name, client := range clients {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, openStream(t, client))
+			test(t, openStream(t, client, quickAckTimeout))
 		})
 	}
 }
 
-func openStream(t *testing.T, client streamClient) stream {
+func openStream(t *testing.T, client streamClient, ackTimeout time.Duration) stream {
 	t.Helper()
 	certificate := secretstest.NewAuthority(t).Issue(t, secretstest.Host("peer.example")).TLS(t)
 	messages, ended := make(chan []byte, 1), make(chan struct{})
@@ -81,7 +81,7 @@ func openStream(t *testing.T, client streamClient) stream {
 			}
 		})
 	}, func(c *Config) {
-		c.AckTimeout = quickAckTimeout
+		c.AckTimeout = ackTimeout
 		c.Certificate = func() *tls.Certificate { return &certificate }
 	})
 	socket, readBuffer := s.dial(), windowFiller/4
@@ -154,4 +154,19 @@ func TestClientThatDiesWithAClosedWindowLosesItsStream(t *testing.T) {
 		s.die(t)
 		s.awaitEnd(t)
 	})
+}
+
+// The kernel reports the time since the last acknowledgement, which on an idle stream includes the time before a write.
+func TestIdleTimeOfAStreamLeavesItsClientMostOfTheAckTimeout(t *testing.T) {
+	t.Parallel()
+	const ackTimeout = 4 * time.Second
+	s := openStream(t, streamClient{}, ackTimeout)
+	time.Sleep(ackTimeout * 9 / 10) // The write comes just before a check.
+	s.die(t)
+	sent := time.Now()
+	s.send <- []byte("bookmark")
+	s.awaitEnd(t)
+	if took := time.Since(sent); took < ackTimeout*2/3 {
+		t.Errorf("the stream ended %v after the write, with a timeout of %v", took, ackTimeout)
+	}
 }
