@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"time"
 
@@ -59,10 +60,11 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 			obstacle = health.ObstacleToChange(poll.status, voters, time.Now())
 		case poll.isRefused():
 			return poll.err
-		case ctx.Err() != nil && lastObstacle != "": // A request that was cut off says less than the one before.
-			continue
 		case ctx.Err() != nil:
-			last = poll
+			// A request that was cut off says nothing about the peers. It can still show that DNS is slow.
+			if _, isDNS := errors.AsType[*net.DNSError](poll.err); isDNS && lastObstacle == "" {
+				last = poll
+			}
 			continue
 		default:
 			obstacle = poll.err.Error()

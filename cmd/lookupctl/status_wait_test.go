@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -70,6 +71,25 @@ func TestShortTimeoutStillAllowsAStatusRequest(t *testing.T) {
 	p := newFakePeer(t, map[string]any{"GET /v1/status": testutil.HealthyStatus()})
 	// This timeout is shorter than the wait for the peers' cache.
 	if code, _, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=1.4s", "-a", p.address); code != exitOK {
+		t.Errorf("exit code %d\n%s", code, stderr)
+	}
+}
+
+// A script may read only the last line of the error.
+func TestWaitThatCutsOffItsOnlyRequestEndsWithOneLine(t *testing.T) {
+	t.Parallel()
+	var frozen []string
+	for range 2 {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = listener.Close() })
+		frozen = append(frozen, listener.Addr().String())
+	}
+	code, _, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=300ms", "-a", strings.Join(frozen, ","))
+	const want = "lookupctl: timed out after 300ms; do not change the next peer yet: no peer has responded\n"
+	if code != exitFailed || stderr != want {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 }
