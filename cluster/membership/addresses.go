@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
@@ -234,6 +235,10 @@ func (g *Gossip) newAddress(ctx context.Context) net.IP {
 	return nil
 }
 
+// joinResolveTimeout is how long the choice of an interface waits for the names in -join, before the default route
+// decides. Gossip cannot start meanwhile, and a shutdown cannot interrupt those lookups.
+const joinResolveTimeout = 2 * time.Second
+
 // outside returns the IP address at which other peers reach this one, which listens on
 // bound and calls itself host. Debian writes "127.0.1.1 host" into /etc/hosts: then the
 // address of the interface on the way to them is substituted.
@@ -245,6 +250,8 @@ func (g *Gossip) outside(ctx context.Context, host string, bound net.IP) (ip net
 	if source := sourceIP(g.cfg.Book.seeds()); source != nil {
 		return source, true, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, joinResolveTimeout)
+	defer cancel()
 	for _, entry := range g.cfg.Join { // Each lookup can take seconds, so this stops at the first that helps.
 		if source := sourceIP(resolveSeeds(ctx, entry)); source != nil {
 			return source, true, nil

@@ -13,35 +13,35 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// silenceDNS makes all DNS queries hang until the test ends, whatever their deadlines. The channel receives a value
-// once a query has begun. The test must not be parallel.
-func silenceDNS(t *testing.T) (queried <-chan struct{}) {
-	t.Helper()
-	return failDNSAfter(t, t.Context().Done())
-}
-
-// failDNS is like silenceDNS, but the queries fail at once.
-func failDNS(t *testing.T) (queried <-chan struct{}) {
-	t.Helper()
-	now := make(chan struct{})
-	close(now)
-	return failDNSAfter(t, now)
-}
-
-func failDNSAfter(t *testing.T, released <-chan struct{}) (queried <-chan struct{}) {
+// replaceDNS makes each DNS query fail once wait has returned. The channel receives a value once a query has begun.
+// The test must not be parallel.
+func replaceDNS(t *testing.T, wait func(query context.Context)) (queried <-chan struct{}) {
 	t.Helper()
 	queries := make(chan struct{}, 1)
 	original := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = original })
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		select {
 		case queries <- struct{}{}:
 		default:
 		}
-		<-released
+		wait(ctx)
 		return nil, net.ErrClosed
 	}}
 	return queries
+}
+
+// silenceDNS makes all DNS queries hang until the test ends, whatever their deadlines.
+func silenceDNS(t *testing.T) (queried <-chan struct{}) {
+	t.Helper()
+	ended := t.Context().Done()
+	return replaceDNS(t, func(context.Context) { <-ended })
+}
+
+// failDNS makes all DNS queries fail at once.
+func failDNS(t *testing.T) (queried <-chan struct{}) {
+	t.Helper()
+	return replaceDNS(t, func(context.Context) {})
 }
 
 func TestShutdownDoesNotWaitForTheLookupOfTheOwnName(t *testing.T) {
@@ -78,14 +78,15 @@ func TestUnresolvedJoinLeavesTheChoiceOfAnInterfaceToTheDefaultRoute(t *testing.
 	g := quietGossip(Member{ID: "a-00000001"})
 	wantIP, _, wantErr := g.outside(t.Context(), "localhost", net.IPv4zero) // The host may have no default route.
 
-	g.cfg.Join = []string{"b.example."}
-	ctx, cancel := context.WithCancel(t.Context())
-	queried := failDNSAfter(t, ctx.Done())
-	go func() {
-		<-queried
-		cancel() // The time for DNS is up.
-	}()
-	ip, _, err := g.outside(ctx, "localhost", net.IPv4zero)
+	replaceDNS(t, func(ctx context.Context) {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) > joinResolveTimeout {
+			t.Errorf("a query may take until %v", deadline)
+			return
+		}
+		<-ctx.Done()
+	})
+	g.cfg.Join = []string{"b.example.", "c.example."}
+	ip, _, err := g.outside(t.Context(), "localhost", net.IPv4zero)
 	if !ip.Equal(wantIP) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 		t.Errorf("got %v, %v; want %v, %v as without -join", ip, err, wantIP, wantErr)
 	}
