@@ -279,6 +279,25 @@ func TestPollsReachAGatewayThatWantsTheTokenOfGoNSQ(t *testing.T) {
 	}
 }
 
+func TestRepeatedPollGetsTheWrappedResponseOfAnOldNSQLookupd(t *testing.T) {
+	t.Parallel()
+	address, conns := acceptingNSQD(t)
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	gateway := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		fmt.Fprintf(w, `{"status_code":200,"data":{"producers":[{"broadcast_address":%q,"tcp_port":%s}]}}`, host, port)
+	})
+	options := discovery.Options{AuthSecret: "for-lookupd"}
+	mustConnect(t, newConsumer(t, nsq.NewConfig()), options, gateway, newLookupd(t).URL)
+	_ = receive(t, conns, "a connection to the nsqd that only the gateway lists").Close()
+}
+
 func TestPollIsNotRepeatedWithAnotherTokenIfTheServerHasAcceptedIt(t *testing.T) {
 	t.Parallel()
 	for name, respond := range map[string]http.HandlerFunc{

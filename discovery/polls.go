@@ -66,11 +66,11 @@ func pollWithEitherToken(e endpoint, request *http.Request) (*http.Response, err
 		return response, err
 	}
 	e.secret = ""
-	second, body, secondErr := poll(e, request)
-	if secondErr != nil || mayRejectToken(second, body, nil) {
+	second, _, secondErr := poll(e, request)
+	if secondErr != nil || second.StatusCode != http.StatusOK {
 		return response, err // The first failure is the one that go-nsq should log.
 	}
-	return second, nil
+	return second, nil // go-nsq also reads the wrapped responses of an old nsqlookupd.
 }
 
 // mayRejectToken reports whether the result of a poll may be due to its token. A gateway can reject one with any
