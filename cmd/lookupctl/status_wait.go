@@ -61,8 +61,10 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 		case poll.isRefused():
 			return poll.err
 		case ctx.Err() != nil:
-			// A request that was cut off says nothing about the peers. It can still show that DNS is slow.
-			if _, isDNS := errors.AsType[*net.DNSError](poll.err); isDNS && lastObstacle == "" {
+			// A request that was cut off says nothing about the peers. It can still show that the lookup of the only
+			// name is slow. With several addresses, the last would be blamed for the time that the others have used.
+			_, isDNS := errors.AsType[*net.DNSError](poll.err)
+			if isDNS && len(lookupd.Addresses) == 1 && lastObstacle == "" {
 				last = poll
 			}
 			continue

@@ -78,16 +78,17 @@ func TestShortTimeoutStillAllowsAStatusRequest(t *testing.T) {
 // A script may read only the last line of the error.
 func TestWaitThatCutsOffItsOnlyRequestEndsWithOneLine(t *testing.T) {
 	t.Parallel()
-	var frozen []string
+	// The resolver rejects the empty label of the first name without asking a name server.
+	addresses := []string{"gone..invalid:4161"}
 	for range 2 {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = listener.Close() })
-		frozen = append(frozen, listener.Addr().String())
+		addresses = append(addresses, listener.Addr().String()) // This peer is frozen.
 	}
-	code, _, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=300ms", "-a", strings.Join(frozen, ","))
+	code, _, stderr := call(t, nil, "status", "--wait-voters=3", "--timeout=300ms", "-a", strings.Join(addresses, ","))
 	const want = "lookupctl: timed out after 300ms; do not change the next peer yet: no peer has responded\n"
 	if code != exitFailed || stderr != want {
 		t.Errorf("exit code %d\n%s", code, stderr)
