@@ -153,3 +153,55 @@ func TestOnlyStaleEventStreamsSurviveTheLossOfTheQuorum(t *testing.T) {
 		t.Errorf("the stale stream got %s", message)
 	}
 }
+
+func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ idle, admin, cookie bool }{
+		"lookup token": {}, "idle": {idle: true}, "admin token": {admin: true}, "cookie": {cookie: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			path := tokenFile(t, revokedToken)
+			p := serveRemote(t, withUI, func(c *httpapi.Config) {
+				c.LookupTokenFile = path
+				if test.admin {
+					c.AdminTokenFile, c.LookupTokenFile = path, tokenFile(t, goodToken)
+				}
+				if test.idle {
+					c.Limits().BookmarkInterval = 10 * time.Millisecond
+				}
+			})
+			credential := bearer(revokedToken)
+			if test.cookie {
+				credential = p.signIn(revokedToken)
+			}
+			stream := p.client(t)
+			stream.ask("/v1/events", credential, "Connection: close")
+			stream.next()
+			p.replaceTokens(t, path, goodToken)
+			if !test.idle {
+				p.cluster.propose(p.id, registry.CreateTopic{Topic: "secret"})
+			}
+			if rest, err := io.ReadAll(stream.in); err != nil || contains(string(rest), "secret") {
+				t.Errorf("got %.200q (%v), want the end of the stream", rest, err)
+			}
+		})
+	}
+}
+
+func TestEventStreamSurvivesARotationAndAnUnusableTokenFile(t *testing.T) {
+	t.Parallel()
+	path := tokenFile(t, revokedToken+"\n"+goodToken)
+	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = path })
+	stream := p.client(t)
+	stream.ask("/v1/events", bearer(goodToken))
+	stream.next()
+	for i, text := range []string{goodToken, "short", ""} {
+		p.replaceTokens(t, path, text)
+		topic := fmt.Sprint("topic", i)
+		p.cluster.propose(p.id, registry.CreateTopic{Topic: topic})
+		if message := stream.next(); !contains(message, topic) {
+			t.Errorf("with the token file %q: got %s, want the creation of %s", text, message, topic)
+		}
+	}
+}

@@ -11,9 +11,26 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
-const goodToken = "0123456789abcdef-token"
+const goodToken, revokedToken = "0123456789abcdef-token", "0123456789abcdef-revoked"
+
+func bearer(token string) string { return "Authorization: Bearer " + token }
+
+// replaceTokens replaces a token file, and advances the clock until the peer must have reloaded it.
+func (p *peer) replaceTokens(t *testing.T, path, text string) {
+	t.Helper()
+	secretstest.Replace(t, path, []byte(text))
+	p.clock.advance(time.Second)
+}
+
+// signIn returns the header with the web page's cookie for a token.
+func (p *peer) signIn(token string) string {
+	p.t.Helper()
+	cookie, _, _ := strings.Cut(p.do("POST /ui/session", bearer(token)).header.Get("Set-Cookie"), ";")
+	return "Cookie: " + cookie
+}
 
 func tokenFile(t *testing.T, text string) string {
 	t.Helper()

@@ -26,9 +26,10 @@ func TestLogFollowerIsToldOfASingleSkippedLine(t *testing.T) {
 	}
 	closing := make(chan struct{})
 	close(closing)
-	handlers := &processHandlers{process: logOnly{ring: ring}, closing: closing}
+	handlers := &processHandlers{process: logOnly{ring: ring}, auth: New(DefaultConfig()).auth, closing: closing}
 	response := httptest.NewRecorder()
-	handlers.follow(response, &request{Request: httptest.NewRequest(http.MethodGet, "/v1/logs?follow", nil)}, next)
+	fromAdmin := &http.Request{Host: "localhost", RemoteAddr: "127.0.0.1:1"}
+	handlers.follow(response, &request{Request: fromAdmin}, next)
 	if got := response.Body.String(); !strings.HasPrefix(got, "... 1 ") || !strings.HasSuffix(got, "line 1\nline 2\n") {
 		t.Errorf("got %q, want a notice and the last two lines", got)
 	}

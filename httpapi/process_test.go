@@ -133,11 +133,12 @@ func TestLogsReturnsRecentLines(t *testing.T) {
 }
 
 // following reads the log of p line by line until the test ends.
-func following(t *testing.T, p *peer, query string) *bufio.Reader {
+func following(t *testing.T, p *peer, query string, headers ...string) *bufio.Reader {
 	t.Helper()
 	conn := p.dial()
 	t.Cleanup(func() { _ = conn.Close() })
-	if _, err := fmt.Fprintf(conn, "GET /v1/logs?follow%s HTTP/1.1\r\nHost: %s\r\n\r\n", query, p.addr); err != nil {
+	header := strings.Join(append(headers, "Host: "+p.addr), "\r\n")
+	if _, err := fmt.Fprintf(conn, "GET /v1/logs?follow%s HTTP/1.1\r\n%s\r\n\r\n", query, header); err != nil {
 		t.Fatal(err)
 	}
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -217,5 +218,40 @@ func TestCloseEndsLogStreams(t *testing.T) {
 	}
 	if _, err := r.ReadString('\n'); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Error(err)
+	}
+}
+
+func TestLogStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
+	t.Parallel()
+	process, path := newFakeProcess(), tokenFile(t, revokedToken+"\n"+goodToken)
+	p := serveRemote(t, withProcess(process), func(c *httpapi.Config) { c.AdminTokenFile = path })
+	revoked, valid := following(t, p, "", bearer(revokedToken)), following(t, p, "", bearer(goodToken))
+	process.say("before")
+	nextLine(t, revoked, "before")
+	nextLine(t, valid, "before")
+	p.replaceTokens(t, path, goodToken)
+	process.say("after")
+	nextLine(t, valid, "after")
+	nextLine(t, revoked, "... the admin token is no longer accepted")
+	if line, err := revoked.ReadString('\n'); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %q (%v), want an aborted response", line, err)
+	}
+}
+
+func TestLocalLogStreamWarnsOnceOfAnUnusableTokenFile(t *testing.T) {
+	t.Parallel()
+	var logged lockedBuffer
+	process, path := newFakeProcess(), tokenFile(t, goodToken)
+	p := serveOne(t, withProcess(process), func(c *httpapi.Config) {
+		c.AdminTokenFile, c.Logger = path, slog.New(slog.NewTextHandler(&logged, nil))
+	})
+	stream := following(t, p, "", bearer(goodToken))
+	p.replaceTokens(t, path, "short")
+	for _, line := range []string{"one", "two", "three"} {
+		process.say(line)
+		nextLine(t, stream, line)
+	}
+	if n := strings.Count(logged.String(), "cannot read the admin token"); n != 1 {
+		t.Errorf("got %d warnings, want 1", n)
 	}
 }
