@@ -66,11 +66,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: prod, peer: b}
             exp_annotations:
-              summary: Peer b has been down or unable to serve for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
+              summary: Peer b has been down or unable to serve for 2 minutes. If it is a voter, the cluster tolerates one failure fewer.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/PeerDown.md
           - exp_labels: {severity: warning, job: prod, peer: c}
             exp_annotations:
-              summary: Peer c has been down or unable to serve for 2 minutes. Lookups still work; the cluster tolerates one failure fewer.
+              summary: Peer c has been down or unable to serve for 2 minutes. If it is a voter, the cluster tolerates one failure fewer.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/PeerDown.md
 
   - name: no lookupd was ever seen
