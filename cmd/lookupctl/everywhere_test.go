@@ -87,3 +87,33 @@ func TestDeleteEverywhereUsesAddressInOwnNetwork(t *testing.T) {
 		t.Errorf("nsqd received %v: %s%s", nsqd.changes(), out, stderr)
 	}
 }
+
+func TestDeleteEverywhereTouchesNoNSQDIfItsWriteReachesAnNSQLookupd(t *testing.T) {
+	t.Parallel()
+	const remove = "POST /topic/delete?topic=orders"
+	for name, response := range map[string]any{"deleted": []byte{}, "not found": http.StatusNotFound} {
+		info := registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 4150}
+		nsqd := newFakePeer(t, map[string]any{
+			"GET /info": info, remove: struct{}{},
+			"GET /stats?format=json&include_mem=false&topic=orders": nsqstats.Stats{
+				Topics: []nsqstats.Topic{{Name: "orders"}},
+			},
+		})
+		info.HTTPPort = int(netip.MustParseAddrPort(nsqd.address).Port())
+		p, nsqlookupd := newClusterPeer(t), newFakePeer(t, map[string]any{remove: response})
+		p.responses["GET /v1/producers?limit=1000"] = api.ProducersPage{
+			Producers: []api.ProducerState{{ProducerInfo: info}},
+		}
+		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}}
+		p.responses[remove] = http.StatusServiceUnavailable
+
+		code, out, stderr := call(t, nil, "topic", "delete", "orders", "--everywhere", "-y",
+			"-a", p.address+","+nsqlookupd.address)
+		if code != exitFailed || strings.Contains(out, "Deleted") || !strings.Contains(stderr, "not a lookupd") {
+			t.Errorf("%s: exit code %d: %s%s", name, code, out, stderr)
+		}
+		if changes := nsqd.changes(); len(changes) > 0 {
+			t.Errorf("%s: nsqd received %v", name, changes)
+		}
+	}
+}

@@ -213,8 +213,17 @@ func commit(ctx context.Context, e *env, path string) (index string, _ error) {
 	}
 	e.lookupd = lookupd // The rest of the command need not wait for a dead peer either.
 	r, err := e.lookupd.Do(ctx, http.MethodPost, path, nil)
-	if err == nil && r.Index == "" { // The request may have gone to another address than the check.
-		err = fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
+	if err != nil {
+		return "", err
 	}
-	return r.Index, err
+	return r.Index, checkCommitted(r)
+}
+
+// checkCommitted fails if the response to a write has no log index. After a failover, the write may have gone to an
+// nsqlookupd although a peer has served the requests before it.
+func checkCommitted(r client.Response) error {
+	if r.Index == "" {
+		return fmt.Errorf("%s accepted the request, but it is not a lookupd: check the address (-a)", r.Peer)
+	}
+	return nil
 }
