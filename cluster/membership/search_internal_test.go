@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -104,4 +105,18 @@ func TestDisconnectClosesThePortAfterGossipHasRestarted(t *testing.T) {
 		_ = conn.Close()
 		t.Error("the gossip port is still open")
 	}
+}
+
+// Hosts from one machine image have the same peer ID, so each takes the others for itself.
+func TestNewPeerNamesACopyOfItsDataDirectory(t *testing.T) {
+	t.Parallel()
+	image := Member{ID: "a-00000001", Expect: 3}
+	g := openGossip(t, image, openGossip(t, image).Addr())
+	testutil.Eventually(t, func() error {
+		g.dialSeeds(t.Context())
+		if waiting := g.Plan().Waiting; !strings.Contains(fmt.Sprint(waiting), "a copy of its data directory") {
+			return fmt.Errorf("the status does not name the copy: %w", waiting)
+		}
+		return nil
+	})
 }
