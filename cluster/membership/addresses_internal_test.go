@@ -1,7 +1,9 @@
 package membership
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"net"
@@ -50,7 +52,7 @@ func TestShutdownDoesNotWaitForTheLookupOfTheOwnName(t *testing.T) {
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
-		_, _ = resolve(ctx, "a.example.", nil)
+		_, _ = resolve(ctx, "a.example.")
 	}()
 	<-queried
 	cancel()
@@ -125,5 +127,51 @@ func TestStatusNamesAFailedLookupOfTheOwnNameRightAfterOpen(t *testing.T) {
 	t.Cleanup(func() { _ = g.Close() })
 	if waiting := g.Plan().Waiting; !strings.Contains(fmt.Sprint(waiting), "lookup a.example.") {
 		t.Errorf("the status does not name the lookup: %v", waiting)
+	}
+}
+
+// serveDNS gives every name these IPv4 addresses. The test must not be parallel.
+func serveDNS(t *testing.T, ips ...net.IP) {
+	t.Helper()
+	respond := func(conn net.Conn) {
+		defer conn.Close()
+		const lengthSize, headerSize, typeA = 2, 12, 1
+		frame := make([]byte, 512)
+		if _, err := conn.Read(frame); err != nil {
+			return
+		}
+		query := frame[lengthSize:]
+		nameEnd := headerSize + bytes.IndexByte(query[headerSize:], 0)
+		var answers []net.IP
+		if query[nameEnd+2] == typeA {
+			answers = ips
+		}
+		response := []byte{query[0], query[1], 0x81, 0x80, 0, 1, 0, byte(len(answers)), 0, 0, 0, 0}
+		response = append(response, query[headerSize:nameEnd+5]...) // The question ends with its type and class.
+		for _, ip := range answers {
+			response = slices.Concat(response, []byte{0xc0, headerSize, 0, typeA, 0, 1, 0, 0, 0, 1, 0, 4}, ip.To4())
+		}
+		_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
+	}
+	original := net.DefaultResolver
+	t.Cleanup(func() { net.DefaultResolver = original })
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go respond(server)
+		return client, nil
+	}}
+}
+
+func TestGossipAdvertisesTheAddressOfItsNameThatItListensOn(t *testing.T) {
+	ips := []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4(127, 0, 0, 2)}
+	serveDNS(t, ips...)
+	for _, bound := range ips {
+		for _, advertised := range []string{"", "127.0.0.1:4163", "127.0.0.2:4163"} {
+			g := quietGossip(Member{ID: "a-00000001"})
+			g.addr.Store(&advertised)
+			if ip, _, err := g.outside(t.Context(), "a.example.", bound); !ip.Equal(bound) {
+				t.Errorf("listens on %v and has advertised %q, but chooses %v, %v", bound, advertised, ip, err)
+			}
+		}
 	}
 }
