@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 // replaceDNS makes each DNS query fail once wait has returned. The channel receives a value once a query has begun.
@@ -173,5 +175,24 @@ func TestGossipAdvertisesTheAddressOfItsNameThatItListensOn(t *testing.T) {
 				t.Errorf("listens on %v and has advertised %q, but chooses %v, %v", bound, advertised, ip, err)
 			}
 		}
+	}
+}
+
+// The transport needs that epoch after a restart, to recognize an old copy of the member's data.
+func TestAddressBookKeepsTheHighestEpochOfAMemberThatIsDown(t *testing.T) {
+	t.Parallel()
+	dir, err := datadir.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	const id = "b-00000002"
+	book := OpenAddressBook(dir, slog.New(slog.DiscardHandler))
+	book.SawEpoch(id, 4)
+	book.SawEpoch(id, 3)
+	book.learn(nil, nil) // The members are not known yet.
+	book.learn(nil, map[registry.NodeID]bool{id: true})
+	if epoch := book.Epochs()[id]; epoch != 4 {
+		t.Errorf("got the epoch %d, want 4", epoch)
 	}
 }

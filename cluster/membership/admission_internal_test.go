@@ -59,3 +59,17 @@ func TestOnlyANamesakeInTheSameClusterCountsAsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerWithAnotherClusterNameIsNotAdmitted(t *testing.T) {
+	t.Parallel()
+	for _, cluster := range []string{"", "theirs"} {
+		for name, want := range map[string]bool{"prod": true, "test": false} {
+			g := quietGossip(Member{ID: "a-00000001", NameHash: HashClusterName("prod")})
+			g.candidates["theirs"] = &candidate{inJoin: true}
+			err := g.NotifyAlive(nodeOf(Member{ID: "b-00000002", ClusterID: cluster, NameHash: HashClusterName(name)}))
+			if (err == nil) != want {
+				t.Errorf("a peer with the cluster ID %q and the name %s: %v", cluster, name, err)
+			}
+		}
+	}
+}

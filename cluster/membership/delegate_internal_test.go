@@ -16,10 +16,14 @@ func TestReplacedMemberlistCannotChangeTheMembers(t *testing.T) {
 	t.Parallel()
 	g := openGossip(t, Member{ID: "a-00000001", ClusterID: "ours"})
 	oldList, old := g.list.Load(), g.delegate
+	running, dead := nodeOf(Member{ID: "b-00000002"}), nodeOf(Member{ID: "c-00000003"})
+	old.NotifyJoin(dead)
 	if err := g.Close(); err != nil || !g.listenAgain(t.Context()) {
 		t.Fatalf("gossip has not restarted: %v", err)
 	}
-	running, dead := nodeOf(Member{ID: "b-00000002"}), nodeOf(Member{ID: "c-00000003"})
+	if _, found := g.Find("c-00000003"); found {
+		t.Fatal("a member of the replaced instance has stayed")
+	}
 	foreign := nodeOf(Member{ID: "b-00000002", ClusterID: "theirs"}) // Rejecting it would delete the running peer.
 	for name, callback := range map[string]func(){
 		"NotifyLeave":  func() { old.NotifyLeave(running) },

@@ -66,3 +66,20 @@ func TestPlan(t *testing.T) {
 		})
 	}
 }
+
+func TestNoClusterIsCreatedWithoutEnoughDistinctPeers(t *testing.T) {
+	t.Parallel()
+	for want, others := range map[string][]registry.NodeID{
+		"found 2 of 3 expected peers": {"b-00000001"},
+		"two peers are named b":       {"b-00000001", "b-00000002"},
+	} {
+		g := quietGossip(Member{ID: "a-00000001", Expect: 3})
+		g.dialed.done = true
+		for _, id := range others {
+			g.NotifyJoin(nodeOf(Member{ID: id, Expect: 3}))
+		}
+		if plan := g.Plan(); plan.Create != nil || !strings.Contains(plan.Waiting.Error(), want) {
+			t.Errorf("with %v: %+v, want %q", others, plan, want)
+		}
+	}
+}
