@@ -35,7 +35,7 @@ func TestBadSelectionIsRejected(t *testing.T) {
 		`[`:                         api.CodeInvalidBody,
 		`{"listed_at":1}`:           api.CodeInvalidBody,
 		`{"names":[{"topic":"t"}]}`: api.CodeInvalidBody,
-		`{"names":[{"topic":"t"}],"listed_at":99}`:              api.CodeInvalidBody,
+		`{"names":[{"topic":"t"}],"listed_at":2}`:               api.CodeInvalidBody,
 		`{"names":[{"topic":"t","chanel":"c"}],"listed_at":1}`:  api.CodeInvalidBody,
 		`{"names":[{"topic":"*"}],"listed_at":1}`:               api.CodeInvalidArgTopic,
 		`{"names":[{"topic":"t","channel":"*"}],"listed_at":1}`: api.CodeInvalidArgChannel,

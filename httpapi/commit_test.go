@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -341,4 +342,163 @@ func TestRestoreIsRecordedWithItsOperator(t *testing.T) {
 	if c := history.Changes; len(c) != 1 || c[0].Kind != registry.SnapshotRestored || c[0].By != "127.0.0.1" {
 		t.Errorf("%+v", c)
 	}
+}
+
+// unsureNode is a peer whose proposals end without a result, so that they may or may not be committed.
+type unsureNode struct {
+	failFastNode
+	proposals chan []registry.Command
+}
+
+func (n unsureNode) Propose(_ context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
+	n.proposals <- commands
+	return nil, 0, cluster.ErrNoQuorum
+}
+
+// serveUnsure serves an unsureNode at log index 2, where nsqd n1 has the channel c of topic t.
+func serveUnsure(t *testing.T) (*peer, <-chan []registry.Command) {
+	t.Helper()
+	n := unsureNode{failFastNode{newFakeCluster(t, "a").peers[0]}, make(chan []registry.Command, 100)}
+	raiseFormat(n.fakeNode)
+	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
+	return serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n }), n.proposals
+}
+
+// Such a write may be committed at any later time, so it must also carry the condition that makes that harmless.
+func TestWriteWithoutAResultFailsAndIsProposedOnce(t *testing.T) {
+	t.Parallel()
+	p, proposals := serveUnsure(t)
+	name := registry.Name{Topic: "t", Channel: "c"}
+	guarded := func(c registry.Command) registry.Command { return registry.UnlessChanged{Command: c, After: 2} }
+	for _, test := range []struct {
+		request, body string
+		want          registry.Command
+	}{
+		{"POST /topic/create?topic=t", "", registry.CreateTopic{Topic: "t"}},
+		{"POST /topic/create?topic=t&relist", "", registry.RelistTopic{Topic: "t"}},
+		{"POST /channel/create?topic=t&channel=c", "", registry.RequireChannel(name)},
+		{
+			"POST /channel/create?topic=t&channel=c&required=false", "",
+			registry.UnlessDeleted{Command: registry.CreateChannel(name), After: 2},
+		},
+		{"POST /topic/delete?topic=t", "", guarded(registry.DeleteTopic{Topic: "t"})},
+		{"POST /channel/delete?topic=t&channel=c", "", guarded(registry.DeleteChannel(name))},
+		{"POST /topic/tombstone?topic=t&node=n1:4151", "", guarded(registry.Tombstone{Topic: "t", Node: "n1:4151"})},
+		{"PUT /v1/nsqds/n1:4150?drain", "", guarded(registry.SetDrain{Producer: "n1:4150", On: true})},
+		{
+			"PUT /v1/addresses/n1:4150?network=out&address=h", "",
+			guarded(registry.SetAddress{NSQD: "n1:4150", Network: "out", Host: "h"}),
+		},
+		{"POST /v1/import", `{"create":[{"topic":"t"}]}`, registry.RelistTopic{Topic: "t"}},
+		{
+			"POST /v1/import", `{"delete":[{"topic":"t","channels":["c"]}]}`,
+			guarded(registry.DeletePendingChannel{Topic: "t", Channel: "c"}),
+		},
+		{
+			"POST /v1/prune", `{"names":[{"topic":"t","channel":"c"}],"listed_at":1}`,
+			registry.Prune{Topic: "t", Channel: "c", ListedAt: 1},
+		},
+		{
+			"POST /v1/acknowledge", `{"names":[{"topic":"t"}],"listed_at":1}`,
+			registry.Acknowledge{Topic: "t", ListedAt: 1},
+		},
+		{
+			"POST /v1/forget", `{"leftovers":[{"topic":"t","nsqd":"n:1"}],"listed_at":1}`,
+			registry.Forget{Topic: "t", Producer: "n:1", ListedAt: 1},
+		},
+	} {
+		conn := p.dial()
+		defer conn.Close()
+		send(t, conn, test.request, test.body)
+		if a := readResponse(t, conn, "POST"); a.status != 503 || len(proposals) != 1 {
+			t.Fatalf("%s: got %d after %d proposals, want 503 after one", test.request, a.status, len(proposals))
+		}
+		want := []registry.Command{registry.Asked{Command: test.want, By: "127.0.0.1"}}
+		if got := <-proposals; !slices.Equal(got, want) {
+			t.Errorf("%s: proposed %#v, want %#v", test.request, got, want)
+		}
+	}
+}
+
+func TestWriteIsNotProposedIfItsBarrierFails(t *testing.T) {
+	t.Parallel()
+	p, proposals := serveUnsure(t)
+	p.loseQuorum(time.Minute)
+	for target, body := range map[string]string{
+		"/v1/prune":                             `{"names":[{"topic":"t"}],"listed_at":1}`,
+		"/v1/import":                            `{"delete":[{"topic":"t"}]}`,
+		"/v1/snapshot/restored":                 "",
+		"/topic/tombstone?topic=t&node=n1:4151": "",
+		"/channel/create?topic=t&channel=c&required=false": "",
+	} {
+		if a := p.post(target, body); a.status != 503 || len(proposals) > 0 {
+			t.Fatalf("%s: got %d after %d proposals, want 503 and none", target, a.status, len(proposals))
+		}
+	}
+}
+
+// serveContended serves a peer at which another client commits a command just before the first proposal.
+func serveContended(t *testing.T, other registry.Command) *peer {
+	t.Helper()
+	n := &contendedNode{fakeNode: newFakeCluster(t, "a").peers[0]}
+	n.interfere = func(attempt int) []registry.Command {
+		if attempt == 1 {
+			return []registry.Command{other}
+		}
+		return []registry.Command{registry.DeleteTopic{Topic: "unrelated"}}
+	}
+	raiseFormat(n.fakeNode)
+	n.cluster.propose(n.id, registry.CreateChannel{Topic: "t", Channel: "c"})
+	return serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
+}
+
+func TestOnlyTheRefusedCommandsAreProposedAgain(t *testing.T) {
+	t.Parallel()
+	p := serveContended(t, registry.CreateChannel{Topic: "t", Channel: "d"})
+	a := p.post("/v1/import", `{"create":[{"topic":"new"}],"delete":[{"topic":"t"}]}`)
+	if topics, _ := p.names(); !contains(a.body, `"changed":2`) || !slices.Equal(topics, []string{"new"}) {
+		t.Errorf("got %s and the topics %q, want both changes", a.body, topics)
+	}
+}
+
+func TestCreationIsRetriedAfterAConcurrentDeletion(t *testing.T) {
+	t.Parallel()
+	p := serveContended(t, registry.DeleteChannel{Topic: "t", Channel: "c"})
+	wantDone(t, p, "POST /channel/create?topic=t&channel=b&also=c&required=false")
+	if _, channels := p.names(); !slices.Equal(channels, []string{"t/b", "t/c"}) {
+		t.Errorf("got the channels %q, want both", channels)
+	}
+}
+
+// lazyNode is a paused follower that resumes when a request waits for it.
+type lazyNode struct{ *fakeNode }
+
+func (n lazyNode) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
+	n.cluster.setPaused(n.fakeNode, false)
+	return n.fakeNode.Await(ctx, c)
+}
+
+func (n lazyNode) WaitApplied(ctx context.Context, index uint64) error {
+	n.cluster.setPaused(n.fakeNode, false)
+	return n.fakeNode.WaitApplied(ctx, index)
+}
+
+func TestWriteAtALaggingPeerSeesEarlierWrites(t *testing.T) {
+	t.Parallel()
+	c := newFakeCluster(t, "a", "b")
+	leader, follower := c.peers[0], c.peers[1]
+	p := serve(t, follower, func(cfg *httpapi.Config) { cfg.Cluster, cfg.Registry.Topics = lazyNode{follower}, 1 })
+	raiseFormat(leader)
+
+	c.setPaused(follower, true)
+	c.propose(leader.id, registry.CreateTopic{Topic: "t"})
+	wantDone(t, p, "POST /topic/delete?topic=t")
+	if a := p.do("GET /lookup?topic=t"); a.status != 404 {
+		t.Fatalf("a lookup of the deleted topic got %d %s", a.status, a.body)
+	}
+
+	c.propose(leader.id, registry.CreateTopic{Topic: "t"})
+	c.setPaused(follower, true)
+	c.propose(leader.id, registry.DeleteTopic{Topic: "t"})
+	wantDone(t, p, "POST /topic/create?topic=within-the-limit")
 }

@@ -167,3 +167,10 @@ func TestChannelDeleteOverridesAQueuedRegister(t *testing.T) {
 		})
 	}
 }
+
+func TestDeletionAtAnotherPeerDoesNotHideAFailedCommit(t *testing.T) {
+	t.Parallel()
+	p, _ := serveUnsure(t)
+	p.cluster.propose("b-00000000", registry.DeleteChannel{Topic: "t", Channel: "c"})
+	wantUnavailable(t, p, "POST /channel/delete?topic=t&channel=c", "NO_QUORUM")
+}

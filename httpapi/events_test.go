@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -65,7 +66,7 @@ func TestEventsAreFilteredAndResumable(t *testing.T) {
 	some.wantNext(deleted)
 
 	again := b.client(t) // This client resumes at another peer.
-	again.ask("/v1/events", "Last-Event-ID: 2")
+	again.ask("/v1/events?since=1", "Last-Event-ID: 2")
 	again.wantNext("id: 2\ndata: {\"index\":2,\"changes\":[]}")
 	again.wantNext(deleted)
 	foreign := b.client(t)
@@ -202,6 +203,34 @@ func TestEventStreamSurvivesARotationAndAnUnusableTokenFile(t *testing.T) {
 		p.cluster.propose(p.id, registry.CreateTopic{Topic: topic})
 		if message := stream.next(); !contains(message, topic) {
 			t.Errorf("with the token file %q: got %s, want the creation of %s", text, message, topic)
+		}
+	}
+}
+
+func TestSnapshotResetsEventStreamsAndEndsLongPolls(t *testing.T) {
+	t.Parallel()
+	p, waiting := waitingPeer(t)
+	stream, early, late := p.client(t), p.client(t), p.client(t)
+	stream.ask("/v1/events")
+	stream.next()
+	const poll = "/lookup?topic=t&index=1&wait=1m"
+	early.ask(poll)
+	testutil.Eventually(t, waiting(2))
+
+	snapshot, _, err := serveSeeded(t).fsm.Save()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	if err := p.fsm.Restore(snapshot); err != nil {
+		t.Fatal(err)
+	}
+	restored := time.Now()
+	stream.wantNext("event: reset\nid: 4\ndata: {\"index\":4,\"changes\":[]}")
+	late.ask(poll)
+	for _, c := range []*client{early, late} {
+		if _, body, _ := c.answer(); !contains(body, `"n1"`) || time.Since(restored) > 45*time.Second {
+			t.Errorf("got %s after %v, want the snapshot's nsqds before the wait expires", body, time.Since(restored))
 		}
 	}
 }

@@ -62,3 +62,11 @@ func (s *Server) WaitingForSlots() int {
 	forSlot, _ := s.front.Waiting()
 	return forSlot
 }
+
+// Routes returns every row of the route table as "METHOD path", including those that the configuration turns off.
+func (s *Server) Routes() (routes []string) {
+	for _, row := range append(s.legacyRoutes(), s.ownRoutes()...) {
+		routes = append(routes, row.method+" "+row.path)
+	}
+	return routes
+}

@@ -3,6 +3,8 @@ package httpapi_test
 import (
 	"net/http"
 	"testing"
+
+	"github.com/lookupd/lookupd/httpapi"
 )
 
 // HAProxy's "option httpchk PATH" sends this request.
@@ -21,4 +23,12 @@ func TestProbesAcceptOptions(t *testing.T) {
 	p.server.SetStopping()
 	wantStatus("/readyz", http.StatusServiceUnavailable)
 	wantStatus("/livez", http.StatusOK)
+}
+
+func TestPeerWhoseFilesLockClientsOutIsNotReady(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Closed = func() bool { return true } })
+	if a := p.do("GET /readyz"); a.status != 503 {
+		t.Errorf("got %d %s, want 503", a.status, a.body)
+	}
 }

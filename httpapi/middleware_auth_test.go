@@ -273,3 +273,10 @@ func TestLookupTokensAreReloaded(t *testing.T) {
 		t.Error("without the file")
 	}
 }
+
+func TestOnlyLoopbackIsAdminByDefault(t *testing.T) {
+	t.Parallel()
+	if got := fmt.Sprint(httpapi.DefaultConfig().AdminCIDR); got != "[127.0.0.0/8 ::1/128]" {
+		t.Errorf("the default admin networks are %s", got)
+	}
+}

@@ -272,3 +272,33 @@ func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
 		t.Errorf("without a token: %d %s", a.status, a.body)
 	}
 }
+
+// overtakenView calls during once, after it has opened a view and before that is read.
+type overtakenView struct {
+	*fakeNode
+	during atomic.Pointer[func()]
+}
+
+func (n *overtakenView) View(fn func(*store.View) error) error {
+	return n.fakeNode.View(func(v *store.View) error {
+		if do := n.during.Swap(nil); do != nil {
+			(*do)()
+		}
+		return fn(v)
+	})
+}
+
+func TestOlderViewDoesNotUseNewerAddresses(t *testing.T) {
+	t.Parallel()
+	n := &overtakenView{fakeNode: newFakeCluster(t, "a").peers[0]}
+	p := serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
+	raiseFormat(p.fakeNode)
+	p.producer(1, nsqd("one"), [2]string{"t"})
+	n.during.Store(new(func() {
+		p.cluster.propose(p.id, registry.SetAddress{NSQD: "one:4150", Network: "127.0.0.0/8", Host: "gateway"})
+		p.do("GET /nodes")
+	}))
+	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "2" || contains(a.body, "gateway") {
+		t.Errorf("got %s %v, want the address as of index 2", a.body, a.header)
+	}
+}

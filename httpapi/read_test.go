@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
 
 var registryReads = []string{"/lookup?topic=t&", "/channels?topic=t&", "/topics?", "/nodes?", "/debug?"}
@@ -223,4 +225,58 @@ func TestCachedResponsesCarryTheirIndex(t *testing.T) {
 		acknowledged.Store(index)
 	}
 	readers.Wait()
+}
+
+func TestEveryReadNeedsAQuorumOrIsMarkedStale(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, failsFast)
+	raiseFormat(p.fakeNode)
+	p.loseQuorum(time.Minute)
+	for _, route := range routesByAccess["lookup"] {
+		request := requestFor(route) + "?topic=t"
+		request = strings.Replace(request, "GET /v1/", "HEAD /v1/", 1) // This keeps streams from starting.
+		if a := p.do(request); a.status != 503 {
+			t.Errorf("%s: got %d, want 503", request, a.status)
+		}
+		if a := p.do(request + "&consistency=stale"); !a.isStale() {
+			t.Errorf("%s: got %d %v, want a response that is marked as stale", request, a.status, a.header)
+		}
+	}
+}
+
+// overtakenNode is a peer that has applied all of its log since each barrier ended.
+type overtakenNode struct{ *fakeNode }
+
+func (overtakenNode) Await(context.Context, cluster.Consistency) (cluster.ReadInfo, error) {
+	return cluster.ReadInfo{}, nil
+}
+
+func TestIndexHeaderIsThatOfTheStateAndNotOfTheBarrier(t *testing.T) {
+	t.Parallel()
+	p := serveSeeded(t, func(c *httpapi.Config) { c.Cluster = overtakenNode{c.Cluster.(*fakeNode)} })
+	for _, path := range append([]string{"/v1/topics"}, registryReads...) {
+		for range 2 { // The second response may come from the cache.
+			if got := p.do("GET " + path).header.Get("X-Lookupd-Index"); got != "4" {
+				t.Errorf("%s: got index %q, want 4", path, got)
+			}
+		}
+	}
+}
+
+// closedNode is a peer whose state cannot be read.
+type closedNode struct{ *fakeNode }
+
+func (closedNode) View(func(*store.View) error) error { return cluster.ErrStopped }
+
+func TestEveryReadFailsIfTheStateCannotBeRead(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Cluster = closedNode{c.Cluster.(*fakeNode)} })
+	for _, route := range append([]string{"GET /channels"}, routesByAccess["lookup"]...) {
+		if route == "GET /v1/events" { // It reads only the feed.
+			continue
+		}
+		if a := p.do(requestFor(route) + "?topic=t"); a.status != 503 {
+			t.Errorf("%s: got %d %s, want 503", route, a.status, a.body)
+		}
+	}
 }

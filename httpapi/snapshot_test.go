@@ -51,8 +51,9 @@ func TestSnapshotIsTheState(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	if a := p.do("HEAD /v1/snapshot"); a.status != 200 || a.body != "" {
-		t.Errorf("HEAD: %d, %d bytes", a.status, len(a.body))
+	size := fmt.Sprint(len(a.body))
+	if a := p.do("HEAD /v1/snapshot"); a.status != 200 || a.body != "" || a.header.Get("Content-Length") != size {
+		t.Errorf("HEAD: %d %v, %d bytes", a.status, a.header, len(a.body))
 	}
 	if a := serveRemote(t).do("GET /v1/snapshot"); a.status != 403 {
 		t.Errorf("from elsewhere: %d", a.status)

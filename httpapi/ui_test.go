@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"crypto/tls"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -112,6 +113,7 @@ func TestLookupTokenSignsInOnlyToRead(t *testing.T) {
 			}
 			want(403, "POST /ui/session", "Authorization: Bearer "+goodToken[1:])
 			want(403, "POST /ui/session", "Authorization: Bearer "+writeToken)
+			want(403, "POST /ui/session", "Authorization: Basic "+goodToken)
 			if a := p.do("GET /ui/session"); !contains(a.body, `"may_read":false,"signed_in":false`) {
 				t.Errorf("before signing in: %s", a.body)
 			}
@@ -123,6 +125,7 @@ func TestLookupTokenSignsInOnlyToRead(t *testing.T) {
 			}
 			want(200, "GET /v1/topics", cookie)
 			want(401, "GET /v1/topics", cookie, "Sec-Fetch-Site: same-site")
+			want(401, "GET /v1/topics", cookie, "Sec-Fetch-Site: cross-site")
 			want(401, "POST /topic/create?topic=orders", cookie)
 			want(403, "DELETE /v1/peers/b?dry_run", cookie)
 			want(403, "POST /ui/session", cookie) // A session cannot extend itself.
@@ -195,5 +198,25 @@ func TestSignInExchangesTheTokenForACookie(t *testing.T) {
 	}
 	if a := p.do("DELETE /v1/peers/b?dry_run", cookie); a.status != 403 {
 		t.Errorf("after the token has changed: %d", a.status)
+	}
+}
+
+func TestCookieIsIgnoredWithoutThePage(t *testing.T) {
+	t.Parallel()
+	withToken := func(c *httpapi.Config) { c.AdminTokenFile = tokenFile(t, goodToken) }
+	cookie := serveRemote(t, withUI, withToken).signIn(goodToken)
+	if a := serveRemote(t, withToken).do("DELETE /v1/peers/b?dry_run", cookie); a.status != 403 {
+		t.Errorf("got %d, want 403", a.status)
+	}
+}
+
+func TestCookieIsSecureWithHTTPSAndDeletedAtSignOut(t *testing.T) {
+	t.Parallel()
+	p, roots, _ := serveTLS(t, withUI, func(c *httpapi.Config) { c.AdminTokenFile = tokenFile(t, goodToken) })
+	config := &tls.Config{RootCAs: roots, ServerName: "peer.example"}
+	for request, want := range map[string]string{"POST /ui/session": "; Secure", "DELETE /ui/session": "; Max-Age=0"} {
+		if got := doTLS(t, p, config, request, bearer(goodToken)).header.Get("Set-Cookie"); !contains(got, want) {
+			t.Errorf("%s: got the cookie %q, want %q in it", request, got, want)
+		}
 	}
 }

@@ -386,3 +386,16 @@ func TestLongPollFailsIfItsTokenIsRevokedMeanwhile(t *testing.T) {
 		}
 	}
 }
+
+func TestLongPollFailsSoonAfterTheQuorumIsLost(t *testing.T) {
+	t.Parallel()
+	p, waiting := waitingPeer(t, failsFast)
+	c := p.client(t)
+	c.ask("/lookup?topic=t&index=1&wait=1m")
+	testutil.Eventually(t, waiting(1))
+	p.loseQuorum(time.Second)
+	lost := time.Now()
+	if status, _, _ := c.answer(); status != 503 || time.Since(lost) > 45*time.Second {
+		t.Errorf("got %d after %v, want 503 before the wait expires", status, time.Since(lost))
+	}
+}

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -186,4 +187,18 @@ func TestPathsOfOldNSQAdminChangeTheRegistry(t *testing.T) {
 			t.Errorf("%s: %d, then %s", step.request, status, got)
 		}
 	}
+}
+
+// exhaustedRate is a session manager that allows no more new names.
+type exhaustedRate struct{ pings }
+
+func (exhaustedRate) MayCreate(netip.Addr) bool { return false }
+
+func TestOnlyAdminsCreateNamesBeyondTheRateLimit(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t, func(c *httpapi.Config) { c.Sessions = exhaustedRate{} })
+	if a := p.do("POST /topic/create?topic=t", "Via: proxy"); a.status != 429 {
+		t.Errorf("a proxied client got %d %s, want 429", a.status, a.body)
+	}
+	wantDone(t, p, "POST /topic/create?topic=t")
 }

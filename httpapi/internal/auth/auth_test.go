@@ -3,6 +3,7 @@ package auth_test
 import (
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"testing"
 	"time"
@@ -38,4 +39,39 @@ func TestAdminTokensRotateWithoutALockout(t *testing.T) {
 	wantAccess("token", "cookie", "token", "cookie")
 	secretstest.Replace(t, path, []byte(newToken))
 	wantAccess("", "", "token", "cookie")
+}
+
+func TestTokenFileThatWasNeverUsableAdmitsNobody(t *testing.T) {
+	t.Parallel()
+	missing := filepath.Join(t.TempDir(), "missing")
+	a := auth.New(auth.Config{
+		AdminTokenFile: missing, LookupTokenFile: missing, Now: time.Now,
+		Log: logring.NewThrottle(slog.New(slog.DiscardHandler)),
+	})
+	for _, value := range []string{"", "Bearer ", "Bearer 0123456789abcdef"} {
+		r := &http.Request{Header: http.Header{"Authorization": {value}}}
+		if _, signedIn := a.SignIn(r); signedIn || a.MayRead(r) || a.MayWrite(r) {
+			t.Errorf("%q has access", value)
+		}
+	}
+}
+
+func TestAdminNetworkRequiresItsAddressAndAnExactHost(t *testing.T) {
+	t.Parallel()
+	a := auth.New(auth.Config{
+		AdminCIDR: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, AdminHosts: []string{"peer.example"},
+	})
+	for _, test := range []struct{ from, host, want string }{
+		{"127.0.0.1:1", "peer.example:4161", "network"},
+		{"[::ffff:127.0.0.1]:1", "localhost", "network"},
+		{"127.0.0.1:1", "peer.example.other.example", ""},
+		{"127.0.0.1:1", "other.peer.example", ""},
+		{"127.0.0.1:1", "notlocalhost", ""},
+		{"192.0.2.1:1", "localhost", ""},
+		{"unknown", "localhost", ""},
+	} {
+		if got := a.AdminBy(&http.Request{RemoteAddr: test.from, Host: test.host}); got != test.want {
+			t.Errorf("from %s to %s: admin by %q, want %q", test.from, test.host, got, test.want)
+		}
+	}
 }
