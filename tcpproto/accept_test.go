@@ -134,3 +134,17 @@ func TestOnlyAllowedNetworksConnect(t *testing.T) {
 		t.Errorf("%d refused", n)
 	}
 }
+
+func TestRefusedClientIsDisconnected(t *testing.T) {
+	t.Parallel()
+	for reason, cfg := range map[string]tcpproto.Config{
+		"network": {Allow: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
+		"memory":  {Overloaded: func() bool { return true }},
+	} {
+		server := open(t, cfg, tcpproto.Limits{})
+		dial(t, server).wantEnd()
+		if refused := server.Stats().Refused; refused[reason] != 1 {
+			t.Errorf("got the refusals %v, want one for %q", refused, reason)
+		}
+	}
+}
