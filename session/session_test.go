@@ -457,3 +457,12 @@ func TestLastPing(t *testing.T) {
 		}
 	})
 }
+
+func TestUnregisterOfAnEndedConnectionGetsNoOK(t *testing.T) {
+	t.Parallel()
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, newManager(t, f, session.Limits{}), "h")
+		c.Close()
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrUnavailable, 0)
+	})
+}
