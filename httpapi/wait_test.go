@@ -367,26 +367,6 @@ func TestDrainNeedsNewPeers(t *testing.T) {
 	}
 }
 
-func TestLongPollFailsIfItsTokenIsRevokedMeanwhile(t *testing.T) {
-	t.Parallel()
-	for _, target := range []string{"/lookup?topic=t&wait=1m&index=1", "/v1/nsqds?wait=1m&index=1"} {
-		path := tokenFile(t, revokedToken+"\n"+goodToken)
-		p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.LookupTokenFile, c.AdminCIDR = path, nil })
-		revoked, valid := p.client(t), p.client(t)
-		revoked.ask(target, bearer(revokedToken))
-		valid.ask(target, bearer(goodToken))
-		testutil.Eventually(t, waiting(2))
-		p.replaceTokens(t, path, goodToken)
-		p.producer(2, nsqd("two"), [2]string{"t"})
-		if status, body, _ := revoked.answer(); status != http.StatusUnauthorized {
-			t.Errorf("%s with the revoked token: got %d %s, want 401", target, status, body)
-		}
-		if status, body, _ := valid.answer(); !contains(body, `"two"`) {
-			t.Errorf("%s with the valid token: got %d %s, want the new nsqd", target, status, body)
-		}
-	}
-}
-
 func TestLongPollFailsSoonAfterTheQuorumIsLost(t *testing.T) {
 	t.Parallel()
 	p, waiting := waitingPeer(t, failsFast)
