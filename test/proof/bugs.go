@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/disk"
 	"github.com/lookupd/lookupd/test/proof/fault"
@@ -386,6 +387,18 @@ func bugList() []bug {
 				File: "internal/repair/attempt.go", Old: "return a.task.MayResume", New: "$0 && !$BUG",
 			}},
 			tries: 1, hunt: (*hunter).simulate, symptom: "spread: .* newer than its topic",
+		},
+		{
+			number: 37, what: "a read round that counts non-voters",
+			edits: []overlay.Edit{{
+				File: "cluster/readindex.go", Old: "voters := r.raft.voters()",
+				New: "$0; if $BUG { voters = r.raft.members() }",
+			}},
+			tries: most, needs: lab.Missing, symptom: "the isolated peer . served a read",
+			hunt: func(p *hunter, seed uint64) ([]string, error) {
+				isolate := round(mixedPlan{each: time.Second}, fault.IsolateWithNonVoters)
+				return isolate(p, seed*nonVoterPeriod+nonVoterRemainder)
+			},
 		},
 	}
 }

@@ -29,8 +29,10 @@ func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
 		t.Fatalf("the first part is %q, want %d mixed rounds", first, rounds)
 	}
 	plan, seen := mixedPlan{seed: defaultSeed, old: oldRelease{name: "latest", binary: "lookupd"}}, map[string]bool{}
+	hasNonVoters := false
 	for n := range rounds {
-		p, _, peers := plan.variant(n)
+		p, seed, peers := plan.variant(n)
+		hasNonVoters = hasNonVoters || nonVoters(seed, peers) > 0
 		for feature, has := range map[string]bool{
 			"five peers": peers == 5, "stale mode": p.staleMode, "old peers": p.old.binary != "",
 		} {
@@ -38,6 +40,9 @@ func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
 				seen[fmt.Sprintf("%s, repair=%t", feature, p.repairChannels)] = true
 			}
 		}
+	}
+	if !hasNonVoters {
+		t.Error("no round has non-voters")
 	}
 	if len(seen) != 6 {
 		t.Errorf("the rounds have %v, want each of three features with and without repair", seen)

@@ -28,6 +28,9 @@ import (
 // fiveOf: every so many rounds have five peers, the others three.
 const fiveOf = 4
 
+// A round has non-voters if its seed leaves this remainder. The period is coprime with those of mixedPlan.variant.
+const nonVoterPeriod, nonVoterRemainder = 11, 2
+
 // roundTimeout is how long a round may take in addition to its time with faults. It includes the checks.
 const roundTimeout = 6 * time.Minute
 
@@ -37,7 +40,7 @@ func mixed(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("mixed", flag.ContinueOnError)
 	rounds := fs.Int("rounds", 0, "how many `rounds`; 0: as many as fit into -for")
 	length := fs.Duration("for", 0, "how `long` in all, if -rounds is not given")
-	peers := fs.Int("peers", 0, "how many `peers` each round has; 0: three, and five in each fourth")
+	peers := fs.Int("peers", 0, "how many `voters` each round has; 0: three, and five in each fourth")
 	each := fs.Duration("round", 75*time.Second, "how `long` each round has faults")
 	seed := fs.Uint64("seed", rand.Uint64N(1<<32), "`number` that all that is random comes from")
 	kinds := fs.String("faults", "", "`names` of the faults, with semicolons; empty: all; none: none")
@@ -180,6 +183,14 @@ func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	return p, seed, peers
 }
 
+// nonVoters returns how many non-voters a round has. Two make a minority of the voters a majority of the peers.
+func nonVoters(seed uint64, voters int) int {
+	if seed%nonVoterPeriod != nonVoterRemainder || voters < 3 {
+		return 0
+	}
+	return 2
+}
+
 // record adds a round to the totals and prints it. It removes the round's directory unless there was a violation.
 func (h *harness) record(sum *totals, result *round.Result, dir string) error {
 	sum.add(result)
@@ -229,6 +240,9 @@ func (t *totals) add(r *round.Result) {
 		for outcome, n := range outcomes {
 			t.ops[kind][outcome] += n
 		}
+	}
+	if r.NonVoters > 0 {
+		t.counts["rounds with non-voters"]++
 	}
 	if r.StaleMode {
 		t.counts["rounds with -on-no-quorum=stale"]++
@@ -310,7 +324,7 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.StringVar(&cfg.Binary, "binary", "", "`path` of a lookupd with the witness")
 	fs.StringVar(&cfg.Lookupctl, "lookupctl", "", "`path` of lookupctl; empty: operators do nothing")
 	fs.StringVar(&cfg.Dir, "dir", "", "`path` of the directory that takes everything")
-	fs.IntVar(&cfg.Peers, "peers", 3, "`number` of peers")
+	fs.IntVar(&cfg.Peers, "peers", 3, "`number` of voters")
 	fs.Uint64Var(&cfg.Seed, "seed", 1, "`number` that all that is random comes from")
 	fs.DurationVar(&cfg.Length, "length", 75*time.Second, "how `long` there are faults")
 	fs.DurationVar(&cfg.Inactive, "inactive", 0, "how `long` a peer's sessions outlive it; 0: longer than the round")
@@ -331,7 +345,7 @@ func oneRound(ctx context.Context, args []string) error {
 	if cfg.Kinds, err = faultsNamed(*kinds); err != nil {
 		return err
 	}
-	cfg.OldBinary = old.binary
+	cfg.OldBinary, cfg.NonVoters = old.binary, nonVoters(cfg.Seed, cfg.Peers)
 	if cfg.Release, err = witness.ParseRelease(old.name); err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@
 // Without evidence a run is an error, because a cluster that survives what never
 // happened proves nothing.
 //
-// The package judges no answer of the cluster, but for one: a leader that was
-// stopped and then answers a lookup with a state from before it was stopped. It
+// The package judges no answer of the cluster, but for one: a peer that was
+// stopped or isolated and then answers a lookup with an outdated state. It
 // does judge what an operator sees at once: a removed peer that goes on, an old
 // certificate that is let in, a damaged backup that is taken. What backups hold
 // and restores change is recorded for its callers. What is wrong with the disk is

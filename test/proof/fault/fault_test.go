@@ -19,31 +19,42 @@ var needOthers = []string{
 	"isolate leader", "isolate follower", "leader hears nobody", "nobody hears leader", "follower hears nobody",
 	"nobody hears follower", "bridge", "ring", "majority and minority", "loss of 30 %", "slow link",
 	"block random dial directions", "firewall the leader's peer port", "drop large packets to a follower",
+	fault.IsolateWithNonVoters,
 }
 
 var pauseTrials = flag.Int("pause-trials", 5, "how often TestPauseTrials stops a leader")
 
 func TestOnLoopback(t *testing.T) {
-	w := newWorld(t, 3, nil)
+	w := newWorld(t, 3, 0, nil)
 	runKinds(t, w, func(k fault.Kind) bool { return !slices.Contains(needOthers, k.Name) })
 }
 
 func TestInNetwork(t *testing.T) {
 	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
-		w := newWorld(t, 3, n)
+		w := newWorld(t, 3, 0, n)
 		runKinds(t, w, func(k fault.Kind) bool {
-			return slices.Contains(needOthers, k.Name) && k.Name != "ring" || k.Name == "hold replies between peers"
+			needsMorePeers := k.Name == "ring" || k.Name == fault.IsolateWithNonVoters
+			return slices.Contains(needOthers, k.Name) && !needsMorePeers || k.Name == "hold replies between peers"
 		})
 	})
 }
 
 func TestFivePeers(t *testing.T) {
-	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
-		w := newWorld(t, 5, n)
-		runKinds(t, w, func(k fault.Kind) bool {
-			return slices.Contains([]string{"ring", "bridge", "majority and minority"}, k.Name)
+	for _, test := range []struct {
+		name      string
+		nonVoters int
+		kinds     []string
+	}{
+		{"five voters", 0, []string{"ring", "bridge", "majority and minority"}},
+		{"two non-voters", 2, []string{fault.IsolateWithNonVoters, "block random dial directions", "replace a wiped peer"}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
+				w := newWorld(t, 5-test.nonVoters, test.nonVoters, n)
+				runKinds(t, w, func(k fault.Kind) bool { return slices.Contains(test.kinds, k.Name) })
+			})
 		})
-	})
+	}
 }
 
 // runKinds runs each chosen kind once.
@@ -68,7 +79,7 @@ func runKinds(t *testing.T, w *world, chosen func(fault.Kind) bool) {
 }
 
 func TestPauseTrials(t *testing.T) {
-	w := newWorld(t, 3, nil)
+	w := newWorld(t, 3, 0, nil)
 	r, err := fault.PauseTrials(t.Context(), w.Target, *pauseTrials)
 	t.Log(r)
 	if err != nil {
@@ -83,7 +94,7 @@ func TestPauseTrials(t *testing.T) {
 // Runs overlap of which one is exclusive. None may take away what another needs.
 func TestTwoAtATime(t *testing.T) {
 	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
-		w := newWorld(t, 3, n)
+		w := newWorld(t, 3, 0, n)
 		for _, pair := range [][2]string{
 			{"kill all", "loss of 30 %"},
 			{"isolate leader", "wall clocks jump"},
@@ -116,7 +127,7 @@ func TestTwoAtATime(t *testing.T) {
 // A run that is ended in its middle leaves nothing behind.
 func TestEndedInTheMiddle(t *testing.T) {
 	lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
-		w := newWorld(t, 5, n)
+		w := newWorld(t, 3, 2, n)
 		for _, k := range fault.All() {
 			t.Run(k.Name, func(t *testing.T) {
 				if why := k.Needs(w.Target); why != "" {

@@ -53,6 +53,9 @@ type Target struct {
 	Dir      string // for what faults leave, such as backups
 	Rand     *rand.Rand
 	Log      func(format string, args ...any)
+
+	// nonVoters are the peers of Cluster that run with -non-voter.
+	nonVoters []*supervisor.Peer
 }
 
 // Kind is a kind of fault.
@@ -74,7 +77,7 @@ type Kind struct {
 // All returns all kinds.
 func All() []Kind {
 	return slices.Concat(killKinds(), pauseKinds(), networkKinds(), partialKinds(), proxyKinds(), memberKinds(),
-		secretKinds(), backupKinds(), readerKinds(), otherKinds(), lagKinds())
+		secretKinds(), backupKinds(), readerKinds(), otherKinds(), lagKinds(), nonVoterKinds())
 }
 
 // healTimeout bounds the wait for a whole cluster. It is far above what the

@@ -6,7 +6,7 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
-// dialGraph says which peers of a cluster can dial each other. All of them are voters.
+// dialGraph says which voters of a cluster can dial each other. It ignores blocked dials of other peers.
 type dialGraph struct {
 	peers   []*supervisor.Peer
 	blocked []arrow

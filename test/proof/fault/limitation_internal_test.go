@@ -49,6 +49,16 @@ func TestIsMinorityLeader(t *testing.T) {
 	}
 }
 
+func TestConnectedMajorityIgnoresNonVoters(t *testing.T) {
+	for blocked, want := range map[string]bool{"a>b a>c d>b c>e d>e": true, "a>b a>c b>c": false} {
+		g := newDialGraph(5, blocked)
+		target := &Target{Cluster: &supervisor.Cluster{Peers: g.peers}, nonVoters: g.peers[3:]}
+		if got := hasConnectedMajority(target.voters(), g.blocked); got != want {
+			t.Errorf("with the blocked dials %s: got %t, want %t", blocked, got, want)
+		}
+	}
+}
+
 func TestThreeVotersHaveNoMinorityLeader(t *testing.T) {
 	dials := strings.Fields("a>b a>c b>a b>c c>a c>b")
 	for set := range 1 << len(dials) {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -40,7 +39,7 @@ func replace(ctx context.Context, t *Target) (string, error) {
 		return "", err
 	}
 	victim := followers[0]
-	old, err := voterOf(ctx, leader.peer, victim.Name())
+	old, err := t.memberID(ctx, leader.peer, victim)
 	if err != nil {
 		return "", err
 	}
@@ -106,7 +105,7 @@ func (t *Target) chooseMember(ctx context.Context) (leader lead, victim *supervi
 	if slices.Equal(t.OldPeers, []string{victim.Name()}) {
 		victim = without(t.Cluster.Peers, victim)[0]
 	}
-	id, err = voterOf(ctx, leader.peer, victim.Name())
+	id, err = t.memberID(ctx, leader.peer, victim)
 	return leader, victim, id, err
 }
 
@@ -123,7 +122,7 @@ func (t *Target) remove(ctx context.Context, victim *supervisor.Peer, id string)
 		if err == nil {
 			return nil
 		}
-		ids, statusErr := votersOf(ctx, by, victim.Name())
+		ids, statusErr := t.memberIDs(ctx, by, victim)
 		if statusErr == nil && len(ids) == 0 {
 			return nil
 		}
@@ -162,7 +161,7 @@ func (t *Target) fill(ctx context.Context, victim *supervisor.Peer, id, evidence
 }
 
 // joinFresh starts a peer without data and waits, also when ctx ends, until it
-// votes in the place of the old id: a cluster that lacks a voter is not whole.
+// has the role of the old id: a cluster that lacks a voter is not whole.
 func (t *Target) joinFresh(ctx context.Context, p *supervisor.Peer, old string) (string, error) {
 	if err := removeContents(p.DataPath()); err != nil {
 		return "", err
@@ -173,7 +172,7 @@ func (t *Target) joinFresh(ctx context.Context, p *supervisor.Peer, old string) 
 	return t.waitReplaced(ctx, p, old)
 }
 
-// waitReplaced waits until a peer votes under another id than old.
+// waitReplaced waits until a peer has its role under another id than old.
 func (t *Target) waitReplaced(ctx context.Context, p *supervisor.Peer, old string) (string, error) {
 	began := time.Now()
 	waiting, cancel := context.WithTimeout(context.WithoutCancel(ctx), rejoinTimeout)
@@ -184,31 +183,35 @@ func (t *Target) waitReplaced(ctx context.Context, p *supervisor.Peer, old strin
 		if err != nil {
 			return err
 		}
-		if now, err = voterOf(ctx, l, p.Name()); err == nil && now == old {
-			err = fmt.Errorf("%w: the voter of the name %s is still %s", ErrNotWhole, p.Name(), old)
+		if now, err = t.memberID(ctx, l, p); err == nil && now == old {
+			err = fmt.Errorf("%w: the member of the name %s is still %s", ErrNotWhole, p.Name(), old)
 		}
 		return err
 	})
 	return fmt.Sprintf("%s replaced by %s after %v", old, now, time.Since(began).Round(time.Millisecond)), err
 }
 
-// voterOf returns the id of the one voter of a name.
-func voterOf(ctx context.Context, by *supervisor.Peer, name string) (string, error) {
-	ids, err := votersOf(ctx, by, name)
+// memberID returns the only result of memberIDs.
+func (t *Target) memberID(ctx context.Context, by, p *supervisor.Peer) (string, error) {
+	ids, err := t.memberIDs(ctx, by, p)
 	if err != nil {
 		return "", err
 	}
 	if len(ids) != 1 {
-		return "", fmt.Errorf("%w: the voters of the name %s are [%s]", ErrNotWhole, name, strings.Join(ids, " "))
+		return "", fmt.Errorf("%w: the members with the name and role of %s are %v", ErrNotWhole, p.Name(), ids)
 	}
 	return ids[0], nil
 }
 
-// votersOf returns the ids of the voters of a name.
-func votersOf(ctx context.Context, p *supervisor.Peer, name string) (ids []string, err error) {
-	s, err := statusOf(ctx, p)
+// memberIDs returns the IDs in the status of by that have the name of p, and the role that p was started for.
+func (t *Target) memberIDs(ctx context.Context, by, p *supervisor.Peer) (ids []string, err error) {
+	roles := []string{"voter", "leader"}
+	if slices.Contains(t.nonVoters, p) {
+		roles = []string{"non-voter"}
+	}
+	s, err := statusOf(ctx, by)
 	for _, peer := range s.Peers {
-		if peer.Name == name && (peer.Role == "voter" || peer.Role == "leader") {
+		if peer.Name == p.Name() && slices.Contains(roles, peer.Role) {
 			ids = append(ids, peer.ID)
 		}
 	}

@@ -112,23 +112,29 @@ func (t *Target) cut(ctx context.Context, c cutting) (evidence string, err error
 	if err != nil {
 		return "", err
 	}
-	how := []lab.How{lab.Drop, lab.Reject}[t.Rand.IntN(2)]
-	var rules []*lab.Rule
-	for _, a := range c(t, leader.peer, followers) {
-		var r *lab.Rule
-		if r, err = t.Network.Block(t.Hosts[a.from.Name()], t.Hosts[a.to.Name()], how); err != nil {
-			break
-		}
-		rules = append(rules, r)
-		evidence += fmt.Sprintf(" %s>%s", a.from.Name(), a.to.Name())
-	}
-	evidence = fmt.Sprintf("%s; %s%s", leader, how, evidence)
+	rules, blocked, err := t.block(c(t, leader.peer, followers))
+	evidence = fmt.Sprintf("%s; %s", leader, blocked)
 	if err == nil {
 		var met string
 		met, err = t.inForce(ctx, rules, len(rules))
 		evidence += ": " + met
 	}
 	return t.ended(ctx, evidence, errors.Join(err, remove(rules)))
+}
+
+// block cuts the directions in their order, and describes them. The caller must remove the rules, even after an error.
+func (t *Target) block(arrows []arrow) (rules []*lab.Rule, blocked string, _ error) {
+	how := []lab.How{lab.Drop, lab.Reject}[t.Rand.IntN(2)]
+	blocked = how.String()
+	for _, a := range arrows {
+		r, err := t.Network.Block(t.Hosts[a.from.Name()], t.Hosts[a.to.Name()], how)
+		if err != nil {
+			return rules, blocked, err
+		}
+		rules = append(rules, r)
+		blocked += fmt.Sprintf(" %s>%s", a.from.Name(), a.to.Name())
+	}
+	return rules, blocked, nil
 }
 
 // inForce keeps rules in force for a while, and until so many of them have met

@@ -65,7 +65,7 @@ func (t *orphanTrial) run(ctx context.Context, loss peerLoss) error {
 	}
 	if len(t.OldPeers) > 0 { // A leader of this release must close the previous release's orphans.
 		victim = t.Cluster.Peer(t.OldPeers[0])
-		if id, err = voterOf(ctx, leader.peer, victim.Name()); err != nil {
+		if id, err = t.memberID(ctx, leader.peer, victim); err != nil {
 			return err
 		}
 	}

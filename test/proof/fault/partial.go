@@ -63,7 +63,7 @@ func (t *Target) blockDials(ctx context.Context, c cutting) (string, error) {
 		evidence += fmt.Sprintf(" %s>%s", a.from.Name(), a.to.Name())
 	}
 	met, err := t.inForce(ctx, rules, 1)
-	if err == nil && hasConnectedMajority(t.Cluster.Peers, arrows) {
+	if err == nil && hasConnectedMajority(t.voters(), arrows) {
 		err = t.wantMajorityServing(ctx)
 	}
 	if errors.Is(err, errMajorityNotServing) && t.hasMinorityLeader(ctx, arrows) {
@@ -84,7 +84,7 @@ func (t *Target) hasMinorityLeader(ctx context.Context, blocked []arrow) bool {
 	if err != nil {
 		return false
 	}
-	g := dialGraph{peers: t.Cluster.Peers, blocked: blocked}
+	g := dialGraph{peers: t.voters(), blocked: blocked}
 	serving := g.filter(func(p *supervisor.Peer) bool { return checkServing(ctx, p) == nil })
 	return ctx.Err() == nil && g.isMinorityLeader(leader.peer, serving)
 }
@@ -96,12 +96,15 @@ func (t *Target) advertisedPort(p *supervisor.Peer) int {
 	return p.Ports().Peer
 }
 
-// hasConnectedMajority reports whether some majority of the peers can all dial each other.
-func hasConnectedMajority(peers []*supervisor.Peer, blocked []arrow) bool {
-	for set := range uint(1) << len(peers) {
-		has := func(p *supervisor.Peer) bool { return set&(1<<slices.Index(peers, p)) != 0 }
+// hasConnectedMajority reports whether some majority of the voters can all dial each other.
+func hasConnectedMajority(voters []*supervisor.Peer, blocked []arrow) bool {
+	for set := range uint(1) << len(voters) {
+		has := func(p *supervisor.Peer) bool {
+			i := slices.Index(voters, p)
+			return i >= 0 && set&(1<<i) != 0
+		}
 		inside := func(a arrow) bool { return has(a.from) && has(a.to) }
-		if bits.OnesCount(set) > len(peers)/2 && !slices.ContainsFunc(blocked, inside) {
+		if bits.OnesCount(set) > len(voters)/2 && !slices.ContainsFunc(blocked, inside) {
 			return true
 		}
 	}
@@ -129,7 +132,7 @@ func dropLargePackets(ctx context.Context, t *Target) (string, error) {
 func (t *Target) wantMajorityServing(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, majorityTimeout)
 	defer cancel()
-	err := WaitServing(limited, len(t.Cluster.Peers)/2+1, t.Cluster.Peers...)
+	err := WaitServing(limited, t.quorum(), t.voters()...)
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w", errMajorityNotServing, err)
 	}

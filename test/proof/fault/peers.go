@@ -57,7 +57,11 @@ func (t *Target) waitLead(ctx context.Context, among []*supervisor.Peer) (l lead
 	return l, err
 }
 
-// roles returns the leader, and the others in random order.
+func (t *Target) voters() []*supervisor.Peer { return without(t.Cluster.Peers, t.nonVoters...) }
+
+func (t *Target) quorum() int { return len(t.voters())/2 + 1 }
+
+// roles returns the leader, and the others in random order. They include the non-voters.
 func (t *Target) roles(ctx context.Context) (leader lead, followers []*supervisor.Peer, err error) {
 	if leader, err = t.waitLead(ctx, nil); err != nil {
 		return leader, nil, err
@@ -78,11 +82,11 @@ func oneFollower(_ *Target, _ *supervisor.Peer, followers []*supervisor.Peer) []
 	return followers[:1]
 }
 
-// aMajority is the smallest, with the leader or without.
+// aMajority is the smallest majority of the voters, with the leader or without.
 func aMajority(t *Target, leader *supervisor.Peer, followers []*supervisor.Peer) []*supervisor.Peer {
-	peers := append([]*supervisor.Peer{leader}, followers...)
+	peers := append([]*supervisor.Peer{leader}, without(followers, t.nonVoters...)...)
 	t.shuffle(peers)
-	return peers[:len(peers)/2+1]
+	return peers[:t.quorum()]
 }
 
 func everyPeer(t *Target, _ *supervisor.Peer, _ []*supervisor.Peer) []*supervisor.Peer {

@@ -23,6 +23,8 @@ type Plan struct {
 	Lookupd string // the executable
 	Dir     string // takes data directories and logs
 	Peers   int    // called a, b, c and so on
+	// NonVoters is the number of additional peers that run with -non-voter. They get the last names.
+	NonVoters int
 	// The first OldPeers peers run OldLookupd, the executable of an earlier release with the format OldFormat.
 	OldPeers   int
 	OldFormat  int
@@ -67,6 +69,7 @@ func NewTarget(g *supervisor.Group, plan Plan) (*Target, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make target: %w", err), t.Close())
 	}
+	t.nonVoters = t.Cluster.Peers[plan.Peers:]
 	return t, nil
 }
 
@@ -98,14 +101,15 @@ func (t *Target) HTTPAddress(p *supervisor.Peer) string {
 
 func (t *Target) newCluster(plan Plan) (*supervisor.Cluster, error) {
 	cfg := lab.ClusterConfig{
-		Lookupd: plan.Lookupd, Dir: plan.Dir, Peers: plan.Peers, Args: slices.Clone(plan.Args), Env: plan.Env,
+		Lookupd: plan.Lookupd, Dir: plan.Dir, Peers: plan.Peers + plan.NonVoters,
+		Args: slices.Clone(plan.Args), Env: plan.Env,
 		Configure: func(c *supervisor.PeerConfig) error { return t.configure(plan, c) },
 	}
 	if plan.StaleMode {
 		cfg.Args = append(cfg.Args, "-on-no-quorum=stale")
 	}
 	if plan.Network != nil {
-		for i := range plan.Peers {
+		for i := range cfg.Peers {
 			h, err := plan.Network.AddHost(string(rune('a' + i)))
 			if err != nil {
 				return nil, err
@@ -121,9 +125,12 @@ func (t *Target) newCluster(plan Plan) (*supervisor.Cluster, error) {
 	return lab.NewCluster(t.Group, cfg)
 }
 
-// configure gives a peer its release, clock, proxies, secrets and log reader.
+// configure gives a peer its role, release, clock, proxies, secrets and log reader.
 func (t *Target) configure(plan Plan, c *supervisor.PeerConfig) error {
 	c.Expect = plan.Peers // Even a single peer needs a peer port for its proxy.
+	if position := int(c.Name[0] - 'a'); position >= plan.Peers {
+		c.Expect, c.Args = 0, append(c.Args, "-non-voter")
+	}
 	if len(t.OldPeers) < plan.OldPeers {
 		c.Path, t.OldPeers = plan.OldLookupd, append(t.OldPeers, c.Name)
 	}

@@ -57,14 +57,14 @@ type world struct {
 const snapshots = "100,50,1s" // threshold, trailing logs, interval
 
 // newWorld starts a cluster with all that faults need, and traffic.
-func newWorld(t *testing.T, peers int, n *lab.Network) *world {
+func newWorld(t *testing.T, voters, nonVoters int, n *lab.Network) *world {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	group, dir := lab.NewGroup(t)
 	target, err := fault.NewTarget(group, fault.Plan{
 		Lookupd: lookupd, Lookupctl: lookupctl, Dir: dir,
-		Peers: peers, Network: n, Secure: true, Proxies: true, Clocks: true, TrailingLogs: 50,
+		Peers: voters, NonVoters: nonVoters, Network: n, Secure: true, Proxies: true, Clocks: true, TrailingLogs: 50,
 		Env:  []string{witness.EnvSnapshots + "=" + snapshots},
 		Rand: rand.New(rand.NewPCG(seed, 0)), Log: t.Logf,
 	})

@@ -31,6 +31,8 @@ type Config struct {
 	Length time.Duration // of the time with faults
 	Seed   uint64
 	Load   load.Config
+	// NonVoters is the number of peers, in addition to Peers, that run with -non-voter.
+	NonVoters int
 	// Network is to have a host for each peer; nil: all are on loopback.
 	Network *lab.Network
 	// Kinds are what may go wrong.
@@ -78,6 +80,7 @@ const (
 type Result struct {
 	Seed              uint64
 	Peers             int
+	NonVoters         int
 	Secure            bool // mutual TLS between peers, and a gossip key
 	StaleMode         bool
 	RepairChannels    bool
@@ -123,7 +126,7 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
 	r.result.StaleMode, r.result.OldPeers, r.result.Release = cfg.StaleMode, r.target.OldPeers, cfg.Release.Commit
-	r.result.RepairChannels = cfg.RepairChannels
+	r.result.RepairChannels, r.result.NonVoters = cfg.RepairChannels, cfg.NonVoters
 	r.target.OnMinorityLeader = func() { r.result.MinorityLeaders++ }
 	if err := r.startLoad(); err != nil {
 		return r.result, err
@@ -158,7 +161,7 @@ func (r *run) startCluster(ctx context.Context) error {
 	}
 	plan := fault.Plan{
 		Lookupd: r.cfg.Binary, Dir: r.cfg.Dir, Peers: r.cfg.Peers, Network: r.cfg.Network, Proxies: true,
-		Secure: r.result.Secure, Lookupctl: r.cfg.Lookupctl,
+		Secure: r.result.Secure, Lookupctl: r.cfg.Lookupctl, NonVoters: r.cfg.NonVoters,
 		OldLookupd: r.cfg.OldBinary, OldPeers: oldPeers, StaleMode: r.cfg.StaleMode,
 		Args: []string{"-inactive-producer-timeout", cmp.Or(r.cfg.Inactive, never).String(), "-tombstone-lifetime", never.String()},
 		Rand: rand.New(rand.NewPCG(r.cfg.Seed, 1)), Log: r.cfg.Log,
@@ -220,6 +223,8 @@ func (r *run) injectFaults(ctx context.Context) {
 		}
 		able = append(able, kind)
 	}
+	// A round with non-voters begins with their fault, because it has time for only a few of the kinds.
+	first := slices.IndexFunc(able, func(k fault.Kind) bool { return k.Name == fault.IsolateWithNonVoters })
 	until := time.Now().Add(r.cfg.Length)
 	for time.Now().Before(until) && ctx.Err() == nil {
 		if len(able) == 0 {
@@ -227,6 +232,9 @@ func (r *run) injectFaults(ctx context.Context) {
 			return
 		}
 		kind := able[r.target.Rand.IntN(len(able))]
+		if first >= 0 {
+			kind, first = able[first], -1
+		}
 		began, reads := r.rec.Now(), r.rec.Reads()
 		evidence, err := kind.Run(ctx, r.target)
 		r.result.ReadsDuringFaults += r.rec.Reads() - reads
@@ -421,6 +429,9 @@ func (r *Result) String() string {
 	ports := "open ports between them"
 	if r.Secure {
 		ports = "mutual TLS"
+	}
+	if r.NonVoters > 0 {
+		ports += fmt.Sprintf(", %d additional non-voters", r.NonVoters)
 	}
 	if r.StaleMode {
 		ports += ", -on-no-quorum=stale"
