@@ -99,6 +99,7 @@ func TestRemoveReplaced(t *testing.T) {
 		{name: "of this peer, at the end", log: []run{{1, 1, 100}}, snapshot: raftlog.Position{Term: 1, Index: 100}, first: 1, last: 100},
 		{name: "log goes on behind it", log: []run{{2, 61, 100}}, snapshot: raftlog.Position{Term: 1, Index: 60}, first: 61, last: 100},
 		{name: "log ends before it", log: []run{{1, 1, 100}}, snapshot: raftlog.Position{Term: 3, Index: 501}},
+		{name: "only one entry before it", log: []run{{1, 1, 1}}, snapshot: raftlog.Position{Term: 3, Index: 501}},
 		{name: "another entry at its end", log: []run{{1, 1, 40}, {2, 41, 100}}, snapshot: raftlog.Position{Term: 3, Index: 60}},
 		{name: "gap", log: []run{{1, 1, 64}, {5, 1001, 1002}}, snapshot: raftlog.Position{Term: 4, Index: 1000}, first: 1001, last: 1002},
 		{name: "no gap, but another term", log: []run{{4, 1, 60}, {3, 61, 70}}, snapshot: raftlog.Position{Term: 3, Index: 60}, first: 61, last: 70},
@@ -288,5 +289,19 @@ func TestLogTellsHowLongItTook(t *testing.T) {
 	}
 	if after, err := l.Size(); err != nil || after < before+1<<20 {
 		t.Errorf("%d bytes, then %d: %v", before, after, err)
+	}
+}
+
+// Other peers refuse a peer that reports less than they have seen it store.
+func TestReachedCoversTheLogAndItsSnapshot(t *testing.T) {
+	t.Parallel()
+	l := openLog(t, t.TempDir())
+	must(t, l.SetUint64([]byte("CurrentTerm"), 3))
+	must(t, l.RemoveReplaced(raftlog.Position{Term: 2, Index: 50}))
+	for _, want := range []uint64{50, 51} {
+		if term, index, err := l.Reached(); err != nil || term != 3 || index != want {
+			t.Errorf("Reached() = %d, %d, %v, want 3, %d", term, index, err, want)
+		}
+		must(t, l.StoreLog(command(want+1, 2, "x")))
 	}
 }
