@@ -109,3 +109,25 @@ func TestNextEpoch(t *testing.T) {
 		t.Fatalf("third start: %+v", third)
 	}
 }
+
+func TestIdentityIsSavedOverTheLeftoverOfACrash(t *testing.T) {
+	t.Parallel()
+	d := openDir(t, t.TempDir())
+	must(t, os.WriteFile(d.Path("node.json.tmp"), make([]byte, 4096), 0o600))
+	want := datadir.Identity{NodeID: "a-00000001", Agreed: "b-00000002"}
+	must(t, d.SaveIdentity(want))
+	if got, _, err := d.LoadIdentity(); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("LoadIdentity() = %+v, %v, want %+v", got, err, want)
+	}
+}
+
+func TestNextEpochRecordsProgressWithinATerm(t *testing.T) {
+	t.Parallel()
+	d := openDir(t, t.TempDir())
+	id, l := mustStart(t, d)
+	fill(t, l, 2, 1, 10)
+	id.LastTerm, id.LastIndex = 2, 9
+	if next, err := d.NextEpoch(id, l); err != nil || next.LastIndex != 10 {
+		t.Errorf("NextEpoch() = %+v, %v, want the last index 10", next, err)
+	}
+}

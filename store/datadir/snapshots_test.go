@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -262,4 +263,45 @@ func TestLastSnapshot(t *testing.T) {
 	if last, err := d.LastSnapshot(); err != nil || !last.IsZero() {
 		t.Error(last, err)
 	}
+}
+
+// The peer crashed after it had installed a snapshot, and before Raft deleted the log.
+func TestStartRemovesTheLogOnlyIfASnapshotHasReplacedIt(t *testing.T) {
+	t.Parallel()
+	for snapshotTerm, want := range map[uint64]uint64{1: 20, 2: 0} {
+		d := openDir(t, t.TempDir())
+		_, l := mustStart(t, d)
+		fill(t, l, 1, 1, 20)
+		must(t, errors.Join(l.SetUint64([]byte("CurrentTerm"), 2), l.Close()))
+		addSnapshot(t, d, snapshotTerm, 10)
+		_, l = mustStart(t, d)
+		if last, err := l.LastIndex(); err != nil || last != want {
+			t.Errorf("with a snapshot of term %d: LastIndex() = %d, %v, want %d", snapshotTerm, last, err, want)
+		}
+	}
+}
+
+func TestOnlyFinishedSnapshotsAreReportedAsStored(t *testing.T) {
+	t.Parallel()
+	snapshots, err := openDir(t, t.TempDir()).OpenSnapshots(hclog.NewNullLogger())
+	must(t, err)
+	var got []raftlog.Position
+	snapshots.Stored = func(end raftlog.Position) { got = append(got, end) }
+	_, transport := raft.NewInmemTransport("")
+	create := func(index uint64) raft.SnapshotSink {
+		sink, err := snapshots.Create(raft.SnapshotVersionMax, index, 2, raft.Configuration{}, 1, transport)
+		must(t, err)
+		return sink
+	}
+	must(t, create(10).Cancel())
+	must(t, create(20).Close())
+	if want := []raftlog.Position{{Term: 2, Index: 20}}; !slices.Equal(got, want) {
+		t.Errorf("stored %v, want %v", got, want)
+	}
+}
+
+func TestNewestSnapshotIsNotChosenByName(t *testing.T) {
+	t.Parallel()
+	d, _ := snapshotDir(t, 11, 9, 10) // The log continues only the second snapshot, whose name sorts first.
+	mustStart(t, d)
 }
