@@ -25,6 +25,7 @@ func TestRequiredFormat(t *testing.T) {
 		5: {registry.AdvanceRepair{Step: registry.RepairFailed}},
 		6: {registry.RecordMembers{}, registry.RecordEvent{}},
 		7: {registry.AdvanceRepair{Step: registry.RepairFill}, registry.ConfirmOptOut{}},
+		8: {registry.AdvanceRepair{Step: registry.RepairResume}, registry.Forget{}},
 	} {
 		for _, command := range commands {
 			expect(t, fmt.Sprintf("%#v", command), store.RequiredFormat(command), format)

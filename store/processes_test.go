@@ -133,3 +133,14 @@ func TestEphemeralTopicKeepsDurableChannels(t *testing.T) {
 		return nil
 	})
 }
+
+func TestProcessesAreListedEarliestFirst(t *testing.T) {
+	t.Parallel()
+	earlier, later := info("p1"), info("p1")
+	later.Hostname, later.HTTPPort, later.RemoteAddress = "other", 1, "other:50000"
+	w := newWorld(t)
+	w.must(raiseTo(store.IdentityFormat), openProcess(nodeA, 1, later, 101), openProcess(nodeB, 1, earlier, 100),
+		open(nodeC, 1, "p1"))
+	got := query(w, func(v *store.View) []store.Process { return v.Processes(id("p1")) })
+	expect(t, "processes", got, []store.Process{{NSQD: earlier, StartTime: 100}, {NSQD: later, StartTime: 101}})
+}
