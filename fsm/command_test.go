@@ -145,3 +145,37 @@ func TestTopicOfAnOrphanIsLostOnlyIfTheLeaderSaysSo(t *testing.T) {
 		})
 	}
 }
+
+func TestPruneOfAChannelKeepsItsTopic(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.applyNewest(registry.RaiseFormat{Format: fsm.NewestFormat}, registry.CreateChannel{Topic: "t", Channel: "c"})
+	m.applyNewest(registry.Prune{Topic: "t", Channel: "c", ListedAt: m.index})
+	m.view(func(v *store.View) error {
+		if !v.Exists("t", "") || v.Exists("t", "c") {
+			t.Errorf("topics %v, channels %v", v.Topics(), v.Channels("t"))
+		}
+		return nil
+	})
+}
+
+func TestLateRegisterDoesNotUndoADeletionOnTheNSQD(t *testing.T) {
+	t.Parallel()
+	const deletedAt = 2
+	for receivedAfter, undoes := range map[uint64]bool{deletedAt - 1: false, deletedAt: true} {
+		m := newMachine(t)
+		channel := registry.Register{Session: sid(nodeA, 1), Producer: info("p1").ID(), Topic: "t", Channel: "c"}
+		m.applyNewest(registry.RaiseFormat{Format: fsm.NewestFormat}, open(nodeA, 1, "p1"), channel)
+		m.applyNewest(registry.Unregister(channel), registry.ConfirmOptOut{
+			Name: registry.Name{Topic: "t", Channel: "c"}, Producer: channel.Producer, UnregisteredAt: deletedAt,
+		})
+		// The UNREGISTER begins a new opt-out only if the REGISTER has ended the confirmed one.
+		m.applyNewest(registry.UnlessDeleted{Command: channel, After: receivedAfter}, registry.Unregister(channel))
+		m.view(func(v *store.View) error {
+			if got := v.UnconfirmedOptOuts(); (len(got) > 0) != undoes {
+				t.Errorf("received after entry %d: the new opt-outs are %v", receivedAfter, got)
+			}
+			return nil
+		})
+	}
+}
