@@ -483,3 +483,20 @@ func TestOpenAndClose(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 }
+
+// ErrRejected tells the caller that its request had no effect.
+func TestCallIsRejectedOnlyIfItWasNotExecuted(t *testing.T) {
+	t.Parallel()
+	known := newAddresses()
+	known.open(t, nodeB, &handler{forward: func(context.Context, *peerpb.ForwardRequest) *peerpb.ForwardResponse {
+		return &peerpb.ForwardResponse{LeaderId: "\xff"} // Protobuf cannot encode invalid UTF-8.
+	}})
+	a := known.open(t, nodeA, &handler{})
+	err := a.Call(within(t, soon), nodeB, &peerpb.Hello{}, &peerpb.Welcome{})
+	if !errors.Is(err, transport.ErrRejected) {
+		t.Errorf("an unknown request: got %v, want ErrRejected", err)
+	}
+	if _, err := forward(within(t, soon), a, nodeB, "x"); !errors.Is(err, transport.ErrUnknownOutcome) {
+		t.Errorf("a response that cannot be sent: got %v, want ErrUnknownOutcome", err)
+	}
+}

@@ -1,6 +1,7 @@
 package transport_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -325,5 +326,41 @@ func TestDisconnectBeforeShutdown(t *testing.T) {
 	}
 	if err := leader.network.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestRefusedRequestDoesNotReachRaft(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*raft.InstallSnapshotRequest)
+		admit  error
+	}{
+		"term far ahead":  {change: func(r *raft.InstallSnapshotRequest) { r.Term = transport.MaxTermAhead + 2 }},
+		"another address": {change: func(r *raft.InstallSnapshotRequest) { r.Addr = []byte("c-00000003") }},
+		"not admitted":    {change: func(*raft.InstallSnapshotRequest) {}, admit: errors.New("refused by Admit")},
+	} {
+		known := newAddresses()
+		respond(t, known.open(t, nodeB, &handler{}, func(c *transport.Config) {
+			c.Term = func() uint64 { return 1 }
+			c.Admit = func(context.Context, any) error { return tt.admit }
+		}))
+		request := &raft.InstallSnapshotRequest{
+			SnapshotVersion: 1, Configuration: raft.EncodeConfiguration(members(nodeA)),
+		}
+		tt.change(request)
+		sender := known.open(t, nodeA, &handler{}).Transport()
+		err := sender.InstallSnapshot(nodeB, nodeB, request, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
+		if err == nil || !strings.Contains(err.Error(), "refused") {
+			t.Errorf("%s: got %v, want a refusal", name, err)
+		}
+	}
+}
+
+func TestSnapshotDataAreNotParsedAsMessagePack(t *testing.T) {
+	t.Parallel()
+	g := guard(t, func(c *transport.Config) { c.Applied = func() uint64 { return 100 } })
+	const data = "\xdb\x00\x10\x00\x00" // This would be the header of a string of 1 MiB.
+	if _, err := g.install(99, int64(len(data)), strings.NewReader(data)); err != nil {
+		t.Error(err)
 	}
 }

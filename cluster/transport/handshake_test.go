@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -415,5 +416,56 @@ func TestOversizedHelloIsNotSent(t *testing.T) {
 	err := transport.WriteHello(&sent, oversized)
 	if err == nil || sent.Len() > 0 {
 		t.Errorf("sent %d bytes, with error %v", sent.Len(), err)
+	}
+}
+
+// A peer exits as soon as it learns that its removal is committed.
+func TestRemovalIsCertainOnlyIfItIsCommitted(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		cluster            string
+		committed, revoked bool
+		want               bool
+	}{
+		"committed":                        {cluster: cluster, committed: true, want: true},
+		"uncommitted":                      {cluster: cluster},
+		"overwritten during the handshake": {cluster: cluster, committed: true, revoked: true},
+		"another cluster":                  {cluster: "cluster-2", committed: true},
+	} {
+		var isMember atomic.Bool
+		known := newAddresses()
+		known.open(t, nodeB, &handler{}, inCluster(tt.cluster), func(c *transport.Config) {
+			c.Refuse = func(registry.NodeID) bool { return !isMember.Load() }
+			c.Committed = func() bool { isMember.Store(tt.revoked); return tt.committed }
+		})
+		_, err := forward(within(t, soon), known.open(t, nodeA, &handler{}), nodeB, "x")
+		if err == nil || transport.RefusedFor(err, transport.ErrRemovalCommitted) != tt.want {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+func TestDialerDoesNotRelyOnTheListenersChecks(t *testing.T) {
+	t.Parallel()
+	known := newAddresses()
+	known.set(nodeB, answerSecure(t, nil))
+	known.set("c-00000003", answerSecure(t, nil)) // This one accepts every Hello as nodeB, too.
+	n := known.open(t, nodeA, &handler{}, inCluster("cluster-2"))
+	for to, want := range map[registry.NodeID]error{
+		nodeB: transport.ErrForeignCluster, "c-00000003": transport.ErrWrongPeer,
+	} {
+		if _, err := forward(within(t, soon), n, to, "x"); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", to, err, want)
+		}
+	}
+}
+
+func TestHigherEpochKeepsTheConnectionsOfOtherPeers(t *testing.T) {
+	t.Parallel()
+	n := newAddresses().open(t, nodeA, &handler{})
+	greet(t, n, func(h *peerpb.Hello) { h.From = "c-00000003" })
+	greet(t, n, func(h *peerpb.Hello) { h.Epoch = 2 })
+	if got := n.Inbound(); got != 2 {
+		t.Errorf("%d connections are open, want 2", got)
 	}
 }
