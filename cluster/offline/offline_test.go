@@ -1,6 +1,7 @@
 package offline_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -13,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/datadir"
 )
 
 func (p *peerData) configure(servers ...raft.Server) {
@@ -112,6 +114,34 @@ func TestReadLogStartsAndStopsWhereItIsTold(t *testing.T) {
 		}))
 		if !slices.Equal(got, tt.want) {
 			t.Errorf("%d entries from %d: got %q, want %q", tt.limit, tt.from, got, tt.want)
+		}
+	}
+}
+
+func TestExamineReportsTheLogOfAnotherPeer(t *testing.T) {
+	t.Parallel()
+	peer, err := offline.Examine(writePeer(t, func(p *peerData) { must(t, p.log.SetOwner("b-00000002", 1)) }))
+	if err != nil || !errors.Is(peer.Mismatch, datadir.ErrLogForeign) {
+		t.Errorf("Examine() = %+v, %v, want the mismatch ErrLogForeign", peer, err)
+	}
+}
+
+func TestRebuildFailsInsteadOfLosingEntries(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		fill func(*peerData)
+		want error
+	}{
+		"gap":          {func(p *peerData) { must(t, p.log.DeleteRange(1, 1)); p.createTopic("b") }, store.ErrDamaged},
+		"bad entry":    {func(p *peerData) { p.append(raft.LogCommand, []byte("garbage")) }, fsm.ErrBadBatch},
+		"bad snapshot": {(*peerData).addUnrestorableSnapshot, store.ErrDamaged},
+	} {
+		path := writePeer(t, func(p *peerData) {
+			p.createTopic("before")
+			tt.fill(p)
+		})
+		if err := offline.Rebuild(path, t.TempDir(), func(io.Reader) error { return nil }); !errors.Is(err, tt.want) {
+			t.Errorf("%s: Rebuild() = %v, want %v", name, err, tt.want)
 		}
 	}
 }
