@@ -409,3 +409,12 @@ func TestEachGroupIsClosedWhateverBecomesOfTheOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestExpiredOrphanCountsAsLost(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	f.duty.endGroups(t.Context(), []Group{{Peer: lostPeer}}, map[registry.NodeID]batch{})
+	if f.closed != 1 || !f.lost {
+		t.Errorf("%d sessions closed, lost: %v", f.closed, f.lost)
+	}
+}

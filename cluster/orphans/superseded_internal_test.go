@@ -78,6 +78,9 @@ func (f *fixture) end(_ context.Context, commands []registry.Command) bool {
 			if end.Session.Node != lostPeer {
 				f.t.Errorf("closed %v", end.Session)
 			}
+			if end.Term != f.duty.Term {
+				f.t.Errorf("the command is valid in term %d, want %d", end.Term, f.duty.Term)
+			}
 			f.lost = end.Lost
 			c.CloseSession(end.Session, end.Producer)
 		}
