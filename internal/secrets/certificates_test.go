@@ -267,3 +267,73 @@ func TestFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckAcceptsOnlyPeersOfTheCluster(t *testing.T) {
+	t.Parallel()
+	ca := secretstest.NewAuthority(t)
+	own, err := secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca)).Load(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	intermediate := ca.Issue(t, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true })
+	indirect := (&secretstest.Authority{Certificate: intermediate.TLS(t)}).Issue(t)
+	foreignCA := secretstest.SelfSigned(t, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true })
+	foreign := (&secretstest.Authority{Certificate: foreignCA.TLS(t)}).Issue(t)
+	type pairs = []secretstest.Pair
+	for name, tt := range map[string]struct {
+		chain pairs
+		valid bool
+	}{
+		"peer":              {pairs{ca.Issue(t)}, true},
+		"intermediate CA":   {pairs{indirect, intermediate}, true},
+		"no certificate":    {nil, false},
+		"brings its own CA": {pairs{foreign, foreignCA}, false},
+		"another role":      {pairs{ca.Issue(t, secretstest.URIs("lookupd://test/client"))}, false},
+		"another cluster":   {pairs{ca.Issue(t, secretstest.URIs("lookupd://other/peer"))}, false},
+	} {
+		var chain []*x509.Certificate
+		for _, pair := range tt.chain {
+			chain = append(chain, pair.TLS(t).Leaf)
+		}
+		if _, err := own.Check(chain, x509.ExtKeyUsageClientAuth, time.Now()); (err == nil) != tt.valid {
+			t.Errorf("%s: Check() = %v", name, err)
+		}
+	}
+}
+
+// A rotation begins and ends with a change of the CAs alone, and a renewal keeps the key.
+func TestChangeOfOneFileIsReloaded(t *testing.T) {
+	t.Parallel()
+	ca := secretstest.NewAuthority(t)
+	peer := secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca))
+	server := secretstest.WriteServer(t, t.TempDir(), ca.Issue(t, secretstest.Host("localhost")))
+	for path, load := range map[string]func(time.Time) (*secrets.Certificates, error){
+		peer.Authorities: peer.Load, peer.Certificate: peer.Load, server.Certificate: server.Load,
+	} {
+		reloader, err := secrets.OpenCertificates(load)
+		if err != nil {
+			t.Fatal(err)
+		}
+		secretstest.Replace(t, path, append(read(t, path), secretstest.PEM(secretstest.NewAuthority(t))...))
+		if changed, err := reloader.Reload(); err != nil || !changed {
+			t.Errorf("%s: Reload() = %v, %v", path, changed, err)
+		}
+	}
+}
+
+func TestUnusableFilesAcceptNoPeer(t *testing.T) {
+	t.Parallel()
+	ca := secretstest.NewAuthority(t)
+	files := secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca))
+	remove(t, files.Key)
+	reloader, err := secrets.OpenCertificates(files.Load)
+	if err != nil {
+		t.Fatal(err)
+	}
+	current := reloader.Current()
+	for _, leaf := range []*x509.Certificate{ca.Issue(t).TLS(t).Leaf, current.Own().Leaf} {
+		if _, err := current.Check([]*x509.Certificate{leaf}, x509.ExtKeyUsageClientAuth, time.Now()); err == nil {
+			t.Errorf("%s was accepted", leaf.Subject)
+		}
+	}
+}

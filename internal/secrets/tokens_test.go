@@ -1,0 +1,35 @@
+package secrets_test
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/secrets"
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
+)
+
+func TestTokenFileIsRefusedUnlessAllTokensAreValid(t *testing.T) {
+	t.Parallel()
+	const token, limit = "0123456789abcd!~", 2
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte(token+"\r\n\n "+token))
+	got, err := secrets.ReadTokens(path, limit)
+	if err != nil || len(got) != 2 || string(got[0]) != token || string(got[1]) != token {
+		t.Errorf("ReadTokens() = %q, %v", got, err)
+	}
+	for name, text := range map[string]string{
+		"no token":  "\n",
+		"too short": token + "\n" + token[1:],
+		"space":     token + " x",
+		"not ASCII": token + "é",
+		"too many":  strings.Repeat(token+"\n", limit+1),
+		"too large": strings.Repeat("x", limit*4096+1),
+	} {
+		secretstest.Replace(t, path, []byte(text))
+		if _, err := secrets.ReadTokens(path, limit); !errors.Is(err, secrets.ErrBadToken) {
+			t.Errorf("%s: got %v, want ErrBadToken", name, err)
+		}
+	}
+}
