@@ -15,6 +15,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -337,5 +338,114 @@ func TestAFounderKeepsItsPeers(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// newThreeFounders returns fresh peers that see each other and lose no messages.
+func newThreeFounders(t *testing.T) (a, b, c *founder) {
+	w := newFounding(t, t.TempDir(), 0)
+	t.Cleanup(w.close)
+	w.calm = true
+	w.see(0, 1, 2)
+	return w.peers[0], w.peers[1], w.peers[2]
+}
+
+// breakDisk makes every write of the peer's identity fail.
+func (f *founder) breakDisk() {
+	path := f.dir.Path("node.json")
+	must(f.world.t, errors.Join(os.Remove(path), os.Mkdir(path, 0o700)))
+}
+
+func alwaysRespond(with proto.Message) func(context.Context, registry.NodeID, proto.Message, proto.Message) error {
+	return func(_ context.Context, _ registry.NodeID, _, resp proto.Message) error {
+		proto.Merge(resp, with)
+		return nil
+	}
+}
+
+func TestFounderCreatesNoClusterUnlessEveryConditionHolds(t *testing.T) {
+	t.Parallel()
+	inCluster := func() membership.Plan { return membership.Plan{Join: []membership.Member{{ID: peerE}}} }
+	for name, prepare := range map[string]func(a, c *founder){
+		"a peer sees another group":      func(_, c *founder) { c.sees = map[int]bool{0: true, 3: true} },
+		"a peer sees too few":            func(_, c *founder) { c.sees = nil },
+		"a peer sees a cluster":          func(_, c *founder) { c.plan = inCluster },
+		"a peer has just joined":         func(_, c *founder) { c.stored.ClusterID = "another" },
+		"a peer is a founder itself":     func(_, c *founder) { c.founding = true },
+		"a peer cannot write":            func(_, c *founder) { c.breakDisk() },
+		"the founder has just agreed":    func(a, _ *founder) { a.stored.Agreed = peerE },
+		"the founder now sees a cluster": func(a, _ *founder) { a.plan = inCluster },
+		"the founder cannot write":       func(a, _ *founder) { a.breakDisk() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b, c := newThreeFounders(t)
+			a.bootstrap = func(raft.Configuration) error { t.Error("Raft was bootstrapped"); return nil }
+			prepare(a, c)
+			err := a.found(t.Context(), []registry.NodeID{a.id, b.id, c.id})
+			if err == nil || a.ClusterID() != "" || a.stored.ClusterID != "" {
+				t.Errorf("found() = %v, with the cluster ID %q and the identity %+v", err, a.ClusterID(), a.stored)
+			}
+		})
+	}
+}
+
+func TestFounderStoresTheClusterBeforeItBootstraps(t *testing.T) {
+	t.Parallel()
+	a, b, c := newThreeFounders(t)
+	var stored datadir.Identity
+	a.bootstrap = func(raft.Configuration) (err error) {
+		stored, _, err = a.dir.LoadIdentity()
+		return err
+	}
+	must(t, a.tryJoin(t.Context()))
+	if stored.ClusterID == "" || !slices.Equal(stored.Founders, []registry.NodeID{a.id, b.id, c.id}) {
+		t.Errorf("the disk had %+v", stored)
+	}
+}
+
+func TestPeerIsReleasedOnlyIfItsFounderCertainlyHasNoCluster(t *testing.T) {
+	t.Parallel()
+	a, b, _ := newThreeFounders(t)
+	a.breakDisk()
+	a.try() // A write that has failed may still have reached the disk.
+	for name, resp := range map[string]*peerpb.AgreeResponse{
+		"a founder whose write has failed": a.handleAgree(&peerpb.AgreeRequest{}),
+		"a founder that is starting":       {Code: peerpb.Code_CODE_NOT_READY, NodeId: string(a.id)},
+		"another peer at its address":      {Code: peerpb.Code_CODE_OK, NodeId: string(peerE)},
+	} {
+		b.call = alwaysRespond(resp)
+		if err := b.release(t.Context(), ""); err == nil || b.stored.Agreed != a.id {
+			t.Fatalf("%s has released the peer: %v", name, err)
+		}
+	}
+}
+
+func TestPeerThatHasSeenAClusterCreatesNoOther(t *testing.T) {
+	t.Parallel()
+	a, _, _ := newThreeFounders(t)
+	member := a.world.peers[4]
+	must(t, member.setCluster(testClusterID, nil))
+	a.sees[member.index] = true
+	a.try() // The cluster has no quorum.
+	a.sees[member.index] = false
+	a.restart()
+	if err := a.tryJoin(t.Context()); err == nil || a.ClusterID() != "" {
+		t.Errorf("tryJoin() = %v, and the cluster ID is %q", err, a.ClusterID())
+	}
+}
+
+func TestRefusedPeerDoesNotJoinAndExitsIfItIsTooOld(t *testing.T) {
+	t.Parallel()
+	n := newIdleNode(t, 1, 0)
+	for resp, wantExit := range map[*peerpb.JoinResponse]bool{
+		{Code: peerpb.Code_CODE_OK}:                                    false,
+		{Code: peerpb.Code_CODE_UNAVAILABLE, ClusterId: testClusterID}: false,
+		{Code: peerpb.Code_CODE_REFUSED, Format: fsm.NewestFormat + 1}: true,
+	} {
+		n.stubs[peerB].respondWith(resp)
+		err := n.joiner.requestJoin(testContext(t), peerB)
+		if fatal := n.fatalError(); err == nil || (fatal != nil) != wantExit {
+			t.Errorf("after {%v}, requestJoin() = %v and OnFatal got %v", resp, err, fatal)
+		}
 	}
 }
