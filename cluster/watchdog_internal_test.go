@@ -3,7 +3,14 @@ package cluster
 import (
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/registry"
 )
 
 func TestWatchdogCountsChecksWithoutProgress(t *testing.T) {
@@ -75,5 +82,82 @@ func TestLongerStallDoesNotMaskHungTransfer(t *testing.T) {
 	}
 	if want := transferHangsAt + stuckChecks; end != want {
 		t.Errorf("exited at check %d, want %d", end, want)
+	}
+}
+
+func TestWatchdogNoticesEachKindOfStall(t *testing.T) {
+	t.Parallel()
+	for problem, stall := range map[string]func(*idleNode){
+		"a write to its registry hangs": func(n *idleNode) {
+			n.commitWithoutApplying()
+			waitUntil(n.t, "the transaction begins", func() bool { return n.fsm.Transactions()%2 == 1 })
+		},
+		"the other peers do not acknowledge its log entries": func(n *idleNode) {
+			n.replicating.pause(n.t)
+			n.appendEntry(registry.Noop{})
+		},
+		"an attempt to commit changes hangs": func(n *idleNode) {
+			n.followLeader(peerB, 3)
+			requests, _ := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
+			n.startBatch(newProposal(n.ctx, "orders"))
+			receiveBatch(n.t, requests)
+		},
+	} {
+		t.Run(problem, func(t *testing.T) {
+			n := newIdleLeader(t, 3, 0)
+			n.signals = n.signals[1:] // The first one pings Raft, which takes longer than these checks.
+			stall(n)
+			for range 1 + fatalChecks {
+				n.watchdog.check()
+			}
+			if err := n.fatalError(); !errors.Is(err, ErrStuck) || !strings.Contains(err.Error(), problem) {
+				t.Errorf("OnFatal got %v", err)
+			}
+			if !n.net.Silenced() {
+				t.Error("the peer still sends Raft's requests")
+			}
+		})
+	}
+}
+
+func TestLeaderExitsIfATransferHangs(t *testing.T) {
+	t.Parallel()
+	n := newIdleLeader(t, 3, 0)
+	n.replicating.pause(t)
+	n.raft.LeadershipTransferToServer(raft.ServerID(peerB), raft.ServerAddress(peerB))
+	req := &peerpb.ForwardRequest{Batch: encodeCommand(t, n.ID(), 1, registry.Noop{})}
+	isRejected := func() bool { return n.appendBatch(shortContext(t), req).Code == peerpb.Code_CODE_NOT_LEADER }
+	for range 1 + stuckChecks {
+		waitUntil(t, "the transfer blocks a batch", isRejected)
+		n.watchdog.check()
+	}
+	if err := n.fatalError(); !errors.Is(err, ErrStuck) {
+		t.Errorf("OnFatal got %v", err)
+	}
+}
+
+func TestPeerWithAFullDiskLeavesRaftButDoesNotExit(t *testing.T) {
+	t.Parallel()
+	n := newIdleFollower(t)
+	n.signals = []*progressSignal{{sample: func() uint64 { return 1 }}}
+	n.diskFull.set(errDiskFull, 0)
+	for range 1 + fatalChecks {
+		n.watchdog.check()
+	}
+	must(t, n.fatalError())
+	if !n.net.Silenced() {
+		t.Error("the peer still sends Raft's requests")
+	}
+	if n.stubs[peerB].appendEntries(&raft.AppendEntriesRequest{Term: 2}) == nil {
+		t.Error("the peer still accepts Raft's requests")
+	}
+}
+
+func TestLivenessFailsOnceTheWatchdogHasStopped(t *testing.T) {
+	t.Parallel()
+	w := &watchdog{interval: time.Minute}
+	w.lastCheck.advance(time.Now().Add(-(fatalChecks + 1) * w.interval))
+	if err := w.Alive(); !errors.Is(err, ErrStuck) {
+		t.Errorf("Alive() = %v", err)
 	}
 }
