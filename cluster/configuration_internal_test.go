@@ -160,7 +160,7 @@ func TestPeerLearnsTheClusterIDOnlyOnceItsMembershipIsCommitted(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 0)
 	resume := n.replicating.pause(t)
-	added := inBackground(t, func() error { return n.configurer.add(t.Context(), peerD, "") })
+	added := inBackground(t, func() error { return n.configurer.add(t.Context(), peerD, "", fsm.NewestFormat) })
 	waitUntil(t, "the change is in the log", func() bool { return n.raft.isMember(peerD) })
 	if resp := n.stubs[peerD].requestJoin(fsm.NewestFormat); resp.Code == peerpb.Code_CODE_OK || resp.ClusterId != "" {
 		t.Errorf("before the commit, the peer got {%v}", resp)
@@ -206,7 +206,7 @@ func TestChangeThatIsBasedOnAnOutdatedConfigurationFails(t *testing.T) {
 	waitUntil(t, "the change is committed", func() bool { return n.raft.CommitIndex() == last })
 
 	ctx, errs := testContext(t), map[string]error{}
-	errs["addition"] = n.configurer.add(ctx, peerE, "")
+	errs["addition"] = n.configurer.add(ctx, peerE, "", fsm.NewestFormat)
 	_, errs["promotion"] = n.configurer.promote(ctx, raft.ServerID(peerD), raft.ServerAddress(peerD))
 	_, errs["removal"] = n.configurer.removeLocked(ctx, peerC)
 	for change, err := range errs {
@@ -296,7 +296,7 @@ func TestNewPeerDoesNotReplaceAMemberThatMayBeRunning(t *testing.T) {
 	n := newIdleLeader(t, 3, 0)
 	wantRefusal := func(newPeer registry.NodeID, when string) {
 		t.Helper()
-		if err := n.configurer.add(testContext(t), newPeer, ""); !errors.Is(err, errSameName) {
+		if err := n.configurer.add(testContext(t), newPeer, "", fsm.NewestFormat); !errors.Is(err, errSameName) {
 			t.Fatalf("%s, add() = %v, and the members are %v", when, err, n.raft.members())
 		}
 	}
@@ -377,5 +377,16 @@ func TestFailedTransferIsNotAcknowledged(t *testing.T) {
 	resp = n.configurer.handleTransfer(testContext(t), &peerpb.TransferRequest{To: string(n.ID())})
 	if resp.Code != peerpb.Code_CODE_NOT_LEADER {
 		t.Errorf("a follower responded with {%v}", resp)
+	}
+}
+
+// handleJoin checks the format before it waits for the lock under which the format is raised.
+func TestPeerIsNotAddedIfTheFormatHasRisenSinceItsRequest(t *testing.T) {
+	t.Parallel()
+	n := newIdleLeader(t, 1, 0)
+	before, _ := n.fsm.Format()
+	must(t, n.newDuties().tryRaiseFormat(testContext(t)))
+	if err := n.configurer.add(testContext(t), peerD, "", before); err == nil || n.raft.isMember(peerD) {
+		t.Errorf("a peer that supports only format %d has joined: %v", before, err)
 	}
 }
