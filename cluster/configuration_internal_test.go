@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -235,6 +236,23 @@ func TestRemovedPeerIsRefusedAndNotPromoted(t *testing.T) {
 	}
 }
 
+func TestPromotionThatWaitsForARemovalDoesNotUndoIt(t *testing.T) {
+	t.Parallel()
+	n := newIdleLeader(t, 3, 1)
+	unlock, err := n.configurer.lock(testContext(t))
+	must(t, err)
+	remove := sync.OnceFunc(func() {
+		defer unlock()
+		_, err := n.configurer.removeLocked(testContext(t), peerD)
+		must(t, err)
+	})
+	ctx := observedContext{testContext(t), remove}
+	_, err = n.configurer.promote(ctx, raft.ServerID(peerD), raft.ServerAddress(peerD))
+	if !errors.Is(err, ErrUnknownPeer) || n.raft.isMember(peerD) {
+		t.Errorf("promote() = %v, and the members are %v", err, n.raft.members())
+	}
+}
+
 func TestRemovalCountsOnlyTheRemainingVotersThatServe(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 2)
@@ -384,8 +402,8 @@ func TestFailedTransferIsNotAcknowledged(t *testing.T) {
 func TestPeerIsNotAddedIfTheFormatHasRisenSinceItsRequest(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 1, 0)
-	before, _ := n.fsm.Format()
-	must(t, n.newDuties().tryRaiseFormat(testContext(t)))
+	const before = 2
+	must(t, n.appendIdempotent(testContext(t), registry.RaiseFormat{Format: before + 1, Release: "test"}))
 	if err := n.configurer.add(testContext(t), peerD, "", before); err == nil || n.raft.isMember(peerD) {
 		t.Errorf("a peer that supports only format %d has joined: %v", before, err)
 	}

@@ -179,3 +179,17 @@ func TestLateRegisterDoesNotUndoADeletionOnTheNSQD(t *testing.T) {
 		})
 	}
 }
+
+func TestOrphanIsClosedOnlyInTheTermOfItsLeader(t *testing.T) {
+	t.Parallel()
+	for _, lost := range []bool{false, true} {
+		for term, want := range map[uint64]registry.Result{0: registry.ResultTermEnded, 1: changed} {
+			m := newMachine(t)
+			m.apply(batch(nodeB, 1, open(nodeB, 1, "p1")))
+			end := registry.EndOrphan{Session: sid(nodeB, 1), Producer: info("p1").ID(), Term: term, Lost: lost}
+			if got := m.applyNewest(registry.RaiseFormat{Format: fsm.NewestFormat}, end); got != want {
+				t.Errorf("%+v in term 1: result %d, want %d", end, got, want)
+			}
+		}
+	}
+}

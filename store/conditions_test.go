@@ -31,3 +31,21 @@ func TestLastChange(t *testing.T) {
 		}
 	}
 }
+
+func TestLatestDeletionOfAChannelOrItsTopicCounts(t *testing.T) {
+	t.Parallel()
+	create, channel, topic := createChannel("t", "c"), deleteChannel("t", "c"), deleteTopic("t")
+	for last, ops := range map[string][]op{
+		"topic": {create, channel, create, topic}, "channel": {create, topic, create, channel},
+	} {
+		w := newWorld(t)
+		w.must(raiseTo(store.RepairFormat))
+		w.must(ops...)
+		for index, want := range map[uint64]bool{w.index - 1: true, w.index: false} {
+			name := store.Name{Topic: "t", Channel: "c"}
+			if got := query(w, func(v *store.View) bool { return v.DeletedAfter(name, index) }); got != want {
+				t.Errorf("the %s was deleted at %d, but DeletedAfter(%d) = %v", last, w.index, index, got)
+			}
+		}
+	}
+}

@@ -3,7 +3,9 @@ package tcpproto
 import (
 	"bufio"
 	"net"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 )
 
@@ -51,5 +53,17 @@ func TestHasEnded(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A socket reports a reset only once and EOF afterwards, so the repeated calls of TestHasEnded cannot tell them apart.
+func TestResetCountsAsTheEndAtTheFirstRead(t *testing.T) {
+	t.Parallel()
+	server, client := net.Pipe()
+	defer server.Close()
+	defer client.Close()
+	c := &conn{s: New(Config{}), nc: server, in: bufio.NewReader(iotest.ErrReader(syscall.ECONNRESET))}
+	if !c.hasEnded() {
+		t.Error("a connection that was reset would get a session")
 	}
 }

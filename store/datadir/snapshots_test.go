@@ -305,3 +305,19 @@ func TestNewestSnapshotIsNotChosenByName(t *testing.T) {
 	d, _ := snapshotDir(t, 11, 9, 10) // The log continues only the second snapshot, whose name sorts first.
 	mustStart(t, d)
 }
+
+// The log is empty after a snapshot has been installed, so nothing else has the entries that the peer has acknowledged.
+func TestDamagedSnapshotWithAnEmptyLogPreventsTheStart(t *testing.T) {
+	t.Parallel()
+	d := openDir(t, t.TempDir())
+	_, l := mustStart(t, d)
+	must(t, errors.Join(l.SetUint64([]byte("CurrentTerm"), 1), l.Close()))
+	flip(t, d.Path("raft", "snapshots", addSnapshot(t, d, 1, 10), "state.bin"), "state")
+	_, l, _, err := start(d, raftlog.Config{OnFatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	if err == nil {
+		must(t, l.Close())
+	}
+	if !errors.Is(err, store.ErrDamaged) {
+		t.Errorf("the start returned %v, want %v", err, store.ErrDamaged)
+	}
+}

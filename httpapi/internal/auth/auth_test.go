@@ -75,3 +75,17 @@ func TestAdminNetworkRequiresItsAddressAndAnExactHost(t *testing.T) {
 		}
 	}
 }
+
+func TestProxiedRequestIsNotFromTheAdminNetwork(t *testing.T) {
+	t.Parallel()
+	a := auth.New(auth.Config{AdminCIDR: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+	for header, want := range map[string]string{
+		"Forwarded": "", "X-Forwarded-For": "", "X-Real-IP": "", "Via": "", "X-Other": "network",
+	} {
+		r := &http.Request{RemoteAddr: "127.0.0.1:1", Host: "localhost", Header: http.Header{}}
+		r.Header.Set(header, "192.0.2.1")
+		if got := a.AdminBy(r); got != want {
+			t.Errorf("with %s: admin by %q, want %q", header, got, want)
+		}
+	}
+}
