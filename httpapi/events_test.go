@@ -157,8 +157,9 @@ func TestOnlyStaleEventStreamsSurviveTheLossOfTheQuorum(t *testing.T) {
 
 func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ idle, admin, cookie bool }{
+	for name, test := range map[string]struct{ idle, admin, cookie, stale bool }{
 		"lookup token": {}, "idle": {idle: true}, "admin token": {admin: true}, "cookie": {cookie: true},
+		"stale": {stale: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -176,8 +177,12 @@ func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 			if test.cookie {
 				credential = p.signIn(revokedToken)
 			}
+			target := "/v1/events"
+			if test.stale {
+				target += "?consistency=stale"
+			}
 			stream := p.client(t)
-			stream.ask("/v1/events", credential, "Connection: close")
+			stream.ask(target, credential, "Connection: close")
 			stream.next()
 			p.replaceTokens(t, path, goodToken)
 			if !test.idle {
