@@ -84,20 +84,25 @@ func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 		gone    bool
 	}
 	tests := map[string]test{
-		"nobody listens":                      {"b-00000001", closed, true},
-		"no address":                          {"b-00000001", "", true},
-		"frozen":                              {"b-00000001", listenAs(t, func(c net.Conn) { frozen = append(frozen, c) }), false},
+		"nobody listens": {"b-00000001", closed, true},
+		"no address":     {"b-00000001", "", true},
+		"frozen": {
+			"b-00000001", listenAs(t, func(c net.Conn) { frozen = append(frozen, c) }), false,
+		},
 		"this peer, which cannot dial itself": {self, closed, false},
 	}
 	for number, name := range peerpb.Refusal_name {
 		if refusal := peerpb.Refusal(number); refusal != peerpb.Refusal_REFUSAL_NONE {
-			tests[name] = test{"b-00000001", listenAs(t, refuseWith(t, refusal)), refusal == peerpb.Refusal_REFUSAL_WRONG_PEER}
+			tests[name] = test{
+				"b-00000001", listenAs(t, refuseWith(t, refusal)), refusal == peerpb.Refusal_REFUSAL_WRONG_PEER,
+			}
 		}
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			network := transport.New(transport.Config{
-				Node: self, Epoch: 1, ClusterID: func() string { return "one" }, Address: "127.0.0.1:0", Handler: handler{},
+				Node: self, Epoch: 1, ClusterID: func() string { return "one" },
+				Address: "127.0.0.1:0", Handler: handler{},
 				Resolve: func(registry.NodeID) (string, bool) { return test.address, test.address != "" },
 				Logger:  slog.New(slog.DiscardHandler),
 			})

@@ -46,7 +46,9 @@ func TestFivePeers(t *testing.T) {
 		kinds     []string
 	}{
 		{"five voters", 0, []string{"ring", "bridge", "majority and minority"}},
-		{"two non-voters", 2, []string{fault.IsolateWithNonVoters, "block random dial directions", "replace a wiped peer"}},
+		{"two non-voters", 2, []string{
+			fault.IsolateWithNonVoters, "block random dial directions", "replace a wiped peer",
+		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			lab.InOwnNetwork(t, func(t *testing.T, n *lab.Network) {
