@@ -1,10 +1,17 @@
-# The image of lookupd. It takes binaries that were built on the host and pulls
-# nothing: ./deploy/image.sh (or make image) prepares bin/image and builds it.
+# The image of lookupd, built from the source.
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+RUN deploy/image.sh --files
+
+# 'make image' builds only this stage. It makes the files with the host's Go, and so pulls nothing.
 FROM scratch
 
-COPY root/ /
+COPY --from=build /src/bin/image/root/ /
 # What the daemon writes belongs to its user; a volume takes the owner from here.
-COPY --chown=65532:65532 data/ /data/
+COPY --chown=65532:65532 --from=build /src/bin/image/data/ /data/
 
 ENV PATH=/usr/local/bin LOOKUPD_DATA_PATH=/data
 USER 65532:65532

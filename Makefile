@@ -244,8 +244,9 @@ package-test: dist
 	for release in $(sort $(RELEASE) $(OLD_FORMAT)); do ./deploy/package/hosts.sh $$release || exit; done
 
 ## up: three peers in containers        down: stop them, keep their data
+# Without --no-build, Compose would build a LOOKUPD_IMAGE that it cannot pull, and run the checkout under that name.
 up: image
-	$(COMPOSE) up -d
+	$(COMPOSE) up -d --no-build
 
 # Compose 2 leaves the services of a profile running unless the profile is named.
 down:

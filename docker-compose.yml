@@ -4,12 +4,16 @@
 #   echo LOOKUPD_ON_NO_QUORUM=stale >>.env
 #   echo LOOKUPD_REPAIR_CHANNELS=true >>.env
 #   echo LOOKUPD_WAIT_FOR_COMMIT=never >>.env
-#   make up
+#   docker compose build                           or docker-compose, if that is what you have
+#   docker compose up -d
 #   curl localhost:4161/lookup?topic=orders        any of 4161, 4261, 4361
+#
+# 'make up' builds with this host's Go instead, and pulls nothing. docs/install-other.md#containers shows how to run
+# lookupctl, save a backup, and use another image.
 #
 # With nsqd and nsqadmin (http://localhost:4171):
 #
-#   docker compose --profile nsq up -d             or docker-compose, if that is what you have
+#   docker compose --profile nsq up -d
 #
 # Consumers on this host then ask localhost:4164 (or 4264, 4364).
 #
@@ -108,6 +112,8 @@ services:
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_HOST:-4264}:4164"
   lookupd-c:
     <<: *peer
+    # This builds the image for all services. On the first one, it would keep Compose 1 from pulling a LOOKUPD_IMAGE.
+    build: .
     hostname: lookupd-c
     volumes: ["lookupd-c:/data", "secrets:/run/secrets:ro"]
     ports:

@@ -174,7 +174,7 @@ func TestMakeFindsCompose(t *testing.T) {
 				must(t, os.WriteFile(filepath.Join(dir, name), []byte(script), 0o755))
 			}
 			out, err := run(t, "..", "env", "-i", "PATH="+dir, tool(t, "make"), "-s", "--old-file=image", "up", "down")
-			want := c.want + " up -d\n" + c.want + " --profile nsq --profile monitoring down\n"
+			want := c.want + " up -d --no-build\n" + c.want + " --profile nsq --profile monitoring down\n"
 			if err != nil || out != want {
 				t.Errorf("got %q (%v), want %q", out, err, want)
 			}

@@ -6,6 +6,7 @@ require (
 	github.com/getkin/kin-openapi v0.154.0
 	github.com/lookupd/lookupd v0.0.0
 	github.com/lookupd/lookupd/test v0.0.0
+	github.com/moby/patternmatcher v0.6.1
 	github.com/prometheus/prometheus v0.305.1
 	k8s.io/api v0.34.13
 	k8s.io/apimachinery v0.34.13
