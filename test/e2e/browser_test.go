@@ -151,6 +151,13 @@ func (b *tab) click(selector, text string) {
 	b.waitFor(`(e => e && !e.disabled && (e.click(), true))(` + find + `)`)
 }
 
+// setHidden tells the page that its tab has gone into the background, or has returned.
+func (b *tab) setHidden(hidden bool) {
+	b.t.Helper()
+	js[bool](b, `(Object.defineProperty(document, "hidden", { configurable: true, value: `+mustJSON(hidden)+` }),
+		document.dispatchEvent(new Event("visibilitychange")))`)
+}
+
 // theme is light or dark.
 func (b *tab) theme(name string) {
 	b.t.Helper()
