@@ -49,7 +49,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 	test-main test-discovery test-model test-docs test-smoke test-apidiff test-nightly nightly-e2e nightly-model \
 	test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
-	image deb dist package-test up down clean
+	image image-test deb dist package-test up down clean
 
 all: build
 
@@ -229,6 +229,10 @@ generate:
 ## image: the container image, from binaries built here; pulls nothing
 image:
 	./deploy/image.sh
+
+## image-test: the documented Compose commands in a clone of HEAD, and their image beside that of make image; needs Compose 2 and pulls golang
+image-test:
+	./deploy/image-test.sh
 
 ## deb: only the .deb for this machine's architecture, into ./dist
 deb:

@@ -6,6 +6,7 @@
 #   echo LOOKUPD_ON_NO_QUORUM=stale >>examples/.env
 #   echo LOOKUPD_REPAIR_CHANNELS=true >>examples/.env
 #   echo LOOKUPD_WAIT_FOR_COMMIT=never >>examples/.env
+#   docker compose -f examples/docker-compose.yml build
 #   docker compose -f examples/docker-compose.yml up -d
 #
 # It is ../docker-compose.yml with all its profiles on.

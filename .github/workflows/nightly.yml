@@ -12,4 +12,4 @@ jobs:
     with:
       targets: >-
         ["test-nightly", "test-seeds", "gate GATE='-seed=0 -nsqlookupd'", "proof PROOF=-seed=0", "proof-long",
-        "test-faults", "test-kubernetes", "fuzz FUZZTIME=5m", "budgets", "package-test"]
+        "test-faults", "test-kubernetes", "fuzz FUZZTIME=5m", "budgets", "package-test", "image-test"]
