@@ -1,6 +1,8 @@
 package e2e_test
 
 import (
+	"context"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -32,7 +34,24 @@ func TestPagePromisesNoNSQDThatHasOnlyOnePeer(t *testing.T) {
 		b.whatIfDied(peers[2], "Without lookup-c, lookups would still work. No other peer could fail then. "+
 			"Consumers would lose 1 nsqd after -inactive-producer-timeout, unless it connects to another peer.")
 		b.whatIfDied(peers[1], "Without lookup-b, lookups would still work. No other peer could fail then. "+
-			"Every nsqd is connected to another peer.")
+			"No nsqd depends on lookup-b alone.")
+		b.wantNoErrors()
+	})
+}
+
+// Lookups already omit a silent nsqd, whatever happens to its peers.
+func TestPageBlamesNoPeerForASilentNSQD(t *testing.T) {
+	t.Parallel()
+	inBrowser(t, func(t *testing.T, b *tab) {
+		peers := newWorld(t).uiCluster("-inactive-producer-timeout=1s").Peers
+		connect(t, peers[1], said{Address: "n1.example", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"})
+		eventually(t, func(ctx context.Context) error {
+			return says(ctx, peers[0], "/v1/producers", http.StatusOK, `"suspended"`)
+		})
+		b.open(peers[0].URL("/ui/"))
+
+		b.whatIfDied(peers[2], "Without lookup-c, lookups would still work. No other peer could fail then. "+
+			"No nsqd depends on lookup-c alone.")
 		b.wantNoErrors()
 	})
 }
@@ -66,6 +85,7 @@ func TestPageCallsOnlyASinglePeerTheOnlyOne(t *testing.T) {
 		w.nsqd("n1", voter.TCPAddress()).publish(t, "orders", "unread")
 		b.open(voter.URL("/ui/"))
 		b.waitFor(headlineIs("Consumers find their nsqds. Lookups would stop if this peer died: it is the only one."))
+		b.whatIfDied(voter, "Without a, lookups would stop. Consumers that are connected would stay connected.")
 
 		replica := w.NewPeer(supervisor.PeerConfig{
 			Name: "b", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0],
