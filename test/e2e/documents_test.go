@@ -32,7 +32,7 @@ var notRun = map[string]map[string]string{
 		"nsqd --lookupd":    "these run until they are stopped",
 	},
 	"docs/install-other.md": {
-		"docker compose":      "needs Docker: TestCompose starts the same peers, and deploy/image-test.sh runs the backup",
+		"docker compose":      "needs Docker: TestCompose starts the peers, and make image-test runs the backup",
 		"make build dist":     "builds all that a release has",
 		"install bin/lookupd": "needs the tar.gz: deploy.TestInstallFromTheArchive runs it",
 		"lookupd -data-path":  "needs three hosts",
