@@ -70,3 +70,14 @@ func TestBuildContextHasNoSecretsOrData(t *testing.T) {
 		}
 	}
 }
+
+// Git for Windows sets core.autocrlf, and a script with CRLF line endings fails in the build stage.
+func TestScriptsAreCheckedOutWithoutCarriageReturns(t *testing.T) {
+	for _, script := range checkoutFiles(t, "deploy/*.sh") {
+		out, err := run(t, "..", "git", "-c", "core.autocrlf=true", "cat-file", "--filters", ":"+script)
+		must(t, err)
+		if strings.Contains(out, "\r") {
+			t.Errorf("%s gets CRLF line endings", script)
+		}
+	}
+}

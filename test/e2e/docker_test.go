@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,7 +75,8 @@ func compose(t *testing.T) *composition {
 			c.exec("docker", "rmi", "--force", image)
 		}
 	})
-	c.exec("deploy/image.sh", name+":lookupd")
+	// The image's user must be able to run the programs, whatever the umask of the user who builds them.
+	c.exec("sh", "-c", `umask 077 && deploy/image.sh "$0"`, name+":lookupd")
 	c.exec("deploy/image.sh", "--nsq", name+":nsq")
 	return c
 }
@@ -183,10 +186,33 @@ func get(ctx context.Context, address, path string) (string, error) {
 	return withQuorum(ctx, http.MethodGet, "http://"+address+path, "")
 }
 
+// absentImage runs make up with a LOOKUPD_IMAGE that neither Docker nor its registry has.
+func (c *composition) absentImage(t *testing.T) {
+	var requested atomic.Bool
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v2/" {
+			return
+		}
+		requested.Store(true)
+		http.NotFound(w, r)
+	}))
+	defer registry.Close()
+	image := registry.Listener.Addr().String() + "/lookupd:absent"
+
+	out, err := c.output("env", "LOOKUPD_IMAGE="+image, "make", "--old-file=image", "up")
+	if err == nil {
+		t.Errorf("make up has started an image that does not exist:\n%s", out)
+	}
+	if !requested.Load() {
+		t.Errorf("make up has not tried to pull the image:\n%s", out)
+	}
+}
+
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	c := compose(t)
 	peers := []string{"lookupd-a", "lookupd-b", "lookupd-c"}
+	t.Run("an absent image is pulled and not built", c.absentImage)
 	c.run("up", "-d")
 	c.waitHealthy(peers...)
 

@@ -40,7 +40,8 @@ func TestPageGivesNoRegistrationTheTimeOfAnotherChange(t *testing.T) {
 		p := newWorld(t).cluster(1).Peers[0]
 		// The history merges these two creations into one run, which has the registrations in its middle.
 		mustPost(t, p.URL("/topic/create?topic=orders"))
-		connect(t, p, said{Address: "n1.example", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"}, "audit", "orders")
+		nsqd := said{Address: "n1.example", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"}
+		connect(t, p, nsqd, "audit", "billing", "orders") // The two new topics begin and end another run.
 		mustPost(t, p.URL("/topic/create?topic=refunds"))
 
 		b.open(p.URL("/ui/#/events?q=orders"))
@@ -51,6 +52,10 @@ func TestPageGivesNoRegistrationTheTimeOfAnotherChange(t *testing.T) {
 		created, registered := b.timeOfEvent("topic audit created"), b.timeOfEvent("registered audit")
 		if registered != created || !regexp.MustCompile(`^\d\d:\d\d:\d\d$`).MatchString(created) {
 			t.Errorf("a registration at %q created its topic at %q, want the same time", registered, created)
+		}
+		b.open(p.URL("/ui/#/events?q=billing"))
+		if b.timeOfEvent("registered billing") == unknownTime {
+			t.Error("the registration that ends a run of the history has no time")
 		}
 		b.wantNoErrors()
 	})
