@@ -62,7 +62,7 @@ var offlineCommands = []string{
 }
 
 // changedExitCodes has the intended differences: by release and step, the exit code with today's server.
-// Each command that fails now must be listed in CHANGELOG.md.
+// Each command that fails now must be listed in docs/upgrade.md.
 var changedExitCodes = map[string]map[string]int{
 	"c8ce488": {
 		"stopped: raft state a": 1, "stopped: recover apply a": 1,

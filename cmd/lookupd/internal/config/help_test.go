@@ -51,5 +51,5 @@ func TestOutdatedSettingsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	testutil.GeneratedSection(t, docs+"../CHANGELOG.md", table, *update)
+	testutil.GeneratedSection(t, docs+"configuration.md", table, *update)
 }
