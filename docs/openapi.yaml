@@ -417,7 +417,8 @@ paths:
       summary: Start or cancel the drain of an nsqd
       description: |
         The leader polls `/stats` of a draining nsqd every 5 s. It sets `drained` when the nsqd was empty twice in a
-        row and no possible publisher was connected. In the first 78 s after the nsqd's start, each durable channel
+        row and no possible publisher was connected. If the nsqd has
+        [just started](drain.md#the-nsqd-has-just-started-or-has-crashed), each durable channel
         must also have had a ready consumer. It clears `drained` if the nsqd receives messages again.
       security: [{admin: []}, {}]
       parameters:
