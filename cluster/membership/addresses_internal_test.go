@@ -132,7 +132,7 @@ func TestStatusNamesAFailedLookupOfTheOwnNameRightAfterOpen(t *testing.T) {
 	}
 }
 
-// serveDNS gives every name these IPv4 addresses. The test must not be parallel.
+// serveDNS gives every name these addresses. The test must not be parallel.
 func serveDNS(t *testing.T, ips ...net.IP) {
 	t.Helper()
 	respond := func(conn net.Conn) {
@@ -144,14 +144,20 @@ func serveDNS(t *testing.T, ips ...net.IP) {
 		}
 		query := frame[lengthSize:]
 		nameEnd := headerSize + bytes.IndexByte(query[headerSize:], 0)
+		queryType := query[nameEnd+2]
 		var answers []net.IP
-		if query[nameEnd+2] == typeA {
-			answers = ips
+		for _, ip := range ips {
+			if isIPv4(ip) && queryType == typeA {
+				answers = append(answers, ip.To4())
+			} else if !isIPv4(ip) && queryType != typeA {
+				answers = append(answers, ip)
+			}
 		}
 		response := []byte{query[0], query[1], 0x81, 0x80, 0, 1, 0, byte(len(answers)), 0, 0, 0, 0}
 		response = append(response, query[headerSize:nameEnd+5]...) // The question ends with its type and class.
 		for _, ip := range answers {
-			response = slices.Concat(response, []byte{0xc0, headerSize, 0, typeA, 0, 1, 0, 0, 0, 1, 0, 4}, ip.To4())
+			record := []byte{0xc0, headerSize, 0, queryType, 0, 1, 0, 0, 0, 1, 0, byte(len(ip))}
+			response = slices.Concat(response, record, ip)
 		}
 		_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
 	}
@@ -164,17 +170,24 @@ func serveDNS(t *testing.T, ips ...net.IP) {
 	}}
 }
 
-func TestGossipAdvertisesTheAddressOfItsNameThatItListensOn(t *testing.T) {
-	ips := []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4(127, 0, 0, 2)}
-	serveDNS(t, ips...)
-	for _, bound := range ips {
-		for _, advertised := range []string{"", "127.0.0.1:4163", "127.0.0.2:4163"} {
-			g := quietGossip(Member{ID: "a-00000001"})
-			g.addr.Store(&advertised)
-			if ip, _, err := g.outside(t.Context(), "a.example.", bound); !ip.Equal(bound) {
-				t.Errorf("listens on %v and has advertised %q, but chooses %v, %v", bound, advertised, ip, err)
-			}
+func TestGossipAdvertisesTheIPv6AddressOfItsNameThatItListensOn(t *testing.T) {
+	serveDNS(t, net.IPv4(127, 0, 0, 1), net.IPv6loopback)
+	for _, advertised := range []string{"", "127.0.0.1:4163"} {
+		g := quietGossip(Member{ID: "a-00000001"})
+		g.addr.Store(&advertised)
+		if ip, _, err := g.outside(t.Context(), "a.example.", net.IPv6loopback); !ip.Equal(net.IPv6loopback) {
+			t.Errorf("listens on ::1 and has advertised %q, but chooses %v, %v", advertised, ip, err)
 		}
+	}
+}
+
+// Behind NAT, a host's own name can have the public address first, and then the private one that it listens on.
+func TestGossipDoesNotPreferTheIPv4AddressThatItListensOn(t *testing.T) {
+	public, private := net.IPv4(127, 0, 0, 1), net.IPv4(127, 0, 0, 2)
+	serveDNS(t, public, private)
+	g := quietGossip(Member{ID: "a-00000001"})
+	if ip, _, err := g.outside(t.Context(), "a.example.", private); !ip.Equal(public) {
+		t.Errorf("listens on %v and chooses %v, %v, want %v", private, ip, err, public)
 	}
 }
 
