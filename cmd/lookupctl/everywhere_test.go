@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -115,5 +116,56 @@ func TestDeleteEverywhereTouchesNoNSQDIfItsWriteReachesAnNSQLookupd(t *testing.T
 		if changes := nsqd.changes(); len(changes) > 0 {
 			t.Errorf("%s: nsqd received %v", name, changes)
 		}
+	}
+}
+
+// Behind a proxy that drops the index of a write, only the registry shows whether a peer has got it.
+func TestDeleteEverywhereWithoutAnIndexGoesByTheRegistry(t *testing.T) {
+	t.Parallel()
+	const remove = "POST /channel/delete?channel=billing&topic=orders"
+	withoutChannel := api.TopicState{Channels: []string{"archive"}}
+	for name, test := range map[string]struct {
+		topic     any
+		isDeleted bool
+	}{
+		"the channel is gone": {withoutChannel, true},
+		"the topic is gone":   {notFound(api.CodeTopicNotFound), true},
+		"the channel is left": {api.TopicState{Channels: []string{"billing"}}, false},
+		"an nsqlookupd":       {notFound(api.CodeNotFound), false},
+		"a stale response":    {staleResponse(withoutChannel), false},
+	} {
+		info := registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 4150}
+		nsqd := newFakePeer(t, map[string]any{
+			"GET /info": info, remove: struct{}{},
+			"GET /stats?format=json&include_mem=false&topic=orders": nsqstats.Stats{
+				Topics: []nsqstats.Topic{{Name: "orders", Channels: []nsqstats.Channel{{Name: "billing"}}}},
+			},
+		})
+		info.HTTPPort = int(netip.MustParseAddrPort(nsqd.address).Port())
+		p := newClusterPeer(t)
+		p.responses["GET /v1/producers?limit=1000"] = api.ProducersPage{
+			Producers: []api.ProducerState{{ProducerInfo: info}},
+		}
+		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}}
+		p.responses[remove], p.responses["GET /v1/topics/orders"] = []byte{}, test.topic
+
+		_, out, stderr := call(t, nil, "channel", "delete", "orders", "billing", "--everywhere", "-y", "-a", p.address)
+		if got := slices.Contains(nsqd.changes(), remove); got != test.isDeleted {
+			t.Errorf("%s: nsqd received %v: %s%s", name, nsqd.changes(), out, stderr)
+		}
+	}
+}
+
+func notFound(message string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		_ = json.NewEncoder(w).Encode(api.Error{Message: message})
+	}
+}
+
+func staleResponse(body any) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(api.HeaderStale, "1000")
+		_ = json.NewEncoder(w).Encode(body)
 	}
 }

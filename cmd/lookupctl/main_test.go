@@ -110,6 +110,8 @@ func (p *fakePeer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, failAs)
 	case []byte:
 		_, _ = w.Write(body)
+	case http.HandlerFunc:
+		body(w, r)
 	default:
 		w.Header()["X-Lookupd-Index"] = []string{"17"}
 		_ = json.NewEncoder(w).Encode(body)

@@ -29,6 +29,9 @@ var ErrNotLookupd = errors.New("is an nsqlookupd or another NSQ program, not a l
 // ErrUntrusted means that no peer has responded, and that the certificate of one could not be verified.
 var ErrUntrusted = errors.New("the peer's certificate is not trusted")
 
+// ErrUnknownTopic means that the registry lacks a topic.
+var ErrUnknownTopic = errors.New("is not known: it was deleted, or has never been registered or created")
+
 // ErrInvalidName means that NSQ does not allow the name of a topic or channel.
 var ErrInvalidName = errors.New("invalid name of a topic or channel: use up to 64 letters, digits, '.', '_' and '-'")
 
@@ -104,7 +107,7 @@ func explain(response *http.Response, body []byte) error {
 		return fmt.Errorf("%s %w", peer, ErrNotLookupd)
 	case code == api.CodeTopicNotFound:
 		topic := cmp.Or(request.URL.Query().Get("topic"), path.Base(request.URL.Path))
-		return fmt.Errorf("topic %q is not known: it was deleted, or has never been registered or created", topic)
+		return fmt.Errorf("topic %q %w", topic, ErrUnknownTopic)
 	case code == api.CodeInvalidArgTopic, code == api.CodeInvalidArgChannel:
 		return ErrInvalidName
 	case code == "":
