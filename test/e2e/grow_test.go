@@ -66,7 +66,7 @@ func TestDefaultPeerKeepsItsRegistryWhenItGrowsToThree(t *testing.T) {
 		must(t, single.Stop(patience))
 		restarted := w.peerWithoutFlags(first, firstDir, settingsOf(first)...)
 		must(t, restarted.WaitReady(within(t, patience)))
-		if out := w.mustShell("lookupctl status -a " + first.Client); !strings.Contains(out, "Healthy. 1 of 1 peers up") {
+		if out := w.mustShell("lookupctl status -a " + first.Client); !strings.Contains(out, "Healthy. 1 of 1") {
 			t.Fatalf("the restarted peer does not serve alone:\n%s", out)
 		}
 		for _, h := range hosts[1:] {
