@@ -20,9 +20,9 @@ import (
 
 // The releases are the commits that users run. Their peers can be upgraded one at a time, and their lookupctl works
 // with today's peers. The tests of olderReleases must match NIGHTLY in the Makefile.
-const latestRelease = "fe56c86"
+const latestRelease = "6dfaaaa"
 
-var olderReleases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f"}
+var olderReleases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86"}
 
 // oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,
 // because an upgrade from a later release does not raise the format.

@@ -4,6 +4,6 @@ kind: Kustomization
 namespace: nsq
 resources: [../../base]
 images:
-  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.5.2}
+  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.5.3}
 patches:
   - path: five.yaml
