@@ -1,6 +1,7 @@
 package nsqapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -93,6 +94,34 @@ func TestStartTimeIdentifiesTheNSQDOfARenamedHost(t *testing.T) {
 	}
 }
 
+// orderedNetwork has a handler for each address, and drops the packets for a nil one. In the virtual time of synctest,
+// the responses to concurrent requests arrive in the order in which the handlers wrote them.
+type orderedNetwork struct {
+	handlers map[string]http.HandlerFunc
+	requests atomic.Int64
+}
+
+func (n *orderedNetwork) LookupHost(context.Context, string, bool) ([]netip.Addr, error) {
+	return []netip.Addr{netip.MustParseAddr(announcedIP)}, nil
+}
+
+func (n *orderedNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	handler := n.handlers[r.URL.Host]
+	if handler == nil {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	time.Sleep(time.Duration(n.requests.Add(1)) * time.Millisecond)
+	recorder := httptest.NewRecorder()
+	handler(recorder, r)
+	return recorder.Result(), nil
+}
+
+func orderedLocator(source, announced http.HandlerFunc) *Locator {
+	handlers := map[string]http.HandlerFunc{sourceHTTP: source, announcedHTTP: announced}
+	return NewLocator(LocatorConfig{Network: &orderedNetwork{handlers: handlers}})
+}
+
 func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 	t.Parallel()
 	const atSource, atAnnounced = "http://" + sourceHTTP, "http://" + hostName + "@" + announcedHTTP
@@ -111,19 +140,31 @@ func TestLocateFindsOnlyAnAddressOfItsOwn(t *testing.T) {
 		"another host has the same ID":    {source: nsqd, announced: onHost("other", nsqd)},
 		"a balancer that nothing reveals": {source: http.NotFound, announced: inTurn(nsqd, other)},
 	} {
-		n := &fakeNetwork{
-			servers:  map[string]*httptest.Server{sourceHTTP: serve(t, tt.source), announcedHTTP: nil},
-			resolved: []string{announcedIP},
-		}
-		if tt.announced != nil {
-			n.servers[announcedHTTP] = serve(t, tt.announced)
-		}
-		q := Query{NSQD: announcing(hostName), Sharing: tt.sharing}
-		got, err := n.locator(LocatorConfig{}).Locate(t.Context(), q)
-		if got.URL != tt.want || errors.Is(err, errShared) != (tt.want == "") {
-			t.Errorf("%s: got %q, %v; want %q", name, got.URL, err, tt.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			q := Query{NSQD: announcing(hostName), Sharing: tt.sharing}
+			got, err := orderedLocator(tt.source, tt.announced).Locate(t.Context(), q)
+			if got.URL != tt.want || errors.Is(err, errShared) != (tt.want == "") {
+				t.Errorf("%s: got %q, %v; want %q", name, got.URL, err, tt.want)
+			}
+		})
 	}
+}
+
+// The confirmations are concurrent, so all responses of the right nsqd may come first. That looks like a replaced nsqd
+// until the first one responds again.
+func TestLocateRefusesABalancerBeforeItsNSQDsAlternate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		nsqd, other := emptyNSQD(hostName), emptyNSQD("other")
+		l := orderedLocator(http.NotFound, inTurn(nsqd, nsqd, nsqd, other, other))
+		q := Query{NSQD: announcing(hostName)}
+		if got, err := l.Locate(t.Context(), q); err == nil || errors.Is(err, errShared) {
+			t.Errorf("after one change of the nsqd: got %q, %v; want another error than a shared address", got.URL, err)
+		}
+		if got, err := l.Locate(t.Context(), q); !errors.Is(err, errShared) {
+			t.Errorf("after the first nsqd has returned: got %q, %v; want a shared address", got.URL, err)
+		}
+	})
 }
 
 func TestLocateCanInsistOnAProcess(t *testing.T) {
