@@ -31,6 +31,7 @@ var (
 var bin string
 
 func TestMain(m *testing.M) {
+	lab.ResetEnvironment()
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "lookupd-deploy-")
 		if err != nil {

@@ -68,11 +68,14 @@ func Seed(t testing.TB, flagValue uint64) uint64 {
 	return seed
 }
 
+// FaultsEnv is the variable that makes a missing prerequisite a failure.
+const FaultsEnv = "LOOKUPD_FAULTS"
+
 // SkipMissing skips a test whose prerequisite, such as root or Docker, is missing.
 // With LOOKUPD_FAULTS=require, which CI sets, it fails the test instead.
 func SkipMissing(t testing.TB, prerequisite string) {
 	t.Helper()
-	if os.Getenv("LOOKUPD_FAULTS") == "require" {
+	if os.Getenv(FaultsEnv) == "require" {
 		t.Fatalf("missing prerequisite: %s", prerequisite)
 	}
 	t.Skipf("missing prerequisite: %s", prerequisite)

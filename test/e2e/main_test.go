@@ -30,6 +30,7 @@ const (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	lab.ResetEnvironment()
 	build := func(p lab.Program) string {
 		path, err := lab.Build(context.Background(), "", p)
 		if err != nil {

@@ -99,6 +99,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	lab.ResetEnvironment()
 	var err error
 	switch address := os.Getenv(addressEnv); os.Getenv(modeEnv) {
 	case modeListen:

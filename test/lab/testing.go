@@ -6,12 +6,28 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
+
+// ResetEnvironment sets the usual umask, and removes the variables that configure lookupd and lookupctl. The programs
+// that tests start would otherwise inherit those of the user. Call it in TestMain.
+func ResetEnvironment() {
+	if Inside() != "" {
+		return // The parent has reset the environment, and has set the variables that remain.
+	}
+	syscall.Umask(0o022)
+	for _, entry := range os.Environ() {
+		name, _, _ := strings.Cut(entry, "=")
+		if strings.HasPrefix(name, "LOOKUPD_") && name != testutil.FaultsEnv {
+			_ = os.Unsetenv(name) // This cannot fail on Unix.
+		}
+	}
+}
 
 // NewGroup returns a group of processes that ends with the test, and a directory for their data and logs. The test
 // fails if a log there shows a crash or a data race. The logs of a failed test are printed.

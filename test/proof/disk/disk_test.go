@@ -31,6 +31,7 @@ var entered error
 func TestMain(m *testing.M) {
 	flag.Parse()
 	entered = disk.Enter()
+	lab.ResetEnvironment()
 	os.Exit(m.Run())
 }
 

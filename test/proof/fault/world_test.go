@@ -31,6 +31,7 @@ const patience = 60 * time.Second
 var lookupd, lookupctl string
 
 func TestMain(m *testing.M) {
+	lab.ResetEnvironment()
 	var err error
 	lookupd, err = lab.Build(context.Background(), "", fault.WithClock(lab.Command("lookupd"), witness.Edits...))
 	if err == nil {
