@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -146,13 +147,8 @@ func TestMetricsExist(t *testing.T) {
 // exported only after a rare event.
 func checkMetricsPage(t *testing.T, shown map[string]map[string]bool, types map[string]string) {
 	rows := testutil.TableRows(t, "../docs/metrics.md")
-	names, err := run(t, "..", "git", "grep", "--untracked", "-ohE", `"lookupd_[a-z_]+"`, "--",
-		"*.go", ":!*_test.go", ":!test", ":!discovery", ":!cmd/lookupctl")
-	if err != nil {
-		t.Fatal(err, names)
-	}
-	for _, name := range slices.AppendSeq(strings.Fields(names), maps.Keys(types)) {
-		if name = strings.Trim(name, `"`); strings.HasPrefix(name, "lookupd_") && rows[name] == nil {
+	for _, name := range slices.AppendSeq(metricsInSource(t), maps.Keys(types)) {
+		if strings.HasPrefix(name, "lookupd_") && rows[name] == nil {
 			t.Errorf("docs/metrics.md lacks the metric %s", name)
 		}
 	}
@@ -163,6 +159,26 @@ func checkMetricsPage(t *testing.T, shown map[string]map[string]bool, types map[
 			t.Errorf("docs/metrics.md describes %s as %q, but peers export %q", name, documented, exported)
 		}
 	}
+}
+
+// metricsInSource returns the names of the metrics in the packages from which the daemon is built.
+func metricsInSource(t *testing.T) (names []string) {
+	t.Helper()
+	const ownFiles = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{println .}}{{end}}{{end}}`
+	list := exec.Command("go", "list", "-C", "..", "-deps", "-f", ownFiles, "./cmd/lookupd")
+	list.Stderr = os.Stderr
+	files, err := list.Output()
+	must(t, err)
+	literal := regexp.MustCompile(`"(lookupd_[a-z_]+)"`)
+	for file := range strings.Lines(string(files)) {
+		for _, match := range literal.FindAllStringSubmatch(read(t, strings.TrimSuffix(file, "\n")), -1) {
+			names = append(names, match[1])
+		}
+	}
+	if len(names) == 0 {
+		t.Fatalf("these files define no metric:\n%s", files)
+	}
+	return names
 }
 
 // Prometheus adds these to everything that it scrapes.
