@@ -226,11 +226,15 @@ func TestClientLogLinesAreClippedAndThrottled(t *testing.T) {
 	if contains(text, strings.Repeat("z", 200)) || contains(text, "/topics") {
 		t.Errorf("too much in the log:\n%s", text)
 	}
-	for range 30 {
+	const requests, linesPerSecond = 200, 10
+	began := time.Now()
+	for range requests {
 		p.do("POST /topic/create?topic=x", "Origin: http://evil.example")
 	}
-	if n := strings.Count(logged.String(), "HTTP request refused"); n == 0 || n > 20 {
-		t.Errorf("%d lines on 30 bad requests", n)
+	lines, elapsed := strings.Count(logged.String(), "HTTP request refused"), time.Since(began)
+	seconds := int(elapsed/time.Second) + 2 // The first and the last second of the throttle may be partial.
+	if lines == 0 || lines > seconds*linesPerSecond {
+		t.Errorf("%d lines on %d bad requests in %v", lines, requests, elapsed)
 	}
 }
 

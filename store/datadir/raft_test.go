@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -101,7 +102,10 @@ func (p *peer) stop(t *testing.T) {
 	must(t, p.dir.Close())
 }
 
-func TestRaftOnTheLog(t *testing.T) {
+// In virtual time, a slow fsync cannot cost the leader its lease.
+func TestRaftOnTheLog(t *testing.T) { synctest.Test(t, testRaftOnTheLog) }
+
+func testRaftOnTheLog(t *testing.T) {
 	names := []raft.ServerID{"a", "b", "c"}
 	paths := map[raft.ServerID]string{}
 	var configuration raft.Configuration

@@ -134,17 +134,19 @@ func TestFailedWriteIsTheLast(t *testing.T) {
 }
 
 func TestHungWriteIsReported(t *testing.T) {
-	l, disk, f := sickLog(t, 50*time.Millisecond)
-	disk.hang = make(chan struct{})
-	result := make(chan error, 1)
-	go func() { result <- l.StoreLog(command(1, 1, "x")) }()
-	if err := f.wait(t); !errors.Is(err, raftlog.ErrDiskHung) {
-		t.Errorf("reported %v", err)
-	}
-	close(disk.hang)
-	if err := <-result; !errors.Is(err, raftlog.ErrDiskHung) {
-		t.Errorf("a write that came back too late returned %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l, disk, f := sickLog(t, 50*time.Millisecond)
+		disk.hang = make(chan struct{})
+		result := make(chan error, 1)
+		go func() { result <- l.StoreLog(command(1, 1, "x")) }()
+		if err := f.wait(t); !errors.Is(err, raftlog.ErrDiskHung) {
+			t.Errorf("reported %v", err)
+		}
+		close(disk.hang)
+		if err := <-result; !errors.Is(err, raftlog.ErrDiskHung) {
+			t.Errorf("a write that came back too late returned %v", err)
+		}
+	})
 }
 
 // Raft panics on some errors of its log, which would replace the exit code of the process that OnFatal is ending.
@@ -197,7 +199,7 @@ func TestFaultWhileRunningIsReported(t *testing.T) {
 	l := openLog(t, d)
 	fill(t, l, 1, 1, 2000)
 	l = openAgain(t, d, l, f)
-	must(t, os.Truncate(d+"/raft.db", 8192))
+	must(t, os.Truncate(d+"/raft.db", int64(2*os.Getpagesize())))
 	if err := l.GetLog(1000, &raft.Log{}); !errors.Is(err, store.ErrDamaged) {
 		t.Errorf("read: %v", err)
 	}
