@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lookupd/lookupd/internal/text"
 )
 
 // daemonFlags are those that `lookupd -help-all` lists.
@@ -70,7 +72,7 @@ func TestBackupUnit(t *testing.T) {
 		t.Fatal("the unit has another command")
 	}
 	dir := t.TempDir()
-	command = strings.NewReplacer("$$", "$", "%%", "%", "/var/lib/lookupd-backup", dir).Replace(command)
+	command = strings.NewReplacer("$$", "$", "%%", "%", "/var/lib/lookupd-backup", text.Quote(dir)).Replace(command)
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 	t.Setenv("LOOKUPD_ADDR", peer.HTTPAddress())
 	for range 2 {

@@ -194,7 +194,7 @@ func TestGossipDoesNotPreferTheIPv4AddressThatItListensOn(t *testing.T) {
 // The transport needs that epoch after a restart, to recognize an old copy of the member's data.
 func TestAddressBookKeepsTheHighestEpochOfAMemberThatIsDown(t *testing.T) {
 	t.Parallel()
-	dir, err := datadir.Open(t.TempDir())
+	dir, err := datadir.Open(t.TempDir() + "/data")
 	if err != nil {
 		t.Fatal(err)
 	}

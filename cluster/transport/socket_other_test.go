@@ -2,7 +2,11 @@
 
 package transport_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/testutil"
+)
 
 func blackHole(t *testing.T) string {
 	t.Helper()

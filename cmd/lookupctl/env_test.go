@@ -201,7 +201,7 @@ func TestProxyVariablesAreUsed(t *testing.T) {
 		}))
 		defer proxy.Close()
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+t.Name()+"$")
-		child.Env = append(os.Environ(), "HTTP_PROXY="+proxy.URL, "NO_PROXY=",
+		child.Env = append(os.Environ(), "HTTP_PROXY="+proxy.URL, "NO_PROXY=", "no_proxy=",
 			inside+"="+proxy.Listener.Addr().String())
 		if out, err := child.CombinedOutput(); err != nil {
 			t.Errorf("%v: %s", err, out)

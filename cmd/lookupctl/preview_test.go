@@ -25,14 +25,14 @@ func (o *slowOperator) Read(b []byte) (int, error) {
 }
 
 // callSlowly runs a command at a terminal, and replaces a response of the peer while the prompt is open.
-func callSlowly(t *testing.T, p *fakePeer, command, request string, response any) (code int, stderr string) {
+func callSlowly(t *testing.T, p *fakePeer, args []string, request string, response any) (code int, stderr string) {
 	t.Helper()
 	operator := &slowOperator{func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.responses[request] = response
 	}}
-	args := append(strings.Fields(command), "-a", p.address)
+	args = append(args, "-a", p.address)
 	code, _, stderr = callWith(t, output.Streams{In: operator, InTerminal: true}, nil, args...)
 	return code, stderr
 }
@@ -55,7 +55,7 @@ func TestPromptIsRepeatedIfItsFactsChange(t *testing.T) {
 		{"channel delete orders c1", topic("new", n1, n2), true},
 	} {
 		p := newClusterPeer(t)
-		code, stderr := callSlowly(t, p, test.command, "GET /lookup?topic=orders", test.meanwhile)
+		code, stderr := callSlowly(t, p, strings.Fields(test.command), "GET /lookup?topic=orders", test.meanwhile)
 		asked := strings.Count(stderr, "[y/N]") == 2
 		if deleted := len(p.changes()) > 0; asked != test.asksAgain || deleted == test.asksAgain {
 			t.Errorf("%s after %+v: exit code %d, sent %q: %s", test.command, test.meanwhile, code, p.changes(), stderr)
@@ -109,7 +109,7 @@ func TestRestoreComparesAgainAfterItsPrompt(t *testing.T) {
 		registry.SetAddress{NSQD: nsqd.ID(), Network: "out", Host: "new"},
 		registry.OpenSession{Session: session, Producer: nsqd},
 		registry.Register{Session: session, Producer: nsqd.ID(), Topic: "used"})...)
-	code, stderr := callSlowly(t, p, "snapshot restore --replace "+path, "GET /v1/snapshot", later)
+	code, stderr := callSlowly(t, p, []string{"snapshot", "restore", "--replace", path}, "GET /v1/snapshot", later)
 	want := []string{`{"create":null,"delete":[{"topic":"gone","channels":null}]}`}
 	if code != exitOK || !slices.Equal(p.bodies, want) || !strings.Contains(stderr, "Skipped 2 changes") {
 		t.Errorf("exit code %d, sent %q: %s", code, p.bodies, stderr)

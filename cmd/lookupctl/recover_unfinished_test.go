@@ -14,6 +14,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/offline"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
@@ -70,9 +71,9 @@ func TestRecoverAfterAFailedRecoveryUsesItsCopy(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"recover", "plan", dir}, exitFailed, "again with " + complete},
-		{[]string{"recover", "apply", "-y", dir}, exitFailed, "again with " + complete},
-		{[]string{"recover", "plan", complete}, exitOK, "recover apply " + complete},
+		{[]string{"recover", "plan", dir}, exitFailed, "again with " + text.Quote(complete)},
+		{[]string{"recover", "apply", "-y", dir}, exitFailed, "again with " + text.Quote(complete)},
+		{[]string{"recover", "plan", complete}, exitOK, "recover apply " + text.Quote(complete)},
 		{[]string{"recover", "apply", "-y", complete}, exitOK, "Recovered: cluster"},
 		{[]string{"raft", "state", dir}, exitOK, "topics      1"},
 	} {

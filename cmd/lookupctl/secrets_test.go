@@ -21,9 +21,10 @@ func TestSecretsInit(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
 	files := map[string]string{}
-	for _, flag := range strings.Fields(out) {
+	const placeholder = "DIR" // The path of the directory may contain spaces.
+	for _, flag := range strings.Fields(strings.ReplaceAll(out, dir, placeholder)) {
 		name, path, _ := strings.Cut(flag, "=")
-		files[name] = path
+		files[name] = strings.Replace(path, placeholder, dir, 1)
 	}
 	c, err := secrets.Files{
 		Certificate: files["-peer-tls-cert"], Key: files["-peer-tls-key"], Authorities: files["-peer-tls-root-ca-file"],

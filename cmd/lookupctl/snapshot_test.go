@@ -292,7 +292,7 @@ func TestRestoreSparesWhatIsOffered(t *testing.T) {
 	} {
 		p := newImportPeer(t, present)
 		code, out, stderr := call(t, nil,
-			strings.Fields("snapshot restore "+path+" -y --replace -a "+p.address+args)...)
+			append(strings.Fields("snapshot restore -y --replace -a "+p.address+args), path)...)
 		if code != 0 || !strings.Contains(stderr, want.stderr) ||
 			strings.Contains(stderr, "Kept") != (want.stderr != "") || strings.Join(p.bodies, "") != want.body {
 			t.Errorf("%q: exit code %d\n%s%s\nsent %s", args, code, out, stderr, p.bodies)

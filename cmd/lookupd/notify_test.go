@@ -12,7 +12,8 @@ import (
 
 func TestSystemdIsNotifiedOfStartWatchdogAndStop(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, "notify")
+	t.Chdir(dir) // The absolute path may be too long for a socket.
+	const path = "notify"
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)

@@ -78,8 +78,8 @@ func TestCreateOverwritesNothing(t *testing.T) {
 }
 
 func TestCreateRefuses(t *testing.T) {
-	open := filepath.Join(t.TempDir(), "open")
-	if err := os.Mkdir(open, 0o755); err != nil {
+	open := t.TempDir()
+	if err := os.Chmod(open, 0o755); err != nil { // Unlike Mkdir, Chmod ignores the umask.
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "file")

@@ -72,7 +72,7 @@ func badTreePages(t *testing.T) {
 // tornUnderIdentity: once a start is noted, a log that looks new is a lost one.
 func tornUnderIdentity(t *testing.T) {
 	d, _ := usedDir(t)
-	must(t, os.Truncate(d.Path("raft", "raft.db"), pageSize))
+	must(t, os.Truncate(d.Path("raft", "raft.db"), int64(pageSize)))
 	if _, _, _, err := start(d, raftlog.Config{}); !errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrRefused) {
 		t.Errorf("got %v", err)
 	} else if !strings.Contains(err.Error(), "raft") {

@@ -21,7 +21,8 @@ import (
 	"github.com/lookupd/lookupd/store/raftlog"
 )
 
-const pageSize = 4096
+// bbolt uses the page size of the machine.
+var pageSize = os.Getpagesize()
 
 var seedFlag = flag.Uint64("seed", testutil.DefaultSeed, "seed of the random damage; 0 draws a fresh one")
 

@@ -29,7 +29,9 @@ func TestNamesAreSynced(t *testing.T) {
 	if err != nil {
 		testutil.SkipMissing(t, "strace")
 	}
-	path, calls := t.TempDir()+"/data", t.TempDir()+"/calls"
+	base, err := filepath.EvalSymlinks(t.TempDir()) // strace shows the resolved path of a descriptor.
+	must(t, err)
+	path, calls := base+"/data", base+"/calls"
 	child := exec.CommandContext(t.Context(), strace, "-f", "-qq", "-y", "-s", "4096", "-e", "signal=none",
 		"-e", "trace=?rename,renameat,renameat2,?mkdir,mkdirat,fsync", "-o", calls, os.Args[0], "-test.run", "^"+t.Name()+"$")
 	child.Env = append(os.Environ(), inside+"="+path)

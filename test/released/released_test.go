@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,6 +33,7 @@ import (
 
 func TestMain(m *testing.M) {
 	raftlog.CheckIfAsked()
+	syscall.Umask(0o022) // With a umask of 0, tar would create data directories that lookupd refuses.
 	m.Run()
 }
 

@@ -37,7 +37,8 @@ func TestPortsShiftAsABlock(t *testing.T) {
 }
 
 func TestSecondDevIsRefused(t *testing.T) {
-	socket := t.TempDir() + "/control.sock"
+	t.Chdir(t.TempDir()) // The absolute path may be too long for a socket.
+	const socket = "control.sock"
 	server, err := listen(context.Background(), socket)
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,11 @@ func TestFlagsAreDocumented(t *testing.T) {
 		table += fmt.Sprintf("\n**%s**\n\n| flag | default | description |\n|---|---|---|\n", s.heading)
 		for _, name := range strings.Fields(s.common + " " + s.rest) {
 			f := cfg.flags.Lookup(name)
-			value := strings.TrimSpace(strings.Replace(f.DefValue, host, "host name", 1))
+			value := strings.TrimSpace(f.DefValue)
+			// A host name such as "lookupd" occurs in other defaults too.
+			if name == "broadcast-address" || name == "node-name" {
+				value = strings.Replace(value, host, "host name", 1)
+			}
 			if value == "false" || value == "0" {
 				value = ""
 			}

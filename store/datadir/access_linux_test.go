@@ -6,8 +6,9 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -25,11 +26,10 @@ func TestDirectoriesOfLinux(t *testing.T) {
 }
 
 func notWritable(t *testing.T) {
-	base := t.TempDir()
-	path := filepath.Join(base, "data")
+	path := filepath.Join(t.TempDir(), "data")
 	must(t, os.Mkdir(path, 0o500))
 	must(t, os.Chmod(path, 0o555))
-	asOrdinaryUser(t, base)
+	dropCapabilities(t)
 	for _, p := range []string{path, filepath.Join(path, "below")} {
 		if _, err := datadir.Open(p); !errors.Is(err, datadir.ErrNotWritable) || !errors.Is(err, store.ErrRefused) {
 			t.Errorf("%s: %v", p, err)
@@ -50,30 +50,28 @@ func onTmpfs(t *testing.T) {
 }
 
 func modeZero(t *testing.T) {
-	base := t.TempDir()
-	path := filepath.Join(base, "data")
+	path := filepath.Join(t.TempDir(), "data")
 	must(t, os.Mkdir(path, 0o700))
 	must(t, os.Chmod(path, 0))
-	asOrdinaryUser(t, base)
+	dropCapabilities(t)
 	if _, err := datadir.Open(path); !errors.Is(err, datadir.ErrNotWritable) || !strings.Contains(err.Error(), path) {
 		t.Errorf("got %v", err)
 	}
 }
 
-// asOrdinaryUser makes root's rights to files end until the test does, for the
-// goroutine that calls it; base must then be readable.
-func asOrdinaryUser(t *testing.T, base string) {
+// dropCapabilities makes file permissions apply to the calling goroutine until the test ends, even if it runs as root.
+// It keeps the user ID, because another user may be unable to enter the temporary directory.
+func dropCapabilities(t *testing.T) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		return
-	}
-	for dir := base; dir != "/" && dir != os.TempDir(); dir = filepath.Dir(dir) {
-		must(t, os.Chmod(dir, 0o755))
-	}
-	runtime.LockOSThread()
-	must(t, syscall.Setfsuid(65534))
+	runtime.LockOSThread() // Capabilities belong to a thread.
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var original [2]unix.CapUserData // The two elements are the lower and the upper 32 capabilities.
+	must(t, unix.Capget(&header, &original[0]))
+	dropped := original
+	dropped[0].Effective, dropped[1].Effective = 0, 0
+	must(t, unix.Capset(&header, &dropped[0]))
 	t.Cleanup(func() {
-		must(t, syscall.Setfsuid(0))
+		must(t, unix.Capset(&header, &original[0]))
 		runtime.UnlockOSThread()
 	})
 }
