@@ -46,9 +46,9 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	test-main test-discovery test-model test-docs test-smoke test-apidiff test-nightly nightly-e2e nightly-model \
+	test-main test-discovery test-model test-docs test-smoke test-unprivileged test-apidiff test-nightly nightly-e2e nightly-model \
 	test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
-	gate proof proof-long bench budgets compare check apidiff linters format vet lint record fuzz generate \
+	gate proof proof-long bench budgets compare check apidiff linters format vet lint vulncheck record fuzz generate \
 	image image-test deb dist package-test up down clean
 
 all: build
@@ -89,6 +89,10 @@ test-docs:
 
 test-smoke:
 	$(E2E) -short -run '$(SMOKE)'
+
+## test-unprivileged: make test as the user nobody, in a copy of the sources and with an empty build cache; needs root
+test-unprivileged:
+	.ci/unprivileged
 
 ## test-all: every Go test but those of test-kubernetes, once; some need root, Docker and what .ci/install installs
 test-all: test test-tools test-deploy test-e2e test-nightly test-faults
@@ -203,7 +207,7 @@ format: linters
 vet:
 	status=0; \
 	for module in $(MODULES); do $(GO) vet -C $$module ./... || status=1; done; \
-	GOOS=darwin GOARCH=arm64 $(GO) vet ./cmd/lookupd ./cmd/lookupctl || status=1; \
+	for module in . discovery; do GOOS=darwin GOARCH=arm64 $(GO) vet -C $$module ./... || status=1; done; \
 	exit $$status
 
 lint: linters
@@ -213,6 +217,10 @@ lint: linters
 		(cd $$module && $(GOLANGCI) run) || status=1; \
 	done; \
 	exit $$status
+
+## vulncheck: the known vulnerabilities that lookupd and lookupctl can reach, if built with this Go; downloads Go's database
+vulncheck:
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/lookupd ./cmd/lookupctl
 
 ## record: what this commit stores, for the tests of the releases after it
 record: build

@@ -1,6 +1,7 @@
 package deploy_test
 
 import (
+	"go/version"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +18,42 @@ func TestWorkflows(t *testing.T) {
 		t.Fatal(files, err)
 	}
 	actionlint.output(t, "", files...)
+}
+
+// Given go.mod, setup-go would install exactly the oldest Go that can build lookupd, which lacks all later security
+// fixes. Without check-latest, it would take any patch that the runner already has.
+func TestCIUsesTheNewestPatchOfGo(t *testing.T) {
+	type inputs struct {
+		Version     string `json:"go-version"`
+		CheckLatest bool   `json:"check-latest"`
+	}
+	type step struct {
+		Uses string
+		With inputs
+	}
+	minor := version.Lang(goVersionIn(t, "../go.mod", `(?m)^go (\S+)`))
+	want := inputs{Version: strings.TrimPrefix(minor, "go"), CheckLatest: true}
+	checked := 0
+	for _, file := range glob(t, "../.github/workflows/*.yml") {
+		var workflow struct {
+			Jobs map[string]struct{ Steps []step }
+		}
+		must(t, yaml.Unmarshal([]byte(read(t, file)), &workflow))
+		for name, job := range workflow.Jobs {
+			for _, s := range job.Steps {
+				if !strings.HasPrefix(s.Uses, "actions/setup-go@") {
+					continue
+				}
+				checked++
+				if s.With != want {
+					t.Errorf("%s, job %s: setup-go has %+v, want %+v", file, name, s.With, want)
+				}
+			}
+		}
+	}
+	if checked == 0 {
+		t.Error("no workflow uses setup-go")
+	}
 }
 
 // Dependabot updates each Go module, except those whose versions are pinned on purpose.

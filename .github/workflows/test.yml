@@ -19,14 +19,14 @@ jobs:
       matrix:
         target: >-
           ${{ fromJSON(inputs.targets ||
-          '["check", "test RACE=1", "test-tools", "test-deploy", "test-e2e", "gate", "proof"]') }}
+          '["check", "test RACE=1", "test-unprivileged", "test-tools", "test-deploy", "test-e2e", "gate", "proof"]') }}
     env: {LOOKUPD_FAULTS: require}
     steps:
       # The upgrade tests, apidiff and the linter need the commits of earlier releases.
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v7
-        with: {go-version-file: go.mod, cache-dependency-path: "**/go.sum"}
+        with: {go-version: "1.26", check-latest: true, cache-dependency-path: "**/go.sum"}
       - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
       - run: sudo --preserve-env env "PATH=$PATH" make -k ${{ matrix.target }}
