@@ -18,7 +18,7 @@ func DropPackets(listener *net.TCPListener) error {
 	}
 	var optionErr error
 	err = raw.Control(func(fd uintptr) {
-		// No packet arrives with the highest TTL. Unlike a socket filter, this option needs no privileges.
+		// Packets arrive with a lower TTL. Unlike a socket filter, this option needs no privileges.
 		optionErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MINTTL, 255)
 	})
 	return errors.Join(err, optionErr)
