@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/overlay"
 	"github.com/lookupd/lookupd/test/proof/disk"
@@ -72,7 +73,7 @@ func (p *part) done(counts map[string]int, violations []string, err error) error
 // a failure sets LOOKUPD_FAULTS=require.
 func notRun(kind string, why error) error {
 	fmt.Printf("NOT RUN %s: %v\n", kind, why)
-	if os.Getenv("LOOKUPD_FAULTS") == "require" {
+	if os.Getenv(testutil.FaultsEnv) == "require" {
 		return fmt.Errorf("NOT RUN %s: %w", kind, why)
 	}
 	return nil
