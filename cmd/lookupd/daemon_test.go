@@ -216,6 +216,23 @@ func TestRefusedDataDirectoryLogsTheNextStep(t *testing.T) {
 	}
 }
 
+func TestDirectoryOfAnotherProgramIsRefusedWithoutAdviceToResetIt(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/state", []byte("precious"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	code := run([]string{
+		"-data-path", dir, "-tcp-address=127.0.0.1:0", "-http-address=127.0.0.1:0",
+		"-peer-address=127.0.0.1:0", "-gossip-address=127.0.0.1:0",
+	}, nil, io.Discard, &out)
+	if text := out.String(); code != exitRefused || !strings.Contains(text, "a directory that only lookupd uses") ||
+		strings.Contains(text, "lookupctl reset") {
+		t.Errorf("exit code %d: %s", code, text)
+	}
+}
+
 func TestOldDataLayoutIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/store/datadir"
 	"github.com/lookupd/lookupd/store/raftlog"
 )
@@ -68,4 +70,31 @@ func TestResetAfterACrash(t *testing.T) {
 	_, err := datadir.Reset(path)
 	must(t, err)
 	mustStart(t, openDir(t, path))
+}
+
+// A container platform gives a volume to root, and only its group to lookupd.
+func TestResetAsRootLeavesTheLockFileToLookupdsUser(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		testutil.SkipMissing(t, "root, to give files to another user")
+	}
+	const user = 12345
+	for name, test := range map[string]struct {
+		dirOwner int
+		hasLock  bool
+	}{"a volume of root": {0, true}, "a directory without the file": {user, false}} {
+		dir := t.TempDir()
+		must(t, os.Chown(dir, test.dirOwner, user))
+		must(t, os.Chown(putFile(t, dir, "node.json", "{}"), user, user))
+		if test.hasLock {
+			must(t, os.Chown(putFile(t, dir, "LOCK", ""), user, user))
+		}
+		_, err := datadir.Reset(dir)
+		must(t, err)
+		var lock syscall.Stat_t
+		must(t, syscall.Stat(filepath.Join(dir, "LOCK"), &lock))
+		if lock.Uid != user {
+			t.Errorf("%s: the lock file belongs to user %d", name, lock.Uid)
+		}
+	}
 }

@@ -96,6 +96,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 // makes room before it finds the disk full.
 func TestLeftoverFillsTheDisk(t *testing.T) {
 	path := smallDisk(t)
+	must(t, openDir(t, path).Close())
 	leftover := create(t, filepath.Join(path, "raft", "snapshots", "1-70-1.tmp", "state.bin"))
 	fillDisk(t, leftover)
 	must(t, leftover.Close())
