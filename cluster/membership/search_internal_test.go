@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -91,6 +92,41 @@ func TestSinglePeerRecognizesItselfBehindAService(t *testing.T) {
 	}
 	if creates(g.Addr(), forward(t, other.Addr())) {
 		t.Error("it creates a cluster although the Service leads to another peer")
+	}
+}
+
+// The announcement of a new cluster travels by UDP, which a firewall or an address of the wrong family can drop.
+func TestNewPeerLearnsOfANewClusterWithoutUDP(t *testing.T) {
+	t.Parallel()
+	var cluster atomic.Value
+	cluster.Store("")
+	openWithoutUDP := func(self func() Member, join ...string) *Gossip {
+		address := testutil.FreeAddress(t)
+		g, err := Open(Config{
+			Address: address, Advertise: forward(t, address), Join: join, Book: &AddressBook{},
+			Self: self, Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = g.Close() })
+		return g
+	}
+	founder := openWithoutUDP(func() Member {
+		return Member{ID: "a-00000001", Address: "127.0.0.1:4162", ClusterID: cluster.Load().(string)}
+	})
+	other := openWithoutUDP(func() Member { return Member{ID: "b-00000002", Address: "127.0.0.1:4162"} }, founder.Addr())
+	other.dialSeeds(t.Context())
+	if _, found := other.Find("a-00000001"); !found {
+		t.Fatal("the new peers have not met")
+	}
+
+	cluster.Store("founded")
+	founder.Announce()
+	other.dialSeeds(t.Context())
+	other.dialSeeds(t.Context()) // The first exchange shows the cluster, and the second admits it.
+	if m, _ := other.Find("a-00000001"); m.ClusterID != "founded" {
+		t.Errorf("the other peer knows the founder as %+v", m)
 	}
 }
 
