@@ -3,7 +3,10 @@ package cluster
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
@@ -26,4 +29,35 @@ func TestRestartedPeerIsAnOldCopyOnlyIfItLacksCommittedEntries(t *testing.T) {
 		}
 		must(t, restarted.Close())
 	}
+}
+
+// Gossip recovers later than the peer port, so the time of an outage must not count.
+func TestTimeWithoutGossipCountsOnlyWhileThePeerKeepsResponding(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &peerClient{gossip: &membership.Gossip{}} // This gossip sees nobody.
+		respondFor := func(d time.Duration) {
+			p.recordContact(peerB)
+			for range d / time.Second {
+				time.Sleep(time.Second)
+				p.recordContact(peerB)
+			}
+		}
+		expect := func(when string, want time.Duration) {
+			t.Helper()
+			reported := p.contacts.list("a", map[registry.NodeID]bool{peerB: true})[1]
+			if reported.NoGossipMS != want.Milliseconds() {
+				t.Errorf("%s: %+v, want %v without gossip", when, reported, want)
+			}
+		}
+		respondFor(2 * time.Minute)
+		expect("while it responds", 2*time.Minute)
+		time.Sleep(time.Minute)
+		expect("during an outage", 0)
+		respondFor(5 * time.Second)
+		expect("after the outage", 5*time.Second)
+		time.Sleep(time.Second)
+		p.contacts.record(peerB, true)
+		expect("once gossip sees it", 0)
+	})
 }
