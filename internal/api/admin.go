@@ -19,8 +19,10 @@ type AutopilotServer struct {
 	Status     string          `json:"status"`      // Whether gossip considers the peer alive.
 	Role       Role            `json:"role"`        // Role of the peer in Raft.
 	NeverVotes bool            `json:"never_votes"` // True if the peer was started with -non-voter.
-	Healthy    bool            `json:"healthy"`     // True if alive, in contact with the leader and not lagging.
-	StableMS   int64           `json:"stable_ms"`   // Milliseconds since `healthy` last changed.
+	// True if the peer is alive, served at the leader's latest check, and does not lag.
+	Healthy bool `json:"healthy"`
+	// Milliseconds since this leader first checked the peer. It does not restart when `healthy` changes.
+	StableMS int64 `json:"stable_ms"`
 	// Milliseconds since the peer's last contact with the leader, or -1 if it has had none.
 	LastContactMS int64  `json:"last_contact_ms"`
 	LastTerm      uint64 `json:"last_term"`  // Raft term of the peer's last log entry.
@@ -36,7 +38,7 @@ type AutopilotSettings struct {
 	MaxTrailingLogs uint64 `json:"max_trailing_logs"`
 	// Cleanup never leaves fewer voters than this. It is the leader's -bootstrap-expect.
 	MinQuorum int `json:"min_quorum"`
-	// Milliseconds for which a new peer must be healthy before it becomes a voter.
+	// A new peer becomes a voter if it is healthy and its `stable_ms` has reached this many milliseconds.
 	ServerStabilizationMS int64 `json:"server_stabilization_ms"`
 }
 
