@@ -65,10 +65,10 @@ func TestStaleLookupIsMarked(t *testing.T) {
 
 func TestOnlyYesConfirms(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]int{"y\n": 2, "YES\n": 2, "n\n": 1, "\n": 1, "": 1, "yep\n": 1} {
+	for text, want := range map[string]int{"y\n": 3, "YES\n": 3, "n\n": 1, "\n": 1, "": 1, "yep\n": 1} {
 		p := newClusterPeer(t)
 		code, _, stderr := callAtTerminal(t, text, "peer", "remove", "c", "-a", p.address)
-		if n := len(p.changes()); n != want || (code == 0) != (want == 2) ||
+		if n := len(p.changes()); n != want || (code == 0) != (want == 3) ||
 			!strings.Contains(stderr, "Remove c (c-00000003)? [y/N]") {
 			t.Errorf("%q: exit code %d after %d requests: %s", text, code, n, stderr)
 		}

@@ -63,14 +63,30 @@ func TestPromptIsRepeatedIfItsFactsChange(t *testing.T) {
 	}
 }
 
+func TestRemovalAsksAgainOnlyIfTheToleranceHasFallen(t *testing.T) {
+	t.Parallel()
+	for canLose, asksAgain := range map[int]bool{0: true, 1: false, 2: false} {
+		p, shown, current := newClusterPeer(t), removal(), removal()
+		shown.After.CanLose, current.After.CanLose = 1, canLose
+		p.responses["DELETE /v1/peers/c?dry_run=true"] = shown
+		_, stderr := callSlowly(t, p, []string{"peer", "remove", "c"}, "DELETE /v1/peers/c-00000003?dry_run=true", current)
+		asked := strings.Count(stderr, "[y/N]") == 2
+		removed := slices.Contains(p.changes(), "DELETE /v1/peers/c-00000003")
+		if asked != asksAgain || removed == asksAgain {
+			t.Errorf("the tolerance went from 1 to %d: sent %q: %s", canLose, p.changes(), stderr)
+		}
+	}
+}
+
 func TestForcedRemovalRisksOnlyTheQuorumThatItShowed(t *testing.T) {
 	t.Parallel()
 	for hasQuorum, want := range map[bool]string{true: "", false: "?force=true"} {
 		p, plan := newClusterPeer(t), removal()
 		plan.HasQuorum = hasQuorum
 		p.responses["DELETE /v1/peers/c?dry_run=true&force=true"] = plan
+		p.responses["DELETE /v1/peers/c-00000003?dry_run=true&force=true"] = plan
 		callAtTerminal(t, "y\n", "peer", "remove", "c", "--force", "-a", p.address)
-		if got := p.changes(); len(got) != 2 || got[1] != "DELETE /v1/peers/c-00000003"+want {
+		if got := p.changes(); len(got) != 3 || got[2] != "DELETE /v1/peers/c-00000003"+want {
 			t.Errorf("the plan has a quorum: %v; sent %q", hasQuorum, got)
 		}
 	}

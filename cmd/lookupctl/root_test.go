@@ -109,6 +109,7 @@ func newClusterPeer(t *testing.T) *fakePeer {
 		"GET /v1/status":                             degraded(),
 		"GET /v1/status?consistency=stale":           degraded(),
 		"DELETE /v1/peers/c?dry_run=true":            removal(),
+		"DELETE /v1/peers/c-00000003?dry_run=true":   removal(),
 		"DELETE /v1/peers/c-00000003":                done,
 		"DELETE /v1/peers/b?dry_run=true":            http.StatusConflict,
 		"DELETE /v1/peers/b?dry_run=true&force=true": removal(),
