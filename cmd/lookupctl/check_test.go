@@ -136,6 +136,40 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 
 // TestPrometheusGetsEachSeriesOnce: of several findings of one rule and subject it
 // is the worst.
+// NRPE shows only the standard output of a plugin.
+func TestNagiosGetsOneStatusLineUnlessQuiet(t *testing.T) {
+	t.Parallel()
+	down := testutil.FreeAddress(t)
+	ready := peer(t, http.StatusOK, map[string]any{"/readyz?exclude=quorum": "ready"})
+	warning := peer(t, http.StatusOK, map[string]any{"/v1/check": checked(api.LevelWarn), "/v1/status": api.Status{}})
+	for _, test := range []struct {
+		args, address string
+		code          int
+		want          string // The only line of the output contains this. If it is empty, so is the output.
+	}{
+		{"--format nagios", down, 3, "UNKNOWN"},
+		{"--format nagios --local", down, 2, "CRITICAL"},
+		{"--bogus --format nagios", down, 3, "UNKNOWN"},
+		{"--expect x -format=nagios", down, 3, "UNKNOWN"},
+		{"--format nagios --quiet", down, 3, ""},
+		{"--format nagios --local -q", down, 2, ""},
+		{"--format nagios --bogus -q", down, 3, ""},
+		{"--format prometheus", down, 3, ""},
+		{"--local", down, 2, ""},
+		{"--format nagios --local", ready, 0, "ready"},
+	} {
+		code, out, stderr := call(t, nil, strings.Fields("check -a "+test.address+" "+test.args)...)
+		hasOneLine := strings.Count(out, "\n") == 1 && strings.Contains(out, test.want)
+		if code != test.code || test.want == "" && out != "" || test.want != "" && !hasOneLine {
+			t.Errorf("%s: exit code %d, stdout %q, stderr %q", test.args, code, out, stderr)
+		}
+	}
+	code, out, _ := call(t, nil, "check", "--format=nagios", "--probe=false", "-a", warning)
+	if code != 1 || strings.Contains(out, "UNKNOWN") {
+		t.Errorf("a check with a result: exit code %d, stdout %q", code, out)
+	}
+}
+
 func TestPrometheusGetsEachSeriesOnce(t *testing.T) {
 	t.Parallel()
 	document := api.Check{Status: "Degraded."}
