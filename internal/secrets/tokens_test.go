@@ -10,6 +10,16 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
+func TestTokenMayBeginWithANumberSign(t *testing.T) {
+	t.Parallel()
+	const token = "#123456789abcdef"
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte(token+"\n"))
+	if got, err := secrets.ReadTokens(path, 1); err != nil || len(got) != 1 || string(got[0]) != token {
+		t.Errorf("ReadTokens() = %q, %v", got, err)
+	}
+}
+
 func TestTokenFileIsRefusedUnlessAllTokensAreValid(t *testing.T) {
 	t.Parallel()
 	const token, limit = "0123456789abcd!~", 2
