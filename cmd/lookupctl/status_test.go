@@ -165,6 +165,23 @@ func TestStatusSuggestsRemovalOnlyWithAQuorum(t *testing.T) {
 	}
 }
 
+func TestStatusAdvisesNoRestartOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		peer api.PeerStatus
+		want string
+	}{
+		"low":                         {api.PeerStatus{DiskLow: new(true)}, "-> free space"},
+		"full, with -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), Error: "its disk is full"}, "-> free space"},
+		"with enough space":           {api.PeerStatus{DiskLow: new(false)}, "-> restart it"},
+	} {
+		test.peer.Health = api.HealthStuck
+		if step := nextStep(test.peer, degraded()); !strings.HasPrefix(step, test.want) {
+			t.Errorf("%s: %s", name, step)
+		}
+	}
+}
+
 func TestStatusPrefersAPeerWithAQuorum(t *testing.T) {
 	t.Parallel()
 	serve := func(state api.State) string {

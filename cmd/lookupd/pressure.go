@@ -155,7 +155,7 @@ func (p *pressure) measureDisk(stateSize int64) {
 		return
 	}
 	if low {
-		p.log.Warn("low disk space: rejecting new topics and channels; free some space, or lower -min-free-disk",
+		p.log.Warn("low disk space: rejecting new topics and channels; free some space before any restart",
 			"path", p.dataPath, "free", values.Bytes(free).String(), "min-free-disk", threshold.String())
 	} else {
 		p.log.Info("enough free disk space again: accepting new topics and channels", "free", values.Bytes(free).String())

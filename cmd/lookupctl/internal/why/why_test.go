@@ -364,6 +364,17 @@ func TestBurstBeforeSecondSampleIsInconclusive(t *testing.T) {
 	}
 }
 
+// A running nsqd reports the new name of its host over HTTP, but keeps the old one in its registration.
+func TestAdviceForAWrongAddressNamesARenamedHost(t *testing.T) {
+	t.Parallel()
+	nsqd := sampled("a:1", consumed(0, 0), consumed(0, 0))
+	nsqd.IsOther = true
+	findings := why.Diagnose(why.Evidence{NSQDs: []why.NSQD{nsqd}}).Findings
+	if len(findings) == 0 || !strings.Contains(findings[0].Next, "If its host was renamed, restart it") {
+		t.Errorf("got %+v", findings)
+	}
+}
+
 func TestWhyQuotesAddressesInCommands(t *testing.T) {
 	t.Parallel()
 	paused, drained := nsqstats.Channel{Paused: true}, sampled("$(IP):1", consumed(1, 0), consumed(1, 0))
