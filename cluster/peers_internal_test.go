@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/registry"
@@ -34,20 +33,22 @@ func TestRestartedPeerIsAnOldCopyOnlyIfItLacksCommittedEntries(t *testing.T) {
 // Gossip recovers later than the peer port, so the time of an outage must not count.
 func TestTimeWithoutGossipCountsOnlyWhileThePeerKeepsResponding(t *testing.T) {
 	t.Parallel()
+	n := newIdleNode(t, 3, 0) // Its gossip sees only itself.
 	synctest.Test(t, func(t *testing.T) {
-		p := &peerClient{gossip: &membership.Gossip{}} // This gossip sees nobody.
+		p := &peerClient{gossip: n.gossip}
 		respondFor := func(d time.Duration) {
 			p.recordContact(peerB)
 			for range d / time.Second {
 				time.Sleep(time.Second)
 				p.recordContact(peerB)
+				p.recordContact(n.ID())
 			}
 		}
 		expect := func(when string, want time.Duration) {
 			t.Helper()
-			reported := p.contacts.list("a", map[registry.NodeID]bool{peerB: true})[1]
-			if reported.NoGossipMS != want.Milliseconds() {
-				t.Errorf("%s: %+v, want %v without gossip", when, reported, want)
+			got := p.contacts.list(peerC, map[registry.NodeID]bool{n.ID(): true, peerB: true})
+			if seen, lost := got[0], got[1]; seen.NoGossipMS != 0 || lost.NoGossipMS != want.Milliseconds() {
+				t.Errorf("%s: %+v, want only %s without gossip, for %v", when, got, peerB, want)
 			}
 		}
 		respondFor(2 * time.Minute)
