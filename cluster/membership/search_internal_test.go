@@ -115,7 +115,9 @@ func TestNewPeerLearnsOfANewClusterWithoutUDP(t *testing.T) {
 	founder := openWithoutUDP(func() Member {
 		return Member{ID: "a-00000001", Address: "127.0.0.1:4162", ClusterID: cluster.Load().(string)}
 	})
-	other := openWithoutUDP(func() Member { return Member{ID: "b-00000002", Address: "127.0.0.1:4162"} }, founder.Addr())
+	other := openWithoutUDP(func() Member {
+		return Member{ID: "b-00000002", Address: "127.0.0.1:4162"}
+	}, founder.Addr())
 	other.dialSeeds(t.Context())
 	if _, found := other.Find("a-00000001"); !found {
 		t.Fatal("the new peers have not met")

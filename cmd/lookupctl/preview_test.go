@@ -69,7 +69,8 @@ func TestRemovalAsksAgainOnlyIfTheToleranceHasFallen(t *testing.T) {
 		p, shown, current := newClusterPeer(t), removal(), removal()
 		shown.After.CanLose, current.After.CanLose = 1, canLose
 		p.responses["DELETE /v1/peers/c?dry_run=true"] = shown
-		_, stderr := callSlowly(t, p, []string{"peer", "remove", "c"}, "DELETE /v1/peers/c-00000003?dry_run=true", current)
+		const secondDryRun = "DELETE /v1/peers/c-00000003?dry_run=true"
+		_, stderr := callSlowly(t, p, []string{"peer", "remove", "c"}, secondDryRun, current)
 		asked := strings.Count(stderr, "[y/N]") == 2
 		removed := slices.Contains(p.changes(), "DELETE /v1/peers/c-00000003")
 		if asked != asksAgain || removed == asksAgain {

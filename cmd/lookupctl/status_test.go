@@ -171,9 +171,9 @@ func TestStatusAdvisesNoRestartOnAFullDisk(t *testing.T) {
 		peer api.PeerStatus
 		want string
 	}{
-		"low":                         {api.PeerStatus{DiskLow: new(true)}, "-> free space"},
-		"full, with -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), Error: "its disk is full"}, "-> free space"},
-		"with enough space":           {api.PeerStatus{DiskLow: new(false)}, "-> restart it"},
+		"low":                    {api.PeerStatus{DiskLow: new(true)}, "-> free space"},
+		"full, -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), Error: "its disk is full"}, "-> free space"},
+		"with enough space":      {api.PeerStatus{DiskLow: new(false)}, "-> restart it"},
 	} {
 		test.peer.Health = api.HealthStuck
 		if step := nextStep(test.peer, degraded()); !strings.HasPrefix(step, test.want) {

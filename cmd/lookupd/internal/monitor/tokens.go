@@ -26,7 +26,7 @@ func (t *TokenComments) Poll() {
 	for flag, path := range t.paths {
 		lines := secrets.CommentLines(path)
 		if len(lines) > 0 && !slices.Equal(lines, t.reported[flag]) {
-			t.log.Warn("token files have no comments: delete each line that begins with #, unless it should give access",
+			t.log.Warn("token files have no comments: a line that begins with # gives access until you delete it",
 				"setting", flag, "lines", lines)
 		}
 		t.reported[flag] = lines
