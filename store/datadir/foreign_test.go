@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -72,4 +73,12 @@ func TestPartlyWipedDirectoryIsNotForeign(t *testing.T) {
 			t.Errorf("with %s: %v", evidence, err)
 		}
 	}
+}
+
+func TestAddressesOfAWipedPeerAreNotForeign(t *testing.T) {
+	t.Parallel()
+	d := openDir(t, t.TempDir())
+	must(t, d.SaveAddresses(map[registry.NodeID]datadir.PeerAddress{"b-00000002": {Peer: "b:4162"}}))
+	must(t, errors.Join(d.Close(), os.Remove(d.Path("LOCK"))))
+	mustStart(t, openDir(t, d.Path()))
 }
