@@ -36,7 +36,14 @@ type recorder struct {
 	refused string   // refused is the request that fails.
 	// misrouted is the request that succeeds without an effect, because it has reached another nsqd.
 	misrouted string
+	rejected  string // rejected is the step that the registry commits without an effect.
+	lags      bool   // lags is set if this peer does not apply what it has committed.
 	trace     []string
+	steps     []registry.AdvanceRepair
+
+	// then is called once trace has the words of after.
+	after string
+	then  func()
 }
 
 func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
@@ -97,7 +104,11 @@ func (r *recorder) want(t *testing.T, want string) {
 }
 
 func (r *recorder) request(name string) error {
-	if r.trace = append(r.trace, name); name == r.refused {
+	r.trace = append(r.trace, name)
+	if strings.Join(r.trace, " ") == r.after {
+		defer r.then()
+	}
+	if name == r.refused {
 		return errRefused
 	}
 	return nil
@@ -107,16 +118,27 @@ func (r *recorder) Write(line []byte) (int, error) {
 	return len(line), r.request(strings.TrimPrefix(strings.Fields(string(line))[1], "level="))
 }
 
-func (r *recorder) WaitApplied(context.Context, uint64) error   { return nil }
+func (r *recorder) WaitApplied(_ context.Context, index uint64) error {
+	if r.lags && index > 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
 func (r *recorder) ReadBarrier(context.Context) (uint64, error) { return 0, r.request("barrier") }
 
 func (r *recorder) Propose(_ context.Context, commands ...registry.Command) ([]registry.Result, uint64, error) {
 	var err error
+	result := registry.ResultChanged
 	for _, command := range commands {
 		step, _ := command.(registry.AdvanceRepair)
+		r.steps = append(r.steps, step)
 		err = r.request(stepNames[step.Step])
+		if stepNames[step.Step] == r.rejected {
+			result = registry.ResultUnchanged
+		}
 	}
-	return []registry.Result{registry.ResultChanged}, 0, err
+	return []registry.Result{result}, uint64(len(r.steps)), err
 }
 
 func (r *recorder) Locate(context.Context, nsqapi.Query) (nsqapi.Target, error) {
@@ -127,7 +149,13 @@ func (r *recorder) Locate(context.Context, nsqapi.Query) (nsqapi.Target, error) 
 	return target, r.request("locate")
 }
 
-func (r *recorder) Topic(context.Context, nsqapi.Target, string) (topic nsqstats.Topic, found bool, err error) {
+func (r *recorder) Topic(ctx context.Context, _ nsqapi.Target, _ string) (topic nsqstats.Topic, found bool, _ error) {
+	if err := ctx.Err(); err != nil {
+		return nsqstats.Topic{}, false, err
+	}
+	if r.refused == "read" {
+		return nsqstats.Topic{}, false, r.request("read")
+	}
 	for _, word := range r.topic {
 		if word == "paused" {
 			topic.Paused = true
@@ -138,7 +166,10 @@ func (r *recorder) Topic(context.Context, nsqapi.Target, string) (topic nsqstats
 	return topic, !slices.Contains(r.topic, "gone"), r.request("read")
 }
 
-func (r *recorder) SetPaused(_ context.Context, _ nsqapi.Target, _ string, paused bool) error {
+func (r *recorder) SetPaused(ctx context.Context, _ nsqapi.Target, _ string, paused bool) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if !paused {
 		if r.misrouted != "unpause" {
 			r.topic = slices.DeleteFunc(r.topic, func(word string) bool { return word == "paused" })
@@ -149,7 +180,10 @@ func (r *recorder) SetPaused(_ context.Context, _ nsqapi.Target, _ string, pause
 	return r.request("pause")
 }
 
-func (r *recorder) CreateChannel(_ context.Context, _ nsqapi.Target, name registry.Name) error {
+func (r *recorder) CreateChannel(ctx context.Context, _ nsqapi.Target, name registry.Name) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	request := "+" + name.Channel
 	if request != r.refused && request != r.misrouted {
 		r.topic = append(r.topic, name.Channel)

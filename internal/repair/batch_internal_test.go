@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -121,4 +122,42 @@ func TestSlowScansAreSpreadOut(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPauseMayFollowOnlyAUniqueHostname(t *testing.T) {
+	namesake, nameless := theNSQD, theNSQD
+	namesake.BroadcastAddress, nameless.Hostname = "n.2", ""
+	for nsqd, want := range map[registry.ProducerInfo]bool{theNSQD: true, namesake: false, nameless: false} {
+		record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+			j := job{task: store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: nsqd}}}
+			r.c.runBatch(t.Context(), nsqd, []*attempt{j.start(r.c.Duty, false)})
+			if intent := r.steps[0]; intent.Step != registry.RepairPause || intent.Movable != want {
+				t.Errorf("the first step for %+v is %+v, want an intent with Movable %v", nsqd, intent, want)
+			}
+		})
+	}
+}
+
+// The state of an earlier term may lack the previous leader's intent, whose pause would then pass for an operator's.
+func TestScanWaitsForAnEntryOfItsOwnTerm(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		r.c.Term, r.c.jobs = 2, map[key]*job{}
+		r.c.scan()
+		if len(r.c.jobs) > 0 {
+			t.Errorf("the jobs are %v, want none", r.c.jobs)
+		}
+	})
+}
+
+func TestOverdueRepairsBeyondOneProposalAreListedToo(t *testing.T) {
+	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		r.c.jobs = map[key]*job{}
+		for i := range MaxProposal + 1 {
+			r.c.jobs[key{topic: strconv.Itoa(i)}] = &job{task: store.RepairTask{Repair: registry.Repair{Hidden: true}}}
+		}
+		r.c.listOverdue(t.Context())
+		if len(r.steps) != len(r.c.jobs) {
+			t.Errorf("%d of %d repairs were listed", len(r.steps), len(r.c.jobs))
+		}
+	})
 }

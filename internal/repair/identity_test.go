@@ -125,3 +125,24 @@ func TestSlowCommitDoesNotPauseTheHostThatTookTheAddress(t *testing.T) {
 		time.Sleep(time.Minute)
 	})
 }
+
+func TestFollowingADepartedNSQDIsRetriedOnlyAtItsNewAddress(t *testing.T) {
+	run(t, func(w *world) {
+		w.failAt("create", fault{after: func(w *world) { w.nsqds["a.1"].stopLocked() }})
+		n := w.startNSQD("a.1", "t", "u")
+		time.Sleep(6 * time.Minute)
+		isFirst := true
+		w.setFaults(func(r request) fault {
+			if r.host == "a.1" {
+				t.Errorf("the old address has got a %s request", r.kind)
+			}
+			f := fault{drop: isFirst && r.kind == "locate"}
+			isFirst = isFirst && !f.drop
+			return f
+		})
+		w.do(func() { n.host, w.nsqds["a.2"] = "a.2", n; n.startLocked() })
+		time.Sleep(time.Minute)
+		n.wantBacklog("t", allChannels...)
+		n.wantBacklog("u", allChannels...)
+	})
+}

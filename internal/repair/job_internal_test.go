@@ -125,3 +125,50 @@ func TestOnlyANewRequestRestartsTheTimeForWhichAnNSQDIsHidden(t *testing.T) {
 		})
 	}
 }
+
+func TestJobForgetsWhatItLearnedAboutAnotherHost(t *testing.T) {
+	var j job
+	task := store.RepairTask{Repair: registry.Repair{NSQD: theNSQD, Pausing: true}}
+	j.update(task, 1)
+	if !j.progress.pauseMayArrive {
+		t.Error("a new leader does not expect the pause request of the previous one")
+	}
+	j.progress = progress{createErrors: maxCreateErrors, created: true}
+	task.NSQD.Hostname = "other"
+	j.update(task, 2)
+	if want := (progress{pauseMayArrive: true}); j.progress != want {
+		t.Errorf("the progress is %+v, want %+v", j.progress, want)
+	}
+}
+
+func TestHostsThatHadOneIDHaveSeparateJobs(t *testing.T) {
+	current := store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: theNSQD}}
+	first, second := current, current
+	first.Displaced, second.Displaced, second.NSQD.Hostname = true, true, "other"
+	if keys := map[key]bool{keyOf(current): true, keyOf(first): true, keyOf(second): true}; len(keys) != 3 {
+		t.Errorf("three tasks have the keys %v", keys)
+	}
+}
+
+func TestWhenAnNSQDHasDeparted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var j job
+		for i, step := range []struct {
+			repair registry.Repair
+			wait   time.Duration
+			want   bool
+		}{
+			{wait: 5*time.Minute - 1},
+			{wait: 1, want: true},
+			{repair: registry.Repair{Connected: true}, wait: time.Hour},
+			{wait: 5*time.Minute - 1},
+			{repair: registry.Repair{Displaced: true}, want: true},
+		} {
+			j.update(store.RepairTask{Repair: step.repair}, uint64(i))
+			time.Sleep(step.wait)
+			if got := j.hasDeparted(); got != step.want {
+				t.Errorf("step %d: got %v", i, got)
+			}
+		}
+	})
+}

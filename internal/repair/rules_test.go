@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -276,4 +277,17 @@ func TestWhenTheLeaderFirstContactsAnNSQD(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A peer that stops exits once Run has returned.
+func TestRunReturnsOnlyAfterItHasUndoneItsPause(t *testing.T) {
+	run(t, func(w *world) {
+		w.failAt("pause", fault{after: func(w *world) { w.deposeLocked(false) }})
+		n := w.startNSQD("n", "t")
+		time.Sleep(250 * time.Millisecond)
+		testutil.Await(w.t, w.tasks.Wait, "the return of Run")
+		n.wantBacklog("t", allChannels...)
+		w.do(w.electLocked)
+		time.Sleep(time.Minute)
+	})
 }
