@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
@@ -73,6 +74,59 @@ func TestUnusedPagesEndBetweenTopics(t *testing.T) {
 	}
 	if want := []string{"b/c", "b/", "b1/c", "b1/", "end", "b2/c", "b2/", "end"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPruneDeletesOnlySelectedNamesThatWereNotUsedSinceTheListing(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RetirementFormat, Release: "test"},
+		registry.CreateChannel{Topic: "t", Channel: "selected"}, registry.CreateChannel{Topic: "t", Channel: "other"},
+		registry.CreateTopic{Topic: "used"}, registry.CreateTopic{Topic: "unused"})
+	var page api.UnusedPage
+	p.get(t, api.PathUnused, &page)
+	p.visit(1, "n", "used")
+
+	names := []api.Name{{Topic: "used"}, {Topic: "t", Channel: "selected"}, {Topic: "unused"}}
+	body, _ := json.Marshal(api.Selection{Names: names, ListedAt: page.Index})
+	var outcome api.Outcome
+	if err := json.Unmarshal([]byte(p.post(api.PathPrune, string(body)).body), &outcome); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(outcome.Skipped, names[:1]) || !slices.Equal(outcome.Changed, names[1:]) {
+		t.Errorf("got %+v, want only the used topic to be skipped", outcome)
+	}
+	var rest api.UnusedPage
+	p.get(t, api.PathUnused, &rest)
+	var left []string
+	for _, n := range rest.Names {
+		left = append(left, n.Topic+"/"+n.Channel)
+	}
+	if want := []string{"t/other", "t/", "used/"}; !slices.Equal(left, want) {
+		t.Errorf("%q are left, want %q", left, want)
+	}
+}
+
+// With an age that counted from 1970, prune --older-than would delete a name that was in use a moment ago.
+func TestListedAgeIsUnknownOrCountsFromTheDeparture(t *testing.T) {
+	t.Parallel()
+	p := serveOne(t)
+	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
+	p.visit(1, "n", "undated")
+	p.cluster.at = p.clock.start.Add(-time.Hour).UnixMilli()
+	p.visit(2, "n", "dated")
+
+	var unused api.UnusedPage
+	var leftovers api.LeftoversPage
+	p.get(t, api.PathUnused, &unused)
+	p.get(t, api.PathLeftovers, &leftovers)
+	for _, dated := range []*int64{unused.Names[0].AgeMS, leftovers.Leftovers[0].AgeMS} {
+		if dated == nil || *dated/time.Second.Milliseconds() != 3600 {
+			t.Errorf("got %+v and %+v, want the age of an hour", unused, leftovers)
+		}
+	}
+	if unused.Names[1].AgeMS != nil || leftovers.Leftovers[1].AgeMS != nil {
+		t.Errorf("got %+v and %+v, want no age without a time", unused, leftovers)
 	}
 }
 

@@ -26,7 +26,8 @@ import (
 // fakeCluster is consensus without raft: one log, applied to each peer's real
 // state in the caller's goroutine.
 type fakeCluster struct {
-	t testing.TB
+	t  testing.TB
+	at int64 // at is the time of the next log entries in Unix milliseconds, or 0 if they have none.
 
 	mu      sync.Mutex
 	log     []*raft.Log
@@ -89,7 +90,7 @@ func (c *fakeCluster) propose(origin registry.NodeID, commands ...registry.Comma
 	c.number++
 	format, _ := c.peers[0].fsm.Format()
 	data, err := fsm.EncodeBatch(fsm.Batch{
-		Format: format, Origin: origin, Epoch: 1, Number: c.number, Commands: commands,
+		Format: format, Origin: origin, Epoch: 1, Number: c.number, At: c.at, Commands: commands,
 	})
 	if err != nil {
 		c.t.Fatal(err)

@@ -129,7 +129,15 @@ func TestResumedTopicWantsWhatItWantedBefore(t *testing.T) {
 		leave, back = closing(nodeA, 1, "p1"), onHost("p1", "a", 10)
 		deleteOwn   = unregister(nodeA, 1, "p1", "t", "own")
 		resume      = stepOn("a", registry.RepairResume, "")
+		restarted   = onHost("p1", "a", 20)
 	)
+	// The leader has decided on this step three entries before the previous one.
+	lateResume := func(c *store.Change) registry.Result {
+		index, _ := c.Applied()
+		return c.AdvanceRepair(registry.AdvanceRepair{
+			Topic: "t", Producer: id("p1"), Hostname: "a", Index: index - 4, Step: registry.RepairResume,
+		})
+	}
 	for name, tt := range map[string]struct {
 		ops  []op
 		want string
@@ -148,6 +156,10 @@ func TestResumedTopicWantsWhatItWantedBefore(t *testing.T) {
 			[]op{bare, other, leave, back, bare, unregister(nodeA, 1, "p1", "t", ""), bare, resume}, "c",
 		},
 		"forgotten": {[]op{bare, other, leave, forget(0), back, bare, resume}, "c"},
+		"restarted, then reconnected": {
+			[]op{bare, other, leave, restarted, bare, leave, restarted, bare, resume}, "c",
+		},
+		"restarted before the step": {[]op{bare, other, leave, back, bare, leave, restarted, bare, lateResume}, "c"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -213,5 +225,60 @@ func TestLeftoverIsAsOldAsTheDeparture(t *testing.T) {
 		w.must(tt.ops...)
 		expect(t, name, query(w, (*store.View).Leftovers),
 			[]registry.Leftover{{Topic: "t", NSQD: id("p1"), Gap: true, Pause: true, LeftAt: tt.want}})
+	}
+}
+
+// If prune forgot which channels were deleted on a running nsqd, a repair would create them again.
+func TestOnlyADepartedNSQDHasLeftovers(t *testing.T) {
+	w := newWorld(t)
+	w.at = 1000
+	w.must(raiseTo(store.IdentityFormat), onHost("p1", "a", 10), register(nodeA, 1, "p1", "t", "kept"))
+	for _, channel := range []string{"c", "d"} {
+		w.must(register(nodeA, 1, "p1", "t", channel), unregister(nodeA, 1, "p1", "t", channel), confirmOptOuts)
+	}
+	w.must(createChannel("u", "c"), registerAndRepair(nodeA, 1, "p1", "u"), advance(registry.RepairFill))
+	wantNoLeftovers := func(when string) {
+		t.Helper()
+		expect(t, "leftovers "+when, query(w, (*store.View).Leftovers), []registry.Leftover{})
+		expect(t, "forgetting "+when, w.do(forget(0)), registry.ResultUnchanged)
+	}
+	wantNoLeftovers("while it is connected")
+
+	want := []registry.Leftover{
+		{Topic: "t", NSQD: id("p1"), OptOuts: 2, LeftAt: 1000}, {Topic: "u", NSQD: id("p1"), Gap: true, LeftAt: 1000},
+	}
+	w.must(closing(nodeA, 1, "p1"))
+	expect(t, "leftovers after it has left", query(w, (*store.View).Leftovers), want)
+	w.must(onHost("p1", "a", 10))
+	wantNoLeftovers("after its return")
+
+	w.must(closing(nodeA, 1, "p1"), forget(0))
+	expect(t, "leftovers after topic t was forgotten", query(w, (*store.View).Leftovers), want[1:])
+}
+
+// The leader compares that process with the running one, to tell a reconnect from a restart.
+func TestTaskNamesTheProcessThatLeftWithoutAChannel(t *testing.T) {
+	var (
+		bare, leave   = received(0, register(nodeA, 1, "p1", "t", "")), closing(nodeA, 1, "p1")
+		own           = received(0, register(nodeA, 1, "p1", "t", "own"))
+		first, second = onHost("p1", "a", 10), onHost("p1", "a", 20)
+	)
+	for name, tt := range map[string]struct {
+		ops  []op
+		want store.EarlierProcess
+	}{
+		"it has not left":  {ops: []op{bare}},
+		"it had a channel": {ops: []op{own, leave, second, bare}},
+		"it had none":      {[]op{bare, leave, second, bare}, store.EarlierProcess{Hostname: "a", StartTime: 10}},
+		"it has left twice": {
+			[]op{bare, leave, second, bare, leave, second, bare}, store.EarlierProcess{Hostname: "a", StartTime: 20},
+		},
+	} {
+		w := newWorld(t)
+		w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), first)
+		w.must(tt.ops...)
+		task := query(w, (*store.View).RepairTasks)[0]
+		expect(t, name, task.Earlier, tt.want)
+		expect(t, name+": may resume", task.MayResume, tt.want != store.EarlierProcess{})
 	}
 }

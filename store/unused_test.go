@@ -24,7 +24,8 @@ func TestUnused(t *testing.T) {
 		register(nodeA, 1, "p1", "old", "left"), unregister(nodeA, 1, "p1", "old", ""),
 		register(nodeA, 1, "p1", "t", "shared"), raiseTo(store.RetirementFormat))
 	w.at = 2 * minute
-	w.must(createChannel("t", "planned"), createChannel("t", "adopted"), createTopic("new"),
+	w.must(createChannel("t", "planned"), createChannel("t", "adopted"), createChannel("t", "waiting"),
+		createTopic("new"),
 		register(nodeA, 1, "p1", "t", "adopted"), register(nodeA, 1, "p1", "t", "e#ephemeral"),
 		register(nodeA, 1, "p1", "u", ""), register(nodeA, 2, "p2", "t", "shared"), drained("p2"))
 	w.at = 3 * minute
@@ -40,7 +41,7 @@ func TestUnused(t *testing.T) {
 	})
 	want := []string{
 		"new never 2", "old/created unknown 0", "old/left unknown 0", "old unknown 0",
-		"t/adopted ended 3", "t/planned never 2", "u ended 3",
+		"t/adopted ended 3", "t/planned never 2", "t/waiting never 2", "u ended 3",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
