@@ -3,10 +3,12 @@ package backup
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
@@ -58,6 +60,25 @@ func TestPlanRestore(t *testing.T) {
 		"a topic that is kept loses its unused channels": {
 			current: inUse, replace: true, changes: "[- t / idle - u]", kept: 2,
 		},
+		"every topic in use is kept": {
+			current: Snapshot{
+				Names:      Names{"t": {"c"}, "u": {"c"}},
+				registered: map[registry.Name]bool{{Topic: "t"}: true, {Topic: "u"}: true},
+			},
+			replace: true, changes: "[- t / c - u / c]", kept: 2,
+		},
+		"every topic of another cluster's backup is relisted": {
+			current: Snapshot{Names: Names{"t": nil, "u": nil}, recreated: map[string]uint64{"t": 1, "u": 1}},
+			saved: Snapshot{
+				SnapshotInfo: fsm.SnapshotInfo{ClusterID: "other", Index: 7}, Names: Names{"t": nil, "u": nil},
+			},
+			changes: "[+ nsqds that still have t + nsqds that still have u]",
+		},
+		"another nsqd's address in the network is no substitute": {
+			current: Snapshot{addresses: []registry.NetworkAddress{{NSQD: "m:4150", Network: "vpn"}}},
+			saved:   Snapshot{addresses: []registry.NetworkAddress{address("vpn", "old")}},
+			changes: "[+ address of n:4150 in vpn]",
+		},
 		"force deletes what an nsqd has": {current: inUse, replace: true, force: true, changes: "[- t - u]"},
 		"addresses are added but not overwritten": {
 			current: Snapshot{addresses: []registry.NetworkAddress{address("office", "new")}},
@@ -85,13 +106,25 @@ func TestConfirmedOmitsChangesThatTheOperatorHasNotSeen(t *testing.T) {
 	}
 }
 
+func TestConsentToOneChangeCoversNoOtherOfItsTopic(t *testing.T) {
+	shown := Plan{Changes: []Change{{Topic: "t", kind: createName}, {Topic: "t", Channel: "a", kind: deleteName}}}
+	now := Plan{Changes: []Change{{Topic: "t", kind: deleteName}, {Topic: "t", Channel: "b", kind: deleteName}}}
+	if got := now.Confirmed(shown); len(got) > 0 {
+		t.Errorf("Confirmed() = %v, want nothing", got)
+	}
+}
+
 func TestPrunableListsChannelsBeforeTheirTopic(t *testing.T) {
-	current := Snapshot{Names: Names{"t": {"a", "b"}, "u": {"c"}}}
+	current := Snapshot{Names: Names{"t": {"a", "b"}, "u": {"c", "d"}}}
 	plan := PlanRestore(current, Snapshot{Names: Names{"t": {"a"}, "v": nil}}, true, false)
-	want := []api.Name{{Topic: "t", Channel: "b"}, {Topic: "u", Channel: "c"}, {Topic: "u"}}
+	want := []api.Name{{Topic: "t", Channel: "b"}, {Topic: "u", Channel: "c"}, {Topic: "u", Channel: "d"}, {Topic: "u"}}
 	if got := current.Prunable(plan.Changes); !slices.Equal(got, want) {
 		t.Errorf("Prunable() = %v, want %v", got, want)
 	}
+}
+
+func clientOf(server *httptest.Server) *client.Client {
+	return &client.Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: testutil.Timeout}
 }
 
 func TestApplySendsDeletionsFirstAndKeepsToTheBatchLimit(t *testing.T) {
@@ -109,8 +142,7 @@ func TestApplySendsDeletionsFirstAndKeepsToTheBatchLimit(t *testing.T) {
 		requests <- request
 	}))
 	defer server.Close()
-	lookupd := &client.Client{Addresses: []string{server.URL}, Transport: &http.Transport{}, Timeout: testutil.Timeout}
-	if err := Apply(t.Context(), lookupd, changes, func(int) {}); err != nil {
+	if err := Apply(t.Context(), clientOf(server), changes, func(int) {}); err != nil {
 		t.Fatal(err)
 	}
 	close(requests)
@@ -126,5 +158,37 @@ func TestApplySendsDeletionsFirstAndKeepsToTheBatchLimit(t *testing.T) {
 	}
 	if !slices.Equal(created, channels) {
 		t.Errorf("the requests create %s", strings.Join(created, " "))
+	}
+}
+
+func TestApplySendsEachKindOfChangeUntilOneFails(t *testing.T) {
+	address := registry.NetworkAddress{NSQD: "n:1", Network: "vpn", Host: "h", TCPPort: 2, HTTPPort: 3}
+	plan := PlanRestore(
+		Snapshot{Names: Names{"t": {"a", "b"}, "u": {"c"}, "v": {"d"}}},
+		Snapshot{Names: Names{"t": {"e"}, "u": {"f"}}, addresses: []registry.NetworkAddress{address}}, true, false)
+	all := []string{
+		`/v1/import {"create":null,"delete":[{"topic":"t","channels":["a","b"]},{"topic":"u","channels":["c"]},` +
+			`{"topic":"v","channels":null}]}`,
+		`/v1/import {"create":[{"topic":"t","channels":["e"]},{"topic":"u","channels":["f"]}],"delete":null}`,
+		api.PathAddresses + "/n:1?address=h%3A2&http_port=3&network=vpn ",
+	}
+	for accepted, wantErr := range []string{"applied 0 of 7", "applied 4 of 7", "applied 6 of 7", "<nil>"} {
+		var mu sync.Mutex
+		var requests []string
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body) // The comparison below fails if the body is incomplete.
+			mu.Lock()
+			defer mu.Unlock()
+			requests = append(requests, r.URL.String()+" "+string(body))
+			if len(requests) > accepted {
+				w.WriteHeader(http.StatusConflict)
+			}
+		}))
+		err := Apply(t.Context(), clientOf(server), plan.Changes, func(int) {})
+		server.Close()
+		want := all[:min(accepted+1, len(all))]
+		if !slices.Equal(requests, want) || !strings.HasPrefix(fmt.Sprint(err), wantErr) {
+			t.Errorf("got %q and the error %v, want %q and %s", requests, err, want, wantErr)
+		}
 	}
 }
