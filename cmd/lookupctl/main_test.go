@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
@@ -116,6 +117,25 @@ func (p *fakePeer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header()["X-Lookupd-Index"] = []string{"17"}
 		_ = json.NewEncoder(w).Encode(body)
 	}
+}
+
+// inTurn gives each request the next response, and fails those that follow.
+func inTurn(responses ...any) http.HandlerFunc {
+	var served atomic.Int64
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if i := int(served.Add(1)) - 1; i < len(responses) {
+			_ = json.NewEncoder(w).Encode(responses[i])
+			return
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+	}
+}
+
+// respond replaces the response to a request while a command runs.
+func (p *fakePeer) respond(request string, response any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.responses[request] = response
 }
 
 // changes returns what changed something.

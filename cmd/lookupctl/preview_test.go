@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -27,14 +28,50 @@ func (o *slowOperator) Read(b []byte) (int, error) {
 // callSlowly runs a command at a terminal, and replaces a response of the peer while the prompt is open.
 func callSlowly(t *testing.T, p *fakePeer, args []string, request string, response any) (code int, stderr string) {
 	t.Helper()
-	operator := &slowOperator{func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.responses[request] = response
-	}}
+	return callAndAgree(t, p, args, func() { p.respond(request, response) })
+}
+
+// callAndAgree runs a command at a terminal, and calls meanwhile before it agrees to the first prompt.
+func callAndAgree(t *testing.T, p *fakePeer, args []string, meanwhile func()) (code int, stderr string) {
+	t.Helper()
 	args = append(args, "-a", p.address)
-	code, _, stderr = callWith(t, output.Streams{In: operator, InTerminal: true}, nil, args...)
+	code, _, stderr = callWith(t, output.Streams{In: &slowOperator{meanwhile}, InTerminal: true}, nil, args...)
 	return code, stderr
+}
+
+// wantNoChangeWithoutConsent runs a command as a dry run, without a terminal, and with a prompt that is declined.
+func wantNoChangeWithoutConsent(t *testing.T, p *fakePeer, args ...string) {
+	t.Helper()
+	args = append(slices.Clone(args), "-a", p.address)
+	dryRun, _, _ := call(t, nil, append(args, "--dry-run", "-y")...)
+	script, _, _ := call(t, nil, args...)
+	declined, _, _ := callAtTerminal(t, "n\n", args...)
+	got, want := []int{dryRun, script, declined}, []int{exitOK, exitUsage, exitFailed}
+	if !slices.Equal(got, want) || len(p.changes()) > 0 {
+		t.Errorf("%q: exit codes %v, want %v; sent %q", args, got, want, p.changes())
+	}
+}
+
+func TestRepeatedPromptShowsTheNewFacts(t *testing.T) {
+	t.Parallel()
+	p := newClusterPeer(t)
+	grown := registry.Topic{Channels: []string{"c1", "c2", "c3"}}
+	_, stderr := callSlowly(t, p, []string{"topic", "delete", "orders"}, "GET /lookup?topic=orders", grown)
+	prompts := strings.Split(stderr, "[y/N]")
+	if len(prompts) != 3 || !strings.Contains(prompts[0], "2 channels") || !strings.Contains(prompts[1], "3 channels") {
+		t.Error(stderr)
+	}
+}
+
+func TestNothingIsDeletedIfTheFactsCannotBeReadAgain(t *testing.T) {
+	t.Parallel()
+	p := newClusterPeer(t)
+	const lookup = "GET /lookup?topic=orders"
+	p.responses[lookup] = registry.Topic{} // A failed read has no facts either.
+	code, stderr := callSlowly(t, p, []string{"topic", "delete", "orders"}, lookup, http.StatusConflict)
+	if code != exitFailed || len(p.changes()) > 0 {
+		t.Errorf("exit code %d, sent %q: %s", code, p.changes(), stderr)
+	}
 }
 
 func TestPromptIsRepeatedIfItsFactsChange(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -136,6 +137,9 @@ func TestPruneSummarizesAndBatchesManyLeftovers(t *testing.T) {
 		if sent += len(s.Leftovers); len(body) > 64<<10 || len(s.Leftovers) > api.MaxSelectionNames {
 			t.Errorf("a request has %d bytes and %d leftovers", len(body), len(s.Leftovers))
 		}
+		if s.ListedAt != 8 {
+			t.Errorf("a request has the index %d, want that of the listing", s.ListedAt)
+		}
 	}
 	if sent != len(leftovers) {
 		t.Errorf("sent %d of %d leftovers", sent, len(leftovers))
@@ -166,12 +170,58 @@ func TestPruneDeletesNamesInAnOlderCluster(t *testing.T) {
 	}
 }
 
-func TestPruneFailsIfLeftoversCannotBeListed(t *testing.T) {
+func TestPruneForgetsOnlyLeftoversOfAWeekByDefault(t *testing.T) {
 	t.Parallel()
-	p := newFakePeer(t, map[string]any{
-		"GET /v1/unused?limit=1000": api.UnusedPage{}, "GET /v1/leftovers": http.StatusInternalServerError,
-	})
-	if code, out, _ := call(t, nil, "prune", "-y", "-a", p.address); code != exitFailed {
-		t.Errorf("exit code %d\n%s", code, out)
+	p := newLeftoverPeer(t, leftover("younger:1", 7*day-time.Second, api.Leftover{Pause: true}),
+		leftover("timeless:1", 0, api.Leftover{Pause: true}), leftover("week:1", 7*day, api.Leftover{}))
+	_, _, stderr := call(t, nil, "prune", "-y", "-a", p.address)
+	want := []string{`{"leftovers":[{"topic":"orders","nsqd":"week:1"}],"listed_at":8}`}
+	if !slices.Equal(p.bodies, want) {
+		t.Errorf("sent %q, want %q: %s", p.bodies, want, stderr)
+	}
+}
+
+func TestPruneWarnsOfWhatForgettingCosts(t *testing.T) {
+	t.Parallel()
+	pause := leftover("n:1", 8*day, api.Leftover{Pause: true})
+	var stuck api.Status
+	stuck.Pauses = []api.PauseGroup{{NSQD: "n:1", State: api.PauseStuck, Topics: 1, First: []string{"orders"}}}
+	for name, test := range map[string]struct {
+		leftover api.Leftover
+		status   any
+		want     string
+	}{
+		"a topic without channels": {leftover: leftover("n:1", 8*day, api.Leftover{}), want: "channels of other hosts"},
+		"a leftover that stays":    {leftover: leftover("n:1", day, api.Leftover{}), want: "erases the age"},
+		"no status":                {pause, http.StatusInternalServerError, "not every running nsqd could be checked"},
+		"an unreadable topic":      {pause, stuck, "not every running nsqd could be checked"},
+	} {
+		p := newLeftoverPeer(t, test.leftover)
+		p.responses["GET /v1/unused?limit=1000"] = api.UnusedPage{Names: []api.UnusedName{endedName("orders", "")}}
+		p.responses["GET /v1/status"] = test.status
+		_, out, stderr := call(t, nil, "prune", "--dry-run", "-a", p.address)
+		if !strings.Contains(out+stderr, test.want) {
+			t.Errorf("%s: the preview lacks %q:\n%s%s", name, test.want, out, stderr)
+		}
+	}
+}
+
+// After prune, nothing tells this pause from an operator's.
+func TestPruneNamesTheRunningNSQDThatHasADepartedOnesPause(t *testing.T) {
+	t.Parallel()
+	p, _ := newPeerWithNSQDs(t, nsqstats.Stats{Topics: []nsqstats.Topic{{Name: "orders", Paused: true}}})
+	var status api.Status
+	status.Pauses = []api.PauseGroup{{NSQD: "old:1", State: api.PauseStuck, Topics: 1, First: []string{"orders"}}}
+	p.responses["GET /v1/status"] = status
+	p.responses["GET /v1/topics/orders"] = api.TopicState{Name: "orders", Producers: []api.TopicProducer{
+		{ID: "n:1", ProducerInfo: registry.ProducerInfo{BroadcastAddress: "n", TCPPort: 1}},
+	}}
+	p.responses["GET /v1/unused?limit=1000"] = api.UnusedPage{}
+	p.responses["GET /v1/leftovers"] = api.LeftoversPage{
+		Leftovers: []api.Leftover{leftover("old:1", 8*day, api.Leftover{Pause: true})},
+	}
+	_, _, stderr := call(t, nil, "prune", "--dry-run", "-a", p.address)
+	if !strings.Contains(stderr, "n:1 has topic orders paused") {
+		t.Error(stderr)
 	}
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,13 +27,17 @@ func TestPruneSelection(t *testing.T) {
 		name("live/c", registry.UseEnded, time.Hour),
 		name("mixed/planned", registry.UseNever, 9*day), name("mixed", registry.UseEnded, 8*day),
 		name("old", registry.UseUnknown, 0), name("timeless", registry.UseEnded, 0),
+		name("young/a", registry.UseNever, time.Hour), name("young/b", registry.UseEnded, 7*day-time.Second),
+		name("young/c", registry.UseEnded, 7*day), name("young", registry.UseEnded, 8*day),
 	}}, "GET /v1/leftovers": api.LeftoversPage{}})
 	for flags, want := range map[string]string{
-		"":                             "dead/c dead/ live/c timeless/",
-		"--older-than 7d":              "dead/c dead/",
+		"":                             "dead/c dead/ live/c timeless/ young/b young/c",
+		"--older-than 7d":              "dead/c dead/ young/c",
 		"--older-than 9d":              "",
-		"--older-than 7d --never-used": "dead/c dead/ mixed/planned mixed/",
-		"--unknown":                    "dead/c dead/ live/c old/ timeless/",
+		"--older-than 7d --never-used": "dead/c dead/ mixed/planned mixed/ young/c",
+		"--unknown":                    "dead/c dead/ live/c old/ timeless/ young/b young/c",
+
+		"--never-used": "dead/c dead/ live/c mixed/planned mixed/ timeless/ young/a young/b young/c young/",
 	} {
 		_, out, stderr := call(t, nil, strings.Fields("prune --dry-run -o json -a "+p.address+" "+flags)...)
 		var report pruneReport
@@ -56,6 +62,112 @@ func TestPruneSelection(t *testing.T) {
 	}
 	if len(p.bodies) > 0 {
 		t.Errorf("a dry run or a declined one sent %q", p.bodies)
+	}
+}
+
+// newPrunePeer returns a peer with these unused names at index 7, and one old leftover at index 8.
+func newPrunePeer(t *testing.T, names ...api.UnusedName) *fakePeer {
+	t.Helper()
+	p := newLeftoverPeer(t, leftover("n:1", 8*day, api.Leftover{}))
+	p.responses["GET /v1/unused?limit=1000"] = api.UnusedPage{Index: 7, Names: names}
+	p.responses["POST /v1/prune"] = api.Outcome{}
+	return p
+}
+
+func endedName(topic, channel string) api.UnusedName {
+	return api.UnusedName{Name: api.Name{Topic: topic, Channel: channel}, Use: registry.UseEnded}
+}
+
+func TestPruneNeedsConsent(t *testing.T) {
+	t.Parallel()
+	wantNoChangeWithoutConsent(t, newPrunePeer(t, endedName("t", "")), "prune")
+}
+
+func TestPruneDeletesOnlyWhatItShowedAsOfItsListing(t *testing.T) {
+	t.Parallel()
+	planned := api.UnusedName{Name: api.Name{Topic: "t", Channel: "planned"}, Use: registry.UseNever}
+	p := newPrunePeer(t, endedName("s", "c"), endedName("s", ""), planned, endedName("t", "old"), endedName("t", ""))
+	_, out, _ := call(t, nil, "prune", "--dry-run", "-a", p.address)
+	for _, want := range []string{
+		"s/c ended unknown delete s ended unknown delete",
+		"t/planned never unknown keep: needs --never-used",
+		"t/old ended unknown delete t ended unknown keep: a channel stays",
+		"Would delete 1 topic and 2 channels. Would forget 1 leftover",
+	} {
+		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+			t.Errorf("the preview lacks %q:\n%s", want, out)
+		}
+	}
+
+	later := api.UnusedPage{Index: 9, Names: []api.UnusedName{endedName("s", ""), endedName("unseen", "")}}
+	_, stderr := callSlowly(t, p, []string{"prune"}, "GET /v1/unused?limit=1000", later)
+	const prompt = "Really delete 1 topic and 2 channels, and forget 1 leftover of 1 departed nsqd?"
+	want := []string{
+		`{"leftovers":[{"topic":"orders","nsqd":"n:1"}],"listed_at":8}`,
+		`{"names":[{"topic":"s","channel":"c"},{"topic":"s"},{"topic":"t","channel":"old"}],"listed_at":7}`,
+	}
+	if !strings.Contains(stderr, prompt) || !slices.Equal(p.bodies, want) {
+		t.Errorf("sent %q, want %q: %s", p.bodies, want, stderr)
+	}
+}
+
+func TestPruneStopsAtTheFirstFailure(t *testing.T) {
+	t.Parallel()
+	for request, sent := range map[string][]string{
+		"GET /v1/unused?limit=1000": nil,
+		"GET /v1/leftovers":         nil,
+		"POST /v1/forget":           {"POST /v1/forget"},
+		"POST /v1/prune":            {"POST /v1/forget", "POST /v1/prune"},
+	} {
+		p := newPrunePeer(t, endedName("t", ""))
+		p.responses[request] = http.StatusInternalServerError
+		code, out, stderr := call(t, nil, "prune", "-y", "-a", p.address)
+		if code != exitFailed || strings.Contains(out, "Deleted") || !slices.Equal(p.changes(), sent) {
+			t.Errorf("%s fails: exit code %d, sent %q\n%s%s", request, code, p.changes(), out, stderr)
+		}
+	}
+}
+
+func TestEachRequestOfPruneHasTheIndexOfTheListing(t *testing.T) {
+	t.Parallel()
+	var unused []api.UnusedName
+	var names []api.Name
+	for i := range api.MaxSelectionNames + 2 {
+		unused = append(unused, endedName(fmt.Sprint("t", i), ""))
+		names = append(names, unused[i].Name)
+	}
+	last := len(names) - 1
+	first := api.Outcome{Index: 20, Skipped: names[:1], Changed: names[1 : last-1]}
+	second := api.Outcome{Index: 21, Changed: names[last-1 : last], Skipped: names[last:]}
+	p := newPrunePeer(t, unused...)
+	p.responses["POST /v1/prune"] = inTurn(first, second)
+	_, out, stderr := call(t, nil, "prune", "-y", "-o", "json", "-a", p.address)
+
+	var sent []api.Name
+	for _, body := range p.bodies[1:] { // The first request forgets the leftover.
+		var s api.Selection
+		must(t, json.Unmarshal([]byte(body), &s))
+		if s.ListedAt != 7 || len(s.Names) > api.MaxSelectionNames {
+			t.Errorf("a request has %d names and the index %d", len(s.Names), s.ListedAt)
+		}
+		sent = append(sent, s.Names...)
+	}
+	if !slices.Equal(sent, names) {
+		t.Errorf("sent %v", sent)
+	}
+
+	var report pruneReport
+	must(t, json.Unmarshal([]byte(out), &report))
+	kept := slices.DeleteFunc(report.Names, func(n prunedName) bool { return n.Keep != keepChanged })
+	if report.Deleted != len(names)-2 || len(kept) != 2 || strings.Count(stderr, "Skipped topic") != 2 {
+		t.Errorf("the report has %d deleted names and the skipped ones %v: %s", report.Deleted, kept, stderr)
+	}
+
+	p.responses["POST /v1/prune"] = inTurn(first)
+	code, _, stderr := call(t, nil, "prune", "-y", "-a", p.address)
+	want := fmt.Sprintf("changed %d of %d names", len(first.Changed), len(names))
+	if code != exitFailed || !strings.Contains(stderr, want) {
+		t.Errorf("the second request fails: exit code %d, want %q: %s", code, want, stderr)
 	}
 }
 

@@ -24,6 +24,12 @@ import (
 // snapshotOf is a snapshot of a cluster in which these commands were applied.
 func snapshotOf(t *testing.T, clusterID string, commands ...registry.Command) []byte {
 	t.Helper()
+	return snapshotAt(t, clusterID, 1, commands...)
+}
+
+// snapshotAt is snapshotOf with the log index of the commands.
+func snapshotAt(t *testing.T, clusterID string, index uint64, commands ...registry.Command) []byte {
+	t.Helper()
 	f, err := fsm.New(fsm.Config{
 		Dir: t.TempDir(), ClusterID: func() string { return clusterID }, Logger: slog.New(slog.DiscardHandler),
 		OnFatal: func(err error) { t.Errorf("fatal: %v", err) },
@@ -39,7 +45,7 @@ func snapshotOf(t *testing.T, clusterID string, commands ...registry.Command) []
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.ApplyBatch([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogCommand, Data: data}})
+	f.ApplyBatch([]*raft.Log{{Index: index, Term: 1, Type: raft.LogCommand, Data: data}})
 	saved, _, err := f.Save()
 	if err != nil {
 		t.Fatal(err)
