@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -28,4 +29,15 @@ func TestPeerThatMissesOneStatusRequestIsNotDown(t *testing.T) {
 	if got, err := peerAddresses(t.Context(), lookupd); err != nil || !slices.Equal(got, []string{"a:4160"}) {
 		t.Errorf("got %v, %v", got, err)
 	}
+}
+
+func TestPeersAreNotTakenFromAStatusThatPredatesTheCommand(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, newList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.Lookupd.Started = time.Now()
+		_, err := peerAddresses(ctx, d.Lookupd)
+		if waited := time.Since(d.Lookupd.Started); err != nil || waited <= time.Second {
+			t.Errorf("got %v after %v, although peers cache their status for a second", err, waited)
+		}
+	})
 }

@@ -1,6 +1,8 @@
 package migrate
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,4 +86,20 @@ func TestReleasedPlanRoundTrips(t *testing.T) {
 			t.Errorf("%s is not written as its release wrote it:\n%s", path, testutil.Diff(path, after.String()))
 		}
 	}
+}
+
+func TestLoadKeepsEveryOriginalList(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "migration.json")
+	if _, err := Load(path); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v for a missing file", err)
+	}
+	const saved = `{"from_tcp": ["old3:4160"], "nsqds": {"n1:4151": ["old1:4160"], "n2:4151": ["old2:4160"]},
+		"nsqadmins": {"admin:4171": ["old1:4161"]}}`
+	must(t, os.WriteFile(path, []byte(saved), 0o600))
+	plan, err := Load(path)
+	must(t, err)
+	checkPrints(t, "nsqlookupds", plan.FromTCP, "[old1:4160 old2:4160 old3:4160]")
+	checkPrints(t, "nsqds", plan.NSQDs, "map[n1:4151:[old1:4160] n2:4151:[old2:4160]]")
+	checkPrints(t, "nsqadmins", plan.NSQAdmins, "map[admin:4171:[old1:4161]]")
 }

@@ -106,3 +106,31 @@ func TestOnlyAnExpectedServerIsAwaitedIfItIsDownAtFirst(t *testing.T) {
 		})
 	}
 }
+
+func TestNSQLookupdThatIsBackAtOnceIsNotTakenForALookupd(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		dial := dialWithOutages(serverNSQLookupd, []outage{{4 * time.Second, 4 * time.Second}})
+		if got := probe(t.Context(), dial, false); got != serverNSQLookupd {
+			t.Errorf("got kind %d", got)
+		}
+	})
+}
+
+func TestServerThatDropsTheFirstConnectionIsProbedAgain(t *testing.T) {
+	t.Parallel()
+	for _, dropped := range []error{io.EOF, syscall.ECONNRESET, syscall.EPIPE} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			dial := func(ctx context.Context) (*v1.Conn, error) {
+				if time.Since(start) == 0 {
+					return nil, dropped
+				}
+				return dialWithOutages(serverNSQLookupd, nil)(ctx)
+			}
+			if got := probe(t.Context(), dial, false); got != serverNSQLookupd {
+				t.Errorf("%v: got kind %d", dropped, got)
+			}
+		})
+	}
+}

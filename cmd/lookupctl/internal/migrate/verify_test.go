@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
@@ -134,4 +136,72 @@ func TestVerifyInterruptedDuringRetry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestVerifyReportsWhatAnyNSQLookupdHasAndLookupdLacks(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, oldList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.n1.list, d.n2.list = "old1:4160", "old2:4160"
+		d.n1.names, d.n2.names = backup.Names{"t": {"first", "second"}}, backup.Names{"t": nil}
+		d.old1.names = backup.Names{"t": {"first"}, "u": {"unused"}}
+		d.old2.names = backup.Names{"t": {"second"}, "v": nil}
+		d.cluster.names = backup.Names{"t": nil, "u": nil}
+		start := time.Now()
+		_, err := d.Verify(ctx, 0)
+		checkMentions(t, err, "lacks 6 items", "channel first of topic t\n", "channel second of topic t\n",
+			"nsqd 127.0.0.1:1 of topic t\n", "nsqd 127.0.0.1:2 of topic t\n",
+			"channel unused of topic u was found on no nsqd\n", "topic v\n")
+		if waited := time.Since(start); waited < time.Minute {
+			t.Errorf("Verify gave up after %v", waited)
+		}
+	})
+}
+
+func TestVerifyPassesOnlyAfterComparingEverything(t *testing.T) {
+	t.Parallel()
+	faults := map[string]fault{
+		"no nsqlookupd responds":      failNSQLookupds(""),
+		"an nsqlookupd fails halfway": func(d *deployment) { d.old2.failOn("topic=t5") },
+		"lookupd has no status":       func(d *deployment) { d.cluster.failOn(api.PathStatus) },
+		"lookupd fails halfway":       func(d *deployment) { d.cluster.failOn("/t5") },
+		"the second nsqd has not connected to lookupd": func(d *deployment) {
+			d.n1.names["t5"], d.n2.names["t5"], d.n2.list = nil, nil, oldList
+		},
+		"a topic differs before a request that fails once": func(d *deployment) {
+			d.old2.names["t1"] = []string{"c"}
+			requests := 0
+			d.cluster.fails = func(request string) bool {
+				if !strings.HasSuffix(request, "/t5") {
+					return false
+				}
+				requests++
+				return requests == 1
+			}
+		},
+		"only the last of two differences ends": func(d *deployment) {
+			d.old2.names = backup.Names{"t1": {"c"}, "t2": {"c"}}
+			d.cluster.fails = func(request string) bool {
+				if strings.HasSuffix(request, "/t5") {
+					d.cluster.names["t2"] = []string{"c"}
+				}
+				return false
+			}
+		},
+	}
+	checkFailsWith(t, faults, func(ctx context.Context, d *deployment) error {
+		d.old1.names = backup.Names{"t1": nil, "t2": nil, "t3": nil, "t4": nil, "t5": nil}
+		d.cluster.names = maps.Clone(d.old1.names)
+		_, err := d.Verify(ctx, time.Second)
+		return err
+	})
+}
+
+func TestEachNSQDThatLookupsOmitIsAGap(t *testing.T) {
+	t.Parallel()
+	p := topicPair{name: "t", oldNSQDs: []string{"n1", "n2", "n3", "n4", "n5"}, state: api.TopicState{
+		Producers: []api.TopicProducer{{ID: "n1"}, {ID: "n2", Tombstoned: true}, {ID: "n3"}, {ID: "n5"}},
+		Hidden:    []api.HiddenNSQD{{ID: "n4", State: registry.IsSilent}, {ID: "n3", State: registry.IsRepairing}},
+	}}
+	checkMentions(t, describeGaps(p.gaps(), Unconfirmed{}),
+		"lacks 3 items", "nsqd n2 of topic t", "nsqd n3 of topic t is repairing", "nsqd n4 of topic t is silent")
 }
