@@ -22,8 +22,9 @@ type fakeNSQD struct {
 	mu       sync.Mutex
 	hook     func(topic string) (reason string)
 	bodies   []string
-	attempts int // attempts counts the PUBs, including those that have failed.
-	open     int // open counts the connections.
+	lines    []string // lines has the first line of the command of each body.
+	attempts int      // attempts counts the PUBs, including those that have failed.
+	open     int      // open counts the connections.
 }
 
 func nsqdThatAgrees(t *testing.T) (address string) { return newNSQD(t, nil).address }
@@ -87,6 +88,16 @@ func (n *fakeNSQD) received() []string {
 	return slices.Clone(n.bodies)
 }
 
+// commands returns the first line and the body of each command that has succeeded.
+func (n *fakeNSQD) commands() (commands []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for i, line := range n.lines {
+		commands = append(commands, line+n.bodies[i])
+	}
+	return commands
+}
+
 func (n *fakeNSQD) attemptCount() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -115,7 +126,7 @@ func (n *fakeNSQD) serve(conn net.Conn, identify func()) {
 		if err != nil {
 			return
 		}
-		command, topic, _ := strings.Cut(strings.TrimSpace(line), " ")
+		command, _, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch command {
 		case "NOP":
 			continue
@@ -125,8 +136,8 @@ func (n *fakeNSQD) serve(conn net.Conn, identify func()) {
 				identify()
 			}
 			go sendHeartbeats(conn)
-		case "PUB":
-			err = n.publish(in, topic)
+		case "PUB", "MPUB", "DPUB":
+			err = n.publish(in, line)
 		}
 		if err != nil {
 			_, _ = conn.Write(frame(nsq.FrameTypeError, err.Error()))
@@ -139,7 +150,8 @@ func (n *fakeNSQD) serve(conn net.Conn, identify func()) {
 	}
 }
 
-func (n *fakeNSQD) publish(in io.Reader, topic string) error {
+func (n *fakeNSQD) publish(in io.Reader, line string) error {
+	topic := strings.Fields(line)[1]
 	n.mu.Lock()
 	n.attempts++
 	hook := n.hook
@@ -153,7 +165,7 @@ func (n *fakeNSQD) publish(in io.Reader, topic string) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.bodies = append(n.bodies, body)
+	n.lines, n.bodies = append(n.lines, line), append(n.bodies, body)
 	return nil
 }
 
