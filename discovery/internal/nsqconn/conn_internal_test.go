@@ -272,3 +272,15 @@ func TestShutdownEndsAnIdleConnection(t *testing.T) {
 	c.Shutdown()
 	await(t, c.ended, "the connection has ended")
 }
+
+func TestMessageThatAShutdownCutsOffIsNotPublished(t *testing.T) {
+	t.Parallel()
+	c := establishConn(t)
+	r := publish(c.Conn, "a", "first")
+	c.nsqd.expectRequests(r)
+	c.Shutdown()
+	c.cancel() // A stall ends the connection in the same way, but only after a second.
+	if err := r.result(t); !errors.Is(err, ErrNoResponse) {
+		t.Errorf("got %v, want ErrNoResponse", err)
+	}
+}
