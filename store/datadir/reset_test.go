@@ -78,16 +78,17 @@ func TestResetAsRootLeavesTheLockFileToLookupdsUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testutil.SkipMissing(t, "root, to give files to another user")
 	}
-	const user = 12345
-	for name, test := range map[string]struct {
-		dirOwner int
-		hasLock  bool
-	}{"a volume of root": {0, true}, "a directory without the file": {user, false}} {
+	const user, otherUser, noLock = 12345, 23456, -1
+	for name, test := range map[string]struct{ dirOwner, lockOwner int }{
+		"a volume of root":             {0, user},
+		"a directory without the file": {user, noLock},
+		"files from another host":      {user, otherUser},
+	} {
 		dir := t.TempDir()
 		must(t, os.Chown(dir, test.dirOwner, user))
 		must(t, os.Chown(putFile(t, dir, "node.json", "{}"), user, user))
-		if test.hasLock {
-			must(t, os.Chown(putFile(t, dir, "LOCK", ""), user, user))
+		if test.lockOwner != noLock {
+			must(t, os.Chown(putFile(t, dir, "LOCK", ""), test.lockOwner, user))
 		}
 		_, err := datadir.Reset(dir)
 		must(t, err)
