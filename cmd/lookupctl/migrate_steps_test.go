@@ -3,12 +3,14 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
@@ -99,7 +101,12 @@ func TestFailedMigratePlanLeavesTheFileAlone(t *testing.T) {
 func (n *migratingNSQD) preventSaving(t *testing.T) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), strings.Repeat("p", 255))
-	must(t, os.Rename(n.file, file))
+	err := os.Rename(n.file, file)
+	for errors.Is(err, syscall.ENAMETOOLONG) { // Some file systems, such as fuse-overlayfs, have a lower limit.
+		file = strings.TrimSuffix(file, "p")
+		err = os.Rename(n.file, file)
+	}
+	must(t, err)
 	n.file = file
 }
 
