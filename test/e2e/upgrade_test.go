@@ -20,9 +20,11 @@ import (
 
 // The releases are the commits that users run. Their peers can be upgraded one at a time, and their lookupctl works
 // with today's peers. The tests of olderReleases must match NIGHTLY in the Makefile.
-const latestRelease = "6dfaaaa"
+const latestRelease = "6e9fe36"
 
-var olderReleases = []string{"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86"}
+var olderReleases = []string{
+	"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86", "6dfaaaa",
+}
 
 // oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,
 // because an upgrade from a later release does not raise the format.

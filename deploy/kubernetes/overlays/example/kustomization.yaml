@@ -4,6 +4,6 @@ kind: Kustomization
 namespace: nsq
 resources: [../../base]
 images:
-  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.5.3}
+  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.5.4}
 patches:
   - path: five.yaml
