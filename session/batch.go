@@ -1,7 +1,10 @@
 package session
 
 import (
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -32,12 +35,28 @@ const (
 
 // batch is a group of changes that are compared with the registry and proposed together.
 type batch struct {
+	session      *session
 	changes      map[registry.Name]change
 	sweep        bool // sweep also releases the names that this peer holds but no connection declares.
 	priority     priority
 	created, due time.Time
+	reservation  *rate.Reservation // reservation is from session.pace, or nil if the batch was never paced.
+	// awaitedUntil is nil until a lookup waits for the batch, which is then due at once.
+	awaitedUntil atomic.Pointer[time.Time]
 	done         chan struct{}
-	refused      map[registry.Name]error // refused may be read once done is closed.
+
+	// These fields may be read once done is closed.
+	refused map[registry.Name]error
+	index   uint64 // index is the log index up to which the batch's outcome is known.
+}
+
+func (b *batch) isDone() bool {
+	select {
+	case <-b.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // change describes what has happened to a name. Whether it is declared is looked up when the batch is proposed.
@@ -99,7 +118,7 @@ func (s *session) scheduleLocked(p priority) *batch {
 	if s.next == nil {
 		s.next = &batch{
 			changes: map[registry.Name]change{}, refused: map[registry.Name]error{}, done: make(chan struct{}),
-			created: now, due: now.Add(lazyDelay),
+			session: s, created: now, due: now.Add(lazyDelay),
 		}
 		if s.inFlight == nil {
 			s.m.startLocked(s.run)
@@ -115,7 +134,8 @@ func (s *session) scheduleLocked(p priority) *batch {
 		case afterVerification:
 			delay = verificationDelay
 		case paced:
-			delay = max(minDelay, s.pace.ReserveN(now, 1).DelayFrom(now))
+			b.reservation = s.pace.ReserveN(now, 1)
+			delay = max(minDelay, b.reservation.DelayFrom(now))
 		}
 		if due := now.Add(delay); due.Before(b.due) {
 			b.due = due

@@ -43,6 +43,12 @@ func (s *session) takeNext() *batch {
 		s.m.mu.Lock()
 		b := s.next
 		delay := time.Until(b.due)
+		if b.awaitedUntil.Load() != nil {
+			delay = 0
+			if b.reservation != nil {
+				b.reservation.Cancel() // Later batches would otherwise wait for a reservation that nobody uses.
+			}
+		}
 		if delay <= 0 {
 			s.inFlight, s.next = b, nil
 		}
@@ -162,6 +168,7 @@ func (s *session) record(b *batch, p *plan, results []registry.Result) (complete
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	now, isCurrent := time.Now(), s.id == p.id
+	b.index = p.index
 	switch {
 	case p.presence == absent:
 		s.openedAt = 0

@@ -132,8 +132,8 @@ func (c *Connection) Register(topic, channel string) error {
 	case !m.quota.take(c, added):
 		return ErrLimit
 	}
-	priority := c.priorityLocked(name)
-	if !c.declared.has(parent) {
+	priority, isNewTopic := c.priorityLocked(name), !c.declared.has(parent)
+	if isNewTopic {
 		m.byTopic[topic], priority = append(m.byTopic[topic], c), c.priorityLocked(parent)
 		if c.isCompleteLocked() {
 			c.newTopic = newTopic{topic, c.lastCommand}
@@ -141,6 +141,9 @@ func (c *Connection) Register(topic, channel string) error {
 	}
 	c.declared.add(name)
 	b := c.queueRegisterLocked(name, after, priority)
+	if isNewTopic || !registry.IsEphemeral(channel) { // Ephemeral channels come and go too often to wait for them.
+		m.accepted.add(topic, b)
+	}
 	c.s.markSpentTombstoneLocked(topic, index)
 	if isNew && !isSuspect {
 		c.addPendingLocked(name, index)
@@ -209,6 +212,9 @@ func (c *Connection) Unregister(topic, channel string) error {
 		s.withdrawn[topic] = withdrawnTopic{at: c.lastCommand, tombstonedAt: tombstonedAt}
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
+	if channel == "" { // A durable channel stays in lookups after its UNREGISTER.
+		m.accepted.add(topic, b)
+	}
 	if !wasDeclared {
 		full = full || m.headroomLocked() <= 0 // The change frees no memory.
 		// The name may have been dropped. The count stays positive, because that is not certain.

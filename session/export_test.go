@@ -1,6 +1,15 @@
 package session
 
-import "fmt"
+import (
+	"fmt"
+	"sync"
+)
+
+// MaxAccepted is how many changes lookups can wait for.
+const MaxAccepted = maxAccepted
+
+// MainLock returns the lock that guards all sessions.
+func (m *Manager) MainLock() sync.Locker { return &m.mu }
 
 // CheckCounters compares the counters and the index of a Manager with a recount. No connection may be replaced.
 func (m *Manager) CheckCounters() error {

@@ -99,6 +99,7 @@ type Manager struct {
 	behind, caughtUp chan struct{}
 	// listingsChecked is the log index up to which check has handled deleted and relisted topics. Only check uses it.
 	listingsChecked uint64
+	accepted        acceptedIndex
 
 	mu       sync.Mutex
 	seq      uint64 // seq is the number of the latest session ID.
@@ -130,6 +131,7 @@ func NewManager(cfg Config) *Manager {
 		pending:  pendingNames{capacity: cfg.Limits.FromAddress, topics: map[string]map[string]pendingName{}},
 		requests: channelRequests{seen: map[channelRequest]bool{}}, refusals: logring.NewThrottle(cfg.Logger),
 		behind: make(chan struct{}, 1), caughtUp: make(chan struct{}, 1),
+		accepted: acceptedIndex{byTopic: map[string][]*batch{}},
 	}
 }
 
@@ -278,6 +280,7 @@ func (m *Manager) visitSessions(visit func(*session)) {
 	defer m.mu.Unlock()
 	m.applied = max(m.applied, applied)
 	m.pending.removeApplied(applied)
+	m.accepted.removeApplied(applied)
 	for _, s := range sessions {
 		visit(s)
 	}
