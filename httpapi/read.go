@@ -28,7 +28,9 @@ type reader struct {
 	networks           *networkCache
 	cache              cache.Responses[*networks]
 	compressor         *cache.Compressor
-	scans              chan struct{} // scans is a semaphore for scans of the whole registry.
+	scans              chan struct{}  // scans is a semaphore for scans of the whole registry.
+	accepted           acceptedSource // accepted is nil if Config.Sessions does not implement it.
+	acceptedWaiters    chan struct{}  // acceptedWaiters is a semaphore for awaitAccepted.
 }
 
 // readMode says which data a read gets. reader.await chooses it.
@@ -106,7 +108,13 @@ func (rd *reader) scan(fn func(*store.View) error) error {
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
 func (rd *reader) await(r *request, query url.Values) (readInfo, error) {
-	return rd.awaitWithPolicy(r.Context(), r.route.policy, query, r.Barrier)
+	deadline := time.Now().Add(rd.limits.QuorumTimeout)
+	info, err := rd.awaitWithPolicy(r.Context(), r.route.policy, query, r.Barrier)
+	if r.awaitsAccepted && err == nil && info.mode == modeCurrent {
+		r.awaitsAccepted = false // A long poll gets here a second time.
+		info.Index = max(info.Index, rd.awaitAccepted(r, deadline))
+	}
+	return info, err
 }
 
 // awaitWithPolicy is await for a read that is not tied to one request. It calls barrier unless the query asks for

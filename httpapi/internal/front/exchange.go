@@ -41,8 +41,8 @@ func (e *Exchange) AdmitConsumer(needsHold bool) Shortage {
 	return ""
 }
 
-// resume passes the queue after a wait that may end for many requests at once.
-func (e *Exchange) resume() {
+// Resume passes the queue after a wait that may end for many requests at once.
+func (e *Exchange) Resume() {
 	if e.isConsumer {
 		e.server.queue.Resume()
 	}
@@ -53,7 +53,7 @@ func (e *Exchange) Barrier() (cluster.ReadInfo, error) {
 	if info, ok := e.server.barriers.since(e.firstBarrier); ok {
 		return info, nil
 	}
-	defer e.resume()
+	defer e.Resume()
 	return e.server.barriers.run(e.server.cfg.Barrier)
 }
 

@@ -33,6 +33,6 @@ func (h Held) Wait(block func(context.Context)) bool {
 	block(h.ctx)
 	e := h.exchange
 	e.firstBarrier = e.server.barriers.next() // A barrier that began during the wait may miss the change that ended it.
-	e.resume()
+	e.Resume()
 	return h.ctx.Err() == nil
 }

@@ -1,0 +1,217 @@
+package httpapi_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+// acceptingSessions has changes of the topic "t" that are committed only when the test says so.
+type acceptingSessions struct {
+	pings
+	waits   chan acceptedWait // waits has each call of AwaitAccepted.
+	commits chan uint64       // Each index ends one call.
+}
+
+// acceptedWait has the limits of one call of AwaitAccepted.
+type acceptedWait struct {
+	deadline time.Time
+	timeout  time.Duration
+}
+
+func (*acceptingSessions) HasAccepted(topic string) bool { return topic == "t" }
+
+func (s *acceptingSessions) AwaitAccepted(ctx context.Context, _ string, timeout time.Duration) uint64 {
+	deadline, _ := ctx.Deadline()
+	s.waits <- acceptedWait{deadline, timeout}
+	select {
+	case index := <-s.commits:
+		return index
+	case <-ctx.Done():
+		return 0
+	}
+}
+
+func (s *acceptingSessions) nextWait(t *testing.T) acceptedWait {
+	t.Helper()
+	return testutil.Receive(t, s.waits, "a lookup to wait")
+}
+
+// serveAccepting serves a peer on which the nsqd "one" has the topic "t" at index 1.
+func serveAccepting(t *testing.T, n *fakeNode, adjust ...func(*httpapi.Config)) (*peer, *acceptingSessions) {
+	t.Helper()
+	sessions := &acceptingSessions{waits: make(chan acceptedWait, 100), commits: make(chan uint64, 100)}
+	n.producer(1, nsqd("one"), [2]string{"t"})
+	return serve(t, n, append(adjust, func(c *httpapi.Config) { c.Sessions = sessions })...), sessions
+}
+
+// withoutTimeouts leaves it to the test to end each wait.
+func withoutTimeouts(c *httpapi.Config) {
+	c.Limits().QuorumTimeout, c.Limits().AcceptedTimeout = testutil.Timeout, testutil.Timeout
+}
+
+// wantNSQDs fails unless the response is current, and lists that many nsqds.
+func (c *client) wantNSQDs(nsqds int) {
+	c.t.Helper()
+	status, body, header := c.answer()
+	isStale := header.Get(api.HeaderStale) != ""
+	if status != http.StatusOK || isStale || strings.Count(body, "broadcast_address") != nsqds {
+		c.t.Errorf("got %d %s %v, want a current response with %d nsqds", status, body, header, nsqds)
+	}
+}
+
+// countingNode counts the barriers of a peer, and reports each index that it waits for.
+type countingNode struct {
+	*fakeNode
+	barriers atomic.Int64
+	awaited  chan uint64
+}
+
+func newCountingNode(n *fakeNode) *countingNode {
+	return &countingNode{fakeNode: n, awaited: make(chan uint64, 100)}
+}
+
+func (n *countingNode) install(c *httpapi.Config) { c.Cluster = n }
+
+func (n *countingNode) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
+	n.barriers.Add(1)
+	return n.fakeNode.Await(ctx, c)
+}
+
+func (n *countingNode) WaitApplied(ctx context.Context, index uint64) error {
+	n.awaited <- index
+	return n.fakeNode.WaitApplied(ctx, index)
+}
+
+func TestLookupShowsAcceptedChangesOnceThisPeerHasAppliedThem(t *testing.T) {
+	t.Parallel()
+	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=1"} {
+		peers := newFakeCluster(t, "a", "b")
+		follower := newCountingNode(peers.peers[1])
+		p, sessions := serveAccepting(t, follower.fakeNode, withoutTimeouts, follower.install)
+		p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
+		c := p.client(t)
+		c.ask("/lookup?topic=t" + query)
+		sessions.nextWait(t)
+		peers.setPaused(follower.fakeNode, true)
+		follower.producer(2, nsqd("two"), [2]string{"t"})
+		sessions.commits <- 2
+		if index := testutil.Receive(t, follower.awaited, "the lookup to wait for the apply"); index != 2 {
+			t.Errorf("%q: the lookup waits for index %d, want 2", query, index)
+		}
+		peers.setPaused(follower.fakeNode, false)
+		c.wantNSQDs(2)
+		if len(sessions.waits) > 0 {
+			t.Errorf("%q: the lookup has waited twice", query)
+		}
+	}
+}
+
+func TestOnlyLinearizableLookupsOfTheTopicWait(t *testing.T) {
+	t.Parallel()
+	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
+	for _, request := range []string{
+		"GET /lookup?topic=other", "GET /lookup?topic=t&consistency=stale", "GET /channels?topic=t",
+		"GET /topics?topic=t", "GET /nodes?topic=t", "GET /v1/nsqds?topic=t", "HEAD /v1/watch?topic=t",
+	} {
+		if p.do(request); len(sessions.waits) > 0 {
+			t.Fatalf("%s has waited", request)
+		}
+	}
+}
+
+func TestLookupTakesOneBarrierWhetherOrNotItWaits(t *testing.T) {
+	t.Parallel()
+	n := newCountingNode(newFakeCluster(t, "a").peers[0])
+	p, sessions := serveAccepting(t, n.fakeNode, n.install)
+	sessions.commits <- 1
+	for _, topic := range []string{"other", "t"} {
+		p.do("GET /lookup?topic=" + topic)
+		if got := n.barriers.Swap(0); got != 1 {
+			t.Errorf("a lookup of %s took %d barriers", topic, got)
+		}
+	}
+}
+
+func TestLookupDoesNotWaitWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	for want, mode := range map[int]func(*httpapi.Config){
+		http.StatusServiceUnavailable: func(*httpapi.Config) {},
+		http.StatusOK:                 withFallback,
+	} {
+		p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], quick, mode)
+		p.loseQuorum(time.Millisecond)
+		if a := p.do("GET /lookup?topic=t"); a.status != want || len(sessions.waits) > 0 {
+			t.Errorf("got %d after %d waits, want %d after none", a.status, len(sessions.waits), want)
+		}
+	}
+}
+
+func TestLookupWaitsForHalfASecondAtMost(t *testing.T) {
+	t.Parallel()
+	const limit = 500 * time.Millisecond
+	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
+	c := p.client(t)
+	c.ask("/lookup?topic=t")
+	wait := sessions.nextWait(t)
+	if wait.deadline.IsZero() || time.Until(wait.deadline) > limit || wait.timeout != limit {
+		t.Errorf("the lookup waits for %+v, want at most %v", wait, limit)
+	}
+	sessions.commits <- 1
+	c.wantNSQDs(1)
+}
+
+func TestLookupWaitsOnlyForWhatItsBarrierLeavesOfTheQuorumTimeout(t *testing.T) {
+	t.Parallel()
+	n := newFakeCluster(t, "a").peers[0]
+	n.slow = make(chan struct{})
+	p, sessions := serveAccepting(t, n, withoutTimeouts)
+	c := p.client(t)
+	c.ask("/lookup?topic=t")
+	testutil.Eventually(t, n.isReading)
+	latest := time.Now().Add(testutil.Timeout)
+	close(n.slow)
+	if deadline := sessions.nextWait(t).deadline; deadline.After(latest) {
+		t.Errorf("the wait exceeds the quorum timeout by %v", deadline.Sub(latest))
+	}
+	sessions.commits <- 1
+	c.wantNSQDs(1)
+}
+
+func TestLookupSucceedsIfItsWaitTimesOut(t *testing.T) {
+	t.Parallel()
+	short := func(c *httpapi.Config) { c.Limits().AcceptedTimeout = time.Millisecond }
+	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, short)
+	c := p.client(t)
+	c.ask("/lookup?topic=t") // The change is never committed.
+	c.wantNSQDs(1)
+	sessions.commits <- 99 // This peer never applies the change.
+	c.ask("/lookup?topic=t")
+	c.wantNSQDs(1)
+}
+
+func TestWaitingLookupsAreBounded(t *testing.T) {
+	t.Parallel()
+	one := func(c *httpapi.Config) { c.Limits().AcceptedWaiters = 1 }
+	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, one)
+	waiter, other := p.client(t), p.client(t)
+	for range 2 { // The second round shows that the first has released its slot.
+		waiter.ask("/lookup?topic=t")
+		sessions.nextWait(t)
+		other.ask("/lookup?topic=t")
+		other.wantNSQDs(1)
+		if len(sessions.waits) > 0 {
+			t.Fatal("a lookup beyond the limit has waited")
+		}
+		sessions.commits <- 1
+		waiter.wantNSQDs(1)
+	}
+}
