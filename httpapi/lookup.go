@@ -30,7 +30,7 @@ func (q *queries) info(w http.ResponseWriter, _ *request, _ url.Values) error {
 
 func (q *queries) lookup(w http.ResponseWriter, r *request, query url.Values) error {
 	topic := query.Get("topic")
-	r.lookup.topic, r.awaitsAccepted = topic, true
+	r.lookup.topic = topic
 	switch {
 	case !query.Has("topic"):
 		return errMissingTopic

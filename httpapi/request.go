@@ -15,8 +15,6 @@ type request struct {
 	response statusWriter
 	wasHeld  bool // wasHeld leaves the request out of the latency histogram.
 	lookup   lookupOutcome
-	// awaitsAccepted is set for /lookup until it has waited for what nsqds have sent about its topic.
-	awaitsAccepted bool
 }
 
 // lookupOutcome is what the handler of /lookup or /v1/watch knows about a request beyond its status code.

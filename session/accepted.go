@@ -11,9 +11,9 @@ import (
 // for further changes.
 const maxAccepted = 10_000
 
-// acceptedIndex has, for each topic and nsqd, the latest batch that can change the topic's lookups. An nsqd's batches
-// are committed in order, so that one stands for the earlier ones too. The index has its own lock, which keeps lookups
-// off Manager.mu.
+// acceptedIndex has, for each topic and nsqd, the latest batch that can change whether lookups return that nsqd. An
+// nsqd's batches are committed in order, so that one stands for the earlier ones too. The index has its own lock, which
+// keeps lookups off Manager.mu.
 type acceptedIndex struct {
 	mu      sync.RWMutex
 	byTopic map[string][]*batch
@@ -42,8 +42,8 @@ func (a *acceptedIndex) get(topic string) []*batch {
 	return slices.Clone(a.byTopic[topic])
 }
 
-// removeApplied removes the batches whose outcome this peer has applied. Their commit would be too early, because a
-// lookup may rely on a read barrier that began before it.
+// removeApplied removes the batches whose outcome this peer has applied. A batch must stay beyond its commit, because
+// a lookup may rely on a read barrier that began before that.
 func (a *acceptedIndex) removeApplied(applied uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

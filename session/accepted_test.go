@@ -42,7 +42,7 @@ func (f *fake) listed(topic string) (nsqds int) {
 	return nsqds
 }
 
-func TestLookupHasOnlyChangesOfItsResponseProposedAtOnce(t *testing.T) {
+func TestLookupWaitsOnlyForChangesOfItsNSQDs(t *testing.T) {
 	register, unregister := (*session.Connection).Register, (*session.Connection).Unregister
 	for what, tt := range map[string]struct {
 		command        func(*session.Connection, string, string) error
@@ -52,8 +52,8 @@ func TestLookupHasOnlyChangesOfItsResponseProposedAtOnce(t *testing.T) {
 		"new topic":                  {register, name{"new", ""}, "new", ", +new"},
 		"new ephemeral topic":        {register, name{"e#ephemeral", ""}, "e#ephemeral", ", +e#ephemeral"},
 		"topic of an ephemeral name": {register, name{"new", "e#ephemeral"}, "new", ", +new e#ephemeral"},
-		"new channel":                {register, name{"t", "d"}, "t", ", +t d"},
 		"deleted topic":              {unregister, name{"t", ""}, "t", ", -t"},
+		"channel of a listed nsqd":   {register, name{"t", "d"}, "t", ""},
 		"ephemeral channel":          {register, name{"t", "e#ephemeral"}, "t", ""},
 		"deleted channel":            {unregister, name{"t", "c"}, "t", ""},
 		"another topic":              {register, name{"new", ""}, "t", ""},
@@ -200,6 +200,9 @@ func TestLookupNeverFindsAnNSQDBeforeItsRepair(t *testing.T) {
 		if requests, nsqds := f.repairRequests(), f.listed("t"); requests != 1 || nsqds != 0 {
 			t.Errorf("the lookup finds %d nsqds after %d requests for a repair, want 0 and 1", nsqds, requests)
 		}
+		accept(t, c, name{"t", "e#ephemeral"})
+		awaitTopic(t, m, "t", 0)
+		wantHeld(t, f, c.Producer(), name{"t", ""}) // An ephemeral channel ends no repair, so no lookup waits for it.
 		accept(t, c, name{"t", "c"})
 		awaitTopic(t, m, "t", 0)
 		if f.listed("t") != 1 {

@@ -106,10 +106,10 @@ func (a *activity) isConfirmed() bool { return !a.aliveAt.Before(a.doubtedAt) }
 func (c *Connection) Register(topic, channel string) error {
 	m, name, parent := c.m, registry.Name{Topic: topic, Channel: channel}, registry.Name{Topic: topic}
 	var index uint64
-	var exists, isSuspect bool
+	var exists, isSettled, isSuspect bool
 	_ = m.cfg.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
 		index, _ = v.Applied()
-		exists = v.Exists(topic, channel)
+		exists, isSettled = v.Exists(topic, channel), v.IsSettled(c.info.ID(), topic)
 		isSuspect = !exists && c.mayPredateDeletion(v, name)
 		return nil
 	})
@@ -141,7 +141,9 @@ func (c *Connection) Register(topic, channel string) error {
 	}
 	c.declared.add(name)
 	b := c.queueRegisterLocked(name, after, priority)
-	if isNewTopic || !registry.IsEphemeral(channel) { // Ephemeral channels come and go too often to wait for them.
+	// Lookups wait only for a REGISTER that can add the nsqd to them. If they waited for every channel, each consumer
+	// that creates one would delay the next, whose channel would miss messages meanwhile.
+	if isNewTopic || !isSettled && !registry.IsEphemeral(channel) {
 		m.accepted.add(topic, b)
 	}
 	c.s.markSpentTombstoneLocked(topic, index)
@@ -212,7 +214,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 		s.withdrawn[topic] = withdrawnTopic{at: c.lastCommand, tombstonedAt: tombstonedAt}
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
-	if channel == "" { // A durable channel stays in lookups after its UNREGISTER.
+	if channel == "" {
 		m.accepted.add(topic, b)
 	}
 	if !wasDeclared {

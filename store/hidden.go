@@ -37,6 +37,13 @@ func (v *View) hiddenBy(topic string, n nsqdRows, h registration, ignored Reason
 	return reasons &^ ignored
 }
 
+// IsSettled reports whether an nsqd has registered a topic, and no repair hides it there. A further channel then does
+// not change whether lookups return the nsqd.
+func (v *View) IsSettled(p registry.ProducerID, topic string) bool {
+	repair, _ := v.repair(topic, p)
+	return !repair.Hidden && v.HasRegistered(p, topic)
+}
+
 // state names the reason that matters most to an operator.
 func (r Reasons) state() registry.NSQDState {
 	switch {
