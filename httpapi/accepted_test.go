@@ -93,7 +93,7 @@ func (n *countingNode) WaitApplied(ctx context.Context, index uint64) error {
 
 func TestLookupShowsAcceptedChangesOnceThisPeerHasAppliedThem(t *testing.T) {
 	t.Parallel()
-	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=1"} {
+	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=0"} {
 		peers := newFakeCluster(t, "a", "b")
 		follower := newCountingNode(peers.peers[1])
 		p, sessions := serveAccepting(t, follower.fakeNode, withoutTimeouts, follower.install)
@@ -169,13 +169,14 @@ func TestLookupWaitsForHalfASecondAtMost(t *testing.T) {
 	c.wantNSQDs(1)
 }
 
-func TestLookupWaitsOnlyForWhatItsBarrierLeavesOfTheQuorumTimeout(t *testing.T) {
+// A client that times its long polls closely would otherwise give them up.
+func TestLookupWaitsOnlyForWhatRemainsOfTheQuorumTimeout(t *testing.T) {
 	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
 	n.slow = make(chan struct{})
 	p, sessions := serveAccepting(t, n, withoutTimeouts)
 	c := p.client(t)
-	c.ask("/lookup?topic=t")
+	c.ask("/lookup?topic=t&index=1&wait=1ms")
 	testutil.Eventually(t, n.isReading)
 	latest := time.Now().Add(testutil.Timeout)
 	close(n.slow)

@@ -72,6 +72,9 @@ func (rd *reader) serveCached(
 	if err != nil {
 		return 0, err
 	}
+	if r.route.policy.singleTopic && info.mode == modeCurrent {
+		info.Index = max(info.Index, rd.awaitAccepted(r, key))
+	}
 	body, err := rd.render(r, query, key, &info, read)
 	if !errors.Is(err, cluster.ErrNotReady) {
 		rd.setReadHeaders(w, info.ReadInfo)
@@ -108,13 +111,7 @@ func (rd *reader) scan(fn func(*store.View) error) error {
 
 // await blocks until the local state meets the request's consistency, or decides to fall back to stale data.
 func (rd *reader) await(r *request, query url.Values) (readInfo, error) {
-	deadline := time.Now().Add(rd.limits.QuorumTimeout)
-	info, err := rd.awaitWithPolicy(r.Context(), r.route.policy, query, r.Barrier)
-	if r.awaitsAccepted && err == nil && info.mode == modeCurrent {
-		r.awaitsAccepted = false // A long poll gets here a second time.
-		info.Index = max(info.Index, rd.awaitAccepted(r, deadline))
-	}
-	return info, err
+	return rd.awaitWithPolicy(r.Context(), r.route.policy, query, r.Barrier)
 }
 
 // awaitWithPolicy is await for a read that is not tied to one request. It calls barrier unless the query asks for

@@ -28,7 +28,7 @@ type policy struct {
 	lenientQuery bool   // A malformed query string is accepted, as nsqlookupd does.
 	// empty503 omits the body of a 503, because the Ruby and PHP clients take any JSON object for an empty list.
 	empty503        bool
-	singleTopic     bool           // serveCached reads only the topic that its key names.
+	singleTopic     bool           // serveCached reads only the topic that its key names, after awaitAccepted.
 	alwaysFallsBack bool           // Reads fall back to stale data even without Config.OnNoQuorumStale.
 	client          api.ClientKind // If set, callers appear in /v1/clients as this kind.
 	topicOptional   bool           // Callers that name no topic appear as api.ClientHTTP instead.

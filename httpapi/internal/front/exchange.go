@@ -80,6 +80,9 @@ func (e *Exchange) AllowLongResponse(w http.ResponseWriter) {
 	w.Header().Set("X-Accel-Buffering", "no")
 }
 
+// Arrived returns when the request arrived.
+func (e *Exchange) Arrived() time.Time { return e.arrived }
+
 // ClientLeft reports whether the client has given up a read that had to wait.
 func (e *Exchange) ClientLeft() bool {
 	return e.request.Context().Err() != nil && time.Since(e.arrived) >= AbandonAfter
