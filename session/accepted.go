@@ -2,7 +2,7 @@ package session
 
 import (
 	"context"
-	"slices"
+	"maps"
 	"sync"
 	"time"
 )
@@ -16,30 +16,39 @@ const maxAccepted = 10_000
 // keeps lookups off Manager.mu.
 type acceptedIndex struct {
 	mu      sync.RWMutex
-	byTopic map[string][]*batch
+	byTopic map[string]map[*session]*batch
 	size    int // size counts the batches of all topics.
 }
 
-// add records that b has a change of the topic.
-func (a *acceptedIndex) add(topic string, b *batch) {
+// add records that a session's batch has a change of the topic.
+func (a *acceptedIndex) add(topic string, s *session, b *batch) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	batches := a.byTopic[topic]
-	earlier := slices.IndexFunc(batches, func(other *batch) bool { return other.session == b.session })
-	switch {
-	case earlier >= 0:
-		batches[earlier] = b
-	case a.size < maxAccepted:
-		a.byTopic[topic] = append(batches, b)
+	if a.byTopic[topic][s] == nil {
+		if a.size >= maxAccepted {
+			return
+		}
 		a.size++
 	}
+	if a.byTopic[topic] == nil {
+		a.byTopic[topic] = map[*session]*batch{}
+	}
+	a.byTopic[topic][s] = b
 }
 
 // get returns a copy of the topic's batches.
-func (a *acceptedIndex) get(topic string) []*batch {
+func (a *acceptedIndex) get(topic string) map[*session]*batch {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
-	return slices.Clone(a.byTopic[topic])
+	return maps.Clone(a.byTopic[topic])
+}
+
+// isApplied reports whether the state at a log index has a session's latest change of the topic.
+func (a *acceptedIndex) isApplied(topic string, s *session, applied uint64) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	b := a.byTopic[topic][s]
+	return b == nil || b.isApplied(applied)
 }
 
 // removeApplied removes the batches whose outcome this peer has applied. A batch must stay beyond its commit, because
@@ -48,27 +57,40 @@ func (a *acceptedIndex) removeApplied(applied uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for topic, batches := range a.byTopic {
-		remaining := slices.DeleteFunc(batches, func(b *batch) bool { return b.isDone() && b.index <= applied })
-		a.size -= len(batches) - len(remaining)
-		if len(remaining) == 0 {
+		before := len(batches)
+		maps.DeleteFunc(batches, func(_ *session, b *batch) bool { return b.isApplied(applied) })
+		a.size -= before - len(batches)
+		if len(batches) == 0 {
 			delete(a.byTopic, topic)
-		} else {
-			a.byTopic[topic] = remaining
 		}
 	}
 }
 
 // HasAccepted reports whether nsqds have sent changes of a topic that this peer may not have applied yet.
-func (m *Manager) HasAccepted(topic string) bool { return len(m.accepted.get(topic)) > 0 }
+func (m *Manager) HasAccepted(topic string) bool {
+	m.accepted.mu.RLock()
+	defer m.accepted.mu.RUnlock()
+	return len(m.accepted.byTopic[topic]) > 0
+}
 
 // AwaitAccepted has the changes of a topic proposed at once, and blocks until they are committed or ctx is done. It
 // returns a log index that covers the committed ones. The timeout of a batch begins with the first call that waits for
 // it, so a batch that is stuck does not delay every lookup.
 func (m *Manager) AwaitAccepted(ctx context.Context, topic string, timeout time.Duration) (index uint64) {
-	batches, deadline := m.accepted.get(topic), time.Now().Add(timeout)
-	for _, b := range batches {
+	first := m.accepted.get(topic)
+	index = m.awaitBatches(ctx, first, timeout)
+	// An nsqd may have been halfway through creating the topic again. Without the rest, the lookup would omit it only
+	// because it has waited.
+	rest := m.accepted.get(topic)
+	maps.DeleteFunc(rest, func(s *session, b *batch) bool { return first[s] == nil || first[s] == b })
+	return max(index, m.awaitBatches(ctx, rest, timeout))
+}
+
+func (m *Manager) awaitBatches(ctx context.Context, batches map[*session]*batch, timeout time.Duration) (index uint64) {
+	deadline := time.Now().Add(timeout)
+	for s, b := range batches {
 		if isFirst := b.awaitedUntil.CompareAndSwap(nil, &deadline); isFirst {
-			b.session.notify()
+			s.notify()
 		}
 	}
 	for _, b := range batches {

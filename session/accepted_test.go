@@ -211,6 +211,48 @@ func TestLookupNeverFindsAnNSQDBeforeItsRepair(t *testing.T) {
 	})
 }
 
+// The state still lists the nsqd when the channel arrives, but the batch in flight is about to hide it.
+func TestLookupWaitsForTheChannelOfATopicThatWasCreatedAgain(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}})
+		c := openSession(t, m, "h")
+		accept(t, c, name{"t", "c"})
+		time.Sleep(5 * time.Second)
+		f.be(func() { f.slow = true })
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		accept(t, c, name{"t", ""})
+		time.Sleep(10 * time.Millisecond)
+		accept(t, c, name{"t", "c"})
+		f.be(func() { f.slow = false })
+		awaitTopic(t, m, "t", 0)
+		if requests, nsqds := f.repairRequests(), f.listed("t"); requests != 1 || nsqds != 1 {
+			t.Errorf("the lookup finds %d nsqds after %d requests for a repair, want 1 and 1", nsqds, requests)
+		}
+	})
+}
+
+func TestLookupThatWaitsForAnUnregisterShowsTheNextRegisterOfThatNSQDOnly(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startAccepting(t, f)
+		c, other := openSession(t, m, "h"), openSession(t, m, "other")
+		accept(t, c, name{"t", ""})
+		time.Sleep(5 * time.Second)
+		f.be(func() { f.slow = true })
+		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		found := make(chan int)
+		go func() {
+			m.AwaitAccepted(t.Context(), "t", lookupTimeout)
+			found <- f.listed("t")
+		}()
+		accept(t, c, name{"t", ""})
+		accept(t, other, name{"t", ""})
+		f.be(func() { f.slow = false })
+		if nsqds := <-found; nsqds != 1 {
+			t.Errorf("the lookup finds %d nsqds, want 1", nsqds)
+		}
+	})
+}
+
 func TestRememberedTopicsAreBounded(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := startAccepting(t, f)

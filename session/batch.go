@@ -35,7 +35,6 @@ const (
 
 // batch is a group of changes that are compared with the registry and proposed together.
 type batch struct {
-	session      *session
 	changes      map[registry.Name]change
 	sweep        bool // sweep also releases the names that this peer holds but no connection declares.
 	priority     priority
@@ -58,6 +57,8 @@ func (b *batch) isDone() bool {
 		return false
 	}
 }
+
+func (b *batch) isApplied(applied uint64) bool { return b.isDone() && b.index <= applied }
 
 // change describes what has happened to a name. Whether it is declared is looked up when the batch is proposed.
 type change struct {
@@ -118,7 +119,7 @@ func (s *session) scheduleLocked(p priority) *batch {
 	if s.next == nil {
 		s.next = &batch{
 			changes: map[registry.Name]change{}, refused: map[registry.Name]error{}, done: make(chan struct{}),
-			session: s, created: now, due: now.Add(lazyDelay),
+			created: now, due: now.Add(lazyDelay),
 		}
 		if s.inFlight == nil {
 			s.m.startLocked(s.run)

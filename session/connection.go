@@ -143,8 +143,9 @@ func (c *Connection) Register(topic, channel string) error {
 	b := c.queueRegisterLocked(name, after, priority)
 	// Lookups wait only for a REGISTER that can add the nsqd to them. If they waited for every channel, each consumer
 	// that creates one would delay the next, whose channel would miss messages meanwhile.
+	isSettled = isSettled && m.accepted.isApplied(topic, c.s, index)
 	if isNewTopic || !isSettled && !registry.IsEphemeral(channel) {
-		m.accepted.add(topic, b)
+		m.accepted.add(topic, c.s, b)
 	}
 	c.s.markSpentTombstoneLocked(topic, index)
 	if isNew && !isSuspect {
@@ -215,7 +216,7 @@ func (c *Connection) Unregister(topic, channel string) error {
 	}
 	b, full := s.scheduleLocked(c.priorityLocked(name)), s.isQueueFullLocked()
 	if channel == "" {
-		m.accepted.add(topic, b)
+		m.accepted.add(topic, s, b)
 	}
 	if !wasDeclared {
 		full = full || m.headroomLocked() <= 0 // The change frees no memory.

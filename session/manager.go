@@ -131,7 +131,7 @@ func NewManager(cfg Config) *Manager {
 		pending:  pendingNames{capacity: cfg.Limits.FromAddress, topics: map[string]map[string]pendingName{}},
 		requests: channelRequests{seen: map[channelRequest]bool{}}, refusals: logring.NewThrottle(cfg.Logger),
 		behind: make(chan struct{}, 1), caughtUp: make(chan struct{}, 1),
-		accepted: acceptedIndex{byTopic: map[string][]*batch{}},
+		accepted: acceptedIndex{byTopic: map[string]map[*session]*batch{}},
 	}
 }
 
