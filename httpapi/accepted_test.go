@@ -14,7 +14,7 @@ import (
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// acceptingSessions has changes of the topic "t" that are committed only when the test says so.
+// acceptingSessions has changes of every topic but "other", which are committed only when the test says so.
 type acceptingSessions struct {
 	pings
 	waits   chan acceptedWait // waits has each call of AwaitAccepted.
@@ -27,7 +27,7 @@ type acceptedWait struct {
 	timeout  time.Duration
 }
 
-func (*acceptingSessions) HasAccepted(topic string) bool { return topic == "t" }
+func (*acceptingSessions) HasAccepted(topic string) bool { return topic != "other" }
 
 func (s *acceptingSessions) AwaitAccepted(ctx context.Context, _ string, timeout time.Duration) uint64 {
 	deadline, _ := ctx.Deadline()
