@@ -4,11 +4,9 @@ import (
 	"context"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -68,25 +66,13 @@ func (c *client) wantNSQDs(nsqds int) {
 	}
 }
 
-// countingNode counts the barriers of a peer, and reports each index that it waits for.
-type countingNode struct {
+// applyWatcher reports each index that a request waits for.
+type applyWatcher struct {
 	*fakeNode
-	barriers atomic.Int64
-	awaited  chan uint64
+	awaited chan uint64
 }
 
-func newCountingNode(n *fakeNode) *countingNode {
-	return &countingNode{fakeNode: n, awaited: make(chan uint64, 100)}
-}
-
-func (n *countingNode) install(c *httpapi.Config) { c.Cluster = n }
-
-func (n *countingNode) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
-	n.barriers.Add(1)
-	return n.fakeNode.Await(ctx, c)
-}
-
-func (n *countingNode) WaitApplied(ctx context.Context, index uint64) error {
+func (n applyWatcher) WaitApplied(ctx context.Context, index uint64) error {
 	n.awaited <- index
 	return n.fakeNode.WaitApplied(ctx, index)
 }
@@ -95,8 +81,9 @@ func TestLookupShowsAcceptedChangesOnceThisPeerHasAppliedThem(t *testing.T) {
 	t.Parallel()
 	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=0"} {
 		peers := newFakeCluster(t, "a", "b")
-		follower := newCountingNode(peers.peers[1])
-		p, sessions := serveAccepting(t, follower.fakeNode, withoutTimeouts, follower.install)
+		follower := applyWatcher{peers.peers[1], make(chan uint64, 100)}
+		p, sessions := serveAccepting(t, follower.fakeNode, withoutTimeouts,
+			func(c *httpapi.Config) { c.Cluster = follower })
 		p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
 		c := p.client(t)
 		c.ask("/lookup?topic=t" + query)
@@ -130,8 +117,8 @@ func TestOnlyLinearizableLookupsOfTheTopicWait(t *testing.T) {
 
 func TestLookupTakesOneBarrierWhetherOrNotItWaits(t *testing.T) {
 	t.Parallel()
-	n := newCountingNode(newFakeCluster(t, "a").peers[0])
-	p, sessions := serveAccepting(t, n.fakeNode, n.install)
+	n := &observedNode{fakeNode: newFakeCluster(t, "a").peers[0]}
+	p, sessions := serveAccepting(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
 	sessions.commits <- 1
 	for _, topic := range []string{"other", "t"} {
 		p.do("GET /lookup?topic=" + topic)

@@ -79,11 +79,11 @@ func (m *Manager) HasAccepted(topic string) bool {
 func (m *Manager) AwaitAccepted(ctx context.Context, topic string, timeout time.Duration) (index uint64) {
 	first := m.accepted.get(topic)
 	index = m.awaitBatches(ctx, first, timeout)
-	// An nsqd may have been halfway through creating the topic again. Without the rest, the lookup would omit it only
-	// because it has waited.
-	rest := m.accepted.get(topic)
-	maps.DeleteFunc(rest, func(s *session, b *batch) bool { return first[s] == nil || first[s] == b })
-	return max(index, m.awaitBatches(ctx, rest, timeout))
+	// One of those nsqds may have sent an UNREGISTER before the wait, and a REGISTER during it. The lookup would then
+	// omit an nsqd that has the topic, so it also waits for the next batch of each.
+	next := m.accepted.get(topic)
+	maps.DeleteFunc(next, func(s *session, b *batch) bool { return first[s] == nil || first[s] == b })
+	return max(index, m.awaitBatches(ctx, next, timeout))
 }
 
 func (m *Manager) awaitBatches(ctx context.Context, batches map[*session]*batch, timeout time.Duration) (index uint64) {

@@ -143,8 +143,9 @@ func (c *Connection) Register(topic, channel string) error {
 	b := c.queueRegisterLocked(name, after, priority)
 	// Lookups wait only for a REGISTER that can add the nsqd to them. If they waited for every channel, each consumer
 	// that creates one would delay the next, whose channel would miss messages meanwhile.
-	isSettled = isSettled && m.accepted.isApplied(topic, c.s, index)
-	if isNewTopic || !isSettled && !registry.IsEphemeral(channel) {
+	mayBeOmitted := !isSettled || !m.accepted.isApplied(topic, c.s, index)
+	mayListNSQD := isNewTopic || (mayBeOmitted && !registry.IsEphemeral(channel))
+	if mayListNSQD {
 		m.accepted.add(topic, c.s, b)
 	}
 	c.s.markSpentTombstoneLocked(topic, index)
