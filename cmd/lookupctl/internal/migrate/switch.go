@@ -113,10 +113,27 @@ func (s *Switch) Apply(ctx context.Context) error {
 	// A wanted address that was in the list already has not been tested, and may never have worked.
 	client.Sleep(ctx, disconnectDelay)
 	if err := check(ctx); err != nil {
-		s.set(context.WithoutCancel(ctx), s.Targets, func(t *Target) []string { return both[t] }) // even after Ctrl-C
+		if failed := s.restore(ctx, both); len(failed) > 0 {
+			return fmt.Errorf("an old address is still needed, but %s may have lost it: %w", text.List(failed), err)
+		}
 		return fmt.Errorf("an old address is still needed, so all of them are back: %w", err)
 	}
 	return nil
+}
+
+// restore undoes a removal even after Ctrl-C, and returns the addresses of the targets for which that has failed.
+func (s *Switch) restore(ctx context.Context, before map[*Target][]string) (failed []string) {
+	changed := slices.DeleteFunc(slices.Clone(s.Targets), func(t *Target) bool { return sameSet(t.current, before[t]) })
+	for _, t := range changed {
+		t.Err = nil // A removal can take effect although its request has failed.
+	}
+	s.set(context.WithoutCancel(ctx), changed, func(t *Target) []string { return before[t] })
+	for _, t := range changed {
+		if t.Err != nil {
+			failed = append(failed, t.Address)
+		}
+	}
+	return failed
 }
 
 // failChanged fails each target whose list is no longer the one that s was planned for, because a list can only be

@@ -151,6 +151,37 @@ func TestRemovedAddressesReturnIfTheCheckIsInterrupted(t *testing.T) {
 	})
 }
 
+func TestRemovedAddressesReturnAlthoughTheResponseToTheRemovalIsLost(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, bothList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.n1.fails = func(request string) bool {
+			isRemoval := strings.HasPrefix(request, http.MethodPut) && d.n1.list == bothList
+			if isRemoval {
+				d.n1.list = newList
+			}
+			return isRemoval
+		}
+		ctx, cancel := context.WithTimeout(ctx, disconnectDelay/2)
+		defer cancel()
+		s, err := apply(ctx, t, d.Cutover)
+		checkMentions(t, err, "all of them are back")
+		d.checkLists(t, bothList, bothList)
+		must(t, s.Targets[0].Err)
+	})
+}
+
+func TestInterruptedSwitchNamesAnNSQDWhoseAddressesDoNotReturn(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, bothList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.n1.fails = func(string) bool { return d.n1.list == newList }
+		ctx, cancel := context.WithTimeout(ctx, disconnectDelay/2)
+		defer cancel()
+		_, err := apply(ctx, t, d.Cutover)
+		checkMentions(t, err, "but "+d.n1.address+" may have lost")
+		d.checkLists(t, newList, bothList)
+	})
+}
+
 func TestSwitchLeavesAListThatItCannotReadBeforeAndAfterThePrompt(t *testing.T) {
 	t.Parallel()
 	withDeployment(t, bothList, func(ctx context.Context, t *testing.T, d *deployment) {
