@@ -165,7 +165,7 @@ func TestStatusSuggestsRemovalOnlyWithAQuorum(t *testing.T) {
 	}
 }
 
-func TestStatusAdvisesNoRestartOnAFullDisk(t *testing.T) {
+func TestStatusAdvisesNoRestartOfAStuckPeer(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		peer api.PeerStatus
@@ -173,10 +173,11 @@ func TestStatusAdvisesNoRestartOnAFullDisk(t *testing.T) {
 	}{
 		"low":                    {api.PeerStatus{DiskLow: new(true)}, "-> free space"},
 		"full, -min-free-disk=0": {api.PeerStatus{DiskLow: new(false), Error: "its disk is full"}, "-> free space"},
-		"with enough space":      {api.PeerStatus{DiskLow: new(false)}, "-> restart it"},
+		"with enough space":      {api.PeerStatus{DiskLow: new(false)}, "-> check its network"},
 	} {
 		test.peer.Health = api.HealthStuck
-		if step := nextStep(test.peer, degraded()); !strings.HasPrefix(step, test.want) {
+		step := nextStep(test.peer, degraded())
+		if !strings.HasPrefix(step, test.want) || strings.Contains(step, "restart") {
 			t.Errorf("%s: %s", name, step)
 		}
 	}
