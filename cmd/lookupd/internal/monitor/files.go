@@ -3,14 +3,12 @@
 package monitor
 
 import (
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/secrets"
 )
 
 // FilePollInterval is how often certificate, key and token files are checked.
@@ -19,37 +17,39 @@ const FilePollInterval = time.Second
 // Files tracks which secret files cannot be loaded, so that operators find out before the next restart.
 type Files struct {
 	groups    []config.SecretFiles
-	failures  map[string]*secrets.Failure // failures is keyed by setting. Only Poll may access it.
+	failed    map[string]bool // failed has the settings whose last load has failed. Only Poll may access it.
 	confirmed atomic.Pointer[[]api.FileError]
 	blocked   atomic.Bool
 }
 
 // NewFiles returns a monitor that starts with the errors found while parsing cfg.
 func NewFiles(cfg *config.Config) *Files {
-	f := &Files{failures: map[string]*secrets.Failure{}}
+	f := &Files{failed: map[string]bool{}}
 	for _, group := range cfg.SecretFiles() {
 		if group.Given() {
-			f.groups, f.failures[group.Setting()] = append(f.groups, group), &secrets.Failure{}
+			f.groups = append(f.groups, group)
 		}
 	}
 	for _, e := range cfg.FileErrors {
 		i := slices.IndexFunc(f.groups, func(group config.SecretFiles) bool { return group.Has(e.Setting) })
-		f.failures[f.groups[i].Setting()].Observe(errors.New(e.Error))
+		f.failed[f.groups[i].Setting()] = true
 		f.blocked.CompareAndSwap(false, affectsClients(e.Setting))
 	}
 	f.confirmed.Store(&cfg.FileErrors)
 	return f
 }
 
-// Poll tries to load all files.
+// Poll tries to load all files. Only the second failure in a row counts, because a certificate and its key are not
+// replaced atomically. The two errors may differ: that of an expired certificate contains the current time.
 func (f *Files) Poll() {
 	var confirmed []api.FileError
 	stillBlocked := false
 	for _, group := range f.groups {
-		err, failure := group.Load(), f.failures[group.Setting()]
-		if failure.Observe(err); failure.Lasts() {
+		err := group.Load()
+		if err != nil && f.failed[group.Setting()] {
 			confirmed = append(confirmed, group.Describe(err))
 		}
+		f.failed[group.Setting()] = err != nil
 		stillBlocked = stillBlocked || err != nil && affectsClients(group.Setting())
 	}
 	f.blocked.CompareAndSwap(true, stillBlocked)
