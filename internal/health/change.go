@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -20,6 +21,7 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 		hasCertificate := p.Security != nil && p.Security.CertificateEnds != 0
 		return hasCertificate && p.Security.CertificateEnds <= now.Unix()
 	})
+	unusable := peerNames(s.Peers, func(p api.PeerStatus) bool { return needsUnusableFile(p, now) })
 	switch {
 	case s.State == api.StateNoQuorum: // Its sentence changes every second.
 		return "No quorum. " + peersUp(s.Peers) + "."
@@ -31,8 +33,19 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 		return "Still starting: " + starting + "."
 	case expired != "":
 		return "The peer certificate has expired on " + expired + ". Replace the file; lookupd reloads it."
+	case unusable != "":
+		return "A certificate, key or token file is unusable on " + unusable + ". Run 'lookupctl check'."
 	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
 		return "Not all voters reach each other."
 	}
 	return ""
+}
+
+// needsUnusableFile reports whether a restart would cost a peer a certificate, key or token that it cannot load again.
+func needsUnusableFile(p api.PeerStatus, now time.Time) bool {
+	return p.Security != nil && slices.ContainsFunc(p.Security.FileErrors, func(e api.FileError) bool {
+		// A peer serves with an expired HTTPS certificate, after a restart as before it.
+		isServedExpired := e.Setting == "http-tls-cert" && p.Security.HTTPCertificateEnds <= now.Unix()
+		return api.IsNeededForReadiness(e.Setting) && !isServedExpired
+	})
 }

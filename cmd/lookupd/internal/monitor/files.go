@@ -33,7 +33,7 @@ func NewFiles(cfg *config.Config) *Files {
 	for _, e := range cfg.FileErrors {
 		i := slices.IndexFunc(f.groups, func(group config.SecretFiles) bool { return group.Has(e.Setting) })
 		f.failed[f.groups[i].Setting()] = true
-		f.blocked.CompareAndSwap(false, affectsClients(e.Setting))
+		f.blocked.CompareAndSwap(false, api.IsNeededForReadiness(e.Setting))
 	}
 	f.confirmed.Store(&cfg.FileErrors)
 	return f
@@ -50,7 +50,7 @@ func (f *Files) Poll() {
 			confirmed = append(confirmed, group.Describe(err))
 		}
 		f.failed[group.Setting()] = err != nil
-		stillBlocked = stillBlocked || err != nil && affectsClients(group.Setting())
+		stillBlocked = stillBlocked || err != nil && api.IsNeededForReadiness(group.Setting())
 	}
 	f.blocked.CompareAndSwap(true, stillBlocked)
 	f.confirmed.Store(&confirmed)
@@ -61,5 +61,3 @@ func (f *Files) Errors() []api.FileError { return *f.confirmed.Load() }
 
 // BlocksClients reports whether a file that clients or peers need has been unusable since startup.
 func (f *Files) BlocksClients() bool { return f.blocked.Load() }
-
-func affectsClients(setting string) bool { return setting != "admin-token-file" }

@@ -1,0 +1,48 @@
+package health_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/testutil"
+)
+
+func TestUnusableFileStopsOnlyARestartThatWouldDoHarm(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for _, test := range []struct {
+		settings        string
+		hasExpiredHTTPS bool // The certificate that the peer serves has expired.
+		isHarmless      bool
+	}{
+		{settings: "lookup-token-file"},
+		{settings: "write-token-file"},
+		{settings: "gossip-key-file"},
+		{settings: "peer-tls-cert"},
+		{settings: "peer-tls-key"},
+		{settings: "peer-tls-root-ca-file"},
+		{settings: "http-tls-cert"},
+		{settings: "http-client-tls-cert"},
+		{settings: "admin-token-file", isHarmless: true},
+		{settings: "admin-token-file lookup-token-file"},
+		{settings: "http-tls-cert", hasExpiredHTTPS: true, isHarmless: true},
+		{settings: "http-tls-key", hasExpiredHTTPS: true},
+	} {
+		s := testutil.HealthyStatus()
+		security := s.Peers[2].Security
+		security.HTTPCertificateEnds = now.Add(time.Hour).Unix()
+		if test.hasExpiredHTTPS {
+			security.HTTPCertificateEnds = now.Add(-time.Hour).Unix()
+		}
+		for setting := range strings.FieldsSeq(test.settings) {
+			security.FileErrors = append(security.FileErrors, api.FileError{Setting: setting})
+		}
+		got := health.ObstacleToChange(*s, 3, now)
+		if test.isHarmless && got != "" || !test.isHarmless && !strings.Contains(got, "unusable on c.") {
+			t.Errorf("%+v: the obstacle is %q", test, got)
+		}
+	}
+}
