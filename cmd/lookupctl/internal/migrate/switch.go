@@ -113,27 +113,29 @@ func (s *Switch) Apply(ctx context.Context) error {
 	// A wanted address that was in the list already has not been tested, and may never have worked.
 	client.Sleep(ctx, disconnectDelay)
 	if err := check(ctx); err != nil {
-		if failed := s.restore(ctx, both); len(failed) > 0 {
-			return fmt.Errorf("an old address is still needed, but %s may have lost it: %w", text.List(failed), err)
+		if unconfirmed := s.restore(ctx, both); len(unconfirmed) > 0 {
+			return fmt.Errorf("the old addresses were sent back, but %s may still lack them: %w",
+				text.List(unconfirmed), err)
 		}
 		return fmt.Errorf("an old address is still needed, so all of them are back: %w", err)
 	}
 	return nil
 }
 
-// restore undoes a removal even after Ctrl-C, and returns the addresses of the targets for which that has failed.
-func (s *Switch) restore(ctx context.Context, before map[*Target][]string) (failed []string) {
+// restore undoes the removals even after Ctrl-C, and returns the targets for which the result is unknown. A removal
+// whose request has failed may have taken effect already, or may still arrive after the restored list.
+func (s *Switch) restore(ctx context.Context, before map[*Target][]string) (unconfirmed []string) {
 	changed := slices.DeleteFunc(slices.Clone(s.Targets), func(t *Target) bool { return sameSet(t.current, before[t]) })
-	for _, t := range changed {
-		t.Err = nil // A removal can take effect although its request has failed.
-	}
-	s.set(context.WithoutCancel(ctx), changed, func(t *Target) []string { return before[t] })
-	for _, t := range changed {
+	_, errs := nsqapi.Map(changed, func(t *Target) (any, error) {
+		return nil, s.nsq.SetLookupds(context.WithoutCancel(ctx), t.Address, t.Setting, before[t])
+	})
+	for i, t := range changed {
+		t.current, t.Err = before[t], cmp.Or(t.Err, errs[i])
 		if t.Err != nil {
-			failed = append(failed, t.Address)
+			unconfirmed = append(unconfirmed, t.Address)
 		}
 	}
-	return failed
+	return unconfirmed
 }
 
 // failChanged fails each target whose list is no longer the one that s was planned for, because a list can only be

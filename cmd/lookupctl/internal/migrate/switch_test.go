@@ -163,10 +163,9 @@ func TestRemovedAddressesReturnAlthoughTheResponseToTheRemovalIsLost(t *testing.
 		}
 		ctx, cancel := context.WithTimeout(ctx, disconnectDelay/2)
 		defer cancel()
-		s, err := apply(ctx, t, d.Cutover)
-		checkMentions(t, err, "all of them are back")
+		_, err := apply(ctx, t, d.Cutover)
 		d.checkLists(t, bothList, bothList)
-		must(t, s.Targets[0].Err)
+		checkMentions(t, err, "but "+d.n1.address+" may still lack") // The request could have been late instead.
 	})
 }
 
@@ -177,7 +176,7 @@ func TestInterruptedSwitchNamesAnNSQDWhoseAddressesDoNotReturn(t *testing.T) {
 		ctx, cancel := context.WithTimeout(ctx, disconnectDelay/2)
 		defer cancel()
 		_, err := apply(ctx, t, d.Cutover)
-		checkMentions(t, err, "but "+d.n1.address+" may have lost")
+		checkMentions(t, err, "but "+d.n1.address+" may still lack")
 		d.checkLists(t, newList, bothList)
 	})
 }
