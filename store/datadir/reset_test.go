@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -14,6 +16,9 @@ import (
 
 func TestReset(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
+	if _, err := datadir.Reset(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("without a directory: %v", err)
+	}
 	dir := openDir(t, path)
 	before, log := mustStart(t, dir)
 	if _, err := datadir.Reset(path); !errors.Is(err, datadir.ErrLocked) {
@@ -90,12 +95,99 @@ func TestResetAsRootLeavesTheLockFileToLookupdsUser(t *testing.T) {
 		if test.lockOwner != noLock {
 			must(t, os.Chown(putFile(t, dir, "LOCK", ""), test.lockOwner, user))
 		}
-		_, err := datadir.Reset(dir)
+		kept, err := datadir.Reset(dir)
 		must(t, err)
-		var lock syscall.Stat_t
-		must(t, syscall.Stat(filepath.Join(dir, "LOCK"), &lock))
-		if lock.Uid != user {
-			t.Errorf("%s: the lock file belongs to user %d", name, lock.Uid)
+		var lock, copied syscall.Stat_t
+		must(t, errors.Join(syscall.Stat(filepath.Join(dir, "LOCK"), &lock), syscall.Stat(kept, &copied)))
+		if lock.Uid != user || int(copied.Uid) != test.dirOwner {
+			t.Errorf("%s: the lock file belongs to user %d, and the copy to %d", name, lock.Uid, copied.Uid)
+		}
+	}
+}
+
+// peerFiles stand for a peer's data. Reset and PutBack move them without reading them.
+var peerFiles = []string{"node.json", "peers.json", "raft/raft.db", "state/http-address"}
+
+func putFiles(t *testing.T, dir string, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		putFile(t, dir, name, name)
+	}
+}
+
+func checkHasFiles(t *testing.T, dir string, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// failHalfway runs step on dir under a path so long that PATH_MAX allows node.json in a copy of that name, but not
+// peers.json. Unlike permissions, this also stops root.
+func failHalfway(t *testing.T, dir, copyName string, step func(dir string) error) {
+	t.Helper()
+	const maxPath = 4095
+	length := maxPath - len("/"+copyName+"/node.json")
+	deep := t.TempDir()
+	for length-len(deep) > 200 {
+		deep = filepath.Join(deep, strings.Repeat("d", 100))
+	}
+	must(t, os.MkdirAll(deep, 0o700))
+	deep = filepath.Join(deep, strings.Repeat("d", length-len(deep)-1))
+	must(t, os.Rename(dir, deep))
+	if err := step(deep); !errors.Is(err, syscall.ENAMETOOLONG) {
+		t.Errorf("got %v, want the error of the move", err)
+	}
+	must(t, os.Rename(deep, dir))
+	if datadir.Used(dir) {
+		t.Error("the identity is in place without all of its data, so the peer could start")
+	}
+}
+
+func TestResetThatFailsHalfwayCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	putFiles(t, dir, peerFiles...)
+	failHalfway(t, dir, "before-reset-20060102T150405.000Z", func(dir string) error {
+		_, err := datadir.Reset(dir)
+		return err
+	})
+	kept, err := datadir.Reset(dir)
+	must(t, err)
+	checkHasFiles(t, kept, peerFiles...)
+}
+
+func TestPutBackThatFailsHalfwayCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	const name = "before-reset-20060102T150405.000Z-longer" // The reset with which PutBack begins must not fail.
+	dir := t.TempDir()
+	kept := filepath.Join(dir, name)
+	putFiles(t, kept, peerFiles...)
+	failHalfway(t, dir, name, func(dir string) error { return datadir.PutBack(filepath.Join(dir, name)) })
+	checkHasFiles(t, dir, "raft/raft.db")
+	putFiles(t, kept, "notes")
+	must(t, datadir.PutBack(kept))
+	checkHasFiles(t, dir, peerFiles...)
+	checkHasFiles(t, kept, "notes")
+}
+
+func TestResetDoesNotMixItsCopyWithAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ earlier, current []string }{
+		"the peer has started since":   {[]string{"node.json"}, peerFiles},
+		"the earlier copy is complete": {peerFiles, []string{"peers.json"}},
+		"it has no identity":           {[]string{"peers.json"}, []string{"peers.json"}},
+	} {
+		dir := t.TempDir()
+		earlier := filepath.Join(dir, "before-reset-1")
+		putFiles(t, earlier, test.earlier...)
+		putFiles(t, dir, test.current...)
+		putFiles(t, dir, "LOCK")
+		kept, err := datadir.Reset(dir)
+		if all := datadir.SetAside(dir); err != nil || !slices.Equal(all, []string{kept, earlier}) {
+			t.Errorf("%s: Reset() = %s, %v, and the copies are %v", name, kept, err, all)
 		}
 	}
 }

@@ -23,6 +23,9 @@ func TestNamesAreSynced(t *testing.T) {
 		fill(t, l, 1, 1, 100)
 		must(t, d.SaveAddresses(map[registry.NodeID]datadir.PeerAddress{"b-00000002": {Peer: "b:4162"}}))
 		addSnapshot(t, d, 1, 50)
+		_, err := datadir.Reset(path + "/to-reset")
+		must(t, err)
+		must(t, datadir.PutBack(path+"/was-reset/before-reset-1"))
 		return
 	}
 	strace, err := exec.LookPath("strace")
@@ -32,6 +35,8 @@ func TestNamesAreSynced(t *testing.T) {
 	base, err := filepath.EvalSymlinks(t.TempDir()) // strace shows the resolved path of a descriptor.
 	must(t, err)
 	path, calls := base+"/data", base+"/calls"
+	putFiles(t, path+"/to-reset", peerFiles...)
+	putFiles(t, path+"/was-reset/before-reset-1", peerFiles...)
 	child := exec.CommandContext(t.Context(), strace, "-f", "-qq", "-y", "-s", "4096", "-e", "signal=none",
 		"-e", "trace=?rename,renameat,renameat2,?mkdir,mkdirat,fsync", "-o", calls, os.Args[0], "-test.run", "^"+t.Name()+"$")
 	child.Env = append(os.Environ(), inside+"="+path)
