@@ -58,6 +58,22 @@ func TestExamineAndRebuildSeeSnapshotAndLog(t *testing.T) {
 			fill:  func(p *peerData) { p.createTopic("a"); p.compact(p.contentAt(1, clusterID)); p.createTopic("b") },
 			first: 2, last: 2, snapshot: 1, topics: []string{"a", "b"},
 		},
+		"two snapshots, and no command at the end": {
+			fill: func(p *peerData) {
+				p.createTopic("a")
+				p.compact(p.contentAt(1, clusterID))
+				p.append(raft.LogNoop, nil)
+				p.compact(p.contentAt(1, clusterID))
+			},
+			last: 2, snapshot: 2, topics: []string{"a"},
+		},
+		"a snapshot that has the entries up to the end mark": {
+			fill: func(p *peerData) {
+				p.createTopic("a")
+				p.keepEndMark(func() { p.compact(p.contentAt(1, clusterID)) })
+			},
+			last: 1, snapshot: 1, topics: []string{"a"},
+		},
 		"two configurations": {
 			fill: func(p *peerData) {
 				p.configure(raft.Server{ID: "old"})
