@@ -59,6 +59,11 @@ func failRecovery(path, scratch string) error {
 func TestRecoverAfterAFailedRecoveryUsesItsCopy(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")
 	stoppedPeer(t, dir)
+	outdated, foreign := t.TempDir(), t.TempDir()
+	must(t, os.CopyFS(outdated, os.DirFS(dir)))
+	stoppedPeer(t, dir)
+	stoppedPeer(t, foreign)
+	appendEntries(t, foreign, 99, 99)
 	complete, incomplete := filepath.Join(dir, "before-recovery-1"), filepath.Join(dir, "before-recovery-2")
 	before, after := t.TempDir(), t.TempDir()
 	err := errors.Join(os.CopyFS(before, os.DirFS(dir)), failRecovery(dir, t.TempDir()),
@@ -66,6 +71,8 @@ func TestRecoverAfterAFailedRecoveryUsesItsCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	must(t, os.Rename(outdated, filepath.Join(dir, "before-recovery-3")))
+	must(t, os.Rename(foreign, filepath.Join(dir, "before-recovery-4")))
 	for _, step := range []struct {
 		args []string
 		code int
@@ -74,6 +81,7 @@ func TestRecoverAfterAFailedRecoveryUsesItsCopy(t *testing.T) {
 		{[]string{"recover", "plan", dir}, exitFailed, "again with " + text.Quote(complete)},
 		{[]string{"recover", "apply", "-y", dir}, exitFailed, "again with " + text.Quote(complete)},
 		{[]string{"recover", "plan", complete}, exitOK, "recover apply " + text.Quote(complete)},
+		{[]string{"recover", "apply", "--dry-run", complete}, exitOK, "What is there now is set aside"},
 		{[]string{"recover", "apply", "-y", complete}, exitOK, "Recovered: cluster"},
 		{[]string{"raft", "state", dir}, exitOK, "topics      1"},
 	} {
