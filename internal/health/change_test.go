@@ -46,3 +46,15 @@ func TestUnusableFileStopsOnlyARestartThatWouldDoHarm(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeAmongFiveVotersNeedsAllOfThemToReachEachOther(t *testing.T) {
+	t.Parallel()
+	s := testutil.HealthyStatus()
+	s.Peers = append(s.Peers, s.Peers[0], s.Peers[2])
+	for tolerance, want := range map[int]string{1: "Not all voters reach each other.", 2: ""} {
+		s.Tolerance = tolerance
+		if got := health.ObstacleToChange(*s, 5, time.Now()); got != want {
+			t.Errorf("with a tolerance of %d, the obstacle is %q, want %q", tolerance, got, want)
+		}
+	}
+}
