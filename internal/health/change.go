@@ -18,8 +18,7 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 	starting := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Version == "" })
 	// Open connections outlive a certificate, so the cluster is healthy until a restarted peer needs new ones.
 	expired := peerNames(s.Peers, func(p api.PeerStatus) bool {
-		hasCertificate := p.Security != nil && p.Security.CertificateEnds != 0
-		return hasCertificate && p.Security.CertificateEnds <= now.Unix()
+		return p.Security != nil && hasExpired(p.Security.CertificateEnds, now)
 	})
 	unusable := peerNames(s.Peers, func(p api.PeerStatus) bool { return needsUnusableFile(p, now) })
 	switch {
@@ -45,7 +44,10 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 func needsUnusableFile(p api.PeerStatus, now time.Time) bool {
 	return p.Security != nil && slices.ContainsFunc(p.Security.FileErrors, func(e api.FileError) bool {
 		// A peer serves with an expired HTTPS certificate, after a restart as before it.
-		isServedExpired := e.Setting == "http-tls-cert" && p.Security.HTTPCertificateEnds <= now.Unix()
+		isServedExpired := e.Setting == "http-tls-cert" && hasExpired(p.Security.HTTPCertificateEnds, now)
 		return api.IsNeededForReadiness(e.Setting) && !isServedExpired
 	})
 }
+
+// hasExpired reports whether a certificate's expiry in Unix seconds has passed. It is 0 if the peer reports none.
+func hasExpired(expiry int64, now time.Time) bool { return expiry != 0 && expiry <= now.Unix() }

@@ -13,10 +13,11 @@ import (
 func TestUnusableFileStopsOnlyARestartThatWouldDoHarm(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
+	past, future := now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix()
 	for _, test := range []struct {
-		settings        string
-		hasExpiredHTTPS bool // The certificate that the peer serves has expired.
-		isHarmless      bool
+		settings    string
+		httpsExpiry int64 // This is the expiry of the certificate that the peer serves, or 0 if it is unknown.
+		isHarmless  bool
 	}{
 		{settings: "lookup-token-file"},
 		{settings: "write-token-file"},
@@ -25,18 +26,16 @@ func TestUnusableFileStopsOnlyARestartThatWouldDoHarm(t *testing.T) {
 		{settings: "peer-tls-key"},
 		{settings: "peer-tls-root-ca-file"},
 		{settings: "http-tls-cert"},
+		{settings: "http-tls-cert", httpsExpiry: future},
 		{settings: "http-client-tls-cert"},
 		{settings: "admin-token-file", isHarmless: true},
 		{settings: "admin-token-file lookup-token-file"},
-		{settings: "http-tls-cert", hasExpiredHTTPS: true, isHarmless: true},
-		{settings: "http-tls-key", hasExpiredHTTPS: true},
+		{settings: "http-tls-cert", httpsExpiry: past, isHarmless: true},
+		{settings: "http-tls-key", httpsExpiry: past},
 	} {
 		s := testutil.HealthyStatus()
 		security := s.Peers[2].Security
-		security.HTTPCertificateEnds = now.Add(time.Hour).Unix()
-		if test.hasExpiredHTTPS {
-			security.HTTPCertificateEnds = now.Add(-time.Hour).Unix()
-		}
+		security.HTTPCertificateEnds = test.httpsExpiry
 		for setting := range strings.FieldsSeq(test.settings) {
 			security.FileErrors = append(security.FileErrors, api.FileError{Setting: setting})
 		}

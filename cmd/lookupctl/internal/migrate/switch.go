@@ -130,7 +130,7 @@ func (s *Switch) restore(ctx context.Context, before map[*Target][]string) (unco
 		return nil, s.nsq.SetLookupds(context.WithoutCancel(ctx), t.Address, t.Setting, before[t])
 	})
 	for i, t := range changed {
-		t.current, t.Err = before[t], cmp.Or(t.Err, errs[i])
+		t.Err = cmp.Or(t.Err, errs[i])
 		if t.Err != nil {
 			unconfirmed = append(unconfirmed, t.Address)
 		}

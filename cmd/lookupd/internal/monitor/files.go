@@ -50,7 +50,9 @@ func (f *Files) Poll() {
 			confirmed = append(confirmed, group.Describe(err))
 		}
 		f.failed[group.Setting()] = err != nil
-		stillBlocked = stillBlocked || err != nil && api.IsNeededForReadiness(group.Setting())
+		if err != nil && api.IsNeededForReadiness(group.Setting()) {
+			stillBlocked = true
+		}
 	}
 	f.blocked.CompareAndSwap(true, stillBlocked)
 	f.confirmed.Store(&confirmed)

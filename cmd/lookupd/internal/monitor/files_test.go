@@ -1,12 +1,14 @@
 package monitor_test
 
 import (
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/monitor"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
@@ -32,4 +34,18 @@ func TestFileIsReportedFromItsSecondFailureInARow(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The wait of a rolling restart reads the status just after the first poll.
+func TestFileThatWasUnusableAtTheStartIsReportedWithoutAGap(t *testing.T) {
+	t.Parallel()
+	cfg := config.Config{FileErrors: []api.FileError{{Setting: "lookup-token-file"}}}
+	cfg.HTTP.LookupTokenFile = filepath.Join(t.TempDir(), "missing")
+	files := monitor.NewFiles(&cfg)
+	for polls := range 3 {
+		if len(files.Errors()) != 1 || !files.BlocksClients() {
+			t.Errorf("after %d polls: got the errors %v and blocked=%t", polls, files.Errors(), files.BlocksClients())
+		}
+		files.Poll()
+	}
 }
