@@ -247,23 +247,23 @@ func TestFailure(t *testing.T) {
 	a, b := errors.New("a"), errors.New("b")
 	var failure secrets.Failure
 	for i, step := range []struct {
-		err   error
-		isNew bool
+		err          error
+		isNew, lasts bool
 	}{
-		{nil, false},
-		{nil, false},
-		{a, false},
-		{b, false},
-		{b, true},
-		{b, false},
-		{a, false},
-		{a, true},
-		{nil, false},
-		{a, false},
-		{a, true},
+		{nil, false, false},
+		{nil, false, false},
+		{a, false, false},
+		{b, false, false},
+		{b, true, true},
+		{b, false, true},
+		{a, false, false},
+		{a, true, true},
+		{nil, false, false},
+		{a, false, false},
+		{a, true, true},
 	} {
-		if isNew := failure.Observe(step.err); isNew != step.isNew {
-			t.Errorf("step %d: new=%t, want %+v", i, isNew, step)
+		if isNew := failure.Observe(step.err); isNew != step.isNew || failure.Lasts() != step.lasts {
+			t.Errorf("step %d: new=%t lasts=%t, want %+v", i, isNew, failure.Lasts(), step)
 		}
 	}
 }

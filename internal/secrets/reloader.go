@@ -66,3 +66,6 @@ func (f *Failure) Observe(err error) bool {
 	}
 	return f.repeats == 1
 }
+
+// Lasts reports whether the last two loads have failed with the same error.
+func (f *Failure) Lasts() bool { return f.repeats > 0 }

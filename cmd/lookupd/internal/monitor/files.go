@@ -3,12 +3,14 @@
 package monitor
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/secrets"
 )
 
 // FilePollInterval is how often certificate, key and token files are checked.
@@ -17,39 +19,37 @@ const FilePollInterval = time.Second
 // Files tracks which secret files cannot be loaded, so that operators find out before the next restart.
 type Files struct {
 	groups    []config.SecretFiles
-	failed    map[string]bool // failed has the settings whose last load has failed. Only Poll may access it.
+	failures  map[string]*secrets.Failure // failures is keyed by setting. Only Poll may access it.
 	confirmed atomic.Pointer[[]api.FileError]
 	blocked   atomic.Bool
 }
 
 // NewFiles returns a monitor that starts with the errors found while parsing cfg.
 func NewFiles(cfg *config.Config) *Files {
-	f := &Files{failed: map[string]bool{}}
+	f := &Files{failures: map[string]*secrets.Failure{}}
 	for _, group := range cfg.SecretFiles() {
 		if group.Given() {
-			f.groups = append(f.groups, group)
+			f.groups, f.failures[group.Setting()] = append(f.groups, group), &secrets.Failure{}
 		}
 	}
 	for _, e := range cfg.FileErrors {
 		i := slices.IndexFunc(f.groups, func(group config.SecretFiles) bool { return group.Has(e.Setting) })
-		f.failed[f.groups[i].Setting()] = true
+		f.failures[f.groups[i].Setting()].Observe(errors.New(e.Error))
 		f.blocked.CompareAndSwap(false, api.IsNeededForReadiness(e.Setting))
 	}
 	f.confirmed.Store(&cfg.FileErrors)
 	return f
 }
 
-// Poll tries to load all files. Only the second failure in a row counts, because a certificate and its key are not
-// replaced atomically. The two errors may differ: that of an expired certificate contains the current time.
+// Poll tries to load all files.
 func (f *Files) Poll() {
 	var confirmed []api.FileError
 	stillBlocked := false
 	for _, group := range f.groups {
-		err := group.Load()
-		if err != nil && f.failed[group.Setting()] {
+		err, failure := group.Load(), f.failures[group.Setting()]
+		if failure.Observe(err); failure.Lasts() {
 			confirmed = append(confirmed, group.Describe(err))
 		}
-		f.failed[group.Setting()] = err != nil
 		if err != nil && api.IsNeededForReadiness(group.Setting()) {
 			stillBlocked = true
 		}

@@ -8,29 +8,44 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/monitor"
-	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
+// A certificate and its key are not replaced atomically, so a single failure is no finding.
 func TestFileIsReportedFromItsSecondFailureInARow(t *testing.T) {
+	t.Parallel()
+	authority, dir := secretstest.NewAuthority(t), t.TempDir()
+	valid, foreign := authority.Issue(t), secretstest.NewAuthority(t).Issue(t)
+	var cfg config.Config
+	cfg.Node.Certificates = secretstest.Write(t, dir, valid, secretstest.PEM(authority))
+	files := monitor.NewFiles(&cfg)
+	for i, step := range []struct {
+		pair       secretstest.Pair
+		isReported bool
+	}{{foreign, false}, {valid, false}, {foreign, false}, {foreign, true}, {valid, false}} {
+		secretstest.Write(t, dir, step.pair, secretstest.PEM(authority))
+		files.Poll()
+		if got := files.Errors(); (len(got) > 0) != step.isReported {
+			t.Errorf("step %d: got the errors %v, want reported=%t", i, got, step.isReported)
+		}
+	}
+}
+
+// A peer keeps its certificate until the new one is valid, so an early installation must raise no critical alert.
+func TestPeerCertificateThatIsInstalledEarlyIsNotReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))) // Dates do not count before 2020.
-		authority, dir := secretstest.NewAuthority(t), t.TempDir()
-		valid, expired := authority.Issue(t), authority.Issue(t, secretstest.Valid(-2*time.Hour, -time.Hour))
+		authority := secretstest.NewAuthority(t)
 		early := authority.Issue(t, secretstest.Valid(time.Hour, 2*time.Hour))
 		var cfg config.Config
-		cfg.Node.Certificates = secretstest.Write(t, dir, valid, secretstest.PEM(authority))
+		cfg.Node.Certificates = secretstest.Write(t, t.TempDir(), early, secretstest.PEM(authority))
 		files := monitor.NewFiles(&cfg)
-		for i, step := range []struct {
-			pair       secretstest.Pair
-			isReported bool
-		}{{expired, false}, {valid, false}, {expired, false}, {expired, true}, {early, true}, {valid, false}} {
-			secretstest.Write(t, dir, step.pair, secretstest.PEM(authority))
+		for range 3 {
 			time.Sleep(monitor.FilePollInterval)
 			files.Poll()
-			if got := files.Errors(); (len(got) > 0) != step.isReported {
-				t.Errorf("step %d: got the errors %v, want reported=%t", i, got, step.isReported)
+			if got := files.Errors(); len(got) > 0 {
+				t.Errorf("got the errors %v, want none", got)
 			}
 		}
 	})
@@ -39,8 +54,13 @@ func TestFileIsReportedFromItsSecondFailureInARow(t *testing.T) {
 // The wait of a rolling restart reads the status just after the first poll.
 func TestFileThatWasUnusableAtTheStartIsReportedWithoutAGap(t *testing.T) {
 	t.Parallel()
-	cfg := config.Config{FileErrors: []api.FileError{{Setting: "lookup-token-file"}}}
+	var cfg config.Config
 	cfg.HTTP.LookupTokenFile = filepath.Join(t.TempDir(), "missing")
+	for _, group := range cfg.SecretFiles() {
+		if group.Given() {
+			cfg.FileErrors = append(cfg.FileErrors, group.Describe(group.Load()))
+		}
+	}
 	files := monitor.NewFiles(&cfg)
 	for polls := range 3 {
 		if len(files.Errors()) != 1 || !files.BlocksClients() {
