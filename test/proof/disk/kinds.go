@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -347,6 +348,16 @@ func writeBallast(path string, leave int64) (free int64, err error) {
 
 // noSnapshot leaves room for the log alone.
 func noSnapshot(ctx context.Context, v *victim) (undo, error) {
+	// The evidence is a log line. A peer that has logged it within the last minute repeats it only at debug level.
+	client := newWeb()
+	defer client.close()
+	status, body, err := client.do(ctx, http.MethodPut, v.URL("/v1/log-level?level=debug"))
+	if err != nil {
+		return nil, err
+	}
+	if status != http.StatusOK {
+		return nil, fmt.Errorf("set the log level: status %d: %s", status, body)
+	}
 	end, err := fill(3<<20)(ctx, v)
 	if err != nil {
 		return nil, err
