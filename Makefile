@@ -7,7 +7,7 @@ STATICCHECK := "$(TOOLS)/staticcheck"
 GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
-RELEASE     := 6e9fe36
+RELEASE     := 438a961
 # The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
 OLD_FORMAT  := ed5e1d8
 MODULES     := . discovery test test/apidiff test/kubernetes deploy

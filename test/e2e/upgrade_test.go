@@ -20,10 +20,10 @@ import (
 
 // The releases are the commits that users run. Their peers can be upgraded one at a time, and their lookupctl works
 // with today's peers. The tests of olderReleases must match NIGHTLY in the Makefile.
-const latestRelease = "6e9fe36"
+const latestRelease = "438a961"
 
 var olderReleases = []string{
-	"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86", "6dfaaaa",
+	"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36",
 }
 
 // oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,

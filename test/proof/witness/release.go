@@ -20,7 +20,7 @@ type Release struct {
 
 // Latest returns the latest release. TestLatestIsTheMakefilesRelease fails if it is outdated.
 func Latest() Release {
-	return Release{Commit: "6e9fe36", Format: 8}
+	return Release{Commit: "438a961", Format: 8}
 }
 
 // Legacy returns the release for which the checks have exceptions. Its clusters stay in a format that does not record
