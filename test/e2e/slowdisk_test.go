@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
@@ -69,7 +69,7 @@ func TestSlowDisks(t *testing.T) {
 	})
 }
 
-func mustStatus(t *testing.T, p *supervisor.Peer) (s cluster.Status) {
+func mustStatus(t *testing.T, p *supervisor.Peer) (s api.Status) {
 	t.Helper()
 	if err := getJSON(within(t, patience), p, "/v1/status", &s); err != nil {
 		t.Fatal(err)
