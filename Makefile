@@ -10,7 +10,7 @@ GENERATED   := \.pb\.go$$|\.pb\.txt$$
 RELEASE     := 438a961
 # The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
 OLD_FORMAT  := ed5e1d8
-MODULES     := . discovery test test/apidiff test/kubernetes deploy
+MODULES     := . discovery test test/kubernetes deploy
 # Compose is either a plugin of docker or a program of its own.
 COMPOSE      = $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # The same settings for all, so that tests find in Go's cache what build compiled.
@@ -46,7 +46,7 @@ FAULTS := ^Test(OnLoopback|InNetwork|FivePeers|PauseTrials|TwoAtATime|EndedInThe
 # The test suites would disturb each other under make -j.
 .NOTPARALLEL:
 .PHONY: all help build run dev test test-all test-e2e test-deploy test-kubernetes test-tools test-faults \
-	test-main test-discovery test-model test-docs test-smoke test-unprivileged test-apidiff test-nightly nightly-e2e nightly-model \
+	test-main test-discovery test-model test-docs test-smoke test-unprivileged test-nightly nightly-e2e nightly-model \
 	test-seeds seeds-damage seeds-e2e seeds-discovery seeds-model \
 	gate proof proof-long bench budgets compare check apidiff linters format vet lint vulncheck record fuzz generate \
 	image image-test deb dist package-test up down clean
@@ -139,12 +139,9 @@ test-kubernetes:
 	GOBIN="$(CURDIR)/bin/kubernetes" $(GO) install $(patsubst %,github.com/containernetworking/plugins/plugins/%@v1.8.0,main/ptp main/loopback ipam/host-local)
 	cd test/kubernetes && $(GO) test -count=1 -v -timeout 1h $(KUBERNETES) . -release $(RELEASE)
 
-## test-tools: the code of the proof, the benchmarks and the API check
-test-tools: test-apidiff
+## test-tools: the code of the proof and the benchmarks
+test-tools:
 	cd test && $(TEST) -count=1 -skip '$(FAULTS)' $$($(GO) list ./... | grep -vE '/test/(e2e|model|released)')
-
-test-apidiff:
-	cd test/apidiff && $(TEST) .
 
 ## test-faults: inject each fault and each disk damage of the proof once
 test-faults:
@@ -190,7 +187,7 @@ budgets:
 compare:
 	cd test && $(GO) run ./bench compare $(if $(findstring -baseline,$(COMPARE)),,-baseline-commit $(RELEASE)) $(COMPARE)
 
-## check: API compatibility, formatting, vet and linters
+## check: the API of discovery, formatting, vet and linters
 check: apidiff format vet lint
 
 apidiff:

@@ -13,7 +13,7 @@ updates:
   #   /test/kubernetes/kube        It builds one release of Kubernetes, whose version is also in the Makefile.
   - package-ecosystem: gomod
     # The modules of the tests import the main one, so one pull request updates them together.
-    directories: [/, /deploy, /test, /test/apidiff, /test/kubernetes, /test/linters]
+    directories: [/, /deploy, /test, /test/kubernetes, /test/linters]
     schedule: {interval: monthly}
     commit-message: {prefix: deps}
     groups:
