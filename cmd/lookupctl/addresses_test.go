@@ -12,9 +12,8 @@ func TestAddressDryRunRejectsWhatPeerWould(t *testing.T) {
 	t.Parallel()
 	stored := []registry.NetworkAddress{{NSQD: "n:1", Network: "out"}, {NSQD: "n:1", Network: "10.0.0.0/8"}}
 	p := newFakePeer(t, map[string]any{
-		"GET /v1/addresses": api.Addresses{Addresses: stored},
-		"GET /v1/status":    api.Status{Format: 4},
-		"PUT /v1/addresses/n:1?force=true&network=out&remove=true": struct{}{},
+		"GET /v1/addresses":                             api.Addresses{Addresses: stored},
+		"PUT /v1/addresses/n:1?network=out&remove=true": struct{}{},
 	})
 	for args, want := range map[string]string{
 		"out h --dry-run":                   "",
@@ -22,28 +21,14 @@ func TestAddressDryRunRejectsWhatPeerWould(t *testing.T) {
 		"out h:99999 --dry-run":             "h:99999",
 		"out h --http-port=70000 --dry-run": "want 1 to 65535",
 		"other --remove --dry-run":          "has no address",
-		"out --remove --dry-run":            "last address",
+		"out --remove --dry-run":            "",
 		"10.0.0.0/8 --remove --dry-run":     "",
-		"out --remove --force --dry-run":    "",
-		"out --remove --force":              "",
-		"out h --force":                     "only with --remove",
+		"out --remove":                      "",
 	} {
 		code, _, stderr := call(t, nil, strings.Fields("nsqd address n:1 "+args+" -a "+p.address)...)
 		if (code == exitOK) != (want == "") || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit code %d: %s", args, code, stderr)
 		}
-	}
-}
-
-func TestAddressDryRunAcceptsLastAddressAfterUpgrade(t *testing.T) {
-	t.Parallel()
-	p := newFakePeer(t, map[string]any{
-		"GET /v1/addresses": api.Addresses{Addresses: []registry.NetworkAddress{{NSQD: "n:1", Network: "out"}}},
-		"GET /v1/status":    api.Status{Format: 6},
-	})
-	code, _, stderr := call(t, nil, "nsqd", "address", "n:1", "out", "--remove", "--dry-run", "-a", p.address)
-	if code != exitOK {
-		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
 

@@ -16,7 +16,7 @@ func TestClientsShowsReasonsGapsAndEscapedText(t *testing.T) {
 			},
 			Result: api.ResultRefused, Reason: api.ReasonWrongToken, LastMS: 400_000,
 		}},
-		Sources: []api.ClientSource{{Peer: "b", Coverage: api.CoverageOldRelease}},
+		Sources: []api.ClientSource{{Peer: "b", Coverage: api.CoverageOverflow}},
 	}})
 	code, out, stderr := call(t, nil, "-a", p.address, "clients", "orders", "-o", "wide")
 	for _, want := range []string{"10.0.0.9", "6m40s ago (gone)", "refused: wrong token", `\u001b[2J`} {
@@ -24,7 +24,7 @@ func TestClientsShowsReasonsGapsAndEscapedText(t *testing.T) {
 			t.Errorf("exit code %d, no %q in %s", code, want, out)
 		}
 	}
-	if !strings.Contains(stderr, "incomplete: b runs a release that does not record") {
+	if !strings.Contains(stderr, "incomplete: b has seen more clients than it can keep") {
 		t.Errorf("got %q", stderr)
 	}
 }

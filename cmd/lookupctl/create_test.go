@@ -13,17 +13,15 @@ func TestCreateSeveralChannels(t *testing.T) {
 		want           string
 	}{
 		{"c1 -o json", exitOK, 1, `{"message":"Created channel c1 of topic orders (index 17)."}`},
-		{"c2 c1 c2", exitOK, 2, "Created channels c1, c2 of topic orders (index 17).\n"},
+		{"c2 c1 c2", exitOK, 1, "Created channels c1, c2 of topic orders (index 17).\n"},
 		{"c1 c2 --dry-run", exitOK, 0, "Would create channels c1, c2 of topic orders.\n"},
-		{"c1 refused", exitFailed, 2, "created at least channel c1 of topic orders: "},
+		{"c1 refused", exitFailed, 1, "HTTP status 418"},
 		{"c1 bad!", exitFailed, 0, "invalid name"},
 		{"", exitUsage, 0, "TOPIC CHANNEL..."},
 	} {
 		p := newClusterPeer(t)
-		for _, query := range []string{
-			"also=c2&channel=c1&relist=true", "channel=c2", "also=refused&channel=c1&relist=true",
-		} {
-			p.responses["POST /channel/create?"+query+"&required=true&topic=orders"] = struct{}{}
+		for _, query := range []string{"channel=c1", "also=c2&channel=c1"} {
+			p.responses["POST /channel/create?"+query+"&relist=true&required=true&topic=orders"] = struct{}{}
 		}
 		code, out, stderr := call(t, nil, strings.Fields("-a "+p.address+" channel create orders "+c.args)...)
 		if code != c.code || len(p.changes()) != c.requests || !strings.Contains(out+stderr, c.want) {

@@ -32,7 +32,7 @@ func newDrain(e *env) *cobra.Command {
 		id := nsqds[0].ID
 		result := fmt.Sprintf("%s is draining. Lookups return it until it is empty.\n"+
 			"Move its publishers now. Those that use package discovery leave by themselves.", id)
-		// The warning is optional: an old peer does not provide these counts.
+		// The counts only add a warning, so the drain goes ahead without them.
 		page, _, _ := client.Get[api.TopicsPage](ctx, e.lookupd, api.PathV1Topics, "limit", 1, "without", id)
 		if page.Without != nil && page.Without.Topics > 0 {
 			list := "lookupctl topics --without " + text.Quote(string(id))

@@ -20,10 +20,6 @@ func TestEventsShowARunAtTheChangeThatItNames(t *testing.T) {
 			Began: start.UnixMilli() + int64(first)*1000, At: start.UnixMilli() + int64(last)*1000,
 		}
 	}
-	withoutNewFields := func(c api.PastChange) api.PastChange {
-		c.FirstIndex, c.RecreatedIndex = 0, 0
-		return c
-	}
 	ofNSQD := func(c api.PastChange) api.PastChange {
 		c.NSQD = "n:1"
 		return c
@@ -43,10 +39,6 @@ func TestEventsShowARunAtTheChangeThatItNames(t *testing.T) {
 		"the creation has its own line": {
 			[]api.PastChange{entry(registry.TopicCreated, "b", 2, 5, 5, 0), deletion},
 			[]string{"12:00:03 topic b deleted", "12:00:05 topic b created, and 1 more"},
-		},
-		"an older peer": {
-			[]api.PastChange{withoutNewFields(run), withoutNewFields(deletion)},
-			[]string{"12:00:01 topic a created, and 2 more until 12:00:05", "12:00:03 topic b deleted"},
 		},
 		"the run of an nsqd names its last change too": {
 			[]api.PastChange{

@@ -103,14 +103,6 @@ func noteDeparted(ctx context.Context, e *env) {
 	}
 }
 
-// unlessCSV returns label, except in CSV, where scripts rely on the label of earlier releases.
-func unlessCSV(out *output.Printer, label, inCSV string) string {
-	if out.Format == output.CSV {
-		return inCSV
-	}
-	return label
-}
-
 func newSessions(e *env, use string) *cobra.Command {
 	var prefix, state string
 	run := func(ctx context.Context, e *env, _ []string) error {
@@ -118,8 +110,8 @@ func newSessions(e *env, use string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION", "SESSIONS",
-			"+REMOTE ADDRESS", "+ZONE", "+REGION")
+		t := output.NewTable("NSQD", "HTTP PORT", "HOST NAME", "VERSION", "SESSIONS", "+REMOTE ADDRESS", "+ZONE",
+			"+REGION")
 		t.SortByName = true
 		for _, p := range producers {
 			peers := strings.Join(mapped(p.Sessions, describeSession), ", ")

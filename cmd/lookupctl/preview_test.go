@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -134,7 +133,6 @@ func TestRestoreDeletesOnTheConditionsOfPrune(t *testing.T) {
 	t.Parallel()
 	p := newFakePeer(t, map[string]any{
 		"GET /v1/snapshot":           snapshotOf(t, "one", create("gone/c", "used", "t")...),
-		"GET /v1/status":             api.Status{Format: fsm.NewestFormat},
 		"POST /v1/prune":             api.Outcome{Changed: []api.Name{{Topic: "gone", Channel: "c"}, {Topic: "gone"}}},
 		"POST /v1/snapshot/restored": struct{}{},
 	})
@@ -149,22 +147,19 @@ func TestRestoreDeletesOnTheConditionsOfPrune(t *testing.T) {
 	}
 }
 
-// A cluster in format 3 has no conditional deletion, and no format has a condition for addresses that are missing.
+// The cluster has no condition for addresses that are missing, so lookupctl must look again.
 func TestRestoreComparesAgainAfterItsPrompt(t *testing.T) {
 	t.Parallel()
 	session := registry.SessionID{Node: "a-00000001", Epoch: 1, Seq: 1}
 	nsqd := registry.ProducerInfo{BroadcastAddress: "n1", TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"}
-	p := newFakePeer(t, map[string]any{
-		"GET /v1/snapshot": snapshotOf(t, "one", create("gone", "used")...),
-		"GET /v1/status":   api.Status{Format: 3}, "POST /v1/import": struct{}{},
-	})
+	p := newImportPeer(t, snapshotOf(t, "one", create("gone", "used")...))
 	path := saveFile(t, snapshotOf(t, "one", registry.SetAddress{NSQD: nsqd.ID(), Network: "out", Host: "old"}))
 	later := snapshotOf(t, "one", append(create("gone", "unconfirmed"),
 		registry.SetAddress{NSQD: nsqd.ID(), Network: "out", Host: "new"},
 		registry.OpenSession{Session: session, Producer: nsqd},
 		registry.Register{Session: session, Producer: nsqd.ID(), Topic: "used"})...)
 	code, stderr := callSlowly(t, p, []string{"snapshot", "restore", "--replace", path}, "GET /v1/snapshot", later)
-	want := []string{`{"create":null,"delete":[{"topic":"gone","channels":null}]}`}
+	want := []string{`{"names":[{"topic":"gone"}],"listed_at":1}`, ""}
 	if code != exitOK || !slices.Equal(p.bodies, want) || !strings.Contains(stderr, "Skipped 2 changes") {
 		t.Errorf("exit code %d, sent %q: %s", code, p.bodies, stderr)
 	}

@@ -69,7 +69,7 @@ func TestPruneSelectsLeftoversByAge(t *testing.T) {
 	}
 }
 
-// A script that has no name to delete must exit with 0, as it does with earlier releases.
+// A script that has no name to delete must exit with 0.
 func TestLeftoversAloneDoNotFailPruneWithoutTerminal(t *testing.T) {
 	t.Parallel()
 	for _, l := range []api.Leftover{{}, {Gap: true}, {Gap: true, Pause: true}, {OptOuts: 1}} {
@@ -143,30 +143,6 @@ func TestPruneSummarizesAndBatchesManyLeftovers(t *testing.T) {
 	}
 	if sent != len(leftovers) {
 		t.Errorf("sent %d of %d leftovers", sent, len(leftovers))
-	}
-}
-
-func TestPruneDeletesNamesInAnOlderCluster(t *testing.T) {
-	t.Parallel()
-	name := api.Name{Topic: "dead"}
-	for _, refusal := range []int{http.StatusNotFound, http.StatusConflict} {
-		for _, connected := range []bool{false, true} {
-			p := newFakePeer(t, map[string]any{
-				"GET /v1/unused?limit=1000": api.UnusedPage{
-					Index: 7, Names: []api.UnusedName{{Name: name, Use: registry.UseEnded}},
-				},
-				"GET /v1/leftovers": refusal,
-				"GET /v1/status": api.Status{ChannelRepair: api.ChannelRepair{
-					Pauses: []api.PauseGroup{{Connected: connected, Topics: 1, First: []string{"orders"}}},
-				}},
-				"POST /v1/prune": api.Outcome{Changed: []api.Name{name}},
-			})
-			code, out, stderr := call(t, nil, "prune", "-y", "-a", p.address)
-			if code != 0 || !strings.Contains(out, "Deleted 1 topic") ||
-				strings.Contains(stderr, "upgrade all peers") == connected {
-				t.Errorf("status %d, connected %t: exit code %d\n%s%s", refusal, connected, code, out, stderr)
-			}
-		}
 	}
 }
 

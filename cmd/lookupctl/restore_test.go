@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 )
 
@@ -16,7 +15,6 @@ func newRestorePeer(t *testing.T) (p *fakePeer, args []string) {
 	t.Helper()
 	p = newFakePeer(t, map[string]any{
 		"GET /v1/snapshot":           snapshotAt(t, "one", 5, create("old")...),
-		"GET /v1/status":             api.Status{Format: fsm.NewestFormat},
 		"POST /v1/prune":             api.Outcome{Changed: []api.Name{{Topic: "old"}}},
 		"POST /v1/import":            struct{}{},
 		"POST /v1/snapshot/restored": struct{}{},
@@ -79,7 +77,6 @@ func TestRestoreStopsAtTheFirstFailure(t *testing.T) {
 	}{
 		"the state is refused":   {request: "GET /v1/snapshot", response: http.StatusConflict},
 		"the state is cut short": {request: "GET /v1/snapshot", response: whole[:len(whole)-1]},
-		"the format is unknown":  {request: "GET /v1/status", response: http.StatusConflict},
 		"the deletion fails":     {"POST /v1/prune", http.StatusConflict, []string{"POST /v1/prune"}},
 		"the creation fails": {
 			"POST /v1/import", http.StatusConflict, []string{"POST /v1/prune", "POST /v1/import"},

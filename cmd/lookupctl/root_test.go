@@ -254,8 +254,8 @@ func TestCommandsSendRequestsAndPrintResults(t *testing.T) {
 		{"nsqd show n1:4150", 0, "1.5s", nil},
 		{"nsqd sessions", 0, "a, b (orphan)", nil},
 		{"nsqd sessions", 0, "NSQD  ", nil},
-		{"producers -o csv", 0, "PRODUCER,", nil},
-		{"lookup orders -o csv", 0, "PRODUCER,", nil},
+		{"producers -o csv", 0, "NSQD,", nil},
+		{"lookup orders -o csv", 0, "NSQD,", nil},
 		{"peer shwo a", 2, "did you mean show?", nil},
 		{"topic create", 2, "got 0 arguments; usage: lookupctl topic create TOPIC", nil},
 		{"peers -o yaml", 2, "table, wide, json, csv, name", nil},
@@ -296,9 +296,10 @@ func TestManWritesPagesForVisibleCommands(t *testing.T) {
 	}
 }
 
-// TestReleasedCommandsStillExist: each command of an earlier version, and each of its flags, still exists.
+// TestReleasedCommandsStillExist checks that the recorded commands and flags exist, unless the changelog removes them.
 func TestReleasedCommandsStillExist(t *testing.T) {
 	t.Parallel()
+	removed := []string{"lookupctl nsqd address --force"}
 	paths, err := filepath.Glob("../../test/released/testdata/*/commands.txt")
 	if err != nil || len(paths) == 0 {
 		t.Fatal(paths, err)
@@ -316,7 +317,8 @@ func TestReleasedCommandsStillExist(t *testing.T) {
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSpace(line)
 			if flag, isFlag := strings.CutPrefix(line, "--"); isFlag {
-				if command != nil && command.Flag(flag) == nil {
+				if command != nil && command.Flag(flag) == nil &&
+					!slices.Contains(removed, command.CommandPath()+" "+line) {
 					t.Errorf("%s: %s --%s is gone", path, command.CommandPath(), flag)
 				}
 				continue
@@ -332,27 +334,15 @@ func TestReleasedCommandsStillExist(t *testing.T) {
 	}
 }
 
-// A peer of c8ce488 lacks some routes, and silently ignores parameters that it does not know.
-func TestOldPeerIsReportedAsTooOld(t *testing.T) {
+// A rollback runs the newer lookupctl with older peers, which may lack a route.
+func TestPeerWithoutARouteIsReportedAsTooOld(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, ok := map[string]string{
-			"/lookup":      `{"channels":[],"producers":[]}`,
-			"/v1/nsqds":    `{"nsqds":[]}`,
-			"/v1/topics":   `{"topics":[{"name":"t","producers":2}]}`,
-			"/v1/topics/t": `{"name":"t","channels":[],"producers":[]}`,
-		}[r.URL.Path]
-		if !ok {
-			w.WriteHeader(http.StatusNotFound)
-			body = `{"code":"NOT_FOUND","message":"there is no such route"}`
-		}
-		_, _ = io.WriteString(w, body)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, `{"code":"NOT_FOUND","message":"there is no such route"}`)
 	}))
 	defer server.Close()
-	for _, args := range []string{
-		"topics --without n1", "lookup t --network outside", "why t", "events",
-		"nsqd address", "nsqd address n1:4150 outside h",
-	} {
+	for _, args := range []string{"events", "nsqd address", "nsqd address n1:4150 outside h"} {
 		code, out, stderr := call(t, nil, append(strings.Fields(args), "-a", server.URL)...)
 		if code != exitFailed || out != "" || !strings.Contains(stderr, "is too old") {
 			t.Errorf("%s: exit code %d: %s%s", args, code, out, stderr)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -190,12 +191,23 @@ func TestDamagedBackupChangesNothing(t *testing.T) {
 	}
 }
 
-// newImportPeer returns a peer of a cluster that is too old for prune, so that a restore sends all changes as imports.
+// newImportPeer returns a peer that has the state of a snapshot, and accepts every change of a restore.
 func newImportPeer(t *testing.T, snapshot []byte) *fakePeer {
 	t.Helper()
-	return newFakePeer(t, map[string]any{
-		"GET /v1/snapshot": snapshot, "GET /v1/status": api.Status{Format: 3}, "POST /v1/import": struct{}{},
+	p := newFakePeer(t, map[string]any{
+		"GET /v1/snapshot": snapshot, "POST /v1/import": struct{}{}, "POST /v1/snapshot/restored": struct{}{},
 	})
+	p.responses["POST /v1/prune"] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		var selection api.Selection
+		if err := json.Unmarshal([]byte(p.bodies[len(p.bodies)-1]), &selection); err != nil {
+			t.Error(err)
+		}
+		w.Header().Set("X-Lookupd-Index", "17")
+		_ = json.NewEncoder(w).Encode(api.Outcome{Changed: selection.Names})
+	})
+	return p
 }
 
 func TestSnapshotRestore(t *testing.T) {
@@ -216,7 +228,8 @@ func TestSnapshotRestore(t *testing.T) {
 		},
 		{
 			"in its place", "-y --replace", "Restored: 6 changes made.\n",
-			`{"create":null,"delete":[{"topic":"a","channels":["other"]},{"topic":"more","channels":null}]}` +
+			`{"names":[{"topic":"a","channel":"other"},{"topic":"more","channel":"c"},{"topic":"more"}],` +
+				`"listed_at":1}` +
 				`{"create":[{"topic":"a","channels":["y"]},{"topic":"b","channels":null},` +
 				`{"topic":"c","channels":["z"]}],"delete":null}`,
 		},
@@ -290,8 +303,8 @@ func TestRestoreSparesWhatIsOffered(t *testing.T) {
 	for args, want := range map[string]struct{ stderr, body string }{
 		"": {
 			"Kept: 2 names not in the file, because connected nsqds offer them. --force deletes them too.",
-			`{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":["junk"]},` +
-				`{"topic":"t","channels":["junk"]}]}`,
+			`{"names":[{"topic":"junk"},{"topic":"live","channel":"junk"},{"topic":"t","channel":"junk"}],` +
+				`"listed_at":1}`,
 		},
 		" --force": {"", `{"create":null,"delete":[{"topic":"junk","channels":null},{"topic":"live","channels":null},` +
 			`{"topic":"t","channels":["junk","live"]}]}`},
@@ -309,6 +322,16 @@ func TestRestoreSparesWhatIsOffered(t *testing.T) {
 	}
 }
 
+// imports returns the bodies of the imports that a peer has received.
+func imports(p *fakePeer) (bodies []string) {
+	for i, request := range p.changes() {
+		if request == "POST /v1/import" {
+			bodies = append(bodies, p.bodies[i])
+		}
+	}
+	return bodies
+}
+
 func TestRestoreSplitsChangesIntoBatches(t *testing.T) {
 	t.Parallel()
 	var wanted []string
@@ -316,21 +339,21 @@ func TestRestoreSplitsChangesIntoBatches(t *testing.T) {
 		wanted = append(wanted, fmt.Sprintf("topic-%04d/channel-%s", i, strings.Repeat("x", 40)))
 	}
 	path := saveFile(t, snapshotOf(t, "one", create(wanted...)...))
-	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one"), "POST /v1/import": struct{}{}})
+	p := newImportPeer(t, snapshotOf(t, "one"))
 	if code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "-a", p.address); code != 0 ||
 		out != "Restored: 6000 changes made.\n" {
 		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	sent := 0
-	for _, body := range p.bodies {
+	for _, body := range imports(p) {
 		n := commandsOf(t, body)
 		sent += n
 		if len(body) > 64<<10 || n > api.MaxImportChanges {
 			t.Errorf("a request of %d bytes, %d commands", len(body), n)
 		}
 	}
-	if sent < 6000 || len(p.bodies) > 6000/api.MaxImportChanges+1 {
-		t.Errorf("%d commands in %d requests", sent, len(p.bodies))
+	if sent < 6000 || len(imports(p)) > 6000/api.MaxImportChanges+1 {
+		t.Errorf("%d commands in %d requests", sent, len(imports(p)))
 	}
 }
 
@@ -344,12 +367,12 @@ func TestRestoreCountsAsThePeerDoes(t *testing.T) {
 	}
 	path := saveFile(t, snapshotOf(t, "one", create(wanted...)...))
 	p := newImportPeer(t, snapshotOf(t, "one", create(present...)...))
-	if code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "--replace", "-a", p.address); code != 0 ||
-		out != "Restored: 1200 changes made.\n" {
+	code, out, stderr := call(t, nil, "snapshot", "restore", path, "-y", "--replace", "--force", "-a", p.address)
+	if code != 0 || out != "Restored: 1200 changes made.\n" {
 		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	sent := 0
-	for _, body := range p.bodies {
+	for _, body := range imports(p) {
 		n := commandsOf(t, body)
 		if sent += n; n > api.MaxImportChanges {
 			t.Errorf("a request of %d commands", n)
@@ -419,18 +442,10 @@ func TestSnapshotSaveVerifiesUnknownFormat(t *testing.T) {
 	}
 }
 
-// The oldest released lookupctl refuses any format above 2.
-func TestBackupHasFormat2AndKeepsAddresses(t *testing.T) {
+func TestBackupKeepsAddresses(t *testing.T) {
 	t.Parallel()
 	content := snapshotOf(t, "one", registry.RaiseFormat{Format: fsm.NewestFormat, Release: "0.1.0"},
 		registry.SetAddress{NSQD: "n1:4150", Network: "outside", Host: "n1.example"})
-	if info, err := fsm.Inspect(bytes.NewReader(content)); err != nil || info.Format != 2 {
-		t.Errorf("format %d, %v", info.Format, err)
-	}
-	_, inspected, _ := call(t, nil, "snapshot", "inspect", "-o", "json", saveFile(t, content))
-	if !strings.Contains(inspected, `"format":2`) {
-		t.Error(inspected)
-	}
 	p := newFakePeer(t, map[string]any{"GET /v1/snapshot": snapshotOf(t, "one")})
 	_, out, stderr := call(t, nil, "snapshot", "restore", "--dry-run", saveFile(t, content), "-a", p.address)
 	if out != "+ address of n1:4150 in outside\n" {

@@ -28,7 +28,7 @@ func newLookup(e *env, use string) *cobra.Command {
 			channels += ": " + strings.Join(topic.Channels, " ")
 		}
 		e.out.Captionf("%s: %s, %s", args[0], text.Plural(len(topic.Producers), "nsqd"), channels)
-		t := output.NewTable(unlessCSV(e.out, "NSQD", "PRODUCER"), "HTTP PORT", "HOST NAME", "VERSION")
+		t := output.NewTable("NSQD", "HTTP PORT", "HOST NAME", "VERSION")
 		t.SortByName = true
 		for _, p := range topic.Producers {
 			t.Add(p.ID(), p.HTTPPort, p.Hostname, p.Version)
@@ -198,25 +198,19 @@ func producerIDs(topic registry.Topic) []string {
 
 // post changes the registry and reports the result.
 func post(ctx context.Context, e *env, path, result string) error {
-	index, err := commit(ctx, e, path)
-	if err != nil {
-		return err
-	}
-	return e.out.Messagef("%s (index %s).", result, index)
-}
-
-// commit changes the registry and returns the log index of the change.
-func commit(ctx context.Context, e *env, path string) (index string, _ error) {
 	lookupd, err := e.lookupd.PrepareWrite(ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
 	e.lookupd = lookupd // The rest of the command need not wait for a dead peer either.
 	r, err := e.lookupd.Do(ctx, http.MethodPost, path, nil)
 	if err != nil {
-		return "", err
+		return err
 	}
-	return r.Index, checkCommitted(r)
+	if err := checkCommitted(r); err != nil {
+		return err
+	}
+	return e.out.Messagef("%s (index %s).", result, r.Index)
 }
 
 // checkCommitted fails if the response to a write has no log index. After a failover, the write may have gone to an

@@ -19,20 +19,18 @@ func TestMissing(t *testing.T) {
 		MissingChannels: map[registry.ProducerID][]string{"listed:1": {"a"}, "hidden:1": {"b"}},
 	}
 	for _, c := range []struct {
-		format int
-		nsqd   registry.ProducerID
-		has    []nsqstats.Channel
-		want   []string
+		nsqd registry.ProducerID
+		has  []nsqstats.Channel
+		want []string
 	}{
-		{7, "listed:1", nil, []string{"a"}},
-		{7, "listed:1", []nsqstats.Channel{{Name: "c#ephemeral"}}, []string{"a"}},
-		{7, "listed:1", []nsqstats.Channel{{Name: "a"}}, []string{"b"}},
-		{7, "hidden:1", nil, []string{"b"}},
-		{7, "opted-out:1", nil, nil},
-		{7, "new:1", nil, []string{"a", "b"}},
-		{6, "opted-out:1", nil, []string{"a", "b"}},
+		{"listed:1", nil, []string{"a"}},
+		{"listed:1", []nsqstats.Channel{{Name: "c#ephemeral"}}, []string{"a"}},
+		{"listed:1", []nsqstats.Channel{{Name: "a"}}, []string{"b"}},
+		{"hidden:1", nil, []string{"b"}},
+		{"opted-out:1", nil, nil},
+		{"new:1", nil, []string{"a", "b"}},
 	} {
-		got := channels.Wanted{Topic: topic, Format: c.format}.Missing(c.nsqd, nsqstats.Topic{Channels: c.has})
+		got := channels.Wanted{Topic: topic}.Missing(c.nsqd, nsqstats.Topic{Channels: c.has})
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %q", c, got)
 		}

@@ -116,9 +116,6 @@ func plantedFaults() []plantedFault {
 // evidenceLosses returns the ways to lose evidence. Each erases what could not be observed then, whatever the rules
 // declare.
 func evidenceLosses() map[string]func(*observation) {
-	previousRelease := func(o *observation) {
-		o.c.WaitForCommit, o.c.Waiting, o.c.Coverage, o.c.UnlistedTopics, o.c.LogWrites = "", nil, nil, 0, nil
-	}
 	return map[string]func(*observation){
 		"peer down":     func(o *observation) { o.forget(o.c, api.HealthDown) },
 		"peer starting": func(o *observation) { o.forget(o.c, api.HealthOK) },
@@ -131,14 +128,11 @@ func evidenceLosses() map[string]func(*observation) {
 			o.fallBehind()
 			o.s, o.probe = &api.Status{SeenBy: "a", Peers: o.s.Peers[:1]}, why.Probe{}
 		},
-		"previous release": previousRelease,
-		"first release": func(o *observation) {
-			previousRelease(o)
+		"partial report": func(o *observation) {
+			o.c.WaitForCommit, o.c.Waiting, o.c.Coverage, o.c.UnlistedTopics, o.c.LogWrites = "", nil, nil, 0, nil
 			o.c.Serving, o.c.DiskLow, o.c.RepairChannels, o.c.ClockOffsetMS = nil, nil, nil, nil
 			o.c.WithoutChannels, o.c.Missing, o.c.Security.FileErrors = nil, nil, nil
 			o.s.RefusedClients = api.RefusedClients{RefusalsIncomplete: true}
-			o.s.Format, o.s.LostTopics, o.s.ChannelGaps, o.facts.History = 2, 0, 0, nil
-			o.facts.OldFormat = true
 		},
 		"disk not measured":   func(o *observation) { o.c.DiskLow, o.c.FreeDisk = nil, 0 },
 		"limits not measured": func(o *observation) { o.c.Limits = nil },
