@@ -104,8 +104,8 @@ func readNSQDs(response *http.Response, route string) ([]listedNSQD, error) {
 	return listed, nil
 }
 
-// longPollLifetime is how long a peer is long-polled before the watch is tried again. It may have been upgraded behind
-// a load balancer, or have refused the watch only for a moment.
+// longPollLifetime is how long a peer is long-polled before the watch is tried again. It may have refused the watch
+// only for a moment, or a load balancer may lead to another server by then.
 const longPollLifetime = time.Minute
 
 // longPoll follows a peer that cannot be watched. It implements subscription. If its requests fail, each search still

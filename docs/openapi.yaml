@@ -463,7 +463,6 @@ paths:
           example: nsqd1.example.com
         - {name: http_port, in: query, schema: {type: integer}, description: HTTP port for those clients.}
         - {name: remove, in: query, schema: {type: boolean}, description: Remove the mapping.}
-        - {name: force, in: query, schema: {type: boolean}, description: Override the error `LAST_ADDRESS`.}
       responses:
         "200": {$ref: "#/components/responses/Committed"}
         default: {$ref: "#/components/responses/Error"}
