@@ -55,7 +55,7 @@ var arrows = map[string][]string{
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/logring", "internal/periodic", "internal/secrets",
-		"cluster/internal", "internal/duty",
+		"cluster/internal", "internal/clients", "internal/duty", "internal/repair",
 	},
 	"cluster/internal": {
 		"cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry", "internal/api",
@@ -66,15 +66,15 @@ var arrows = map[string][]string{
 		"internal/repair",
 	},
 	"session": {
-		"cluster", "fsm", "store", "registry", "internal/fallback", "internal/logring", "internal/periodic",
-		"internal/nsqapi", "internal/rate", "internal/tcp",
+		"cluster", "fsm", "store", "registry", "internal/api", "internal/fallback", "internal/logring",
+		"internal/periodic", "internal/nsqapi", "internal/rate", "internal/tcp",
 	},
 	"tcpproto": {
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/clients", "internal/logring",
 		"internal/rate", "internal/tcp",
 	},
 	"httpapi": {
-		"internal/clients", "internal/fallback", "internal/periodic",
+		"internal/clients", "internal/fallback", "internal/periodic", "cluster/orphans",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
 		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/tcp", "internal/values",
 	},

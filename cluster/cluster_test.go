@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -198,7 +199,7 @@ func (p *testPeer) topics() (topics []string, info cluster.ReadInfo) {
 	return topics, info
 }
 
-func (p *testPeer) status() cluster.Status {
+func (p *testPeer) status() api.Status {
 	p.t.Helper()
 	s, err := p.Status(context.Background())
 	if err != nil {

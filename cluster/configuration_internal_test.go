@@ -19,6 +19,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -124,8 +125,8 @@ func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 
 // What other peers tell of their contacts keeps a peer in its place that only the leader cannot reach.
 func TestContactAgeReadsAnotherPeersStatus(t *testing.T) {
-	contacts := []PeerContact{{ID: "a-00000001"}, {ID: "b-00000002", AgeMS: 1500}}
-	about, err := json.Marshal(PeerStatus{Contacts: contacts})
+	contacts := []api.PeerContact{{ID: "a-00000001"}, {ID: "b-00000002", AgeMS: 1500}}
+	about, err := json.Marshal(api.PeerStatus{Contacts: contacts})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -342,8 +343,8 @@ func TestUnreachableMemberIsKeptWhileAnyPeerMayHaveSeenIt(t *testing.T) {
 		gone               bool
 	}{{short, long, false}, {long, short, false}, {long, long, true}} {
 		n.current().since = time.Now().Add(-test.ledFor)
-		contact := PeerContact{ID: unreachable, AgeMS: test.contactAge.Milliseconds()}
-		about, err := json.Marshal(PeerStatus{Contacts: []PeerContact{contact}})
+		contact := api.PeerContact{ID: unreachable, AgeMS: test.contactAge.Milliseconds()}
+		about, err := json.Marshal(api.PeerStatus{Contacts: []api.PeerContact{contact}})
 		must(t, err)
 		n.stubs[peerB].handle(func(req proto.Message) proto.Message {
 			if req.(*peerpb.StatusRequest).Brief {

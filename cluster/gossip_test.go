@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -214,7 +215,7 @@ func TestBadGossip(t *testing.T) {
 	if strings.Contains(log.String(), "\x1b") {
 		t.Error("control characters in the log")
 	}
-	if s := p.status(); len(s.Peers) != 1 || s.State != cluster.StateHealthy {
+	if s := p.status(); len(s.Peers) != 1 || s.State != api.StateHealthy {
 		t.Errorf("%s: %d peers", s.Sentence, len(s.Peers))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -177,7 +178,7 @@ func TestSecureCluster(t *testing.T) {
 		}
 	}
 	for _, s := range late.status().Peers {
-		if s.Health == cluster.HealthOK && (s.Name == stranger.cfg.Name || s.Name == foreigner.cfg.Name) {
+		if s.Health == api.HealthOK && (s.Name == stranger.cfg.Name || s.Name == foreigner.cfg.Name) {
 			t.Errorf("%s answers calls", s.Name)
 		}
 	}

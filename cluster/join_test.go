@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -187,8 +188,8 @@ func TestAnAgreementSurvivesARestart(t *testing.T) {
 	p.waitsFor("another peer has this name")
 	testutil.Eventually(t, func() error {
 		peers := living.status().Peers
-		if !slices.ContainsFunc(peers, func(s cluster.PeerStatus) bool {
-			return s.ID == p.ID() && s.Role == cluster.RoleJoining && strings.Contains(s.Error, "another -node-name")
+		if !slices.ContainsFunc(peers, func(s api.PeerStatus) bool {
+			return s.ID == p.ID() && s.Role == api.RoleJoining && strings.Contains(s.Error, "another -node-name")
 		}) {
 			return fmt.Errorf("%+v", peers)
 		}
@@ -213,9 +214,9 @@ func TestPeersOfTwoClustersNoticeEachOther(t *testing.T) {
 	b.cfg.Join = []string{a.GossipAddr()}
 	b.start()
 	for p, other := range map[*testPeer]*testPeer{a: b, b: a} {
-		state := cluster.StateHealthy
+		state := api.StateHealthy
 		if p == b {
-			state = cluster.StateDegraded
+			state = api.StateDegraded
 		}
 		testutil.Eventually(t, func() error {
 			s := p.status()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -33,7 +34,7 @@ func TestFailoverDoesNotWaitForAFailedFollower(t *testing.T) {
 		// test waits.
 		testutil.Eventually(t, func() error {
 			for _, p := range follower.status().Peers {
-				if p.Health != cluster.HealthOK {
+				if p.Health != api.HealthOK {
 					return fmt.Errorf("%s has no connection to %s", follower.cfg.Name, p.Name)
 				}
 			}

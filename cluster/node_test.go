@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -193,7 +194,7 @@ func TestNoQuorum(t *testing.T) {
 	if err != nil || !info.Stale || info.StaleFor <= 0 || !slices.Equal(topics, []string{"before"}) {
 		t.Errorf("stale read: %v %+v %v", topics, info, err)
 	}
-	if s := left.status(); s.State != cluster.StateNoQuorum || s.Leader != "" {
+	if s := left.status(); s.State != api.StateNoQuorum || s.Leader != "" {
 		t.Errorf("status: %s", s.Sentence)
 	}
 
@@ -264,8 +265,10 @@ func TestWipedPeerReplacesItsOldID(t *testing.T) {
 	}
 	testutil.Eventually(t, func() error {
 		status := others[0].status()
-		votes := slices.ContainsFunc(status.Peers, func(p cluster.PeerStatus) bool { return p.ID == lost.ID() && p.Role != cluster.RoleNonVoter })
-		if status.State == cluster.StateHealthy {
+		votes := slices.ContainsFunc(status.Peers, func(p api.PeerStatus) bool {
+			return p.ID == lost.ID() && p.Role != api.RoleNonVoter
+		})
+		if status.State == api.StateHealthy {
 			if !votes { // who waits for Healthy may replace the next one now
 				t.Errorf("%s, and %s does not vote", status.Sentence, lost.ID())
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -17,14 +18,14 @@ func TestPeersTellWhomTheyReach(t *testing.T) {
 	const patience = 25 * time.Second
 	peers := startCluster(t, 3, func(c *cluster.Config) {
 		name := c.Name
-		c.Describe = func(p *cluster.PeerStatus) {
+		c.Describe = func(p *api.PeerStatus) {
 			p.Sessions, p.Pending, p.PendingMS = 5, 7, 41_000
 			for i := range 12 {
-				p.Shared = append(p.Shared, cluster.SharedAddress{First: name, Second: fmt.Sprint(i)})
+				p.Shared = append(p.Shared, api.SharedAddress{First: name, Second: fmt.Sprint(i)})
 			}
 		}
 	})
-	var s cluster.Status
+	var s api.Status
 	testutil.Eventually(t, func() error {
 		s = peers[0].status()
 		for _, p := range s.Peers {
@@ -73,7 +74,7 @@ func TestOnlyAStatusForOperatorsCollectsDetails(t *testing.T) {
 	t.Parallel()
 	var described atomic.Int64
 	peers := startCluster(t, 2, func(c *cluster.Config) {
-		c.Describe = func(*cluster.PeerStatus) { described.Add(1) }
+		c.Describe = func(*api.PeerStatus) { described.Add(1) }
 	})
 	leader, followers := leaderOf(t, peers)
 	const requests = 200

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -64,7 +65,7 @@ func TestStuckLeaderIsReplaced(t *testing.T) {
 		}
 		return leader.Alive()
 	})
-	if s := followers[0].status(); s.State == cluster.StateHealthy {
+	if s := followers[0].status(); s.State == api.StateHealthy {
 		t.Errorf("status says: %s", s.Sentence)
 	}
 	testutil.Eventually(t, func() error {
@@ -82,7 +83,7 @@ func TestStuckLeaderIsReplaced(t *testing.T) {
 		if err := leader.Works(); err != nil {
 			return err
 		}
-		if s := followers[0].status(); s.State != cluster.StateHealthy {
+		if s := followers[0].status(); s.State != api.StateHealthy {
 			return fmt.Errorf("status says: %s", s.Sentence)
 		}
 		return nil

@@ -50,9 +50,9 @@ func (n pausingNode) Propose(ctx context.Context, commands ...registry.Command) 
 	return n.fakeNode.Propose(ctx, commands...)
 }
 
-func (n pausingNode) RemovePeer(context.Context, string, cluster.RemoveHow) (cluster.Removal, error) {
+func (n pausingNode) RemovePeer(context.Context, string, cluster.RemoveHow) (api.Removal, error) {
 	n.cluster.t.Error("a peer was removed")
-	return cluster.Removal{}, nil
+	return api.Removal{}, nil
 }
 
 func (n *pausingNode) install(c *httpapi.Config) {
@@ -270,10 +270,10 @@ type leavingNode struct {
 	started chan struct{}
 }
 
-func (n leavingNode) TransferLeadership(ctx context.Context, _ cluster.TransferHow) (cluster.Transfer, error) {
+func (n leavingNode) TransferLeadership(ctx context.Context, _ cluster.TransferHow) (api.Transfer, error) {
 	close(n.started)
 	<-ctx.Done()
-	return cluster.Transfer{}, cluster.ErrNoQuorum
+	return api.Transfer{}, cluster.ErrNoQuorum
 }
 
 func TestCanceledMembershipChangeIsNoLackOfQuorum(t *testing.T) {
@@ -337,7 +337,7 @@ func TestRestoreIsRecordedWithItsOperator(t *testing.T) {
 	}
 	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat})
 	wantDone(t, p, "POST /v1/snapshot/restored")
-	var history httpapi.History
+	var history api.History
 	p.get(t, "/v1/history?people", &history)
 	if c := history.Changes; len(c) != 1 || c[0].Kind != registry.SnapshotRestored || c[0].By != "127.0.0.1" {
 		t.Errorf("%+v", c)

@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,44 +11,6 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi"
 )
-
-func TestReadTokensRejectsInvalidTokens(t *testing.T) {
-	t.Parallel()
-	if tokens, err := httpapi.ReadTokens(tokenFile(t, "  "+goodToken+"\r\n"), 1); err != nil ||
-		string(tokens[0]) != goodToken {
-		t.Errorf("%q %v", tokens, err)
-	}
-	for name, text := range map[string]string{
-		"empty": "", "white space": " \n\n", "short": "0123456789abcde", "two words": goodToken + " " + goodToken,
-		"control character": goodToken + "\x00" + goodToken, "not ASCII": goodToken + "ü",
-		"long": strings.Repeat("x", 4097),
-	} {
-		if _, err := httpapi.ReadTokens(tokenFile(t, text), 1); !errors.Is(err, httpapi.ErrBadToken) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if _, err := httpapi.ReadTokens(filepath.Join(t.TempDir(), "nothing"), 1); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no file: %v", err)
-	}
-}
-
-func TestReadTokensReadsOnePerLine(t *testing.T) {
-	t.Parallel()
-	if all, err := httpapi.ReadTokens(tokenFile(t, "\ufeff "+goodToken+"\r\n\n"+goodToken+"2"),
-		httpapi.MostLookupTokens); err != nil || len(all) != 2 || string(all[0]) != goodToken {
-		t.Errorf("%q %v", all, err)
-	}
-	for name, text := range map[string]string{
-		"empty": "", "blank": "\n \n", "short": "short", "two words": goodToken + " x",
-		"one short": goodToken + "\nshort",
-		"too many":  strings.Repeat(goodToken+"\n", 9), "long": strings.Repeat("x", 40_000),
-	} {
-		if _, err := httpapi.ReadTokens(tokenFile(t, text), httpapi.MostLookupTokens); !errors.Is(err,
-			httpapi.ErrBadToken) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
 
 // released holds one directory of recorded output for each release.
 const released = "../test/released/testdata"

@@ -88,7 +88,8 @@ func TestRepeatedChannelDeleteWaitsForLocalApply(t *testing.T) {
 	go func() { got <- b.do("POST /channel/delete?topic=t&channel=c") }()
 	testutil.Eventually(t, func() error { return c.logIsAtLeast(3) })
 	c.setPaused(c.peers[1], false)
-	if a := testutil.Receive(t, got, "a response"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "3" {
+	// The peer proposes the delete once more, in case a queued REGISTER has been committed meanwhile.
+	if a := testutil.Receive(t, got, "a response"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "4" {
 		t.Errorf("%d %s %v", a.status, a.body, a.header)
 	}
 }

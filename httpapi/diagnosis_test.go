@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -35,30 +34,30 @@ func golden(t *testing.T, name, body string, replace ...string) {
 }
 
 // threePeers is a status in which a is down and c lags.
-func threePeers(address string) *cluster.Status {
-	return &cluster.Status{
+func threePeers(address string) *api.Status {
+	return &api.Status{
 		Sentence: "Degraded. 2 of 3 peers up (down: a); one more failure stops the cluster.",
-		State:    cluster.StateDegraded, SeenBy: "c", ClusterID: "0123", Version: "0.1.0",
+		State:    api.StateDegraded, SeenBy: "c", ClusterID: "0123", Version: "0.1.0",
 		Leader: "b", Term: 3, Index: 57, StateHash: "00000000000000aa",
 		Counts: registry.Counts{Topics: 2, Channels: 3, Producers: 1, Sessions: 1, Registrations: 4},
-		Peers: []cluster.PeerStatus{
+		Peers: []api.PeerStatus{
 			{
-				Name: "a", ID: "a-00000001", Role: cluster.RoleVoter, Health: cluster.HealthDown,
+				Name: "a", ID: "a-00000001", Role: api.RoleVoter, Health: api.HealthDown,
 				Address: "10.0.0.1:4162", LastContactMS: 12_000,
-				PeerSessions: cluster.PeerSessions{Orphans: 14, OrphansEndMS: 288_000},
+				PeerSessions: api.PeerSessions{Orphans: 14, OrphansEndMS: 288_000},
 				Error:        "does not answer on its peer port",
 			},
 			{
-				Name: "b", ID: "b-00000002", Role: cluster.RoleLeader, Health: cluster.HealthOK,
+				Name: "b", ID: "b-00000002", Role: api.RoleLeader, Health: api.HealthOK,
 				Address: "10.0.0.2:4162", HTTPAddress: address,
-				Version: "0.1.0", PeerSessions: cluster.PeerSessions{Sessions: 1}, FreeDisk: 9 << 30,
-				Security: &cluster.Security{Exposed: true, PeerTLS: true, CertificateEnds: 4_000_000_000},
+				Version: "0.1.0", PeerSessions: api.PeerSessions{Sessions: 1}, FreeDisk: 9 << 30,
+				Security: &api.Security{Exposed: true, PeerTLS: true, CertificateEnds: 4_000_000_000},
 			},
 			{
-				Name: "c", ID: "c-00000003", Role: cluster.RoleVoter, Health: cluster.HealthOK,
+				Name: "c", ID: "c-00000003", Role: api.RoleVoter, Health: api.HealthOK,
 				Address: "10.0.0.3:4162", HTTPAddress: address,
 				Version: "0.2.0", Lag: 900, FreeDisk: 100 << 20,
-				Security: &cluster.Security{PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000},
+				Security: &api.Security{PeerTLS: true, GossipKey: true, CertificateEnds: 1_000_000_000},
 			},
 		},
 	}
@@ -89,25 +88,25 @@ func TestOperatorResponsesMatchGoldenFiles(t *testing.T) {
 	}
 }
 
-func healthy(address string) *cluster.Status {
-	s := &cluster.Status{Sentence: "Healthy.", State: cluster.StateHealthy, SeenBy: "a", Leader: "b", Tolerance: 1}
+func healthy(address string) *api.Status {
+	s := &api.Status{Sentence: "Healthy.", State: api.StateHealthy, SeenBy: "a", Leader: "b", Tolerance: 1}
 	for _, name := range []string{"a", "b", "c"} {
-		s.Peers = append(s.Peers, cluster.PeerStatus{
-			Name: name, ID: registry.NodeID(name + "-00000001"), Role: cluster.RoleVoter, Health: cluster.HealthOK,
+		s.Peers = append(s.Peers, api.PeerStatus{
+			Name: name, ID: registry.NodeID(name + "-00000001"), Role: api.RoleVoter, Health: api.HealthOK,
 			Version: "0.1.0", HTTPAddress: address,
 			UptimeMS: 60_000, WaitForCommit: "auto", RepairChannels: new(false),
-			Contacts: []cluster.PeerContact{
+			Contacts: []api.PeerContact{
 				{ID: "a-00000001", AgeMS: 2000}, {ID: "b-00000001"}, {ID: "c-00000001", AgeMS: 7000},
 			},
-			Shared: []cluster.SharedAddress{}, Foreign: []cluster.ForeignPeer{}, Serving: new(true),
-			Limits: []cluster.LimitUse{{Of: "topics", Most: 100}}, ClockOffsetMS: new(int64(0)),
-			Security: &cluster.Security{}, DiskLow: new(false), LogWrites: &api.LogWrites{},
+			Shared: []api.SharedAddress{}, Foreign: []api.ForeignPeer{}, Serving: new(true),
+			Limits: []api.LimitUse{{Of: "topics", Most: 100}}, ClockOffsetMS: new(int64(0)),
+			Security: &api.Security{}, DiskLow: new(false), LogWrites: &api.LogWrites{},
 		})
 	}
 	return s
 }
 
-func checkOf(t *testing.T, p *peer) (c httpapi.Check) {
+func checkOf(t *testing.T, p *peer) (c api.Check) {
 	t.Helper()
 	a := p.do("GET /v1/check")
 	if err := json.Unmarshal([]byte(a.body), &c); err != nil || a.status != 200 {
@@ -130,11 +129,11 @@ func TestCheckOfAHealthyCluster(t *testing.T) {
 	p := serve(t, n)
 	n.status = healthy(p.addr)
 	c := checkOf(t, p)
-	if c.Level != httpapi.LevelOK || c.Sentence != "Healthy." {
+	if c.Level != api.LevelOK || c.Sentence != "Healthy." {
 		t.Errorf("%+v", c)
 	}
 	for _, f := range c.Findings {
-		if f.Level != httpapi.LevelOK || f.What == "" {
+		if f.Level != api.LevelOK || f.What == "" {
 			t.Errorf("%+v", f)
 		}
 	}
@@ -186,16 +185,16 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 	const token = "lookup-token-number-1"
 	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = tokenFile(t, token) })
 	p.status = healthy(p.addr)
-	p.status.Peers[0].Shared = []cluster.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
+	p.status.Peers[0].Shared = []api.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
-	p.status.Peers[0].Unverified = []cluster.UnverifiedClient{{Producer: "secret7:4150", Reason: "secret8"}}
-	p.status.Gaps = []cluster.GapGroup{{
+	p.status.Peers[0].Unverified = []api.UnverifiedClient{{Producer: "secret7:4150", Reason: "secret8"}}
+	p.status.Gaps = []api.GapGroup{{
 		NSQD: "secret9:4150", Topics: 1, First: []string{"secret10"},
 		Failure: "secret11",
 	}}
-	p.status.Pauses = []cluster.PauseGroup{
+	p.status.Pauses = []api.PauseGroup{
 		{
-			NSQD: "secret12:4150", HTTPAddress: "secret12:4151", State: cluster.PauseStuck, Topics: 1,
+			NSQD: "secret12:4150", HTTPAddress: "secret12:4151", State: api.PauseStuck, Topics: 1,
 			First: []string{"secret13"},
 		},
 	}
@@ -215,13 +214,13 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 			t.Errorf("%s with a token: %d %s", path, a.status, a.body)
 		}
 	}
-	var c httpapi.Check
+	var c api.Check
 	if err := json.Unmarshal([]byte(p.do("GET /v1/check").body), &c); err != nil {
 		t.Fatal(err)
 	}
 	var told []string
 	for _, f := range c.Findings {
-		if f.Level != httpapi.LevelOK {
+		if f.Level != api.LevelOK {
 			told = append(told, f.Rule)
 		}
 	}
@@ -237,7 +236,7 @@ type countedStatus struct {
 	asked atomic.Int64
 }
 
-func (n *countedStatus) Status(ctx context.Context) (cluster.Status, error) {
+func (n *countedStatus) Status(ctx context.Context) (api.Status, error) {
 	n.asked.Add(1)
 	return n.fakeNode.Status(ctx)
 }

@@ -4,7 +4,6 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
@@ -46,11 +45,12 @@ func Documents() map[string]any {
 	}
 	return map[string]any{
 		"lookup": registry.Topic{}, "nodes": Nodes{}, "targets": []api.Target{},
-		"status": cluster.Status{}, "check": Check{}, "producers": ProducersPage{}, "producer": ProducerTopics{},
-		"topics": TopicsPage{}, "topic": TopicState{}, "nsqds": NSQDs{}, "event": Changes{}, "history": History{},
-		"addresses": Addresses{}, "autopilot": cluster.AutopilotState{},
-		"removal": cluster.Removal{}, "transfer": cluster.Transfer{}, "import": Import{}, "imported": api.Imported{},
-		"config": Settings{}, "log-level": LogLevel{}, "error": api.Error{},
+		"status": api.Status{}, "check": api.Check{}, "producers": api.ProducersPage{},
+		"producer": api.ProducerTopics{}, "topics": api.TopicsPage{}, "topic": api.TopicState{}, "nsqds": api.NSQDs{},
+		"event": api.Changes{}, "history": api.History{}, "addresses": api.Addresses{},
+		"autopilot": api.AutopilotState{},
+		"removal":   api.Removal{}, "transfer": api.Transfer{}, "import": api.Import{}, "imported": api.Imported{},
+		"config": api.Settings{}, "log-level": api.LogLevel{}, "error": api.Error{},
 		"unused": api.UnusedPage{}, "selection": api.Selection{}, "outcome": api.Outcome{}, "clients": api.Clients{},
 		"leftovers": api.LeftoversPage{}, "leftover-selection": api.LeftoverSelection{},
 		"leftover-outcome": api.LeftoverOutcome{}, "watch-list": api.WatchList{}, "watch-change": api.WatchChange{},

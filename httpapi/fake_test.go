@@ -17,7 +17,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -50,11 +52,11 @@ type fakeNode struct {
 	stuck, dead error
 	joining     bool
 	readyAt     atomic.Uint64
-	slow        chan struct{}   // If slow is set, reads block until it is closed.
-	reading     atomic.Int64    // reading counts the reads that are blocked on slow.
-	fail        error           // Set fail, status and orphans before the first request.
-	status      *cluster.Status // A nil status means a healthy cluster.
-	orphans     []cluster.OrphanGroup
+	slow        chan struct{} // If slow is set, reads block until it is closed.
+	reading     atomic.Int64  // reading counts the reads that are blocked on slow.
+	fail        error         // Set fail, status and orphans before the first request.
+	status      *api.Status   // A nil status means a healthy cluster.
+	orphans     []orphans.Group
 }
 
 func newFakeCluster(t testing.TB, names ...string) *fakeCluster {
@@ -149,7 +151,7 @@ func (n *fakeNode) loseQuorum(since time.Duration) {
 
 func (n *fakeNode) ID() registry.NodeID                   { return n.id }
 func (n *fakeNode) Leader() string                        { return *n.leader.Load() }
-func (n *fakeNode) NoQuorumSince() time.Duration          { return time.Duration(n.lost.Load()) }
+func (n *fakeNode) UnavailableFor() time.Duration         { return time.Duration(n.lost.Load()) }
 func (n *fakeNode) Joining() bool                         { return n.joining }
 func (n *fakeNode) Works() error                          { return n.stuck }
 func (n *fakeNode) Alive() error                          { return n.dead }
@@ -224,32 +226,32 @@ func (n *fakeNode) Propose(ctx context.Context, commands ...registry.Command) ([
 	return results, index, nil
 }
 
-func (n *fakeNode) Status(context.Context) (cluster.Status, error) {
+func (n *fakeNode) Status(context.Context) (api.Status, error) {
 	if n.fail != nil {
-		return cluster.Status{}, n.fail
+		return api.Status{}, n.fail
 	}
 	if n.status != nil {
 		return *n.status, nil
 	}
 	index, _ := n.fsm.Applied()
-	return cluster.Status{
-		Sentence: "Healthy.", State: cluster.StateHealthy, Leader: n.Leader(), Index: index,
-		Peers: []cluster.PeerStatus{},
+	return api.Status{
+		Sentence: "Healthy.", State: api.StateHealthy, Leader: n.Leader(), Index: index,
+		Peers: []api.PeerStatus{},
 	}, nil
 }
 
-func (n *fakeNode) RemovePeer(ctx context.Context, name string, how cluster.RemoveHow) (cluster.Removal, error) {
-	r := cluster.Removal{
+func (n *fakeNode) RemovePeer(ctx context.Context, name string, how cluster.RemoveHow) (api.Removal, error) {
+	r := api.Removal{
 		Sentence: "voters 3 -> 2, can lose 1 -> 0", Name: name, ID: registry.NodeID(name + "-00000000"),
 		HasQuorum: true, DryRun: how.DryRun,
-		Before: cluster.Voters{Voters: 3, Up: 3, CanLose: 1}, After: cluster.Voters{Voters: 2, Up: 2},
+		Before: api.Voters{Voters: 3, Up: 3, CanLose: 1}, After: api.Voters{Voters: 2, Up: 2},
 	}
 	switch {
 	case n.fail != nil:
-		return cluster.Removal{}, n.fail
+		return api.Removal{}, n.fail
 	case name == "slow":
 		<-ctx.Done()
-		return cluster.Removal{}, cluster.ErrNoQuorum
+		return api.Removal{}, cluster.ErrNoQuorum
 	case name == "needed" && !how.Force:
 		r.Sentence = "voters 3 -> 2, of which 1 up: no quorum"
 		return r, cluster.ErrWouldLoseQuorum
@@ -259,32 +261,32 @@ func (n *fakeNode) RemovePeer(ctx context.Context, name string, how cluster.Remo
 	return r, nil
 }
 
-func (n *fakeNode) TransferLeadership(_ context.Context, how cluster.TransferHow) (cluster.Transfer, error) {
+func (n *fakeNode) TransferLeadership(_ context.Context, how cluster.TransferHow) (api.Transfer, error) {
 	if n.fail != nil {
-		return cluster.Transfer{}, n.fail
+		return api.Transfer{}, n.fail
 	}
 	if how.DryRun {
-		return cluster.Transfer{
+		return api.Transfer{
 			Sentence: "leader a -> c, writes would pause for a moment", Old: "a", New: cmp.Or(how.To, "c"),
 			DryRun: true,
 		}, nil
 	}
-	return cluster.Transfer{
+	return api.Transfer{
 		Sentence: "leader a -> c, writes paused 180ms", Old: "a", New: cmp.Or(how.To, "c"), PauseMS: 180,
 	}, nil
 }
 
-func (n *fakeNode) AutopilotState(context.Context) (cluster.AutopilotState, error) {
+func (n *fakeNode) AutopilotState(context.Context) (api.AutopilotState, error) {
 	if n.fail != nil {
-		return cluster.AutopilotState{}, n.fail
+		return api.AutopilotState{}, n.fail
 	}
-	return cluster.AutopilotState{
+	return api.AutopilotState{
 		Sentence: "All healthy; one more failure stops the cluster.", Healthy: true, Leader: "a",
-		Servers: []cluster.AutopilotServer{{
-			Name: "a", ID: "a-00000000", Status: "alive", Role: cluster.RoleLeader, Healthy: true, StableMS: 12_000,
+		Servers: []api.AutopilotServer{{
+			Name: "a", ID: "a-00000000", Status: "alive", Role: api.RoleLeader, Healthy: true, StableMS: 12_000,
 			LastTerm: 3, LastIndex: 57,
 		}},
-		Settings: cluster.AutopilotSettings{
+		Settings: api.AutopilotSettings{
 			LastContactThresholdMS: 1000, MaxTrailingLogs: 256, MinQuorum: 3, ServerStabilizationMS: 10_000,
 		},
 	}, nil
@@ -300,7 +302,13 @@ func (n *fakeNode) Save(ctx context.Context, c cluster.Consistency) (*os.File, c
 	return file, read, err
 }
 
-func (n *fakeNode) Orphans(context.Context) []cluster.OrphanGroup { return n.orphans }
+func (n *fakeNode) Orphans(context.Context) []orphans.Group { return n.orphans }
+
+func (*fakeNode) UnappliedDeletions() map[registry.Name]bool { return nil }
+
+func (*fakeNode) FindPendingChannel(context.Context, registry.Name) (found, certain bool) {
+	return false, true
+}
 
 // producer opens a session of an nsqd on the peer and registers names: "t" or "t/c".
 func (n *fakeNode) producer(seq uint64, info registry.ProducerInfo, topics ...[2]string) {
@@ -339,6 +347,10 @@ func (p pings) LastPing(id registry.ProducerID) (time.Time, bool) {
 func (pings) MayCreate(netip.Addr) bool { return true }
 
 func (pings) ChannelsAsked(string, netip.Addr) {}
+
+func (pings) HasAccepted(string) bool { return false }
+
+func (pings) AwaitAccepted(context.Context, string, time.Duration) uint64 { return 0 }
 
 // Sessions says that the producers' sessions of epoch 1 are here.
 func (p pings) Sessions() []session.Status {

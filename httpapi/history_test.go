@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -18,7 +18,7 @@ func TestHistoryIsSortedByLastChange(t *testing.T) {
 	} {
 		p.cluster.propose(p.id, command)
 	}
-	var got httpapi.History
+	var got api.History
 	if err := json.Unmarshal([]byte(p.do("GET /v1/history").body), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestHistoryOfATopic(t *testing.T) {
 	p.producer(2, nsqd("other"), [2]string{"c", ""})
 	p.do("POST /channel/create?topic=b&channel=x")
 	p.do("POST /topic/delete?topic=c")
-	var got httpapi.History
+	var got api.History
 	if err := json.Unmarshal([]byte(p.do("GET /v1/history?topic=b").body), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestHistoryShowsThatADeletedNameIsBack(t *testing.T) {
 	for _, change := range []string{"create?topic=a", "create?topic=b", "delete?topic=b", "create?topic=b"} {
 		wantDone(t, p, "POST /topic/"+change)
 	}
-	var got httpapi.History
+	var got api.History
 	if err := json.Unmarshal([]byte(p.do("GET /v1/history").body), &got); err != nil || len(got.Changes) != 2 {
 		t.Fatalf("%+v, %v", got, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
@@ -114,7 +115,8 @@ func TestPlainHTTPIsRejectedExceptForExemptRoutes(t *testing.T) {
 			t.Errorf("%s: %d %s", request, a.status, a.body)
 		}
 	}
-	if deaf, skipped := httpapi.PingAll(t.Context(), []string{p.addr}, 5*time.Second); len(deaf)+skipped > 0 {
+	deaf, skipped := nsqapi.New(nil).PingAll(t.Context(), []string{p.addr}, 5*time.Second)
+	if len(deaf)+skipped > 0 {
 		t.Errorf("other peers' ping: %v", deaf)
 	}
 	if topics := doTLS(t, p, &tls.Config{InsecureSkipVerify: true}, "GET /topics").body; topics != `{"topics":[]}` {

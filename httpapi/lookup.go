@@ -17,10 +17,9 @@ import (
 // queries serves the routes that read the registry.
 type queries struct {
 	*reader
-	polls    *longPolls
-	sessions sessions
-	now      func() time.Time
-	version  string
+	polls   *longPolls
+	now     func() time.Time
+	version string
 }
 
 func (q *queries) info(w http.ResponseWriter, _ *request, _ url.Values) error {

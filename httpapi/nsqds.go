@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 	"github.com/lookupd/lookupd/registry"
@@ -93,7 +93,7 @@ func pageLimit(query url.Values) (int, error) {
 // sessionStates holds the session details that are not in the registry: the leader's list of orphans, and the status of
 // this peer's own connections.
 type sessionStates struct {
-	orphans []cluster.OrphanGroup
+	orphans []orphans.Group
 	here    map[registry.SessionID]session.Status
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -45,7 +45,7 @@ func TestProducersListTheirSessions(t *testing.T) {
 	c := newFakeCluster(t, "a", "b")
 	p := serve(t, c.peers[0], func(c *httpapi.Config) { c.Sessions = pings{nsqd("n1").ID(): time.Now()} })
 	other := c.peers[1]
-	p.orphans = []cluster.OrphanGroup{{Peer: other.id, EndsIn: 288 * time.Second}, {Peer: p.id, Epoch: 1}}
+	p.orphans = []orphans.Group{{Peer: other.id, EndsIn: 288 * time.Second}, {Peer: p.id, Epoch: 1}}
 	p.producer(1, nsqd("n1"), [2]string{"t", ""})
 	other.producer(1, nsqd("n1"), [2]string{"t", ""})
 	p.producer(2, nsqd("n2"))

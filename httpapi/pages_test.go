@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -42,7 +42,7 @@ func TestPageMayStartAfterAnInvalidName(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
 	p.producer(1, nsqd("n1"), [2]string{"a", "c"}, [2]string{"b"})
-	var page httpapi.TopicsPage
+	var page api.TopicsPage
 	p.get(t, "/v1/topics?after=a%00a", &page)
 	if len(page.Topics) != 1 || page.Topics[0].Name != "b" {
 		t.Errorf("got %+v, want only topic b", page.Topics)

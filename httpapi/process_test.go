@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
@@ -19,8 +20,8 @@ type fakeProcess struct{ ring *logring.Ring }
 
 func newFakeProcess() fakeProcess { return fakeProcess{logring.New(50, 1<<20)} }
 
-func (fakeProcess) Settings() []httpapi.Setting {
-	return []httpapi.Setting{
+func (fakeProcess) Settings() []api.Setting {
+	return []api.Setting{
 		{Name: "admin-token-file", Value: "/etc/lookupd/token", Origin: "environment LOOKUPD_ADMIN_TOKEN_FILE"},
 		{Name: "data-path", Value: "/data", Origin: "flag"},
 		{Name: "log-level", Value: "info", Origin: "default"},

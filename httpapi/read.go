@@ -28,9 +28,9 @@ type reader struct {
 	networks           *networkCache
 	cache              cache.Responses[*networks]
 	compressor         *cache.Compressor
-	scans              chan struct{}  // scans is a semaphore for scans of the whole registry.
-	accepted           acceptedSource // accepted is nil if Config.Sessions does not implement it.
-	acceptedWaiters    chan struct{}  // acceptedWaiters is a semaphore for awaitAccepted.
+	scans              chan struct{} // scans is a semaphore for scans of the whole registry.
+	sessions           sessions
+	acceptedWaiters    chan struct{} // acceptedWaiters is a semaphore for awaitAccepted.
 }
 
 // readMode says which data a read gets. reader.await chooses it.

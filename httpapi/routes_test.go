@@ -12,6 +12,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 )
 
 func TestLivez(t *testing.T) {
@@ -113,7 +114,7 @@ func TestStatus(t *testing.T) {
 		a.header.Get("X-Lookupd-Leader") != "a" {
 		t.Fatalf("%d %v", a.status, a.header)
 	}
-	var status cluster.Status
+	var status api.Status
 	if err := json.Unmarshal([]byte(a.body), &status); err != nil || status.Index != 4 ||
 		status.Sentence != "Healthy." {
 		t.Errorf("%v in %s", err, a.body)

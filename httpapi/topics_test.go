@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -38,7 +38,7 @@ func TestTopicsAreCounted(t *testing.T) {
 		"?state=none": {"empty", "users"}, "?state=one": {"order.items"}, "?state=tombstoned": {"users"},
 		"?prefix=nobody": nil,
 	} {
-		var page httpapi.TopicsPage
+		var page api.TopicsPage
 		p.get(t, "/v1/topics"+query, &page)
 		var names []string
 		for _, topic := range page.Topics {
@@ -48,7 +48,7 @@ func TestTopicsAreCounted(t *testing.T) {
 			t.Errorf("%s: %v, next %q, want %v", query, names, page.Next, want)
 		}
 	}
-	var page httpapi.TopicsPage
+	var page api.TopicsPage
 	p.get(t, "/v1/topics?limit=2&after=order.items", &page)
 	if page.Next != "" || len(page.Topics) != 2 {
 		t.Errorf("the last page: %+v", page)
@@ -56,7 +56,7 @@ func TestTopicsAreCounted(t *testing.T) {
 	p.get(t, "/v1/topics?limit=1&prefix=orders", &page)
 	topic := page.Topics[0]
 	if topic.Channels != 2 || topic.Producers != 2 || topic.Tombstoned != 0 ||
-		!slices.Equal(topic.Zones, []httpapi.ZoneCounts{{Zone: "a", Producers: 1}, {Zone: "b", Producers: 1}}) {
+		!slices.Equal(topic.Zones, []api.ZoneCounts{{Zone: "a", Producers: 1}, {Zone: "b", Producers: 1}}) {
 		t.Errorf("%+v", topic)
 	}
 	p.get(t, "/v1/topics?limit=1", &page)
@@ -79,13 +79,13 @@ func TestTopicAndProducerDetailsAreComplete(t *testing.T) {
 	p.producer(1, nsqd("n1"), [2]string{"orders", "mail"}, [2]string{"users"})
 	p.producer(2, nsqd("n2"), [2]string{"orders"})
 	p.do("POST /topic/tombstone?topic=orders&node=n1:4151")
-	var topic httpapi.TopicState
+	var topic api.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
 	if !slices.Equal(topic.Channels, []string{"mail"}) || len(topic.Producers) != 2 || !topic.Producers[0].Tombstoned ||
 		topic.Producers[1].Tombstoned {
 		t.Errorf("%+v", topic)
 	}
-	var producer httpapi.ProducerTopics
+	var producer api.ProducerTopics
 	p.get(t, "/v1/producers/n1:4150", &producer)
 	if !slices.Equal(producer.Topics, []string{"orders", "users"}) || len(producer.Sessions) != 1 ||
 		producer.ID != "n1:4150" {
@@ -108,7 +108,7 @@ func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 		}
 	}
 	p.do("POST /channel/create?topic=orders&channel=old", "User-Agent: lookupctl") // This is release 0.2.0.
-	var topic httpapi.TopicState
+	var topic api.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
 	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "old", "too"}) ||
 		!slices.Equal(topic.MissingChannels["n1:4150"], []string{"all", "too"}) ||

@@ -97,7 +97,7 @@ func failsFast(cfg *httpapi.Config) { cfg.Cluster = failFastNode{cfg.Cluster.(*f
 type failFastNode struct{ *fakeNode }
 
 func (n failFastNode) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
-	if c == cluster.Linearizable && n.NoQuorumSince() > 0 {
+	if c == cluster.Linearizable && n.UnavailableFor() > 0 {
 		return cluster.ReadInfo{}, cluster.ErrNoQuorum
 	}
 	return n.fakeNode.Await(ctx, c)

@@ -26,6 +26,16 @@ func (h *hosts) Verify(ctx context.Context, client registry.ProducerInfo) (int64
 	return 0, errors.New("timeout")
 }
 
+func (h *hosts) Reach(ctx context.Context, client registry.ProducerInfo) (int64, bool, error) {
+	startTime, err := h.Verify(ctx, client)
+	return startTime, true, err
+}
+
+func (h *hosts) Responds(ctx context.Context, nsqd registry.ProducerInfo, startTime int64) bool {
+	got, err := h.Verify(ctx, nsqd)
+	return err == nil && got == startTime
+}
+
 func TestLaterProcessEndsOnlyOneThatDoesNotRespond(t *testing.T) {
 	for what, tt := range map[string]struct {
 		hostname                      string

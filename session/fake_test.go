@@ -210,6 +210,15 @@ func (f *fake) HasLeader() bool {
 	return f.leader
 }
 
+func (f *fake) Serving() error {
+	if !f.HasLeader() {
+		return cluster.ErrNoQuorum
+	}
+	return nil
+}
+
+func (*fake) UnavailableFor() time.Duration { return 0 }
+
 func (f *fake) setDiskLow(low bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

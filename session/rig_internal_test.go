@@ -220,6 +220,16 @@ func (r *rig) Verify(context.Context, registry.ProducerInfo) (int64, error) {
 	return r.startTime, r.verifyErr
 }
 
+func (r *rig) Reach(ctx context.Context, client registry.ProducerInfo) (int64, bool, error) {
+	startTime, err := r.Verify(ctx, client)
+	return startTime, true, err
+}
+
+func (r *rig) Responds(ctx context.Context, nsqd registry.ProducerInfo, startTime int64) bool {
+	got, err := r.Verify(ctx, nsqd)
+	return err == nil && got == startTime
+}
+
 func nsqdAt(address string) registry.ProducerInfo {
 	info := theNSQD
 	info.BroadcastAddress = address

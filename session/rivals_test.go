@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
@@ -19,7 +19,7 @@ func of(host, remote string) registry.ProducerInfo {
 	return p
 }
 
-func wantShared(t *testing.T, when string, m *session.Manager, want ...cluster.SharedAddress) {
+func wantShared(t *testing.T, when string, m *session.Manager, want ...api.SharedAddress) {
 	t.Helper()
 	if diff := cmp.Diff(want, m.SharedAddresses()); diff != "" {
 		t.Errorf("%s (-want +got):\n%s", when, diff)
@@ -57,7 +57,7 @@ func TestPendingFor(t *testing.T) {
 func TestTwoNSQDsOfOneAddress(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := newManager(t, f, session.Limits{})
-		both := cluster.SharedAddress{Producer: "n1:4150", First: "h1 (10.0.0.1)", Second: "h2 (10.0.0.2)"}
+		both := api.SharedAddress{Producer: "n1:4150", First: "h1 (10.0.0.1)", Second: "h2 (10.0.0.2)"}
 		openOf(t, m, of("h1", "10.0.0.1:5000")).Ping()
 		first := openOf(t, m, of("h1", "10.0.0.1:5001"))
 		first.Ping()
@@ -87,7 +87,8 @@ func TestTwoNSQDsOnTwoPeers(t *testing.T) {
 		wantShared(t, "the one here may have moved", m)
 		here.Ping()
 		time.Sleep(2 * time.Second)
-		wantShared(t, "it sends a PING", m, cluster.SharedAddress{Producer: "n1:4150", First: "h1 (10.0.0.1)", Second: "h2 (10.0.0.2)"})
+		wantShared(t, "it sends a PING", m,
+			api.SharedAddress{Producer: "n1:4150", First: "h1 (10.0.0.1)", Second: "h2 (10.0.0.2)"})
 	})
 }
 

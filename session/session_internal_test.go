@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// pausing is the availability of a peer whose checks take the given times. It records when each check began.
+// pausing is a peer whose checks take the given times. It records when each check began.
 type pausing struct {
 	*rig
 	takes []time.Duration
@@ -35,7 +35,8 @@ func TestPeerThatWasPausedSkipsOneCheck(t *testing.T) {
 		{time.Hour, 3000*ms + 1}: "[1s 5.000000001s 6.000000001s]",
 	}, func(r *rig, in peer, want string) {
 		p := &pausing{rig: r, takes: []time.Duration{in.firstTakes}, began: make(chan time.Time, 10)}
-		r.m.cfg.InactiveTimeout, r.m.availability = in.inactiveTimeout, p
+		r.m.cfg.InactiveTimeout = in.inactiveTimeout
+		r.m.cfg.Cluster = p
 		start := time.Now()
 		r.locked(func() { r.m.startLocked(r.m.checkPeriodically); signal(r.m.caughtUp) })
 		r.want("checks", []time.Duration{(<-p.began).Sub(start), (<-p.began).Sub(start), (<-p.began).Sub(start)}, want)
@@ -167,10 +168,10 @@ func TestSharedAddressesAreSortedAndExpire(t *testing.T) {
 		for i, host := range []string{"c", "a", "b"} {
 			s := r.connect(nsqdAt(host)).s
 			s.row.info = nsqdAt(host)
-			s.sharing = sharing{cluster.SharedAddress{Producer: s.producer}, time.Now().Add(time.Duration(1 - i))}
+			s.sharing = sharing{api.SharedAddress{Producer: s.producer}, time.Now().Add(time.Duration(1 - i))}
 			s.checkSharingLocked(time.Now().Add(45 * time.Second))
 		}
-		r.want("shared", r.m.SharedAddresses(), []cluster.SharedAddress{{Producer: "a:4150"}, {Producer: "c:4150"}})
+		r.want("shared", r.m.SharedAddresses(), []api.SharedAddress{{Producer: "a:4150"}, {Producer: "c:4150"}})
 	})
 }
 

@@ -33,6 +33,16 @@ func (p *httpPort) Verify(ctx context.Context, _ registry.ProducerInfo) (int64, 
 	}
 }
 
+func (p *httpPort) Reach(ctx context.Context, client registry.ProducerInfo) (int64, bool, error) {
+	startTime, err := p.Verify(ctx, client)
+	return startTime, true, err
+}
+
+func (p *httpPort) Responds(ctx context.Context, nsqd registry.ProducerInfo, startTime int64) bool {
+	got, err := p.Verify(ctx, nsqd)
+	return err == nil && got == startTime
+}
+
 // accept registers names on a verified connection.
 func accept(t *testing.T, c conn, names ...name) {
 	t.Helper()

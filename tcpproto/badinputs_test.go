@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/tcpproto"
 )
@@ -138,6 +139,8 @@ func (d deaf) Open(registry.ProducerInfo) (tcpproto.Session, error) { return d, 
 func (deaf) Register(string, string) error                          { return nil }
 func (deaf) Unregister(string, string) error                        { return nil }
 func (deaf) Ping()                                                  {}
+func (deaf) Evict() bool                                            { return false }
+func (deaf) WatchSocket(func() tcp.State)                           {}
 func (d deaf) Close()                                               { close(d.closed) }
 
 // unreadAnswers sends up to 10 M commands, 50 MB, and reads nothing.

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/tcpproto"
@@ -99,6 +100,9 @@ func (f fakeSession) Unregister(topic, channel string) error {
 
 func (f fakeSession) Ping()  { f.s.note("ping") }
 func (f fakeSession) Close() { f.s.note("close") }
+
+func (fakeSession) Evict() bool                  { return false }
+func (fakeSession) WatchSocket(func() tcp.State) {}
 
 func serve(t testing.TB, s *sessions, limits tcpproto.Limits, log *slog.Logger) *tcpproto.Server {
 	t.Helper()

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/metrics"
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -262,7 +262,7 @@ func TestUnusableSecretFilesAreReportedUntilFixed(t *testing.T) {
 				found, flag := false, strings.Replace(setting, "http-tls-cert", "http-tls-key", 1)
 				for _, f := range check.Findings {
 					found = found ||
-						f.Rule == "files" && f.Level == httpapi.LevelCrit &&
+						f.Rule == "files" && f.Level == api.LevelCrit &&
 							strings.Contains(f.What, "solo cannot load -"+flag+":") && strings.Contains(f.What, path)
 				}
 				if series := fmt.Sprintf("lookupd_file_errors{setting=%q} %g\n",

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
-	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
@@ -40,37 +40,37 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 	for name, test := range map[string]struct {
 		flags            []string
 		rule, what       string
-		level            httpapi.Level
+		level            api.Level
 		otherwiseHealthy bool
 	}{
 		"on loopback": {
-			nil, "security", "the ports between peers are protected", httpapi.LevelOK, true,
+			nil, "security", "the ports between peers are protected", api.LevelOK, true,
 		},
 		"no gossip key": {
 			append(certificates, "-peer-address=0.0.0.0:0", "-gossip-address=0.0.0.0:0", "-insecure"), "security",
-			"solo has no gossip key, off loopback", httpapi.LevelWarn, false,
+			"solo has no gossip key, off loopback", api.LevelWarn, false,
 		},
 		"nothing": {
 			[]string{"-peer-address=0.0.0.0:0", "-insecure"},
 			"security",
-			"solo has no mutual TLS on the peer port and no gossip key", httpapi.LevelWarn, false,
+			"solo has no mutual TLS on the peer port and no gossip key", api.LevelWarn, false,
 		},
 		"a certificate about to end": {
-			append(certificates, key), "certificates", "the certificate of solo expires on ", httpapi.LevelCrit, false,
+			append(certificates, key), "certificates", "the certificate of solo expires on ", api.LevelCrit, false,
 		},
 		"an HTTP certificate about to end": {
 			[]string{"-http-tls-cert=" + https.Certificate, "-http-tls-key=" + https.Key},
 			"certificates",
-			"the certificate of the HTTP port of solo expires on ", httpapi.LevelCrit, false,
+			"the certificate of the HTTP port of solo expires on ", api.LevelCrit, false,
 		},
 		"a short-lived HTTP certificate": {
 			[]string{"-http-tls-cert=" + renewed.Certificate, "-http-tls-key=" + renewed.Key},
-			"certificates", "no certificate is due for renewal", httpapi.LevelOK, true,
+			"certificates", "no certificate is due for renewal", api.LevelOK, true,
 		},
 		"address that does not answer": {
 			[]string{"-broadcast-address=127.0.0.9"},
 			"addresses", "solo does not answer at 127.0.0.9:",
-			httpapi.LevelWarn, false,
+			api.LevelWarn, false,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 			}()
 			testutil.Eventually(t, func() error { // On a busy machine, the peer's ping to itself can time out.
 				c := healthyCheck(t, d)
-				if (c.Level == httpapi.LevelOK) != test.otherwiseHealthy {
+				if (c.Level == api.LevelOK) != test.otherwiseHealthy {
 					return fmt.Errorf("level %s: %+v", c.Level, c.Findings)
 				}
 				for _, f := range c.Findings {
@@ -114,13 +114,13 @@ func getInsecure(d *daemon, path string) (*http.Response, error) {
 }
 
 // healthyCheck waits until the cluster is healthy and returns the result of /v1/check.
-func healthyCheck(t *testing.T, d *daemon) httpapi.Check {
+func healthyCheck(t *testing.T, d *daemon) api.Check {
 	t.Helper()
 	return awaitCheck(t, d, "Healthy")
 }
 
 // awaitCheck returns the first check whose status begins with a prefix.
-func awaitCheck(t *testing.T, d *daemon, prefix string) (c httpapi.Check) {
+func awaitCheck(t *testing.T, d *daemon, prefix string) (c api.Check) {
 	t.Helper()
 	testutil.Eventually(t, func() error {
 		response, err := getInsecure(d, "/v1/check")
@@ -128,7 +128,7 @@ func awaitCheck(t *testing.T, d *daemon, prefix string) (c httpapi.Check) {
 			return err
 		}
 		defer response.Body.Close()
-		c = httpapi.Check{}
+		c = api.Check{}
 		if err := json.NewDecoder(response.Body).Decode(&c); err != nil {
 			return err
 		}
@@ -252,7 +252,7 @@ func TestAdminRoutesExposeSettingsLogAndBundle(t *testing.T) {
 
 	origins := func() map[string]string {
 		body, status := get(t, base+"/v1/config")
-		var c httpapi.Settings
+		var c api.Settings
 		if err := json.Unmarshal([]byte(body), &c); err != nil || status != http.StatusOK || c.SeenBy != "solo" {
 			t.Fatal(status, err, body)
 		}
@@ -379,7 +379,7 @@ func TestStatusReportsLowDiskAndNoQuorumMode(t *testing.T) {
 		}
 	}()
 	const degraded = "Degraded. 1 of 1 peers up; one more failure stops the cluster. The disk of"
-	if f := awaitCheck(t, d, degraded).Findings[0]; f.Rule != "disk" || f.Level != httpapi.LevelCrit {
+	if f := awaitCheck(t, d, degraded).Findings[0]; f.Rule != "disk" || f.Level != api.LevelCrit {
 		t.Errorf("most severe finding: %+v", f)
 	}
 	if body, _ := getPath(t, d, "/v1/status"); !strings.Contains(body, `"serving":true,"on_no_quorum":"stale"`) {

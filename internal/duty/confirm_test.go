@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
 // readableNSQD has the same channels in every topic. A write to it panics.
 type readableNSQD struct {
-	duty.NSQDs
+	repair.NSQDs
 	channels                            []string
 	lacksTopic, unreachable, unreadable bool
 	restarted                           bool // restarted is set if a later process responds.

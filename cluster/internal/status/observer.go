@@ -22,7 +22,7 @@ const (
 // Observer records the local events that reports describe: log writes, and connections to the ports for other peers.
 // It is safe for concurrent use.
 type Observer struct {
-	clients *Recorder
+	clients *clients.Recorder
 
 	mu         sync.Mutex
 	slowWrites []time.Time // slowWrites has the times of the writes that took longer than slowWrite.
@@ -30,7 +30,7 @@ type Observer struct {
 }
 
 // NewObserver returns an Observer that adds connections to recorder, which may be nil.
-func NewObserver(recorder *Recorder) *Observer {
+func NewObserver(recorder *clients.Recorder) *Observer {
 	return &Observer{clients: cmp.Or(recorder, clients.NewRecorder(time.Now))}
 }
 

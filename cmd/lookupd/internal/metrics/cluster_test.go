@@ -20,31 +20,31 @@ import (
 func TestClusterExportsCachedStatus(t *testing.T) {
 	t.Parallel()
 	asked := 0
-	m := &Cluster{Status: func(context.Context) (cluster.Status, error) {
+	m := &Cluster{Status: func(context.Context) (api.Status, error) {
 		asked++
-		return cluster.Status{
-			SeenBy: "a", Leader: "a", State: cluster.StateDegraded, Tolerance: 1, StatesDifferAt: 7,
-			ChannelRepair: cluster.ChannelRepair{StuckPauses: 4},
+		return api.Status{
+			SeenBy: "a", Leader: "a", State: api.StateDegraded, Tolerance: 1, StatesDifferAt: 7,
+			ChannelRepair: api.ChannelRepair{StuckPauses: 4},
 			RefusedClients: api.RefusedClients{Refusals: []api.Refusal{
 				{Kind: "consumer", Clients: 2}, {Kind: "consumer", Clients: 3}, {Kind: "nsqd", Clients: 1},
 			}},
-			Peers: []cluster.PeerStatus{
+			Peers: []api.PeerStatus{
 				{
-					Name: "a", ID: "a-1", Role: cluster.RoleLeader, Health: cluster.HealthOK,
-					Foreign: []cluster.ForeignPeer{
+					Name: "a", ID: "a-1", Role: api.RoleLeader, Health: api.HealthOK,
+					Foreign: []api.ForeignPeer{
 						{ID: "x-1", InJoin: true}, {ID: "y-1", InJoin: true}, {ID: "z-1"}, {ID: "b-1"},
 					},
-					PeerSessions: cluster.PeerSessions{Missing: []registry.ProducerID{"n1:4150"}},
+					PeerSessions: api.PeerSessions{Missing: []registry.ProducerID{"n1:4150"}},
 				},
 				{
-					Name: "b", ID: "b-1", Role: cluster.RoleVoter, Health: cluster.HealthDown,
-					PeerSessions: cluster.PeerSessions{Orphans: 2},
+					Name: "b", ID: "b-1", Role: api.RoleVoter, Health: api.HealthDown,
+					PeerSessions: api.PeerSessions{Orphans: 2},
 				},
-				{Name: "b", ID: "b-2", Role: cluster.RoleJoining, Health: cluster.HealthOK, Lag: 9},
+				{Name: "b", ID: "b-2", Role: api.RoleJoining, Health: api.HealthOK, Lag: 9},
 				{
-					Name: "c", ID: "c-1", Role: cluster.RoleNonVoter, Health: cluster.HealthOK,
-					PeerSessions: cluster.PeerSessions{Orphans: 1},
-					Foreign:      []cluster.ForeignPeer{{ID: "x-1", InJoin: true}},
+					Name: "c", ID: "c-1", Role: api.RoleNonVoter, Health: api.HealthOK,
+					PeerSessions: api.PeerSessions{Orphans: 1},
+					Foreign:      []api.ForeignPeer{{ID: "x-1", InJoin: true}},
 				},
 			},
 		}, nil
@@ -105,7 +105,7 @@ lookupd_tombstones 7
 func TestClusterEmitsNothingWithoutStatus(t *testing.T) {
 	t.Parallel()
 	m := &Cluster{
-		Status: func(context.Context) (cluster.Status, error) { return cluster.Status{}, errors.New("closed") },
+		Status: func(context.Context) (api.Status, error) { return api.Status{}, errors.New("closed") },
 	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(Collector(m.Collect))
