@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -29,6 +30,8 @@ type testPeer struct {
 	cfg  cluster.Config
 	path string
 	dir  *datadir.Dir
+	// promotionDelay replaces that of each new Node, unless it is 0.
+	promotionDelay time.Duration
 	// beforeOpen, if set, adjusts each new Node.
 	beforeOpen func(*cluster.Node)
 }
@@ -45,10 +48,10 @@ func startPeer(t testing.TB, name string, change func(*cluster.Config)) *testPee
 }
 
 func newTestPeer(t testing.TB, name, path string) *testPeer {
-	p := &testPeer{t: t, path: path, cfg: cluster.Config{
+	p := &testPeer{t: t, path: path, promotionDelay: promotionDelay, cfg: cluster.Config{
 		Name: name, Version: "0.0.0-test",
 		TombstoneLifetime: time.Hour, InactiveTimeout: time.Hour, RaftTiming: raftTiming,
-		PromotionDelay: promotionDelay, Logger: testLogger(t, name),
+		Logger: testLogger(t, name),
 	}}
 	p.cfg.OnFatal = func(err error) { t.Errorf("%s: fatal: %v", name, err) }
 	t.Cleanup(p.stop)
@@ -79,6 +82,9 @@ func (p *testPeer) start() {
 	}
 	p.cfg.Dir, p.dir = dir, dir
 	p.Node = newNode(p.t, p.cfg)
+	if p.promotionDelay > 0 {
+		p.SetPromotionDelay(p.promotionDelay)
+	}
 	if p.beforeOpen != nil {
 		p.beforeOpen(p.Node)
 	}
@@ -108,6 +114,14 @@ func startCluster(t testing.TB, size int, change ...func(*cluster.Config)) []*te
 			f(&p.cfg)
 		}
 	})
+}
+
+// startWithDuties starts a cluster of one peer, whose tasks about nsqds have other settings.
+func startWithDuties(t testing.TB, change func(*duty.Config)) *testPeer {
+	t.Helper()
+	return startPeers(t, 1, func(p *testPeer) {
+		p.beforeOpen = func(n *cluster.Node) { change(n.DutyConfig()) }
+	})[0]
 }
 
 // startPeers is like startCluster, but can change more than the configuration.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -13,7 +13,7 @@ import (
 func TestLateProbeDoesNotChangeANewerDrain(t *testing.T) {
 	t.Parallel()
 	probes := make(chan chan bool) // Each probe sends a channel, on which it waits for its result.
-	p := startCluster(t, 1, func(c *cluster.Config) {
+	p := startWithDuties(t, func(c *duty.Config) {
 		c.DrainInterval = 10 * time.Millisecond
 		c.EmptyProbe = func(registry.ProducerInfo) func(context.Context) (bool, error) {
 			return func(ctx context.Context) (bool, error) {
@@ -30,7 +30,7 @@ func TestLateProbeDoesNotChangeANewerDrain(t *testing.T) {
 				}
 			}
 		}
-	})[0]
+	})
 	p.waitFormat()
 	info := registry.ProducerInfo{BroadcastAddress: "nsqd", TCPPort: 4150, HTTPPort: 4151}
 	drain := func(on bool) registry.Command {

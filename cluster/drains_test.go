@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -22,7 +22,7 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 	hosts := []string{"empty", "full", "unreachable"}
 	var started atomic.Int64
 	all := make(chan struct{})
-	p := startCluster(t, 1, func(c *cluster.Config) {
+	p := startWithDuties(t, func(c *duty.Config) {
 		c.DrainInterval = 10 * time.Millisecond
 		c.EmptyProbe = func(nsqd registry.ProducerInfo) func(context.Context) (bool, error) {
 			calls := 0
@@ -40,7 +40,7 @@ func TestLeaderProbesConcurrentlyAndFinishesOnlyEmptyNSQDs(t *testing.T) {
 				return nsqd.BroadcastAddress == "empty" && calls > 1, nil
 			}
 		}
-	})[0]
+	})
 	var drains []registry.Command
 	for i, host := range hosts {
 		info := registry.ProducerInfo{
@@ -72,10 +72,10 @@ type drainedNSQD struct {
 	failedProbes                                      atomic.Int64
 }
 
-func startDrainedNSQD(t *testing.T, retention time.Duration, more ...func(*cluster.Config)) *drainedNSQD {
+func startDrainedNSQD(t *testing.T, retention time.Duration, more ...func(*duty.Config)) *drainedNSQD {
 	t.Helper()
 	n := &drainedNSQD{}
-	n.peer = startCluster(t, 1, func(c *cluster.Config) {
+	n.peer = startWithDuties(t, func(c *duty.Config) {
 		c.DrainInterval, c.DrainRetention = 10*time.Millisecond, retention
 		c.EmptyProbe = func(registry.ProducerInfo) func(context.Context) (bool, error) {
 			return func(context.Context) (bool, error) {
@@ -99,7 +99,7 @@ func startDrainedNSQD(t *testing.T, retention time.Duration, more ...func(*clust
 		for _, configure := range more {
 			configure(c)
 		}
-	})[0]
+	})
 	n.peer.waitFormat()
 	n.connect("first")
 	n.peer.propose(registry.SetDrain{Producer: n.info.ID(), On: true})
@@ -156,7 +156,7 @@ func TestUnreachableNSQDStaysDrainedWithoutASignOfLife(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := startDrainedNSQD(t, time.Hour, func(c *cluster.Config) { c.InactiveTimeout = tt.inactiveTimeout })
+			n := startDrainedNSQD(t, time.Hour, func(c *duty.Config) { c.InactiveTimeout = tt.inactiveTimeout })
 			if tt.suspended {
 				n.peer.propose(registry.SuspendSession{Session: n.session, Producer: n.info.ID()})
 			}

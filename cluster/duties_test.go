@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -13,7 +13,7 @@ import (
 
 func TestLeaderConfirmsADeletionOnlyIfTheNSQDStaysConnected(t *testing.T) {
 	t.Parallel()
-	p := startCluster(t, 1, func(c *cluster.Config) { c.DeletionDelay = 20 * time.Millisecond })[0]
+	p := startWithDuties(t, func(c *duty.Config) { c.DeletionDelay = 20 * time.Millisecond })
 	p.waitFormat()
 	// unregister has an nsqd give up its only topic, and returns the command that disconnects it.
 	unregister := func(host string, seq uint64, disconnect bool) registry.Command {

@@ -2,8 +2,8 @@ package fsm_test
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"sync/atomic"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -107,16 +108,15 @@ func (m *machine) hash() (hash uint64) {
 	return hash
 }
 
-// rows returns every row of the state as text.
-func (m *machine) rows() (rows []string) {
+// rows returns a hex dump of every row of the state.
+func (m *machine) rows() string {
 	m.t.Helper()
+	var rows bytes.Buffer
 	m.view(func(v *store.View) error {
-		v.Rows(func(table string, key, value []byte) {
-			rows = append(rows, fmt.Sprintf("%s %q %x", table, key, value))
-		})
-		return nil
+		_, err := (&store.Snapshot{View: v}).WriteTo(&rows)
+		return err
 	})
-	return rows
+	return hex.Dump(rows.Bytes())
 }
 
 // snapshot returns the bytes of a snapshot.

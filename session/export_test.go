@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 )
 
@@ -40,4 +41,9 @@ func (m *Manager) CheckCounters() error {
 		return fmt.Errorf("the counters are %+v, and a recount gives %+v", got, want)
 	}
 	return nil
+}
+
+// Unverified returns the clients whose verification fails, the longest wait first.
+func (m *Manager) Unverified() []Unverified {
+	return slices.DeleteFunc(m.Waiting(), func(c Unverified) bool { return c.Reason == "" })
 }

@@ -114,11 +114,6 @@ func (v *View) each(fn func(t table, key, value []byte)) {
 	}
 }
 
-// Rows calls fn for every row that Hash covers, by table and key; fn must not keep the bytes.
-func (v *View) Rows(fn func(table string, key, value []byte)) {
-	v.each(func(t table, key, value []byte) { fn(t.String(), key, value) })
-}
-
 // FileSize returns the bytes of the state's file, which never shrinks.
 func (v *View) FileSize() int64 { return v.tx.Size() }
 

@@ -246,10 +246,10 @@ func TestOldViewBesideRemovals(t *testing.T) {
 	w := offering(t)
 	held := func(v *store.View) string {
 		p1, p2, none := id("p1"), id("p2"), id("p3")
-		if names, n := v.Names(none), v.CountNames(none, 9); len(names) > 0 || n > 0 {
+		if names, n := v.Held(nodeA, none), v.CountNames(none, 9); len(names) > 0 || n > 0 {
 			t.Errorf("an nsqd without topics has %v, %d names", names, n)
 		}
-		return fmt.Sprint(v.Held(nodeA, p1), v.Held(nodeB, p1), v.Held(nodeA, p2), v.Names(p1), v.CountNames(p1, 9))
+		return fmt.Sprint(v.Held(nodeA, p1), v.Held(nodeB, p1), v.Held(nodeA, p2), v.Held(nodeB, p2), v.CountNames(p1, 9))
 	}
 	var views []*store.Snapshot
 	var want []string

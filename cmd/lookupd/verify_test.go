@@ -7,11 +7,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/session"
 )
 
 func TestStatusListsUnverifiedClients(t *testing.T) {
@@ -34,8 +36,11 @@ func TestStatusListsUnverifiedClients(t *testing.T) {
 		}
 	}
 	testutil.Eventually(t, func() error {
-		if got := len(p.sessions.Load().Unverified()); got <= maxListedUnprotected {
-			return fmt.Errorf("only %d verifications have failed", got)
+		failed := slices.DeleteFunc(p.sessions.Load().Waiting(), func(c session.Unverified) bool {
+			return c.Reason == ""
+		})
+		if len(failed) <= maxListedUnprotected {
+			return fmt.Errorf("only %d verifications have failed", len(failed))
 		}
 		var status api.Status
 		body, _ := getPath(t, p.daemon, "/v1/status")
