@@ -160,13 +160,11 @@ proof-long:
 	cd test && $(GO) build -o ../bin/proof ./proof
 	bin/proof mixed -for 95m
 	bin/proof mixed -shipped -for 20m -round 15s
-	bin/proof mixed -release legacy -for 20m
 	bin/proof powercuts -n 200
 	bin/proof corruption -n 300
 	bin/proof disks
 	bin/proof paused -n 500
 	bin/proof orphans
-	bin/proof orphans -release legacy
 	bin/proof docker
 	bin/proof bugs
 

@@ -33,6 +33,9 @@ func NSQCommand(name string) Program {
 	return Program{Name: name, Module: "test", Package: "github.com/nsqio/nsq/apps/" + name}
 }
 
+// LatestRelease is the commit of the latest release. A test keeps it equal to RELEASE in the Makefile.
+const LatestRelease = "438a961"
+
 // Release returns lookupd or lookupctl as it was at a commit.
 func Release(commit, name string) Program {
 	p := Command(name)

@@ -59,7 +59,7 @@ func forEach(n, parallel int, do func(i int)) {
 // programs are the executables that the parts of ci share.
 type programs struct {
 	shipped, instrumented, lookupctl string
-	old                              oldRelease
+	old                              string // old is the latest release with the witness, or empty.
 }
 
 func (h *harness) buildPrograms() (p programs, err error) {
@@ -74,8 +74,7 @@ func (h *harness) buildPrograms() (p programs, err error) {
 	if p.lookupctl, err = lab.Build(h.ctx, h.dir, lab.Command("lookupctl")); err != nil {
 		return p, err
 	}
-	p.old.name = "latest"
-	_, err = h.buildRelease(&p.old)
+	p.old, err = h.buildRelease()
 	return p, err
 }
 
@@ -91,7 +90,7 @@ func (p programs) flags(args []string) []string {
 	}
 	mixesReleases := args[0] == "mixed" && !runsShipped(args)
 	if mixesReleases || args[0] == "orphans" {
-		flags = append(flags, "-old-binary", p.old.binary)
+		flags = append(flags, "-old-binary", p.old)
 	}
 	return flags
 }

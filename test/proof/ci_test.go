@@ -28,13 +28,13 @@ func TestDefaultSeedSelectsEachKindOfRound(t *testing.T) {
 	if first := stages[0].parts[0]; !strings.HasPrefix(first, fmt.Sprintf("mixed -rounds %d ", rounds)) {
 		t.Fatalf("the first part is %q, want %d mixed rounds", first, rounds)
 	}
-	plan, seen := mixedPlan{seed: defaultSeed, old: oldRelease{name: "latest", binary: "lookupd"}}, map[string]bool{}
+	plan, seen := mixedPlan{seed: defaultSeed, old: "lookupd"}, map[string]bool{}
 	hasNonVoters := false
 	for n := range rounds {
 		p, seed, peers := plan.variant(n)
 		hasNonVoters = hasNonVoters || nonVoters(seed, peers) > 0
 		for feature, has := range map[string]bool{
-			"five peers": peers == 5, "stale mode": p.staleMode, "old peers": p.old.binary != "",
+			"five peers": peers == 5, "stale mode": p.staleMode, "old peers": p.old != "",
 		} {
 			if has {
 				seen[fmt.Sprintf("%s, repair=%t", feature, p.repairChannels)] = true

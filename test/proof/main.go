@@ -129,29 +129,16 @@ func (h *harness) build(name string, edits ...overlay.Edit) (string, error) {
 	return lab.Build(h.ctx, h.dir, p)
 }
 
-// oldRelease is the release that some peers of a cluster run.
-type oldRelease struct {
-	name   string // name is for witness.ParseRelease.
-	binary string // binary is the release with the witness. It is empty if no peer runs it.
-}
+// oldBinaryUsage describes the flag -old-binary.
+const oldBinaryUsage = "`path` of the latest release with the witness"
 
-func (o *oldRelease) addFlags(fs *flag.FlagSet) {
-	fs.StringVar(&o.name, "release", "latest", "`name` of the release that some peers run: latest or legacy")
-	fs.StringVar(&o.binary, "old-binary", "", "`path` of that release with the witness")
-}
-
-// buildRelease builds the release and sets its binary, unless it has one or the repository lacks its commit.
-func (h *harness) buildRelease(old *oldRelease) (witness.Release, error) {
-	release, err := witness.ParseRelease(old.name)
-	if err != nil || old.binary != "" {
-		return release, err
-	}
-	edits, err := release.Edits(h.ctx)
+// buildRelease builds the latest release with the witness. The path is empty if the repository lacks its commit.
+func (h *harness) buildRelease() (path string, err error) {
+	edits, err := witness.ReleaseEdits(h.ctx, lab.LatestRelease)
 	if err != nil {
-		return release, notRun("peers of release "+release.Commit, err)
+		return "", notRun("peers of release "+lab.LatestRelease, err)
 	}
-	old.binary, err = lab.Build(h.ctx, h.dir, fault.WithClock(lab.Release(release.Commit, "lookupd"), edits...))
-	return release, err
+	return lab.Build(h.ctx, h.dir, fault.WithClock(lab.Release(lab.LatestRelease, "lookupd"), edits...))
 }
 
 // verdict summarizes a run that ended with err. A run that stopped early is never "ok".

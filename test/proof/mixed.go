@@ -48,8 +48,7 @@ func mixed(ctx context.Context, args []string) error {
 	operators := fs.String("lookupctl", "", "`path` of lookupctl; empty: build one")
 	parallel := fs.Int("parallel", 1, "`number` of rounds that run at once")
 	shipped := fs.Bool("shipped", false, "run lookupd as released, without the witness; fewer checks apply")
-	var old oldRelease
-	old.addFlags(fs)
+	old := fs.String("old-binary", "", oldBinaryUsage)
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -76,13 +75,13 @@ func mixed(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	if !*shipped {
-		if _, err = h.buildRelease(&old); err != nil {
+	if !*shipped && *old == "" {
+		if *old, err = h.buildRelease(); err != nil {
 			return err
 		}
 	}
 	sum, err := h.mixed(mixedPlan{
-		binary: path, old: old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
+		binary: path, old: *old, lookupctl: lookupctl, rounds: *rounds, most: 2 * *rounds, parallel: *parallel,
 		length: *length, each: *each, peers: *peers, kinds: *kinds, seed: *seed, shipped: *shipped,
 	})
 	fmt.Printf("%d rounds: %v, %s\n", sum.rounds, sum.counts, verdict(sum.violations, err))
@@ -96,7 +95,7 @@ type mixedPlan struct {
 	binary string
 	// lookupctl is as in round.Config.
 	lookupctl string
-	old       oldRelease
+	old       string // old is the path of the release that some peers run, or empty.
 	// shipped, repairChannels, staleMode and failFast are as in round.Config.
 	shipped             bool
 	repairChannels      bool
@@ -177,9 +176,9 @@ func (p mixedPlan) variant(n int) (plan mixedPlan, seed uint64, peers int) {
 	}
 	p.staleMode = seed%5 < 2
 	if seed%3 != 0 || peers == 1 {
-		p.old = oldRelease{}
+		p.old = ""
 	}
-	p.repairChannels = seed%7 < 2 && p.old.name != "legacy" // That release lacks the flag.
+	p.repairChannels = seed%7 < 2
 	return p, seed, peers
 }
 
@@ -253,7 +252,7 @@ func (t *totals) add(r *round.Result) {
 		t.counts[countHidden] += r.Witness.Hidden
 	}
 	if len(r.OldPeers) > 0 {
-		t.counts["rounds with peers of "+r.Release]++
+		t.counts["rounds with peers of "+lab.LatestRelease]++
 	}
 	t.counts["operations checked"] += r.Witness.Checked
 	t.counts["fallback responses checked"] += r.Witness.Fallbacks
@@ -288,7 +287,7 @@ func (h *harness) round(plan mixedPlan, seed uint64, peers int) (*round.Result, 
 		Args: []string{
 			"round", "-binary", plan.binary, "-lookupctl", plan.lookupctl, "-dir", dir, "-out", out, "-peers", strconv.Itoa(peers),
 			"-seed", strconv.FormatUint(seed, 10), "-length", plan.each.String(), "-faults", plan.kinds,
-			"-release", cmp.Or(plan.old.name, "latest"), "-old-binary", plan.old.binary,
+			"-old-binary", plan.old,
 			fmt.Sprint("-stale=", plan.staleMode), fmt.Sprint("-shipped=", plan.shipped),
 			fmt.Sprint("-repair-channels=", plan.repairChannels),
 			fmt.Sprint("-fail-fast=", plan.failFast), "-pause", cmp.Or(plan.pause, load.DefaultConfig().Pause).String(),
@@ -330,8 +329,7 @@ func oneRound(ctx context.Context, args []string) error {
 	fs.DurationVar(&cfg.Inactive, "inactive", 0, "how `long` a peer's sessions outlive it; 0: longer than the round")
 	fs.IntVar(&cfg.Load.Topics, "topics", cfg.Load.Topics, "`number` of topics that clients share")
 	fs.DurationVar(&cfg.Load.Pause, "pause", cfg.Load.Pause, "mean `interval` between two operations of a client")
-	var old oldRelease
-	old.addFlags(fs)
+	fs.StringVar(&cfg.OldBinary, "old-binary", "", oldBinaryUsage)
 	fs.BoolVar(&cfg.Shipped, "shipped", false, "the binary has no witness")
 	fs.BoolVar(&cfg.StaleMode, "stale", false, "run the peers with -on-no-quorum=stale")
 	fs.BoolVar(&cfg.RepairChannels, "repair-channels", false, "run the peers with -repair-channels")
@@ -345,10 +343,7 @@ func oneRound(ctx context.Context, args []string) error {
 	if cfg.Kinds, err = faultsNamed(*kinds); err != nil {
 		return err
 	}
-	cfg.OldBinary, cfg.NonVoters = old.binary, nonVoters(cfg.Seed, cfg.Peers)
-	if cfg.Release, err = witness.ParseRelease(old.name); err != nil {
-		return err
-	}
+	cfg.NonVoters = nonVoters(cfg.Seed, cfg.Peers)
 	if lab.Inside() != "" {
 		if cfg.Network, err = lab.New(); err != nil {
 			return err

@@ -29,12 +29,3 @@ func TestRepairRoundsMustSeeRepairs(t *testing.T) {
 		}
 	}
 }
-
-func TestLegacyPeersRunWithoutRepair(t *testing.T) {
-	plan := mixedPlan{old: oldRelease{name: "legacy", binary: "lookupd"}}
-	for n := range 100 {
-		if p, seed, _ := plan.variant(n); p.repairChannels && p.old.binary != "" {
-			t.Errorf("seed %d passes -repair-channels to a release that lacks the flag", seed)
-		}
-	}
-}

@@ -29,7 +29,7 @@ type part struct {
 	binary string
 	only   string
 	first  bool
-	old    oldRelease // Only orphans uses old.
+	old    string // Only orphans uses old.
 }
 
 // newPart parses the flags of a verb that does something n times, and builds a
@@ -41,9 +41,9 @@ func newPart(ctx context.Context, kind string, n int, args []string, edits ...ov
 	binary := fs.String("binary", "", "`path` of a lookupd; empty: build one")
 	only := fs.String("only", "", "part of the `names` of what is done; empty: all")
 	first := fs.Bool("first", false, "end at the first broken promise")
-	var old oldRelease
+	var old string
 	if kind == "orphans" {
-		old.addFlags(fs)
+		fs.StringVar(&old, "old-binary", "", oldBinaryUsage)
 	}
 	if err := fs.Parse(args); err != nil {
 		return nil, err
@@ -238,25 +238,26 @@ func (p *part) returnTrials(n int, seed uint64) (r fault.Returns, err error) {
 	return r, err
 }
 
-// orphans has nsqds withdraw names while a peer is lost. A second cluster loses a peer of an earlier release.
+// orphans has nsqds withdraw names while a peer is lost. A second cluster loses a peer of the latest release.
 func orphans(ctx context.Context, args []string) error {
 	p, err := newPart(ctx, "orphans", 12, args)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	release, err := p.buildRelease(&p.old)
-	if err != nil {
-		return err
+	if p.old == "" {
+		if p.old, err = p.buildRelease(); err != nil {
+			return err
+		}
 	}
 	counts, violations, err := p.orphanTrials(p.n, p.seed, fault.Plan{})
-	if err != nil || len(violations) > 0 || p.old.binary == "" {
+	if err != nil || len(violations) > 0 || p.old == "" {
 		return p.done(counts, violations, err)
 	}
-	plan := fault.Plan{OldLookupd: p.old.binary, OldFormat: release.Format, OldPeers: 1}
+	plan := fault.Plan{OldLookupd: p.old, OldPeers: 1}
 	oldCounts, violations, err := p.orphanTrials(p.n, p.seed+1, plan)
 	for kind, n := range oldCounts {
-		counts[kind+", peer of "+release.Commit] = n
+		counts[kind+", peer of "+lab.LatestRelease] = n
 	}
 	return p.done(counts, violations, err)
 }
@@ -283,7 +284,7 @@ func (p *part) onCluster(name string, seed uint64, plan fault.Plan, trials func(
 	}
 	err = lab.StartCluster(p.ctx, t.Cluster)
 	if err == nil {
-		err = lab.WaitFormat(p.ctx, cmp.Or(plan.OldFormat, fsm.NewestFormat), t.Cluster.Peers...)
+		err = lab.WaitFormat(p.ctx, fsm.NewestFormat, t.Cluster.Peers...)
 	}
 	if err == nil {
 		err = trials(t)

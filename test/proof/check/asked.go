@@ -100,7 +100,7 @@ func newWrites(h *history.History) writes {
 		if b.final++; op.Relist {
 			b.relists++
 		}
-		if op.Kind == history.DeleteChannel && !slices.Contains(h.LegacyPeers, op.Peer) {
+		if op.Kind == history.DeleteChannel {
 			b.probes++
 		}
 		all[w] = b
@@ -242,13 +242,11 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 			}
 		}
 		for _, opened := range []uint64{d.openedBefore[at.holder], opened} {
-			if known && opened > 0 && d.mayRestore(s, opened, index) {
+			if known && opened > 0 && d.mayRestore(s, opened) {
 				restore := candidate{cause{opened: opened, place: at, restored: s}, never}
-				repeats = append(repeats, restore)
-				if !s.legacy {
-					restore.retry = 1
-					repeats = append(repeats, restore)
-				}
+				retry := restore
+				retry.retry = 1
+				repeats = append(repeats, restore, retry)
 			}
 		}
 	}
@@ -279,24 +277,19 @@ func (d *causes) use(c cause) bool {
 // that has met a delete and got no OK may be deferred for any time.
 func (d *causes) queuedUntil(s *connection, op *history.Op, name registry.Name) uint64 {
 	settled := d.cs.settled[op]
-	mayBeDeferred := !s.legacy && op.Kind == history.Register && op.Outcome != history.OK
+	mayBeDeferred := op.Kind == history.Register && op.Outcome != history.OK
 	if mayBeDeferred && d.deletions.between(name, op.Index, settled) {
 		return never
 	}
 	return settled
 }
 
-// mayRestore reports whether the peer may register a connection's names again at an index, because it has opened the
-// session at opened while the connection existed.
-func (d *causes) mayRestore(s *connection, opened, index uint64) bool {
-	if !s.legacy {
-		// One OpenSession can serve several connections, including one that has already gone and is not named in it.
-		return opened > s.opened || slices.ContainsFunc(d.cs.at[seating{s.Producer, s.Peer}], func(c *connection) bool {
-			return c != s && c.Identify <= d.bounds.doneBy(opened)
-		})
-	}
-	return !slices.ContainsFunc(s.ops, func(op *history.Op) bool { // It does so before its next OK.
-		return op.Outcome == history.OK && op.Index > opened && op.Index < index
+// mayRestore reports whether the peer may register a connection's names again, because it has opened the session at
+// opened while the connection existed.
+func (d *causes) mayRestore(s *connection, opened uint64) bool {
+	// One OpenSession can serve several connections, including one that has already gone and is not named in it.
+	return opened > s.opened || slices.ContainsFunc(d.cs.at[seating{s.Producer, s.Peer}], func(c *connection) bool {
+		return c != s && c.Identify <= d.bounds.doneBy(opened)
 	})
 }
 
@@ -312,7 +305,7 @@ func (d *causes) takeAbandoned(c Command) bool {
 		return false
 	}
 	return slices.ContainsFunc(d.cs.registers(c.Origin.Name(), name, d.bounds.doneBy(c.Index)), func(r register) bool {
-		return !r.by.legacy && r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
+		return r.Outcome != history.OK && d.use(cause{op: r.Op, place: place{name: name}})
 	})
 }
 

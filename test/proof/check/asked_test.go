@@ -108,13 +108,6 @@ func TestCausesOfCommands(t *testing.T) {
 			t.look("t")
 			s.Swept = true
 		}, ""},
-		"removed at once by the legacy release": {func(t *tale) {
-			t.h.LegacyPeers = []string{"b"}
-			adopted(t)
-			t.wait(4 * time.Second)
-			t.log(unregister(b1))
-			t.look("t")
-		}, "before nsqd had time"},
 		"removed at once": {func(t *tale) {
 			adopted(t)
 			t.wait(time.Second)
@@ -137,12 +130,6 @@ func TestCausesOfCommands(t *testing.T) {
 			t.log(unregister(b1))
 			t.look("t")
 		}, "not so often"},
-		"registered twice by the legacy release": {func(t *tale) {
-			t.h.LegacyPeers = []string{"a"}
-			s := t.connect("s1", a1)
-			t.log(register(a1))
-			t.say(s, yes, "t", t.log(register(a1)))
-		}, ""}, // once for the session, once for nsqd
 		"restored because another connection came and went": {func(t *tale) {
 			s := t.connect("s1", a1)
 			t.h.Sessions = append(t.h.Sessions, &history.Session{
@@ -153,13 +140,6 @@ func TestCausesOfCommands(t *testing.T) {
 		}, ""},
 		"registered twice": {func(t *tale) {
 			s := t.connect("s1", a1)
-			t.log(register(a1))
-			t.say(s, yes, "t", t.log(register(a1)))
-		}, "not so often"},
-		"registered three times by the legacy release": {func(t *tale) {
-			t.h.LegacyPeers = []string{"a"}
-			s := t.connect("s1", a1)
-			t.log(register(a1))
 			t.log(register(a1))
 			t.say(s, yes, "t", t.log(register(a1)))
 		}, "not so often"},

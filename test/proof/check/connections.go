@@ -19,11 +19,6 @@ const (
 	// quietPeriod without a REGISTER ends the initial registration. This repeats the documented guarantee, so that a
 	// change in package session cannot weaken the check.
 	quietPeriod = int64(1500 * time.Millisecond)
-	// legacySweepDelay is how long after an IDENTIFY or REGISTER a peer of the legacy release waits before it removes
-	// what its nsqd has not declared.
-	legacySweepDelay = int64(5 * time.Second)
-	// refusedWithin: E_UNAVAILABLE came within the second that nsqd waits.
-	refusedWithin = int64(time.Second)
 )
 
 // connection is one of an nsqd's, with what the log tells of it. Several of one nsqd
@@ -35,7 +30,6 @@ type connection struct {
 	ended  uint64             // the index at which it had surely ended, 0 if none tells
 	ops    []*history.Op      // its changes, in order
 	topics map[string][]*history.Op
-	legacy bool // legacy is set if its peer runs the legacy release.
 	// announced is set if an OpenSession is known to be due to this connection.
 	announced  bool
 	reverified bool // reverified is set once its session has been reopened with the nsqd's start time.
@@ -77,7 +71,7 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 		suspect: map[*history.Op]bool{}, retries: map[*history.Op]int{},
 	}
 	for _, s := range h.Sessions {
-		c := &connection{Session: s, topics: map[string][]*history.Op{}, legacy: slices.Contains(h.LegacyPeers, s.Peer)}
+		c := &connection{Session: s, topics: map[string][]*history.Op{}}
 		cs.byLabel[s.Label] = c
 		at := seating{s.Producer, s.Peer}
 		cs.at[at] = append(cs.at[at], c)
@@ -104,7 +98,7 @@ func newConnections(h *history.History, l *Log, dels *deletions) *connections {
 			if op.Outcome == history.OK {
 				by = op.Index
 			}
-			if op.Kind == history.Register && !c.legacy {
+			if op.Kind == history.Register {
 				previous, arrived := l.Arrived[AnswerKey{c.Label, op.N - 1}], l.Arrived[AnswerKey{c.Label, op.N}]
 				cs.suspect[op] = dels.between(nameOf(op), previous, op.Index)
 				cs.retries[op] = dels.overtaking(op, previous, arrived)
@@ -180,7 +174,7 @@ func (cs *connections) takeReopening(s *connection, by int64) bool {
 		}
 	}
 	for _, other := range cs.at[seating{s.Producer, s.Peer}] {
-		if other.IsNSQD && !other.legacy && !other.reverified && other.Identify <= by {
+		if other.IsNSQD && !other.reverified && other.Identify <= by {
 			other.reverified = true
 			return true
 		}
@@ -301,36 +295,6 @@ func (c *connection) isRegistering(index uint64, by int64) bool {
 // sweepDue reports whether, in the entry at an index that had taken effect at by, a peer can have removed what the nsqd
 // of these connections had not declared.
 func sweepDue(list []*connection, index uint64, by int64) bool {
-	if len(list) > 0 && !list[0].legacy {
-		return !slices.ContainsFunc(list, func(c *connection) bool { return c.isRegistering(index, by) })
-	}
-	type declaring struct{ from, to int64 } // the peer heard it between
-	var all []declaring
-	for _, c := range list {
-		identified := int64(history.Forever)
-		if len(c.ops) > 0 {
-			identified = c.ops[0].Call
-		}
-		all = append(all, declaring{c.Identify, identified})
-		for _, op := range c.ops {
-			switch {
-			case op.Kind != history.Register:
-			case op.Queued:
-				all = append(all, declaring{op.Call, op.Call + refusedWithin})
-			default:
-				all = append(all, declaring{op.Call, op.Return})
-			}
-		}
-	}
-	slices.SortFunc(all, func(a, b declaring) int { return cmp.Compare(a.from, b.from) })
-	for i, d := range all {
-		until := by
-		if i+1 < len(all) {
-			until = min(until, all[i+1].to)
-		}
-		if until-d.from >= legacySweepDelay {
-			return true
-		}
-	}
-	return false
+	isRegistering := func(c *connection) bool { return c.isRegistering(index, by) }
+	return len(list) > 0 && !slices.ContainsFunc(list, isRegistering)
 }

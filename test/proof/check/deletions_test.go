@@ -114,10 +114,6 @@ func TestDeleteOfAPendingChannel(t *testing.T) {
 		"unknown, proposed three times": {func(t *tale, _ *history.Session) {
 			t.respond(deleteC, history.NotFound, probe, probe, probe)
 		}, "not so often"},
-		"unknown, proposed twice by the legacy release": {func(t *tale, _ *history.Session) {
-			t.h.LegacyPeers = []string{"a"}
-			t.respond(deleteC, history.NotFound, probe, probe)
-		}, "not so often"},
 		"unknown, but deleted": {func(t *tale, _ *history.Session) {
 			t.respond(deleteC, history.OK, probe, listed)
 		}, "no peer can have listed"},

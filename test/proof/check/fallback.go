@@ -31,7 +31,6 @@ type fallback struct {
 	cs        *connections
 	deletions *deletions
 	format    int
-	legacy    bool // legacy is set if the peer runs the legacy release.
 }
 
 func (v *Verdict) judgeFallback(f fallback) {
@@ -58,7 +57,7 @@ func (v *Verdict) judgeFallback(f fallback) {
 			required[fact] = true
 		}
 	}
-	if f.read.Kind == history.Channels && !f.legacy {
+	if f.read.Kind == history.Channels {
 		f.adjustForChannels(required, allowed)
 	}
 	for fact := range required {
@@ -80,7 +79,7 @@ func (v *Verdict) judgeFallback(f fallback) {
 // mayLeaveOut reports whether the peer may ignore what its state says about a name. After a restart it leaves out what
 // the rest of its log deletes.
 func (f fallback) mayLeaveOut(name registry.Name) bool {
-	return f.read.Age == api.UnknownAge && !f.legacy && f.deletions.mayFollow(name, f.read)
+	return f.read.Age == api.UnknownAge && f.deletions.mayFollow(name, f.read)
 }
 
 // adjustForChannels applies the rules of /channels, from which nsqd creates channels. It must not name a durable

@@ -91,7 +91,7 @@ type Log struct {
 	Entries  int
 	Last     uint64
 	Commands []Command // in order
-	// Answered has the index that was noted with each response over V1; see witness.Answered.
+	// Answered has the index that was noted with each response over V1; see witness.Answer.
 	Answered map[AnswerKey]uint64
 	// Arrived has the index that the peer had applied when each change over V1 arrived.
 	Arrived map[AnswerKey]uint64

@@ -155,8 +155,6 @@ func (v *Verdict) stayed(l *Log, d *causes) {
 			from, registered := cs.floors[op], op.Kind == history.Register
 			switch {
 			case !registered:
-			case s.legacy: // After each OpenSession, that release registers all names again.
-				from = max(from, d.opened[s.holder()])
 			case name.Channel == "" && isDurable(name) && d.deletions.isUndone(name.Topic):
 				from = l.Last
 			case d.deletions.between(name, from, l.Last):

@@ -59,11 +59,8 @@ func Witness(h *history.History, l *Log) Verdict {
 	dels := newDeletions(h, l)
 	cs := newConnections(h, l, dels)
 	v.replay(h.Ops, l, newRepairs(h, l), func(op *history.Op, r *reference.Registry, format int) {
-		response := fallback{
-			read: op, state: r, cs: cs, deletions: dels, format: format,
-			legacy: slices.Contains(h.LegacyPeers, op.Peer),
-		}
-		if op.Kind == history.Channels && !op.WantStale && !response.legacy {
+		response := fallback{read: op, state: r, cs: cs, deletions: dels, format: format}
+		if op.Kind == history.Channels && !op.WantStale {
 			v.judgeChannels(response)
 		}
 		switch {

@@ -25,9 +25,8 @@ type Plan struct {
 	Peers   int    // called a, b, c and so on
 	// NonVoters is the number of additional peers that run with -non-voter. They get the last names.
 	NonVoters int
-	// The first OldPeers peers run OldLookupd, the executable of an earlier release with the format OldFormat.
+	// The first OldPeers peers run OldLookupd, the executable of the latest release.
 	OldPeers   int
-	OldFormat  int
 	OldLookupd string
 	// StaleMode runs the peers with -on-no-quorum=stale.
 	StaleMode bool

@@ -178,8 +178,6 @@ type History struct {
 	Sessions []*Session
 	// StaleMode is set if the peers ran with -on-no-quorum=stale.
 	StaleMode bool
-	// LegacyPeers ran witness.Legacy. The checks make no exception for peers of the latest release.
-	LegacyPeers []string
 	// Shipped is set if the peers ran without the witness.
 	Shipped bool
 }

@@ -23,7 +23,6 @@ const unpauseTimeout = 15 * time.Second
 // Peer is where one lookupd takes clients.
 type Peer struct {
 	Name, TCP, HTTP string
-	Legacy          bool // Legacy is set if the peer runs the legacy release.
 }
 
 // Config is a round's load.

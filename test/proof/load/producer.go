@@ -179,9 +179,8 @@ func (p *producer) connect() bool {
 		p.lost()
 		return false
 	}
-	// nsqd up to 1.0.0-compat begins with a PING. Until its first PING, a client of the legacy release can get an OK
-	// that is not linearizable.
-	if peer.Legacy || p.rand.IntN(4) == 0 {
+	// nsqd up to 1.0.0-compat begins with a PING.
+	if p.rand.IntN(4) == 0 {
 		p.ping()
 	}
 	return p.conn != nil

@@ -39,9 +39,8 @@ type Config struct {
 	Kinds []fault.Kind
 	// Lookupctl is the executable; "": operators do nothing.
 	Lookupctl string
-	// OldBinary is Release with the witness. If it is set, some peers, but not all, run it.
+	// OldBinary is lab.LatestRelease with the witness. If it is set, some peers, but not all, run it.
 	OldBinary string
-	Release   witness.Release
 	// StaleMode runs the peers with -on-no-quorum=stale.
 	StaleMode bool
 	// RepairChannels runs the peers with -repair-channels.
@@ -85,7 +84,6 @@ type Result struct {
 	StaleMode         bool
 	RepairChannels    bool
 	OldPeers          []string
-	Release           string // Release is the commit that OldPeers run.
 	Seconds           float64
 	Ops               map[string]map[string]int // by kind and outcome
 	Faults            map[string]int            // that took effect, by kind
@@ -125,7 +123,8 @@ func Run(ctx context.Context, cfg Config) (_ *Result, err error) {
 		return r.result, err
 	}
 	defer func() { err = errors.Join(err, r.target.Close()) }()
-	r.result.StaleMode, r.result.OldPeers, r.result.Release = cfg.StaleMode, r.target.OldPeers, cfg.Release.Commit
+	r.result.StaleMode = cfg.StaleMode
+	r.result.OldPeers = r.target.OldPeers
 	r.result.RepairChannels, r.result.NonVoters = cfg.RepairChannels, cfg.NonVoters
 	r.target.OnMinorityLeader = func() { r.result.MinorityLeaders++ }
 	if err := r.startLoad(); err != nil {
@@ -183,14 +182,6 @@ func (r *run) startCluster(ctx context.Context) error {
 	return lab.StartCluster(ctx, r.target.Cluster)
 }
 
-// legacyPeers returns the names of the peers that run witness.Legacy.
-func (r *run) legacyPeers() []string {
-	if !r.cfg.Release.IsLegacy() {
-		return nil
-	}
-	return r.target.OldPeers
-}
-
 func (r *run) startLoad() (err error) {
 	cfg := r.cfg.Load
 	cfg.Seed, cfg.Host, cfg.RepairChannels = r.cfg.Seed, supervisor.Loopback, r.cfg.RepairChannels
@@ -200,10 +191,7 @@ func (r *run) startLoad() (err error) {
 	cfg.Peers = func() []load.Peer {
 		var peers []load.Peer
 		for _, p := range r.target.Cluster.Peers {
-			peers = append(peers, load.Peer{
-				Name: p.Name(), TCP: r.target.TCPAddress(p), HTTP: r.target.HTTPAddress(p),
-				Legacy: slices.Contains(r.legacyPeers(), p.Name()),
-			})
+			peers = append(peers, load.Peer{Name: p.Name(), TCP: r.target.TCPAddress(p), HTTP: r.target.HTTPAddress(p)})
 		}
 		return peers
 	}
@@ -320,7 +308,8 @@ func (r *run) sameState(ctx context.Context) error {
 // judge hands the history to the judges.
 func (r *run) judge() (err error) {
 	h := r.rec.History()
-	h.StaleMode, h.LegacyPeers, h.Shipped = r.result.StaleMode, r.legacyPeers(), r.cfg.Shipped
+	h.StaleMode = r.result.StaleMode
+	h.Shipped = r.cfg.Shipped
 	if err := h.Write(filepath.Join(r.cfg.Dir, historyFile)); err != nil {
 		return err
 	}
@@ -382,7 +371,7 @@ func (r *run) addUp(h *history.History) {
 	if !slices.ContainsFunc(h.Sessions, func(s *history.Session) bool { return s.Alive && s.Swept }) {
 		r.problem("no peer's names were held against what its nsqd declared")
 	}
-	if len(h.LegacyPeers) == 0 && r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
+	if r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
 		r.problem("no nsqd got ACCEPTED")
 	}
 	if r.cfg.RepairChannels && r.result.Witness.Repairs == 0 {
@@ -437,7 +426,7 @@ func (r *Result) String() string {
 		ports += ", -on-no-quorum=stale"
 	}
 	if len(r.OldPeers) > 0 {
-		ports += fmt.Sprintf(", %v of %s", r.OldPeers, r.Release)
+		ports += fmt.Sprintf(", %v of %s", r.OldPeers, lab.LatestRelease)
 	}
 	total, unknown := count(r.Ops)
 	line := fmt.Sprintf("seed %d: %d peers with %s, %.0f s, %d operations (%.1f %% unknown), %d reads during faults, ",

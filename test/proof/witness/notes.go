@@ -25,12 +25,13 @@ type Entry struct {
 	Data        []byte
 }
 
-// Answer is a note of Answered.
+// Answer is the response to the N-th change on the connection whose IDENTIFY gave Label as its version. For OK, Index
+// is the log index that the response rests on. Otherwise the peer had applied Index when the change arrived.
 type Answer struct {
 	Label string
 	N     int
 	Index uint64
-	// Arrived is the index that the peer had applied when the change arrived. The legacy release leaves it 0.
+	// Arrived is the index that the peer had applied when the change arrived.
 	Arrived uint64
 }
 
@@ -57,13 +58,7 @@ func Applied(index, term uint64, kind uint8, data []byte) {
 	write(files().applied, Entry{index, term, kind, data})
 }
 
-// Answered notes the response to the n-th change on the connection whose IDENTIFY gave label as its version. For OK,
-// index is the log index that the response rests on. Otherwise the peer had applied index when the change arrived.
-func Answered(label string, n int, index uint64) {
-	Note(Answer{Label: label, N: n, Index: index})
-}
-
-// Note is Answered with all fields. The witness of the legacy release calls Answered.
+// Note notes the response to a change.
 func Note(a Answer) { write(files().answered, a) }
 
 // write hands one note to the kernel in one call: O_APPEND keeps notes of
