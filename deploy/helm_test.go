@@ -275,16 +275,20 @@ func TestHelmUpgradeKeepsTheQuorum(t *testing.T) {
 	}
 }
 
-// The hook runs lookupctl from the revision's image. With one that lacks the command, no rollback would be possible.
-func TestHelmChecksRollbacksOnlyWithImagesThatCan(t *testing.T) {
+// Without a cluster, other tools would apply the hook of "helm template" as an ordinary Job.
+func TestHelmChecksRollbacks(t *testing.T) {
 	t.Setenv("KUBECACHEDIR", t.TempDir())
-	hasHook := map[string]bool{"": true, "0.2.0-1": true, "v1.10.0": true, "0.1.0": false, "latest": false}
-	for tag, want := range hasHook {
-		out := helm.output(t, "", "template", chart, "--namespace=nsq", "--set", "image.tag="+tag,
+	const hook = "helm-rollback-check"
+	if strings.Contains(renderText(t), hook) {
+		t.Error("the chart has the hook without a cluster")
+	}
+	hasHook := map[string]bool{"image.tag=": true, "image.tag=latest": true, "skipUpgradeCheck=true": false}
+	for values, want := range hasHook {
+		out := helm.output(t, "", "template", chart, "--namespace=nsq", "--set", values,
 			"--is-upgrade", "--dry-run=server", "--disable-openapi-validation",
 			"--kubeconfig", fakeKubeconfig(t, "rrr"))
-		if got := strings.Contains(out, "helm-rollback-check"); got != want {
-			t.Errorf("image tag %q: the chart has the hook: %v, want %v", tag, got, want)
+		if got := strings.Contains(out, hook); got != want {
+			t.Errorf("%s: the chart has the hook: %v, want %v", values, got, want)
 		}
 	}
 }

@@ -7,7 +7,9 @@ tests:
     interval: 15s
     input_series:
       - {series: 'lookupd_raft_has_leader{job="prod", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="prod", instance="a"}', values: '1x40'}
       - {series: 'lookupd_raft_has_leader{job="prod", instance="b"}', values: '1x10 0x1 1x27'}
+      - {series: 'lookupd_serving{job="prod", instance="b"}', values: '1x10 0x1 1x27'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="b"}', values: '1x10 0x3 1x25'}
       - {series: 'lookupd_failure_tolerance{job="prod", instance="a"}', values: '1x10 0x3 1x25'}
       - {series: 'lookupd_peers{job="prod", instance="a", suffrage="voter"}', values: '3x40'}
@@ -39,6 +41,7 @@ tests:
     interval: 15s
     input_series:
       - {series: 'lookupd_raft_has_leader{job="dev", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="dev", instance="a"}', values: '1x40'}
       - {series: 'lookupd_failure_tolerance{job="dev", instance="a"}', values: '0x40'}
       - {series: 'lookupd_peers{job="dev", instance="a", suffrage="voter"}', values: '1x40'}
     promql_expr_test:
@@ -48,7 +51,9 @@ tests:
     interval: 15s
     input_series:
       - {series: 'lookupd_raft_has_leader{job="prod", instance="a"}', values: '0x40'}
+      - {series: 'lookupd_serving{job="prod", instance="a"}', values: '0x40'}
       - {series: 'lookupd_raft_has_leader{job="other", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="other", instance="a"}', values: '1x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="b"}', values: '0x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="c"}', values: '0x40'}
     alert_rule_test:
@@ -147,7 +152,9 @@ tests:
     interval: 15s
     input_series:
       - {series: 'lookupd_raft_has_leader{job="prod", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="prod", instance="a"}', values: '1x40'}
       - {series: 'lookupd_raft_has_leader{job="prod", instance="c"}', values: '0x40'}
+      - {series: 'lookupd_serving{job="prod", instance="c"}', values: '0x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="b"}', values: '1x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="c"}', values: '0x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="b", peer="a"}', values: '1x40'}
@@ -168,7 +175,9 @@ tests:
     interval: 15s
     input_series:
       - {series: 'lookupd_raft_has_leader{job="prod", instance="a"}', values: '1x40'}
+      - {series: 'lookupd_serving{job="prod", instance="a"}', values: '1x40'}
       - {series: 'lookupd_raft_has_leader{job="prod", instance="c"}', values: '0x40'}
+      - {series: 'lookupd_serving{job="prod", instance="c"}', values: '0x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="a", peer="b"}', values: '1x40'}
       - {series: 'lookupd_peer_up{job="prod", instance="c", peer="d"}', values: '0x40'}
     promql_expr_test:

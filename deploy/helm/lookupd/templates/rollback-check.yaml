@@ -1,11 +1,8 @@
 {{- /*
 "helm rollback" renders no templates, so upgrade-check.yaml cannot refuse it. It runs this hook of the revision that it returns to.
 The lookup finds nothing in "helm template", whose output other tools would apply as an ordinary Job.
-The lookupctl of an image before 0.2.0 lacks the command, and would fail every rollback.
 */}}
-{{- $tag := .Values.image.tag | default .Chart.AppVersion | toString }}
-{{- $hasCommand := and (regexMatch `^v?(0|[1-9]\d*)\.\d+\.\d+(-|$)` $tag) (semverCompare ">=0.2.0" (regexFind `^v?[0-9.]+` $tag)) }}
-{{- if and $hasCommand (not .Values.skipUpgradeCheck) (lookup "v1" "Service" .Release.Namespace "") }}
+{{- if and (not .Values.skipUpgradeCheck) (lookup "v1" "Service" .Release.Namespace "") }}
 {{- $name := include "fullname" . }}
 apiVersion: batch/v1
 kind: Job
