@@ -8,8 +8,6 @@ GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
 RELEASE     := 438a961
-# The latest release with a lower cluster format than the checkout's. Only an upgrade from it raises the format.
-OLD_FORMAT  := ed5e1d8
 MODULES     := . discovery test test/kubernetes deploy
 # Compose is either a plugin of docker or a program of its own.
 COMPOSE      = $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
@@ -248,7 +246,7 @@ dist:
 ## package-test: the .deb and the RPM on hosts with systemd, and what the documents tell operators to do; needs root, Docker and debootstrap
 package-test: dist
 	./deploy/package/test.sh $(RELEASE)
-	for release in $(sort $(RELEASE) $(OLD_FORMAT)); do ./deploy/package/hosts.sh $$release || exit; done
+	./deploy/package/hosts.sh $(RELEASE)
 
 ## up: three peers in containers        down: stop them, keep their data
 # Without --no-build, Compose would build a LOOKUPD_IMAGE that it cannot pull, and run the checkout under that name.

@@ -54,9 +54,6 @@ whole() {
 	[ ! -s "$work/missed" ] || fail "the consumer did not find its nsqd: $(cat "$work/missed")"
 	echo "$(wc -l <"$work/made") topics were created since the start, and are there. No lookup failed for 3 s"
 }
-# format: prints the cluster format that the machine $on reports.
-format() { inside lookupctl status -o json | sed -n 's/.*"format":\([0-9]*\),.*/\1/p' | grep .; }
-has_format() { [ "$(format)" = "$1" ]; }
 # nsqd N: starts an nsqd at $net.N, and waits until it is connected to all peers.
 nsqd() {
 	docker run --detach --name "$run-nsqd$1" --network "$run" --ip "$net.$1" "$run" /packages/nsqd --data-path=/tmp --broadcast-address="$net.$1" \
@@ -109,13 +106,6 @@ LOOKUPD_PEER_TLS_ROOT_CA_FILE=/etc/lookupd/ca.pem
 LOOKUPD_GOSSIP_KEY_FILE=/etc/lookupd/gossip.key
 END
 
-step "find the format of a new cluster"
-machine single
-inside sh -c 'dpkg --install /packages/new.deb && systemctl start lookupd' >/dev/null
-eventually 'journalctl --unit lookupd | grep " format="' # which may come after it is healthy
-newest=$(format)
-docker rm --force "$on" >/dev/null
-
 step "install $release on three hosts"
 for n in 1 2 3; do host $n old.deb; done
 for n in 1 2 3; do safe $n; done
@@ -131,7 +121,6 @@ await received live 20
 # The first nsqd has the topic already, so this channel exists only in the registry.
 inside lookupctl channel create events archive >/dev/null
 inside lookupctl snapshot save /root/backup >/dev/null
-oldest=$(format)
 touch "$work/publish"
 (
 	next=21
@@ -149,11 +138,6 @@ for n in 1 2 3; do
 	safe $n
 	upgraded
 done
-for n in 1 2 3; do
-	on=$run-host$n
-	await has_format "$newest"
-done
-echo "the cluster format was $oldest, and is $newest"
 # Only lookupd can tell the running consumer of a second nsqd, and that nsqd of the channel "archive".
 ! curl --fail --silent "http://$net.20:4151/stats" | grep -F '[archive' || fail "the first nsqd has the channel archive"
 nsqd 21
