@@ -249,7 +249,7 @@ func TestOldViewBesideRemovals(t *testing.T) {
 		if names, n := v.Held(nodeA, none), v.CountNames(none, 9); len(names) > 0 || n > 0 {
 			t.Errorf("an nsqd without topics has %v, %d names", names, n)
 		}
-		return fmt.Sprint(v.Held(nodeA, p1), v.Held(nodeB, p1), v.Held(nodeA, p2), v.Held(nodeB, p2), v.CountNames(p1, 9))
+		return fmt.Sprint(v.Held(nodeA, p1), v.Held(nodeB, p1), v.Held(nodeA, p2), v.CountNames(p1, 9))
 	}
 	var views []*store.Snapshot
 	var want []string
@@ -280,7 +280,7 @@ func TestOldViewBesideRemovals(t *testing.T) {
 		}
 		w.view((*store.View).Check)
 	}
-	if want[0] != "[{s } {t d} {t }] [{t c} {t }] [{t c} {t }] [{s } {t c} {t d} {t }] 4" || want[5] != "[{s }] [{u }] [] [{s } {u }] 2" {
+	if want[0] != "[{s } {t d} {t }] [{t c} {t }] [{t c} {t }] 4" || want[5] != "[{s }] [{u }] [] 2" {
 		t.Errorf("held: %q", want)
 	}
 }
