@@ -37,7 +37,7 @@ func FuzzConfig(f *testing.F) {
 		"peer_advertise_address = '0.0.0.0:4162'", "on_no_quorum = 'guess'", "log_level = 'WARN'",
 		"data_path = \"a\\nb\"",
 		"non_voter = true\njoin = 'h'\ninsecure = true",
-		"tcp_max_connections = 7\nmax_topics = 9223372036854775807\nhttp_idle_timeout = 5\nhttp_kept_answers = '1MiB'",
+		"max_connections = 7\nmax_registrations = 9223372036854775807\nstop_timeout = 5\nmin_free_disk = '1MiB'",
 	} {
 		f.Add(file, "", "")
 	}
@@ -49,7 +49,7 @@ func FuzzConfig(f *testing.F) {
 	}
 	for _, entry := range []string{
 		"LOOKUPD_JOIN=a\nb", "LOOKUPD_BOOTSTRAP_EXPECT=0x3", "LOOKUPD_LOG_PREFIX=\x1b[1m", "LOOKUPD_INSECURE=",
-		"LOOKUPD_=", "LOOKUPD_CONFIG=/dev/null", "=", "LOOKUPD_BROADCAST_ADDRESS=::1", "LOOKUPD_HTTP_MAX_CONNECTIONS=7",
+		"LOOKUPD_=", "LOOKUPD_CONFIG=/dev/null", "=", "LOOKUPD_BROADCAST_ADDRESS=::1", "LOOKUPD_MAX_CONNECTIONS=7",
 	} {
 		f.Add("insecure = true", "", entry)
 	}

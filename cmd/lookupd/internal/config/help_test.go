@@ -41,19 +41,3 @@ func TestFlagsAreDocumented(t *testing.T) {
 	}
 	testutil.GeneratedSection(t, docs+"configuration.md", table, *update)
 }
-
-func TestOutdatedSettingsAreDocumented(t *testing.T) {
-	table := "\n| outdated | use | note |\n|---|---|---|\n"
-	for _, row := range deprecated {
-		for _, name := range strings.Fields(row.names) {
-			use := "`-" + row.successor + "`"
-			if row.factor > 1 {
-				use += fmt.Sprintf(", %d times as high", row.factor)
-			}
-			if row.successor != "" {
-				table += fmt.Sprintf("| `%s` | %s | %s |\n", name, use, row.why)
-			}
-		}
-	}
-	testutil.GeneratedSection(t, docs+"configuration.md", table, *update)
-}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/session"
 )
 
 func TestFlagsOverrideEnvironmentAndFile(t *testing.T) {
@@ -142,5 +143,17 @@ func TestDefaultLimitsMatchHTTPAPI(t *testing.T) {
 	if c := httpapi.DefaultConfig(); c.MaxConnections != cfg.MaxHTTPConnections() ||
 		c.MaxConnectionsPerAddress != cfg.TCP.MaxConnectionsPerAddress {
 		t.Errorf("%d connections, %d per address", c.MaxConnections, c.MaxConnectionsPerAddress)
+	}
+}
+
+func TestMinimumLimitsStayUsable(t *testing.T) {
+	t.Parallel()
+	cfg, err := Parse([]string{"-max-connections=1", "-max-registrations=1"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if l := session.LimitsFor(cfg.MaxRegistrations); cfg.MaxHTTPConnections() < 1 || l.Channels < 1 ||
+		l.Registrations < 1 || l.Topics < 1 {
+		t.Errorf("%d HTTP connections, %+v", cfg.MaxHTTPConnections(), l)
 	}
 }
