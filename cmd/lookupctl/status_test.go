@@ -93,6 +93,24 @@ func TestStatusNamesWhoIsUpgradedNext(t *testing.T) {
 		"releases compare as numbers": {
 			[3]string{"0.9.1", "0.10.0", "0.9.1"}, [3]int64{1, 9, 5}, 1, api.StateHealthy, "a 0.10.0",
 		},
+		"a commit does not hide the release": {
+			[3]string{"0.5.4+438a961", "0.6.0+1a2b3c4.dirty", "0.5.4+438a961"},
+			[3]int64{1, 9, 5},
+			1, api.StateHealthy,
+			"a 0.6.0+1a2b3c4.dirty",
+		},
+		"a suffix does not hide the release": {
+			[3]string{"0.5.4", "0.6.0-custom", "0.5.4"}, [3]int64{1, 9, 5}, 1, api.StateHealthy, "a 0.6.0-custom",
+		},
+		"a suffix has no order": {
+			[3]string{"0.6.0", "0.6.0-custom", "0.6.0"}, [3]int64{9, 1, 5}, 1, api.StateHealthy, "a 0.6.0-custom",
+		},
+		"a custom version is not replaced": {
+			[3]string{"0.6.0", "custom", "0.6.0"}, [3]int64{1, 9, 5}, 1, api.StateHealthy, "",
+		},
+		"a number is not a release": {
+			[3]string{"0.6.0", "1234567", "0.6.0"}, [3]int64{1, 9, 5}, 1, api.StateHealthy, "",
+		},
 		"a custom version has no order": {
 			[3]string{"0.3.0", "custom", "0.3.0"}, [3]int64{9, 1, 5}, 1, api.StateHealthy, "a custom",
 		},
