@@ -96,8 +96,8 @@ var arrows = map[string][]string{
 
 // standardOnly lists the folders that import the standard library alone.
 var standardOnly = []string{
-	"registry", "internal/files", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets",
-	"internal/supervisor", "internal/v1", "internal/values",
+	"registry", "internal/api", "internal/logring", "internal/nsqapi", "internal/secrets", "internal/supervisor",
+	"internal/v1", "internal/values",
 }
 
 // forbidden lists imports from outside that a folder must not have.

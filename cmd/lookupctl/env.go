@@ -89,16 +89,13 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 		c.Addresses = []string{defaultAddress}
 	}
 	if e.caFile, err = values.Text(e.caFile); err == nil {
-		c.Transport, err = client.NewTransport(e.caFile)
+		c.Transport, err = readInterruptibly(cmd.Context(), e.caFile, client.NewTransport)
 	}
 	if err != nil {
 		return usage.Errorf("--ca-file: %w", err)
 	}
 	if e.tokenFile, err = values.Text(e.tokenFile); err == nil && e.tokenFile != "" {
-		var tokens [][]byte
-		if tokens, err = secrets.ReadTokens(e.tokenFile, secrets.MaxTokens); err == nil {
-			c.Token = string(tokens[0])
-		}
+		c.Token, err = readInterruptibly(cmd.Context(), e.tokenFile, secrets.ReadClientToken)
 	}
 	if err != nil {
 		return usage.Errorf("--token-file: %w", err)
@@ -112,6 +109,27 @@ func (e *env) setup(cmd *cobra.Command, _ []string) (err error) {
 	}
 	e.nsq = nsqapi.New(e.nsqTLS.Config())
 	return nil
+}
+
+// readInterruptibly calls read, but returns as soon as ctx is done. lookupctl catches signals, so Ctrl-C would
+// otherwise not end the wait for the writer of a pipe.
+func readInterruptibly[T any](ctx context.Context, path string, read func(string) (T, error)) (value T, _ error) {
+	if path == "" {
+		return read(path)
+	}
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = read(path)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return value, context.Cause(ctx)
+	}
 }
 
 // preferQuorum returns the client for a command that judges the whole cluster.

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -211,5 +212,27 @@ func TestProxyVariablesAreUsed(t *testing.T) {
 	code, _, stderr := call(t, nil, "topics", "-a", address)
 	if code != exitFailed || !strings.Contains(stderr, os.Getenv(inside)) || !strings.Contains(stderr, "NO_PROXY") {
 		t.Errorf("exit code %d: %s", code, stderr)
+	}
+}
+
+func TestInterruptEndsTheWaitForAPipe(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--token-file", "--ca-file"} {
+		path := filepath.Join(t.TempDir(), "pipe")
+		must(t, syscall.Mkfifo(path, 0o600))
+		ctx, interrupt := context.WithCancel(t.Context())
+		var stderr strings.Builder
+		exited := make(chan int)
+		go func() {
+			streams := output.Streams{Out: io.Discard, Err: &stderr}
+			exited <- run(ctx, []string{"status", flag, path}, streams, func(string) string { return "" })
+		}()
+		writer, err := os.OpenFile(path, os.O_WRONLY, 0) // This returns once lookupctl has opened the pipe.
+		must(t, err)
+		interrupt()
+		if code := <-exited; code == exitOK {
+			t.Errorf("%s: exit code %d: %s", flag, code, &stderr)
+		}
+		must(t, writer.Close())
 	}
 }

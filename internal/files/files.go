@@ -3,63 +3,60 @@
 package files
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
-	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-const (
-	// Most is how long a file may be, in bytes: a plan to migrate 10,000 nsqds is shorter.
-	Most   = 16 << 20
-	within = 5 * time.Second // for the program that writes a pipe
-	opens  = time.Second     // for it to open one with a name
-)
+// Most is how long a file may be, in bytes: a plan to migrate 10,000 nsqds is shorter.
+const Most = 16 << 20
 
 // ByteOrderMark is what some editors write before a text.
 const ByteOrderMark = "\ufeff"
 
-// Read returns the text of a file, without a byte order mark, and what kind of file it is. It
-// takes a pipe too, as in -config <(command), but neither memory nor time without end.
+var errNotRegular = errors.New("it is a pipe or a device, which cannot be reloaded: use a regular file")
+
+// Read returns the text of a file without its byte order mark, and what kind of file it is. It decodes UTF-16 that has
+// such a mark, and leaves all other bytes as they are. It takes a pipe too, as in -config <(command), and waits for
+// its writer.
 func Read(path string) (text []byte, info fs.FileInfo, err error) {
-	fail := func(err error) ([]byte, fs.FileInfo, error) {
-		if errors.As(err, new(*fs.PathError)) {
-			return nil, nil, err
-		}
-		return nil, nil, &fs.PathError{Op: "read", Path: path, Err: err}
-	}
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe opens before somebody writes
+	f, err := os.Open(path)
 	if err != nil {
-		return fail(err)
+		return nil, nil, err
 	}
 	defer f.Close()
 	if info, err = f.Stat(); err != nil {
-		return fail(err)
+		return nil, nil, err
 	}
-	isPipe := info.Mode().Type() == fs.ModeNamedPipe
-	if info.Size() <= Most {
-		_ = f.SetReadDeadline(time.Now().Add(within)) // fails for files that never wait
-		text, err = io.ReadAll(io.LimitReader(f, Most+1))
-	}
-	if err == nil && isPipe && len(text) == 0 {
-		time.Sleep(opens)
-		text, err = io.ReadAll(io.LimitReader(f, Most+1))
-	}
+	text, err = io.ReadAll(io.LimitReader(f, Most+1))
 	switch {
 	case err != nil:
-		return fail(err)
-	case max(info.Size(), int64(len(text))) > Most:
-		return fail(fmt.Errorf("it is longer than %d MiB: is this the right file?", Most>>20))
-	case isPipe && len(text) == 0:
-		return fail(errors.New("it is a pipe, and nobody writes to it"))
-	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
-		return fail(errors.New("it is UTF-16: save it as UTF-8"))
+		return nil, nil, err
+	case len(text) > Most:
+		err = fmt.Errorf("it is longer than %d MiB: is this the right file?", Most>>20)
+	case len(text) == 0 && info.Mode().Type() == fs.ModeNamedPipe: // A failed command must not select the defaults.
+		err = errors.New("it is a pipe, and nothing was written to it")
+	default:
+		text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
 	}
-	return bytes.TrimPrefix(text, []byte(ByteOrderMark)), info, nil
+	if err != nil {
+		return nil, nil, &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return text, info, nil
+}
+
+// ReadRegular is Read for a file that a peer reloads. It refuses a pipe or a device without opening it, because the
+// next read would wait for a writer or find nothing.
+func ReadRegular(path string) (text []byte, info fs.FileInfo, err error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+		return nil, nil, &fs.PathError{Op: "read", Path: path, Err: errNotRegular}
+	}
+	return Read(path) // Read explains a missing file and a directory.
 }
 
 // Reason returns an error of package os without its operation and paths, for a message that should not name a temporary

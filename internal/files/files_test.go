@@ -22,7 +22,11 @@ func TestRead(t *testing.T) {
 	}
 	write("plain", "a = 1\r\n")
 	write("marked", "\xef\xbb\xbfa = 1\n")
-	write("utf16", "\xff\xfea\x00")
+	write("utf16le", "\xff\xfea\x00\xe9\x00")
+	write("utf16be", "\xfe\xff\x00a\x00\xe9")
+	write("latin1", "caf\xe9")
+	write("marked latin1", "\xef\xbb\xbfcaf\xe9")
+	write("short", "\xef")
 	write("most", "")
 	write("log", "")
 	for name, size := range map[string]int64{"most": files.Most, "log": 1 << 30} { // sparse
@@ -36,6 +40,7 @@ func TestRead(t *testing.T) {
 	if err := syscall.Mkfifo(in("written"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	go func() { _ = os.WriteFile(in("pipe"), nil, 0) }()
 	go func() { _ = os.WriteFile(in("written"), []byte("later"), 0) }() // opens when somebody reads
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -48,6 +53,8 @@ func TestRead(t *testing.T) {
 	_ = w.Close()
 	for path, want := range map[string]string{
 		in("plain"): "a = 1\r\n", in("marked"): "a = 1\n", in("most"): strings.Repeat("\x00", files.Most),
+		in("utf16le"): "aé", in("utf16be"): "aé", in("latin1"): "caf\xe9", in("marked latin1"): "caf\xe9",
+		in("short"): "\xef",
 		"/dev/null": "", in("written"): "later", fmt.Sprint("/proc/self/fd/", r.Fd()): "from a command",
 	} {
 		if text, _, err := files.Read(path); err != nil || string(text) != want {
@@ -55,8 +62,8 @@ func TestRead(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{
-		in("none"): "no such file", dir: "is a directory", in("utf16"): "save it as UTF-8",
-		in("log"): "longer than 16 MiB", "/dev/zero": "longer than 16 MiB", in("pipe"): "nobody writes",
+		in("none"): "no such file", dir: "is a directory",
+		in("log"): "longer than 16 MiB", "/dev/zero": "longer than 16 MiB", in("pipe"): "nothing was written",
 	} {
 		if text, _, err := files.Read(path); err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %d bytes, %v, want %q", path, len(text), err, want)

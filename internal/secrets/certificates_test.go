@@ -27,7 +27,7 @@ func TestJoinedAuthorities(t *testing.T) {
 		"with explanations":  {"Subject: first\n" + one + "Subject: second\n" + two, ""},
 		"the first is cut":   {one[:len(one)/2] + "\n" + two, "1 of 2 certificates or keys are cut"},
 		"the second is cut":  {one + two[:len(two)/2], "1 of 2 certificates or keys are cut"},
-		"saved as UTF-16":    {"\xff\xfe-\x00", "save it as UTF-8"},
+		"saved as UTF-16":    {"\xff\xfe" + strings.Join(strings.Split(one+two, ""), "\x00") + "\x00", ""},
 		"a letter is missed": {one + strings.Replace(two, "M", "", 1), "1 of 2 certificates or keys are cut"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestBadCertificates(t *testing.T) {
 			if err := syscall.Mkfifo(f.Key, 0o600); err != nil {
 				t.Fatal(err)
 			}
-		}, "nobody writes to it"},
+		}, "use a regular file"},
 		"C9 a log": {func(t *testing.T, f secrets.Files) {
 			if err := os.Truncate(f.Key, 1<<30); err != nil {
 				t.Fatal(err)

@@ -15,12 +15,9 @@ import (
 // read reads a file that others may not write, nor read if it is secret. Links are
 // followed, as they are what Kubernetes and certbot give: what counts is the file itself.
 func read(path string, secret bool) (content []byte, err error) {
-	content, info, err := files.Read(path)
+	content, info, err := files.ReadRegular(path)
 	if err != nil {
 		return nil, err
-	}
-	if !info.Mode().IsRegular() { // it is read again
-		return nil, fmt.Errorf("%s is no regular file", path)
 	}
 	if err := check(info, secret); err != nil {
 		return nil, fmt.Errorf("%s has mode %04o: %w", path, info.Mode().Perm(), err)

@@ -2,8 +2,10 @@ package secrets_test
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/secrets"
@@ -41,5 +43,26 @@ func TestTokenFileIsRefusedUnlessAllTokensAreValid(t *testing.T) {
 		if _, err := secrets.ReadTokens(path, limit); !errors.Is(err, secrets.ErrBadToken) {
 			t.Errorf("%s: got %v, want ErrBadToken", name, err)
 		}
+	}
+}
+
+// A peer reads its token files again in requests and checks, so it must not wait for the writer of a pipe.
+func TestOnlyAClientReadsTokensFromAPipe(t *testing.T) {
+	t.Parallel()
+	const token = "#123456789abcdef"
+	path := filepath.Join(t.TempDir(), "tokens")
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := secrets.ReadTokens(path, 1); secrets.PathOf(err) != path ||
+		!strings.Contains(err.Error(), "use a regular file") {
+		t.Errorf("ReadTokens() = %v", err)
+	}
+	if lines := secrets.CommentLines(path); lines != nil {
+		t.Errorf("CommentLines() = %v", lines)
+	}
+	go func() { _ = os.WriteFile(path, []byte(token+"\nthe-second-token\n"), 0) }()
+	if got, err := secrets.ReadClientToken(path); err != nil || got != token {
+		t.Errorf("ReadClientToken() = %q, %v", got, err)
 	}
 }

@@ -11,6 +11,7 @@ require (
 	github.com/golang/snappy v0.0.4 // indirect
 	github.com/lookupd/lookupd v0.0.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace (

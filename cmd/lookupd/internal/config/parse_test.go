@@ -97,7 +97,7 @@ func TestParseAcceptsEditorEncodingsAndRejectsOtherFiles(t *testing.T) {
 		"Windows line ends":     {strings.ReplaceAll(good, "\n", "\r\n"), ""},
 		"no last line end":      {strings.TrimSpace(good), ""},
 		"indented":              {strings.ReplaceAll(good, "\n", "\n\t"), ""},
-		"C12 UTF-16":            {"\xff\xfen\x00", "save it as UTF-8"},
+		"C12 UTF-16":            {"\xff\xfe" + strings.Join(strings.Split(good, ""), "\x00") + "\x00", ""},
 		"C12 a long dotted key": {good + strings.Repeat("a.", 20_000) + "a = 1", "line 8 is no setting"},
 		"C12 a long table":      {"[" + strings.Repeat("a.", 20_000) + "a]", "line 1 is no setting"},
 		"C12 a log":             {strings.Repeat("INFO: 200 GET /lookup\n", 1<<20), "longer than 16 MiB"},
