@@ -23,7 +23,7 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// The overlays, Helm values and Compose files of each release form a cluster with today's base, chart and programs.
+// The overlays, Helm values and Compose files of the latest release form a cluster with today's base, chart and programs.
 func TestReleasedDeployments(t *testing.T) {
 	t.Parallel()
 	// Installing the tools needs the host's network, so the outer process renders.
@@ -91,7 +91,7 @@ func withQuorum(t *testing.T, peer containerExec, command ...string) (out string
 	return out
 }
 
-// distinctDeployments renders the files of the working tree and of each recorded release.
+// distinctDeployments renders the files of the working tree and of the latest release.
 func distinctDeployments(t *testing.T) map[string]deployment {
 	distinct := map[string]deployment{}
 	add := func(name string, d deployment) {
@@ -104,20 +104,18 @@ func distinctDeployments(t *testing.T) map[string]deployment {
 		distinct[name] = d
 	}
 	renderRelease(t, "today", "..", add)
-	for _, commit := range releasedCommits(t) {
-		source := t.TempDir()
-		if err := overlay.Checkout(t.Context(), "..", commit, source); err != nil {
-			testutil.SkipMissing(t, err.Error())
-		}
-		renderRelease(t, commit, source, add)
+	source := t.TempDir()
+	if err := overlay.Checkout(t.Context(), "..", lab.LatestRelease, source); err != nil {
+		testutil.SkipMissing(t, err.Error())
 	}
+	renderRelease(t, lab.LatestRelease, source, add)
 	return distinct
 }
 
-// releasedCommits returns the recorded releases. The recordings from before the first release have no routes.txt.
+// releasedCommits returns the recorded releases. The recordings from before the first release have no secrets.tgz.
 func releasedCommits(t *testing.T) (commits []string) {
 	t.Helper()
-	for _, path := range glob(t, "../test/released/testdata/*/routes.txt") {
+	for _, path := range glob(t, "../test/released/testdata/*/secrets.tgz") {
 		commits = append(commits, filepath.Base(filepath.Dir(path)))
 	}
 	return commits

@@ -47,7 +47,7 @@ func TestManualHasTheFormatOfEachRelease(t *testing.T) {
 	check(t, string(heading[1]), strconv.Itoa(fsm.NewestFormat))
 
 	status := regexp.MustCompile(`(?m)^/v1/status .*?"version":"([\d.]+).*?"format":(\d+)`)
-	eachRelease(t, "routes.txt", func(t *testing.T, path string) { // Builds before 0.1.0 have no such file.
+	eachRelease(t, "secrets.tgz", func(t *testing.T, path string) { // Builds before 0.1.0 have no such file.
 		dir := filepath.Dir(path)
 		match := status.FindStringSubmatch(string(mustRead(t, filepath.Join(dir, "answers.txt"))))
 		if match == nil {
