@@ -79,13 +79,6 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 // Kill ends all peers with SIGKILL, all at once.
 func (c *Cluster) Kill() error { return together(c.Peers, (*Peer).Kill) }
 
-// Move gives all peers other ports for their next start.
-func (c *Cluster) Move(ports []PeerPorts) {
-	for i, p := range c.Peers {
-		p.Move(ports[i], gossipAddresses(ports))
-	}
-}
-
 // Peer returns the peer of that name, or nil.
 func (c *Cluster) Peer(name string) *Peer {
 	for _, p := range c.Peers {

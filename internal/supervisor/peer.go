@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // PeerConfig describes one lookupd.
@@ -32,8 +31,7 @@ type PeerConfig struct {
 	Reader func(log io.Writer) io.Writer // as in Spec
 }
 
-// Peer is a lookupd process. Its methods may be called from any goroutine, but
-// Move and SetJoin only while nobody starts it.
+// Peer is a lookupd process. Its methods may be called from any goroutine.
 type Peer struct {
 	*Process
 	config PeerConfig
@@ -47,18 +45,13 @@ func (g *Group) NewPeer(config PeerConfig) *Peer {
 	p.Process = g.NewProcess(Spec{
 		Name: config.Name,
 		Path: config.Path,
+		Args: p.args(),
 		Wrap: config.Wrap,
 		Env:  config.Env, Reader: config.Reader,
 		Log:   cmp.Or(config.Log, filepath.Join(config.Dir, config.Name+".log")),
 		Ready: p.Ready,
 	})
 	return p
-}
-
-// Start runs the peer with its present ports.
-func (p *Peer) Start() error {
-	p.SetArgs(p.args())
-	return p.Process.Start()
 }
 
 func (p *Peer) args() []string {
@@ -82,11 +75,6 @@ func (p *Peer) args() []string {
 		args = append(args, "-join", strings.Join(c.Join, ","))
 	}
 	return append(args, c.Args...)
-}
-
-// Move gives the peer other ports for its next start.
-func (p *Peer) Move(ports PeerPorts, join []string) {
-	p.config.Ports, p.config.Join = ports, join
 }
 
 // Ports returns the peer's ports.
@@ -132,12 +120,4 @@ func (p *Peer) Leader(ctx context.Context) (string, error) {
 	}
 	err := p.GetJSON(ctx, "/v1/status", &status)
 	return status.Leader, err
-}
-
-// Restart stops the peer as an operator would and starts it again.
-func (p *Peer) Restart(timeout time.Duration) error {
-	if err := p.Stop(timeout); err != nil {
-		return err
-	}
-	return p.Start()
 }

@@ -50,9 +50,9 @@ type Spec struct {
 // again after it ended. All methods may be called from any goroutine.
 type Process struct {
 	group *Group
+	spec  Spec
 
 	mu    sync.Mutex
-	spec  Spec
 	child *child // of the last start, nil before the first
 }
 
@@ -78,13 +78,6 @@ func (p *Process) Name() string { return p.spec.Name }
 
 // LogPath returns the file that holds the output of all runs.
 func (p *Process) LogPath() string { return p.spec.Log }
-
-// SetArgs changes the arguments of the next start.
-func (p *Process) SetArgs(args []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.spec.Args = args
-}
 
 // Start runs the program. It does not wait until it is ready.
 func (p *Process) Start() error {

@@ -300,19 +300,15 @@ func TestPeerFlags(t *testing.T) {
 	g := newGroup(t)
 	c := g.NewCluster(supervisor.ClusterConfig{Path: script, Dir: dir, Ports: []supervisor.PeerPorts{{1, 2, 3, 4}, {5, 6, 7, 8}}})
 	b := c.Peer("b")
-	for _, want := range []string{
-		"-node-name b -data-path " + dir + "/b -tcp-address 127.0.0.1:5 -http-address 127.0.0.1:6 -peer-address 127.0.0.1:7 " +
-			"-gossip-address 127.0.0.1:8 -broadcast-address 127.0.0.1 -bootstrap-expect 2 -join 127.0.0.1:4,127.0.0.1:8\n",
-		"-tcp-address 127.0.0.1:15 -http-address 127.0.0.1:16",
-	} {
-		if err := b.Start(); err != nil {
-			t.Fatal(err)
-		}
-		<-b.Exited()
-		if got := b.LogTail(); !strings.Contains(got, want) {
-			t.Errorf("flags %q, want %q", got, want)
-		}
-		c.Move([]supervisor.PeerPorts{{11, 12, 13, 14}, {15, 16, 17, 18}})
+	if err := b.Start(); err != nil {
+		t.Fatal(err)
+	}
+	<-b.Exited()
+	want := "-node-name b -data-path " + dir + "/b -tcp-address 127.0.0.1:5 -http-address 127.0.0.1:6 " +
+		"-peer-address 127.0.0.1:7 -gossip-address 127.0.0.1:8 -broadcast-address 127.0.0.1 " +
+		"-bootstrap-expect 2 -join 127.0.0.1:4,127.0.0.1:8\n"
+	if got := b.LogTail(); !strings.Contains(got, want) {
+		t.Errorf("flags %q, want %q", got, want)
 	}
 }
 

@@ -283,8 +283,11 @@ func separateClusters(t *testing.T, w *world, all *incidents) {
 	before := all.scrape(t, peers, `lookupd_peers{suffrage="foreign"} 0`)
 	for i, p := range peers {
 		must(t, p.Stop(patience))
-		p.Move(both[i], []string{peers[0].GossipAddress(), peers[1].GossipAddress()})
-		w.start(p)
+		peers[i] = w.NewPeer(supervisor.PeerConfig{
+			Name: p.Name(), Path: binaries.lookupd, Dir: w.dir, Ports: both[i],
+			Join: []string{peers[0].GossipAddress(), peers[1].GossipAddress()},
+		})
+		w.start(peers[i])
 	}
 	all.add("SeparateClusters", incident{before: before, after: all.scrape(t, peers, `lookupd_peers{suffrage="foreign"} 1`)})
 	run := func(want int, p *supervisor.Peer, args ...string) string {

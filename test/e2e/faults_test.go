@@ -110,7 +110,7 @@ func TestAllKilledAndRestarted(t *testing.T) {
 			}
 			if where == "other ports" {
 				// So nsqd cannot come back by itself; that the producer shows is the state alone.
-				c.Move(ports(t, len(c.Peers)))
+				c = w.NewCluster(supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 3)})
 			}
 			if err := c.Start(within(t, patience)); err != nil {
 				t.Fatal(err)

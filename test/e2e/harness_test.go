@@ -133,6 +133,14 @@ func (w *world) start(p lab.Process) {
 	}
 }
 
+// restart stops a peer gracefully and starts it again. It does not wait until the peer is ready.
+func restart(p *supervisor.Peer) error {
+	if err := p.Stop(patience); err != nil {
+		return err
+	}
+	return p.Start()
+}
+
 // nsqd is a running nsqd.
 type nsqd struct {
 	*supervisor.Process

@@ -61,7 +61,7 @@ func TestHostileMemory(t *testing.T) {
 	})
 	victim, others := c.Peers[0], &supervisor.Cluster{Peers: c.Peers[1:]}
 	if leader(t, c) == victim { // a leader that lacks memory is slow, and loses its office
-		if err := victim.Restart(patience); err != nil {
+		if err := restart(victim); err != nil {
 			t.Fatal(err)
 		}
 		if err := victim.WaitReady(within(t, patience)); err != nil {

@@ -360,7 +360,7 @@ func restartLeader(t *testing.T, c *supervisor.Cluster, good *goodFleet, after t
 	good.mayBreak(old)
 	defer good.mustHold(old)
 	began := time.Now()
-	if err := old.Restart(patience); err != nil {
+	if err := restart(old); err != nil {
 		t.Fatal(err)
 	}
 	if err := old.WaitReady(within(t, patience)); err != nil {

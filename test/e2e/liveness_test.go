@@ -143,7 +143,7 @@ func TestLiveNSQDStaysThroughLeaderChanges(t *testing.T) {
 		times  int
 		depose func(*supervisor.Peer) error
 	}{
-		"restarted": {20, func(p *supervisor.Peer) error { return p.Restart(patience) }},
+		"restarted": {20, restart},
 		"killed":    {15, func(p *supervisor.Peer) error { return errors.Join(p.Kill(), p.Start()) }},
 	} {
 		t.Run(how, func(t *testing.T) {
