@@ -16,7 +16,6 @@ type Job struct {
 	Herd     *Herd     `json:",omitempty"`
 	Fleet    *Fleet    `json:",omitempty"`
 	Restart  *Restart  `json:",omitempty"`
-	LongPoll *LongPoll `json:",omitempty"`
 	Watch    *Watch    `json:",omitempty"`
 	Flood    *Flood    `json:",omitempty"`
 	Stall    *Stall    `json:",omitempty"`
@@ -169,17 +168,6 @@ type Watch struct {
 	Topics    int
 	Ramp      time.Duration // The consumers start evenly over this time.
 	Rollout   Rollout
-}
-
-// LongPoll is consumers that follow a topic as package discovery does if the peers have no watch route. They do not
-// decode the responses. The latency of an operation includes the wait for a change.
-type LongPoll struct {
-	Addresses []string
-	First     int // As in Poll.
-	Consumers int
-	Topics    int
-	Ramp      time.Duration // The consumers start evenly over this first part of For.
-	For       time.Duration
 }
 
 // Flood sends one lookup after another over each of many keep-alive connections, and reconnects at once if a connection

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -56,28 +54,5 @@ func TestFleetCountsDisconnects(t *testing.T) {
 	}
 	if r := fleet.restart(ctx, &Restart{Start: time.Now()}); r.Disconnects != 1 || r.Failed != 0 {
 		t.Errorf("got %+v for the restart, want 1 disconnect", r)
-	}
-}
-
-func TestLongPollFollowsIndexAndCountsFailures(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	indexes, requests := []string{"", "1", "2", "", "4"}, 0
-	addresses := httpServer(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.FormValue("index") != indexes[requests] || r.FormValue("wait") == "" {
-			t.Errorf("request %d is %s, want a wait and the index %q", requests, r.URL, indexes[requests])
-		}
-		requests++
-		w.Header().Set("X-Lookupd-Index", strconv.Itoa(requests))
-		switch requests {
-		case 3:
-			w.WriteHeader(http.StatusServiceUnavailable)
-		case len(indexes):
-			cancel()
-		}
-	})
-	job := LongPoll{Addresses: addresses, Consumers: 1, Topics: 1, For: time.Minute}
-	if r := job.run(ctx); r.Ops != 4 || r.Failed != 1 {
-		t.Errorf("got %+v, want 1 of 5 failed", r)
 	}
 }

@@ -80,8 +80,6 @@ func (c *child) do(ctx context.Context, job Job) (Result, error) {
 		return result, nil
 	case job.Restart != nil && c.fleet != nil:
 		return c.fleet.restart(ctx, job.Restart), nil
-	case job.LongPoll != nil:
-		return job.LongPoll.run(ctx), nil
 	case job.Watch != nil:
 		return c.start(ctx, job.Watch.run), nil
 	case job.Flood != nil:

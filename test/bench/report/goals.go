@@ -124,7 +124,6 @@ const (
 	RollingWatchers = "rolling restart, only watchers"
 
 	Watchers    = "consumers' watches"
-	LongPolls   = "consumers' long polls"
 	Restarting  = "nsqds that restart"
 	AllClients  = "all clients"
 	BusiestPeer = "busiest peer"

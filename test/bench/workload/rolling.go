@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"runtime"
 	"time"
 
@@ -112,23 +111,21 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	}
 	var verifyErr error
 	result.recovery, verifyErr = awaitRecovery(ctx, t, fleet)
-	result.polls, result.longPolls = stopPolls(consumers.pollers), await(consumers.longPolls)
+	result.polls = stopPolls(consumers.pollers)
 	for _, n := range t.Nodes {
 		if verifyErr == nil {
 			_, verifyErr = verifyFleet(ctx, n, fleet)
 		}
 	}
-	if consumers.watchers != nil {
-		// The watchers' lists can be right only after the peers', however late the last nsqd has registered.
-		margin := rollingMargin
-		if result.refusalsAllowed && !b.Quick {
-			margin = reconnectMargin
-		}
-		if err := pause(ctx, margin); err != nil {
-			return err
-		}
-		result.watches = await(inBackground(consumers.watchers, load.Job{Stop: true}))
+	// The watchers' lists can be right only after the peers', however late the last nsqd has registered.
+	margin := rollingMargin
+	if result.refusalsAllowed && !b.Quick {
+		margin = reconnectMargin
 	}
+	if err := pause(ctx, margin); err != nil {
+		return err
+	}
+	result.watches = new(<-inBackground(consumers.watchers, load.Job{Stop: true}))
 	final, countErr := nsqds.Do(load.Job{CountDisconnects: true})
 	termAfter, err := highestTerm(ctx, t)
 	if err := errors.Join(err, countErr, result.jobErrors()); err != nil {
@@ -140,12 +137,10 @@ func (b *Bench) rollingRestart(ctx context.Context, s rollingScenario, t *target
 	return errors.Join(result.check(), verifyErr)
 }
 
-// rollingConsumers is the running consumers of a rolling restart. A field is nil if there are none of its kind.
-// Pollers and watchers run until they get Job.Stop.
+// rollingConsumers is the running consumers of a rolling restart. They run until they get Job.Stop.
 type rollingConsumers struct {
-	pollers   []*load.Process
-	watchers  *load.Process
-	longPolls <-chan outcome
+	pollers  []*load.Process
+	watchers *load.Process
 }
 
 // startConsumers starts the consumers of a scenario. Those that watch are go-nsq consumers too, so they have the same
@@ -153,15 +148,11 @@ type rollingConsumers struct {
 func (b *Bench) startConsumers(
 	ctx context.Context, s rollingScenario, t *target.Target, c *clients, rollout load.Rollout,
 ) (running rollingConsumers, err error) {
-	first, duration := rollout.Fleet.NSQDs, rollout.Restart.For+2*rollingMargin
+	first := rollout.Fleet.NSQDs
 	perProcess, watchers := b.Run.Sizes.Consumers/crowdProcesses, b.Run.Sizes.Consumers/10
 	interval := pollEvery
 	if b.Quick {
 		interval /= 60
-	}
-	canWatch, err := servesWatches(ctx, t.Nodes[0].HTTP)
-	if err != nil {
-		return running, err
 	}
 	// Real consumers run on other machines. The low priority keeps these from taking the peers' cores.
 	startProcess := func() (*load.Process, error) {
@@ -188,19 +179,12 @@ func (b *Bench) startConsumers(
 		}
 		running.pollers = append(running.pollers, poller)
 	}
-	if canWatch {
-		running.watchers = watcher
-		_, err = watcher.Do(load.Job{Watch: &load.Watch{
-			Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics,
-			Ramp: rollingMargin, Rollout: rollout,
-		}})
-		return running, err
-	}
-	b.note(s.name + ": the peers have no watch route, so the watchers long-poll")
-	running.longPolls = inBackground(watcher, load.Job{LongPoll: &load.LongPoll{
-		Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics, Ramp: rollingMargin, For: duration,
+	running.watchers = watcher
+	_, err = watcher.Do(load.Job{Watch: &load.Watch{
+		Addresses: t.HTTP(), First: first, Consumers: watchers, Topics: fleetTopics,
+		Ramp: rollingMargin, Rollout: rollout,
 	}})
-	return running, nil
+	return running, err
 }
 
 // stopPolls stops all pollers at once and returns the sum of their results. It returns nil if there are none.
@@ -213,38 +197,6 @@ func stopPolls(pollers []*load.Process) *outcome {
 		jobs = append(jobs, inBackground(p, load.Job{Stop: true}))
 	}
 	return new(sumOutcomes(jobs))
-}
-
-// servesWatches reports whether a peer has the watch route. Up to 0.3.0, peers respond with 404.
-func servesWatches(ctx context.Context, address string) (bool, error) {
-	const timeout = 10 * time.Second
-	url := "http://" + address + load.WatchPath + load.Topic(0)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return false, err
-	}
-	client := &http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		return false, err
-	}
-	defer response.Body.Close()
-	switch response.StatusCode {
-	case http.StatusOK:
-		return true, nil
-	case http.StatusNotFound:
-		return false, nil
-	}
-	return false, fmt.Errorf("GET %s: status %d", url, response.StatusCode)
-}
-
-// await waits for the outcome of a job. It returns nil if job is nil.
-func await(job <-chan outcome) *outcome {
-	if job == nil {
-		return nil
-	}
-	o := <-job
-	return &o
 }
 
 func inBackground(p *load.Process, job load.Job) <-chan outcome {

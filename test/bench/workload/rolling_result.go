@@ -13,17 +13,17 @@ import (
 
 // rollingResult is what the clients saw of a rolling restart.
 type rollingResult struct {
-	restarts                  outcome
-	polls, longPolls, watches *outcome // Each is nil if the run has no such consumers.
-	elections                 int
-	disconnects               int           // The connections of nsqds that a peer has closed.
-	recovery                  time.Duration // From the end of the last restart until all peers served normally.
-	refusalsAllowed           bool          // Whether lookups and watches may fail.
+	restarts        outcome
+	polls, watches  *outcome // polls is nil if the run has only watchers.
+	elections       int
+	disconnects     int           // The connections of nsqds that a peer has closed.
+	recovery        time.Duration // From the end of the last restart until all peers served normally.
+	refusalsAllowed bool          // Whether lookups and watches may fail.
 }
 
 // consumers returns the outcomes of those kinds of consumers that the run has.
 func (r rollingResult) consumers() []*outcome {
-	return slices.DeleteFunc([]*outcome{r.polls, r.longPolls, r.watches}, func(o *outcome) bool { return o == nil })
+	return slices.DeleteFunc([]*outcome{r.polls, r.watches}, func(o *outcome) bool { return o == nil })
 }
 
 // jobErrors returns the errors of the load processes themselves, which leave no figures.
@@ -61,15 +61,9 @@ func (r rollingResult) record(run *report.Run, workload string) {
 		addClients(report.Polls, r.polls)
 		failedLookups += r.polls.Retried
 	}
-	if r.longPolls != nil {
-		addClients(report.LongPolls, r.longPolls)
-		failedLookups += r.longPolls.Retried
-	}
-	if r.watches != nil {
-		addClients(report.Watchers, r.watches)
-		add(report.Watchers, report.Lost, float64(r.watches.Failed))
-		add(report.Watchers, report.WrongLists, float64(r.watches.WrongLists))
-	}
+	addClients(report.Watchers, r.watches)
+	add(report.Watchers, report.Lost, float64(r.watches.Failed))
+	add(report.Watchers, report.WrongLists, float64(r.watches.WrongLists))
 	addClients(report.Restarting, &r.restarts)
 	add(report.Restarting, report.Seconds, r.restarts.Took.Seconds())
 	add(report.Restarting, report.Lost, float64(r.restarts.Failed))
@@ -96,7 +90,7 @@ func (r rollingResult) check() error {
 		errs = append(errs, fmt.Errorf("the peers did not serve normally for %.1f s after the last restart, limit %v",
 			r.recovery.Seconds(), report.MaxRecovery))
 	}
-	if r.watches != nil && r.watches.WrongLists > 0 {
+	if r.watches.WrongLists > 0 {
 		errs = append(errs, fmt.Errorf("the final lists of %d watchers are wrong", r.watches.WrongLists))
 	}
 	checkClients := func(what string, o *outcome, failed int) {
@@ -117,11 +111,6 @@ func (r rollingResult) check() error {
 		// An attempt counts even if the poll has then succeeded at another peer.
 		checkClients("lookups", r.polls, r.polls.Retried)
 	}
-	if r.longPolls != nil {
-		checkClients("long polls", r.longPolls, r.longPolls.Retried)
-	}
-	if r.watches != nil {
-		checkClients("watchers", r.watches, r.watches.Failed)
-	}
+	checkClients("watchers", r.watches, r.watches.Failed)
 	return errors.Join(errs...)
 }
