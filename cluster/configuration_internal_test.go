@@ -152,12 +152,12 @@ func (s *stubPeer) requestJoin(format uint32) *peerpb.JoinResponse {
 func TestNewPeerJoinsAsANonVoterIfItSupportsTheFormat(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 0)
-	must(t, n.appendIdempotent(testContext(t), registry.RaiseFormat{Format: 3, Release: "test"}))
-	resp := n.stubs[peerD].requestJoin(2)
-	if resp.Code != peerpb.Code_CODE_REFUSED || resp.Format != 3 || resp.ClusterId != "" || n.raft.isMember(peerD) {
+	resp := n.stubs[peerD].requestJoin(fsm.NewestFormat - 1)
+	if resp.Code != peerpb.Code_CODE_REFUSED || resp.Format != fsm.NewestFormat || resp.ClusterId != "" ||
+		n.raft.isMember(peerD) {
 		t.Errorf("an older peer got {%v}, and the members are %v", resp, n.raft.members())
 	}
-	resp = n.stubs[peerD].requestJoin(3)
+	resp = n.stubs[peerD].requestJoin(fsm.NewestFormat)
 	if resp.ClusterId != testClusterID || !n.raft.isMember(peerD) || len(n.raft.voters()) != 3 {
 		t.Errorf("the peer got {%v}, and %v of %v vote", resp, n.raft.voters(), n.raft.members())
 	}
@@ -408,8 +408,7 @@ func TestFailedTransferIsNotAcknowledged(t *testing.T) {
 func TestPeerIsNotAddedIfTheFormatHasRisenSinceItsRequest(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 1, 0)
-	const before = 2
-	must(t, n.appendIdempotent(testContext(t), registry.RaiseFormat{Format: before + 1, Release: "test"}))
+	const before = fsm.NewestFormat - 1
 	if err := n.configurer.add(testContext(t), peerD, "", before); err == nil || n.raft.isMember(peerD) {
 		t.Errorf("a peer that supports only format %d has joined: %v", before, err)
 	}

@@ -7,54 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/orphans"
-	"github.com/lookupd/lookupd/cluster/peerpb"
-	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
 
 func (n *idleNode) newDuties() *duties {
 	return &duties{log: n.log, raft: n.raft, fsm: n.fsm, peers: n.peers, proposer: n.proposer, configurer: n.configurer}
-}
-
-func TestFormatRisesOnlyAsFarAsEveryMemberSupports(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 2, 1)
-	n.start(n.proposer.run)
-	initial, _ := n.fsm.Format()
-	supports := func(format uint32) *peerpb.StatusResponse {
-		return &peerpb.StatusResponse{Format: format, Version: "test"}
-	}
-	newer := supports(fsm.NewestFormat + 1)
-	for _, step := range []struct {
-		name     string
-		statuses peerStatuses
-		want     int
-	}{
-		{"a member does not respond", peerStatuses{peerB: newer}, initial},
-		{"a voter is the oldest", peerStatuses{peerB: supports(2), peerC: supports(3)}, 2},
-		{"a non-voter is the oldest", peerStatuses{peerB: newer, peerC: supports(3)}, 3},
-		{"the leader is the oldest", peerStatuses{peerB: newer, peerC: newer}, fsm.NewestFormat},
-	} {
-		n.setStatuses(step.statuses)
-		must(t, n.newDuties().tryRaiseFormat(testContext(t)))
-		if format, _ := n.fsm.Format(); format != step.want {
-			t.Fatalf("%s: the format is %d, want %d", step.name, format, step.want)
-		}
-	}
-}
-
-func TestMembersDoNotChangeWhileTheFormatIsRaised(t *testing.T) {
-	t.Parallel()
-	n := newIdleLeader(t, 2, 0)
-	requests, responses := intercept[*peerpb.StatusRequest](n.stubs[peerB])
-	raised := inBackground(t, func() error { return n.newDuties().tryRaiseFormat(t.Context()) })
-	testutil.Receive(t, requests, "the query")
-	if _, err := n.configurer.lock(shortContext(t)); err == nil {
-		t.Error("a peer can join between the query and the commit")
-	}
-	responses <- nil
-	must(t, raised())
 }
 
 func TestDutiesEndWithTheLeadership(t *testing.T) {

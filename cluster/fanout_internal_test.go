@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -19,7 +20,7 @@ func TestFanOutWaitsForEnoughPeersAndStillHearsSlowOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFanOut(t.Context(), slices.Collect(maps.Keys(latency)), timeout,
 			func(ctx context.Context, id registry.NodeID) (*peerpb.StatusResponse, error) {
-				sleep(ctx, latency[id])
+				periodic.Sleep(ctx, latency[id])
 				return &peerpb.StatusResponse{}, ctx.Err()
 			})
 		defer f.close()

@@ -90,7 +90,7 @@ func newIdleLeader(t *testing.T, voters, nonVoters int) *idleNode {
 	t.Helper()
 	n := newIdleNode(t, voters, nonVoters)
 	n.elect()
-	must(t, n.appendIdempotent(testContext(t), registry.Noop{}))
+	must(t, n.appendIdempotent(testContext(t), registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"}))
 	n.starting.clear()
 	return n
 }
@@ -100,6 +100,7 @@ func newIdleFollower(t *testing.T) *idleNode {
 	t.Helper()
 	n := newIdleNode(t, 3, 0)
 	n.followLeader(peerB, 2)
+	n.applyAt(1, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
 	n.starting.clear()
 	return n
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store/datadir"
 )
@@ -66,7 +67,7 @@ func (j *joiner) run(ctx context.Context) {
 				j.log.Info("waiting to join or create a cluster", "state", waiting)
 			}
 			j.waiting.Store(&waiting)
-			if sleep(ctx, joinInterval); ctx.Err() != nil {
+			if periodic.Sleep(ctx, joinInterval); ctx.Err() != nil {
 				return
 			}
 		}

@@ -109,11 +109,3 @@ func (l *leaderWatch) follow(ctx context.Context, r *replica, log *slog.Logger, 
 		}
 	}
 }
-
-// sleep blocks until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}

@@ -18,10 +18,6 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// KeepFirstFormat keeps a leader from raising the cluster format, as a member with an old release would: it gets no
-// member's status. Call it before Open.
-func (n *Node) KeepFirstFormat() { n.timeouts.status = 0 }
-
 // When a peer has restarted, its nsqds come back to it at once. Thousands without names fit
 // into a few entries, and reads must not wait until all names of dozens of large ones are applied.
 func TestSessionsAreSpreadOverEntries(t *testing.T) {
@@ -176,7 +172,6 @@ func TestResultOfAnotherProcessStopsThePeer(t *testing.T) {
 func TestPeerDoesNotServeWhileItsBatchIsOverdue(t *testing.T) {
 	t.Parallel()
 	n := newIdleFollower(t)
-	n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
 	n.timeouts.commit = 0
 	requests, responses := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
 	n.startBatch(newProposal(t.Context(), "orders"))
@@ -194,7 +189,6 @@ func TestUnacceptableProposalIsNotQueued(t *testing.T) {
 	for name, commands := range map[string][]registry.Command{
 		"too many commands": slices.Repeat([]registry.Command{registry.Noop{}}, MaxProposalCommands+1),
 		"an invalid name":   {registry.Noop{}, registry.CreateTopic{Topic: "not valid"}},
-		"a newer format":    {registry.SetDrain{Producer: "n:4150", On: true}, registry.Noop{}},
 	} {
 		if _, _, err := n.Propose(testContext(t), commands...); err == nil || errors.Is(err, ErrNoQuorum) {
 			t.Errorf("with %s, Propose() = %v", name, err)
@@ -243,25 +237,4 @@ func TestLeaderRepeatsTheResultOfADuplicateAndFlagsAnOlderBatch(t *testing.T) {
 	if older := forward(1); !older.Stale {
 		t.Errorf("an older batch got {%v}", older)
 	}
-}
-
-func TestPeerThatWasCutOffCatchesUpBeforeItEncodesABatch(t *testing.T) {
-	t.Parallel()
-	n := newIdleFollower(t)
-	n.reads.set(errBarrierTimeout, 0)
-	requests, responses := intercept[proto.Message](n.stubs[peerB])
-	n.start(n.index.run)
-	late := newProposal(t.Context())
-	late.commands = []registry.Command{registry.UnlessDeleted{Command: registry.CreateTopic{Topic: "orders"}, After: 1}}
-	n.startBatch(late)
-	if _, ok := testutil.Receive(t, requests, "a request").(*peerpb.ReadIndexRequest); !ok {
-		t.Fatal("the batch was sent without a barrier")
-	}
-	batches, _ := intercept[*peerpb.ForwardRequest](n.stubs[peerB])
-	n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
-	responses <- readIndexResponse(2)
-	if batch := receiveBatch(t, batches); !slices.Equal(batch.Commands, late.commands) {
-		t.Errorf("the batch has %+v, want %+v", batch.Commands, late.commands)
-	}
-	must(t, n.Serving())
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Three queries travel inside a StatusRequest, because an older peer logs a message that it does not know, whereas it
-// ignores a field and responds with its ordinary status. Released peers send the queries this way, so they cannot get
-// messages of their own. Package status builds the third, which is about clients.
+// Three queries travel inside a StatusRequest, because that is how the peers of 0.4.0 to 0.5.4 send and expect them.
+// Package status builds the third, which is about clients.
 
 func electionPollRequest(term uint64) *peerpb.StatusRequest {
 	return &peerpb.StatusRequest{PollTerm: term}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -104,6 +105,8 @@ func (r *reader) failFast() error {
 // ReadBarrier blocks until this peer has applied every write that any peer acknowledged before the
 // call, and returns an index that covers them. It retries until ctx is done, and then returns
 // ErrNoQuorum. If a leader has confirmed the read but this peer lags, the error also wraps ErrOverloaded.
+//
+// No barrier completes in a format below fsm.OldestFormat, so this peer is not ready until the format has risen.
 func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	for {
@@ -112,6 +115,10 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 		confirmed := err == nil
 		if confirmed {
 			err = r.WaitApplied(ctx, index)
+		}
+		if err == nil && r.availability.Ready() != nil && !hasSupportedFormat(r.fsm) {
+			r.availability.starting.explain(errOldFormat)
+			confirmed, err = false, errOldFormat
 		}
 		if err == nil {
 			if r.availability.Ready() != nil {
@@ -167,7 +174,7 @@ func (r *reader) run(ctx context.Context, onReady func()) {
 			onReady()
 		}
 		if wait := barrierInterval - time.Since(last); wait > 0 && r.availability.reads.err() == nil {
-			sleep(ctx, wait)
+			periodic.Sleep(ctx, wait)
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, timeout)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -49,7 +50,7 @@ func TestReadsAndBackupsWaitUntilTheReadIndexIsApplied(t *testing.T) {
 	n := newIdleNode(t, 3, 0)
 	n.followLeader(peerB, 2)
 	n.start(n.index.run)
-	n.applyAt(2, registry.Noop{})
+	n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat})
 	n.stubs[peerB].respondWith(readIndexResponse(3))
 	if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("one entry behind, ReadBarrier() = %v", err)

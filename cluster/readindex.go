@@ -135,7 +135,6 @@ func (r *readIndex) shortRound(
 	ctx context.Context, follower registry.NodeID, req *peerpb.ReadIndexRequest,
 ) (uint64, error) {
 	return r.leaderRound(ctx, func(_ context.Context, term uint64) error {
-		// Older releases send neither the cluster ID nor their term.
 		confirms := req.ClusterId == r.self.ClusterID() && req.Term <= term
 		if confirms && isQuorum(r.raft.voters(), r.self.id, follower) {
 			return nil

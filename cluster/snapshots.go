@@ -86,7 +86,7 @@ func (s *snapshotter) take(ctx context.Context, r *replica) bool {
 	if err != nil && !errors.Is(err, errFuturePending) && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		s.log.Warn("snapshot failed, trying again: until one succeeds, the Raft log grows and restarts take longer",
 			"err", err)
-		sleep(ctx, snapshotBackoff)
+		periodic.Sleep(ctx, snapshotBackoff)
 	}
 	return err == nil
 }

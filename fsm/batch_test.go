@@ -7,11 +7,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/fsm/fsmpb"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // everyCommand has one command of each kind, all fields set, in the order of the kinds.
@@ -88,79 +88,6 @@ func TestBatchRoundTrip(t *testing.T) {
 	}
 }
 
-// TestWhoAsksNeedsFormat3: peers of an older release get what they know.
-func TestWhoAsksNeedsFormat3(t *testing.T) {
-	asked := fsm.Batch{Format: 2, Origin: nodeA, Epoch: 1, Number: 1, At: 7, Commands: []registry.Command{
-		registry.Asked{Command: registry.DeleteTopic{Topic: "t"}, By: "10.0.0.1"},
-	}}
-	data, err := fsm.EncodeBatch(asked)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := fsm.Batch{Format: 2, Origin: nodeA, Epoch: 1, Number: 1, Commands: []registry.Command{registry.DeleteTopic{Topic: "t"}}}
-	if got, err := fsm.DecodeBatch(data); err != nil || !cmp.Equal(want, got) {
-		t.Errorf("%+v, %v", got, err)
-	}
-}
-
-// Peers of an older release must get only what they know, and a batch must not be understood differently by two peers.
-func TestOlderFormatsOmitTheAdditionsOfFormat5(t *testing.T) {
-	id, p := sid(nodeA, 1), info("p1")
-	register := registry.Register{Session: id, Producer: p.ID(), Topic: "t"}
-	open, end := registry.OpenSession{Session: id, Producer: p}, registry.EndOrphan{Session: id, Producer: p.ID()}
-	for command, want := range map[registry.Command]registry.Command{
-		registry.OpenSession{Session: id, Producer: p, StartTime: 7}:          open,
-		registry.EndOrphan{Session: id, Producer: p.ID(), Lost: true}:         end,
-		registry.UnlessDeleted{Command: register, After: 3}:                   register,
-		registry.RegisterAndRepair{Session: id, Producer: p.ID(), Topic: "t"}: register,
-		registry.Release(register):                                            registry.Unregister(register),
-	} {
-		data, err := fsm.EncodeBatch(inFormat(4, command))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := fsm.DecodeBatch(data); err != nil || got.Commands[0] != want {
-			t.Errorf("%#v is decoded as %#v, %v", command, got.Commands, err)
-		}
-		if data, err = fsm.EncodeBatch(inFormat(5, command)); err != nil {
-			t.Fatal(err)
-		}
-		relabeled := append(data, 0x28, 4) // The last occurrence of a field counts.
-		if _, err := fsm.DecodeBatch(relabeled); !errors.Is(err, fsm.ErrBadBatch) {
-			t.Errorf("%#v in a batch of format 4: got %v", command, err)
-		}
-	}
-}
-
-// An entry must mean the same to every peer. So a format that has a command encodes it, in a weaker form if need be,
-// and accepts a newer format's encoding only if it is that same form.
-func TestEachFormatAcceptsOnlyWhatItWrites(t *testing.T) {
-	commands := append(everyCommand().Commands, registry.Asked{Command: registry.Noop{}, By: "10.0.0.1"},
-		registry.AdvanceRepair{Topic: "t", Producer: "p1:4150", Step: registry.RepairFailed},
-		registry.AdvanceRepair{Topic: "t", Producer: "p1:4150", Step: registry.RepairPause, Movable: true})
-	for _, command := range commands {
-		newest, err := fsm.EncodeBatch(inFormat(fsm.NewestFormat, command))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for format := 1; format <= fsm.NewestFormat; format++ {
-			data, err := fsm.EncodeBatch(inFormat(format, command))
-			if tooNew := format < store.RequiredFormat(command); (err != nil) != tooNew {
-				t.Errorf("encode %#v in format %d: %v", command, format, err)
-			}
-			own, err := fsm.DecodeBatch(data) // A refused command leaves an empty batch.
-			if err != nil {
-				t.Errorf("decode %#v in format %d: %v", command, format, err)
-			}
-			// The last occurrence of a field counts, so this changes the batch's format.
-			_, err = fsm.DecodeBatch(slices.Concat(newest, []byte{0x28, byte(format)}))
-			if same := cmp.Equal(own.Commands, []registry.Command{command}); (err == nil) != same {
-				t.Errorf("%#v relabeled as format %d, which writes %#v: %v", command, format, own.Commands, err)
-			}
-		}
-	}
-}
-
 func TestDeletionsOfLogEntries(t *testing.T) {
 	var got fsm.Deletions
 	got.Add(&raft.Log{Type: raft.LogConfiguration, Data: []byte("no batch")})
@@ -214,29 +141,23 @@ func TestEncodeRefusesWhatCannotBeApplied(t *testing.T) {
 	zeroByte, notUTF8 := p, p
 	zeroByte.BroadcastAddress, notUTF8.Hostname = "p\x00", "\xff"
 	for name, b := range map[string]fsm.Batch{
-		"no origin":           {Commands: []registry.Command{registry.CreateTopic{Topic: "t"}}},
-		"nil command":         batch(nodeA, 1, nil),
-		"session's node":      batch(nodeA, 1, registry.CloseSession{Producer: p.ID()}),
-		"zero byte":           batch(nodeA, 1, registry.OpenSession{Session: id, Producer: zeroByte}),
-		"not UTF-8":           batch(nodeA, 1, registry.OpenSession{Session: id, Producer: notUTF8}),
-		"register topic":      batch(nodeA, 1, register(nodeA, 1, "p1", "", "c")),
-		"register channel":    batch(nodeA, 1, register(nodeA, 1, "p1", "t", "c/d")),
-		"create topic":        batch(nodeA, 1, registry.CreateTopic{Topic: "*"}),
-		"create channel":      batch(nodeA, 1, registry.CreateChannel{Topic: "t"}),
-		"delete channel":      batch(nodeA, 1, registry.DeleteChannel{Topic: "t", Channel: "*"}),
-		"tombstone":           batch(nodeA, 1, registry.Tombstone{Topic: "*", Node: "p1:4151"}),
-		"tombstone's end":     batch(nodeA, 1, registry.EndTombstone{Topic: "t"}),
-		"suspend, no node":    batch(nodeA, 1, registry.SuspendSession{Producer: p.ID()}),
-		"drain, old format":   batch(nodeA, 1, registry.SetDrain{Producer: p.ID()}),
-		"finish, old format":  batch(nodeA, 1, registry.FinishDrain{Producer: p.ID()}),
-		"address, old format": batch(nodeA, 1, registry.SetAddress{NSQD: p.ID(), Network: "n", Host: "h"}),
-		"prune, old format":   inFormat(3, registry.Prune{Topic: "t"}),
-		"ack, old format":     inFormat(3, registry.Acknowledge{Topic: "t"}),
-		"confirm, old format": inFormat(3, registry.ConfirmDeletion{Topic: "t"}),
-		"prune channel":       inFormat(4, registry.Prune{Topic: "t", Channel: "*"}),
-		"network":             {Format: 3, Origin: nodeA, Epoch: 1, Number: 1, Commands: []registry.Command{registry.SetAddress{NSQD: p.ID(), Network: "10.0.0.1/8", Host: "h"}}},
-		"resume, no node":     batch(nodeA, 1, registry.ResumeSession{Producer: p.ID()}),
-		"unregister channel":  batch(nodeA, 1, registry.Unregister{Session: id, Producer: p.ID(), Topic: "t", Channel: "*"}),
+		"no origin":          {Commands: []registry.Command{registry.CreateTopic{Topic: "t"}}},
+		"nil command":        batch(nodeA, 1, nil),
+		"session's node":     batch(nodeA, 1, registry.CloseSession{Producer: p.ID()}),
+		"zero byte":          batch(nodeA, 1, registry.OpenSession{Session: id, Producer: zeroByte}),
+		"not UTF-8":          batch(nodeA, 1, registry.OpenSession{Session: id, Producer: notUTF8}),
+		"register topic":     batch(nodeA, 1, register(nodeA, 1, "p1", "", "c")),
+		"register channel":   batch(nodeA, 1, register(nodeA, 1, "p1", "t", "c/d")),
+		"create topic":       batch(nodeA, 1, registry.CreateTopic{Topic: "*"}),
+		"create channel":     batch(nodeA, 1, registry.CreateChannel{Topic: "t"}),
+		"delete channel":     batch(nodeA, 1, registry.DeleteChannel{Topic: "t", Channel: "*"}),
+		"tombstone":          batch(nodeA, 1, registry.Tombstone{Topic: "*", Node: "p1:4151"}),
+		"tombstone's end":    batch(nodeA, 1, registry.EndTombstone{Topic: "t"}),
+		"suspend, no node":   batch(nodeA, 1, registry.SuspendSession{Producer: p.ID()}),
+		"prune channel":      inFormat(4, registry.Prune{Topic: "t", Channel: "*"}),
+		"network":            {Format: 3, Origin: nodeA, Epoch: 1, Number: 1, Commands: []registry.Command{registry.SetAddress{NSQD: p.ID(), Network: "10.0.0.1/8", Host: "h"}}},
+		"resume, no node":    batch(nodeA, 1, registry.ResumeSession{Producer: p.ID()}),
+		"unregister channel": batch(nodeA, 1, registry.Unregister{Session: id, Producer: p.ID(), Topic: "t", Channel: "*"}),
 	} {
 		if _, err := fsm.EncodeBatch(b); !errors.Is(err, fsm.ErrBadBatch) {
 			t.Errorf("%s: error %v", name, err)
@@ -271,14 +192,8 @@ func TestDecodeRefusesFieldsOfNewerVersions(t *testing.T) {
 	}
 }
 
-func TestDecodeRefusesWhatNoReleaseWrites(t *testing.T) {
-	for name, data := range map[string]string{
-		"command without a kind": "\x22\x00",
-		"when, in format 2":      "\x28\x02\x30\x01",
-		"who, in format 1":       "\x22\x06\x6a\x00\x92\x01\x01a",
-	} {
-		if b, err := fsm.DecodeBatch([]byte(data)); !errors.Is(err, fsm.ErrBadBatch) {
-			t.Errorf("%s: %+v, error %v", name, b, err)
-		}
+func TestDecodeRefusesACommandWithoutAKind(t *testing.T) {
+	if b, err := fsm.DecodeBatch([]byte("\x22\x00")); !errors.Is(err, fsm.ErrBadBatch) {
+		t.Errorf("%+v, error %v", b, err)
 	}
 }

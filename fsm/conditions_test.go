@@ -1,7 +1,6 @@
 package fsm_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/lookupd/lookupd/fsm"
@@ -79,22 +78,6 @@ func TestLateCommandIsRefusedIfItsTargetHasChanged(t *testing.T) {
 func withChannel(r registry.Register, channel string) registry.Register {
 	r.Channel = channel
 	return r
-}
-
-func TestOlderFormatsOmitTheConditionOfFormat6(t *testing.T) {
-	plain := registry.DeleteTopic{Topic: "t"}
-	conditional := registry.UnlessChanged{Command: plain, After: 3}
-	data, err := fsm.EncodeBatch(inFormat(5, conditional))
-	if got, decodeErr := fsm.DecodeBatch(data); err != nil || decodeErr != nil || got.Commands[0] != plain {
-		t.Errorf("decoded as %#v: %v, %v", got.Commands, err, decodeErr)
-	}
-	if data, err = fsm.EncodeBatch(inFormat(6, conditional)); err != nil {
-		t.Fatal(err)
-	}
-	relabeled := append(data, 0x28, 5) // The last occurrence of a field counts.
-	if _, err := fsm.DecodeBatch(relabeled); !errors.Is(err, fsm.ErrBadBatch) {
-		t.Errorf("a condition in a batch of format 5: got %v", err)
-	}
 }
 
 // The configuration that a former leader has seen may never have been committed.

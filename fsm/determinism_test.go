@@ -105,9 +105,7 @@ func (l *randomLog) nextEntry() *raft.Log {
 	}
 	for range l.random.IntN(12) {
 		draw := pick(l.random, l.sessionCommand, l.sessionCommand, l.sessionCommand, l.leaderCommand, l.adminCommand)
-		if command := draw(b.Origin); store.RequiredFormat(command) <= l.format {
-			b.Commands = append(b.Commands, command)
-		}
+		b.Commands = append(b.Commands, draw(b.Origin))
 	}
 	return entryOf(l.t, l.index, b)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -96,7 +97,6 @@ func TestFeedForgets(t *testing.T) {
 func TestFeedStartsAnewIfEventsMayBeLost(t *testing.T) {
 	for events, complete := range map[int]bool{store.MaxEvents - 1: true, store.MaxEvents: false} {
 		m, b := newMachine(t), batch(nodeA, 1)
-		b.Format = fsm.DrainFormat
 		for i := range events {
 			b.Commands = append(b.Commands, registry.SetDrain{Producer: "p:1", On: i%2 == 0})
 		}

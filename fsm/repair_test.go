@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -35,36 +34,5 @@ func TestRepairStepOfAnotherTermIsRefused(t *testing.T) {
 			}
 			return nil
 		})
-	}
-}
-
-// A peer of the previous release stops at a command or field that it does not know.
-func TestRepairCommandsInFormat6(t *testing.T) {
-	step := func(step registry.RepairStep, movable bool) registry.Command {
-		return registry.AdvanceRepair{Topic: "t", Producer: "p:1", Step: step, Movable: movable}
-	}
-	name := registry.Name{Topic: "t", Channel: "c"}
-	for _, tt := range []struct{ command, want registry.Command }{
-		{registry.RequireChannel(name), registry.CreateChannel(name)},
-		{registry.RelistTopic{Topic: "t"}, registry.CreateTopic{Topic: "t"}},
-		{
-			registry.UnlessCreated{Command: registry.DeletePendingChannel{Topic: "t", Channel: "c"}, After: 3},
-			registry.UnlessChanged{Command: registry.DeleteChannel(name), After: 3},
-		},
-		{step(registry.RepairPause, true), step(registry.RepairPause, false)},
-		{step(registry.RepairFill, false), nil},
-		{registry.ConfirmOptOut{Name: name, Producer: "p:1"}, nil},
-	} {
-		var got registry.Command
-		if data, err := fsm.EncodeBatch(inFormat(store.ConditionFormat, tt.command)); err == nil {
-			b, err := fsm.DecodeBatch(data)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got = b.Commands[0]
-		}
-		if got != tt.want {
-			t.Errorf("%#v is stored as %#v, want %#v", tt.command, got, tt.want)
-		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
+
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -371,7 +372,6 @@ func TestInspectVerifiesANewerFormat(t *testing.T) {
 	}
 }
 
-// The oldest lookupctl refuses a backup of any format above 2.
 func TestBackupOfEachFormatCanBeRead(t *testing.T) {
 	m, dir := filled(t), t.TempDir()
 	for format := 1; format <= fsm.NewestFormat; format++ {
@@ -381,16 +381,13 @@ func TestBackupOfEachFormatCanBeRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = fsm.ReadSnapshot(backup, dir, func(info fsm.SnapshotInfo, v *store.View) error {
-			if info != saved || info.Format != min(format, 2) || v.Hash() != m.hash() {
+			if info != saved || info.Format != format || v.Hash() != m.hash() {
 				t.Errorf("format %d: saved %+v, read %+v", format, saved, info)
 			}
 			return errSink
 		})
 		if !errors.Is(err, errSink) || err.Error() != errSink.Error() || backup.Close() != nil {
 			t.Errorf("format %d: got %v, want only the callback's error", format, err)
-		}
-		if got, _ := m.Format(); got != format {
-			t.Errorf("the format is %d after a backup of format %d", got, format)
 		}
 	}
 	for _, bad := range [][]byte{nil, sealed([]byte("these are no rows"))} {

@@ -13,24 +13,9 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-func TestCleanupNeedsItsFormat(t *testing.T) {
-	t.Parallel()
-	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.PastFormat, Release: "test"})
-	const body = `{"names":[{"topic":"t"}],"listed_at":1}`
-	for _, a := range []answer{
-		p.do("GET " + api.PathUnused), p.post(api.PathPrune, body), p.post(api.PathAcknowledge, body),
-	} {
-		if a.status != http.StatusConflict || !strings.Contains(a.body, api.CodeOldPeers) {
-			t.Errorf("%d %s", a.status, a.body)
-		}
-	}
-}
-
 func TestBadSelectionIsRejected(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RetirementFormat, Release: "test"})
 	tooMany := strings.Repeat(`{"topic":"t"},`, api.MaxSelectionNames) + `{"topic":"t"}`
 	for body, code := range map[string]string{
 		`[`:                         api.CodeInvalidBody,
@@ -57,7 +42,6 @@ func TestBadSelectionIsRejected(t *testing.T) {
 func TestUnusedPagesEndBetweenTopics(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RetirementFormat, Release: "test"})
 	for _, topic := range []string{"a", "b", "b1", "b2", "c"} {
 		p.cluster.propose(p.id, registry.CreateChannel{Topic: topic, Channel: "c"})
 	}
@@ -111,7 +95,6 @@ func TestPruneDeletesOnlySelectedNamesThatWereNotUsedSinceTheListing(t *testing.
 func TestListedAgeIsUnknownOrCountsFromTheDeparture(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
 	p.visit(1, "n", "undated")
 	p.cluster.at = p.clock.start.Add(-time.Hour).UnixMilli()
 	p.visit(2, "n", "dated")

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -57,7 +56,6 @@ func (n pausingNode) RemovePeer(context.Context, string, cluster.RemoveHow) (api
 
 func (n *pausingNode) install(c *httpapi.Config) {
 	n.fakeNode = c.Cluster.(*fakeNode)
-	n.cluster.propose(n.id, registry.RaiseFormat{Format: fsm.NewestFormat})
 	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
 	c.Cluster, c.Limits().QuorumTimeout = n, testutil.Timeout // A pause lasts as long as the test needs.
 }
@@ -188,26 +186,22 @@ func TestOtherClientsCannotStarveADelete(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		request   string
-		format    int
 		interfere func(attempt int) []registry.Command
-		status    int
 		lookup    string // lookup is part of the response to a later lookup.
 	}{
-		"topic":             {deleteTopic, store.RepairFormat, create, 200, "TOPIC_NOT_FOUND"},
-		"channel":           {deleteChannel, store.RepairFormat, create, 200, `"channels":[]`},
-		"tombstone":         {tombstone, store.RepairFormat, create, 200, `"producers":[]`},
-		"recreated topic":   {deleteTopic, store.RepairFormat, recreate, 200, `"channels":["c"]`},
-		"recreated channel": {deleteChannel, store.RepairFormat, recreate, 200, `"channels":["c"]`},
-		"during an upgrade": {deleteTopic, store.ConditionFormat, create, 409, `"channels":["c"]`},
+		"topic":             {deleteTopic, create, "TOPIC_NOT_FOUND"},
+		"channel":           {deleteChannel, create, `"channels":[]`},
+		"tombstone":         {tombstone, create, `"producers":[]`},
+		"recreated topic":   {deleteTopic, recreate, `"channels":["c"]`},
+		"recreated channel": {deleteChannel, recreate, `"channels":["c"]`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := serveOne(t, func(c *httpapi.Config) {
 				n := &contendedNode{fakeNode: c.Cluster.(*fakeNode), interfere: tt.interfere}
-				n.cluster.propose(n.id, registry.RaiseFormat{Format: tt.format})
 				n.producer(1, nsqd("n1"), [2]string{"t", "c"})
 				c.Cluster = n
 			})
-			if a := p.do(tt.request); a.status != tt.status {
+			if a := p.do(tt.request); a.status != 200 {
 				t.Errorf("%s: %d %s", tt.request, a.status, a.body)
 			}
 			if a := p.do("GET /lookup?topic=t"); !contains(a.body, tt.lookup) {
@@ -332,10 +326,6 @@ func TestHalfClosedClientIsRefused(t *testing.T) {
 func TestRestoreIsRecordedWithItsOperator(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	if a := p.do("POST /v1/snapshot/restored"); a.status != 409 || !contains(a.body, `"message":"OLD_PEERS"`) {
-		t.Errorf("in the first format: %d %s", a.status, a.body)
-	}
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat})
 	wantDone(t, p, "POST /v1/snapshot/restored")
 	var history api.History
 	p.get(t, "/v1/history?people", &history)
@@ -359,7 +349,6 @@ func (n unsureNode) Propose(_ context.Context, commands ...registry.Command) ([]
 func serveUnsure(t *testing.T) (*peer, <-chan []registry.Command) {
 	t.Helper()
 	n := unsureNode{failFastNode{newFakeCluster(t, "a").peers[0]}, make(chan []registry.Command, 100)}
-	raiseFormat(n.fakeNode)
 	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
 	return serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n }), n.proposals
 }
@@ -369,7 +358,7 @@ func TestWriteWithoutAResultFailsAndIsProposedOnce(t *testing.T) {
 	t.Parallel()
 	p, proposals := serveUnsure(t)
 	name := registry.Name{Topic: "t", Channel: "c"}
-	guarded := func(c registry.Command) registry.Command { return registry.UnlessChanged{Command: c, After: 2} }
+	guarded := func(c registry.Command) registry.Command { return registry.UnlessChanged{Command: c, After: 1} }
 	for _, test := range []struct {
 		request, body string
 		want          registry.Command
@@ -379,7 +368,7 @@ func TestWriteWithoutAResultFailsAndIsProposedOnce(t *testing.T) {
 		{"POST /channel/create?topic=t&channel=c", "", registry.RequireChannel(name)},
 		{
 			"POST /channel/create?topic=t&channel=c&required=false", "",
-			registry.UnlessDeleted{Command: registry.CreateChannel(name), After: 2},
+			registry.UnlessDeleted{Command: registry.CreateChannel(name), After: 1},
 		},
 		{"POST /topic/delete?topic=t", "", guarded(registry.DeleteTopic{Topic: "t"})},
 		{"POST /channel/delete?topic=t&channel=c", "", guarded(registry.DeleteChannel(name))},
@@ -447,7 +436,6 @@ func serveContended(t *testing.T, other registry.Command) *peer {
 		}
 		return []registry.Command{registry.DeleteTopic{Topic: "unrelated"}}
 	}
-	raiseFormat(n.fakeNode)
 	n.cluster.propose(n.id, registry.CreateChannel{Topic: "t", Channel: "c"})
 	return serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
 }
@@ -488,7 +476,6 @@ func TestWriteAtALaggingPeerSeesEarlierWrites(t *testing.T) {
 	c := newFakeCluster(t, "a", "b")
 	leader, follower := c.peers[0], c.peers[1]
 	p := serve(t, follower, func(cfg *httpapi.Config) { cfg.Cluster, cfg.Registry.Topics = lazyNode{follower}, 1 })
-	raiseFormat(leader)
 
 	c.setPaused(follower, true)
 	c.propose(leader.id, registry.CreateTopic{Topic: "t"})

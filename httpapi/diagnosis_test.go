@@ -204,7 +204,6 @@ func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 		p.producer(uint64(i+1), info)
 	}
 	p.producer(13, nsqd("secret5"))
-	p.cluster.propose("", registry.RaiseFormat{Format: 2, Release: "0.2.0"})
 	p.cluster.propose(p.id, registry.SetDrain{Producer: nsqd("secret5").ID(), On: true})
 	for _, path := range []string{"/v1/status", "/v1/check"} {
 		if a := p.do("GET " + path); a.status != 200 || contains(a.body, "secret") || contains(a.body, "127.0.0.2") {

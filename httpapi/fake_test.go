@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -90,9 +89,12 @@ func (c *fakeCluster) propose(origin registry.NodeID, commands ...registry.Comma
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.number++
-	format, _ := c.peers[0].fsm.Format()
+	proposed := len(commands)
+	if len(c.log) == 0 { // A peer serves only once the format has risen.
+		commands = append([]registry.Command{registry.RaiseFormat{Format: fsm.NewestFormat}}, commands...)
+	}
 	data, err := fsm.EncodeBatch(fsm.Batch{
-		Format: format, Origin: origin, Epoch: 1, Number: c.number, At: c.at, Commands: commands,
+		Format: fsm.NewestFormat, Origin: origin, Epoch: 1, Number: c.number, At: c.at, Commands: commands,
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -104,7 +106,7 @@ func (c *fakeCluster) propose(origin registry.NodeID, commands ...registry.Comma
 			n.catchUpLocked()
 		}
 	}
-	return c.results[index].Results, index
+	return c.results[index].Results[len(commands)-proposed:], index
 }
 
 func (c *fakeCluster) logIsAtLeast(entries int) error {
@@ -217,10 +219,6 @@ func (n *fakeNode) Propose(ctx context.Context, commands ...registry.Command) ([
 	}
 	if len(commands) == 0 || len(commands) > cluster.MaxProposalCommands {
 		return nil, 0, fmt.Errorf("%d commands in one proposal", len(commands))
-	}
-	format, _ := n.cluster.peers[0].fsm.Format()
-	if slices.ContainsFunc(commands, func(c registry.Command) bool { return store.RequiredFormat(c) > format }) {
-		return nil, 0, cluster.ErrOldPeers
 	}
 	results, index := n.cluster.propose(n.id, commands...)
 	return results, index, nil

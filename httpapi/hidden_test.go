@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -180,7 +179,7 @@ func TestRoutesAgreeOnHiddenNSQDs(t *testing.T) {
 }
 
 const (
-	hidingIndex             = 3 // hidingIndex is the log index of hidingCase.commands.
+	hidingIndex             = 2 // hidingIndex is the log index of hidingCase.commands.
 	hidingTombstoneLifetime = time.Minute
 )
 
@@ -190,7 +189,6 @@ func serveHidingCase(t *testing.T, tt hidingCase, mode hidingMode) *peer {
 	t.Helper()
 	c, n := newFakeCluster(t, "a"), nsqd("n")
 	node := restartable{fakeNode: c.peers[0], unapplied: map[registry.Name]bool{}}
-	c.propose(node.id, registry.RaiseFormat{Format: fsm.NewestFormat})
 	node.producer(2, nsqd("other"), [2]string{"u"}) // A restarted peer serves no empty list.
 	var register registry.Command = registry.Register{Session: hidingSession, Producer: n.ID(), Topic: "t"}
 	if tt.repair {

@@ -6,13 +6,11 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 func TestHistoryIsSortedByLastChange(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.PastFormat, Release: "test"})
 	for _, command := range []registry.Command{
 		registry.CreateTopic{Topic: "a"}, registry.DeleteTopic{Topic: "a"}, registry.CreateTopic{Topic: "b"},
 	} {
@@ -34,7 +32,6 @@ func TestHistoryIsSortedByLastChange(t *testing.T) {
 func TestHistoryOfATopic(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RetirementFormat, Release: "test"})
 	p.producer(1, nsqd("has"), [2]string{"a", ""}, [2]string{"b", ""})
 	p.producer(2, nsqd("other"), [2]string{"c", ""})
 	p.do("POST /channel/create?topic=b&channel=x")
@@ -55,7 +52,6 @@ func TestHistoryOfATopic(t *testing.T) {
 func TestHistoryShowsThatADeletedNameIsBack(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
 	for _, change := range []string{"create?topic=a", "create?topic=b", "delete?topic=b", "create?topic=b"} {
 		wantDone(t, p, "POST /topic/"+change)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 const forgetBody = `{"leftovers":[{"topic":"t","nsqd":"n:4150"}],"listed_at":1}`
@@ -29,17 +28,6 @@ func (n *fakeNode) visit(seq uint64, host string, topics ...string) {
 	n.cluster.propose(n.id, registry.CloseSession{Session: session, Producer: nsqd(host).ID()})
 }
 
-func TestLeftoversNeedTheirFormat(t *testing.T) {
-	t.Parallel()
-	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
-	for _, a := range []answer{p.do("GET " + api.PathLeftovers), p.post(api.PathForget, forgetBody)} {
-		if a.status != http.StatusConflict || !strings.Contains(a.body, api.CodeOldPeers) {
-			t.Errorf("%d %s", a.status, a.body)
-		}
-	}
-}
-
 func TestForgetIsForAdmins(t *testing.T) {
 	t.Parallel()
 	if a := serveRemote(t).post(api.PathForget, forgetBody); a.status != http.StatusForbidden {
@@ -50,7 +38,6 @@ func TestForgetIsForAdmins(t *testing.T) {
 func TestForgetReportsALostQuorum(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
 	p.fail = cluster.ErrNoQuorum
 	a := p.post(api.PathForget, forgetBody)
 	if a.status != http.StatusServiceUnavailable || !strings.Contains(a.body, api.CodeNoQuorum) {
@@ -61,7 +48,6 @@ func TestForgetReportsALostQuorum(t *testing.T) {
 func TestBadLeftoverSelectionIsRejected(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
 	const one = `{"topic":"t","nsqd":"n:4150"}`
 	selection := func(list string) string { return `{"leftovers":[` + list + `],"listed_at":1}` }
 	for _, c := range []struct{ body, code string }{
@@ -85,7 +71,6 @@ func TestBadLeftoverSelectionIsRejected(t *testing.T) {
 func TestLeftoversAreListedAndForgotten(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
 	p.producer(1, nsqd("gone"), [2]string{"a1", "c"}, [2]string{"a1", "deleted"})
 	session, gone := registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}, nsqd("gone").ID()
 	_, index := p.cluster.propose(p.id,
@@ -130,7 +115,6 @@ func TestLeftoversAreListedAndForgotten(t *testing.T) {
 func TestLeftoverPageEndsWithinATopic(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.IdentityFormat, Release: "test"})
 	topics := make([]string, 200)
 	for i := range topics {
 		topics[i] = fmt.Sprint("t", i)

@@ -61,7 +61,6 @@ func TestOperationsRefusedByTheCluster(t *testing.T) {
 		cluster.ErrNotVoter:      "409 NOT_A_VOTER",
 		cluster.ErrPeerDown:      "409 PEER_DOWN",
 		cluster.ErrNoSuccessor:   "409 NO_SUCCESSOR",
-		cluster.ErrOldLeader:     "501 OLD_LEADER",
 		cluster.ErrNoQuorum:      "503 NO_QUORUM",
 	} {
 		n := newFakeCluster(t, "a").peers[0]

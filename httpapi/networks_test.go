@@ -29,8 +29,6 @@ func TestClientsGetTheAddressesOfTheirNetwork(t *testing.T) {
 	one := nsqd("one.inside")
 	p.producer(1, one, [2]string{"t"})
 	id := string(one.ID())
-	p.address(id, "network=outside&address=one.example.com", "OLD_PEERS")
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 
 	wants := func(path, want string) {
 		t.Helper()
@@ -92,7 +90,6 @@ func TestClientsGetTheAddressesOfTheirNetwork(t *testing.T) {
 func TestNetworkOutlivesItsLastAddress(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.ConditionFormat, Release: "test"})
 	p.producer(1, nsqd("announced"), [2]string{"t"})
 	p.address("*", "network=127.0.0.0/8&address=far", "")
 	for _, network := range []string{"outside", "127.0.0.1/32"} {
@@ -118,7 +115,6 @@ func TestNetworkOutlivesItsLastAddress(t *testing.T) {
 func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	for _, c := range [][3]string{
 		{"one", "network=outside&address=h", "is no nsqd"},
 		{"one:4150", "address=h", "is not the name of a network"},
@@ -147,7 +143,6 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 func TestAddressChangeWakesLongPolls(t *testing.T) {
 	t.Parallel()
 	p, waiting := waitingPeer(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	c := p.client(t)
 	const target = "/lookup?topic=t&wait=30s&index="
 	next := func(query, want string) {
@@ -161,23 +156,11 @@ func TestAddressChangeWakesLongPolls(t *testing.T) {
 	}
 	next("network=127.0.0.1&address=there", `"there"`)
 	next("network=127.0.0.1&remove", `"one"`)
-
-	// In this old format, a network ends with its last address, and a long poll that names it fails.
-	p.address("*", "network=outside&address=there", "")
-	index := p.do("GET /lookup?topic=t&network=outside").header.Get("X-Lookupd-Index")
-	c.ask(target + index + "&network=outside")
-	testutil.Eventually(t, waiting(1))
-	p.address("*", "network=outside&remove", "LAST_ADDRESS")
-	p.address("*", "network=outside&remove&force", "")
-	if status, body, _ := c.answer(); status != 400 || !strings.Contains(body, "UNKNOWN_NETWORK") {
-		t.Errorf("without the network: %d %s", status, body)
-	}
 }
 
 func TestHostnameChangeWakesLongPolls(t *testing.T) {
 	t.Parallel()
 	p, waiting := waitingPeer(t)
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	p.address("*", "network=127.0.0.1&address=*.example.com", "")
 	container := nsqd("10.0.0.5")
 	container.Hostname = "old"
@@ -197,7 +180,6 @@ func TestLaggingPeerTranslatesTombstoneAddress(t *testing.T) {
 	t.Parallel()
 	c := newFakeCluster(t, "a", "b")
 	a, b := serve(t, c.peers[0]), serve(t, c.peers[1])
-	a.cluster.propose(a.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	a.address("*", "network=127.0.0.1&address=*.example.com", "")
 	c.setPaused(c.peers[1], true)
 	a.producer(1, nsqd("one"), [2]string{"t"})
@@ -228,12 +210,11 @@ func TestNetworkAndResponseComeFromOneIndex(t *testing.T) {
 	t.Parallel()
 	late := &lateNode{}
 	p, _ := waitingPeer(t, func(c *httpapi.Config) { late.fakeNode, c.Cluster = c.Cluster.(*fakeNode), late })
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	set := func() {
 		p.cluster.propose(p.id, registry.SetAddress{NSQD: registry.AllNSQDs, Network: "127.0.0.1/32", Host: "there"})
 	}
 	late.before.Store(&set)
-	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "3" || !strings.Contains(a.body, "there") {
+	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "2" || !strings.Contains(a.body, "there") {
 		t.Errorf("at index %s: %s", a.header.Get("X-Lookupd-Index"), a.body)
 	}
 }
@@ -251,7 +232,6 @@ func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
 	})
 	outside := &peer{t: t, addr: address}
 	inside.producer(1, nsqd("announced"), [2]string{"t"})
-	inside.cluster.propose(inside.id, registry.RaiseFormat{Format: store.AddressFormat, Release: "test"})
 	want := func(p *peer, query, host string) {
 		t.Helper()
 		for _, path := range []string{"/lookup?topic=t&", "/nodes?", "/v1/nsqds?"} {
@@ -292,13 +272,12 @@ func TestOlderViewDoesNotUseNewerAddresses(t *testing.T) {
 	t.Parallel()
 	n := &overtakenView{fakeNode: newFakeCluster(t, "a").peers[0]}
 	p := serve(t, n.fakeNode, func(c *httpapi.Config) { c.Cluster = n })
-	raiseFormat(p.fakeNode)
 	p.producer(1, nsqd("one"), [2]string{"t"})
 	n.during.Store(new(func() {
 		p.cluster.propose(p.id, registry.SetAddress{NSQD: "one:4150", Network: "127.0.0.0/8", Host: "gateway"})
 		p.do("GET /nodes")
 	}))
-	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "2" || contains(a.body, "gateway") {
-		t.Errorf("got %s %v, want the address as of index 2", a.body, a.header)
+	if a := p.do("GET /lookup?topic=t"); a.header.Get("X-Lookupd-Index") != "1" || contains(a.body, "gateway") {
+		t.Errorf("got %s %v, want the address as of index 1", a.body, a.header)
 	}
 }

@@ -6,14 +6,12 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 // The test counts allocations, which do not depend on the load of the machine. It must not run in parallel with others.
 func TestPageCostDoesNotGrowWithTheRegistry(t *testing.T) {
 	measure := func(topics int, path string) float64 {
 		c := newFakeCluster(t, "a")
-		c.propose(c.peers[0].id, registry.RaiseFormat{Format: store.RetirementFormat})
 		var used [][2]string
 		var commands []registry.Command
 		for i := range topics / 2 {

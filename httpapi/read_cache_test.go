@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -138,7 +137,6 @@ func (p *peer) lookupAddress(topic string) *byte {
 func TestUnrelatedWritesKeepALookupCached(t *testing.T) {
 	t.Parallel()
 	p, other := serveOne(t), nsqd("other")
-	p.cluster.propose(p.id, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
 	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"})
 	p.producer(1, nsqd("n"), [2]string{"t", ""})
 	first, id := p.lookupAddress("t"), registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}

@@ -13,7 +13,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/fsm/fsmpb"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/registry"
@@ -40,10 +39,8 @@ func TestCachedResponsesEqualFreshOnes(t *testing.T) {
 		cachedA, cachedB := newHandler(a), newHandler(b)
 		for step := range steps {
 			origin := c.peers[random.IntN(2)].id
-			var command registry.Command = registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"}
-			if step > 0 {
-				inView(t, a, func(v *store.View) { command = randomCommand(random, v, origin) })
-			}
+			var command registry.Command
+			inView(t, a, func(v *store.View) { command = randomCommand(random, v, origin) })
 			if results, index := c.propose(origin, command); results[0] == registry.ResultChanged {
 				effective[commandKind(t, c.log[index-1].Data)] = true
 			}
@@ -63,7 +60,7 @@ func wantEveryKindOfCommand(t *testing.T, effective map[string]bool) {
 	t.Helper()
 	kinds := new(fsmpb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
-		if kind := string(kinds.Get(i).Name()); !effective[kind] && kind != "noop" {
+		if kind := string(kinds.Get(i).Name()); !effective[kind] && kind != "noop" && kind != "raise_format" {
 			t.Errorf("no command of kind %s has changed the registry: extend randomCommand", kind)
 		}
 	}

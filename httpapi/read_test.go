@@ -230,7 +230,6 @@ func TestCachedResponsesCarryTheirIndex(t *testing.T) {
 func TestEveryReadNeedsAQuorumOrIsMarkedStale(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t, failsFast)
-	raiseFormat(p.fakeNode)
 	p.loseQuorum(time.Minute)
 	for _, route := range routesByAccess["lookup"] {
 		request := requestFor(route) + "?topic=t"

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 )
 
 func (p *peer) get(t *testing.T, path string, into any) {
@@ -96,7 +95,6 @@ func TestTopicAndProducerDetailsAreComplete(t *testing.T) {
 func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 	t.Parallel()
 	p := serveOne(t)
-	p.cluster.propose("", registry.RaiseFormat{Format: store.RepairFormat, Release: "test"})
 	p.producer(1, nsqd("n1"), [2]string{"orders", "mail"})
 	p.producer(2, nsqd("n2"), [2]string{"orders"})
 	for query, want := range map[string]int{
@@ -107,12 +105,12 @@ func TestCreatedChannelIsMissingUnlessItIsNotRequired(t *testing.T) {
 			t.Errorf("%s: status %d, want %d", query, got.status, want)
 		}
 	}
-	p.do("POST /channel/create?topic=orders&channel=old", "User-Agent: lookupctl") // This is release 0.2.0.
+	p.do("POST /channel/create?topic=orders&channel=ctl", "User-Agent: "+api.UserAgent)
 	var topic api.TopicState
 	p.get(t, "/v1/topics/orders", &topic)
-	if !slices.Equal(topic.Channels, []string{"all", "local", "mail", "old", "too"}) ||
-		!slices.Equal(topic.MissingChannels["n1:4150"], []string{"all", "too"}) ||
-		!slices.Equal(topic.MissingChannels["n2:4150"], []string{"all", "mail", "too"}) {
+	if !slices.Equal(topic.Channels, []string{"all", "ctl", "local", "mail", "too"}) ||
+		!slices.Equal(topic.MissingChannels["n1:4150"], []string{"all", "ctl", "too"}) ||
+		!slices.Equal(topic.MissingChannels["n2:4150"], []string{"all", "ctl", "mail", "too"}) {
 		t.Errorf("got %+v", topic)
 	}
 }

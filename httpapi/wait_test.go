@@ -307,7 +307,6 @@ func TestLongPollsAreLimited(t *testing.T) {
 func TestNSQDs(t *testing.T) {
 	t.Parallel()
 	p, waiting := waitingPeer(t)
-	p.cluster.propose("", registry.RaiseFormat{Format: 2, Release: "0.2.0"})
 	zed := nsqd("zed")
 	zed.TopologyZone = "z"
 	p.producer(2, zed, [2]string{"t"})
@@ -356,14 +355,6 @@ func TestNSQDs(t *testing.T) {
 		registry.CloseSession{Session: registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}, Producer: nsqd("one").ID()})
 	if a := p.do("PUT /v1/nsqds/one:4150?drain=false"); a.status != 200 {
 		t.Errorf("of one that is gone: %d %s", a.status, a.body)
-	}
-}
-
-func TestDrainNeedsNewPeers(t *testing.T) {
-	t.Parallel()
-	p, _ := waitingPeer(t)
-	if a := p.do("PUT /v1/nsqds/one:4150?drain=true"); a.status != 409 || !strings.Contains(a.body, "OLD_PEERS") {
-		t.Errorf("%d %s", a.status, a.body)
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
@@ -62,10 +61,8 @@ func checkWatches(t *testing.T, random *rand.Rand, outage string) map[string]boo
 	effective := map[string]bool{}
 	for step := range steps {
 		origin := c.peers[random.IntN(2)].id
-		var command registry.Command = registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"}
-		if step > 0 {
-			inView(t, a, func(v *store.View) { command = randomCommand(random, v, origin) })
-		}
+		var command registry.Command
+		inView(t, a, func(v *store.View) { command = randomCommand(random, v, origin) })
 		if results, index := c.propose(origin, command); results[0] == registry.ResultChanged {
 			effective[commandKind(t, c.log[index-1].Data)] = true
 		}
@@ -85,10 +82,6 @@ func checkWatches(t *testing.T, random *rand.Rand, outage string) map[string]boo
 		}
 	}
 	return effective
-}
-
-func raiseFormat(n *fakeNode) {
-	n.cluster.propose(n.id, registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
 }
 
 // failsFast makes a peer without a quorum refuse reads at once, as a real one does after a while.

@@ -112,7 +112,6 @@ func TestWatchSendsTheListAndThenOnlyChanges(t *testing.T) {
 	consumer.want("change", `{"updated":[{"address":"two:4150"}]}`)
 	publisher.want("change", `{"updated":[{"address":"two:4150","http_port":4151,"zone":"a"}]}`)
 
-	raiseFormat(p.fakeNode)
 	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"})
 	p.cluster.propose(p.id, registry.SetDrain{Producer: "one:4150", On: true})
 	publisher.want("change", `{"updated":[{"address":"one:4150","http_port":4151,"draining":true}]}`)
@@ -215,7 +214,6 @@ func TestWatchWithoutQuorumActsLikeALookup(t *testing.T) {
 func TestWatchEndsWhenItsClientMovesToAnotherNetwork(t *testing.T) {
 	t.Parallel()
 	p, _ := waitingPeer(t, noHeartbeats)
-	raiseFormat(p.fakeNode)
 	w := p.watch(t, "topic=t")
 	w.want("list", `{"nsqds":[{"address":"one:4150"}]}`)
 	p.cluster.propose(p.id, registry.SetAddress{NSQD: "one:4150", Network: "127.0.0.0/8", Host: "gateway"})

@@ -51,7 +51,7 @@ func TestLaterProcessEndsOnlyOneThatDoesNotRespond(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f, verifier := newFakeInFormat(t, store.IdentityFormat), &hosts{}
+				f, verifier := newFake(t), &hosts{}
 				m := startManager(t, session.Config{Cluster: f, Verifier: verifier})
 				first, second := producer("h"), producer("h")
 				first.Hostname, first.RemoteAddress = "h", "192.0.2.1:5000"

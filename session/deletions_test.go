@@ -182,51 +182,45 @@ func TestRegisterOfAnAbandonedConnectionDoesNotHideAnother(t *testing.T) {
 }
 
 func TestChannelOfAnNSQDThatLeftDuringAnOutageIsKept(t *testing.T) {
-	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFakeInFormat(t, format)
-			m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
-			f.set(false, false)
-			c := openSession(t, m, "h")
-			time.Sleep(time.Second)
-			accept(t, c, name{"t", "c"}, name{"t", "e#ephemeral"})
-			c.Close()
-			time.Sleep(time.Hour)
-			wantChannels(t, f, m, "c")
-			f.set(true, true)
-			time.Sleep(1100 * time.Millisecond)
-			f.look(func(v *store.View) {
-				if !v.Exists("t", "c") || len(v.Producers()) > 0 {
-					t.Errorf("format %d: channels %v, nsqds %v", format, v.Channels("t"), v.Producers())
-				}
-			})
-			f.commit(registry.DeleteChannel{Topic: "t", Channel: "c"})
-			time.Sleep(time.Minute)
-			wantChannels(t, f, m)
+	run(t, func(t *testing.T, f *fake) {
+		m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
+		f.set(false, false)
+		c := openSession(t, m, "h")
+		time.Sleep(time.Second)
+		accept(t, c, name{"t", "c"}, name{"t", "e#ephemeral"})
+		c.Close()
+		time.Sleep(time.Hour)
+		wantChannels(t, f, m, "c")
+		f.set(true, true)
+		time.Sleep(1100 * time.Millisecond)
+		f.look(func(v *store.View) {
+			if !v.Exists("t", "c") || len(v.Producers()) > 0 {
+				t.Errorf("channels %v, nsqds %v", v.Channels("t"), v.Producers())
+			}
 		})
-	}
+		f.commit(registry.DeleteChannel{Topic: "t", Channel: "c"})
+		time.Sleep(time.Minute)
+		wantChannels(t, f, m)
+	})
 }
 
 // The leader has closed the session while this peer was cut off, and a channel was deleted meanwhile.
 func TestRestoreWaitsForASignOfLifeAndCreatesNoDurableName(t *testing.T) {
-	for _, format := range []int{store.RetirementFormat, store.SessionFormat} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFakeInFormat(t, format)
-			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
-			accept(t, c, name{"t", "deleted"}, name{"t", "e#ephemeral"}, name{"u", "e#ephemeral"})
-			time.Sleep(5 * time.Second)
-			closeIt(f, c.Producer())
-			f.commit(registry.DeleteChannel{Topic: "t", Channel: "deleted"}, registry.DeleteTopic{Topic: "u"},
-				registry.OpenSession{
-					Session:  registry.SessionID{Node: other, Epoch: 1, Seq: 1},
-					Producer: producer("h"),
-				})
-			time.Sleep(time.Minute)
-			wantHeld(t, f, c.Producer())
-			pingFor(c, time.Minute)
-			wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "e#ephemeral"})
-		})
-	}
+	run(t, func(t *testing.T, f *fake) {
+		c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
+		accept(t, c, name{"t", "deleted"}, name{"t", "e#ephemeral"}, name{"u", "e#ephemeral"})
+		time.Sleep(5 * time.Second)
+		closeIt(f, c.Producer())
+		f.commit(registry.DeleteChannel{Topic: "t", Channel: "deleted"}, registry.DeleteTopic{Topic: "u"},
+			registry.OpenSession{
+				Session:  registry.SessionID{Node: other, Epoch: 1, Seq: 1},
+				Producer: producer("h"),
+			})
+		time.Sleep(time.Minute)
+		wantHeld(t, f, c.Producer())
+		pingFor(c, time.Minute)
+		wantHeld(t, f, c.Producer(), name{"t", ""}, name{"t", "e#ephemeral"})
+	})
 }
 
 // The peer decides to restore the session, but cannot propose that until nsqd has moved to another peer.
@@ -305,7 +299,7 @@ func TestCommittedNameIsNotCreatedAgain(t *testing.T) {
 func TestWithdrawalDoesNotRepeatACommittedRegister(t *testing.T) {
 	for withdrawn, held := range map[name][]name{{"t", "c"}: {{"t", ""}}, {"e#ephemeral", ""}: nil} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFakeInFormat(t, store.RepairFormat)
+			f := newFake(t)
 			c := openSession(t, startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}}), "h")
 			time.Sleep(10 * time.Second)
 			f.be(func() { f.slow, f.lagging = true, true })

@@ -54,7 +54,7 @@ func apply(t testing.TB, state *fsm.FSM, index uint64, commands []registry.Comma
 // formatIndex is the index of the entry that raises the format. The entries of fake.log follow it.
 const formatIndex = 1
 
-func newState(t testing.TB, format int) *fsm.FSM {
+func newState(t testing.TB) *fsm.FSM {
 	t.Helper()
 	state, err := fsm.New(fsm.Config{Dir: t.TempDir(), OnFatal: func(err error) { t.Errorf("apply: %v", err) }})
 	if err != nil {
@@ -65,7 +65,7 @@ func newState(t testing.TB, format int) *fsm.FSM {
 			t.Errorf("close state: %v", err)
 		}
 	})
-	apply(t, state, formatIndex, []registry.Command{registry.RaiseFormat{Format: format, Release: "test"}})
+	apply(t, state, formatIndex, []registry.Command{registry.RaiseFormat{Format: fsm.NewestFormat}})
 	return state
 }
 
@@ -95,13 +95,8 @@ var _ session.Cluster = (*fake)(nil)
 
 func newFake(t testing.TB) *fake {
 	t.Helper()
-	return newFakeInFormat(t, store.SessionFormat)
-}
-
-func newFakeInFormat(t testing.TB, format int) *fake {
-	t.Helper()
 	return &fake{
-		t: t, leader: true, quorum: true, truth: newState(t, format), local: newState(t, format),
+		t: t, leader: true, quorum: true, truth: newState(t), local: newState(t),
 		healed: make(chan struct{}),
 	}
 }

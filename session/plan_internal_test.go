@@ -12,7 +12,7 @@ import (
 
 // Each case is a queued change, and what the registry adds to it.
 func TestWhatTheRegistrySaysAboutAChange(t *testing.T) {
-	type setting struct{ diskLow, elsewhere, oldFormat bool }
+	type setting struct{ diskLow, elsewhere bool }
 	each(t, map[setting]map[string]string{
 		{}: {
 			"held": "held", "t/c": "unheld", "new": "", "gone @3": "deleted", "gone @4": "",
@@ -29,11 +29,7 @@ func TestWhatTheRegistrySaysAboutAChange(t *testing.T) {
 			"new#/c": "", "new restored": "obsolete",
 		},
 		{elsewhere: true}: {"t unconfirmed": "unheld postponed", "held unconfirmed": "held", "t": "unheld"},
-		{oldFormat: true}: {"t/c unregistered": "unheld"},
 	}, func(r *rig, in setting, cases map[string]string) {
-		if in.oldFormat {
-			r.createState(store.RepairFormat - 1)
-		}
 		r.hold("held/c")
 		r.operate("t/c e# t/gone t/gone#")
 		r.operate("-gone -gone# -t/gone -t/gone#") // This is entry 4.
@@ -45,16 +41,15 @@ func TestWhatTheRegistrySaysAboutAChange(t *testing.T) {
 				n := stateOf(text)
 				got := r.s.readNames(v, &batch{changes: map[registry.Name]change{n.Name: n.change}}, false, in.diskLow)
 				r.want(text, got.names[0], stateOf(text+" "+adds))
-				r.want("opt-outs", got.recordsOptOuts, !in.oldFormat)
 			}
 		})
 	})
 }
 
 // decide returns a name with its action.
-func (r *rig) decide(b *batch, n plannedName, recordsOptOuts bool) plannedName {
+func (r *rig) decide(b *batch, n plannedName) plannedName {
 	names := []plannedName{n}
-	r.s.decideLocked(b, reading{names: names, recordsOptOuts: recordsOptOuts}, false)
+	r.s.decideLocked(b, reading{names: names}, false)
 	return names[0]
 }
 
@@ -62,10 +57,7 @@ func emptyBatch() *batch { return &batch{changes: map[registry.Name]change{}} }
 
 // The connection declares t/c. Each case is what the registry says about a name, and what the decision adds to it.
 func TestActionForAName(t *testing.T) {
-	type setting struct {
-		newNames  int // newNames is the limit on new names.
-		oldFormat bool
-	}
+	type setting struct{ newNames int } // newNames is the limit on new names.
 	each(t, map[setting]map[string]string{
 		{newNames: 100}: {
 			"t": "register charged", "t unheld": "register", "u": "", "t obsolete": "", "t postponed": "",
@@ -80,12 +72,11 @@ func TestActionForAName(t *testing.T) {
 			"t": "defer full", "t charged": "register", "t/d transient": "verifyGone",
 			"t/d transient unheld": "report", "t/d transient charged": "report",
 		},
-		{newNames: 100, oldFormat: true}: {"t/d transient": "verifyGone"},
 	}, func(r *rig, in setting, cases map[string]string) {
 		r.declare(r.c, "t/c")
 		r.limit(func(l *Limits) { l.NewNames = in.newNames })
 		for text, adds := range cases {
-			r.want(text, r.decide(emptyBatch(), stateOf(text), !in.oldFormat), stateOf(text+" "+adds))
+			r.want(text, r.decide(emptyBatch(), stateOf(text)), stateOf(text+" "+adds))
 		}
 	})
 }
@@ -105,14 +96,11 @@ func TestOnlyAnEarlierConnectionThatDoesNotWaitBequeathsItsUnregister(t *testing
 			for _, from := range []*Connection{nil, waiting, newest} {
 				n.from = from
 				r.want(fmt.Sprint(text, " from ", slices.Index(r.s.connections, from)),
-					r.decide(b, n, true).action, tt.usual)
+					r.decide(b, n).action, tt.usual)
 			}
 			n.from = r.c
-			r.want(text+" from an earlier connection", r.decide(b, n, true).action, tt.inherited)
+			r.want(text+" from an earlier connection", r.decide(b, n).action, tt.inherited)
 		}
-		n := stateOf("t/c unregistered held")
-		n.from = r.c
-		r.want("old format", r.decide(b, n, false).action, doUnregister)
 	})
 }
 
@@ -163,7 +151,7 @@ func TestCommandsForNames(t *testing.T) {
 	} {
 		withRig(t, func(r *rig) {
 			earlier, newest := r.c, r.connect(theNSQD)
-			all := reading{recordsOptOuts: true}
+			var all reading
 			list, sweep := strings.CutPrefix(names, "sweep: ")
 			for text := range strings.SplitSeq(list, ", ") {
 				n := stateOf(strings.NewReplacer(" declared", "", " inherited", "").Replace(text))

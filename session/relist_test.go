@@ -24,7 +24,7 @@ type relistScene struct {
 func runRelist(t *testing.T, fn func(relistScene)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := relistScene{t: t, f: newFakeInFormat(t, store.RepairFormat)}
+		s := relistScene{t: t, f: newFake(t)}
 		s.m = startManager(t, session.Config{Cluster: s.f, Verifier: &httpPort{}})
 		s.c = openSession(t, s.m, "h")
 		time.Sleep(500 * time.Millisecond) // From here on, nothing happens at the same instant as a check.

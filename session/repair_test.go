@@ -106,7 +106,7 @@ func TestChannelDeletedBeforeItsCommitIsAnOptOut(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakeInFormat(t, store.RepairFormat)
+				f := newFake(t)
 				c := openSession(t, startManager(t, session.Config{Cluster: f, WaitForCommit: session.WaitNever}), "h")
 				time.Sleep(time.Second)
 				accept(t, c, name{"t", "c"})
@@ -136,7 +136,7 @@ func TestUnregisterOfAnEarlierConnectionIsNoOptOut(t *testing.T) {
 	for what, delay := range map[string]time.Duration{"queued": 0, "committed": time.Second} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakeInFormat(t, store.RepairFormat)
+				f := newFake(t)
 				m := startManager(t, session.Config{Cluster: f, WaitForCommit: session.WaitNever})
 				old := openSession(t, m, "h")
 				time.Sleep(time.Second)
@@ -160,7 +160,7 @@ func TestUnregisterOfAnEarlierConnectionIsNoOptOut(t *testing.T) {
 
 func TestWaitingClientOptsOutOnAnEarlierConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakeInFormat(t, store.RepairFormat)
+		f := newFake(t)
 		m := startManager(t, session.Config{Cluster: f})
 		old := openSession(t, m, "h")
 		openSession(t, m, "h")

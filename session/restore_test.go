@@ -113,7 +113,7 @@ func TestShortLivedEphemeralTopicIsNotKept(t *testing.T) {
 	for what, order := range map[string][]string{"topic first": {"", "c"}, "channel first": {"c", ""}} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakeInFormat(t, store.RepairFormat)
+				f := newFake(t)
 				m := startManager(t, session.Config{Cluster: f, Verifier: &httpPort{}})
 				c := openSession(t, m, "h")
 				time.Sleep(5 * time.Second)
@@ -142,7 +142,7 @@ func TestShortLivedEphemeralTopicIsNotKept(t *testing.T) {
 func TestUnregisterOfAnEarlierProcessDeletesNoEphemeralTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const topic = "e#ephemeral"
-		f, port := newFakeInFormat(t, store.RepairFormat), &httpPort{}
+		f, port := newFake(t), &httpPort{}
 		m := startManager(t, session.Config{Cluster: f, Verifier: port})
 		c := openSession(t, m, "h")
 		accept(t, c, name{topic, "c"})

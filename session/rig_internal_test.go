@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -120,7 +121,7 @@ func (r *rig) queue(name string, ch change) {
 // apply commits an entry, and returns its index. Entry 1 is made before it, and opens the session.
 func (r *rig) apply(change func(*store.Change)) (index uint64) {
 	if r.state == nil {
-		r.createState(store.RepairFormat)
+		r.createState()
 	}
 	err := r.state.Update(func(c *store.Change) error {
 		index, _ = c.Applied()
@@ -136,13 +137,13 @@ func (r *rig) apply(change func(*store.Change)) (index uint64) {
 	return index
 }
 
-func (r *rig) createState(format int) {
+func (r *rig) createState() {
 	var err error
 	if r.state, err = store.CreateState(filepath.Join(r.TempDir(), "state.db")); err != nil {
 		r.Fatal(err)
 	}
 	r.Cleanup(func() { _ = r.state.Close() })
-	r.apply(func(c *store.Change) { c.RaiseFormat(format, "test"); c.OpenSession(ownID, theNSQD) })
+	r.apply(func(c *store.Change) { c.RaiseFormat(fsm.NewestFormat, "test"); c.OpenSession(ownID, theNSQD) })
 }
 
 // hold makes this peer hold names for the nsqd.

@@ -243,11 +243,7 @@ func TestWithdrawnBeforeItWasSent(t *testing.T) {
 		synctest.Wait() // what was on its way into the queue is out of it again
 		f.set(true, true)
 		wantHeld(t, f, s.Producer(), name{"w", ""})
-		for _, c := range f.committed() {
-			if r, ok := c.(registry.Register); ok && (r.Topic != "w" || r.Channel != "") {
-				t.Errorf("withdrawn, but committed: %+v", r)
-			}
-		}
+		wantLog(t, f, "open/1, +w, +w c, -w c") // The registry must learn that the channel was deleted on this nsqd.
 	})
 }
 
@@ -267,7 +263,7 @@ func TestCoalesced(t *testing.T) {
 		}
 		f.set(true, true)
 		wantHeld(t, f, s.Producer(), name{"first", ""}, name{"t", ""})
-		wantLog(t, f, "open/1, +first, +t")
+		wantLog(t, f, "open/1, +first, +t, +t d, -t d")
 	})
 }
 

@@ -235,20 +235,17 @@ func TestWhichChannelsARepairShouldCreate(t *testing.T) {
 	bare, own := register(nodeA, 1, "p1", "t", ""), register(nodeA, 1, "p1", "t", "own")
 	required := register(nodeA, 1, "p1", "t", "required")
 	for name, tt := range map[string]struct {
-		format  int
 		ops     []op
 		filling bool
 		want    string
 	}{
-		"first channels":            {store.RepairFormat, []op{bare}, true, "[c required]"},
-		"further channels":          {store.RepairFormat, []op{bare}, false, "[required]"},
-		"no longer bare":            {store.RepairFormat, []op{own}, true, "[required]"},
-		"just deleted on the nsqd":  {store.RepairFormat, []op{required}, true, "[]"},
-		"older format":              {store.ConditionFormat, []op{bare}, true, "[c required]"},
-		"older format, not filling": {store.ConditionFormat, []op{bare}, false, "[]"},
+		"first channels":           {[]op{bare}, true, "[c required]"},
+		"further channels":         {[]op{bare}, false, "[required]"},
+		"no longer bare":           {[]op{own}, true, "[required]"},
+		"just deleted on the nsqd": {[]op{required}, true, "[]"},
 	} {
 		w := newWorld(t)
-		w.must(raiseTo(tt.format), createChannel("t", "c"), createChannel("t", "e#ephemeral"),
+		w.must(raiseTo(store.RepairFormat), createChannel("t", "c"), createChannel("t", "e#ephemeral"),
 			requireChannel("t", "required"), open(nodeA, 1, "p1"))
 		w.must(tt.ops...)
 		expect(t, name, query(w, func(v *store.View) []string {

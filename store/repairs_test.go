@@ -40,7 +40,7 @@ func (w *world) repairState() string {
 	w.view(func(v *store.View) error {
 		topic, _ := v.Topic("t")
 		add(len(topic.Producers) > 0, "listed")
-		for _, g := range v.ChannelGaps(math.MaxInt64, 10) {
+		for _, g := range slices.Concat(v.ChannelGaps(math.MaxInt64, 10), v.LegacyGaps()) {
 			add(!g.Repairing, "gap")
 			add(g.Repairing, "exposed")
 			add(g.Failure != "", g.Failure)
@@ -150,20 +150,18 @@ func TestOlderFormatsRecordNoGap(t *testing.T) {
 }
 
 func TestChannelGapsAreLimitedByAgeAndNumber(t *testing.T) {
-	for _, format := range []int{store.SessionFormat, store.RepairFormat} {
-		w := newWorld(t)
-		w.must(raiseTo(format), createChannel("t", "c"), open(nodeA, 1, "hidden"),
-			registerAndRepair(nodeA, 1, "hidden", "t"))
-		var all []registry.ChannelGap
-		for _, host := range []string{"p2", "p3", "p4", "p1"} {
-			w.at += minute
-			w.must(open(nodeA, 1, host), register(nodeA, 1, host, "t", ""))
-			all = append(all, registry.ChannelGap{Topic: "t", NSQD: id(host), At: w.at})
-		}
-		for limit := 1; limit <= 4; limit++ {
-			got := query(w, func(v *store.View) []registry.ChannelGap { return v.ChannelGaps(w.at, limit) })
-			expect(t, fmt.Sprintf("format %d, limit %d", format, limit), got, all[:min(limit, 3)])
-		}
+	w := newWorld(t)
+	w.must(raiseTo(store.RepairFormat), createChannel("t", "c"), open(nodeA, 1, "hidden"),
+		registerAndRepair(nodeA, 1, "hidden", "t"))
+	var all []registry.ChannelGap
+	for _, host := range []string{"p2", "p3", "p4", "p1"} {
+		w.at += minute
+		w.must(open(nodeA, 1, host), register(nodeA, 1, host, "t", ""))
+		all = append(all, registry.ChannelGap{Topic: "t", NSQD: id(host), At: w.at})
+	}
+	for limit := 1; limit <= 4; limit++ {
+		got := query(w, func(v *store.View) []registry.ChannelGap { return v.ChannelGaps(w.at, limit) })
+		expect(t, fmt.Sprint("limit ", limit), got, all[:min(limit, 3)])
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing/iotest"
 
 	"github.com/cespare/xxhash/v2"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -245,29 +246,6 @@ func TestSnapshotRowsHaveASizeLimit(t *testing.T) {
 			t.Errorf("a key of %d and a value of %d bytes: got %v, want %v", tt.key, tt.value, err, tt.want)
 		}
 	}
-}
-
-func TestSnapshotCanBeLabelledWithAnotherFormat(t *testing.T) {
-	w := offering(t)
-	w.must(raiseTo(store.RepairFormat))
-	snapshot, err := w.state.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	snapshot.SetFormat(2)
-	var b bytes.Buffer
-	_, err = snapshot.WriteTo(&b)
-	if err := errors.Join(err, snapshot.Close(), snapshot.Close()); err != nil {
-		t.Fatal(err)
-	}
-	restored, err := read(t, b.Bytes())
-	if err != nil {
-		t.Fatal(err)
-	}
-	format := func(v *store.View) string { return fmt.Sprintln(v.Format()) }
-	expect(t, "format of the copy", query(&world{t: t, state: restored}, format), "2 test\n")
-	expect(t, "format of the state", query(w, format), "7 test\n")
-	compareSets(t, "rows", rows(t, restored), rows(t, w.state))
 }
 
 // A failing disk is no damage of the data, so the next start may succeed.

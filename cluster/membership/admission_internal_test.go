@@ -64,9 +64,10 @@ func TestPeerWithAnotherClusterNameIsNotAdmitted(t *testing.T) {
 	t.Parallel()
 	for _, cluster := range []string{"", "theirs"} {
 		for name, want := range map[string]bool{"prod": true, "test": false} {
-			g := quietGossip(Member{ID: "a-00000001", NameHash: HashClusterName("prod")})
+			g := quietGossip(Member{ID: "a-00000001", LowerNameHash: HashClusterName("prod")})
 			g.candidates["theirs"] = &candidate{inJoin: true}
-			err := g.NotifyAlive(nodeOf(Member{ID: "b-00000002", ClusterID: cluster, NameHash: HashClusterName(name)}))
+			other := Member{ID: "b-00000002", ClusterID: cluster, LowerNameHash: HashClusterName(name)}
+			err := g.NotifyAlive(nodeOf(other))
 			if (err == nil) != want {
 				t.Errorf("a peer with the cluster ID %q and the name %s: %v", cluster, name, err)
 			}

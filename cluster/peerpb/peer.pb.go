@@ -10,11 +10,12 @@
 package peerpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -597,17 +598,16 @@ type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// poll_term, if set, asks whether the peer supports replacing the leader of
 	// that term. The response then needs only supports_election and the end of the
-	// log. This is not a message of its own because older peers log unknown ones.
+	// log.
 	PollTerm uint64 `protobuf:"varint,1,opt,name=poll_term,json=pollTerm,proto3" json:"poll_term,omitempty"`
 	// clients_query, if set, is a clients.Query as JSON. The response then needs
-	// only clients. Older peers ignore it, and respond with their status.
+	// only clients.
 	ClientsQuery []byte `protobuf:"bytes,8,opt,name=clients_query,json=clientsQuery,proto3" json:"clients_query,omitempty"`
 	// pending_topic and pending_channel, if set, ask whether a REGISTER of that
-	// channel is queued. The response then needs only has_pending_channel. Older
-	// peers ignore them, and respond with their status.
+	// channel is queued. The response then needs only has_pending_channel.
 	PendingTopic   string `protobuf:"bytes,9,opt,name=pending_topic,json=pendingTopic,proto3" json:"pending_topic,omitempty"`
 	PendingChannel string `protobuf:"bytes,10,opt,name=pending_channel,json=pendingChannel,proto3" json:"pending_channel,omitempty"`
-	// brief, if set, says that the response needs no about. Older peers ignore it.
+	// brief, if set, says that the response needs no about.
 	Brief         bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

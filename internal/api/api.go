@@ -1,7 +1,7 @@
 // Package api defines lookupd's HTTP API: its paths, headers, error codes and JSON documents. The server and lookupctl
 // both use it, so a client does not have to import the server.
 //
-// Released programs depend on these definitions. Fields and constants may be added, but never renamed or removed.
+// Users' programs and the peers of other releases depend on the JSON names and values, but not on the Go names.
 // Fields named Sentence, What, Impact and Next are for people to read, and programs must not parse them.
 // The comment of each JSON field is published in docs/schema, so it refers to other fields by their JSON names.
 package api

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/repair"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -88,7 +89,7 @@ func (c *earlyConfirmer) run(ctx context.Context) {
 			c.scan(ctx, v)
 			return nil
 		})
-		sleep(ctx, min(max(4*time.Since(start), minScanInterval), maxScanInterval))
+		periodic.Sleep(ctx, min(max(4*time.Since(start), minScanInterval), maxScanInterval))
 		_ = c.cfg.Cluster.WaitApplied(ctx, index+1) // It fails only at the end of the term.
 	}
 }
@@ -117,7 +118,7 @@ func (c *earlyConfirmer) scan(ctx context.Context, v *store.View) {
 
 // confirm commits the deletions that a running nsqd bears out.
 func (c *earlyConfirmer) confirm(ctx context.Context, nsqd registry.ProducerInfo, deletions []unconfirmed) {
-	sleep(ctx, readDelay)
+	periodic.Sleep(ctx, readDelay)
 	target, err := c.locate(ctx, nsqd)
 	if err != nil {
 		return
@@ -163,11 +164,4 @@ func (c *earlyConfirmer) isDeleted(ctx context.Context, nsqd nsqapi.Target, name
 	}
 	_, hasChannel := topic.Channel(name.Channel)
 	return hasTopic && !hasChannel, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

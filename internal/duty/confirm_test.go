@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/repair"
@@ -65,7 +64,7 @@ func TestWhenADeletedChannelIsConfirmed(t *testing.T) {
 		"unreadable":        {&readableNSQD{unreadable: true}, 2, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, fsm.NewestFormat, func(p *peer) {
+			run(t, func(p *peer) {
 				p.cfg.NSQDs = tt.nsqd
 				p.unregisterChannels(p.connect(nsqd), "orders")
 				p.lead()
@@ -88,7 +87,7 @@ func TestWhenADeletedChannelIsConfirmed(t *testing.T) {
 }
 
 func TestConfirmationOfAChannelIsRetried(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		p.cfg.NSQDs = &readableNSQD{}
 		p.lead()
 		p.failsCommits.Store(true)
@@ -115,7 +114,7 @@ func TestUnregisteredEphemeralTopicGoesAtOnceOnlyIfItsNSQDLacksIt(t *testing.T) 
 		"restarted":     {&readableNSQD{lacksTopic: true, restarted: true}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, fsm.NewestFormat, func(p *peer) {
+			run(t, func(p *peer) {
 				p.cfg.NSQDs = tt.nsqd
 				p.lead()
 				register := p.connect(nsqd)

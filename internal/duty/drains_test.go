@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
@@ -92,7 +91,7 @@ func TestNSQDIsHiddenOnlyWhileEmpty(t *testing.T) {
 		"reachable in the interim": {probes: "euuuuuuuueuuuuuuuu", want: "HHHHHHHHHHHHHHHHHH"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, fsm.NewestFormat, func(p *peer) {
+			run(t, func(p *peer) {
 				p.cfg.LastPing = tt.lastPing
 				d := p.drain()
 				if tt.suspended {
@@ -125,7 +124,7 @@ func TestFirstProbeDoesNotListADrainedNSQD(t *testing.T) {
 		}, "HL"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run(t, fsm.NewestFormat, func(p *peer) {
+			run(t, func(p *peer) {
 				d := p.drain()
 				d.expect("e", "H")
 				tt.event(d)
@@ -137,7 +136,7 @@ func TestFirstProbeDoesNotListADrainedNSQD(t *testing.T) {
 
 // A leader must not count the time in which it did not probe as time in which the nsqd was unreachable.
 func TestUnreachableTimeRestartsWithATerm(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		d := p.drain()
 		d.expect("euu", "HHH")
 		p.follows.Store(true)
@@ -150,7 +149,7 @@ func TestUnreachableTimeRestartsWithATerm(t *testing.T) {
 func TestDrainBelongsToTheFirstHost(t *testing.T) {
 	second := nsqd
 	second.Hostname = "second"
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		p.follows.Store(true)
 		d := p.drain()
 		d.expect("-", "L")
@@ -170,7 +169,7 @@ func TestDrainBelongsToTheFirstHost(t *testing.T) {
 }
 
 func TestDrainIsForgottenADayAfterTheNSQDHasLeft(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		d := p.drain()
 		d.expect("ee", "HH")
 		d.disconnect(d.registration)
@@ -181,17 +180,12 @@ func TestDrainIsForgottenADayAfterTheNSQDHasLeft(t *testing.T) {
 }
 
 func TestDrainWaitsUntilItCanBeCommitted(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
-		var upgraded atomic.Bool
-		p.cfg.CanFinishDrains = func(context.Context) bool { return upgraded.Load() }
+	run(t, func(p *peer) {
 		d := p.drain()
 		d.expect("m", "L")
 		d.expectLog()
 		d.expect("pp", "LL")
 		d.expectLog("cannot tell whether a draining nsqd is empty")
-		d.expect("ee", "LL")
-		d.expectLog("until all peers have this release")
-		upgraded.Store(true)
 		p.unavailable.Store(true)
 		d.expect("-", "L")
 		p.unavailable.Store(false)
@@ -205,15 +199,8 @@ func TestDrainWaitsUntilItCanBeCommitted(t *testing.T) {
 }
 
 func TestLateProbeDoesNotOverrideAnOperator(t *testing.T) {
-	for _, tt := range []struct {
-		format         int
-		operator, want string
-	}{
-		{store.ConditionFormat - 1, "undrain", "."},
-		{fsm.NewestFormat, "undrain", "."},
-		{fsm.NewestFormat, "undrain drain", "L"},
-	} {
-		run(t, tt.format, func(p *peer) {
+	for _, tt := range []struct{ operator, want string }{{"undrain", "."}, {"undrain drain", "L"}} {
+		run(t, func(p *peer) {
 			d := p.drain()
 			d.expect("e", "H")
 			d.expectLog("nsqd is drained")

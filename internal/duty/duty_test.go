@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/duty"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -34,7 +33,7 @@ func TestTombstoneExpiresSoonAfterItsLifetime(t *testing.T) {
 		5 * time.Second:        100 * time.Millisecond,
 		45 * time.Second:       500 * time.Millisecond,
 	} {
-		run(t, fsm.NewestFormat, func(p *peer) {
+		run(t, func(p *peer) {
 			p.cfg.TombstoneLifetime = lifetime
 			p.connect(nsqd)
 			p.tombstone("orders")
@@ -46,7 +45,7 @@ func TestTombstoneExpiresSoonAfterItsLifetime(t *testing.T) {
 }
 
 func TestTombstoneLifetimeRestarts(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		p.connect(nsqd)
 		p.tombstone("orders")
 		stop := p.lead()
@@ -61,7 +60,7 @@ func TestTombstoneLifetimeRestarts(t *testing.T) {
 }
 
 func TestExpiryIsRetriedAndSplitIntoProposals(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		const topics = 300
 		register := p.connect(nsqd)
 		var commands []registry.Command
@@ -82,7 +81,7 @@ func TestExpiryIsRetriedAndSplitIntoProposals(t *testing.T) {
 
 func TestDeletionIsConfirmedOnlyIfTheNSQDStaysConnected(t *testing.T) {
 	for connectedFor, wantLost := range map[time.Duration]int{10 * time.Second: 1, 10200 * time.Millisecond: 0} {
-		run(t, fsm.NewestFormat, func(p *peer) {
+		run(t, func(p *peer) {
 			register := p.connect(nsqd)
 			p.commit(registry.Unregister(register))
 			p.lead()
@@ -96,7 +95,7 @@ func TestDeletionIsConfirmedOnlyIfTheNSQDStaysConnected(t *testing.T) {
 }
 
 func TestIdleLeaderReadsTheRegistryOnlyHourly(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		p.disconnect(p.connect(nsqd))
 		p.lead()
 		time.Sleep(time.Minute)
@@ -109,7 +108,7 @@ func TestIdleLeaderReadsTheRegistryOnlyHourly(t *testing.T) {
 }
 
 func TestOnlyTopicsWithoutOtherLeftoversExpire(t *testing.T) {
-	run(t, fsm.NewestFormat, func(p *peer) {
+	run(t, func(p *peer) {
 		p.cfg.NSQDs = &readableNSQD{}
 		p.lead()
 		session := p.connect(nsqd)

@@ -33,12 +33,11 @@ type peer struct {
 
 	mu              sync.Mutex
 	index, sessions uint64
-	format          int
 	log             strings.Builder
 }
 
-// run calls test in virtual time, with a peer that has the given cluster format and has started no duty.
-func run(t *testing.T, format int, test func(*peer)) {
+// run calls test in virtual time, with a peer that has started no duty.
+func run(t *testing.T, test func(*peer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		state, err := fsm.New(fsm.Config{
@@ -49,13 +48,13 @@ func run(t *testing.T, format int, test func(*peer)) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = state.Close() })
-		p := &peer{FSM: state, t: t, format: format}
+		p := &peer{FSM: state, t: t}
 		p.cfg = duty.Config{
 			Cluster: p, Log: slog.New(slog.NewTextHandler(p, nil)), IsLeader: func() bool { return !p.follows.Load() },
-			CanFinishDrains: func(context.Context) bool { return true }, OnRepair: func(registry.RepairStep) {},
+			OnRepair:          func(registry.RepairStep) {},
 			TombstoneLifetime: 45 * time.Second, InactiveTimeout: 40 * time.Second,
 		}
-		p.commit(registry.RaiseFormat{Format: format, Release: "test"})
+		p.commit(registry.RaiseFormat{Format: fsm.NewestFormat, Release: "test"})
 		test(p)
 	})
 }
@@ -74,7 +73,7 @@ func (p *peer) commit(commands ...registry.Command) ([]registry.Result, uint64) 
 	defer p.mu.Unlock()
 	p.index++
 	data, err := fsm.EncodeBatch(fsm.Batch{
-		Format: p.format, Origin: node, Epoch: 1, Number: p.index, At: time.Now().UnixMilli(), Commands: commands,
+		Format: fsm.NewestFormat, Origin: node, Epoch: 1, Number: p.index, At: time.Now().UnixMilli(), Commands: commands,
 	})
 	if err != nil {
 		p.t.Error(err)

@@ -20,3 +20,12 @@ func Run(ctx context.Context, interval time.Duration, task func(context.Context)
 		}
 	}
 }
+
+// Sleep blocks until d has passed or ctx is done, and reports whether ctx is still active.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

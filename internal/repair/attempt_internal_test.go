@@ -46,7 +46,7 @@ type recorder struct {
 	then  func()
 }
 
-func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
+func record(t *testing.T, test func(*testing.T, *recorder)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		state, err := store.CreateState(filepath.Join(t.TempDir(), "state.db"))
@@ -65,7 +65,7 @@ func record(t *testing.T, format int, test func(*testing.T, *recorder)) {
 			preparing: make(semaphore, 1), pausing: make(semaphore, 1), completing: make(semaphore, 1),
 		}
 		r.apply(t, func(c *store.Change) {
-			c.RaiseFormat(format, "test")
+			c.RaiseFormat(store.IdentityFormat, "test")
 			c.CreateChannel("t", "a")
 			c.RequireChannel("t", "b")
 		})
@@ -195,7 +195,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 	const done = " read done finish INFO"
 	for name, tt := range map[string]struct {
 		topic, refused, misrouted, failure string
-		pausing, filling, readOnly, legacy bool
+		pausing, filling, readOnly, noGap  bool
 		progress                           progress
 		want                               string
 	}{
@@ -221,20 +221,12 @@ func TestStepsOfAnAttempt(t *testing.T) {
 			topic: "a", pausing: true, progress: progress{created: true}, want: "read barrier +b" + done,
 		},
 
-		"old format":                   {legacy: true, want: "read intent pause read +a +b unpause" + done},
-		"old format, operator's pause": {legacy: true, topic: "paused", want: "read barrier read +a +b" + done},
-		"old format, beside a channel": {legacy: true, topic: "a", want: "read unneeded finish"},
-		"old format, half filled":      {legacy: true, topic: "a", filling: true, want: "read barrier +b" + done},
-		"old format, resumed": {
-			legacy: true, topic: "paused a", pausing: true, want: "read barrier read +b unpause" + done,
-		},
-
 		"read only":                     {readOnly: true, want: "read"},
 		"read only, no gap":             {readOnly: true, topic: "a b", want: "read unneeded"},
 		"read only, error":              {readOnly: true, refused: "read", want: "read"},
 		"topic is gone":                 {topic: "gone", want: "read"},
 		"topic is gone after an intent": {topic: "gone", pausing: true, want: "read WARN"},
-		"topic is gone, and no gap":     {topic: "gone", legacy: true, want: "read unneeded finish"},
+		"topic is gone, and no gap":     {topic: "gone", noGap: true, want: "read unneeded finish"},
 
 		"barrier fails": {topic: "a", refused: "barrier", want: "read barrier WARN"},
 		"intent fails":  {refused: "intent", want: "read intent WARN"},
@@ -267,8 +259,10 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			format := map[bool]int{false: store.RepairFormat, true: store.RepairFormat - 1}[tt.legacy]
-			record(t, format, func(t *testing.T, r *recorder) {
+			record(t, func(t *testing.T, r *recorder) {
+				if tt.noGap {
+					r.apply(t, func(c *store.Change) { c.DeleteTopic("t") })
+				}
 				r.topic, r.refused, r.misrouted = strings.Fields(tt.topic), tt.refused, tt.misrouted
 				repair := registry.Repair{Topic: "t", NSQD: theNSQD, Pausing: tt.pausing, Filling: tt.filling}
 				j := job{task: store.RepairTask{Repair: repair, Failure: tt.failure}, progress: tt.progress}
@@ -302,7 +296,7 @@ func TestWhenAFailureIsRecorded(t *testing.T) {
 		}, "failed finish WARN"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+			record(t, func(t *testing.T, r *recorder) {
 				a := &attempt{Duty: r.c.Duty, began: time.Now().Add(-1700 * ms), readAt: time.Now()}
 				a.task.Topic, a.task.NSQD, a.failures = "t", theNSQD, 2
 				tt.change(a)

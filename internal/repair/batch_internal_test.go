@@ -14,7 +14,7 @@ import (
 )
 
 func TestNSQDsThatKeepFailingAreLocatedApart(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		r.refused = "read"
 		for failures, want := range map[int]string{2: "locate read", 3: "relocate read"} {
 			a := &attempt{Duty: r.c.Duty, progress: progress{failures: failures}, readOnly: true}
@@ -25,7 +25,7 @@ func TestNSQDsThatKeepFailingAreLocatedApart(t *testing.T) {
 }
 
 func TestNamesakesDifferOnlyInTheirAddress(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		others := []registry.ProducerInfo{
 			{Hostname: "n", BroadcastAddress: "n.2", TCPPort: 4150, HTTPPort: 4151},
 			{Hostname: "m", BroadcastAddress: "n.3", TCPPort: 4150, HTTPPort: 4151},
@@ -55,7 +55,7 @@ func TestWhichPausesFollowAnNSQD(t *testing.T) {
 		"still connected":  {registry.Repair{Movable: true, Connected: true}, "paused", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+			record(t, func(t *testing.T, r *recorder) {
 				former := theNSQD
 				former.BroadcastAddress, r.topic, r.refused = "n.0", strings.Fields(tt.topic), tt.refused
 				r.c.followPauses(t.Context(), former, []*attempt{{task: store.RepairTask{Repair: tt.repair}}})
@@ -66,7 +66,7 @@ func TestWhichPausesFollowAnNSQD(t *testing.T) {
 }
 
 func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		hidden := store.RepairTask{Repair: registry.Repair{Hidden: true}}
 		r.c.index, r.c.jobs = 2, map[key]*job{
 			{topic: "hidden"}: {task: hidden, scanned: 2, hiddenAt: time.Now()},
@@ -83,7 +83,7 @@ func TestOnlyCurrentHiddenRepairsBecomeOverdue(t *testing.T) {
 }
 
 func TestScanDropsOnlyIdleJobsThatHaveEnded(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		r.c.jobs = map[key]*job{{topic: "idle"}: {}, {topic: "running"}: {running: &attempt{}}}
 		r.c.scan()
 		scanned := key{topic: "t", nsqd: theNSQD.ID()}
@@ -128,7 +128,7 @@ func TestPauseMayFollowOnlyAUniqueHostname(t *testing.T) {
 	namesake, nameless := theNSQD, theNSQD
 	namesake.BroadcastAddress, nameless.Hostname = "n.2", ""
 	for nsqd, want := range map[registry.ProducerInfo]bool{theNSQD: true, namesake: false, nameless: false} {
-		record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		record(t, func(t *testing.T, r *recorder) {
 			j := job{task: store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: nsqd}}}
 			r.c.runBatch(t.Context(), nsqd, []*attempt{j.start(r.c.Duty, false)})
 			if intent := r.steps[0]; intent.Step != registry.RepairPause || intent.Movable != want {
@@ -140,7 +140,7 @@ func TestPauseMayFollowOnlyAUniqueHostname(t *testing.T) {
 
 // The state of an earlier term may lack the previous leader's intent, whose pause would then pass for an operator's.
 func TestScanWaitsForAnEntryOfItsOwnTerm(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		r.c.Term, r.c.jobs = 2, map[key]*job{}
 		r.c.scan()
 		if len(r.c.jobs) > 0 {
@@ -150,7 +150,7 @@ func TestScanWaitsForAnEntryOfItsOwnTerm(t *testing.T) {
 }
 
 func TestOverdueRepairsBeyondOneProposalAreListedToo(t *testing.T) {
-	record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+	record(t, func(t *testing.T, r *recorder) {
 		r.c.jobs = map[key]*job{}
 		for i := range MaxProposal + 1 {
 			r.c.jobs[key{topic: strconv.Itoa(i)}] = &job{task: store.RepairTask{Repair: registry.Repair{Hidden: true}}}

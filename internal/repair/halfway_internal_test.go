@@ -85,7 +85,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+			record(t, func(t *testing.T, r *recorder) {
 				ctx, endTerm := context.WithCancel(t.Context())
 				defer endTerm()
 				r.topic, r.refused, r.after = strings.Fields(tt.topic), tt.refused, "locate "+tt.after
@@ -110,7 +110,7 @@ func TestSettleTimeStartsAgainWithEachPause(t *testing.T) {
 		"another request fails":     {refused: "pause", want: "locate read intent pause WARN"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+			record(t, func(t *testing.T, r *recorder) {
 				j := job{
 					task:     store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: theNSQD, Pausing: true}},
 					progress: progress{pauseMayArrive: true, unpausedSince: time.Now().Add(-time.Hour)},
@@ -161,7 +161,7 @@ func TestReconnectIsCommittedBeforeTheTopicIsRead(t *testing.T) {
 		"":       "locate resume read barrier +b read done finish INFO",
 		"resume": "locate resume WARN",
 	} {
-		record(t, store.RepairFormat, func(t *testing.T, r *recorder) {
+		record(t, func(t *testing.T, r *recorder) {
 			r.topic, r.refused = []string{"a"}, refused
 			j := job{task: store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: theNSQD}}}
 			j.task.MayResume, j.task.Earlier.Hostname = true, theNSQD.Hostname

@@ -20,6 +20,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -99,7 +100,7 @@ func (d Duty) Run(ctx context.Context) {
 		// Thousands of gaps that cannot be closed must not keep a busy leader scanning.
 		interval := max(pollInterval, min(4*time.Since(start), startDelay))
 		c.listOverdue(ctx)
-		sleep(ctx, interval)
+		periodic.Sleep(ctx, interval)
 		if idle > interval {
 			wait, cancel := context.WithTimeout(ctx, idle-interval)
 			_ = d.Cluster.WaitApplied(wait, c.index+1)
@@ -193,12 +194,5 @@ func (c *controller) listOverdue(ctx context.Context) {
 func (d Duty) step(t store.RepairTask, step registry.RepairStep) registry.AdvanceRepair {
 	return registry.AdvanceRepair{
 		Topic: t.Topic, Producer: t.NSQD.ID(), Hostname: t.NSQD.Hostname, Index: t.Version, Term: d.Term, Step: step,
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
