@@ -152,6 +152,7 @@ func (s *stubPeer) requestJoin(format uint32) *peerpb.JoinResponse {
 func TestNewPeerJoinsAsANonVoterIfItSupportsTheFormat(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 0)
+	n.start(n.proposer.run)
 	resp := n.stubs[peerD].requestJoin(fsm.NewestFormat - 1)
 	if resp.Code != peerpb.Code_CODE_REFUSED || resp.Format != fsm.NewestFormat || resp.ClusterId != "" ||
 		n.raft.isMember(peerD) {
@@ -166,6 +167,7 @@ func TestNewPeerJoinsAsANonVoterIfItSupportsTheFormat(t *testing.T) {
 func TestPeerLearnsTheClusterIDOnlyOnceItsMembershipIsCommitted(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 0)
+	n.start(n.proposer.run)
 	resume := n.replicating.pause(t)
 	added := inBackground(t, func() error { return n.configurer.add(t.Context(), peerD, "", fsm.NewestFormat) })
 	waitUntil(t, "the change is in the log", func() bool { return n.raft.isMember(peerD) })
@@ -226,6 +228,7 @@ func TestChangeThatIsBasedOnAnOutdatedConfigurationFails(t *testing.T) {
 func TestRemovedPeerIsRefusedAndNotPromoted(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 1)
+	n.start(n.proposer.run)
 	status := func() error { return n.stubs[peerD].call(&peerpb.StatusRequest{Brief: true}, &peerpb.StatusResponse{}) }
 	must(t, status())
 	_, err := n.RemovePeer(testContext(t), peerD.Name(), RemoveHow{}) // It has never proposed anything.
@@ -262,6 +265,7 @@ func TestPromotionThatWaitsForARemovalDoesNotUndoIt(t *testing.T) {
 func TestRemovalCountsOnlyTheRemainingVotersThatServe(t *testing.T) {
 	t.Parallel()
 	n := newIdleLeader(t, 3, 2)
+	n.start(n.proposer.run)
 	for name, test := range map[string]struct {
 		remove   registry.NodeID
 		statuses peerStatuses
