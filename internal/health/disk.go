@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -51,4 +52,42 @@ func (w *WriteWindow) Summary(now time.Time) *api.LogWrites {
 		}
 	}
 	return &api.LogWrites{Count: all.count, MeanMS: all.took.Milliseconds() / int64(max(all.count, 1))}
+}
+
+func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
+	if p.DiskProblem != "" {
+		report(api.Finding{
+			Level:  api.LevelCrit,
+			What:   fmt.Sprintf("%s cannot write its next snapshot: %s", p.Name, p.DiskProblem),
+			Impact: "it rejects new topics and channels", Next: "correct that on its host",
+		})
+	} else if isDiskLow(p) {
+		report(api.Finding{
+			Level:  api.LevelCrit,
+			What:   fmt.Sprintf("%s has %d MiB of disk left, less than it needs", p.Name, p.FreeDisk>>20),
+			Impact: "it rejects new topics and channels",
+			Next:   freeDiskSpace + ". If the disk is small by design, then lower -min-free-disk",
+		})
+	} else if p.FreeDisk > 0 && p.FreeDisk < diskWarnBytes {
+		report(api.Finding{
+			What:   fmt.Sprintf("%s has %d MiB of disk left", p.Name, p.FreeDisk>>20),
+			Impact: "below -min-free-disk it rejects new topics and channels; on a full disk, it cannot vote",
+			Next:   "make room",
+		})
+	}
+	var what string
+	switch {
+	case isDiskSlow(p.LogWrites):
+		what = fmt.Sprintf("is slow: a write took %d ms on average in the last %v minutes",
+			p.LogWrites.MeanMS, slowDiskWindow.Minutes())
+	case p.SlowWrites >= slowWritesWarn:
+		what = fmt.Sprintf("stalls: it took more than half a second for %d writes in the last 10 minutes", p.SlowWrites)
+	default:
+		return
+	}
+	report(api.Finding{
+		What: "the disk of " + p.Name + " " + what, Impact: "registrations wait, and the leader may change",
+		Next:    "give it a faster disk, or set a higher -raft-timing on all peers and restart them " + oneAtATime,
+		Runbook: "LogSyncSlow",
+	})
 }
