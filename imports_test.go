@@ -91,8 +91,8 @@ var arrows = map[string][]string{
 	// backups and the data directories of stopped peers.
 	"cmd/lookupctl": {
 		"cmd/internal", "cluster/offline", "fsm", "store", "registry", "internal/api", "internal/files",
-		"internal/health", "internal/netmap", "internal/nsqapi", "internal/nsqstats", "internal/secrets",
-		"internal/supervisor", "internal/tcp", "internal/text", "internal/v1", "internal/values",
+		"internal/health", "internal/netmap", "internal/nsqapi", "internal/nsqstats", "internal/periodic",
+		"internal/secrets", "internal/supervisor", "internal/tcp", "internal/text", "internal/v1", "internal/values",
 	},
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lookupd/lookupd/cmd/internal/nearest"
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
 )
@@ -40,7 +40,7 @@ func (e *env) view(use, short string, run runFunc) *cobra.Command {
 		case interval < minInterval:
 			return usage.Errorf("--watch=%v is too short: use at least %v", interval, minInterval)
 		}
-		for ; ctx.Err() == nil; client.Sleep(ctx, interval) {
+		for ; ctx.Err() == nil; periodic.Sleep(ctx, interval) {
 			if err := e.out.Refresh(ctx, interval, func() error { return run(ctx, e, args) }); err != nil {
 				return usage.Errorf("%w", err)
 			}

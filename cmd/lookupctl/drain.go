@@ -15,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/drain"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -98,7 +99,7 @@ func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 		ctx, cancel = context.WithTimeout(ctx, e.timeout)
 		defer cancel()
 	}
-	for last := ""; ctx.Err() == nil; client.Sleep(ctx, pollInterval) {
+	for last := ""; ctx.Err() == nil; periodic.Sleep(ctx, pollInterval) {
 		switch state, reason, err := w.Poll(ctx); {
 		case err != nil:
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/internal/values"
 )
@@ -207,7 +208,7 @@ func (c *migrateCommand) warnOfUnprotected(ctx context.Context) {
 	deadline := time.Now().Add(coverageTimeout)
 	status, _, err := c.lookupd.Status(ctx)
 	for err == nil && slices.ContainsFunc(status.Peers, isChecking) && time.Now().Before(deadline) {
-		client.Sleep(ctx, pollInterval)
+		periodic.Sleep(ctx, pollInterval)
 		status, _, err = c.lookupd.Status(ctx)
 	}
 	if err != nil {

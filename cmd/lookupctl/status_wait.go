@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
 // minVotersToWait is the size of the smallest cluster that can spare a peer.
@@ -50,7 +51,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 	lookupd.Timeout = min(lookupd.Timeout, defaultTimeout) // A frozen peer must not use up the whole wait.
 
 	last, lastObstacle := statusPoll{err: errors.New("no peer has responded")}, ""
-	for ; ctx.Err() == nil; client.Sleep(ctx, pollInterval) {
+	for ; ctx.Err() == nil; periodic.Sleep(ctx, pollInterval) {
 		var poll statusPoll
 		preferred, _ := lookupd.PreferQuorum(ctx)
 		poll.status, poll.response, poll.err = preferred.Status(ctx)

@@ -319,12 +319,3 @@ func FromLoopback(transport *http.Transport) *http.Transport {
 	}
 	return transport
 }
-
-// Sleep waits between two polls. It returns false if ctx has ended.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
 // clusterName is among the names in httptest's certificate. The tests never resolve it in real DNS.
@@ -242,7 +243,7 @@ func TestDialDualStack(t *testing.T) {
 				case "hangs":
 					<-ctx.Done()
 				case "is slow":
-					Sleep(ctx, time.Second)
+					periodic.Sleep(ctx, time.Second)
 				}
 				if ctx.Err() != nil {
 					return nil, ctx.Err()

@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -138,7 +139,7 @@ func (c Collector) examine(ctx context.Context, t Target, semaphore chan struct{
 	n := contact(ctx, c.NSQ, t, c.Name.Topic)
 	<-semaphore
 	for range 2 {
-		if len(n.Last.Topics) == 0 || !client.Sleep(ctx, c.Interval) {
+		if len(n.Last.Topics) == 0 || !periodic.Sleep(ctx, c.Interval) {
 			break
 		}
 		semaphore <- struct{}{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -24,7 +25,7 @@ func Unregistered(
 	if len(first) == 0 {
 		return nil, failures
 	}
-	client.Sleep(ctx, registrationDelay) // If ctx ends, the second comparison fails.
+	periodic.Sleep(ctx, registrationDelay) // If ctx ends, the second comparison fails.
 	suspects := slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return first[t.ID] == nil })
 	second, secondFailures := compareTopics(ctx, lookupd, nsq, suspects)
 	for id, topics := range second {

@@ -10,6 +10,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
@@ -107,7 +108,7 @@ func peerAddresses(ctx context.Context, lookupd *client.Client) ([]string, error
 			return nil, err
 		}
 		addresses, err := memberAddresses(status.Peers)
-		if err == nil || time.Now().After(deadline) || !client.Sleep(ctx, statusInterval) {
+		if err == nil || time.Now().After(deadline) || !periodic.Sleep(ctx, statusInterval) {
 			return addresses, err
 		}
 	}

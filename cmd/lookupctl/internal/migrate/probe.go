@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	v1 "github.com/lookupd/lookupd/internal/v1"
 )
 
@@ -55,7 +55,7 @@ func probe(ctx context.Context, dial dialFunc, isExpected bool) serverKind {
 	kind, wentDown := probeOnce(ctx, dial)
 	isMissing := isExpected && kind == serverAbsent
 	mayBeRestarting := wentDown || isMissing
-	if mayBeRestarting && client.Sleep(ctx, restartDelay) {
+	if mayBeRestarting && periodic.Sleep(ctx, restartDelay) {
 		kind, _ = probeOnce(ctx, dial)
 	}
 	return kind

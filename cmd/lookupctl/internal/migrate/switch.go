@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 )
 
@@ -111,7 +111,7 @@ func (s *Switch) Apply(ctx context.Context) error {
 	}
 	s.set(ctx, s.Targets, func(t *Target) []string { return t.Want })
 	// A wanted address that was in the list already has not been tested, and may never have worked.
-	client.Sleep(ctx, disconnectDelay)
+	periodic.Sleep(ctx, disconnectDelay)
 	if err := check(ctx); err != nil {
 		if unconfirmed := s.restore(ctx, both); len(unconfirmed) > 0 {
 			return fmt.Errorf("the old addresses were sent back, but %s may still lack them: %w",
@@ -214,7 +214,7 @@ func retry(ctx context.Context, timeout time.Duration, fn func(context.Context) 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	last := fn(ctx)
-	for backoff := minBackoff; last != nil && client.Sleep(ctx, backoff); backoff = min(2*backoff, maxBackoff) {
+	for backoff := minBackoff; last != nil && periodic.Sleep(ctx, backoff); backoff = min(2*backoff, maxBackoff) {
 		if err := fn(ctx); err == nil || ctx.Err() == nil {
 			last = err
 		}

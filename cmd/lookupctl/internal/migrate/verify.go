@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
-	"github.com/lookupd/lookupd/cmd/lookupctl/internal/client"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -64,7 +64,7 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 			result, pending = describeGaps(gaps, withheld), differing
 			differing, gaps = nil, nil
 		}
-		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !client.Sleep(ctx, backoff) {
+		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !periodic.Sleep(ctx, backoff) {
 			return topics, cmp.Or(result, failure)
 		}
 	}
