@@ -102,7 +102,7 @@ func (p *peer) start() {
 	n.manager.Start()
 	n.duties = duty.New(duty.Config{
 		Cluster: n, Log: slog.New(slog.DiscardHandler), IsLeader: func() bool { return n.terms.Load() > 0 },
-		CanFinishDrains: func(context.Context) bool { return true }, OnRepair: func(registry.RepairStep) {},
+		OnRepair:          func(registry.RepairStep) {},
 		TombstoneLifetime: tombstoneLifetime, InactiveTimeout: inactiveTimeout, RepairChannels: n.repairs,
 		NSQDs: locator, EmptyProbe: network{n}.emptyProbe, LastPing: n.manager.LastPing,
 	})

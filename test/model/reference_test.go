@@ -39,6 +39,31 @@ func newStateMachine(t *testing.T) *fsm.FSM {
 	return f
 }
 
+// asWrittenIn returns a command as the releases of a format have logged it.
+func asWrittenIn(format int, command registry.Command) registry.Command {
+	switch c := command.(type) {
+	case registry.OpenSession:
+		if format < store.SessionFormat {
+			c.StartTime = 0
+		}
+		return c
+	case registry.Release:
+		if format < store.SessionFormat {
+			return registry.Unregister(c)
+		}
+	case registry.UnlessDeleted:
+		if format < store.SessionFormat {
+			return c.Command
+		}
+	case registry.AdvanceRepair:
+		if format < store.IdentityFormat {
+			c.Hostname = ""
+		}
+		return c
+	}
+	return command
+}
+
 func compareWithReference(t *testing.T, format int) {
 	t.Helper()
 	f := newStateMachine(t)
@@ -125,6 +150,7 @@ func compareWithReference(t *testing.T, format int) {
 		if index == 1 {
 			command = registry.RaiseFormat{Format: format, Release: "model"}
 		}
+		command = asWrittenIn(format, command)
 		data, err := fsm.EncodeBatch(fsm.Batch{
 			Format: format, Origin: node, Epoch: 1, Number: index, Commands: []registry.Command{command},
 		})
@@ -133,14 +159,10 @@ func compareWithReference(t *testing.T, format int) {
 		}
 		existed := model.Exists(topic, channel)
 		applied := f.Apply(&raft.Log{Index: index, Term: 1, Data: data}).(fsm.BatchResult)
-		logged, err := fsm.DecodeBatch(data) // An older format has no room for some fields.
-		if err != nil {
-			t.Fatal(err)
-		}
 		if repairs != nil {
-			repairs.apply(index, logged.Commands[0], applied.Results[0])
+			repairs.apply(index, command, applied.Results[0])
 		}
-		_ = model.Apply(index, 1, logged.Commands[0]) // A refusal changes neither.
+		_ = model.Apply(index, 1, command) // A refusal changes neither.
 		if command == prune && existed && model.Exists(topic, channel) {
 			spared++
 		} else if command == prune && existed {

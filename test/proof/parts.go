@@ -284,7 +284,7 @@ func (p *part) onCluster(name string, seed uint64, plan fault.Plan, trials func(
 	}
 	err = lab.StartCluster(p.ctx, t.Cluster)
 	if err == nil {
-		err = lab.WaitFormat(p.ctx, fsm.NewestFormat, t.Cluster.Peers...)
+		err = lab.WaitFormat(p.ctx, fsm.OldestFormat, t.Cluster.Peers...)
 	}
 	if err == nil {
 		err = trials(t)

@@ -1,7 +1,7 @@
 package scenario
 
 import (
-	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/test/bench/target"
 	"github.com/lookupd/lookupd/test/lab"
 )
@@ -12,10 +12,10 @@ func (w *world) startFleet(cfg lab.FleetConfig, flags ...string) {
 	w.nsqds = lab.NewFleet(w.network, w.group, cfg)
 	// All consumers have the same address, so they need higher limits.
 	w.startServers(target.LookupdConfig{Network: w.network, Args: flags, Env: target.LookupdLimits()})
-	// The leader raises the format to the latest in one step, but not once a fault has taken a server away.
+	// A leader of 0.5.4 does not raise the format once a fault has taken a server away.
 	for _, n := range w.servers.Nodes {
 		if n.Peer != nil {
-			w.must(lab.WaitFormat(w.ctx, store.SessionFormat, n.Peer))
+			w.must(lab.WaitFormat(w.ctx, fsm.OldestFormat, n.Peer))
 		}
 	}
 }
