@@ -22,7 +22,6 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -114,12 +113,7 @@ func startDiffFleet(t *testing.T, n *network) *diffFleet {
 	}
 	c, err := lab.NewCluster(w.Group, config)
 	must(t, err)
-	if *lookupdFlag == "" {
-		w.startCluster(c)
-	} else { // An earlier release does not reach the newest format, but must have the one that records deletions.
-		w.startRelease(c)
-		must(t, lab.WaitFormat(t.Context(), store.SessionFormat, c.Peers...))
-	}
+	w.startCluster(c)
 	reference, err := lab.NewNSQLookupd(w.Group, lab.NSQLookupdConfig{
 		Name: "nsqlookupd", Path: nsqlookupdPath(t), Dir: w.dir, Host: n.host("ref"), Args: noExpiry,
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // changeGate asks whether the next peer may be changed, with the jq program that scripts have copied from the manual
@@ -77,7 +78,7 @@ func TestChangeGate(t *testing.T) {
 	for _, voters := range []int{3, 5} {
 		t.Run(fmt.Sprint(voters, " voters"), func(t *testing.T) {
 			t.Parallel()
-			gate, old, w := newChangeGate(t, voters), releaseOf(t, latestRelease, "lookupd"), newWorld(t)
+			gate, old, w := newChangeGate(t, voters), releaseOf(t, lab.LatestRelease, "lookupd"), newWorld(t)
 			c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, voters)})
 			w.startRelease(c)
 			w.install(binaries.lookupd)
@@ -109,7 +110,7 @@ func TestChangeGate(t *testing.T) {
 // TestWaitVoters upgrades a peer of the latest release and replaces another, with the command of the manual.
 func TestWaitVoters(t *testing.T) {
 	t.Parallel()
-	old, w := releaseOf(t, latestRelease, "lookupd"), newWorld(t)
+	old, w := releaseOf(t, lab.LatestRelease, "lookupd"), newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
 	w.startRelease(c)
 	w.install(binaries.lookupd)

@@ -56,16 +56,8 @@ func inRepairFleet(t *testing.T, body func(*testing.T, *repairFleet)) {
 func (w *world) repairingCluster(config lab.ClusterConfig) *supervisor.Cluster {
 	w.t.Helper()
 	config.Args = append(config.Args, repairFlag, stableLeader)
-	if *lookupdFlag == "" {
-		return w.clusterWith(config)
-	}
-	config.Lookupd, config.Dir = *lookupdFlag, w.dir
-	c, err := lab.NewCluster(w.Group, config)
-	must(w.t, err)
-	w.startRelease(c)
-	const repairFormat = 7 // An earlier release does not reach the newest format, but needs this one for repairs.
-	must(w.t, lab.WaitFormat(w.t.Context(), repairFormat, c.Peers...))
-	return c
+	config.Lookupd = *lookupdFlag
+	return w.clusterWith(config)
 }
 
 // startNSQD starts an nsqd without lookup servers, so that the topics that it gets before connect have no channels.

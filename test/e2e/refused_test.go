@@ -207,31 +207,3 @@ func TestWhyShowsWhatNoNSQDHasSeen(t *testing.T) {
 		})
 	}
 }
-
-func TestClientsOfAClusterWithAnOldPeer(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	c := w.NewCluster(supervisor.ClusterConfig{
-		Path: w.install(releaseOf(t, "b2002c6", "lookupd")), Dir: w.dir, Ports: ports(t, 2),
-	})
-	w.startRelease(c)
-	upgraded := c.Peer("a")
-	stopPeer(t, upgraded)
-	w.install(binaries.lookupd)
-	w.start(upgraded)
-	lookUpAs(t, upgraded, "orders", "consumer")
-	for _, test := range [][3]string{
-		{"a", "clients", "orders"},
-		{"a", "clients", "incomplete: b runs a release that does not record its clients"},
-		{"a", "check", "runs an older release"},
-		{"b", "clients", "is too old"},
-	} {
-		eventually(t, func(context.Context) error {
-			printed, _ := lookupctl(t, nil, "-a", c.Peer(test[0]).HTTPAddress(), test[1])
-			if !strings.Contains(printed, test[2]) {
-				return fmt.Errorf("no %q in %s", test[2], printed)
-			}
-			return nil
-		})
-	}
-}

@@ -10,20 +10,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // onlineCommands run against a healthy cluster, and again without a quorum. Each group runs in order and uses names
-// of its own. A release that lacks a command or a flag reports a usage error with either server.
+// of its own.
 var onlineCommands = [][]string{
 	{"status", "status --local", "status --quiet", "peers", "peer show a", "leader show", "version"},
 	{"check", "check --local", "check --local --quiet", "check --format nagios"},
@@ -61,78 +60,38 @@ var offlineCommands = []string{
 	"raft info a", "raft log a", "raft state a", "recover plan a", "recover apply a", "reset c",
 }
 
-// changedExitCodes has the intended differences: by release and step, the exit code with today's server.
-// Each command that fails now must be listed in docs/upgrade.md.
-var changedExitCodes = map[string]map[string]int{
-	"c8ce488": {
-		"stopped: raft state a": 1, "stopped: recover apply a": 1,
-		"no quorum: status --local": 3, "no quorum: check --local": 2, "no quorum: check --local --quiet": 2,
-	},
-	"9cabeae": {
-		"stopped: raft state a": 1, "stopped: recover apply a": 1,
-		"no quorum: status --local": 3, "no quorum: check --local": 2, "no quorum: check --local --quiet": 2,
-	},
-	"b2002c6": {
-		"stopped: raft state a": 1, "stopped: recover apply a": 1,
-		"healthy: nsqd address $nsqd outside --remove": 0, // Its own server refuses to remove the last address.
-	},
-	"b9a0fdb": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
-	"ed5e1d8": {"stopped: raft state a": 1, "stopped: recover apply a": 1},
-}
-
+// TestReleasedLookupctl runs every command of the latest release's lookupctl against the peers of its own release and
+// against today's. Scripts must get the same exit codes, and no JSON field may disappear or change its type.
 func TestReleasedLookupctl(t *testing.T) {
 	t.Parallel()
-	testReleasedLookupctl(t, latestRelease)
-}
-
-func TestLookupctlOfOlderReleases(t *testing.T) {
-	t.Parallel()
-	testReleasedLookupctl(t, olderReleases...)
-}
-
-// testReleasedLookupctl runs every command of each release's lookupctl against the peers of its own release and
-// against today's. Scripts must get the same exit codes, and no JSON field may disappear or change its type.
-func testReleasedLookupctl(t *testing.T, commits ...string) {
-	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			lookupctl, lookupd := releaseOf(t, commit, "lookupctl"), releaseOf(t, commit, "lookupd")
-			format := regexp.MustCompile(`"format":\d+`).FindString(recordedFile(t, commit, "answers.txt"))
-			var own, today map[string]ctlResult
-			var wg sync.WaitGroup
-			wg.Go(func() {
-				t.Run("own", func(t *testing.T) { own = runEveryCommand(t, lookupctl, lookupd, format) })
-			})
-			t.Run("today", func(t *testing.T) {
-				today = runEveryCommand(t, lookupctl, binaries.lookupd, fmt.Sprintf(`"format":%d`, fsm.NewestFormat))
-			})
-			wg.Wait()
-			if t.Failed() {
-				return
-			}
-			checkCoverage(t, commit, own)
-			for _, step := range slices.Sorted(maps.Keys(own)) {
-				before, after := own[step], today[step]
-				want, changed := changedExitCodes[commit][step]
-				if !changed {
-					want = before.code
-				}
-				if after.code != want {
-					t.Errorf("%s: exit code %d, want %d\nown server: %s\ntoday's: %s",
-						step, after.code, want, before, after)
-				} else if lost := before.fieldsMissingFrom(after); !changed && len(lost) > 0 {
-					t.Errorf("%s: lost %q\nown server: %s\ntoday's: %s", step, lost, before, after)
-				}
-			}
-		})
+	lookupctl, lookupd := releaseOf(t, lab.LatestRelease, "lookupctl"), releaseOf(t, lab.LatestRelease, "lookupd")
+	var own, today map[string]ctlResult
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		t.Run("own", func(t *testing.T) { own = runEveryCommand(t, lookupctl, lookupd) })
+	})
+	t.Run("today", func(t *testing.T) { today = runEveryCommand(t, lookupctl, binaries.lookupd) })
+	wg.Wait()
+	if t.Failed() {
+		return
+	}
+	checkCoverage(t, own)
+	for _, step := range slices.Sorted(maps.Keys(own)) {
+		before, after := own[step], today[step]
+		if after.code != before.code {
+			t.Errorf("%s: exit code %d, want %d\nown server: %s\ntoday's: %s",
+				step, after.code, before.code, before, after)
+		} else if lost := before.fieldsMissingFrom(after); len(lost) > 0 {
+			t.Errorf("%s: lost %q\nown server: %s\ntoday's: %s", step, lost, before, after)
+		}
 	}
 }
 
 // checkCoverage requires that every command in the release's recording has succeeded with its own server.
-func checkCoverage(t *testing.T, commit string, results map[string]ctlResult) {
+func checkCoverage(t *testing.T, results map[string]ctlResult) {
 	t.Helper()
 	var commands []string
-	for line := range strings.Lines(recordedFile(t, commit, "commands.txt")) {
+	for line := range strings.Lines(recordedFile(t, lab.LatestRelease, "commands.txt")) {
 		if command, ok := strings.CutPrefix(strings.TrimSpace(line), "lookupctl "); ok {
 			commands = append(commands, command+" ")
 		}
@@ -154,13 +113,13 @@ func recordedFile(t *testing.T, commit, name string) string {
 	return string(content)
 }
 
-// runEveryCommand starts a cluster, waits until its status contains format, and returns the result of each step.
-func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string]ctlResult {
+// runEveryCommand starts a cluster, and returns the result of each step.
+func runEveryCommand(t *testing.T, lookupctl, lookupd string) map[string]ctlResult {
 	w := newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: lookupd, Dir: w.dir, Ports: ports(t, 3), Args: []string{stableLeader, "-stop-timeout", patience.String()},
 	})
-	w.startRelease(c)
+	w.startCluster(c)
 	a := c.Peer("a")
 	_, nsqlookupdTCP, nsqlookupdHTTP := w.nsqlookupd("nsqlookupd")
 	n := w.nsqd("nsqd", append(c.TCPAddresses(), nsqlookupdTCP)...)
@@ -176,7 +135,6 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string
 	}
 	awaitStatus(`"state":"healthy"`)
 	lead(t, a)
-	awaitStatus(format)
 
 	r := &ctlRunner{
 		t: t, program: lookupctl, dir: w.dir, peer: a, results: map[string]ctlResult{},
@@ -190,7 +148,7 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string
 	must(t, c.Peer("b").Kill())
 	must(t, c.Peer("c").Kill())
 	awaitStatus(`"state":"no_quorum"`)
-	// A peer may say so before its reads have timed out. Only that fails /readyz, in the releases that report Serving.
+	// A peer may say so before its reads have timed out. Only that fails /readyz.
 	eventually(t, func(ctx context.Context) error {
 		var s api.Status
 		err := a.GetJSON(ctx, api.PathStatus, &s)
@@ -212,9 +170,7 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd, format string) map[string
 		wg.Go(func() { r.run("no quorum", group, "-y", "-o=json", "--timeout=5s") })
 	}
 	wg.Wait()
-	// Up to 0.3.0, verify and cutover exit with 1 instead of 4 if the timeout interrupts a retry. Their backoffs add up
-	// to 2.54 s and then 4.54 s, so this timeout expires during a backoff unless the requests take almost 2 s in all.
-	r.run("no quorum", last, "-y", "-o=json", "--timeout=4.5s")
+	r.run("no quorum", last, "-y", "-o=json", "--timeout=5s")
 
 	stopPeer(t, a)
 	r.run("stopped", offlineCommands, "-y", "-o=json")

@@ -9,12 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// TestReleasedData starts three peers on the data directories of three peers of an earlier
-// release. They answer as those did, take changes, and agree.
+// TestReleasedData starts today's build on the data directories of three stopped peers of each earlier release, once
+// with all of them and once with one member down.
 //
 // It does not run in parallel, because the peers first dial their recorded ports. A cluster of another test that had
 // one of those would report them as a foreign cluster.
@@ -23,47 +24,59 @@ func TestReleasedData(t *testing.T) {
 	if err != nil || len(recordings) < 2 {
 		t.Fatal(recordings, err)
 	}
-	for _, recording := range recordings {
-		dir := filepath.Dir(recording)
-		t.Run(filepath.Base(dir), func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			if output, err := exec.Command("tar", "xzf", filepath.Join(dir, "data.tgz"), "-C", w.dir).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, output)
+	// The two runs of a recording have one cluster ID, so they must not overlap either.
+	for _, running := range []int{3, 2} {
+		t.Run(fmt.Sprint(running, " of 3 peers"), func(t *testing.T) {
+			for _, recording := range recordings {
+				dir := filepath.Dir(recording)
+				t.Run(filepath.Base(dir), func(t *testing.T) {
+					t.Parallel()
+					startOnRecording(t, dir, running)
+				})
 			}
-			answers, err := os.ReadFile(filepath.Join(dir, "answers.txt"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			c := w.NewCluster(supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 3)})
-			if err := c.Start(within(t, patience)); err != nil {
-				t.Fatal(err)
-			}
-			for line := range strings.Lines(string(answers)) {
-				path, want, _ := strings.Cut(strings.TrimSpace(line), " ")
-				if path != "/topics" && path != "/channels?topic=lonely" && path != "/v1/addresses" { // the others name nsqds, which are gone
-					continue
-				}
-				for _, p := range c.Peers {
-					if got := strings.TrimSpace(mustGet(t, p.URL(path))); got != want {
-						t.Errorf("GET %s of %s: %s, and was %s", path, p.Name(), got, want)
-					}
-				}
-			}
-			sameState(t, c)
-			for i, p := range c.Peers {
-				mustPost(t, p.URL(fmt.Sprint("/topic/create?topic=new", i)))
-			}
-			eventually(t, func(ctx context.Context) error { // the drained nsqd
-				status, answer, err := supervisor.Get(ctx, c.Peers[0].URL("/v1/nsqds"))
-				if err == nil && (status != 200 || !strings.Contains(string(answer), `"draining":true`) && !strings.Contains(string(answer), `"drained":true`)) {
-					err = fmt.Errorf("no nsqd is being drained: %d %s", status, answer)
-				}
-				return err
-			})
-			sameState(t, c)
 		})
 	}
+}
+
+// startOnRecording starts some peers of a recording. They must reach the newest format, respond as recorded and take
+// writes. The others then catch up, and a new peer computes the same state.
+func startOnRecording(t *testing.T, dir string, running int) {
+	w := newWorld(t)
+	if output, err := exec.Command("tar", "xzf", filepath.Join(dir, "data.tgz"), "-C", w.dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	c := w.NewCluster(supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 3)})
+	first := &supervisor.Cluster{Peers: c.Peers[:running]}
+	must(t, first.Start(within(t, patience))) // startCluster needs the leader's name, which differs in one recording.
+	must(t, lab.WaitFormat(t.Context(), fsm.NewestFormat, first.Peers...))
+	for line := range strings.Lines(recordedFile(t, filepath.Base(dir), "answers.txt")) {
+		path, want, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if path != "/topics" && path != "/channels?topic=lonely" && path != "/v1/addresses" {
+			continue // The others name nsqds, which are gone.
+		}
+		for _, p := range first.Peers {
+			if got := strings.TrimSpace(mustGet(t, p.URL(path))); got != want {
+				t.Errorf("GET %s of %s: %s, and was %s", path, p.Name(), got, want)
+			}
+		}
+	}
+	sameState(t, c)
+	for i, p := range first.Peers {
+		mustPost(t, p.URL(fmt.Sprint("/topic/create?topic=new", i)))
+	}
+	eventually(t, func(ctx context.Context) error {
+		status, body, err := supervisor.Get(ctx, c.Peers[0].URL("/v1/nsqds"))
+		hasDrain := strings.Contains(string(body), `"draining":true`) || strings.Contains(string(body), `"drained":true`)
+		if err == nil && (status != 200 || !hasDrain) {
+			err = fmt.Errorf("no nsqd is being drained: %d %s", status, body)
+		}
+		return err
+	})
+	for _, p := range c.Peers[running:] {
+		w.start(p)
+	}
+	sameState(t, c)
+	w.joinByReplay(t, c)
 }
 
 // TestRecord: what 'make record' writes is whole. The recorder gives up at the first

@@ -21,7 +21,7 @@ func TestRemoteScriptWorksWithTodaysPeers(t *testing.T) {
 
 func TestRemoteScriptWorksWithReleasedPeers(t *testing.T) {
 	t.Parallel()
-	released := releaseOf(t, latestRelease, "lookupd")
+	released := releaseOf(t, lab.LatestRelease, "lookupd")
 	inOwnNetwork(t, func(t *testing.T, n *network) { runRemoteScript(t, n, released) })
 }
 

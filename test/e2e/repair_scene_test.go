@@ -203,8 +203,7 @@ func timeDiscovery(t testing.TB, p *supervisor.Peer, topic string, n *nsqd) time
 // proxiedNSQD is an nsqd that announces a proxy as its HTTP port, so that a test sees lookupd's requests.
 type proxiedNSQD struct {
 	*nsqd
-	readOnly  atomic.Bool // readOnly makes the proxy refuse every POST.
-	noUnpause atomic.Bool // noUnpause makes it refuse only to unpause.
+	readOnly atomic.Bool // readOnly makes the proxy refuse every POST.
 
 	mu       sync.Mutex
 	requests []string // requests has the URIs.
@@ -250,7 +249,7 @@ func (n *proxiedNSQD) forward(ctx context.Context, w http.ResponseWriter, r *htt
 		n.hold = nil
 	}
 	n.mu.Unlock()
-	if r.Method == http.MethodPost && n.readOnly.Load() || r.URL.Path == "/topic/unpause" && n.noUnpause.Load() {
+	if r.Method == http.MethodPost && n.readOnly.Load() {
 		w.WriteHeader(http.StatusMethodNotAllowed)
 		return
 	}

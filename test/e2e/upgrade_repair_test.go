@@ -5,20 +5,19 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// TestUpgradeDuringRepairs upgrades a cluster of 0.2.0, whose repairs follow other rules. Each peer leads when it is
-// stopped, and has a repair held at each step. Other repairs cannot proceed until the format has risen.
+// TestUpgradeDuringRepairs kills all peers of 0.2.0, whose repairs follow other rules, and starts today's build on their
+// data. Those have a repair that is held at each step, others that cannot proceed, and channels deleted on an nsqd.
 func TestUpgradeDuringRepairs(t *testing.T) {
 	t.Parallel()
-	w, newer := newWorld(t), newerLookupd(t)
+	w := newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: w.install(releaseOf(t, "b9a0fdb", "lookupd")), Dir: w.dir, Ports: ports(t, 3),
-		Args: []string{repairFlag, stableLeader, "-stop-timeout", patience.String()},
+		Args: []string{repairFlag, stableLeader},
 	})
 	w.startRelease(c)
 	must(t, lab.WaitFormat(t.Context(), 6, c.Peers...))
@@ -32,37 +31,25 @@ func TestUpgradeDuringRepairs(t *testing.T) {
 		w.start(nsqds[i])
 		waitOpenSessions(t, c.Peers[0], nsqds[i].id(), len(c.Peers))
 	}
-	w.install(newer)
-	for _, p := range c.Peers {
-		topic := "orders-" + p.Name()
-		lead(t, p)
-		createChannels(t, p.HTTPAddress(), topic)
-		held := make([]*heldRequest, len(nsqds))
-		for i, n := range nsqds {
-			held[i] = n.holdAt(topic, repairSteps[i])
-			n.publishBacklog(t, topic)
-		}
-		for _, h := range held {
-			h.wait(t)
-		}
-		// If a held request times out just after the handover, 0.2.0 undoes the next leader's pause. No later release
-		// can prevent that. TestFormerLeaderLeavesThePause shows that today's leader does not do it.
-		for _, n := range nsqds {
-			n.noUnpause.Store(true)
-		}
-		stopPeer(t, p)
-		for i, h := range held {
-			h.release()
-			nsqds[i].noUnpause.Store(false)
-		}
-		w.start(p)
-		for _, n := range nsqds {
-			n.wantBacklog(t, topic)
-		}
-		sameState(t, c)
+	createChannels(t, c.Peers[0].HTTPAddress(), "held")
+	held := make([]*heldRequest, len(nsqds))
+	for i, n := range nsqds {
+		held[i] = n.holdAt("held", repairSteps[i])
+		n.publishBacklog(t, "held")
+	}
+	for _, h := range held {
+		h.wait(t)
+	}
+	must(t, c.Kill())
+	for _, h := range held {
+		h.release()
 	}
 
-	must(t, lab.WaitFormat(t.Context(), fsm.NewestFormat, c.Peers...))
+	w.install(binaries.lookupd)
+	w.startCluster(c)
+	for _, n := range nsqds {
+		n.wantBacklog(t, "held")
+	}
 	for _, n := range blocked {
 		n.readOnly.Store(false)
 	}
@@ -70,13 +57,11 @@ func TestUpgradeDuringRepairs(t *testing.T) {
 	for _, n := range blocked {
 		n.wantBacklog(t, "orders")
 	}
-	for _, p := range c.Peers { // No later leader has paused a topic again.
-		for _, n := range nsqds {
-			n.wantBacklog(t, "orders-"+p.Name())
-		}
+	for _, n := range nsqds { // The leader has paused no topic again.
+		n.wantBacklog(t, "held")
 	}
 	wantStillDeleted()
-	sameState(t, c)
+	w.joinByReplay(t, c)
 }
 
 // blockRepairs returns three read-only nsqds with a backlog in the topic "orders". The repair of the first has failed,

@@ -2,11 +2,13 @@ package e2e_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -15,38 +17,21 @@ import (
 
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// The releases are the commits that users run. Their peers can be upgraded one at a time, and their lookupctl works
-// with today's peers. The tests of olderReleases must match NIGHTLY in the Makefile.
-const latestRelease = "438a961"
-
-var olderReleases = []string{
-	"c8ce488", "9cabeae", "b2002c6", "b9a0fdb", "ed5e1d8", "0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36",
-}
-
-// oldFormatRelease is the latest release with a lower cluster format than today's. Its upgrade gates merges too,
-// because an upgrade from a later release does not raise the format.
-const oldFormatRelease = "ed5e1d8"
+// olderReleases are the commits from 0.4.0 up to the release before the latest. Their peers can run beside today's.
+var olderReleases = []string{"0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36"}
 
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	testUpgrades(t, slices.Compact([]string{oldFormatRelease, latestRelease}))
+	upgradeAndBack(t, releaseOf(t, lab.LatestRelease, "lookupd"), newerLookupd(t))
 }
 
 func TestUpgradeOfOlderReleases(t *testing.T) {
 	t.Parallel()
-	// f508f60 is the first recording of format 3, and no release has format 5, which e8627d5 writes.
-	commits := append([]string{"f508f60", "e8627d5"}, olderReleases...)
-	testUpgrades(t, slices.DeleteFunc(commits, func(commit string) bool { return commit == oldFormatRelease }))
-}
-
-// testUpgrades upgrades two peers in every order, and goes back, while nsqds register and consumers
-// look up. In each mixture of releases each peer leads. With the third peer the cluster format may
-// rise, after which there is no way back. If the release has today's format, all peers go back.
-func testUpgrades(t *testing.T, commits []string) {
-	for _, commit := range commits {
+	for _, commit := range olderReleases {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			upgradeAndBack(t, releaseOf(t, commit, "lookupd"), newerLookupd(t))
@@ -54,12 +39,23 @@ func testUpgrades(t *testing.T, commits []string) {
 	}
 }
 
-func upgradeAndBack(t *testing.T, old, present string) {
-	w := newWorld(t)
+// clusterForRegistering starts three peers of a release, with the flags that startRegistering needs.
+func (w *world) clusterForRegistering(t *testing.T, release string) *supervisor.Cluster {
+	t.Helper()
 	c := w.NewCluster(supervisor.ClusterConfig{
-		Path: w.install(old), Dir: w.dir, Ports: ports(t, 3), Args: []string{"-tombstone-lifetime", tombstoneLifetime.String(), "-stop-timeout", patience.String()},
+		Path: w.install(release), Dir: w.dir, Ports: ports(t, 3),
+		Args: []string{"-tombstone-lifetime", tombstoneLifetime.String(), "-stop-timeout", patience.String()},
 	})
 	w.startRelease(c)
+	return c
+}
+
+// upgradeAndBack upgrades two peers in every order, and goes back, while nsqds register and consumers look up. In each
+// mixture of releases each peer leads. Then all peers are upgraded, go back, and are upgraded again.
+func upgradeAndBack(t *testing.T, old, present string) {
+	w := newWorld(t)
+	c := w.clusterForRegistering(t, old)
+	must(t, lab.WaitFormat(t.Context(), fsm.NewestFormat, c.Peers...))
 	nsqds := startRegistering(t, c.Peers)
 	duties := newDuties(t, w, c)
 
@@ -97,41 +93,17 @@ func upgradeAndBack(t *testing.T, old, present string) {
 			}
 		}
 	}
-	oldFormat := mustStatus(t, c.Peers[0]).Format
-	for i, name := range []string{"a", "b", "c"} {
-		install(name, present)
-		nsqds.work(t)
-		address := c.Peer(name).URL("/v1/addresses/n:4150?network=outside&address=n.example") // new in format 3
-		if i == 2 || oldFormat >= 3 {
-			mustPut(t, address)
-		} else if status, body, err := try(within(t, patience), http.MethodPut, address, "", ""); err != nil || status != http.StatusConflict || !strings.Contains(body, "OLD_PEERS") {
-			t.Errorf("with a peer of the old release: %d %s %v", status, body, err)
-		}
-		if i < 2 && oldFormat < 4 {
-			eventually(t, func(ctx context.Context) error { // The route is new in format 4.
-				return says(ctx, c.Peer(name), "/v1/unused", http.StatusConflict, "OLD_PEERS")
-			})
-		}
-	}
-	if oldFormat == fsm.NewestFormat {
-		for _, release := range []string{old, present} {
-			for _, p := range c.Peers {
-				install(p.Name(), release)
-				nsqds.work(t)
-			}
+	for _, release := range []string{present, old, present} {
+		for _, p := range c.Peers {
+			install(p.Name(), release)
+			nsqds.work(t)
+			mustPut(t, p.URL("/v1/addresses/n:4150?network=outside&address="+p.Name()+".example"))
 		}
 	}
 	nsqds.stop()
-	retryCodes(t, http.MethodGet, c.Peers[0].URL("/v1/unused"), "OLD_PEERS")
-	prune := "lookupctl -y -a " + c.Peers[0].HTTPAddress() + " prune empty "
-	steps := [][2]string{{"--older-than 1ms --never-used", "Deleted 1 topic"}}
-	if oldFormat < 4 { // Nothing says since when the topic is unused.
-		steps = [][2]string{{steps[0][0], "keep: needs --unknown"}, {"--unknown", "Deleted 1 topic"}}
-	}
-	for _, step := range steps {
-		if out := w.mustShell(prune + step[0]); !strings.Contains(out, step[1]) {
-			t.Errorf("prune %s: want %q in:\n%s", step[0], step[1], out)
-		}
+	out := w.mustShell("lookupctl -y -a " + c.Peers[0].HTTPAddress() + " prune empty --older-than 1ms --never-used")
+	if !strings.Contains(out, "Deleted 1 topic") {
+		t.Errorf("prune has not deleted the unused topic:\n%s", out)
 	}
 	sameState(t, c)
 	for _, p := range c.Peers {
@@ -139,38 +111,104 @@ func upgradeAndBack(t *testing.T, old, present string) {
 	}
 }
 
-// TestDrainDuringOldUpgrade: peers of commit a316488 stop when a drain is finished, so it waits for
-// their upgrade.
-func TestDrainDuringOldUpgrade(t *testing.T) {
+// TestMistakenRollingUpgrade restarts single peers of 0.3.0 on today's build, while nsqds register and consumers look
+// up. Each exits and goes back in place. Then each of the two documented ways works.
+func TestMistakenRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	old, newer := releaseOf(t, "a316488", "lookupd"), newerLookupd(t)
-	c := w.NewCluster(supervisor.ClusterConfig{
-		Path: w.install(old), Dir: w.dir, Ports: ports(t, 3),
-		Args: []string{stableLeader, "-stop-timeout", patience.String()},
-	})
-	w.startRelease(c)
-	n := w.nsqd("drained", c.TCPAddresses()...)
-	mustPost(t, n.url("/topic/create?topic=drained"))
-	showEverywhere(t, c.Peers, "drained", n.id())
-	w.install(newer)
-	for i, p := range c.Peers {
-		stopPeer(t, p)
-		w.start(p)
-		if i > 0 {
-			continue
-		}
-		lead(t, p)
-		mustPut(t, p.URL("/v1/nsqds/"+n.id()+"?drain=true"))
-		eventually(t, func(context.Context) error {
-			log, err := os.ReadFile(p.LogPath()) // all of it: the line comes once
-			if err == nil && !strings.Contains(string(log), "lookups return it until all peers have this release") {
-				err = errors.New(p.LogTail())
+	old, latest := releaseOf(t, "ed5e1d8", "lookupd"), releaseOf(t, lab.LatestRelease, "lookupd")
+	const oldFormat = 7
+	for _, way := range []string{"stop all peers", "through the latest release"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			c := w.clusterForRegistering(t, old)
+			must(t, lab.WaitFormat(t.Context(), oldFormat, c.Peers...))
+			nsqds := startRegistering(t, c.Peers)
+			var created []string
+			for _, p := range c.Peers {
+				lead(t, c.Peer("a")) // The first mistake hits the leader, and the others hit followers.
+				nsqds.work(t)
+				stopPeer(t, p)
+				w.install(binaries.lookupd)
+				wantExitAmongOldPeers(t, p, without(c.Peers, p))
+				for _, other := range without(c.Peers, p) {
+					topic := fmt.Sprint("kept", len(created))
+					mustPost(t, other.URL("/channel/create?channel=c&topic="+topic))
+					created = append(created, topic)
+				}
+				w.install(old)
+				w.start(p)
+				nsqds.pause(func() { sameState(t, c) })
+				if format := mustStatus(t, p).Format; format != oldFormat {
+					t.Fatalf("the cluster has format %d after the mistake, want %d", format, oldFormat)
+				}
 			}
-			return err
+
+			if way == "stop all peers" {
+				for _, p := range c.Peers {
+					stopPeer(t, p)
+				}
+				w.install(binaries.lookupd)
+				w.startCluster(c)
+			} else {
+				for _, release := range []string{latest, binaries.lookupd} {
+					w.install(release)
+					for _, p := range c.Peers {
+						stopPeer(t, p)
+						w.start(p)
+						nsqds.work(t)
+					}
+					must(t, lab.WaitFormat(t.Context(), fsm.NewestFormat, c.Peers...))
+				}
+			}
+			nsqds.work(t)
+			nsqds.stop()
+			for _, topic := range created {
+				if got := channels(t, c.Peers[0], topic); !slices.Equal(got, []string{"c"}) {
+					t.Errorf("topic %s has the channels %q", topic, got)
+				}
+			}
+			w.joinByReplay(t, c)
 		})
 	}
-	showEverywhere(t, c.Peers, "drained")
+}
+
+// wantExitAmongOldPeers starts a peer that must exit with code 3, name one of the old peers, and give both ways out.
+func wantExitAmongOldPeers(t *testing.T, p *supervisor.Peer, old []*supervisor.Peer) {
+	t.Helper()
+	must(t, p.Start())
+	testutil.Receive(t, p.Exited(), "the exit of "+p.Name())
+	log, err := os.ReadFile(p.LogPath())
+	must(t, err)
+	message := regexp.MustCompile(`a peer runs a release before 0\.4\.0.*\n.*`).Find(log)
+	wants := []string{`\b(` + old[0].Name() + "|" + old[1].Name() + `) \w+ v?0\.3\.0`, `(?i)stop all peers`, `0\.5\.4`}
+	for _, want := range wants {
+		if p.ExitCode() != 3 || !regexp.MustCompile(want).Match(message) {
+			t.Fatalf("%s has exit code %d, want 3 and a message with %s:\n%s", p.Name(), p.ExitCode(), want, p.LogTail())
+		}
+	}
+}
+
+// joinByReplay adds a peer to a cluster whose log is complete. The peer gets no snapshot, so it applies the old entries
+// by the rules of their formats. It must reach the state that the others have built on their stored snapshots.
+func (w *world) joinByReplay(t *testing.T, c *supervisor.Cluster) {
+	t.Helper()
+	p := w.NewPeer(supervisor.PeerConfig{
+		Name: "d", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0],
+		Join: []string{c.Running()[0].GossipAddress()},
+		Args: []string{"-non-voter"}, // A voter would be ready only after its promotion.
+	})
+	w.start(p)
+	c.Peers = append(c.Peers, p)
+	sameState(t, c)
+	stopPeer(t, p)
+	var info struct {
+		FirstLog uint64 `json:"first_log"`
+	}
+	must(t, json.Unmarshal([]byte(w.mustShell("lookupctl raft info -o json "+p.DataPath())), &info))
+	if info.FirstLog != 1 {
+		t.Errorf("the log of the new peer begins at %d, so it has not replayed all entries", info.FirstLog)
+	}
 }
 
 // stopPeer stops a peer, which must not have ended by itself before.
@@ -205,11 +243,9 @@ func lead(t *testing.T, p *supervisor.Peer) {
 	retryCodes(t, http.MethodPost, p.URL("/v1/leader/transfer?to="+p.Name()), "PEER_DOWN")
 }
 
-// mustPut sends a change that needs the newest cluster format. It retries OLD_PEERS, because
-// the leader raises the format a moment after the last peer has started.
 func mustPut(t testing.TB, url string) {
 	t.Helper()
-	retryCodes(t, http.MethodPut, url, "OLD_PEERS")
+	mustRequest(t, http.MethodPut, url, "")
 }
 
 // retryCodes is mustRequest that also retries responses with one of the error codes.

@@ -21,9 +21,6 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// lastWithoutWatch is the latest release whose peers and package discovery know only long polls.
-const lastWithoutWatch = "ed5e1d8"
-
 const openWatches = `lookupd_waiting_requests{kind="watch"}`
 
 // waitForWatches waits until the peers together serve so many watches.
@@ -74,7 +71,7 @@ func (c discoveryClients) wantDelivery(t *testing.T, w *world, name string, look
 
 func TestDiscoveryFollowsPeersThroughTheirUpgrade(t *testing.T) {
 	t.Parallel()
-	old, w := releaseOf(t, lastWithoutWatch, "lookupd"), newWorld(t)
+	old, w := releaseOf(t, lab.LatestRelease, "lookupd"), newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
 	w.startRelease(c)
 	clients := startDiscoveryClients(t, c.HTTPAddresses()...)
@@ -90,12 +87,7 @@ func TestDiscoveryFollowsPeersThroughTheirUpgrade(t *testing.T) {
 
 func TestReleasedDiscoveryWorksWithTodaysPeers(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{lastWithoutWatch, latestRelease} {
-		t.Run(release, func(t *testing.T) { runReleasedDiscovery(t, release) })
-	}
-}
-
-func runReleasedDiscovery(t *testing.T, release string) {
+	const release = lab.LatestRelease
 	example := func(name string) string {
 		return lab.MustBuild(t, lab.Program{
 			Name: filepath.Join(release, name), Commit: release, Module: "discovery",

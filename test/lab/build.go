@@ -40,9 +40,6 @@ const LatestRelease = "438a961"
 func Release(commit, name string) Program {
 	p := Command(name)
 	p.Name, p.Commit, p.Flags = filepath.Join(commit, name), commit, []string{"-buildvcs=false"}
-	if commit == "a316488" || commit == "c8ce488" { // Their Makefiles set this tag.
-		p.Flags = append(p.Flags, "-tags=hashicorpmetrics")
-	}
 	return p
 }
 
