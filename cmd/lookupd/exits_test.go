@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -141,5 +142,14 @@ func TestAdviceForAnUnusableDirectoryNamesTheFlag(t *testing.T) {
 		if next := exitFor(err).next; !strings.Contains(next, "-data-path") {
 			t.Errorf("%v: %s", err, next)
 		}
+	}
+}
+
+// The peer's data are intact, and a restart would meet the same old member.
+func TestAdviceForAnOldMemberNamesBothWaysAndNoReset(t *testing.T) {
+	got := exitFor(fmt.Errorf("%w: b has 0.3.0", cluster.ErrOldMember))
+	if got.code != exitRefused || strings.Contains(got.next, "reset") ||
+		!strings.Contains(got.next, "stop all peers") || !strings.Contains(got.next, "0.5.4") {
+		t.Errorf("exit code %d: %s", got.code, got.next)
 	}
 }
