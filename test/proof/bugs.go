@@ -108,7 +108,7 @@ func bugList() []bug {
 			edits: []overlay.Edit{{File: "cluster/read.go", Old: "return r.fsm.WaitApplied(ctx, index)", New: `
 			if $BUG {
 				for r.index.raft.AppliedIndex() < index && ctx.Err() == nil {
-					sleep(ctx, time.Millisecond)
+					periodic.Sleep(ctx, time.Millisecond)
 				}
 				return ctx.Err()
 			}
