@@ -23,7 +23,8 @@ import (
 	"github.com/lookupd/lookupd/test/overlay"
 )
 
-// The overlays, Helm values and Compose files of the latest release form a cluster with today's base, chart and programs.
+// The overlays, Helm values and Compose files of the latest release form a cluster with today's base, chart and
+// programs.
 func TestReleasedDeployments(t *testing.T) {
 	t.Parallel()
 	// Installing the tools needs the host's network, so the outer process renders.

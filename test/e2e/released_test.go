@@ -42,7 +42,8 @@ func TestReleasedData(t *testing.T) {
 // writes. The others then catch up, and a new peer computes the same state.
 func startOnRecording(t *testing.T, dir string, running int) {
 	w := newWorld(t)
-	if output, err := exec.Command("tar", "xzf", filepath.Join(dir, "data.tgz"), "-C", w.dir).CombinedOutput(); err != nil {
+	unpack := exec.Command("tar", "xzf", filepath.Join(dir, "data.tgz"), "-C", w.dir)
+	if output, err := unpack.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
 	c := w.NewCluster(supervisor.ClusterConfig{Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 3)})
@@ -66,7 +67,8 @@ func startOnRecording(t *testing.T, dir string, running int) {
 	}
 	eventually(t, func(ctx context.Context) error {
 		status, body, err := supervisor.Get(ctx, c.Peers[0].URL("/v1/nsqds"))
-		hasDrain := strings.Contains(string(body), `"draining":true`) || strings.Contains(string(body), `"drained":true`)
+		hasDrain := strings.Contains(string(body), `"draining":true`) ||
+			strings.Contains(string(body), `"drained":true`)
 		if err == nil && (status != 200 || !hasDrain) {
 			err = fmt.Errorf("no nsqd is being drained: %d %s", status, body)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// TestUpgradeDuringRepairs kills all peers of 0.2.0, whose repairs follow other rules, and starts today's build on their
-// data. Those have a repair that is held at each step, others that cannot proceed, and channels deleted on an nsqd.
+// TestUpgradeDuringRepairs kills all peers of 0.2.0, whose repairs follow other rules, and starts today's build on
+// their data. It has a repair that is held at each step, others that cannot proceed, and channels deleted on an nsqd.
 func TestUpgradeDuringRepairs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

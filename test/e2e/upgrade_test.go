@@ -184,7 +184,7 @@ func wantExitAmongOldPeers(t *testing.T, p *supervisor.Peer, old []*supervisor.P
 	wants := []string{`\b(` + old[0].Name() + "|" + old[1].Name() + `) \w+ v?0\.3\.0`, `(?i)stop all peers`, `0\.5\.4`}
 	for _, want := range wants {
 		if p.ExitCode() != 3 || !regexp.MustCompile(want).Match(message) {
-			t.Fatalf("%s has exit code %d, want 3 and a message with %s:\n%s", p.Name(), p.ExitCode(), want, p.LogTail())
+			t.Fatalf("%s has exit code %d, want 3 and a log with %s:\n%s", p.Name(), p.ExitCode(), want, p.LogTail())
 		}
 	}
 }

@@ -88,8 +88,8 @@ func StartCluster(ctx context.Context, c *supervisor.Cluster) error {
 	return err
 }
 
-// WaitFormat waits until each peer has applied at least a cluster format. A new cluster of 0.5.4 or earlier serves before
-// its leader has raised the format, and until then it has no history, addresses or channel repair.
+// WaitFormat waits until each peer has applied at least a cluster format. A new cluster of 0.5.4 or earlier serves
+// before its leader has raised the format, and until then it has no history, addresses or channel repair.
 func WaitFormat(ctx context.Context, format int, peers ...*supervisor.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

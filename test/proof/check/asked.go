@@ -232,7 +232,7 @@ func (d *causes) take(index uint64, by int64, at place, list []*connection) bool
 				continue
 			}
 			known = known || op.Kind == history.Register
-			deadline := d.queuedUntil(s, op, at.name)
+			deadline := d.queuedUntil(op, at.name)
 			if deadline < index {
 				continue
 			}
@@ -275,7 +275,7 @@ func (d *causes) use(c cause) bool {
 
 // queuedUntil returns the last index at which the peer may still have had to commit a change of a name. A REGISTER
 // that has met a delete and got no OK may be deferred for any time.
-func (d *causes) queuedUntil(s *connection, op *history.Op, name registry.Name) uint64 {
+func (d *causes) queuedUntil(op *history.Op, name registry.Name) uint64 {
 	settled := d.cs.settled[op]
 	mayBeDeferred := op.Kind == history.Register && op.Outcome != history.OK
 	if mayBeDeferred && d.deletions.between(name, op.Index, settled) {

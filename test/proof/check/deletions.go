@@ -181,7 +181,7 @@ func (v *Verdict) judgeDeletions(l *Log, d *causes) {
 			}
 			// The nsqd has kept the name, so the operator has not deleted it there. Even then, the peer may create a
 			// durable name only for a REGISTER that it has not committed before.
-			return !isDurable(name) || d.queuedUntil(r.by, r.Op, name) >= c.Index
+			return !isDurable(name) || d.queuedUntil(r.Op, name) >= c.Index
 		}
 		if !slices.ContainsFunc(d.cs.registers(c.Origin.Name(), name, by), allows) {
 			v.violation("index %d: %T of %v from %s undoes %s", c.Index, c.plain(), name, c.Origin, describe(deleted))
