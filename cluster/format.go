@@ -2,13 +2,11 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"time"
 
-	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
@@ -46,42 +44,34 @@ func awaitSupportedFormat(ctx context.Context, state *fsm.FSM) bool {
 	return true
 }
 
-// raise runs on the leader. It returns once the cluster has the newest format of this release.
-func (u *formatUpgrader) raise(ctx context.Context) {
+// lead runs on the leader. It returns once the cluster has the newest format of this release.
+func (u *formatUpgrader) lead(ctx context.Context) {
 	for ; ctx.Err() == nil; periodic.Sleep(ctx, formatCheckInterval) {
 		if format, _ := u.fsm.Format(); format >= fsm.NewestFormat {
 			return
 		}
-		if err := u.tryRaise(ctx); err != nil {
+		if err := u.raiseWithAllMembers(ctx); err != nil {
 			u.log.Debug("cluster format not raised", "err", err)
 		}
 	}
 }
 
-// tryRaise raises the format as far as the members support. One that does not respond may run an older release, so it
-// prevents a rise above fsm.OldestFormat. Up to that format a quorum is enough, or one dead member would block all
-// writes.
-func (u *formatUpgrader) tryRaise(ctx context.Context) error {
+// raiseWithAllMembers raises the format as far as all members support. One that does not respond prevents that, because
+// it may be running an older release.
+func (u *formatUpgrader) raiseWithAllMembers(ctx context.Context) error {
 	unlock, err := u.configurer.lock(ctx) // An older peer must not join between the query and the commit.
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	members := u.raft.members()
-	started := u.startedPeers(ctx, members)
-	if !isQuorum(u.raft.voters(), slices.Collect(maps.Keys(started))...) {
-		return nil
-	}
-	oldest := u.peers.local(brief)
+	statuses, oldest := u.peers.statuses(ctx, members), u.peers.local(brief)
 	for _, id := range members {
-		if status := started[id]; status != nil && status.Format < oldest.Format {
-			oldest = status
+		if statuses[id].GetFormat() < oldest.GetFormat() {
+			oldest = statuses[id]
 		}
 	}
-	raise := registry.RaiseFormat{Format: int(oldest.Format), Release: oldest.Version}
-	if len(started) < len(members) {
-		raise.Format = min(raise.Format, fsm.OldestFormat)
-	}
+	raise := registry.RaiseFormat{Format: int(oldest.GetFormat()), Release: oldest.GetVersion()}
 	if format, _ := u.fsm.Format(); raise.Format <= format || raise.Format < fsm.OldestFormat {
 		return nil
 	}
@@ -93,38 +83,52 @@ func (u *formatUpgrader) tryRaise(ctx context.Context) error {
 	return nil
 }
 
-// refuseOldMembers runs on every peer, and stops it if a running member keeps the cluster below fsm.OldestFormat.
-func (u *formatUpgrader) refuseOldMembers(ctx context.Context) {
+// run runs on every peer until the cluster has reached fsm.OldestFormat, or this peer must stop.
+func (u *formatUpgrader) run(ctx context.Context) {
 	for ; ctx.Err() == nil && !hasSupportedFormat(u.fsm); periodic.Sleep(ctx, formatCheckInterval) {
-		if err := u.checkMembers(ctx); err != nil {
+		if err := u.checkMembers(ctx); errors.Is(err, ErrOldMember) {
 			u.onFatal(err)
 			return
+		} else if err != nil {
+			u.log.Debug("cluster format not raised", "err", err)
 		}
 	}
 }
 
-// checkMembers returns ErrOldMember if it is certain that a running member keeps the format from rising.
+// checkMembers deals with the members that keep the leader from raising the format. If one runs an old release, it
+// returns ErrOldMember. If some do not respond, it raises the format without them, since this peer cannot serve until
+// then. That is every peer's task, because a leader of 0.4.0 to 0.5.4 would wait for ever.
 func (u *formatUpgrader) checkMembers(ctx context.Context) error {
-	for id, status := range u.startedPeers(ctx, u.raft.members()) {
-		if status.Format < fsm.OldestFormat && u.isClusterFormatOld(ctx) {
+	members := u.raft.members()
+	var supporters []registry.NodeID
+	for id, status := range u.peers.statuses(ctx, members) {
+		switch {
+		case status.Format == 0: // A starting peer reports no format.
+		case status.Format >= fsm.OldestFormat:
+			supporters = append(supporters, id)
+		case u.isClusterFormatOld(ctx):
 			return fmt.Errorf("%w: %s has %s", ErrOldMember, id.Name(), status.Version)
+		default:
+			return nil
 		}
 	}
+	if len(supporters) == len(members) || !isQuorum(u.raft.voters(), supporters...) || !u.isClusterFormatOld(ctx) {
+		return nil
+	}
+	raise := registry.RaiseFormat{Format: fsm.OldestFormat, Release: u.peers.local(brief).Version}
+	if err := u.proposer.commitFirst(ctx, raise); err != nil {
+		return err
+	}
+	u.log.Info("raised the cluster format without the members that are down; they need 0.4.0 or later to return",
+		"format", raise.Format)
 	return nil
 }
 
 // isClusterFormatOld reports whether a leader confirms that the format is below fsm.OldestFormat. The local state is no
-// evidence, because it may lack a rise that happened while the old member was down. That member then exits by itself.
+// evidence, because it may lack a rise that happened while an old member was down. That member then exits by itself.
 func (u *formatUpgrader) isClusterFormatOld(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, u.timeouts.barrier)
 	defer cancel()
 	index, err := u.reader.index.get(ctx)
 	return err == nil && u.fsm.WaitApplied(ctx, index) == nil && !hasSupportedFormat(u.fsm)
-}
-
-// startedPeers returns the statuses of the peers that report their newest format, which a starting peer does not.
-func (u *formatUpgrader) startedPeers(ctx context.Context, ids []registry.NodeID) peerStatuses {
-	statuses := u.peers.statuses(ctx, ids)
-	maps.DeleteFunc(statuses, func(_ registry.NodeID, status *peerpb.StatusResponse) bool { return status.Format == 0 })
-	return statuses
 }

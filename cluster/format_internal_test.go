@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -46,36 +47,99 @@ func supports(format uint32) *peerpb.StatusResponse {
 	return &peerpb.StatusResponse{Format: format, Version: "0.3.0"}
 }
 
-func TestFormatRisesWithAQuorumUnlessAnOldMemberRuns(t *testing.T) {
+func TestLeaderRaisesTheFormatIfAllMembersSupportIt(t *testing.T) {
+	t.Parallel()
+	n := newLeaderInFirstFormat(t, 2, 1)
+	n.start(n.proposer.run)
+	initial, _ := n.fsm.Format()
+	old, newer := supports(fsm.OldestFormat-1), supports(fsm.NewestFormat+1)
+	for _, step := range []struct {
+		name     string
+		statuses peerStatuses
+		want     int
+	}{
+		{"a member does not respond", peerStatuses{peerB: newer}, initial},
+		{"a voter is old", peerStatuses{peerB: old, peerC: newer}, initial},
+		{"a non-voter is old", peerStatuses{peerB: newer, peerC: old}, initial},
+		{"the leader is the oldest", peerStatuses{peerB: newer, peerC: newer}, fsm.NewestFormat},
+	} {
+		n.setStatuses(step.statuses)
+		must(t, n.newFormatUpgrader().raiseWithAllMembers(testContext(t)))
+		if format, _ := n.fsm.Format(); format != step.want {
+			t.Fatalf("%s: the format is %d, want %d", step.name, format, step.want)
+		}
+	}
+}
+
+func TestFollowerRaisesTheFormatWithoutTheMembersThatAreDown(t *testing.T) {
 	t.Parallel()
 	starting, old, current := supports(0), supports(fsm.OldestFormat-1), supports(fsm.NewestFormat)
 	for name, tt := range map[string]struct {
-		statuses peerStatuses // peerD is the non-voter.
+		statuses peerStatuses // peerB leads, and peerD is the non-voter.
 		rises    bool
 	}{
-		"all respond":               {peerStatuses{peerB: current, peerC: current, peerD: current}, true},
 		"a quorum responds":         {peerStatuses{peerB: current}, true},
-		"a voter is starting":       {peerStatuses{peerB: current, peerC: starting}, true},
-		"the others are newer":      {peerStatuses{peerB: supports(fsm.NewestFormat + 1)}, true},
+		"a voter is starting":       {peerStatuses{peerB: current, peerC: starting, peerD: current}, true},
+		"the non-voter is down":     {peerStatuses{peerB: current, peerC: current}, true},
+		"the leader can do it":      {peerStatuses{peerB: current, peerC: current, peerD: current}, false},
 		"only a non-voter responds": {peerStatuses{peerD: current}, false},
 		"both voters are starting":  {peerStatuses{peerB: starting, peerC: starting, peerD: current}, false},
 		"a voter is old":            {peerStatuses{peerB: current, peerC: old}, false},
-		"a non-voter is old":        {peerStatuses{peerB: current, peerC: current, peerD: old}, false},
+		"a non-voter is old":        {peerStatuses{peerB: current, peerD: old}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := newLeaderInFirstFormat(t, 3, 1)
-			n.start(n.proposer.run)
-			want, _ := n.fsm.Format()
-			if tt.rises {
-				want = fsm.OldestFormat
-			}
+			n := newIdleNode(t, 3, 1)
+			n.followLeader(peerB, 2)
+			n.start(n.index.run)
+			n.applyAt(2, registry.Noop{})
 			n.setStatuses(tt.statuses)
-			must(t, n.newFormatUpgrader().tryRaise(testContext(t)))
-			if got, _ := n.fsm.Format(); got != want {
-				t.Errorf("the format is %d, want %d", got, want)
+			batches := make(chan *peerpb.ForwardRequest, 1)
+			n.stubs[peerB].handle(func(req proto.Message) proto.Message {
+				switch req := req.(type) {
+				case *peerpb.ReadIndexRequest:
+					return readIndexResponse(2)
+				case *peerpb.ForwardRequest:
+					batches <- req
+					return &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK}
+				}
+				return cmp.Or(tt.statuses[peerB], starting)
+			})
+			if err := n.newFormatUpgrader().checkMembers(testContext(t)); !errors.Is(err, ErrOldMember) {
+				must(t, err)
+			}
+			if rises := len(batches) > 0; rises != tt.rises {
+				t.Fatalf("the peer has proposed the rise: %v", rises)
+			} else if !rises {
+				return
+			}
+			// A leader accepts only the sender's own batches, and the sender's first proposal has the number 1.
+			want := []registry.Command{registry.RaiseFormat{Format: fsm.OldestFormat, Release: n.cfg.Version}}
+			if b := receiveBatch(t, batches); b.Origin != n.ID() || b.Number != 0 || !slices.Equal(b.Commands, want) {
+				t.Errorf("the batch is %+v", b)
 			}
 		})
+	}
+}
+
+func TestNewClusterTakesWritesWhileAFounderIsSilent(t *testing.T) {
+	t.Parallel()
+	n := newIdleNode(t, 3, 0)
+	for _, id := range []registry.NodeID{peerB, peerC} {
+		n.stubs[id].handle(func(req proto.Message) proto.Message {
+			if _, isStatus := req.(*peerpb.StatusRequest); !isStatus {
+				return &peerpb.ConfirmResponse{Ok: true}
+			} else if id == peerB {
+				return supports(fsm.NewestFormat)
+			}
+			return nil
+		})
+	}
+	n.start(n.allLoops...)
+	waitUntil(t, "an election begins", n.net.StartElection)
+	results, _, err := n.Propose(testContext(t), registry.CreateTopic{Topic: "orders"})
+	if err != nil || results[0] != registry.ResultChanged {
+		t.Errorf("Propose() = %v, %v", results, err)
 	}
 }
 
@@ -83,7 +147,7 @@ func TestMembersDoNotChangeWhileTheFormatIsRaised(t *testing.T) {
 	t.Parallel()
 	n := newLeaderInFirstFormat(t, 2, 0)
 	requests, responses := intercept[*peerpb.StatusRequest](n.stubs[peerB])
-	raised := inBackground(t, func() error { return n.newFormatUpgrader().tryRaise(t.Context()) })
+	raised := inBackground(t, func() error { return n.newFormatUpgrader().raiseWithAllMembers(t.Context()) })
 	testutil.Receive(t, requests, "the query")
 	if _, err := n.configurer.lock(shortContext(t)); err == nil {
 		t.Error("a peer can join between the query and the commit")
@@ -127,6 +191,9 @@ func TestPeerStopsOnlyIfAnOldMemberKeepsTheFormatLow(t *testing.T) {
 			n.applyAt(2, registry.Noop{})
 			n.setStatuses(peerStatuses{peerC: tt.member})
 			n.stubs[peerB].handle(func(req proto.Message) proto.Message {
+				if _, isBatch := req.(*peerpb.ForwardRequest); isBatch {
+					return &peerpb.ForwardResponse{Code: peerpb.Code_CODE_OK}
+				}
 				switch _, isRead := req.(*peerpb.ReadIndexRequest); {
 				case !isRead:
 					return supports(fsm.NewestFormat)
@@ -165,16 +232,15 @@ func TestPeerIsNotReadyBeforeTheFormatHasRisen(t *testing.T) {
 	n := newFollowerInFirstFormat(t)
 	n.applyAt(2, registry.RaiseFormat{Format: fsm.OldestFormat - 1})
 	n.stubs[peerB].respondWith(readIndexResponse(2))
-	read := inBackground(t, func() error {
-		_, err := n.Await(testContext(t), Linearizable)
-		return err
-	})
-	waitUntil(t, "the peer says why it is not ready", func() bool { return errors.Is(n.Serving(), errOldFormat) })
+	if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
+		t.Errorf("a barrier got %v", err)
+	}
 	if _, err := n.Await(t.Context(), Stale); !errors.Is(err, ErrNotReady) {
 		t.Errorf("a stale read got %v", err)
 	}
 	n.applyAt(3, registry.RaiseFormat{Format: fsm.OldestFormat})
-	must(t, read())
+	_, err := n.ReadBarrier(testContext(t))
+	must(t, err)
 	must(t, n.Serving())
 }
 

@@ -41,6 +41,8 @@ const (
 	outageBackoff  = 250 * time.Millisecond
 )
 
+var errOldFormat = errors.New("the cluster format has not risen yet")
+
 // reader gives access to the local state, and lets callers wait until it is up to date.
 type reader struct {
 	metrics      *Metrics
@@ -117,7 +119,6 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 			err = r.WaitApplied(ctx, index)
 		}
 		if err == nil && r.availability.Ready() != nil && !hasSupportedFormat(r.fsm) {
-			r.availability.starting.explain(errOldFormat)
 			confirmed, err = false, errOldFormat
 		}
 		if err == nil {
