@@ -40,16 +40,6 @@ type SessionState struct {
 	Suspended bool
 }
 
-// Registration is one row of /debug: a producer's offer of a topic, or of a
-// channel if Channel is not "", and the peers that hold it.
-type Registration struct {
-	Topic, Channel string
-	Producer       ProducerInfo
-	Holders        []NodeID
-	Tombstoned     bool
-	TombstoneSetAt uint64 // log index, 0 if never
-}
-
 // Counts are the sizes of the registry.
 type Counts struct {
 	Topics    int `json:"topics"`    // Number of topics.

@@ -10,6 +10,7 @@ import (
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 // repairRequests counts the committed requests for a repair.
@@ -150,7 +151,7 @@ func TestUnregisterOfAnEarlierConnectionIsNoOptOut(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				f.look(func(v *store.View) {
 					if got := v.UnconfirmedOptOuts(); len(got) > 0 || v.IsOffered("t", "c") || !v.Exists("t", "c") {
-						t.Errorf("the opt-outs are %+v, and the registrations %+v", got, v.Registrations())
+						t.Errorf("the opt-outs are %+v, and the registrations %+v", got, storetest.Registrations(v))
 					}
 				})
 			})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 func requireChannel(topic, channel string) op {
@@ -290,7 +291,7 @@ func TestGapsAgreeWithAScan(t *testing.T) {
 }
 
 func compareGapsWithScan(v *store.View) error {
-	for _, r := range v.Registrations() {
+	for _, r := range storetest.Registrations(v) {
 		if r.Channel != "" {
 			continue
 		}

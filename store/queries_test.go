@@ -7,6 +7,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 // Queries read only a few rows. After any commands, they must agree with a scan of the whole registry.
@@ -30,7 +31,7 @@ func TestQueriesAgreeWithAScan(t *testing.T) {
 }
 
 // hiddenBy returns the reasons for which lookups should omit a registration, and the one that operators are told.
-func hiddenBy(v *store.View, r registry.Registration) (reasons store.Reasons, state registry.NSQDState) {
+func hiddenBy(v *store.View, r storetest.Registration) (reasons store.Reasons, state registry.NSQDState) {
 	p := r.Producer.ID()
 	_, sessions, _ := v.Producer(p)
 	isHeard := func(s registry.SessionState) bool { return !s.Suspended && slices.Contains(r.Holders, s.ID.Node) }
@@ -61,7 +62,7 @@ func compareTopicsWithScan(t *testing.T, v *store.View) {
 		var wantReasons, reasons []store.Reasons
 		var wantListed, listed []registry.ProducerInfo
 		tombstones := 0
-		for _, r := range v.Registrations() {
+		for _, r := range storetest.Registrations(v) {
 			if r.Topic != topic || r.Channel != "" {
 				continue
 			}
@@ -99,7 +100,7 @@ func compareNSQDsWithScan(t *testing.T, v *store.View) {
 		p, node := nsqd.ID(), registry.Node{ProducerInfo: nsqd}
 		var topics []string
 		names := 0
-		for _, r := range v.Registrations() {
+		for _, r := range storetest.Registrations(v) {
 			if r.Producer.ID() != p {
 				continue
 			}
@@ -138,7 +139,7 @@ func compareNSQDsWithScan(t *testing.T, v *store.View) {
 func TestOffersCanBeReadInPages(t *testing.T) {
 	w := offering(t)
 	var want []store.Offer
-	for _, r := range query(w, (*store.View).Registrations) {
+	for _, r := range query(w, storetest.Registrations) {
 		name := store.Name{Topic: r.Topic, Channel: r.Channel}
 		want = append(want, store.Offer{Name: name, Producer: r.Producer.ID(), Tombstoned: r.Tombstoned})
 	}

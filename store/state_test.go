@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 const (
@@ -123,7 +124,7 @@ func dump(v *store.View) string {
 		}
 		lines = append(lines, fmt.Sprintf("%s %v shows %v", topic, t.Channels, shown))
 	}
-	for _, r := range v.Registrations() {
+	for _, r := range storetest.Registrations(v) {
 		line := fmt.Sprintf("%s %s by", path(r.Topic, r.Channel), short(r.Producer.ID()))
 		for _, node := range r.Holders {
 			line += " " + node.Name()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 // offering is a state with three producers: p1 on two peers, p2 suspended on its only one, p3 idle.
@@ -46,8 +47,8 @@ func TestEmptyViewHasNoNil(t *testing.T) {
 		for name, list := range map[string]bool{
 			"Topics": v.Topics() != nil, "Channels": v.Channels("t") != nil, "Nodes": v.Nodes() != nil,
 			"Topic.Channels": topic.Channels != nil, "Topic.Producers": topic.Producers != nil,
-			"Registrations": v.Registrations() != nil, "Producers": v.Producers() != nil,
-			"Held": v.Held(nodeA, id("p1")) != nil, "Sessions": v.Sessions() != nil,
+			"Producers": v.Producers() != nil,
+			"Held":      v.Held(nodeA, id("p1")) != nil, "Sessions": v.Sessions() != nil,
 			"Tombstones": v.Tombstones() != nil,
 		} {
 			if !list {
@@ -95,10 +96,10 @@ func TestView(t *testing.T) {
 			{"Held by a stranger", v.Held("x-00000009", id("p1")), []store.Name{}},
 			{"Tombstones", v.Tombstones(), []registry.EndTombstone{{Topic: "s", Producer: id("p1"), SetAt: 10}}},
 			{"Counts", v.Counts(), registry.Counts{Topics: 3, Channels: 2, Producers: 3, Sessions: 4, Registrations: 6}},
-			{"first registration", v.Registrations()[0], registry.Registration{
+			{"first registration", storetest.Registrations(v)[0], storetest.Registration{
 				Topic: "s", Producer: info("p1"), Holders: []registry.NodeID{nodeA}, Tombstoned: true, TombstoneSetAt: 10,
 			}},
-			{"last registration", v.Registrations()[5], registry.Registration{
+			{"last registration", storetest.Registrations(v)[5], storetest.Registration{
 				Topic: "t", Channel: "d", Producer: info("p1"), Holders: []registry.NodeID{nodeA},
 			}},
 		} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 	"github.com/lookupd/lookupd/test/model/reference"
 )
 
@@ -79,7 +80,7 @@ func answersOf(v *store.View) answers {
 	for _, topic := range a.Topics {
 		a.Lookups[topic], _ = v.Topic(topic)
 	}
-	for _, reg := range v.Registrations() {
+	for _, reg := range storetest.Registrations(v) {
 		for _, node := range reg.Holders {
 			a.Holders = append(a.Holders, fmt.Sprint(store.Name{Topic: reg.Topic, Channel: reg.Channel}, " ", holderOf(reg.Producer.ID(), node)))
 		}

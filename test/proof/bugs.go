@@ -121,13 +121,9 @@ func bugList() []bug {
 				File: "fsm/snapshot.go", Old: "old, oldPath := f.state.Swap(state), f.path",
 				New: `if $BUG {
 				err = state.Update(func(c *store.Change) error {
-					held := map[store.Name]bool{}
-					for _, r := range c.Registrations() {
-						held[store.Name{Topic: r.Topic, Channel: r.Channel}] = true
-					}
 					for _, topic := range c.Topics() {
 						for _, channel := range c.Channels(topic) {
-							if !held[store.Name{Topic: topic, Channel: channel}] {
+							if !c.IsOffered(topic, channel) {
 								c.DeleteChannel(topic, channel)
 							}
 						}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/storetest"
 	"github.com/lookupd/lookupd/test/model/reference"
 	"github.com/lookupd/lookupd/test/proof/history"
 )
@@ -29,7 +30,7 @@ func (v *Verdict) judgeBackup(r *reference.Registry, op *history.Op) {
 	}
 	registrations := op.Saved.Registrations
 	slices.SortFunc(registrations, compareRegistrations)
-	compare("registrations", append([]registry.Registration{}, registrations...), registrationsOf(r))
+	compare("registrations", append([]storetest.Registration{}, registrations...), registrationsOf(r))
 	sessions := map[registry.ProducerID][]registry.SessionState{}
 	for holder, s := range r.Sessions {
 		sessions[holder.Producer] = append(sessions[holder.Producer], s)
@@ -43,8 +44,8 @@ func (v *Verdict) judgeBackup(r *reference.Registry, op *history.Op) {
 }
 
 // registrationsOf lists what the reference holds as a backup does.
-func registrationsOf(r *reference.Registry) []registry.Registration {
-	all := []registry.Registration{}
+func registrationsOf(r *reference.Registry) []storetest.Registration {
+	all := []storetest.Registration{}
 	for name, holders := range r.Names {
 		of := map[registry.ProducerID][]registry.NodeID{}
 		for h, held := range holders {
@@ -54,7 +55,7 @@ func registrationsOf(r *reference.Registry) []registry.Registration {
 		}
 		for p, nodes := range of {
 			slices.Sort(nodes)
-			registration := registry.Registration{Topic: name.Topic, Channel: name.Channel, Producer: r.Infos[p], Holders: nodes}
+			registration := storetest.Registration{Topic: name.Topic, Channel: name.Channel, Producer: r.Infos[p], Holders: nodes}
 			if name.Channel == "" {
 				registration.TombstoneSetAt = r.Tombs[name.Topic][p]
 				registration.Tombstoned = registration.TombstoneSetAt != 0
@@ -66,7 +67,7 @@ func registrationsOf(r *reference.Registry) []registry.Registration {
 	return all
 }
 
-func compareRegistrations(a, b registry.Registration) int {
+func compareRegistrations(a, b storetest.Registration) int {
 	return cmp.Or(
 		reference.CompareNames(registry.Name{Topic: a.Topic, Channel: a.Channel}, registry.Name{Topic: b.Topic, Channel: b.Channel}),
 		cmp.Compare(a.Producer.ID(), b.Producer.ID()))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/storetest"
 	"github.com/lookupd/lookupd/test/proof/history"
 )
 
@@ -59,7 +60,7 @@ func addBackup(h *history.History) *history.Op {
 		Nodes: []registry.Node{{ProducerInfo: info, Topics: []string{"t"}, Tombstones: []bool{false}}},
 		Saved: &history.Saved{
 			Shown:         map[string]registry.Topic{"t": {Channels: []string{"c"}, Producers: []registry.ProducerInfo{info}}},
-			Registrations: []registry.Registration{{Topic: "t", Producer: info, Holders: []registry.NodeID{peerA}}},
+			Registrations: []storetest.Registration{{Topic: "t", Producer: info, Holders: []registry.NodeID{peerA}}},
 			Sessions: map[registry.ProducerID][]registry.SessionState{
 				info.ID(): {{ID: registry.SessionID{Node: peerA, Epoch: 1, Seq: 1}}},
 			},

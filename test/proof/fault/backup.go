@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/store/storetest"
 	"github.com/lookupd/lookupd/test/proof/history"
 )
 
@@ -115,7 +116,7 @@ func readBackup(path string, into *history.Op) (err error) {
 		}
 		into.Topics, into.Nodes = v.Topics(), v.Nodes()
 		into.Saved = &history.Saved{
-			Shown: map[string]registry.Topic{}, Registrations: v.Registrations(),
+			Shown: map[string]registry.Topic{}, Registrations: storetest.Registrations(v),
 			Sessions: map[registry.ProducerID][]registry.SessionState{},
 		}
 		for _, topic := range into.Topics {

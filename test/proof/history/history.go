@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store/storetest"
 )
 
 // Kind is an operation of a client.
@@ -103,7 +104,7 @@ type Op struct {
 // Saved is the rest of a backup.
 type Saved struct {
 	Shown         map[string]registry.Topic // all topics, as lookups show them
-	Registrations []registry.Registration
+	Registrations []storetest.Registration
 	Sessions      map[registry.ProducerID][]registry.SessionState
 }
 
