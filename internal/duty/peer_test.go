@@ -73,7 +73,8 @@ func (p *peer) commit(commands ...registry.Command) ([]registry.Result, uint64) 
 	defer p.mu.Unlock()
 	p.index++
 	data, err := fsm.EncodeBatch(fsm.Batch{
-		Format: fsm.NewestFormat, Origin: node, Epoch: 1, Number: p.index, At: time.Now().UnixMilli(), Commands: commands,
+		Format: fsm.NewestFormat, Origin: node, Epoch: 1, Number: p.index, At: time.Now().UnixMilli(),
+		Commands: commands,
 	})
 	if err != nil {
 		p.t.Error(err)

@@ -55,7 +55,9 @@ func registrationsOf(r *reference.Registry) []storetest.Registration {
 		}
 		for p, nodes := range of {
 			slices.Sort(nodes)
-			registration := storetest.Registration{Topic: name.Topic, Channel: name.Channel, Producer: r.Infos[p], Holders: nodes}
+			registration := storetest.Registration{
+				Topic: name.Topic, Channel: name.Channel, Producer: r.Infos[p], Holders: nodes,
+			}
 			if name.Channel == "" {
 				registration.TombstoneSetAt = r.Tombs[name.Topic][p]
 				registration.Tombstoned = registration.TombstoneSetAt != 0
