@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,10 +11,8 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
-	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
-	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // secretArgs makes secrets and returns the flags that name them.
@@ -194,58 +191,4 @@ func TestInvalidHTTPSecretsAreRejected(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestCheckConfigNamesTheLinesButNotTheTextOfTokensThatLookLikeComments(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	args := []string{"-check-config", "-log-format=json"}
-	for name, text := range map[string]string{
-		"admin": "#operations-team\r\n\n0123456789abcdef\n  #revoked-0123456789", "lookup": "0123456789#bcdef\n",
-		"write": "0123456789abcdeg\n#0123456789abcdeh\n",
-	} {
-		secretstest.Replace(t, filepath.Join(dir, name), []byte(text))
-		args = append(args, fmt.Sprintf("-%s-token-file=%s", name, filepath.Join(dir, name)))
-	}
-	var stderr bytes.Buffer
-	code := run(args, nil, io.Discard, &stderr)
-	log := stderr.String()
-	for text, want := range map[string]bool{
-		`"admin-token-file","lines":[1,4]`: true, `"write-token-file","lines":[2]`: true,
-		"lookup-token-file": false, "operations": false, "0123456789": false,
-	} {
-		if code != exitStopped || strings.Contains(log, text) != want {
-			t.Errorf("exit code %d; has %s: %v, want %v: %s", code, text, !want, want, log)
-		}
-	}
-}
-
-// An operator who comments out a token to revoke it does not restart the peer.
-func TestRunningPeerWarnsOfATokenThatLooksLikeAComment(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "tokens")
-	secretstest.Replace(t, path, []byte("#operations-team\n0123456789abcdef\n"))
-	cfg := loopbackOptions(t, t.TempDir()+"/data", "-admin-token-file="+path, "-log-format=json")
-	var logged syncBuffer
-	d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
-	if err := d.start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := d.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	awaitWarning := func(lines string) {
-		t.Helper()
-		testutil.Eventually(t, func() error {
-			if log := logged.String(); !strings.Contains(log, `"admin-token-file","lines":`+lines) {
-				return fmt.Errorf("no warning about the lines %s: %s", lines, log)
-			}
-			return nil
-		})
-	}
-	awaitWarning("[1]")
-	secretstest.Replace(t, path, []byte("#operations-team\n#0123456789abcdef\n"))
-	awaitWarning("[1,2]")
 }

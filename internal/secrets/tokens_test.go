@@ -12,13 +12,20 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
-func TestTokenMayBeginWithANumberSign(t *testing.T) {
+func TestLineThatBeginsWithANumberSignIsAComment(t *testing.T) {
 	t.Parallel()
-	const token = "#123456789abcdef"
+	const token, comments = "0123456789#bcdef", "####################\n# for the équipe\r\n  #revoked-0123456789\n"
 	path := filepath.Join(t.TempDir(), "tokens")
-	secretstest.Replace(t, path, []byte(token+"\n"))
+	secretstest.Replace(t, path, []byte(comments+token))
 	if got, err := secrets.ReadTokens(path, 1); err != nil || len(got) != 1 || string(got[0]) != token {
 		t.Errorf("ReadTokens() = %q, %v", got, err)
+	}
+	if got, err := secrets.ReadClientToken(path); err != nil || got != token {
+		t.Errorf("ReadClientToken() = %q, %v", got, err)
+	}
+	secretstest.Replace(t, path, []byte(comments))
+	if got, err := secrets.ReadClientToken(path); !errors.Is(err, secrets.ErrBadToken) {
+		t.Errorf("with only comments, ReadClientToken() = %q, %v", got, err)
 	}
 }
 
@@ -49,7 +56,7 @@ func TestTokenFileIsRefusedUnlessAllTokensAreValid(t *testing.T) {
 // A peer reads its token files again in requests and checks, so it must not wait for the writer of a pipe.
 func TestOnlyAClientReadsTokensFromAPipe(t *testing.T) {
 	t.Parallel()
-	const token = "#123456789abcdef"
+	const token = "0123456789abcdef"
 	path := filepath.Join(t.TempDir(), "tokens")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -57,9 +64,6 @@ func TestOnlyAClientReadsTokensFromAPipe(t *testing.T) {
 	if _, err := secrets.ReadTokens(path, 1); secrets.PathOf(err) != path ||
 		!strings.Contains(err.Error(), "use a regular file") {
 		t.Errorf("ReadTokens() = %v", err)
-	}
-	if lines := secrets.CommentLines(path); lines != nil {
-		t.Errorf("CommentLines() = %v", lines)
 	}
 	go func() { _ = os.WriteFile(path, []byte(token+"\nthe-second-token\n"), 0) }()
 	if got, err := secrets.ReadClientToken(path); err != nil || got != token {
