@@ -18,16 +18,20 @@ const bindAttempts = 10
 var errNoGossip = errors.New("it accepts connections, but does not respond to gossip")
 
 // wrappingTransport is memberlist's default transport, but passes inbound connections through Config.WrapInbound, and
-// makes each outbound one a dialedConn.
+// makes each outbound one a dialedConn. While Config.RefuseAll is true, it lets nothing from outside reach memberlist.
 type wrappingTransport struct {
 	*memberlist.NetTransport
-	streams chan net.Conn
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	refuseAll func() bool
+	streams   chan net.Conn
+	packets   chan *memberlist.Packet
+	cancel    context.CancelFunc
+	running   sync.WaitGroup
 }
 
-// openTransport binds the address in mc. wrap may be nil.
-func openTransport(mc *memberlist.Config, wrap func(net.Conn) net.Conn) (*wrappingTransport, error) {
+// openTransport binds the address in mc. wrap and refuseAll may be nil.
+func openTransport(
+	mc *memberlist.Config, wrap func(net.Conn) net.Conn, refuseAll func() bool,
+) (*wrappingTransport, error) {
 	cfg := &memberlist.NetTransportConfig{BindAddrs: []string{mc.BindAddr}, BindPort: mc.BindPort, Logger: mc.Logger}
 	inner, err := memberlist.NewNetTransport(cfg)
 	for attempt := 1; err != nil && mc.BindPort == 0 && attempt < bindAttempts; attempt++ {
@@ -36,13 +40,20 @@ func openTransport(mc *memberlist.Config, wrap func(net.Conn) net.Conn) (*wrappi
 	if err != nil {
 		return nil, err
 	}
+	if refuseAll == nil {
+		refuseAll = func() bool { return false }
+	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &wrappingTransport{NetTransport: inner, streams: make(chan net.Conn), cancel: cancel}
-	t.running.Go(func() { t.relay(ctx, wrap) })
+	t := &wrappingTransport{
+		NetTransport: inner, refuseAll: refuseAll, cancel: cancel,
+		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet),
+	}
+	t.running.Go(func() { t.relayStreams(ctx, wrap) })
+	t.running.Go(func() { t.relayPackets(ctx) })
 	return t, nil
 }
 
-func (t *wrappingTransport) relay(ctx context.Context, wrap func(net.Conn) net.Conn) {
+func (t *wrappingTransport) relayStreams(ctx context.Context, wrap func(net.Conn) net.Conn) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -50,6 +61,10 @@ func (t *wrappingTransport) relay(ctx context.Context, wrap func(net.Conn) net.C
 		case conn := <-t.NetTransport.StreamCh():
 			if wrap != nil {
 				conn = wrap(conn)
+			}
+			if t.refuseAll() {
+				t.running.Go(func() { refuse(ctx, conn) })
+				continue
 			}
 			select {
 			case t.streams <- conn:
@@ -60,11 +75,34 @@ func (t *wrappingTransport) relay(ctx context.Context, wrap func(net.Conn) net.C
 	}
 }
 
+func (t *wrappingTransport) relayPackets(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case packet := <-t.NetTransport.PacketCh():
+			if t.refuseAll() {
+				continue
+			}
+			select {
+			case t.packets <- packet:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// PacketCh implements memberlist.Transport.
+func (t *wrappingTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+
 // StreamCh implements memberlist.Transport.
 func (t *wrappingTransport) StreamCh() <-chan net.Conn { return t.streams }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *wrappingTransport) DialAddressTimeout(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	if t.refuseAll() { // Any program may listen at the address of a former peer.
+		return nil, errRefusingAll
+	}
 	conn, err := t.NetTransport.DialAddressTimeout(address, timeout)
 	if err != nil {
 		return nil, err
@@ -72,7 +110,7 @@ func (t *wrappingTransport) DialAddressTimeout(address memberlist.Address, timeo
 	return &dialedConn{Conn: conn}, nil
 }
 
-// Shutdown implements memberlist.Transport. It stops the relay last, because the listener blocks without a receiver.
+// Shutdown implements memberlist.Transport. It stops the relays last, because listeners block without a receiver.
 func (t *wrappingTransport) Shutdown() error {
 	err := t.NetTransport.Shutdown()
 	t.cancel()
@@ -94,6 +132,8 @@ func (c *dialedConn) Read(b []byte) (int, error) {
 		return n, err
 	case n == 0:
 		return 0, fmt.Errorf("%w: %w", err, errNoGossip)
+	case string(b[:n]) == refusal:
+		return 0, errStandalone
 	case !isResponseType(b[0]):
 		return 0, errNoGossip
 	}

@@ -42,6 +42,8 @@ type Config struct {
 	ResolveIP func(registry.NodeID) (addr string)
 	// Refuse, if set, reports whether a peer was removed from the cluster.
 	Refuse func(registry.NodeID) bool
+	// RefuseAll, if set, reports whether every inbound handshake must fail with ErrClosed, unless it has another fault.
+	RefuseAll func() bool
 	// Committed reports whether the configuration that Refuse looks at is committed.
 	Committed func() bool
 	Handler   Handler

@@ -18,7 +18,7 @@ var (
 	// ErrRejected: the peer does not know the call, being of an older version,
 	// or could not read it; it was not executed.
 	ErrRejected = errors.New("peer does not know the call")
-	// ErrClosed: Close was called.
+	// ErrClosed: Close was called, or the other side refuses all peers.
 	ErrClosed = errors.New("peer network is closed")
 )
 

@@ -24,7 +24,7 @@ func TestAllListenersRecordTheirClients(t *testing.T) {
 			"-peer-tls-root-ca-file=" + files.Authorities,
 		}
 	}
-	p := startOutagePeer(t, t.TempDir()+"/data", append(flags("a"), "-tcp-allow-cidr=127.0.0.1")...)
+	p := startOutagePeer(t, t.TempDir()+"/data", append(flags("a"), "-tcp-allow-cidr=127.0.0.1", "-insecure")...)
 	testutil.Eventually(t, p.node.Serving)
 	startOutagePeer(t, t.TempDir()+"/data", append(flags("b"), "-join="+p.node.GossipAddr())...)
 

@@ -2,10 +2,12 @@ package main
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
+	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -54,5 +56,40 @@ func TestStandalonePeerMayServeClientsAtTheDefaultPeerPorts(t *testing.T) {
 	}
 	if cfg.Node.PeerAddress != "127.0.0.1:0" || cfg.Node.GossipAddress != "127.0.0.1:0" {
 		t.Errorf("peers use %s and %s", cfg.Node.PeerAddress, cfg.Node.GossipAddress)
+	}
+}
+
+func TestStandalonePeerNeedsBothSecretsOrInsecureToAdmitOthers(t *testing.T) {
+	dir, authority := t.TempDir(), secretstest.NewAuthority(t)
+	files := secretstest.Write(t, dir, authority.Issue(t), secretstest.PEM(authority))
+	key := []string{"-gossip-key-file=" + secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey())}
+	certificates := []string{
+		"-peer-tls-cert=" + files.Certificate, "-peer-tls-key=" + files.Key,
+		"-peer-tls-root-ca-file=" + files.Authorities,
+	}
+	for name, c := range map[string]struct {
+		flags  []string
+		admits bool
+	}{
+		"no flag":           {},
+		"only a gossip key": {flags: key},
+		"only certificates": {flags: certificates},
+		"both secrets":      {flags: slices.Concat(key, certificates), admits: true},
+		"-insecure":         {flags: []string{"-insecure"}, admits: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			first := startOutagePeer(t, t.TempDir()+"/data", c.flags...)
+			join := []string{"-node-name=second", "-join=" + first.node.GossipAddr()}
+			second := startOutagePeer(t, t.TempDir()+"/data", slices.Concat(c.flags, join)...)
+			if c.admits {
+				testutil.Eventually(t, second.node.Ready)
+				return
+			}
+			advice := awaitJoinAdvice(t, second.daemon, first.node.GossipAddr())
+			if !strings.Contains(advice, "accepts no others") {
+				t.Errorf("the second peer says: %s", advice)
+			}
+		})
 	}
 }

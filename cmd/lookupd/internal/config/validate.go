@@ -97,6 +97,7 @@ func (cfg *Config) validate() error {
 
 func (cfg *Config) checkAddresses(v *validator) {
 	cfg.fillAddresses()
+	cfg.Node.Standalone = cfg.refusesPeers()
 	listeners := cfg.listenAddresses()
 	for i, l := range listeners {
 		for _, other := range listeners[:i] {
