@@ -24,7 +24,8 @@
 # unless PROMETHEUS_IMAGE and GRAFANA_IMAGE name others.
 #
 # The service "secrets" makes certificates and a gossip key at the first start, in
-# a volume that the peers share; without them nobody may take part.
+# a volume that the peers share; without them nobody may take part. The CA's key stays
+# in that volume for renewals, and the peers cannot read it.
 
 # Ports are published on loopback. PUBLISH_ADDRESS=0.0.0.0 opens them to other hosts,
 # past most firewalls: Docker's rules come first.
@@ -36,6 +37,10 @@ x-common: &common
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   logging: {driver: json-file, options: {max-size: 10m, max-file: "3"}}
+
+x-peer-mounts:
+  - &secrets secrets:/run/secrets:ro
+  - &hide-ca-key /dev/null:/run/secrets/lookupd/ca-key.pem:ro
 
 x-peer: &peer
   <<: *common
@@ -52,7 +57,7 @@ x-peer: &peer
     LOOKUPD_REPAIR_CHANNELS:
     LOOKUPD_WAIT_FOR_COMMIT:
   depends_on:
-    secrets: {condition: service_completed_successfully}
+    secrets-mount-point: {condition: service_completed_successfully}
   read_only: true
   stop_grace_period: 10s
 
@@ -75,29 +80,40 @@ x-address: &address
   <<: *common
   image: ${LOOKUPD_IMAGE:-lookupd:dev}
   profiles: [nsq]
-  # Admin calls must come from the peer's own host. This also makes Compose 2 restart the job after the peer,
-  # which a depends_on would turn off. The job is retried until the peer serves.
+  # The peer gives its admin token only to its own user and root, in its own network namespace. This also makes Compose 2
+  # restart the job after the peer, which a depends_on would turn off. The job is retried until the peer serves.
   network_mode: service:lookupd-a
   read_only: true
   restart: on-failure
   healthcheck: {disable: true}
 
+x-secrets-job: &secrets-job
+  <<: *common
+  image: ${LOOKUPD_IMAGE:-lookupd:dev}
+  read_only: true
+  network_mode: none
+  restart: "no"
+  healthcheck: {disable: true}
+
 services:
   secrets:
-    <<: *common
-    image: ${LOOKUPD_IMAGE:-lookupd:dev}
+    <<: *secrets-job
     # The image's user owns /data, and so the volume.
     command: /lookupctl secrets init --if-absent /data/lookupd
     volumes: ["secrets:/data"]
-    read_only: true
-    network_mode: none
-    restart: "no"
-    healthcheck: {disable: true}
+  # In a read-only volume, Docker can hide only a file that exists. If you have taken ca-key.pem out of the volume,
+  # this job's mount leaves an empty file in its place, so that the peers start. The command does not matter.
+  secrets-mount-point:
+    <<: *secrets-job
+    command: /lookupctl --version
+    volumes: ["secrets:/data", "/dev/null:/data/lookupd/ca-key.pem:ro"]
+    depends_on:
+      secrets: {condition: service_completed_successfully}
 
   lookupd-a:
     <<: *peer
     hostname: lookupd-a
-    volumes: ["lookupd-a:/data", "secrets:/run/secrets:ro"]
+    volumes: ["lookupd-a:/data", *secrets, *hide-ca-key]
     ports:
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_TCP:-4160}:4160"
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_A_HTTP:-4161}:4161"
@@ -105,7 +121,7 @@ services:
   lookupd-b:
     <<: *peer
     hostname: lookupd-b
-    volumes: ["lookupd-b:/data", "secrets:/run/secrets:ro"]
+    volumes: ["lookupd-b:/data", *secrets, *hide-ca-key]
     ports:
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_TCP:-4260}:4160"
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_B_HTTP:-4261}:4161"
@@ -115,7 +131,7 @@ services:
     # This builds the image for all services. On the first one, it would keep Compose 1 from pulling a LOOKUPD_IMAGE.
     build: .
     hostname: lookupd-c
-    volumes: ["lookupd-c:/data", "secrets:/run/secrets:ro"]
+    volumes: ["lookupd-c:/data", *secrets, *hide-ca-key]
     ports:
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_TCP:-4360}:4160"
       - "${PUBLISH_ADDRESS:-127.0.0.1}:${PORT_C_HTTP:-4361}:4161"
@@ -160,7 +176,13 @@ services:
     image: ${GRAFANA_IMAGE:-grafana/grafana:12.1.0}
     profiles: [monitoring]
     # Whoever reaches the port may look, and nobody may change: it is a demonstration.
-    environment: {<<: *environment, GF_AUTH_ANONYMOUS_ENABLED: "true", GF_AUTH_DISABLE_LOGIN_FORM: "true"}
+    environment:
+      <<: *environment
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      # By default, Grafana creates the user admin with the password admin, and accepts it in a header too.
+      GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION: "true"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_AUTH_BASIC_ENABLED: "false"
     volumes:
       - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./deploy/grafana/lookupd.json:/etc/grafana/dashboards/lookupd.json:ro

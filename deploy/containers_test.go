@@ -34,6 +34,7 @@ type container struct {
 }
 
 type volume struct {
+	Type           string // A volume of the type "bind" is a file of the host.
 	Source, Target string
 	ReadOnly       bool `json:"read_only"`
 	Secret         *corev1.SecretVolumeSource
@@ -144,6 +145,9 @@ func (c container) create(t *testing.T, host *lab.Host, dir, names string) []str
 
 // create returns the volume's directory, which containers with the same Source share.
 func (v volume) create(t *testing.T, dir string) string {
+	if v.Type == "bind" {
+		return v.Source
+	}
 	source := filepath.Join(dir, "volumes", v.Source)
 	must(t, os.MkdirAll(source, 0o700))
 	must(t, os.Chown(source, imageUser, imageUser))

@@ -61,6 +61,45 @@ func TestComposeRestartsSharedNetworksInOrder(t *testing.T) {
 	}
 }
 
+// composeServices returns the services of docker-compose.yml by name.
+func composeServices(t *testing.T) map[string]composeService {
+	t.Helper()
+	var project struct{ Services map[string]composeService }
+	must(t, json.Unmarshal([]byte(compose.output(t, "..", "-format", "json", "docker-compose.yml")), &project))
+	return project.Services
+}
+
+type composeService struct {
+	Environment map[string]string
+	Volumes     []volume
+}
+
+func TestComposeGivesTheCAKeyOnlyToItsCreator(t *testing.T) {
+	services := composeServices(t)
+	delete(services, "secrets")
+	for name, s := range services {
+		for _, v := range s.Volumes {
+			cover := volume{Type: "bind", Source: os.DevNull, Target: v.Target + "/lookupd/ca-key.pem", ReadOnly: true}
+			if v.Source == "secrets" && !slices.Contains(s.Volumes, cover) {
+				t.Errorf("%s can read %s", name, cover.Target)
+			}
+		}
+	}
+}
+
+func TestComposeGrafanaAcceptsNoPassword(t *testing.T) {
+	environment := composeServices(t)["grafana"].Environment
+	for name, want := range map[string]string{
+		"GF_SECURITY_DISABLE_INITIAL_ADMIN_CREATION": "true",
+		"GF_AUTH_DISABLE_LOGIN_FORM":                 "true",
+		"GF_AUTH_BASIC_ENABLED":                      "false",
+	} {
+		if got := environment[name]; got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+}
+
 // `go get` takes the module discovery from this repository's last commit as it would from
 // GitHub, and it compiles in another module.
 func TestGoGetDiscovery(t *testing.T) {

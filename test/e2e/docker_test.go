@@ -307,6 +307,20 @@ func TestCompose(t *testing.T) {
 			return err
 		})
 	})
+	t.Run("only the job secrets has the CA's key", func(t *testing.T) {
+		peer := c.container(peers[0])
+		out, _ := c.output("docker", "exec", peer, "lookupctl", "secrets", "renew", "/run/secrets/lookupd")
+		if !strings.Contains(out, "ca-key.pem is no regular file") {
+			t.Errorf("a renewal in a peer's container printed: %s", out)
+		}
+		c.run("run", "--rm", "-T", "secrets", "lookupctl", "secrets", "renew", "/data/lookupd")
+
+		// An operator may keep the key elsewhere. The next step then shows that new containers start without it.
+		volume := c.exec("docker", "volume", "inspect", "--format", "{{.Mountpoint}}", c.project+"_secrets")
+		if err := os.Remove(strings.TrimSpace(volume) + "/lookupd/ca-key.pem"); err != nil {
+			testutil.SkipMissing(t, fmt.Sprintf("access to Docker's volumes (%v)", err))
+		}
+	})
 	t.Run("new containers and addresses, old state", func(t *testing.T) {
 		first := c.container(peers[0])
 		before := c.addresses(peers...)
