@@ -49,7 +49,7 @@ existingSecret: lookupd
 extraArgs: []
 
 # What the flags need, for instance a Secret with tokens or with a certificate for HTTPS. These are
-# lists as in a pod. lookupd refuses a key or token that everybody can read, so a Secret needs defaultMode:
+# lists as in a pod. lookupd refuses a key that everybody can read, so a Secret needs defaultMode:
 #   extraVolumes: [{name: http, secret: {secretName: lookupd-http, defaultMode: 0440}}]
 #   extraVolumeMounts: [{name: http, mountPath: /run/secrets/http, readOnly: true}]
 extraEnv: []
