@@ -13,7 +13,8 @@ COPY --from=build /src/bin/image/root/ /
 # What the daemon writes belongs to its user; a volume takes the owner from here.
 COPY --chown=65532:65532 --from=build /src/bin/image/data/ /data/
 
-ENV PATH=/usr/local/bin LOOKUPD_DATA_PATH=/data
+# lookupctl needs temporary files to read a backup, and only the volume is writable.
+ENV PATH=/usr/local/bin LOOKUPD_DATA_PATH=/data TMPDIR=/data
 USER 65532:65532
 VOLUME /data
 # V1, HTTP, peers, gossip
