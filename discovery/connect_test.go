@@ -316,7 +316,7 @@ func TestPollIsNotRepeatedWithAnotherTokenIfTheServerHasAcceptedIt(t *testing.T)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			peer := serve(t, func(w http.ResponseWriter, r *http.Request) {
-				if got := r.Header.Get("Authorization"); got != "Bearer for-lookupd" {
+				if got := r.Header.Get("Authorization"); got != "Bearer for-lookupd" && !isTLSProbe(r) {
 					t.Errorf("the peer got the authorization %q", got)
 				}
 				respond(w, r)

@@ -23,9 +23,10 @@ const (
 	headerIndex = "X-Lookupd-Index"
 	headerStale = "X-Lookupd-Stale-Ms"
 
-	codeNoQuorum   = "NO_QUORUM"
-	codeNotReady   = "NOT_READY"
-	codeOverloaded = "OVERLOADED"
+	codeNoQuorum    = "NO_QUORUM"
+	codeNotReady    = "NOT_READY"
+	codeOverloaded  = "OVERLOADED"
+	codeTLSRequired = "TLS_REQUIRED"
 )
 
 var errTimeout = errors.New("timed out waiting for a response")
@@ -74,11 +75,9 @@ func (e endpoint) withStaleData() endpoint {
 
 // send sends a request with the endpoint's token.
 func (e endpoint) send(request *http.Request) (*http.Response, error) {
-	if e.secret != "" {
-		request = request.Clone(request.Context())
-		request.Header.Set("Authorization", "Bearer "+e.secret)
-	}
-	response, err := e.client.Do(request)
+	client := *e.client
+	client.Transport = tokenTransport{e}
+	response, err := client.Do(request)
 	if err != nil {
 		// The cause of a url.Error says enough, because callers name the endpoint.
 		return nil, cmp.Or(context.Cause(request.Context()), errors.Unwrap(err), err)

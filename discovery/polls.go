@@ -49,7 +49,7 @@ func (t *pollTransport) RoundTrip(request *http.Request) (*http.Response, error)
 
 func (t *pollTransport) endpointsFor(ctx context.Context, request *http.Request) []endpoint {
 	for _, a := range t.addresses {
-		if a.byName.url.Host == request.URL.Host {
+		if given := a.byName.url; given.Scheme == request.URL.Scheme && given.Host == request.URL.Host {
 			return a.endpoints(ctx)
 		}
 	}
