@@ -21,19 +21,20 @@ const module = "github.com/lookupd/lookupd/"
 // Imports go one way: cmd -> tcpproto, httpapi -> session -> cluster -> fsm ->
 // store -> registry. Folders below cluster, cmd and internal have lines of their own.
 var arrows = map[string][]string{
-	"registry":          {},
-	"internal/api":      {"registry"},
-	"internal/clients":  {"internal/api", "registry"},
-	"internal/health":   {"internal/api", "internal/text", "registry"},
-	"internal/memo":     {},
-	"internal/fallback": {"store", "registry"},
-	"internal/files":    {},
-	"internal/logring":  {},
-	"internal/nsqapi":   {"internal/api", "internal/rate", "internal/secrets", "internal/nsqstats", "registry"},
-	"internal/nsqstats": {"internal/text", "registry"},
-	"internal/periodic": {},
-	"internal/netmap":   {"internal/values", "registry"},
-	"internal/rate":     {},
+	"registry":            {},
+	"internal/api":        {"registry"},
+	"internal/clients":    {"internal/api", "registry"},
+	"internal/health":     {"internal/api", "internal/text", "registry"},
+	"internal/memo":       {},
+	"internal/fallback":   {"store", "registry"},
+	"internal/files":      {},
+	"internal/localtoken": {},
+	"internal/logring":    {},
+	"internal/nsqapi":     {"internal/api", "internal/rate", "internal/secrets", "internal/nsqstats", "registry"},
+	"internal/nsqstats":   {"internal/text", "registry"},
+	"internal/periodic":   {},
+	"internal/netmap":     {"internal/values", "registry"},
+	"internal/rate":       {},
 	"internal/repair": {
 		"internal/logring", "internal/nsqapi", "internal/nsqstats", "internal/periodic", "store", "registry",
 	},
@@ -41,7 +42,7 @@ var arrows = map[string][]string{
 	"internal/supervisor": {"internal/api", "internal/v1"},
 	"internal/tcp":        {},
 	"internal/text":       {"internal/api", "registry"},
-	"internal/testutil":   {"internal/api", "internal/supervisor", "registry"},
+	"internal/testutil":   {"internal/api", "internal/localtoken", "internal/supervisor", "registry"},
 	"internal/v1":         {},
 	"internal/values":     {},
 	"store":               {"registry"},
@@ -78,14 +79,14 @@ var arrows = map[string][]string{
 	"httpapi": {
 		"internal/clients", "internal/fallback", "internal/periodic", "cluster/orphans",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
-		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/secrets", "internal/tcp", "internal/values",
+		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/tcp", "internal/values",
 	},
 	"cmd/internal": {},
 	"cmd/lookupd": {
 		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
 		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
 		"internal/clients", "internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp",
-		"internal/values",
+		"internal/localtoken", "internal/values",
 	},
 	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
 	// backups and the data directories of stopped peers.
@@ -93,6 +94,7 @@ var arrows = map[string][]string{
 		"cmd/internal", "cluster/offline", "fsm", "store", "registry", "internal/api", "internal/files",
 		"internal/health", "internal/netmap", "internal/nsqapi", "internal/nsqstats", "internal/periodic",
 		"internal/secrets", "internal/supervisor", "internal/tcp", "internal/text", "internal/v1", "internal/values",
+		"internal/localtoken",
 	},
 }
 

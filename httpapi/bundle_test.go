@@ -41,7 +41,7 @@ func TestBundleContainsAllParts(t *testing.T) {
 	process := newFakeProcess()
 	n := newFakeCluster(t, "a").peers[0]
 	p := serve(t, n, withProcess(process), func(c *httpapi.Config) {
-		c.AdminTokenFile = tokenFile(t, goodToken)
+		c.Tokens.Admin = fixedTokens(goodToken)
 		c.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, "lookupd_topics 1\n")
 		})

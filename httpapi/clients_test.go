@@ -8,8 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -51,11 +49,11 @@ func wantClients(t *testing.T, r *clients.Recorder, want ...string) {
 func TestLookupsAreRecordedWithTheirResults(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"
-	recorder, file := clients.NewRecorder(time.Now), filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	p := serveOne(t, func(c *httpapi.Config) { c.Clients, c.LookupTokenFile, c.AdminCIDR = recorder, file, nil })
+	recorder := clients.NewRecorder(time.Now)
+	p := serveRemote(t, func(c *httpapi.Config) {
+		c.Clients = recorder
+		c.Tokens.Lookup = fixedTokens(token)
+	})
 	p.cluster.propose(p.id, registry.CreateTopic{Topic: "known"}, registry.CreateTopic{Topic: "empty"})
 	for _, target := range []string{
 		"/lookup?topic=known", "/lookup?topic=typo", "/lookup?topic=empty&wait=1s", "/lookup?topic=later&wait=1s",

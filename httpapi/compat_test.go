@@ -51,6 +51,7 @@ func TestReleasedSchemasStayCompatible(t *testing.T) {
 		`error.json.code is never "LAST_ADDRESS" any more`,
 		`error.json.code is never "OLD_LEADER" any more`,
 		`error.json.code is never "OLD_PEERS" any more`,
+		`error.json.code is never "WRONG_TOKEN" any more`,
 		`clients.json.sources[].coverage is never "old_release" any more`,
 	}
 	for _, path := range recorded(t, "schema/*.json", 16) {

@@ -163,7 +163,7 @@ func TestCheckFindsProducersThatAnnounceLoopback(t *testing.T) {
 func TestCheckIsCachedExceptForAdmins(t *testing.T) {
 	t.Parallel()
 	n := newFakeCluster(t, "a").peers[0]
-	p := serve(t, n, func(c *httpapi.Config) { c.AdminCIDR, c.AdminTokenFile = nil, tokenFile(t, goodToken) })
+	p := serve(t, n, func(c *httpapi.Config) { c.AdminCIDR, c.Tokens.Admin = nil, fixedTokens(goodToken) })
 	n.status = healthy(p.addr)
 	first := checkOf(t, p)
 	n.status.Sentence = "Degraded."
@@ -183,7 +183,7 @@ func TestCheckIsCachedExceptForAdmins(t *testing.T) {
 func TestStatusAndCheckAreRedactedWithoutAToken(t *testing.T) {
 	t.Parallel()
 	const token = "lookup-token-number-1"
-	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = tokenFile(t, token) })
+	p := serveRemote(t, func(c *httpapi.Config) { c.Tokens.Lookup = fixedTokens(token) })
 	p.status = healthy(p.addr)
 	p.status.Peers[0].Shared = []api.SharedAddress{{Producer: "secret1:4150", First: "secret2", Second: "secret3"}}
 	p.status.Peers[0].WithoutChannels = []registry.ProducerID{"secret6:4150"}
@@ -243,7 +243,7 @@ func (n *countedStatus) Status(ctx context.Context) (api.Status, error) {
 func TestStatusIsCachedExceptForAdmins(t *testing.T) {
 	t.Parallel()
 	n := &countedStatus{fakeNode: newFakeCluster(t, "a").peers[0]}
-	use := func(c *httpapi.Config) { c.Cluster, c.AdminTokenFile = n, tokenFile(t, goodToken) }
+	use := func(c *httpapi.Config) { c.Cluster, c.Tokens.Admin = n, fixedTokens(goodToken) }
 	far := serve(t, n.fakeNode, use, func(c *httpapi.Config) { c.AdminCIDR = nil })
 	for range 10 {
 		far.do("GET /v1/status")

@@ -157,34 +157,29 @@ func TestOnlyStaleEventStreamsSurviveTheLossOfTheQuorum(t *testing.T) {
 
 func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ idle, admin, cookie, stale bool }{
-		"lookup token": {}, "idle": {idle: true}, "admin token": {admin: true}, "cookie": {cookie: true},
-		"stale": {stale: true},
+	for name, test := range map[string]struct{ idle, admin, stale bool }{
+		"lookup token": {}, "idle": {idle: true}, "admin token": {admin: true}, "stale": {stale: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			path := tokenFile(t, revokedToken)
-			p := serveRemote(t, withUI, func(c *httpapi.Config) {
-				c.LookupTokenFile = path
+			tokens := newTokenSet(revokedToken)
+			p := serveRemote(t, func(c *httpapi.Config) {
+				c.Tokens.Lookup = tokens.current
 				if test.admin {
-					c.AdminTokenFile, c.LookupTokenFile = path, tokenFile(t, goodToken)
+					c.Tokens = httpapi.Tokens{Admin: tokens.current, Lookup: fixedTokens(goodToken)}
 				}
 				if test.idle {
 					c.Limits().BookmarkInterval = 10 * time.Millisecond
 				}
 			})
-			credential := bearer(revokedToken)
-			if test.cookie {
-				credential = p.signIn(revokedToken)
-			}
 			target := "/v1/events"
 			if test.stale {
 				target += "?consistency=stale"
 			}
 			stream := p.client(t)
-			stream.ask(target, credential, "Connection: close")
+			stream.ask(target, bearer(revokedToken), "Connection: close")
 			stream.next()
-			p.replaceTokens(t, path, goodToken)
+			tokens.replace(goodToken)
 			if !test.idle {
 				p.cluster.propose(p.id, registry.CreateTopic{Topic: "secret"})
 			}
@@ -195,20 +190,17 @@ func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 	}
 }
 
-func TestEventStreamSurvivesARotationAndAnUnusableTokenFile(t *testing.T) {
+func TestEventStreamSurvivesARotation(t *testing.T) {
 	t.Parallel()
-	path := tokenFile(t, revokedToken+"\n"+goodToken)
-	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = path })
+	tokens := newTokenSet(revokedToken, goodToken)
+	p := serveRemote(t, func(c *httpapi.Config) { c.Tokens.Lookup = tokens.current })
 	stream := p.client(t)
 	stream.ask("/v1/events", bearer(goodToken))
 	stream.next()
-	for i, text := range []string{goodToken, "short", ""} {
-		p.replaceTokens(t, path, text)
-		topic := fmt.Sprint("topic", i)
-		p.cluster.propose(p.id, registry.CreateTopic{Topic: topic})
-		if message := stream.next(); !contains(message, topic) {
-			t.Errorf("with the token file %q: got %s, want the creation of %s", text, message, topic)
-		}
+	tokens.replace(goodToken)
+	p.cluster.propose(p.id, registry.CreateTopic{Topic: "orders"})
+	if message := stream.next(); !contains(message, "orders") {
+		t.Errorf("got %s, want the creation of orders", message)
 	}
 }
 

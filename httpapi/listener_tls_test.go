@@ -88,6 +88,19 @@ func TestHTTPS(t *testing.T) {
 	}
 }
 
+func TestPlainHTTPIsReferredToThePortThatTheClientHasDialed(t *testing.T) {
+	t.Parallel()
+	p, _, _ := serveTLS(t)
+	_, own, _ := net.SplitHostPort(p.addr)
+	for host, want := range map[string]string{
+		"peer.example:4261": "4261", "[::1]:4261": "4261", "peer.example": own, "peer.example:99999": own,
+	} {
+		if a := p.do("GET /topics", "Host: "+host); !contains(a.body, `"https_port":`+want+`}`) {
+			t.Errorf("%s: got %s, want the port %s", host, a.body, want)
+		}
+	}
+}
+
 func TestPlainHTTPIsRejectedExceptForExemptRoutes(t *testing.T) {
 	t.Parallel()
 	p, _, _ := serveTLS(t, withProcess(newFakeProcess()), func(c *httpapi.Config) {

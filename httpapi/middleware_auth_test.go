@@ -1,50 +1,43 @@
 package httpapi_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
-	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 )
 
 const goodToken, revokedToken = "0123456789abcdef-token", "0123456789abcdef-revoked"
 
 func bearer(token string) string { return "Authorization: Bearer " + token }
 
-// replaceTokens replaces a token file, and advances the clock until the peer must have reloaded it.
-func (p *peer) replaceTokens(t *testing.T, path, text string) {
-	t.Helper()
-	secretstest.Replace(t, path, []byte(text))
-	p.clock.advance(time.Second)
+// tokenSet holds tokens that a test can replace while the server uses them.
+type tokenSet struct{ tokens atomic.Pointer[[][]byte] }
+
+func newTokenSet(tokens ...string) *tokenSet {
+	s := &tokenSet{}
+	s.replace(tokens...)
+	return s
 }
 
-// signIn returns the header with the web page's cookie for a token.
-func (p *peer) signIn(token string) string {
-	p.t.Helper()
-	cookie, _, _ := strings.Cut(p.do("POST /ui/session", bearer(token)).header.Get("Set-Cookie"), ";")
-	return "Cookie: " + cookie
+func (s *tokenSet) replace(tokens ...string) {
+	s.tokens.Store(new(bytes.Fields([]byte(strings.Join(tokens, " ")))))
 }
 
-func tokenFile(t *testing.T, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
+func (s *tokenSet) current() [][]byte { return *s.tokens.Load() }
+
+func fixedTokens(tokens ...string) func() [][]byte { return newTokenSet(tokens...).current }
 
 func TestAdminTokenGrantsAccessUntilRevoked(t *testing.T) {
 	t.Parallel()
-	path := tokenFile(t, goodToken+"\n")
-	p := serveRemote(t, func(c *httpapi.Config) { c.AdminTokenFile = path })
+	tokens := newTokenSet(goodToken)
+	p := serveRemote(t, func(c *httpapi.Config) { c.Tokens.Admin = tokens.current })
 	for name, test := range map[string]struct {
 		headers []string
 		status  int
@@ -67,26 +60,22 @@ func TestAdminTokenGrantsAccessUntilRevoked(t *testing.T) {
 			}
 		})
 	}
-	if err := os.WriteFile(path, []byte("another-0123456789abcdef"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	tokens.replace("another-0123456789abcdef")
 	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer "+goodToken); a.status != 403 {
 		t.Errorf("the old token after a change: %d", a.status)
 	}
 	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer another-0123456789abcdef"); a.status != 200 {
 		t.Errorf("the new token: %d", a.status)
 	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	tokens.replace()
 	if a := p.do("GET /debug/pprof/cmdline", "Authorization: Bearer another-0123456789abcdef"); a.status != 403 {
-		t.Errorf("without the file: %d", a.status)
+		t.Errorf("without any token: %d", a.status)
 	}
 }
 
 func TestProxiedRequestsGetNoAdminAccess(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, func(c *httpapi.Config) { c.AdminTokenFile = tokenFile(t, goodToken) })
+	p := serveOne(t, func(c *httpapi.Config) { c.Tokens.Admin = fixedTokens(goodToken) })
 	for _, header := range []string{
 		"X-Forwarded-For: 192.0.2.1", "x-real-ip: 192.0.2.1", "Forwarded: for=192.0.2.1", "Via: 1.1 proxy",
 		"X-Forwarded-For:",
@@ -110,23 +99,24 @@ func TestAdminRequestsAreLoggedOnceWithoutTheToken(t *testing.T) {
 	var logged lockedBuffer
 	p := serveOne(t, func(c *httpapi.Config) {
 		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-		c.AdminTokenFile = tokenFile(t, goodToken)
+		c.Tokens = httpapi.Tokens{Admin: fixedTokens(goodToken), Local: localToken}
 	})
 	p.do("GET /debug/pprof/cmdline")
 	p.do("GET /debug/pprof/cmdline", "Authorization: Bearer "+goodToken)
+	p.do("GET /debug/pprof/cmdline", bearer(localToken))
 	text := logged.String()
 	for _, want := range []string{
 		"allowed_by=network remote=127.0.0.1:", "allowed_by=token remote=127.0.0.1:", "uri=/debug/pprof/cmdline",
-		"status=200",
+		"allowed_by=local remote=127.0.0.1:", "status=200",
 	} {
 		if !contains(text, want) {
 			t.Errorf("no %s in\n%s", want, text)
 		}
 	}
-	if n := strings.Count(text, "admin request"); n != 2 {
-		t.Errorf("%d lines on 2 calls:\n%s", n, text)
+	if n := strings.Count(text, "admin request"); n != 3 {
+		t.Errorf("%d lines on 3 calls:\n%s", n, text)
 	}
-	if contains(text, goodToken) {
+	if contains(text, goodToken) || contains(text, localToken) {
 		t.Errorf("the token is in the log:\n%s", text)
 	}
 }
@@ -159,8 +149,10 @@ func TestProfileOutlastsTheReadTimeout(t *testing.T) {
 func TestLookupTokensGuardRegistryRoutes(t *testing.T) {
 	t.Parallel()
 	const one, two = "lookup-token-number-1", "lookup-token-number-2"
-	path := tokenFile(t, one+"\n\n"+two+"\n")
-	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile, c.AdminTokenFile = path, tokenFile(t, goodToken) })
+	withTokens := func(c *httpapi.Config) {
+		c.Tokens = httpapi.Tokens{Lookup: fixedTokens(one, two), Admin: fixedTokens(goodToken)}
+	}
+	p := serveRemote(t, withTokens)
 	with := func(token string) string { return "Authorization: Bearer " + token }
 	for _, request := range []string{
 		"GET /lookup?topic=t", "GET /topics", "GET /nodes", "GET /debug", "GET /v1/producers",
@@ -197,24 +189,24 @@ func TestLookupTokensGuardRegistryRoutes(t *testing.T) {
 	if a := p.do("GET /debug/pprof/cmdline", with(one)); a.status != 403 {
 		t.Errorf("a token for lookups makes an admin: %d", a.status)
 	}
-	if a := serveOne(t, func(c *httpapi.Config) { c.LookupTokenFile = path }).do("GET /topics"); a.status != 200 {
-		t.Errorf("an admin needs no token: %d", a.status)
+	if a := serveOne(t, withTokens).do("GET /topics"); a.status != 200 {
+		t.Errorf("a client in the admin network needs no token: %d", a.status)
 	}
 }
 
 func TestWriteTokensLeaveLookupsOpen(t *testing.T) {
 	t.Parallel()
 	const one, two = "token-number-1-for-writes", "token-number-2-for-lookups"
-	writes, lookups := tokenFile(t, one), tokenFile(t, two)
+	writes, lookups := fixedTokens(one), fixedTokens(two)
 	for name, test := range map[string]struct {
-		lookups    string
+		lookups    func() [][]byte
 		read, with int // These are the statuses of a lookup without a token and of a write with a lookup token.
 	}{
-		"alone":                    {"", 200, 401},
+		"alone":                    {nil, 200, 401},
 		"beside those for lookups": {lookups, 401, 401},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := serveRemote(t, func(c *httpapi.Config) { c.WriteTokenFile, c.LookupTokenFile = writes, test.lookups })
+			p := serveRemote(t, func(c *httpapi.Config) { c.Tokens = httpapi.Tokens{Write: writes, Lookup: test.lookups} })
 			for _, request := range []string{
 				"POST /topic/create?topic=t", "POST /channel/create?topic=t&channel=c",
 				"POST /topic/tombstone?topic=t&node=n:1", "POST /topic/delete?topic=t",
@@ -235,48 +227,5 @@ func TestWriteTokensLeaveLookupsOpen(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestLookupTokensAreReloaded(t *testing.T) {
-	t.Parallel()
-	const one, two = "lookup-token-number-1", "lookup-token-number-2"
-	path := tokenFile(t, one)
-	p := serveRemote(t, func(c *httpapi.Config) { c.LookupTokenFile = path })
-	status := func(token string) int { return p.do("GET /topics", "Authorization: Bearer "+token).status }
-	if status(one) != 200 || status(two) != 401 {
-		t.Error("at first")
-	}
-	rewrite := func(text string) {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		p.clock.advance(2 * time.Second)
-	}
-	rewrite(one + "\n" + two)
-	if status(one) != 200 || status(two) != 200 {
-		t.Error("with both")
-	}
-	rewrite(two)
-	if status(one) != 401 || status(two) != 200 {
-		t.Error("with the new one")
-	}
-	rewrite("short")
-	if status(two) != 200 || status("short") != 401 {
-		t.Error("with a bad file")
-	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
-	p.clock.advance(2 * time.Second)
-	if status(two) != 200 || status("") != 401 {
-		t.Error("without the file")
-	}
-}
-
-func TestOnlyLoopbackIsAdminByDefault(t *testing.T) {
-	t.Parallel()
-	if got := fmt.Sprint(httpapi.DefaultConfig().AdminCIDR); got != "[127.0.0.0/8 ::1/128]" {
-		t.Errorf("the default admin networks are %s", got)
 	}
 }

@@ -228,7 +228,7 @@ func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
 	address := fmt.Sprint("127.0.0.1:", ports[0])
 	inside := serveRemote(t, func(c *httpapi.Config) {
 		c.NetworkListeners = []httpapi.NetworkListener{{Network: "outside", Address: address}}
-		c.LookupTokenFile = tokenFile(t, goodToken)
+		c.Tokens.Lookup = fixedTokens(goodToken)
 	})
 	outside := &peer{t: t, addr: address}
 	inside.producer(1, nsqd("announced"), [2]string{"t"})

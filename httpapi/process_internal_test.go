@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/httpapi/internal/auth"
 	"github.com/lookupd/lookupd/internal/logring"
 )
 
@@ -26,7 +28,8 @@ func TestLogFollowerIsToldOfASingleSkippedLine(t *testing.T) {
 	}
 	closing := make(chan struct{})
 	close(closing)
-	handlers := &processHandlers{process: logOnly{ring: ring}, auth: New(DefaultConfig()).auth, closing: closing}
+	admins := auth.New(auth.Config{AdminCIDR: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+	handlers := &processHandlers{process: logOnly{ring: ring}, auth: admins, closing: closing}
 	response := httptest.NewRecorder()
 	fromAdmin := &http.Request{Host: "localhost", RemoteAddr: "127.0.0.1:1"}
 	handlers.follow(response, &request{Request: fromAdmin}, next)

@@ -224,35 +224,17 @@ func TestCloseEndsLogStreams(t *testing.T) {
 
 func TestLogStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 	t.Parallel()
-	process, path := newFakeProcess(), tokenFile(t, revokedToken+"\n"+goodToken)
-	p := serveRemote(t, withProcess(process), func(c *httpapi.Config) { c.AdminTokenFile = path })
+	process, tokens := newFakeProcess(), newTokenSet(revokedToken, goodToken)
+	p := serveRemote(t, withProcess(process), func(c *httpapi.Config) { c.Tokens.Admin = tokens.current })
 	revoked, valid := following(t, p, "", bearer(revokedToken)), following(t, p, "", bearer(goodToken))
 	process.say("before")
 	nextLine(t, revoked, "before")
 	nextLine(t, valid, "before")
-	p.replaceTokens(t, path, goodToken)
+	tokens.replace(goodToken)
 	process.say("after")
 	nextLine(t, valid, "after")
 	nextLine(t, revoked, "... the admin token is no longer accepted")
 	if line, err := revoked.ReadString('\n'); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %q (%v), want an aborted response", line, err)
-	}
-}
-
-func TestLocalLogStreamWarnsOnceOfAnUnusableTokenFile(t *testing.T) {
-	t.Parallel()
-	var logged lockedBuffer
-	process, path := newFakeProcess(), tokenFile(t, goodToken)
-	p := serveOne(t, withProcess(process), func(c *httpapi.Config) {
-		c.AdminTokenFile, c.Logger = path, slog.New(slog.NewTextHandler(&logged, nil))
-	})
-	stream := following(t, p, "", bearer(goodToken))
-	p.replaceTokens(t, path, "short")
-	for _, line := range []string{"one", "two", "three"} {
-		process.say(line)
-		nextLine(t, stream, line)
-	}
-	if n := strings.Count(logged.String(), "cannot read the admin token"); n != 1 {
-		t.Errorf("got %d warnings, want 1", n)
 	}
 }

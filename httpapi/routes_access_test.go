@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -19,8 +20,7 @@ var routesByAccess = map[string][]string{
 		"GET /ping", "GET /info", "GET /channels", "GET /metrics",
 		"GET /livez", "OPTIONS /livez", "GET /readyz", "OPTIONS /readyz",
 		"GET /v1/status", "GET /v1/check", "GET /v1/autopilot",
-		"GET /ui/", "GET /ui/session", "DELETE /ui/session",
-		"POST /ui/session", // The handler checks the token that it exchanges for a cookie.
+		"GET /ui/", "GET /ui/session",
 	},
 	"lookup": {
 		"GET /lookup", "GET /topics", "GET /nodes", "GET /debug",
@@ -54,6 +54,8 @@ const badQuery = "?seconds=x&%zz"
 
 const tokenForLookups, tokenForWrites, tokenForAdmins = "lookup-0123456789", "write-0123456789", "admin-0123456789"
 
+const localToken = "local-0123456789"
+
 var pathParameter = regexp.MustCompile(`{\w+}`)
 
 // requestFor returns the method and path of a request that matches a route.
@@ -61,13 +63,18 @@ func requestFor(route string) string { return pathParameter.ReplaceAllString(rou
 
 func withAllRoutes(c *httpapi.Config) { c.UI, c.Process = true, newFakeProcess() }
 
+func allTokens() httpapi.Tokens {
+	return httpapi.Tokens{
+		Lookup: fixedTokens(tokenForLookups), Write: fixedTokens(tokenForWrites), Admin: fixedTokens(tokenForAdmins),
+		Local: localToken,
+	}
+}
+
 // serveGuarded serves all routes, with a token of each kind, to clients outside the admin network.
 func serveGuarded(t *testing.T) *peer {
 	t.Helper()
 	return serveRemote(t, withAllRoutes, func(c *httpapi.Config) {
-		c.LookupTokenFile = tokenFile(t, tokenForLookups)
-		c.WriteTokenFile = tokenFile(t, tokenForWrites)
-		c.AdminTokenFile = tokenFile(t, tokenForAdmins)
+		c.Tokens = allTokens()
 	})
 }
 
@@ -75,17 +82,24 @@ func (a answer) isDenied() bool {
 	return a.status == http.StatusUnauthorized || a.status == http.StatusForbidden
 }
 
+// accessTo returns the access level of a route.
+func accessTo(t *testing.T, route string) string {
+	t.Helper()
+	for access, routes := range routesByAccess {
+		if slices.Contains(routes, route) {
+			return access
+		}
+	}
+	t.Fatalf("%s is new: decide who may call it, and add it to routesByAccess", route)
+	return ""
+}
+
 func TestEveryRouteRequiresItsToken(t *testing.T) {
 	t.Parallel()
 	p := serveGuarded(t)
-	accessOf, registered := map[string]string{}, p.server.Routes()
-	for access, routes := range routesByAccess {
-		for _, route := range routes {
-			if accessOf[route] != "" || !slices.Contains(registered, route) {
-				t.Errorf("routesByAccess has %s twice, or the server does not have it", route)
-			}
-			accessOf[route] = access
-		}
+	registered := p.server.Routes()
+	if listed := slices.Concat(slices.Collect(maps.Values(routesByAccess))...); len(listed) != len(registered) {
+		t.Errorf("routesByAccess has %d routes, and the server has %d", len(listed), len(registered))
 	}
 	callers := []struct {
 		name, header string
@@ -94,17 +108,12 @@ func TestEveryRouteRequiresItsToken(t *testing.T) {
 		{"no token", "Accept: */*", nil},
 		{"an unknown token", bearer(revokedToken), nil},
 		{"a lookup token", bearer(tokenForLookups), []string{"lookup"}},
-		{"a lookup cookie", p.signIn(tokenForLookups), []string{"lookup"}},
-		{"a write token", bearer(tokenForWrites), []string{"write"}},
+		{"a write token", bearer(tokenForWrites), []string{"lookup", "write"}},
 		{"an admin token", bearer(tokenForAdmins), []string{"lookup", "write", "admin"}},
-		{"an admin cookie", p.signIn(tokenForAdmins), []string{"lookup", "write", "admin"}},
+		{"the local token", bearer(localToken), []string{"lookup", "write", "admin"}},
 	}
 	for _, route := range registered {
-		access := accessOf[route]
-		if access == "" {
-			t.Errorf("%s is new: decide who may call it, and add it to routesByAccess", route)
-			continue
-		}
+		access := accessTo(t, route)
 		for _, caller := range callers {
 			allowed := access == "anyone" || slices.Contains(caller.grants, access)
 			if allowed && route == cpuProfile {
@@ -117,6 +126,46 @@ func TestEveryRouteRequiresItsToken(t *testing.T) {
 				t.Errorf("%s with %s: the handler ran after the refusal: %.300s", route, caller.name, a.body)
 			}
 		}
+	}
+}
+
+func TestLoopbackWithoutATokenGetsOnlyWhatAnyClientGets(t *testing.T) {
+	t.Parallel()
+	const unauthorized, forbidden = http.StatusUnauthorized, http.StatusForbidden
+	for name, test := range map[string]struct {
+		tokens  httpapi.Tokens
+		refused map[string]int // This is the status for each access level. The other levels are served.
+	}{
+		"no token files": {httpapi.Tokens{Local: localToken}, map[string]int{"admin": forbidden}},
+		"a write token file": {
+			httpapi.Tokens{Local: localToken, Write: fixedTokens(tokenForWrites)},
+			map[string]int{"admin": forbidden, "write": unauthorized},
+		},
+		"a lookup token file": {
+			httpapi.Tokens{Local: localToken, Lookup: fixedTokens(tokenForLookups)},
+			map[string]int{"admin": forbidden, "write": unauthorized, "lookup": unauthorized},
+		},
+		"all token files": {
+			allTokens(), map[string]int{"admin": forbidden, "write": unauthorized, "lookup": unauthorized},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := serveOne(t, withAllRoutes, func(c *httpapi.Config) {
+				c.AdminCIDR = httpapi.DefaultConfig().AdminCIDR
+				c.Tokens = test.tokens
+			})
+			for _, route := range p.server.Routes() {
+				a := p.do(requestFor(route) + badQuery)
+				refusal, isRefused := test.refused[accessTo(t, route)]
+				switch {
+				case isRefused && a.status != refusal:
+					t.Errorf("%s: got %d, want %d", route, a.status, refusal)
+				case !isRefused && a.isDenied():
+					t.Errorf("%s: got %d, want it to be served", route, a.status)
+				}
+			}
+		})
 	}
 }
 
@@ -145,7 +194,7 @@ func TestNoOtherMethodOrSpellingAvoidsTheToken(t *testing.T) {
 
 func TestEveryRouteRequiresHTTPSUnlessItIsExempt(t *testing.T) {
 	t.Parallel()
-	p, _, _ := serveTLS(t, withAllRoutes, func(c *httpapi.Config) { c.AdminTokenFile = tokenFile(t, goodToken) })
+	p, _, _ := serveTLS(t, withAllRoutes, func(c *httpapi.Config) { c.Tokens.Admin = fixedTokens(goodToken) })
 	exempt := []string{"/ping", "/livez", "/readyz", "/metrics", "/channels"}
 	for _, route := range p.server.Routes() {
 		_, path, _ := strings.Cut(route, " ")

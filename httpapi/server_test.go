@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +36,8 @@ func serve(t testing.TB, n *fakeNode, adjust ...func(*httpapi.Config)) *peer {
 	cfg := httpapi.DefaultConfig()
 	cfg.Address, cfg.Version = "127.0.0.1:0", "9.8.7"
 	cfg.Cluster, cfg.Sessions, cfg.Now = n, pings{}, p.clock.now
+	// Most tests are not about access. The others use serveRemote.
+	cfg.AdminCIDR = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 	for _, f := range adjust {
 		f(&cfg)
 	}

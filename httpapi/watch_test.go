@@ -8,8 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -223,20 +221,14 @@ func TestWatchEndsWhenItsClientMovesToAnotherNetwork(t *testing.T) {
 
 func TestWatchEndsWhenItsTokenIsRevoked(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "tokens")
-	setToken := func(token string) {
-		if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	setToken("0123456789abcdef")
-	p := serveOne(t, quickHeartbeats, func(c *httpapi.Config) { c.LookupTokenFile, c.AdminCIDR = file, nil })
+	tokens := newTokenSet("0123456789abcdef")
+	p := serveRemote(t, quickHeartbeats, func(c *httpapi.Config) { c.Tokens.Lookup = tokens.current })
 	if a := p.do("GET /v1/watch?topic=t"); a.status != http.StatusUnauthorized {
 		t.Errorf("a watch without a token got %d", a.status)
 	}
 	w := p.watch(t, "topic=t", "Authorization: Bearer 0123456789abcdef")
 	w.want("list", `{"nsqds":[]}`)
-	setToken("fedcba9876543210")
+	tokens.replace("fedcba9876543210")
 	p.clock.advance(time.Minute)
 	w.wantEnd()
 }

@@ -127,7 +127,7 @@ func TestFirstTokenOfFileIsSent(t *testing.T) {
 		p.address); code != 0 {
 		t.Fatal(stderr)
 	}
-	if p.tokens[0] != "Bearer 0123456789abcdef" {
+	if p.tokens[len(p.tokens)-1] != "Bearer 0123456789abcdef" {
 		t.Errorf("%v", p.tokens)
 	}
 }

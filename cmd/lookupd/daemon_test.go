@@ -92,7 +92,7 @@ func TestListenLogLinesMatchNSQLookupd(t *testing.T) {
 
 func get(t *testing.T, url string) (body string, status int) {
 	t.Helper()
-	response, err := http.Get(url)
+	response, err := testutil.Operator.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -215,7 +215,7 @@ func put(t *testing.T, url string) (body string, status int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := testutil.Operator.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestAdminRoutesExposeSettingsLogAndBundle(t *testing.T) {
 		t.Error(status, body)
 	}
 	for line, want := range map[string]bool{
-		"from=warn to=debug by=\"network 127.0.0.1:": true, "from=debug to=error by=\"network 127.0.0.1:": true,
+		"from=warn to=debug by=\"local 127.0.0.1:": true, "from=debug to=error by=\"local 127.0.0.1:": true,
 		"seen from now on": true, "not seen any more": false,
 		"uri=\"/v1/log-level?level=debug\"": true,
 	} {

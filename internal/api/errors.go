@@ -60,5 +60,4 @@ const (
 	CodeUnknownNetwork        = "UNKNOWN_NETWORK"
 	CodeURLTooLong            = "URL_TOO_LONG"
 	CodeWouldLoseQuorum       = "WOULD_LOSE_QUORUM"
-	CodeWrongToken            = "WRONG_TOKEN"
 )

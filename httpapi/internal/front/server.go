@@ -74,8 +74,8 @@ type Server struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	main   atomic.Pointer[listener] // main is nil before Open.
-	mu     sync.Mutex               // mu is held during Open, and guards server.
+	addrs  atomic.Pointer[[]net.Addr] // addrs is nil before Open.
+	mu     sync.Mutex                 // mu is held during Open, and guards server.
 	server *http.Server
 }
 
@@ -110,7 +110,11 @@ func (s *Server) Open() error {
 		stopQueue()
 		return err
 	}
-	s.main.Store(listeners[0])
+	var addrs []net.Addr
+	for _, l := range listeners {
+		addrs = append(addrs, l.Addr())
+	}
+	s.addrs.Store(&addrs)
 	s.server = s.newHTTPServer()
 	s.running.Go(func() {
 		<-s.ctx.Done()
@@ -164,8 +168,16 @@ func (s *Server) ServeOne(socket net.Conn, w http.ResponseWriter, r *http.Reques
 
 // Addr returns the address of the main listener, or nil before Open.
 func (s *Server) Addr() net.Addr {
-	if l := s.main.Load(); l != nil {
-		return l.Addr()
+	if addrs := s.Addrs(); addrs != nil {
+		return addrs[0]
+	}
+	return nil
+}
+
+// Addrs returns the addresses of all listeners, or nil before Open.
+func (s *Server) Addrs() []net.Addr {
+	if addrs := s.addrs.Load(); addrs != nil {
+		return *addrs
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 )
 
 // AsAdmin runs idempotent requests that need admin access. A plan lists all peers, but without a token only the peer on
-// this host grants that access, and only to a loopback address. The others would log each attempt as refused. So
-// AsAdmin first connects from loopback, which can reach no other host, and uses the ordinary client if that fails.
+// this host grants that access. The others would log each attempt as refused. So AsAdmin first connects from loopback,
+// which can reach no other host, and uses the ordinary client if that fails.
 //
 // Other requests must not come from loopback, because a peer translates the addresses of nsqds by the source address.
 func (m *Migration) AsAdmin(send func(*client.Client) error) error {

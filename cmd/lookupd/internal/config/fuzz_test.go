@@ -108,7 +108,7 @@ func checkSettings(t *testing.T, cfg *Config, file string) {
 		}
 	}
 	if cfg.Node.InactiveTimeout <= 0 || cfg.Node.TombstoneLifetime <= 0 || cfg.DataPath == "" ||
-		cfg.TCP.BroadcastAddress == "" || len(cfg.HTTP.AdminCIDR) == 0 {
+		cfg.TCP.BroadcastAddress == "" {
 		t.Errorf("accepted: %+v", cfg)
 	}
 	// A bare number is milliseconds, and never wraps round.

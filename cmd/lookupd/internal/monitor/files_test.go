@@ -55,7 +55,7 @@ func TestPeerCertificateThatIsInstalledEarlyIsNotReported(t *testing.T) {
 func TestFileThatWasUnusableAtTheStartIsReportedWithoutAGap(t *testing.T) {
 	t.Parallel()
 	var cfg config.Config
-	cfg.HTTP.LookupTokenFile = filepath.Join(t.TempDir(), "missing")
+	cfg.LookupTokenFile = filepath.Join(t.TempDir(), "missing")
 	for _, group := range cfg.SecretFiles() {
 		if group.Given() {
 			cfg.FileErrors = append(cfg.FileErrors, group.Describe(group.Load()))

@@ -1,0 +1,26 @@
+package main
+
+import (
+	"context"
+	"net"
+
+	"github.com/lookupd/lookupd/internal/localtoken"
+)
+
+// serveLocalToken gives lookupctl on this host admin access at each HTTP address. A peer that cannot do so still
+// serves, because its clients and the quorum need it more.
+func (d *daemon) serveLocalToken(grant localtoken.Grant) {
+	for _, address := range d.http.Addrs() {
+		server, err := localtoken.Listen(address.(*net.TCPAddr).AddrPort(), grant)
+		if err != nil {
+			d.log.Error("cannot offer the local token, so lookupctl on this host needs an admin token: "+
+				"stop the program that has the socket, and restart lookupd", "err", err)
+			continue
+		}
+		d.tokenServers = append(d.tokenServers, server)
+		d.ports.add(func(context.Context) error {
+			server.Close()
+			return nil
+		})
+	}
+}
