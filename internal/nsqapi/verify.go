@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"syscall"
 
 	"github.com/lookupd/lookupd/registry"
@@ -122,7 +123,9 @@ func getUntrusted(ctx context.Context, transport http.RoundTripper, target url.U
 	return nil
 }
 
-// describeFailure shortens an error of getUntrusted, which may repeat the address or quote the response.
+// describeFailure shortens an error of getUntrusted, and drops the part of the response that net/http quotes. The
+// client chooses the port and may be able to read the peer's status. Behind a proxy, its source address is not even its
+// own host, so it could otherwise read the greeting of any server on the proxy's host.
 func describeFailure(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "timeout"
@@ -133,5 +136,6 @@ func describeFailure(err error) string {
 	if refusal, ok := errors.AsType[StatusError](err); ok {
 		return fmt.Sprint("status ", refusal.Status)
 	}
-	return fmt.Sprintf("%.120s", err)
+	cause, _, _ := strings.Cut(err.Error(), `"`)
+	return fmt.Sprintf("%.120s", strings.TrimRight(cause, ": "))
 }

@@ -210,6 +210,33 @@ func TestVerifyClosesConnection(t *testing.T) {
 	}
 }
 
+func TestVerifyDoesNotQuoteOtherServers(t *testing.T) {
+	t.Parallel()
+	for _, response := range []string{
+		"SSH-2.0-private\r\n",
+		"220 private ready\r\n",
+		"private 200 OK\r\n",
+		"HTTP/1.1 200 OK\r\nprivate header\r\n\r\n",
+		"HTTP/1.1 200 OK\r\n private: header\r\n\r\n",
+		"HTTP/1.1 200 OK\r\nContent-Length: private\r\n\r\n",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			conn, _, err := http.NewResponseController(w).Hijack()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer conn.Close()
+			_, _ = io.WriteString(conn, response)
+		}))
+		_, err := nsqapi.NewLocator(nsqapi.LocatorConfig{}).Verify(t.Context(), claimAt(server.Listener))
+		server.Close()
+		if err == nil || strings.Contains(err.Error(), "private") {
+			t.Errorf("%q: got %v, want an error that does not quote it", response, err)
+		}
+	}
+}
+
 func BenchmarkVerify(b *testing.B) {
 	server := httptest.NewServer(respondWith(http.StatusOK, infoBody))
 	defer server.Close()
