@@ -54,6 +54,9 @@ lookupctl --yes topic delete orders
 documented docs/install-other.md 'snapshot restore'
 [[ $(lookupctl lookup orders) == *billing* ]] || fail "the channel is not back"
 
+step "the certificate can be renewed"
+documented docs/install-other.md 'secrets renew'
+
 step "make image gives the same files and settings"
 deploy/image.sh "$run:host"
 describe "$run:source" >"$work/source"
