@@ -32,6 +32,27 @@ down() {
 	inside systemctl start lookupd
 	serves
 }
+# refused USER MESSAGE COMMAND...: the command fails for that user, and prints the message.
+refused() {
+	user=$1 message=$2
+	shift 2
+	if inside runuser --user "$user" -- "$@" >"$work/log" 2>&1; then fail "$user may run: $*"; fi
+	grep -a "$message" "$work/log" || fail "$*: $(cat "$work/log")"
+}
+# admins: root and the service's user may make an admin call. Another user may only with their token. The service's user
+# namespace shows all other users as nobody, so this tries nobody and one more.
+admins() {
+	for user in root lookupd; do
+		inside runuser --user $user -- lookupctl snapshot save - >/dev/null || fail "$user is no admin"
+	done
+	for user in nobody daemon; do
+		refused $user 'requires admin access' lookupctl snapshot save -
+		refused $user 'only to root' lookupctl token
+	done
+	inside sh -c 'lookupctl token | install -m 0600 -o nobody /dev/stdin /tmp/token'
+	inside runuser --user nobody -- lookupctl --token-file /tmp/token snapshot save - >/dev/null ||
+		fail "the peer refuses its own token"
+}
 
 # start: starts the service that a package has just installed, and creates a topic.
 start() {
@@ -101,6 +122,25 @@ inside systemctl enable --now lookupd-backup.timer
 inside systemctl start lookupd-backup
 inside systemctl start lookupd-backup # over the file of last week
 inside sh -c 'lookupctl snapshot inspect /var/lib/lookupd-backup/day-*'
+
+step "only root and the user lookupd are admins"
+admins
+
+step "they need no token, also if the peer has token files"
+inside cp /etc/default/lookupd /tmp/good
+for kind in ADMIN LOOKUP WRITE; do
+	inside sh -c "echo $kind-0123456789abcdef | install -m 0640 -g lookupd /dev/stdin /etc/$kind.token"
+	inside sh -c "echo LOOKUPD_${kind}_TOKEN_FILE=/etc/$kind.token >>/etc/default/lookupd"
+done
+inside systemctl restart lookupd
+serves
+admins
+refused nobody 'requires a token' lookupctl topics
+inside systemctl start lookupd-backup
+inside sh -c 'dpkg --install /packages/new.deb | grep "restart the peer: systemctl restart lookupd"'
+inside cp /tmp/good /etc/default/lookupd
+inside systemctl restart lookupd
+serves
 
 step "exit codes after which systemd starts it again"
 again 0 'kill -TERM $(systemctl show --value --property MainPID lookupd)'

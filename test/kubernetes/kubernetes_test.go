@@ -33,6 +33,8 @@ func TestOperations(t *testing.T) {
 		run      func(*testing.T, operator, *traffic)
 		flawless []route
 	}{
+		{"Backups", backups, allRoutes},
+		{"ForwardedPort", forwardedPort, allRoutes},
 		{"DeleteLeader", deleteLeader, allRoutes},
 		{"DeleteAllPods", deleteAllPods, nil},
 		{"Scale", scale, []route{peerNames}},
@@ -244,6 +246,7 @@ func TestUpgrade(t *testing.T) {
 			"lookup " + tr.created[0])
 		return err
 	})
+	o.follow(t, "Backups", 0, 1)
 
 	o.follow(t, "Uninstall", 0)
 	if left := o.run(t, "kubectl -n nsq get pvc -o name"); left != "" {

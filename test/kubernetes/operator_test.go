@@ -41,14 +41,29 @@ func newOperator(t *testing.T) operator {
 	return o
 }
 
+func (o operator) command(ctx context.Context, script string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
+	cmd.Dir, cmd.WaitDelay = o.dir, time.Second
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Join(cluster.Dir(), "tools")+":"+os.Getenv("PATH"))
+	return cmd
+}
+
+// start runs a single command until the test ends.
+func (o operator) start(t *testing.T, command string) {
+	t.Helper()
+	cmd := o.command(t.Context(), "exec "+command)
+	cmd.Stderr = t.Output()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // The error only says that the process was killed.
+}
+
 // try runs a shell script and returns its output.
 func (o operator) try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
-	cmd.Dir, cmd.WaitDelay = o.dir, time.Second
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Join(cluster.Dir(), "tools")+":"+os.Getenv("PATH"))
-	out, err := cmd.CombinedOutput()
+	out, err := o.command(ctx, script).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", script, err, out)
 	}
@@ -74,8 +89,8 @@ func (o operator) refused(t *testing.T, script, message string) {
 
 var commandBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
 
-// follow runs command blocks of a section of docs/kubernetes.md, counted from 0.
-func (o operator) follow(t *testing.T, heading string, blocks ...int) {
+// documented returns a command block of a section of docs/kubernetes.md, counted from 0.
+func documented(t *testing.T, heading string, block int) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(checkout, "docs/kubernetes.md"))
 	if err != nil {
@@ -84,11 +99,17 @@ func (o operator) follow(t *testing.T, heading string, blocks ...int) {
 	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	found := commandBlock.FindAllStringSubmatch(section, -1)
+	if block >= len(found) {
+		t.Fatalf("the section %q has only %d command blocks", heading, len(found))
+	}
+	return found[block][1]
+}
+
+// follow runs command blocks of a section of docs/kubernetes.md.
+func (o operator) follow(t *testing.T, heading string, blocks ...int) {
+	t.Helper()
 	for _, block := range blocks {
-		if block >= len(found) {
-			t.Fatalf("the section %q has only %d command blocks", heading, len(found))
-		}
-		o.run(t, found[block][1])
+		o.run(t, documented(t, heading, block))
 	}
 }
 
