@@ -73,6 +73,27 @@ func TestLookupsAreRecordedWithTheirResults(t *testing.T) {
 		"consumer old refused wrong_token", "consumer outage unavailable")
 }
 
+func TestRefusedChangesAreRecordedUntilOneIsAccepted(t *testing.T) {
+	t.Parallel()
+	recorder := clients.NewRecorder(time.Now)
+	p := serveRemote(t, func(c *httpapi.Config) {
+		c.Clients = recorder
+		c.Tokens.Write = fixedTokens(goodToken)
+	})
+	agent := "User-Agent: " + strings.Repeat("nsqadmin", 20)
+	for _, route := range routesByAccess["write"] {
+		p.do(route+"?topic=t&channel=c", agent)
+		p.do("GET /topics", agent)
+		wantClients(t, recorder, "writer refused no_token", "http served")
+		p.do("POST /topic/create?topic=t", agent, bearer(goodToken))
+		wantClients(t, recorder, "http served")
+	}
+	p.do("POST /topic/create?topic=t", "User-Agent: "+api.UserAgent)
+	p.do("POST /topic/create?topic=t", "Referer: http://"+p.addr+"/ui/")
+	p.do("POST /topic/create?topic=t", agent, bearer(revokedToken))
+	wantClients(t, recorder, "writer refused wrong_token", "http served")
+}
+
 func TestTLSRefusalsAreRecordedUntilTheClientIsServed(t *testing.T) {
 	t.Parallel()
 	recorder := clients.NewRecorder(time.Now)

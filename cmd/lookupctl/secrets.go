@@ -62,7 +62,7 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 			cluster)
 	}
 	if len(http) > 0 {
-		http = append(http, "localhost", "127.0.0.1", "::1") // Local admins connect through loopback.
+		http = append(http, "localhost", "127.0.0.1", "::1") // lookupctl on a peer's host uses these.
 	}
 	hosts, err := secrets.ParseHosts(http)
 	if err != nil {

@@ -29,7 +29,7 @@ const (
 	maxUserAgent = 64 // This is in bytes.
 )
 
-// Recorder holds one peer's records. It is safe for concurrent use. Record and Admit do nothing on a nil Recorder.
+// Recorder holds one peer's records. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
 	now     func() time.Time
 	started time.Time // All times of records are durations since started.
@@ -90,8 +90,7 @@ func (r *Recorder) Record(id api.ClientID, result api.ClientResult, reason api.R
 	if r == nil {
 		return
 	}
-	id.Topic = safeTopic(id.Topic)
-	id.UserAgent = strings.ToValidUTF8(id.UserAgent[:min(len(id.UserAgent), maxUserAgent)], "?")
+	id = sanitize(id)
 	p, key, now := r.poolOf(result), r.key(id), r.elapsed()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -128,12 +127,17 @@ func (r *Recorder) Refuse(kind api.ClientKind, address string, reason api.Refusa
 
 // Admit notes that a connection from an IP address was accepted, which undoes Refuse.
 func (r *Recorder) Admit(kind api.ClientKind, address string) {
+	r.ForgetRefusal(api.ClientID{Kind: kind, Address: address})
+}
+
+// ForgetRefusal removes the record of a client if its latest request was refused.
+func (r *Recorder) ForgetRefusal(id api.ClientID) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e := r.byKey[r.key(api.ClientID{Kind: kind, Address: address})]
+	e := r.byKey[r.key(sanitize(id))]
 	if e != nil && e.Value.(*record).result == api.ResultRefused {
 		r.removeLocked(e)
 	}
@@ -151,6 +155,13 @@ func (r *Recorder) Refusing() bool {
 	defer r.mu.Unlock()
 	newest := r.refused.records.Front()
 	return newest != nil && r.elapsed()-newest.Value.(*record).last <= maxInterval
+}
+
+// sanitize limits what a client has chosen to a size and form that is safe to keep.
+func sanitize(id api.ClientID) api.ClientID {
+	id.Topic = safeTopic(id.Topic)
+	id.UserAgent = strings.ToValidUTF8(id.UserAgent[:min(len(id.UserAgent), maxUserAgent)], "?")
+	return id
 }
 
 // safeTopic cuts an invalid name off after its first invalid character. The rest could be a secret from a mistyped URL,

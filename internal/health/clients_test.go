@@ -36,6 +36,8 @@ func TestRefusalAdviceFitsTheKindOfClient(t *testing.T) {
 		"of the HTTP port":     {Kind: api.ClientHTTP, Reason: api.ReasonWrongPort},
 		"address of an nsqd":   {Kind: api.ClientConsumer, Reason: api.ReasonWrongPort},
 		"IDENTIFY":             {Kind: api.ClientNSQD, Reason: api.ReasonBadRequest},
+		"changes of 1 HTTP":    {Kind: api.ClientWriter, Reason: api.ReasonNoToken},
+		"token that may write": {Kind: api.ClientWriter, Reason: api.ReasonWrongToken},
 		"same release":         {Kind: api.ClientPeer, Reason: api.ReasonBadRequest},
 		"URL":                  {Kind: api.ClientConsumer, Reason: api.ReasonBadRequest},
 	} {

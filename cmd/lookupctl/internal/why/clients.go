@@ -172,7 +172,7 @@ func (e Evidence) describeFailingClients(findings []Problem) []string {
 	for _, c := range e.Clients {
 		similar := e.Resembles[c.Topic]
 		switch {
-		case c.Kind == api.ClientPeer:
+		case c.Kind == api.ClientPeer || c.Kind == api.ClientWriter:
 		case c.Result == api.ResultUnknownTopic && similar == "":
 			if showsAllUnknown || c.Topic == e.Name.Topic {
 				unknown = append(unknown, fmt.Sprintf("%q by %s", c.Topic, describeClient(c)))

@@ -78,6 +78,7 @@ lookupd_refused_clients{kind="consumer"} 5
 lookupd_refused_clients{kind="http"} 0
 lookupd_refused_clients{kind="nsqd"} 1
 lookupd_refused_clients{kind="peer"} 0
+lookupd_refused_clients{kind="writer"} 0
 lookupd_sessions{state="open"} 7
 lookupd_sessions{state="orphan"} 3
 lookupd_sessions{state="suspended"} 2
