@@ -39,7 +39,7 @@ var arrows = map[string][]string{
 		"internal/logring", "internal/nsqapi", "internal/nsqstats", "internal/periodic", "store", "registry",
 	},
 	"internal/secrets":    {"internal/files"},
-	"internal/supervisor": {"internal/api", "internal/v1"},
+	"internal/supervisor": {"internal/api", "internal/localtoken", "internal/v1"},
 	"internal/tcp":        {},
 	"internal/text":       {"internal/api", "registry"},
 	"internal/testutil":   {"internal/api", "internal/localtoken", "internal/supervisor", "registry"},

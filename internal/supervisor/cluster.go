@@ -115,7 +115,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Peer, error) {
 			last = fmt.Errorf("%w: %s knows %q", ErrNoLeader, p.Name(), name)
 			continue
 		}
-		status, body, err := Get(ctx, leader.URL("/topics?consistency=linearizable"))
+		status, body, err := leader.Get(ctx, "/topics?consistency=linearizable")
 		if err == nil && status == http.StatusOK {
 			return leader, nil
 		}

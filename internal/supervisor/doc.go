@@ -4,8 +4,8 @@
 // meanwhile. It can also be many users: a Load is simulated producers. lookupctl
 // dev and the end-to-end tests share it.
 //
-// It does not look into the daemons: it knows their flags, their HTTP answers
-// and the V1 protocol (internal/v1), nothing of their packages.
+// It does not look into the daemons: it knows their flags, their HTTP answers,
+// their local tokens and the V1 protocol (internal/v1), nothing of their packages.
 //
 // Invariants:
 //   - Only processes that a Group started itself are ever signalled, by the

@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/lookupd/lookupd/internal/localtoken"
 )
 
 // PeerConfig describes one lookupd.
@@ -98,9 +101,29 @@ func (p *Peer) GossipAddress() string { return hostPort(p.config.PeerHost, p.con
 // URL returns the URL of a path, which may have a query, at this peer.
 func (p *Peer) URL(path string) string { return "http://" + p.HTTPAddress() + path }
 
-// GetJSON decodes the answer to GET path, which must be 200.
+// Get requests a path as the peer's operator, who needs no lookup token and never gets a cached status.
+func (p *Peer) Get(ctx context.Context, path string) (status int, body []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return getWithToken(ctx, p.URL(path), p.localToken(ctx))
+}
+
+// localToken returns the token for a request in plain text, or "". A peer in another network namespace offers none.
+func (p *Peer) localToken(ctx context.Context) string {
+	address, err := netip.ParseAddrPort(p.HTTPAddress())
+	if err != nil {
+		return ""
+	}
+	grant, err := localtoken.Fetch(ctx, address)
+	if err != nil || grant.HTTPS {
+		return ""
+	}
+	return grant.Token
+}
+
+// GetJSON is Get for a JSON response, whose status must be 200.
 func (p *Peer) GetJSON(ctx context.Context, path string, into any) error {
-	status, body, err := Get(ctx, p.URL(path))
+	status, body, err := p.Get(ctx, path)
 	if err != nil {
 		return err
 	}

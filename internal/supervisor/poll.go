@@ -39,8 +39,12 @@ func Poll(ctx context.Context, check func(context.Context) error) error {
 	}
 }
 
-// Get fetches a URL and returns status and body.
+// Get fetches a URL without a token, and returns status and body.
 func Get(ctx context.Context, url string) (status int, body []byte, err error) {
+	return getWithToken(ctx, url, "")
+}
+
+func getWithToken(ctx context.Context, url, token string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -48,6 +52,9 @@ func Get(ctx context.Context, url string) (status int, body []byte, err error) {
 		return 0, nil, err
 	}
 	request.Header.Set("User-Agent", api.UserAgent)
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
 	request.Close = true // a connection kept to a killed daemon would fail the next call
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

@@ -36,7 +36,7 @@ func TestCheckFindsPeersThatHearOneWay(t *testing.T) {
 			t.Helper()
 			must(t, supervisor.Poll(within(t, 90*time.Second), func(ctx context.Context) error {
 				time.Sleep(200 * time.Millisecond) // checks are made anew once a second
-				_, body, err := supervisor.Get(ctx, leader.URL("/v1/check"))
+				_, body, err := leader.Get(ctx, "/v1/check")
 				if err == nil && strings.Contains(string(body), what) != want {
 					err = fmt.Errorf("%q: want %t in %s", what, want, body)
 				}

@@ -146,7 +146,7 @@ func (f *faultyFleet) drain(d *lab.NSQD, wait func()) error {
 	set := func(isDraining bool) error {
 		url := f.cluster.Peers[0].URL(fmt.Sprintf("/v1/nsqds/%s?drain=%v", d.TCPAddress(), isDraining))
 		return supervisor.Poll(within(f.t, patience), func(ctx context.Context) error { // It may be reconnecting.
-			_, err := lab.Request(ctx, http.MethodPut, url, "")
+			_, err := lab.AdminRequest(ctx, http.MethodPut, url)
 			return err
 		})
 	}

@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // errNoQuorum stands for NO_QUORUM over HTTP, E_UNAVAILABLE over V1 and exit code 4 of
@@ -34,7 +37,16 @@ func retryNoQuorum(ctx context.Context, op func() error) (err error) {
 	return err
 }
 
-// send sends one request on a new connection.
+// needsAdmin reports whether only an admin gets a current response to a request. Consumers, nsqd and nsqadmin make no
+// such requests.
+func needsAdmin(method, path string) bool {
+	if method != http.MethodGet {
+		return strings.HasPrefix(path, "/v1/")
+	}
+	return slices.Contains([]string{api.PathStatus, api.PathCheck, api.PathClients, api.PathLogs}, path)
+}
+
+// send sends one request on a new connection. The request has the peer's local token only if it needs admin access.
 func send(ctx context.Context, method, url, contentType, body string) (httpAnswer, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -44,7 +56,11 @@ func send(ctx context.Context, method, url, contentType, body string) (httpAnswe
 	if contentType != "" {
 		request.Header.Set("Content-Type", contentType)
 	}
-	response, err := http.DefaultClient.Do(request)
+	client := http.DefaultClient
+	if needsAdmin(method, request.URL.Path) {
+		client = testutil.Operator
+	}
+	response, err := client.Do(request)
 	if err != nil {
 		return httpAnswer{}, err
 	}

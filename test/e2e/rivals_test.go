@@ -21,7 +21,7 @@ const strangerFrom = "127.66.0.1"
 // toldOfTwo returns nil if the check of each peer says that two nsqds share an address, with these words.
 func toldOfTwo(ctx context.Context, peers []*supervisor.Peer, words ...string) error {
 	for _, p := range peers {
-		_, body, err := supervisor.Get(ctx, p.URL("/v1/check"))
+		_, body, err := p.Get(ctx, "/v1/check")
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func TestFullRegistry(t *testing.T) {
 			if metric(t, p, "lookupd_declared_pending") == 0 {
 				return fmt.Errorf("nothing waits on %s", p.Name())
 			}
-			_, body, err := supervisor.Get(ctx, p.URL("/v1/check"))
+			_, body, err := p.Get(ctx, "/v1/check")
 			if err != nil {
 				return err
 			}

@@ -61,7 +61,7 @@ func TestSlowDisks(t *testing.T) {
 		t.Errorf("term %d became %d", before.Term, after.Term)
 	}
 	eventually(t, func(ctx context.Context) error {
-		_, body, err := supervisor.Get(ctx, lead.URL("/v1/check"))
+		_, body, err := lead.Get(ctx, "/v1/check")
 		if err == nil && !strings.Contains(string(body), "is slow: a write took") {
 			err = fmt.Errorf("check does not tell of slow disks: %s", body)
 		}

@@ -165,7 +165,11 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 
 // says returns nil if the peer's answer to GET path has that status and text.
 func says(ctx context.Context, p *supervisor.Peer, path string, status int, text string) error {
-	got, body, err := supervisor.Get(ctx, p.URL(path))
+	fetch := func(ctx context.Context, path string) (int, []byte, error) { return supervisor.Get(ctx, p.URL(path)) }
+	if needsAdmin(http.MethodGet, path) {
+		fetch = p.Get
+	}
+	got, body, err := fetch(ctx, path)
 	if err == nil && (got != status || !strings.Contains(string(body), text)) {
 		err = fmt.Errorf("GET %s of %s: %d %s", path, p.Name(), got, body)
 	}

@@ -9,14 +9,13 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/supervisor"
 )
 
 // awaitAdvice waits until the warnings of the rule "topics" suggest exactly these commands.
 func (o operator) awaitAdvice(commands ...string) {
 	o.t.Helper()
 	eventually(o.t, func(ctx context.Context) error {
-		_, body, err := supervisor.Get(ctx, o.p.URL("/v1/check"))
+		_, body, err := o.p.Get(ctx, "/v1/check")
 		if err != nil {
 			return err
 		}

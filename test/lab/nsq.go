@@ -210,11 +210,21 @@ var httpClient = &http.Client{
 
 // Request uses a new connection. It returns the body of the response, or an error unless its status is 200.
 func Request(ctx context.Context, method, target, body string) ([]byte, error) {
+	return request(ctx, httpClient, method, target, body)
+}
+
+// AdminRequest is Request with the local token of the peer at target, and without a body.
+func AdminRequest(ctx context.Context, method, target string) ([]byte, error) {
+	client := &http.Client{Timeout: httpClient.Timeout, Transport: testutil.AsOperator(httpClient.Transport)}
+	return request(ctx, client, method, target, "")
+}
+
+func request(ctx context.Context, client *http.Client, method, target, body string) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	response, err := httpClient.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		return nil, err
 	}

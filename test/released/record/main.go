@@ -199,7 +199,7 @@ func (r recorder) recordData(ctx context.Context, work string) error {
 		}
 	}
 	const setAddress = "/v1/addresses/127.0.0.1:4152?network=outside&address=two.example:14152"
-	if _, err := lab.Request(ctx, http.MethodPut, first.URL(setAddress), ""); err != nil {
+	if _, err := lab.AdminRequest(ctx, http.MethodPut, first.URL(setAddress)); err != nil {
 		return err
 	}
 	plan := filepath.Join(work, "migration.json")
@@ -220,7 +220,7 @@ func (r recorder) recordData(ctx context.Context, work string) error {
 	}
 	var answers strings.Builder
 	for _, path := range []string{"/topics", "/lookup?topic=live", "/channels?topic=lonely", "/nodes", "/v1/nsqds", "/v1/addresses", "/v1/history", "/v1/status"} {
-		status, answer, err := supervisor.Get(ctx, first.URL(path))
+		status, answer, err := first.Get(ctx, path)
 		if err != nil || status != http.StatusOK {
 			return fmt.Errorf("GET %s: %d %w", path, status, err)
 		}
@@ -264,7 +264,7 @@ func connect(ctx context.Context, p *supervisor.Peer, hostname string, tcpPort, 
 
 // drain marks the nsqd, and waits until the leader has found it empty if it is to be.
 func drain(ctx context.Context, p *supervisor.Peer, nsqd string, finish bool) error {
-	_, err := lab.Request(ctx, http.MethodPut, p.URL("/v1/nsqds/"+nsqd+"?drain=true"), "")
+	_, err := lab.AdminRequest(ctx, http.MethodPut, p.URL("/v1/nsqds/"+nsqd+"?drain=true"))
 	if err != nil || !finish {
 		return err
 	}
