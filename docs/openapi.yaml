@@ -1116,6 +1116,8 @@ paths:
       operationId: showSession
       tags: [Web page]
       summary: Show what the user may do
+      parameters:
+        - {name: sign_in, in: query, schema: {type: boolean}, description: "If present, the peer logs an admin's sign-in, or a wrong token."}
       responses:
         "200":
           description: The user's access.
@@ -1127,26 +1129,9 @@ paths:
                 properties:
                   admin_by: {type: string, description: "What grants admin access, or empty if nothing does."}
                   may_read: {type: boolean, description: True if the user may read the registry.}
-                  signed_in: {type: boolean, description: True if the request has a valid cookie.}
-                  takes_token: {type: boolean, description: True if the peer has an -admin-token-file.}
+                  signed_in: {type: boolean, description: True if the request has a token that the peer accepts.}
                   nsqadmin_url: {type: string, description: The peer's -nsqadmin-url.}
-              example: {admin_by: network, may_read: true, signed_in: false, takes_token: false, nsqadmin_url: ""}
-        default: {$ref: "#/components/responses/Error"}
-    post:
-      operationId: signIn
-      tags: [Web page]
-      summary: Exchange the admin token or a lookup token for a cookie
-      description: This route always requires a token. The cookie lasts 12 hours. It grants admin access for the admin token, and only reading for a lookup token.
-      security: [{admin: []}]
-      responses:
-        "204": {description: The cookie is set.}
-        default: {$ref: "#/components/responses/Error"}
-    delete:
-      operationId: signOut
-      tags: [Web page]
-      summary: Delete the cookie
-      responses:
-        "204": {description: The cookie is deleted.}
+              example: {admin_by: "", may_read: true, signed_in: false, nsqadmin_url: ""}
         default: {$ref: "#/components/responses/Error"}
 
 components:

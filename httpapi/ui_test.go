@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -99,5 +100,35 @@ func TestSessionSaysWhatTheTokenAllows(t *testing.T) {
 		if cookie := a.header.Get("Set-Cookie"); cookie != "" {
 			t.Errorf("with %s: got the cookie %q, which a browser would send to every port of the host", token, cookie)
 		}
+	}
+}
+
+func TestSignInsAreLoggedButPollsAreNot(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ name, query, token, want string }{
+		{"local token", "?sign_in=true", localToken, `msg="admin signed in to the web page" allowed_by=local remote=`},
+		{"admin token", "?sign_in=true", tokenForAdmins, `msg="admin signed in to the web page" allowed_by=token`},
+		{"wrong token", "?sign_in=true", revokedToken, "UNAUTHORIZED"},
+		{"lookup token", "?sign_in=true", tokenForLookups, ""},
+		{"poll of an admin", "", tokenForAdmins, ""},
+		{"poll with a revoked token", "", revokedToken, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			var logged lockedBuffer
+			p := serveRemote(t, withUI, func(c *httpapi.Config) {
+				c.Tokens = allTokens()
+				c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+			})
+			before := logged.String()
+			p.do("GET /ui/session"+test.query, bearer(test.token))
+			got := strings.TrimPrefix(logged.String(), before)
+			if !contains(got, test.want) || test.want == "" && got != "" {
+				t.Errorf("logged %q, want %q", got, test.want)
+			}
+			if contains(got, test.token) {
+				t.Errorf("the token is in the log: %s", got)
+			}
+		})
 	}
 }

@@ -1,12 +1,13 @@
 // The page: which view the address asks for, the header, and when all is drawn again.
 
 import { $, el, link, shape, since, update } from './dom.js';
-import { follow, forget, read, refresh, request, state } from './live.js';
+import { follow, read, refresh, request, state } from './live.js';
+import { readSession, signOut } from './session.js';
 import { overview, peers, toggleWithout } from './peers.js';
 import { producer, producers, topic, topics } from './lists.js';
 import { clients, readClients } from './clients.js';
 import { events, togglePause } from './events.js';
-import { ask, denied, find, signIn, signInToRead } from './dialogs.js';
+import { allowed, ask, askForToken, denied, find, revokedNotice, signInToRead } from './dialogs.js';
 
 // A view draws itself from the state and, if its path says what to read, from that. A view with
 // a query for clients also gets those.
@@ -29,15 +30,14 @@ function parse() {
 
 // load reads the state again or, for another view, what only that needs. The view before
 // stays until it is there.
-async function load(next = route) {
+async function load(next = route, again = next === route || !state.status) {
   const path = next.view.path?.(next);
-  const again = next === route || !state.status;
-  const [, answer, access] = await Promise.allSettled([again && refresh(), path && read(path), again && who()]);
-  if (access.value?.changed) {
-    forget();
-    return load(next);
-  }
-  if (next.view.clients && !(state.lost && next.clients)) next.clients = await readClients(next.view.clients(next)); // This needs the result of who.
+  const session = again ? readSession() : Promise.resolve(); // It decides which of the other reads are sent.
+  const [access, , answer] = await Promise.allSettled([
+    session, again && session.then(refresh), path && session.then(() => read(path)),
+  ]);
+  if (access.status === 'rejected') state.lost ||= Date.now();
+  if (next.view.clients && !(state.lost && next.clients)) next.clients = await readClients(next.view.clients(next));
   if (next !== wanted) return; // the user went on
   if (answer.status === 'fulfilled') [next.data, next.error] = [answer.value, null];
   else if (!next.data || [401, 404].includes(answer.reason.status)) next.error = answer.reason;
@@ -46,6 +46,12 @@ async function load(next = route) {
   route = next;
   if (before?.view !== next.view) $('#view').replaceChildren(); // nothing of one view is another's
   draw();
+}
+
+// loadAfresh reads everything again, and keeps nothing of what the view has read with the user's previous access.
+function loadAfresh() {
+  wanted = parse();
+  return load(wanted, true);
 }
 
 async function go() {
@@ -61,7 +67,7 @@ async function go() {
 }
 
 function draw() {
-  const { status, lost, me } = state, bad = { degraded: ['\u25b2', 's-warn', 'Degraded'], no_quorum: ['\u25a0', 's-crit', 'No quorum'] }[status?.state];
+  const { status, lost } = state, bad = { degraded: ['\u25b2', 's-warn', 'Degraded'], no_quorum: ['\u25a0', 's-crit', 'No quorum'] }[status?.state];
   const title = route.item || names.find(([place]) => place === route.place)[1];
   document.title = [`${bad ? bad[0] + ' ' : ''}${title}`, status?.cluster_name, 'lookupd'].filter(Boolean).join(' \u00b7 ');
   update($('.top nav'), names.map(([place, name]) => el('a', { href: `#/${place}`, 'aria-current': place === route.place && 'page' }, name)));
@@ -69,11 +75,17 @@ function draw() {
   update($('.alarm'), bad && [shape(bad[1]), bad[2]]);
   update($('.brand span'), status?.cluster_name || status?.seen_by);
   update($('#lost'), lost > 0 && gone(lost));
+  update($('#revoked'), revokedNotice());
   if (!status) update($('#view'), el('h1', {}, 'lookupd'), el('p.sentence', {}, 'This peer does not answer.'));
   else if (route.error) update($('#view'), el('h1', {}, title), el('p.sentence', {}, route.error.message), signInToRead() || denied());
   else update($('#view'), route.view.draw(route, route.data));
   update($('#about'), status && `lookupd ${status.version}, cluster ${status.cluster_id.slice(0, 8)}`);
-  update($('#me'), me.signed_in && el('button.quiet', { type: 'button', 'data-do': 'sign-out' }, 'Sign out'));
+  update($('#me'), sessionButton());
+}
+
+function sessionButton() {
+  if (state.token) return el('button.quiet', { type: 'button', 'data-do': 'sign-out' }, 'Sign out');
+  return !allowed() && el('button.quiet', { type: 'button', 'data-do': 'sign-in' }, 'Sign in');
 }
 
 // gone offers the other peers when the one that serves this page does not answer.
@@ -116,10 +128,22 @@ const commands = {
   without({ dataset }) { toggleWithout(dataset.of); draw(); },
   find,
   skip() { $('main').focus(); },
-  async 'sign-in'() { if (await signIn()) await load(); },
-  async 'sign-out'() { await request('DELETE', '/ui/session'); await load(); },
+  async 'sign-in'() { if (await askForToken()) await loadAfresh(); },
+  'sign-out'() { signOut(); return loadAfresh(); },
 };
 
+// A link cannot send the token, without which these documents lack details. So the page fetches them itself.
+document.addEventListener('click', async e => {
+  const anchor = e.target.closest('a[data-json]');
+  if (!anchor || !state.token) return;
+  e.preventDefault();
+  let url = anchor.href;
+  try {
+    const response = await request('GET', anchor.dataset.json);
+    url = URL.createObjectURL(await response.blob());
+  } catch { /* The plain link shows what is wrong. */ }
+  window.open(url, e.ctrlKey || e.metaKey || e.shiftKey ? '_blank' : '_self', 'noopener');
+});
 document.addEventListener('click', async ({ target }) => {
   if (target.tagName === 'DIALOG') target.close(); // beside its content
   const button = target.closest('[data-do]');
@@ -143,14 +167,6 @@ document.addEventListener('input', ({ target }) => {
   go();
 });
 addEventListener('hashchange', go);
-
-// who reads what the user may do, and reports whether read access has been gained or lost. That also happens when the
-// cookie expires, when its token is revoked, and when the user signs in or out in another tab.
-async function who() {
-  const me = await read('/ui/session', false), before = state.me.may_read;
-  state.me = me;
-  return { changed: before !== undefined && before !== me.may_read };
-}
 
 if (localStorage.theme) document.documentElement.dataset.theme = localStorage.theme;
 await go();

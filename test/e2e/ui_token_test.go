@@ -1,8 +1,6 @@
 package e2e_test
 
 import (
-	"context"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -26,10 +24,9 @@ func testLookupTokens(t *testing.T, b *tab) {
 	must(t, os.WriteFile(file, []byte(token), 0o600))
 	p := w.NewCluster(supervisor.ClusterConfig{
 		Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1),
-		Args: []string{"-admin-cidr", "192.0.2.0/24", "-lookup-token-file", file, "-log-level", "debug"},
+		Args: []string{"-lookup-token-file", file, "-log-level", "debug"},
 	}).Peers[0]
 	w.start(p)
-	b.wantNoErrors("401")
 	b.open(p.URL("/ui/"))
 	b.sees("No nsqd has registered yet.")
 	nsqd := w.nsqd("n1", p.TCPAddress())
@@ -42,45 +39,47 @@ func testLookupTokens(t *testing.T, b *tab) {
 	b.click("button", "Find")
 	b.do(chromedp.KeyEvent("x"))
 	b.sees("Topics cannot be searched. This needs a token.")
-	const offer = "Sign in with a lookup token to see topics, nsqds and events."
+	const offer = "Sign in to see topics, nsqds and events."
 	for _, view := range []string{"overview", "peers", "events", "producers", "topics"} {
 		b.open(p.URL("/ui/#/" + view))
 		b.atBothWidths("token-signed-out-"+view, hasText(offer))
 	}
 
-	signIn := func(token string) {
-		b.do(chromedp.Clear("#dialog input"), chromedp.SendKeys("#dialog input", token))
-		b.click("#dialog .primary", "Sign in")
-	}
 	b.click("#view button", "Sign in")
-	signIn("wrong-" + token)
+	b.submitToken("wrong-" + token)
 	b.atBothWidths("token-wrong", hasText("This token is not accepted."))
-	b.wantNoErrors("403")
-	signIn(token)
+	b.submitToken(token)
 	b.atBothWidths("token-signed-in-topics", hasText("orders")+" && "+hasText("Read-only.")+" && "+hasText("Sign out"))
-	const readable = `location.href + document.cookie + JSON.stringify({...localStorage, ...sessionStorage})`
-	if got := js[string](b, readable); got != p.URL("/ui/#/topics")+"{}" {
-		t.Errorf("scripts can read %s", got)
-	}
 	b.click("nav a", "nsqds")
 	b.sees(nsqd.id())
 	b.click("nav a", "Events")
 	nsqd.publish(t, "invoices", "unread")
 	b.sees("registered invoices") // Only the stream has registrations.
 
+	// Without the token, the status would not name a topic that has lost its nsqd.
+	gone := fakeNSQD(t, p.TCPAddress(), "n2.example")
+	gone.mustCall(t, "REGISTER abandoned\n")
+	must(t, gone.Close())
+	b.click("nav a", "Overview")
+	b.sees("Consumers of 1 topic find no nsqd.")
+	b.click("footer a", "Status as JSON")
+	b.waitForNewDocument(`document.contentType === "application/json" && ` + hasText("abandoned"))
+	b.open(p.URL("/ui/#/events"))
+	b.sees("registered invoices")
+
 	b.click("button", "Sign out")
 	b.sees(offer)
 	b.waitFor("!" + hasText("invoices"))
-	eventually(t, func(ctx context.Context) error {
-		return says(ctx, p, "/metrics", http.StatusOK, `lookupd_waiting_requests{kind="events"} 0`+"\n")
-	})
+	wantStreams(t, p, 0)
 
 	b.click("#view button", "Sign in")
-	signIn(token)
+	b.submitToken(token)
 	b.sees("invoices")
+	b.wantNoErrors()
 	must(t, os.WriteFile(file, []byte("another-0123456789abcdef"), 0o600))
-	b.sees(offer)
-	b.waitFor("!" + hasText("invoices"))
+	b.wantNoErrors("401") // A read that is under way can be refused.
+	b.atBothWidths("token-revoked", hasText(signedOut)+" && "+hasText(offer)+" && !"+hasText("invoices"))
+	b.wantNoRefusals(p)
 
 	// At the debug level, the log has the URL of every request.
 	log, err := os.ReadFile(p.LogPath())
