@@ -48,9 +48,11 @@ var arrows = map[string][]string{
 	"store":               {"registry"},
 	"fsm":                 {"store", "registry"},
 	"cluster/peerpb":      {},
-	"cluster/transport":   {"cluster/peerpb", "registry", "internal/secrets", "internal/logring", "internal/tcp"},
-	"cluster/offline":     {"fsm", "store", "registry"},
-	"cluster/orphans":     {"store", "registry"},
+	"cluster/transport": {
+		"cluster/peerpb", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
+	},
+	"cluster/offline": {"fsm", "store", "registry"},
+	"cluster/orphans": {"store", "registry"},
 	"cluster/membership": {
 		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
 	},

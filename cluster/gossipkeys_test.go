@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
@@ -53,7 +53,7 @@ func TestGossipNeedsTheKey(t *testing.T) {
 	key, other := secretstest.GossipKey(), secretstest.GossipKey()
 	var log lockedBuffer
 	p := startPeer(t, "a", func(c *cluster.Config) {
-		c.BootstrapExpect, c.GossipKeyFile = expect, secretstest.WriteGossipKeys(t, t.TempDir(), key)
+		c.BootstrapExpect, c.GossipKeys = expect, secretstest.Keys(key)
 		c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	stranger := func(name string) []byte {
@@ -109,15 +109,17 @@ func TestGossipKeyRotation(t *testing.T) {
 	t.Parallel()
 	before, after := secretstest.GossipKey(), secretstest.GossipKey()
 	var logs []*lockedBuffer
-	var dirs []string
+	var inUse []*atomic.Value
 	peers := startCluster(t, 3, func(c *cluster.Config) {
-		dirs, logs = append(dirs, t.TempDir()), append(logs, new(lockedBuffer))
-		c.GossipKeyFile = secretstest.WriteGossipKeys(t, dirs[len(dirs)-1], before)
+		keys := new(atomic.Value)
+		keys.Store(secretstest.Keys(before)())
+		inUse, logs = append(inUse, keys), append(logs, new(lockedBuffer))
+		c.GossipKeys = func() secrets.GossipKeys { return keys.Load().(secrets.GossipKeys) }
 		c.Logger = slog.New(slog.NewTextHandler(logs[len(logs)-1], &slog.HandlerOptions{Level: slog.LevelDebug}))
 	})
 	for step, keys := range [][]string{{before, after}, {after, before}, {after}} {
-		for i, dir := range dirs {
-			secretstest.WriteGossipKeys(t, dir, keys...)
+		for i := range inUse {
+			inUse[i].Store(secretstest.Keys(keys...)())
 			testutil.Eventually(t, func() error {
 				if n := strings.Count(logs[i].String(), "reloaded gossip keys"); n != step+1 {
 					return fmt.Errorf("%d times", n)
@@ -126,20 +128,10 @@ func TestGossipKeyRotation(t *testing.T) {
 			})
 		}
 	}
-	// A file that others can read is not taken in, and the key stays.
-	if err := os.Chmod(peers[0].cfg.GossipKeyFile, 0o604); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, func() error {
-		if text := logs[0].String(); !strings.Contains(text, "keeping the current ones") || !strings.Contains(text, "mode 0604") {
-			return errors.New(text)
-		}
-		return nil
-	})
 	// One more peer finds the others with the new key, and with the old one not.
 	late := func(name, key string) *testPeer {
 		return startPeer(t, name, func(c *cluster.Config) {
-			c.Join, c.GossipKeyFile = []string{peers[0].GossipAddr()}, secretstest.WriteGossipKeys(t, t.TempDir(), key)
+			c.Join, c.GossipKeys = []string{peers[0].GossipAddr()}, secretstest.Keys(key)
 		})
 	}
 	outside := late("outside", before)
@@ -154,22 +146,28 @@ func TestGossipKeyRotation(t *testing.T) {
 	}
 }
 
+// issuedBy returns a new peer certificate that trusts only its own CA.
+func issuedBy(t *testing.T, ca *secretstest.Authority) func() *secrets.Certificates {
+	t.Helper()
+	return secretstest.Follow(secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca)))
+}
+
 // TestSecureCluster: everything between three peers, with certificates.
 func TestSecureCluster(t *testing.T) {
 	t.Parallel()
 	authority := secretstest.NewAuthority(t)
 	peers := startCluster(t, 3, func(c *cluster.Config) {
-		c.Certificates = secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
+		c.Certificates = issuedBy(t, authority)
 	})
 	stranger := startPeer(t, "stranger", func(c *cluster.Config) { c.Join = []string{peers[0].GossipAddr()} })
 	foreign := secretstest.NewAuthority(t)
 	foreigner := startPeer(t, "foreigner", func(c *cluster.Config) {
 		c.Join = []string{peers[0].GossipAddr()}
-		c.Certificates = secretstest.Write(t, t.TempDir(), foreign.Issue(t), secretstest.PEM(foreign))
+		c.Certificates = issuedBy(t, foreign)
 	})
 	late := startPeer(t, "late", func(c *cluster.Config) {
 		c.Join = []string{peers[0].GossipAddr()}
-		c.Certificates = secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
+		c.Certificates = issuedBy(t, authority)
 	})
 	late.waitReady()
 	for _, p := range []*testPeer{stranger, foreigner} {
@@ -189,7 +187,7 @@ func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
 	t.Parallel()
 	authority, foreign := secretstest.NewAuthority(t), secretstest.NewAuthority(t)
 	peers := startCluster(t, 3, func(c *cluster.Config) {
-		c.Certificates = secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
+		c.Certificates = issuedBy(t, authority)
 		c.PeerAddress = testutil.FreeAddress(t) // The peer keeps it across restarts.
 	})
 	good, bad := peers[0], peers[2]
@@ -208,7 +206,7 @@ func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
 		{secrets.Files{}, "does not complete the handshake", "this peer has no certificates"},
 	} {
 		bad.stop()
-		bad.cfg.Certificates = test.files
+		bad.cfg.Certificates = secretstest.Follow(test.files)
 		bad.start()
 		testutil.Eventually(t, func() error {
 			atGood, atBad := good.status().Peers[2].Error, bad.status().Peers[0].TLSError
@@ -229,13 +227,7 @@ func TestStatusExplainsAFailedTLSHandshake(t *testing.T) {
 
 func TestNewPeerExplainsAWrongGossipKey(t *testing.T) {
 	t.Parallel()
-	withOwnKey := func(c *cluster.Config) {
-		c.GossipKeyFile = t.TempDir() + "/gossip.key"
-		key := base64.StdEncoding.EncodeToString([]byte(fmt.Sprintf("%32s", c.Name)))
-		if err := os.WriteFile(c.GossipKeyFile, []byte(key), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	withOwnKey := func(c *cluster.Config) { c.GossipKeys = secretstest.Keys(secretstest.GossipKey()) }
 	withoutKey := func(*cluster.Config) {}
 	for name, test := range map[string]struct{ member, joiner func(*cluster.Config) }{
 		"different keys":            {withOwnKey, withOwnKey},

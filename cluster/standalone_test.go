@@ -36,7 +36,7 @@ func TestStandalonePeerRefusesJoiners(t *testing.T) {
 		func(cfg *cluster.Config) { cfg.Name = "first" },
 		func(cfg *cluster.Config) { cfg.BootstrapExpect = 2 },
 		func(cfg *cluster.Config) {
-			cfg.GossipKeyFile = secretstest.WriteGossipKeys(t, t.TempDir(), secretstest.GossipKey())
+			cfg.GossipKeys = secretstest.Keys(secretstest.GossipKey())
 		},
 	} {
 		joiner := startPeer(t, "second", func(cfg *cluster.Config) {

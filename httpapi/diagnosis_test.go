@@ -100,7 +100,8 @@ func healthy(address string) *api.Status {
 			},
 			Shared: []api.SharedAddress{}, Foreign: []api.ForeignPeer{}, Serving: new(true),
 			Limits: []api.LimitUse{{Of: "topics", Most: 100}}, ClockOffsetMS: new(int64(0)),
-			Security: &api.Security{}, DiskLow: new(false), LogWrites: &api.LogWrites{},
+			Security: &api.Security{LocalAccess: &api.LocalAccess{}},
+			DiskLow:  new(false), LogWrites: &api.LogWrites{},
 		})
 	}
 	return s

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 	"time"
 
@@ -12,36 +11,25 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
-// keysInterval is how often the file with the gossip keys is read.
-const keysInterval = time.Second
+// keysInterval is how often the keyring is compared with Config.Keys.
+const keysInterval = 250 * time.Millisecond
 
-func (g *Gossip) loadKeys(path string) error {
-	load := func() (secrets.GossipKeys, error) { return secrets.LoadGossipKeys(path) }
-	keys, err := load()
-	if err != nil { // a key that nobody else has, until followKeys reads a good one
-		keys = secrets.GossipKeys{make([]byte, secrets.GossipKeyBytes)}
-		_, _ = rand.Read(keys[0]) // never fails
-	}
-	g.keyFile = secrets.NewReloader(keys, load)
-	g.keys, err = memberlist.NewKeyring(keys, keys[0])
-	return err
-}
-
-// followKeys uses the keys in the file again whenever they have changed.
+// followKeys puts the current keys into the keyring whenever they have changed.
 func (g *Gossip) followKeys(ctx context.Context) {
 	if g.keys == nil {
 		return
 	}
 	periodic.Run(ctx, keysInterval, func(context.Context) {
-		changed, err := g.keyFile.Reload()
-		if changed {
-			err = useKeys(g.keys, g.keyFile.Current())
+		keys := g.cfg.Keys()
+		if keys.Same(g.keysInRing) {
+			return
 		}
-		if err != nil {
-			g.log.Error("cannot load the new gossip keys, keeping the current ones: correct the file", "err", err)
-		} else if changed {
-			g.log.Info("reloaded gossip keys", "keys", len(g.keyFile.Current()))
+		g.keysInRing = keys
+		if err := useKeys(g.keys, keys); err != nil {
+			g.log.Error("cannot use the new gossip keys", "err", err)
+			return
 		}
+		g.log.Info("reloaded gossip keys", "keys", len(keys))
 	})
 }
 

@@ -16,9 +16,9 @@ import (
 
 func TestOnlyPeersWithTheSameKeyExchangeMembers(t *testing.T) {
 	t.Parallel()
-	open := func(id registry.NodeID, keyFile string) *Gossip {
+	open := func(id registry.NodeID, keys func() secrets.GossipKeys) *Gossip {
 		g, err := Open(Config{
-			Address: testutil.FreeAddress(t), KeyFile: keyFile, Book: &AddressBook{},
+			Address: testutil.FreeAddress(t), Keys: keys, Book: &AddressBook{},
 			Self:   func() Member { return Member{ID: id, Address: "127.0.0.1:4162"} },
 			Logger: slog.New(slog.DiscardHandler),
 		})
@@ -28,17 +28,14 @@ func TestOnlyPeersWithTheSameKeyExchangeMembers(t *testing.T) {
 		t.Cleanup(func() { _ = g.Disconnect() })
 		return g
 	}
-	newKeyFile := func() string { return secretstest.WriteGossipKeys(t, t.TempDir(), secretstest.GossipKey()) }
-	key, missing := newKeyFile(), t.TempDir()+"/missing"
+	key, other := secretstest.Keys(secretstest.GossipKey()), secretstest.Keys(secretstest.GossipKey())
 	for name, test := range map[string]struct {
-		seed, caller string
+		seed, caller func() secrets.GossipKeys
 		want         bool
 	}{
-		"the same key":              {key, key, true},
-		"another key":               {key, newKeyFile(), false},
-		"no key":                    {key, "", false},
-		"a missing file and no key": {missing, "", false},
-		"two missing files":         {missing, missing, false},
+		"the same key": {key, key, true},
+		"another key":  {key, other, false},
+		"no key":       {key, nil, false},
 	} {
 		seed, caller := open("a-00000001", test.seed), open("b-00000002", test.caller)
 		if _, err := caller.list.Load().Join([]string{seed.Addr()}); (err == nil) != test.want {

@@ -93,9 +93,9 @@ type Config struct {
 	// must not see it: it has cut its log before it stores what it was sent.
 	CheckEntry func(*raft.Log) error
 
-	// Certificates, if given, make every connection mutual TLS. They are read
-	// again when they change.
-	Certificates secrets.Files
+	// Certificates, if set, makes every connection mutual TLS. It returns the current certificates, and the same
+	// pointer until they change.
+	Certificates func() *secrets.Certificates
 
 	// RaftTimeout bounds each read and write of a raft RPC; 0 means 5 s.
 	RaftTimeout time.Duration

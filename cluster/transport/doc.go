@@ -14,7 +14,7 @@
 //
 // With Config.Certificates every connection is mutual TLS 1.3 (tls.go), and only
 // those take part in a handshake who have shown a certificate of a peer of the
-// same cluster. Certificates are read again when they change. Connections that
+// same cluster. The certificates may change at any time. Connections that
 // were made with older ones, or are an hour old, are replaced by the side that
 // dialled them, without a failure, and ended by the other side if it must.
 //

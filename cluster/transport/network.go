@@ -17,7 +17,6 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/internal/logring"
-	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -54,7 +53,6 @@ type Network struct {
 	run     string // drawn for this process, distinguishes it from a copy of it
 	timings timings
 	conns   *conns
-	tls     *secrets.Reloader[*secrets.Certificates] // nil without certificates
 
 	ctx      context.Context // ends at Disconnect
 	cancel   context.CancelFunc
@@ -110,13 +108,6 @@ func (n *Network) Open() error {
 	if n.listener != nil {
 		return errors.New("peer: Open was called before")
 	}
-	if n.cfg.Certificates.Given() {
-		certificates, err := secrets.OpenCertificates(n.cfg.Certificates.Load)
-		if err != nil && !errors.Is(err, secrets.ErrDates) { // renewLoop warns of the dates.
-			return fmt.Errorf("peer certificates: %w", err)
-		}
-		n.tls = certificates
-	}
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
 	l, err := lc.Listen(n.ctx, "tcp", n.cfg.Address)
 	if err != nil {
@@ -125,7 +116,7 @@ func (n *Network) Open() error {
 	n.listener = l
 	n.transport = newTransport(n)
 	n.running.Go(func() { n.acceptLoop(l) })
-	if n.tls != nil {
+	if n.cfg.Certificates != nil {
 		n.running.Go(n.renewLoop)
 	}
 	return nil
@@ -246,28 +237,6 @@ func (n *Network) StartElection() bool {
 
 // Installing reports whether raft is busy with a snapshot of another peer.
 func (n *Network) Installing() bool { return n.installing.Load() > 0 }
-
-// CertificateEnds returns when other peers cease to accept this one's
-// certificate; ok is false if it has none, and before Open.
-func (n *Network) CertificateEnds() (ends time.Time, ok bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.tls == nil {
-		return time.Time{}, false
-	}
-	return n.tls.Current().Ends(), true
-}
-
-// CertificateLifetime returns the validity period of the peer certificate. It returns 0 if there is none, or if a CA
-// expires first.
-func (n *Network) CertificateLifetime() time.Duration {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.tls == nil {
-		return 0
-	}
-	return n.tls.Current().Lifetime()
-}
 
 // Inbound returns how many connections that came in are open, those not counted
 // whose handshake is under way.

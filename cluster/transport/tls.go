@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -46,10 +48,10 @@ func (p proof) checkNode(node registry.NodeID) error {
 func (n *Network) secure(
 	c net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, usage x509.ExtKeyUsage,
 ) (net.Conn, proof, error) {
-	if n.tls == nil {
+	if n.cfg.Certificates == nil {
 		return c, proof{}, nil
 	}
-	p := proof{by: n.tls.Current()}
+	p := proof{by: n.cfg.Certificates()}
 	secured := end(c, &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{p.by.Own()},
@@ -107,39 +109,9 @@ type tlsConn struct{ *tls.Conn }
 // Close closes the TCP connection.
 func (c tlsConn) Close() error { return c.NetConn().Close() }
 
-// warnInterval is how often the same warning about the certificate is repeated.
-const warnInterval = 24 * time.Hour
-
-// renewLoop looks for new certificates and for connections that were made with
-// old ones, until Disconnect.
+// renewLoop looks for connections that are too old or were made with old certificates, until Disconnect.
 func (n *Network) renewLoop() {
-	tick := time.NewTicker(n.timings.renew)
-	defer tick.Stop()
-	var (
-		lastWarning string
-		warnedAt    time.Time
-	)
-	for {
-		now, current := time.Now(), n.tls.Current()
-		warning := current.Warning(now)
-		isRepetition := warning == lastWarning && now.Sub(warnedAt) < warnInterval
-		if warning != "" && !isRepetition {
-			n.cfg.Logger.Warn(warning, "ends", current.Ends(), "file", n.cfg.Certificates.Certificate)
-			lastWarning, warnedAt = warning, now
-		}
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if changed, err := n.tls.Reload(); err != nil {
-			n.cfg.Logger.Error("cannot load the new peer certificates, keeping the current ones: correct the files",
-				"err", err, "ends", n.tls.Current().Ends())
-		} else if c := n.tls.Current(); changed {
-			n.cfg.Logger.Info("reloaded peer certificates, reconnecting to peers", "name", c.Name(), "ends", c.Ends())
-		}
-		n.recycle()
-	}
+	periodic.Run(n.ctx, n.timings.renew, func(context.Context) { n.recycle() })
 }
 
 // recycle ends connections that are too old, or were made before the latest
@@ -147,7 +119,7 @@ func (n *Network) renewLoop() {
 // Of the others, which their peers replace, those end whose peer would not be let
 // in now.
 func (n *Network) recycle() {
-	left, raft := n.conns.recycle(n.tls.Current(), time.Now(), n.timings)
+	left, raft := n.conns.recycle(n.cfg.Certificates(), time.Now(), n.timings)
 	if raft {
 		n.transport.CloseStreams() // those that are idle now; the others have their turn
 	}

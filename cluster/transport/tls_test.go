@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -42,7 +41,8 @@ func (a *addresses) openSecure(t *testing.T, node registry.NodeID, h transport.H
 	}
 	n := transport.New(transport.Config{
 		Node: node, Epoch: 1, ClusterID: func() string { return cluster }, Address: "127.0.0.1:0",
-		Resolve: a.resolve, Handler: h, Logger: slog.New(slog.NewTextHandler(log, nil)), Certificates: files,
+		Resolve: a.resolve, Handler: h, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Certificates: secretstest.Follow(files),
 	})
 	n.SetTimings(a.handshake, time.Nanosecond, 0)
 	n.SetRenewal(r.every, r.age, r.retire)
@@ -273,9 +273,6 @@ func TestSecureCallsAndRaft(t *testing.T) {
 			t.Errorf("version %x, resumed %v", state.Version, state.DidResume)
 		}
 	}
-	if ends, ok := a.CertificateEnds(); !ok || time.Until(ends) > time.Hour {
-		t.Errorf("ends %v, %v", ends, ok)
-	}
 }
 
 func TestSilenceAndBytesWithoutTLS(t *testing.T) {
@@ -376,38 +373,28 @@ func TestRotation(t *testing.T) {
 	for i := range files {
 		files[i] = secretstest.Write(t, t.TempDir(), from.Issue(t), secretstest.PEM(from))
 	}
-	var logs [2]lockedBuffer
-	a := known.openSecure(t, nodeA, &handler{}, files[0], eager, &logs[0])
-	b := known.openSecure(t, nodeB, &handler{}, files[1], eager, &logs[1])
+	a := known.openSecure(t, nodeA, &handler{}, files[0], eager, nil)
+	b := known.openSecure(t, nodeB, &handler{}, files[1], eager, nil)
 	respond(t, b)
 	calls := traffic(t, a)
 	calls.pass(t)
-	readAgain := func(times int) {
-		t.Helper()
-		// Between two steps what is under way ends: a handshake may have begun with
-		// the certificate that the next step makes worthless.
-		defer calls.pass(t)
-		for i := range logs {
-			testutil.Eventually(t, func() error {
-				return countIs(strings.Count(logs[i].String(), "reloaded peer certificates"), times)
-			})
-		}
-	}
+	// Between two steps what is under way ends: a handshake may have begun with the certificate that the next step
+	// makes worthless.
 	for i := range files {
 		secretstest.Replace(t, files[i].Authorities, secretstest.PEM(from, to))
 	}
-	readAgain(1)
+	calls.pass(t)
 	for i := range files {
 		pair := to.Issue(t)
 		secretstest.Replace(t, files[i].Certificate, pair.Certificate)
 		secretstest.Replace(t, files[i].Key, pair.Key)
 	}
-	readAgain(2)
+	calls.pass(t)
 	testutil.Eventually(t, func() error { return shownBy(b, to) }) // a shows its new one alone
 	for i := range files {
 		secretstest.Replace(t, files[i].Authorities, secretstest.PEM(to))
 	}
-	readAgain(3)
+	calls.pass(t)
 	testutil.Eventually(t, func() error { return errors.Join(shownBy(a, to), shownBy(b, to)) })
 	calls.stop()
 }
@@ -477,8 +464,7 @@ func TestCallsOutliveRetirement(t *testing.T) {
 		}
 		return &peerpb.ForwardResponse{Results: r.GetBatch()}
 	}}
-	var log lockedBuffer
-	a := known.openSecure(t, nodeA, &handler{}, files, eager, &log)
+	a := known.openSecure(t, nodeA, &handler{}, files, eager, nil)
 	known.openSecure(t, nodeB, slow, secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority)), eager, nil)
 	answer := make(chan error)
 	go func() {
@@ -492,9 +478,6 @@ func TestCallsOutliveRetirement(t *testing.T) {
 	pair := authority.Issue(t)
 	secretstest.Replace(t, files.Certificate, pair.Certificate)
 	secretstest.Replace(t, files.Key, pair.Key)
-	testutil.Eventually(t, func() error {
-		return countIs(strings.Count(log.String(), "reloaded peer certificates"), 1)
-	})
 	testutil.Eventually(t, func() error { // a second connection carries what is new
 		if _, err := forward(t.Context(), a, nodeB, "x"); err != nil {
 			return err
@@ -506,66 +489,6 @@ func TestCallsOutliveRetirement(t *testing.T) {
 		t.Fatal(err)
 	}
 	testutil.Eventually(t, func() error { return countIs(len(a.Connections()), 1) })
-}
-
-// TestBadCertificatesAreNotTakenIn: what was read before stays in use, and the
-// log says what is wrong.
-func TestBadCertificatesAreNotTakenIn(t *testing.T) {
-	t.Parallel()
-	authority := secretstest.NewAuthority(t)
-	good := authority.Issue(t)
-	for name, c := range map[string]struct {
-		spoil func(*testing.T, secrets.Files)
-		want  string
-	}{
-		"C9 reload of another key": {func(t *testing.T, f secrets.Files) {
-			secretstest.Replace(t, f.Key, authority.Issue(t).Key)
-		}, "private key does not match"},
-		"C9 reload of an expired one": {func(t *testing.T, f secrets.Files) {
-			pair := authority.Issue(t, secretstest.Valid(-2*time.Hour, -time.Hour))
-			secretstest.Replace(t, f.Certificate, pair.Certificate)
-			secretstest.Replace(t, f.Key, pair.Key)
-		}, "expired"},
-		"C9 reload of another authority": {func(t *testing.T, f secrets.Files) {
-			secretstest.Replace(t, f.Authorities, secretstest.PEM(secretstest.NewAuthority(t)))
-		}, "unknown authority"},
-		"C9 reload of nothing": {func(t *testing.T, f secrets.Files) {
-			if err := os.Remove(f.Certificate); err != nil {
-				t.Fatal(err)
-			}
-		}, "no such file"},
-		"C9 reload of a key that all read": {func(t *testing.T, f secrets.Files) {
-			if err := os.Chmod(f.Key, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}, "chmod 0600"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			known := newAddresses()
-			files := secretstest.Write(t, t.TempDir(), good, secretstest.PEM(authority))
-			var log lockedBuffer
-			a := known.openSecure(t, nodeA, &handler{}, files, eager, &log)
-			b := known.openSecure(t, nodeB, &handler{}, secretstest.Write(t, t.TempDir(), good, secretstest.PEM(authority)), steady, nil)
-			c.spoil(t, files)
-			testutil.Eventually(t, func() error {
-				if !strings.Contains(log.String(), "keeping the current ones") || !strings.Contains(log.String(), c.want) {
-					return fmt.Errorf("log: %s", log.String())
-				}
-				return nil
-			})
-			for _, from := range []struct {
-				n  *transport.Network
-				to registry.NodeID
-			}{{a, nodeB}, {b, nodeA}} {
-				if _, err := forward(within(t, soon), from.n, from.to, "x"); err != nil {
-					t.Error(err)
-				}
-			}
-			if ends, ok := a.CertificateEnds(); !ok || time.Now().After(ends) {
-				t.Errorf("ends %v", ends)
-			}
-		})
-	}
 }
 
 // TestOpenWithBadCertificates: such a peer lets nobody in and is let in nowhere, until its files
@@ -588,46 +511,4 @@ func TestOpenWithBadCertificates(t *testing.T) {
 	}
 	secretstest.Replace(t, bad.Authorities, secretstest.PEM(authority))
 	testutil.Eventually(t, func() error { return errors.Join(both()...) })
-}
-
-// awaitLines waits until a text is in the log n times.
-func awaitLines(t *testing.T, log *lockedBuffer, text string, n int) {
-	t.Helper()
-	testutil.Eventually(t, func() error {
-		if got := strings.Count(log.String(), text); got != n {
-			return fmt.Errorf("%q is in the log %d times, want %d:\n%s", text, got, n, log.String())
-		}
-		return nil
-	})
-}
-
-func TestCertificateExpiryIsLoggedWhenItHappens(t *testing.T) {
-	t.Parallel()
-	authority := secretstest.NewAuthority(t)
-	expiring := authority.Issue(t, secretstest.Valid(-time.Hour, 2*time.Second))
-	files := secretstest.Write(t, t.TempDir(), expiring, secretstest.PEM(authority))
-	var log lockedBuffer
-	newAddresses().openSecure(t, nodeA, &handler{}, files, eager, &log)
-	const expired = "the certificate of this peer has expired"
-	awaitLines(t, &log, expired, 1)
-	time.Sleep(20 * eager.every) // Further checks must not repeat the warning.
-	awaitLines(t, &log, expired, 1)
-}
-
-// An issuer of short-lived certificates may renew each of them only when it is about to expire.
-func TestLateRenewalsDoNotRepeatTheWarning(t *testing.T) {
-	t.Parallel()
-	authority, dir := secretstest.NewAuthority(t), t.TempDir()
-	install := func(age, left time.Duration) secrets.Files {
-		return secretstest.Write(t, dir, authority.Issue(t, secretstest.Valid(-age, left)), secretstest.PEM(authority))
-	}
-	const endsSoon, reloaded = "ends soon", "reloaded peer certificates"
-	var log lockedBuffer
-	newAddresses().openSecure(t, nodeA, &handler{}, install(50*time.Minute, 10*time.Minute), eager, &log)
-	awaitLines(t, &log, endsSoon, 1)
-	for i, age := range []time.Duration{time.Minute, 50 * time.Minute, time.Minute} {
-		install(age, time.Hour-age)
-		awaitLines(t, &log, reloaded, i+1)
-	}
-	awaitLines(t, &log, endsSoon, 1)
 }

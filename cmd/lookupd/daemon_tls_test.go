@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -302,4 +303,48 @@ func TestUnusableSecretFilesAreReportedUntilFixed(t *testing.T) {
 	}
 	waitReported(d, false)
 	ready(http.StatusOK)
+}
+
+func TestRunningPeerFollowsItsTokenFile(t *testing.T) {
+	t.Parallel()
+	const token = "0123456789abcdef"
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte(token))
+	chmod(t, path, 0o644)
+	d, err := startDaemon(t, loopbackOptions(t, t.TempDir()+"/data", "-lookup-token-file="+path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := d.stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	isNote := func(f api.Finding) bool { return f.IsNote() && strings.Contains(f.What, "readable by all users") }
+	if check := healthyCheck(t, d); !slices.ContainsFunc(check.Findings, isNote) {
+		t.Errorf("no note about the file's mode in %+v", check.Findings)
+	}
+	request, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+d.http.Addr().String()+"/topics", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header.Set("Authorization", "Bearer "+token)
+	request.Close = true
+	awaitStatus := func(want int) {
+		t.Helper()
+		testutil.Eventually(t, func() error {
+			response, err := http.DefaultClient.Do(request)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			if response.StatusCode != want {
+				return fmt.Errorf("status %d, want %d", response.StatusCode, want)
+			}
+			return nil
+		})
+	}
+	awaitStatus(http.StatusOK)
+	secretstest.Replace(t, path, []byte("# "+token))
+	awaitStatus(http.StatusUnauthorized)
 }

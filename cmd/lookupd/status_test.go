@@ -107,7 +107,7 @@ func getInsecure(d *daemon, path string) (*http.Response, error) {
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
 	}
 	scheme := "http"
-	if d.cfg.HTTPCertificate.Given() {
+	if d.cfg.Secrets.HTTPS != nil {
 		scheme = "https"
 	}
 	return client.Get(scheme + "://" + d.http.Addr().String() + path)

@@ -9,7 +9,17 @@ import (
 )
 
 func checkSecurity(_ Facts, p api.PeerStatus, report reportFunc) {
-	if p.Security == nil || !p.Security.Exposed || p.Security.PeerTLS && p.Security.GossipKey {
+	if p.Security == nil {
+		return
+	}
+	checkPeerPorts(p, report)
+	if p.Security.LocalAccess != nil {
+		checkLocalAccess(p.Name, *p.Security.LocalAccess, report)
+	}
+}
+
+func checkPeerPorts(p api.PeerStatus, report reportFunc) {
+	if !p.Security.Exposed || p.Security.PeerTLS && p.Security.GossipKey {
 		return
 	}
 	var missing []string
@@ -25,6 +35,25 @@ func checkSecurity(_ Facts, p api.PeerStatus, report reportFunc) {
 		Next: "docs/security.md: give all peers certificates and a gossip key. " +
 			"Plan a short outage, because peers with and without them reject each other",
 	})
+}
+
+// checkLocalAccess reports only notes, because a host may have no other users and no proxy.
+func checkLocalAccess(peer string, access api.LocalAccess, report reportFunc) {
+	// The users of a sandbox's host could change the cluster through its peer port anyway.
+	if access.LoopbackAdmin && !access.Sandbox {
+		report(api.Finding{
+			Level: api.LevelOK, What: "-admin-cidr of " + peer + " includes loopback",
+			Impact: "every user of its host is an admin without a token, and so may be the clients of a proxy there",
+			Next:   "remove loopback from -admin-cidr. lookupctl does not need it as root or as the peer's user",
+		})
+	}
+	for _, setting := range access.ReadableTokenFiles {
+		report(api.Finding{
+			Level: api.LevelOK, What: fmt.Sprintf("-%s of %s is readable by all users", setting, peer),
+			Impact: "whoever can reach the file on its host can use the tokens",
+			Next:   "chmod o-r the file, or set defaultMode: 0440 if it is in a Kubernetes Secret",
+		})
+	}
 }
 
 func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {

@@ -9,7 +9,7 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
-// TLS holds the settings that nsqadmin calls -http-client-tls-*. All are optional.
+// TLS holds lookupctl's options --http-client-tls-*, which are named after nsqadmin's. All are optional.
 type TLS struct {
 	Cert, Key  string // files of the client certificate, for nsqds with -tls-client-auth-policy
 	RootCAFile string

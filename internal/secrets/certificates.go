@@ -2,6 +2,7 @@ package secrets
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,8 @@ import (
 	"io/fs"
 	"slices"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/files"
 )
 
 // endsSoon is how long before its end a certificate is worth a warning. A short-lived one gets it only in the last
@@ -39,6 +42,9 @@ type Certificates struct {
 // ErrDates: only the dates of a certificate are wrong. It has expired, or is not valid
 // yet, which may be the clock's fault.
 var ErrDates = errors.New("not valid at this time")
+
+// ErrNotYetValid is the ErrDates of a certificate whose validity begins in the future.
+var ErrNotYetValid = fmt.Errorf("%w", ErrDates)
 
 // fileError attributes an error to one of several files that are loaded together.
 type fileError struct {
@@ -89,9 +95,9 @@ func (f Files) Load(now time.Time) (*Certificates, error) {
 	return c, err
 }
 
-// placeholder returns certificates that no other peer or client accepts, and that accept none. A peer
+// Placeholder returns certificates that no other peer or client accepts, and that accept none. A peer
 // uses them while its files cannot be used.
-func placeholder(now time.Time) (*Certificates, error) {
+func Placeholder(now time.Time) (*Certificates, error) {
 	certificate, key, err := Issue(template("lookupd without a certificate", now, 1), tls.Certificate{})
 	if err != nil {
 		return nil, err
@@ -187,10 +193,29 @@ func (c *Certificates) verifyOwn(chain []*x509.Certificate, usage x509.ExtKeyUsa
 	}
 	for _, then := range []time.Time{chain[0].NotBefore, chain[0].NotAfter} {
 		if paths, failed := c.verify(chain, usage, then); failed == nil {
-			return paths, fmt.Errorf("%w: %w", ErrDates, err)
+			return paths, cmp.Or(checkDates(paths[0], now), err)
 		}
 	}
 	return nil, err
+}
+
+// checkDates returns an ErrDates if a certificate of chain is not valid now. An expiry counts most, because waiting
+// does not end it.
+func checkDates(chain []*x509.Certificate, now time.Time) (err error) {
+	for i, c := range chain {
+		which := "it"
+		if i > 0 {
+			which = fmt.Sprintf("its CA %q", c.Subject)
+		}
+		if now.After(c.NotAfter) {
+			return fmt.Errorf("%w: %s expired on %s", ErrDates, which, c.NotAfter.UTC().Format(time.DateTime))
+		}
+		if now.Before(c.NotBefore) {
+			err = fmt.Errorf("%w: %s is not valid before %s", ErrNotYetValid, which,
+				c.NotBefore.UTC().Format(time.DateTime))
+		}
+	}
+	return err
 }
 
 // isOff reports whether the clock was never set, or set to nonsense.
@@ -317,10 +342,29 @@ func examineServer(leaf *x509.Certificate, now time.Time) error {
 		return errors.New("it is not for servers: create one with the extended key usage serverAuth")
 	case isOff(now):
 		return nil
-	case now.After(leaf.NotAfter):
-		return fmt.Errorf("%w: it expired on %s", ErrDates, leaf.NotAfter.UTC().Format(time.DateTime))
-	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("%w: it is not valid before %s", ErrDates, leaf.NotBefore.UTC().Format(time.DateTime))
 	}
-	return nil
+	return checkDates([]*x509.Certificate{leaf}, now)
+}
+
+// ClientFiles are the names of the PEM files of a certificate that is shown to nsqds.
+type ClientFiles struct{ Certificate, Key string }
+
+// Given reports whether any file is named.
+func (f ClientFiles) Given() bool { return f != ClientFiles{} }
+
+// Load reads the files. Like nsqadmin, which may share them, it checks neither their modes nor the dates.
+func (f ClientFiles) Load(time.Time) (*Certificates, error) {
+	public, _, err := files.ReadRegular(f.Certificate)
+	if err != nil {
+		return nil, err
+	}
+	secret, _, err := files.ReadRegular(f.Key)
+	if err != nil {
+		return nil, err
+	}
+	own, err := tls.X509KeyPair(public, secret)
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", f.Certificate, f.Key, err)
+	}
+	return &Certificates{own: own, ends: own.Leaf.NotAfter, content: sha256.Sum256(slices.Concat(public, secret))}, nil
 }

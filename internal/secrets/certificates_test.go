@@ -2,7 +2,6 @@ package secrets_test
 
 import (
 	"crypto/x509"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -82,7 +81,7 @@ func TestBadCertificates(t *testing.T) {
 		"C9 a key as authority":       {func(t *testing.T, f secrets.Files) { secretstest.Replace(t, f.Authorities, good.Key) }, "contains a PRIVATE KEY"},
 		"C9 a peer as authority":      {func(t *testing.T, f secrets.Files) { secretstest.Replace(t, f.Authorities, good.Certificate) }, "not a CA certificate"},
 		"C9 expired":                  {with(secretstest.Valid(-2*time.Hour, -time.Hour)), "expired"},
-		"C9 not yet valid":            {with(secretstest.Valid(time.Hour, 2*time.Hour)), "not yet valid"},
+		"C9 not yet valid":            {with(secretstest.Valid(time.Hour, 2*time.Hour)), "not valid before"},
 		"C9 no name":                  {with(secretstest.URIs()), "names no role"},
 		"C9 two names":                {named("lookupd://test/peer", "lookupd://other/peer"), "2 lookupd:// names"},
 		"C9 another role":             {named("lookupd://test/client"), `the role "client"`},
@@ -210,64 +209,6 @@ func TestFilesThroughLinks(t *testing.T) {
 	}
 }
 
-func TestReloader(t *testing.T) {
-	authority := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), authority.Issue(t), secretstest.PEM(authority))
-	w, err := secrets.OpenCertificates(files.Load)
-	if err != nil {
-		t.Fatal(err)
-	}
-	first := w.Current()
-	look := func(wantChange bool, wantErr string) *secrets.Certificates {
-		t.Helper()
-		changed, err := w.Reload()
-		if changed != wantChange || (err == nil) != (wantErr == "") || err != nil && !strings.Contains(err.Error(), wantErr) {
-			t.Fatalf("changed %v, error %v; want %v, %q", changed, err, wantChange, wantErr)
-		}
-		return w.Current()
-	}
-	if look(false, "") != first {
-		t.Error("another one without a change")
-	}
-	next := authority.Issue(t)
-	secretstest.Replace(t, files.Certificate, next.Certificate)
-	look(false, "") // the key may follow
-	if look(false, "does not match") != first {
-		t.Error("the old one does not stay")
-	}
-	look(false, "") // said once
-	secretstest.Replace(t, files.Key, next.Key)
-	if look(true, "") == first {
-		t.Error("the new one is not taken in")
-	}
-	look(false, "")
-}
-
-func TestFailure(t *testing.T) {
-	a, b := errors.New("a"), errors.New("b")
-	var failure secrets.Failure
-	for i, step := range []struct {
-		err          error
-		isNew, lasts bool
-	}{
-		{nil, false, false},
-		{nil, false, false},
-		{a, false, false},
-		{b, false, false},
-		{b, true, true},
-		{b, false, true},
-		{a, false, false},
-		{a, true, true},
-		{nil, false, false},
-		{a, false, false},
-		{a, true, true},
-	} {
-		if isNew := failure.Observe(step.err); isNew != step.isNew || failure.Lasts() != step.lasts {
-			t.Errorf("step %d: new=%t lasts=%t, want %+v", i, isNew, failure.Lasts(), step)
-		}
-	}
-}
-
 func TestCheckAcceptsOnlyPeersOfTheCluster(t *testing.T) {
 	t.Parallel()
 	ca := secretstest.NewAuthority(t)
@@ -302,7 +243,7 @@ func TestCheckAcceptsOnlyPeersOfTheCluster(t *testing.T) {
 }
 
 // A rotation begins and ends with a change of the CAs alone, and a renewal keeps the key.
-func TestChangeOfOneFileIsReloaded(t *testing.T) {
+func TestChangeOfOneFileIsNoticed(t *testing.T) {
 	t.Parallel()
 	ca := secretstest.NewAuthority(t)
 	peer := secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca))
@@ -310,27 +251,24 @@ func TestChangeOfOneFileIsReloaded(t *testing.T) {
 	for path, load := range map[string]func(time.Time) (*secrets.Certificates, error){
 		peer.Authorities: peer.Load, peer.Certificate: peer.Load, server.Certificate: server.Load,
 	} {
-		reloader, err := secrets.OpenCertificates(load)
+		before, err := load(time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
 		secretstest.Replace(t, path, append(read(t, path), secretstest.PEM(secretstest.NewAuthority(t))...))
-		if changed, err := reloader.Reload(); err != nil || !changed {
-			t.Errorf("%s: Reload() = %v, %v", path, changed, err)
+		if after, err := load(time.Now()); err != nil || after.Same(before) {
+			t.Errorf("%s: the change is not noticed, or the error is %v", path, err)
 		}
 	}
 }
 
-func TestUnusableFilesAcceptNoPeer(t *testing.T) {
+func TestPlaceholderAcceptsNoPeer(t *testing.T) {
 	t.Parallel()
 	ca := secretstest.NewAuthority(t)
-	files := secretstest.Write(t, t.TempDir(), ca.Issue(t), secretstest.PEM(ca))
-	remove(t, files.Key)
-	reloader, err := secrets.OpenCertificates(files.Load)
+	current, err := secrets.Placeholder(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	current := reloader.Current()
 	for _, leaf := range []*x509.Certificate{ca.Issue(t).TLS(t).Leaf, current.Own().Leaf} {
 		if _, err := current.Check([]*x509.Certificate{leaf}, x509.ExtKeyUsageClientAuth, time.Now()); err == nil {
 			t.Errorf("%s was accepted", leaf.Subject)

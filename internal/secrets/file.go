@@ -69,6 +69,7 @@ func LoadRoots(path string) (*x509.CertPool, error) {
 
 const (
 	groupReads  = 0o040
+	worldReads  = 0o004
 	othersWrite = 0o022
 	others      = 0o077
 )

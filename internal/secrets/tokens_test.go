@@ -1,7 +1,7 @@
 package secrets_test
 
 import (
-	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,43 +17,51 @@ func TestLineThatBeginsWithANumberSignIsAComment(t *testing.T) {
 	const token, comments = "0123456789#bcdef", "####################\n# for the équipe\r\n  #revoked-0123456789\n"
 	path := filepath.Join(t.TempDir(), "tokens")
 	secretstest.Replace(t, path, []byte(comments+token))
-	if got, err := secrets.ReadTokens(path, 1); err != nil || len(got) != 1 || string(got[0]) != token {
-		t.Errorf("ReadTokens() = %q, %v", got, err)
+	if got, err := secrets.ReadTokens(path); err != nil || len(got.Tokens) != 1 || string(got.Tokens[0]) != token {
+		t.Errorf("ReadTokens() = %q, %v", got.Tokens, err)
 	}
 	if got, err := secrets.ReadClientToken(path); err != nil || got != token {
 		t.Errorf("ReadClientToken() = %q, %v", got, err)
 	}
 	secretstest.Replace(t, path, []byte(comments))
-	if got, err := secrets.ReadClientToken(path); !errors.Is(err, secrets.ErrBadToken) {
+	if got, err := secrets.ReadClientToken(path); err == nil || !strings.Contains(err.Error(), "no usable token in") {
 		t.Errorf("with only comments, ReadClientToken() = %q, %v", got, err)
 	}
 }
 
-func TestTokenFileIsRefusedUnlessAllTokensAreValid(t *testing.T) {
+func TestTokenFileIsAnErrorUnlessAllLinesAreValid(t *testing.T) {
 	t.Parallel()
-	const token, limit = "0123456789abcd!~", 2
+	const token = "0123456789abcd!~"
 	path := filepath.Join(t.TempDir(), "tokens")
-	secretstest.Replace(t, path, []byte(token+"\r\n\n "+token))
-	got, err := secrets.ReadTokens(path, limit)
-	if err != nil || len(got) != 2 || string(got[0]) != token || string(got[1]) != token {
-		t.Errorf("ReadTokens() = %q, %v", got, err)
-	}
-	for name, text := range map[string]string{
-		"no token":  "\n",
-		"too short": token + "\n" + token[1:],
-		"space":     token + " x",
-		"not ASCII": token + "é",
-		"too many":  strings.Repeat(token+"\n", limit+1),
-		"too large": strings.Repeat("x", limit*4096+1),
+	for name, test := range map[string]struct {
+		text, err string
+		tokens    int
+		isGarbled bool
+	}{
+		"valid":     {text: token + "\r\n\n " + token, tokens: 2},
+		"no token":  {text: "\n", err: "no usable token in"},
+		"too short": {text: "\n" + token[1:] + "\n" + token, err: "in line 2 of", tokens: 1},
+		"space":     {text: token + " x", err: "in line 1 of", isGarbled: true},
+		"not ASCII": {text: token + "é", err: "in line 1 of", isGarbled: true},
+		"comment":   {text: "#" + token + "\nx\ny", err: "in line 2 of"},
+		"too many":  {text: strings.Repeat(token+"\n", 9), err: "the maximum is 8", tokens: 9},
+		"too large": {text: strings.Repeat("x", 8*4096+1), err: "is longer than", isGarbled: true},
 	} {
-		secretstest.Replace(t, path, []byte(text))
-		if _, err := secrets.ReadTokens(path, limit); !errors.Is(err, secrets.ErrBadToken) {
-			t.Errorf("%s: got %v, want ErrBadToken", name, err)
+		secretstest.Replace(t, path, []byte(test.text))
+		got, err := secrets.ReadTokens(path)
+		if (err == nil) != (test.err == "") || !strings.Contains(fmt.Sprint(err), test.err) {
+			t.Errorf("%s: got the error %v, want %q", name, err, test.err)
+		}
+		if len(got.Tokens) != test.tokens || got.Understood == test.isGarbled {
+			t.Errorf("%s: got %q, understood=%t", name, got.Tokens, got.Understood)
+		}
+		if strings.Contains(fmt.Sprint(err), token[1:]) {
+			t.Errorf("%s: the error reveals a line: %v", name, err)
 		}
 	}
 }
 
-// A peer reads its token files again in requests and checks, so it must not wait for the writer of a pipe.
+// A peer reads its token files again and again, so it must not wait for the writer of a pipe.
 func TestOnlyAClientReadsTokensFromAPipe(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"
@@ -61,7 +69,7 @@ func TestOnlyAClientReadsTokensFromAPipe(t *testing.T) {
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := secrets.ReadTokens(path, 1); secrets.PathOf(err) != path ||
+	if _, err := secrets.ReadTokens(path); secrets.PathOf(err) != path ||
 		!strings.Contains(err.Error(), "use a regular file") {
 		t.Errorf("ReadTokens() = %v", err)
 	}

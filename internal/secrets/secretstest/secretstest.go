@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -132,6 +133,33 @@ func WriteGossipKeys(t testing.TB, dir string, keys ...string) (path string) {
 	path = filepath.Join(dir, "gossip.key")
 	Replace(t, path, []byte(strings.Join(keys, "")))
 	return path
+}
+
+// Follow returns a function that reads files whenever it is called. It keeps the certificates that it has while they
+// are unchanged or unusable, and begins with a placeholder. It returns nil if no files are given.
+func Follow(files secrets.Files) func() *secrets.Certificates {
+	if !files.Given() {
+		return nil
+	}
+	var mu sync.Mutex
+	current := must(secrets.Placeholder(time.Now()))
+	return func() *secrets.Certificates {
+		mu.Lock()
+		defer mu.Unlock()
+		if next, err := files.Load(time.Now()); err == nil && !next.Same(current) {
+			current = next
+		}
+		return current
+	}
+}
+
+// Keys returns a function that returns these results of GossipKey.
+func Keys(lines ...string) func() secrets.GossipKeys {
+	var keys secrets.GossipKeys
+	for _, line := range lines {
+		keys = append(keys, must(base64.StdEncoding.DecodeString(line)))
+	}
+	return func() secrets.GossipKeys { return keys }
 }
 
 // must is for what cannot fail unless a test asks for nonsense.

@@ -83,6 +83,7 @@ func plantedFaults() []plantedFault {
 		{"clocks", func(o *observation) { o.c.ClockOffsetMS = new(int64(60_000)) }},
 		{"addresses", func(o *observation) { o.facts.Unreachable = map[string]error{"c:4161": io.EOF} }},
 		{"security", func(o *observation) { o.c.Security.Exposed = true }},
+		{"security", func(o *observation) { o.c.Security.LocalAccess.LoopbackAdmin = true }},
 		{"certificates", func(o *observation) { o.c.Security.CertificateEnds = 1 }},
 		{"files", func(o *observation) { o.c.Security.FileErrors = []api.FileError{{}} }},
 		{"orphans", func(o *observation) { o.c.Orphans = 1 }},
@@ -134,6 +135,7 @@ func evidenceLosses() map[string]func(*observation) {
 			o.c.WithoutChannels, o.c.Missing, o.c.Security.FileErrors = nil, nil, nil
 			o.s.RefusedClients = api.RefusedClients{RefusalsIncomplete: true}
 		},
+		"peer of 0.5.4":       func(o *observation) { o.c.Security.LocalAccess = nil },
 		"disk not measured":   func(o *observation) { o.c.DiskLow, o.c.FreeDisk = nil, 0 },
 		"limits not measured": func(o *observation) { o.c.Limits = nil },
 		"nsqds not tried":     func(o *observation) { o.c.Coverage = &api.RepairCoverage{Unchecked: 1} },

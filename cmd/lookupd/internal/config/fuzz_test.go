@@ -83,7 +83,7 @@ func FuzzConfig(f *testing.F) {
 		}
 		for _, cfg := range []*Config{cfg, again} {
 			cfg.configFile, cfg.origins, cfg.Warnings, cfg.flags = "", nil, nil, nil
-			cfg.HTTP.Logger, cfg.HTTP.Now = nil, nil // These are not settings.
+			cfg.HTTP.Logger, cfg.HTTP.Now, cfg.Secrets = nil, nil, nil // These are not settings.
 		}
 		if diff := cmp.Diff(*cfg, *again, cmp.AllowUnexported(Config{}), cmpopts.IgnoreUnexported(httpapi.Config{}),
 			cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(sameList)); diff != "" {

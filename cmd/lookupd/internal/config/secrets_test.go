@@ -57,3 +57,30 @@ func TestKeyFileMayAlsoContainAnEncryptedKey(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLoopbackAdminAndSandboxFollowFromTheSettings(t *testing.T) {
+	t.Parallel()
+	tokens := t.TempDir() + "/tokens"
+	secretstest.Replace(t, tokens, []byte("0123456789abcdef"))
+	const local = "-tcp-address=127.0.0.1:4160 -http-address=127.0.0.1:4161 -peer-address=127.0.0.1:4162 " +
+		"-gossip-address=127.0.0.1:4163 "
+	for args, want := range map[string]struct{ loopbackAdmin, sandbox bool }{
+		"":                                              {},
+		"-admin-cidr=10.0.0.0/8":                        {},
+		"-admin-cidr=10.0.0.0/8,::1":                    {loopbackAdmin: true},
+		"-admin-cidr=0.0.0.0/0":                         {loopbackAdmin: true},
+		local + "-admin-cidr=127.0.0.1":                 {loopbackAdmin: true}, // A standalone peer admits no other.
+		local + "-bootstrap-expect=1":                   {sandbox: true},
+		local + "-insecure":                             {sandbox: true},
+		local + "-insecure -http-address=:1":            {},
+		local + "-insecure -write-token-file=" + tokens: {},
+	} {
+		cfg, err := Parse(strings.Fields(args), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cfg.IsLoopbackAdmin() != want.loopbackAdmin || cfg.IsLocalSandbox() != want.sandbox {
+			t.Errorf("%s: got %t and %t, want %+v", args, cfg.IsLoopbackAdmin(), cfg.IsLocalSandbox(), want)
+		}
+	}
+}

@@ -37,7 +37,7 @@ func TestAdvertiseDefaultsToTheBroadcastAddress(t *testing.T) {
 func TestAdminTokenFileIsReadAtStart(t *testing.T) {
 	t.Parallel()
 	good := writeFile(t, "0123456789abcdef\n")
-	if cfg, err := Parse([]string{"-admin-token-file", good}, nil); err != nil || cfg.AdminTokenFile != good {
+	if cfg, err := Parse([]string{"-admin-token-file", good}, nil); err != nil || len(cfg.Secrets.AdminTokens()) != 1 {
 		t.Errorf("%v", err)
 	}
 	for _, bad := range []string{writeFile(t, "short"), good + ".nothing"} {

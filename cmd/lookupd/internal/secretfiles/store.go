@@ -1,0 +1,192 @@
+// Package secretfiles owns the certificate, key and token files of a peer. It loads them at the start, reloads them and
+// reports their state. Every other part of the daemon gets the current values from it and reads none of the files, so
+// the report describes what is in use.
+//
+// The package starts no goroutine. LogStart and Poll must not run concurrently. Everything else may.
+package secretfiles
+
+import (
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/secrets"
+)
+
+// PollInterval is how often the files are read. A revocation takes two reads, and must take effect within a second.
+const PollInterval = 500 * time.Millisecond
+
+// lastingFailures is the number of failed reads in a row from which a file is reported. They span a second, because a
+// certificate and its key are not replaced atomically.
+const lastingFailures = 3
+
+// Paths names the files. An empty path means that its flag is not set.
+type Paths struct {
+	AdminTokens, LookupTokens, WriteTokens string
+	GossipKeys                             string
+	Peer                                   secrets.Files
+	HTTPS                                  secrets.ServerFiles
+	NSQDClient                             secrets.ClientFiles
+}
+
+// Store holds the content of the files. Each function returns the value that is in use, and is nil if its files are not
+// configured. Until files have been usable once, the value lets nobody in.
+type Store struct {
+	AdminTokens, LookupTokens, WriteTokens func() [][]byte
+	GossipKeys                             func() secrets.GossipKeys
+	Peer, HTTPS                            func() *secrets.Certificates
+	NSQDClient                             func() *tls.Certificate
+
+	groups []*group
+	expiry expiryWarner
+}
+
+// File is a path with the flag that names it.
+type File struct{ Setting, Path string }
+
+// State describes a group of files that are loaded together, such as a certificate and its key.
+type State struct {
+	// Files lists the files in the order in which they are read.
+	Files []File
+	// Err says why the files cannot be loaded. It is nil if they can, and during a brief failure.
+	Err error
+	// NeverLoaded is true if the files have been unusable since the start. Certificates whose dates alone are wrong at
+	// the start are used all the same, because the clock may be at fault.
+	NeverLoaded bool
+	// WorldReadable is true for a token file whose mode lets every user read it. A key with that mode is unusable.
+	WorldReadable bool
+}
+
+// Setting returns the group's first flag, which identifies it in metrics.
+func (s State) Setting() string { return s.Files[0].Setting }
+
+// FileError attributes Err to the flag whose file has caused it. The default is the group's first flag. If two flags
+// name that file, the later one is at fault.
+func (s State) FileError() api.FileError {
+	e := api.FileError{Setting: s.Setting(), Error: s.Err.Error()}
+	for _, file := range s.Files {
+		if file.Path == secrets.PathOf(s.Err) {
+			e.Setting = file.Setting
+		}
+	}
+	return e
+}
+
+// loader reads one group of files and holds their content.
+type loader interface {
+	// load reads the files, puts what is usable into effect, and logs a change.
+	load(log *slog.Logger) result
+}
+
+type result struct {
+	err           error
+	worldReadable bool
+	// isPending marks an error that will end by itself, while the value in use stays valid.
+	isPending bool
+}
+
+type group struct {
+	loader   loader
+	failed   string // failed is the log message for files that have become unusable.
+	failures int    // failures counts the failed reads in a row. Only Poll may access it.
+	state    atomic.Pointer[State]
+}
+
+// Load reads all configured files. It does not fail for unusable ones: States lists them.
+func Load(paths Paths) (*Store, error) {
+	s := &Store{}
+	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, revokeIfUnusable)
+	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, keepIfGarbled)
+	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, keepIfGarbled)
+	s.GossipKeys = s.addGossipKeys(paths.GossipKeys)
+	placeholder, err := secrets.Placeholder(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	s.Peer = s.addPeer(paths.Peer, placeholder)
+	s.HTTPS = s.addHTTPS(paths.HTTPS, placeholder)
+	s.NSQDClient = s.addNSQDClient(paths.NSQDClient)
+	return s, nil
+}
+
+// add loads a group for the first time. A failure counts at once, because a rolling restart reads the status next.
+func (s *Store) add(l loader, failed string, files ...File) {
+	g := &group{loader: l, failed: failed}
+	r := l.load(slog.New(slog.DiscardHandler))
+	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable}
+	if r.err != nil {
+		g.failures = lastingFailures
+		state.NeverLoaded = !errors.Is(r.err, secrets.ErrDates)
+	}
+	g.state.Store(&state)
+	s.groups = append(s.groups, g)
+}
+
+// LogStart logs what is wrong with the files that Load has read.
+func (s *Store) LogStart(log *slog.Logger) {
+	for _, state := range s.States() {
+		switch {
+		case state.NeverLoaded:
+			log.Error("starting without a file that cannot be used: whoever needs it is refused until you correct it",
+				"setting", state.FileError().Setting, "err", state.Err)
+		case state.Err != nil && state.Setting() == "http-tls-cert":
+			log.Error("clients refuse the HTTPS certificate: replace the file, or check the clock of this host",
+				"err", state.Err)
+		}
+	}
+	s.warnOfExpiry(log)
+}
+
+// Poll reads all files again. It logs what has changed, and once that a group has become unusable.
+func (s *Store) Poll(log *slog.Logger) {
+	for _, g := range s.groups {
+		g.poll(log)
+	}
+	s.warnOfExpiry(log)
+}
+
+func (s *Store) warnOfExpiry(log *slog.Logger) {
+	if s.Peer != nil {
+		s.expiry.poll(log, s.Peer())
+	}
+}
+
+func (g *group) poll(log *slog.Logger) {
+	r, state := g.loader.load(log), *g.state.Load()
+	state.WorldReadable = r.worldReadable
+	switch {
+	case r.err == nil:
+		g.failures, state.Err, state.NeverLoaded = 0, nil, false
+	case r.isPending && state.Err == nil:
+		g.failures = 0
+	default:
+		if g.failures++; g.failures >= lastingFailures {
+			state.Err = r.err
+		}
+		if g.failures == lastingFailures {
+			log.Error(g.failed, "setting", state.FileError().Setting, "err", r.err)
+		}
+	}
+	g.state.Store(&state)
+}
+
+// States describes each configured group of files.
+func (s *Store) States() []State {
+	states := make([]State, len(s.groups))
+	for i, g := range s.groups {
+		states[i] = *g.state.Load()
+	}
+	return states
+}
+
+// BlocksClients reports whether a file that clients or peers need has been unusable since the start.
+func (s *Store) BlocksClients() bool {
+	return slices.ContainsFunc(s.groups, func(g *group) bool {
+		state := g.state.Load()
+		return state.NeverLoaded && api.IsNeededForReadiness(state.Setting())
+	})
+}
