@@ -180,6 +180,8 @@ func (w *world) setDrain(ctx context.Context, n *nsqd, on bool) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return supervisor.Poll(ctx, func(ctx context.Context) error {
-		return send(ctx, http.MethodPut, w.peers.Peers[0].URL(fmt.Sprintf("/v1/nsqds/%s?drain=%v", n.tcp, on)), "")
+		path := fmt.Sprintf("/v1/nsqds/%s?drain=%v", n.tcp, on)
+		_, err := lab.AdminRequest(ctx, http.MethodPut, w.peers.Peers[0].URL(path))
+		return err
 	})
 }

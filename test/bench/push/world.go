@@ -110,7 +110,7 @@ func (w *world) killInTurn(ctx context.Context) error {
 func (w *world) transferEachSecond(ctx context.Context) error {
 	for sleep(ctx, time.Second) {
 		// A failed transfer is retried in the next second.
-		_ = send(ctx, http.MethodPost, w.peers.Peers[0].URL("/v1/leader/transfer"), "")
+		_, _ = lab.AdminRequest(ctx, http.MethodPost, w.peers.Peers[0].URL("/v1/leader/transfer"))
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/bench/load"
 	"github.com/lookupd/lookupd/test/bench/report"
 	"github.com/lookupd/lookupd/test/bench/target"
@@ -76,7 +78,11 @@ func (b *Bench) askLarge(ctx context.Context, address, path string) {
 		b.logf("%s: %v", path, err)
 		return
 	}
-	response, err := http.DefaultClient.Do(request)
+	client := http.DefaultClient
+	if path == api.PathSnapshot || path == api.PathStatus { // Others get no backup, and a cached status.
+		client = testutil.Operator
+	}
+	response, err := client.Do(request)
 	if err != nil {
 		b.logf("%s: %v", path, err)
 		return

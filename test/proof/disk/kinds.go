@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/store"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/fault"
 )
 
@@ -349,14 +350,8 @@ func writeBallast(path string, leave int64) (free int64, err error) {
 // noSnapshot leaves room for the log alone.
 func noSnapshot(ctx context.Context, v *victim) (undo, error) {
 	// The evidence is a log line. A peer that has logged it within the last minute repeats it only at debug level.
-	client := newWeb()
-	defer client.close()
-	status, body, err := client.do(ctx, http.MethodPut, v.URL("/v1/log-level?level=debug"))
-	if err != nil {
-		return nil, err
-	}
-	if status != http.StatusOK {
-		return nil, fmt.Errorf("set the log level: status %d: %s", status, body)
+	if _, err := lab.AdminRequest(ctx, http.MethodPut, v.URL("/v1/log-level?level=debug")); err != nil {
+		return nil, fmt.Errorf("set the log level: %w", err)
 	}
 	end, err := fill(3<<20)(ctx, v)
 	if err != nil {

@@ -37,7 +37,6 @@ func newGateway(t *Target, p *supervisor.Peer) (*gateway, error) {
 	g := &gateway{target: t, peer: p, listener: listener, served: make(chan struct{})}
 	to := &url.URL{Scheme: "http", Host: t.HTTPAddress(p)}
 	g.server = &http.Server{Handler: &httputil.ReverseProxy{
-		// X-Forwarded-For would make the caller one from outside.
 		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(to) },
 		Transport: g,
 	}}

@@ -107,6 +107,12 @@ func (t *Target) newCluster(plan Plan) (*supervisor.Cluster, error) {
 	if plan.StaleMode {
 		cfg.Args = append(cfg.Args, "-on-no-quorum=stale")
 	}
+	if plan.Lookupctl != "" {
+		if err := t.writeAdminToken(); err != nil {
+			return nil, err
+		}
+		cfg.Args = append(cfg.Args, "-admin-token-file", t.adminTokenFile())
+	}
 	if plan.Network != nil {
 		for i := range cfg.Peers {
 			h, err := plan.Network.AddHost(string(rune('a' + i)))
@@ -115,8 +121,8 @@ func (t *Target) newCluster(plan Plan) (*supervisor.Cluster, error) {
 			}
 			t.Hosts[h.Name], cfg.Hosts = h, append(cfg.Hosts, h)
 		}
-		// Operators come from where this process is.
-		cfg.Args = append(cfg.Args, "-admin-cidr", "127.0.0.0/8,"+lab.Address+"/32")
+		// This process gets no local token from another host, and its waits must not see a cached status.
+		cfg.Args = append(cfg.Args, "-admin-cidr", lab.Address+"/32")
 		if t.Secrets == nil {
 			cfg.Args = append(cfg.Args, "-insecure")
 		}
