@@ -94,7 +94,7 @@ func TestRefusedMessages(t *testing.T) {
 	tokens := filepath.Join(w.dir, "tokens")
 	must(t, os.WriteFile(tokens, []byte(secret+"\n"), 0o600))
 	lookupd := w.NewPeer(supervisor.PeerConfig{
-		Name: "a", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0], Args: []string{"-lookup-token-file=" + tokens, "-admin-cidr=192.0.2.1/32"},
+		Name: "a", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0], Args: []string{"-lookup-token-file=" + tokens},
 	})
 	w.start(lookupd)
 	var nsqds []*nsqd

@@ -137,7 +137,7 @@ func TestConsumersWithATokenOverHTTPS(t *testing.T) {
 	const token = "token-of-the-consumers"
 	file := filepath.Join(t.TempDir(), "lookup-tokens")
 	must(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
-	p, ca := w.securePeer(t, "-lookup-token-file="+file, "-admin-cidr=192.0.2.0/24") // loopback is no admin
+	p, ca := w.securePeer(t, "-lookup-token-file="+file)
 	text, err := os.ReadFile(ca)
 	must(t, err)
 	roots := x509.NewCertPool()
@@ -157,10 +157,17 @@ func TestConsumersWithATokenOverHTTPS(t *testing.T) {
 			t.Errorf("%s without a token: %d, want %d", path, response.StatusCode, want)
 		}
 	}
-	if printed, code := lookupctl(t, nil, "topics", "--ca-file", ca, "-a", "https://"+p.HTTPAddress()); code != 1 || !strings.Contains(printed, "--token-file") {
-		t.Errorf("%d %s", code, printed)
+	topics := func(address string, args ...string) (string, int) {
+		return lookupctl(t, nil, append(args, "topics", "-o", "name", "--ca-file", ca, "-a", "https://"+address)...)
 	}
-	if printed, code := lookupctl(t, nil, "topics", "-o", "name", "--ca-file", ca, "--token-file", file, "-a", "https://"+p.HTTPAddress()); code != 0 || printed != "orders\n" {
-		t.Errorf("%d %s", code, printed)
+	if printed, code := topics(p.HTTPAddress()); code != 0 || printed != "orders\n" {
+		t.Errorf("on the peer's host: %d %s", code, printed)
+	}
+	remote := newTCPProxy(t, p.HTTPAddress()).address // lookupctl gets no local token for this address.
+	if printed, code := topics(remote); code != 1 || !strings.Contains(printed, "--token-file") {
+		t.Errorf("without a token: %d %s", code, printed)
+	}
+	if printed, code := topics(remote, "--token-file", file); code != 0 || printed != "orders\n" {
+		t.Errorf("with a token: %d %s", code, printed)
 	}
 }

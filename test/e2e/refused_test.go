@@ -30,7 +30,7 @@ func startWithToken(t *testing.T, w *world) (*supervisor.Peer, string) {
 	must(t, os.WriteFile(file, []byte(newLookupToken), 0o600))
 	p := w.NewCluster(supervisor.ClusterConfig{
 		Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1),
-		Args: []string{"-admin-cidr=192.0.2.0/24", "-lookup-token-file=" + file, "-admin-token-file=" + file},
+		Args: []string{"-lookup-token-file=" + file, "-admin-token-file=" + file},
 	}).Peers[0]
 	w.start(p)
 	return p, file

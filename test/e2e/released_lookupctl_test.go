@@ -116,8 +116,11 @@ func recordedFile(t *testing.T, commit, name string) string {
 // runEveryCommand starts a cluster, and returns the result of each step.
 func runEveryCommand(t *testing.T, lookupctl, lookupd string) map[string]ctlResult {
 	w := newWorld(t)
+	tokenFile := filepath.Join(w.dir, "admin-token") // The lookupctl of 0.5.4 does not ask for the local token.
+	must(t, os.WriteFile(tokenFile, []byte("0123456789abcdef-admin\n"), 0o600))
 	c := w.NewCluster(supervisor.ClusterConfig{
-		Path: lookupd, Dir: w.dir, Ports: ports(t, 3), Args: []string{stableLeader, "-stop-timeout", patience.String()},
+		Path: lookupd, Dir: w.dir, Ports: ports(t, 3),
+		Args: []string{stableLeader, "-stop-timeout", patience.String(), "-admin-token-file", tokenFile},
 	})
 	w.startCluster(c)
 	a := c.Peer("a")
@@ -137,7 +140,7 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd string) map[string]ctlResu
 	lead(t, a)
 
 	r := &ctlRunner{
-		t: t, program: lookupctl, dir: w.dir, peer: a, results: map[string]ctlResult{},
+		t: t, program: lookupctl, dir: w.dir, peer: a, tokenFile: tokenFile, results: map[string]ctlResult{},
 		variables: map[string]string{"nsqd": n.id(), "nsqlookupd": nsqlookupdHTTP, "peer": "c"},
 	}
 	for _, group := range onlineCommands {
@@ -183,6 +186,7 @@ type ctlRunner struct {
 	t            *testing.T
 	program, dir string
 	peer         *supervisor.Peer
+	tokenFile    string
 	variables    map[string]string
 
 	mu      sync.Mutex
@@ -212,7 +216,7 @@ func (r *ctlRunner) exec(line string, flags []string) ctlResult {
 	var stdout syncBuffer
 	var stderr bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &stdout, &stderr
-	cmd.Env = append(os.Environ(), "LOOKUPD_ADDR="+r.peer.HTTPAddress())
+	cmd.Env = append(os.Environ(), "LOOKUPD_ADDR="+r.peer.HTTPAddress(), "LOOKUPD_TOKEN_FILE="+r.tokenFile)
 	err := cmd.Start()
 	if err == nil {
 		if line == "watch" {
