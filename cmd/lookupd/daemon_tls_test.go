@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/logging"
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/metrics"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/supervisor"
@@ -192,7 +194,7 @@ func TestHTTPCertificateIsReloadedOnlyIfValid(t *testing.T) {
 		t.Fatal(err, body)
 	}
 	secretstest.Replace(t, files.Certificate, []byte("garbage"))
-	logged.waitFor(t, "keeping the current one")
+	logged.waitFor(t, "keeping what is in use")
 	if _, err := fetch(authority, "/ping"); err != nil {
 		t.Error(err)
 	}
@@ -347,4 +349,23 @@ func TestRunningPeerFollowsItsTokenFile(t *testing.T) {
 	awaitStatus(http.StatusOK)
 	secretstest.Replace(t, path, []byte("# "+token))
 	awaitStatus(http.StatusUnauthorized)
+}
+
+func TestClientCertificateForNSQDsOutlivesItsFiles(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "[]")
+	}))
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	server.StartTLS()
+	defer server.Close()
+	files := secretstest.WriteServer(t, t.TempDir(), secretstest.SelfSigned(t))
+	d := &daemon{cfg: loopbackOptions(t, t.TempDir()+"/data",
+		"-http-client-tls-cert="+files.Certificate, "-http-client-tls-key="+files.Key)}
+	secretstest.Replace(t, files.Key, []byte("garbage"))
+	config := d.nsqdTLS()
+	config.InsecureSkipVerify = true // Only the client certificate is under test.
+	if _, err := nsqapi.New(config).Lookupds(t.Context(), server.URL, nsqapi.NSQDLookupds); err != nil {
+		t.Error(err)
+	}
 }

@@ -62,7 +62,7 @@ func TestUnusableCertificatesAreReportedAndNotUsed(t *testing.T) {
 			spoil(t, p)
 			p.run(5 * time.Second)
 			p.wantError(want)
-			p.wantLogged("keeping the current ones", 1)
+			p.wantLogged("keeping what is in use", 1)
 			if p.Peer() != before || p.BlocksClients() {
 				t.Errorf("%s: the loaded certificate is no longer in use", want)
 			}

@@ -6,7 +6,6 @@
 package secretfiles
 
 import (
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"slices"
@@ -38,8 +37,7 @@ type Paths struct {
 type Store struct {
 	AdminTokens, LookupTokens, WriteTokens func() [][]byte
 	GossipKeys                             func() secrets.GossipKeys
-	Peer, HTTPS                            func() *secrets.Certificates
-	NSQDClient                             func() *tls.Certificate
+	Peer, HTTPS, NSQDClient                func() *secrets.Certificates
 
 	groups []*group
 	expiry expiryWarner
@@ -76,11 +74,8 @@ func (s State) FileError() api.FileError {
 	return e
 }
 
-// loader reads one group of files and holds their content.
-type loader interface {
-	// load reads the files, puts what is usable into effect, and logs a change.
-	load(log *slog.Logger) result
-}
+// loader reads one group of files, puts what is usable into effect, and logs a change.
+type loader func(*slog.Logger) result
 
 type result struct {
 	err           error
@@ -90,7 +85,7 @@ type result struct {
 }
 
 type group struct {
-	loader   loader
+	load     loader
 	failed   string // failed is the log message for files that have become unusable.
 	failures int    // failures counts the failed reads in a row. Only Poll may access it.
 	state    atomic.Pointer[State]
@@ -98,25 +93,36 @@ type group struct {
 
 // Load reads all configured files. It does not fail for unusable ones: States lists them.
 func Load(paths Paths) (*Store, error) {
-	s := &Store{}
-	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, revokeIfUnusable)
-	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, keepIfGarbled)
-	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, keepIfGarbled)
-	s.GossipKeys = s.addGossipKeys(paths.GossipKeys)
 	placeholder, err := secrets.Placeholder(time.Now())
 	if err != nil {
 		return nil, err
 	}
-	s.Peer = s.addPeer(paths.Peer, placeholder)
-	s.HTTPS = s.addHTTPS(paths.HTTPS, placeholder)
-	s.NSQDClient = s.addNSQDClient(paths.NSQDClient)
+	s := &Store{expiry: expiryWarner{path: paths.Peer.Certificate}}
+	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, revokeIfUnusable)
+	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, keepIfGarbled)
+	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, keepIfGarbled)
+	s.GossipKeys = s.addGossipKeys(paths.GossipKeys)
+	if f := paths.Peer; f.Given() {
+		s.Peer = s.addCertificates(&certificates{name: "peer certificates", read: f.Load, allowsEarly: true},
+			placeholder, File{"peer-tls-cert", f.Certificate}, File{"peer-tls-key", f.Key},
+			File{"peer-tls-root-ca-file", f.Authorities})
+	}
+	if f := paths.HTTPS; f.Given() {
+		s.HTTPS = s.addCertificates(&certificates{name: "the HTTPS certificate", read: f.Load},
+			placeholder, File{"http-tls-cert", f.Certificate}, File{"http-tls-key", f.Key})
+	}
+	if f := paths.NSQDClient; f.Given() {
+		none := &secrets.Certificates{}
+		s.NSQDClient = s.addCertificates(&certificates{name: "the client certificate for nsqds", read: f.Load},
+			none, File{"http-client-tls-cert", f.Certificate}, File{"http-client-tls-key", f.Key})
+	}
 	return s, nil
 }
 
 // add loads a group for the first time. A failure counts at once, because a rolling restart reads the status next.
-func (s *Store) add(l loader, failed string, files ...File) {
-	g := &group{loader: l, failed: failed}
-	r := l.load(slog.New(slog.DiscardHandler))
+func (s *Store) add(load loader, failed string, files ...File) {
+	g := &group{load: load, failed: failed}
+	r := load(slog.New(slog.DiscardHandler))
 	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable}
 	if r.err != nil {
 		g.failures = lastingFailures
@@ -138,7 +144,6 @@ func (s *Store) LogStart(log *slog.Logger) {
 				"err", state.Err)
 		}
 	}
-	s.warnOfExpiry(log)
 }
 
 // Poll reads all files again. It logs what has changed, and once that a group has become unusable.
@@ -146,17 +151,13 @@ func (s *Store) Poll(log *slog.Logger) {
 	for _, g := range s.groups {
 		g.poll(log)
 	}
-	s.warnOfExpiry(log)
-}
-
-func (s *Store) warnOfExpiry(log *slog.Logger) {
 	if s.Peer != nil {
 		s.expiry.poll(log, s.Peer())
 	}
 }
 
 func (g *group) poll(log *slog.Logger) {
-	r, state := g.loader.load(log), *g.state.Load()
+	r, state := g.load(log), *g.state.Load()
 	state.WorldReadable = r.worldReadable
 	switch {
 	case r.err == nil:

@@ -129,7 +129,7 @@ func TestGossipKeysAreReloadedOnlyIfUsable(t *testing.T) {
 	chmod(t, secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey()), 0o604)
 	f.poll(5)
 	f.wantError("mode 0604")
-	f.wantLogged("keeping the current ones", 1)
+	f.wantLogged("keeping what is in use", 1)
 	if !f.GossipKeys().Same(secretstest.Keys(key)()) {
 		t.Error("the last usable key is not in use")
 	}
@@ -140,7 +140,7 @@ func TestClientCertificateIsReloadedOnlyIfUsable(t *testing.T) {
 	dir := t.TempDir()
 	files := secretstest.WriteServer(t, dir, secretstest.Pair{})
 	f := load(t, secretfiles.Paths{NSQDClient: secrets.ClientFiles(files)})
-	if len(f.NSQDClient().Certificate) != 0 {
+	if len(f.NSQDClient().Own().Certificate) != 0 {
 		t.Error("there is a certificate without a usable file")
 	}
 	pair := secretstest.SelfSigned(t)
@@ -153,7 +153,7 @@ func TestClientCertificateIsReloadedOnlyIfUsable(t *testing.T) {
 	if e := f.States()[0].FileError(); e.Setting != "http-client-tls-key" {
 		t.Errorf("got the error %v", e)
 	}
-	if !slices.EqualFunc(f.NSQDClient().Certificate, pair.TLS(t).Certificate, bytes.Equal) {
+	if !slices.EqualFunc(f.NSQDClient().Own().Certificate, pair.TLS(t).Certificate, bytes.Equal) {
 		t.Error("the last usable certificate is not in use")
 	}
 }

@@ -35,7 +35,7 @@ func (s *Store) addTokens(file File, policy failurePolicy) func() [][]byte {
 	}
 	t := &tokenFile{file: file, policy: policy}
 	t.valid.Store(new([][]byte))
-	s.add(t, "a token file is unusable: correct it", file)
+	s.add(t.load, "a token file is unusable: correct it", file)
 	return t.current
 }
 
