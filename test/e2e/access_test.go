@@ -169,7 +169,7 @@ type tcpProxy struct {
 }
 
 // newTCPProxy starts a proxy that stops with the test.
-func newTCPProxy(t *testing.T, server string) *tcpProxy {
+func newTCPProxy(t testing.TB, server string) *tcpProxy {
 	t.Helper()
 	listener, err := net.Listen("tcp", supervisor.Address(0))
 	must(t, err)

@@ -46,7 +46,15 @@ func needsAdmin(method, path string) bool {
 	return slices.Contains([]string{api.PathStatus, api.PathCheck, api.PathClients, api.PathLogs}, path)
 }
 
-// send sends one request on a new connection. The request has the peer's local token only if it needs admin access.
+// clientFor returns a client that adds the peer's local token only if the request needs admin access.
+func clientFor(request *http.Request) *http.Client {
+	if needsAdmin(request.Method, request.URL.Path) {
+		return testutil.Operator
+	}
+	return http.DefaultClient
+}
+
+// send sends one request on a new connection.
 func send(ctx context.Context, method, url, contentType, body string) (httpAnswer, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -56,11 +64,7 @@ func send(ctx context.Context, method, url, contentType, body string) (httpAnswe
 	if contentType != "" {
 		request.Header.Set("Content-Type", contentType)
 	}
-	client := http.DefaultClient
-	if needsAdmin(method, request.URL.Path) {
-		client = testutil.Operator
-	}
-	response, err := client.Do(request)
+	response, err := clientFor(request).Do(request)
 	if err != nil {
 		return httpAnswer{}, err
 	}

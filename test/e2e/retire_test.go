@@ -13,6 +13,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 // operator runs lookupctl against one peer.
@@ -132,7 +133,7 @@ func TestPrune(t *testing.T) {
 
 	// The proxy holds the deletion back, like an operator who is slow to confirm.
 	arrived, resume := make(chan struct{}), make(chan struct{})
-	forward := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+	forward := httputil.ReverseProxy{Transport: testutil.Operator.Transport, Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: o.p.HTTPAddress()})
 	}}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -178,9 +178,12 @@ func TestFullRegistry(t *testing.T) {
 
 	for _, p := range c.Peers { // each, since the states of some may lag and let one more pass; 503 is a slow machine's
 		for i, status := 0, 200; status != 507; i++ {
-			var answer string
-			if status, answer = post(t, p.URL(fmt.Sprintf("/topic/create?topic=more-%s-%d", p.Name(), i)), "", ""); status != 200 && status != 503 && status != 507 || i > 200 {
-				t.Fatalf("topic %d: %d %s", i, status, answer)
+			create := p.URL(fmt.Sprintf("/topic/create?topic=more-%s-%d", p.Name(), i))
+			response, err := testutil.Operator.Post(create, "", nil) // Only an admin may create names this fast.
+			must(t, err)
+			must(t, response.Body.Close())
+			if status = response.StatusCode; !slices.Contains([]int{200, 503, 507}, status) || i > 200 {
+				t.Fatalf("topic %d: %d %s", i, status, response.Header.Get("X-Lookupd-Error"))
 			}
 		}
 	}

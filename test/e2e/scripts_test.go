@@ -34,6 +34,7 @@ import (
 //	newer NAME [FLAG...]   the same, of version 9.0.0
 //	slow NAME [FLAG...]    the same, whose state follows slowly, so it is not ready for long
 //	stranger NAME [FLAG...] the same, which the others do not let in
+//	tunnel VARIABLE NAME   set it to the address of a TCP proxy before that peer, where lookupctl gets no local token
 //	join FILE PART...      write a file that holds those, as a rename would
 //	topics N               create so many, one after another
 //	crash|halt|start NAME  SIGKILL; SIGTERM; start, and wait until it is ready
@@ -77,7 +78,7 @@ func TestScripts(t *testing.T) {
 					"start":  s.each(s.startPeer),
 					"wipe":   s.each(func(p *supervisor.Peer) error { return os.RemoveAll(p.DataPath()) }),
 					"exits":  s.exits, "log": s.log, "watch": s.watch, "offers": s.offers,
-					"ctl": s.ctl, "await": s.await, "until": s.until, "leader": s.leader,
+					"ctl": s.ctl, "await": s.await, "until": s.until, "leader": s.leader, "tunnel": s.tunnel,
 				},
 			})
 		})
@@ -170,6 +171,10 @@ func (s *script) launch(path string) func(*testscript.TestScript, bool, []string
 		ts.Check(p.Start())
 		s.add(ts, p)
 	}
+}
+
+func (s *script) tunnel(ts *testscript.TestScript, _ bool, args []string) {
+	ts.Setenv(args[0], newTCPProxy(s.t, s.find(ts, args[1]).HTTPAddress()).address)
 }
 
 func joinFiles(ts *testscript.TestScript, _ bool, args []string) {

@@ -72,7 +72,10 @@ func TestValues(t *testing.T) {
 				if c.parameter == "" {
 					break
 				}
-				answer, err := http.Get("http://" + peer + c.parameter + url.QueryEscape(text))
+				target := "http://" + peer + c.parameter + url.QueryEscape(text)
+				request, err := http.NewRequest(http.MethodGet, target, nil)
+				must(t, err)
+				answer, err := clientFor(request).Do(request)
 				must(t, err)
 				must(t, answer.Body.Close())
 				if (answer.StatusCode == http.StatusBadRequest) != bad {
