@@ -1,7 +1,7 @@
 // What happened: the list on the overview, and the view of all events.
 
 import { $, el, link, many, number, shape, shortAddress, tools } from './dom.js';
-import { state } from './live.js';
+import { needsToken, state } from './live.js';
 import { signInToRead } from './dialogs.js';
 
 const name = text => el('b', {}, text);
@@ -75,6 +75,7 @@ function together(events) {
 // pointer or focus that is in use: one that rests there must not hide what happens.
 export function feed(most, long, is = () => true) {
   if (!paused && !(Date.now() - used < 10000 && $('.feed:hover, .feed:focus-within'))) held = state.events;
+  if (needsToken()) held = state.events; // A pause must not keep events on the page after a sign-out.
   const events = together(held.filter(is)).slice(0, most);
   return el(`ol.feed${long ? '.long' : ''}`, {}, events.map(e => el(`li${Date.now() - e.at < 1600 ? '.new' : ''}`, { 'data-key': e.key },
     el('time', {}, e.at ? time(e.at) : 'earlier'),

@@ -1,7 +1,7 @@
 // Signing in and out. The token is kept in sessionStorage, which belongs to one tab and one origin. A cookie would not
 // do, because browsers send it to every port of the host.
 
-import { forget, readPublic, request, state } from './live.js';
+import { forget, read, request, state } from './live.js';
 
 const storageKey = 'lookupd-token';
 const maxTokenLength = 4096;
@@ -29,16 +29,17 @@ export async function signIn(token) {
   setToken(token);
 }
 
-// signOut needs no response from the peer, so it also works while the peer is down.
+// signOut needs no response from the peer, so it also works while the peer is down. The user has no access until
+// readSession says otherwise.
 export function signOut() {
-  state.me = { ...state.me, admin_by: '' };
+  state.me = { ...state.me, admin_by: '', may_read: false };
   setToken('');
 }
 
 // readSession reads what the user may do. It drops a token that the peer no longer accepts, so that the reads which
 // follow it are not refused.
 export async function readSession() {
-  const me = await readPublic('/ui/session', false);
+  const me = await read('/ui/session', false);
   if (state.token && !me.signed_in) {
     setToken('');
     state.revoked = true;

@@ -73,7 +73,7 @@ func TestPagePromisesNoNSQDThatItCannotSee(t *testing.T) {
 
 		b.sees("1 nsqd")
 		b.whatIfDied(c.Peers[2], "Without c, lookups would still work. No other peer could fail then.")
-		b.wantNoErrors("401")
+		b.wantNoErrors()
 	})
 }
 

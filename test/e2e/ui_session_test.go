@@ -170,6 +170,7 @@ func TestPageSharesEventsOnlyAmongTabsWithTheSameToken(t *testing.T) {
 		}
 		wantStreams(t, p, 2)
 
+		first.click("button", "Pause")
 		first.click("button", "Sign out")
 		writer.click("button", "Sign out")
 		wantStreams(t, p, 1)
