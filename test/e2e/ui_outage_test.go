@@ -43,7 +43,7 @@ func TestPageThroughAnOutage(t *testing.T) {
 	t.Parallel()
 	inBrowser(t, func(t *testing.T, b *tab) {
 		w := newWorld(t)
-		o := outage{tab: b, peers: w.uiCluster().Peers}
+		o := outage{tab: b, peers: w.uiCluster(adminByAddress).Peers}
 		for _, name := range []string{"n1", "n2"} {
 			nsqd := w.nsqd(name, o.peers[0].TCPAddress(), o.peers[1].TCPAddress(), o.peers[2].TCPAddress())
 			mustPost(t, nsqd.url("/topic/create?topic=orders"))
