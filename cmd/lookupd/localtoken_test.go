@@ -53,8 +53,8 @@ func TestOnlyTheTokenOfThisStartMakesLoopbackAnAdmin(t *testing.T) {
 		if err := d.stop(); err != nil {
 			t.Fatal(err)
 		}
-		if grant, err := localtoken.Fetch(t.Context(), addresses[0].(*net.TCPAddr).AddrPort()); grant.Token == outdated {
-			t.Errorf("the stopped peer still offers its token: %v", err)
+		if grant, _ := localtoken.Fetch(t.Context(), addresses[0].(*net.TCPAddr).AddrPort()); grant.Token == outdated {
+			t.Error("the stopped peer still offers its token")
 		}
 	}
 }

@@ -39,6 +39,7 @@ func TestTokenFileIsAnErrorUnlessAllLinesAreValid(t *testing.T) {
 		isGarbled bool
 	}{
 		"valid":     {text: token + "\r\n\n " + token, tokens: 2},
+		"annotated": {text: token + " # for billing\n" + token + "\t#old", tokens: 2},
 		"no token":  {text: "\n", err: "no usable token in"},
 		"too short": {text: "\n" + token[1:] + "\n" + token, err: "in line 2 of", tokens: 1},
 		"space":     {text: token + " x", err: "in line 1 of", isGarbled: true},

@@ -98,9 +98,9 @@ func Load(paths Paths) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{expiry: expiryWarner{path: paths.Peer.Certificate}}
-	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, revokeIfUnusable)
-	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, keepIfGarbled)
-	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, keepIfGarbled)
+	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, tokenPolicy{revokeIfUnusable: true})
+	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, tokenPolicy{needsToken: true})
+	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, tokenPolicy{})
 	s.GossipKeys = s.addGossipKeys(paths.GossipKeys)
 	if f := paths.Peer; f.Given() {
 		s.Peer = s.addCertificates(&certificates{name: "peer certificates", read: f.Load, allowsEarly: true},

@@ -2,6 +2,7 @@ package secretfiles
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -9,27 +10,29 @@ import (
 	"github.com/lookupd/lookupd/internal/secrets"
 )
 
-// failurePolicy says what happens to the tokens of an unusable file.
-type failurePolicy int
-
-const (
-	// keepIfGarbled lets each line count for itself, and keeps the loaded tokens if no line can be understood. Thus a
-	// lost file does not lock consumers out, and a malformed line does not hold up a revocation.
-	keepIfGarbled failurePolicy = iota
+// tokenPolicy says how a token file differs from the default.
+//
+// By default, each line counts for itself, and the loaded tokens stay if no line can be understood. Thus a lost file
+// does not lock clients out, and a malformed line does not hold up a revocation. A file without a token is no fault,
+// because that is how an operator revokes the last one.
+type tokenPolicy struct {
 	// revokeIfUnusable takes no token from an unusable file, so that deleting it revokes them all.
-	revokeIfUnusable
-)
+	revokeIfUnusable bool
+	// needsToken reports a file without a token as unusable, so that a rolling restart stops before all peers refuse
+	// the consumers.
+	needsToken bool
+}
 
 // tokenFile holds the tokens that either of the last two reads has found. A single read may have seen a file that a
 // tool was rewriting in place.
 type tokenFile struct {
 	file     File
-	policy   failurePolicy
+	policy   tokenPolicy
 	lastRead [][]byte
 	valid    atomic.Pointer[[][]byte]
 }
 
-func (s *Store) addTokens(file File, policy failurePolicy) func() [][]byte {
+func (s *Store) addTokens(file File, policy tokenPolicy) func() [][]byte {
 	if file.Path == "" {
 		return nil
 	}
@@ -43,8 +46,11 @@ func (t *tokenFile) current() [][]byte { return *t.valid.Load() }
 
 func (t *tokenFile) load(log *slog.Logger) result {
 	content, err := secrets.ReadTokens(t.file.Path)
+	if errors.Is(err, secrets.ErrNoToken) && !t.policy.needsToken {
+		err = nil
+	}
 	switch {
-	case err != nil && t.policy == revokeIfUnusable:
+	case err != nil && t.policy.revokeIfUnusable:
 		t.use(nil, log)
 	case content.Understood:
 		t.use(content.Tokens, log)

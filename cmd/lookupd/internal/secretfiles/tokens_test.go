@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/secretfiles"
@@ -25,18 +26,21 @@ func loadTokens(t *testing.T, text string) (f *fixture, path string) {
 func TestWhichTokensOutliveAChangeOfTheFile(t *testing.T) {
 	t.Parallel()
 	const both, deleted = tokenA + " " + tokenB, "deleted"
+	lookup := []string{"lookup-token-file"}
+	all := []string{"admin-token-file", "lookup-token-file", "write-token-file"}
 	for name, test := range map[string]struct {
 		text, admin, others string
-		isUsable            bool
+		unusable            []string
 	}{
-		"one removed":                {tokenB, tokenB, tokenB, true},
-		"one commented out":          {"# " + tokenA + "\n" + tokenB, tokenB, tokenB, true},
-		"emptied":                    {"", "", "", false},
-		"all commented out":          {"#" + tokenA + "\n#" + tokenB, "", "", false},
-		"one removed, and a mistake": {"mistake\n" + tokenB, "", tokenB, false},
-		"comments and a mistake":     {"#" + tokenA + "\n#" + tokenB + "\nmistake", "", "", false},
-		"garbled":                    {"mistake\n", "", both, false},
-		"deleted":                    {deleted, "", both, false},
+		"one removed":                {tokenB, tokenB, tokenB, nil},
+		"one commented out":          {"# " + tokenA + "\n" + tokenB, tokenB, tokenB, nil},
+		"one annotated":              {tokenA + " # for billing\n" + tokenB, both, both, nil},
+		"emptied":                    {"", "", "", lookup},
+		"all commented out":          {"#" + tokenA + "\n#" + tokenB, "", "", lookup},
+		"one removed, and a mistake": {"mistake\n" + tokenB, "", tokenB, all},
+		"comments and a mistake":     {"#" + tokenA + "\n#" + tokenB + "\nmistake", "", "", all},
+		"garbled":                    {"mistake\n", "", both, all},
+		"deleted":                    {deleted, "", both, all},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, path := loadTokens(t, tokenA+"\n"+tokenB)
@@ -57,12 +61,26 @@ func TestWhichTokensOutliveAChangeOfTheFile(t *testing.T) {
 			f.poll(3)
 			wantValid(test.admin, test.others)
 			for _, state := range f.States() {
-				if (state.Err == nil) != test.isUsable {
+				if (state.Err != nil) != slices.Contains(test.unusable, state.Setting()) {
 					t.Errorf("-%s has the error %v", state.Setting(), state.Err)
 				}
 			}
 			f.wantLogged("0123456789", 0)
 		})
+	}
+}
+
+func TestPeerIsReadyAfterItsLastAdminAndWriteTokensWereRevoked(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "tokens")
+	secretstest.Replace(t, path, []byte("# "+tokenA))
+	f := load(t, secretfiles.Paths{AdminTokens: path, WriteTokens: path})
+	f.wantError("")
+	if f.BlocksClients() {
+		t.Error("the peer is not ready")
+	}
+	if !load(t, secretfiles.Paths{LookupTokens: path}).BlocksClients() {
+		t.Error("a peer without any lookup token is ready")
 	}
 }
 
