@@ -54,6 +54,16 @@ func TestOnlyConsumersTimeOutInTheQueue(t *testing.T) {
 	}
 }
 
+func TestOverloadedPeerStillSaysThatItRequiresHTTPS(t *testing.T) {
+	t.Parallel()
+	p, _, _ := serveTLS(t, func(c *httpapi.Config) { c.Limits().QueueTimeout = -1 })
+	for _, path := range []string{"/", "/v1/", "/info"} {
+		if a := p.do("GET " + path); !contains(a.body, api.CodeTLSRequired) {
+			t.Errorf("%s: got %d %s", path, a.status, a.body)
+		}
+	}
+}
+
 // observedNode counts barriers and views. Its barriers fail with failure, if that is set. Otherwise each one returns
 // only after it has received from finish, unless that is nil.
 type observedNode struct {
