@@ -81,7 +81,7 @@ func TestBadCertificates(t *testing.T) {
 		"C9 a key as authority":       {func(t *testing.T, f secrets.Files) { secretstest.Replace(t, f.Authorities, good.Key) }, "contains a PRIVATE KEY"},
 		"C9 a peer as authority":      {func(t *testing.T, f secrets.Files) { secretstest.Replace(t, f.Authorities, good.Certificate) }, "not a CA certificate"},
 		"C9 expired":                  {with(secretstest.Valid(-2*time.Hour, -time.Hour)), "expired"},
-		"C9 not yet valid":            {with(secretstest.Valid(time.Hour, 2*time.Hour)), "not valid before"},
+		"C9 not yet valid":            {with(secretstest.Valid(time.Hour/2, time.Hour)), "not valid before"},
 		"C9 no name":                  {with(secretstest.URIs()), "names no role"},
 		"C9 two names":                {named("lookupd://test/peer", "lookupd://other/peer"), "2 lookupd:// names"},
 		"C9 another role":             {named("lookupd://test/client"), `the role "client"`},
