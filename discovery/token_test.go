@@ -163,7 +163,8 @@ func TestPollOfAPlainAddressGetsTheTokenBesideItsHTTPSAddress(t *testing.T) {
 	secure := strings.Replace(peer, "http://", "https://", 1)
 	config := nsq.NewConfig()
 	config.LookupdPollInterval = 50 * time.Millisecond
-	mustConnect(t, newConsumer(t, config), discovery.Options{AuthSecret: "secret", Client: &http.Client{}}, secure, peer)
+	options := discovery.Options{AuthSecret: "secret", Client: &http.Client{}}
+	mustConnect(t, newConsumer(t, config), options, secure, peer)
 	if got := receive(t, tokens, "a poll"); got != "Bearer secret" {
 		t.Errorf("the poll has the authorization %q", got)
 	}
