@@ -73,10 +73,10 @@ func (e endpoint) withStaleData() endpoint {
 	return e
 }
 
-// send sends a request with the endpoint's token.
-func (e endpoint) send(request *http.Request) (*http.Response, error) {
+// send sends a request with the endpoint's token. afterProbe is that of tokenTransport.
+func (e endpoint) send(request *http.Request, afterProbe func()) (*http.Response, error) {
 	client := *e.client
-	client.Transport = tokenTransport{e}
+	client.Transport = tokenTransport{endpoint: e, afterProbe: afterProbe}
 	response, err := client.Do(request)
 	if err != nil {
 		// The cause of a url.Error says enough, because callers name the endpoint.
@@ -90,7 +90,8 @@ func (e endpoint) send(request *http.Request) (*http.Response, error) {
 func (e endpoint) do(request *http.Request, timeout time.Duration) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
 	timer := time.AfterFunc(timeout, func() { cancel(errTimeout) })
-	response, err := e.send(request.WithContext(ctx))
+	// The timeout starts again after a probe, or a slow proxy would have only half of it.
+	response, err := e.send(request.WithContext(ctx), func() { timer.Reset(timeout) })
 	timer.Stop()
 	if err != nil {
 		cancel(nil)

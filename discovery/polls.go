@@ -90,7 +90,7 @@ func mayRejectToken(response *http.Response, body []byte, err error) bool {
 
 // poll returns a response and its body. The body has been read, so that the response outlives the request's context.
 func poll(e endpoint, request *http.Request) (*http.Response, []byte, error) {
-	response, err := e.send(request)
+	response, err := e.send(request, nil)
 	if err != nil {
 		return nil, nil, err
 	}

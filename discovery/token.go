@@ -11,7 +11,10 @@ import (
 //
 // The endpoint's token goes only to the server that the program has named. No token, not even the one that go-nsq puts
 // into its polls, goes in plain text to a peer with HTTPS.
-type tokenTransport struct{ endpoint endpoint }
+type tokenTransport struct {
+	endpoint   endpoint
+	afterProbe func() // afterProbe, if set, is called each time that requiresTLS has had its response.
+}
 
 // RoundTrip implements http.RoundTripper.
 func (t tokenTransport) RoundTrip(request *http.Request) (*http.Response, error) {
@@ -24,6 +27,9 @@ func (t tokenTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		hasHTTPS, err := requiresTLS(e.client.Transport, request)
 		if err != nil {
 			return nil, err
+		}
+		if t.afterProbe != nil {
+			t.afterProbe()
 		}
 		if hasHTTPS { // The request is still sent, so that the peer can show its operator whom it refuses.
 			request.Header.Del("Authorization")
