@@ -206,7 +206,7 @@ func TestWriteTokensLeaveLookupsOpen(t *testing.T) {
 		"beside those for lookups": {lookups, 401, 401},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := serveRemote(t, func(c *httpapi.Config) { c.Tokens = httpapi.Tokens{Write: writes, Lookup: test.lookups} })
+			p := serveRemote(t, func(c *httpapi.Config) { c.Tokens.Write, c.Tokens.Lookup = writes, test.lookups })
 			for _, request := range []string{
 				"POST /topic/create?topic=t", "POST /channel/create?topic=t&channel=c",
 				"POST /topic/tombstone?topic=t&node=n:1", "POST /topic/delete?topic=t",

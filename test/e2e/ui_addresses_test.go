@@ -22,6 +22,7 @@ func TestPageKeepsTheGossipPortAndSortsNSQDsByNumber(t *testing.T) {
 			b.waitFor(`/\.1:.*\.2:.*\.19:/s.test(document.querySelector('main table')?.innerText)`)
 		}
 		b.open(o.p.URL("/ui/#/peers"))
+		b.sees("lookupctl secrets init")
 		b.sees("-join=" + o.p.GossipAddress())
 	})
 }

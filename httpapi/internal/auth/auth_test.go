@@ -14,7 +14,8 @@ func TestKindWithoutTokensAdmitsNobody(t *testing.T) {
 	for _, tokens := range []auth.Tokens{{Lookup: none}, {Admin: none, Lookup: none, Write: none}} {
 		a := auth.New(auth.Config{Tokens: tokens})
 		for _, value := range []string{"", "Bearer ", "Bearer 0123456789abcdef"} {
-			r := &http.Request{RemoteAddr: "127.0.0.1:1", Host: "localhost", Header: http.Header{"Authorization": {value}}}
+			r := &http.Request{RemoteAddr: "127.0.0.1:1", Host: "localhost", Header: http.Header{}}
+			r.Header.Set("Authorization", value)
 			if a.MayRead(r) || a.MayWrite(r) || a.IsAdmin(r) {
 				t.Errorf("%q has access", value)
 			}
