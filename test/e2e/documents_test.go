@@ -186,7 +186,8 @@ func (w *documentWorld) systemd() (stop func()) {
 	return func() { _ = server.Close() }
 }
 
-// beforeCommands are shell functions for what is not here: somebody who answers questions, systemd and its log.
+// beforeCommands are shell functions for what is not here: somebody who answers questions, systemd and its log, and a
+// sudo that finds lookupctl. The test runs as root.
 // The pages tell operators to repeat status until the cluster is healthy, and check may warn.
 const beforeCommands = `lookupctl() {
   case " $* " in
@@ -198,6 +199,7 @@ const beforeCommands = `lookupctl() {
 }
 curl() { command curl -fsS -m 60 "$@"; }
 systemctl() { command curl -fsS -m 120 "http://127.0.0.1:1/$1"; }
+sudo() { "$@"; }
 journalctl() { cat "$LOGS"/host1.log; }
 `
 

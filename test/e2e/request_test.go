@@ -37,18 +37,19 @@ func retryNoQuorum(ctx context.Context, op func() error) (err error) {
 	return err
 }
 
-// needsAdmin reports whether only an admin gets a current response to a request. Consumers, nsqd and nsqadmin make no
-// such requests.
-func needsAdmin(method, path string) bool {
+// isForOperators reports whether a request is one that consumers, nsqd and nsqadmin never make. Without a token, a peer
+// may refuse it or respond from its cache.
+func isForOperators(method, path string) bool {
 	if method != http.MethodGet {
 		return strings.HasPrefix(path, "/v1/")
 	}
-	return slices.Contains([]string{api.PathStatus, api.PathCheck, api.PathClients, api.PathLogs}, path)
+	reads := []string{api.PathStatus, api.PathCheck, api.PathProducers, api.PathClients, api.PathLogs}
+	return slices.Contains(reads, path)
 }
 
-// clientFor returns a client that adds the peer's local token only if the request needs admin access.
+// clientFor returns a client that adds the peer's local token only to the requests of an operator.
 func clientFor(request *http.Request) *http.Client {
-	if needsAdmin(request.Method, request.URL.Path) {
+	if isForOperators(request.Method, request.URL.Path) {
 		return testutil.Operator
 	}
 	return http.DefaultClient

@@ -136,6 +136,7 @@ func (s *sideBySide) takeAllSlots(p *supervisor.Peer) {
 	for status := 0; status != http.StatusTooManyRequests; {
 		request, err := http.NewRequestWithContext(within(s.t, 10*patience), "", p.URL("/v1/watch?topic=other"), nil)
 		must(s.t, err)
+		request.Header.Set("Authorization", "Bearer "+sideBySideToken)
 		response, err := http.DefaultClient.Do(request)
 		must(s.t, err)
 		s.t.Cleanup(func() { _ = response.Body.Close() })

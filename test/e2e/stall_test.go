@@ -166,7 +166,7 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 // says returns nil if the peer's answer to GET path has that status and text.
 func says(ctx context.Context, p *supervisor.Peer, path string, status int, text string) error {
 	fetch := func(ctx context.Context, path string) (int, []byte, error) { return supervisor.Get(ctx, p.URL(path)) }
-	if needsAdmin(http.MethodGet, path) {
+	if isForOperators(http.MethodGet, path) {
 		fetch = p.Get
 	}
 	got, body, err := fetch(ctx, path)
