@@ -310,7 +310,7 @@ func TestCompose(t *testing.T) {
 	t.Run("only the job secrets has the CA's key", func(t *testing.T) {
 		peer := c.container(peers[0])
 		out, _ := c.output("docker", "exec", peer, "lookupctl", "secrets", "renew", "/run/secrets/lookupd")
-		if !strings.Contains(out, "ca-key.pem is no regular file") {
+		if !strings.Contains(out, "ca-key.pem: it is a pipe or a device") {
 			t.Errorf("a renewal in a peer's container printed: %s", out)
 		}
 		c.run("run", "--rm", "-T", "secrets", "lookupctl", "secrets", "renew", "/data/lookupd")
