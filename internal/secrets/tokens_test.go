@@ -36,25 +36,24 @@ func TestTokenFileIsAnErrorUnlessAllLinesAreValid(t *testing.T) {
 	for name, test := range map[string]struct {
 		text, err string
 		tokens    int
-		isGarbled bool
 	}{
 		"valid":     {text: token + "\r\n\n " + token, tokens: 2},
 		"annotated": {text: token + " # for billing\n" + token + "\t#old", tokens: 2},
 		"no token":  {text: "\n", err: "no usable token in"},
-		"too short": {text: "\n" + token[1:] + "\n" + token, err: "in line 2 of", tokens: 1},
-		"space":     {text: token + " x", err: "in line 1 of", isGarbled: true},
-		"not ASCII": {text: token + "é", err: "in line 1 of", isGarbled: true},
+		"too short": {text: "\n" + token[1:] + "\n" + token, err: "in line 2 of"},
+		"space":     {text: token + " x", err: "in line 1 of"},
+		"not ASCII": {text: token + "é", err: "in line 1 of"},
 		"comment":   {text: "#" + token + "\nx\ny", err: "in line 2 of"},
-		"too many":  {text: strings.Repeat(token+"\n", 9), err: "the maximum is 8", tokens: 9},
-		"too large": {text: strings.Repeat("x", 8*4096+1), err: "is longer than", isGarbled: true},
+		"too many":  {text: strings.Repeat(token+"\n", 9), err: "the maximum is 8"},
+		"too large": {text: strings.Repeat("x", 8*4096+1), err: "is longer than"},
 	} {
 		secretstest.Replace(t, path, []byte(test.text))
 		got, err := secrets.ReadTokens(path)
 		if (err == nil) != (test.err == "") || !strings.Contains(fmt.Sprint(err), test.err) {
 			t.Errorf("%s: got the error %v, want %q", name, err, test.err)
 		}
-		if len(got.Tokens) != test.tokens || got.Understood == test.isGarbled {
-			t.Errorf("%s: got %q, understood=%t", name, got.Tokens, got.Understood)
+		if len(got.Tokens) != test.tokens {
+			t.Errorf("%s: got %q", name, got.Tokens)
 		}
 		if strings.Contains(fmt.Sprint(err), token[1:]) {
 			t.Errorf("%s: the error reveals a line: %v", name, err)

@@ -12,11 +12,10 @@ import (
 
 // tokenPolicy says how a token file differs from the default.
 //
-// By default, each line counts for itself, and the loaded tokens stay if no line can be understood. Thus a lost file
-// does not lock clients out, and a malformed line does not hold up a revocation. A file without a token is no fault,
-// because that is how an operator revokes the last one.
+// By default, the loaded tokens stay valid while the file is missing or malformed, so that a mistake does not lock
+// clients out. A file without a token is no fault, because that is how an operator revokes the last one.
 type tokenPolicy struct {
-	// revokeIfUnusable takes no token from an unusable file, so that deleting it revokes them all.
+	// revokeIfUnusable revokes the tokens of a file that is missing or malformed too.
 	revokeIfUnusable bool
 	// needsToken reports a file without a token as unusable, so that a rolling restart stops before all peers refuse
 	// the consumers.
@@ -46,14 +45,12 @@ func (t *tokenFile) current() [][]byte { return *t.valid.Load() }
 
 func (t *tokenFile) load(log *slog.Logger) result {
 	content, err := secrets.ReadTokens(t.file.Path)
-	if errors.Is(err, secrets.ErrNoToken) && !t.policy.needsToken {
-		err = nil
-	}
-	switch {
-	case err != nil && t.policy.revokeIfUnusable:
-		t.use(nil, log)
-	case content.Understood:
+	isEmpty := errors.Is(err, secrets.ErrNoToken)
+	if err == nil || isEmpty || t.policy.revokeIfUnusable {
 		t.use(content.Tokens, log)
+	}
+	if isEmpty && !t.policy.needsToken {
+		err = nil
 	}
 	return result{err: err, worldReadable: content.WorldReadable}
 }

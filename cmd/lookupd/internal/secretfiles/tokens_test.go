@@ -32,15 +32,16 @@ func TestWhichTokensOutliveAChangeOfTheFile(t *testing.T) {
 		text, admin, others string
 		unusable            []string
 	}{
-		"one removed":                {tokenB, tokenB, tokenB, nil},
-		"one commented out":          {"# " + tokenA + "\n" + tokenB, tokenB, tokenB, nil},
-		"one annotated":              {tokenA + " # for billing\n" + tokenB, both, both, nil},
-		"emptied":                    {"", "", "", lookup},
-		"all commented out":          {"#" + tokenA + "\n#" + tokenB, "", "", lookup},
-		"one removed, and a mistake": {"mistake\n" + tokenB, "", tokenB, all},
-		"comments and a mistake":     {"#" + tokenA + "\n#" + tokenB + "\nmistake", "", "", all},
-		"garbled":                    {"mistake\n", "", both, all},
-		"deleted":                    {deleted, "", both, all},
+		"one removed":             {tokenB, tokenB, tokenB, nil},
+		"one commented out":       {"# " + tokenA + "\n" + tokenB, tokenB, tokenB, nil},
+		"one annotated":           {tokenA + " # for billing\n" + tokenB, both, both, nil},
+		"emptied":                 {"", "", "", lookup},
+		"all commented out":       {"#" + tokenA + "\n#" + tokenB, "", "", lookup},
+		"one with a label":        {tokenA + " billing\n" + tokenB, "", both, all},
+		"one cut off":             {tokenA + "\n" + tokenB[:8], "", both, all},
+		"a comment and a mistake": {"# tokens\nmistake", "", both, all},
+		"garbled":                 {"mistake\n", "", both, all},
+		"deleted":                 {deleted, "", both, all},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, path := loadTokens(t, tokenA+"\n"+tokenB)
