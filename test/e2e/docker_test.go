@@ -309,8 +309,9 @@ func TestCompose(t *testing.T) {
 	})
 	t.Run("only the job secrets has the CA's key", func(t *testing.T) {
 		peer := c.container(peers[0])
-		out, _ := c.output("docker", "exec", peer, "lookupctl", "secrets", "renew", "/run/secrets/lookupd")
-		if !strings.Contains(out, "ca-key.pem: it is a pipe or a device") {
+		// If the key were readable, the error would be about writing the new certificate.
+		out, err := c.output("docker", "exec", peer, "lookupctl", "secrets", "renew", "/run/secrets/lookupd")
+		if err == nil || !strings.Contains(out, "ca-key.pem") {
 			t.Errorf("a renewal in a peer's container printed: %s", out)
 		}
 		c.run("run", "--rm", "-T", "secrets", "lookupctl", "secrets", "renew", "/data/lookupd")
