@@ -80,8 +80,8 @@ x-address: &address
   <<: *common
   image: ${LOOKUPD_IMAGE:-lookupd:dev}
   profiles: [nsq]
-  # The peer gives its admin token only to its own user and root, in its own network namespace. This also makes Compose 2
-  # restart the job after the peer, which a depends_on would turn off. The job is retried until the peer serves.
+  # The peer gives its admin token only within its network namespace. Sharing that also makes Compose 2 restart the
+  # job after the peer, which a depends_on would turn off. The job is retried until the peer serves.
   network_mode: service:lookupd-a
   read_only: true
   restart: on-failure
