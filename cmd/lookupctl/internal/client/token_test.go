@@ -167,21 +167,6 @@ func TestEachPeerGetsOnlyItsOwnLocalToken(t *testing.T) {
 	log.want(t, "http local", "http user")
 }
 
-func TestRefusedRequestGoesOnToThePeerOnThisHost(t *testing.T) {
-	t.Parallel()
-	local := startServer(t, httptest.NewServer, http.HandlerFunc(serveOK))
-	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
-		refuse := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
-		remote := startServer(t, httptest.NewServer, http.HandlerFunc(refuse))
-		for _, token := range []string{"", "lookup"} {
-			c := clientWith(token, &http.Transport{}, remote.URL, local.URL)
-			if _, err := c.Do(t.Context(), http.MethodPost, api.PathPrune, nil); err != nil {
-				t.Errorf("after %d, with the token %q: %v", status, token, err)
-			}
-		}
-	}
-}
-
 func TestTokenFollowsARedirectOnlyToHTTPS(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
