@@ -94,7 +94,8 @@ func TestRefusedMessages(t *testing.T) {
 	tokens := filepath.Join(w.dir, "tokens")
 	must(t, os.WriteFile(tokens, []byte(secret+"\n"), 0o600))
 	lookupd := w.NewPeer(supervisor.PeerConfig{
-		Name: "a", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0], Args: []string{"-lookup-token-file=" + tokens},
+		Name: "a", Path: binaries.lookupd, Dir: w.dir, Ports: ports(t, 1)[0],
+		Args: []string{"-lookup-token-file=" + tokens},
 	})
 	w.start(lookupd)
 	var nsqds []*nsqd
