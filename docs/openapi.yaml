@@ -1139,7 +1139,7 @@ components:
     lookup:
       type: http
       scheme: bearer
-      description: A token from -lookup-token-file. It is required only if that flag is set.
+      description: A token from -lookup-token-file or -write-token-file. It is required only if the first flag is set.
     write:
       type: http
       scheme: bearer
@@ -1147,7 +1147,7 @@ components:
     admin:
       type: http
       scheme: bearer
-      description: The token from -admin-token-file. Clients in -admin-cidr do not need it, unless they use a proxy.
+      description: What `lookupctl token` prints, or a token from -admin-token-file. Clients in -admin-cidr need none.
   parameters:
     topic:
       {name: topic, in: query, required: true, schema: {type: string}, description: Name of the topic., example: orders}
