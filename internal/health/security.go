@@ -19,7 +19,8 @@ func checkSecurity(_ Facts, p api.PeerStatus, report reportFunc) {
 }
 
 func checkPeerPorts(p api.PeerStatus, report reportFunc) {
-	if !p.Security.Exposed || p.Security.PeerTLS && p.Security.GossipKey {
+	isProtected := p.Security.PeerTLS && p.Security.GossipKey
+	if !p.Security.Exposed || isProtected {
 		return
 	}
 	var missing []string

@@ -76,7 +76,8 @@ func readGrant(ctx context.Context, conn net.Conn) (grant Grant, _ error) {
 
 // isOwnAddress reports whether a connection to ip stays on this host.
 func isOwnAddress(ip netip.Addr) bool {
-	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsUnspecified() {
+	ip = ip.Unmap()
+	if ip.IsLoopback() || ip.IsUnspecified() {
 		return true
 	}
 	own, _ := net.InterfaceAddrs() // After an error, no address is known to be this host's.

@@ -92,7 +92,8 @@ func (c *Client) newAuthorizer(
 		return a, response, nil
 	}
 	redirect, err := response.Location()
-	a.hasHTTPS = requiresTLS(body) || err == nil && redirect.Scheme == "https"
+	redirectsToHTTPS := err == nil && redirect.Scheme == "https"
+	a.hasHTTPS = requiresTLS(body) || redirectsToHTTPS
 	return a, nil, nil
 }
 

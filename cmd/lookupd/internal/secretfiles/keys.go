@@ -52,7 +52,8 @@ func (s *Store) addCertificates(
 // load uses certificates whose dates are wrong only at the start, when there are no others.
 func (c *certificates) load(log *slog.Logger) result {
 	next, err := c.read(time.Now())
-	isUsable := err == nil || !c.hasRead && errors.Is(err, secrets.ErrDates)
+	ignoresDates := !c.hasRead && errors.Is(err, secrets.ErrDates)
+	isUsable := err == nil || ignoresDates
 	c.hasRead = true
 	if isUsable && !next.Same(c.current.Load()) {
 		c.current.Store(next)
