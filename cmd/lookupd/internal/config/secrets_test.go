@@ -65,17 +65,21 @@ func TestLoopbackAdminAndSandboxFollowFromTheSettings(t *testing.T) {
 	const local = "-tcp-address=127.0.0.1:4160 -http-address=127.0.0.1:4161 -peer-address=127.0.0.1:4162 " +
 		"-gossip-address=127.0.0.1:4163 "
 	for args, want := range map[string]struct{ loopbackAdmin, sandbox bool }{
-		"":                                              {},
-		"-admin-cidr=10.0.0.0/8":                        {},
-		"-admin-cidr=10.0.0.0/8,::1":                    {loopbackAdmin: true},
-		"-admin-cidr=0.0.0.0/0":                         {loopbackAdmin: true},
-		local + "-admin-cidr=127.0.0.1":                 {loopbackAdmin: true}, // A standalone peer admits no other.
-		local + "-bootstrap-expect=1":                   {sandbox: true},
-		local + "-insecure":                             {sandbox: true},
-		local + "-insecure -http-address=:1":            {},
-		local + "-insecure -write-token-file=" + tokens: {},
+		"":                                           {},
+		"-admin-cidr=10.0.0.0/8":                     {},
+		"-admin-cidr=10.0.0.0/8,::1":                 {loopbackAdmin: true},
+		"-admin-cidr=0.0.0.0/0":                      {loopbackAdmin: true},
+		local + "-admin-cidr=127.0.0.1":              {loopbackAdmin: true}, // A standalone peer admits no other.
+		local + "-bootstrap-expect=1":                {sandbox: true},
+		local + "-insecure":                          {sandbox: true},
+		local + "-insecure -http-address=:1":         {},
+		local + "-insecure -write-token-file=TOKENS": {},
 	} {
-		cfg, err := Parse(strings.Fields(args), nil)
+		flags := strings.Fields(args)
+		for i := range flags { // The path may contain spaces.
+			flags[i] = strings.Replace(flags[i], "TOKENS", tokens, 1)
+		}
+		cfg, err := Parse(flags, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
