@@ -67,6 +67,7 @@ func compareTopicsWithScan(t *testing.T, v *store.View) {
 				continue
 			}
 			hidden, state := hiddenBy(v, r)
+			expect(t, "IsListed in "+topic, v.IsListed(r.Producer.ID(), topic), hidden == 0)
 			draining := slices.Contains(v.Drained(), r.Producer.ID())
 			nsqds = append(nsqds, store.TopicNSQD{ProducerInfo: r.Producer, State: state, Draining: draining})
 			wantReasons = append(wantReasons, hidden&^store.ByDrain)

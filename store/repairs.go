@@ -170,25 +170,19 @@ func (c *Change) mayHaveUntriedGap(at placement) bool {
 // putRepair writes a repair, and notes what that changes for lookups.
 func (c *Change) putRepair(repair registry.Repair) {
 	at := placementOf(repair)
-	before := c.isListed(at)
+	before := c.IsListed(at.nsqd, at.topic)
 	c.replace(peersTable, repairKey(at.topic, at.nsqd), encodeRepair(repair))
-	c.noteShown(at.topic, at.nsqd, before, c.isListed(at))
+	c.noteShown(at.topic, at.nsqd, before, c.IsListed(at.nsqd, at.topic))
 }
 
 // endRepair removes a repair if there is one, and notes what that changes for lookups.
 func (c *Change) endRepair(at placement) {
-	before := c.isListed(at)
+	before := c.IsListed(at.nsqd, at.topic)
 	c.discard(peersTable, repairKey(at.topic, at.nsqd))
-	c.noteShown(at.topic, at.nsqd, before, c.isListed(at))
+	c.noteShown(at.topic, at.nsqd, before, c.IsListed(at.nsqd, at.topic))
 }
 
 func placementOf(r registry.Repair) placement { return placement{r.Topic, r.NSQD.ID()} }
-
-// isListed reports whether lookups of a topic return an nsqd.
-func (c *Change) isListed(at placement) bool {
-	h, _, _ := c.registration(registrationKey(at.topic, "", at.nsqd))
-	return c.isShown(Name{Topic: at.topic}, at.nsqd, h)
-}
 
 // hasBegun reports whether a leader has begun to create the topic's first channels.
 func hasBegun(r registry.Repair) bool { return r.Pausing || r.Filling }
