@@ -4,19 +4,22 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
-// acceptingSessions has changes of every topic but "other", which are committed only when the test says so.
+// acceptingSessions has changes of every topic but "other", which are applied only when the test says so.
 type acceptingSessions struct {
 	pings
-	waits   chan acceptedWait // waits has each call of AwaitAccepted.
-	commits chan uint64       // Each index ends one call.
+	agreesAt atomic.Uint64     // agreesAt, unless it is 0, is a log index at which no topic differs from its commands.
+	waits    chan acceptedWait // waits has each call of AwaitAccepted.
+	commits  chan uint64       // Each index ends one call.
 }
 
 // acceptedWait has the limits of one call of AwaitAccepted.
@@ -25,7 +28,10 @@ type acceptedWait struct {
 	timeout  time.Duration
 }
 
-func (*acceptingSessions) HasAccepted(topic string) bool { return topic != "other" }
+func (s *acceptingSessions) CompareAccepted(topic string) (index uint64, differs bool) {
+	index = s.agreesAt.Load()
+	return index, index == 0 && topic != "other"
+}
 
 func (s *acceptingSessions) AwaitAccepted(ctx context.Context, _ string, timeout time.Duration) uint64 {
 	deadline, _ := ctx.Deadline()
@@ -66,39 +72,45 @@ func (c *client) wantNSQDs(nsqds int) {
 	}
 }
 
-// applyWatcher reports each index that a request waits for.
-type applyWatcher struct {
-	*fakeNode
-	awaited chan uint64
-}
-
-func (n applyWatcher) WaitApplied(ctx context.Context, index uint64) error {
-	n.awaited <- index
-	return n.fakeNode.WaitApplied(ctx, index)
-}
-
-func TestLookupShowsAcceptedChangesOnceThisPeerHasAppliedThem(t *testing.T) {
+func TestLookupShowsWhatItHasWaitedFor(t *testing.T) {
 	t.Parallel()
 	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=0"} {
-		peers := newFakeCluster(t, "a", "b")
-		follower := applyWatcher{peers.peers[1], make(chan uint64, 100)}
-		p, sessions := serveAccepting(t, follower.fakeNode, withoutTimeouts,
-			func(c *httpapi.Config) { c.Cluster = follower })
+		n := newFakeCluster(t, "a").peers[0]
+		p, sessions := serveAccepting(t, n, withoutTimeouts)
 		p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
 		c := p.client(t)
 		c.ask("/lookup?topic=t" + query)
 		sessions.nextWait(t)
-		peers.setPaused(follower.fakeNode, true)
-		follower.producer(2, nsqd("two"), [2]string{"t"})
+		n.producer(2, nsqd("two"), [2]string{"t"})
 		sessions.commits <- 2
-		if index := testutil.Receive(t, follower.awaited, "the lookup to wait for the apply"); index != 2 {
-			t.Errorf("%q: the lookup waits for index %d, want 2", query, index)
-		}
-		peers.setPaused(follower.fakeNode, false)
 		c.wantNSQDs(2)
 		if len(sessions.waits) > 0 {
 			t.Errorf("%q: the lookup has waited twice", query)
 		}
+	}
+}
+
+// oldBarrier has read barriers that began when index 1 was the latest.
+type oldBarrier struct{ *fakeNode }
+
+func (n oldBarrier) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
+	info, err := n.fakeNode.Await(ctx, c)
+	info.Index = 1
+	return info, err
+}
+
+func TestLookupThatNeedNotWaitBypassesAnOlderCachedResponse(t *testing.T) {
+	t.Parallel()
+	n := newFakeCluster(t, "a").peers[0]
+	p, sessions := serveAccepting(t, n, func(c *httpapi.Config) { c.Cluster = oldBarrier{n} })
+	p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
+	n.producer(2, nsqd("two"), [2]string{"t"})
+	sessions.agreesAt.Store(2)
+	c := p.client(t)
+	c.ask("/lookup?topic=t")
+	c.wantNSQDs(2)
+	if len(sessions.waits) > 0 {
+		t.Error("the lookup has waited")
 	}
 }
 
@@ -177,12 +189,9 @@ func TestLookupWaitsOnlyForWhatRemainsOfTheQuorumTimeout(t *testing.T) {
 func TestLookupSucceedsIfItsWaitTimesOut(t *testing.T) {
 	t.Parallel()
 	short := func(c *httpapi.Config) { c.Limits().AcceptedTimeout = time.Millisecond }
-	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, short)
+	p, _ := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, short)
 	c := p.client(t)
 	c.ask("/lookup?topic=t") // The change is never committed.
-	c.wantNSQDs(1)
-	sessions.commits <- 99 // This peer never applies the change.
-	c.ask("/lookup?topic=t")
 	c.wantNSQDs(1)
 }
 

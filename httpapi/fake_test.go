@@ -346,7 +346,7 @@ func (pings) MayCreate(netip.Addr) bool { return true }
 
 func (pings) ChannelsAsked(string, netip.Addr) {}
 
-func (pings) HasAccepted(string) bool { return false }
+func (pings) CompareAccepted(string) (uint64, bool) { return 0, false }
 
 func (pings) AwaitAccepted(context.Context, string, time.Duration) uint64 { return 0 }
 

@@ -33,6 +33,35 @@ func awaitTopic(t *testing.T, m *session.Manager, topic string, took time.Durati
 	return index
 }
 
+// differs reports whether a lookup of the topic would wait.
+func differs(m *session.Manager, topic string) bool {
+	_, differs := m.CompareAccepted(topic)
+	return differs
+}
+
+// isRemembered reports whether a lookup of the topic has any command to compare.
+func isRemembered(m *session.Manager, topic string) bool {
+	index, _ := m.CompareAccepted(topic)
+	return index != 0
+}
+
+// acceptUnregister unregisters the topic "t", and expects no wait for the commit.
+func acceptUnregister(t *testing.T, c conn) {
+	t.Helper()
+	check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+}
+
+// registerElsewhere has another peer commit that the nsqd "h" has the topic "t". It returns that peer's UNREGISTER.
+func (f *fake) registerElsewhere() registry.Unregister {
+	id, nsqd := registry.SessionID{Node: "b-00000002", Epoch: 1, Seq: 1}, producer("h")
+	f.commit(registry.OpenSession{Session: id, Producer: nsqd},
+		registry.Register{Session: id, Producer: nsqd.ID(), Topic: "t"})
+	return registry.Unregister{Session: id, Producer: nsqd.ID(), Topic: "t"}
+}
+
+// commitOne commits the proposals that are waiting, but none that follows them.
+func (f *fake) commitOne() { f.be(f.commitLocked) }
+
 // listed returns how many nsqds a lookup of the topic returns.
 func (f *fake) listed(topic string) (nsqds int) {
 	f.look(func(v *store.View) {
@@ -69,8 +98,8 @@ func TestLookupWaitsOnlyForChangesOfItsNSQDs(t *testing.T) {
 					t.Fatal(err)
 				}
 				waits := tt.wanted != ""
-				if got := m.HasAccepted(tt.lookup); got != waits {
-					t.Errorf("HasAccepted() = %v, want %v", got, waits)
+				if got := differs(m, tt.lookup); got != waits || isRemembered(m, tt.lookup) != waits {
+					t.Errorf("the lookup differs: %v, want %v, and a remembered command only then", got, waits)
 				}
 				index := awaitTopic(t, m, tt.lookup, 0)
 				if last := formatIndex + uint64(f.entries()); waits && index != last {
@@ -110,12 +139,12 @@ func TestLookupWaitsForTheBatchBehindTheOneInFlight(t *testing.T) {
 		c := openSession(t, m, "h")
 		wantLog(t, f, "open/1")
 		f.be(func() { f.slow = true })
-		accept(t, c, name{"t", ""})
+		accept(t, c, name{"u", ""})
 		time.Sleep(10 * time.Millisecond)
 		accept(t, c, name{"t", "c"})
 		time.AfterFunc(time.Millisecond, func() { f.be(func() { f.slow = false }) })
 		index := awaitTopic(t, m, "t", time.Millisecond)
-		wantLog(t, f, "open/1, +t, +t c")
+		wantLog(t, f, "open/1, +u, +t c")
 		if last := formatIndex + uint64(f.entries()); index != last {
 			t.Errorf("the lookup got index %d, want %d", index, last)
 		}
@@ -135,8 +164,9 @@ func TestStuckBatchDelaysLookupsOnlyUntilTheFirstHasTimedOut(t *testing.T) {
 		defer cancel()
 		check(t, "lookup with little time", func() error { m.AwaitAccepted(ctx, "t", lookupTimeout); return nil },
 			nil, early)
-		if index := awaitTopic(t, m, "t", lookupTimeout-early); index != 0 {
-			t.Errorf("the lookup got index %d without a commit", index)
+		awaitTopic(t, m, "t", lookupTimeout-early)
+		if differs(m, "t") {
+			t.Error("lookups still wait after the timeout")
 		}
 		awaitTopic(t, m, "t", 0)
 	})
@@ -152,20 +182,24 @@ func TestLookupDoesNotWaitOnAStoppedPeer(t *testing.T) {
 }
 
 // A lookup may share a read barrier that began before the commit.
-func TestLookupGetsTheIndexOfACommitUntilThePeerHasAppliedIt(t *testing.T) {
+func TestLookupWaitsForThisPeerToApplyACommitAndGetsItsIndex(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := startAccepting(t, f)
 		c := openSession(t, m, "h")
 		time.Sleep(5 * time.Second)
 		f.lag(true)
 		accept(t, c, name{"t", ""})
-		time.Sleep(5 * time.Second)
-		if index, last := awaitTopic(t, m, "t", 0), formatIndex+uint64(f.entries()); index != last {
-			t.Errorf("the lookup got index %d, want %d", index, last)
+		time.Sleep(5*time.Second + 100*time.Millisecond) // No periodic check is due.
+		last := formatIndex + uint64(f.entries())
+		time.AfterFunc(time.Millisecond, func() { f.lag(false) })
+		if index := awaitTopic(t, m, "t", time.Millisecond); index != last {
+			t.Errorf("the lookup that has waited got index %d, want %d", index, last)
 		}
-		f.lag(false)
+		if index, differs := m.CompareAccepted("t"); index != last || differs {
+			t.Errorf("CompareAccepted() = %d, %v, want %d, false", index, differs, last)
+		}
 		time.Sleep(2 * time.Second)
-		if m.HasAccepted("t") {
+		if isRemembered(m, "t") {
 			t.Error("the topic is remembered although its change is applied")
 		}
 	})
@@ -219,7 +253,7 @@ func TestLookupWaitsForTheChannelOfATopicThatWasCreatedAgain(t *testing.T) {
 		accept(t, c, name{"t", "c"})
 		time.Sleep(5 * time.Second)
 		f.be(func() { f.slow = true })
-		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		acceptUnregister(t, c)
 		accept(t, c, name{"t", ""})
 		time.Sleep(10 * time.Millisecond)
 		accept(t, c, name{"t", "c"})
@@ -238,7 +272,7 @@ func TestLookupThatWaitsForAnUnregisterShowsTheNextRegisterOfThatNSQDOnly(t *tes
 		accept(t, c, name{"t", ""})
 		time.Sleep(5 * time.Second)
 		f.be(func() { f.slow = true })
-		check(t, "unregister", func() error { return c.Unregister("t", "") }, session.ErrAccepted, 0)
+		acceptUnregister(t, c)
 		found := make(chan int)
 		go func() {
 			m.AwaitAccepted(t.Context(), "t", lookupTimeout)
@@ -253,6 +287,182 @@ func TestLookupThatWaitsForAnUnregisterShowsTheNextRegisterOfThatNSQDOnly(t *tes
 	})
 }
 
+// A wait could end between the two commits, and the lookup would omit an nsqd that had the topic all the while.
+func TestLookupDoesNotWaitForATopicThatWasDeletedAndCreatedAgain(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startAccepting(t, f)
+		c := openSession(t, m, "h")
+		accept(t, c, name{"t", ""})
+		time.Sleep(5 * time.Second)
+		f.be(func() { f.slow = true })
+		acceptUnregister(t, c)
+		time.Sleep(20 * time.Millisecond)
+		accept(t, c, name{"t", ""})
+		time.AfterFunc(300*time.Millisecond, f.commitOne)
+		awaitTopic(t, m, "t", 0)
+		if f.listed("t") != 1 {
+			t.Error("the lookup omits the nsqd")
+		}
+		time.Sleep(400 * time.Millisecond)
+		if f.listed("t") != 0 || !differs(m, "t") {
+			t.Error("a lookup between the two commits does not wait for the second")
+		}
+	})
+}
+
+// Each such wait would delay a starting consumer, whose new channel misses the messages of that time.
+func TestSlowCommitDoesNotDelayALookupThatItCannotChange(t *testing.T) {
+	for what, tt := range map[string]struct {
+		before, slow func(*testing.T, *session.Manager, *fake, conn) // Only the commits of slow are stuck.
+	}{
+		"another peer lists the nsqd": {
+			func(_ *testing.T, _ *session.Manager, f *fake, _ conn) { f.registerElsewhere() },
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) { accept(t, c, name{"t", "c"}) },
+		},
+		"the nsqd has restarted": {
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) { accept(t, c, name{"t", "c"}) },
+			func(t *testing.T, m *session.Manager, _ *fake, c conn) {
+				c.Close()
+				accept(t, openSession(t, m, "h"), name{"t", "c"})
+			},
+		},
+		"another connection has the topic": {
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) { accept(t, c, name{"t", "c"}) },
+			func(t *testing.T, m *session.Manager, _ *fake, c conn) {
+				accept(t, openSession(t, m, "h"), name{"t", "c"})
+				acceptUnregister(t, c)
+			},
+		},
+		"the topic was created and deleted": {
+			func(*testing.T, *session.Manager, *fake, conn) {},
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) {
+				accept(t, c, name{"t", ""})
+				time.Sleep(20 * time.Millisecond)
+				acceptUnregister(t, c)
+			},
+		},
+		"the nsqd is drained": {
+			func(_ *testing.T, _ *session.Manager, f *fake, c conn) {
+				f.commit(registry.SetDrain{Producer: c.Producer(), On: true})
+				f.commit(registry.FinishDrain{Producer: c.Producer(), SetAt: formatIndex + uint64(f.entries())})
+			},
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) { accept(t, c, name{"t", "c"}) },
+		},
+		"a tombstoned nsqd registers a channel": {
+			func(t *testing.T, _ *session.Manager, f *fake, c conn) {
+				accept(t, c, name{"t", ""})
+				time.Sleep(10 * time.Millisecond)
+				f.commit(registry.Tombstone{Topic: "t", Node: producer("h").HTTPAddress()})
+			},
+			func(t *testing.T, _ *session.Manager, _ *fake, c conn) { accept(t, c, name{"t", "c"}) },
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				m := startAccepting(t, f)
+				c := openSession(t, m, "h")
+				synctest.Wait()
+				tt.before(t, m, f, c)
+				time.Sleep(5 * time.Second)
+				f.be(func() { f.slow = true })
+				tt.slow(t, m, f, c)
+				if differs(m, "t") {
+					t.Error("the lookup differs")
+				}
+				awaitTopic(t, m, "t", 0)
+			})
+		})
+	}
+}
+
+func TestLookupEndsWithTheFirstCommitOfAnyPeerThatListsTheNSQD(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startAccepting(t, f)
+		f.be(func() { f.slow = true })
+		accept(t, openSession(t, m, "h"), name{"t", ""})
+		time.AfterFunc(time.Millisecond, func() { f.commit(registry.CreateChannel{Topic: "u", Channel: "c"}) })
+		time.AfterFunc(2*time.Millisecond, func() { f.registerElsewhere() })
+		awaitTopic(t, m, "t", 2*time.Millisecond)
+	})
+}
+
+// The entry is applied before the session learns of its commit, and no further entry follows.
+func TestLookupWaitsOnlyOneCommitForAnNSQDThatStaysHidden(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		f.registerElsewhere()
+		f.commit(registry.Tombstone{Topic: "t", Node: producer("h").HTTPAddress()})
+		m := startAccepting(t, f)
+		c := openSession(t, m, "h")
+		synctest.Wait()
+		f.be(func() { f.mute = true })
+		accept(t, c, name{"t", ""})
+		time.AfterFunc(time.Millisecond, f.deliver)
+		awaitTopic(t, m, "t", time.Millisecond)
+		if f.listed("t") != 0 || differs(m, "t") {
+			t.Error("lookups return the tombstoned nsqd, or still wait for it")
+		}
+	})
+}
+
+// go-nsq looks a topic up 100 ms after its deletion, and would create it again on an nsqd that is still listed.
+func TestLookupWaitsForTheOtherPeersAfterAnUnregister(t *testing.T) {
+	const otherDelay = 200 * time.Millisecond
+	for what, tt := range map[string]struct {
+		arrival, took time.Duration // The lookup arrives that long after the UNREGISTER.
+		other         func(*fake, conn, registry.Unregister)
+		nsqds         int
+	}{
+		"before this peer's commit": {
+			0, otherDelay, func(f *fake, _ conn, u registry.Unregister) { f.commit(u) }, 0,
+		},
+		"after a periodic check": {
+			1100 * time.Millisecond, otherDelay,
+			func(f *fake, _ conn, u registry.Unregister) { f.commit(u) }, 0,
+		},
+		"the topic is created again": {
+			0, otherDelay + 2*time.Millisecond,
+			func(_ *fake, c conn, _ registry.Unregister) { _ = c.Register("t", "") }, 1,
+		},
+		"the other peer is dead": {0, lookupTimeout, func(*fake, conn, registry.Unregister) {}, 1},
+		"long after the command": {5 * time.Second, 0, func(*fake, conn, registry.Unregister) {}, 1},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				unregister := f.registerElsewhere()
+				m := startAccepting(t, f)
+				c := openSession(t, m, "h")
+				accept(t, c, name{"t", ""})
+				time.Sleep(5 * time.Second)
+				acceptUnregister(t, c)
+				time.Sleep(tt.arrival)
+				defer time.AfterFunc(otherDelay, func() { tt.other(f, c, unregister) }).Stop()
+				awaitTopic(t, m, "t", tt.took)
+				if got := f.listed("t"); got != tt.nsqds {
+					t.Errorf("the lookup finds %d nsqds, want %d", got, tt.nsqds)
+				}
+				if differs(m, "t") {
+					t.Error("the next lookup waits too")
+				}
+			})
+		})
+	}
+}
+
+func TestLookupThatWaitsForARegisterShowsTheNextUnregister(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startAccepting(t, f)
+		c := openSession(t, m, "h")
+		synctest.Wait()
+		f.be(func() { f.slow = true })
+		accept(t, c, name{"t", ""})
+		time.AfterFunc(time.Millisecond, func() { _ = c.Unregister("t", "") })
+		time.AfterFunc(2*time.Millisecond, f.commitOne)
+		time.AfterFunc(3*time.Millisecond, f.commitOne)
+		awaitTopic(t, m, "t", 3*time.Millisecond)
+		wantLog(t, f, "open/1, +t, -t")
+	})
+}
+
 func TestRememberedTopicsAreBounded(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := startAccepting(t, f)
@@ -264,14 +474,18 @@ func TestRememberedTopicsAreBounded(t *testing.T) {
 			if !errors.Is(err, session.ErrAccepted) {
 				t.Fatal(err)
 			}
-			if got, want := m.HasAccepted(topic), i < session.MaxAccepted; got != want {
+			if got, want := isRemembered(m, topic), i < session.MaxAccepted; got != want {
 				t.Fatalf("topic %d is remembered: %v, want %v", i, got, want)
 			}
+		}
+		accept(t, c, name{"t0#ephemeral", ""})
+		if !differs(m, "t0#ephemeral") {
+			t.Error("the full index keeps an UNREGISTER that a REGISTER has reversed")
 		}
 		f.set(true, true)
 		time.Sleep(5 * time.Second)
 		accept(t, c, name{"t", ""})
-		if !m.HasAccepted("t") {
+		if !differs(m, "t") {
 			t.Error("there is no room for a topic after the outage")
 		}
 	})
@@ -289,7 +503,7 @@ func TestLookupsDoNotTakeTheMainLock(t *testing.T) {
 	defer m.MainLock().Unlock()
 	testutil.Await(t, func() {
 		for _, topic := range []string{"t", "other"} {
-			m.HasAccepted(topic)
+			m.CompareAccepted(topic)
 			m.AwaitAccepted(t.Context(), topic, 0)
 		}
 	}, "lookups while the main lock is held")

@@ -199,6 +199,10 @@ func (f *fake) ReadBarrier(ctx context.Context) (uint64, error) {
 	return formatIndex + uint64(len(f.log)), nil
 }
 
+func (f *fake) WaitApplied(ctx context.Context, index uint64) error {
+	return f.local.WaitApplied(ctx, index)
+}
+
 func (f *fake) HasLeader() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -208,6 +208,7 @@ func (r *rig) Serving() error {
 }
 
 func (r *rig) ReadBarrier(ctx context.Context) (uint64, error) { return 100, ctx.Err() }
+func (r *rig) WaitApplied(context.Context, uint64) error       { return nil }
 func (r *rig) HasLeader() bool                                 { return true }
 func (r *rig) DiskLow() bool                                   { return r.diskLow }
 func (r *rig) UnavailableFor() time.Duration                   { return r.outage }
