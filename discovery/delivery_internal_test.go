@@ -112,13 +112,6 @@ func TestMessageThatNoNSQDTakesTimesOutWithTheReason(t *testing.T) {
 					"Publish":         func() error { return p.Publish("t", body) },
 					"MultiPublish":    func() error { return p.MultiPublish("t", [][]byte{body}) },
 					"DeferredPublish": func() error { return p.DeferredPublish("t", time.Hour, body) },
-					"PublishAsync": func() error {
-						done := make(chan *nsq.ProducerTransaction)
-						if err := p.PublishAsync("t", body, done); err != nil {
-							return err
-						}
-						return (<-done).Error
-					},
 				} {
 					err := resultAfter(t, PublishTimeout, inBackground(call))
 					isTimeout := errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrInvalid)
@@ -267,14 +260,14 @@ func TestPublishAsyncReportsAMessageForWhichItHasNoRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := resultAfter(t, PublishTimeout, inBackground(publish)); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("while a result is unread: got %v, want a timeout", err)
+			t.Errorf("while a message is pending: got %v, want a timeout", err)
 		}
 		blocked := inBackground(publish)
 		stopped := startStop(p)
 		if err := resultAfter(t, 0, blocked); !errors.Is(err, ErrStopped) {
 			t.Errorf("during Stop: got %v, want ErrStopped", err)
 		}
-		wantStopAfter(t, resultTimeout, stopped)
+		wantStopAfter(t, PublishTimeout+resultTimeout, stopped)
 		<-done // A result for one of the other messages would block its goroutine, which fails the test.
 	})
 }

@@ -27,8 +27,8 @@ type Options struct {
 
 	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token,
 	// and a message when that has ended. A Producer also logs when it ejects an nsqd, when that has recovered, and when
-	// a message of PublishAsync fails without a done channel. If Logger is nil, only those failures are logged, to
-	// slog.Default. A logger that blocks delays messages.
+	// a message of PublishAsync waits for long, or fails without a done channel. If Logger is nil, only these lines
+	// about PublishAsync are logged, to slog.Default. A logger that blocks delays messages.
 	Logger *slog.Logger
 
 	// Zone makes a Producer use the nsqds with this -topology-zone, and others only if those fail or fall behind.

@@ -3,6 +3,7 @@ package discovery
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/lookupd/lookupd/discovery/internal/nsqconn"
 )
@@ -133,19 +134,33 @@ func (p *pool) connectIdleLocked(zone *zoneGroups, limit int) int {
 }
 
 // pickLastResortLocked returns an nsqd that is ejected or has refused the topic, because that may have changed.
+//
+// Overdue messages pile up during an outage, so together they try failed nsqds only as often as a single message does,
+// and one at a time. All of them follow as soon as an nsqd has taken one.
 func (p *pool) pickLastResortLocked(d *delivery) *target {
 	if len(d.lastResorts) >= maxLastResorts {
 		return nil
 	}
+	isOverdue := d.isOverdue()
+	isOverdueRetry := func(t *target) bool { return isOverdue && !t.refuses(d.message) }
+	isRetryDue := time.Since(p.overdueRetries[0]) >= maxRoundDuration
 	isUntried := func(t *target) bool {
+		if isOverdueRetry(t) && (!isRetryDue || t.load() > 0) {
+			return false
+		}
 		return !slices.Contains(d.lastResorts, t) && !d.refusedBy[t] && p.canSendLocked(t, d)
 	}
 	t := p.groups.ejected.next(func(t *target) bool { return isUntried(t) && !t.refuses(d.message) })
 	if t == nil && len(d.refusedBy) < requiredRefusals {
 		t = p.groups.next(isUntried)
 	}
-	if t != nil {
-		d.lastResorts = append(d.lastResorts, t)
+	if t == nil {
+		return nil
+	}
+	d.lastResorts = append(d.lastResorts, t)
+	if isOverdueRetry(t) {
+		copy(p.overdueRetries[:], p.overdueRetries[1:])
+		p.overdueRetries[maxLastResorts-1] = time.Now()
 	}
 	return t
 }

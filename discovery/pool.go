@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	nsq "github.com/nsqio/go-nsq"
 
@@ -38,6 +39,8 @@ type pool struct {
 	searchErr error
 	// permittedTopics has the topics that an nsqd has accepted since their last refusal, if the config has a secret.
 	permittedTopics map[string]bool
+	// overdueRetries has the times at which overdue messages have last tried a failed nsqd, oldest first.
+	overdueRetries [maxLastResorts]time.Time
 	// changed is closed at the next change that may give a waiting message an nsqd. It is nil if none is waiting.
 	changed chan struct{}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // PublishTimeout is the maximum time for which a Producer tries to publish a message, unless the method takes a
-// context. It also limits how long [Producer.Stop] waits for pending messages.
+// context or is [Producer.PublishAsync]. It also limits how long [Producer.Stop] waits for pending messages.
 const PublishTimeout = 10 * time.Second
 
 const defaultMaxPending = 1024
@@ -44,7 +44,7 @@ var (
 // deadline, and a later large message has been many times faster. [State] describes how an nsqd returns.
 //
 // An nsqd that gets a new topic while it cannot reach lookupd does not learn the topic's channels, and those without a
-// connected consumer miss messages. Start lookupd with -repair-channels to prevent that.
+// connected consumer miss messages. By default, lookupd repairs that only on an nsqd that has just started.
 type Producer struct {
 	pool       *pool
 	limits     limits
@@ -57,6 +57,8 @@ type Producer struct {
 	mu       sync.Mutex
 	stopping chan struct{}  // stopping is closed by Stop, under mu.
 	pending  sync.WaitGroup // pending counts the accepted messages that have no result yet. Add requires mu.
+
+	lastWarning time.Time // lastWarning is when overdue messages were last logged. It is guarded by mu.
 }
 
 // NewProducer returns a Producer that gets its nsqds from the lookupds. It does not wait for them: the first message
@@ -228,12 +230,11 @@ func (p *Producer) publish(ctx context.Context, m message) error {
 		return err
 	}
 	defer p.pending.Done()
-	return p.deliver(ctx, m)
+	return p.deliver(ctx, newDelivery(m))
 }
 
 // deliver publishes an accepted message.
-func (p *Producer) deliver(ctx context.Context, m message) error {
-	d := newDelivery(m)
+func (p *Producer) deliver(ctx context.Context, d *delivery) error {
 	err := d.run(ctx, p.pool)
 	switch {
 	case err == nil, errors.Is(err, ErrInvalid), !p.isStopping():

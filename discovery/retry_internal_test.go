@@ -33,9 +33,8 @@ func nextAttempt(t *testing.T, p *pool, d *delivery) *attempt {
 func TestMessageIsRetriedUntilItsDeadlineWithoutAFlood(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const address = "no port" // Each dial fails at once, without a socket.
 		p := newOfflineProducer(t, Options{})
-		p.pool.applyList(List{NSQDs: []NSQD{{Address: address}}})
+		p.pool.applyList(List{NSQDs: []NSQD{{Address: undialable}}})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		result := inBackground(func() error { return p.PublishContext(ctx, "t", []byte("m")) })
@@ -44,7 +43,7 @@ func TestMessageIsRetriedUntilItsDeadlineWithoutAFlood(t *testing.T) {
 			t.Errorf("got %v, want a timeout with the reason of the last failure", err)
 		}
 		p.pool.close()
-		if dials := p.pool.targets[address].failures; dials < 60 || dials > 120 {
+		if dials := p.pool.targets[undialable].failures; dials < 60 || dials > 120 {
 			t.Errorf("the nsqd was dialed %d times in a minute, want once or twice a second", dials)
 		}
 	})
