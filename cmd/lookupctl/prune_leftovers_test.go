@@ -87,7 +87,7 @@ func TestPruneForgetsBeforeItDeletes(t *testing.T) {
 	name := api.Name{Topic: "orders", Channel: "c"}
 	p := newFakePeer(t, map[string]any{
 		"GET /v1/unused?limit=1000&prefix=o": api.UnusedPage{
-			Index: 7, Names: []api.UnusedName{{Name: name, Use: registry.UseEnded}},
+			Index: 7, Names: []api.UnusedName{endedName(name.Topic, name.Channel)},
 		},
 		"GET /v1/leftovers?prefix=o":         api.LeftoversPage{Index: 8, Leftovers: []api.Leftover{back}, Next: "x"},
 		"GET /v1/leftovers?after=x&prefix=o": api.LeftoversPage{Index: 9, Leftovers: []api.Leftover{gone}},

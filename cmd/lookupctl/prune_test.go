@@ -31,13 +31,14 @@ func TestPruneSelection(t *testing.T) {
 		name("young/c", registry.UseEnded, 7*day), name("young", registry.UseEnded, 8*day),
 	}}, "GET /v1/leftovers": api.LeftoversPage{}})
 	for flags, want := range map[string]string{
-		"":                             "dead/c dead/ live/c timeless/ young/b young/c",
+		"":                             "dead/c dead/ young/b young/c",
+		"--older-than 1m":              "dead/c dead/ live/c young/b young/c",
 		"--older-than 7d":              "dead/c dead/ young/c",
 		"--older-than 9d":              "",
 		"--older-than 7d --never-used": "dead/c dead/ mixed/planned mixed/ young/c",
-		"--unknown":                    "dead/c dead/ live/c old/ timeless/ young/b young/c",
+		"--unknown":                    "dead/c dead/ old/ timeless/ young/b young/c",
 
-		"--never-used": "dead/c dead/ live/c mixed/planned mixed/ timeless/ young/a young/b young/c young/",
+		"--never-used": "dead/c dead/ mixed/planned mixed/ young/a young/b young/c young/",
 	} {
 		_, out, stderr := call(t, nil, strings.Fields("prune --dry-run -o json -a "+p.address+" "+flags)...)
 		var report pruneReport
@@ -75,7 +76,26 @@ func newPrunePeer(t *testing.T, names ...api.UnusedName) *fakePeer {
 }
 
 func endedName(topic, channel string) api.UnusedName {
-	return api.UnusedName{Name: api.Name{Topic: topic, Channel: channel}, Use: registry.UseEnded}
+	name := api.Name{Topic: topic, Channel: channel}
+	return api.UnusedName{Name: name, Use: registry.UseEnded, AgeMS: new(day.Milliseconds())}
+}
+
+// A peer reports the age 0 for a time that lies in the future.
+func TestPruneSparesWhatAnNSQDHadWithinADay(t *testing.T) {
+	t.Parallel()
+	for _, age := range []time.Duration{0, day - time.Second} {
+		channel := endedName("t", "c")
+		channel.AgeMS = new(age.Milliseconds())
+		p := newPrunePeer(t, channel, endedName("t", ""))
+		p.responses["GET /v1/leftovers"] = api.LeftoversPage{}
+		code, out, stderr := call(t, nil, "prune", "-y", "--never-used", "--unknown", "-a", p.address)
+		if code != exitOK || len(p.bodies) > 0 {
+			t.Errorf("at the age %v: exit code %d, sent %q", age, code, p.bodies)
+		}
+		if all := out + stderr; !strings.Contains(all, "topic delete") || strings.Contains(all, "--older-than") {
+			t.Errorf("want the advice to delete the name, and none that also forgets pauses:\n%s", all)
+		}
+	}
 }
 
 func TestPruneNeedsConsent(t *testing.T) {
@@ -89,9 +109,9 @@ func TestPruneDeletesOnlyWhatItShowedAsOfItsListing(t *testing.T) {
 	p := newPrunePeer(t, endedName("s", "c"), endedName("s", ""), planned, endedName("t", "old"), endedName("t", ""))
 	_, out, _ := call(t, nil, "prune", "--dry-run", "-a", p.address)
 	for _, want := range []string{
-		"s/c ended unknown delete s ended unknown delete",
+		"s/c ended 24h delete s ended 24h delete",
 		"t/planned never unknown keep: needs --never-used",
-		"t/old ended unknown delete t ended unknown keep: a channel stays",
+		"t/old ended 24h delete t ended 24h keep: a channel stays",
 		"Would delete 1 topic and 2 channels. Would forget 1 leftover",
 	} {
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {

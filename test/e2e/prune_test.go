@@ -8,22 +8,26 @@ import (
 	"testing"
 )
 
-// The first prune deletes the topic, and with it the record of when its nsqds left.
+// Deleting the topic erases the record of when its nsqds left, and prune must keep the pause then too.
 func TestScheduledPruneKeepsThePauseOfARestartingNSQD(t *testing.T) {
 	inRepairFleet(t, func(t *testing.T, f *repairFleet) {
-		earlier := f.startNSQD(t) // A plain prune deletes only the channels that an nsqd has had.
+		earlier := f.startNSQD(t)
 		createByHand(t, earlier, "orders", repairedChannels...)
 		f.connect(t, earlier)
 		f.waitListed(t, "orders", earlier)
 		d := f.pauseInRepair(t)
 		must(t, earlier.Stop(patience))
 		f.waitSessions(t, 0)
-		for _, want := range []string{"Deleted 1 topic", "the age is unknown"} {
+		pruneKeeps := func(reason string) {
+			t.Helper()
 			out := f.world.mustShell(f.lookupctl() + " prune")
-			if !strings.Contains(out, want) || strings.Contains(out, "Forgot") {
-				t.Fatalf("want %q, and nothing forgotten:\n%s", want, out)
+			if !strings.Contains(out, reason) || strings.Contains(out, "Forgot") || strings.Contains(out, "Deleted") {
+				t.Fatalf("want %q, and nothing forgotten or deleted:\n%s", reason, out)
 			}
 		}
+		pruneKeeps("within the last day")
+		f.world.mustShell(f.lookupctl() + " topic delete orders")
+		pruneKeeps("the age is unknown")
 		f.world.start(d)
 		f.connect(t, d)
 		eventually(t, func(ctx context.Context) error { return hasTopic(ctx, d, "orders", topicState{paused: false}) })

@@ -128,8 +128,9 @@ func TestPrune(t *testing.T) {
 	o.await(api.PathUnused, `"topic":"orders","channel":"c"`)
 
 	o.run("prune --older-than 7d", "Nothing to prune with these options")
-	o.run("prune --dry-run", "Would delete 2 topics and 3 channels", "keep: needs --never-used")
-	o.run("prune ord", "Deleted 0 topics and 1 channel")
+	o.run("prune", "Keeping 2 topics and 3 channels that an nsqd had", "Nothing to prune with these options")
+	o.run("prune --older-than 1ms --dry-run", "Would delete 2 topics and 3 channels", "keep: needs --never-used")
+	o.run("prune ord --older-than 1ms", "Deleted 0 topics and 1 channel")
 
 	// The proxy holds the deletion back, like an operator who is slow to confirm.
 	arrived, resume := make(chan struct{}), make(chan struct{})
@@ -149,7 +150,8 @@ func TestPrune(t *testing.T) {
 	t.Cleanup(proxy.Close)
 	result := make(chan string, 1)
 	go func() {
-		out, _ := w.shell(t.Context(), fmt.Sprintf("lookupctl prune -y --timeout %v -a %s", patience, proxy.URL))
+		command := fmt.Sprintf("lookupctl prune -y --older-than 1ms --timeout %v -a %s", patience, proxy.URL)
+		out, _ := w.shell(t.Context(), command)
 		result <- out
 	}()
 	select {
