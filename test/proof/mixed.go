@@ -256,6 +256,7 @@ func (t *totals) add(r *round.Result) {
 	}
 	t.counts["operations checked"] += r.Witness.Checked
 	t.counts["fallback responses checked"] += r.Witness.Fallbacks
+	t.counts["waits of lookups"] += r.LookupWaits
 	t.counts["queued changes checked in time"] += r.Witness.Queued
 	t.counts["late REGISTERs that a delete refused"] += r.Witness.Overtaken
 	t.counts["leaders of a minority (ADR 19)"] += r.MinorityLeaders

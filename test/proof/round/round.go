@@ -90,6 +90,7 @@ type Result struct {
 	NotRun            map[string]string         // kinds that this machine cannot, and why
 	ReadsDuringFaults int
 	MinorityLeaders   int // MinorityLeaders counts the faults that met the five-voter limitation of ADR 19.
+	LookupWaits       int // LookupWaits counts how often lookups waited for a log entry (ADR 47).
 	Entries           int
 	Witness           check.Verdict
 	Porcupine         check.Verdict
@@ -316,6 +317,13 @@ func (r *run) judge() (err error) {
 	r.result.Witness, r.result.Porcupine, r.result.Entries, err = Judge(r.cfg.Dir, r.cfg.Inactive > 0, r.cfg.FailFast)
 	r.result.Witness.Violations = slices.Concat(r.atEnd, r.result.Witness.Violations)
 	r.addUp(h)
+	if err != nil || h.Shipped {
+		return err
+	}
+	r.result.LookupWaits, err = witness.CountAwaited(filepath.Join(r.cfg.Dir, witnessDir))
+	if r.result.LookupWaits == 0 {
+		r.problem("no lookup waited for an nsqd's command")
+	}
 	return err
 }
 
@@ -433,6 +441,9 @@ func (r *Result) String() string {
 		r.Seed, r.Peers, ports, r.Seconds, total, 100*share(unknown, total), r.ReadsDuringFaults)
 	line += fmt.Sprintf("%d entries, checked %d by the witness and %d by porcupine, faults %v, violations %d",
 		r.Entries, r.Witness.Checked, r.Porcupine.Checked, slices.Sorted(maps.Keys(r.Faults)), len(r.Violations()))
+	if r.LookupWaits > 0 {
+		line += fmt.Sprintf(", %d waits of lookups", r.LookupWaits)
+	}
 	if r.RepairChannels {
 		line += fmt.Sprintf(", %d channel repairs, %d nsqds hidden from lookups", r.Witness.Repairs, r.Witness.Hidden)
 	}

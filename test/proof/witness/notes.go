@@ -16,6 +16,7 @@ const EnvDir = "LOOKUPD_WITNESS"
 const (
 	appliedPrefix  = "applied"
 	answeredPrefix = "answered"
+	awaitedPrefix  = "awaited"
 )
 
 // Entry is a note of Applied.
@@ -36,7 +37,7 @@ type Answer struct {
 }
 
 // files are the process's own, opened at the first note.
-var files = sync.OnceValue(func() (f struct{ applied, answered *os.File }) {
+var files = sync.OnceValue(func() (f struct{ applied, answered, awaited *os.File }) {
 	dir := os.Getenv(EnvDir)
 	if dir == "" {
 		return f
@@ -49,7 +50,7 @@ var files = sync.OnceValue(func() (f struct{ applied, answered *os.File }) {
 		}
 		return file
 	}
-	f.applied, f.answered = open(appliedPrefix), open(answeredPrefix)
+	f.applied, f.answered, f.awaited = open(appliedPrefix), open(answeredPrefix), open(awaitedPrefix)
 	return f
 })
 
@@ -60,6 +61,9 @@ func Applied(index, term uint64, kind uint8, data []byte) {
 
 // Note notes the response to a change.
 func Note(a Answer) { write(files().answered, a) }
+
+// Awaited notes that a lookup waits for a log index, because the state contradicts an nsqd's latest command.
+func Awaited(index uint64) { write(files().awaited, index) }
 
 // write hands one note to the kernel in one call: O_APPEND keeps notes of
 // several goroutines whole.

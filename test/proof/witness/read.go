@@ -19,6 +19,12 @@ func ReadAnswered(dir string, fn func(Answer) error) error {
 	return read(dir, answeredPrefix, func(_ string, a Answer) error { return fn(a) })
 }
 
+// CountAwaited returns how many notes of Awaited a directory has.
+func CountAwaited(dir string) (notes int, err error) {
+	err = read(dir, awaitedPrefix, func(string, uint64) error { notes++; return nil })
+	return notes, err
+}
+
 // read leaves out the last note of a file if a kill has cut it short.
 func read[Note any](dir, prefix string, fn func(file string, n Note) error) error {
 	paths, err := filepath.Glob(filepath.Join(dir, prefix+"-*"))
