@@ -139,6 +139,32 @@ func TestEmptyProbeTakesUptimeFromClockOfNSQD(t *testing.T) {
 	}
 }
 
+func TestEmptyProbeIgnoresAStepSinceTheVerification(t *testing.T) {
+	t.Parallel()
+	dateAt := func(second int64) string { return time.Unix(second, 0).UTC().Format(http.TimeFormat) }
+	for _, tt := range []struct {
+		verifiedAt int64
+		want       bool
+	}{{1, false}, {300, true}} {
+		bodies := map[string]string{
+			"Date": dateAt(tt.verifiedAt), "/stats": stats(0, 0), "/debug/pprof/goroutine": profile(2),
+			"/info": `{"broadcast_address":"127.0.0.1","hostname":"h","tcp_port":4150,"start_time":1}`,
+		}
+		nsqd, locator := fakeNSQD(t, bodies), nsqapi.NewLocator(nsqapi.LocatorConfig{})
+		if _, _, err := locator.Reach(t.Context(), nsqd); err != nil {
+			t.Fatal(err)
+		}
+		bodies["Date"] = dateAt(300)
+		probe := locator.EmptyProbe(func() nsqapi.Query { return nsqapi.Query{NSQD: nsqd} })
+		if _, err := probe(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if empty, err := probe(t.Context()); empty != tt.want {
+			t.Errorf("verified at %d s: got %v, %v", tt.verifiedAt, empty, err)
+		}
+	}
+}
+
 func TestConsumerTrackerWaitsForEachDurableChannel(t *testing.T) {
 	t.Parallel()
 	type channel = nsqstats.Channel
@@ -160,7 +186,8 @@ func TestConsumerTrackerWaitsForEachDurableChannel(t *testing.T) {
 		"ephemeral channel":          {samples{at(0, channel{Name: "a#ephemeral"})}, 0},
 		"no consumer":                {samples{at(0, a), at(70, a)}, 8},
 		"observed for long":          {samples{at(0, a), at(78, a)}, 0},
-		"running for long":           {samples{at(0, a), old}, 0},
+		"running for long":           {samples{old}, 0},
+		"clock steps forward":        {samples{at(0, a), old}, 73},
 		"consumer has just come":     {samples{at(0, a), at(5, readA)}, 73},
 		"consumer has left":          {samples{at(0, readA), at(5, a)}, 0},
 		"one of two channels":        {samples{at(0, readA, b), at(5, readA, b)}, 73},

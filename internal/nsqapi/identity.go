@@ -2,6 +2,7 @@ package nsqapi
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -42,6 +43,8 @@ func (want Identity) Match(got Identity) Match {
 type Target struct {
 	Identity
 	URL string
+	// Started is when the process started, by this host's monotonic clock. It is zero if that is unknown.
+	Started time.Time
 }
 
 // checkStartTime returns an error unless a response of /stats with this start time is the target's. That is all that

@@ -35,9 +35,11 @@ type Watcher struct {
 	// PublishersMoved ignores connections that nsqd lists neither as consumers nor as publishers.
 	PublishersMoved bool
 
-	last        nsqapi.Sample
-	consumers   nsqapi.ConsumerTracker
-	publishedAt time.Time // publishedAt is when a sample last showed a message of an HTTP publisher.
+	last      nsqapi.Sample
+	consumers nsqapi.ConsumerTracker
+	// consumersAlone ignores the nsqd's uptime, because only the leader can tell that from a step of the nsqd's clock.
+	consumersAlone nsqapi.ConsumerTracker
+	publishedAt    time.Time // publishedAt is when a sample last showed a message of an HTTP publisher.
 }
 
 // Poll returns the state of the drain, and for Waiting the reason. Failures that may pass, such as an
@@ -65,11 +67,16 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 		w.publishedAt = w.last.At
 	}
 	wait := w.consumers.Observe(w.last)
+	waitAlone := w.consumersAlone.Observe(nsqapi.Sample{Stats: w.last.Stats, At: w.last.At})
+	decidesAlone := w.PublishersMoved && w.last.Doubt != nil
+	if decidesAlone && !list.NSQDs[i].Drained {
+		wait = waitAlone
+	}
 	switch {
 	case !wait.IsOver(): // This overrides the mark, which may predate a crash of the nsqd.
 	case list.NSQDs[i].Drained && w.last.Idle:
 		return Drained, "", nil
-	case w.PublishersMoved && w.last.Doubt != nil && w.last.IdleSince(previous):
+	case decidesAlone && w.last.IdleSince(previous):
 		return Empty, "", nil
 	}
 	return Waiting, obstacles(w.last, wait, w.publishedAt), nil

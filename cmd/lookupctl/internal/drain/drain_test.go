@@ -99,13 +99,14 @@ func TestPollWaitsUntilItIsSafeToStopTheNSQD(t *testing.T) {
 		"empty, but not confirmed":   {reason: "the leader confirms it"},
 		"a silent connection":        {scene: scene{unlisted: 1}, reason: "--publishers-moved"},
 
-		"moved":                    {scene: scene{unlisted: 1}, moved: true, want: drain.Empty},
+		"moved":                    {scene: scene{unlisted: 1, consumers: 1}, moved: true, want: drain.Empty},
+		"moved, but no consumer":   {scene: scene{unlisted: 1}, moved: true, reason: "for a consumer to read t/c"},
 		"moved, but queued":        {scene: scene{unlisted: 1, queued: 7}, moved: true, reason: "7 messages unread"},
 		"moved, but receiving":     {scene: scene{unlisted: 1, receiving: true}, moved: true, reason: "HTTP API"},
 		"moved, but not confirmed": {moved: true, reason: "the leader confirms it"},
 
 		"started":                {scene: scene{justStarted: true}, reason: "seconds for a consumer to read t/c"},
-		"drained, then started":  {scene: scene{justStarted: true, drained: true}, reason: "has just started"},
+		"drained, then started":  {scene: scene{justStarted: true, drained: true}, reason: "just started"},
 		"started, read, drained": {scene: scene{justStarted: true, consumers: 1, drained: true}, want: drain.Drained},
 		"started and moved":      {scene: scene{justStarted: true, unlisted: 1}, moved: true, reason: "just started"},
 		"started, read and moved": {
