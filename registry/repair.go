@@ -81,7 +81,7 @@ type (
 		Producer    ProducerID
 		Index, Term uint64
 		Step        RepairStep
-		Failure     string     // Failure is the reason for RepairFailed.
+		Failure     string     // Failure is the reason for RepairFailed. It is empty if the leader declines the repair.
 		Movable     bool       // Movable is the value that RepairPause gives to Repair.Movable from format 7 on.
 		To          ProducerID // To is the nsqd's new ID for RepairMove.
 		Hostname    string     // Hostname restricts the step to one host's repair from format 8 on, unless it is empty.

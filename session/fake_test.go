@@ -370,7 +370,7 @@ func filled(cfg session.Config) session.Config {
 
 func startManager(t testing.TB, cfg session.Config) *session.Manager {
 	t.Helper()
-	cfg.Node = self
+	cfg.Node = cmp.Or(cfg.Node, self)
 	cfg.Epoch = max(cfg.Epoch, 1)
 	m := session.NewManager(filled(cfg))
 	m.Start()
@@ -393,7 +393,12 @@ func openSession(t testing.TB, m *session.Manager, address string) conn {
 
 func openOf(t testing.TB, m *session.Manager, p registry.ProducerInfo) conn {
 	t.Helper()
-	c, err := m.Open(p)
+	return openAs(t, m, p, false)
+}
+
+func openAs(t testing.TB, m *session.Manager, p registry.ProducerInfo, isNSQD bool) conn {
+	t.Helper()
+	c, err := m.Open(p, isNSQD)
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}

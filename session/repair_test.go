@@ -68,18 +68,73 @@ func TestWhichRegisterRequestsARepair(t *testing.T) {
 	}
 }
 
+func TestWhichRegisterRequestsARepairByDefault(t *testing.T) {
+	// hadTopic lets an earlier connection register the topic, at a time when that requests no repair.
+	hadTopic := func(closes bool, channel string) func(*testing.T, *session.Manager) {
+		return func(t *testing.T, m *session.Manager) {
+			c := openAs(t, m, producer("h"), true)
+			time.Sleep(time.Minute)
+			accept(t, c, name{"t", channel})
+			if time.Sleep(time.Second); closes {
+				c.Close()
+			}
+			time.Sleep(time.Second)
+		}
+	}
+	for what, tt := range map[string]struct {
+		before      func(*testing.T, *session.Manager)
+		delay       time.Duration
+		off, script bool
+		want        int
+	}{
+		"starting nsqd":               {want: 1},
+		"turned off":                  {off: true},
+		"script":                      {script: true},
+		"connected for a minute":      {delay: time.Minute},
+		"it had a channel":            {before: hadTopic(true, "c"), want: 1},
+		"it had the topic alone":      {before: hadTopic(true, "")},
+		"another peer has it already": {before: hadTopic(false, "")},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+				config := session.Config{Cluster: f, RepairStarting: !tt.off, Verifier: &httpPort{delay: time.Second}}
+				if tt.before != nil {
+					other := config
+					other.Node = "other-00000001"
+					tt.before(t, startManager(t, other))
+				}
+				c := openAs(t, startManager(t, config), producer("h"), !tt.script)
+				time.Sleep(tt.delay)
+				if err := c.Register("t", ""); err != nil && !errors.Is(err, session.ErrAccepted) {
+					t.Fatal(err)
+				}
+				time.Sleep(500 * time.Millisecond)
+				wantHeld(t, f, c.Producer(), name{"t", ""})
+				if got := f.repairRequests(); got != tt.want {
+					t.Errorf("%d requests, want %d", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
 // A late verification reopens the session, which drops the names of the restarted nsqd together with its repair.
 func TestRepairSurvivesALateVerification(t *testing.T) {
+	t.Run("by default", func(t *testing.T) { testLateVerification(t, session.Config{RepairStarting: true}) })
+	t.Run("with the flag", func(t *testing.T) { testLateVerification(t, session.Config{RepairChannels: true}) })
+}
+
+func testLateVerification(t *testing.T, config session.Config) {
 	run(t, func(t *testing.T, f *fake) {
 		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
 		port := &httpPort{delay: time.Second}
-		m := startManager(t, session.Config{
-			Cluster: f, RepairChannels: true, Verifier: port, WaitForCommit: session.WaitNever,
-		})
-		openSession(t, m, "h") // The earlier process leaves a half-open connection.
+		config.Cluster, config.Verifier = f, port
+		m := startManager(t, config)
+		openAs(t, m, producer("h"), true) // The earlier process leaves a half-open connection.
 		time.Sleep(3 * time.Second)
 		port.startTime.Add(1)
-		c := openSession(t, m, "h")
+		c := openAs(t, m, producer("h"), true)
 		accept(t, c, name{"t", ""})
 		time.Sleep(3 * time.Second)
 		wantHeld(t, f, c.Producer(), name{"t", ""})

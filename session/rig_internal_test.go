@@ -87,7 +87,7 @@ func (r *rig) connect(info registry.ProducerInfo, declares ...string) *Connectio
 	s := r.m.sessionLocked(info.ID())
 	older := s.connections // Open would doubt them.
 	s.inFlight, s.connections = &batch{}, nil
-	c, err := r.m.Open(info)
+	c, err := r.m.Open(info, false)
 	if err != nil {
 		r.Fatal(err)
 	}

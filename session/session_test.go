@@ -428,7 +428,7 @@ func TestStopClosesNoSession(t *testing.T) {
 		}
 		s.Close()
 		m.Close()
-		if _, err := m.Open(producer("i")); !errors.Is(err, session.ErrStopped) {
+		if _, err := m.Open(producer("i"), false); !errors.Is(err, session.ErrStopped) {
 			t.Errorf("open: %v", err)
 		}
 		wantLog(t, f, "open/1")

@@ -89,6 +89,34 @@ func TestWhoWaitsForTheCommit(t *testing.T) {
 	}
 }
 
+func TestClientThatIdentifiesAsNSQDNeverWaits(t *testing.T) {
+	for what, tt := range map[string]struct {
+		mode session.WaitMode
+		port *httpPort
+		want error
+	}{
+		"blocked port": {session.WaitAuto, &httpPort{delay: time.Hour}, session.ErrAccepted},
+		"closed port":  {session.WaitAuto, &httpPort{err: errors.New("connection refused")}, session.ErrAccepted},
+		"with always":  {session.WaitAlways, &httpPort{}, nil},
+	} {
+		t.Run(what, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fake) {
+				m := startManager(t, session.Config{Cluster: f, WaitForCommit: tt.mode, Verifier: tt.port})
+				var c conn
+				check(t, "identify", func() error { c = openAs(t, m, producer("h"), true); return nil }, nil, 0)
+				check(t, "register", func() error { return c.Register("t", "c") }, tt.want, 0)
+				time.Sleep(3 * time.Second)
+				check(t, "unregister", func() error { return c.Unregister("t", "c") }, tt.want, 0)
+				time.Sleep(time.Second)
+				wantHeld(t, f, c.Producer(), name{"t", ""})
+				if got := m.Waiting(); len(got) > 0 != (tt.want == nil) {
+					t.Errorf("the waiting clients are %+v", got)
+				}
+			})
+		})
+	}
+}
+
 func TestVerificationEndsTheWait(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		f.set(true, false)

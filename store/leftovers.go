@@ -68,6 +68,16 @@ func (c *Change) recordAway(p registry.ProducerID, peer uint32) {
 	}
 }
 
+// BareSince returns the log index since which an nsqd is known to have had a topic without a durable channel, or 0.
+// That lasts while the nsqd is away.
+func (v *View) BareSince(topic string, p registry.ProducerID) uint64 {
+	at := placement{topic, p}
+	if away, _ := v.away(at); away.resumable {
+		return cmp.Or(away.bareSince, away.index)
+	}
+	return v.bareSince(at)
+}
+
 // resumeBare is called when the leader has found that the process which had a topic without a durable channel has
 // only reconnected. The topic wants what it wanted before, and not the channels that consumers have created since.
 func (c *Change) resumeBare(at placement, stepIndex uint64) registry.Result {

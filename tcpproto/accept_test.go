@@ -85,10 +85,10 @@ func TestManyConnectAtOnce(t *testing.T) {
 // TestSessionsOpenInTurn: who gives up before its turn gets no session.
 func TestSessionsOpenInTurn(t *testing.T) {
 	opened, letGo := make(chan string, 10), make(chan struct{})
-	server := open(t, tcpproto.Config{Open: func(p registry.ProducerInfo) (tcpproto.Session, error) {
+	server := open(t, tcpproto.Config{Open: func(p registry.ProducerInfo, isNSQD bool) (tcpproto.Session, error) {
 		opened <- p.RemoteAddress
 		<-letGo
-		return (&sessions{}).Open(p)
+		return (&sessions{}).Open(p, isNSQD)
 	}}, tcpproto.Limits{Opening: 1})
 	start := func() *client {
 		c := dial(t, server)

@@ -135,13 +135,13 @@ func allocated() uint64 {
 // deaf is a Session that forgets what it is told.
 type deaf struct{ closed chan struct{} }
 
-func (d deaf) Open(registry.ProducerInfo) (tcpproto.Session, error) { return d, nil }
-func (deaf) Register(string, string) error                          { return nil }
-func (deaf) Unregister(string, string) error                        { return nil }
-func (deaf) Ping()                                                  {}
-func (deaf) Evict() bool                                            { return false }
-func (deaf) WatchSocket(func() tcp.State)                           {}
-func (d deaf) Close()                                               { close(d.closed) }
+func (d deaf) Open(registry.ProducerInfo, bool) (tcpproto.Session, error) { return d, nil }
+func (deaf) Register(string, string) error                                { return nil }
+func (deaf) Unregister(string, string) error                              { return nil }
+func (deaf) Ping()                                                        {}
+func (deaf) Evict() bool                                                  { return false }
+func (deaf) WatchSocket(func() tcp.State)                                 {}
+func (d deaf) Close()                                                     { close(d.closed) }
 
 // unreadAnswers sends up to 10 M commands, 50 MB, and reads nothing.
 func unreadAnswers(t *testing.T) {

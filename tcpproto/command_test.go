@@ -15,7 +15,9 @@ func (evictingSession) Evict() bool { return true }
 
 func TestEvictionClosesTheConnectionAtAPing(t *testing.T) {
 	s := &sessions{}
-	evicting := func(registry.ProducerInfo) (tcpproto.Session, error) { return evictingSession{fakeSession{s}}, nil }
+	evicting := func(registry.ProducerInfo, bool) (tcpproto.Session, error) {
+		return evictingSession{fakeSession{s}}, nil
+	}
 	c := identified(t, open(t, tcpproto.Config{Open: evicting}, tcpproto.Limits{}))
 	c.send("REGISTER t\nPING\n")
 	c.want("OK")

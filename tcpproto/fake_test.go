@@ -67,7 +67,7 @@ func (s *sessions) last(t testing.TB) registry.ProducerInfo {
 	return s.infos[len(s.infos)-1]
 }
 
-func (s *sessions) Open(info registry.ProducerInfo) (tcpproto.Session, error) {
+func (s *sessions) Open(info registry.ProducerInfo, _ bool) (tcpproto.Session, error) {
 	if s.refuse != nil {
 		if err := s.refuse(); err != nil {
 			return nil, err

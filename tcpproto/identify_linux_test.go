@@ -19,7 +19,7 @@ func TestSessionSeesItsClientLeaveDuringACommand(t *testing.T) {
 	t.Parallel()
 	blocking := &sessions{change: func(...string) error { <-t.Context().Done(); return nil }}
 	s := watchingSession{fakeSession{blocking}, make(chan func() tcp.State, 1)}
-	cfg := tcpproto.Config{Open: func(registry.ProducerInfo) (tcpproto.Session, error) { return s, nil }}
+	cfg := tcpproto.Config{Open: func(registry.ProducerInfo, bool) (tcpproto.Session, error) { return s, nil }}
 	c := identified(t, open(t, cfg, tcpproto.Limits{}))
 	if len(s.sockets) == 0 {
 		t.Fatal("the session was not given its socket")

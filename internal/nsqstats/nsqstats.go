@@ -32,6 +32,7 @@ type (
 		Name     string    `json:"topic_name"`
 		Paused   bool      `json:"paused"`
 		Depth    int64     `json:"depth"`         // messages not yet copied to the channels
+		OnDisk   int64     `json:"backend_depth"` // the part of Depth that is not in memory
 		Messages uint64    `json:"message_count"` // messages published since nsqd started
 		Channels []Channel `json:"channels"`
 

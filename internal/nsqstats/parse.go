@@ -48,18 +48,14 @@ func Decode(body []byte, into any, required ...string) error {
 // UnmarshalJSON rejects a topic without a name, counts or a list of channels, and corrects a negative depth.
 func (t *Topic) UnmarshalJSON(body []byte) error {
 	type plain Topic
-	decoded := struct {
-		plain
-		OnDisk int64 `json:"backend_depth"`
-	}{plain: plain{Depth: missing}}
-	if err := Decode(body, &decoded, "message_count", "channels"); err != nil {
+	*t = Topic{Depth: missing}
+	if err := Decode(body, (*plain)(t), "message_count", "channels"); err != nil {
 		return err
 	}
-	*t = Topic(decoded.plain)
-	if !registry.ValidName(t.Name) || !areDepths(t.Depth, decoded.OnDisk) {
+	if !registry.ValidName(t.Name) || !areDepths(t.Depth, t.OnDisk) {
 		return fmt.Errorf("topic %.80q has no valid name and message counts", t.Name)
 	}
-	t.Depth, _, t.Miscounted = correctDepth(t.Depth, decoded.OnDisk)
+	t.Depth, t.OnDisk, t.Miscounted = correctDepth(t.Depth, t.OnDisk)
 	return nil
 }
 

@@ -57,12 +57,13 @@ func record(t *testing.T, test func(*testing.T, *recorder)) {
 		r := &recorder{State: state}
 		r.c = &controller{
 			Duty: Duty{
-				Term: 1, Cluster: r, NSQDs: r, Log: slog.New(slog.NewTextHandler(r, nil)),
+				Term: 1, Enabled: true, Cluster: r, NSQDs: r, Log: slog.New(slog.NewTextHandler(r, nil)),
 				Query:    func(registry.ProducerInfo) nsqapi.Query { return nsqapi.Query{} },
 				OnFinish: func(registry.RepairStep) { r.trace = append(r.trace, "finish") },
 			},
 			locating: make(semaphore, 1), relocating: make(semaphore, 1),
-			preparing: make(semaphore, 1), pausing: make(semaphore, 1), completing: make(semaphore, 1),
+			endpoints: map[registry.ProducerID]*endpoint{},
+			preparing: make(semaphore, 1), completing: make(semaphore, 1),
 		}
 		r.apply(t, func(c *store.Change) {
 			c.RaiseFormat(store.IdentityFormat, "test")
@@ -199,17 +200,17 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		progress                           progress
 		want                               string
 	}{
-		"new topic":          {want: "read intent pause read +a +b unpause" + done},
+		"new topic":          {want: "read intent pause read +a +b unpause unpause" + done},
 		"beside a channel":   {topic: "a", want: "read barrier +b" + done},
 		"nothing is missing": {topic: "a b", want: "read unneeded finish"},
 		"operator's pause":   {topic: "paused", want: "read fill read +a +b" + done},
 		"after a failure":    {topic: "a", failure: "timeout", want: "read barrier +b" + done},
 
-		"resumed before the pause": {pausing: true, want: "read intent pause read +a +b unpause" + done},
+		"resumed before the pause": {pausing: true, want: "read intent pause read +a +b unpause unpause" + done},
 		"resumed after the pause": {
-			topic: "paused", pausing: true, want: "read barrier read +a +b unpause" + done,
+			topic: "paused", pausing: true, want: "read barrier read +a +b unpause unpause" + done,
 		},
-		"resumed after the channels": {topic: "paused a b", pausing: true, want: "read barrier read unpause" + done},
+		"resumed after the channels": {topic: "paused a b", pausing: true, want: "read barrier read unpause unpause" + done},
 		"resumed after the unpause":  {topic: "a b", pausing: true, want: "read done finish INFO"},
 		"resumed after the fill":     {topic: "paused", filling: true, want: "read barrier read +a +b" + done},
 
@@ -233,7 +234,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		"result fails":  {topic: "a", refused: "done", want: "read barrier +b read done"},
 		"unpause fails": {refused: "unpause", want: "read intent pause read +a +b unpause WARN"},
 
-		"unpause reaches another nsqd": {misrouted: "unpause", want: "read intent pause read +a +b unpause read WARN"},
+		"unpause reaches another nsqd": {misrouted: "unpause", want: "read intent pause read +a +b unpause unpause read WARN"},
 		"create reaches another nsqd":  {topic: "a", misrouted: "+b", want: "read barrier +b read WARN"},
 
 		"third pause request": {refused: "pause", progress: progress{pauseErrors: 2}, want: "read intent pause WARN"},
@@ -248,7 +249,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		},
 		"fourth create fails": {
 			refused: "+a", progress: progress{createErrors: 3},
-			want: "read intent pause read +a read unpause read WARN",
+			want: "read intent pause read +a read unpause unpause read WARN",
 		},
 		"fourth create fails without a pause": {
 			topic: "a", refused: "+b", progress: progress{createErrors: 3}, want: "read barrier +b WARN",
@@ -266,7 +267,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 				r.topic, r.refused, r.misrouted = strings.Fields(tt.topic), tt.refused, tt.misrouted
 				repair := registry.Repair{Topic: "t", NSQD: theNSQD, Pausing: tt.pausing, Filling: tt.filling}
 				j := job{task: store.RepairTask{Repair: repair, Failure: tt.failure}, progress: tt.progress}
-				r.c.runBatch(t.Context(), theNSQD, []*attempt{j.start(r.c.Duty, tt.readOnly)})
+				r.c.runBatch(t.Context(), theNSQD, newEndpoint(), []*attempt{j.start(r.c.Duty, tt.readOnly)})
 				r.want(t, "locate "+tt.want)
 			})
 		})

@@ -18,7 +18,7 @@ func TestNSQDsThatKeepFailingAreLocatedApart(t *testing.T) {
 		r.refused = "read"
 		for failures, want := range map[int]string{2: "locate read", 3: "relocate read"} {
 			a := &attempt{Duty: r.c.Duty, progress: progress{failures: failures}, readOnly: true}
-			r.c.runBatch(t.Context(), theNSQD, []*attempt{a})
+			r.c.runBatch(t.Context(), theNSQD, newEndpoint(), []*attempt{a})
 			r.want(t, want)
 		}
 	})
@@ -58,7 +58,7 @@ func TestWhichPausesFollowAnNSQD(t *testing.T) {
 			record(t, func(t *testing.T, r *recorder) {
 				former := theNSQD
 				former.BroadcastAddress, r.topic, r.refused = "n.0", strings.Fields(tt.topic), tt.refused
-				r.c.followPauses(t.Context(), former, []*attempt{{task: store.RepairTask{Repair: tt.repair}}})
+				r.c.followPauses(t.Context(), former, newEndpoint(), []*attempt{{task: store.RepairTask{Repair: tt.repair}}})
 				r.want(t, tt.want)
 			})
 		})
@@ -130,7 +130,7 @@ func TestPauseMayFollowOnlyAUniqueHostname(t *testing.T) {
 	for nsqd, want := range map[registry.ProducerInfo]bool{theNSQD: true, namesake: false, nameless: false} {
 		record(t, func(t *testing.T, r *recorder) {
 			j := job{task: store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: nsqd}}}
-			r.c.runBatch(t.Context(), nsqd, []*attempt{j.start(r.c.Duty, false)})
+			r.c.runBatch(t.Context(), nsqd, newEndpoint(), []*attempt{j.start(r.c.Duty, false)})
 			if intent := r.steps[0]; intent.Step != registry.RepairPause || intent.Movable != want {
 				t.Errorf("the first step for %+v is %+v, want an intent with Movable %v", nsqd, intent, want)
 			}

@@ -50,7 +50,7 @@ func mayMove(t store.RepairTask) bool { return t.Movable && !t.Connected }
 
 // followPauses moves the pauses of an nsqd that has left, if it has certainly returned under a new address. After an
 // error, the next batch retries.
-func (c *controller) followPauses(ctx context.Context, nsqd registry.ProducerInfo, batch []*attempt) {
+func (c *controller) followPauses(ctx context.Context, nsqd registry.ProducerInfo, e *endpoint, batch []*attempt) {
 	batch = slices.DeleteFunc(slices.Clone(batch), func(a *attempt) bool { return !mayMove(a.task) })
 	if len(batch) == 0 {
 		return
@@ -63,7 +63,7 @@ func (c *controller) followPauses(ctx context.Context, nsqd registry.ProducerInf
 	if err != nil {
 		return
 	}
-	forEach(batch, maxCompletingPerBatch, c.completing, func(a *attempt) {
+	forEach(batch, e.completing, c.completing, func(a *attempt) {
 		topic, _, err := c.NSQDs.Topic(ctx, target, a.task.Topic)
 		if err != nil {
 			return

@@ -15,7 +15,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 	const (
 		intent   = "read intent"
 		paused   = intent + " pause"
-		unpaused = paused + " read +a +b unpause"
+		unpaused = paused + " read +a +b unpause unpause"
 		done     = "read done finish INFO"
 	)
 	type change func(t *testing.T, r *recorder, endTerm func())
@@ -46,7 +46,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 			after: intent, changes: []change{takes(3*time.Second + 1)}, want: "WARN",
 		},
 		"a slow intent needs another read": {
-			after: intent, changes: []change{takes(time.Second)}, want: "read pause read +a +b unpause " + done,
+			after: intent, changes: []change{takes(time.Second)}, want: "read pause read +a +b unpause unpause " + done,
 		},
 		"no pause if that read fails": {
 			after: intent, changes: []change{takes(time.Second), readsFail}, want: "read WARN",
@@ -66,13 +66,13 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 		"no channel after the term without a pause": {topic: "a", after: "read barrier", changes: []change{termEnds}},
 
 		"a pause is undone after the term": {
-			after: paused, changes: []change{termEnds}, want: "read +a +b unpause read",
+			after: paused, changes: []change{termEnds}, want: "read +a +b unpause unpause read",
 		},
 		"a pause is left to the next leader a second after the term": {
 			after: paused + " read +a", changes: []change{termEnds, takes(time.Second + 1)},
 		},
 		"a channel that is added meanwhile shares the pause": {
-			after: paused + " read +a", changes: []change{cIsAdded}, want: "+b +c unpause " + done,
+			after: paused + " read +a", changes: []change{cIsAdded}, want: "+b +c unpause unpause " + done,
 		},
 		"a channel that is added later is no failure": {after: unpaused, changes: []change{cIsAdded}, want: done},
 		"no unpause if a channel fails and the others are unknown": {
@@ -96,7 +96,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 				}
 				repair := registry.Repair{Topic: "t", NSQD: theNSQD, Pausing: tt.pausing}
 				j := job{task: store.RepairTask{Repair: repair}, progress: tt.progress}
-				r.c.runBatch(ctx, theNSQD, []*attempt{j.start(r.c.Duty, false)})
+				r.c.runBatch(ctx, theNSQD, newEndpoint(), []*attempt{j.start(r.c.Duty, false)})
 				r.want(t, strings.TrimSpace(r.after+" "+tt.want))
 			})
 		})
@@ -106,7 +106,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 // A repair that ended sooner would leave the topic paused if a delayed pause request arrived after all.
 func TestSettleTimeStartsAgainWithEachPause(t *testing.T) {
 	for name, tt := range map[string]struct{ topic, refused, want string }{
-		"the topic is found paused": {topic: "paused a b", want: "locate read barrier read unpause read"},
+		"the topic is found paused": {topic: "paused a b", want: "locate read barrier read unpause unpause read"},
 		"another request fails":     {refused: "pause", want: "locate read intent pause WARN"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestSettleTimeStartsAgainWithEachPause(t *testing.T) {
 				attemptAfter := func(d time.Duration, want string) {
 					t.Helper()
 					time.Sleep(d)
-					r.c.runBatch(t.Context(), theNSQD, []*attempt{j.start(r.c.Duty, false)})
+					r.c.runBatch(t.Context(), theNSQD, newEndpoint(), []*attempt{j.start(r.c.Duty, false)})
 					j.collect()
 					r.want(t, want)
 				}
@@ -165,7 +165,7 @@ func TestReconnectIsCommittedBeforeTheTopicIsRead(t *testing.T) {
 			r.topic, r.refused = []string{"a"}, refused
 			j := job{task: store.RepairTask{Repair: registry.Repair{Topic: "t", NSQD: theNSQD}}}
 			j.task.MayResume, j.task.Earlier.Hostname = true, theNSQD.Hostname
-			r.c.runBatch(t.Context(), theNSQD, []*attempt{j.start(r.c.Duty, false)})
+			r.c.runBatch(t.Context(), theNSQD, newEndpoint(), []*attempt{j.start(r.c.Duty, false)})
 			r.want(t, want)
 		})
 	}

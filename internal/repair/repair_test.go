@@ -15,7 +15,7 @@ import (
 )
 
 // steps is the number of requests in a repair of three channels in which nothing fails.
-const steps = 11
+const steps = 12
 
 func (w *world) setFaults(inject func(request) fault) { w.do(func() { w.inject = inject }) }
 

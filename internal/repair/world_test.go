@@ -28,6 +28,8 @@ const (
 	requestTimeout = 5 * time.Second
 	deletionDelay  = 10 * time.Second
 	maxHidden      = 2 * time.Second
+	// An nsqd with more than maxConnections topics can be hidden for maxHiddenInQueue.
+	maxConnections, maxHiddenInQueue = 40, 31 * time.Second
 )
 
 var (
@@ -37,18 +39,21 @@ var (
 
 // world is a real registry with fake nsqds and a succession of leaders, in virtual time.
 type world struct {
-	t     *testing.T
-	state *store.State
-	tasks sync.WaitGroup
-	views atomic.Int64 // views counts how often a leader has read the registry.
+	t        *testing.T
+	state    *store.State
+	tasks    sync.WaitGroup
+	views    atomic.Int64 // views counts how often a leader has read the registry.
+	warnings atomic.Int64
 
 	mu          sync.Mutex
 	index, term uint64
 	applied     chan struct{} // applied is closed by the next log entry.
 	leader      *leader       // leader is nil while there is none.
 	disabled    bool          // disabled is set if the next leader and the peers lack -repair-channels.
+	byDefault   bool          // byDefault is set if the peers request repairs nevertheless.
 	nsqds       map[string]*nsqd
 	hiddenSince map[[2]string]time.Time // The key is the host and the topic.
+	connections map[string]int          // connections counts the requests in flight to each host.
 	inject      func(request) fault
 	requests    []request
 	results     []registry.RepairStep
@@ -70,6 +75,7 @@ func run(t *testing.T, test func(w *world)) {
 		}
 		w := &world{
 			t: t, state: state, applied: make(chan struct{}), nsqds: map[string]*nsqd{},
+			connections: map[string]int{},
 			hiddenSince: map[[2]string]time.Time{}, inject: func(request) fault { return fault{} },
 		}
 		defer func() {
@@ -104,6 +110,12 @@ func (w *world) checkCleanLocked() {
 	if w.t.Failed() {
 		w.t.Logf("first requests: %v", w.requests[:min(len(w.requests), 40)])
 	}
+}
+
+// Write counts a line of the leader's log.
+func (w *world) Write(line []byte) (int, error) {
+	w.warnings.Add(1)
+	return len(line), nil
 }
 
 func (w *world) do(fn func()) {
@@ -160,7 +172,7 @@ func (w *world) electLocked() {
 	}
 	duty := repair.Duty{
 		Enabled: !w.disabled,
-		Term:    w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.DiscardHandler),
+		Term:    w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Query:    func(p registry.ProducerInfo) nsqapi.Query { return nsqapi.Query{NSQD: p} },
 		OnFinish: func(step registry.RepairStep) { w.do(func() { w.results = append(w.results, step) }) },
 	}
@@ -302,6 +314,12 @@ func (l *leader) Propose(ctx context.Context, commands ...registry.Command) ([]r
 func (l *leader) callNSQD(ctx context.Context, kind, host, name string, effect func(*nsqd, *topic) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	l.w.do(func() {
+		if l.w.connections[host]++; kind != "locate" && l.w.connections[host] > maxConnections {
+			l.w.t.Errorf("%s has %d connections", host, l.w.connections[host])
+		}
+	})
+	defer l.w.do(func() { l.w.connections[host]-- })
 	return l.call(ctx, kind, host, func() error {
 		n := l.w.nsqds[host]
 		if n.stopped {
@@ -319,6 +337,7 @@ func (l *leader) Locate(ctx context.Context, q nsqapi.Query) (nsqapi.Target, err
 			return errors.New("another host responds")
 		}
 		target.Identity = nsqapi.Identity{ID: p.ID(), Hostname: n.hostname, StartTime: n.startTime}
+		target.Started = n.started
 		return nil
 	})
 	if err != nil { // A late request may still set target.
@@ -335,6 +354,7 @@ func (l *leader) Topic(ctx context.Context, target nsqapi.Target, name string) (
 		}
 		if t != nil {
 			stats.Name, stats.Paused = name, t.paused
+			stats.Depth, stats.OnDisk, stats.Messages = int64(t.depth), int64(t.earlier), uint64(max(0, t.depth-t.earlier))
 			for channel := range t.channels {
 				stats.Channels = append(stats.Channels, nsqstats.Channel{Name: channel})
 			}
@@ -382,6 +402,7 @@ type nsqd struct {
 	host      string // host is the address.
 	hostname  string // hostname is the part of the address before the first dot, unless a test changes it.
 	startTime int64
+	started   time.Time
 	topics    map[string]*topic
 	session   registry.SessionID
 	stopped   bool
@@ -390,7 +411,7 @@ type nsqd struct {
 
 type topic struct {
 	paused, pausedByOperator bool
-	depth                    int
+	depth, earlier           int            // earlier is the part of depth that an earlier process has left.
 	channels                 map[string]int // The values are numbers of messages.
 }
 
@@ -432,7 +453,7 @@ func (n *nsqd) startLocked() {
 		n.w.after(time.Second, n.startLocked)
 		return
 	}
-	n.startTime++
+	n.startTime, n.started = n.startTime+1, time.Now()
 	n.connectLocked()
 }
 
@@ -441,7 +462,7 @@ func (n *nsqd) connectLocked() {
 	n.w.applyLocked(func(c *store.Change) {
 		c.OpenProcessSession(n.session, n.info(), n.startTime)
 		for name, t := range n.topics {
-			if n.w.disabled {
+			if n.w.disabled && !n.w.byDefault {
 				c.Register(n.session, n.info().ID(), name, "")
 			} else if len(t.channels) == 0 {
 				c.RegisterAndRepair(n.session, n.info().ID(), name)
@@ -482,8 +503,11 @@ func (n *nsqd) createChannelLocked(name registry.Name) {
 
 // listedLocked is called when lookups of a topic begin to return the nsqd.
 func (n *nsqd) listedLocked(name string) {
-	key := [2]string{n.host, name}
-	if since, hidden := n.w.hiddenSince[key]; hidden && n.w.leader != nil && time.Since(since) > maxHidden {
+	key, limit := [2]string{n.host, name}, maxHidden
+	if len(n.topics) > maxConnections {
+		limit = maxHiddenInQueue
+	}
+	if since, hidden := n.w.hiddenSince[key]; hidden && n.w.leader != nil && time.Since(since) > limit {
 		n.w.t.Errorf("lookups of %s omitted %s for %v", name, n.host, time.Since(since))
 	}
 	delete(n.w.hiddenSince, key)

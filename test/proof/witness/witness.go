@@ -37,5 +37,5 @@ var Edits = []overlay.Edit{
 	{File: "cmd/lookupd/witness.go", New: inLookupd},
 	{File: "cmd/lookupd/daemon.go", Old: "d.node = cluster.New(node)", New: "node.Snapshots = snapshots()\n$0"},
 	{File: "cmd/lookupd/daemon.go", Old: "Cluster: d.node,", New: "Cluster: noting.of(d.node),"},
-	{File: "cmd/lookupd/daemon.go", Old: "sessions.Open(p)", New: "openNoting(sessions, p)"},
+	{File: "cmd/lookupd/daemon.go", Old: "sessions.Open(p, isNSQD)", New: "openNoting(sessions, p, isNSQD)"},
 }

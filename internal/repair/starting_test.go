@@ -1,0 +1,153 @@
+package repair_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lookupd/lookupd/store"
+)
+
+func (w *world) useDefaults() {
+	w.do(func() { w.byDefault = true })
+	w.setFlag(false)
+}
+
+func (w *world) countListed(n *nsqd, topics []string) (listed int) {
+	w.do(func() {
+		for _, topic := range topics {
+			if _, hidden := w.hiddenSince[[2]string{n.host, topic}]; !hidden {
+				listed++
+			}
+		}
+	})
+	return listed
+}
+
+func numberedTopics(n int) (topics []string) {
+	for i := range n {
+		topics = append(topics, fmt.Sprint("t", i))
+	}
+	return topics
+}
+
+func TestStartingNSQDGetsItsChannelsByDefault(t *testing.T) {
+	for name, tt := range map[string]struct {
+		depth  int
+		uptime time.Duration
+	}{
+		"at once":             {depth: backlog},
+		"after a failed dial": {depth: backlog, uptime: 59 * time.Second},
+		"a fast publisher":    {depth: 1 << 40},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				w.useDefaults()
+				n := w.startNSQD("n", "t")
+				w.do(func() { n.consumers, n.topics["t"].depth, n.started = true, tt.depth, n.started.Add(-tt.uptime) })
+				time.Sleep(time.Minute)
+				n.wantMessages("t", map[string]int{"a": tt.depth, "b": tt.depth, "c": tt.depth})
+			})
+		})
+	}
+}
+
+func TestNothingElseIsRepairedByDefault(t *testing.T) {
+	for name, change := range map[string]func(*nsqd){
+		"running for a minute": func(n *nsqd) { n.started = n.started.Add(-time.Minute) },
+		"unknown start":        func(n *nsqd) { n.started = time.Time{} },
+		"no message waits":     func(n *nsqd) { n.topics["t"].depth = 0 },
+		"one earlier message":  func(n *nsqd) { n.topics["t"].earlier = 1 },
+		"it has a channel": func(n *nsqd) {
+			n.topics["t"].channels["own"] = 0
+			n.w.applyLocked(func(c *store.Change) { c.RequireChannel("t", "d") })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				w.useDefaults()
+				n := w.startNSQD("n", "t")
+				w.do(func() { change(n) })
+				time.Sleep(400 * time.Millisecond)
+				if w.countListed(n, []string{"t"}) != 1 {
+					t.Error("lookups still omit the nsqd")
+				}
+				time.Sleep(time.Hour)
+				w.wantRequests(1, "read")
+				w.wantRequests(0, "pause", "create", "unpause")
+				w.view(func(v *store.View) {
+					if tasks := v.RepairTasks(); len(tasks) != 1 || tasks[0].Failure != "" {
+						t.Errorf("the tasks are %+v, want a gap without a failure", tasks)
+					}
+				})
+				w.do(func() {
+					if w.warnings.Load() > 0 || len(w.results) > 0 {
+						t.Errorf("%d warnings and the results %v, want none", w.warnings.Load(), w.results)
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestNextLeaderFinishesADefaultRepairHoweverLate(t *testing.T) {
+	run(t, func(w *world) {
+		w.useDefaults()
+		w.failAt("create", fault{after: replaceLeader(true, time.Hour)})
+		n := w.startNSQD("n", "t")
+		time.Sleep(2 * time.Hour)
+		n.wantBacklog("t", allChannels...)
+	})
+}
+
+// The world checks the number of connections.
+func TestBatchesOfAnNSQDShareItsConnections(t *testing.T) {
+	run(t, func(w *world) {
+		topics := numberedTopics(200)
+		w.setFaults(func(r request) fault {
+			return fault{responseDelay: map[string]time.Duration{"pause": time.Second}[r.kind]}
+		})
+		w.startNSQD("other", topics...)
+		n := w.startNSQD("n")
+		w.do(func() { n.consumers = true })
+		for _, name := range topics {
+			time.Sleep(5 * time.Millisecond)
+			w.do(func() {
+				n.topics[name] = &topic{depth: backlog, channels: map[string]int{}}
+				w.applyLocked(func(c *store.Change) { c.RegisterAndRepair(n.session, n.info().ID(), name) })
+			})
+		}
+		time.Sleep(time.Minute)
+		for _, name := range topics {
+			n.wantBacklog(name, allChannels...)
+		}
+	})
+}
+
+func TestHowLongAnNSQDWithManyTopicsIsHidden(t *testing.T) {
+	hangs := fault{delay: time.Hour}
+	for name, tt := range map[string]struct {
+		faults         map[string]fault
+		atLeast, below time.Duration
+	}{
+		"port is silent": {map[string]fault{"locate": hangs}, time.Second, maxHidden},
+		"reads hang":     {map[string]fault{"read": hangs}, time.Second, maxHidden},
+		"disk is slow":   {map[string]fault{"pause": {delay: 2 * time.Second}}, 29 * time.Second, maxHiddenInQueue},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				topics := numberedTopics(600)
+				w.setFaults(func(r request) fault { return tt.faults[r.kind] })
+				n := w.startNSQD("n", topics...)
+				if time.Sleep(tt.atLeast); w.countListed(n, topics) == len(topics) {
+					t.Errorf("all topics are listed after %v", tt.atLeast)
+				}
+				if time.Sleep(tt.below - tt.atLeast); w.countListed(n, topics) < len(topics) {
+					t.Errorf("only %d topics are listed after %v", w.countListed(n, topics), tt.below)
+				}
+				w.setFaults(func(request) fault { return fault{} })
+				time.Sleep(time.Minute)
+			})
+		})
+	}
+}
