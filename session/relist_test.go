@@ -2,7 +2,6 @@ package session_test
 
 import (
 	"fmt"
-	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -266,7 +265,7 @@ func TestRelistedChannelsAreWantedOnAnNSQDThatMissedThem(t *testing.T) {
 		s.ping()
 		s.wantAllHeld()
 		s.f.look(func(v *store.View) {
-			if gaps := v.ChannelGaps(math.MaxInt64, 10); len(gaps) != 1 {
+			if gaps := v.ChannelGaps(nil, 10); len(gaps) != 1 {
 				t.Errorf("the gaps are %+v, want one", gaps)
 			}
 		})

@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -211,7 +210,7 @@ func TestGapOutlastsARepairThatBeganBeforeItsChannel(t *testing.T) {
 		func(c *store.Change) registry.Result { return c.AdvanceRepair(done) })
 	w.view(func(v *store.View) error {
 		want := []registry.ChannelGap{{Topic: "t", NSQD: id("p1"), Channel: "d"}}
-		if got := v.ChannelGaps(math.MaxInt64, 10); !slices.Equal(got, want) {
+		if got := v.ChannelGaps(nil, 10); !slices.Equal(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 		return nil

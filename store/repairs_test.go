@@ -3,7 +3,6 @@ package store_test
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -40,7 +39,7 @@ func (w *world) repairState() string {
 	w.view(func(v *store.View) error {
 		topic, _ := v.Topic("t")
 		add(len(topic.Producers) > 0, "listed")
-		for _, g := range slices.Concat(v.ChannelGaps(math.MaxInt64, 10), v.LegacyGaps()) {
+		for _, g := range slices.Concat(v.ChannelGaps(nil, 10), v.LegacyGaps()) {
 			add(!g.Repairing, "gap")
 			add(g.Repairing, "exposed")
 			add(g.Failure != "", g.Failure)
@@ -159,8 +158,9 @@ func TestChannelGapsAreLimitedByAgeAndNumber(t *testing.T) {
 		w.must(open(nodeA, 1, host), register(nodeA, 1, host, "t", ""))
 		all = append(all, registry.ChannelGap{Topic: "t", NSQD: id(host), At: w.at})
 	}
+	isLatest := func(at int64) bool { return at == w.at }
 	for limit := 1; limit <= 4; limit++ {
-		got := query(w, func(v *store.View) []registry.ChannelGap { return v.ChannelGaps(w.at, limit) })
+		got := query(w, func(v *store.View) []registry.ChannelGap { return v.ChannelGaps(isLatest, limit) })
 		expect(t, fmt.Sprint("limit ", limit), got, all[:min(limit, 3)])
 	}
 }

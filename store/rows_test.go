@@ -69,7 +69,7 @@ func TestDamagedRowFailsTheView(t *testing.T) {
 		},
 		{"peers", "c", "\x01x\x01a\x01a", values{"\x01x", "\x01x\x01a\x02a"}, func(v *store.View) { v.Members() }},
 		{"peers", "T", "\x01", values{cut}, func(v *store.View) { v.LastListingChange() }},
-		{"peers", "Gt\x00p", "\x01\x01\x00", values{"\x01\x01"}, func(v *store.View) { v.ChannelGaps(0, 1) }},
+		{"peers", "Gt\x00p", "\x01\x01\x00", values{"\x01\x01"}, func(v *store.View) { v.ChannelGaps(nil, 1) }},
 		{"peers", "Ct\x00c", "\x01\x00\x00", values{"\x01\x00"}, func(v *store.View) {
 			v.ShouldCreate("p", store.Name{Topic: "t", Channel: "c"}, false)
 		}},

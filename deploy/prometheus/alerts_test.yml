@@ -265,3 +265,13 @@ tests:
             exp_annotations:
               summary: The disk of a takes 300ms for a write to the log. Registrations are slow, and the leader may change.
               runbook_url: https://github.com/lookupd/lookupd/blob/main/docs/runbooks/LogSyncSlow.md
+  - name: a backup time in the future hides no old backup, and no recent one
+    interval: 5m
+    input_series:
+      - {series: 'lookupd_backup_timestamp_seconds{job="old", instance="a"}', values: 31536000x24}
+      - {series: 'lookupd_backup_timestamp_seconds{job="recent", instance="a"}', values: 31536000x24}
+      - {series: 'lookupd_backup_timestamp_seconds{job="recent", instance="b"}', values: 1x24}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="BackupOld", alertstate="firing"})
+        eval_time: 2h
+        exp_samples: [{labels: '{job="old"}', value: 1}]

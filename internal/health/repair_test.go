@@ -20,8 +20,8 @@ type repairSource struct {
 	leftovers []registry.Leftover
 }
 
-func (s repairSource) ChannelGaps(before int64, limit int) []registry.ChannelGap {
-	gaps := slices.DeleteFunc(slices.Clone(s.gaps), func(g registry.ChannelGap) bool { return g.At >= before })
+func (s repairSource) ChannelGaps(skip func(at int64) bool, limit int) []registry.ChannelGap {
+	gaps := slices.DeleteFunc(slices.Clone(s.gaps), func(g registry.ChannelGap) bool { return skip(g.At) })
 	return gaps[:min(limit, len(gaps))]
 }
 
@@ -32,7 +32,7 @@ func (s repairSource) Leftovers() []registry.Leftover { return s.leftovers }
 // status returns the status of a healthy cluster with this registry. The flags are those of the peers a, b and c.
 func (s repairSource) status(flags ...bool) *api.Status {
 	status := testutil.HealthyStatus()
-	status.ChannelRepair = health.SummarizeRepairs(s, time.Now())
+	status.ChannelRepair = health.SummarizeRepairs(s, health.Clock{Now: time.Now()})
 	for i, flag := range flags {
 		status.Peers[i].RepairChannels = &flag
 	}

@@ -18,9 +18,7 @@ func checkLostTopics(f Facts, report reportFunc) {
 		if lost.Topics > 1 {
 			which = fmt.Sprintf("%d topics, such as %s,", lost.Topics, lost.First[0])
 		}
-		if lost.At != 0 {
-			finding.SinceMS = new(f.Now.UnixMilli() - lost.At)
-		}
+		finding.SinceMS = sinceMS(lost.At, f.Now)
 		acknowledge := "acknowledge the loss (lookupctl topic ack --nsqd=" + text.Quote(string(lost.NSQD)) +
 			"). For one topic, see"
 		switch gone := lost.State == registry.IsGone; {

@@ -3,7 +3,6 @@ package repair_test
 import (
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -243,7 +242,7 @@ func TestFailedRepairListsTheNSQDAndIsRetried(t *testing.T) {
 					time.Sleep(30 * time.Second)
 					w.wantResult(registry.RepairFailed)
 					w.view(func(v *store.View) {
-						gaps := v.ChannelGaps(math.MaxInt64, 10)
+						gaps := v.ChannelGaps(nil, 10)
 						if len(gaps) != 1 || !strings.Contains(gaps[0].Failure, errInjected.Error()) {
 							t.Errorf("the gaps do not say why: %+v", gaps)
 						}

@@ -2,7 +2,6 @@ package repair_test
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -22,7 +21,7 @@ func (w *world) setFlag(on bool) { w.do(func() { w.disabled = !on; w.electLocked
 func (w *world) wantGaps(want int) {
 	w.t.Helper()
 	w.view(func(v *store.View) {
-		if gaps := v.ChannelGaps(math.MaxInt64, 10); len(gaps) != want {
+		if gaps := v.ChannelGaps(nil, 10); len(gaps) != want {
 			w.t.Errorf("the gaps are %+v, want %d", gaps, want)
 		}
 	})

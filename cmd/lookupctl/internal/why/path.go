@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -221,8 +222,9 @@ func (p *paths) traceChannel(n NSQD, name registry.Name, flow nsqdFlow) {
 	}
 	// nsqd does not report the age of messages. But a backlog that exceeds all that the channel has received since
 	// the start of the process is older than the process.
-	uptime := p.Now.Sub(time.Unix(n.Last.StartTime, 0))
-	f.restarted = f.restarted || uptime < rediscoveryTime
+	started := time.Unix(n.Last.StartTime, 0)
+	uptime := p.Now.Sub(started)
+	f.restarted = f.restarted || health.IsRecent(started, p.Now, rediscoveryTime)
 	f.isStale = f.isStale || uptime > abandonedAge && flow.After.Unread() > flow.After.Messages+noise
 	f.arrived += flow.Arrived
 	f.finished += flow.Finished

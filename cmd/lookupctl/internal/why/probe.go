@@ -201,7 +201,7 @@ func (p Probe) checkSingleSessions() (found []api.Finding) {
 		case open[n.ID] != 1:
 		case len(addresses) == 1:
 			balanced = append(balanced, id)
-		case !peersSettled || p.Now.Sub(time.Unix(n.Last.StartTime, 0)) < connectGrace:
+		case !peersSettled || health.IsRecent(time.Unix(n.Last.StartTime, 0), p.Now, connectGrace):
 			connecting = append(connecting, id)
 		default:
 			blocked = append(blocked, id)

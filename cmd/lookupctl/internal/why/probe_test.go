@@ -42,6 +42,7 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 		"one session":  {1, func(probe) {}, single},
 		"orphan":       {2, func(p probe) { p.Producers[0].Sessions[0].State = api.SessionOrphan }, single},
 		"new nsqd":     {1, func(p probe) { p.NSQDs[0].Last.StartTime = p.Now.Unix() - 30 }, soFar},
+		"wrong clock":  {1, func(p probe) { p.NSQDs[0].Last.StartTime = p.Now.Unix() + 7200 }, single},
 		"peer restart": {1, func(p probe) { p.Status.Peers[1].UptimeMS = 30_000 }, soFar},
 		"single peer":  {1, func(p probe) { p.Status.Peers = p.Status.Peers[:1] }, ""},
 		"stuck peer": {

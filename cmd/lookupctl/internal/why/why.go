@@ -283,6 +283,9 @@ func (e Evidence) ago(unixMilli int64) string {
 		return "an unknown time"
 	}
 	at := time.UnixMilli(unixMilli).In(e.Now.Location())
+	if at.After(e.Now) { // The clocks differ, or one has been set back, so the age is unknown.
+		return at.Format(time.DateTime)
+	}
 	return fmt.Sprintf("%s, %v ago", at.Format(time.DateTime), e.Now.Sub(at).Round(time.Second))
 }
 
