@@ -7,41 +7,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
+
+// maxLookupWait is how long a lookup must have waited before the manual allows it to contradict an nsqd's command.
+const maxLookupWait = 500 * time.Millisecond
 
 // A program creates its topics one after the other, and starts the consumer of each without a pause. A consumer that
 // misses the nsqd in its first lookup does not poll again during the test.
 func TestConsumerFindsTheTopicThatItsProgramHasJustCreated(t *testing.T) {
 	t.Parallel()
-	const (
-		topics  = 24                     // A peer paces the batches of all but the first few.
-		maxWait = 500 * time.Millisecond // The manual allows a lookup that has waited this long to miss the nsqd.
-	)
+	const topics = 24 // A peer paces the batches of all but the first few.
 	for _, peers := range []int{1, 3} {
 		t.Run(fmt.Sprint(peers, " peers"), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			c := w.cluster(peers, stableLeader, "-repair-channels", "-wait-for-commit=never")
-
-			// nsqd responds to the program while its REGISTER is on the way, and even nsqlookupd can lose that race.
-			// The proxies therefore report each REGISTER that has reached a peer.
-			accepted := make(chan struct{}, 2*topics*peers)
-			var proxies []string
-			for _, address := range c.TCPAddresses() {
-				proxies = append(proxies, lab.NewV1Proxy(t, address, func(response string) string {
-					if response == "ACCEPTED" {
-						accepted <- struct{}{}
-					}
-					return response
-				}).Address)
-			}
-			awaitRegister := func() {
-				for range peers {
-					testutil.Receive(t, accepted, "a REGISTER to reach each peer")
-				}
-			}
+			proxies, awaitRegister := reportingProxies(t, c, topics)
 			n := w.nsqd("nsqd", proxies...)
 			eventually(t, func(ctx context.Context) error { return sessionsOnAll(ctx, c.Peers[0], peers) })
 
@@ -58,7 +42,7 @@ func TestConsumerFindsTheTopicThatItsProgramHasJustCreated(t *testing.T) {
 				case consumer.Stats().Connections > 0:
 					consumers = append(consumers, consumer)
 					awaitRegister() // The consumer has created its channel.
-				case took < maxWait:
+				case took < maxLookupWait:
 					t.Fatalf("the consumer of %s has missed the nsqd after %v", topic, took)
 				}
 			}
@@ -69,5 +53,62 @@ func TestConsumerFindsTheTopicThatItsProgramHasJustCreated(t *testing.T) {
 				awaitMessages(t, consumer, "first")
 			}
 		})
+	}
+}
+
+// go-nsq looks a topic up right after its deletion, and creates it again on an nsqd that the response names. The peers
+// pace these UNREGISTERs, and the nsqd is listed until the last of them has committed its own.
+func TestLookupOmitsTheNSQDThatHasJustDeletedTheTopic(t *testing.T) {
+	t.Parallel()
+	const topics = 24
+	w := newWorld(t)
+	c := w.cluster(3, stableLeader)
+	proxies, awaitCommand := reportingProxies(t, c, topics)
+	n := w.nsqd("nsqd", proxies...)
+	eventually(t, func(ctx context.Context) error { return sessionsOnAll(ctx, c.Peers[0], len(c.Peers)) })
+	for i := range topics {
+		mustPost(t, n.url(fmt.Sprint("/topic/create?topic=topic", i)))
+		awaitCommand()
+	}
+	showEverywhere(t, c.Peers, fmt.Sprint("topic", topics-1), n.id())
+
+	omitted := 0
+	for i := range topics {
+		topic := fmt.Sprint("topic", i)
+		mustPost(t, n.url("/topic/delete?topic="+topic))
+		awaitCommand()
+		began := time.Now()
+		var lookup struct{ Producers []any }
+		must(t, getJSON(t.Context(), c.Peers[i%len(c.Peers)], "/lookup?topic="+topic, &lookup))
+		switch took := time.Since(began); {
+		case len(lookup.Producers) == 0:
+			omitted++
+		case took < maxLookupWait:
+			t.Fatalf("the lookup of %s has returned the nsqd after %v", topic, took)
+		}
+	}
+	if omitted < topics/2 {
+		t.Errorf("only %d of %d lookups have omitted the nsqd", omitted, topics)
+	}
+}
+
+// reportingProxies returns an address for each peer, and a function that waits until nsqd's next REGISTER or UNREGISTER
+// has reached them all. nsqd responds to a program while that command is on the way, and even nsqlookupd can lose that
+// race. nsqd may send two commands for each topic without a call of the function.
+func reportingProxies(t *testing.T, c *supervisor.Cluster, topics int) (addresses []string, awaitCommand func()) {
+	t.Helper()
+	accepted := make(chan struct{}, 2*topics*len(c.Peers))
+	for _, address := range c.TCPAddresses() {
+		addresses = append(addresses, lab.NewV1Proxy(t, address, func(response string) string {
+			if response == "ACCEPTED" {
+				accepted <- struct{}{}
+			}
+			return response
+		}).Address)
+	}
+	return addresses, func() {
+		for range c.Peers {
+			testutil.Receive(t, accepted, "a command to reach each peer")
+		}
 	}
 }
