@@ -27,16 +27,15 @@ func TestWaitForCommit(t *testing.T) {
 		mode     string
 		nsqd     nsqdVariant
 		response string
-		reason   string // If this is set, check must name the nsqd with this reason.
 	}{
-		"auto":            {"auto", nsqdVariant{}, "ACCEPTED", ""},
-		"always":          {"always", nsqdVariant{}, "OK", ""},
-		"auto, blocked":   {"auto", nsqdVariant{blocked: true}, "OK", "/info: connection refused"},
-		"never, blocked":  {"never", nsqdVariant{blocked: true}, "ACCEPTED", ""},
-		"TLS required":    {"auto", nsqdVariant{tlsRequired: true}, "ACCEPTED", ""},
-		"mapped TCP port": {"auto", nsqdVariant{mapped: true}, "ACCEPTED", ""},
-		"NSQ 1.2.0":       {"auto", nsqdVariant{version: "1.2.0"}, "ACCEPTED", ""},
-		"NSQ 1.2.1":       {"auto", nsqdVariant{version: "1.2.1", mapped: true}, "ACCEPTED", ""},
+		"auto":            {"auto", nsqdVariant{}, "ACCEPTED"},
+		"always":          {"always", nsqdVariant{}, "OK"},
+		"auto, blocked":   {"auto", nsqdVariant{blocked: true}, "ACCEPTED"},
+		"never, blocked":  {"never", nsqdVariant{blocked: true}, "ACCEPTED"},
+		"TLS required":    {"auto", nsqdVariant{tlsRequired: true}, "ACCEPTED"},
+		"mapped TCP port": {"auto", nsqdVariant{mapped: true}, "ACCEPTED"},
+		"NSQ 1.2.0":       {"auto", nsqdVariant{version: "1.2.0"}, "ACCEPTED"},
+		"NSQ 1.2.1":       {"auto", nsqdVariant{version: "1.2.1", mapped: true}, "ACCEPTED"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -46,7 +45,6 @@ func TestWaitForCommit(t *testing.T) {
 			started := time.Now()
 			id, createTopic := test.nsqd.start(t, w, proxy.Address)
 
-			// A commit can be faster than the verification, so the first responses may be OK in any mode.
 			const wanted = 20
 			var last string
 			created := 0
@@ -77,18 +75,18 @@ func TestWaitForCommit(t *testing.T) {
 				if age := time.Since(started); waited > age {
 					t.Fatalf("status reports a wait of %v for an nsqd that started %v ago", waited, age)
 				}
+				if test.response == "ACCEPTED" && waited > 0 {
+					t.Fatalf("status reports a wait of %v for an nsqd that never waits", waited)
+				}
 				// On a slow disk the commits take over a second, and then check must warn.
 				level, subject := api.LevelOK, ""
-				switch {
-				case waited >= time.Second:
+				if waited >= time.Second {
 					level, subject = api.LevelWarn, id
-				case test.reason != "":
-					subject = id
 				}
 				f, err := checkFinding(ctx, t, peer, "verified")
-				if err == nil && (f.Level != level || f.Subject != subject || !strings.Contains(f.What, test.reason)) {
-					err = fmt.Errorf("check reports %+v after a wait of %v, want level %s, subject %q and reason %q",
-						f, waited, level, subject, test.reason)
+				if err == nil && (f.Level != level || f.Subject != subject) {
+					err = fmt.Errorf("check reports %+v after a wait of %v, want level %s and subject %q",
+						f, waited, level, subject)
 				}
 				return err
 			})
@@ -101,7 +99,7 @@ func TestCheckReportsLimitAfterAccepted(t *testing.T) {
 	t.Parallel()
 	const maxChannels = 5 // This limit for one topic follows from -max-registrations.
 	w := newWorld(t)
-	peer := w.cluster(1, "-max-registrations=1000", "-wait-for-commit=never").Peers[0]
+	peer := w.cluster(1, "-max-registrations=1000").Peers[0]
 	n := w.nsqd("nsqd", peer.TCPAddress())
 	mustPost(t, n.url("/topic/create?topic=orders"))
 	showEverywhere(t, []*supervisor.Peer{peer}, "orders", n.id())

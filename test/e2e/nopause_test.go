@@ -24,7 +24,7 @@ func TestConsumerFindsTheTopicThatItsProgramHasJustCreated(t *testing.T) {
 		t.Run(fmt.Sprint(peers, " peers"), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			c := w.cluster(peers, stableLeader, "-repair-channels", "-wait-for-commit=never")
+			c := w.cluster(peers, stableLeader)
 			proxies, awaitRegister := reportingProxies(t, c, topics)
 			n := w.nsqd("nsqd", proxies...)
 			eventually(t, func(ctx context.Context) error { return sessionsOnAll(ctx, c.Peers[0], peers) })
