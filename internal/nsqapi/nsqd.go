@@ -124,15 +124,36 @@ func (c *Client) Stats(ctx context.Context, n NSQD, topic string) (stats nsqstat
 	return stats, nil
 }
 
-// TopicNames returns the names of an nsqd's topics. It is much cheaper than Stats, and does not check the identity.
-func (c *Client) TopicNames(ctx context.Context, address string) (names []string, _ error) {
+// Names is what an nsqd has, without the details of Stats.
+type Names struct {
+	Topics []string
+	// Unread has the durable channels that have messages and no consumer.
+	Unread []registry.Name
+}
+
+// Names lists an nsqd's topics and unread channels. It is much cheaper than Stats, and does not check the identity.
+func (c *Client) Names(ctx context.Context, address string) (names Names, _ error) {
 	stats, err := get[struct {
 		Topics []struct {
-			Name string `json:"topic_name"`
+			Name     string `json:"topic_name"`
+			Channels []struct {
+				Name  string `json:"channel_name"`
+				Depth int64  `json:"depth"` // It can be negative after a crash, while messages wait.
+				// Old releases lack the count, but list the clients although the request says not to.
+				ClientCount int        `json:"client_count"`
+				Clients     []struct{} `json:"clients"`
+			} `json:"channels"`
 		} `json:"topics"`
 	}](ctx, c, address, "/stats?format=json&include_clients=false&include_mem=false", "topics")
 	for _, t := range stats.Topics {
-		names = append(names, t.Name)
+		names.Topics = append(names.Topics, t.Name)
+		for _, channel := range t.Channels {
+			hasConsumer := channel.ClientCount > 0 || len(channel.Clients) > 0
+			isDurable := !registry.IsEphemeral(t.Name) && !registry.IsEphemeral(channel.Name)
+			if isDurable && channel.Depth != 0 && !hasConsumer {
+				names.Unread = append(names.Unread, registry.Name{Topic: t.Name, Channel: channel.Name})
+			}
+		}
 	}
 	return names, err
 }

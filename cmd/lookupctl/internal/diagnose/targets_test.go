@@ -92,12 +92,12 @@ func TestUnregisteredReportsOnlyLastingDifferences(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		onNSQD, registered [2][]string // These are the topics in the first and in the second comparison.
-		want               []string
+		want               []registry.Name
 	}{
 		"registered":           {onNSQD: [2][]string{{"a"}, {"a"}}, registered: [2][]string{{"a"}, {"a"}}},
 		"registered meanwhile": {onNSQD: [2][]string{{"a"}, {"a"}}, registered: [2][]string{nil, {"a"}}},
 		"deleted meanwhile":    {onNSQD: [2][]string{{"a"}, nil}},
-		"one stays missing":    {onNSQD: [2][]string{{"b"}, {"a", "b"}}, want: []string{"b"}},
+		"one stays missing":    {onNSQD: [2][]string{{"b"}, {"a", "b"}}, want: []registry.Name{{Topic: "b"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -126,5 +126,37 @@ func TestUnregisteredReportsOnlyLastingDifferences(t *testing.T) {
 				t.Errorf("Unregistered() = %v, %v, want %v", got, err, tt.want)
 			}
 		})
+	}
+}
+
+func TestUnregisteredReportsOnlyChannelsThatFillUnread(t *testing.T) {
+	t.Parallel()
+	type object = map[string]any
+	nsqd := serve(t, func(string) any {
+		return object{"topics": []object{
+			{"topic_name": "deleted", "channels": []object{{"channel_name": "c", "depth": 1}}},
+			{"topic_name": "t", "channels": []object{
+				{"channel_name": "fills", "depth": 1},
+				{"channel_name": "listed", "depth": 1},
+				{"channel_name": "empty"},
+				{"channel_name": "c#ephemeral", "depth": 1},
+				{"channel_name": "read", "depth": 1, "client_count": 1},
+				{"channel_name": "read-on-old-nsqd", "depth": 1, "clients": []object{{}}},
+			}},
+		}}
+	})
+	info := registry.ProducerInfo{
+		BroadcastAddress: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150,
+		HTTPPort: int(netip.MustParseAddrPort(nsqd.Addresses[0]).Port()),
+	}
+	lookupd := serve(t, func(string) any {
+		node := registry.Node{ProducerInfo: info, Topics: []string{"t"}, Tombstones: []bool{false}}
+		return object{"producers": []registry.Node{node}, "channels": []string{"listed"}}
+	})
+	target := diagnose.Target{NSQD: nsqapi.Resolver{}.Resolve(info), TCPAddress: string(info.ID())}
+	got, failures := diagnose.Unregistered(t.Context(), lookupd, nsqapi.New(nil), []diagnose.Target{target})
+	want := []registry.Name{{Topic: "deleted"}, {Topic: "t", Channel: "fills"}}
+	if len(failures) > 0 || !slices.Equal(got[info.ID()], want) {
+		t.Errorf("Unregistered() = %v, %v, want %v", got, failures, want)
 	}
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,24 +14,25 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// registrationDelay is how long a new topic may take to appear in the registry.
+// registrationDelay is how long a new name may take to appear in the registry.
 const registrationDelay = time.Second
 
-// Unregistered returns the topics that each nsqd has, but has not registered. To rule out a topic that has just been
-// created or deleted, it compares a second time if it finds any. failures has the nsqds that could not be compared.
+// Unregistered returns the names that each nsqd has and lookupd lacks, sorted: the topics that the nsqd has not
+// registered, and the channels of its other topics that fill unread. To rule out a name that has just been created or
+// deleted, it compares a second time if it finds any. failures has the nsqds that could not be compared.
 func Unregistered(
 	ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, targets []Target,
-) (unregistered map[registry.ProducerID][]string, failures map[registry.ProducerID]error) {
-	first, failures := compareTopics(ctx, lookupd, nsq, targets)
+) (unregistered map[registry.ProducerID][]registry.Name, failures map[registry.ProducerID]error) {
+	first, failures := compareNames(ctx, lookupd, nsq, targets)
 	if len(first) == 0 {
 		return nil, failures
 	}
 	periodic.Sleep(ctx, registrationDelay) // If ctx ends, the second comparison fails.
 	suspects := slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return first[t.ID] == nil })
-	second, secondFailures := compareTopics(ctx, lookupd, nsq, suspects)
-	for id, topics := range second {
-		second[id] = slices.DeleteFunc(topics, func(topic string) bool {
-			_, found := slices.BinarySearch(first[id], topic)
+	second, secondFailures := compareNames(ctx, lookupd, nsq, suspects)
+	for id, names := range second {
+		second[id] = slices.DeleteFunc(names, func(name registry.Name) bool {
+			_, found := slices.BinarySearchFunc(first[id], name, byName)
 			return !found
 		})
 	}
@@ -38,17 +40,25 @@ func Unregistered(
 	return second, failures
 }
 
-// compareTopics returns the sorted topics that the nsqds list and the registry does not.
-func compareTopics(
+func byName(a, b registry.Name) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Channel, b.Channel))
+}
+
+// compareNames makes one comparison for Unregistered.
+func compareNames(
 	ctx context.Context, lookupd *client.Client, nsq *nsqapi.Client, targets []Target,
-) (unregistered map[registry.ProducerID][]string, failures map[registry.ProducerID]error) {
-	lists, errs := nsqapi.Map(targets, func(t Target) ([]string, error) { return nsq.TopicNames(ctx, t.Address) })
+) (unregistered map[registry.ProducerID][]registry.Name, failures map[registry.ProducerID]error) {
+	lists, errs := nsqapi.Map(targets, func(t Target) (nsqapi.Names, error) { return nsq.Names(ctx, t.Address) })
 	var registered registrations
+	var channels map[string][]string
 	var registryErr error
-	if slices.ContainsFunc(lists, func(topics []string) bool { return len(topics) > 0 }) {
+	if slices.ContainsFunc(lists, func(names nsqapi.Names) bool { return len(names.Topics) > 0 }) {
 		registered, registryErr = allRegistrations(ctx, lookupd, "")
 	}
-	unregistered, failures = map[registry.ProducerID][]string{}, map[registry.ProducerID]error{}
+	if registryErr == nil {
+		channels, registryErr = channelsOfUnreadTopics(ctx, lookupd, lists)
+	}
+	unregistered, failures = map[registry.ProducerID][]registry.Name{}, map[registry.ProducerID]error{}
 	for i, t := range targets {
 		if registryErr != nil {
 			failures[t.ID] = registryErr
@@ -58,10 +68,38 @@ func compareTopics(
 			failures[t.ID] = fmt.Errorf("%s: %w", t.ID, errs[i])
 		}
 		states := registered.of(t)
-		topics := slices.DeleteFunc(lists[i], func(topic string) bool { return states[topic] != "" })
-		if len(topics) > 0 {
-			unregistered[t.ID] = slices.Sorted(slices.Values(topics))
+		for _, topic := range lists[i].Topics {
+			if states[topic] == "" {
+				unregistered[t.ID] = append(unregistered[t.ID], registry.Name{Topic: topic})
+			}
 		}
+		for _, name := range lists[i].Unread {
+			if states[name.Topic] != "" && !slices.Contains(channels[name.Topic], name.Channel) {
+				unregistered[t.ID] = append(unregistered[t.ID], name)
+			}
+		}
+		slices.SortFunc(unregistered[t.ID], byName)
 	}
 	return unregistered, failures
+}
+
+// channelsOfUnreadTopics returns the channels that lookupd lists for each topic that has an unread channel on an nsqd.
+func channelsOfUnreadTopics(
+	ctx context.Context, lookupd *client.Client, lists []nsqapi.Names,
+) (map[string][]string, error) {
+	channels := map[string][]string{}
+	for _, names := range lists {
+		for _, name := range names.Unread {
+			channels[name.Topic] = nil
+		}
+	}
+	topics := slices.Collect(maps.Keys(channels))
+	listed, errs := nsqapi.Map(topics, func(topic string) ([]string, error) {
+		names, _, err := lookupd.Channels(ctx, topic)
+		return names, err
+	})
+	for i, topic := range topics {
+		channels[topic] = listed[i]
+	}
+	return channels, cmp.Or(errs...)
 }

@@ -27,9 +27,9 @@ type Probe struct {
 	PeerPings Pings
 	NSQDs     []NSQD // each with one sample, which has topics only if the nsqd is drained
 	Skipped   int    // the number of nsqds for which time ran out
-	// Unregistered holds the topics that each nsqd has, but has not registered. UnregisteredErr says why it may be
-	// incomplete.
-	Unregistered    map[registry.ProducerID][]string
+	// Unregistered holds the topics that each nsqd has not registered, and the channels that fill unread there although
+	// lookupd lacks them. UnregisteredErr says why it may be incomplete.
+	Unregistered    map[registry.ProducerID][]registry.Name
 	UnregisteredErr error
 	NSQDsErr        error               // why the nsqds could not be listed
 	Lookupds        map[string][]string // each nsqd's lookupd addresses, by ID, if they could be read
@@ -97,7 +97,13 @@ func (p Probe) checkNSQDs() (found []api.Finding) {
 				Next: next,
 			})
 		}
-		if topics := p.Unregistered[n.ID]; len(topics) > 0 {
+		var topics []string
+		for _, name := range p.Unregistered[n.ID] {
+			if name.Channel == "" {
+				topics = append(topics, name.Topic)
+			}
+		}
+		if len(topics) > 0 {
 			found = append(found, api.Finding{
 				Level: api.LevelWarn, Subject: string(n.ID),
 				What:   fmt.Sprintf("%s has topics that are not registered: %s", n.ID, text.List(topics)),
@@ -106,7 +112,48 @@ func (p Probe) checkNSQDs() (found []api.Finding) {
 			})
 		}
 	}
-	return worstProbes(found, p.Skipped)
+	return append(worstProbes(found, p.Skipped), p.checkUnreadChannels()...)
+}
+
+// checkUnreadChannels reports the channels that lookupd lacks and that fill on nsqds, in one finding for all nsqds.
+func (p Probe) checkUnreadChannels() []api.Finding {
+	var names []registry.Name
+	nsqds := map[registry.Name][]registry.ProducerID{}
+	for _, n := range p.NSQDs {
+		for _, name := range p.Unregistered[n.ID] {
+			if name.Channel == "" {
+				continue
+			}
+			if nsqds[name] = append(nsqds[name], n.ID); len(nsqds[name]) == 1 {
+				names = append(names, name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	var described []string
+	for _, name := range names {
+		where := string(nsqds[name][0])
+		if others := len(nsqds[name]) - 1; others > 0 {
+			where += " and " + text.Plural(others, "other nsqd")
+		}
+		described = append(described, fmt.Sprintf("%s/%s (on %s)", name.Topic, name.Channel, where))
+	}
+	finding := api.Finding{
+		Level:  api.LevelWarn,
+		What:   "these channels are not in lookupd, but still fill on nsqds without a consumer: " + text.List(described),
+		Impact: "each keeps a copy of every message of its topic, which can fill the nsqd's disk",
+		Next: "if you deleted one in lookupd, repeat 'lookupctl channel delete' with --everywhere, which deletes its " +
+			"messages on all nsqds. Otherwise start its consumer. To see who still reads the first one",
+		Command: text.Command("why", names[0].Topic, names[0].Channel),
+	}
+	// Without -repair-channels, this can be a host's own channel that an operator keeps from new nsqds, and whose
+	// consumer runs only from time to time.
+	if health.IsRepairOff(&p.Status) {
+		finding.Level = api.LevelOK
+	}
+	return []api.Finding{finding}
 }
 
 // OmitDeletedTopics removes from Unregistered the topics whose deletion the rule "topics" of a check reports, which it
@@ -122,8 +169,10 @@ func (p Probe) OmitDeletedTopics(check api.Check) {
 			isReported[u.Topic] = isReported[u.Topic] || !u.Recent
 		}
 	}
-	for id, topics := range p.Unregistered {
-		p.Unregistered[id] = slices.DeleteFunc(topics, func(topic string) bool { return isReported[topic] })
+	for id, names := range p.Unregistered {
+		p.Unregistered[id] = slices.DeleteFunc(names, func(name registry.Name) bool {
+			return name.Channel == "" && isReported[name.Topic]
+		})
 	}
 }
 

@@ -3,6 +3,7 @@ package why_test
 import (
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,14 +85,32 @@ func TestProbeReportsEachProblemOnce(t *testing.T) {
 func TestDeletedTopicIsOmittedOnlyIfTheCheckReportsIt(t *testing.T) {
 	t.Parallel()
 	p := healthyProbe()
-	p.Unregistered = map[registry.ProducerID][]string{"n1": {"deleted", "recent", "refused"}}
+	others := []registry.Name{{Topic: "recent"}, {Topic: "refused"}}
+	p.Unregistered = map[registry.ProducerID][]registry.Name{"n1": append([]registry.Name{{Topic: "deleted"}}, others...)}
 	p.Status.Peers[0].Unlisted = []api.UnlistedTopic{{Topic: "deleted"}, {Topic: "recent", Recent: true}}
 	p.OmitDeletedTopics(api.Check{})
 	if got := p.Unregistered["n1"]; len(got) != 3 {
 		t.Errorf("before the check reports the deletion: %v", got)
 	}
 	p.OmitDeletedTopics(api.Check{Findings: []api.Finding{{Rule: "topics", Level: api.LevelWarn}}})
-	if got := p.Unregistered["n1"]; !slices.Equal(got, []string{"recent", "refused"}) {
+	if got := p.Unregistered["n1"]; !slices.Equal(got, others) {
 		t.Errorf("once it does: %v", got)
+	}
+}
+
+func TestUnreadChannelThatLookupdLacksIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	for repairs, level := range map[bool]api.Level{true: api.LevelWarn, false: api.LevelOK} {
+		p, names := healthyProbe(), []registry.Name{{Topic: "orders", Channel: "typo"}}
+		p.NSQDs = append(p.NSQDs, why.NSQD{ID: "n2"})
+		p.Unregistered = map[registry.ProducerID][]registry.Name{"n1": names, "n2": names}
+		for i := range p.Status.Peers {
+			p.Status.Peers[i].RepairChannels = &repairs
+		}
+		found := slices.DeleteFunc(p.Findings(), func(f api.Finding) bool { return f.Rule != "nsqds" })
+		if f := found[0]; len(found) != 1 || f.Level != level || f.Command != "lookupctl why orders typo" ||
+			!strings.HasSuffix(f.What, ": orders/typo (on n1 and 1 other nsqd)") {
+			t.Errorf("with -repair-channels=%t: got %+v", repairs, found)
+		}
 	}
 }
