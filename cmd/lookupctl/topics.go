@@ -133,7 +133,8 @@ func newDelete(e *env, use, short string) *cobra.Command {
 		return post(ctx, e, api.ChangePath("delete", name), "Deleted "+what)
 	})
 	cmd.Long = short + `.
-Without --everywhere, the nsqds keep it and its messages, and the matching create command undoes the deletion.`
+Without --everywhere, the nsqds keep it and go on storing messages in it.
+The matching create command undoes the deletion.`
 	cmd.Flags().BoolVar(&everywhere, "everywhere", false, "delete it on all nsqds as well, with its messages")
 	return cmd
 }
@@ -153,8 +154,8 @@ func deletionEffect(ctx context.Context, e *env, name registry.Name) (effect, er
 		return effect{}, fmt.Errorf("topic %q has no channel %q", name.Topic, name.Channel)
 	}
 	if len(topic.Producers) > 0 {
-		result.text += " The nsqds that have it register it again when they reconnect, " +
-			"or when you create it with lookupctl. --everywhere deletes it there too."
+		result.text += " The nsqds that have it keep it, and go on storing messages in it. They register it again " +
+			"when they reconnect, or when you create it with lookupctl. --everywhere deletes it there too."
 	}
 	return result, nil
 }

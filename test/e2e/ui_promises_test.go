@@ -97,3 +97,23 @@ func TestPageCallsOnlyASinglePeerTheOnlyOne(t *testing.T) {
 		b.wantNoErrors()
 	})
 }
+
+func TestPageSaysWhichNSQDsGetAndKeepAChannel(t *testing.T) {
+	t.Parallel()
+	inBrowser(t, func(t *testing.T, b *tab) {
+		for flag, want := range map[string]string{
+			"-repair-channels=true":  "lookupd also creates it on the nsqds that have the topic now",
+			"-repair-channels=false": "Other nsqds get it only when a consumer subscribes there.",
+		} {
+			peer := newWorld(t).cluster(1, flag).Peers[0]
+			mustPost(t, peer.URL("/channel/create?topic=orders&channel=mail"))
+			b.open(peer.URL("/ui/#/topics/orders"))
+			b.click("button", "Create channel")
+			b.sees(want)
+			b.click("dialog button", "Cancel")
+			b.click("button[data-do=delete-channel]", "Delete")
+			b.sees("The nsqds that have it keep it, and it fills there")
+			b.wantNoErrors()
+		}
+	})
+}
