@@ -125,7 +125,7 @@ func (f *runningFleet) startNSQD(ctx context.Context, i int, t *tally) error {
 	}
 	var sessions []*Session
 	for _, address := range f.Addresses {
-		s := &Session{address: address, host: host, from: from}
+		s := &Session{address: address, host: host, from: from, isNSQD: true}
 		sessions = append(sessions, s)
 		f.cleanups[i] = append(f.cleanups[i], s.Close)
 		if err := timed(func() error { return s.reopen(ctx) }); err != nil {

@@ -38,6 +38,7 @@ type Session struct {
 	address, host string
 	from          net.Addr      // nil for any
 	within        time.Duration // for each step; 0 for answerTimeout
+	isNSQD        bool          // isNSQD writes the IDENTIFY as nsqd does.
 
 	mu   sync.Mutex
 	conn net.Conn
@@ -65,6 +66,9 @@ func (s *Session) reopen(ctx context.Context) error {
 	body, err := json.Marshal(identity(s.host))
 	if err != nil {
 		return err
+	}
+	if !s.isNSQD { // nsqd sends no white space, so lookupd makes this client wait for its commits.
+		body = append(body, '\n')
 	}
 	s.out = append(s.out[:0], "  V1IDENTIFY\n"...)
 	s.out = binary.BigEndian.AppendUint32(s.out, uint32(len(body)))

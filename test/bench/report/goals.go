@@ -20,8 +20,7 @@ const (
 	Follower = ", follower"
 	Stale    = ", stale"
 
-	NeverWaits = ", -wait-for-commit=never"
-	Repairs    = ", -repair-channels"
+	Repairs = ", -repair-channels"
 )
 
 // LookupWorkload names lookups on so many topics through so many connections.
@@ -305,13 +304,10 @@ func goals(s Sizes) []Goal {
 	value(RepeatWorkload(64)+", log entries", RepeatWorkload(64), Lookupd, Entries, "entries", atMost, 0, true)
 	ratio(RepeatWorkload(64), RepeatWorkload(64), Rate, Lookupd, NSQ, atLeast, 0.5)
 
-	for _, window := range []string{Startup, StartupSlowDisks, StartupPublished, StartupDistant} {
+	for _, window := range []string{Startup, StartupSlowDisks, StartupBlocked, StartupPublished, StartupDistant} {
 		ratio(window, window, Milliseconds, Lookupd, NSQ3, atMost, 1.25)
 		ratio(window, window, Milliseconds, Lookupd, Baseline, reported, 0)
 	}
-	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd, NSQ3, reported, 0)
-	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd, Baseline, reported, 0)
-	ratio(StartupBlocked, StartupBlocked, Milliseconds, Lookupd+NeverWaits, NSQ3, reported, 0)
 	ratio(Greeting, Greeting, Milliseconds, Lookupd, Baseline, atMost, 1+noise)
 	ratio(Greeting, Greeting, Milliseconds, Lookupd, NSQ3, reported, 0)
 	ratio(LongPoll, LongPoll, Milliseconds, Lookupd, Baseline, atMost, 1+noise)

@@ -67,7 +67,7 @@ func (w *world) startWithPublishers(kind lab.Kind, n int) (counts startCounts) {
 }
 
 func manyStarts(w *world, kind lab.Kind) {
-	w.startOrdinaryFleet(repairFlag)
+	w.startOrdinaryFleet()
 	starts := w.size(50)
 	counts := w.startWithPublishers(kind, starts)
 	w.reportCount("starts", starts)
@@ -78,7 +78,7 @@ func manyStarts(w *world, kind lab.Kind) {
 // fewStarts is the gate's version of manyStarts. A machine that stalls can make a repair miss maxHiddenTime, so such
 // losses are violations only if no repair for that kind of nsqd was in time.
 func fewStarts(w *world) {
-	w.startOrdinaryFleet(repairFlag)
+	w.startOrdinaryFleet()
 	const starts = 4
 	var raced, stalled int
 	for _, kind := range lab.Kinds() {
@@ -99,7 +99,7 @@ const lossyTopics = "topics in which a channel lacks messages"
 // deadLookupAddress starts an nsqd whose first lookup server does not respond. The nsqd waits a second for it, creates
 // topics without their channels meanwhile, and then registers them all at once. The result is how many lose messages.
 func deadLookupAddress(w *world, topics int) int {
-	w.startOrdinaryFleet(repairFlag)
+	w.startOrdinaryFleet()
 	streams := w.newStreams(w.size(topics))
 	w.subscribe(streams, 15*time.Second)
 	d := w.newFleetNSQD(lab.Plain, nil, fmt.Sprint(lab.Address, ":", w.unresponsivePort(lab.Address)))

@@ -30,7 +30,6 @@ const (
 	NSQLookupd   System = "nsqlookupd"
 	Lookupd      System = "lookupd"
 	LookupdStale System = "lookupd -on-no-quorum=stale"
-	LookupdNever System = "lookupd -wait-for-commit=never"
 	Baseline     System = "baseline"
 )
 

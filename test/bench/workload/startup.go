@@ -20,17 +20,13 @@ func (b *Bench) startup(ctx context.Context) error {
 		return nil
 	}
 	names := map[scenario.System]string{
-		scenario.Lookupd: report.Lookupd, scenario.LookupdNever: report.Lookupd + report.NeverWaits,
-		scenario.Baseline: report.Baseline, scenario.NSQLookupd: report.NSQ3,
+		scenario.Lookupd: report.Lookupd, scenario.Baseline: report.Baseline, scenario.NSQLookupd: report.NSQ3,
 	}
 	for _, s := range scenario.Startups() {
 		if !b.Scenarios.MatchString(s.Name) {
 			continue
 		}
 		systems := []scenario.System{scenario.Lookupd}
-		if s.Name == report.StartupBlocked {
-			systems = append(systems, scenario.LookupdNever)
-		}
 		if b.Binaries.Baseline != "" {
 			systems = append(systems, scenario.Baseline)
 		}
