@@ -1,9 +1,7 @@
-# Three peers that form one cluster. For a new one, first choose the recommended settings,
-# unless an exception in docs/configuration.md#recommended-settings applies:
+# Three peers that form one cluster. With the first command, lookups survive the loss of two peers,
+# but may then be out of date. docs/configuration.md#recommended-settings helps you decide.
 #
 #   echo LOOKUPD_ON_NO_QUORUM=stale >>.env
-#   echo LOOKUPD_REPAIR_CHANNELS=true >>.env
-#   echo LOOKUPD_WAIT_FOR_COMMIT=never >>.env
 #   docker compose build                           or docker-compose, if that is what you have
 #   docker compose up -d
 #   curl localhost:4161/lookup?topic=orders        any of 4161, 4261, 4361
@@ -54,6 +52,7 @@ x-peer: &peer
     <<: *environment
     # These come from .env or your shell. Without a value there, the peers do not get them.
     LOOKUPD_ON_NO_QUORUM:
+    LOOKUPD_REPAIR_STARTING_NSQDS:
     LOOKUPD_REPAIR_CHANNELS:
     LOOKUPD_WAIT_FOR_COMMIT:
   depends_on:

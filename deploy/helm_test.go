@@ -170,7 +170,7 @@ func TestHelmRefuses(t *testing.T) {
 		"persistence.enabled=false": "/persistence/enabled'", "podManagementPolicy=OrderedReady": "/podManagementPolicy'",
 		"metrics.serviceMonitor.enabled=yes": "/metrics/serviceMonitor/enabled'", "service.type=Headless": "/service/type'",
 		"onNoQuorum=guess": "/onNoQuorum'", "repairChannels=yes": "/repairChannels'",
-		"waitForCommit=no": "/waitForCommit'",
+		"waitForCommit=no": "/waitForCommit'", "repairStartingNsqds=no": "/repairStartingNsqds'",
 	}
 	for value := range bad {
 		args = append(args, "--set", value)
@@ -182,6 +182,20 @@ func TestHelmRefuses(t *testing.T) {
 	for value, complaint := range bad {
 		if !strings.Contains(out, complaint) {
 			t.Errorf("no complaint about %s:\n%s", value, out)
+		}
+	}
+}
+
+// A release that is upgraded with --reuse-values lacks the value, as it does with null. An older image exits if it gets
+// a flag that it does not know.
+func TestHelmTurnsTheDefaultRepairOffOnlyIfAskedAndWithoutAFlag(t *testing.T) {
+	for value, want := range map[string]string{"null": "", "true": "", "false": "false"} {
+		container := render(t, "repairStartingNsqds="+value).set.Spec.Template.Spec.Containers[0]
+		if got := env(container, "LOOKUPD_REPAIR_STARTING_NSQDS"); got != want {
+			t.Errorf("with %s, the variable is %q, want %q", value, got, want)
+		}
+		if command := strings.Join(container.Command, " "); strings.Contains(command, "-repair") {
+			t.Errorf("with %s, the command is %s", value, command)
 		}
 	}
 }

@@ -16,128 +16,91 @@ import (
 
 const recommendedLink = "configuration.md#recommended-settings"
 
-// recommended returns the flags under "Recommended settings" in the manual, with their values.
-func recommended(t *testing.T) map[string]string {
-	t.Helper()
-	_, section, _ := strings.Cut(read(t, "../docs/configuration.md"), "\n## Recommended settings\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	flags := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `-([a-z=-]+)` \\|").FindAllStringSubmatch(section, -1) {
-		name, value, hasValue := strings.Cut(row[1], "=")
-		if !hasValue {
-			value = "true"
-		}
-		flags[name] = value
-	}
-	if len(flags) == 0 {
-		t.Fatal("docs/configuration.md recommends no flags")
-	}
-	return flags
-}
+// These spell the only setting that a new cluster should weigh, in the syntax of each kind of file.
+const (
+	staleFlag      = "-on-no-quorum=stale"
+	staleVariable  = "LOOKUPD_ON_NO_QUORUM=stale"
+	staleHelmValue = "onNoQuorum=stale"
+)
 
-// A spelling writes the setting of a flag in the syntax of one kind of file.
-type spelling func(flag, value string) string
-
-func asFlag(flag, value string) string { return strings.TrimSuffix("-"+flag+"="+value, "=true") }
-
-func asVariable(flag, value string) string { return variableName(flag) + "=" + value }
-
-// intoEnvFile spells a setting as the command that adds it to a file. Compose reads the .env beside its own file.
-func intoEnvFile(path string) spelling {
-	return func(flag, value string) string { return "echo " + asVariable(flag, value) + " >>" + path + "\n" }
-}
-
-func asKey(flag, value string) string {
-	if value != "true" {
-		value = `"` + value + `"`
-	}
-	return "\n" + strings.ReplaceAll(flag, "-", "_") + " = " + value
-}
-
-func asConfigMapEntry(flag, value string) string {
-	if value == "true" {
-		value = `"true"`
-	}
-	return "\n  " + variableName(flag) + ": " + value
-}
-
-func asHelmValue(flag, value string) string {
-	capitalize := func(match string) string { return strings.ToUpper(match[1:]) }
-	return regexp.MustCompile(`-.`).ReplaceAllStringFunc(flag, capitalize) + "=" + value
-}
-
-func variableName(flag string) string {
-	return "LOOKUPD_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
-// All instructions for a new cluster have the recommended settings, and link to their reasons and exceptions.
-func TestInstructionsHaveRecommendedSettings(t *testing.T) {
+// All instructions for a new cluster name the setting, and link to the reasons for and against it.
+func TestInstructionsNameTheSettingToWeigh(t *testing.T) {
 	help, err := run(t, "", filepath.Join(bin, "lookupd"), "-h")
 	must(t, err)
 	example, _, _ := strings.Cut(help, "\nNetwork:\n")
-	for _, place := range []struct {
-		name, text string
-		spell      spelling
-	}{
-		{"lookupd -h", example, asFlag},
-		{"install.md", read(t, "../docs/install.md"), asVariable},
-		{"install-other.md without a package", read(t, "../docs/install-other.md"), asFlag},
-		{"install-other.md for containers", read(t, "../docs/install-other.md"), intoEnvFile(".env")},
-		{"production.md", read(t, "../docs/production.md"), asFlag},
-		{"kubernetes.md", read(t, "../docs/kubernetes.md"), asHelmValue},
-		{"lookupd.toml", read(t, "../docs/lookupd.toml"), asKey},
-		{"the package's postinst", read(t, "package/postinst"), asVariable},
-		{"values.yaml", read(t, chart+"/values.yaml"), asHelmValue},
-		{"NOTES.txt", read(t, chart+"/templates/NOTES.txt"), asHelmValue},
-		{"the example overlay", read(t, "kubernetes/overlays/example/five.yaml"), asConfigMapEntry},
-		{"docker-compose.yml", read(t, "../docker-compose.yml"), intoEnvFile(".env")},
-		{"examples/docker-compose.yml", read(t, "../examples/docker-compose.yml"), intoEnvFile("examples/.env")},
-		{"examples/README.md", read(t, "../examples/README.md"), intoEnvFile("examples/.env")},
+	for _, place := range []struct{ name, text, setting string }{
+		{"lookupd -h", example, staleFlag},
+		{"install.md", read(t, "../docs/install.md"), staleVariable},
+		{"install-other.md without a package", read(t, "../docs/install-other.md"), staleFlag},
+		{"install-other.md for containers", read(t, "../docs/install-other.md"), staleVariable + " >>.env\n"},
+		{"production.md", read(t, "../docs/production.md"), staleFlag},
+		{"kubernetes.md", read(t, "../docs/kubernetes.md"), staleHelmValue},
+		{"lookupd.toml", read(t, "../docs/lookupd.toml"), "\non_no_quorum = \"stale\""},
 	} {
-		want := []string{recommendedLink}
-		for flag, value := range recommended(t) {
-			want = append(want, place.spell(flag, value))
-		}
-		for _, text := range want {
-			if !strings.Contains(place.text, text) {
-				t.Errorf("%s lacks %q", place.name, text)
-			}
+		wantSettingAndLink(t, place.name, place.text, place.setting)
+	}
+}
+
+func TestDeploymentsSuggestNoOtherSetting(t *testing.T) {
+	other := regexp.MustCompile(`(?i)(repair.?channels(=|: )"?true|wait.?for.?commit(=|: )never)`)
+	for path, setting := range map[string]string{
+		"package/postinst":                      staleVariable,
+		chart + "/values.yaml":                  staleHelmValue,
+		chart + "/templates/NOTES.txt":          staleHelmValue,
+		"kubernetes/overlays/example/five.yaml": "\n  LOOKUPD_ON_NO_QUORUM: stale",
+		// Compose reads the .env beside its own file.
+		"../docker-compose.yml":          staleVariable + " >>.env\n",
+		"../examples/docker-compose.yml": staleVariable + " >>examples/.env\n",
+		"../examples/README.md":          staleVariable + " >>examples/.env\n",
+	} {
+		text := read(t, path)
+		wantSettingAndLink(t, path, text, setting)
+		if found := other.FindString(text); found != "" {
+			t.Errorf("%s suggests %s", path, found)
 		}
 	}
 }
 
-// Compose takes the recommended settings from .env and has no values of its own, so an existing cluster keeps its
-// settings.
-func TestComposePassesRecommendedSettingsThrough(t *testing.T) {
+func wantSettingAndLink(t *testing.T, name, text, setting string) {
+	t.Helper()
+	for _, want := range []string{setting, recommendedLink} {
+		if !strings.Contains(text, want) {
+			t.Errorf("%s lacks %q", name, want)
+		}
+	}
+}
+
+// Compose takes these settings from .env and has no values of its own, so an existing cluster keeps its settings.
+func TestComposePassesSettingsThrough(t *testing.T) {
 	var project struct {
 		Services map[string]struct{ Environment map[string]*string }
 	}
 	must(t, json.Unmarshal([]byte(compose.output(t, "..", "-format", "json", "docker-compose.yml")), &project))
 	for _, peer := range []string{"lookupd-a", "lookupd-b", "lookupd-c"} {
-		for flag := range recommended(t) {
-			if value, found := project.Services[peer].Environment[variableName(flag)]; !found || value != nil {
-				t.Errorf("%s must list %s without a value", peer, variableName(flag))
+		for _, name := range []string{"ON_NO_QUORUM", "REPAIR_STARTING_NSQDS", "REPAIR_CHANNELS", "WAIT_FOR_COMMIT"} {
+			if value, found := project.Services[peer].Environment["LOOKUPD_"+name]; !found || value != nil {
+				t.Errorf("%s must list LOOKUPD_%s without a value", peer, name)
 			}
 		}
 	}
 }
 
-// The documented Helm command turns the recommended settings on. Without it they are off, and the notes suggest them.
-func TestHelmInstallsRecommendedSettings(t *testing.T) {
+// The documented Helm command turns the setting on. Without it, the setting is off and the notes name it.
+func TestHelmLeavesTheSettingToTheOperator(t *testing.T) {
 	values := strings.Fields(installValues.FindStringSubmatch(read(t, "../docs/kubernetes.md"))[1])
 	install := []string{"install", "lookupd", chart, "--dry-run=client"}
 	asDocumented := helm.output(t, "", slices.Concat(install, values)...)
 	byDefault := helm.output(t, "", install...)
-	for flag, value := range recommended(t) {
-		if !strings.Contains(asDocumented, "- "+asFlag(flag, value)+"\n") {
-			t.Errorf("the documented command does not set %s", asFlag(flag, value))
-		}
-		if strings.Contains(byDefault, "- -"+flag) {
-			t.Errorf("the chart sets -%s by default, which changes existing releases", flag)
+	if !strings.Contains(asDocumented, "- "+staleFlag+"\n") {
+		t.Errorf("the documented command does not set %s", staleFlag)
+	}
+	for _, flag := range []string{"-on-no-quorum", "-repair-channels", "-wait-for-commit"} {
+		if strings.Contains(byDefault, "- "+flag) {
+			t.Errorf("the chart sets %s by default, which changes existing releases", flag)
 		}
 	}
 	if !strings.Contains(byDefault, recommendedLink) || strings.Contains(asDocumented, recommendedLink) {
-		t.Error("the notes must recommend the settings exactly if they are off")
+		t.Error("the notes must name the setting exactly if the operator has not chosen one")
 	}
 }
 
@@ -149,7 +112,7 @@ func TestEnvironmentOverridesTheSettingOfMakeDev(t *testing.T) {
 	write(t, dir+"/Makefile", read(t, "../Makefile"))
 	must(t, os.Mkdir(dir+"/bin", 0o755))
 	must(t, testutil.WriteProgram(dir+"/bin/lookupctl", []byte("#!/bin/sh\necho $"+variable+"\n")))
-	for value, want := range map[string]string{"": recommended(t)["on-no-quorum"], "error": "error"} {
+	for value, want := range map[string]string{"": "stale", "error": "error"} {
 		// With GO=true, make builds nothing.
 		out, err := run(t, dir, "env", "-i", "PATH="+os.Getenv("PATH"), variable+"="+value,
 			tool(t, "make"), "-s", "GO=true", "dev")

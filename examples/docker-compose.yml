@@ -1,11 +1,10 @@
 # Everything together: three lookupd peers, two nsqds, nsqadmin, Prometheus with the alerts,
 # and Grafana with the dashboard. Needs Docker Compose 2.24 or later.
-# For a new cluster, first choose the settings of docs/configuration.md#recommended-settings.
+# With the first command, lookups survive the loss of two peers, but may then be out of date.
+# docs/configuration.md#recommended-settings helps you decide.
 # In the root of the repository:
 #
 #   echo LOOKUPD_ON_NO_QUORUM=stale >>examples/.env
-#   echo LOOKUPD_REPAIR_CHANNELS=true >>examples/.env
-#   echo LOOKUPD_WAIT_FOR_COMMIT=never >>examples/.env
 #   docker compose -f examples/docker-compose.yml build
 #   docker compose -f examples/docker-compose.yml up -d
 #

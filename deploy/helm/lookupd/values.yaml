@@ -16,22 +16,23 @@ imagePullSecrets: []
 # Remove a peer from the cluster before you lower this.
 replicaCount: 3
 
-# For a new cluster, we recommend "--set onNoQuorum=stale,repairChannels=true,waitForCommit=never".
-# For the exceptions, see
-# https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
-
 # With "error", the default, lookups fail with 503 without a quorum and are never out of date.
-# With "stale", any surviving peer keeps discovery working as nsqlookupd would, but may miss nsqds
-# that are not connected to it.
+# With "--set onNoQuorum=stale", any surviving peer keeps discovery working as nsqlookupd would, but
+# may miss nsqds that are not connected to it. To decide, see
+# https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
 onNoQuorum:
 
-# Create a topic's channels on an nsqd that registers it without them, so that no channel misses a
-# new nsqd's first messages. The peers must reach the nsqds' HTTP ports, and write to them.
+# Give an nsqd that has just started the channels that it could not fetch, so that none misses its
+# first messages. The peers do that through the nsqd's HTTP port.
+repairStartingNsqds: true
+
+# Also create missing channels on nsqds that have run for longer, whatever repairStartingNsqds says.
+# That can spread a channel that is meant for one nsqd only.
 repairChannels: false
 
-# With "auto", the default, an nsqd whose HTTP port the peers cannot reach waits for a commit for
-# each name when it starts. With "always", every nsqd does, and with "never", none. Every
-# registration is committed in each case.
+# With "auto", the default, nsqd never waits for the commit of a registration, and other clients do.
+# With "always", every client waits, and with "never", none. Every registration is committed in each
+# case.
 waitForCommit:
 
 # "helm upgrade" fails while a peer is not ready, because the rollout could then lose the quorum. It also

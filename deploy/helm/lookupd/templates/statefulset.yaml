@@ -78,6 +78,11 @@ spec:
             {{- with ((.Values.resources).limits).memory }}
             - {name: GOMEMLIMIT, value: {{ include "gomemlimit" (toString .) }}}
             {{- end }}
+            {{- /* An unset value, as after "helm upgrade --reuse-values", means true. */}}
+            {{- if eq (toString .Values.repairStartingNsqds) "false" }}
+            # An older image ignores this variable, but would refuse the flag.
+            - {name: LOOKUPD_REPAIR_STARTING_NSQDS, value: "false"}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

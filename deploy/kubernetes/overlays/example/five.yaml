@@ -19,8 +19,6 @@ data:
   LOOKUPD_BOOTSTRAP_EXPECT: "5"
   # A new peer joins no cluster of another name, even if both use one Secret.
   LOOKUPD_CLUSTER_NAME: nsq/lookupd
-  # Recommended for a new cluster. For the exceptions, see
+  # Lookups survive the loss of a majority, but may then be out of date. To decide, see
   # https://github.com/lookupd/lookupd/blob/main/docs/configuration.md#recommended-settings
   LOOKUPD_ON_NO_QUORUM: stale
-  LOOKUPD_REPAIR_CHANNELS: "true"
-  LOOKUPD_WAIT_FOR_COMMIT: never
