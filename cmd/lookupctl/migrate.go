@@ -131,7 +131,7 @@ func (c *migrateCommand) plan(ctx context.Context, _ *env, _ []string) error {
 	c.out.Linef("verify   compares %s", text.Plural(s.Topics, "topic"))
 	c.out.Linef("cutover  disconnects the nsqds from %s\n%s%s", text.List(c.migration.FromTCP),
 		migrate.Advice(status.Peers), s.Unconfirmed.Advice())
-	if len(s.NSQDs) > 0 {
+	if len(s.NSQDs) > 0 && !health.IsRepairOff(&status) { // Without -repair-channels, verify does not report it.
 		c.out.Linef("Whether the peers reach the nsqds is unknown until add has connected them. verify reports it.")
 	}
 	c.warnOfUnprotected(ctx)

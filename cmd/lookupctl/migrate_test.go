@@ -173,20 +173,20 @@ func TestMigrateVerifyDoesNotAdviseAnImportThatLeavesTheChannelOut(t *testing.T)
 	}
 }
 
-func TestMigratePlanAdvisesOnlyMissingSettings(t *testing.T) {
+func TestMigratePlanAdvisesOnlyOnTheQuorum(t *testing.T) {
 	t.Parallel()
 	old, current, file := newMigration(t)
-	peer := func(name, wait string) api.PeerStatus {
+	peer := func(name string, onNoQuorum api.NoQuorumMode) api.PeerStatus {
 		return api.PeerStatus{
 			Name: name, Role: api.RoleVoter, Health: api.HealthOK, TCPAddress: "127.0.0.1:1",
-			OnNoQuorum: api.NoQuorumStale, RepairChannels: new(true), WaitForCommit: wait,
+			OnNoQuorum: onNoQuorum, RepairChannels: new(false), WaitForCommit: "auto",
 		}
 	}
-	peers := []api.PeerStatus{peer("a", "never"), peer("b", "auto"), peer("c", "")}
+	peers := []api.PeerStatus{peer("a", api.NoQuorumStale), peer("b", api.NoQuorumError), peer("c", "")}
 	current.responses["GET /v1/status"] = api.Status{Peers: peers}
 	_, out, stderr := call(t, nil, "migrate", "plan", "--file", file, "--from", old.address, "--from-tcp", "old1")
 	for part, want := range map[string]bool{
-		"-on-no-quorum": false, "-repair-channels": false, "-wait-for-commit=never": true,
+		"-on-no-quorum=stale": true, "-repair-channels": false, "-wait-for-commit": false,
 		"Not set on: b\nUnknown for: c\n": true,
 	} {
 		if strings.Contains(out, part) != want {
@@ -208,7 +208,7 @@ func TestMigrateNamesUnprotectedNSQDs(t *testing.T) {
 	current.responses["GET /v1/status"] = api.Status{State: api.StateHealthy, Peers: []api.PeerStatus{peer}}
 	for _, step := range []string{"add", "verify", "cutover"} {
 		code, _, stderr := call(t, nil, "migrate", step, "--file", file)
-		for _, want := range []string{"hidden:4150", "-broadcast-http-port", "slow:4150", "-wait-for-commit=never"} {
+		for _, want := range []string{"hidden:4150", "-broadcast-http-port", "slow:4150"} {
 			if code != exitOK || !strings.Contains(stderr, want) {
 				t.Errorf("%s: exit code %d, want %q in: %s", step, code, want, stderr)
 			}

@@ -39,7 +39,7 @@ func (u Unconfirmed) Paths() (paths []string) {
 
 func pathOf(name registry.Name) string { return name.Topic + "/" + name.Channel }
 
-const unconfirmedAdvice = `import creates them in lookupd. New nsqds then fetch them, as they do from nsqlookupd.
+const unconfirmedAdvice = `import creates them in lookupd. An nsqd then gets them with a new topic, as from nsqlookupd.
 With -repair-channels, running nsqds get them too if their topic has no durable channel there. If nobody reads such a
 channel, it fills the disks. To leave one out, delete it in each nsqlookupd before the import, for example:
 `
@@ -100,8 +100,8 @@ func (u Unconfirmed) Err() error {
 		u.describe(), text.List(u.Paths()), unscanned)
 }
 
-// Import returns the changes that give lookupd the names of the nsqlookupds. If a repair could spread them, it
-// withholds the channels that it finds on no nsqd, unless the plan names them.
+// Import returns the changes that give lookupd the names of the nsqlookupds. If -repair-channels could spread them,
+// it withholds the channels that it finds on no nsqd, unless the plan names them.
 func (m *Migration) Import(ctx context.Context) (changes []backup.Change, withheld Unconfirmed, _ error) {
 	diff, err := m.Diff(ctx)
 	if err != nil {

@@ -86,7 +86,7 @@ var hiddenAdvice = map[registry.NSQDState]string{
 	registry.IsDrained:    "Stop a drained nsqd, or use it again with 'lookupctl nsqd undrain'.",
 	registry.IsTombstoned: "A tombstone expires after -tombstone-lifetime: retry then.",
 	registry.IsSilent:     "A silent nsqd sends no pings: check its host and its network.",
-	registry.IsRepairing:  "A channel repair hides an nsqd for 2 s at most: retry.",
+	registry.IsRepairing:  "A channel repair hides an nsqd for 30 s at most: retry.",
 }
 
 // missingNames skips ephemeral names, because nsqlookupd keeps some that no nsqd has any more.
