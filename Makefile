@@ -64,7 +64,6 @@ run: build
 
 ## dev: three peers, nsqd, nsqadmin, a publisher and two consumers on this machine
 # NSQ's programs have the version that test/go.mod pins. With exec, a signal to make reaches lookupctl.
-# lookupctl dev sets the other two recommended settings itself.
 dev: build
 	$(GO) build -C test -o ../bin/ $(addprefix github.com/nsqio/nsq/apps/,nsqd nsqadmin nsq_tail)
 	PATH="$(CURDIR)/bin:$$PATH" LOOKUPD_ON_NO_QUORUM="$${LOOKUPD_ON_NO_QUORUM:-stale}" exec ./bin/lookupctl dev --messages

@@ -99,12 +99,10 @@ func TestDevWithLoad(t *testing.T) {
 	lead := leads(t, "127.0.0.1:"+find(`ok a  tcp \d+  http (\d+)`))
 	other := map[string]string{"a": "b", "b": "c", "c": "d", "d": "e", "e": "a"}[lead]
 	address := "127.0.0.1:" + find(`ok `+other+`  tcp \d+  http (\d+)`)
-	if out, _ := lookupctl(t, env, "config", "show", "repair-channels", "-a", address); !strings.Contains(out, "true") {
-		t.Errorf("channel repair is off: %s", out)
-	}
-	waits, _ := lookupctl(t, env, "config", "show", "wait-for-commit", "-a", address)
-	if !strings.Contains(waits, "never") {
-		t.Errorf("nsqds wait for commits: %s", waits)
+	for flag, want := range map[string]string{"repair-channels": "false", "wait-for-commit": "auto"} {
+		if out, _ := lookupctl(t, env, "config", "show", flag, "-a", address); !strings.Contains(out, want) {
+			t.Errorf("-%s does not have its default: %s", flag, out)
+		}
 	}
 	eventually(t, func(context.Context) error {
 		out, _ := lookupctl(t, env, "check", "-a", address)

@@ -404,7 +404,7 @@ func TestREADME(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// The tour has killed a. With the recommended settings, the last peer serves lookups on its own.
+		// The tour has killed a. With -on-no-quorum=stale, the last peer serves lookups on its own.
 		killed := example{commands: "./bin/lookupctl dev kill c | grep 'lookups return the last known nsqds'\n"}
 		must(t, w.run(killed))
 		eventually(t, func(context.Context) error { return statusIs(t, "127.0.0.1:4261", exitNoQuorum, "No quorum") })
