@@ -66,10 +66,13 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 	}{
 		"no flag": {
 			flags: []bool{false, false, false}, unverified: "n:1",
-			want: "set -repair-channels on the peers",
+			want: "lookupd repairs at most the new topics of a starting nsqd",
+		},
+		"the default repair failed": {
+			flags: []bool{false, false, false}, failure: "timeout", want: "(timeout), and lookupd does not retry it",
 		},
 		"some peers lack it":    {flags: []bool{true, false, false}, want: "set -repair-channels on b"},
-		"failure":               {flags: all, failure: "status 500", want: "the repair failed (status 500)"},
+		"failure":               {flags: all, failure: "status 500", want: "(status 500), and the leader retries"},
 		"slow repair":           {flags: all, repairing: true, want: "the repair has not succeeded yet"},
 		"unverified":            {flags: all, unverified: "n:1", want: "b cannot verify that it is an nsqd (timeout)"},
 		"another is unverified": {flags: all, unverified: "x:1", want: "the repair has not succeeded yet"},
@@ -88,7 +91,7 @@ func TestGapFindingSaysWhyThereWasNoRepair(t *testing.T) {
 	}
 }
 
-// With -wait-for-commit=never, only the coverage shows that an nsqd is unreachable.
+// An nsqd waits for no commit, so only the coverage shows that it is unreachable.
 func TestGapFindingNamesThePeerThatCannotReachTheNSQD(t *testing.T) {
 	t.Parallel()
 	s := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Hour)}}.status(true, true, true)
@@ -104,7 +107,7 @@ func TestGapBesideOtherChannelsHasItsOwnFinding(t *testing.T) {
 	partial.Channel = "c"
 	source := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Hour), partial}}
 	found := findingsOf(source.status(false, false, false), "gaps")
-	if len(found) != 2 || !strings.HasPrefix(found[1].What, "n:1 lacks channel c of topic u; set -repair-channels") ||
+	if len(found) != 2 || !strings.HasPrefix(found[1].What, "n:1 lacks channel c of topic u; without -repair") ||
 		found[1].Command != "lookupctl channel create --nsqd=n:1 u c" {
 		t.Errorf("got %+v", found)
 	}
@@ -236,5 +239,34 @@ func TestPauseAdviceHasThePruneThatForgetsIt(t *testing.T) {
 		if f := health.DescribePause(status, status.Pauses[0], time.Now()); !strings.Contains(f.Next, want) {
 			t.Errorf("got %q, want %q", f.Next, want)
 		}
+	}
+}
+
+func TestPeersMustAgreeOnTheRepairOfStartingNSQDs(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		repairChannels bool
+		starting       *bool // starting is the setting of the peer c.
+		want           api.Level
+	}{
+		"same":                       {false, new(true), api.LevelOK},
+		"different":                  {false, new(false), api.LevelWarn},
+		"earlier release":            {false, nil, api.LevelOK},
+		"-repair-channels overrides": {true, new(false), api.LevelOK},
+	} {
+		s := repairSource{}.status(test.repairChannels, test.repairChannels, test.repairChannels)
+		s.Peers[2].RepairStarting = test.starting
+		if found := findingsOf(s, "settings"); len(found) != 1 || found[0].Level != test.want {
+			t.Errorf("%s: got %+v", name, found)
+		}
+	}
+}
+
+func TestGapFindingNamesThePeersThatRepairNoStartingNSQD(t *testing.T) {
+	t.Parallel()
+	s := repairSource{gaps: []registry.ChannelGap{gap("t", "n:1", time.Hour)}}.status(false, false, false)
+	s.Peers[2].RepairStarting = new(false)
+	if f := findingsOf(s, "gaps")[0]; !strings.HasSuffix(f.What, "; -repair-starting-nsqds is off on c") {
+		t.Errorf("got %+v", f)
 	}
 }

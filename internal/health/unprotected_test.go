@@ -31,7 +31,7 @@ func TestUnprotectedNSQDs(t *testing.T) {
 		c.First[0].Reason = api.SharedAddressReason + ": different nsqds respond there in turn"
 		return c
 	}
-	const never = "-wait-for-commit=never"
+	const openPort = "open its HTTP port"
 	for name, tt := range map[string]struct {
 		change func(peers)
 		rule   string
@@ -40,27 +40,27 @@ func TestUnprotectedNSQDs(t *testing.T) {
 	}{
 		"short wait": {
 			func(p peers) { p[1].Unverified = client("timeout", 999, 999) }, "verified", api.LevelOK,
-			[]string{"nsqd0:4150", "b cannot verify that it is an nsqd (timeout)", never, "open its HTTP port"},
+			[]string{"nsqd0:4150", "b cannot verify that it is an nsqd (timeout)", openPort},
 		},
 		"waits add up": {
 			func(p peers) { p[0].Unverified, p[1].Unverified = client("timeout", 500, 1), client("timeout", 500, 1) },
 			"verified", api.LevelWarn,
-			[]string{"nsqd0:4150", "waited for 1s", never},
+			[]string{"nsqd0:4150", "waited for 1s", openPort},
 		},
 		"grown since its start": {
 			func(p peers) { p[0].Unverified, p[1].Unverified = client("timeout", 0, 500), client("timeout", 0, 500) },
 			"verified", api.LevelWarn,
-			[]string{"nsqd0:4150", "1000 commits", never},
+			[]string{"nsqd0:4150", "1000 commits", openPort},
 		},
 		"always": {
 			func(p peers) { p[0].WaitForCommit, p[0].Waiting = "always", client("", 1000, 1) },
 			"verified", api.LevelWarn,
-			[]string{"nsqd0:4150", "a has -wait-for-commit=always", never},
+			[]string{"nsqd0:4150", "a has -wait-for-commit=always", "restart the peers without it"},
 		},
 		"verified late": {
 			func(p peers) { p[0].Waiting = client("", 1000, 0) },
 			"verified", api.LevelWarn,
-			[]string{"nsqd0:4150", "when it connected", never},
+			[]string{"nsqd0:4150", "when it connected", openPort},
 		},
 		"a note hides no missing report": {
 			func(p peers) { p[0].WaitForCommit, p[1].Unverified = "", client("timeout", 0, 0) },

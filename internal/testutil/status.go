@@ -13,7 +13,7 @@ func HealthyStatus() *api.Status {
 			Name: name, ID: registry.NodeID(name + "-1"), Role: api.RoleVoter, Health: api.HealthOK, Version: "0.1.0",
 			Serving: new(true), DiskLow: new(false), FreeDisk: 1 << 30, UptimeMS: 60_000,
 			WaitForCommit: "auto", Coverage: &api.RepairCoverage{},
-			RepairChannels: new(true), ClockOffsetMS: new(int64(0)),
+			RepairChannels: new(true), RepairStarting: new(true), ClockOffsetMS: new(int64(0)),
 			Security:    &api.Security{LocalAccess: &api.LocalAccess{}},
 			HTTPAddress: name + ":4161", TCPAddress: name + ":4160", LogWrites: &api.LogWrites{},
 			Limits:   []api.LimitUse{{Of: "topics", Most: 100}},

@@ -73,7 +73,7 @@ func TestPageNamesUnprotectedNSQDs(t *testing.T) {
 		}
 		b.open(peer.URL("/ui/"))
 		b.sees("nsqd-0.nsqd.messaging.example:" + fmt.Sprint(fakePort, " registers name by name"))
-		b.sees("-wait-for-commit=never")
+		b.sees("If it is an nsqd, open its HTTP port")
 		b.sees("nsqd-1.nsqd.messaging.example:" + fmt.Sprint(fakePort, " gets no channel repair"))
 		b.sees("-broadcast-http-port")
 		b.sees("nsqd-4.")

@@ -108,7 +108,7 @@ func plantedFaults() []plantedFault {
 		{"disk", func(o *observation) { o.c.LogWrites = &api.LogWrites{Count: 100, MeanMS: 300} }},
 		{"reachable", func(o *observation) { o.probe.PeerPings.Unreachable = map[string]error{"c:4161": io.EOF} }},
 		{"nsqds", func(o *observation) { o.probe.NSQDs[0].Last.Health = "NOK - disk full" }},
-		{"nsqds", func(o *observation) { 
+		{"nsqds", func(o *observation) {
 			o.probe.Unregistered = map[registry.ProducerID][]registry.Name{"n1": {{Topic: "t"}}}
 		}},
 		{"lookupds", func(o *observation) { keepSessions(&o.probe, 1) }},

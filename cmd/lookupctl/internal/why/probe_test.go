@@ -86,7 +86,7 @@ func TestDeletedTopicIsOmittedOnlyIfTheCheckReportsIt(t *testing.T) {
 	t.Parallel()
 	p := healthyProbe()
 	others := []registry.Name{{Topic: "recent"}, {Topic: "refused"}}
-	p.Unregistered = map[registry.ProducerID][]registry.Name{"n1": append([]registry.Name{{Topic: "deleted"}}, others...)}
+	p.Unregistered = map[registry.ProducerID][]registry.Name{"n1": {{Topic: "deleted"}, others[0], others[1]}}
 	p.Status.Peers[0].Unlisted = []api.UnlistedTopic{{Topic: "deleted"}, {Topic: "recent", Recent: true}}
 	p.OmitDeletedTopics(api.Check{})
 	if got := p.Unregistered["n1"]; len(got) != 3 {

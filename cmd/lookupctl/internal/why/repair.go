@@ -66,16 +66,26 @@ func (p *paths) findGap(f *fault) (_ *NSQD, group int) {
 			mayBeUnlisted := g.Topics > len(g.First) && durable > 0
 			return g.NSQD == n.ID && g.Channel == "" && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
 		})
-		if (i >= 0 || durable > 1) && len(n.Last.ByName()[f.Topic].Channels) == 0 {
+		isBare := len(n.Last.ByName()[f.Topic].Channels) == 0
+		if (i >= 0 || durable > 1) && isBare && !n.awaitsRepair(f.Topic) {
 			return &n, i
 		}
 	}
 	return nil, -1
 }
 
+// awaitsRepair reports whether lookups of a topic omit the nsqd until the leader has created the channels there.
+func (n NSQD) awaitsRepair(topic string) bool { return n.Topics[topic] == registry.IsRepairing }
+
 // adviseOnGap replaces the advice for a missing channel if one of the nsqds has none of the topic's channels. Starting
 // a consumer would then make the other channels miss messages.
 func (p *paths) adviseOnGap(problem *Problem, f *fault) {
+	if !slices.ContainsFunc(f.nsqds, func(n NSQD) bool { return !n.awaitsRepair(f.Topic) }) {
+		// An operator's pause and unpause would collide with those of the repair.
+		problem.What += ". Lookups omit such an nsqd while lookupd looks for channels to create there"
+		problem.Level, problem.Next = api.LevelUnknown, "Run this command again: that takes at most 30 s"
+		return
+	}
 	n, i := p.findGap(f)
 	if n == nil {
 		return

@@ -1,6 +1,7 @@
 package why_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,5 +101,30 @@ func TestNewPauseIsInconclusive(t *testing.T) {
 	running, paused := withoutChannels(false).Last, withoutChannels(true).Last
 	if !why.Inconclusive(running, paused, "") || why.Inconclusive(paused, paused, "") {
 		t.Error("want another sample only if the pause is new")
+	}
+}
+
+func TestWhyLeavesAHiddenNSQDToTheRepair(t *testing.T) {
+	t.Parallel()
+	n := withoutChannels(false)
+	n.Topics = map[string]registry.NSQDState{"t": registry.IsRepairing}
+	findings := why.Diagnose(why.Evidence{
+		Name: registry.Name{Topic: "t"}, NSQDs: []why.NSQD{n}, Status: *testutil.HealthyStatus(),
+		Topic: &api.TopicState{Channels: []string{"c", "d"}},
+	}).Findings
+	if len(findings) != 1 || findings[0].Level != api.LevelUnknown || findings[0].Command != "" {
+		t.Errorf("got %+v", findings)
+	}
+}
+
+func TestWhyShowsNoNegativeAge(t *testing.T) {
+	t.Parallel()
+	e := why.Evidence{Now: time.Now(), Status: *testutil.HealthyStatus()}
+	left := e.Now.Add(time.Hour)
+	e.History = []api.PastChange{{Kind: registry.NSQDRemoved, NSQD: "n:1", At: left.UnixMilli(), Count: 1}}
+	findings := why.Diagnose(e).Findings
+	want := "left at " + left.Format(time.DateTime) + ", without"
+	if !slices.ContainsFunc(findings, func(p why.Problem) bool { return strings.Contains(p.What, want) }) {
+		t.Errorf("got %+v, want %q", findings, want)
 	}
 }
