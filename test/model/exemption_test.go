@@ -78,7 +78,7 @@ func TestEachLimitOfRepairNamesItsResult(t *testing.T) {
 		"unwanted channel": "An nsqd gets a channel that nobody wants there",
 		"pause":            "A pause is left or lost",
 		"omission":         "Lookups omit an nsqd or a channel",
-		"dropped messages": "An nsqd runs out of file descriptors",
+		"dropped messages": "An nsqd runs out of disk space",
 	}
 	guide := readPage(t, "channel-repair.md")
 	for result, heading := range headings {
