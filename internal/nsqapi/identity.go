@@ -43,8 +43,12 @@ func (want Identity) Match(got Identity) Match {
 type Target struct {
 	Identity
 	URL string
-	// Started is when the process started, by this host's monotonic clock. It is zero if that is unknown.
+	// Started is when the process started according to its first response, by this host's monotonic clock. It is too
+	// early if the nsqd's clock was stepped forward before that response, and zero if it is unknown.
 	Started time.Time
+	// startedBy is for decisions that must not overrate the uptime. If the process has replaced a known one, it is the
+	// time of its first response, and otherwise it equals Started.
+	startedBy time.Time
 }
 
 // checkStartTime returns an error unless a response of /stats with this start time is the target's. That is all that

@@ -43,29 +43,31 @@ type starts struct {
 
 type start struct {
 	startTime int64     // startTime is by the nsqd's clock, and identifies the process.
-	at        time.Time // at is by this host's monotonic clock.
+	at, by    time.Time // These are Target.Started and Target.startedBy.
 }
 
-// observe records a response that a process has sent at a date of its own clock, and returns Target.Started. Only the
-// first response of a process counts. If it has replaced a known process, its uptime begins with that response.
-func (s *starts) observe(process Identity, date time.Time) time.Time {
+// observe records a response that a process has sent at a date of its own clock, and returns its start. Only the
+// first response of a process counts.
+func (s *starts) observe(process Identity, date time.Time) start {
 	if process.StartTime == 0 || date.IsZero() {
-		return time.Time{}
+		return start{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	nsqd := Identity{ID: process.ID, Hostname: process.Hostname}
 	known, found := s.latest[nsqd]
 	if known.startTime == process.StartTime {
-		return known.at
+		return known
 	}
-	at := time.Now()
+	now := time.Now()
+	uptime := min(uptimeAt(date, process.StartTime), maxUptime)
+	first := start{startTime: process.StartTime, at: now.Add(-uptime), by: now}
 	if !found {
-		at = at.Add(-min(uptimeAt(date, process.StartTime), maxUptime))
+		first.by = first.at
 	}
 	if s.latest == nil || len(s.latest) == maxHistories {
 		s.latest = map[Identity]start{}
 	}
-	s.latest[nsqd] = start{startTime: process.StartTime, at: at}
-	return at
+	s.latest[nsqd] = first
+	return first
 }

@@ -23,7 +23,7 @@ func TestUptimeIgnoresStepsOfTheClockOfNSQD(t *testing.T) {
 			{"a step back before the first response", "c", 3000, 2000, 0},
 		} {
 			process := Identity{ID: "n:4150", Hostname: step.hostname, StartTime: step.startTime}
-			if got := time.Since(s.observe(process, time.Unix(step.date, 0))); got != step.want {
+			if got := time.Since(s.observe(process, time.Unix(step.date, 0)).by); got != step.want {
 				t.Errorf("%s: the uptime is %v, want %v", step.what, got, step.want)
 			}
 			time.Sleep(time.Second)
@@ -31,12 +31,22 @@ func TestUptimeIgnoresStepsOfTheClockOfNSQD(t *testing.T) {
 	})
 }
 
+// An nsqd that connects to only one peer can restart long before the leader sends it a request.
+func TestOldProcessDoesNotCountAsStartingAtItsFirstResponse(t *testing.T) {
+	var s starts
+	s.observe(Identity{ID: "n:4150", StartTime: 1000}, time.Unix(1001, 0))
+	next := s.observe(Identity{ID: "n:4150", StartTime: 2000}, time.Unix(9000, 0))
+	if uptime := time.Since(next.at); uptime < StartupPeriod {
+		t.Errorf("the uptime is %v, want about two hours", uptime)
+	}
+}
+
 func TestStartIsUnknownWithoutEvidence(t *testing.T) {
 	var s starts
-	if at := s.observe(Identity{StartTime: 7}, time.Time{}); !at.IsZero() {
+	if at := s.observe(Identity{StartTime: 7}, time.Time{}).at; !at.IsZero() {
 		t.Errorf("without a Date header: %v", at)
 	}
-	if at := s.observe(Identity{}, time.Now()); !at.IsZero() {
+	if at := s.observe(Identity{}, time.Now()).at; !at.IsZero() {
 		t.Errorf("without a start time: %v", at)
 	}
 }

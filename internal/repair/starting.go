@@ -17,7 +17,7 @@ func (a *attempt) mayRepair() bool {
 	if a.Enabled || hasBegun(a.task) {
 		return true
 	}
-	isStarting := !a.target.Started.IsZero() && a.began.Sub(a.target.Started) < nsqapi.StartupPeriod
+	isStarting := !a.target.Started.IsZero() && a.requestedAt.Sub(a.target.Started) < nsqapi.StartupPeriod
 	return isStarting && stateOf(a.topic) != served && a.topic.Depth > 0 && !hasEarlierBacklog(a.topic)
 }
 

@@ -90,6 +90,20 @@ func TestNothingElseIsRepairedByDefault(t *testing.T) {
 	}
 }
 
+func TestUptimeCountsUntilTheRequestHoweverOldTheGapIs(t *testing.T) {
+	run(t, func(w *world) {
+		w.setFlag(false)
+		n := w.startNSQD("n", "t")
+		time.Sleep(time.Hour)
+		w.do(func() {
+			w.applyLocked(func(c *store.Change) { c.RegisterAndRepair(n.session, n.info().ID(), "t") })
+		})
+		time.Sleep(time.Minute)
+		w.wantRequests(1, "commit") // The leader has declined.
+		w.wantRequests(0, "pause", "create", "unpause")
+	})
+}
+
 func TestNextLeaderFinishesADefaultRepairHoweverLate(t *testing.T) {
 	run(t, func(w *world) {
 		w.useDefaults()
