@@ -105,7 +105,7 @@ func TestPageSaysWhichNSQDsGetAndKeepAChannel(t *testing.T) {
 			"-repair-channels=true":  "lookupd also creates it on the nsqds that have the topic now",
 			"-repair-channels=false": "Other nsqds get it only when a consumer subscribes there.",
 		} {
-			peer := newWorld(t).cluster(1, flag).Peers[0]
+			peer := newWorld(t).cluster(1, flag, adminByAddress).Peers[0]
 			mustPost(t, peer.URL("/channel/create?topic=orders&channel=mail"))
 			b.open(peer.URL("/ui/#/topics/orders"))
 			b.click("button", "Create channel")
