@@ -238,7 +238,7 @@ var errEvicted = errors.New("evicted")
 func (c *conn) execute(s *session.Connection, cmd command) (*session.Connection, error) {
 	switch cmd.verb {
 	case identify:
-		opened, err := c.node.manager.Open(c.info, false)
+		opened, err := c.node.manager.Open(c.info, c.process.isRecognized)
 		if err == nil {
 			opened.WatchSocket(c.socket)
 		}

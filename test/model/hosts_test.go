@@ -74,12 +74,13 @@ func (s *script) cloneNSQD() { s.clone(pick(s, s.nsqds...)) }
 
 func (s *script) clone(n *nsqd) {
 	p := n.process
-	if p == nil || n.clone != nil || p.startTime == time.Now().Unix() {
+	if p == nil || n.clone != nil || p.startTime == n.clock().Unix() {
 		return
 	}
 	clone := &nsqd{
 		w: s.world, host: n.host, hardware: n.hardware, address: n.address, ip: s.newIP(), isClone: true,
 		links: n.links, servers: n.servers, dials: 1000 * s.ips, legacy: n.legacy,
+		isRecognized: n.isRecognized, clockOffset: n.clockOffset,
 		topics: map[string]*topic{}, pauses: map[string]*pause{}, readAt: map[string]time.Duration{},
 	}
 	s.notef("%s is cloned at %s", n.address, clone.ip)

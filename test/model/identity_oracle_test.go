@@ -115,7 +115,7 @@ func (o *oracle) staysDroppedBehindClone(p *process, name registry.Name) bool {
 func (o *oracle) checkWrite(c network, x exchange, name registry.Name) {
 	w := o.w
 	if w.repairMode == repairOff {
-		o.violated(ruleOff, "%s writes to %s without -repair-channels", c.id, x.to.address)
+		o.violated(ruleOff, "%s writes to %s, though no peer has a flag for repairs", c.id, x.to.address)
 	}
 	if x.viaBalancer {
 		o.checkBalancedWrite(c, x, name.Topic)

@@ -90,9 +90,14 @@ func (c network) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if isWrite && x.to != nil {
 		w.oracle.checkWrite(c, x, name)
+		if r.URL.Path != "/topic/unpause" && !x.isStray() {
+			w.oracle.checkBegun(c.node, x.to, name)
+		}
 	}
 	var document any
+	header := http.Header{}
 	err := c.send(r.Context(), x, func(p *process) (err error) {
+		header.Set("Date", p.clock().UTC().Format(http.TimeFormat))
 		document, err = c.serve(p, x, r.URL.Path, name)
 		return err
 	})
@@ -100,7 +105,7 @@ func (c network) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	body, err := json.Marshal(document)
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(body))}, err
+	return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
 // exchange is a request and its response.
@@ -150,6 +155,7 @@ func (c network) send(ctx context.Context, x exchange, handle func(*process) err
 func (c network) serve(p *process, x exchange, path string, name registry.Name) (document any, _ error) {
 	switch path {
 	case "/info":
+		p.seenBy[c.node] = p.seenBy[c.node] || p.steppedAt == 0
 		return struct {
 			registry.ProducerInfo
 			StartTime int64 `json:"start_time"`

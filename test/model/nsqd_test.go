@@ -29,6 +29,10 @@ type nsqd struct {
 	legacy          bool // Up to 1.0.0-compat, nsqd sends the command that made it reconnect before its names.
 	balanced        bool // It connects through the load balancer, which also forwards requests to its HTTP port.
 
+	isRecognized     bool          // Its IDENTIFY shows that it is an nsqd. Otherwise only a verification does.
+	hasNoMemoryQueue bool          // It runs with -mem-queue-size=0.
+	clockOffset      time.Duration // How far its clock is ahead of the peers' clocks.
+
 	clone          *nsqd // A running copy of this host. It is in no list of the world, and stops with the original.
 	cloneStoppedAt time.Duration
 	isClone        bool
@@ -50,6 +54,8 @@ type nsqd struct {
 func (n *nsqd) id() registry.ProducerID {
 	return registry.ProducerID(n.address + ":4150")
 }
+
+func (n *nsqd) clock() time.Time { return time.Now().Add(n.clockOffset) }
 
 func (w *world) nsqd(id registry.ProducerID) *nsqd {
 	all := w.allNSQDs()
@@ -88,6 +94,7 @@ type process struct {
 	exited    bool
 	clonedAt  time.Duration // When its first clone started, or 0.
 	changedAt time.Duration // When it last connected, or created or deleted a name.
+	steppedAt time.Duration // When its clock was first stepped, or 0.
 	// supersededAt is when a peer may last have taken a clone for its successor, because a fault had hidden this
 	// process. That can be long after the clone has stopped.
 	supersededAt time.Duration
@@ -101,7 +108,8 @@ type process struct {
 	names    map[registry.Name]*object
 	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.
 	clients  []*lookupClient
-	greeted  bool // It has tried each server once. Until then, it creates topics without asking for their channels.
+	seenBy   map[*node]bool // The peers that have got a response from it before its clock was stepped.
+	greeted  bool           // It has tried each server once. Until then, it creates topics without asking for their channels.
 
 	notifications []*object
 	unsynced      []*lookupClient // A legacy nsqd has yet to send its names to these.
@@ -131,7 +139,7 @@ func (n *nsqd) start() {
 		n.w.after(wait, n.start)
 		return
 	}
-	p := &process{nsqd: n, startTime: time.Now().Unix(), names: map[registry.Name]*object{}, wake: newSignal()}
+	p := &process{nsqd: n, startTime: n.clock().Unix(), names: map[registry.Name]*object{}, wake: newSignal()}
 	p.info = registry.ProducerInfo{
 		Hostname: n.hostname(), BroadcastAddress: n.address, TCPPort: 4150, HTTPPort: 4151,
 		Version: "1.3.0",
@@ -142,7 +150,7 @@ func (n *nsqd) start() {
 	for _, peers := range n.servers {
 		p.clients = append(p.clients, &lookupClient{peers: peers})
 	}
-	p.startedAt = n.w.now()
+	p.startedAt, p.seenBy = n.w.now(), map[*node]bool{}
 	n.process, p.expected = p, map[string]time.Duration{}
 	n.w.notef("%s starts as %s", n.address, p.info.Hostname)
 	maps.DeleteFunc(n.topics, func(topic string, _ *topic) bool {
@@ -175,6 +183,9 @@ func (n *nsqd) stop(crash bool) {
 	n.disk = slices.DeleteFunc(p.sortedNames(), func(name registry.Name) bool {
 		return registry.IsEphemeral(name.Topic) || registry.IsEphemeral(name.Channel)
 	})
+	for _, t := range n.topics {
+		t.close(crash)
+	}
 	for _, client := range p.clients {
 		if client.conn != nil {
 			client.conn.close(crash)

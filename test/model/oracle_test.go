@@ -33,6 +33,7 @@ type oracle struct {
 	w         *world
 	reference *reference.Registry // It follows the log, and checkState ties it to the product's state.
 	repairs   *repairLog
+	starts    startLog
 	tally     tally
 
 	registrations map[registry.Name][]*registration
@@ -72,7 +73,8 @@ type stream struct {
 	// command arrived. Each is 0 until then.
 	mistakenAt, restoringAt time.Duration
 
-	lastAt time.Duration // When the last command arrived.
+	// These say when its IDENTIFY and its last command arrived, and when it ended at the peer. Each is 0 until then.
+	identifiedAt, lastAt, endedAt time.Duration
 
 	pending   command // The command that waits for its response, if any.
 	effective bool    // The registry has reflected the pending command at some moment since it arrived.
@@ -114,7 +116,7 @@ func isEphemeral(name registry.Name) bool {
 func newOracle(w *world) oracle {
 	r := reference.New()
 	return oracle{
-		w: w, reference: r, repairs: newRepairLog(r, fsm.NewestFormat), tally: newTally(1),
+		w: w, reference: r, repairs: newRepairLog(r, fsm.NewestFormat), starts: newStartLog(), tally: newTally(1),
 		deletedOnNSQD: map[nameOnNSQD]bool{}, unregisteredAtExit: map[nameOnNSQD]bool{},
 		unregisteredIndex: map[nameOnNSQD]uint64{},
 		lastNSQD:          map[registry.Name]registry.ProducerID{}, drops: map[registry.Name]drop{},
@@ -149,6 +151,8 @@ func (o *oracle) received(c *conn, cmd command) (respond func(error)) {
 	w, s := o.w, o.streamOf(c)
 	var added []*registration
 	switch cmd.verb {
+	case identify:
+		s.identifiedAt, o.starts.streams = w.now(), append(o.starts.streams, s)
 	case register:
 		for _, name := range slices.Compact([]registry.Name{{Topic: cmd.name.Topic}, cmd.name}) {
 			r := o.newRegistration(s, name)
@@ -227,6 +231,7 @@ func (s *stream) withdraw(matches func(registry.Name) bool) {
 // closed records the end of a connection at its peer. An eviction is the peer's own doing, and withdraws nothing.
 func (o *oracle) closed(c *conn) {
 	s := o.streamOf(c)
+	s.endedAt = o.w.now()
 	if c.process.isClone {
 		o.trackClone(o.w.nsqd(c.info.ID()).process)
 	}
@@ -260,6 +265,9 @@ func (o *oracle) checkResponse(s *stream, cmd command, err error) {
 	mustRespond := healthy && w.now() >= since+2*settleTime
 	if mustRespond {
 		o.checked(ruleResponse)
+	}
+	if s.process.isRecognized && w.waitMode != session.WaitAlways && w.now() > s.lastAt {
+		o.violated(ruleResponse, "%s has waited %v for the response to %v", s.name, w.now()-s.lastAt, cmd)
 	}
 	hasMetClone := s.process.clone != nil || s.process.cloneStoppedAt >= s.lastAt // A clone has run during the command.
 	switch {
@@ -312,6 +320,7 @@ func (o *oracle) committed(e *entry, proposedAt time.Duration) {
 			o.checkListing(c, proposedAt, e.result.Results[i])
 		}
 		o.trackEphemeralTopics(c)
+		o.checkDefaultRepair(e, c, e.result.Results[i], proposedAt)
 		o.repairs.apply(e.Index, c, e.result.Results[i])
 		err := o.reference.Apply(e.Index, e.Term, c)
 		if got := e.result.Results[i].Err(); !errors.Is(got, err) {

@@ -41,17 +41,18 @@ func (p *peer) connected() bool { return p.node != nil && p.partitions == 0 }
 // node is one run of a peer. It stands in for cluster.Node.
 type node struct {
 	*peer
-	epoch       uint64
-	manager     *session.Manager
-	duties      *duty.Duties
-	terms       atomic.Int32 // The number of terms in which it believes that it leads.
-	withdrawals orphans.Withdrawals
-	ctx         context.Context
-	cancel      context.CancelFunc
-	dead        bool
-	repairs     bool   // It runs with -repair-channels.
-	ledUntil    uint64 // The last index of the log when it lost leadership.
-	turns       int    // The number of its requests that the load balancer has passed on.
+	epoch           uint64
+	manager         *session.Manager
+	duties          *duty.Duties
+	terms           atomic.Int32 // The number of terms in which it believes that it leads.
+	withdrawals     orphans.Withdrawals
+	ctx             context.Context
+	cancel          context.CancelFunc
+	dead            bool
+	repairs         bool   // It runs with -repair-channels.
+	repairsStarting bool   // It runs with -repair-starting-nsqds.
+	ledUntil        uint64 // The last index of the log when it lost leadership.
+	turns           int    // The number of its requests that the load balancer has passed on.
 	// readViaBalancer has the nsqd to which the load balancer has passed its latest read of each topic.
 	readViaBalancer map[string]*nsqd
 
@@ -92,11 +93,11 @@ func (p *peer) start() {
 	for _, e := range w.log[p.snapshot.index:p.logged] {
 		n.unapplied.Add(&e.Log)
 	}
-	n.repairs = w.repairMode == repairOn || w.repairMode == repairMixed && w.oneIn(2, string(p.id))
+	n.repairs, n.repairsStarting = p.drawRepairFlags()
 	locator := nsqapi.NewLocator(nsqapi.LocatorConfig{Network: network{n}})
 	n.manager = session.NewManager(session.Config{
 		Node: p.id, Epoch: n.epoch, InactiveTimeout: inactiveTimeout, Cluster: n,
-		Verifier: locator, WaitForCommit: w.waitMode, RepairChannels: n.repairs,
+		Verifier: locator, WaitForCommit: w.waitMode, RepairChannels: n.repairs, RepairStarting: n.repairsStarting,
 		Limits: session.LimitsFor(session.DefaultRegistrations), Logger: slog.New(slog.DiscardHandler),
 	})
 	n.manager.Start()
@@ -108,8 +109,8 @@ func (p *peer) start() {
 	})
 	w.goroutines.Go(func() { n.duties.WatchDrains(n.ctx) })
 	p.node = n
-	w.notef("%s starts with a snapshot at %d and a log up to %d, -repair-channels=%t",
-		p.id, p.snapshot.index, p.logged, n.repairs)
+	w.notef("%s starts with a snapshot at %d and a log up to %d, -repair-channels=%t, -repair-starting-nsqds=%t",
+		p.id, p.snapshot.index, p.logged, n.repairs, n.repairsStarting)
 	w.spawn(n.runProposer)
 	w.clusterChanged()
 }

@@ -22,11 +22,12 @@ const followTime = 30 * time.Second
 func (o *oracle) expectChannels(p *process, topic registry.Name) {
 	w := o.w
 	declared := func(r *registration) bool { return r.info.ID() == p.id() && r.declaredSince(w.now()-time.Second) }
-	if w.repairMode != repairOn || p.httpBlocks > 0 ||
-		o.reference.Offers(p.id(), topic) || slices.ContainsFunc(o.registrations[topic], declared) {
+	if p.httpBlocks > 0 || o.reference.Offers(p.id(), topic) || slices.ContainsFunc(o.registrations[topic], declared) {
 		return
 	}
-	p.expected[topic.Topic] = w.now()
+	if w.repairMode == repairOn || o.isNewOnStartingNSQD(p, topic.Topic) {
+		p.expected[topic.Topic] = w.now()
+	}
 }
 
 // faultlessSince reports whether all peers, and their links to an nsqd, have been healthy since a time.
@@ -50,6 +51,13 @@ func (o *oracle) checkRepaired() {
 				continue
 			}
 			delete(p.expected, topic)
+			promise := ruleRepaired
+			if w.repairMode != repairOn {
+				promise = ruleStarting
+			}
+			if promise == ruleStarting && !o.deservesDefaultRepair(p, topic, at) {
+				continue
+			}
 			if o.faultlessSince(n, at-settleTime) {
 				o.countWaived(p, topic)
 			}
@@ -57,13 +65,13 @@ func (o *oracle) checkRepaired() {
 				if since > at || !o.faultlessSince(n, at-settleTime) {
 					continue
 				}
-				o.checked(ruleRepaired)
+				o.checked(promise)
 				switch {
 				case p.has(name):
 				case o.isListedAsLateHost(p):
 					o.exempt(lateSession)
 				default:
-					o.violated(ruleRepaired, "lookups return %s, which lacks %v", n.address, name)
+					o.violated(promise, "lookups return %s, which lacks %v", n.address, name)
 				}
 			}
 		}

@@ -6,14 +6,26 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqstats"
 )
 
-// repairMode says which peers have -repair-channels.
+// repairMode says which peers have -repair-channels and -repair-starting-nsqds.
 type repairMode string
 
 const (
-	repairOff   repairMode = "off"
-	repairOn    repairMode = "on"
-	repairMixed repairMode = "drawn at each start"
+	repairOff     repairMode = "off"
+	repairDefault repairMode = "on for starting nsqds"
+	repairOn      repairMode = "on"
+	repairMixed   repairMode = "drawn at each start"
 )
+
+// drawRepairFlags returns -repair-channels and -repair-starting-nsqds for a peer that starts now.
+func (p *peer) drawRepairFlags() (channels, starting bool) {
+	switch p.w.repairMode {
+	case repairOff:
+		return false, false
+	case repairDefault:
+		return false, true
+	}
+	return p.w.repairMode == repairOn || p.w.oneIn(2, string(p.id)), !p.w.oneIn(3, "starting at "+string(p.id))
+}
 
 // pause is the pause of a topic on an nsqd. nsqd does not know who asked for it, but the oracle does.
 type pause struct {
@@ -44,6 +56,7 @@ func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
 		}
 	}
 	c.w.oracle.topicRead(p, topic)
+	c.w.oracle.judgeRead(c.node, p, topic)
 	if pause := p.pauses[topic]; pause != nil {
 		stats.Paused = true
 		if pause.seenAt == 0 {
@@ -53,6 +66,9 @@ func (c network) readTopic(p *process, topic string) []nsqstats.Topic {
 	if stats.Name == "" {
 		return nil
 	}
+	t := p.topics[topic]
+	own, earlier := p.countOnDisk(t)
+	stats.Depth, stats.OnDisk, stats.Messages = int64(len(t.backlog)), int64(own+earlier), t.published
 	return []nsqstats.Topic{stats}
 }
 

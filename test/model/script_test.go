@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -51,6 +52,9 @@ func (s *script) run() {
 			s.cloneNSQD, s.reconnectNSQD,
 		))
 	}
+	if s.repairMode == repairDefault || s.repairMode == repairMixed && s.oneIn(2, "publishers") {
+		actions = append(actions, s.startEagerly, s.publishFirst)
+	}
 	pace := pick(s, time.Second, 5*time.Second, 10*time.Second, 25*time.Second)
 	for range 10 + s.rng.IntN(20) {
 		pick(s, actions...)()
@@ -83,12 +87,21 @@ func (s *script) setUp() {
 	s.waitMode = pick(s, session.WaitAuto, session.WaitAuto, session.WaitAuto, session.WaitAlways, session.WaitNever)
 	s.topics = pick(s, []string{"t"}, []string{"t", "u"}, []string{"t", "t", "e#ephemeral"}, []string{"e#ephemeral"})
 	s.repairMode = pick(s, repairOff, repairOn, repairOn, repairMixed)
-	s.notef("-wait-for-commit=%s, -repair-channels is %s", s.waitMode, s.repairMode)
+	hasDefaults := s.oneIn(4, "defaults") || s.repairMode == repairOff && s.oneIn(2, "not off")
+	if hasDefaults {
+		s.waitMode, s.repairMode = session.WaitAuto, repairDefault
+	}
+	s.notef("-wait-for-commit=%s, channel repair is %s", s.waitMode, s.repairMode)
 	s.addPeers()
 	balanced := s.chance(4)
 	for range 2 + s.rng.IntN(2) {
 		n := s.addNSQD()
 		n.httpBlocks, n.channelsBlocked, n.legacy, n.balanced = pick(s, 0, 0, 0, 1), s.chance(6), s.chance(4), balanced
+		n.isRecognized = hasDefaults || s.oneIn(2, "recognized")
+		n.hasNoMemoryQueue = s.oneIn(5, "queue of "+n.host)
+		if s.oneIn(3, "skew of "+n.host) {
+			n.clockOffset = s.between(-time.Hour, time.Hour, "clock of "+n.host)
+		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
 			rtt := s.upTo(time.Millisecond, 50*time.Millisecond, 400*time.Millisecond)
 			n.links[s.peers[i]] = &link{w: s.world, rtt: rtt}
@@ -100,6 +113,8 @@ func (s *script) setUp() {
 		}
 		s.notef("%s: %d servers, HTTP blocked: %t, /channels blocked: %t, legacy: %t, behind a balancer: %t",
 			n.address, len(n.servers), n.httpBlocks > 0, n.channelsBlocked, n.legacy, n.balanced)
+		s.notef("%s: recognized: %t, without a memory queue: %t, clock ahead by %v",
+			n.address, n.isRecognized, n.hasNoMemoryQueue, n.clockOffset)
 	}
 	for _, p := range s.peers {
 		s.sleep(s.upTo(time.Second))
@@ -439,6 +454,67 @@ func (s *script) startEagerly() {
 		func() { s.admin(registry.DeleteChannel(channel), channel, s.lookup(topic)) },
 		s.disturbCluster,
 	)()
+}
+
+// publishFirst creates a topic without its channels, on an nsqd that is starting or only looks so to a peer. Random
+// actions would rarely tell the conditions of the default repair apart.
+func (s *script) publishFirst() {
+	n, topic := pick(s, s.nsqds...), registry.Name{Topic: pick(s, "jobs", "mail", s.topics[0])}
+	if s.chance(2) {
+		for _, channel := range []string{"a", "b"} {
+			name := registry.Name{Topic: topic.Topic, Channel: channel}
+			s.admin(pick[registry.Command](s, registry.CreateChannel(name), registry.RequireChannel(name)), name, nil)
+		}
+	}
+	restart := func() {
+		n.stop(s.chance(4))
+		s.sleep(max(time.Second+s.upTo(5*time.Second), n.notBefore-s.now()))
+		n.start()
+	}
+	publish := func() {
+		if p := n.process; p != nil {
+			p.add(topic, byClient)
+			for range s.rng.IntN(4) {
+				p.publish(topic.Topic)
+			}
+		}
+	}
+	age := func() { s.sleep(s.upTo(5*time.Second, 2*startupPeriod)) }
+	reconnect := func() { s.reconnect(n) }
+	forget := func() { n.stop(false); n.disk = nil; restart() }
+	step := func() { s.stepClock(n) }
+	for _, action := range pick(s,
+		[]func(){forget, publish},
+		[]func(){forget, age, publish},
+		[]func(){forget, age, step, publish},
+		[]func(){age, reconnect, publish},
+		[]func(){forget, publish, age, reconnect, publish},
+		[]func(){forget, publish, restart, publish},
+		[]func(){forget, publish, age, restart, publish},
+	) {
+		action()
+	}
+}
+
+// reconnect resets the connections of an nsqd, which notices that at its next command and dials at the one after it.
+func (s *script) reconnect(n *nsqd) {
+	s.notef("the connections of %s are reset", n.address)
+	for _, p := range s.peers {
+		for _, c := range n.links[p].conns {
+			c.reset()
+		}
+		n.links[p].changedAt = s.now()
+	}
+	s.sleep(2 * pingInterval)
+}
+
+// stepClock is NTP, which sets the clock of an nsqd's host forward.
+func (s *script) stepClock(n *nsqd) {
+	s.notef("the clock of %s is stepped", n.address)
+	n.clockOffset += time.Hour
+	if p := n.process; p != nil {
+		p.steppedAt = cmp.Or(p.steppedAt, s.now())
+	}
 }
 
 // togglePause is an operator who pauses or unpauses a topic on an nsqd.

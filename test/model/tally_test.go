@@ -21,6 +21,8 @@ const (
 	ruleOK         rule = "ok"
 	ruleResponse   rule = "response"
 	ruleRepaired   rule = "repaired"
+	ruleStarting   rule = "starting"
+	ruleDeclined   rule = "declined"
 	ruleComplete   rule = "complete"
 	ruleRequired   rule = "required"
 	ruleReported   rule = "reported"
@@ -44,7 +46,7 @@ var rules = []rule{
 	ruleDeletes, ruleChannels, ruleConverged, ruleRegistered, ruleWithdrawn, ruleListing, ruleOK, ruleResponse,
 	ruleRepaired, ruleComplete, ruleRequired, ruleReported, ruleSettled, ruleDelivered, ruleSpread, ruleRevived,
 	ruleOff, ruleHidden, ruleIntent, ruleUnpaused, ruleOperator, ruleIdentified, ruleRecreated, ruleDrained,
-	ruleReference, ruleIdle,
+	ruleReference, ruleIdle, ruleStarting, ruleDeclined,
 }
 
 // minCheckedPercent is the share of histories in which each rule must be checked. A rule that the script hardly ever

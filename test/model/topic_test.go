@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -19,9 +20,40 @@ const (
 // topic is the message queue of a topic on an nsqd. It outlasts a restart if the topic is on the disk.
 type topic struct {
 	createdAt time.Duration
-	fetching  bool            // nsqd delivers nothing until it has requested the channels.
-	backlog   []time.Duration // When each waiting message was published.
+	fetching  bool      // nsqd delivers nothing until it has requested the channels.
+	backlog   []message // The waiting messages, oldest first.
+	// These cover only the running process.
+	published        uint64
+	firstPublishedAt time.Duration
 	entitlement
+}
+
+// message waits in a topic.
+type message struct {
+	publishedAt time.Duration
+	onDisk      bool
+}
+
+// close is called when nsqd stops. It writes the messages in its memory to disk, unless it crashes.
+func (t *topic) close(crash bool) {
+	t.backlog = slices.DeleteFunc(t.backlog, func(m message) bool { return crash && !m.onDisk })
+	for i := range t.backlog {
+		t.backlog[i].onDisk = true
+	}
+	t.published, t.firstPublishedAt = 0, 0
+}
+
+// countOnDisk counts the messages that wait on the disk, by whether this process or an earlier one has received them.
+func (p *process) countOnDisk(t *topic) (own, earlier int) {
+	for _, m := range t.backlog {
+		switch {
+		case m.publishedAt < p.startedAt:
+			earlier++
+		case m.onDisk:
+			own++
+		}
+	}
+	return own, earlier
 }
 
 func isDurableChannel(name registry.Name) bool {
@@ -36,10 +68,13 @@ func (p *process) hasDurableChannel(topic string) bool {
 
 // publish adds a message to a topic, if the process has it.
 func (p *process) publish(topic string) {
-	if t := p.topics[topic]; t != nil && !p.exiting {
-		t.backlog = append(t.backlog, p.w.now())
-		p.pump(topic, byClient)
+	t := p.topics[topic]
+	if t == nil || p.exiting {
+		return
 	}
+	t.backlog = append(t.backlog, message{p.w.now(), p.hasNoMemoryQueue && !registry.IsEphemeral(topic)})
+	t.published, t.firstPublishedAt = t.published+1, cmp.Or(t.firstPublishedAt, p.w.now())
+	p.pump(topic, byClient)
 }
 
 // pump hands the waiting messages to the channels that exist now. A channel that is created later never gets them.
@@ -48,8 +83,8 @@ func (p *process) pump(topic string, by actor) {
 	if t == nil || t.fetching || p.pauses[topic] != nil || !p.hasChannels(topic) {
 		return
 	}
-	for _, publishedAt := range t.backlog {
-		p.w.oracle.checkDelivery(p, topic, publishedAt, by)
+	for _, m := range t.backlog {
+		p.w.oracle.checkDelivery(p, topic, m.publishedAt, by)
 	}
 	t.backlog = nil
 }
