@@ -69,9 +69,13 @@ func (c *Change) recordAway(p registry.ProducerID, peer uint32) {
 }
 
 // BareSince returns the log index since which an nsqd is known to have had a topic without a durable channel, or 0.
-// That lasts while the nsqd is away.
+// That lasts while the nsqd is away. It is 0 while a repair may have the topic paused, because the topic is then about
+// to get its channels.
 func (v *View) BareSince(topic string, p registry.ProducerID) uint64 {
 	at := placement{topic, p}
+	if repair, _ := v.repair(topic, p); repair.Pausing {
+		return 0
+	}
 	if away, _ := v.away(at); away.resumable {
 		return cmp.Or(away.bareSince, away.index)
 	}
