@@ -216,12 +216,16 @@ type totals struct {
 	violations        []string
 }
 
-// These are the keys of totals.counts that tooThin reads.
-const (
-	countRepairRounds = "rounds with -repair-channels"
-	countRepairs      = "channel repairs"
-	countHidden       = "nsqds that a repair hid from a lookup"
-)
+// repairKeys are the keys of totals.counts for the rounds with one kind of repair.
+type repairKeys struct{ rounds, repairs, hidden string }
+
+func repairKeysOf(repairChannels bool) repairKeys {
+	kind := "the default repair"
+	if repairChannels {
+		kind = "-repair-channels"
+	}
+	return repairKeys{"rounds with " + kind, "topics repaired by " + kind, "nsqds hidden from a lookup by " + kind}
+}
 
 func newTotals() *totals {
 	return &totals{ops: map[string]map[string]int{}, counts: map[string]int{}}
@@ -246,11 +250,10 @@ func (t *totals) add(r *round.Result) {
 	if r.StaleMode {
 		t.counts["rounds with -on-no-quorum=stale"]++
 	}
-	if r.RepairChannels {
-		t.counts[countRepairRounds]++
-		t.counts[countRepairs] += r.Witness.Repairs
-		t.counts[countHidden] += r.Witness.Hidden
-	}
+	keys := repairKeysOf(r.RepairChannels)
+	t.counts[keys.rounds]++
+	t.counts[keys.repairs] += r.Witness.Repairs
+	t.counts[keys.hidden] += r.Witness.Hidden
 	if len(r.OldPeers) > 0 {
 		t.counts["rounds with peers of "+lab.LatestRelease]++
 	}
@@ -271,10 +274,12 @@ func (t *totals) tooThin() []string {
 		return nil
 	}
 	why := round.Thin(t.ops, t.seconds, t.readsDuringFaults, t.faults > 0)
-	sawRepairs := t.counts[countRepairs] > 0 && t.counts[countHidden] > 0
-	if t.counts[countRepairRounds] > 0 && !sawRepairs {
-		why = append(why, fmt.Sprintf("the rounds with -repair-channels saw %d repairs and %d hidden nsqds",
-			t.counts[countRepairs], t.counts[countHidden]))
+	for _, keys := range []repairKeys{repairKeysOf(false), repairKeysOf(true)} {
+		repairs, hidden := t.counts[keys.repairs], t.counts[keys.hidden]
+		sawRepairs := repairs > 0 && hidden > 0
+		if t.counts[keys.rounds] > 0 && !sawRepairs {
+			why = append(why, fmt.Sprintf("the %s saw %d repairs and %d hidden nsqds", keys.rounds, repairs, hidden))
+		}
 	}
 	return why
 }

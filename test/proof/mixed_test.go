@@ -14,7 +14,8 @@ func TestRepairRoundsMustSeeRepairs(t *testing.T) {
 		verdict check.Verdict
 		isThin  bool
 	}{
-		{"no repair round", false, check.Verdict{}, false},
+		{"default repairs", false, check.Verdict{Repairs: 1, Hidden: 1}, false},
+		{"no default repair", false, check.Verdict{}, true},
 		{"repairs", true, check.Verdict{Repairs: 1, Hidden: 1}, false},
 		{"none was done", true, check.Verdict{Hidden: 1}, true},
 		{"none hid an nsqd", true, check.Verdict{Repairs: 1}, true},

@@ -174,7 +174,7 @@ func (cs *connections) takeReopening(s *connection, by int64) bool {
 		}
 	}
 	for _, other := range cs.at[seating{s.Producer, s.Peer}] {
-		if other.IsNSQD && !other.reverified && other.Identify <= by {
+		if other.IsNSQD && !other.IsFirewalled && !other.reverified && other.Identify <= by {
 			other.reverified = true
 			return true
 		}

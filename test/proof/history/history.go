@@ -120,8 +120,11 @@ type Session struct {
 	Producer registry.ProducerID
 	// Label is the version in its IDENTIFY. It is unique, so the log tells which connection a command is of.
 	Label string
-	// IsNSQD is set if the producer serves /info, as nsqd does.
-	IsNSQD   bool
+	// IsNSQD is set if a peer may treat the producer as an nsqd, because of its IDENTIFY or its /info.
+	IsNSQD bool
+	// IsFirewalled is set if the producer's HTTP port never responds.
+	IsFirewalled bool
+
 	Peer     string
 	Identify int64 // when IDENTIFY was sent
 	// Established is when the first PING or UNREGISTER after a REGISTER was sent, or 0.

@@ -41,14 +41,12 @@ type Config struct {
 	Pause time.Duration
 	// StalePercent of the reads ask for stale answers.
 	StalePercent int
-	// RepairChannels makes the nsqds respond to the requests of channel repair.
-	RepairChannels bool
-	Seed           uint64
+	Seed         uint64
 }
 
 // DefaultConfig returns the load of a mixed round.
 func DefaultConfig() Config {
-	return Config{Producers: 8, Writers: 3, Readers: 10, Followers: 6, Topics: 40, Pause: 5 * time.Millisecond, StalePercent: 5}
+	return Config{Producers: 9, Writers: 3, Readers: 10, Followers: 6, Topics: 40, Pause: 5 * time.Millisecond, StalePercent: 5}
 }
 
 // Load is running clients.
@@ -88,6 +86,9 @@ func Start(cfg Config, rec *history.Recorder) (*Load, error) {
 			l.Stop()
 			return nil, err
 		}
+		if kindOf(i+1) == firewalledNSQD {
+			port.Block()
+		}
 		l.ports[i+1] = port
 	}
 	number := 0
@@ -97,7 +98,7 @@ func Start(cfg Config, rec *history.Recorder) (*Load, error) {
 	}
 	for range cfg.Producers {
 		n, r := client()
-		p := &producer{load: l, client: n, rand: r, isNSQD: n%3 == 1}
+		p := &producer{load: l, client: n, rand: r, kind: kindOf(n)}
 		l.producers = append(l.producers, p)
 		l.settling.Add(1)
 		l.freezing.Add(1)

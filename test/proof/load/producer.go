@@ -10,6 +10,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/v1"
 	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/history"
 	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
@@ -25,12 +26,35 @@ const (
 	settleTime = 9 * time.Second
 )
 
+// producerKind says how a peer can tell that a producer is an nsqd, which gets ACCEPTED.
+type producerKind int
+
+const (
+	script         producerKind = iota // It gets OK.
+	reachableNSQD                      // It identifies as nsqd does, and serves nsqd's HTTP API.
+	firewalledNSQD                     // It identifies as nsqd does, and its HTTP port never responds.
+	forkedNSQD                         // It writes its IDENTIFY differently, so only its /info tells.
+)
+
+// kindOf returns the kind of the producer with a client number.
+func kindOf(client int) producerKind {
+	switch client {
+	case 1:
+		return forkedNSQD
+	case 4, 7:
+		return reachableNSQD
+	case 8, 9:
+		return firewalledNSQD
+	}
+	return script
+}
+
 // producer is an nsqd or a script as lookupd sees it, connected to one peer at a time.
 type producer struct {
 	load      *Load
 	client    int
 	rand      *rand.Rand
-	isNSQD    bool            // isNSQD is set if the producer serves /info, so that it gets ACCEPTED.
+	kind      producerKind
 	startTime int64           // startTime is that of an nsqd's current process.
 	topics    nsqdinfo.Topics // topics has what the current connection has declared, and what repairs have changed.
 
@@ -157,25 +181,28 @@ func (p *producer) connect() bool {
 	host, port := producerHost(p.client), p.load.ports[p.client]
 	s := &history.Session{
 		Producer: registry.ProducerID(net.JoinHostPort(host, strconv.Itoa(producerTCP))),
-		Peer:     peer.Name, Identify: p.load.rec.Now(), IsNSQD: p.isNSQD,
+		Peer:     peer.Name, Identify: p.load.rec.Now(),
+		IsNSQD: p.kind != script, IsFirewalled: p.kind == firewalledNSQD,
 	}
 	s.End = s.Identify
 	p.load.rec.Open(s)
 	hostname := "s" + strconv.Itoa(s.Number)
 	s.Label = "1.3.0+" + hostname
-	if p.isNSQD {
+	if p.kind != script {
 		if hostname = host; p.startTime == 0 || p.rand.IntN(3) == 0 { // The nsqd has restarted.
-			p.startTime++
-		}
-		info := nsqdinfo.Info{BroadcastAddress: host, Hostname: hostname, TCPPort: producerTCP, StartTime: p.startTime}
-		if p.load.cfg.RepairChannels {
-			info.Topics = &p.topics
+			p.startTime = max(p.startTime+1, time.Now().Unix())
 		}
 		p.topics.DeleteUnpaused() // Each connection declares other names.
-		port.Set(info)
+		port.Set(nsqdinfo.Info{
+			BroadcastAddress: host, Hostname: hostname, TCPPort: producerTCP, StartTime: p.startTime, Topics: &p.topics,
+		})
+	}
+	identify := (*v1.Conn).Identify
+	if p.kind == reachableNSQD || p.kind == firewalledNSQD {
+		identify = lab.IdentifyAsNSQD
 	}
 	p.conn, p.session, p.changes, p.registered, p.lastPing = conn, s, 0, false, time.Now()
-	if err := conn.Identify(host, hostname, s.Label, producerTCP, port.Port); err != nil {
+	if err := identify(conn, host, hostname, s.Label, producerTCP, port.Port); err != nil {
 		p.lost()
 		return false
 	}
@@ -225,6 +252,10 @@ func (p *producer) send(kind history.Kind, name registry.Name) history.Outcome {
 	} else {
 		p.registered = true
 		p.topics.Create(name)
+		// Without -repair-channels, the leader declines to repair a topic in which no message waits.
+		if name.Channel == "" && p.rand.IntN(4) > 0 {
+			p.topics.Publish(name.Topic)
+		}
 	}
 	op := &history.Op{
 		Client: p.client, Kind: kind, Peer: p.session.Peer, Session: p.session.Number, N: p.changes,

@@ -1,5 +1,5 @@
-// Package nsqdinfo is the HTTP port of a simulated nsqd. lookupd requests /info there to decide whether the client
-// waits for its commits, and reads and changes its topics there to repair channels.
+// Package nsqdinfo is the HTTP port of a simulated nsqd. lookupd requests /info there to verify the client,
+// and reads and changes its topics there to repair channels.
 package nsqdinfo
 
 import (
@@ -26,9 +26,10 @@ type Info struct {
 type Server struct {
 	Port int
 
-	server http.Server
-	info   atomic.Pointer[Info]
-	done   chan struct{}
+	server  http.Server
+	info    atomic.Pointer[Info]
+	blocked atomic.Bool
+	done    chan struct{}
 }
 
 // Listen starts a Server on a free port of host.
@@ -49,6 +50,9 @@ func Listen(host string) (*Server, error) {
 // Set makes the Server respond as an nsqd process does.
 func (s *Server) Set(info Info) { s.info.Store(&info) }
 
+// Block makes the Server leave every request without a response, like a firewall that drops packets.
+func (s *Server) Block() { s.blocked.Store(true) }
+
 // Close stops the Server.
 func (s *Server) Close() {
 	_ = s.server.Close() // Nothing is lost if closing the listener fails.
@@ -58,6 +62,8 @@ func (s *Server) Close() {
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	info := s.info.Load()
 	switch {
+	case s.blocked.Load():
+		<-r.Context().Done()
 	case info != nil && r.URL.Path == "/info":
 		time.Sleep(info.Delay)
 		_ = json.NewEncoder(w).Encode(info) // The peer may have died.

@@ -21,6 +21,7 @@ type Topics struct {
 
 type topic struct {
 	paused   bool
+	messages int // messages counts those that were published. They wait until the topic has a channel.
 	channels map[string]bool
 }
 
@@ -36,6 +37,15 @@ func (t *Topics) Create(name registry.Name) {
 	}
 	if name.Channel != "" {
 		t.topics[name.Topic].channels[name.Channel] = true
+	}
+}
+
+// Publish adds a message to a topic, if that exists.
+func (t *Topics) Publish(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if found := t.topics[name]; found != nil {
+		found.messages++
 	}
 }
 
@@ -94,7 +104,10 @@ func (t *Topics) stats(name string) []nsqstats.Topic {
 	if found == nil {
 		return nil
 	}
-	stats := nsqstats.Topic{Name: name, Paused: found.paused}
+	stats := nsqstats.Topic{Name: name, Paused: found.paused, Messages: uint64(found.messages)}
+	if found.paused || len(found.channels) == 0 {
+		stats.Depth = int64(found.messages)
+	}
 	for channel := range found.channels {
 		stats.Channels = append(stats.Channels, nsqstats.Channel{Name: channel})
 	}

@@ -185,7 +185,7 @@ func (r *run) startCluster(ctx context.Context) error {
 
 func (r *run) startLoad() (err error) {
 	cfg := r.cfg.Load
-	cfg.Seed, cfg.Host, cfg.RepairChannels = r.cfg.Seed, supervisor.Loopback, r.cfg.RepairChannels
+	cfg.Seed, cfg.Host = r.cfg.Seed, supervisor.Loopback
 	if r.cfg.Network != nil {
 		cfg.Host = lab.Address
 	}
@@ -379,8 +379,11 @@ func (r *run) addUp(h *history.History) {
 	if !slices.ContainsFunc(h.Sessions, func(s *history.Session) bool { return s.Alive && s.Swept }) {
 		r.problem("no peer's names were held against what its nsqd declared")
 	}
-	if r.result.Ops[history.Register.String()][history.Accepted.String()] == 0 {
-		r.problem("no nsqd got ACCEPTED")
+	acceptedUnverified := func(op *history.Op) bool {
+		return op.Outcome == history.Accepted && h.Sessions[op.Session-1].IsFirewalled
+	}
+	if !slices.ContainsFunc(h.Ops, acceptedUnverified) {
+		r.problem("no nsqd behind a firewall got ACCEPTED")
 	}
 	if r.cfg.RepairChannels && r.result.Witness.Repairs == 0 {
 		r.problem("no channel repair was carried out")
@@ -433,6 +436,9 @@ func (r *Result) String() string {
 	if r.StaleMode {
 		ports += ", -on-no-quorum=stale"
 	}
+	if r.RepairChannels {
+		ports += ", -repair-channels"
+	}
 	if len(r.OldPeers) > 0 {
 		ports += fmt.Sprintf(", %v of %s", r.OldPeers, lab.LatestRelease)
 	}
@@ -444,9 +450,7 @@ func (r *Result) String() string {
 	if r.LookupWaits > 0 {
 		line += fmt.Sprintf(", %d waits of lookups", r.LookupWaits)
 	}
-	if r.RepairChannels {
-		line += fmt.Sprintf(", %d channel repairs, %d nsqds hidden from lookups", r.Witness.Repairs, r.Witness.Hidden)
-	}
+	line += fmt.Sprintf(", %d channel repairs, %d nsqds hidden from lookups", r.Witness.Repairs, r.Witness.Hidden)
 	if r.MinorityLeaders > 0 {
 		line += fmt.Sprintf(", %d leaders of a minority (ADR 19)", r.MinorityLeaders)
 	}
