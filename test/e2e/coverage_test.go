@@ -16,6 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // The nsqd connects to one peer and waits for no commit, but the other peers must reach it too in case they lead.
@@ -32,11 +33,12 @@ func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
 		_, _ = io.WriteString(w, `{"broadcast_address":"127.0.0.1","hostname":"nsqd","tcp_port":4150}`)
 	}))
 	defer nsqd.Close()
-	c := newWorld(t).cluster(3, "-repair-channels", "-wait-for-commit=never")
+	c := newWorld(t).cluster(3, "-repair-channels")
 	conn, err := dialV1(c.Peers[0].TCPAddress())
 	must(t, err)
 	defer conn.Close()
-	must(t, conn.Identify(supervisor.Loopback, "nsqd", "1.3.0", 4150, nsqd.Listener.Addr().(*net.TCPAddr).Port))
+	httpPort := nsqd.Listener.Addr().(*net.TCPAddr).Port
+	must(t, lab.IdentifyAsNSQD(conn.Conn, supervisor.Loopback, "nsqd", "1.3.0", 4150, httpPort))
 	wantFinding := func(level api.Level, what string) {
 		t.Helper()
 		eventually(t, func(ctx context.Context) error {

@@ -69,7 +69,7 @@ func TestRedialWaitsForTheRepair(t *testing.T) {
 func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor.Cluster), downtime time.Duration) {
 	const consumers = 4
 	w := newWorld(t)
-	c := w.cluster(3, repairFlag, "-wait-for-commit=never")
+	c := w.cluster(3, repairFlag)
 	n := w.listedNSQD(c, "nsqd")
 	time.Sleep(time.Second) // Peers recognize a restart by nsqd's start time, which is in whole seconds.
 	mustPost(t, n.URL()+"/topic/create?topic=orders")

@@ -37,8 +37,8 @@ type lookupServers struct {
 	last      *supervisor.Process // last is not the leader.
 }
 
-func (w *world) repairingPeers() (s lookupServers) {
-	c := w.cluster(3, repairFlag, stableLeader)
+func (w *world) lookupPeers(flags ...string) (s lookupServers) {
+	c := w.cluster(3, append(flags, stableLeader)...)
 	l := leader(w.t, c)
 	for _, p := range append([]*supervisor.Peer{l}, without(c.Peers, l)...) {
 		s.tcp, s.http, s.last = append(s.tcp, p.TCPAddress()), append(s.http, p.HTTPAddress()), p.Process
@@ -56,8 +56,11 @@ func (w *world) nsqlookupds() (s lookupServers) {
 
 // TestRepairLosesNoMessageAtStart starts nsqds while a publisher waits. nsqlookupd's losses are only reported.
 func TestRepairLosesNoMessageAtStart(t *testing.T) {
-	w := newWorld(t)
-	servers := map[string]lookupServers{"lookupd": w.repairingPeers(), "nsqlookupd": w.nsqlookupds()}
+	servers := map[string]lookupServers{
+		"default":    newWorld(t).lookupPeers(),
+		repairFlag:   newWorld(t).lookupPeers(repairFlag),
+		"nsqlookupd": newWorld(t).nsqlookupds(),
+	}
 	for _, scenario := range []struct {
 		name          string
 		starts, limit int
@@ -89,7 +92,7 @@ func TestRepairLosesNoMessageAtStart(t *testing.T) {
 							lossy.Add(1)
 						}
 					}
-					if kind == "lookupd" {
+					if kind != "nsqlookupd" {
 						check = subscribeAll(t, topic, s.http...)
 					} else {
 						// nsqlookupd has no long polls, so these consumers poll every 50 ms.

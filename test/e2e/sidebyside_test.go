@@ -76,7 +76,7 @@ type sideBySide struct {
 
 func startSideBySide(t *testing.T, env clientEnvironment) *sideBySide {
 	s := &sideBySide{world: newWorld(t), t: t, env: env}
-	args := []string{"-wait-for-commit=never", "-max-connections=200"}
+	args := []string{"-max-connections=200"}
 	if env.Token {
 		file := filepath.Join(s.dir, "tokens")
 		must(t, os.WriteFile(file, []byte(sideBySideToken+"\n"), 0o600))

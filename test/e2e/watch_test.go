@@ -205,7 +205,7 @@ func TestDiscoveryWatchesThroughProxies(t *testing.T) {
 // nsqd cannot ask for the channels itself, which leaves them to the repair in every round.
 func TestRepairSurvivesRestartsWithAnEmptyDisk(t *testing.T) {
 	w := newWorld(t)
-	servers := w.repairingPeers()
+	servers := w.lookupPeers(repairFlag)
 	channels := []string{"audit", "billing"}
 	var received [2]atomic.Int64
 	for i, channel := range channels {

@@ -1,0 +1,124 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/test/lab"
+)
+
+// connectTo gives a running nsqd its lookup servers. They last until it restarts.
+func (n *nsqd) connectTo(t *testing.T, lookupds ...string) {
+	t.Helper()
+	mustRequest(t, http.MethodPut, n.url("/config/nsqlookupd_tcp_addresses"), mustJSON(lookupds))
+}
+
+// wantBacklogForOwnChannel requires that the backlog of the topic "orders" still waits for a channel of this nsqd
+// alone. The nsqd must be starting, and unable to fetch channels.
+func (n *nsqd) wantBacklogForOwnChannel(t *testing.T, p *supervisor.Peer) {
+	t.Helper()
+	// The leader would repair "orders" no later than a topic that appears now.
+	createChannels(t, p.HTTPAddress(), "tracer")
+	n.publishBacklog(t, "tracer")
+	n.wantBacklog(t, "tracer")
+	mustPost(t, n.url("/channel/create?topic=orders&channel=ours"))
+	n.waitTopic(t, "orders", false, depths{"ours": backlogSize})
+}
+
+// A publisher reaches an nsqd before that has connected to the peers, which have no flag.
+func TestStartingNSQDGetsItsChannels(t *testing.T) {
+	w := newWorld(t)
+	c := w.cluster(3)
+	createChannels(t, c.Peers[0].HTTPAddress(), "orders")
+	waitForBacklog := subscribeAll(t, "orders", c.HTTPAddresses()...)
+	n := w.nsqd("nsqd")
+	n.publishBacklog(t, "orders")
+	n.connectTo(t, c.TCPAddresses()...)
+	waitForBacklog()
+}
+
+func TestStartingNSQDGetsNoChannelIfTheRepairIsOff(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.cluster(1, "-repair-starting-nsqds=false")
+	createChannels(t, c.Peers[0].HTTPAddress(), "orders")
+	n := w.proxiedNSQD(t, "nsqd")
+	w.start(n)
+	n.publishBacklog(t, "orders")
+	n.connectTo(t, c.TCPAddresses()...)
+	showEverywhere(t, c.Peers, "orders", n.id()) // A repair would hide the nsqd until it has the channels.
+	must(t, n.hasTopic(t.Context(), "orders", false, nil))
+	if requests := n.requestsWith("topic="); len(requests) > 0 {
+		t.Errorf("lookupd has sent %v", requests)
+	}
+}
+
+// The backlog may be meant for a channel of this host alone, whether or not the peers have seen the earlier process.
+func TestRestartedNSQDKeepsItsBacklog(t *testing.T) {
+	t.Parallel()
+	for _, wasConnected := range []bool{true, false} {
+		t.Run(fmt.Sprint("connected before: ", wasConnected), func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			n := w.nsqd("nsqd") // It starts first, because it handles SIGTERM only a moment after it serves.
+			c := w.cluster(1)
+			lookupds := cutOff(t, c.TCPAddresses()...)
+			n.publishBacklog(t, "orders")
+			if wasConnected {
+				n.connectTo(t, lookupds...)
+				showEverywhere(t, c.Peers, "orders", n.id())
+			}
+			must(t, n.Stop(patience))
+			createChannels(t, c.Peers[0].HTTPAddress(), "orders")
+			showEverywhere(t, c.Peers, "orders")
+			w.start(n)
+			n.connectTo(t, lookupds...)
+			showEverywhere(t, c.Peers, "orders", n.id())
+			n.wantBacklogForOwnChannel(t, c.Peers[0])
+		})
+	}
+}
+
+func TestChannelCreatedInLookupdDoesNotSpread(t *testing.T) {
+	t.Parallel()
+	s := newCreateScene(t)
+	createChannels(t, s.peer.HTTPAddress(), "orders")
+	s.n.wantBacklogForOwnChannel(t, s.peer)
+}
+
+// The nsqd is still starting, and reconnects to each upgraded peer. Each of those leads once.
+func TestUpgradeLeavesAStoredGapAlone(t *testing.T) {
+	t.Parallel()
+	old := releaseOf(t, lab.LatestRelease, "lookupd")
+	w := newWorld(t)
+	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
+	w.startCluster(c)
+	createChannels(t, c.Peers[0].HTTPAddress(), "orders")
+	n := w.nsqd("nsqd", cutOff(t, c.TCPAddresses()...)...)
+	n.publishBacklog(t, "orders")
+	eventually(t, func(ctx context.Context) error {
+		var topic api.TopicState
+		err := getJSON(ctx, c.Peers[0], "/v1/topics/orders", &topic)
+		if err == nil && len(topic.MissingChannels) == 0 {
+			err = fmt.Errorf("the topic has no gap: %+v", topic)
+		}
+		return err
+	})
+
+	w.install(binaries.lookupd)
+	for _, p := range c.Peers {
+		stopPeer(t, p)
+		w.start(p)
+		// nsqd notices a closed connection with one command, and reconnects with the next.
+		for i := range 2 {
+			mustPost(t, n.url(fmt.Sprint("/topic/create?topic=", p.Name(), i)))
+		}
+		waitOpenSessions(t, p, n.id(), len(c.Peers))
+		lead(t, p)
+	}
+	n.wantBacklogForOwnChannel(t, c.Peers[0])
+}
