@@ -30,7 +30,6 @@ func TestWaitForCommit(t *testing.T) {
 	}{
 		"auto":            {"auto", nsqdVariant{}, "ACCEPTED"},
 		"always":          {"always", nsqdVariant{}, "OK"},
-		"auto, blocked":   {"auto", nsqdVariant{blocked: true}, "ACCEPTED"},
 		"never, blocked":  {"never", nsqdVariant{blocked: true}, "ACCEPTED"},
 		"TLS required":    {"auto", nsqdVariant{tlsRequired: true}, "ACCEPTED"},
 		"mapped TCP port": {"auto", nsqdVariant{mapped: true}, "ACCEPTED"},
@@ -90,6 +89,38 @@ func TestWaitForCommit(t *testing.T) {
 				}
 				return err
 			})
+		})
+	}
+}
+
+// TestPeerRecognizesTheIdentifyOfRealNSQDs uses nsqds that the peer cannot reach, so only their IDENTIFY tells.
+func TestPeerRecognizesTheIdentifyOfRealNSQDs(t *testing.T) {
+	t.Parallel()
+	const pingInterval = 15 * time.Second
+	for name, version := range map[string]string{"current": "", "1.2.1": "1.2.1", "1.2.0": "1.2.0"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			c := w.cluster(1)
+			peer := c.Peers[0]
+			proxy := lab.NewV1Proxy(t, peer.TCPAddress(), nil)
+			started := time.Now()
+			id, createTopic := nsqdVariant{version: version, blocked: true}.start(t, w, proxy.Address)
+			createTopic("orders")
+			showEverywhere(t, c.Peers, "orders", id)
+			testutil.Eventually(t, func() error {
+				if ok := proxy.Count("OK"); ok > int(time.Since(started)/pingInterval) {
+					t.Fatalf("nsqd got OK %d times, which is more often than it has sent PING", ok)
+				}
+				if accepted := proxy.Count("ACCEPTED"); accepted < 2 {
+					return fmt.Errorf("nsqd got ACCEPTED %d times for two topics", accepted)
+				}
+				return nil
+			})
+			// The exit code is not 0 if any rule warns. A probe would report that lookupctl cannot reach the nsqd.
+			w.mustShell("lookupctl -a " + peer.HTTPAddress() + " check --probe=false")
+
+			must(t, fakeNSQD(t, peer.TCPAddress(), "script").commit(within(t, patience), "REGISTER orders\n"))
 		})
 	}
 }
@@ -171,7 +202,7 @@ func checkFinding(ctx context.Context, t testing.TB, p *supervisor.Peer, rule st
 // nsqdVariant describes how an nsqd differs from the default.
 type nsqdVariant struct {
 	version     string // version is a directory in testdata/oldnsq.
-	blocked     bool   // blocked announces an HTTP port on which nothing listens.
+	blocked     bool   // blocked makes nsqd listen for HTTP at an address that the peer does not know.
 	mapped      bool   // mapped announces another TCP port than the one on which nsqd listens.
 	tlsRequired bool
 }
@@ -179,9 +210,9 @@ type nsqdVariant struct {
 // start runs the nsqd, and returns the ID that it announces and a function that creates a topic on it.
 func (v nsqdVariant) start(t *testing.T, w *world, lookupd string) (id string, createTopic func(string)) {
 	t.Helper()
-	free, err := testutil.FreePorts(5)
+	free, err := testutil.FreePorts(4)
 	must(t, err)
-	tcpPort, httpPort, httpsPort, mappedPort, closedPort := free[0], free[1], free[2], free[3], free[4]
+	tcpPort, httpPort, httpsPort, mappedPort := free[0], free[1], free[2], free[3]
 	config := supervisor.NSQDConfig{
 		Name: "nsqd", Path: binaries.nsqd, Dir: w.dir, Lookupds: []string{lookupd},
 		Ports: supervisor.NSQPorts{TCP: tcpPort, HTTP: httpPort},
@@ -191,7 +222,8 @@ func (v nsqdVariant) start(t *testing.T, w *world, lookupd string) (id string, c
 		config.Path = buildOldNSQ(t, v.version, "nsqd")
 	}
 	if v.blocked {
-		config.Args = append(config.Args, fmt.Sprint("-broadcast-http-port=", closedPort))
+		address := fmt.Sprint("127.0.0.2:", httpPort) // NSQ 1.2.0 has no -broadcast-http-port.
+		config.Args, base = append(config.Args, "-http-address="+address), "http://"+address
 	}
 	if v.mapped {
 		config.Args = append(config.Args, fmt.Sprint("-broadcast-tcp-port=", mappedPort))

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lookupd/lookupd/internal/v1"
+	v1 "github.com/lookupd/lookupd/internal/v1"
 )
 
 // IdentifyAsNSQD is conn.Identify with the JSON that nsqd writes. If the version begins with a digit, a peer treats

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lookupd/lookupd/internal/v1"
+	v1 "github.com/lookupd/lookupd/internal/v1"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/history"
