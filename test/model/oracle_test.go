@@ -379,10 +379,30 @@ func (o *oracle) trackVerification(c registry.OpenSession) {
 		case s.node.id == c.Session.Node:
 			s.undated = c.StartTime == 0
 		case s.undated && s.closedAt == 0 && heldEarlierProcess && !open:
-			o.relax(undatedSession)
-			s.mistakenAt, s.restoringAt = o.w.now(), 0
+			o.closedByMistake(s)
 		}
 	}
+}
+
+// closedByMistake is called when the session of a connection was closed as that of an earlier process. A peer that is
+// still verifying a new connection needs no exemption if that succeeds, because it then restores the session at once.
+func (o *oracle) closedByMistake(s *stream) {
+	at := o.w.now()
+	excuse := func() {
+		o.relax(undatedSession)
+		if s.mistakenAt, s.restoringAt = at, 0; s.lastAt > at {
+			s.restoringAt = s.lastAt
+		}
+	}
+	if at > s.identifiedAt+noticeTime {
+		excuse()
+		return
+	}
+	o.w.after(noticeTime, func() {
+		if s.undated && s.closedAt == 0 {
+			excuse()
+		}
+	})
 }
 
 // awaitsRestore reports whether a session was closed by mistake, and its peer has not had time to restore it.

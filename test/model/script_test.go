@@ -99,7 +99,7 @@ func (s *script) setUp() {
 		n.httpBlocks, n.channelsBlocked, n.legacy, n.balanced = pick(s, 0, 0, 0, 1), s.chance(6), s.chance(4), balanced
 		n.isRecognized = hasDefaults || s.oneIn(2, "recognized")
 		n.hasNoMemoryQueue = s.oneIn(5, "queue of "+n.host)
-		if s.oneIn(3, "skew of "+n.host) {
+		if !balanced && s.oneIn(3, "skew of "+n.host) {
 			n.clockOffset = s.between(-time.Hour, time.Hour, "clock of "+n.host)
 		}
 		for _, i := range s.rng.Perm(len(s.peers)) {
@@ -121,9 +121,13 @@ func (s *script) setUp() {
 		p.start()
 	}
 	s.sleep(s.upTo(10 * time.Second))
+	// If the nsqds behind the load balancer start in the same second, their statistics do not tell them apart.
+	startTogether := balanced && s.oneIn(2, "together")
 	for _, n := range s.nsqds {
 		n.start()
-		s.sleep(s.upTo(3 * time.Second))
+		if delay := s.upTo(3 * time.Second); !startTogether {
+			s.sleep(delay)
+		}
 	}
 }
 
@@ -423,20 +427,9 @@ func (s *script) startEagerly() {
 	if s.chance(3) {
 		return
 	}
-	// Each request and each response is a step. The commit of the intent follows the second, and takes longest.
-	s.repairTraffic = newSignal()
-	for range pick(s, 2, 1+s.rng.IntN(12), 1+s.rng.IntN(12)) {
-		sent, traffic := false, s.repairTraffic
-		s.outside(func() {
-			select {
-			case <-traffic:
-				sent = true
-			case <-time.After(time.Second):
-			}
-		})
-		if !sent || s.leader == nil {
-			return
-		}
+	// The commit of the intent follows the second step, and takes longest.
+	if !s.awaitRepairTraffic(pick(s, 2, 1+s.rng.IntN(12), 1+s.rng.IntN(12))) {
+		return
 	}
 	leader, channel := s.leader.peer, registry.Name{Topic: topic, Channel: pick(s, "a", "b")}
 	pick(s,
@@ -454,6 +447,26 @@ func (s *script) startEagerly() {
 		func() { s.admin(registry.DeleteChannel(channel), channel, s.lookup(topic)) },
 		s.disturbCluster,
 	)()
+}
+
+// awaitRepairTraffic waits for some steps of a repair, each of which is a request or a response. It reports whether
+// they have happened, and there is still a leader.
+func (s *script) awaitRepairTraffic(steps int) bool {
+	s.repairTraffic = newSignal()
+	for range steps {
+		sent, traffic := false, s.repairTraffic
+		s.outside(func() {
+			select {
+			case <-traffic:
+				sent = true
+			case <-time.After(time.Second):
+			}
+		})
+		if !sent || s.leader == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // publishFirst creates a topic without its channels, on an nsqd that is starting or only looks so to a peer. Random
@@ -480,11 +493,19 @@ func (s *script) publishFirst() {
 		}
 	}
 	age := func() { s.sleep(s.upTo(5*time.Second, 2*startupPeriod)) }
-	reconnect := func() { s.reconnect(n) }
+	reconnect := func() { s.resetConnections(n); s.sleep(2 * pingInterval) }
 	forget := func() { n.stop(false); n.disk = nil; restart() }
 	step := func() { s.stepClock(n) }
+	// Messages wait beside a channel only under a pause, and the registry must not know that channel yet.
+	serve := func() {
+		if p := n.process; s.awaitRepairTraffic(1) && p != nil && p.has(topic) {
+			s.setPaused(p, topic.Topic, true)
+			p.add(registry.Name{Topic: topic.Topic, Channel: "only-" + p.host}, byClient)
+		}
+	}
 	for _, action := range pick(s,
 		[]func(){forget, publish},
+		[]func(){forget, publish, serve},
 		[]func(){forget, age, publish},
 		[]func(){forget, age, step, publish},
 		[]func(){age, reconnect, publish},
@@ -496,8 +517,8 @@ func (s *script) publishFirst() {
 	}
 }
 
-// reconnect resets the connections of an nsqd, which notices that at its next command and dials at the one after it.
-func (s *script) reconnect(n *nsqd) {
+// resetConnections ends the connections of an nsqd, which notices that at its next command and dials at the one after.
+func (s *script) resetConnections(n *nsqd) {
 	s.notef("the connections of %s are reset", n.address)
 	for _, p := range s.peers {
 		for _, c := range n.links[p].conns {
@@ -505,7 +526,6 @@ func (s *script) reconnect(n *nsqd) {
 		}
 		n.links[p].changedAt = s.now()
 	}
-	s.sleep(2 * pingInterval)
 }
 
 // stepClock is NTP, which sets the clock of an nsqd's host forward.
@@ -589,6 +609,9 @@ func (s *script) reconnectNSQD() {
 			n.links[p].disconnect(delta)
 		}
 	})
+	if s.oneIn(2, "reset") {
+		s.resetConnections(n)
+	}
 	s.later(s.upTo(time.Second, 15*time.Second), func() {
 		if p := other.process; p != nil {
 			s.spawn(func() { p.create(registry.Name{Topic: topic, Channel: "only-" + p.host}) })

@@ -157,12 +157,22 @@ func (o *oracle) objectionToRequest(s *stream, at reference.Placement, proposedA
 		return "it has no flag for that"
 	case age > startupPeriod+noticeTime:
 		return "the connection is over a minute old"
-	case o.wasUnderWay(at.Topic, s.info.Hostname, proposedAt-settleTime):
+	case o.hasIntentAt(at), o.wasUnderWay(at.Topic, s.info.Hostname, proposedAt-settleTime):
 		return ""
 	case o.wasBareAt(at, s.node.appliedAt(s.identifiedAt-noticeTime)):
 		return "the nsqd had the topic without a channel before it connected"
 	}
 	return ""
+}
+
+// hasIntentAt reports whether a repair may have a topic paused on any host that has had an address.
+func (o *oracle) hasIntentAt(at reference.Placement) bool {
+	for other, r := range o.repairs.all {
+		if other == at && r.pausing {
+			return true
+		}
+	}
+	return false
 }
 
 // wasBareAt reports whether an nsqd has had a topic, and never a durable channel in it, since the registry learned of
@@ -215,8 +225,9 @@ func (o *oracle) wasUnderWay(topic, hostname string, t time.Duration) bool {
 func (o *oracle) checkBegun(sender *node, n *nsqd, name registry.Name) {
 	since := o.w.now() - settleTime
 	switch {
+	case n.process == nil: // The request changes nothing.
 	case sender.repairs || o.wasUnderWay(name.Topic, n.hostname(), since):
-	case n.process != nil && o.wasUnderWay(name.Topic, n.process.mistakenFor, since):
+	case o.wasUnderWay(name.Topic, n.process.mistakenFor, since):
 		o.exempt(undatedSession)
 	default:
 		o.violated(ruleDeclined, "%s changes %v on %s, where no repair has begun", sender.id, name, n.address)

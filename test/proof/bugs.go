@@ -370,7 +370,7 @@ func bugList() []bug {
 				New: "if $BUG { f, err := l.find(ctx, search{Query: Query{NSQD: q.NSQD}, policy: p}); " +
 					"return f.Target, err }; $0",
 			}},
-			tries: 1, hunt: (*hunter).simulate, symptom: "identified: |settled: ",
+			tries: 1, hunt: (*hunter).simulate, symptom: "identified: |settled: |starting: |reported: ",
 		},
 		{
 			number: 35, what: "a clone that ends the sessions of the original",
