@@ -109,7 +109,7 @@ type process struct {
 	expected map[string]time.Duration // When it created the topics that must be repaired before they are listed.
 	clients  []*lookupClient
 	seenBy   map[*node]bool // The peers that have got a response from it before its clock was stepped.
-	greeted  bool           // It has tried each server once. Until then, it creates topics without asking for their channels.
+	greeted  bool           // It has tried each server once. Until then, it fetches no channels for a new topic.
 
 	notifications []*object
 	unsynced      []*lookupClient // A legacy nsqd has yet to send its names to these.
