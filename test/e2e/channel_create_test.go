@@ -124,7 +124,8 @@ func TestChannelCreateSharesOneRepair(t *testing.T) {
 	s := newCreateScene(t, repairFlag)
 	s.create(t, "audit billing shipping")
 	s.n.wantBacklog(t, "orders")
-	s.wantPauseRequests(t, 2)
+	waitNoRepairs(t, s.peer)
+	s.wantPauseRequests(t, 3) // The leader pauses once, and unpauses twice.
 }
 
 func TestChannelCreateSpreadsNoPerHostChannel(t *testing.T) {
