@@ -39,6 +39,8 @@ func (s *acceptingSessions) AwaitAccepted(ctx context.Context, _ string, timeout
 	select {
 	case index := <-s.commits:
 		return index
+	case <-time.After(timeout):
+		return 0
 	case <-ctx.Done():
 		return 0
 	}
@@ -154,15 +156,15 @@ func TestLookupDoesNotWaitWithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestLookupWaitsForHalfASecondAtMost(t *testing.T) {
+func TestLimitsOfTheWaitOfALookup(t *testing.T) {
 	t.Parallel()
-	const limit = 500 * time.Millisecond
+	const forCommits, inAll = 500 * time.Millisecond, 900 * time.Millisecond
 	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
 	c := p.client(t)
 	c.ask("/lookup?topic=t")
 	wait := sessions.nextWait(t)
-	if wait.deadline.IsZero() || time.Until(wait.deadline) > limit || wait.timeout != limit {
-		t.Errorf("the lookup waits for %+v, want at most %v", wait, limit)
+	if wait.deadline.IsZero() || time.Until(wait.deadline) > inAll || wait.timeout != forCommits {
+		t.Errorf("the lookup waits for %+v, want %v for commits and at most %v in all", wait, forCommits, inAll)
 	}
 	sessions.commits <- 1
 	c.wantNSQDs(1)

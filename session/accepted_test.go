@@ -172,6 +172,18 @@ func TestStuckBatchDelaysLookupsOnlyUntilTheFirstHasTimedOut(t *testing.T) {
 	})
 }
 
+func TestOneTimeoutCoversBothRoundsOfALookup(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := startAccepting(t, f)
+		c := openSession(t, m, "h")
+		time.Sleep(time.Second)
+		f.set(true, false)
+		accept(t, c, name{"t", ""})
+		time.AfterFunc(lookupTimeout/2, func() { _ = c.Register("t", "c") })
+		awaitTopic(t, m, "t", lookupTimeout)
+	})
+}
+
 func TestLookupDoesNotWaitOnAStoppedPeer(t *testing.T) {
 	run(t, func(t *testing.T, f *fake) {
 		m := startAccepting(t, f)
@@ -230,7 +242,7 @@ func TestLookupNeverFindsAnNSQDBeforeItsRepair(t *testing.T) {
 		m := startManager(t, session.Config{Cluster: f, RepairChannels: true, Verifier: &httpPort{}})
 		c := openSession(t, m, "h")
 		accept(t, c, name{"t", ""})
-		awaitTopic(t, m, "t", 0)
+		awaitTopic(t, m, "t", 2*time.Second) // No leader carries out the repair.
 		if requests, nsqds := f.repairRequests(), f.listed("t"); requests != 1 || nsqds != 0 {
 			t.Errorf("the lookup finds %d nsqds after %d requests for a repair, want 0 and 1", nsqds, requests)
 		}
@@ -241,6 +253,31 @@ func TestLookupNeverFindsAnNSQDBeforeItsRepair(t *testing.T) {
 		awaitTopic(t, m, "t", 0)
 		if f.listed("t") != 1 {
 			t.Error("the lookup omits the nsqd although it has registered the channel")
+		}
+	})
+}
+
+// A consumer that missed the nsqd would find it only a minute later, and its channel would lack those messages.
+func TestLookupWaitsForTheRepairOfANewNSQD(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		f.commit(registry.CreateChannel{Topic: "t", Channel: "c"})
+		m := startManager(t, session.Config{Cluster: f, RepairStarting: true, Verifier: &httpPort{}})
+		first, later := openAs(t, m, producer("h"), true), openAs(t, m, producer("later"), true)
+		time.Sleep(3 * time.Second)
+		accept(t, first, name{"t", ""})
+		if time.Sleep(1200 * time.Millisecond); !differs(m, "t") {
+			t.Error("a lookup would not wait")
+		}
+		time.AfterFunc(time.Millisecond, func() { _ = later.Register("t", "") })
+		time.AfterFunc(700*time.Millisecond, func() {
+			f.commit(registry.Register{Session: m.Sessions()[0].ID, Producer: first.Producer(), Topic: "t", Channel: "c"})
+		})
+		awaitTopic(t, m, "t", 700*time.Millisecond)
+		if got := f.listed("t"); got != 1 {
+			t.Errorf("the lookup returns %d nsqds, want only the first", got)
+		}
+		if time.Sleep(2 * time.Second); differs(m, "t") {
+			t.Error("lookups still wait for a repair that takes long")
 		}
 	})
 }
