@@ -68,11 +68,16 @@ func (s *session) plan(b *batch, afterBarrier bool) (*plan, error) {
 func (s *session) read(b *batch) (r reading, err error) {
 	s.m.mu.Lock()
 	closing := len(s.connections) == 0
+	var nsqd registry.ProducerInfo
+	if !closing {
+		nsqd = s.newestLocked().info
+	}
 	s.m.mu.Unlock()
 	diskLow := s.m.cfg.Cluster.DiskLow()
 	err = s.m.cfg.Cluster.View(func(v *store.View) error {
 		closesInSteps := closing && v.CountNames(s.producer, registry.MaxAdopted+1) > registry.MaxAdopted
 		r = s.readNames(v, b, b.sweep || closesInSteps, diskLow)
+		r.readBareTopics(v, nsqd)
 		return nil
 	})
 	return r, err

@@ -4,7 +4,19 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/store"
 )
+
+// readBareTopics sets bareSince for the topics that this peer is about to register.
+func (r reading) readBareTopics(v *store.View, nsqd registry.ProducerInfo) {
+	for i := range r.names {
+		n := &r.names[i]
+		if n.isTopic() && n.standing == unheld {
+			n.bareSince = v.BareSince(n.Topic, nsqd)
+		}
+	}
+}
 
 // wantsRepairLocked reports whether the registration of a topic should request a repair. The verification need not have
 // finished, because the leader repeats it. The leader also decides from the nsqd's responses whether that is starting.
@@ -22,5 +34,8 @@ func (c *Connection) wantsRepairLocked(topic plannedName) bool {
 	// An nsqd fetches channels only for a topic that it creates. One that it had before this connection may be waiting
 	// for a channel of this host alone.
 	wasBare := topic.bareSince != 0 && topic.bareSince <= c.openIndex
-	return cfg.RepairStarting && mayBeStarting && !wasBare
+	if !cfg.RepairStarting || !mayBeStarting || wasBare {
+		return false
+	}
+	return cfg.HasOlderPeer == nil || !cfg.HasOlderPeer()
 }

@@ -82,14 +82,16 @@ func TestWhichRegisterRequestsARepairByDefault(t *testing.T) {
 		}
 	}
 	for what, tt := range map[string]struct {
-		before      func(*testing.T, *session.Manager)
-		delay       time.Duration
-		off, script bool
-		want        int
+		before                    func(*testing.T, *session.Manager)
+		delay                     time.Duration
+		off, script, older, moved bool
+		want                      int
 	}{
 		"starting nsqd":               {want: 1},
 		"turned off":                  {off: true},
 		"script":                      {script: true},
+		"a peer is older":             {older: true},
+		"it had the topic elsewhere":  {before: hadTopic(true, ""), moved: true},
 		"connected for a minute":      {delay: time.Minute},
 		"it had a channel":            {before: hadTopic(true, "c"), want: 1},
 		"it had the topic alone":      {before: hadTopic(true, "")},
@@ -104,7 +106,12 @@ func TestWhichRegisterRequestsARepairByDefault(t *testing.T) {
 					other.Node = "other-00000001"
 					tt.before(t, startManager(t, other))
 				}
-				c := openAs(t, startManager(t, config), producer("h"), !tt.script)
+				nsqd := producer("h")
+				if tt.moved {
+					nsqd.BroadcastAddress = "new"
+				}
+				config.HasOlderPeer = func() bool { return tt.older }
+				c := openAs(t, startManager(t, config), nsqd, !tt.script)
 				time.Sleep(tt.delay)
 				if err := c.Register("t", ""); err != nil && !errors.Is(err, session.ErrAccepted) {
 					t.Fatal(err)

@@ -286,10 +286,24 @@ func TestTaskNamesTheProcessThatLeftWithoutAChannel(t *testing.T) {
 // Otherwise a peer would request no repair if the nsqd returned without its data, and lookups would return it at once.
 func TestTopicUnderAPauseOfLookupdDoesNotCountAsBare(t *testing.T) {
 	w := newWorld(t)
-	isBare := func(v *store.View) bool { return v.BareSince("t", id("p1")) > 0 }
+	isBare := func(v *store.View) bool { return v.BareSince("t", info("p1")) > 0 }
 	w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), onHost("p1", "a", 10),
 		registerAndRepair(nodeA, 1, "p1", "t"))
 	expect(t, "before the pause", query(w, isBare), true)
 	w.must(advance(registry.RepairPause), closing(nodeA, 1, "p1"))
 	expect(t, "after a crash during the repair", query(w, isBare), false)
+}
+
+func TestBareTopicFollowsAnNSQDToANewAddress(t *testing.T) {
+	w := newWorld(t)
+	w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), onHost("p1", "a", 10),
+		registerAndRepair(nodeA, 1, "p1", "t"), closing(nodeA, 1, "p1"))
+	for nsqd, want := range map[registry.ProducerInfo]bool{
+		{BroadcastAddress: "p2", Hostname: "a", TCPPort: 4150}: true,
+		{BroadcastAddress: "p2", Hostname: "b", TCPPort: 4150}: false,
+		{BroadcastAddress: "p2", Hostname: "a", TCPPort: 150}:  false,
+	} {
+		isBare := query(w, func(v *store.View) bool { return v.BareSince("t", nsqd) > 0 })
+		expect(t, fmt.Sprint(nsqd), isBare, want)
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -69,17 +71,35 @@ func (c *Change) recordAway(p registry.ProducerID, peer uint32) {
 }
 
 // BareSince returns the log index since which an nsqd is known to have had a topic without a durable channel, or 0.
-// That lasts while the nsqd is away. It is 0 while a repair may have the topic paused, because the topic is then about
-// to get its channels.
-func (v *View) BareSince(topic string, p registry.ProducerID) uint64 {
-	at := placement{topic, p}
-	if repair, _ := v.repair(topic, p); repair.Pausing {
+// That lasts while the nsqd is away, and follows its host name and TCP port to a new address. It is 0 while a repair may
+// have the topic paused, because the topic is then about to get its channels.
+func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
+	own := placement{topic, nsqd.ID()}
+	if repair, _ := v.repair(topic, own.nsqd); repair.Pausing {
 		return 0
 	}
-	if away, _ := v.away(at); away.resumable {
+	if away, _ := v.away(own); away.resumable {
 		return cmp.Or(away.bareSince, away.index)
 	}
-	return v.bareSince(at)
+	return cmp.Or(v.bareSinceElsewhere(topic, nsqd), v.bareSince(own))
+}
+
+// bareSinceElsewhere is BareSince for the earlier addresses of an nsqd. It returns 0 for a topic without channels, which
+// needs no repair, and has an away row for every nsqd that has left.
+func (v *View) bareSinceElsewhere(topic string, nsqd registry.ProducerInfo) uint64 {
+	if len(v.Channels(topic)) == 0 {
+		return 0
+	}
+	for _, at := range v.placements(awayTag, topic) {
+		away, _ := v.away(at)
+		repair, _ := v.repair(topic, at.nsqd)
+		hasSamePort := strings.HasSuffix(string(at.nsqd), ":"+strconv.Itoa(nsqd.TCPPort))
+		isNamesake := away.hostname == nsqd.Hostname && hasSamePort
+		if isNamesake && away.resumable && !repair.Pausing {
+			return cmp.Or(away.bareSince, away.index)
+		}
+	}
+	return 0
 }
 
 // resumeBare is called when the leader has found that the process which had a topic without a durable channel has

@@ -32,6 +32,11 @@ func (c *Client) SetPaused(ctx context.Context, nsqd Target, topic string, pause
 	if paused {
 		return c.change(ctx, nsqd.URL, "pause", registry.Name{Topic: topic})
 	}
+	// nsqd renames its metadata file into place without syncing the directory, so a power cut could bring the pause
+	// back. The fsync of the second request commits the file system's journal, and with it the first rename.
+	if err := c.change(ctx, nsqd.URL, "unpause", registry.Name{Topic: topic}); err != nil {
+		return err
+	}
 	return c.change(ctx, nsqd.URL, "unpause", registry.Name{Topic: topic})
 }
 

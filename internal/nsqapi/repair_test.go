@@ -65,4 +65,7 @@ func TestRepairRequests(t *testing.T) {
 	expect(c.SetPaused(t.Context(), target, name.Topic, true), "POST /topic/pause?topic=t%23ephemeral")
 	expect(c.CreateChannel(t.Context(), target, name), "POST /channel/create?channel=c&topic=t%23ephemeral")
 	expect(c.SetPaused(t.Context(), target, name.Topic, false), "POST /topic/unpause?topic=t%23ephemeral")
+	if len(requests) != 1 || <-requests != "POST /topic/unpause?topic=t%23ephemeral" {
+		t.Error("the unpause is not repeated, so a power cut can undo it")
+	}
 }

@@ -200,17 +200,17 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		progress                           progress
 		want                               string
 	}{
-		"new topic":          {want: "read intent pause read +a +b unpause unpause" + done},
+		"new topic":          {want: "read intent pause read +a +b unpause" + done},
 		"beside a channel":   {topic: "a", want: "read barrier +b" + done},
 		"nothing is missing": {topic: "a b", want: "read unneeded finish"},
 		"operator's pause":   {topic: "paused", want: "read fill read +a +b" + done},
 		"after a failure":    {topic: "a", failure: "timeout", want: "read barrier +b" + done},
 
-		"resumed before the pause": {pausing: true, want: "read intent pause read +a +b unpause unpause" + done},
+		"resumed before the pause": {pausing: true, want: "read intent pause read +a +b unpause" + done},
 		"resumed after the pause": {
-			topic: "paused", pausing: true, want: "read barrier read +a +b unpause unpause" + done,
+			topic: "paused", pausing: true, want: "read barrier read +a +b unpause" + done,
 		},
-		"resumed after the channels": {topic: "paused a b", pausing: true, want: "read barrier read unpause unpause" + done},
+		"resumed after the channels": {topic: "paused a b", pausing: true, want: "read barrier read unpause" + done},
 		"resumed after the unpause":  {topic: "a b", pausing: true, want: "read done finish INFO"},
 		"resumed after the fill":     {topic: "paused", filling: true, want: "read barrier read +a +b" + done},
 
@@ -234,7 +234,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		"result fails":  {topic: "a", refused: "done", want: "read barrier +b read done"},
 		"unpause fails": {refused: "unpause", want: "read intent pause read +a +b unpause WARN"},
 
-		"unpause reaches another nsqd": {misrouted: "unpause", want: "read intent pause read +a +b unpause unpause read WARN"},
+		"unpause reaches another nsqd": {misrouted: "unpause", want: "read intent pause read +a +b unpause read WARN"},
 		"create reaches another nsqd":  {topic: "a", misrouted: "+b", want: "read barrier +b read WARN"},
 
 		"third pause request": {refused: "pause", progress: progress{pauseErrors: 2}, want: "read intent pause WARN"},
@@ -249,7 +249,7 @@ func TestStepsOfAnAttempt(t *testing.T) {
 		},
 		"fourth create fails": {
 			refused: "+a", progress: progress{createErrors: 3},
-			want: "read intent pause read +a read unpause unpause read WARN",
+			want: "read intent pause read +a read unpause read WARN",
 		},
 		"fourth create fails without a pause": {
 			topic: "a", refused: "+b", progress: progress{createErrors: 3}, want: "read barrier +b WARN",

@@ -15,7 +15,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 	const (
 		intent   = "read intent"
 		paused   = intent + " pause"
-		unpaused = paused + " read +a +b unpause unpause"
+		unpaused = paused + " read +a +b unpause"
 		done     = "read done finish INFO"
 	)
 	type change func(t *testing.T, r *recorder, endTerm func())
@@ -46,7 +46,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 			after: intent, changes: []change{takes(3*time.Second + 1)}, want: "WARN",
 		},
 		"a slow intent needs another read": {
-			after: intent, changes: []change{takes(time.Second)}, want: "read pause read +a +b unpause unpause " + done,
+			after: intent, changes: []change{takes(time.Second)}, want: "read pause read +a +b unpause " + done,
 		},
 		"no pause if that read fails": {
 			after: intent, changes: []change{takes(time.Second), readsFail}, want: "read WARN",
@@ -66,13 +66,13 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 		"no channel after the term without a pause": {topic: "a", after: "read barrier", changes: []change{termEnds}},
 
 		"a pause is undone after the term": {
-			after: paused, changes: []change{termEnds}, want: "read +a +b unpause unpause read",
+			after: paused, changes: []change{termEnds}, want: "read +a +b unpause read",
 		},
 		"a pause is left to the next leader a second after the term": {
 			after: paused + " read +a", changes: []change{termEnds, takes(time.Second + 1)},
 		},
 		"a channel that is added meanwhile shares the pause": {
-			after: paused + " read +a", changes: []change{cIsAdded}, want: "+b +c unpause unpause " + done,
+			after: paused + " read +a", changes: []change{cIsAdded}, want: "+b +c unpause " + done,
 		},
 		"a channel that is added later is no failure": {after: unpaused, changes: []change{cIsAdded}, want: done},
 		"no unpause if a channel fails and the others are unknown": {
@@ -106,7 +106,7 @@ func TestAttemptWhenSomethingChangesHalfway(t *testing.T) {
 // A repair that ended sooner would leave the topic paused if a delayed pause request arrived after all.
 func TestSettleTimeStartsAgainWithEachPause(t *testing.T) {
 	for name, tt := range map[string]struct{ topic, refused, want string }{
-		"the topic is found paused": {topic: "paused a b", want: "locate read barrier read unpause unpause read"},
+		"the topic is found paused": {topic: "paused a b", want: "locate read barrier read unpause read"},
 		"another request fails":     {refused: "pause", want: "locate read intent pause WARN"},
 	} {
 		t.Run(name, func(t *testing.T) {

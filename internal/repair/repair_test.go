@@ -14,7 +14,7 @@ import (
 )
 
 // steps is the number of requests in a repair of three channels in which nothing fails.
-const steps = 12
+const steps = 11
 
 func (w *world) setFaults(inject func(request) fault) { w.do(func() { w.inject = inject }) }
 

@@ -1,31 +1,64 @@
 package repair
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
 // errDeclined ends a requested repair that only -repair-channels allows. It is no failure.
 var errDeclined = errors.New("the topic is not a new one of a starting nsqd")
 
-// mayRepair reports whether the attempt may change the topic that it has read. Without -repair-channels, a channel may
-// be meant for one host only. So a repair begins only if a publisher seems to have created the topic while the nsqd was
-// starting. A moment later, nsqd itself would have created the same channels.
-func (a *attempt) mayRepair() bool {
+const (
+	// These limit the further reads of a topic whose messages may be those of an earlier process.
+	maxBacklogReads     = 10
+	backlogReadInterval = 10 * time.Millisecond
+)
+
+// checkAllowed returns errDeclined unless the attempt may change the topic that it has read. Without -repair-channels,
+// a channel may be meant for one host only. So a repair begins only if a publisher seems to have created the topic while
+// the nsqd was starting. A moment later, nsqd itself would have created the same channels.
+func (a *attempt) checkAllowed(ctx context.Context) error {
 	if a.Enabled || hasBegun(a.task) {
-		return true
+		return nil
 	}
 	isStarting := !a.target.Started.IsZero() && a.requestedAt.Sub(a.target.Started) < nsqapi.StartupPeriod
-	return isStarting && stateOf(a.topic) != served && a.topic.Depth > 0 && !hasEarlierBacklog(a.topic)
+	if !isStarting || stateOf(a.topic) == served || a.topic.Depth == 0 {
+		return errDeclined
+	}
+	return checkBacklog(ctx, a.topic, func() (nsqstats.Topic, error) {
+		topic, _, err := a.NSQDs.Topic(ctx, a.target, a.task.Topic)
+		return topic, err
+	})
 }
 
-// hasEarlierBacklog reports whether messages of an earlier process wait in a topic that has no channel. Those are on
-// disk, where this process puts its own only once its memory queue is full.
-func hasEarlierBacklog(t nsqstats.Topic) bool {
-	inMemory := t.Depth - t.OnDisk
-	ownOnDisk := max(0, int64(t.Messages)-inMemory)
-	// nsqd counts the messages of a request only once it has queued them all, so it may have written more by now.
-	return t.Miscounted || t.OnDisk > 2*ownOnDisk
+// checkBacklog returns errDeclined if messages of an earlier process wait in a topic that has no channel. They are on
+// disk, and this process has not counted them. But nsqd also counts the messages of a request only once it has queued
+// them all. That part comes and goes, so further reads tell the two apart.
+func checkBacklog(ctx context.Context, topic nsqstats.Topic, read func() (nsqstats.Topic, error)) error {
+	uncounted := func(t nsqstats.Topic) int64 { return min(t.OnDisk, t.Depth-int64(t.Messages)) }
+	if topic.Miscounted { // The earlier process has crashed.
+		return errDeclined
+	}
+	least, most := uncounted(topic), uncounted(topic)
+	for reads := 0; least > 0 && reads < maxBacklogReads; reads++ {
+		periodic.Sleep(ctx, backlogReadInterval)
+		next, err := read()
+		if err != nil {
+			return fmt.Errorf("read the topic: %w", err)
+		}
+		if isIdle := next.Depth == topic.Depth && next.Messages == topic.Messages; isIdle {
+			return errDeclined
+		}
+		topic, least, most = next, min(least, uncounted(next)), max(most, uncounted(next))
+	}
+	if least > most-least { // Concurrent requests can always overlap, but do not explain a constant part.
+		return errDeclined
+	}
+	return nil
 }

@@ -1,27 +1,45 @@
 package repair
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lookupd/lookupd/internal/nsqstats"
 )
 
-func TestHasEarlierBacklog(t *testing.T) {
+func TestEarlierBacklogIsToldFromRequestsInProgress(t *testing.T) {
+	onDisk := func(counted, uncounted int) nsqstats.Topic {
+		depth := int64(counted + uncounted)
+		return nsqstats.Topic{Depth: depth, OnDisk: depth, Messages: uint64(counted)}
+	}
+	always := func(topic nsqstats.Topic) func(int) nsqstats.Topic { return func(int) nsqstats.Topic { return topic } }
 	for name, tt := range map[string]struct {
-		topic nsqstats.Topic
-		want  bool
+		read func(n int) nsqstats.Topic
+		want error
 	}{
-		"in memory":                     {nsqstats.Topic{Depth: 50, Messages: 50}, false},
-		"first request not counted yet": {nsqstats.Topic{Depth: 50}, false},
-		"memory queue is full":          {nsqstats.Topic{Depth: 15_000, OnDisk: 5000, Messages: 15_000}, false},
-		"a request is being written":    {nsqstats.Topic{Depth: 560, OnDisk: 560, Messages: 500}, false},
-		"only earlier messages":         {nsqstats.Topic{Depth: 50, OnDisk: 50}, true},
-		"far more new messages":         {nsqstats.Topic{Depth: 5001, OnDisk: 1, Messages: 5000}, true},
-		"no memory queue":               {nsqstats.Topic{Depth: 500, OnDisk: 500, Messages: 100}, true},
-		"after a crash":                 {nsqstats.Topic{Depth: 1, OnDisk: 1, Messages: 9, Miscounted: true}, true},
+		"in memory":            {always(nsqstats.Topic{Depth: 50, Messages: 50}), nil},
+		"not counted yet":      {always(nsqstats.Topic{Depth: 50}), nil},
+		"memory queue is full": {always(nsqstats.Topic{Depth: 15_000, OnDisk: 5000, Messages: 15_000}), nil},
+		"a request ends":       {func(n int) nsqstats.Topic { return onDisk(100*n, max(0, 60-30*n)) }, nil},
+		"requests overlap":     {func(n int) nsqstats.Topic { return onDisk(300*n, 40+70*(n%3)) }, nil},
+
+		"only earlier messages": {always(onDisk(0, 50)), errDeclined},
+		"far more new messages": {always(nsqstats.Topic{Depth: 15_001, OnDisk: 5001, Messages: 15_000}), errDeclined},
+		"a steady publisher":    {func(n int) nsqstats.Topic { return onDisk(9000+99*n, 50+n%2) }, errDeclined},
+		"after a crash": {
+			always(nsqstats.Topic{Depth: 1, OnDisk: 1, Messages: 9, Miscounted: true}), errDeclined,
+		},
 	} {
-		if got := hasEarlierBacklog(tt.topic); got != tt.want {
-			t.Errorf("%s: got %v", name, got)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			reads := 0
+			err := checkBacklog(t.Context(), tt.read(0), func() (nsqstats.Topic, error) {
+				reads++
+				return tt.read(reads), nil
+			})
+			if !errors.Is(err, tt.want) {
+				t.Errorf("%s: got %v, want %v", name, err, tt.want)
+			}
+		})
 	}
 }

@@ -73,7 +73,9 @@ func TestNothingElseIsRepairedByDefault(t *testing.T) {
 					t.Error("lookups still omit the nsqd")
 				}
 				time.Sleep(time.Hour)
-				w.wantRequests(1, "read")
+				if reads := w.count("read"); reads > 2 {
+					t.Errorf("%d reads, want no retry", reads)
+				}
 				w.wantRequests(0, "pause", "create", "unpause")
 				w.view(func(v *store.View) {
 					if tasks := v.RepairTasks(); len(tasks) != 1 || tasks[0].Failure != "" {

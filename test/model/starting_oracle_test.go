@@ -56,10 +56,14 @@ func newStartLog() startLog {
 func (o *oracle) isNewOnStartingNSQD(p *process, topic string) bool {
 	isStarting := o.w.now()+settleTime < p.startedAt+startupPeriod
 	_, earlier := p.countOnDisk(p.topics[topic])
-	at := placementOf(p.nsqd, topic)
-	left, hasLeft := o.away[at]
-	wasBare := hasLeft && !left.hasChannel && !o.repairs.repairs[at].pausing
-	return p.isRecognized && isStarting && earlier == 0 && !wasBare
+	for at, left := range o.away {
+		isSameNSQD := at.Producer == p.nsqd.id() || left.hostname == p.nsqd.hostname()
+		wasBare := !left.hasChannel && !o.repairs.repairs[at].pausing
+		if at.Topic == topic && isSameNSQD && wasBare {
+			return false
+		}
+	}
+	return p.isRecognized && isStarting && earlier == 0
 }
 
 // deservesDefaultRepair reports whether such a topic must have its channels now that lookups return the nsqd.
@@ -89,7 +93,7 @@ func (o *oracle) objectionToRepair(p *process, topic string) string {
 		return "the nsqd lacks the topic"
 	}
 	requestedAt, isRequested := o.starts.requestedAt[placementOf(p.nsqd, topic)]
-	own, earlier := p.countOnDisk(t)
+	_, earlier := p.countOnDisk(t)
 	switch {
 	case !isRequested:
 		return "no peer has requested that"
@@ -99,7 +103,7 @@ func (o *oracle) objectionToRepair(p *process, topic string) string {
 		return "the topic has a durable channel"
 	case len(t.backlog) == 0:
 		return "no message waits"
-	case earlier > own: // nsqd's statistics do not reveal a backlog that is smaller than what it has just written.
+	case earlier > 0:
 		return "the messages of an earlier process wait"
 	}
 	return ""

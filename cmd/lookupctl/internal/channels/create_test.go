@@ -29,16 +29,16 @@ func TestCreationUnpausesOnlyItsOwnPauseAndOnlyWithAllChannels(t *testing.T) {
 		want    string // want has the requests.
 		says    string // says is a part of the warning or the error.
 	}{
-		"no channel": {want: "create read pause +a +b unpause"},
+		"no channel": {want: "create read pause +a +b unpause unpause"},
 		"only an ephemeral channel": {
 			topic: nsqstats.Topic{Channels: []nsqstats.Channel{{Name: "e#ephemeral"}}},
-			want:  "create read pause +a +b unpause",
+			want:  "create read pause +a +b unpause unpause",
 		},
 		"beside a channel": {topic: nsqstats.Topic{Channels: []nsqstats.Channel{{Name: "c"}}}, want: "create read +b"},
 		"already paused": {
 			topic: nsqstats.Topic{Paused: true}, want: "create read +a +b read", says: "stays paused",
 		},
-		"an interrupt":      {cancels: "+a", want: "create read pause +a +b unpause"},
+		"an interrupt":      {cancels: "+a", want: "create read pause +a +b unpause unpause"},
 		"the read fails":    {refused: "read", want: "create read", says: "read the topic"},
 		"the pause fails":   {refused: "pause", want: "create read pause", says: "may be paused"},
 		"a channel fails":   {refused: "+b", want: "create read pause +a +b", says: "channel=b"},
