@@ -270,7 +270,8 @@ func TestLookupWaitsForTheRepairOfANewNSQD(t *testing.T) {
 		}
 		time.AfterFunc(time.Millisecond, func() { _ = later.Register("t", "") })
 		time.AfterFunc(700*time.Millisecond, func() {
-			f.commit(registry.Register{Session: m.Sessions()[0].ID, Producer: first.Producer(), Topic: "t", Channel: "c"})
+			id := m.Sessions()[0].ID
+			f.commit(registry.Register{Session: id, Producer: first.Producer(), Topic: "t", Channel: "c"})
 		})
 		awaitTopic(t, m, "t", 700*time.Millisecond)
 		if got := f.listed("t"); got != 1 {

@@ -71,8 +71,8 @@ func (c *Change) recordAway(p registry.ProducerID, peer uint32) {
 }
 
 // BareSince returns the log index since which an nsqd is known to have had a topic without a durable channel, or 0.
-// That lasts while the nsqd is away, and follows its host name and TCP port to a new address. It is 0 while a repair may
-// have the topic paused, because the topic is then about to get its channels.
+// That lasts while the nsqd is away, and follows its host name and TCP port to a new address. It is 0 while a repair
+// may have the topic paused, because the topic is then about to get its channels.
 func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
 	own := placement{topic, nsqd.ID()}
 	if repair, _ := v.repair(topic, own.nsqd); repair.Pausing {
@@ -84,8 +84,8 @@ func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
 	return cmp.Or(v.bareSinceElsewhere(topic, nsqd), v.bareSince(own))
 }
 
-// bareSinceElsewhere is BareSince for the earlier addresses of an nsqd. It returns 0 for a topic without channels, which
-// needs no repair, and has an away row for every nsqd that has left.
+// bareSinceElsewhere is BareSince for the earlier addresses of an nsqd. It returns 0 for a topic without channels,
+// which needs no repair, and has an away row for every nsqd that has left.
 func (v *View) bareSinceElsewhere(topic string, nsqd registry.ProducerInfo) uint64 {
 	if len(v.Channels(topic)) == 0 {
 		return 0

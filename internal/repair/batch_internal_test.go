@@ -58,7 +58,8 @@ func TestWhichPausesFollowAnNSQD(t *testing.T) {
 			record(t, func(t *testing.T, r *recorder) {
 				former := theNSQD
 				former.BroadcastAddress, r.topic, r.refused = "n.0", strings.Fields(tt.topic), tt.refused
-				r.c.followPauses(t.Context(), former, newEndpoint(), []*attempt{{task: store.RepairTask{Repair: tt.repair}}})
+				batch := []*attempt{{task: store.RepairTask{Repair: tt.repair}}}
+				r.c.followPauses(t.Context(), former, newEndpoint(), batch)
 				r.want(t, tt.want)
 			})
 		})

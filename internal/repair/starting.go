@@ -21,8 +21,8 @@ const (
 )
 
 // checkAllowed returns errDeclined unless the attempt may change the topic that it has read. Without -repair-channels,
-// a channel may be meant for one host only. So a repair begins only if a publisher seems to have created the topic while
-// the nsqd was starting. A moment later, nsqd itself would have created the same channels.
+// a channel may be meant for one host only. So a repair begins only if a publisher seems to have created the topic
+// while the nsqd was starting. A moment later, nsqd itself would have created the same channels.
 func (a *attempt) checkAllowed(ctx context.Context) error {
 	if a.Enabled || hasBegun(a.task) {
 		return nil

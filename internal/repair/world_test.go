@@ -172,7 +172,8 @@ func (w *world) electLocked() {
 	}
 	duty := repair.Duty{
 		Enabled: !w.disabled,
-		Term:    w.term, Cluster: l, NSQDs: l, Log: slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Term:    w.term, Cluster: l, NSQDs: l,
+		Log:      slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Query:    func(p registry.ProducerInfo) nsqapi.Query { return nsqapi.Query{NSQD: p} },
 		OnFinish: func(step registry.RepairStep) { w.do(func() { w.results = append(w.results, step) }) },
 	}
@@ -354,7 +355,8 @@ func (l *leader) Topic(ctx context.Context, target nsqapi.Target, name string) (
 		}
 		if t != nil {
 			stats.Name, stats.Paused = name, t.paused
-			stats.Depth, stats.OnDisk, stats.Messages = int64(t.depth), int64(t.earlier), uint64(max(0, t.depth-t.earlier))
+			stats.Depth, stats.OnDisk = int64(t.depth), int64(t.earlier)
+			stats.Messages = uint64(max(0, t.depth-t.earlier))
 			for channel := range t.channels {
 				stats.Channels = append(stats.Channels, nsqstats.Channel{Name: channel})
 			}

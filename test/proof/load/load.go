@@ -46,7 +46,9 @@ type Config struct {
 
 // DefaultConfig returns the load of a mixed round.
 func DefaultConfig() Config {
-	return Config{Producers: 9, Writers: 3, Readers: 10, Followers: 6, Topics: 40, Pause: 5 * time.Millisecond, StalePercent: 5}
+	return Config{
+		Producers: 9, Writers: 3, Readers: 10, Followers: 6, Topics: 40, Pause: 5 * time.Millisecond, StalePercent: 5,
+	}
 }
 
 // Load is running clients.

@@ -142,7 +142,7 @@ func (p Probe) checkUnreadChannels() []api.Finding {
 	}
 	finding := api.Finding{
 		Level:  api.LevelWarn,
-		What:   "these channels are not in lookupd, but still fill on nsqds without a consumer: " + text.List(described),
+		What:   "these channels are not in lookupd, but fill on nsqds without a consumer: " + text.List(described),
 		Impact: "each keeps a copy of every message of its topic, which can fill the nsqd's disk",
 		Next: "if you deleted one in lookupd, repeat 'lookupctl channel delete' with --everywhere, which deletes its " +
 			"messages on all nsqds. Otherwise start its consumer. To see who still reads the first one",
