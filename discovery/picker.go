@@ -145,7 +145,8 @@ func (p *pool) pickLastResortLocked(d *delivery) *target {
 	isOverdueRetry := func(t *target) bool { return isOverdue && !t.refuses(d.message) }
 	isRetryDue := time.Since(p.overdueRetries[0]) >= maxRoundDuration
 	isUntried := func(t *target) bool {
-		if isOverdueRetry(t) && (!isRetryDue || t.load() > 0) {
+		mustWait := !isRetryDue || t.load() > 0
+		if isOverdueRetry(t) && mustWait {
 			return false
 		}
 		return !slices.Contains(d.lastResorts, t) && !d.refusedBy[t] && p.canSendLocked(t, d)

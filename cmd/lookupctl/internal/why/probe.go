@@ -124,9 +124,10 @@ func (p Probe) checkUnreadChannels() []api.Finding {
 			if name.Channel == "" {
 				continue
 			}
-			if nsqds[name] = append(nsqds[name], n.ID); len(nsqds[name]) == 1 {
+			if nsqds[name] == nil {
 				names = append(names, name)
 			}
+			nsqds[name] = append(nsqds[name], n.ID)
 		}
 	}
 	if len(names) == 0 {

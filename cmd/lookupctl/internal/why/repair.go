@@ -67,7 +67,8 @@ func (p *paths) findGap(f *fault) (_ *NSQD, group int) {
 			return g.NSQD == n.ID && g.Channel == "" && (mayBeUnlisted || slices.Contains(g.First, f.Topic))
 		})
 		isBare := len(n.Last.ByName()[f.Topic].Channels) == 0
-		if (i >= 0 || durable > 1) && isBare && !n.awaitsRepair(f.Topic) {
+		isAtRisk := i >= 0 || durable > 1
+		if isAtRisk && isBare && !n.awaitsRepair(f.Topic) {
 			return &n, i
 		}
 	}
