@@ -25,9 +25,9 @@ type Clock struct {
 	Stepped time.Duration
 }
 
-// ReadClock compares the wall clock with the monotonic clock. started is the result of time.Now at the peer's start.
-func ReadClock(started time.Time) Clock {
-	now := time.Now()
+// NewClock compares the wall clock with the monotonic clock. Both times must have a monotonic reading, and started is
+// that of the peer's start.
+func NewClock(started, now time.Time) Clock {
 	byWallClock := now.Round(0).Sub(started) // Round removes the monotonic reading.
 	return Clock{Now: now, Stepped: byWallClock - now.Sub(started)}
 }

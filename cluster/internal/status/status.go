@@ -85,7 +85,7 @@ func (r *Reporter) describeRegistry(v *store.View, s *api.Status) {
 	s.Lost = lost[:min(len(lost), maxLostGroups)]
 	// This summary depends on the time, so each request may scan again even if the registry has not changed.
 	s.ChannelRepair = r.repairs.get(r.requests.Add(1), func() api.ChannelRepair {
-		return health.SummarizeRepairs(v, health.ReadClock(r.started))
+		return health.SummarizeRepairs(v, health.NewClock(r.started, time.Now()))
 	})
 }
 
