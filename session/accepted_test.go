@@ -270,10 +270,10 @@ func TestLookupWaitsForTheRepairOfANewNSQD(t *testing.T) {
 		}
 		time.AfterFunc(time.Millisecond, func() { _ = later.Register("t", "") })
 		time.AfterFunc(700*time.Millisecond, func() {
-			id := m.Sessions()[0].ID
-			f.commit(registry.Register{Session: id, Producer: first.Producer(), Topic: "t", Channel: "c"})
+			_ = first.Register("t", "c") // The repair has created it. The next entry comes before its commit.
+			f.commit(registry.CreateTopic{Topic: "other"})
 		})
-		awaitTopic(t, m, "t", 700*time.Millisecond)
+		awaitTopic(t, m, "t", 702*time.Millisecond)
 		if got := f.listed("t"); got != 1 {
 			t.Errorf("the lookup returns %d nsqds, want only the first", got)
 		}
