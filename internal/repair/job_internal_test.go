@@ -42,7 +42,7 @@ func TestDelayUntilTheNextAttempt(t *testing.T) {
 			if tt.running {
 				j.start(Duty{}, false)
 			}
-			if got := j.delay(tt.readOnly); got != tt.want || got <= 0 {
+			if got := j.delay(tt.readOnly, true); got != tt.want || got <= 0 {
 				t.Errorf("%s: got %v, want %v", name, got, tt.want)
 			}
 		})

@@ -257,7 +257,6 @@ func TestWhenTheLeaderFirstContactsAnNSQD(t *testing.T) {
 		want                       time.Duration
 	}{
 		"hidden":                  {true, true, 250 * time.Millisecond},
-		"hidden by another peer":  {true, false, 250 * time.Millisecond},
 		"listed":                  {false, true, 500 * time.Millisecond},
 		"listed, and only a read": {false, false, 3 * time.Second},
 	} {

@@ -16,8 +16,8 @@ var errDeclined = errors.New("the topic is not a new one of a starting nsqd")
 
 const (
 	// These limit the further reads of a topic whose messages may be those of an earlier process.
-	maxBacklogReads     = 10
-	backlogReadInterval = 10 * time.Millisecond
+	maxBacklogReads     = 25
+	backlogReadInterval = 5 * time.Millisecond
 )
 
 // checkAllowed returns errDeclined unless the attempt may change the topic that it has read. Without -repair-channels,
@@ -37,28 +37,25 @@ func (a *attempt) checkAllowed(ctx context.Context) error {
 	})
 }
 
-// checkBacklog returns errDeclined if messages of an earlier process wait in a topic that has no channel. They are on
-// disk, and this process has not counted them. But nsqd also counts the messages of a request only once it has queued
-// them all. That part comes and goes, so further reads tell the two apart.
+// checkBacklog returns errDeclined unless it can rule out that messages of an earlier process wait in a topic without
+// channels. Those would be on disk, and this process would not have counted them. nsqd counts the messages of a request
+// only once it has queued them all, so it may take several reads to find none in progress.
 func checkBacklog(ctx context.Context, topic nsqstats.Topic, read func() (nsqstats.Topic, error)) error {
-	uncounted := func(t nsqstats.Topic) int64 { return min(t.OnDisk, t.Depth-int64(t.Messages)) }
-	if topic.Miscounted { // The earlier process has crashed.
-		return errDeclined
-	}
-	least, most := uncounted(topic), uncounted(topic)
-	for reads := 0; least > 0 && reads < maxBacklogReads; reads++ {
+	for range maxBacklogReads {
+		// A count above the depth proves nothing, because nsqd reads it later.
+		isAllCounted := topic.Depth == int64(topic.Messages) && !topic.Miscounted
+		if topic.OnDisk == 0 || isAllCounted {
+			return nil
+		}
 		periodic.Sleep(ctx, backlogReadInterval)
 		next, err := read()
 		if err != nil {
 			return fmt.Errorf("read the topic: %w", err)
 		}
 		if isIdle := next.Depth == topic.Depth && next.Messages == topic.Messages; isIdle {
-			return errDeclined
+			break
 		}
-		topic, least, most = next, min(least, uncounted(next)), max(most, uncounted(next))
+		topic = next
 	}
-	if least > most-least { // Concurrent requests can always overlap, but do not explain a constant part.
-		return errDeclined
-	}
-	return nil
+	return errDeclined
 }

@@ -22,13 +22,14 @@ func TestEarlierBacklogIsToldFromRequestsInProgress(t *testing.T) {
 		"not counted yet":      {always(nsqstats.Topic{Depth: 50}), nil},
 		"memory queue is full": {always(nsqstats.Topic{Depth: 15_000, OnDisk: 5000, Messages: 15_000}), nil},
 		"a request ends":       {func(n int) nsqstats.Topic { return onDisk(100*n, max(0, 60-30*n)) }, nil},
-		"requests overlap":     {func(n int) nsqstats.Topic { return onDisk(300*n, 40+70*(n%3)) }, nil},
 
 		"only earlier messages": {always(onDisk(0, 50)), errDeclined},
 		"far more new messages": {always(nsqstats.Topic{Depth: 15_001, OnDisk: 5001, Messages: 15_000}), errDeclined},
 		"a steady publisher":    {func(n int) nsqstats.Topic { return onDisk(9000+99*n, 50+n%2) }, errDeclined},
+		"larger batches":        {func(n int) nsqstats.Topic { return onDisk(2000*n, 3+700*(n%3)) }, errDeclined},
+		"a late count":          {func(n int) nsqstats.Topic { return onDisk(2000*n, 50-200*(n%2)) }, errDeclined},
 		"after a crash": {
-			always(nsqstats.Topic{Depth: 1, OnDisk: 1, Messages: 9, Miscounted: true}), errDeclined,
+			always(nsqstats.Topic{Depth: 1, OnDisk: 1, Messages: 1, Miscounted: true}), errDeclined,
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

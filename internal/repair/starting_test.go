@@ -3,6 +3,7 @@ package repair_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lookupd/lookupd/store"
@@ -50,6 +51,18 @@ func TestStartingNSQDGetsItsChannelsByDefault(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Lookups wait for the repair, which delays their consumers on all other nsqds.
+func TestDefaultRepairBeginsAtOnce(t *testing.T) {
+	run(t, func(w *world) {
+		w.useDefaults()
+		time.Sleep(time.Second)
+		w.startNSQD("n", "t")
+		synctest.Wait()
+		w.wantRequests(1, "locate")
+		time.Sleep(time.Second)
+	})
 }
 
 func TestNothingElseIsRepairedByDefault(t *testing.T) {
