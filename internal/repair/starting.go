@@ -52,7 +52,9 @@ func checkBacklog(ctx context.Context, topic nsqstats.Topic, read func() (nsqsta
 		if err != nil {
 			return fmt.Errorf("read the topic: %w", err)
 		}
-		if isIdle := next.Depth == topic.Depth && next.Messages == topic.Messages; isIdle {
+		isIdle := next.Depth == topic.Depth && next.Messages == topic.Messages
+		hasReader := next.Depth < topic.Depth || next.HasDurableChannel()
+		if isIdle || hasReader {
 			break
 		}
 		topic = next

@@ -28,6 +28,7 @@ func TestEarlierBacklogIsToldFromRequestsInProgress(t *testing.T) {
 		"a steady publisher":    {func(n int) nsqstats.Topic { return onDisk(9000+99*n, 50+n%2) }, errDeclined},
 		"larger batches":        {func(n int) nsqstats.Topic { return onDisk(2000*n, 3+700*(n%3)) }, errDeclined},
 		"a late count":          {func(n int) nsqstats.Topic { return onDisk(2000*n, 50-200*(n%2)) }, errDeclined},
+		"a reader takes them":   {func(n int) nsqstats.Topic { return onDisk(0, max(0, 50-50*n)) }, errDeclined},
 		"after a crash": {
 			always(nsqstats.Topic{Depth: 1, OnDisk: 1, Messages: 1, Miscounted: true}), errDeclined,
 		},

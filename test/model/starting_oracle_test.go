@@ -17,7 +17,7 @@ const (
 	// clockResolution is the error of an uptime, because nsqd reports its start time and its date in whole seconds.
 	clockResolution = 2 * time.Second
 	// publishTime is how soon after the creation of a topic the message of the publisher that has created it arrives.
-	publishTime = 100 * time.Millisecond
+	publishTime = 2 * time.Millisecond
 	// verificationTime is how long a peer may take to find out that it cannot reach an nsqd.
 	verificationTime = 10 * time.Second
 )
