@@ -284,14 +284,16 @@ func TestTaskNamesTheProcessThatLeftWithoutAChannel(t *testing.T) {
 }
 
 // Otherwise a peer would request no repair if the nsqd returned without its data, and lookups would return it at once.
-func TestTopicUnderAPauseOfLookupdDoesNotCountAsBare(t *testing.T) {
-	w := newWorld(t)
-	isBare := func(v *store.View) bool { return v.BareSince("t", info("p1")) > 0 }
-	w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), onHost("p1", "a", 10),
-		registerAndRepair(nodeA, 1, "p1", "t"))
-	expect(t, "before the pause", query(w, isBare), true)
-	w.must(advance(registry.RepairPause), closing(nodeA, 1, "p1"))
-	expect(t, "after a crash during the repair", query(w, isBare), false)
+func TestTopicWhoseRepairHasBegunDoesNotCountAsBare(t *testing.T) {
+	for _, step := range []registry.RepairStep{registry.RepairPause, registry.RepairFill} {
+		w := newWorld(t)
+		isBare := func(v *store.View) bool { return v.BareSince("t", info("p1")) > 0 }
+		w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), onHost("p1", "a", 10),
+			registerAndRepair(nodeA, 1, "p1", "t"))
+		expect(t, "before the repair", query(w, isBare), true)
+		w.must(advance(step), closing(nodeA, 1, "p1"))
+		expect(t, "after a crash during the repair", query(w, isBare), false)
+	}
 }
 
 func TestBareTopicFollowsAnNSQDToANewAddress(t *testing.T) {

@@ -71,11 +71,11 @@ func (c *Change) recordAway(p registry.ProducerID, peer uint32) {
 }
 
 // BareSince returns the log index since which an nsqd is known to have had a topic without a durable channel, or 0.
-// That lasts while the nsqd is away, and follows its host name and TCP port to a new address. It is 0 while a repair
-// may have the topic paused, because the topic is then about to get its channels.
+// That lasts while the nsqd is away, and follows its host name and TCP port to a new address. It is 0 once a repair
+// has begun, because the topic is then about to get its channels.
 func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
 	own := placement{topic, nsqd.ID()}
-	if repair, _ := v.repair(topic, own.nsqd); repair.Pausing {
+	if repair, _ := v.repair(topic, own.nsqd); hasBegun(repair) {
 		return 0
 	}
 	if away, _ := v.away(own); away.resumable {
@@ -95,7 +95,7 @@ func (v *View) bareSinceElsewhere(topic string, nsqd registry.ProducerInfo) uint
 		repair, _ := v.repair(topic, at.nsqd)
 		hasSamePort := strings.HasSuffix(string(at.nsqd), ":"+strconv.Itoa(nsqd.TCPPort))
 		isNamesake := away.hostname == nsqd.Hostname && hasSamePort
-		if isNamesake && away.resumable && !repair.Pausing {
+		if isNamesake && away.resumable && !hasBegun(repair) {
 			return cmp.Or(away.bareSince, away.index)
 		}
 	}
