@@ -169,10 +169,10 @@ func (o *oracle) objectionToRequest(s *stream, at reference.Placement, proposedA
 	return ""
 }
 
-// hasIntentAt reports whether a repair may have a topic paused on any host that has had an address.
+// hasIntentAt reports whether a repair of a topic has begun on any host that has had an address.
 func (o *oracle) hasIntentAt(at reference.Placement) bool {
 	for other, r := range o.repairs.all {
-		if other == at && r.pausing {
+		if other == at && r.isUnderWay() {
 			return true
 		}
 	}
