@@ -184,6 +184,19 @@ func (s *Store) States() []State {
 	return states
 }
 
+// RestartProblem says why a peer that started with the files as they are now would not serve, or returns "".
+func (s *Store) RestartProblem() string {
+	for _, state := range s.States() {
+		// The other peers refuse a certificate whose dates are wrong. A peer serves with any other such certificate.
+		isTolerated := errors.Is(state.Err, secrets.ErrDates) && state.Setting() != "peer-tls-cert"
+		if state.Err != nil && !isTolerated && api.IsNeededForReadiness(state.Setting()) {
+			e := state.FileError()
+			return "-" + e.Setting + ": " + e.Error
+		}
+	}
+	return ""
+}
+
 // BlocksClients reports whether a file that clients or peers need has been unusable since the start.
 func (s *Store) BlocksClients() bool {
 	return slices.ContainsFunc(s.groups, func(g *group) bool {
