@@ -21,6 +21,8 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 		return p.Security != nil && hasExpired(p.Security.CertificateEnds, now)
 	})
 	unusable := peerNames(s.Peers, func(p api.PeerStatus) bool { return needsUnusableFile(p, now) })
+	stopping := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Stopping })
+	unstartable := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.RestartProblem != "" })
 	switch {
 	case s.State == api.StateNoQuorum: // Its sentence changes every second.
 		return "No quorum. " + peersUp(s.Peers) + "."
@@ -28,12 +30,16 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 		return cmp.Or(s.Sentence, "The response has no status.")
 	case actual != voters:
 		return fmt.Sprintf("The cluster has %s, not %d.", text.Plural(actual, "voter"), voters)
+	case stopping != "":
+		return "Stopping: " + stopping + "."
 	case starting != "":
 		return "Still starting: " + starting + "."
 	case expired != "":
 		return "The peer certificate has expired on " + expired + ". Replace the file; lookupd reloads it."
 	case unusable != "":
 		return "A certificate, key or token file is unusable on " + unusable + ". Run 'lookupctl check'."
+	case unstartable != "":
+		return "A restart would fail on " + unstartable + ". Run 'lookupctl check'."
 	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
 		return "Not all voters reach each other."
 	}

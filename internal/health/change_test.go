@@ -57,3 +57,18 @@ func TestChangeAmongFiveVotersNeedsAllOfThemToReachEachOther(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerThatStopsOrWouldNotStartAgainIsAnObstacle(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*api.PeerStatus){
+		"":             func(*api.PeerStatus) {},
+		"Stopping: c.": func(p *api.PeerStatus) { p.Stopping = true },
+		"A restart would fail on c. Run 'lookupctl check'.": func(p *api.PeerStatus) { p.RestartProblem = "a typo" },
+	} {
+		s := testutil.HealthyStatus()
+		change(&s.Peers[2])
+		if got := health.ObstacleToChange(*s, 3, time.Now()); got != want {
+			t.Errorf("the obstacle is %q, want %q", got, want)
+		}
+	}
+}
