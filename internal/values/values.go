@@ -33,9 +33,33 @@ func clean(text string) string { return strings.TrimSpace(Unquote(strings.TrimSp
 
 var variable = regexp.MustCompile(`\$[A-Za-z_{(]`)
 
+// assignment matches a variable that lookupd or lookupctl reads, at the start of a word. After a comma, TZ may be the
+// name of a network. systemd joins a quoted value and the next word, so lookupctl's variables match anywhere.
+var assignment = regexp.MustCompile(`(?:^|[\s,;"'])(LOOKUPD_[A-Z0-9_]+|GO(?:DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|` +
+	`(?i:https?_proxy|no_proxy)|TMPDIR)=|[^\s,]\s+(TZ)=|(LOOKUPD_(?:ADDR|TOKEN_FILE|CA_FILE))=`)
+
+// SwallowedError means that a value contains the assignment of another variable. It omits both values, because the
+// second may be a secret.
+type SwallowedError struct{ Variable string }
+
+func (e SwallowedError) Error() string {
+	return "the value contains another variable, " + e.Variable + ": put each variable on a line of its own"
+}
+
+// CheckSwallowed returns a SwallowedError for what becomes of two variables on one line of an environment file.
+func CheckSwallowed(text string) error {
+	if match := assignment.FindStringSubmatch(text); match != nil {
+		return SwallowedError{strings.Join(match[1:], "")}
+	}
+	return nil
+}
+
 // Text reads a name or a path. It refuses what only a shell would replace or leave out.
 func Text(text string) (string, error) {
 	text = clean(text)
+	if err := CheckSwallowed(text); err != nil {
+		return "", err
+	}
 	switch {
 	case strings.Trim(text, `"'`) != text:
 		return "", errors.New("a quote is missing, or one too many; a list is written as a,b")
@@ -51,6 +75,9 @@ func Text(text string) (string, error) {
 
 // List reads items between commas. One comma too many does no harm.
 func List[T any](text string, item func(string) (T, error)) (all []T, err error) {
+	if err := CheckSwallowed(text); err != nil { // The error of an item would quote it.
+		return nil, err
+	}
 	for part := range strings.SplitSeq(clean(text), ",") {
 		if part = strings.TrimSpace(part); part == "" {
 			continue
