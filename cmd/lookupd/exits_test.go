@@ -127,7 +127,7 @@ func TestCertificateOutOfDate(t *testing.T) {
 				}
 			}
 			testutil.Eventually(t, says("the certificate of this peer "))
-			testutil.Eventually(t, says("clients refuse the HTTPS certificate"))
+			testutil.Eventually(t, says("ERROR: the HTTPS certificate "))
 			next := authority.Issue(t)
 			secretstest.Replace(t, peer.Key, next.Key)
 			secretstest.Replace(t, peer.Certificate, next.Certificate)

@@ -35,7 +35,7 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 	}
 	https := secretstest.WriteServer(t, dir,
 		authority.Issue(t, secretstest.Host("localhost"), secretstest.Valid(-24*time.Hour, time.Hour)))
-	renewed := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("localhost")))
+	renewed := secretstest.WriteServer(t, t.TempDir(), authority.Issue(t, secretstest.Host("other")))
 	key := "-gossip-key-file=" + secretstest.WriteGossipKeys(t, dir, secretstest.GossipKey())
 	for name, test := range map[string]struct {
 		flags            []string
@@ -56,7 +56,8 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 			"solo has no mutual TLS on the peer port and no gossip key", api.LevelWarn, false,
 		},
 		"a certificate about to end": {
-			append(certificates, key), "certificates", "the certificate of solo expires on ", api.LevelCrit, false,
+			append(certificates, key), "certificates",
+			`the CA "CN=authority of ` + t.Name() + `" of the certificate of solo expires on `, api.LevelCrit, false,
 		},
 		"an HTTP certificate about to end": {
 			[]string{"-http-tls-cert=" + https.Certificate, "-http-tls-key=" + https.Key},
@@ -65,7 +66,13 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 		},
 		"a short-lived HTTP certificate": {
 			[]string{"-http-tls-cert=" + renewed.Certificate, "-http-tls-key=" + renewed.Key},
-			"certificates", "no certificate is due for renewal", api.LevelOK, true,
+			"certificates", "no certificate that a peer presents is due for renewal", api.LevelOK, true,
+		},
+		"an HTTP certificate for another host": {
+			[]string{
+				"-http-tls-cert=" + renewed.Certificate, "-http-tls-key=" + renewed.Key, "-broadcast-address=localhost",
+			},
+			"certificates", "the certificate of the HTTP port of solo does not name", api.LevelOK, true,
 		},
 		"address that does not answer": {
 			[]string{"-broadcast-address=127.0.0.9"},
@@ -97,6 +104,37 @@ func TestCheckReportsRiskySettings(t *testing.T) {
 				}
 				return fmt.Errorf("not found: %+v", c.Findings)
 			})
+		})
+	}
+}
+
+func TestClientCertificateAndConfigFileAreReported(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	client := secretstest.WriteServer(t, dir, secretstest.SelfSigned(t, secretstest.Valid(-time.Hour, -time.Minute)))
+	secretstest.Replace(t, dir+"/lookupd.toml", nil)
+	d, err := startDaemon(t, loopbackOptions(t, dir+"/data", "-config="+dir+"/lookupd.toml",
+		"-http-client-tls-cert="+client.Certificate, "-http-client-tls-key="+client.Key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := d.stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	secretstest.Replace(t, dir+"/lookupd.toml", []byte("log_levl = 1"))
+	for text, path := range map[string]string{
+		`lookupd_certificate_expiry_timestamp_seconds{listener="http-client"}`: "/metrics",
+		`"certificates":[{"setting":"http-client-tls-cert"`:                    "/v1/status",
+		"the client certificate of solo expired on":                            "/v1/check",
+		"solo would not serve after a restart: -config":                        "/v1/check",
+	} {
+		testutil.Eventually(t, func() error {
+			if body, _ := getPath(t, d, path); !strings.Contains(body, text) {
+				return fmt.Errorf("%s lacks %s: %s", path, text, body)
+			}
+			return nil
 		})
 	}
 }

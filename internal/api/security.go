@@ -14,10 +14,36 @@ type Security struct {
 	CertificateLifetimeMS int64 `json:"certificate_lifetime_ms,omitempty"`
 	// The same for the HTTPS certificate.
 	HTTPCertificateLifetimeMS int64 `json:"http_certificate_lifetime_ms,omitempty"`
+	// Each certificate that the peer presents. Peers before 0.6.0 do not report it.
+	Certificates []Certificate `json:"certificates,omitempty"`
 	// Certificate, key and token files that cannot be loaded.
 	FileErrors []FileError `json:"file_errors,omitempty"`
+	// The same for files that the peer's -config file no longer names, so that a restart ends the error.
+	SupersededFiles []FileError `json:"superseded_files,omitempty"`
 	// What other users of the peer's host can do. Peers before 0.6.0 do not report it.
 	LocalAccess *LocalAccess `json:"local_access,omitempty"`
+}
+
+// These flags name the certificates that a peer presents: to other peers, to HTTPS clients and to nsqds.
+const (
+	PeerCertificate   = "peer-tls-cert"
+	HTTPCertificate   = "http-tls-cert"
+	ClientCertificate = "http-client-tls-cert"
+)
+
+// Certificate describes a certificate that a peer presents.
+type Certificate struct {
+	Setting string `json:"setting"` // The flag that names the file, without its leading dash.
+	// When the certificate or a CA that it needs expires, in Unix seconds. 0 if the file has not been loaded.
+	Ends int64 `json:"ends"`
+	// Validity period of the certificate. Absent if a CA expires first.
+	LifetimeMS int64 `json:"lifetime_ms,omitempty"`
+	// Subject of the CA that expires first. Absent if the certificate itself does.
+	ExpiringCA string `json:"expiring_ca,omitempty"`
+	// Subject of an expired CA above the issuer. It may be a cross-signature that nobody needs, so ends ignores it.
+	DoubtfulCA string `json:"doubtful_ca,omitempty"`
+	// The peer's advertised host, if this is the HTTPS certificate and it is not valid for that host.
+	MissingHost string `json:"missing_host,omitempty"`
 }
 
 // LocalAccess describes what gives the users of a peer's host access to it.
@@ -36,6 +62,8 @@ type FileError struct {
 	Setting string `json:"setting"` // The flag that names the file, without its leading dash.
 	Error   string `json:"error"`   // Why the file cannot be loaded.
 }
+
+func (e FileError) String() string { return "-" + e.Setting + ": " + e.Error }
 
 // IsNeededForReadiness reports whether a peer that starts without the file of this setting is not ready.
 func IsNeededForReadiness(setting string) bool { return setting != "admin-token-file" }

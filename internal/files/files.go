@@ -19,7 +19,8 @@ const Most = 16 << 20
 // ByteOrderMark is what some editors write before a text.
 const ByteOrderMark = "\ufeff"
 
-var errNotRegular = errors.New("it is a pipe or a device, which cannot be reloaded: use a regular file")
+// ErrNotRegular means that ReadRegular has refused a file because of its type.
+var ErrNotRegular = errors.New("it is a pipe or a device, which cannot be reloaded: use a regular file")
 
 // Read returns the text of a file without its byte order mark, and what kind of file it is. It decodes UTF-16 that has
 // such a mark, and leaves all other bytes as they are. It takes a pipe too, as in -config <(command), and waits for
@@ -54,7 +55,7 @@ func Read(path string) (text []byte, info fs.FileInfo, err error) {
 // next read would wait for a writer or find nothing.
 func ReadRegular(path string) (text []byte, info fs.FileInfo, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
-		return nil, nil, &fs.PathError{Op: "read", Path: path, Err: errNotRegular}
+		return nil, nil, &fs.PathError{Op: "read", Path: path, Err: ErrNotRegular}
 	}
 	return Read(path) // Read explains a missing file and a directory.
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,47 +59,108 @@ func checkLocalAccess(peer string, access api.LocalAccess, report reportFunc) {
 }
 
 func checkCertificates(f Facts, p api.PeerStatus, report reportFunc) {
-	check := func(of, impact string, unix, lifetimeMS int64) {
-		warn, crit := certificateWarn, certificateCrit
-		if lifetime := fromMillis(lifetimeMS); lifetime > 0 {
-			// Automatic renewal usually happens when a third of the lifetime is left.
-			warn, crit = min(warn, lifetime/4), min(crit, lifetime/10)
-		}
-		expiry := time.Unix(unix, 0)
-		left := expiry.Sub(f.Now)
-		if unix == 0 || left > warn {
-			return
-		}
-		verb := "expires"
-		if left <= 0 {
-			verb = "expired"
-		}
+	s := p.Security
+	if s == nil {
+		return
+	}
+	certificates := s.Certificates
+	if len(certificates) == 0 { // Older releases report only these.
+		certificates = slices.DeleteFunc([]api.Certificate{
+			{Setting: api.PeerCertificate, Ends: s.CertificateEnds, LifetimeMS: s.CertificateLifetimeMS},
+			{Setting: api.HTTPCertificate, Ends: s.HTTPCertificateEnds, LifetimeMS: s.HTTPCertificateLifetimeMS},
+		}, func(c api.Certificate) bool { return c.Ends == 0 })
+	}
+	for _, c := range certificates {
+		checkCertificate(f.Now, p.Name, c, report)
+	}
+}
+
+func checkCertificate(now time.Time, peer string, c api.Certificate, report reportFunc) {
+	name, verifiers := "the certificate of "+peer, "the other peers"
+	switch c.Setting {
+	case api.HTTPCertificate:
+		name, verifiers = "the certificate of the HTTP port of "+peer, "HTTPS clients"
+	case api.ClientCertificate:
+		name, verifiers = "the client certificate of "+peer, "nsqds that verify client certificates"
+	}
+	if c.Ends == 0 {
+		report(api.Finding{Level: api.LevelUnknown, What: "not checked: " + name + " is not loaded"})
+		return
+	}
+	warn, crit := certificateWarn, certificateCrit
+	if lifetime := fromMillis(c.LifetimeMS); lifetime > 0 {
+		// Automatic renewal usually happens when a third of the lifetime is left.
+		warn, crit = min(warn, lifetime/4), min(crit, lifetime/10)
+	}
+	if left := time.Unix(c.Ends, 0).Sub(now); left <= warn {
 		finding := api.Finding{
-			What:   fmt.Sprintf("%s %s on %s", of, verb, expiry.UTC().Format("2006-01-02 15:04 MST")),
-			Impact: impact, Next: "replace the file; lookupd reloads it automatically",
+			What: name + " " + expiresOn(c.Ends, now), Impact: "after that " + verifiers + " refuse it",
+			Next: "replace the file; lookupd reloads it automatically",
+		}
+		switch {
+		case c.ExpiringCA != "":
+			finding.What = fmt.Sprintf("the CA %q of %s", c.ExpiringCA, finding.What)
+			finding.Next = "renew the CA in the files that contain it, or remove it if it is a cross-signature " +
+				"that nobody needs; lookupd reloads the files automatically"
+		case c.LifetimeMS == 0 && c.Setting == api.PeerCertificate: // An older release does not say which it is.
+			finding.What = name + " or its CA " + expiresOn(c.Ends, now)
 		}
 		if left < crit {
 			finding.Level = api.LevelCrit
 		}
 		report(finding)
 	}
-	if p.Security != nil {
-		check("the certificate of "+p.Name, "after that the other peers refuse it",
-			p.Security.CertificateEnds, p.Security.CertificateLifetimeMS)
-		check("the certificate of the HTTP port of "+p.Name, "after that HTTPS clients refuse it",
-			p.Security.HTTPCertificateEnds, p.Security.HTTPCertificateLifetimeMS)
+	// The rest are notes, because a peer knows neither the roots that others trust nor the name that they use for it.
+	if c.DoubtfulCA != "" {
+		report(api.Finding{
+			Level: api.LevelOK, What: fmt.Sprintf("the CA %q in the chain of %s has expired", c.DoubtfulCA, name),
+			Impact: verifiers + " refuse it, unless they have another path to a CA that they trust",
+			Next:   "renew that CA in -" + c.Setting + ", or remove it if it is a cross-signature that nobody needs",
+		})
+	}
+	if c.MissingHost != "" {
+		report(api.Finding{
+			Level: api.LevelOK, What: name + " does not name its advertised address " + c.MissingHost,
+			Impact: "HTTPS clients that use this address refuse the peer",
+			Next:   "unless all clients use another name, add the address to the certificate: docs/security.md#https",
+		})
 	}
 }
 
+func expiresOn(unix int64, now time.Time) string {
+	expiry, verb := time.Unix(unix, 0), "expires"
+	if !expiry.After(now) {
+		verb = "expired"
+	}
+	return verb + " on " + expiry.UTC().Format("2006-01-02 15:04 MST")
+}
+
 func checkFiles(_ Facts, p api.PeerStatus, report reportFunc) {
-	if p.Security == nil {
+	s := p.Security
+	if s == nil {
 		return
 	}
-	for _, e := range p.Security.FileErrors {
+	for _, e := range s.FileErrors {
 		report(api.Finding{
-			Level: api.LevelCrit, What: fmt.Sprintf("%s cannot load -%s: %s", p.Name, e.Setting, e.Error),
+			Level: api.LevelCrit, What: fmt.Sprintf("%s cannot load %s", p.Name, e),
 			Impact: "after a restart at the latest, whoever needs the file is refused",
 			Next:   "correct the file; lookupd loads it within a second",
+		})
+	}
+	for _, e := range s.SupersededFiles {
+		report(api.Finding{
+			What:   fmt.Sprintf("%s cannot load %s", p.Name, e),
+			Impact: "its -config no longer names that file, but takes effect only at a restart",
+			Next:   "restart the peers " + oneAtATime,
+		})
+	}
+	isShown := slices.ContainsFunc(s.FileErrors, func(e api.FileError) bool { return e.String() == p.RestartProblem })
+	if p.RestartProblem != "" && !isShown {
+		report(api.Finding{
+			What:   p.Name + " would not serve after a restart: " + p.RestartProblem,
+			Impact: "the cluster loses this peer when it restarts, also after a crash",
+			Next: "correct the file before you restart any peer. For details, run lookupd on its host with its usual " +
+				"settings and -check-config",
 		})
 	}
 }

@@ -55,8 +55,8 @@ func TestCertificateThresholdsFollowTheLifetime(t *testing.T) {
 	} {
 		ends, lifetime := time.Now().Add(test.left).Unix(), test.lifetime.Milliseconds()
 		for _, security := range []api.Security{
-			{CertificateEnds: ends, CertificateLifetimeMS: lifetime},
-			{HTTPCertificateEnds: ends, HTTPCertificateLifetimeMS: lifetime},
+			{CertificateEnds: ends, CertificateLifetimeMS: lifetime, LocalAccess: &api.LocalAccess{}},
+			{HTTPCertificateEnds: ends, HTTPCertificateLifetimeMS: lifetime, LocalAccess: &api.LocalAccess{}},
 		} {
 			s := testutil.HealthyStatus()
 			s.Peers[0].Security = &security

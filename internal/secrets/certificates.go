@@ -16,10 +16,6 @@ import (
 	"github.com/lookupd/lookupd/internal/files"
 )
 
-// endsSoon is how long before its end a certificate is worth a warning. A short-lived one gets it only in the last
-// quarter of its lifetime, as in the check rule.
-const endsSoon = 30 * 24 * time.Hour
-
 // Files are the names of a peer's certificate files, all PEM.
 type Files struct {
 	Certificate string // the peer's, then intermediate ones if there are
@@ -35,8 +31,10 @@ type Certificates struct {
 	own         tls.Certificate
 	name        Name
 	authorities *x509.CertPool
-	ends        time.Time
-	content     [sha256.Size]byte
+	purpose     purpose
+	// expiring is the certificate that ends the validity of own: own itself, or one of its CAs.
+	expiring, doubtfulCA *x509.Certificate
+	content              [sha256.Size]byte
 }
 
 // ErrDates: only the dates of a certificate are wrong. It has expired, or is not valid
@@ -79,6 +77,7 @@ func (f Files) Load(now time.Time) (*Certificates, error) {
 		return nil, fileError{err, f.Authorities}
 	}
 	c := &Certificates{own: own, content: sha256.Sum256(bytes.Join([][]byte{content, ca}, []byte{0}))}
+	c.purpose = purpose{"the certificate of this peer", "others"}
 	if c.authorities, err = parseAuthorities(ca); err != nil {
 		return nil, fileError{fmt.Errorf("%s: %w", f.Authorities, err), f.Authorities}
 	}
@@ -106,7 +105,7 @@ func Placeholder(now time.Time) (*Certificates, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Certificates{own: own, authorities: x509.NewCertPool(), ends: own.Leaf.NotAfter}, nil
+	return &Certificates{own: own, authorities: x509.NewCertPool(), expiring: own.Leaf}, nil
 }
 
 // loadPair reads a certificate and its key, and returns what both files hold too.
@@ -176,7 +175,7 @@ func (c *Certificates) examine(now time.Time) (err error) {
 		if paths, err = c.verifyOwn(chain, usage, now); err != nil && !errors.Is(err, ErrDates) {
 			return err
 		}
-		c.ends = lastEnd(paths)
+		c.expiring = firstToExpire(longestLived(paths))
 	}
 	if isOff(now) {
 		return nil
@@ -224,17 +223,6 @@ func isOff(now time.Time) bool {
 	return now.Year() < first || now.Year() > last
 }
 
-// lastEnd returns when the last path to an authority ends.
-func lastEnd(paths [][]*x509.Certificate) (last time.Time) {
-	for _, path := range paths {
-		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(last) {
-			last = first.NotAfter
-		}
-	}
-	return last
-}
-
 func (c *Certificates) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
 	intermediates := x509.NewCertPool()
 	for _, certificate := range chain[1:] {
@@ -251,35 +239,9 @@ func (c *Certificates) Own() tls.Certificate { return c.own }
 // Name returns whose the own certificate is.
 func (c *Certificates) Name() Name { return c.name }
 
-// Ends returns when other peers cease to accept the own certificate.
-func (c *Certificates) Ends() time.Time { return c.ends }
-
-// Lifetime returns the validity period of the own certificate. It returns 0 if a CA expires first, because renewing
-// the certificate does not help then.
-func (c *Certificates) Lifetime() time.Duration {
-	if leaf := c.own.Leaf; c.ends.Equal(leaf.NotAfter) {
-		return leaf.NotAfter.Sub(leaf.NotBefore)
-	}
-	return 0
-}
-
-// Same reports whether both were loaded from the same bytes.
-func (c *Certificates) Same(other *Certificates) bool { return c.content == other.content }
-
-// Warning returns what an operator should know at that time, or "". The text has no dates or durations, so it changes
-// only if the condition does.
-func (c *Certificates) Warning(now time.Time) string {
-	switch left := c.ends.Sub(now); {
-	case isOff(now):
-		return "the clock cannot be right: certificates may seem expired or not yet valid, and peers refuse each other"
-	case now.Before(c.own.Leaf.NotBefore):
-		return "the certificate of this peer is not valid yet: others refuse it, check the clock of this host"
-	case left <= 0:
-		return "the certificate of this peer has expired: others refuse it, replace the file"
-	case left < endsSoon && (c.Lifetime() == 0 || left < c.Lifetime()/4):
-		return "the certificate of this peer ends soon: replace the file"
-	}
-	return ""
+// Same reports whether both were loaded from the same bytes, and no CA has become doubtful in between.
+func (c *Certificates) Same(other *Certificates) bool {
+	return c.content == other.content && c.doubtfulCA.Equal(other.doubtfulCA)
 }
 
 // Check returns the name in the chain that the other side of a connection has
@@ -323,27 +285,26 @@ func (f ServerFiles) Load(now time.Time) (*Certificates, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = examineServer(own.Leaf, now)
+	if err := examineServer(own.Leaf); err != nil {
+		return nil, fmt.Errorf("%s: %w", f.Certificate, err)
+	}
+	c, err := withUnknownRoots(own, purpose{"the HTTPS certificate", "clients"}, now)
+	c.content = sha256.Sum256(content)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", f.Certificate, err)
 	}
-	if err != nil && !errors.Is(err, ErrDates) {
-		return nil, err
-	}
-	return &Certificates{own: own, ends: own.Leaf.NotAfter, content: sha256.Sum256(content)}, err
+	return c, err
 }
 
-func examineServer(leaf *x509.Certificate, now time.Time) error {
+func examineServer(leaf *x509.Certificate) error {
 	allowed := func(u x509.ExtKeyUsage) bool { return u == x509.ExtKeyUsageServerAuth || u == x509.ExtKeyUsageAny }
 	switch {
 	case len(leaf.DNSNames)+len(leaf.IPAddresses) == 0:
 		return errors.New("it has no DNS name or IP address in its subject alternative names")
 	case len(leaf.ExtKeyUsage) > 0 && !slices.ContainsFunc(leaf.ExtKeyUsage, allowed):
 		return errors.New("it is not for servers: create one with the extended key usage serverAuth")
-	case isOff(now):
-		return nil
 	}
-	return checkDates([]*x509.Certificate{leaf}, now)
+	return nil
 }
 
 // ClientFiles are the names of the PEM files of a certificate that is shown to nsqds.
@@ -352,8 +313,9 @@ type ClientFiles struct{ Certificate, Key string }
 // Given reports whether any file is named.
 func (f ClientFiles) Given() bool { return f != ClientFiles{} }
 
-// Load reads the files. Like nsqadmin, which may share them, it checks neither their modes nor the dates.
-func (f ClientFiles) Load(time.Time) (*Certificates, error) {
+// Load reads the files. Like nsqadmin, which may share them, it does not check their modes. With an ErrDates it returns
+// the certificate too.
+func (f ClientFiles) Load(now time.Time) (*Certificates, error) {
 	public, _, err := files.ReadRegular(f.Certificate)
 	if err != nil {
 		return nil, err
@@ -366,5 +328,10 @@ func (f ClientFiles) Load(time.Time) (*Certificates, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", f.Certificate, f.Key, err)
 	}
-	return &Certificates{own: own, ends: own.Leaf.NotAfter, content: sha256.Sum256(slices.Concat(public, secret))}, nil
+	c, err := withUnknownRoots(own, purpose{"the client certificate for nsqds", "nsqds"}, now)
+	c.content = sha256.Sum256(slices.Concat(public, secret))
+	if err != nil {
+		err = fmt.Errorf("%s: %w", f.Certificate, err)
+	}
+	return c, err
 }

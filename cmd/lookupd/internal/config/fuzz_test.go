@@ -83,9 +83,11 @@ func FuzzConfig(f *testing.F) {
 		}
 		for _, cfg := range []*Config{cfg, again} {
 			cfg.configFile, cfg.origins, cfg.Warnings, cfg.flags = "", nil, nil, nil
+			cfg.input = input{}
 			cfg.HTTP.Logger, cfg.HTTP.Now, cfg.Secrets = nil, nil, nil // These are not settings.
 		}
-		if diff := cmp.Diff(*cfg, *again, cmp.AllowUnexported(Config{}), cmpopts.IgnoreUnexported(httpapi.Config{}),
+		if diff := cmp.Diff(*cfg, *again, cmp.AllowUnexported(Config{}, input{}, fileVersion{}),
+			cmpopts.IgnoreUnexported(httpapi.Config{}),
 			cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(sameList)); diff != "" {
 			t.Fatalf("printed and read again (-given +again):\n%s%s", diff, text.String())
 		}

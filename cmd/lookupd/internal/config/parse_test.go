@@ -157,3 +157,43 @@ func TestMinimumLimitsStayUsable(t *testing.T) {
 		t.Errorf("%d HTTP connections, %+v", cfg.MaxHTTPConnections(), l)
 	}
 }
+
+func TestSwallowedVariableIsRefusedAndNotQuoted(t *testing.T) {
+	t.Parallel()
+	const next = "LOOKUPD_NSQADMIN_URL=http://admin:" + secretToken + "@host"
+	for _, test := range []struct{ flag, variable string }{
+		{variable: "LOOKUPD_CLUSTER_NAME=prod " + next},
+		{variable: "LOOKUPD_CLUSTER_NAME=prod" + next},
+		{variable: "LOOKUPD_DATA_PATH= " + next},
+		{variable: "LOOKUPD_DATA_PATH=/data HTTPS_PROXY=http://user:" + secretToken + "@proxy"},
+		{variable: "LOOKUPD_RAFT_TIMING=2\t" + next},
+		{variable: "LOOKUPD_LOG_PREFIX=a " + next},
+		{variable: "LOOKUPD_ADDR=host " + next},
+		{variable: "LOOKUPD_NODE_NAME=a " + next, flag: "-node-name=b"},
+		{flag: "-data-path=/data " + next},
+		{flag: "-join=a,b " + next},
+		{flag: "-config=" + writeFile(t, `data_path = "/data `+next+`"`)},
+	} {
+		_, err := Parse([]string{test.flag}, []string{test.variable})
+		if err == nil || !strings.Contains(err.Error(), "another variable") ||
+			strings.Contains(err.Error(), secretToken) {
+			t.Errorf("%+v: got %v", test, err)
+		}
+	}
+}
+
+func TestValueThatOnlyResemblesAVariableIsAccepted(t *testing.T) {
+	t.Parallel()
+	for _, variable := range []string{
+		"LOOKUPD_CLUSTER_NAME=env=prod DC=east",
+		"LOOKUPD_CLUSTER_NAME=our LOOKUPD_PROD cluster",
+		"LOOKUPD_DATA_PATH=/mnt/my disk/ZONE=a",
+		"LOOKUPD_NSQADMIN_URL=http://host/?TZ=UTC&a=b",
+		"LOOKUPD_LOG_PREFIX=app=lookupd TZ=UTC ",
+		"SUDO_COMMAND=/usr/bin/env LOOKUPD_JOIN=a lookupd",
+	} {
+		if _, err := Parse(nil, []string{variable}); err != nil {
+			t.Errorf("%s: %v", variable, err)
+		}
+	}
+}

@@ -25,7 +25,8 @@ type validator struct {
 }
 
 func (v *validator) add(name, format string, args ...any) {
-	v.errs = append(v.errs, fmt.Errorf("-%s (%s): "+format, append([]any{name, v.cfg.origin(name)}, args...)...))
+	err := fmt.Errorf("-%s (%s): "+format, append([]any{name, v.cfg.origin(name)}, args...)...)
+	v.errs = append(v.errs, fault{err, "-" + name + " is refused"})
 }
 
 func (v *validator) oneOf(name, value string, known ...string) {

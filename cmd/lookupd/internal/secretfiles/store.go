@@ -39,8 +39,8 @@ type Store struct {
 	GossipKeys                             func() secrets.GossipKeys
 	Peer, HTTPS, NSQDClient                func() *secrets.Certificates
 
-	groups []*group
-	expiry expiryWarner
+	groups       []*group
+	certificates []*certificates
 }
 
 // File is a path with the flag that names it.
@@ -52,11 +52,14 @@ type State struct {
 	Files []File
 	// Err says why the files cannot be loaded. It is nil if they can, and during a brief failure.
 	Err error
-	// NeverLoaded is true if the files have been unusable since the start. Certificates whose dates alone are wrong at
-	// the start are used all the same, because the clock may be at fault.
+	// NeverLoaded is true if the files have been unusable since the start. Certificates whose dates alone are wrong are
+	// used if there are no others, because the clock may be at fault.
 	NeverLoaded bool
 	// WorldReadable is true for a token file whose mode lets every user read it. A key with that mode is unusable.
 	WorldReadable bool
+
+	pending        error // pending is an error that the running peer can wait out.
+	usesWrongDates bool
 }
 
 // Setting returns the group's first flag, which identifies it in metrics.
@@ -82,6 +85,8 @@ type result struct {
 	worldReadable bool
 	// isPending marks an error that will end by itself, while the value in use stays valid.
 	isPending bool
+	// usesWrongDates is true if the files are in use although err says that their dates are wrong.
+	usesWrongDates bool
 }
 
 type group struct {
@@ -97,24 +102,24 @@ func Load(paths Paths) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{expiry: expiryWarner{path: paths.Peer.Certificate}}
+	s := &Store{}
 	s.AdminTokens = s.addTokens(File{"admin-token-file", paths.AdminTokens}, tokenPolicy{revokeIfUnusable: true})
 	s.LookupTokens = s.addTokens(File{"lookup-token-file", paths.LookupTokens}, tokenPolicy{needsToken: true})
 	s.WriteTokens = s.addTokens(File{"write-token-file", paths.WriteTokens}, tokenPolicy{})
 	s.GossipKeys = s.addGossipKeys(paths.GossipKeys)
 	if f := paths.Peer; f.Given() {
-		s.Peer = s.addCertificates(&certificates{name: "peer certificates", read: f.Load, allowsEarly: true},
-			placeholder, File{"peer-tls-cert", f.Certificate}, File{"peer-tls-key", f.Key},
+		s.Peer = s.addCertificates(&certificates{name: "peer certificates", read: f.Load, isPeer: true},
+			placeholder, File{api.PeerCertificate, f.Certificate}, File{"peer-tls-key", f.Key},
 			File{"peer-tls-root-ca-file", f.Authorities})
 	}
 	if f := paths.HTTPS; f.Given() {
 		s.HTTPS = s.addCertificates(&certificates{name: "the HTTPS certificate", read: f.Load},
-			placeholder, File{"http-tls-cert", f.Certificate}, File{"http-tls-key", f.Key})
+			placeholder, File{api.HTTPCertificate, f.Certificate}, File{"http-tls-key", f.Key})
 	}
 	if f := paths.NSQDClient; f.Given() {
 		none := &secrets.Certificates{}
 		s.NSQDClient = s.addCertificates(&certificates{name: "the client certificate for nsqds", read: f.Load},
-			none, File{"http-client-tls-cert", f.Certificate}, File{"http-client-tls-key", f.Key})
+			none, File{api.ClientCertificate, f.Certificate}, File{"http-client-tls-key", f.Key})
 	}
 	return s, nil
 }
@@ -123,7 +128,7 @@ func Load(paths Paths) (*Store, error) {
 func (s *Store) add(load loader, failed string, files ...File) {
 	g := &group{load: load, failed: failed}
 	r := load(slog.New(slog.DiscardHandler))
-	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable}
+	state := State{Files: files, Err: r.err, WorldReadable: r.worldReadable, usesWrongDates: r.usesWrongDates}
 	if r.err != nil {
 		g.failures = lastingFailures
 		state.NeverLoaded = !errors.Is(r.err, secrets.ErrDates)
@@ -135,14 +140,13 @@ func (s *Store) add(load loader, failed string, files ...File) {
 // LogStart logs what is wrong with the files that Load has read.
 func (s *Store) LogStart(log *slog.Logger) {
 	for _, state := range s.States() {
-		switch {
-		case state.NeverLoaded:
+		if state.NeverLoaded {
 			log.Error("starting without a file that cannot be used: whoever needs it is refused until you correct it",
 				"setting", state.FileError().Setting, "err", state.Err)
-		case state.Err != nil && state.Setting() == "http-tls-cert":
-			log.Error("clients refuse the HTTPS certificate: replace the file, or check the clock of this host",
-				"err", state.Err)
 		}
+	}
+	for _, c := range s.certificates {
+		c.warn(log)
 	}
 }
 
@@ -151,19 +155,22 @@ func (s *Store) Poll(log *slog.Logger) {
 	for _, g := range s.groups {
 		g.poll(log)
 	}
-	if s.Peer != nil {
-		s.expiry.poll(log, s.Peer())
+	for _, c := range s.certificates {
+		c.warn(log)
 	}
 }
 
 func (g *group) poll(log *slog.Logger) {
 	r, state := g.load(log), *g.state.Load()
-	state.WorldReadable = r.worldReadable
+	state.WorldReadable, state.usesWrongDates, state.pending = r.worldReadable, r.usesWrongDates, nil
+	if r.usesWrongDates {
+		state.NeverLoaded = false
+	}
 	switch {
 	case r.err == nil:
 		g.failures, state.Err, state.NeverLoaded = 0, nil, false
 	case r.isPending && state.Err == nil:
-		g.failures = 0
+		g.failures, state.pending = 0, r.err
 	default:
 		if g.failures++; g.failures >= lastingFailures {
 			state.Err = r.err
@@ -182,19 +189,6 @@ func (s *Store) States() []State {
 		states[i] = *g.state.Load()
 	}
 	return states
-}
-
-// RestartProblem says why a peer that started with the files as they are now would not serve, or returns "".
-func (s *Store) RestartProblem() string {
-	for _, state := range s.States() {
-		// The other peers refuse a certificate whose dates are wrong. A peer serves with any other such certificate.
-		isTolerated := errors.Is(state.Err, secrets.ErrDates) && state.Setting() != "peer-tls-cert"
-		if state.Err != nil && !isTolerated && api.IsNeededForReadiness(state.Setting()) {
-			e := state.FileError()
-			return "-" + e.Setting + ": " + e.Error
-		}
-	}
-	return ""
 }
 
 // BlocksClients reports whether a file that clients or peers need has been unusable since the start.
