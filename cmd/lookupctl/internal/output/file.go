@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/backup"
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/files"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -27,6 +28,7 @@ func (p *Printer) SaveFile(ctx context.Context, path string, fill func(io.Writer
 
 // ReplaceFile stores what fill writes. A regular file, even behind a symbolic link, is replaced
 // atomically and gets mode 0600. Pipes, devices and "-" for standard output are written directly.
+// Another cluster's backup is not replaced, but renamed.
 func (p *Printer) ReplaceFile(ctx context.Context, path string, fill func(io.Writer) error) error {
 	info, err := os.Stat(path)
 	switch {
@@ -52,12 +54,34 @@ func (p *Printer) ReplaceFile(ctx context.Context, path string, fill func(io.Wri
 		err = w.explain(temp.Sync())
 	}
 	if err = errors.Join(err, w.explain(temp.Close())); err == nil {
-		err = w.explain(os.Rename(temp.Name(), path))
+		err = p.commit(w)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(temp.Name()))
 	}
 	return datadir.SyncDir(filepath.Dir(path))
+}
+
+// commit puts a complete replacement in place. If it fails, the old file is where it was.
+func (p *Printer) commit(r replacement) error {
+	kept, err := backup.KeepAs(r.path, r.temp.Name())
+	if err == nil && kept != "" {
+		err = os.Rename(r.path, kept)
+	}
+	if err != nil {
+		return fmt.Errorf("%s may be the backup of another cluster, and cannot be renamed: %w", r.path,
+			files.Reason(err))
+	}
+	err = r.explain(os.Rename(r.temp.Name(), r.path))
+	switch {
+	case kept == "":
+	case err != nil:
+		err = errors.Join(err, os.Rename(kept, r.path))
+	default:
+		p.Notef("Kept the previous %s as %s, because it is not known to be a backup of the same cluster. "+
+			"Delete it when you no longer need it.", r.path, kept)
+	}
+	return err
 }
 
 // replacement writes to the temporary file that will become path. Its errors name path, which the user knows.
