@@ -105,3 +105,29 @@ func TestFailedRecoveryAsRootRestoresTheOwnersAndFollowsNoLink(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryAsRootSharesOnlyItsOwnFilesWithTheGroupOfTheLog(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testutil.SkipMissing(t, "root, to give files to other users")
+	}
+	const group = 12345
+	for logMode, want := range map[fs.FileMode]fs.FileMode{0o660: 0o660, 0o640: 0o600} {
+		r := newFailingRecovery(t)
+		log, foreign := filepath.Join(r.Dir, "raft", "raft.db"), filepath.Join(r.Dir, "raft", "notes")
+		must(t, errors.Join(os.Chown(log, 0, group), os.Chmod(log, logMode), os.WriteFile(foreign, nil, 0o600)))
+		if _, err := r.Run(t.Context()); err == nil {
+			t.Error("the recovery has succeeded")
+		}
+		check := func(path string, gid uint32, mode fs.FileMode) {
+			info, err := os.Stat(path)
+			must(t, err)
+			if got := info.Sys().(*syscall.Stat_t).Gid; got != gid || info.Mode() != mode {
+				t.Errorf("%s has group %d and mode %v, want %d and %v", path, got, info.Mode(), gid, mode)
+			}
+		}
+		check(log, group, logMode)
+		check(filepath.Join(r.Dir, "node.json"), group, want)
+		check(filepath.Join(r.Backup, "raft", "raft.db"), group, want)
+		check(foreign, 0, 0o600)
+	}
+}
