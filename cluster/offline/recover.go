@@ -35,7 +35,7 @@ func Recover(path string) (p Peer, err error) {
 	if p, err = Examine(path); err != nil || p.Mismatch != nil {
 		return p, cmp.Or(err, p.Mismatch)
 	}
-	dir, err := datadir.Open(path)
+	dir, err := datadir.OpenByName(path)
 	if err != nil {
 		return p, err
 	}

@@ -173,7 +173,7 @@ func (p *pressure) checkSnapshot(dir *datadir.Dir, stateSize int64, applied uint
 	p.checkedIndex = applied
 	switch {
 	case err != nil:
-		p.diskProblem.Store(new(err.Error()))
+		p.diskProblem.Store(new(datadir.Unpin(err.Error(), p.dataPath)))
 		if !failing {
 			p.log.Warn("the next snapshot would fail: rejecting new topics and channels until you correct that",
 				"err", err)

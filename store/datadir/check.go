@@ -32,19 +32,27 @@ func (d *Dir) noteSnapshotError(err error) {
 	}
 }
 
+// cause returns the error of the system call without its path.
+func cause(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno
+	}
+	return err
+}
+
 // CheckSnapshot returns why a snapshot of the given size could not be written, or nil if it knows of no reason. It
 // does not look at free bytes, which FreeDisk reports.
 //
 // Querying a quota takes privileges. With probe, CheckSnapshot writes one block to detect a quota that is used up. A
 // quota that is merely too small shows only once a snapshot has failed.
 func (d *Dir) CheckSnapshot(size int64, probe bool) error {
-	path := d.Path(raftDir, snapshotsDir)
-	if err := unix.Access(path, unix.W_OK|unix.X_OK); err != nil {
+	path, pinned := d.named(raftDir, snapshotsDir), d.Path(raftDir, snapshotsDir)
+	if err := unix.Access(pinned, unix.W_OK|unix.X_OK); err != nil {
 		return fmt.Errorf("%s is not writable: %w", path, err)
 	}
 	var stat unix.Statfs_t
 	// A file system without a fixed number of inodes reports a total of 0.
-	if unix.Statfs(path, &stat) == nil && stat.Files > 0 && stat.Ffree < minFreeInodes {
+	if unix.Statfs(pinned, &stat) == nil && stat.Files > 0 && stat.Ffree < minFreeInodes {
 		return fmt.Errorf("the file system of %s has only %d free inodes", path, stat.Ffree)
 	}
 	var limit unix.Rlimit
@@ -54,10 +62,10 @@ func (d *Dir) CheckSnapshot(size int64, probe bool) error {
 	if failure := d.snapshotFailure.Load(); failure != nil && time.Since(failure.at) < snapshotFailureTTL {
 		return fmt.Errorf("the latest snapshot in %s has failed: %w", path, failure.err)
 	}
-	if probe {
+	if probe && d.checkMayWrite() == nil {
 		// Other errors prove nothing. For example, not every file system supports unnamed files.
-		if err := writeUnnamed(path); errors.Is(err, syscall.EDQUOT) || errors.Is(err, fs.ErrPermission) {
-			return err
+		if err := writeUnnamed(pinned); errors.Is(err, syscall.EDQUOT) || errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("%s is not writable: %w", path, cause(err))
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ func madePrivate(t *testing.T) {
 			t.Errorf("%s has mode %o", p, mode)
 		}
 	}
-	if got := d.Path("raft", "raft.db"); got != path+"/raft/raft.db" {
+	if got := datadir.Unpin(d.Path("raft", "raft.db"), path); got != path+"/raft/raft.db" {
 		t.Errorf("path %s", got)
 	}
 	if left, err := os.ReadDir(path); err != nil || len(left) != 1 {

@@ -28,6 +28,9 @@
 //
 // When a method that writes returns nil, what it wrote survives a power cut.
 //
+// A running peer reaches its files through a pin, so it never writes to a directory that takes the name of its own. It
+// writes nothing by name once its log is deleted. Maintain reports both, and other files that have gone missing.
+//
 // The package does not start raft and does not decide who votes. Whether another peer
 // may use the same identity is decided by the handshake between peers, which compares
 // epochs.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -81,4 +83,53 @@ func TestAddressesOfAWipedPeerAreNotForeign(t *testing.T) {
 	must(t, d.SaveAddresses(map[registry.NodeID]datadir.PeerAddress{"b-00000002": {Peer: "b:4162"}}))
 	must(t, errors.Join(d.Close(), os.Remove(d.Path("LOCK"))))
 	mustStart(t, openDir(t, d.Path()))
+}
+
+// putForeignLog writes the log of another program that uses hashicorp/raft, and keeps it open as that program does.
+func putForeignLog(t *testing.T, dir string) {
+	t.Helper()
+	log, err := raftboltdb.NewBoltStore(putFile(t, dir, "raft/raft.db", ""))
+	must(t, err)
+	t.Cleanup(func() { log.Close() })
+	must(t, log.SetUint64([]byte("CurrentTerm"), 2))
+}
+
+func TestCommonFileNamesAreNoEvidenceOfAPeer(t *testing.T) {
+	t.Parallel()
+	for name, put := range map[string]func(dir string){
+		"node.json":    func(dir string) { putFile(t, dir, "node.json", `{"run_list":["web"]}`) },
+		"raft/raft.db": func(dir string) { putForeignLog(t, dir); putFile(t, dir, "LOCK", "") },
+	} {
+		dir := t.TempDir()
+		put(dir)
+		_, resetErr := datadir.Reset(dir)
+		_, offlineErr := datadir.OpenOffline(dir)
+		_, openErr := datadir.Open(dir)
+		for _, err := range []error{resetErr, offlineErr, openErr} {
+			if !errors.Is(err, datadir.ErrForeignFile) || !strings.Contains(err.Error(), filepath.Join(dir, name)) {
+				t.Errorf("%s: got %v", name, err)
+			}
+		}
+	}
+}
+
+func TestResetMovesAPeersLogBesideAnyIdentity(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	d := openDir(t, dir)
+	_, l := mustStart(t, d)
+	must(t, errors.Join(l.Close(), d.Close(), os.Remove(dir+"/LOCK"), os.RemoveAll(dir+"/raft/raft.db.end")))
+	putFile(t, dir, "node.json", `{"run_list":["web"]}`)
+	_, err := datadir.Reset(dir)
+	must(t, err)
+}
+
+func TestResetRefusesARunningPeerWhoseLockFileIsDeleted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	mustStart(t, openDir(t, dir))
+	must(t, os.Remove(dir+"/LOCK"))
+	if _, err := datadir.Reset(dir); !errors.Is(err, datadir.ErrLocked) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -75,7 +75,7 @@ func (d *Dir) LoadIdentity() (id Identity, found bool, err error) {
 	case missing:
 		return Identity{}, false, nil
 	case err == nil && !ValidNodeID(id.NodeID):
-		err = fmt.Errorf("%s: %w: peer ID %q is not valid", d.Path(identityFile), store.ErrDamaged, id.NodeID)
+		err = fmt.Errorf("%s: %w: peer ID %q is not valid", d.named(identityFile), store.ErrDamaged, id.NodeID)
 	}
 	if err != nil {
 		return Identity{}, false, err
@@ -88,7 +88,16 @@ func (d *Dir) LoadIdentity() (id Identity, found bool, err error) {
 func (d *Dir) hasOldLayout() bool { return exists(d.Path(raftDir, "raft.journal")) }
 
 // SaveIdentity replaces the identity.
-func (d *Dir) SaveIdentity(id Identity) error { return d.save(identityFile, id) }
+func (d *Dir) SaveIdentity(id Identity) error {
+	d.identityMu.Lock()
+	defer d.identityMu.Unlock()
+	d.identity = nil // After an error, the file may have either identity.
+	if err := d.save(identityFile, id); err != nil {
+		return err
+	}
+	d.identity = &id
+	return nil
+}
 
 // NextEpoch begins a start of the peer: it increments the epoch and stores it with the
 // log's last entry, in the log first. If an older copy replaces the log or the identity
@@ -142,22 +151,23 @@ func (d *Dir) save(name string, data any) error {
 func (d *Dir) load(name string, data any) error {
 	content, err := d.readFile(name)
 	if err != nil {
-		return dirError(d.Path(name), err)
+		return dirError(d.named(name), err)
 	}
 	// A newer format may have other fields.
 	var version struct{ Format int }
 	if err := json.Unmarshal(content, &version); err == nil && version.Format > recordFormat {
-		return fmt.Errorf("%s: %w: it has format %d, but this version reads only formats up to %d", d.Path(name), store.ErrNewerFormat, version.Format, recordFormat)
+		return fmt.Errorf("%s: %w: it has format %d, but this version reads only formats up to %d",
+			d.named(name), store.ErrNewerFormat, version.Format, recordFormat)
 	}
 	var r record
 	if err := json.Unmarshal(content, &r); err != nil {
-		return fmt.Errorf("%s: %w: %w", d.Path(name), store.ErrDamaged, err)
+		return fmt.Errorf("%s: %w: %w", d.named(name), store.ErrDamaged, err)
 	}
 	if sum := raftlog.Checksum(r.Data); r.Format != recordFormat || r.Checksum != sum {
-		return fmt.Errorf("%s: %w: checksum %q, expected %q", d.Path(name), store.ErrDamaged, r.Checksum, sum)
+		return fmt.Errorf("%s: %w: checksum %q, expected %q", d.named(name), store.ErrDamaged, r.Checksum, sum)
 	}
 	if err := json.Unmarshal(r.Data, data); err != nil {
-		return fmt.Errorf("%s: %w: %w", d.Path(name), store.ErrDamaged, err)
+		return fmt.Errorf("%s: %w: %w", d.named(name), store.ErrDamaged, err)
 	}
 	return nil
 }

@@ -105,6 +105,31 @@ func TestResetAsRootLeavesTheLockFileToLookupdsUser(t *testing.T) {
 	}
 }
 
+func TestResetAsRootKeepsTheAccessOfAGroupMember(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		testutil.SkipMissing(t, "root, to give files to another user")
+	}
+	const owner, member, group = 12345, 23456, 34567
+	for _, hasLock := range []bool{true, false} {
+		dir := t.TempDir()
+		must(t, errors.Join(os.Chown(dir, owner, group), os.Chmod(dir, 0o770)))
+		putFiles(t, dir, peerFiles...)
+		if hasLock {
+			must(t, os.Chown(putFile(t, dir, "LOCK", ""), member, member))
+		}
+		kept, err := datadir.Reset(dir)
+		must(t, err)
+		for _, path := range []string{kept, filepath.Join(dir, "LOCK")} {
+			var file syscall.Stat_t
+			must(t, syscall.Stat(path, &file))
+			if file.Uid != member && (file.Gid != group || file.Mode&0o060 != 0o060) {
+				t.Errorf("%s belongs to %d:%d with mode %o", path, file.Uid, file.Gid, file.Mode)
+			}
+		}
+	}
+}
+
 // peerFiles stand for a peer's data. Reset and PutBack move them without reading them.
 var peerFiles = []string{"node.json", "peers.json", "raft/raft.db", "state/http-address"}
 

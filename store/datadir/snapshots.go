@@ -47,7 +47,7 @@ type Snapshots struct {
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, transport raft.Transport,
 ) (raft.SnapshotSink, error) {
-	if err := Room(s.dir.path, 0); err != nil {
+	if err := cmp.Or(s.dir.checkMayWrite(), Room(s.dir.Path(), 0)); err != nil {
 		return nil, err
 	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, transport)
@@ -84,6 +84,9 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 // snapshot is used without one.
 func (s *snapshotSink) Close() (err error) {
 	defer func() { s.dir.noteSnapshotError(err) }()
+	if err := s.dir.checkMayWrite(); err != nil { // Raft would also delete older snapshots.
+		return errors.Join(err, s.Cancel())
+	}
 	err = s.SnapshotSink.Close()
 	if _, missing := os.Lstat(s.dir.Path(s.at)); missing != nil {
 		return errors.Join(err, s.remove())
@@ -100,6 +103,7 @@ func (s *snapshotSink) Close() (err error) {
 		return err
 	}
 	s.dir.snapshotFailure.Store(nil)
+	s.dir.latestSnapshot.Store(new(s.ID()))
 	if s.stored != nil {
 		s.stored(s.end)
 	}
@@ -165,6 +169,7 @@ func (d *Dir) newestSnapshot(logger hclog.Logger, usable func(io.Reader) error) 
 		}
 		switch {
 		case err == nil:
+			d.latestSnapshot.Store(&s.ID)
 			return raftlog.Position{Term: s.Term, Index: s.Index}, damaged, nil
 		case errors.Is(err, store.ErrRefused):
 			return newest, nil, fmt.Errorf("snapshot %s: %w", s.ID, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -243,7 +244,10 @@ func TestVerifyNamesTheFile(t *testing.T) {
 			must(t, l.Close())
 			l = openLog(t, d)
 			c.id(&id)
-			if _, err := d.Verify(id, l, hclog.NewNullLogger(), nil); err == nil || !strings.Contains(err.Error(), d.Path()) || !strings.Contains(err.Error(), c.file) {
+			path, err := filepath.EvalSymlinks(d.Path())
+			must(t, err)
+			_, err = d.Verify(id, l, hclog.NewNullLogger(), nil)
+			if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), c.file) {
 				t.Errorf("got %v, want it to name %s", err, c.file)
 			}
 		})

@@ -47,7 +47,7 @@ func TestNamesAreSynced(t *testing.T) {
 	text, err := os.ReadFile(calls)
 	must(t, err)
 	last := regexp.MustCompile(`"([^"]+)"[^"]*$`) // of a call's paths
-	lines, names := strings.Split(string(text), "\n"), map[string]bool{}
+	lines, names := strings.Split(datadir.Unpin(string(text), path), "\n"), map[string]bool{}
 	for i, line := range lines {
 		if !strings.Contains(line, "rename") && !strings.Contains(line, "mkdir") || strings.Contains(line, " = -1 ") {
 			continue

@@ -48,15 +48,15 @@ func (d *Dir) OpenLog(cfg raftlog.Config) (*raftlog.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	path := d.Path(raftDir, logFile)
-	log, err := raftlog.Open(path, found, cfg)
+	log, err := raftlog.Open(d.Path(raftDir, logFile), found, cfg)
 	if err != nil {
-		return nil, dirError(path, err)
+		return nil, dirError(d.named(raftDir, logFile), err)
 	}
 	// bbolt syncs the file, not its name.
-	if err := errors.Join(SyncDir(d.Path(raftDir)), SyncDir(d.path)); err != nil {
+	if err := errors.Join(SyncDir(d.Path(raftDir)), SyncDir(d.Path())); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
+	d.log.Store(log)
 	return log, nil
 }
 
@@ -64,7 +64,7 @@ func (d *Dir) OpenLog(cfg raftlog.Config) (*raftlog.Log, error) {
 // write of the file, it removes the file.
 func (d *Dir) checkLog() (found raftlog.Contents, err error) {
 	path := d.Path(raftDir, logFile)
-	defer func() { err = dirError(path, err) }()
+	defer func() { err = dirError(d.named(raftDir, logFile), err) }()
 	id, _, err := d.LoadIdentity()
 	if err != nil {
 		return found, err
@@ -117,9 +117,9 @@ func (d *Dir) Verify(id Identity, log *raftlog.Log, logger hclog.Logger, usable 
 	}
 	found := log.Found()
 	if err := checkLogOf(id, found, newest); err != nil {
-		file := d.Path(raftDir, logFile)
+		file := d.named(raftDir, logFile)
 		if errors.Is(err, ErrIdentityMissing) || errors.Is(err, ErrIdentityOlder) {
-			file = d.Path(identityFile)
+			file = d.named(identityFile)
 		}
 		err = fmt.Errorf("%s: %w", file, err)
 		if len(damaged) > 0 {
@@ -131,7 +131,7 @@ func (d *Dir) Verify(id Identity, log *raftlog.Log, logger hclog.Logger, usable 
 	for _, name := range damaged {
 		if at, _, ok := parseSnapshotName(name); ok && at.Index > end {
 			return nil, fmt.Errorf("%s: %w: the snapshot cannot be read, and the log ends at entry %d",
-				d.Path(raftDir, snapshotsDir, name), store.ErrDamaged, end)
+				d.named(raftDir, snapshotsDir, name), store.ErrDamaged, end)
 		}
 	}
 	if err := d.moveAway(damaged); err != nil {

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"syscall"
@@ -65,7 +66,8 @@ func Check(path string) (c Contents, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
 	var result, trouble bytes.Buffer
-	check := exec.CommandContext(ctx, program, checkFlag, path)
+	check := exec.CommandContext(ctx, program, checkFlag, filepath.Base(path))
+	check.Dir = filepath.Dir(path) // It may lead through a file descriptor that the program does not inherit.
 	check.Stdout, check.Stderr = &result, &trouble
 	check.WaitDelay = time.Second // a process that waits for a hung disk cannot be killed
 	// It ends with this pipe, and so with this process, however that ends.
@@ -110,7 +112,7 @@ func CheckIfAsked() {
 
 // ReadEntries calls fn for the entries from first to last, until it returns an error.
 func ReadEntries(path string, first, last uint64, fn func(*raft.Log) error) error {
-	log, err := openBackend(path, true)
+	log, _, err := openBackend(path, true)
 	if err != nil {
 		return err
 	}
@@ -132,7 +134,7 @@ func readContents(path string) (c Contents, err error) {
 	if written, err := checkPages(path); err != nil || !written {
 		return c, err
 	}
-	log, err := openBackend(path, true)
+	log, _, err := openBackend(path, true)
 	if err != nil {
 		return c, err
 	}
@@ -219,7 +221,7 @@ func checkMetaPages(path string, size int) error {
 			if err != nil {
 				return nil, err
 			}
-			if file, err = memoryFile(); err != nil {
+			if file, err = store.MemoryFile(); err != nil {
 				return nil, err
 			}
 			_, err = file.Write(slices.Concat(page, page))

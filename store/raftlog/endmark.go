@@ -74,11 +74,17 @@ func (w *endMarkWriter) close() {
 	defer w.mu.Unlock()
 	if w.file != nil {
 		_ = w.file.Close()
+		w.file = nil
 	}
 }
 
-// clearEndMark durably withdraws the mark.
-func clearEndMark(logPath string) error {
+// clear durably withdraws the mark. It prefers the open file, because the name may have become that of another log's.
+func (w *endMarkWriter) clear(logPath string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.file != nil {
+		return errors.Join(w.file.Truncate(0), w.file.Sync())
+	}
 	file, err := openEndMark(logPath, os.O_WRONLY|os.O_TRUNC)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -72,6 +72,7 @@ type Log struct {
 	guard   *diskGuard
 	stored  func(time.Duration)
 	path    string
+	file    *os.File // bbolt owns it.
 	found   Contents
 	endMark endMarkWriter
 	saved   uint64 // index of the snapshot that the log continues
@@ -96,7 +97,7 @@ func Open(path string, found Contents, cfg Config) (*Log, error) {
 	if cfg.Retry == nil {
 		cfg.Retry = func(transaction func() error) error { return transaction() }
 	}
-	store, err := openBackend(path, false)
+	store, file, err := openBackend(path, false)
 	if err != nil {
 		return nil, err
 	}
@@ -105,20 +106,22 @@ func Open(path string, found Contents, cfg Config) (*Log, error) {
 	}
 	return &Log{
 		backend: store, guard: guard, stored: cfg.Stored,
-		path: path, found: found, stable: found.Stable,
+		path: path, file: file, found: found, stable: found.Stable,
 	}, nil
 }
 
-func openBackend(path string, readOnly bool) (*raftboltdb.BoltStore, error) {
-	return raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
+func openBackend(path string, readOnly bool) (store *raftboltdb.BoltStore, file *os.File, err error) {
+	store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 		Timeout:        openTimeout,
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
 		ReadOnly:       readOnly,
-		OpenFile: func(path string, flag int, mode fs.FileMode) (*os.File, error) {
-			return os.OpenFile(path, flag|syscall.O_NOFOLLOW, mode)
+		OpenFile: func(path string, flag int, mode fs.FileMode) (_ *os.File, err error) {
+			file, err = os.OpenFile(path, flag|syscall.O_NOFOLLOW, mode)
+			return file, err
 		},
 	}})
+	return store, file, err
 }
 
 // Found returns what the log held when it was opened.
@@ -136,10 +139,13 @@ func (l *Log) Close() error {
 	return l.guard.run("close log", l.backend.Close)
 }
 
+// Stat describes the open file, even if it has been deleted. It fails after Close.
+func (l *Log) Stat() (fs.FileInfo, error) { return l.file.Stat() }
+
 // Size returns how large the file is. What is deleted from it makes room in it
 // and leaves it as large.
 func (l *Log) Size() (int64, error) {
-	info, err := os.Stat(l.path)
+	info, err := l.Stat()
 	if err != nil {
 		return 0, err
 	}
@@ -250,7 +256,7 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	return l.guard.run("delete log entries", func() error {
 		end, err := l.backend.LastIndex()
 		if err == nil && last >= end {
-			err = clearEndMark(l.path)
+			err = l.endMark.clear(l.path)
 		}
 		if err != nil {
 			return err

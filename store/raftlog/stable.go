@@ -20,6 +20,12 @@ const (
 	keyPeer        = "lookupd.peer" // Checksum of a Stable in JSON, and that
 )
 
+// These keys tell lookupd's log from that of another program that uses raft-boltdb, even in a damaged file.
+const (
+	OwnKey     = keyPeer
+	ForeignKey = keyCurrentTerm // Log stores the term under OwnKey.
+)
+
 // errNoKey: raft has no such key, or names a candidate before the vote's term.
 var errNoKey = errors.New("not a key of raft")
 

@@ -1,11 +1,11 @@
 //go:build !linux
 
-package raftlog
+package store
 
 import "os"
 
-// memoryFile is for trying lookupd out on other systems: the file is on a disk.
-func memoryFile() (*os.File, error) {
+// MemoryFile is for trying lookupd out on other systems: the file is on a disk.
+func MemoryFile() (*os.File, error) {
 	file, err := os.CreateTemp("", "")
 	if err != nil {
 		return nil, err
