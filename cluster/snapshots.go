@@ -35,6 +35,7 @@ const (
 //   - when the log holds many commands, since one entry can contain thousands;
 //   - when the cluster format has been raised, so that an older release refuses to start;
 //   - when a follower ignores the latest snapshot because it has newer data;
+//   - when the latest snapshot has been deleted;
 //   - when the quorum is lost.
 type snapshotter struct {
 	cfg      SnapshotConfig
@@ -47,6 +48,9 @@ type snapshotter struct {
 
 // request makes the next check take a snapshot.
 func (s *snapshotter) request() { s.requested.Store(true) }
+
+// RequestSnapshot makes this peer take a snapshot within a few seconds.
+func (n *Node) RequestSnapshot() { n.snapshots.request() }
 
 func (s *snapshotter) run(ctx context.Context, r *replica, state *fsm.FSM) {
 	previous := 0

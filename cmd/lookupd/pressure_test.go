@@ -77,7 +77,7 @@ func TestPeerRejectsNewNamesWhileItsNextSnapshotWouldFail(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	// A new cluster takes a snapshot once its format has risen, which would create the directory again.
+	// A new cluster takes a snapshot once its format has risen, which must not fail.
 	testutil.Eventually(t, func() error {
 		if done, _ := filepath.Glob(d.dir.Path("raft", "snapshots", "*", "checksum")); len(done) == 0 {
 			return errors.New("the first snapshot is not complete")
@@ -94,11 +94,12 @@ func TestPeerRejectsNewNamesWhileItsNextSnapshotWouldFail(t *testing.T) {
 		})
 	}
 	snapshots, away := d.dir.Path("raft", "snapshots"), d.dir.Path("away")
-	if err := os.Rename(snapshots, away); err != nil {
+	// The peer would replace a directory that is merely missing.
+	if err := errors.Join(os.Rename(snapshots, away), os.WriteFile(snapshots, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	awaitProblem(true)
-	if err := os.Rename(away, snapshots); err != nil {
+	if err := errors.Join(os.Remove(snapshots), os.Rename(away, snapshots)); err != nil {
 		t.Fatal(err)
 	}
 	awaitProblem(false)

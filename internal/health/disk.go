@@ -55,7 +55,16 @@ func (w *WriteWindow) Summary(now time.Time) *api.LogWrites {
 }
 
 func checkDisk(_ Facts, p api.PeerStatus, report reportFunc) {
-	if p.DiskProblem != "" {
+	if p.DataProblem != "" {
+		report(api.Finding{
+			Level:  api.LevelCrit,
+			What:   fmt.Sprintf("the data directory of %s is not intact: %s", p.Name, p.DataProblem),
+			Impact: "it still serves, but a restart or a crash may lose its data",
+			Next: "keep it running, and save a backup now with 'lookupctl snapshot save FILE'. " +
+				"Its log says how to repair the directory",
+			Runbook: "FileUnusable",
+		})
+	} else if p.DiskProblem != "" {
 		report(api.Finding{
 			Level:  api.LevelCrit,
 			What:   fmt.Sprintf("%s cannot write its next snapshot: %s", p.Name, p.DiskProblem),

@@ -155,7 +155,7 @@ func checkFiles(_ Facts, p api.PeerStatus, report reportFunc) {
 		})
 	}
 	isShown := slices.ContainsFunc(s.FileErrors, func(e api.FileError) bool { return e.String() == p.RestartProblem })
-	if p.RestartProblem != "" && !isShown {
+	if p.RestartProblem != "" && !isShown && p.DataProblem == "" { // checkDisk reports the latter.
 		report(api.Finding{
 			What:   p.Name + " would not serve after a restart: " + p.RestartProblem,
 			Impact: "the cluster loses this peer when it restarts, also after a crash",

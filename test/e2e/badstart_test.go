@@ -45,18 +45,18 @@ func TestStartOnABadMachine(t *testing.T) {
 		"D11 read-only file system": {
 			shell: `mount --bind "$DATA" "$DATA" && mount -o remount,bind,ro "$DATA" || exit 99; exec "$@"`, code: 1, want: "ReadWritePaths=",
 		},
-		"D11 foreign owner": {shell: `exec "$@"`, user: true, code: 3, want: "not writable"},
+		"D11 foreign owner": {shell: `exec "$@"`, user: true, code: 1, want: "not writable"},
 		"D11 foreign files": {
 			prepare: func(t *testing.T, data string) { must(t, os.Chown(data, nobody, nobody)) },
-			shell:   `exec "$@"`, user: true, code: 3, want: "permission denied",
+			shell:   `exec "$@"`, user: true, code: 1, want: "permission denied",
 		},
 		"D11 mode 000": {
 			prepare: func(t *testing.T, data string) { give(t, data); must(t, os.Chmod(data, 0)) },
-			shell:   `exec "$@"`, user: true, code: 3, want: "permission denied",
+			shell:   `exec "$@"`, user: true, code: 1, want: "permission denied",
 		},
 		"D11 immutable": {
 			prepare: func(t *testing.T, data string) { makeImmutable(t, data) },
-			shell:   `exec "$@"`, code: 3, want: "not writable",
+			shell:   `exec "$@"`, code: 1, want: "not writable",
 		},
 		"D12 disk full at start": {
 			shell: `mount -t tmpfs -o size=4m none "$TMPDIR" && cp -a "$DATA" "$TMPDIR/data" || exit 99
