@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/cluster"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -38,5 +39,25 @@ func TestDiskLow(t *testing.T) {
 		if r.Err() != nil || r != registry.ResultChanged && i != 4 {
 			t.Errorf("command %d: result %v", i, r)
 		}
+	}
+}
+
+func TestPeerWithAFullDiskIsSidelinedOnlyWhileAnotherServes(t *testing.T) {
+	t.Parallel()
+	peers := startCluster(t, 3)
+	if peers[0].IsSidelined(t.Context()) {
+		t.Error("a healthy peer is sidelined")
+	}
+	peers[0].FillDisk()
+	testutil.Eventually(t, func() error {
+		if !peers[0].IsSidelined(t.Context()) {
+			return errors.New("a peer with a full disk is not sidelined")
+		}
+		return nil
+	})
+	peers[1].FillDisk()
+	peers[2].FillDisk()
+	if peers[0].IsSidelined(t.Context()) {
+		t.Error("a peer is sidelined although clients have only fallback responses")
 	}
 }

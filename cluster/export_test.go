@@ -62,5 +62,8 @@ func (n *Node) DutyConfig() *duty.Config { return &n.dutyConfig }
 // SetPromotionDelay changes how long a new peer must keep up before it votes. Call it before Open.
 func (n *Node) SetPromotionDelay(d time.Duration) { n.timeouts.promotion = d }
 
+// FillDisk makes this peer report that a write waits for disk space.
+func (n *Node) FillDisk() { n.disk.block(errDiskFull) }
+
 // SetReturnGrace changes how long a restarted peer's old sessions are kept. Call it before Open.
 func (n *Node) SetReturnGrace(d time.Duration) { n.timeouts.returnGrace = d }

@@ -50,6 +50,7 @@ type fakeNode struct {
 	notReady    atomic.Bool
 	stuck, dead error
 	joining     bool
+	sidelined   bool
 	readyAt     atomic.Uint64
 	slow        chan struct{} // If slow is set, reads block until it is closed.
 	reading     atomic.Int64  // reading counts the reads that are blocked on slow.
@@ -154,6 +155,7 @@ func (n *fakeNode) loseQuorum(since time.Duration) {
 func (n *fakeNode) ID() registry.NodeID                   { return n.id }
 func (n *fakeNode) Leader() string                        { return *n.leader.Load() }
 func (n *fakeNode) UnavailableFor() time.Duration         { return time.Duration(n.lost.Load()) }
+func (n *fakeNode) IsSidelined(context.Context) bool      { return n.sidelined }
 func (n *fakeNode) Joining() bool                         { return n.joining }
 func (n *fakeNode) Works() error                          { return n.stuck }
 func (n *fakeNode) Alive() error                          { return n.dead }

@@ -74,6 +74,11 @@ func TestReadyz(t *testing.T) {
 			"stuck", func(p *peer) { p.stuck = errors.New("raft hangs") }, "GET /readyz", 503,
 			"[+]state ok\n[+]caught up ok\n[-]this peer is stuck: raft hangs\n[+]quorum ok\n",
 		},
+		{
+			"full disk", func(p *peer) { p.sidelined = true }, "GET /readyz", 503,
+			"[+]state ok\n[+]caught up ok\n[-]disk failed: it is full, and other peers serve\n[+]quorum ok\n",
+		},
+		{"full disk, health check", func(p *peer) { p.sidelined = true }, "HEAD /readyz?exclude=quorum", 200, ""},
 		{"stopping", func(p *peer) { p.server.SetStopping() }, "HEAD /readyz", 503, ""},
 		{
 			"stopping, body", func(p *peer) { p.server.SetStopping() }, "GET /readyz", 503,
