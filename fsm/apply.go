@@ -110,7 +110,7 @@ func (f *FSM) notifyChanges(index uint64, b Batch, response any) {
 	}
 	for i, result := range applied.Results {
 		if result == registry.ResultChanged {
-			f.config.OnChange(b.Commands[i])
+			f.config.OnChange(index, b.Commands[i])
 		}
 	}
 }

@@ -57,7 +57,7 @@ func newRandomLog(t *testing.T, format int) *randomLog {
 	t.Helper()
 	l := &randomLog{random: rand.New(rand.NewPCG(1, 2)), format: format, effective: map[reflect.Type]bool{}}
 	l.machine = newMachineWith(t, func(c *fsm.Config) {
-		c.OnChange = func(command registry.Command) { l.effective[reflect.TypeOf(command)] = true }
+		c.OnChange = func(_ uint64, command registry.Command) { l.effective[reflect.TypeOf(command)] = true }
 	})
 	return l
 }

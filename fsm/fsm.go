@@ -33,9 +33,9 @@ type Config struct {
 	// Took, if set, is told how long each transaction took that applied entries. It is
 	// called before anybody is told of them, and holds up the next ones.
 	Took func(time.Duration)
-	// OnChange, if set, is called for each command that changes the registry, just before the
-	// change becomes visible. It must not block.
-	OnChange func(registry.Command)
+	// OnChange, if set, is called for each command that changes the registry, with the index of
+	// its entry, just before the change becomes visible. It must not block.
+	OnChange func(index uint64, command registry.Command)
 	// Retry, if set, runs each transaction that applies entries, and may repeat it after an
 	// error. The error that it returns is fatal.
 	Retry func(transaction func() error) error

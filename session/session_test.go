@@ -454,6 +454,19 @@ func TestLastPing(t *testing.T) {
 	})
 }
 
+func TestSilentListsAnNSQDUntilItsNextPing(t *testing.T) {
+	run(t, func(t *testing.T, f *fake) {
+		m := newManager(t, f, session.Limits{})
+		openSession(t, m, "frozen")
+		running := openSession(t, m, "running")
+		time.Sleep(time.Minute)
+		running.Ping()
+		if silent := m.Silent(30 * time.Second); len(silent) != 1 || silent[0] != "frozen:4150" {
+			t.Errorf("silent: %v", silent)
+		}
+	})
+}
+
 func TestUnregisterOfAnEndedConnectionGetsNoOK(t *testing.T) {
 	t.Parallel()
 	run(t, func(t *testing.T, f *fake) {

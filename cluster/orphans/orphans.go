@@ -1,5 +1,5 @@
-// Package orphans closes the sessions that a failed or restarted peer has left in the registry. It
-// runs on the leader.
+// Package orphans closes the sessions that a failed or restarted peer has left in the registry. That
+// runs on the leader. The restarted peer itself tracks which of its nsqds have yet to return.
 //
 // An orphan is closed after a timeout, or sooner if other peers have newer information about its
 // nsqd. A new leader restarts the timeouts, which can only keep a session longer.

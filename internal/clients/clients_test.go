@@ -208,3 +208,17 @@ func BenchmarkMemory(b *testing.B) {
 		runtime.KeepAlive(r)
 	}
 }
+
+func TestDisallowedNSQDHostsAreThoseThatStillTry(t *testing.T) {
+	c := newCluster(t)
+	r := c.peers[0]
+	r.Refuse(api.ClientNSQD, "192.0.2.1", api.ReasonAddressRange)
+	c.now = c.now.Add(30 * time.Second)
+	r.Refuse(api.ClientNSQD, "192.0.2.2", api.ReasonAddressRange)
+	r.Refuse(api.ClientNSQD, "192.0.2.3", api.ReasonBadProtocol)
+	r.Refuse(api.ClientHTTP, "192.0.2.4", api.ReasonAddressRange)
+	c.now = c.now.Add(30 * time.Second)
+	if got := r.DisallowedNSQDHosts(); len(got) != 1 || !got["192.0.2.2"] {
+		t.Errorf("the hosts are %v", got)
+	}
+}

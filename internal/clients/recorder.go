@@ -157,6 +157,21 @@ func (r *Recorder) Refusing() bool {
 	return newest != nil && r.elapsed()-newest.Value.(*record).last <= maxInterval
 }
 
+// DisallowedNSQDHosts returns the IP addresses that -tcp-allow-cidr has refused within the time in which an nsqd tries
+// three times.
+func (r *Recorder) DisallowedNSQDHosts() map[string]bool {
+	const window = 45 * time.Second
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	hosts, since := map[string]bool{}, r.elapsed()-window
+	for e := r.refused.records.Front(); e != nil && e.Value.(*record).last >= since; e = e.Next() {
+		if c := e.Value.(*record); c.id.Kind == api.ClientNSQD && c.reason == api.ReasonAddressRange {
+			hosts[c.id.Address] = true
+		}
+	}
+	return hosts
+}
+
 // sanitize limits what a client has chosen to a size and form that is safe to keep.
 func sanitize(id api.ClientID) api.ClientID {
 	id.Topic = safeTopic(id.Topic)

@@ -23,6 +23,8 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 	unusable := peerNames(s.Peers, func(p api.PeerStatus) bool { return needsUnusableFile(p, now) })
 	stopping := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Stopping })
 	unstartable := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.RestartProblem != "" })
+	refusing, lacking := peerNames(s.Peers, refusesNSQDs), peerNames(s.Peers, lacksRunningNSQDs)
+	awaiting := peerNames(s.Peers, awaitsNSQDs)
 	switch {
 	case s.State == api.StateNoQuorum: // Its sentence changes every second.
 		return "No quorum. " + peersUp(s.Peers) + "."
@@ -42,6 +44,29 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 		return "A restart would fail on " + unstartable + ". Run 'lookupctl check'."
 	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
 		return "Not all voters reach each other."
+	case refusing != "":
+		return "The -tcp-allow-cidr of " + refusing + " refuses nsqds of this cluster" + example(s.Peers, refusesNSQDs) +
+			". Run 'lookupctl check'."
+	case lacking != "":
+		return "Running nsqds have not returned to " + lacking + example(s.Peers, lacksRunningNSQDs) +
+			". Run 'lookupctl check'."
+	case awaiting != "":
+		return "Not all nsqds have connected to " + awaiting + " yet, which takes up to 30 s."
+	}
+	return ""
+}
+
+// ObstacleToRestart is ObstacleToChange for advice, which assumes that the cluster has the voters that it should have.
+func ObstacleToRestart(s api.Status, now time.Time) string {
+	return ObstacleToChange(s, countPeers(s.Peers, isVoter), now)
+}
+
+// example names an nsqd that one of the matching peers awaits. It returns "" if the status is redacted.
+func example(peers []api.PeerStatus, match func(api.PeerStatus) bool) string {
+	for _, p := range peers {
+		if match(p) && p.Awaited.First != "" {
+			return ", such as " + string(p.Awaited.First)
+		}
 	}
 	return ""
 }

@@ -9,6 +9,7 @@ import (
 
 func checkOrphans(f Facts, report reportFunc) {
 	eachPeer(checkOrphansOfPeer)(f, report)
+	eachPeer(checkAwaited)(f, report)
 	if n := f.Status.StrandedNSQDs; n > 0 {
 		report(api.Finding{
 			What:    "only peers that are no longer members had a connection to " + text.Plural(n, "nsqd"),

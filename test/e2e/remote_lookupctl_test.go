@@ -42,6 +42,10 @@ func runRemoteScript(t *testing.T, n *network, lookupd string) {
 	s := remoteScript{world: w, cluster: c, asked: c.Peers[0], changed: c.Peers[2]}
 	s.remote = "lookupctl -a " + s.asked.HTTPAddress() + " "
 	s.local = strings.Join(hosts[0].Wrap(), " ") + " lookupctl --yes -a " + s.asked.HTTPAddress() + " "
+	s.mustShell(s.remote + "status --wait-voters=3")
+	s.mustShell(s.local + "leader transfer " + s.asked.Name())
+	s.wantWaitToNoticeAnExitedPeer() // With nsqds, the wait would also take the 30 s in which they reconnect.
+
 	var ids []string
 	for i := range 5 {
 		nsqd := w.nsqdOn(n.host(fmt.Sprint("nsqd", i)), s.asked.TCPAddress(), s.changed.TCPAddress())
@@ -49,11 +53,8 @@ func runRemoteScript(t *testing.T, n *network, lookupd string) {
 		s.nsqds, ids = append(s.nsqds, nsqd), append(ids, nsqd.id())
 	}
 	showEverywhere(t, c.Peers, "orders", ids...)
-	s.mustShell(s.remote + "status --wait-voters=3")
-	s.mustShell(s.local + "leader transfer " + s.asked.Name())
 
 	s.wantRowForEachNSQD()
-	s.wantWaitToNoticeAnExitedPeer()
 	s.wantNSQDsToLoseARemovedPeer()
 	s.wantFindingForEachNSQD()
 }

@@ -52,8 +52,11 @@ func newWorld(seed uint64, dir string) (*world, error) {
 	w.oracle = newOracle(w)
 	state, err := fsm.New(fsm.Config{
 		Dir: dir, ClusterID: func() string { return "c" }, Logger: slog.New(slog.DiscardHandler),
-		OnFatal:  func(err error) { w.failf("the state machine stopped: %v", err) },
-		OnChange: func(c registry.Command) { last := w.log[len(w.log)-1]; last.changes = append(last.changes, c) },
+		OnFatal: func(err error) { w.failf("the state machine stopped: %v", err) },
+		OnChange: func(_ uint64, c registry.Command) {
+			last := w.log[len(w.log)-1]
+			last.changes = append(last.changes, c)
+		},
 	})
 	if err != nil {
 		return nil, err

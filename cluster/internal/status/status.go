@@ -53,17 +53,23 @@ func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
 		round.commitIndex = max(round.commitIndex, p.Response.GetCommitIndex())
 	}
 	var orphaned []orphans.Group
+	evidence := map[registry.NodeID]peerEvidence{}
 	for _, p := range peers {
 		if p.ID == local.Leader && p.Role != api.RoleJoining {
 			p.Role, orphaned = api.RoleLeader, Orphans(p.Response)
 		}
-		s.Peers = append(s.Peers, r.peerStatus(p, round))
+		d := r.decodeDetails(p)
+		s.Peers = append(s.Peers, peerStatus(p, d, round))
+		evidence[p.ID] = peerEvidence{d.nsqdEvidence, p.Response.GetEpoch()}
 	}
 	slices.SortFunc(s.Peers, func(a, b api.PeerStatus) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	s.RefusedClients = r.refusedClients(ctx, s.Peers)
 	if err := r.countOrphans(orphaned, &s); err != nil {
+		return s, err
+	}
+	if err := r.cfg.View(func(v *store.View) error { confirmRunning(v, s.Peers, evidence); return nil }); err != nil {
 		return s, err
 	}
 	local = r.cfg.Local() // The requests may have taken a second.
@@ -142,7 +148,7 @@ func (s statusRound) clockOffsetMS(remoteMS int64) int64 {
 	return remoteMS - min(max(remoteMS, s.sent.UnixMilli()), s.received.UnixMilli())
 }
 
-func (r *Reporter) peerStatus(peer Peer, round statusRound) api.PeerStatus {
+func (r *Reporter) decodeDetails(peer Peer) details {
 	d := details{PeerStatus: emptyPeerStatus()}
 	if about := peer.Response.GetAbout(); len(about) > 0 { // A peer that is still starting sends no details.
 		if err := json.Unmarshal(about, &d); err != nil {
@@ -150,6 +156,10 @@ func (r *Reporter) peerStatus(peer Peer, round statusRound) api.PeerStatus {
 				"peer", peer.ID, "err", err)
 		}
 	}
+	return d
+}
+
+func peerStatus(peer Peer, d details, round statusRound) api.PeerStatus {
 	p := d.PeerStatus
 	p.Name, p.ID, p.Role, p.TLSError = peer.ID.Name(), peer.ID, peer.Role, transport.TLSFailure(peer.Err)
 	if peer.Response == nil {
