@@ -134,6 +134,20 @@ func TestStatusNamesWhoIsUpgradedNext(t *testing.T) {
 	}
 }
 
+func TestStatusAdvisesNoRestartWhileTheWaitWouldFail(t *testing.T) {
+	t.Parallel()
+	for _, problem := range []string{"", "a typo"} {
+		s := testutil.HealthyStatus()
+		s.Peers[0].Version, s.Peers[0].RestartProblem = "9.0.0", problem
+		code, out, _ := call(t, nil, "status", "-a", peer(t, 200, map[string]any{"/v1/status": s}))
+		advises := strings.Contains(out, "upgrade it next")
+		warns := strings.Contains(out, "\nDo not restart a peer yet. A restart would fail on a.")
+		if code != exitOK || advises != (problem == "") || warns == advises {
+			t.Errorf("with the problem %q, status exits with %d:\n%s", problem, code, out)
+		}
+	}
+}
+
 func TestStatusShowsIDsForDuplicateNames(t *testing.T) {
 	t.Parallel()
 	s := degraded()
