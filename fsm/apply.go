@@ -2,10 +2,10 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -51,10 +51,11 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 	defer f.changes.Add(1)
 	began := time.Now()
 	var (
-		commands    int
-		index, term uint64
-		events      []registry.Event
-		marked      []HashMark
+		commands     int
+		incomparable bool
+		index, term  uint64
+		events       []registry.Event
+		marked       []HashMark
 	)
 	err = f.state.Load().Update(func(c *store.Change) error {
 		for _, log := range logs {
@@ -72,12 +73,13 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 			responses = append(responses, response)
 			f.notifyChanges(log.Index, b, response)
 			// A skipped entry is not where the state is.
-			if at, _ := c.Applied(); at == log.Index && at%markInterval == 0 && len(c.DrainsOfUnknownIndex()) == 0 {
+			if at, _ := c.Applied(); at == log.Index && !f.incomparable {
 				marked = append(marked, HashMark{Index: at, Hash: c.Hash()})
 			}
 		}
 		index, term = c.Applied()
 		events = c.Events()
+		incomparable = f.incomparable && !isComparable(c.View)
 		return nil
 	})
 	if err != nil {
@@ -87,11 +89,8 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 		f.config.Took(time.Since(began))
 	}
 	f.unsaved.Add(int64(commands))
-	if len(marked) > 0 {
-		marked = append(f.HashMarks(), marked...)
-		marked = marked[max(0, len(marked)-marksKept):]
-		f.marks.Store(&marked)
-	}
+	f.incomparable = incomparable
+	f.addMarks(marked)
 	// The feed before the index, so that who waited for it finds its changes there.
 	if len(events) < store.MaxEvents {
 		f.feed.publish(events)
@@ -151,23 +150,4 @@ func applyBatch(c *store.Change, index uint64, b Batch) BatchResult {
 		c.SetOrigin(b.Origin, b.Epoch, b.Number, results)
 	}
 	return BatchResult{Index: index, Results: results}
-}
-
-// The hash of the state is kept for every markInterval-th entry, and for the last marksKept
-// of these, so that peers can compare what they had at one index.
-const (
-	markInterval = 1024
-	marksKept    = 32
-)
-
-// HashMark is the hash of the state right after the entry at Index.
-type HashMark struct{ Index, Hash uint64 }
-
-// HashMarks returns the latest hashes, by index. Peers of one cluster have the
-// same hash at the same index, or one of them is damaged.
-func (f *FSM) HashMarks() []HashMark {
-	if marks := f.marks.Load(); marks != nil {
-		return slices.Clone(*marks)
-	}
-	return nil
 }

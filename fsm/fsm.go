@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -56,6 +57,8 @@ type FSM struct {
 	files  int    // state files made
 	path   string // of the state
 	failed error  // what OnFatal was told
+	// incomparable is true while the state may differ from that of a healthy peer. It then gets no HashMark.
+	incomparable bool
 }
 
 var _ raft.BatchingFSM = (*FSM)(nil)

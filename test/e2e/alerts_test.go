@@ -314,17 +314,19 @@ func separateClusters(t *testing.T, w *world, all *incidents) {
 	eventually(t, func(ctx context.Context) error { return says(ctx, a, "/v1/status", http.StatusOK, `"state":"healthy"`) })
 }
 
-// differ runs a peer whose hashes are wrong.
+// differ runs a peer whose hashes become wrong.
 func differ(t *testing.T, w *world, all *incidents) {
+	differs := filepath.Join(t.TempDir(), "differs")
 	c := w.clusterWith(lab.ClusterConfig{
 		Lookupd: slowLookupd(t), Peers: 2, Env: []string{hangsEnv + "=" + w.dir + "/never-"},
 		Configure: func(p *supervisor.PeerConfig) error {
 			if p.Name == "b" {
-				p.Env = append(p.Env, differsEnv+"=1")
+				p.Env = append(p.Env, differsEnv+"="+differs)
 			}
 			return nil
 		},
 	})
+	must(t, os.WriteFile(differs, nil, 0o600))
 	all.add("StateDiffers", incident{before: metrics{}, after: all.scrape(t, c.Peers, "lookupd_states_differ 1")})
 }
 

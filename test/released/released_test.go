@@ -277,11 +277,15 @@ func TestDrainMarks(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+		apply(t, f, index+2, fsm.Batch{Format: 2, Commands: []registry.Command{registry.Noop{}}})
+		if !slices.Contains(f.HashMarks(), fsm.HashMark{Index: index + 2, Hash: hashes[name]}) {
+			t.Errorf("after the drain, %s has the hashes %v", name, f.HashMarks())
+		}
 	}
 	if len(finish) != 1 {
 		t.Fatalf("drains to finish: %v, want the one of a", finish)
 	}
-	if len(marks["a"]) != 1 || len(marks["b"]) != 0 {
+	if len(marks["a"]) == 0 || len(marks["b"]) != 0 {
 		t.Errorf("hashes to compare: %v", marks)
 	}
 	if hashes["a"] != hashes["b"] {

@@ -6,11 +6,8 @@ import (
 	"time"
 )
 
-// Each entry has its own transaction and its own hash mark.
-const (
-	maxTransaction = 0
-	markInterval   = 1
-)
+// Each entry has its own transaction.
+const maxTransaction = 0
 
 // New returns an FSM that stalls after each transaction, before anybody is told of it.
 func New(config Config) (*FSM, error) {
@@ -37,10 +34,10 @@ func stall() {
 	}
 }
 
-// HashMarks returns wrong hashes if LOOKUPD_DIFFERS is set.
+// HashMarks returns wrong hashes while the file in LOOKUPD_DIFFERS exists.
 func (f *FSM) HashMarks() []HashMark {
 	marks := f.HashMarksOriginal()
-	if os.Getenv("LOOKUPD_DIFFERS") != "" {
+	if _, err := os.Stat(os.Getenv("LOOKUPD_DIFFERS")); err == nil {
 		for i := range marks {
 			marks[i].Hash = 1
 		}
