@@ -76,9 +76,16 @@ func newNode(t testing.TB, cfg cluster.Config) *cluster.Node {
 
 func (p *testPeer) start() {
 	p.t.Helper()
+	if err := p.open(); err != nil {
+		p.t.Fatalf("%s: %v", p.cfg.Name, err)
+	}
+}
+
+// open is like start, for a start that may fail.
+func (p *testPeer) open() error {
 	dir, err := datadir.Open(p.path)
 	if err != nil {
-		p.t.Fatal(err)
+		return err
 	}
 	p.cfg.Dir, p.dir = dir, dir
 	p.Node = newNode(p.t, p.cfg)
@@ -88,9 +95,7 @@ func (p *testPeer) start() {
 	if p.beforeOpen != nil {
 		p.beforeOpen(p.Node)
 	}
-	if err := p.Open(); err != nil {
-		p.t.Fatalf("%s: %v", p.cfg.Name, err)
-	}
+	return p.Open()
 }
 
 func (p *testPeer) stop() {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
@@ -67,3 +68,9 @@ func (n *Node) FillDisk() { n.disk.block(errDiskFull) }
 
 // SetReturnGrace changes how long a restarted peer's old sessions are kept. Call it before Open.
 func (n *Node) SetReturnGrace(d time.Duration) { n.timeouts.returnGrace = d }
+
+// SnapshotIndex returns the index at which Raft's latest snapshot ends.
+func (n *Node) SnapshotIndex() uint64 {
+	index, _ := strconv.ParseUint(n.raft.Stats()["last_snapshot_index"], 10, 64)
+	return index
+}

@@ -230,6 +230,7 @@ func TestEveryPeerWatchesForOldMembers(t *testing.T) {
 func TestPeerIsNotReadyBeforeTheFormatHasRisen(t *testing.T) {
 	t.Parallel()
 	n := newFollowerInFirstFormat(t)
+	n.passStartCheck()
 	n.applyAt(2, registry.RaiseFormat{Format: fsm.OldestFormat - 1})
 	n.stubs[peerB].respondWith(readIndexResponse(2))
 	if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
@@ -239,6 +240,7 @@ func TestPeerIsNotReadyBeforeTheFormatHasRisen(t *testing.T) {
 		t.Errorf("a stale read got %v", err)
 	}
 	n.applyAt(3, registry.RaiseFormat{Format: fsm.OldestFormat})
+	n.stubs[peerB].respondWith(readIndexResponse(3))
 	_, err := n.ReadBarrier(testContext(t))
 	must(t, err)
 	must(t, n.Serving())

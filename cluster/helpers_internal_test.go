@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
@@ -77,7 +78,7 @@ func newIdleNode(t *testing.T, voters, nonVoters int) *idleNode {
 
 	t.Cleanup(func() { must(t, errors.Join(n.Close(), dir.Close())) })
 	must(t, n.openState())
-	must(t, n.openNetwork())
+	must(t, n.openNetwork(membership.OpenAddressBook(dir, n.log)))
 	must(t, n.openRaft(nil))
 	n.allLoops = n.wire(stored)
 	n.opened.Store(true)
@@ -120,6 +121,9 @@ func (n *idleNode) followLeader(leader registry.NodeID, term uint64) {
 	must(n.t, n.stubs[leader].appendEntries(&raft.AppendEntriesRequest{Term: term}))
 	n.leaderWatch.set(leader)
 }
+
+// passStartCheck lets the node serve as if its registry had matched the leader's.
+func (n *idleNode) passStartCheck() { close(n.startCheck.passed) }
 
 // start runs background loops until the node closes.
 func (n *idleNode) start(loops ...func(context.Context)) {

@@ -51,6 +51,7 @@ type reader struct {
 	index        *readIndex
 	leader       *leaderWatch
 	availability *availability
+	startCheck   *startCheck
 	lifetime     context.Context // Canceled when the Node closes.
 
 	lastBarrier atomicTime    // When the most recent successful barrier began.
@@ -107,8 +108,6 @@ func (r *reader) failFast() error {
 // ReadBarrier blocks until this peer has applied every write that any peer acknowledged before the
 // call, and returns an index that covers them. It retries until ctx is done, and then returns
 // ErrNoQuorum. If a leader has confirmed the read but this peer lags, the error also wraps ErrOverloaded.
-//
-// No barrier completes in a format below fsm.OldestFormat, so this peer is not ready until the format has risen.
 func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	for {
@@ -118,8 +117,9 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 		if confirmed {
 			err = r.WaitApplied(ctx, index)
 		}
-		if err == nil && r.availability.Ready() != nil && !hasSupportedFormat(r.fsm) {
-			confirmed, err = false, errOldFormat
+		if err == nil && r.availability.Ready() != nil {
+			err = r.awaitFitToServe(ctx, index)
+			confirmed = err == nil
 		}
 		if err == nil {
 			if r.availability.Ready() != nil {
@@ -143,6 +143,21 @@ func (r *reader) ReadBarrier(ctx context.Context) (uint64, error) {
 		}
 		r.backOff(ctx, leader)
 	}
+}
+
+// awaitFitToServe is the condition of the first barrier, and so of readiness. The format must be fsm.OldestFormat or
+// later, and the registry must be the cluster's.
+func (r *reader) awaitFitToServe(ctx context.Context, index uint64) error {
+	if !hasSupportedFormat(r.fsm) {
+		return errOldFormat
+	}
+	select {
+	case <-r.startCheck.begin(index):
+		return nil
+	case <-ctx.Done():
+	case <-r.lifetime.Done():
+	}
+	return errNotCompared
 }
 
 // backOff blocks until a barrier that failed under leader is worth retrying. Every nsqd session may have

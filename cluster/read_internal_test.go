@@ -50,6 +50,7 @@ func TestReadsAndBackupsWaitUntilTheReadIndexIsApplied(t *testing.T) {
 	n := newIdleNode(t, 3, 0)
 	n.followLeader(peerB, 2)
 	n.start(n.index.run)
+	n.passStartCheck()
 	n.applyAt(2, registry.RaiseFormat{Format: fsm.NewestFormat})
 	n.stubs[peerB].respondWith(readIndexResponse(3))
 	if _, err := n.ReadBarrier(shortContext(t)); !errors.Is(err, ErrNoQuorum) {
@@ -85,7 +86,7 @@ func TestStalenessCountsFromTheStartOfTheBarrier(t *testing.T) {
 	barrier := inBackground(t, func() error { _, err := n.ReadBarrier(t.Context()); return err })
 	testutil.Receive(t, requests, "a request")
 	sampled := time.Now()
-	responses <- readIndexResponse(0)
+	responses <- readIndexResponse(1)
 	must(t, barrier())
 	age := time.Since(sampled)
 	if info, err := n.Await(t.Context(), Stale); err != nil || !info.Stale || info.StaleFor < age {

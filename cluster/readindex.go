@@ -26,6 +26,7 @@ type readIndex struct {
 	raft     *replica
 	net      *transport.Network
 	leader   *leaderWatch
+	onFatal  func(error)
 	wake     chan struct{} // Tells run that the next round has a reader.
 
 	mu   sync.Mutex
@@ -80,11 +81,18 @@ func (r *readIndex) run(ctx context.Context) {
 		r.next = newRound()
 		r.mu.Unlock()
 		start, role := time.Now(), "follower"
+		applied, _ := r.raft.state.Applied()
 		if leader := r.leader.current(); leader.id == r.self.id {
 			role = "leader"
 			current.index, current.err = r.leaderRound(ctx, r.confirm)
 		} else {
 			current.index, current.err = r.followerRound(ctx, leader)
+		}
+		// Whatever a peer has applied was committed, so the index of any later round must cover it.
+		if current.err == nil && current.index < applied {
+			current.err = fmt.Errorf("%w: it has applied entry %d, but the leader has committed only %d",
+				ErrAhead, applied, current.index)
+			r.onFatal(current.err)
 		}
 		r.metrics.roundRan(role, current.readers, time.Since(start), current.err)
 		close(current.done)
