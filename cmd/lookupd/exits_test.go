@@ -46,6 +46,20 @@ func TestUnitKnowsTheExitCodes(t *testing.T) {
 	}
 }
 
+// Only the operator knows which of two histories to keep, and a restart would find the same two.
+func TestAdviceKeepsEitherHistory(t *testing.T) {
+	t.Parallel()
+	for err, code := range map[error]int{
+		cluster.ErrAhead: exitRefused, cluster.ErrSuperseded: exitRefused, cluster.ErrDiverged: exitDamaged,
+	} {
+		got := exitFor(fmt.Errorf("%w: details", err))
+		if got.code != code || !strings.Contains(got.next, "lookupctl reset") ||
+			!strings.Contains(got.next, "keep this peer's data instead") {
+			t.Errorf("%v: exit code %d, want %d, with the advice %q", err, got.code, code, got.next)
+		}
+	}
+}
+
 // TestExitCodes: what may pass without a change of the settings ends with a code after
 // which init systems start lookupd again.
 func TestExitCodes(t *testing.T) {
