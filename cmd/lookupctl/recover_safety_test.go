@@ -49,6 +49,24 @@ func TestPlanChoosesTheLogThatEndsInTheLatestTerm(t *testing.T) {
 	}
 }
 
+// A peer that has returned from a disk snapshot can win a later term, and still lack what another has committed.
+func TestPlanChoosesNoneOfTwoHistories(t *testing.T) {
+	t.Parallel()
+	kept, reverted := filepath.Join(t.TempDir(), "kept"), filepath.Join(t.TempDir(), "reverted")
+	stoppedPeer(t, kept)
+	must(t, os.CopyFS(reverted, os.DirFS(kept)))
+	appendEntries(t, kept, 10, 10, 10, 10)
+	appendEntries(t, reverted, 20, 20)
+	peer, err := offline.Examine(kept)
+	must(t, err)
+	must(t, writeEmptySnapshot(kept, t.TempDir(), peer.ClusterID))
+	code, out, stderr := call(t, nil, "recover", "plan", kept, reverted)
+	if code != exitOK || !strings.Contains(out, "different histories: "+kept+" has committed") ||
+		strings.Contains(out, "most advanced") || strings.Contains(out, "no recovery is needed") {
+		t.Errorf("exit code %d\n%s%s", code, out, stderr)
+	}
+}
+
 // The directory that cannot be examined may be the one with the latest changes.
 func TestPlanRefusesARunningPeerAndAWrongDirectory(t *testing.T) {
 	t.Parallel()

@@ -20,13 +20,16 @@ import (
 
 // failRecovery leaves what an earlier release's recovery does if it cannot apply the log: a snapshot of a new cluster
 // that claims to have all entries, but has none.
-func failRecovery(path, scratch string) error {
+func failRecovery(path, scratch string) error { return writeEmptySnapshot(path, scratch, "recovered") }
+
+// writeEmptySnapshot gives a stopped peer a snapshot at the end of its log.
+func writeEmptySnapshot(path, scratch, clusterID string) error {
 	peer, err := offline.Examine(path)
 	if err != nil {
 		return err
 	}
 	machine, err := fsm.New(fsm.Config{
-		Dir: scratch, ClusterID: func() string { return "recovered" }, Logger: slog.New(slog.DiscardHandler),
+		Dir: scratch, ClusterID: func() string { return clusterID }, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err
