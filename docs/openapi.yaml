@@ -840,7 +840,7 @@ paths:
                 seen_by: a
                 findings:
                   - {rule: quorum, level: ok, what: a majority of the voters reach each other}
-                  - {rule: state, level: ok, what: all peers have the same data}
+                  - {rule: state, level: ok, what: the peers have found no difference between their data}
         default: {$ref: "#/components/responses/Error"}
   /v1/clients:
     get:
