@@ -146,6 +146,17 @@ func TestMaintain(t *testing.T) {
 	}
 }
 
+func TestNewSnapshotsAndStateFilesAreNoProblem(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir()
+	d := runningPeer(t, path)
+	for index := uint64(6); index < 10; index++ { // Raft deletes all but the latest two.
+		addSnapshot(t, d, 1, index)
+		shell(t, path, "rm -f state/*; touch state/state-$$.db") // Loading a snapshot replaces the state file.
+		must(t, d.Maintain(discard))
+	}
+}
+
 func TestDeletedIdentityIsWrittenAgain(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir()
