@@ -94,8 +94,8 @@ func dataAdvice(err error) string {
 	switch {
 	case errors.Is(err, datadir.ErrLogDeleted):
 		return backup + "If the log was only moved, move it back. Otherwise stop this peer, run 'lookupctl reset " +
-			"DIR' if any files are left, and start it again. It gets its data back from a quorum of intact peers. " +
-			"Without one, do the same on all peers, and run 'lookupctl snapshot restore FILE'"
+			"DIR' if any files are left, and start it with -join=<other peers>. It gets its data back from a quorum " +
+			"of intact peers. Without one, do the same on all peers, and run 'lookupctl snapshot restore FILE'"
 	case errors.Is(err, datadir.ErrDisplaced):
 		return backup + "Then undo the move, mount or unmount, so that DIR is this peer's directory again. " +
 			"To keep the new DIR instead, stop this peer and copy the files of its directory there"

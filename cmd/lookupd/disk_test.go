@@ -22,22 +22,31 @@ import (
 	"github.com/lookupd/lookupd/store/datadir"
 )
 
-// startWatchedDaemon starts a peer on path and waits until it is idle. Its fatal errors arrive on the channel.
+// startWatchedDaemon starts a peer on path that has a snapshot, and is not writing one. Its fatal errors arrive on the
+// channel.
 func startWatchedDaemon(t *testing.T, path string) (*daemon, <-chan error) {
 	t.Helper()
-	cfg, fatal := loopbackOptions(t, path), make(chan error, 100)
-	cfg.Node.Snapshots.Interval = 50 * time.Millisecond
-	d := newDaemon(cfg, logging.New(io.Discard, cfg), func(err error) { fatal <- err })
-	if err := d.start(); err != nil {
-		t.Fatal(err)
+	fatal := make(chan error, 100)
+	start := func() *daemon {
+		cfg := loopbackOptions(t, path)
+		cfg.Node.Snapshots.Interval = 50 * time.Millisecond
+		d := newDaemon(cfg, logging.New(io.Discard, cfg), func(err error) { fatal <- err })
+		if err := d.start(); err != nil {
+			t.Fatal(err)
+		}
+		return d
 	}
-	t.Cleanup(func() {
+	stop := func(d *daemon) {
 		if err := d.stop(); err != nil {
 			t.Error(err)
 		}
-	})
-	testutil.Eventually(t, d.node.Serving)
+	}
+	first := start()
 	awaitSnapshot(t, path) // A new cluster takes one once its format has risen.
+	stop(first)
+	d := start()
+	t.Cleanup(func() { stop(d) })
+	testutil.Eventually(t, d.node.Serving)
 	return d, fatal
 }
 
