@@ -140,7 +140,8 @@ func (d descriptions) addFields(t *testing.T, s *schema, of reflect.Type) {
 		member := field.Type
 		if options == "omitempty" && member.Kind() == reflect.Pointer {
 			member = member.Elem() // A nil pointer is omitted, so the value is never null.
-		} else if !strings.HasPrefix(options, "omit") && !slices.Contains(optionalInRequests, of.Name()+"."+field.Name) {
+		} else if !strings.HasPrefix(options, "omit") &&
+			!slices.Contains(optionalInRequests, of.Name()+"."+field.Name) {
 			s.Required = append(s.Required, name)
 		}
 		s.Properties[name] = d.schemaOf(t, member)
