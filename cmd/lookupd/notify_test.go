@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -60,5 +63,25 @@ func TestSystemdIsNotifiedOfStartWatchdogAndStop(t *testing.T) {
 	}
 	if got := <-code; got != exitStopped {
 		t.Errorf("exit code %d", got)
+	}
+}
+
+func TestNotificationGivesUpIfSystemdDoesNotRead(t *testing.T) {
+	t.Chdir(t.TempDir())
+	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: "notify", Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer systemd.Close()
+	t.Setenv("NOTIFY_SOCKET", "notify")
+	defer time.AfterFunc(30*time.Second, func() { _ = systemd.Close() }).Stop() // This ends a send without a deadline.
+	for err == nil {
+		ctx, cancel := context.WithTimeout(t.Context(), stoppingTimeout)
+		err = sendToSystemd(ctx, "WATCHDOG=1")
+		cancel()
+	}
+	// The BSDs and macOS fail at once if the queue is full.
+	if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, syscall.ENOBUFS) {
+		t.Errorf("got %v", err)
 	}
 }
