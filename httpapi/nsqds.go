@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/orphans"
@@ -181,14 +182,21 @@ func (q *queries) targets(w http.ResponseWriter, r *request, query url.Values) e
 		if err != nil {
 			return nil, err
 		}
+		// The nsqds of a host share one target. They get the same labels, so that Prometheus scrapes it only once,
+		// unless a relabeling rule tells them apart by their meta labels.
+		nsqds, onHost := v.NSQDs(), map[string][]string{}
+		for i, n := range nsqds {
+			seen := network.addresses.Seen(n.ProducerInfo)
+			nsqds[i].ProducerInfo = seen
+			onHost[seen.BroadcastAddress] = append(onHost[seen.BroadcastAddress], string(seen.ID()))
+		}
 		list := []api.Target{}
-		for _, n := range v.NSQDs() {
-			n.ProducerInfo = network.addresses.Seen(n.ProducerInfo)
+		for _, n := range nsqds {
 			list = append(list, api.Target{
 				Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
 				Labels: map[string]string{
-					"nsqd": string(n.ID()), "__meta_nsqd_http_address": n.HTTPAddress(),
-					"__meta_nsqd_zone": n.TopologyZone,
+					"nsqd":                     strings.Join(onHost[n.BroadcastAddress], ","),
+					"__meta_nsqd_http_address": n.HTTPAddress(), "__meta_nsqd_zone": n.TopologyZone,
 				},
 			})
 		}

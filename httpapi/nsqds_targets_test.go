@@ -1,6 +1,12 @@
 package httpapi_test
 
-import "testing"
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"github.com/lookupd/lookupd/internal/api"
+)
 
 func TestPrometheusTargets(t *testing.T) {
 	t.Parallel()
@@ -25,5 +31,26 @@ func TestPrometheusTargets(t *testing.T) {
 		if a := p.do(request); a.status != want.status || want.body != "" && a.body != want.body {
 			t.Errorf("%s: %d %s", request, a.status, a.body)
 		}
+	}
+}
+
+func TestNSQDsOfOneHostHaveTheSameTargetLabels(t *testing.T) {
+	t.Parallel()
+	p, _ := waitingPeer(t)
+	second := nsqd("one")
+	second.TCPPort, second.HTTPPort = 4250, 4251
+	p.producer(2, second, [2]string{"t"})
+	p.producer(3, nsqd("two"), [2]string{"t"})
+	var targets []api.Target
+	if err := json.Unmarshal([]byte(p.do("GET "+api.PathTargets).body), &targets); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, target := range targets {
+		got = append(got, target.Labels["__meta_nsqd_http_address"]+" "+target.Labels["nsqd"])
+	}
+	want := []string{"one:4151 one:4150,one:4250", "one:4251 one:4150,one:4250", "two:4151 two:4150"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

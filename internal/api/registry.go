@@ -66,8 +66,10 @@ type NSQDs struct {
 // Target is one element of the response of GET /v1/prometheus/nsqds. It has the format of Prometheus' HTTP service
 // discovery: https://prometheus.io/docs/prometheus/latest/http_sd/
 type Target struct {
-	Targets []string          `json:"targets"` // Host and port of the nsqd's exporter.
-	Labels  map[string]string `json:"labels"`  // The labels `nsqd`, `__meta_nsqd_http_address` and `__meta_nsqd_zone`.
+	Targets []string `json:"targets"` // Host and port of the nsqd's exporter.
+	// The labels `nsqd`, `__meta_nsqd_http_address` and `__meta_nsqd_zone`. If several nsqds share the target's host,
+	// `nsqd` lists them all, separated by commas.
+	Labels map[string]string `json:"labels"`
 }
 
 // TopicsPage is the response of GET /v1/topics.
