@@ -9,6 +9,7 @@ import (
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/health"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/registry"
 )
 
 func TestRefusedClientsAreReportedAndRedacted(t *testing.T) {
@@ -26,6 +27,40 @@ func TestRefusedClientsAreReportedAndRedacted(t *testing.T) {
 	if text := fmt.Sprint(redacted, health.RedactStatus(*s)); strings.Contains(text, "orders") ||
 		redacted.Level != api.LevelWarn || s.Refusals[0].Topics == nil {
 		t.Errorf("after redaction: %s", text)
+	}
+}
+
+func TestRefusalsAreCriticalOnlyIfTheyLeaveNoNSQD(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*api.Status)
+		state  api.State
+		level  api.Level
+	}{
+		"all nsqds are refused": {func(*api.Status) {}, api.StateDegraded, api.LevelCrit},
+		"one nsqd is left":      {func(s *api.Status) { s.Counts.Producers = 1 }, api.StateHealthy, api.LevelWarn},
+		"all nsqds have stopped": {
+			func(s *api.Status) { s.Refusals[0].Kind = api.ClientHTTP }, api.StateHealthy, api.LevelWarn,
+		},
+		"a stranger probes a new cluster": {
+			func(s *api.Status) { s.Counts.Topics, s.LostTopics, s.Lost = 0, 0, nil }, api.StateHealthy, api.LevelWarn,
+		},
+		"a stranger probes a cluster with imported topics": {
+			func(s *api.Status) { s.LostTopics, s.Lost = 0, nil }, api.StateHealthy, api.LevelWarn,
+		},
+	} {
+		s := testutil.HealthyStatus()
+		s.Counts.Topics, s.LostTopics = 1, 1
+		s.Lost = []registry.LostTopics{{NSQD: "n:4150", State: registry.IsGone, Topics: 1, First: []string{"t"}}}
+		s.Refusals = []api.Refusal{{Kind: api.ClientNSQD, Reason: api.ReasonAddressRange, Clients: 2}}
+		test.change(s)
+		health.Summarize(s, health.LocalPeer{Ready: true})
+		c := checkStatus(s)
+		if s.State != test.state || c.Level != test.level || health.RedactCheck(c).Level != test.level {
+			t.Errorf("%s: %s %+v", name, s.Sentence, c.Findings[0])
+		}
+		if text := fmt.Sprint(c); s.LostTopics > 0 && !strings.Contains(text, "the last nsqd of topic t was n:4150") {
+			t.Errorf("%s: %s", name, text)
+		}
 	}
 }
 

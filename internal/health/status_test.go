@@ -34,6 +34,18 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 			func(s *api.Status) { stopServing(&s.Peers[2]) },
 			api.StateDegraded, 0, "Degraded. 3 of 3 peers up (stuck: c); " + last,
 		},
+		"lookups would outlast the quorum": {
+			func(s *api.Status) {
+				s.Peers[0].OnNoQuorum, s.Peers[1].OnNoQuorum = api.NoQuorumStale, api.NoQuorumStale
+				kill(&s.Peers[2])
+			},
+			api.StateDegraded, 0,
+			"Degraded. 2 of 3 peers up (down: c); after one more failure, lookups return possibly stale data.",
+		},
+		"the only peer that would serve stale data may fail next": {
+			func(s *api.Status) { s.Peers[0].OnNoQuorum = api.NoQuorumStale; kill(&s.Peers[2]) },
+			api.StateDegraded, 0, "Degraded. 2 of 3 peers up (down: c); " + last,
+		},
 		"local peer cannot serve": {
 			func(s *api.Status) { stopServing(&s.Peers[0]) },
 			api.StateNoQuorum, 0, "No quorum for 30s. 3 of 3 peers up (stuck: a); lookups answer 503, " +

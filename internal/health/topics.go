@@ -21,28 +21,32 @@ func checkLostTopics(f Facts, report reportFunc) {
 		finding.SinceMS = sinceMS(lost.At, f.Now)
 		acknowledge := "acknowledge the loss (lookupctl topic ack --nsqd=" + text.Quote(string(lost.NSQD)) +
 			"). For one topic, see"
+		var state string
 		switch gone := lost.State == registry.IsGone; {
 		case gone && lost.Connected:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is connected but has not registered it again",
-				which, lost.NSQD)
+			state = "is connected but has not registered it again"
 			finding.Next = "check its -data-path. If the data are gone for good, publish again or " + acknowledge
+		case gone && locksOutNSQDs(&f.Status):
+			state = "is not connected"
+			finding.Next = "see whether it is among the hosts that lookupd refuses. If it is retired, " + acknowledge
 		case gone && slices.Contains(MissingNSQDs(&f.Status), lost.NSQD):
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which runs but is not connected", which, lost.NSQD)
+			state = "runs but is not connected"
 			finding.Next = "check its -lookupd-tcp-address and its network. For one topic, see"
 		case gone:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which has left", which, lost.NSQD)
+			state = "has left"
 			finding.Next = "start it again. If it is retired, " + acknowledge
 		case lost.State == registry.IsDrained:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is drained", which, lost.NSQD)
+			state = "is drained"
 			finding.Next = "publish to another nsqd, use this one again (" +
 				text.Command("nsqd undrain", lost.NSQD) + "), or " + acknowledge
 		case lost.State == registry.IsTombstoned:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is tombstoned", which, lost.NSQD)
+			state = "is tombstoned"
 			finding.Next = "wait until the tombstone ends by itself. For one topic, see"
 		default:
-			finding.What = fmt.Sprintf("%s had only the nsqd %s, which is silent", which, lost.NSQD)
+			state = "is silent"
 			finding.Next = "look at its host and its network. For one topic, see"
 		}
+		finding.What = fmt.Sprintf("the last nsqd of %s was %s, which %s", which, lost.NSQD, state)
 		finding.Command = text.Command("why", lost.First[0])
 		report(finding)
 	}

@@ -42,7 +42,7 @@ func (o operator) awaitLost(topics ...string) {
 		check, _ := lookupctl(o.t, nil, "-a", o.p.HTTPAddress(), "check")
 		counted := int(metric(o.t, o.p, "lookupd_lost_topics"))
 		if strings.Join(strings.Fields(listed), " ") != strings.Join(topics, " ") || counted != len(topics) ||
-			strings.Contains(check, "had only the nsqd") != (len(topics) > 0) {
+			strings.Contains(check, "the last nsqd of") != (len(topics) > 0) {
 			return fmt.Errorf("want %q, the metric is %d, listed are:\n%s%s", topics, counted, listed, check)
 		}
 		return nil

@@ -48,7 +48,7 @@ func TestWhyNoMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	says("status", "Healthy. 3 of 3 peers up; can lose 1. Consumers of 2 topics find no nsqd.")
-	says("check", "2 topics, such as mails, had only the nsqd "+only.id()+", which has left")
+	says("check", "the last nsqd of 2 topics, such as mails, was "+only.id()+", which has left")
 	says("why orders", "the last one, "+only.id()+", left at 20")
 	says("why reports", "No fault is proven") // The nsqd never had this topic.
 	says("topics --state none -o name", "mails\norders\nplanned\n")

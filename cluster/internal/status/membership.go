@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
-	"github.com/lookupd/lookupd/internal/health"
 )
 
 // DescribeRemoval says how removing a peer affects the quorum.
@@ -47,9 +46,11 @@ func DescribeAutopilot(s api.AutopilotState) string {
 			joining++
 		}
 	}
-	tolerance := health.CanLose(s.FailureTolerance)
+	tolerance := fmt.Sprintf("can lose %d", s.FailureTolerance)
 	if unhealthy > 0 && !api.NewVoters(voters, healthyVoters).HaveQuorum() {
 		tolerance = "the healthy voters are not a majority"
+	} else if s.FailureTolerance == 0 { // Whether lookups stop then depends on -on-no-quorum.
+		tolerance = "one more failure loses the quorum"
 	}
 	sentence := fmt.Sprintf("All healthy; %s.", tolerance)
 	if unhealthy > 0 {

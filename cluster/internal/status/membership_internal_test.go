@@ -9,7 +9,7 @@ import (
 func TestAutopilotSummaryAgreesWithItsCounts(t *testing.T) {
 	t.Parallel()
 	for isSecondHealthy, want := range map[bool]string{
-		true:  "1 of 3 peers unhealthy; one more failure stops the cluster.",
+		true:  "1 of 3 peers unhealthy; one more failure loses the quorum.",
 		false: "2 of 3 peers unhealthy; the healthy voters are not a majority.",
 	} {
 		got := DescribeAutopilot(api.AutopilotState{Servers: []api.AutopilotServer{
