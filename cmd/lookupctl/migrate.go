@@ -30,7 +30,7 @@ type migrateCommand struct {
 	*env
 	migration                    migrate.Migration
 	from, fromTCP, to, nsqadmins []string
-	force, finish                bool
+	force, finish, ignoreClients bool
 }
 
 func newMigrate(e *env) *cobra.Command {
@@ -57,11 +57,19 @@ func newMigrate(e *env) *cobra.Command {
 	f.Var(values.NewListFlag(&c.to, values.URL("4161")), "to", "HTTP addresses of lookupd peers (default --address)")
 	f.Var(values.NewListFlag(&c.nsqadmins, values.URL("4171")), "nsqadmin", "HTTP addresses of nsqadmins")
 	cutover := step("cutover", "Disconnect the nsqds from the nsqlookupds", c.cutover)
+	cutover.Long = cutover.Short + `. It changes nothing and fails if an nsqd has a consumer that was not seen
+to use lookupd, or if it cannot tell.`
 	cutover.Flags().BoolVar(&c.force, "force", false, "do not compare first")
 	rollback := step("rollback", "Connect the nsqds to the nsqlookupds again", c.rollback)
 	rollback.Long = rollback.Short + `. They stay connected to lookupd too, so that consumers find
-them on both sides. When all consumers have the addresses of the nsqlookupds, run it once more with --finish.`
+them on both sides. When all consumers have the addresses of the nsqlookupds, run it once more with --finish.
+That changes nothing and fails if a client still polls lookupd, or if it cannot tell. To find out, it may wait for up
+to 10 minutes.`
 	rollback.Flags().BoolVar(&c.finish, "finish", false, "disconnect the nsqds from lookupd, whose consumers lose them")
+	for _, step := range []*cobra.Command{cutover, rollback} {
+		step.Flags().BoolVar(&c.ignoreClients, "ignore-clients", false,
+			"disconnect the nsqds even if clients may not have moved")
+	}
 	cmd := group("migrate", "Move from nsqlookupd to lookupd without an interruption, and back", plan,
 		step("import", "Create the topics and channels of the nsqlookupds in lookupd", c.importNames),
 		step("add", "Connect the nsqds to lookupd as well", c.add),
@@ -161,10 +169,11 @@ func (c *migrateCommand) add(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done := fmt.Sprintf("lookupd knows all nsqds: %d. Next: lookupctl migrate verify", len(c.migration.NSQDs))
-	if err := c.apply(ctx, s, nil, done); err != nil {
+	c.migration.Unfinished = true
+	if err := c.apply(ctx, s, switchChecks{}); err != nil {
 		return err
 	}
+	c.printDone(fmt.Sprintf("lookupd knows all nsqds: %d. Next: lookupctl migrate verify", len(c.migration.NSQDs)))
 	c.warnOfUnprotected(ctx)
 	return nil
 }
@@ -183,20 +192,46 @@ Now give your consumers the addresses of lookupd. Then: lookupctl migrate cutove
 }
 
 func (c *migrateCommand) cutover(ctx context.Context) error {
-	if !c.force {
-		if _, err := c.migration.Verify(ctx, c.timeout); err != nil {
-			return err
-		}
+	if err := c.compare(ctx); err != nil {
+		return err
 	}
 	s, err := c.migration.Cutover(ctx)
 	if err != nil {
 		return err
 	}
-	warn := func() {
-		c.warnOfUnprotected(ctx)
-		c.warnOfConsumers(ctx)
+	err = c.apply(ctx, s, switchChecks{
+		beforePrompt: func() error {
+			c.warnOfUnprotected(ctx)
+			return c.checkConsumers(ctx, s)
+		},
+		afterPrompt: func() error {
+			if err := c.compare(ctx); err != nil {
+				return err
+			}
+			if err := c.migration.CheckCoverage(ctx, s); err != nil || c.ignoreClients {
+				return err
+			}
+			return c.checkConsumers(ctx, s)
+		},
+	})
+	if err != nil {
+		return err
 	}
-	return c.apply(ctx, s, warn, afterCutover)
+	c.migration.Unfinished = false
+	if err := c.save(ctx); err != nil {
+		c.out.Notef("The cutover is complete, but the plan cannot record that: %v", err)
+	}
+	c.printDone(afterCutover)
+	return nil
+}
+
+// compare fails if lookupd lacks something that the nsqlookupds have, unless --force was given.
+func (c *migrateCommand) compare(ctx context.Context) error {
+	if c.force {
+		return nil
+	}
+	_, err := c.migration.Verify(ctx, c.timeout)
+	return err
 }
 
 // coverageTimeout exceeds the time in which peers give up on an nsqd that drops their packets.
@@ -227,100 +262,82 @@ func (c *migrateCommand) warnOfUnprotected(ctx context.Context) {
 	}
 }
 
-// warnOfConsumers lists the consumers that seem to use only the nsqlookupds. It does not stop the cutover, because
-// consumers that connect to nsqds directly, or that reach lookupd from another address, look the same.
-func (c *migrateCommand) warnOfConsumers(ctx context.Context) {
-	consumers, err := c.migration.UnmovedConsumers(ctx)
-	if err != nil {
-		c.out.Notef("Cannot tell whether all consumers use lookupd: %v", err)
-	}
-	if len(consumers) == 0 {
-		return
-	}
-	c.out.Notef("These consumers are connected to nsqds, but were not seen to find their topic through lookupd:")
-	for _, consumer := range consumers {
-		lookups := "no lookup seen"
-		if consumer.Refusal != "" {
-			lookups = "refused: " + health.DescribeRefusal(api.ClientHTTP, consumer.Refusal)
-		}
-		c.out.Notef("  %s/%s at %s (%.80q): %s",
-			consumer.Topic, consumer.Channel, consumer.Address, consumer.Hostname, lookups)
-	}
-	c.out.Notef("If they use the nsqlookupds, they find no nsqd after the cutover. " +
-		"Ignore those that connect to nsqds directly, or reach lookupd through a proxy or NAT.")
-}
-
-// warnOfRemainingClients lists the clients that still find their nsqds through lookupd. It does not stop the rollback,
-// because a client that also asks the nsqlookupds looks the same.
-func (c *migrateCommand) warnOfRemainingClients(ctx context.Context) {
-	clients, doubts := c.migration.RemainingClients(ctx)
-	if len(clients) > 0 {
-		c.out.Notef("These clients still use lookupd:")
-		for _, remaining := range clients {
-			role := "publisher or nsqadmin"
-			if remaining.Kind == api.ClientConsumer {
-				role = "consumer of topic " + remaining.Topic
-			}
-			c.out.Notef("  %s at %s (%q): last seen %v ago",
-				role, remaining.Address, remaining.UserAgent, roundAge(remaining.LastMS))
-		}
-		c.out.Notef("Unless they also have the addresses of the nsqlookupds, they find no nsqd after this step. " +
-			"A client that has moved stays in this list until it has missed three polls.")
-	}
-	for _, doubt := range doubts {
-		c.out.Notef("Cannot tell whether all clients have left lookupd: %s", doubt)
-	}
-}
-
 func (c *migrateCommand) rollback(ctx context.Context) error {
-	var diff migrate.Difference
-	s, err := c.migration.Rollback(ctx, c.finish)
-	if err == nil {
-		diff, err = c.migration.Diff(ctx)
+	s, incomplete := c.migration.Rollback(ctx, c.finish)
+	// prepare runs again after the prompt of the last step, because what it misses then is lost with lookupd.
+	prepare := func() error {
+		if c.finish {
+			if err := c.checkRemainingClients(ctx, s); err != nil {
+				return err
+			}
+		}
+		if c.finish && incomplete == nil {
+			if err := c.migration.CheckCoverage(ctx, s); err != nil {
+				return err
+			}
+		}
+		if incomplete == nil {
+			incomplete = c.export(ctx)
+		}
+		if incomplete != nil { // Reconnecting the nsqds matters more, so the step continues.
+			c.out.NoteOnce("incomplete", fmt.Sprintf(
+				"New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", incomplete))
+		}
+		return nil
 	}
+	checks := switchChecks{beforePrompt: prepare}
+	if c.finish {
+		checks.afterPrompt = prepare
+	}
+	c.migration.Unfinished = true
+	switch err := c.apply(ctx, s, checks); {
+	case err != nil:
+		return err
+	case c.finish && incomplete != nil:
+		c.printDone("The nsqds of the plan use the nsqlookupds alone, as before. " +
+			"Others may be missing: before you stop lookupd, " +
+			"check the settings of each nsqd that was started after the cutover.")
+	case c.finish:
+		c.printDone("The nsqds use the nsqlookupds alone, as before. You can stop lookupd.")
+	default:
+		c.printDone("The nsqds use the nsqlookupds again, and still lookupd. " +
+			"Now give your consumers the addresses of the nsqlookupds. Then: lookupctl migrate rollback --finish")
+	}
+	return nil
+}
+
+// export creates the names that only lookupd has in the nsqlookupds. It stops at the first failure, so that a rollback
+// does not wait for further timeouts.
+func (c *migrateCommand) export(ctx context.Context) error {
+	diff, err := c.migration.Diff(ctx)
 	for _, change := range diff.Export {
 		if !c.dryRun {
 			if failed := c.migration.Export(ctx, change.Name()); failed != nil {
-				err = errors.Join(err, failed)
-				break // Reconnecting the nsqds matters more than waiting for further timeouts.
+				return errors.Join(err, failed)
 			}
 		}
 		c.out.Linef("%s", change)
 	}
-	warn := func() {
-		if err != nil {
-			c.out.Notef("New nsqds or topics may stay in lookupd alone. Retry when all servers are reachable: %v", err)
-		}
-		if c.finish {
-			c.warnOfRemainingClients(ctx)
-		}
-	}
-	switch {
-	case c.finish && err != nil:
-		return c.apply(ctx, s, warn, "The nsqds of the plan use the nsqlookupds alone, as before. "+
-			"Others may be missing: before you stop lookupd, "+
-			"check the settings of each nsqd that was started after the cutover.")
-	case c.finish:
-		return c.apply(ctx, s, warn, "The nsqds use the nsqlookupds alone, as before. You can stop lookupd.")
-	}
-	return c.apply(ctx, s, warn, "The nsqds use the nsqlookupds again, and still lookupd. "+
-		"Now give your consumers the addresses of the nsqlookupds. Then: lookupctl migrate rollback --finish")
+	return err
 }
 
 // apply saves the plan, so that a rollback finds every nsqd that is about to change, and then applies s.
-func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, warn func(), done string) error {
+func (c *migrateCommand) apply(ctx context.Context, s *migrate.Switch, checks switchChecks) error {
 	if err := c.save(ctx); err != nil && s.IsRollback() {
 		c.out.Notef("The rollback continues, although the plan cannot be saved: %v", err)
 	} else if err != nil {
 		return err
 	}
-	if err := applySwitch(ctx, c.env, s, warn); errors.Is(err, errNotChanged) && s.HasFailedNSQD() {
+	err := applySwitch(ctx, c.env, s, checks)
+	if errors.Is(err, errNotConfirmed) && s.HasFailedNSQD() {
 		return fmt.Errorf("%w\nIf an nsqd is gone for good, delete it from %s", err, c.migration.File)
-	} else if err != nil {
-		return err
 	}
+	return err
+}
+
+// printDone says what a step has achieved, unless it was a dry run.
+func (c *migrateCommand) printDone(sentence string) {
 	if !c.dryRun {
-		c.out.Linef("%s", done)
+		c.out.Linef("%s", sentence)
 	}
-	return nil
 }

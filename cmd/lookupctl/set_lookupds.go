@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,8 +18,8 @@ func newSetLookupds(e *env) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 It removes their other addresses, except those of nsqlookupds, which 'lookupctl migrate cutover' removes. It keeps
 an nsqlookupd that responds to this host, or that ` + defaultPlanFile + ` in the current directory lists.
-If a peer has one of that file's addresses and no nsqlookupd responds at any other, it removes those that refuse
-connections.`
+After the cutover, or with a file of 0.5.4 or earlier, it removes listed addresses that refuse connections if a peer
+has one of the file's addresses and no nsqlookupd responds at any other.`
 	return cmd
 }
 
@@ -27,32 +28,45 @@ func setLookupds(ctx context.Context, e *env, names []string) error {
 	if err != nil {
 		return err
 	}
-	listed, planErr := plannedNSQLookupds(s)
+	plan, planErr := loadDefaultPlan(s)
 	e.out.Progressf("Looking for nsqlookupds among the other addresses")
-	others, err := s.KeepNSQLookupds(ctx, listed)
+	others, err := s.KeepNSQLookupds(ctx, plan)
 	e.out.Progressf("")
 	if err != nil {
 		return err
 	}
-	return applySwitch(ctx, e, s, func() { describeOtherLookupds(e.out, others, planErr) })
+	return applySwitch(ctx, e, s, switchChecks{
+		beforePrompt: func() error {
+			describeOtherLookupds(e.out, others, planErr)
+			return nil
+		},
+		afterPrompt: func() error { // An nsqlookupd that was down may have returned.
+			late, err := s.KeepNSQLookupds(ctx, plan)
+			if kept := slices.Concat(late.Responding, late.Listed); err == nil && len(kept) > 0 {
+				e.out.Notef("Keeping %s after all, because an nsqlookupd may have returned.", text.List(kept))
+			}
+			return err
+		},
+	})
 }
 
-// plannedNSQLookupds returns the nsqlookupds in the migration file, if there is one. A file that cannot be read may
-// list any address, so it then returns all that s would remove, along with the error.
-func plannedNSQLookupds(s *migrate.Switch) (addresses []string, _ error) {
+// loadDefaultPlan returns the migration file, if there is one. A file that cannot be read may list any address, so it
+// then returns an unfinished plan with all that s would remove, along with the error.
+func loadDefaultPlan(s *migrate.Switch) (migrate.Plan, error) {
 	_, statErr := os.Lstat(defaultPlanFile)
 	if hasFile := statErr == nil; !hasFile { // That includes a directory which this user may not enter, as after sudo.
-		return nil, nil
+		return migrate.Plan{}, nil
 	}
 	plan, err := migrate.Load(defaultPlanFile)
 	if err == nil {
-		return plan.FromTCP, nil
+		return plan, nil
 	}
+	plan = migrate.Plan{Unfinished: true}
 	for _, target := range s.Targets {
 		_, remove := target.Diff()
-		addresses = append(addresses, remove...)
+		plan.FromTCP = append(plan.FromTCP, remove...)
 	}
-	return addresses, err
+	return plan, err
 }
 
 func describeOtherLookupds(out *output.Printer, others migrate.OtherLookupds, planErr error) {

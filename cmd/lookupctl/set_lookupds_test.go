@@ -2,12 +2,15 @@ package main
 
 import (
 	"encoding/json"
+	"io"
+	"net"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/migrate"
+	"github.com/lookupd/lookupd/cmd/lookupctl/internal/output"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -58,5 +61,31 @@ func TestSetLookupdsWithADamagedPlanKeepsTheAddressesOfEveryNSQD(t *testing.T) {
 	code, printed := n1.call(t, "", "nsqd set-lookupds --dry-run")
 	if code != exitOK || strings.Contains(printed, "REMOVE") || !strings.Contains(printed, n2.initial[1]) {
 		t.Errorf("exit code %d: %s", code, printed)
+	}
+}
+
+func TestSetLookupdsKeepsAnNSQLookupdThatReturnsDuringThePrompt(t *testing.T) {
+	t.Chdir(t.TempDir())
+	old := testutil.FreeAddress(t)
+	n := newMigratingNSQD(t, old, "new:4160")
+	user := slowUser{func() {
+		listener, err := net.Listen("tcp", old)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		t.Cleanup(func() { _ = listener.Close() })
+		go func() {
+			if conn, err := listener.Accept(); err == nil {
+				defer conn.Close()
+				_, _ = io.WriteString(conn, strings.Repeat("\x00\x00\x00\x02OK", 2))
+				_, _ = io.Copy(io.Discard, conn)
+			}
+		}()
+	}}
+	streams := output.Streams{In: user, InTerminal: true}
+	code, out, stderr := callWith(t, streams, nil, "nsqd", "set-lookupds", "-a", n.current.address)
+	if code != exitOK || len(n.changes()) > 0 || !strings.Contains(stderr, "Keeping "+old+" after all") {
+		t.Errorf("exit code %d after %v: %s%s", code, n.changes(), out, stderr)
 	}
 }

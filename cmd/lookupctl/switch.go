@@ -18,12 +18,20 @@ import (
 
 // This file shows and applies a change of the lookupd addresses of nsqds and nsqadmins.
 
-// errNotChanged means that a confirmed switch has failed for some of its targets.
-var errNotChanged = errors.New("programs were not changed")
+// errNotConfirmed means that a switch has failed for some of its targets. It does not say that they are unchanged,
+// because a request may have taken effect although it has failed.
+var errNotConfirmed = errors.New("the change is not confirmed")
 
-// applySwitch shows the changes of s, asks for confirmation, applies them and reports the failures. It calls warn last
-// before the prompt, so that the table cannot scroll the warnings away. warn may be nil.
-func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) error {
+// switchChecks can stop a switch before it changes anything. Each may be nil.
+type switchChecks struct {
+	// beforePrompt also runs in a dry run. It follows the table, which could otherwise scroll its warnings away.
+	beforePrompt func() error
+	// afterPrompt runs if the user was asked, because a prompt can be open for hours.
+	afterPrompt func() error
+}
+
+// applySwitch shows the changes of s, asks for confirmation, applies them and reports the failures.
+func applySwitch(ctx context.Context, e *env, s *migrate.Switch, checks switchChecks) error {
 	t := output.NewTable("PROGRAM", "ADD", "REMOVE")
 	t.SortByName, t.GroupEqualRows = true, true
 	var unread []string
@@ -43,8 +51,10 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) er
 	if len(unread) > 0 {
 		e.out.Notef("Warning: cannot read the addresses of %s, which will not change.", text.List(unread))
 	}
-	if warn != nil {
-		warn()
+	if checks.beforePrompt != nil {
+		if err := checks.beforePrompt(); err != nil {
+			return err
+		}
 	}
 	if e.dryRun {
 		return nil
@@ -52,6 +62,11 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) er
 	if len(t.Rows) > 0 {
 		if err := e.confirm(ctx, "Change %s?", text.Plural(len(t.Rows), "list")); err != nil {
 			return err
+		}
+		if checks.afterPrompt != nil && !e.out.Yes {
+			if err := checks.afterPrompt(); err != nil {
+				return err
+			}
 		}
 	}
 	err := s.Apply(ctx)
@@ -70,8 +85,8 @@ func applySwitch(ctx context.Context, e *env, s *migrate.Switch, warn func()) er
 	if len(failed) == 0 {
 		return err
 	}
-	return errors.Join(err, fmt.Errorf("%d of %d %w; run the command again when they answer: %w",
-		len(failed), len(s.Targets), errNotChanged, errors.Join(failed...)))
+	return errors.Join(err, fmt.Errorf("%w for %d of %d programs; run the command again when they answer: %w",
+		errNotConfirmed, len(failed), len(s.Targets), errors.Join(failed...)))
 }
 
 // printSettings prints the lists as configuration lines and as flags, because nsqd and nsqadmin forget the change on

@@ -116,7 +116,8 @@ func TestCutoverWarnsNextToItsPrompt(t *testing.T) {
 		return err
 	})
 	w.mustShell("lookupctl migrate plan --from " + oldHTTP + " --to " + peer.HTTPAddress() + "; lookupctl migrate add")
-	out, _ := w.shell(within(t, patience), "command lookupctl migrate cutover") // It fails, because it cannot ask.
+	// The command fails, because it cannot ask.
+	out, _ := w.shell(within(t, patience), "command lookupctl migrate cutover --ignore-clients")
 	mustHaveInOrder(t, out, "REMOVE", "These consumers are connected", "Change 1 list?")
 }
 

@@ -310,10 +310,15 @@ func TestMigrate(t *testing.T) {
 				})
 			}
 			const back = 6 // the block of the way back
-			run(blocks[:back+1]...)
+			const cutover = back - 1
+			run(blocks[:cutover]...)
+			// To lookupd, a lookup from the consumer's host means that it has moved.
+			lookUpAs(t, c.Peers[0], "orders", "go-nsq")
+			run(blocks[cutover : back+1]...)
 			known(http1, true)
 			known(c.Peers[0].HTTPAddress(), true) // for consumers that have not moved yet
-			run(blocks[back+1])
+			// Without the flag, the command waits for three minutes to see whether that lookup is repeated.
+			run(strings.TrimSpace(blocks[back+1]) + " --ignore-clients")
 			known(http1, true)
 			known(c.Peers[0].HTTPAddress(), false)
 			run(blocks[1:back]...)

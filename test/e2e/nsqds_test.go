@@ -183,7 +183,7 @@ func TestSetLookupds(t *testing.T) {
 	}{
 		"good":                     {announced: "localhost"},
 		"wrong":                    {announced: unreachable, want: "it does not reach " + unreachable},
-		"wrong, and there already": {announced: unreachable, also: true, want: "an old address is still needed"},
+		"wrong, and there already": {announced: unreachable, also: true, want: "an old address may still be needed"},
 	} {
 		// One case waits for a minute. As a parallel subtest, it would start last and prolong the suite.
 		t.Run(name, func(t *testing.T) {

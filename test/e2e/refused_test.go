@@ -150,9 +150,12 @@ func TestCutoverListsConsumersThatHaveNotMoved(t *testing.T) {
 		}
 		return nil
 	})
-	out := w.mustShell("lookupctl migrate cutover --dry-run")
-	if !strings.Contains(out, "  forgotten/") || strings.Contains(out, "  moved/") {
-		t.Errorf("got %s", out)
+	out, err := w.shell(within(t, patience), "lookupctl migrate cutover")
+	if err == nil || !strings.Contains(out, "  forgotten/") || strings.Contains(out, "  moved/") {
+		t.Errorf("got %v: %s", err, out)
+	}
+	if list := mustGet(t, d.url("/config/nsqlookupd_tcp_addresses")); !strings.Contains(list, oldTCP) {
+		t.Errorf("the nsqd has only %s", list)
 	}
 }
 

@@ -1,7 +1,9 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,17 +26,21 @@ type Consumer struct {
 // hostTopic is all that a consumer's connection to an nsqd has in common with its lookups.
 type hostTopic struct{ address, topic string }
 
-// UnmovedConsumers returns the consumers that would lose discovery at the cutover. It passes each reason why the
-// result may be wrong to Warn.
-func (m *Migration) UnmovedConsumers(ctx context.Context) ([]Consumer, error) {
-	connected, err := m.connectedConsumers(ctx)
-	if err != nil || len(connected) == 0 {
-		return nil, err
+// UnmovedConsumers returns the consumers that would lose discovery if s disconnected the nsqds from the nsqlookupds. An
+// error means that there may be others. A gap in the records of the peers can only add consumers to the result, so it
+// goes to Warn.
+func (m *Migration) UnmovedConsumers(ctx context.Context, s *Switch) ([]Consumer, error) {
+	connected, unread := m.connectedConsumers(ctx, s)
+	if len(connected) == 0 {
+		return nil, errors.Join(unread...)
 	}
 	lookups := map[hostTopic]api.RefusalReason{} // The value is empty if lookupd serves the host.
 	read := func(topic string) (truncated bool, _ error) {
 		list, err := m.clients(ctx, topic)
 		for _, c := range list.Clients {
+			if c.LastMS > maxSilence.Milliseconds() { // It may have moved back to the nsqlookupds.
+				continue
+			}
 			key := hostTopic{c.Address, c.Topic}
 			if _, seen := lookups[key]; !seen || c.Result != api.ResultRefused {
 				lookups[key] = c.Reason
@@ -56,7 +62,7 @@ func (m *Migration) UnmovedConsumers(ctx context.Context) ([]Consumer, error) {
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(append(unread, err)...)
 	}
 	var unmoved []Consumer
 	for _, c := range connected {
@@ -65,19 +71,30 @@ func (m *Migration) UnmovedConsumers(ctx context.Context) ([]Consumer, error) {
 			unmoved = append(unmoved, c)
 		}
 	}
-	return unmoved, nil
+	return unmoved, errors.Join(unread...)
 }
 
-// connectedConsumers returns the consumers of all nsqds, sorted by topic. Each is listed once.
-func (m *Migration) connectedConsumers(ctx context.Context) ([]Consumer, error) {
-	nsqds, err := m.Lookupd.FindNSQDs(ctx)
+// connectedConsumers returns the consumers of the nsqds of s, sorted by topic. Each is listed once. unread has an error
+// for each nsqd whose consumers are unknown.
+func (m *Migration) connectedConsumers(ctx context.Context, s *Switch) (_ []Consumer, unread []error) {
+	old := directory{}
+	m.addOldNSQDs(ctx, old)
+	var nsqds []nsqapi.NSQD
+	for _, t := range s.Targets {
+		// An nsqd that nobody lists and that does not respond has stopped, as far as anybody can tell.
+		if n := cmp.Or(t.nsqd, old[t.announced]); n.ID != "" {
+			nsqds = append(nsqds, n)
+		} else if t.losesLookupd() {
+			unread = append(unread, fmt.Errorf("the consumers of nsqd %s are unknown: no lookupd lists it", t.Address))
+		}
+	}
 	stats, errs := nsqapi.Map(nsqds, func(n nsqapi.NSQD) (nsqstats.Stats, error) { return m.NSQ.Stats(ctx, n, "") })
 	found := map[Consumer]bool{}
-	for i, s := range stats {
+	for i, nsqd := range stats {
 		if errs[i] != nil {
-			m.Warn(fmt.Errorf("the consumers of nsqd %s are unknown: %w", nsqds[i].ID, errs[i]))
+			unread = append(unread, fmt.Errorf("the consumers of nsqd %s are unknown: %w", nsqds[i].ID, errs[i]))
 		}
-		for _, topic := range s.Topics {
+		for _, topic := range nsqd.Topics {
 			for _, channel := range topic.Channels {
 				for _, c := range channel.Clients {
 					key := Consumer{Topic: topic.Name, Channel: channel.Name, Address: c.IP(), Hostname: c.Hostname}
@@ -87,7 +104,8 @@ func (m *Migration) connectedConsumers(ctx context.Context) ([]Consumer, error) 
 		}
 	}
 	key := func(c Consumer) string { return strings.Join([]string{c.Topic, c.Channel, c.Address, c.Hostname}, " ") }
-	return slices.SortedFunc(maps.Keys(found), func(a, b Consumer) int { return strings.Compare(key(a), key(b)) }), err
+	byKey := func(a, b Consumer) int { return strings.Compare(key(a), key(b)) }
+	return slices.SortedFunc(maps.Keys(found), byKey), unread
 }
 
 // clients returns the clients of lookupd, or only the consumers of a topic.

@@ -14,6 +14,38 @@ func served(address, topic string) api.Client {
 	return api.Client{ClientID: id, Result: api.ResultFound, Active: true}
 }
 
+func (d *deployment) unmovedConsumers(ctx context.Context) ([]Consumer, error) {
+	s, err := d.Cutover(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return d.UnmovedConsumers(ctx, s)
+}
+
+func TestUnmovedConsumersIncludeThoseOfNSQDsThatLookupdLacks(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, oldList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.n1.names, d.n1.consumers = backup.Names{"t": {"c"}}, []string{"10.0.0.1"}
+		unmoved, err := d.unmovedConsumers(ctx)
+		must(t, err)
+		checkPrints(t, "consumers", unmoved, []Consumer{{Topic: "t", Channel: "c", Address: "10.0.0.1"}})
+	})
+}
+
+func TestLookupFromBeforeARollbackDoesNotCountAsMoved(t *testing.T) {
+	t.Parallel()
+	withDeployment(t, bothList, func(ctx context.Context, t *testing.T, d *deployment) {
+		d.n1.names, d.n1.consumers = backup.Names{"t": {"c"}}, []string{"10.0.0.1", "10.0.0.2"}
+		movedBack, slow := served("10.0.0.1", "t"), served("10.0.0.2", "t")
+		movedBack.LastMS = (11 * time.Minute).Milliseconds()
+		slow.LastMS = (5 * time.Minute).Milliseconds() // That is the longest interval that go-nsq allows.
+		d.clients = map[string]api.Clients{"": {Clients: []api.Client{movedBack, slow}}}
+		unmoved, err := d.unmovedConsumers(ctx)
+		must(t, err)
+		checkPrints(t, "consumers", unmoved, []Consumer{{Topic: "t", Channel: "c", Address: "10.0.0.1"}})
+	})
+}
+
 func TestUnmovedConsumersCoverEveryNSQDTopicAndChannel(t *testing.T) {
 	t.Parallel()
 	withDeployment(t, bothList, func(ctx context.Context, t *testing.T, d *deployment) {
@@ -26,7 +58,7 @@ func TestUnmovedConsumersCoverEveryNSQDTopicAndChannel(t *testing.T) {
 			"t": {Clients: []api.Client{served("10.0.0.2", "t"), refused}},
 			"u": {Clients: []api.Client{served("10.0.0.1", "u")}},
 		}
-		unmoved, err := d.UnmovedConsumers(ctx)
+		unmoved, err := d.unmovedConsumers(ctx)
 		must(t, err)
 		checkPrints(t, "consumers", unmoved, []Consumer{
 			{Topic: "t", Channel: "c1", Address: "10.0.0.1"},
@@ -46,11 +78,10 @@ func TestUnmovedConsumersWarnOfMissingEvidence(t *testing.T) {
 			"":  {Truncated: true, Sources: []api.ClientSource{{Peer: "b", Coverage: api.CoverageNoResponse}}},
 			"t": {Truncated: true, Sources: []api.ClientSource{{Peer: "a", Coverage: api.CoverageOverflow}}},
 		}
-		unmoved, err := d.UnmovedConsumers(ctx)
-		must(t, err)
+		unmoved, err := d.unmovedConsumers(ctx)
+		checkMentions(t, err, "consumers of nsqd 127.0.0.1:1 are unknown")
 		checkPrints(t, "consumers", unmoved, []Consumer{{Topic: "t", Channel: "c", Address: "10.0.0.2"}})
-		checkMentions(t, d.warnings, "consumers of nsqd 127.0.0.1:1 are unknown", "b does not respond",
-			"a has seen more clients", "topic t has more consumers")
+		checkMentions(t, d.warnings, "b does not respond", "a has seen more clients", "topic t has more consumers")
 	})
 }
 
@@ -64,7 +95,7 @@ func TestFailedRequestDoesNotMeanThatAllConsumersHaveMoved(t *testing.T) {
 	checkFailsWith(t, faults, func(ctx context.Context, d *deployment) error {
 		d.n1.names, d.n1.consumers = backup.Names{"t": {"c"}, "u": {"c"}}, []string{"10.0.0.1"}
 		d.clients = map[string]api.Clients{"": {Truncated: true}}
-		_, err := d.UnmovedConsumers(ctx)
+		_, err := d.unmovedConsumers(ctx)
 		return err
 	})
 }
@@ -84,13 +115,14 @@ func TestRemainingClientsComeWithEveryDoubt(t *testing.T) {
 				{Peer: "c", Coverage: api.CoverageComplete, CoversMS: 77_000}, // go-nsq may poll only every 78 s.
 			},
 		}}
-		remaining, doubts := d.RemainingClients(ctx)
-		checkPrints(t, "clients", remaining, []api.Client{consumer, publisher})
-		checkPrints(t, "number of doubts", len(doubts), 3)
-		checkMentions(t, doubts, "b does not respond", "c has recorded its clients for only", "more clients than")
+		remaining := d.RemainingClients(ctx, &Switch{})
+		checkPrints(t, "clients", remaining.Clients, []api.Client{consumer, publisher})
+		checkPrints(t, "number of doubts", len(remaining.Doubts), 3)
+		checkMentions(t, remaining.Doubts, "b does not respond", "c has recorded its clients for only",
+			"more clients than")
 
 		d.cluster.failOn(api.PathClients)
-		if _, doubts := d.RemainingClients(ctx); len(doubts) == 0 {
+		if len(d.RemainingClients(ctx, &Switch{}).Doubts) == 0 {
 			t.Error("a failed request leaves no doubt")
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/cmd/lookupctl/internal/usage"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/nsqapi"
+	"github.com/lookupd/lookupd/internal/text"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -45,6 +46,9 @@ func (m *Migration) Prepare(ctx context.Context, from, fromTCP, nsqadmins []stri
 	if len(m.From) > 0 && !sameSet(m.From, from) {
 		return Summary{}, usage.Errorf("%s is the plan of another migration, from %s. "+
 			"Delete the file, or choose another with --file", m.File, strings.Join(m.From, ", "))
+	}
+	if isNew := len(m.From) == 0; isNew {
+		m.Unfinished = true
 	}
 	m.From, m.FromTCP = from, union(m.FromTCP, fromTCP)
 	diff, err := m.Diff(ctx)
@@ -142,6 +146,22 @@ func (m *Migration) Rollback(ctx context.Context, finish bool) (*Switch, error) 
 		targets, err = m.discover(ctx)
 	}
 	return newSwitch(ctx, m.NSQ, targets, !finish, oldLinks{m}), err
+}
+
+// CheckCoverage fails if either side lists an nsqd that has appeared since s was planned, and that s would leave out.
+func (m *Migration) CheckCoverage(ctx context.Context, s *Switch) error {
+	targets, _ := m.discover(ctx) // A rollback must work while lookupd is down.
+	var missed []string
+	for _, t := range targets {
+		if !slices.ContainsFunc(s.Targets, func(planned *Target) bool { return planned.announced == t.announced }) {
+			missed = append(missed, t.Address)
+		}
+	}
+	if len(missed) > 0 {
+		return fmt.Errorf("no nsqd was changed, because there are new ones (%s): run the command again",
+			text.List(missed))
+	}
+	return nil
 }
 
 // IsCutOver reports whether all nsqds have left the nsqlookupds.

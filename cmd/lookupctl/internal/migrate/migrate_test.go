@@ -84,7 +84,9 @@ func TestUnmovedConsumersAreThoseThatLookupdDoesNotServe(t *testing.T) {
 			{"address":"10.0.0.2","topic":"t","result":"found"}]}`
 	})
 	m := &Migration{Lookupd: clientOf(lookupd), NSQ: nsqapi.New(nil), Warn: func(err error) { t.Error(err) }}
-	unmoved, err := m.UnmovedConsumers(t.Context())
+	listed, err := m.Lookupd.FindNSQDs(t.Context())
+	must(t, err)
+	unmoved, err := m.UnmovedConsumers(t.Context(), &Switch{Targets: []*Target{{nsqd: listed[0]}}})
 	if got, want := fmt.Sprint(unmoved), "[{t c 10.0.0.1  token} {t c 10.0.0.3  }]"; err != nil || got != want {
 		t.Errorf("got %s and %v, want %s", got, err, want)
 	}

@@ -53,11 +53,12 @@ type OtherLookupds struct {
 	IsMigrationOver bool
 }
 
-// KeepNSQLookupds changes s so that it removes no nsqlookupd, because consumers may still depend on it. listed has the
-// addresses of the nsqlookupds in the migration file. They stay even if they are down, unless that migration is over: a
-// peer has taken one of them, and no nsqlookupd responds at any other. Even then a silent one stays, because it may be
+// KeepNSQLookupds changes s so that it removes no nsqlookupd, because consumers may still depend on it. Those of the
+// plan stay even if they are down, unless that migration is over: the plan is not marked as unfinished, a peer has
+// taken one of its addresses, and no nsqlookupd responds at any other. Even then a silent one stays, because it may be
 // behind a firewall.
-func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLookupds, error) {
+func (s *Switch) KeepNSQLookupds(ctx context.Context, plan Plan) (OtherLookupds, error) {
+	listed := plan.FromTCP
 	var unlisted []string
 	removesListed := false
 	for _, t := range s.Targets {
@@ -68,7 +69,7 @@ func (s *Switch) KeepNSQLookupds(ctx context.Context, listed []string) (OtherLoo
 	}
 	otherListed := subtract(listed, s.peers())
 	hasListedPeer := len(otherListed) < len(listed)
-	mayBeOver := removesListed && hasListedPeer
+	mayBeOver := !plan.Unfinished && removesListed && hasListedPeer
 	var expected []string
 	if mayBeOver {
 		for _, t := range s.Targets {

@@ -80,6 +80,7 @@ func TestSetLookupdsRemovesNoNSQLookupd(t *testing.T) {
 	type list = []string
 	for name, test := range map[string]struct {
 		others, listed list
+		unfinished     bool
 		want           OtherLookupds
 	}{
 		"no plan": {
@@ -92,6 +93,10 @@ func TestSetLookupdsRemovesNoNSQLookupd(t *testing.T) {
 		},
 		"a peer has one address of the plan, and an nsqlookupd another": {
 			others: list{down}, listed: list{peer, down, up},
+			want: OtherLookupds{Listed: list{down}},
+		},
+		"a peer has one address of an unfinished plan, and nothing responds at the other": {
+			others: list{down}, listed: list{peer, down}, unfinished: true,
 			want: OtherLookupds{Listed: list{down}},
 		},
 		"the migration is over": {
@@ -107,7 +112,7 @@ func TestSetLookupdsRemovesNoNSQLookupd(t *testing.T) {
 				unread, withOthers, moved := target(nil, io.EOF), target(test.others, nil), target(list{peer}, nil)
 				s := &Switch{Targets: []*Target{unread, withOthers, moved}, links: peerLinks{addresses: list{peer}}}
 				start := time.Now()
-				got, err := s.KeepNSQLookupds(t.Context(), test.listed)
+				got, err := s.KeepNSQLookupds(t.Context(), Plan{FromTCP: test.listed, Unfinished: test.unfinished})
 				must(t, err)
 				if got.IsMigrationOver && time.Since(start) < restartDelay {
 					t.Error("an nsqlookupd of the plan had no time to restart")
@@ -127,7 +132,7 @@ func TestInterruptedProbeDecidesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	s := &Switch{Targets: []*Target{{current: []string{testutil.FreeAddress(t)}}}}
-	if others, err := s.KeepNSQLookupds(ctx, nil); err == nil {
+	if others, err := s.KeepNSQLookupds(ctx, Plan{}); err == nil {
 		t.Errorf("got %+v and no error", others)
 	}
 }

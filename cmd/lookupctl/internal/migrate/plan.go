@@ -20,6 +20,11 @@ type Plan struct {
 	NSQDs     map[string][]string `json:"nsqds"`     // original lists, by the nsqd's announced HTTP address
 	NSQAdmins map[string][]string `json:"nsqadmins"` // original lists, by the nsqadmin's HTTP address
 
+	// Unfinished is true while consumers may depend on the nsqlookupds: until a cutover has succeeded, and again after
+	// a step that connects nsqds to them. Releases up to 0.5.4 never write the key and refuse a file that has it, so a
+	// finished plan leaves it out.
+	Unfinished bool `json:"unfinished,omitempty"`
+
 	// UnconfirmedChannels lists, as TOPIC/CHANNEL, the channels that 'migrate plan' has named because it found them on
 	// no nsqd. With -repair-channels, 'migrate import' creates no other such channel.
 	UnconfirmedChannels []string `json:"unconfirmed_channels,omitempty"`

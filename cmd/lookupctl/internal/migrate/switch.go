@@ -51,6 +51,12 @@ func (t *Target) Diff() (add, remove []string) {
 	return subtract(t.Want, t.current), subtract(t.current, t.Want)
 }
 
+// losesLookupd reports whether t is an nsqd from which an address is still to be removed.
+func (t *Target) losesLookupd() bool {
+	_, remove := t.Diff()
+	return t.isNSQD() && len(remove) > 0
+}
+
 // Switch is a planned change of the lookupd lists of several targets.
 type Switch struct {
 	Targets []*Target
@@ -76,6 +82,11 @@ func newSwitch(ctx context.Context, nsq *nsqapi.Client, targets []*Target, keep 
 func (s *Switch) IsRollback() bool {
 	_, ok := s.links.(oldLinks)
 	return ok
+}
+
+// DisconnectsNSQDs reports whether s removes an address from any nsqd.
+func (s *Switch) DisconnectsNSQDs() bool {
+	return slices.ContainsFunc(s.Targets, (*Target).losesLookupd)
 }
 
 // HasFailedNSQD reports whether one of the nsqds could not be read or changed.
@@ -104,7 +115,7 @@ func (s *Switch) Apply(ctx context.Context) error {
 	}
 	check := func(ctx context.Context) error { return s.links.check(ctx, nsqds) }
 	if err := retry(ctx, connectTimeout, check); err != nil {
-		return fmt.Errorf("the new addresses were added, but the old ones are not removed yet: %w", err)
+		return fmt.Errorf("the old addresses are not removed yet, because the new ones are not confirmed: %w", err)
 	}
 	if !removes {
 		return nil
@@ -117,7 +128,7 @@ func (s *Switch) Apply(ctx context.Context) error {
 			return fmt.Errorf("the old addresses were sent back, but %s may still lack them: %w",
 				text.List(unconfirmed), err)
 		}
-		return fmt.Errorf("an old address is still needed, so all of them are back: %w", err)
+		return fmt.Errorf("an old address may still be needed, so all of them are back: %w", err)
 	}
 	return nil
 }

@@ -135,7 +135,7 @@ func TestRemovedAddressesReturnIfOneWasStillNeeded(t *testing.T) {
 		const withAlias = "a:4160 b.alias:4160 b:4160 old1:4160"
 		d.n1.list, d.n1.blocked = withAlias, "b:4160"
 		_, err := apply(ctx, t, d.Cutover)
-		checkMentions(t, err, "still needed")
+		checkMentions(t, err, "may still be needed")
 		d.checkLists(t, withAlias, newList)
 	})
 }

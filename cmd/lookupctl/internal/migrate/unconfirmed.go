@@ -194,16 +194,8 @@ func (m *Migration) connectedNSQDs(ctx context.Context) (nsqds directory, unknow
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes, errs := nsqapi.Map(m.From, func(from string) ([]registry.Node, error) { return m.NSQ.Nodes(ctx, from) })
-	for i, from := range m.From {
-		if errs[i] != nil {
-			unknown = append(unknown, "the nsqds of "+from)
-		}
-	}
-	for _, n := range slices.Concat(nodes...) {
-		if _, isListed := nsqds[n.HTTPAddress()]; !isListed {
-			nsqds[n.HTTPAddress()] = nsqapi.Resolver{}.Resolve(n.ProducerInfo)
-		}
+	for _, from := range m.addOldNSQDs(ctx, nsqds) {
+		unknown = append(unknown, "the nsqds of "+from)
 	}
 	for address := range m.NSQDs {
 		if _, isListed := nsqds[address]; !isListed {
@@ -211,4 +203,20 @@ func (m *Migration) connectedNSQDs(ctx context.Context) (nsqds directory, unknow
 		}
 	}
 	return nsqds, unknown, nil
+}
+
+// addOldNSQDs adds the nsqds of the nsqlookupds that d lacks, and returns the nsqlookupds that did not respond.
+func (m *Migration) addOldNSQDs(ctx context.Context, d directory) (failed []string) {
+	nodes, errs := nsqapi.Map(m.From, func(from string) ([]registry.Node, error) { return m.NSQ.Nodes(ctx, from) })
+	for i, from := range m.From {
+		if errs[i] != nil {
+			failed = append(failed, from)
+		}
+	}
+	for _, n := range slices.Concat(nodes...) {
+		if _, isListed := d[n.HTTPAddress()]; !isListed {
+			d[n.HTTPAddress()] = nsqapi.Resolver{}.Resolve(n.ProducerInfo)
+		}
+	}
+	return failed
 }
