@@ -141,7 +141,7 @@ func TestStatusAdvisesNoRestartWhileTheWaitWouldFail(t *testing.T) {
 		s.Peers[0].Version, s.Peers[0].RestartProblem = "9.0.0", problem
 		code, out, _ := call(t, nil, "status", "-a", peer(t, 200, map[string]any{"/v1/status": s}))
 		advises := strings.Contains(out, "upgrade it next")
-		warns := strings.Contains(out, "\nDo not restart a peer yet. A restart would fail on a.")
+		warns := strings.Contains(out, "\nA rolling restart must wait. A restart would fail on a.")
 		if code != exitOK || advises != (problem == "") || warns == advises {
 			t.Errorf("with the problem %q, status exits with %d:\n%s", problem, code, out)
 		}
