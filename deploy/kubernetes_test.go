@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +14,8 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
+
+	"github.com/lookupd/lookupd/internal/health"
 )
 
 // manifests are the objects of deploy/kubernetes/base, by kind and name.
@@ -89,6 +92,14 @@ func decodeManifests(t *testing.T, documents string) manifests {
 		}
 	}
 	return m
+}
+
+// Readiness says nothing about nsqds, so only the pause between two pods keeps them connected to a peer.
+func TestRolloutLetsTheNSQDsReconnect(t *testing.T) {
+	pause := time.Duration(readManifests(t).set.Spec.MinReadySeconds) * time.Second
+	if pause < health.ReconnectTime {
+		t.Errorf("minReadySeconds is %v, want at least %v", pause, health.ReconnectTime)
+	}
 }
 
 // The cluster of test/kubernetes does not enforce NetworkPolicies.

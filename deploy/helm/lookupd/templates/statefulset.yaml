@@ -12,7 +12,8 @@ spec:
   podManagementPolicy: Parallel
   # An update still restarts one peer at a time, and waits until it is ready.
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 10
+  # The nsqds need 30 s to reconnect. With a shorter pause, a rollout would leave them without any peer.
+  minReadySeconds: 35
   selector:
     matchLabels: {{ include "labels" . }}
   template:
