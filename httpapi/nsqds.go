@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lookupd/lookupd/cluster/orphans"
@@ -184,19 +183,21 @@ func (q *queries) targets(w http.ResponseWriter, r *request, query url.Values) e
 		}
 		// The nsqds of a host share one target. They get the same labels, so that Prometheus scrapes it only once,
 		// unless a relabeling rule tells them apart by their meta labels.
-		nsqds, onHost := v.NSQDs(), map[string][]string{}
+		nsqds, onHost := v.NSQDs(), map[string]int{}
 		for i, n := range nsqds {
-			seen := network.addresses.Seen(n.ProducerInfo)
-			nsqds[i].ProducerInfo = seen
-			onHost[seen.BroadcastAddress] = append(onHost[seen.BroadcastAddress], string(seen.ID()))
+			nsqds[i].ProducerInfo = network.addresses.Seen(n.ProducerInfo)
+			onHost[nsqds[i].BroadcastAddress]++
 		}
 		list := []api.Target{}
 		for _, n := range nsqds {
+			name := string(n.ID())
+			if onHost[n.BroadcastAddress] > 1 {
+				name = n.BroadcastAddress
+			}
 			list = append(list, api.Target{
 				Targets: []string{net.JoinHostPort(n.BroadcastAddress, port)},
 				Labels: map[string]string{
-					"nsqd":                     strings.Join(onHost[n.BroadcastAddress], ","),
-					"__meta_nsqd_http_address": n.HTTPAddress(), "__meta_nsqd_zone": n.TopologyZone,
+					"nsqd": name, "__meta_nsqd_http_address": n.HTTPAddress(), "__meta_nsqd_zone": n.TopologyZone,
 				},
 			})
 		}

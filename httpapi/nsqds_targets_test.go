@@ -49,7 +49,7 @@ func TestNSQDsOfOneHostHaveTheSameTargetLabels(t *testing.T) {
 	for _, target := range targets {
 		got = append(got, target.Labels["__meta_nsqd_http_address"]+" "+target.Labels["nsqd"])
 	}
-	want := []string{"one:4151 one:4150,one:4250", "one:4251 one:4150,one:4250", "two:4151 two:4150"}
+	want := []string{"one:4151 one", "one:4251 one", "two:4151 two:4150"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -68,7 +68,7 @@ type NSQDs struct {
 type Target struct {
 	Targets []string `json:"targets"` // Host and port of the nsqd's exporter.
 	// The labels `nsqd`, `__meta_nsqd_http_address` and `__meta_nsqd_zone`. If several nsqds share the target's host,
-	// `nsqd` lists them all, separated by commas.
+	// `nsqd` is that host without a port.
 	Labels map[string]string `json:"labels"`
 }
 
