@@ -23,8 +23,9 @@ func checkForeignClusters(f Facts, report reportFunc) {
 					What: fmt.Sprintf("%s at %s belongs to another cluster, %.64q",
 						other.ID.Name(), other.Address, other.ClusterID),
 					Impact: "the two clusters return different results",
+					// The status is not Healthy until the last restart, so oneAtATime could not be followed.
 					Next: "if you want both clusters, correct -join on both sides and restart their peers " +
-						oneAtATime + ". " +
+						"one at a time, each once 'lookupctl status' shows no other problem. " +
 						"Otherwise keep the one that you have recovered or restored, or else the largest, " +
 						"and merge the other into it: see docs/runbooks/SeparateClusters.md",
 				})
