@@ -14,8 +14,9 @@ import (
 type Expectation int
 
 const (
-	// Departed means that the peer had the nsqd, which has since left the registry or connected to another peer.
-	Departed Expectation = iota
+	// Possible means that only one other peer has the nsqd, or that this peer had it before it left the registry or
+	// connected to another peer.
+	Possible Expectation = iota
 	// Likely means that several other peers have the nsqd, so that it is probably configured with all of them.
 	Likely
 	// Due means that the peer had the nsqd when it stopped, and that the nsqd has made no new connection since.
@@ -78,15 +79,19 @@ func (a *Absences) Observe(index uint64, command registry.Command) {
 	}
 }
 
-// List returns the absent nsqds that are not drained, sorted by ID. The peer must have caught up. Only withLikely
+// List returns the absent nsqds that are not drained, sorted by ID. The peer must have caught up. Only withOthers
 // includes nsqds that the peer did not have, for which it scans all sessions. They are all that a peer knows of if it
 // is new, has been sent a snapshot, or has restarted again before its nsqds were back.
-func (a *Absences) List(v *store.View, withLikely bool) (list []Absence) {
+func (a *Absences) List(v *store.View, withOthers bool) (list []Absence) {
 	absent := a.remembered(v)
-	if withLikely {
+	if withOthers {
 		v.ProducersAfter("", "", func(info registry.ProducerInfo, sessions []registry.SessionState) bool {
-			if id := info.ID(); absent[id].Expectation != Due && len(sessions) > 1 && !a.isHere(sessions) {
+			switch id := info.ID(); {
+			case absent[id].Expectation == Due, a.isHere(sessions):
+			case len(sessions) > 1:
 				absent[id] = Absence{id, sourceOf(info), Likely}
+			default:
+				absent[id] = Absence{id, sourceOf(info), Possible}
 			}
 			return true
 		})
@@ -112,9 +117,9 @@ func (a *Absences) remembered(v *store.View) map[registry.ProducerID]Absence {
 		switch {
 		case a.isHere(sessions): // Observe misses what a snapshot brings.
 		case !isRegistered:
-			absent[id] = Absence{id, source, Departed}
+			absent[id] = Absence{id, source, Possible}
 		case moved[id]:
-			absent[id] = Absence{id, sourceOf(info), Departed}
+			absent[id] = Absence{id, sourceOf(info), Possible}
 		default:
 			absent[id] = Absence{id, sourceOf(info), Due}
 		}

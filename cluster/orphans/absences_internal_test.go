@@ -42,7 +42,8 @@ func (r restartFixture) expect(want ...Expectation) {
 	var got []Expectation
 	err := r.state.View(func(v *store.View) error {
 		for _, absence := range r.absences.List(v, true) {
-			if got = append(got, absence.Expectation); absence.NSQD != remoteNSQD.ID() || absence.Source != "192.0.2.1" {
+			got = append(got, absence.Expectation)
+			if absence.NSQD != remoteNSQD.ID() || absence.Source != "192.0.2.1" {
 				r.t.Errorf("the absence is %+v", absence)
 			}
 		}
@@ -72,7 +73,7 @@ func TestNSQDThatALoadBalancerHasMovedIsNotDue(t *testing.T) {
 	r := newRestartFixture(t, lostPeer)
 	r.open(sessionAt(goodPeer))
 	r.endOrphan()
-	r.expect(Departed)
+	r.expect(Possible)
 }
 
 func TestSourceOfAnNSQDOutlastsItsLastSession(t *testing.T) {
@@ -80,12 +81,12 @@ func TestSourceOfAnNSQDOutlastsItsLastSession(t *testing.T) {
 	r := newRestartFixture(t, lostPeer)
 	r.expect(Due)
 	r.endOrphan()
-	r.expect(Departed)
+	r.expect(Possible)
 }
 
 func TestNSQDOfOtherPeersIsLikelyOnlyIfItHasSeveral(t *testing.T) {
 	t.Parallel()
-	newRestartFixture(t, goodPeer).expect()
+	newRestartFixture(t, goodPeer).expect(Possible)
 	newRestartFixture(t, goodPeer, thirdPeer).expect(Likely)
 }
 

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -17,9 +18,15 @@ const (
 	AwaitLimit = 10 * time.Minute
 )
 
-// refusesNSQDs reports whether a peer keeps out nsqds of the cluster. That has no time limit, because the same setting
-// on the other peers would take them out of lookups.
-func refusesNSQDs(p api.PeerStatus) bool { return p.Awaited.Refused > 0 }
+// refusesNSQDs matches the peer that has started last, if it keeps out nsqds of the cluster. That has no time limit,
+// because the same setting on the other peers would take them out of lookups. Another peer's refusals say nothing
+// about the latest settings, and its restart may be what ends them.
+func refusesNSQDs(peers []api.PeerStatus) func(api.PeerStatus) bool {
+	return func(p api.PeerStatus) bool {
+		startedLater := func(other api.PeerStatus) bool { return other.Version != "" && other.UptimeMS < p.UptimeMS }
+		return p.Awaited.Refused > 0 && !slices.ContainsFunc(peers, startedLater)
+	}
+}
 
 // lacksRunningNSQDs reports whether nsqds that run have had the time to return to a restarted peer, and have not.
 func lacksRunningNSQDs(p api.PeerStatus) bool {
@@ -32,9 +39,9 @@ func awaitsNSQDs(p api.PeerStatus) bool {
 	return p.Orphans+p.Awaited.Running+p.Awaited.Unconfirmed > 0 && fromMillis(p.UptimeMS) < ReconnectTime
 }
 
-func checkAwaited(_ Facts, p api.PeerStatus, report reportFunc) {
+func checkAwaited(f Facts, p api.PeerStatus, report reportFunc) {
 	const impact = "the same change on the other peers would take such an nsqd out of lookups"
-	if refusesNSQDs(p) {
+	if refusesNSQDs(f.Status.Peers)(p) {
 		report(api.Finding{
 			What: fmt.Sprintf("%s lacks %s whose address its -tcp-allow-cidr refuses",
 				p.Name, text.Plural(p.Awaited.Refused, "nsqd")),
@@ -44,12 +51,12 @@ func checkAwaited(_ Facts, p api.PeerStatus, report reportFunc) {
 	}
 	if lacksRunningNSQDs(p) {
 		report(api.Finding{
-			What: fmt.Sprintf("%s lacks at least %s that it had before its restart and that other peers still hear from",
+			What: fmt.Sprintf("%s lacks at least %s from before its restart that other peers still hear from",
 				p.Name, text.Plural(p.Awaited.Running, "nsqd")),
 			Impact: impact,
-			Next: fmt.Sprintf("check its -tcp-address, its limits and its firewall, or give the nsqds its new address. "+
-				"If you meant this, the finding ends %v minutes after its start. To see which peers each nsqd has",
-				AwaitLimit.Minutes()),
+			Next: fmt.Sprintf("check its -tcp-address, its limits and its firewall, "+
+				"or give the nsqds its new address. If you meant this, the finding ends %v minutes after its start. "+
+				"To see which peers each nsqd has", AwaitLimit.Minutes()),
 			Command: text.Command[string]("nsqd sessions"),
 		})
 	}

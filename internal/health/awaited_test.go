@@ -27,7 +27,10 @@ func TestRestartWaitsForNSQDsAsLongAsTheEvidenceWarrants(t *testing.T) {
 	} {
 		for i, want := range obstacles {
 			s := testutil.HealthyStatus()
-			s.Peers[2].Awaited, s.Peers[2].UptimeMS = awaited, uptimes[i].Milliseconds()
+			for p := range s.Peers {
+				s.Peers[p].UptimeMS = uptimes[i].Milliseconds()
+			}
+			s.Peers[2].Awaited = awaited
 			if got := health.ObstacleToRestart(*s, time.Now()); got != want {
 				t.Errorf("%+v after %v: the obstacle is %q, want %q", awaited, uptimes[i], got, want)
 			}
@@ -42,5 +45,20 @@ func TestRestartWaitsForNSQDsAsLongAsTheEvidenceWarrants(t *testing.T) {
 				t.Errorf("%+v after %v: check has a finding: %v", awaited, uptimes[i], isExplained)
 			}
 		}
+	}
+}
+
+// While a rolling restart widens -tcp-allow-cidr, the peers that it has not reached yet still refuse nsqds.
+func TestRefusalsOfAPeerWithOlderSettingsHoldUpNoRestart(t *testing.T) {
+	t.Parallel()
+	s := testutil.HealthyStatus()
+	s.Peers[0].UptimeMS, s.Peers[1].UptimeMS, s.Peers[2].UptimeMS = 90_000, 60_000, 120_000
+	s.Peers[2].Awaited.Refused = 1
+	if got := health.ObstacleToRestart(*s, time.Now()); got != "" {
+		t.Errorf("the obstacle is %q", got)
+	}
+	s.Peers[1].Awaited.Refused = 1
+	if got := health.ObstacleToRestart(*s, time.Now()); !strings.HasPrefix(got, "The -tcp-allow-cidr of b refuses") {
+		t.Errorf("with refusals at the peer that has started last, the obstacle is %q", got)
 	}
 }

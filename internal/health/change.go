@@ -23,7 +23,8 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 	unusable := peerNames(s.Peers, func(p api.PeerStatus) bool { return needsUnusableFile(p, now) })
 	stopping := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.Stopping })
 	unstartable := peerNames(s.Peers, func(p api.PeerStatus) bool { return p.RestartProblem != "" })
-	refusing, lacking := peerNames(s.Peers, refusesNSQDs), peerNames(s.Peers, lacksRunningNSQDs)
+	refuses := refusesNSQDs(s.Peers)
+	refusing, lacking := peerNames(s.Peers, refuses), peerNames(s.Peers, lacksRunningNSQDs)
 	awaiting := peerNames(s.Peers, awaitsNSQDs)
 	switch {
 	case s.State == api.StateNoQuorum: // Its sentence changes every second.
@@ -45,7 +46,7 @@ func ObstacleToChange(s api.Status, voters int, now time.Time) string {
 	case s.Tolerance < api.NewVoters(voters, voters).CanLose:
 		return "Not all voters reach each other."
 	case refusing != "":
-		return "The -tcp-allow-cidr of " + refusing + " refuses nsqds of this cluster" + example(s.Peers, refusesNSQDs) +
+		return "The -tcp-allow-cidr of " + refusing + " refuses nsqds of this cluster" + example(s.Peers, refuses) +
 			". Run 'lookupctl check'."
 	case lacking != "":
 		return "Running nsqds have not returned to " + lacking + example(s.Peers, lacksRunningNSQDs) +

@@ -63,7 +63,7 @@ func (r *Reporter) awaitedNSQDs() (awaited api.AwaitedNSQDs, due []registry.Prod
 		switch {
 		case refused[absence.Source]:
 			awaited.Refused, awaited.First = awaited.Refused+1, cmp.Or(awaited.First, absence.NSQD)
-		case absence.Expectation != orphans.Departed:
+		case absence.Expectation != orphans.Possible:
 			if awaited.Unconfirmed++; absence.Expectation == orphans.Due && len(due) < maxEvidence {
 				due = append(due, absence.NSQD)
 			}
