@@ -34,7 +34,8 @@ func (c *migrateCommand) checkConsumers(ctx context.Context, s *migrate.Switch) 
 				consumer.Topic, consumer.Channel, consumer.Address, consumer.Hostname, lookups)
 		}
 		c.out.Notef("If they use the nsqlookupds, they find no nsqd after the cutover. " +
-			"Those that connect to nsqds directly, or reach lookupd through a proxy or NAT, are not affected.")
+			"Those that connect to nsqds directly are not affected. Nor are those that reach lookupd from another " +
+			"address, as through a proxy, NAT, loopback or IPv6, or that poll a peer that has just restarted.")
 	}
 	if err != nil {
 		c.out.Notef("Cannot tell whether all consumers use lookupd: %v", err)
