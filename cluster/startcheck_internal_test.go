@@ -46,7 +46,8 @@ func TestCompareWithVoters(t *testing.T) {
 		"agreement only before the dispute": {peerHashes{peerB: other, peerC: behind}, errDiffers},
 		"a non-voter differs":               {peerHashes{peerD: other}, nil},
 	} {
-		if err := compareWithVoters(mine, test.others, []registry.NodeID{"a", peerB, peerC}); !errors.Is(err, test.want) {
+		err := compareWithVoters(mine, test.others, []registry.NodeID{"a", peerB, peerC})
+		if !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 	}
@@ -119,8 +120,10 @@ func TestCheckSuperseded(t *testing.T) {
 		voters, members []registry.NodeID
 		want            error
 	}{
-		"nobody else responds":         {greeting{nil, recovered}, three, three, ErrSuperseded},
-		"a peer never had a leader":    {greeting{sawLeader(-time.Millisecond), recovered}, three, three, ErrSuperseded},
+		"nobody else responds": {greeting{nil, recovered}, three, three, ErrSuperseded},
+		"a peer never had a leader": {
+			greeting{sawLeader(-time.Millisecond), recovered}, three, three, ErrSuperseded,
+		},
 		"a peer had one long ago":      {greeting{sawLeader(rebootTime), recovered}, three, three, ErrSuperseded},
 		"a peer had one lately":        {greeting{sawLeader(rebootTime - time.Second), recovered}, three, three, nil},
 		"a peer leads":                 {greeting{sawLeader(0), recovered}, three, three, nil},

@@ -142,7 +142,8 @@ func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 			}
 			startAll(third)
 			topics, _ := third.topics()
-			if topics = slices.DeleteFunc(topics, func(s string) bool { return !strings.HasPrefix(s, "lost") }); len(topics) != 20 {
+			topics = slices.DeleteFunc(topics, func(s string) bool { return !strings.HasPrefix(s, "lost") })
+			if len(topics) != 20 {
 				t.Errorf("the recovery has kept %v", topics)
 			}
 		})

@@ -52,7 +52,8 @@ func TestLastStepFailsUnlessItStrandsNobody(t *testing.T) {
 	const cutover, finish = "migrate cutover", "migrate rollback --finish"
 	peerDown := api.ClientSource{Peer: "b", Coverage: api.CoverageNoResponse}
 	peerStarted := func(elapsedMS int64) api.Clients {
-		return api.Clients{Sources: []api.ClientSource{{Peer: "a", Coverage: api.CoverageComplete, CoversMS: elapsedMS}}}
+		source := api.ClientSource{Peer: "a", Coverage: api.CoverageComplete, CoversMS: elapsedMS}
+		return api.Clients{Sources: []api.ClientSource{source}}
 	}
 	for name, test := range map[string]struct {
 		command           string
@@ -68,7 +69,8 @@ func TestLastStepFailsUnlessItStrandsNobody(t *testing.T) {
 		"no token":                    {command: cutover, clients: http.StatusForbidden, refusal: "Cannot tell"},
 		"no statistics":               {command: cutover, statsFail: true, clients: api.Clients{}, refusal: "unknown"},
 		"its peer may be down": {
-			command: cutover, clients: api.Clients{Sources: []api.ClientSource{peerDown}}, refusal: "b does not respond",
+			command: cutover, clients: api.Clients{Sources: []api.ClientSource{peerDown}},
+			refusal: "b does not respond",
 		},
 
 		"back: consumer moved long ago":  {command: finish, clients: lookupsOfConsumer(900_000)},

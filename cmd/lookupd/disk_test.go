@@ -76,7 +76,8 @@ func TestPeerWhoseFilesAreDeletedReportsItAndAllowsABackup(t *testing.T) {
 	})
 	base := "http://" + d.http.Addr().String()
 	for route, want := range map[string]string{
-		api.PathStatus: "A restart may lose the data of solo.", "/metrics": `lookupd_file_errors{setting="data-path"} 1`,
+		api.PathStatus: "A restart may lose the data of solo.",
+		"/metrics":     `lookupd_file_errors{setting="data-path"} 1`,
 	} {
 		testutil.Eventually(t, func() error {
 			if body, _ := get(t, base+route); !strings.Contains(body, want) {
