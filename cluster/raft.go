@@ -52,7 +52,7 @@ func (n *Node) openRaft(founders []registry.NodeID) error {
 		}
 	}
 	snapshots.Stored = n.exitIfLogReplaced
-	logs, err := raft.NewLogCache(logCacheEntries, n.raftLog)
+	logs, err := raft.NewLogCache(logCacheEntries, guardedLog{n.raftLog, n.fsm, n.cfg.OnFatal})
 	if err != nil {
 		return err
 	}
