@@ -1,11 +1,15 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster/membership"
 	"github.com/lookupd/lookupd/cluster/transport"
+	"github.com/lookupd/lookupd/internal/periodic"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -16,10 +20,12 @@ const rebootTime = 5 * time.Minute
 type greeting struct {
 	statuses peerStatuses
 	errs     peerErrors
+	epochs   map[registry.NodeID]uint64 // epochs has the latest start of each peer that this one remembers, or 0.
 }
 
 // greet requests the status of the peers that this one has met in earlier runs.
-func (n *Node) greet(known []registry.NodeID) (g greeting) {
+func (n *Node) greet(epochs map[registry.NodeID]uint64) greeting {
+	g, known := greeting{epochs: epochs}, without(slices.Collect(maps.Keys(epochs)), n.ID())
 	g.statuses, g.errs = n.peers.query(n.ctx, known, brief, everybody)
 	if g.supersededBy(known) == "" {
 		return g
@@ -28,14 +34,15 @@ func (n *Node) greet(known []registry.NodeID) (g greeting) {
 	calls := newFanOut(n.ctx, known, max(callTimeout, n.timeouts.status), n.peers.status(brief))
 	defer calls.close()
 	calls.round(everybody, 0)
-	return greeting{statuses: calls.statuses, errs: calls.errs}
+	g.statuses, g.errs = calls.statuses, calls.errs
+	return g
 }
 
 // supersededBy returns one of ids whose recovery has replaced this peer's cluster, or "". Only a recovery gives a peer
 // another cluster under the same ID, and whoever runs one has declared the other peers lost.
 //
-// If a peer has had a leader lately, they were not lost and the recovery was a mistake. Refusing to start could then
-// take the quorum from the cluster that clients use.
+// They were not lost if a peer has had a leader lately, or if the cluster has outlived that recovery. It was a mistake
+// then, and refusing to start could take the quorum from the cluster that clients use.
 func (g greeting) supersededBy(ids []registry.NodeID) registry.NodeID {
 	for _, status := range g.statuses {
 		if age := status.LastContactMs; age >= 0 && age < rebootTime.Milliseconds() {
@@ -43,7 +50,7 @@ func (g greeting) supersededBy(ids []registry.NodeID) registry.NodeID {
 		}
 	}
 	for _, id := range ids {
-		if transport.RefusedFor(g.errs[id], transport.ErrForeignCluster) {
+		if g.epochs[id] > 0 && transport.RefusedFor(g.errs[id], transport.ErrForeignCluster) {
 			return id
 		}
 	}
@@ -58,4 +65,16 @@ func (g greeting) checkSuperseded(self registry.NodeID, voters, members []regist
 		return nil
 	}
 	return fmt.Errorf("%w: %s now belongs to a new cluster", ErrSuperseded, id.Name())
+}
+
+// outliveRecoveries records that the cluster has a quorum although a peer was recovered from it, by forgetting that
+// peer's epoch. This evidence outlasts a restart of all peers.
+func (n *Node) outliveRecoveries(ctx context.Context, book *membership.AddressBook) {
+	periodic.Run(ctx, time.Second, func(context.Context) {
+		for _, foreign := range n.gossip.Foreign() {
+			if n.Serving() == nil {
+				book.ForgetEpoch(foreign.ID)
+			}
+		}
+	})
 }

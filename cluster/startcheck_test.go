@@ -115,21 +115,17 @@ func revertMajority(t *testing.T, lostTopics int) (reverted []*testPeer, third *
 
 func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		newTopics int
-		want      error
-	}{
-		"the others are behind it": {0, cluster.ErrAhead},
-		"the others have gone on":  {40, cluster.ErrDiverged},
-	} {
+	for name, newTopics := range map[string]int{"the others are behind it": 0, "the others have gone on": 40} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			reverted, third := revertMajority(t, 20)
-			reverted[0].createTopics("new", test.newTopics)
+			reverted[0].createTopics("new", newTopics)
 			fatal := third.expectFatal()
 			third.start()
-			if err := testutil.Receive(t, fatal, "the peer to exit"); !errors.Is(err, test.want) {
-				t.Errorf("the peer exits with %v, want %v", err, test.want)
+			// If both histories happen to use the same terms, Raft sees no conflict, and only the hashes differ.
+			err := testutil.Receive(t, fatal, "the peer to exit")
+			if !errors.Is(err, cluster.ErrAhead) && !errors.Is(err, cluster.ErrDiverged) {
+				t.Errorf("the peer exits with %v", err)
 			}
 			if err := third.Ready(); !errors.Is(err, cluster.ErrNotReady) {
 				t.Errorf("Ready() = %v", err)
@@ -195,4 +191,17 @@ func TestClusterInUseSurvivesAMistakenRecovery(t *testing.T) {
 		p.stop()
 		startAll(p)
 	}
+
+	// No peer can vouch for the cluster if all restart together, so each must remember that it has gone on.
+	for _, p := range peers[1:] {
+		testutil.Eventually(t, func() error {
+			stored, err := p.dir.LoadAddresses()
+			if err == nil && stored[peers[0].ID()].Epoch > 0 {
+				err = fmt.Errorf("%s has not noticed the recovery", p.cfg.Name)
+			}
+			return err
+		})
+	}
+	stopAll(peers[1:]...)
+	startAll(peers[1:]...)
 }
