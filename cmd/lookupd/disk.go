@@ -24,6 +24,7 @@ func (d *daemon) checkDisk() {
 	case errors.Is(confirmed, datadir.ErrSnapshotDeleted):
 		d.node.RequestSnapshot()
 	}
+	d.data.observePermissions(d.dir.CheckPermissions())
 	var (
 		size    int64
 		applied uint64
@@ -48,7 +49,8 @@ func (d *daemon) checkDisk() {
 type dataWatch struct {
 	log      *slog.Logger
 	dataPath string
-	problem  atomic.Value // This is the confirmed problem as a string.
+	// These hold strings: the confirmed problem, and what is wrong with the permissions.
+	problem, permissions atomic.Value
 
 	// Only observe uses these.
 	latest  string
@@ -59,6 +61,20 @@ type dataWatch struct {
 func (w *dataWatch) Problem() string {
 	problem, _ := w.problem.Load().(string)
 	return problem
+}
+
+// PermissionProblem says why a restart could not open the intact directory, or returns "".
+func (w *dataWatch) PermissionProblem() string {
+	problem, _ := w.permissions.Load().(string)
+	return problem
+}
+
+func (w *dataWatch) observePermissions(err error) {
+	if err == nil {
+		w.permissions.Store("")
+	} else {
+		w.permissions.Store(err.Error())
+	}
 }
 
 // observe takes the result of a check, and returns it if it is confirmed.
@@ -95,7 +111,8 @@ func dataAdvice(err error) string {
 	case errors.Is(err, datadir.ErrLogDeleted):
 		return backup + "If the log was only moved, move it back. Otherwise stop this peer, run 'lookupctl reset " +
 			"DIR' if any files are left, and start it with -join=<other peers>. It gets its data back from a quorum " +
-			"of intact peers. Without one, do the same on all peers, and run 'lookupctl snapshot restore FILE'"
+			"of intact peers. Without one, stop and reset all peers before you start any, " +
+			"and then run 'lookupctl snapshot restore FILE'"
 	case errors.Is(err, datadir.ErrDisplaced):
 		return backup + "Then undo the move, mount or unmount, so that DIR is this peer's directory again. " +
 			"To keep the new DIR instead, stop this peer and copy the files of its directory there"

@@ -95,6 +95,27 @@ func TestPeerWhoseFilesAreDeletedReportsItAndAllowsABackup(t *testing.T) {
 	}
 }
 
+func TestPermissionsThatWouldFailAStartHoldUpARestart(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/data"
+	d, fatal := startWatchedDaemon(t, path)
+	for _, mode := range []os.FileMode{0o777, 0o770} {
+		if err := os.Chmod(path, mode); err != nil {
+			t.Fatal(err)
+		}
+		testutil.Eventually(t, func() error {
+			var p api.PeerStatus
+			if d.describe(&p); (p.RestartProblem != "") != (mode == 0o777) || p.DataProblem != "" {
+				return fmt.Errorf("with mode %v, the problems are %q and %q", mode, p.DataProblem, p.RestartProblem)
+			}
+			return nil
+		})
+	}
+	if len(fatal) > 0 {
+		t.Error(<-fatal)
+	}
+}
+
 func TestPeerReplacesADeletedSnapshot(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/data"

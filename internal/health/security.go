@@ -159,8 +159,8 @@ func checkFiles(_ Facts, p api.PeerStatus, report reportFunc) {
 		report(api.Finding{
 			What:   p.Name + " would not serve after a restart: " + p.RestartProblem,
 			Impact: "the cluster loses this peer when it restarts, also after a crash",
-			Next: "correct the file before you restart any peer. For details, run lookupd on its host with its usual " +
-				"settings and -check-config",
+			Next: "correct that before you restart any peer. For details about a file, run lookupd on its host with " +
+				"its usual settings and -check-config",
 		})
 	}
 }

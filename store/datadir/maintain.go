@@ -53,6 +53,18 @@ func (d *Dir) Maintain(log *slog.Logger) error {
 	return nil
 }
 
+// CheckPermissions returns why the permissions of the directory or its parents would keep a restart from opening it.
+// The running peer does not depend on those.
+func (d *Dir) CheckPermissions() error {
+	switch info, err := os.Stat(d.path); {
+	case err == nil:
+		return checkMode(d.path, info)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("the data directory is not accessible: %w", err)
+	}
+	return nil // Maintain reports a directory that is missing.
+}
+
 // checkLogInPlace returns ErrLogDeleted if the directory no longer contains the open log.
 func (d *Dir) checkLogInPlace() error {
 	log := d.log.Load()
