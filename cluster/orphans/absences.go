@@ -17,7 +17,8 @@ const (
 	// Possible means that only one other peer has the nsqd, or that this peer had it before it left the registry or
 	// connected to another peer.
 	Possible Expectation = iota
-	// Likely means that several other peers have the nsqd, so that it is probably configured with all of them.
+	// Likely means that several other peers have the nsqd, so that it is probably configured with all of them, or that
+	// it has not returned from an earlier restart of this peer.
 	Likely
 	// Due means that the peer had the nsqd when it stopped, and that the nsqd has made no new connection since.
 	Due
@@ -44,6 +45,8 @@ type Absences struct {
 	// moved has the nsqds with a new session at another peer. Either a load balancer has moved them, or they have
 	// restarted or got new addresses.
 	moved map[registry.ProducerID]bool
+	// missed has the nsqds that the peer already lacked when it stopped, as far as its log shows.
+	missed map[registry.ProducerID]bool
 }
 
 // NewAbsences returns the Absences of a peer that starts with an epoch, and with a log that ends at lastIndex.
@@ -51,12 +54,14 @@ func NewAbsences(peer registry.NodeID, epoch, lastIndex uint64) *Absences {
 	return &Absences{
 		own: Group{Peer: peer, Epoch: epoch}, stoppedAt: lastIndex,
 		had: map[registry.ProducerID]string{}, moved: map[registry.ProducerID]bool{},
+		missed: map[registry.ProducerID]bool{},
 	}
 }
 
 // Observe must be called for each command that has changed the registry, including those that a start replays.
 func (a *Absences) Observe(index uint64, command registry.Command) {
 	if index <= a.stoppedAt {
+		a.observeEarlier(command)
 		return
 	}
 	switch c := command.(type) {
@@ -79,16 +84,33 @@ func (a *Absences) Observe(index uint64, command registry.Command) {
 	}
 }
 
+// observeEarlier follows the commands from before the peer's stop.
+func (a *Absences) observeEarlier(command registry.Command) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch c := command.(type) {
+	case registry.EndOrphan:
+		if a.own.Has(c.Session) {
+			a.missed[c.Producer] = true
+		}
+	case registry.OpenSession:
+		delete(a.missed, c.Producer.ID())
+	}
+}
+
 // List returns the absent nsqds that are not drained, sorted by ID. The peer must have caught up. Only withOthers
 // includes nsqds that the peer did not have, for which it scans all sessions. They are all that a peer knows of if it
 // is new, has been sent a snapshot, or has restarted again before its nsqds were back.
 func (a *Absences) List(v *store.View, withOthers bool) (list []Absence) {
 	absent := a.remembered(v)
 	if withOthers {
+		a.mu.Lock()
+		missed := maps.Clone(a.missed)
+		a.mu.Unlock()
 		v.ProducersAfter("", "", func(info registry.ProducerInfo, sessions []registry.SessionState) bool {
 			switch id := info.ID(); {
 			case absent[id].Expectation == Due, a.isHere(sessions):
-			case len(sessions) > 1:
+			case len(sessions) > 1, missed[id]:
 				absent[id] = Absence{id, sourceOf(info), Likely}
 			default:
 				absent[id] = Absence{id, sourceOf(info), Possible}

@@ -1,6 +1,7 @@
 package orphans
 
 import (
+	"math"
 	"slices"
 	"testing"
 
@@ -88,6 +89,15 @@ func TestNSQDOfOtherPeersIsLikelyOnlyIfItHasSeveral(t *testing.T) {
 	t.Parallel()
 	newRestartFixture(t, goodPeer).expect(Possible)
 	newRestartFixture(t, goodPeer, thirdPeer).expect(Likely)
+}
+
+// A second restart is the usual reaction to nsqds that do not return.
+func TestNSQDThatHasMissedAnEarlierStartIsLikely(t *testing.T) {
+	t.Parallel()
+	r := newRestartFixture(t, lostPeer, goodPeer)
+	r.absences = NewAbsences(lostPeer, 3, math.MaxUint64)
+	r.endOrphan()
+	r.expect(Likely)
 }
 
 func BenchmarkListOfTenThousandAbsences(b *testing.B) {
