@@ -81,15 +81,18 @@ func TestStartIsRefused(t *testing.T) {
 func TestStopDuringTheStart(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	must(t, syscall.Mkfifo(filepath.Join(data, "node.json"), 0o600))
+	pipe := filepath.Join(data, "node.json")
+	must(t, syscall.Mkfifo(pipe, 0o600))
 	var out bytes.Buffer
 	cmd := exec.CommandContext(within(t, patience), binaries.lookupd, append(alone, "-data-path", data)...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	must(t, cmd.Start())
-	eventually(t, func(context.Context) error {
-		_, err := os.Stat(filepath.Join(data, "LOCK"))
+	var writer *os.File
+	eventually(t, func(context.Context) (err error) { // This fails until lookupd has opened the pipe.
+		writer, err = os.OpenFile(pipe, os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		return err
 	})
+	defer writer.Close()
 	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	if err := cmd.Wait(); err != nil || !strings.Contains(out.String(), "stopped before the start was complete") {
 		t.Errorf("%v: %s", err, out.String())
