@@ -99,13 +99,15 @@ func TestPermissionsThatWouldFailAStartHoldUpARestart(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir() + "/data"
 	d, fatal := startWatchedDaemon(t, path)
-	for _, mode := range []os.FileMode{0o777, 0o770} {
+	isRoot := os.Geteuid() == 0
+	fails := map[os.FileMode]bool{0o777: true, 0o500: !isRoot}
+	for _, mode := range []os.FileMode{0o777, 0o770, 0o500, 0o700} {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
 		testutil.Eventually(t, func() error {
 			var p api.PeerStatus
-			if d.describe(&p); (p.RestartProblem != "") != (mode == 0o777) || p.DataProblem != "" {
+			if d.describe(&p); (p.RestartProblem != "") != fails[mode] || p.DataProblem != "" {
 				return fmt.Errorf("with mode %v, the problems are %q and %q", mode, p.DataProblem, p.RestartProblem)
 			}
 			return nil

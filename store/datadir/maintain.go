@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -56,13 +58,14 @@ func (d *Dir) Maintain(log *slog.Logger) error {
 // CheckPermissions returns why the permissions of the directory or its parents would keep a restart from opening it.
 // The running peer does not depend on those.
 func (d *Dir) CheckPermissions() error {
-	switch info, err := os.Stat(d.path); {
-	case err == nil:
-		return checkMode(d.path, info)
-	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("the data directory is not accessible: %w", err)
+	if err := unix.Access(d.path, unix.R_OK|unix.W_OK|unix.X_OK); errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("the data directory %s is not accessible: %w", d.path, err)
 	}
-	return nil // Maintain reports a directory that is missing.
+	info, err := os.Stat(d.path)
+	if err != nil {
+		return nil // Maintain reports a directory that is missing.
+	}
+	return checkMode(d.path, info)
 }
 
 // checkLogInPlace returns ErrLogDeleted if the directory no longer contains the open log.
