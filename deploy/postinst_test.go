@@ -26,7 +26,7 @@ func TestPostinstJudgesARestartWithTheSettingsOfTheService(t *testing.T) {
 	t.Cleanup(func() { _ = peer.Wait() })
 
 	// The script must not change this machine.
-	script := strings.NewReplacer("/etc/default/lookupd", dir+"/default", "systemd-sysusers", "true",
+	script := strings.NewReplacer("/etc/default/lookupd", "default", "systemd-sysusers", "true",
 		"systemctl daemon-reload", "true", "systemctl is-", "true ").Replace(read(t, "package/postinst"))
 	expect := func(settings, want string) {
 		t.Helper()

@@ -18,3 +18,6 @@ func Record(data json.RawMessage) ([]byte, error) {
 
 // WriteUnnamed is the probe of CheckSnapshot.
 var WriteUnnamed = writeUnnamed
+
+// Named returns the path by which the directory was opened.
+func (d *Dir) Named() string { return d.named() }

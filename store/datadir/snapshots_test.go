@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -244,10 +243,8 @@ func TestVerifyNamesTheFile(t *testing.T) {
 			must(t, l.Close())
 			l = openLog(t, d)
 			c.id(&id)
-			path, err := filepath.EvalSymlinks(d.Path())
-			must(t, err)
 			_, err = d.Verify(id, l, hclog.NewNullLogger(), nil)
-			if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), c.file) {
+			if err == nil || !strings.Contains(err.Error(), d.Named()) || !strings.Contains(err.Error(), c.file) {
 				t.Errorf("got %v, want it to name %s", err, c.file)
 			}
 		})
