@@ -212,7 +212,7 @@ lint: linters
 
 ## vulncheck: the known vulnerabilities that lookupd and lookupctl can reach, if built with this Go; downloads Go's database
 vulncheck:
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/lookupd ./cmd/lookupctl
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/lookupd ./cmd/lookupctl
 
 ## record: what this commit stores, for the tests of the releases after it
 record: build

@@ -9,7 +9,7 @@
 set -eu
 case $* in "" | --deb) ;; *) echo "usage: $0 [--deb]" >&2 && exit 2 ;; esac
 cd "$(dirname "$0")/.."
-NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
+NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 SBOM=github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 rm -rf dist

@@ -67,7 +67,8 @@ func helpTree(t *testing.T, path ...string) *command {
 		t.Fatalf("lookupctl %v --help: %v\n%s", path, err, out)
 	}
 	c := &command{children: map[string]*command{}, flags: map[string]bool{"help": false, "h": false, "version": false}}
-	for _, m := range regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)( [a-zA-Z]+)?(?: |$)`).FindAllStringSubmatch(out, -1) {
+	flagLine := regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)(?:\[=true\|false\]|( [a-zA-Z]+))?(?: |$)`)
+	for _, m := range flagLine.FindAllStringSubmatch(out, -1) {
 		c.flags[m[1]], c.flags[m[2]] = m[3] != "", m[3] != ""
 	}
 	c.passesOn = strings.Contains(out, "[-FLAG...]")

@@ -22,9 +22,9 @@ type program func() (path string, err error)
 
 var (
 	actionlint = newProgram("actionlint", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12")
-	compose    = newProgram("cmd", "github.com/compose-spec/compose-go/v2/cmd@v2.9.1")
-	helm       = newProgram("helm", "helm.sh/helm/v4/cmd/helm@v4.0.0") // Later ones take twice as long to compile.
-	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.7.1")
+	compose    = newProgram("cmd", "github.com/compose-spec/compose-go/v2/cmd@v2.18.0")
+	helm       = newProgram("helm", "helm.sh/helm/v4/cmd/helm@v4.3.3")
+	kustomize  = newProgram("kustomize", "sigs.k8s.io/kustomize/kustomize/v5@v5.8.3")
 )
 
 // bin holds lookupd and lookupctl, built before any test runs.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"sigs.k8s.io/yaml"
@@ -110,7 +111,7 @@ func TestMetricsExist(t *testing.T) {
 		queries = append(queries, r.Expr)
 	}
 	for _, query := range append(queries, dashboardQueries(t)...) {
-		expr, err := parser.ParseExpr(query)
+		expr, err := parser.NewParser(parser.Options{}).ParseExpr(query)
 		if err != nil {
 			t.Errorf("%s: %v", query, err)
 			continue
@@ -188,7 +189,7 @@ func checkSelector(t *testing.T, shown map[string]map[string]bool, query string,
 	t.Helper()
 	var name string
 	for _, m := range selector {
-		if m.Name == labels.MetricName {
+		if m.Name == model.MetricNameLabel {
 			name = m.Value
 		}
 	}
@@ -200,7 +201,7 @@ func checkSelector(t *testing.T, shown map[string]map[string]bool, query string,
 		return
 	}
 	for _, m := range selector {
-		if m.Name != labels.MetricName && !slices.Contains(scrapeLabels, m.Name) && !shown[name][m.Name] {
+		if m.Name != model.MetricNameLabel && !slices.Contains(scrapeLabels, m.Name) && !shown[name][m.Name] {
 			t.Errorf("%s: %s has no label %s", query, name, m.Name)
 		}
 	}
@@ -212,7 +213,7 @@ func checkGrouping(t *testing.T, shown map[string]map[string]bool, query string,
 		known := slices.Contains(scrapeLabels, label)
 		for _, selector := range parser.ExtractSelectors(a.Expr) {
 			for _, m := range selector {
-				known = known || m.Name == labels.MetricName && shown[m.Value][label]
+				known = known || m.Name == model.MetricNameLabel && shown[m.Value][label]
 			}
 		}
 		if !known {

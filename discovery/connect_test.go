@@ -20,11 +20,11 @@ import (
 // newConsumer returns a consumer of the topic orders. The test stops it at its end.
 func newConsumer(t *testing.T, config *nsq.Config) *nsq.Consumer {
 	t.Helper()
+	config.Logger = nil
 	consumer, err := nsq.NewConsumer("orders", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	t.Cleanup(consumer.Stop)
 	return consumer
@@ -105,11 +105,12 @@ func TestHungPeerHoldsUpNeitherConnectNorStop(t *testing.T) {
 
 func TestConnectReturnsWhileAllPeersHang(t *testing.T) {
 	t.Parallel()
-	consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.Logger = nil
+	consumer, err := nsq.NewConsumer("orders", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	// This peer hangs until Stop cancels go-nsq's first poll. If the end of the test failed that poll instead, the race
 	// detector could not see that go-nsq uses its WaitGroup only after Stop.

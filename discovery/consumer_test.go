@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -45,11 +46,13 @@ func TestStopWhileConnecting(t *testing.T) {
 	}()
 	lookupd := lookupdThatKnows(t, nsqd)
 
-	consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
+	config := nsq.NewConfig()
+	// With a slow log, the message comes before go-nsq has finished connecting.
+	config.Logger = slog.New(slog.NewTextHandler(slowLog{}, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	consumer, err := nsq.NewConsumer("orders", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLogger(slowLog{}, nsq.LogLevelDebug) // so that the message comes before go-nsq has finished connecting
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		t.Errorf("a stopped consumer handles %q", m.Body)
 		return nil
@@ -73,11 +76,12 @@ func TestReconnects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.Logger = nil
+	consumer, err := nsq.NewConsumer("orders", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	if err := discovery.Connect(consumer, "orders", markedAddress(lookupdThatKnows(t, nsqd))); err != nil {
 		t.Fatal(err)
@@ -132,9 +136,9 @@ func isPollOfGoNSQ(r *http.Request) bool { return r.URL.Query().Get("index") == 
 // slowLog needs a moment for each line.
 type slowLog struct{}
 
-func (slowLog) Output(int, string) error {
+func (slowLog) Write(line []byte) (int, error) {
 	time.Sleep(20 * time.Millisecond)
-	return nil
+	return len(line), nil
 }
 
 // frame is what nsqd sends.

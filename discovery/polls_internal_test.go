@@ -17,11 +17,12 @@ import (
 // newIdleConsumer returns a consumer that is not connected. The test stops it at its end.
 func newIdleConsumer(t *testing.T) *nsq.Consumer {
 	t.Helper()
-	consumer, err := nsq.NewConsumer("orders", "c", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.Logger = nil
+	consumer, err := nsq.NewConsumer("orders", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.SetLogger(nil, nsq.LogLevelMax)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	t.Cleanup(consumer.Stop)
 	return consumer

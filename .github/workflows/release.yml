@@ -17,7 +17,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: "1.27", check-latest: true, cache-dependency-path: "**/go.sum"}
       # An untracked file in the checkout would stamp the build as dirty.
       - name: Take the notes from the changelog
         run: |

@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: "1.27", check-latest: true, cache-dependency-path: "**/go.sum"}
       - run: sudo .ci/install
       # Some tests build networks and disks of their own, and need root for that.
       - run: sudo --preserve-env env "PATH=$PATH" make -k ${{ matrix.target }}

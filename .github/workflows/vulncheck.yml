@@ -11,5 +11,5 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true, cache-dependency-path: "**/go.sum"}
+        with: {go-version: "1.27", check-latest: true, cache-dependency-path: "**/go.sum"}
       - run: make vulncheck

@@ -16,6 +16,7 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/supervisor"
 	"github.com/lookupd/lookupd/internal/testutil"
+	"github.com/lookupd/lookupd/test/lab"
 )
 
 // Each subtest has one address, and goes through the ways to reuse it in a seeded order. After each
@@ -89,11 +90,10 @@ func testDrainsOfOneAddress(t *testing.T, c *supervisor.Cluster, topic string, r
 
 func publishByTCPAndHTTP(t *testing.T, n *nsqd, topic, prefix string, random *rand.Rand) (sent []string) {
 	t.Helper()
-	producer, err := nsq.NewProducer(n.id(), nsq.NewConfig())
+	producer, err := nsq.NewProducer(n.id(), lab.QuietConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	producer.SetLogger(nil, nsq.LogLevelMax)
 	defer producer.Stop()
 	for i := range 1 + random.IntN(20) {
 		sent = append(sent, fmt.Sprintf("%s-%d", prefix, i))

@@ -71,12 +71,11 @@ func publishSteadily(t *testing.T, topic string, nsqds []*nsqd) (_ *lab.Traffic,
 	for _, n := range nsqds {
 		wg.Go(func() {
 			for ctx.Err() == nil { // go-nsq has a data race when it reconnects, so each error gets a new producer.
-				p, err := nsq.NewProducer(n.id(), nsq.NewConfig())
+				p, err := nsq.NewProducer(n.id(), lab.QuietConfig())
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				p.SetLogger(nil, nsq.LogLevelMax)
 				for ; err == nil && ctx.Err() == nil; time.Sleep(time.Millisecond) {
 					traffic.Publish(1, func(bodies []string) error {
 						err = p.Publish(topic, []byte(bodies[0]))

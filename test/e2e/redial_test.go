@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -19,14 +20,14 @@ import (
 	"github.com/lookupd/lookupd/test/lab"
 )
 
-// pollCounter is a logger for go-nsq that counts the polls of its consumers.
+// pollCounter receives the log of go-nsq and counts the polls of its consumers.
 type pollCounter struct{ atomic.Int64 }
 
-func (c *pollCounter) Output(_ int, line string) error {
-	if strings.Contains(line, "querying nsqlookupd") {
+func (c *pollCounter) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "querying nsqlookupd") {
 		c.Add(1)
 	}
-	return nil
+	return len(line), nil
 }
 
 // silencePort accepts connections at the address of a stopped peer and never responds, like a host that is off.
@@ -80,9 +81,11 @@ func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor
 	for range consumers {
 		consumer := newConsumer(t, lab.ConsumerConfig{
 			Topic: "orders", Channel: "billing", PollInterval: 5 * time.Minute,
-			Configure: func(config *nsq.Config) { config.LookupdPollJitter = 1 }, // This delays the second poll most.
+			Configure: func(config *nsq.Config) {
+				config.LookupdPollJitter = 1 // This delays the second poll most.
+				config.Logger = slog.New(slog.NewTextHandler(&polls, nil))
+			},
 		})
-		consumer.SetLogger(&polls, nsq.LogLevelInfo)
 		must(t, discovery.Connect(consumer.Consumer, "orders", c.HTTPAddresses()...))
 	}
 	// waitSubscribed returns the number of messages that each channel has got.

@@ -283,9 +283,8 @@ func (s *sideBySide) comparePublishers(p *discovery.Producer) {
 		address, err = s.firstNode(ctx, s.addresses[turn%len(s.addresses)])
 		return err
 	})
-	plain, err := nsq.NewProducer(address, nsq.NewConfig())
+	plain, err := nsq.NewProducer(address, lab.QuietConfig())
 	must(s.t, err)
-	plain.SetLogger(nil, nsq.LogLevelMax)
 	defer plain.Stop()
 	must(s.t, plain.Publish("late", []byte("plain")))
 	must(s.t, p.PublishContext(within(s.t, patience), "late", []byte("discovery")))

@@ -305,7 +305,7 @@ func (s *scene) trySubscribe(n *nsqd, sub subscriber) (disconnect func(), _ erro
 	}
 	_, err = request.WriteTo(conn)
 	for i := 0; i < 2 && err == nil; i++ { // IDENTIFY and SUB have a response.
-		_, err = nsq.ReadResponse(conn)
+		_, err = nsq.ReadResponse(conn, 0)
 	}
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -317,7 +317,7 @@ func (s *scene) trySubscribe(n *nsqd, sub subscriber) (disconnect func(), _ erro
 // serve responds to messages and heartbeats until the connection is closed.
 func (sub subscriber) serve(conn net.Conn) {
 	for {
-		frame, data, err := nsq.ReadUnpackedResponse(conn)
+		frame, data, err := nsq.ReadUnpackedResponse(conn, 0)
 		if err != nil {
 			return
 		}

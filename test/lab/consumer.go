@@ -30,9 +30,16 @@ type Consumer struct {
 	counts map[string]int // The key is the body.
 }
 
+// QuietConfig returns go-nsq's default settings without a log.
+func QuietConfig() *nsq.Config {
+	config := nsq.NewConfig()
+	config.Logger = nil
+	return config
+}
+
 // NewConsumer returns a consumer that is not connected yet.
 func NewConsumer(cfg ConsumerConfig) (*Consumer, error) {
-	config := nsq.NewConfig()
+	config := QuietConfig()
 	config.LookupdPollInterval = cmp.Or(cfg.PollInterval, 5*time.Minute)
 	config.MaxInFlight = 20_000 // With less, go-nsq may leave a new connection without messages for 5 s.
 	// An nsqd without a certificate declines TLS.
@@ -45,7 +52,6 @@ func NewConsumer(cfg ConsumerConfig) (*Consumer, error) {
 		return nil, err
 	}
 	c := &Consumer{Consumer: client, name: cfg.Topic + "/" + cfg.Channel, counts: map[string]int{}}
-	c.SetLogger(nil, nsq.LogLevelMax)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		c.mu.Lock()
 		c.counts[string(m.Body)]++

@@ -1,7 +1,7 @@
 // This module pins the tools of make check. In one module they share their dependencies, which are compiled once.
 module github.com/lookupd/lookupd/test/linters
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/golangci/golangci-lint/v2/cmd/golangci-lint

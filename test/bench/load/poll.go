@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// These are the settings of go-nsq v1.1.0.
+// These are the settings of go-nsq v1.2.0.
 const (
 	pollAttempts = 3
 	pollTimeout  = time.Minute

@@ -101,11 +101,10 @@ func (r *rateRun) compareWithPlain(ctx context.Context, port, size int) error {
 	addresses, plain := make([]string, size), make([]*nsq.Producer, size)
 	for i := range size {
 		addresses[i] = fmt.Sprintf("127.0.%d.%d:%d", i/250, 1+i%250, port)
-		p, err := nsq.NewProducer(addresses[i], nsq.NewConfig())
+		p, err := nsq.NewProducer(addresses[i], lab.QuietConfig())
 		if err != nil {
 			return err
 		}
-		p.SetLogger(nil, nsq.LogLevelMax)
 		defer p.Stop()
 		if err := p.Ping(); err != nil {
 			return err

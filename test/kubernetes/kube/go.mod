@@ -1,6 +1,6 @@
 module github.com/lookupd/lookupd/test/kubernetes/kube
 
-go 1.26
+go 1.27.0
 
 replace (
 	k8s.io/api => k8s.io/api v0.34.4

@@ -1,6 +1,6 @@
 module oldnsq
 
-go 1.26
+go 1.27.0
 
 tool (
 	github.com/nsqio/nsq/apps/nsqd
