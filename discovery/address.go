@@ -90,11 +90,9 @@ func endpointsOf(ctx context.Context, addresses []*address) []endpoint {
 	resolved := make([][]endpoint, len(addresses))
 	var queries sync.WaitGroup
 	for i, position := range rand.Perm(len(addresses)) {
-		queries.Add(1)
-		go func() {
-			defer queries.Done()
+		queries.Go(func() {
 			resolved[position] = addresses[i].endpoints(ctx)
-		}()
+		})
 	}
 	queries.Wait()
 	return slices.Concat(resolved...)

@@ -99,7 +99,7 @@ func newConnector(consumer *nsq.Consumer, watcher *Watcher) *connector {
 func (c *connector) run(ctx context.Context) {
 	defer c.stop()
 	lists := make(chan List)
-	c.start(func() { c.watcher.run(ctx, func(list List) { send(ctx, lists, list) }, func(search) {}) })
+	c.running.Go(func() { c.watcher.run(ctx, func(list List) { send(ctx, lists, list) }, func(search) {}) })
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
 	for {
@@ -114,7 +114,7 @@ func (c *connector) run(ctx context.Context) {
 			c.checkConnections()
 			c.expireSuspicions()
 		case <-c.redial.C:
-			c.start(func() {
+			c.running.Go(func() {
 				list, err := c.watcher.lookup(ctx)
 				send(ctx, c.lookedUp, lookupResult{list, err})
 			})
@@ -261,7 +261,7 @@ func (c *connector) dial(nsqds []*listing, isRetry bool) {
 			c.startDial(n, isRetry)
 			continue
 		}
-		c.start(func() {
+		c.running.Go(func() {
 			sleep(n.ctx, rand.N(dialSpread))
 			c.startDial(n, isRetry)
 		})
@@ -274,20 +274,12 @@ func (c *connector) dial(nsqds []*listing, isRetry bool) {
 // meanwhile, so Connect would wait for nothing. If the consumer is stopped before that turn, go-nsq refuses the dial.
 func (c *connector) startDial(n *listing, isRetry bool) {
 	c.dials.begin()
-	c.start(func() {
+	c.running.Go(func() {
 		defer c.dials.end()
 		if n.ctx.Err() == nil {
 			send(n.ctx, c.dialed, dialResult{n, isRetry, connectToNSQD(c.consumer, n.address)})
 		}
 	})
-}
-
-func (c *connector) start(task func()) {
-	c.running.Add(1)
-	go func() {
-		defer c.running.Done()
-		task()
-	}()
 }
 
 // connectToNSQD returns nil if it has made a connection, and nsq.ErrAlreadyConnected if go-nsq has or is making one.

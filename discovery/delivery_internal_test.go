@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package discovery
 
 import (
@@ -47,7 +45,7 @@ func addSilentNSQD(p *pool, address string) *nsqconn.Conn {
 	defer p.mu.Unlock()
 	nsqd := &target{NSQD: NSQD{Address: address, Zone: p.zone}}
 	conn := nsqconn.New(address, p.config, &p.uplink, nsqconn.Callbacks{OnStalled: func() {}, OnClosed: func(error) {}})
-	p.start(func() {
+	p.running.Go(func() {
 		<-p.ctx.Done()
 		conn.Run(p.ctx)
 	})

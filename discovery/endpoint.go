@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -51,9 +52,7 @@ func (e endpoint) newRequest(ctx context.Context, route string, parameters url.V
 	for _, name := range []string{"topic", "wait", "index"} { // These are meant for go-nsq's polls.
 		query.Del(name)
 	}
-	for name, values := range parameters {
-		query[name] = values
-	}
+	maps.Copy(query, parameters)
 	u.RawQuery = query.Encode()
 	return (&http.Request{Method: http.MethodGet, URL: &u, Header: http.Header{}}).WithContext(ctx)
 }
@@ -155,8 +154,7 @@ func readStatusError(response *http.Response) *statusError {
 
 // errorCodeOf returns the error code of the response that err describes, or "" if there is none.
 func errorCodeOf(err error) string {
-	var status *statusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*statusError](err); ok {
 		return status.code
 	}
 	return ""

@@ -42,7 +42,7 @@ func (p *pool) connectLocked(t *target, l lane) *nsqconn.Conn {
 		OnClosed: func(err error) { p.update(t, func() { p.applyCloseLocked(t, l, err) }) },
 	})
 	t.conns[l] = conn
-	p.start(func() { conn.Run(p.ctx) })
+	p.running.Go(func() { conn.Run(p.ctx) })
 	return conn
 }
 

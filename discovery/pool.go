@@ -55,15 +55,7 @@ func newPool(config *nsq.Config, options Options) *pool {
 
 // follow applies the lists of a watcher until the pool is closed.
 func (p *pool) follow(watcher *Watcher) {
-	p.start(func() { watcher.run(p.ctx, p.applyList, p.applySearch) })
-}
-
-func (p *pool) start(task func()) {
-	p.running.Add(1)
-	go func() {
-		defer p.running.Done()
-		task()
-	}()
+	p.running.Go(func() { watcher.run(p.ctx, p.applyList, p.applySearch) })
 }
 
 // close fails the messages that are left, and returns when all connections are closed.

@@ -41,8 +41,7 @@ func (r *Refusal) Unwrap() error { return r.Err }
 
 // AsRefusal returns the refusal that err is. If it is none, the result has no Scope.
 func AsRefusal(err error) Refusal {
-	var refusal *Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Refusal](err); ok {
 		return *refusal
 	}
 	return Refusal{}
