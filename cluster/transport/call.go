@@ -19,6 +19,7 @@ import (
 // connect to its end.
 type client struct {
 	cancel context.CancelFunc // of the attempt
+	fresh  bool               // This peer had no cluster when the attempt began.
 
 	ready chan struct{} // closed once the rest is set
 	conn  *conn
@@ -97,15 +98,20 @@ func (n *Network) Call(ctx context.Context, to registry.NodeID, req, resp proto.
 func (n *Network) clientOf(node registry.NodeID) (*client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	fresh := n.cfg.ClusterID() == ""
 	if c := n.clients[node]; c != nil && !c.ended(n.timings.redial) {
-		return c, nil
+		if c.fresh == fresh {
+			return c, nil
+		}
+		// Only a handshake between members records their epochs, so a peer that has joined dials again.
+		time.AfterFunc(n.timings.retire, c.close)
 	}
 	if n.disconnected {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, ErrClosed)
 	}
 	// Other calls wait for the same attempt, so it does not end with this call's context.
 	ctx, cancel := context.WithCancel(n.ctx)
-	c := &client{cancel: cancel, ready: make(chan struct{})}
+	c := &client{cancel: cancel, fresh: fresh, ready: make(chan struct{})}
 	n.clients[node] = c
 	n.running.Go(func() {
 		defer cancel()
@@ -129,6 +135,14 @@ func (c *client) ended(redial time.Duration) bool {
 		return time.Since(c.since) >= redial
 	}
 	return c.conn.ctx.Err() != nil || c.conn.retired.Load()
+}
+
+// close waits for the attempt to connect, and closes the connection if there is one.
+func (c *client) close() {
+	<-c.ready
+	if c.err == nil {
+		_ = c.conn.Close() // No call uses it any more.
+	}
 }
 
 // Handler answers the calls of other peers, each with the response to the request, or nil

@@ -341,6 +341,46 @@ func TestFreshPeersCallButDoNotRaft(t *testing.T) {
 	}
 }
 
+func TestPeersThatMetWhileFreshRecordEachOthersEpochs(t *testing.T) {
+	var (
+		mu        sync.Mutex
+		clusterID string
+		recorded  []registry.NodeID
+	)
+	joinsLater := func(c *transport.Config) {
+		c.ClusterID = func() string {
+			mu.Lock()
+			defer mu.Unlock()
+			return clusterID
+		}
+		c.SawEpoch = func(node registry.NodeID, _ uint64) {
+			mu.Lock()
+			defer mu.Unlock()
+			recorded = append(recorded, node)
+		}
+	}
+	known := newAddresses()
+	a := known.open(t, "a-00000001", &handler{}, joinsLater)
+	b := known.open(t, "b-00000002", &handler{}, joinsLater)
+	for _, id := range []string{"", "cluster", "cluster"} {
+		mu.Lock()
+		clusterID = id
+		mu.Unlock()
+		if _, err := forward(within(t, soon), a, "b-00000002", "x"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if want := []registry.NodeID{"a-00000001", "b-00000002"}; !slices.Equal(recorded, want) {
+		t.Errorf("recorded the epochs of %v, want %v", recorded, want)
+	}
+	// The first connection stays open for the calls that are still in flight.
+	if got := b.Inbound(); got != 2 {
+		t.Errorf("%d connections are open, want 2", got)
+	}
+}
+
 func TestBytesThatAreNoHandshake(t *testing.T) {
 	t.Parallel()
 	n := hasty().open(t, "a-00000001", &handler{})
