@@ -184,7 +184,7 @@ func (r *readIndex) confirm(ctx context.Context, term uint64) error {
 	results := make(chan bool, len(voters))
 	for _, id := range voters {
 		if id == r.self.id {
-			results <- true
+			results <- r.raft.CurrentTerm() <= term
 			continue
 		}
 		go func() {

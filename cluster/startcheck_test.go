@@ -82,8 +82,8 @@ func (p *testPeer) expectFatal() <-chan error {
 }
 
 // revertMajority returns with two peers that run on older copies of their disks, and a stopped third one whose snapshot
-// has the topics that they have lost.
-func revertMajority(t *testing.T, lostTopics int) (reverted []*testPeer, third *testPeer) {
+// has the topics that they have lost. They have also lost that many leadership transfers, each of which began a term.
+func revertMajority(t *testing.T, lostTopics, lostTransfers int) (reverted []*testPeer, third *testPeer) {
 	t.Helper()
 	peers := startFixedCluster(t, 3)
 	reverted, third = peers[:2], peers[2]
@@ -94,6 +94,12 @@ func revertMajority(t *testing.T, lostTopics int) (reverted []*testPeer, third *
 		}
 	}
 	startAll(peers...)
+	for range lostTransfers {
+		leader, _ := leaderOf(t, peers)
+		if _, err := leader.TransferLeadership(asked(t), cluster.TransferHow{}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	third.createTopics("lost", lostTopics)
 	_, read := third.topics()
 	testutil.Eventually(t, func() error {
@@ -115,11 +121,15 @@ func revertMajority(t *testing.T, lostTopics int) (reverted []*testPeer, third *
 
 func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 	t.Parallel()
-	for name, newTopics := range map[string]int{"the others are behind it": 0, "the others have gone on": 40} {
+	for name, test := range map[string]struct{ newTopics, lostTransfers int }{
+		"the others are behind it":                   {},
+		"the others have gone on":                    {newTopics: 40},
+		"the others have gone on in an earlier term": {newTopics: 40, lostTransfers: 2},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			reverted, third := revertMajority(t, 20)
-			reverted[0].createTopics("new", newTopics)
+			reverted, third := revertMajority(t, 20, test.lostTransfers)
+			reverted[0].createTopics("new", test.newTopics)
 			fatal := third.expectFatal()
 			third.start()
 			// If both histories happen to use the same terms, Raft sees no conflict, and only the hashes differ.
@@ -130,9 +140,11 @@ func TestPeerWithAnotherHistoryExitsWithoutServing(t *testing.T) {
 			if err := third.Ready(); !errors.Is(err, cluster.ErrNotReady) {
 				t.Errorf("Ready() = %v", err)
 			}
+			third.stop()
+			reverted[0].createTopics("after", 1) // The others still serve.
 
 			// The advice promises that a recovery keeps what only this peer has.
-			stopAll(third, reverted[0], reverted[1])
+			stopAll(reverted...)
 			if _, err := offline.Recover(third.path); err != nil {
 				t.Fatal(err)
 			}
