@@ -52,6 +52,10 @@ lookupd ($VERSION) stable; urgency=medium
 CHANGELOG
 gzip -n9 dist/work/changelog
 deploy/documents.sh dist/work/documents
+cp -r deploy/prometheus deploy/grafana dist/work
+# nfpm keeps the modes and times of the files in a tree, which must not depend on who builds it, or when.
+chmod -R u=rwX,go=rX dist/work
+find dist/work -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 
 if [ "${1:-}" = --deb ]; then
 	build linux "$host_arch"

@@ -29,8 +29,8 @@ contents:
   - {src: dist/work/changelog.gz, dst: /usr/share/doc/lookupd/changelog.gz, packager: deb, file_info: {mode: 0644}}
   - {src: deploy/package/lintian-overrides, dst: /usr/share/lintian/overrides/lookupd, packager: deb, file_info: {mode: 0644}}
   - {src: dist/work/documents, dst: /usr/share/doc/lookupd, type: tree}
-  - {src: deploy/prometheus, dst: /usr/share/lookupd/prometheus, type: tree}
-  - {src: deploy/grafana, dst: /usr/share/lookupd/grafana, type: tree}
+  - {src: dist/work/prometheus, dst: /usr/share/lookupd/prometheus, type: tree}
+  - {src: dist/work/grafana, dst: /usr/share/lookupd/grafana, type: tree}
 rpm: {buildhost: localhost} # else the same commit gives other bytes on another host
 scripts:
   postinstall: deploy/package/postinst
