@@ -97,15 +97,15 @@ func initSecrets(e *env, dir, cluster string, http []string, ifAbsent bool) erro
 	}
 	path := func(name string) string { return filepath.Join(dir, name) }
 	if addsHTTPS {
-		e.out.Notef("Added %s and %s to %s. Copy these two to each peer.\nAdditional flags of each peer:",
+		e.out.Notef("Added %s and %s to %s. Each peer needs both.\nThese flags name them:",
 			secrets.HTTPCertificateFile, secrets.HTTPKeyFile, dir)
 	} else {
-		if len(http) > 0 {
-			e.out.Notef("These are the secrets of a new cluster. To add HTTPS to a cluster that has secrets, " +
-				"run this command on their directory instead.")
-		}
-		e.out.Notef("Made %s. Copy it to each peer, without %s: keep that one where no peer runs.\nFlags of each peer:",
+		e.out.Notef("Created a new CA and secrets in %s. Peers need all files but %s, which must stay off them.",
 			dir, secrets.AuthorityKeyFile)
+		if len(http) > 0 {
+			e.out.Notef("To add HTTPS to a cluster and keep its CA, run this command on its directory instead.")
+		}
+		e.out.Notef("These flags name the files:")
 		e.out.Linef("-peer-tls-cert=%s -peer-tls-key=%s -peer-tls-root-ca-file=%s -gossip-key-file=%s",
 			path(secrets.CertificateFile), path(secrets.KeyFile), path(secrets.AuthorityFile),
 			path(secrets.GossipKeyFile))

@@ -17,7 +17,7 @@ func TestSecretsInit(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "s")
 	code, out, stderr := call(t, nil, "secrets", "init", dir, "-cluster=prod")
-	if code != exitOK || !strings.Contains(stderr, "without ca-key.pem") {
+	if code != exitOK || !strings.Contains(stderr, "all files but ca-key.pem") {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
 	files := map[string]string{}
@@ -85,7 +85,7 @@ func TestSecretsInitRejectsIncompleteDirectory(t *testing.T) {
 			t.Errorf("exit code %d, want %d: %s", got, code, stderr)
 		}
 	}
-	ifAbsent(exitOK, "Made ")
+	ifAbsent(exitOK, "Created ")
 	ifAbsent(exitFailed, "missing http.pem and http-key.pem", "--http=host1")
 	if err := os.Remove(filepath.Join(dir, secrets.AuthorityKeyFile)); err != nil { // it belongs into a safe
 		t.Fatal(err)
