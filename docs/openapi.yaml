@@ -687,7 +687,7 @@ paths:
       tags: [Registry]
       summary: List what the registry keeps about departed nsqds
       description: |
-        A [leftover](rare-cases.md#leftovers-of-departed-nsqds) is one topic on one nsqd. A page has up to 25,000.
+        A [leftover](topics.md#leftovers-of-departed-nsqds) is one topic on one nsqd. A page has up to 25,000.
       security: [{lookup: []}, {}]
       parameters:
         - {name: prefix, in: query, schema: {type: string}, description: Only topics whose name starts with this.}

@@ -39,7 +39,7 @@ var notRun = map[string]map[string]string{
 		"userdel lookupd":     "needs the user that a package creates",
 	},
 	"docs/kubernetes.md": {"kubectl": "needs Kubernetes", "offline.sh": "needs Kubernetes", "helm": "needs Helm"},
-	"docs/upgrade.md":    {"apt install": "needs a released package and systemd"},
+	"docs/upgrade.md":    {"apt install": "needs a package and systemd", "dpkg -i": "needs a package and systemd"},
 	"docs/security.md":   {"nft -f": "changes a firewall", "-g lookupd": "needs the group that a package creates"},
 	"docs/backup.md":     {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},
 	"docs/production.md": {"lookupd-backup": "needs systemd: deploy/package/test.sh runs it"},

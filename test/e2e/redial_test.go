@@ -139,7 +139,7 @@ func restartEmptyNSQD(t *testing.T, disturb func(*testing.T, *world, *supervisor
 	switch got := waitSubscribed()["archive"]; {
 	case got == backlogSize:
 	case pollCameFirst:
-		// go-nsq makes its second poll at a random time, which is the limit that docs/rare-cases.md states.
+		// go-nsq makes its second poll at a random time, which is the limit that docs/dev/limits.md states.
 		t.Logf("a poll of go-nsq has come before the repair, and archive has %d of %d messages", got, backlogSize)
 	default:
 		t.Errorf("archive has %d of %d messages", got, backlogSize)

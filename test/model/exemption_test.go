@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// exemption is a situation in which the rules accept an outcome that they otherwise forbid, because the manual admits
-// it as a limit. docs/dev/testing.md describes each one.
+// exemption is a situation in which the rules accept an outcome that they otherwise forbid, because it is a known
+// limit. docs/dev/testing.md describes each one.
 type exemption string
 
 const (
@@ -34,10 +34,10 @@ const (
 	joinedBalancer      exemption = "joined the balancer"
 )
 
-// rareCasesPage is the page of the manual whose tables state the limits.
-const rareCasesPage = "rare-cases.md"
+// edgeCasesPage is the page whose tables state the limits.
+const edgeCasesPage = "dev/limits.md"
 
-// limits names the row of rareCasesPage that admits each exemption. A history fails if it uses an exemption that is
+// limits names the row of edgeCasesPage that admits each exemption. A history fails if it uses an exemption that is
 // missing here.
 var limits = map[exemption]string{
 	unconfirmedDeletion: "missed deletion",
@@ -61,11 +61,11 @@ var limits = map[exemption]string{
 	unreachableOriginal: "clone",
 }
 
-// TestExemptionsAreDocumented checks that the manual states the limit of each exemption, and that the description of
-// the simulation names that limit.
+// TestExemptionsAreDocumented checks that edgeCasesPage states the limit of each exemption, and that the description
+// of the simulation names that limit.
 func TestExemptionsAreDocumented(t *testing.T) {
 	for e, limit := range limits {
-		checkTableRow(t, rareCasesPage, limit)
+		checkTableRow(t, edgeCasesPage, limit)
 		checkTableRow(t, "dev/testing.md", limit, string(e))
 	}
 }
@@ -87,7 +87,7 @@ func TestEachLimitOfRepairNamesItsResult(t *testing.T) {
 		}
 	}
 
-	_, section, _ := strings.Cut(readPage(t, rareCasesPage), "\n## Channel repair\n")
+	_, section, _ := strings.Cut(readPage(t, edgeCasesPage), "\n## Channel repair\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	rows := 0
 	for line := range strings.Lines(section) {
@@ -103,7 +103,7 @@ func TestEachLimitOfRepairNamesItsResult(t *testing.T) {
 		}
 	}
 	if rows == 0 {
-		t.Errorf("docs/%s has no limits of channel repair", rareCasesPage)
+		t.Errorf("docs/%s has no limits of channel repair", edgeCasesPage)
 	}
 }
 
