@@ -192,6 +192,10 @@ func (o *oracle) trackAbsence(at reference.Placement, p placed, c registry.Comma
 		delete(o.away, at)
 		return
 	}
+	if p.hasChannel && !p.hasUndeletedChannel { // Only a dead connection or a lagging peer had kept them registered.
+		p.hasChannel = false
+		p.emptied = true
+	}
 	// If a new host has connected at the address, the topic counts as that host's, which had not been verified.
 	a := absence{placed: p, hostname: p.hostname}
 	if h := holderOf(at.Producer, peer); o.startHosts[h] == p.hostname {

@@ -24,6 +24,10 @@ var keptSeeds = []keptSeed{
 		"A delayed REGISTER undoes a confirmed deletion.",
 	},
 	{
+		23124, ruleComplete,
+		"A dead connection keeps a deleted topic and channel registered. Its end makes the next topic look resumed.",
+	},
+	{
 		1001046, ruleSettled,
 		"A pause follows its nsqd to a new address just before the 60 s end, and the repair needs a moment more.",
 	},
