@@ -36,11 +36,11 @@ func TestOperations(t *testing.T) {
 		{"Backups", backups, allRoutes},
 		{"ForwardedPort", forwardedPort, allRoutes},
 		{"DeleteLeader", deleteLeader, allRoutes},
-		{"DeleteAllPods", deleteAllPods, nil},
 		{"Scale", scale, []route{peerNames}},
 		{"ReplaceDisk", replaceDisk, allRoutes},
 		{"NoQuorumStale", noQuorumStale, nil},
 		{"NoQuorumError", noQuorumError, nil},
+		{"DeleteAllPods", deleteAllPods, nil},
 		// For two minutes after this step, conntrack still sends some new connections to the lost pod. No step that
 		// expects a flawless Service may follow it.
 		{"LoseNode", loseNode, []route{peerNames}},
@@ -93,7 +93,17 @@ func latest(a, b time.Time) time.Time {
 
 func deleteLeader(t *testing.T, o operator, _ *traffic) { restart(t, o, o.leader(t)) }
 
-func deleteAllPods(t *testing.T, o operator, _ *traffic) {
+// setRepairChannels must precede a step that replaces all pods at once. Their names then lead to the old addresses for
+// a while, so the nsqds cannot fetch the channels of new topics, and the default repair covers only starting nsqds.
+func setRepairChannels(t *testing.T, o operator, tr *traffic) {
+	t.Helper()
+	o.run(t, helmUpgrade+"--reuse-values --set repairChannels=true")
+	o.awaitHealthy(t, 3)
+	tr.verify(t)
+}
+
+func deleteAllPods(t *testing.T, o operator, tr *traffic) {
+	setRepairChannels(t, o, tr)
 	restart(t, o, "lookupd-0", "lookupd-1", "lookupd-2")
 }
 
@@ -208,6 +218,7 @@ func noQuorumStale(t *testing.T, o operator, tr *traffic) {
 }
 
 func recoverFromTwoLostVolumes(t *testing.T, o operator, tr *traffic) {
+	setRepairChannels(t, o, tr)
 	// A change that only the lost peers have is gone by design. A linearizable read shows that lookupd-0 has all.
 	tr.writing.Lock()
 	defer tr.writing.Unlock()
