@@ -62,6 +62,7 @@ func serveAccepting(t *testing.T, n *fakeNode, adjust ...func(*httpapi.Config)) 
 // withoutTimeouts leaves it to the test to end each wait.
 func withoutTimeouts(c *httpapi.Config) {
 	c.Limits().QuorumTimeout, c.Limits().AcceptedTimeout = testutil.Timeout, testutil.Timeout
+	c.Limits().LookupTimeout = testutil.Timeout
 }
 
 // wantNSQDs fails unless the response is current, and lists that many nsqds.
@@ -156,18 +157,24 @@ func TestLookupDoesNotWaitWithoutAQuorum(t *testing.T) {
 	}
 }
 
+// The leader lists an nsqd that it cannot repair within 1.8 s. A consumer whose lookup ended sooner would find that
+// nsqd only a minute later, when another channel has taken its messages.
 func TestLimitsOfTheWaitOfALookup(t *testing.T) {
 	t.Parallel()
-	const forCommits, inAll = 500 * time.Millisecond, 900 * time.Millisecond
-	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
-	c := p.client(t)
-	c.ask("/lookup?topic=t")
-	wait := sessions.nextWait(t)
-	if wait.deadline.IsZero() || time.Until(wait.deadline) > inAll || wait.timeout != forCommits {
-		t.Errorf("the lookup waits for %+v, want %v for commits and at most %v in all", wait, forCommits, inAll)
+	const forCommits = 500 * time.Millisecond
+	timeouts := map[string]time.Duration{"": 1900 * time.Millisecond, "&wait=1m": 900 * time.Millisecond}
+	for query, inAll := range timeouts {
+		p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
+		c := p.client(t)
+		asked := time.Now()
+		c.ask("/lookup?topic=t" + query)
+		wait := sessions.nextWait(t)
+		if wait.deadline.Sub(asked) < inAll || time.Until(wait.deadline) > inAll || wait.timeout != forCommits {
+			t.Errorf("%q: the lookup waits for %+v, want %v for commits and %v in all", query, wait, forCommits, inAll)
+		}
+		sessions.commits <- 1
+		c.wantNSQDs(1)
 	}
-	sessions.commits <- 1
-	c.wantNSQDs(1)
 }
 
 // A client that times its long polls closely would otherwise give them up.

@@ -73,7 +73,7 @@ func (rd *reader) serveCached(
 		return 0, err
 	}
 	if r.route.policy.singleTopic && info.mode == modeCurrent {
-		info.Index = max(info.Index, rd.awaitAccepted(r, key))
+		info.Index = max(info.Index, rd.awaitAccepted(r, query, key))
 	}
 	body, err := rd.render(r, query, key, &info, read)
 	if !errors.Is(err, cluster.ErrNotReady) {

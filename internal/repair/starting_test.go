@@ -53,6 +53,38 @@ func TestStartingNSQDGetsItsChannelsByDefault(t *testing.T) {
 	}
 }
 
+func TestDefaultRepairSoonListsAnNSQDWhosePortIsBlocked(t *testing.T) {
+	for name, tt := range map[string]struct {
+		fault          fault
+		repairChannels bool
+		wantListed     int
+	}{
+		"blocked":               {fault: fault{dialDelay: time.Hour}, wantListed: 1},
+		"slow":                  {fault: fault{delay: time.Hour}},
+		"with -repair-channels": {fault: fault{dialDelay: time.Hour}, repairChannels: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				if !tt.repairChannels {
+					w.useDefaults()
+				}
+				w.failAt("locate", tt.fault)
+				n := w.startNSQD("n", "t")
+				time.Sleep(450 * time.Millisecond)
+				if w.countListed(n, []string{"t"}) != 0 {
+					t.Error("lookups return the nsqd before the leader has had time to connect")
+				}
+				time.Sleep(450 * time.Millisecond)
+				if got := w.countListed(n, []string{"t"}); got != tt.wantListed {
+					t.Errorf("lookups return %d nsqds, want %d", got, tt.wantListed)
+				}
+				time.Sleep(time.Minute)
+				n.wantBacklog("t", allChannels...) // No consumer has come, so the next attempt is in time.
+			})
+		})
+	}
+}
+
 // Lookups wait for the repair, which delays their consumers on all other nsqds.
 func TestDefaultRepairBeginsAtOnce(t *testing.T) {
 	run(t, func(w *world) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"net/http/httptrace"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -205,6 +206,7 @@ type fault struct {
 	before, after func(*world)  // These are called with the lock, around the effect.
 	delay         time.Duration // delay is how long the request takes. The caller may give up earlier.
 	responseDelay time.Duration // responseDelay is how long the response takes after the effect.
+	dialDelay     time.Duration // dialDelay is how long it takes to connect, before the delay.
 	drop          bool          // drop makes the request fail without an effect.
 	loseResponse  bool          // loseResponse makes it fail after its effect.
 	late          time.Duration // late makes it fail at once, and take effect that much later.
@@ -237,6 +239,13 @@ func (l *leader) call(ctx context.Context, kind, host string, effect func() erro
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+	if trace := httptrace.ContextClientTrace(ctx); trace != nil {
+		trace.ConnectStart("tcp", host)
+		if f.dialDelay > 0 && wait(f.dialDelay) != nil {
+			return errInjected
+		}
+		trace.GotConn(httptrace.GotConnInfo{})
 	}
 	if f.before != nil {
 		f.before(w)

@@ -3,11 +3,15 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/test/lab"
 )
 
@@ -39,6 +43,33 @@ func TestStartingNSQDGetsItsChannels(t *testing.T) {
 	n.publishBacklog(t, "orders")
 	n.connectTo(t, c.TCPAddresses()...)
 	waitForBacklog()
+}
+
+// nsqlookupd never connects to an nsqd, so a firewall may drop that. A consumer that missed the nsqd would poll again
+// after a minute, when another channel has taken the messages.
+func TestFirstLookupFindsAStartingNSQDBehindAFirewall(t *testing.T) {
+	w := newWorld(t)
+	peer := w.cluster(1).Peers[0]
+	createChannels(t, peer.HTTPAddress(), "orders")
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // lab.DropPackets needs plain TCP.
+	blocked, err := config.Listen(t.Context(), "tcp", testutil.FreeAddress(t))
+	must(t, err)
+	defer blocked.Close()
+	must(t, lab.DropPackets(blocked.(*net.TCPListener)))
+	port := blocked.Addr().(*net.TCPAddr).Port
+	n := w.startNSQD(supervisor.NSQDConfig{Name: "nsqd", Args: []string{fmt.Sprint("-broadcast-http-port=", port)}})
+	n.publishBacklog(t, "orders")
+	n.connectTo(t, peer.TCPAddress())
+	eventually(t, func(context.Context) error { // This route also shows an nsqd that a repair hides.
+		if topic := mustGet(t, "http://"+peer.HTTPAddress()+"/v1/topics/orders"); !strings.Contains(topic, n.id()) {
+			return fmt.Errorf("the nsqd has not registered the topic: %s", topic)
+		}
+		return nil
+	})
+	began := time.Now()
+	must(t, shows(t.Context(), peer, "orders", n.id()))
+	checkDeadline(t, "the lookup", time.Since(began), time.Second)
 }
 
 func TestStartingNSQDGetsNoChannelIfTheRepairIsOff(t *testing.T) {
