@@ -296,6 +296,16 @@ func TestTopicWhoseRepairHasBegunDoesNotCountAsBare(t *testing.T) {
 	}
 }
 
+// Otherwise the nsqd's connection to a further peer would request the default repair of a topic that is not new.
+func TestTopicWhoseLastChannelWasDeletedCountsAsBare(t *testing.T) {
+	w := newWorld(t)
+	isBare := func(v *store.View) bool { return v.BareSince("t", info("p1")) > 0 }
+	w.must(raiseTo(store.IdentityFormat), onHost("p1", "a", 10), received(0, register(nodeA, 1, "p1", "t", "own")))
+	expect(t, "with its channel", query(w, isBare), false)
+	w.must(unregister(nodeA, 1, "p1", "t", "own"))
+	expect(t, "after the deletion", query(w, isBare), true)
+}
+
 func TestBareTopicFollowsAnNSQDToANewAddress(t *testing.T) {
 	w := newWorld(t)
 	w.must(raiseTo(store.IdentityFormat), createChannel("t", "c"), onHost("p1", "a", 10),

@@ -81,7 +81,11 @@ func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
 	if away, _ := v.away(own); away.resumable {
 		return cmp.Or(away.bareSince, away.index)
 	}
-	return cmp.Or(v.bareSinceElsewhere(topic, nsqd), v.bareSince(own))
+	since := cmp.Or(v.bareSinceElsewhere(topic, nsqd), v.bareSince(own))
+	if since == 0 && v.isRegistered(own, "") && !v.offersDurableChannel(own) {
+		return 1 // Its last channel was deleted, and no row says when.
+	}
+	return since
 }
 
 // bareSinceElsewhere is BareSince for the earlier addresses of an nsqd. It returns 0 for a topic without channels,
