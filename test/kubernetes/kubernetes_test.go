@@ -61,7 +61,7 @@ func TestOperations(t *testing.T) {
 func restart(t *testing.T, o operator, names ...string) {
 	t.Helper()
 	before := peers(t)
-	o.run(t, "kubectl -n nsq delete pod "+strings.Join(names, " "))
+	o.deletePods(t, names...)
 	var created, ready time.Time
 	eventually(t, healthyTimeout, func() error {
 		now := peers(t)
@@ -171,7 +171,8 @@ func withoutQuorum(t *testing.T, o operator, check func()) {
 	if err := errors.Join(createChannels(topic), lookUp(lookupdClient, survivor(t), topic)); err != nil {
 		t.Fatal(err)
 	}
-	o.run(t, "kubectl cordon -l kubernetes.io/os=linux; kubectl -n nsq delete pod lookupd-1 lookupd-2")
+	o.run(t, "kubectl cordon -l kubernetes.io/os=linux")
+	o.deletePods(t, "lookupd-1", "lookupd-2")
 	eventually(t, healthyTimeout, func() error {
 		if err := post(lookupdClient, survivor(t)+"/topic/create?topic=refused", ""); !errors.Is(err, unavailable) {
 			return fmt.Errorf("want %w, got %w", unavailable, err)
@@ -225,9 +226,9 @@ func recoverFromTwoLostVolumes(t *testing.T, o operator, tr *traffic) {
 	if err := lookUp(lookupdClient, survivor(t), ordersTopic); err != nil {
 		t.Fatal(err)
 	}
-	o.run(t, `kubectl -n nsq delete pvc data-lookupd-1 data-lookupd-2 --wait=false
-		kubectl -n nsq delete pod lookupd-1 lookupd-2
-		kubectl -n nsq wait --for=condition=Ready=false pod/lookupd-0
+	o.run(t, "kubectl -n nsq delete pvc data-lookupd-1 data-lookupd-2 --wait=false")
+	o.deletePods(t, "lookupd-1", "lookupd-2")
+	o.run(t, `kubectl -n nsq wait --for=condition=Ready=false pod/lookupd-0
 		kubectl -n nsq wait --timeout=2m --for=jsonpath={.status.phase}=Running pod/lookupd-1 pod/lookupd-2`)
 	o.follow(t, "Recover from a lost majority", 0, 1, 2)
 }

@@ -194,6 +194,23 @@ func peers(t *testing.T) map[string]pod {
 	return byName
 }
 
+// deletePods deletes pods, and waits until the StatefulSet has created their replacements. kubectl's own wait never
+// ends if a replacement appears just as it begins to watch that name.
+func (o operator) deletePods(t *testing.T, names ...string) {
+	t.Helper()
+	before := peers(t)
+	o.run(t, "kubectl -n nsq delete pod --wait=false "+strings.Join(names, " "))
+	eventually(t, healthyTimeout, func() error {
+		now := peers(t)
+		for _, name := range names {
+			if p, exists := now[name]; !exists || p.Metadata.UID == before[name].Metadata.UID {
+				return fmt.Errorf("%s has not been replaced", name)
+			}
+		}
+		return nil
+	})
+}
+
 // checkNotRestarted fails the test if one of these pods was replaced, or its process has ended.
 func checkNotRestarted(t *testing.T, before map[string]pod) {
 	t.Helper()
