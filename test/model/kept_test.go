@@ -28,6 +28,10 @@ var keptSeeds = []keptSeed{
 		"A dead connection keeps a deleted topic and channel registered. Its end makes the next topic look resumed.",
 	},
 	{
+		41116, ruleDeclined,
+		"A peer that was cut off during a restart registers a stored topic late, and requests its default repair.",
+	},
+	{
 		1001046, ruleSettled,
 		"A pause follows its nsqd to a new address just before the 60 s end, and the repair needs a moment more.",
 	},

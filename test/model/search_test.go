@@ -10,8 +10,8 @@ import (
 // toleratedRules are the rules that the kept seeds once broke. The oracle is known to lack rare histories for them.
 // One failure of any other rule fails a search.
 var toleratedRules = []rule{
-	ruleChannels, ruleComplete, ruleConverged, ruleDelivered, ruleIntent, ruleListing, ruleRegistered, ruleRepaired,
-	ruleReported, ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
+	ruleChannels, ruleComplete, ruleConverged, ruleDeclined, ruleDelivered, ruleIntent, ruleListing, ruleRegistered,
+	ruleRepaired, ruleReported, ruleResponse, ruleRevived, ruleSettled, ruleSpread, ruleUnpaused,
 }
 
 // A search tolerates one failing seed in seedsPerFailure. That is several times the rate at which fresh seeds fail.

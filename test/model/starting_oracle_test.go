@@ -163,10 +163,20 @@ func (o *oracle) objectionToRequest(s *stream, at reference.Placement, proposedA
 		return "the connection is over a minute old"
 	case o.hasIntentAt(at), o.wasUnderWay(at.Topic, s.info.Hostname, proposedAt-settleTime):
 		return ""
-	case o.wasBareAt(at, s.node.appliedAt(s.identifiedAt-noticeTime)):
-		return "the nsqd had the topic without a channel before it connected"
+	case !o.wasBareAt(at, s.node.appliedAt(s.identifiedAt-noticeTime)):
+		return ""
+	case age > noticeTime && o.hasOutlastedRestart(at, p):
+		o.exempt(undatedSession) // The end of the earlier process's session has made the topic look new.
+		return ""
 	}
-	return ""
+	return "the nsqd had the topic without a channel before it connected"
+}
+
+// hasOutlastedRestart reports whether a session of an earlier process has kept a topic in the registry until this one
+// registered it.
+func (o *oracle) hasOutlastedRestart(at reference.Placement, p *process) bool {
+	placed, found := o.placements[at]
+	return found && placed.at < p.startedAt
 }
 
 // hasIntentAt reports whether a repair of a topic has begun on any host that has had an address.
