@@ -14,16 +14,16 @@ const (
 	maxCompletingPerNSQD = 8
 )
 
-// connectTimeout is how long the default repair hides an nsqd to which the leader cannot even connect, as behind a
-// firewall that drops its packets. The kernel accepts a connection however busy the nsqd is.
-const connectTimeout = 500 * time.Millisecond
+// contactTimeout is how long the default repair hides an nsqd that responds to nothing, as behind a firewall that drops
+// the leader's packets. Lookups of the topic wait meanwhile, which delays their consumers on all other nsqds too.
+const contactTimeout = 500 * time.Millisecond
 
 // endpoint is what the batches of one nsqd share. It is safe for concurrent use.
 type endpoint struct {
 	preparing, completing semaphore
 	respondedAt           atomic.Pointer[time.Time]
-	firstDialAt           atomic.Pointer[time.Time]
-	hasConnected          atomic.Bool
+	firstRequestAt        atomic.Pointer[time.Time]
+	hasContact            atomic.Bool // hasContact is set once any request has got a response.
 }
 
 func newEndpoint() *endpoint {
@@ -36,16 +36,16 @@ func (e *endpoint) isResponding() bool {
 	return at != nil && time.Since(*at) < hideTimeout
 }
 
-// traceDials returns a context whose HTTP requests inform isUnreachable.
-func (e *endpoint) traceDials(ctx context.Context) context.Context {
+// traceContact returns a context whose HTTP requests inform isUnreachable.
+func (e *endpoint) traceContact(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		ConnectStart: func(_, _ string) { e.firstDialAt.CompareAndSwap(nil, new(time.Now())) },
-		GotConn:      func(httptrace.GotConnInfo) { e.hasConnected.Store(true) },
+		GetConn:              func(string) { e.firstRequestAt.CompareAndSwap(nil, new(time.Now())) },
+		GotFirstResponseByte: func() { e.hasContact.Store(true) },
 	})
 }
 
-// isUnreachable reports whether the leader has dialed the nsqd for connectTimeout without getting a connection.
+// isUnreachable reports whether the leader has waited for contactTimeout without any response from the nsqd.
 func (e *endpoint) isUnreachable() bool {
-	at := e.firstDialAt.Load()
-	return at != nil && time.Since(*at) >= connectTimeout && !e.hasConnected.Load()
+	at := e.firstRequestAt.Load()
+	return at != nil && time.Since(*at) >= contactTimeout && !e.hasContact.Load()
 }

@@ -53,26 +53,26 @@ func TestStartingNSQDGetsItsChannelsByDefault(t *testing.T) {
 	}
 }
 
-func TestDefaultRepairSoonListsAnNSQDWhosePortIsBlocked(t *testing.T) {
+func TestDefaultRepairSoonListsAnNSQDThatRespondsToNothing(t *testing.T) {
 	for name, tt := range map[string]struct {
-		fault          fault
+		hangs          string // hangs is the kind of the request that gets no response.
 		repairChannels bool
 		wantListed     int
 	}{
-		"blocked":               {fault: fault{dialDelay: time.Hour}, wantListed: 1},
-		"slow":                  {fault: fault{delay: time.Hour}},
-		"with -repair-channels": {fault: fault{dialDelay: time.Hour}, repairChannels: true},
+		"no response":           {hangs: "locate", wantListed: 1},
+		"a slow later request":  {hangs: "read"},
+		"with -repair-channels": {hangs: "locate", repairChannels: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *world) {
 				if !tt.repairChannels {
 					w.useDefaults()
 				}
-				w.failAt("locate", tt.fault)
+				w.failAt(tt.hangs, fault{delay: time.Hour})
 				n := w.startNSQD("n", "t")
 				time.Sleep(450 * time.Millisecond)
 				if w.countListed(n, []string{"t"}) != 0 {
-					t.Error("lookups return the nsqd before the leader has had time to connect")
+					t.Error("lookups return the nsqd before it has had time to respond")
 				}
 				time.Sleep(450 * time.Millisecond)
 				if got := w.countListed(n, []string{"t"}); got != tt.wantListed {

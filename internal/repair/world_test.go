@@ -206,7 +206,6 @@ type fault struct {
 	before, after func(*world)  // These are called with the lock, around the effect.
 	delay         time.Duration // delay is how long the request takes. The caller may give up earlier.
 	responseDelay time.Duration // responseDelay is how long the response takes after the effect.
-	dialDelay     time.Duration // dialDelay is how long it takes to connect, before the delay.
 	drop          bool          // drop makes the request fail without an effect.
 	loseResponse  bool          // loseResponse makes it fail after its effect.
 	late          time.Duration // late makes it fail at once, and take effect that much later.
@@ -240,12 +239,9 @@ func (l *leader) call(ctx context.Context, kind, host string, effect func() erro
 			return ctx.Err()
 		}
 	}
-	if trace := httptrace.ContextClientTrace(ctx); trace != nil {
-		trace.ConnectStart("tcp", host)
-		if f.dialDelay > 0 && wait(f.dialDelay) != nil {
-			return errInjected
-		}
-		trace.GotConn(httptrace.GotConnInfo{})
+	trace := httptrace.ContextClientTrace(ctx)
+	if trace != nil {
+		trace.GetConn(host)
 	}
 	if f.before != nil {
 		f.before(w)
@@ -255,6 +251,9 @@ func (l *leader) call(ctx context.Context, kind, host string, effect func() erro
 	}
 	if err := wait(latency + f.delay); err != nil || f.drop || f.late > 0 {
 		return errors.Join(err, errInjected)
+	}
+	if trace != nil {
+		trace.GotFirstResponseByte()
 	}
 	err := effect()
 	if f.after != nil {
