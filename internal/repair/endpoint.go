@@ -14,8 +14,8 @@ const (
 	maxCompletingPerNSQD = 8
 )
 
-// contactTimeout is how long the default repair hides an nsqd that responds to nothing, as behind a firewall that drops
-// the leader's packets. Lookups of the topic wait meanwhile, which delays their consumers on all other nsqds too.
+// contactTimeout is how long the default repair hides an nsqd that responds to nothing or refuses the leader, as with a
+// firewall or required client certificates. Lookups of the topic wait meanwhile, which delays their consumers.
 const contactTimeout = 500 * time.Millisecond
 
 // endpoint is what the batches of one nsqd share. It is safe for concurrent use.
@@ -36,7 +36,7 @@ func (e *endpoint) isResponding() bool {
 	return at != nil && time.Since(*at) < hideTimeout
 }
 
-// traceContact returns a context whose HTTP requests inform isUnreachable.
+// traceContact returns a context whose HTTP requests inform isOutOfReach.
 func (e *endpoint) traceContact(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { e.firstRequestAt.CompareAndSwap(nil, new(time.Now())) },
@@ -44,8 +44,9 @@ func (e *endpoint) traceContact(ctx context.Context) context.Context {
 	})
 }
 
-// isUnreachable reports whether the leader has waited for contactTimeout without any response from the nsqd.
-func (e *endpoint) isUnreachable() bool {
+// isOutOfReach reports whether contactTimeout has passed, and either the nsqd has not responded at all or an attempt
+// has failed.
+func (e *endpoint) isOutOfReach(hasFailed bool) bool {
 	at := e.firstRequestAt.Load()
-	return at != nil && time.Since(*at) >= contactTimeout && !e.hasContact.Load()
+	return at != nil && time.Since(*at) >= contactTimeout && (hasFailed || !e.hasContact.Load())
 }

@@ -53,22 +53,24 @@ func TestStartingNSQDGetsItsChannelsByDefault(t *testing.T) {
 	}
 }
 
-func TestDefaultRepairSoonListsAnNSQDThatRespondsToNothing(t *testing.T) {
+func TestDefaultRepairSoonListsAnNSQDThatIsOutOfReach(t *testing.T) {
+	hangs, refused := fault{delay: time.Hour}, fault{loseResponse: true}
 	for name, tt := range map[string]struct {
-		hangs          string // hangs is the kind of the request that gets no response.
+		faults         map[string]fault // The key is the kind of request.
 		repairChannels bool
 		wantListed     int
 	}{
-		"no response":           {hangs: "locate", wantListed: 1},
-		"a slow later request":  {hangs: "read"},
-		"with -repair-channels": {hangs: "locate", repairChannels: true},
+		"no response":           {faults: map[string]fault{"locate": hangs}, wantListed: 1},
+		"refused":               {faults: map[string]fault{"locate": refused}, wantListed: 1},
+		"a slow later request":  {faults: map[string]fault{"read": hangs}},
+		"with -repair-channels": {faults: map[string]fault{"locate": hangs}, repairChannels: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *world) {
 				if !tt.repairChannels {
 					w.useDefaults()
 				}
-				w.failAt(tt.hangs, fault{delay: time.Hour})
+				w.setFaults(func(r request) fault { return tt.faults[r.kind] })
 				n := w.startNSQD("n", "t")
 				time.Sleep(450 * time.Millisecond)
 				if w.countListed(n, []string{"t"}) != 0 {
@@ -78,6 +80,7 @@ func TestDefaultRepairSoonListsAnNSQDThatRespondsToNothing(t *testing.T) {
 				if got := w.countListed(n, []string{"t"}); got != tt.wantListed {
 					t.Errorf("lookups return %d nsqds, want %d", got, tt.wantListed)
 				}
+				w.setFaults(func(request) fault { return fault{} })
 				time.Sleep(time.Minute)
 				n.wantBacklog("t", allChannels...) // No consumer has come, so the next attempt is in time.
 			})
