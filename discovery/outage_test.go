@@ -126,10 +126,8 @@ func BenchmarkPublishAsyncOutage(b *testing.B) {
 	p, body := newProducer(b, discovery.Options{}, lookupd.URL), make([]byte, 1024)
 	var memory runtime.MemStats
 	for start := time.Now(); time.Since(start) < 30*time.Second; {
-		for range 100 {
-			if err := p.PublishAsync("orders", body, nil); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				b.Fatal(err)
-			}
+		if err := p.PublishAsync("orders", body, nil); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			b.Fatal(err)
 		}
 		// Sys is a high-water mark, so it also covers the time during which PublishAsync was blocked.
 		if runtime.ReadMemStats(&memory); memory.Sys > budget {
