@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"net/http/httptrace"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -22,8 +23,10 @@ const contactTimeout = 500 * time.Millisecond
 type endpoint struct {
 	preparing, completing semaphore
 	respondedAt           atomic.Pointer[time.Time]
-	firstRequestAt        atomic.Pointer[time.Time]
-	hasContact            atomic.Bool // hasContact is set once any request has got a response.
+
+	mu          sync.Mutex
+	contactAt   time.Time // contactAt is when the latest traced response arrived.
+	silentSince time.Time // silentSince is when the first traced request after that was sent, or zero if none was.
 }
 
 func newEndpoint() *endpoint {
@@ -36,17 +39,29 @@ func (e *endpoint) isResponding() bool {
 	return at != nil && time.Since(*at) < hideTimeout
 }
 
-// traceContact returns a context whose HTTP requests inform isOutOfReach.
+// traceContact returns a context whose HTTP requests inform isSilent.
 func (e *endpoint) traceContact(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn:              func(string) { e.firstRequestAt.CompareAndSwap(nil, new(time.Now())) },
-		GotFirstResponseByte: func() { e.hasContact.Store(true) },
+		GetConn: func(string) {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			if e.silentSince.IsZero() {
+				e.silentSince = time.Now()
+			}
+		},
+		GotFirstResponseByte: func() {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.contactAt = time.Now()
+			e.silentSince = time.Time{}
+		},
 	})
 }
 
-// isOutOfReach reports whether contactTimeout has passed, and either the nsqd has not responded at all or an attempt
-// has failed.
-func (e *endpoint) isOutOfReach(hasFailed bool) bool {
-	at := e.firstRequestAt.Load()
-	return at != nil && time.Since(*at) >= contactTimeout && (hasFailed || !e.hasContact.Load())
+// isSilent reports whether the nsqd has not responded since a given time, although a request was sent at least
+// contactTimeout ago.
+func (e *endpoint) isSilent(since time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.contactAt.Before(since) && !e.silentSince.IsZero() && time.Since(e.silentSince) >= contactTimeout
 }

@@ -88,6 +88,55 @@ func TestDefaultRepairSoonListsAnNSQDThatIsOutOfReach(t *testing.T) {
 	}
 }
 
+// restartWithGap starts an nsqd whose topic is empty, so that its gap stays open. A minute later the nsqd restarts, and
+// a publisher has filled the topic. earlier applies to the first process's locate requests, and now to the second's.
+func (w *world) restartWithGap(earlier fault, now ...fault) *nsqd {
+	w.useDefaults()
+	w.setFaults(func(r request) fault { return map[string]fault{"locate": earlier}[r.kind] })
+	n := w.startNSQD("n", "t")
+	w.do(func() { n.topics["t"].depth = 0 })
+	time.Sleep(time.Minute)
+	w.setFaults(func(r request) (f fault) {
+		if r.kind == "locate" && len(now) > 0 {
+			f, now = now[0], now[1:]
+		}
+		return f
+	})
+	w.do(func() {
+		n.stopLocked()
+		n.topics["t"].depth = backlog
+		n.startLocked()
+	})
+	return n
+}
+
+func TestRestartedNSQDGetsItsOwnTimeToRespond(t *testing.T) {
+	for name, tt := range map[string]struct{ earlier, now fault }{
+		"silent, then slow":         {earlier: fault{delay: time.Hour}, now: fault{delay: 300 * time.Millisecond}},
+		"responsive, then an error": {now: fault{drop: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				n := w.restartWithGap(tt.earlier, tt.now)
+				w.do(func() { n.consumers = true })
+				time.Sleep(time.Minute)
+				n.wantBacklog("t", allChannels...)
+			})
+		})
+	}
+}
+
+func TestEarlierResponseDoesNotHideASilentNSQDForLonger(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.restartWithGap(fault{}, fault{delay: time.Hour})
+		time.Sleep(700 * time.Millisecond)
+		if w.countListed(n, []string{"t"}) != 1 {
+			t.Error("lookups still omit the nsqd")
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
 // Lookups wait for the repair, which delays their consumers on all other nsqds.
 func TestDefaultRepairBeginsAtOnce(t *testing.T) {
 	run(t, func(w *world) {
