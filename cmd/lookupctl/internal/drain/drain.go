@@ -79,7 +79,7 @@ func (w *Watcher) Poll(ctx context.Context) (state State, reason string, err err
 	case decidesAlone && w.last.IdleSince(previous):
 		return Empty, "", nil
 	}
-	return Waiting, obstacles(w.last, wait, w.publishedAt), nil
+	return Waiting, w.obstacles(wait), nil
 }
 
 // hasHTTPPublisher reports whether messages have arrived between two samples, of which neither lists a publisher.
@@ -88,8 +88,9 @@ func hasHTTPPublisher(previous, now nsqapi.Sample) bool {
 	return isSameProcess && len(previous.Producers)+len(now.Producers) == 0 && now.Messages() > previous.Messages()
 }
 
-// obstacles describes what keeps an nsqd from becoming empty.
-func obstacles(now nsqapi.Sample, wait nsqapi.ConsumerWait, publishedAt time.Time) string {
+// obstacles describes what keeps the nsqd from becoming empty, according to the latest sample.
+func (w *Watcher) obstacles(wait nsqapi.ConsumerWait) string {
+	now := w.last
 	s := now.Backlog("").Messages() + " unread"
 	for _, t := range now.Topics {
 		switch {
@@ -110,14 +111,14 @@ func obstacles(now nsqapi.Sample, wait nsqapi.ConsumerWait, publishedAt time.Tim
 	for _, publisher := range now.Producers {
 		s += "; a publisher is connected: " + publisher.String()
 	}
-	if now.Doubt != nil {
+	if now.Doubt != nil && !w.PublishersMoved {
 		s += fmt.Sprintf("; a publisher may be connected (%v). If you have moved all, add --publishers-moved",
 			now.Doubt)
 	}
-	hasPublisher := now.At.Sub(publishedAt) < httpPublisherTTL
+	hasPublisher := now.At.Sub(w.publishedAt) < httpPublisherTTL
 	if hasPublisher {
 		s += fmt.Sprintf("; a program publishes through nsqd's HTTP API (last message at %s): move it",
-			publishedAt.Format(time.TimeOnly))
+			w.publishedAt.Format(time.TimeOnly))
 	}
 	switch {
 	case now.Idle && len(wait.Channels) > 0:

@@ -124,6 +124,9 @@ func TestPollWaitsUntilItIsSafeToStopTheNSQD(t *testing.T) {
 			if err != nil || state != tt.want || !strings.Contains(reason, tt.reason) {
 				t.Errorf("Poll() = %v, %q, %v; want %v, %q", state, reason, err, tt.want, tt.reason)
 			}
+			if tt.moved && strings.Contains(reason, "--publishers-moved") {
+				t.Errorf("the reason %q advises a flag that is already set", reason)
+			}
 		})
 	}
 }
