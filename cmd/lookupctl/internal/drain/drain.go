@@ -111,9 +111,11 @@ func (w *Watcher) obstacles(wait nsqapi.ConsumerWait) string {
 	for _, publisher := range now.Producers {
 		s += "; a publisher is connected: " + publisher.String()
 	}
-	if now.Doubt != nil && !w.PublishersMoved {
-		s += fmt.Sprintf("; a publisher may be connected (%v). If you have moved all, add --publishers-moved",
-			now.Doubt)
+	if now.Doubt != nil {
+		s += fmt.Sprintf("; a publisher may be connected (%v)", now.Doubt)
+		if !w.PublishersMoved {
+			s += ". If you have moved all, add --publishers-moved"
+		}
 	}
 	hasPublisher := now.At.Sub(w.publishedAt) < httpPublisherTTL
 	if hasPublisher {

@@ -101,6 +101,7 @@ func TestPollWaitsUntilItIsSafeToStopTheNSQD(t *testing.T) {
 
 		"moved":                    {scene: scene{unlisted: 1, consumers: 1}, moved: true, want: drain.Empty},
 		"moved, but no consumer":   {scene: scene{unlisted: 1}, moved: true, reason: "for a consumer to read t/c"},
+		"moved, but still open":    {scene: scene{unlisted: 1}, moved: true, reason: "a publisher may be connected"},
 		"moved, but queued":        {scene: scene{unlisted: 1, queued: 7}, moved: true, reason: "7 messages unread"},
 		"moved, but receiving":     {scene: scene{unlisted: 1, receiving: true}, moved: true, reason: "HTTP API"},
 		"moved, but not confirmed": {moved: true, reason: "the leader confirms it"},
