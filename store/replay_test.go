@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,6 +47,39 @@ func TestLogGivesTheSameStateInEveryRelease(t *testing.T) {
 	}
 }
 
+// These logs reach format 8, and have more nsqds and topics with many channels. The digest is what release 0.6.0
+// computes. Now and then, the state is replaced by one that is read from its snapshot.
+func TestLogOfAFleetGivesTheSameStateInEveryRelease(t *testing.T) {
+	const want uint64 = 0xac2d31f7b0778ffd
+	digest := fnv.New64a()
+	for seed := range 60 {
+		w, log := newWorld(t), newFleetLog(seed)
+		for _, format := range []int{pick(log, 4, 6, 7, 8, 8, 8), 8, 8, 8} {
+			w.do(raiseTo(format))
+			w.doAll(log.entries(w, 120, func(c *store.Change, result registry.Result) {
+				_, _ = fmt.Fprintln(digest, result, c.Hash()) // A hash never fails.
+			})...)
+			w.view((*store.View).Check)
+			if log.IntN(3) == 0 {
+				w = w.restored()
+			}
+		}
+	}
+	if got := digest.Sum64(); got != want {
+		t.Errorf("the results and hashes have the digest %#x, want %#x", got, want)
+	}
+}
+
+// restored returns a world with the state that a peer would read from a snapshot of this one.
+func (w *world) restored() *world {
+	w.t.Helper()
+	state, err := read(w.t, written(w.t, w.state))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return &world{t: w.t, state: state, index: w.index, at: w.at}
+}
+
 // commandsSince has the commands that each format adds. A command that is listed twice is drawn twice as often.
 var commandsSince = map[int]string{
 	1: "open open close orphan suspend resume register register topic topic unregister unregister withdraw " +
@@ -82,6 +116,18 @@ func newRandomLog(seed int) *randomLog {
 	l.hosts = strings.Fields(pick(l, "p1", "p1 p2", "p1 p1 p2 p3"))
 	l.topics = strings.Fields(pick(l, "t", "e#ephemeral", "t u", "e#ephemeral t"))
 	l.channels = strings.Fields(pick(l, "c", "c d", "c x#ephemeral", "c c d x#ephemeral"))
+	return l
+}
+
+// newFleetLog returns a log with more names, and with the commands of format 8.
+func newFleetLog(seed int) *randomLog {
+	l := newRandomLog(seed + 800)
+	l.commands = append(l.commands, slices.Concat(l.commands[7], []string{"forget", "resumeRepair", "resumeRepair"}))
+	for format, choices := range l.commands {
+		l.commands[format] = slices.Concat(choices, []string{"crowd", "register", "register", "topic"})
+	}
+	l.hosts = strings.Fields(pick(l, "p1 p2", "p1 p2 p3", "p1 p10 ::1 p2"))
+	l.channels = strings.Fields(pick(l, "c d x#ephemeral", "a b c d", "c d e x#ephemeral y#ephemeral"))
 	return l
 }
 
@@ -190,6 +236,17 @@ func (l *randomLog) apply(c *store.Change) registry.Result {
 		return c.DeletePendingChannel(pending)
 	case "relist":
 		return c.RelistTopic(topic)
+	case "forget":
+		return c.Forget(registry.Forget{Topic: topic, Producer: p, ListedAt: recent})
+	case "resumeRepair":
+		step := registry.AdvanceRepair{Topic: topic, Producer: p, Index: recent, Step: registry.RepairResume}
+		return c.AdvanceRepair(step)
+	case "crowd":
+		suffix := pick(l, "#ephemeral", "#ephemeral", "#ephemeral", "")
+		for i := range 40 {
+			c.Register(session, p, topic, fmt.Sprint("crowd", i, suffix))
+		}
+		return registry.ResultChanged
 	default:
 		panic("unknown command " + command)
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // written returns a snapshot of the state.
-func written(t *testing.T, s *store.State) []byte {
+func written(t testing.TB, s *store.State) []byte {
 	t.Helper()
 	snapshot, err := s.Snapshot()
 	if err != nil {
@@ -36,7 +36,7 @@ func written(t *testing.T, s *store.State) []byte {
 }
 
 // read makes a state of a snapshot, which ends with the test.
-func read(t *testing.T, snapshot []byte) (*store.State, error) {
+func read(t testing.TB, snapshot []byte) (*store.State, error) {
 	t.Helper()
 	s, err := store.ReadState(filepath.Join(t.TempDir(), "copy.db"), bytes.NewReader(snapshot))
 	if err == nil {
