@@ -7,7 +7,7 @@ STATICCHECK := "$(TOOLS)/staticcheck"
 GOLANGCI    := "$(TOOLS)/golangci-lint"
 GENERATED   := \.pb\.go$$|\.pb\.txt$$
 # The latest release, with which apidiff and bench compare the checkout.
-RELEASE     := 438a961
+RELEASE     := 492a8ed
 MODULES     := . discovery test test/kubernetes deploy
 # Compose is either a plugin of docker or a program of its own.
 COMPOSE      = $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)

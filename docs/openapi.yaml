@@ -806,12 +806,12 @@ paths:
               schema: {$ref: schema/status.json}
               example:
                 {sentence: Healthy. 1 of 1 peers up; can lose 0., state: healthy, seen_by: a, cluster_name: "",
-                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.6.0, format: 8, leader: a, term: 2, index: 6,
+                 cluster_id: de57a28468c7e6eb5af2f70b0a66f7d2, version: 0.7.0, format: 8, leader: a, term: 2, index: 6,
                  state_hash: 4436ee2e1c35898a, states_differ_at: 0, tolerance: 0, lost_topics: 0,
                  counts: {topics: 1, channels: 1, producers: 1, sessions: 1, registrations: 2},
                  peers: [{name: a, id: a-9761f3b0, role: leader, health: ok, address: "host1:4162",
                    http_address: "host1:4161", tcp_address: "host1:4160", non_voter: false, lag: 0, last_contact_ms: 0,
-                   version: 0.6.0, serving: true, on_no_quorum: error, repair_channels: false, sessions: 1, pending: 0,
+                   version: 0.7.0, serving: true, on_no_quorum: error, repair_channels: false, sessions: 1, pending: 0,
                    pending_ms: 0, orphans: 0, orphans_end_ms: 0, disk_low: false, free_disk: 83239735296, slow_writes: 0,
                    uptime_ms: 7250, stuck_ms: 0, contacts: [{id: a-9761f3b0, age_ms: 0}], shared: [], foreign: [],
                    limits: [{of: topics, used: 1, most: 200000}],
@@ -958,7 +958,7 @@ paths:
                 required: [version]
                 properties:
                   version: {type: string, description: Version of lookupd.}
-              example: {version: 0.6.0}
+              example: {version: 0.7.0}
         default: {$ref: "#/components/responses/NSQError"}
   /livez:
     get:
@@ -1027,7 +1027,7 @@ paths:
           content:
             application/json:
               schema: {$ref: schema/config.json}
-              example: {seen_by: a, version: 0.6.0, settings: [{name: log-level, value: info, origin: default}]}
+              example: {seen_by: a, version: 0.7.0, settings: [{name: log-level, value: info, origin: default}]}
         default: {$ref: "#/components/responses/Error"}
   /v1/log-level:
     put:

@@ -47,13 +47,7 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 func TestReleasedSchemasStayCompatible(t *testing.T) {
 	t.Parallel()
 	// The changelog announces these removals since the latest release.
-	removed := []string{
-		`error.json.code is never "LAST_ADDRESS" any more`,
-		`error.json.code is never "OLD_LEADER" any more`,
-		`error.json.code is never "OLD_PEERS" any more`,
-		`error.json.code is never "WRONG_TOKEN" any more`,
-		`clients.json.sources[].coverage is never "old_release" any more`,
-	}
+	removed := []string{}
 	for _, path := range recorded(t, "schema/*.json", 16) {
 		was, is := readSchema(t, path), readSchema(t, filepath.Join(schemas, filepath.Base(path)))
 		for _, lost := range was.lost(filepath.Base(path), is, was.Title == "import") {

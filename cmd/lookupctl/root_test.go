@@ -299,7 +299,7 @@ func TestManWritesPagesForVisibleCommands(t *testing.T) {
 // TestReleasedCommandsStillExist checks that the recorded commands and flags exist, unless the changelog removes them.
 func TestReleasedCommandsStillExist(t *testing.T) {
 	t.Parallel()
-	removed := []string{"lookupctl nsqd address --force"}
+	removed := []string{}
 	paths, err := filepath.Glob("../../test/released/testdata/*/commands.txt")
 	if err != nil || len(paths) == 0 {
 		t.Fatal(paths, err)

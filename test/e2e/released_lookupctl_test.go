@@ -26,17 +26,14 @@ import (
 var onlineCommands = [][]string{
 	{"status", "status --local", "status --quiet", "peers", "peer show a", "leader show", "version"},
 	{"check", "check --local", "check --local --quiet", "check --format nagios"},
-	{"autopilot state", "autopilot config", "config show", "log-level", "log-level info", "logs -n 1", "debug"},
+	{"autopilot state", "autopilot config", "config show", "log-level", "log-level info", "logs -n 1", "debug", "token"},
 	{"topics", "topics --state one", "channels orders", "lookup orders", "lookup missing", "topic show orders"},
 	{"producers", "producer show $nsqd", "nsqd list", "topics --without $nsqd"},
 	{"nsqd sessions", "nsqd show $nsqd", "clients"},
 	{"topics --stale", "channels orders --stale", "lookup orders --stale", "producers --stale", "nsqd list --stale"},
 	{"why", "why orders", "why orders archive --exit-code", "why missing"},
 	{"topic create t", "channel create t c --everywhere", "channel delete t c", "topic delete t --everywhere"},
-	{
-		"nsqd address $nsqd outside h", "nsqd address", "nsqd address $nsqd outside --remove",
-		"nsqd address $nsqd other h", "nsqd address $nsqd other --remove --force",
-	},
+	{"nsqd address $nsqd outside h", "nsqd address", "nsqd address $nsqd outside --remove"},
 	{
 		"channel create idle audit", "snapshot save backup", "topic delete idle",
 		"snapshot restore backup --dry-run",
@@ -116,11 +113,9 @@ func recordedFile(t *testing.T, commit, name string) string {
 // runEveryCommand starts a cluster, and returns the result of each step.
 func runEveryCommand(t *testing.T, lookupctl, lookupd string) map[string]ctlResult {
 	w := newWorld(t)
-	tokenFile := filepath.Join(w.dir, "admin-token") // The lookupctl of 0.5.4 does not ask for the local token.
-	must(t, os.WriteFile(tokenFile, []byte("0123456789abcdef-admin\n"), 0o600))
 	c := w.NewCluster(supervisor.ClusterConfig{
 		Path: lookupd, Dir: w.dir, Ports: ports(t, 3),
-		Args: []string{stableLeader, "-stop-timeout", patience.String(), "-admin-token-file", tokenFile},
+		Args: []string{stableLeader, "-stop-timeout", patience.String()},
 	})
 	w.startCluster(c)
 	a := c.Peer("a")
@@ -140,7 +135,7 @@ func runEveryCommand(t *testing.T, lookupctl, lookupd string) map[string]ctlResu
 	lead(t, a)
 
 	r := &ctlRunner{
-		t: t, program: lookupctl, dir: w.dir, peer: a, tokenFile: tokenFile, results: map[string]ctlResult{},
+		t: t, program: lookupctl, dir: w.dir, peer: a, results: map[string]ctlResult{},
 		variables: map[string]string{"nsqd": n.id(), "nsqlookupd": nsqlookupdHTTP, "peer": "c"},
 	}
 	for _, group := range onlineCommands {
@@ -186,7 +181,6 @@ type ctlRunner struct {
 	t            *testing.T
 	program, dir string
 	peer         *supervisor.Peer
-	tokenFile    string
 	variables    map[string]string
 
 	mu      sync.Mutex
@@ -216,7 +210,7 @@ func (r *ctlRunner) exec(line string, flags []string) ctlResult {
 	var stdout syncBuffer
 	var stderr bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &stdout, &stderr
-	cmd.Env = append(os.Environ(), "LOOKUPD_ADDR="+r.peer.HTTPAddress(), "LOOKUPD_TOKEN_FILE="+r.tokenFile)
+	cmd.Env = append(os.Environ(), "LOOKUPD_ADDR="+r.peer.HTTPAddress())
 	err := cmd.Start()
 	if err == nil {
 		if line == "watch" {

@@ -124,7 +124,7 @@ func TestChannelCreatedInLookupdDoesNotSpread(t *testing.T) {
 // The nsqd is still starting, and reconnects to each upgraded peer. Each of those leads once.
 func TestUpgradeLeavesAStoredGapAlone(t *testing.T) {
 	t.Parallel()
-	old := releaseOf(t, lab.LatestRelease, "lookupd")
+	old := releaseOf(t, "438a961", "lookupd") // 0.5.4 is the last release that does not repair a starting nsqd.
 	w := newWorld(t)
 	c := w.NewCluster(supervisor.ClusterConfig{Path: w.install(old), Dir: w.dir, Ports: ports(t, 3)})
 	w.startCluster(c)

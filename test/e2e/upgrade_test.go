@@ -22,7 +22,7 @@ import (
 )
 
 // olderReleases are the commits from 0.4.0 up to the release before the latest. Their peers can run beside today's.
-var olderReleases = []string{"0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36"}
+var olderReleases = []string{"0752148", "4758f2f", "fe56c86", "6dfaaaa", "6e9fe36", "438a961"}
 
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
@@ -115,9 +115,10 @@ func upgradeAndBack(t *testing.T, old, present string) {
 // up. Each exits and goes back in place. Then each of the two documented ways works.
 func TestMistakenRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	old, latest := releaseOf(t, "ed5e1d8", "lookupd"), releaseOf(t, lab.LatestRelease, "lookupd")
+	// 0.5.4 is the last release that runs beside 0.3.0.
+	old, between := releaseOf(t, "ed5e1d8", "lookupd"), releaseOf(t, "438a961", "lookupd")
 	const oldFormat = 7
-	for _, way := range []string{"stop all peers", "through the latest release"} {
+	for _, way := range []string{"stop all peers", "through 0.5.4"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
@@ -151,7 +152,7 @@ func TestMistakenRollingUpgrade(t *testing.T) {
 				w.install(binaries.lookupd)
 				w.startCluster(c)
 			} else {
-				for _, release := range []string{latest, binaries.lookupd} {
+				for _, release := range []string{between, binaries.lookupd} {
 					w.install(release)
 					for _, p := range c.Peers {
 						stopPeer(t, p)

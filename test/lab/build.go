@@ -34,7 +34,7 @@ func NSQCommand(name string) Program {
 }
 
 // LatestRelease is the commit of the latest release. A test keeps it equal to RELEASE in the Makefile.
-const LatestRelease = "438a961"
+const LatestRelease = "492a8ed"
 
 // Release returns lookupd or lookupctl as it was at a commit.
 func Release(commit, name string) Program {

@@ -9,15 +9,15 @@ import (
 
 // release is the version that the checkout will be released as. After you change it, run 'go test -update' in this
 // directory to copy it into the chart, the manifests and the documentation.
-const release = "0.6.0"
+const release = "0.7.0"
 
 // Version replaces what Name returns, if the linker sets it:
 //
-//	go build -ldflags "-X github.com/lookupd/lookupd/cmd/internal/build.Version=0.6.0-custom" ./cmd/lookupd
+//	go build -ldflags "-X github.com/lookupd/lookupd/cmd/internal/build.Version=0.7.0-custom" ./cmd/lookupd
 var Version string
 
 // Name is the version of lookupd and lookupctl, in semver. It ends in the commit:
-// 0.6.0+1a2b3c4, or 0.6.0+1a2b3c4.dirty with changes that are not committed. Go does not know
+// 0.7.0+1a2b3c4, or 0.7.0+1a2b3c4.dirty with changes that are not committed. Go does not know
 // the commit in tests, in git worktrees and without git, nor that of a module with a tag.
 func Name() string {
 	return cmp.Or(Version, name(settings()))

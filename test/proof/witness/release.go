@@ -17,7 +17,7 @@ func ReleaseEdits(ctx context.Context, commit string) ([]overlay.Edit, error) {
 		{File: "fsm/apply.go", Old: "if len(events) < store.MaxEvents {", New: "noteApplied(logs[:len(responses)]);$0"},
 		{File: "cmd/lookupd/daemon.go", Old: "d.node = cluster.New(node)", New: "node.Snapshots = snapshots();$0"},
 		{File: "cmd/lookupd/daemon.go", Old: "Cluster: d.node,", New: "Cluster: noting.of(d.node),"},
-		{File: "cmd/lookupd/daemon.go", Old: "sessions.Open(p)", New: "openNoting(sessions, p)"},
+		{File: "cmd/lookupd/daemon.go", Old: "sessions.Open(p, isNSQD)", New: "openNoting(sessions, p, isNSQD)"},
 	}
 	for _, dir := range []string{"fsm", "cmd/lookupd"} {
 		file := commit + ":test/proof/witness/added/" + filepath.Base(dir) + ".go.txt"

@@ -4,6 +4,6 @@ kind: Kustomization
 namespace: nsq
 resources: [../../base]
 images:
-  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.6.0}
+  - {name: lookupd, newName: registry.example.com/lookupd, newTag: 0.7.0}
 patches:
   - path: five.yaml
