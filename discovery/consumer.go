@@ -22,7 +22,8 @@ const (
 // ends it.
 //
 // Connect cannot read the consumer's settings. If that has a DiscoveryFilter, or an AuthSecret that lookupd requires,
-// pass them to ConnectWith. As with any consumer, MaxInFlight must be at least the number of nsqds.
+// pass them to ConnectWith, and likewise its Logger. As with any consumer, MaxInFlight must be at least the number of
+// nsqds.
 //
 // Connect returns within a few seconds. Like go-nsq, it does not fail if no lookupd responds, but keeps trying.
 //

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -113,8 +112,7 @@ func ExampleNewProducerWith() {
 		PublishFilter: discovery.NSQDFilterFunc(func(n discovery.NSQD) bool {
 			return !strings.HasPrefix(n.Address, "analytics-")
 		}),
-		Zone:   "eu-1a",
-		Logger: slog.Default(),
+		Zone: "eu-1a",
 	}
 	producer, err := discovery.NewProducerWith(nsq.NewConfig(), options, "127.0.0.1:4161")
 	if err != nil {

@@ -27,8 +27,11 @@ type Options struct {
 
 	// Logger receives the reason when no lookupd can be watched, for example because all are down or require a token,
 	// and a message when that has ended. A Producer also logs when it ejects an nsqd, when that has recovered, and when
-	// a message of PublishAsync waits for long, or fails without a done channel. If Logger is nil, only these lines
-	// about PublishAsync are logged, to slog.Default. A logger that blocks delays messages.
+	// a message of PublishAsync waits for long, or fails without a done channel. A logger that blocks delays messages.
+	//
+	// If Logger is nil, a consumer and a Watcher log none of this, and a Producer uses the Logger of its go-nsq config.
+	// If that is nil too, only the lines about PublishAsync are logged, to slog.Default, because nothing else reports a
+	// dropped message. A logger with slog.DiscardHandler silences those too.
 	Logger *slog.Logger
 
 	// Zone makes a Producer use the nsqds with this -topology-zone, and others only if those fail or fall behind.

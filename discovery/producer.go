@@ -48,7 +48,7 @@ var (
 type Producer struct {
 	pool       *pool
 	limits     limits
-	logger     *slog.Logger
+	logger     *slog.Logger  // logger is nil unless the program has chosen one.
 	slots      chan struct{} // slots is a semaphore for the messages of PublishAsync.
 	unreported atomic.Int64  // unreported counts the accepted ones among them whose result has not been sent.
 	reported   chan struct{} // reported receives a value when unreported has decreased.
@@ -66,6 +66,9 @@ type Producer struct {
 //
 // The config applies to the connections to the nsqds, for example its TLS settings and its AuthSecret. An upload has at
 // least its WriteTimeout, so the Producer asks nsqd for fewer heartbeats than HeartbeatInterval if that is necessary.
+//
+// The Producer logs to the config's Logger, which [nsq.NewConfig] sets to [slog.Default]. [Options.Logger] overrides
+// that, and describes what is logged.
 func NewProducer(config *nsq.Config, lookupds ...string) (*Producer, error) {
 	return NewProducerWith(config, Options{}, lookupds...)
 }
@@ -86,6 +89,8 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 	if config.LookupdAuthorization && options.AuthSecret == "" {
 		options.AuthSecret = config.AuthSecret
 	}
+	asyncLogger := chosenLogger(config, options)
+	options.Logger = cmp.Or(options.Logger, config.Logger)
 	options.Filter = nil // Programs share their Options between consumers and publishers.
 	watcher, err := NewWatcher("", options, lookupds...)
 	if err != nil {
@@ -99,7 +104,7 @@ func NewProducerWith(config *nsq.Config, options Options, lookupds ...string) (*
 			maxMessageSize: cmp.Or(options.MaxMessageSize, defaultMaxMessageSize),
 			maxBodySize:    cmp.Or(options.MaxBodySize, defaultMaxBodySize),
 		},
-		logger:   options.Logger,
+		logger:   asyncLogger,
 		slots:    make(chan struct{}, cmp.Or(options.MaxPending, defaultMaxPending)),
 		reported: make(chan struct{}, 1),
 		stopping: make(chan struct{}),

@@ -84,9 +84,7 @@ func TestMessageWithoutAnAttemptFailsWithErrStoppedItself(t *testing.T) {
 
 // The test is not parallel, because it replaces the default logger.
 func TestFailureWithoutChannelOrLoggerReachesDefaultLogger(t *testing.T) {
-	lines := make(chan string, 100)
-	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(lineWriter(lines), nil)))
+	lines := replaceDefaultLog(t, slog.LevelInfo)
 	nsqd := newNSQD(t, nil)
 	nsqd.failWith("E_BAD_MESSAGE PUB message too big")
 	p := newProducer(t, discovery.Options{}, newLookupd(t, nsqd.address).URL)

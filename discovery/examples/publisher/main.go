@@ -9,7 +9,6 @@ package main
 import (
 	"bufio"
 	"log"
-	"log/slog"
 	"os"
 
 	nsq "github.com/nsqio/go-nsq"
@@ -29,7 +28,7 @@ func main() {
 }
 
 func run(topic string, lookupds []string) error {
-	producer, err := discovery.NewProducerWith(nsq.NewConfig(), discovery.Options{Logger: slog.Default()}, lookupds...)
+	producer, err := discovery.NewProducer(nsq.NewConfig(), lookupds...)
 	if err != nil {
 		return err
 	}
