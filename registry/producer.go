@@ -3,7 +3,9 @@ package registry
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"unicode"
@@ -49,6 +51,24 @@ func (p ProducerInfo) ID() ProducerID {
 // HTTPAddress is where the producer's HTTP API is.
 func (p ProducerInfo) HTTPAddress() string {
 	return net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.HTTPPort))
+}
+
+// SourceHTTPAddress returns the producer's HTTP port on the host that it has connected from. Any client can announce any
+// broadcast address, so that address is used only to choose between loopback addresses.
+func (p ProducerInfo) SourceHTTPAddress() (netip.AddrPort, error) {
+	remote, err := netip.ParseAddrPort(p.RemoteAddress)
+	if err != nil {
+		return netip.AddrPort{}, fmt.Errorf("source address: %w", err)
+	}
+	if p.HTTPPort < 1 || p.HTTPPort > math.MaxUint16 {
+		return netip.AddrPort{}, fmt.Errorf("the announced HTTP port %d is invalid", p.HTTPPort)
+	}
+	host := remote.Addr().Unmap()
+	announced, err := netip.ParseAddr(p.BroadcastAddress)
+	if err == nil && announced.IsLoopback() && host.IsLoopback() {
+		host = announced
+	}
+	return netip.AddrPortFrom(host, uint16(p.HTTPPort)), nil
 }
 
 // IsNode reports whether node, as given to /topic/tombstone, names this

@@ -50,7 +50,7 @@ func (f *future) waitTimeout(timeout time.Duration) bool {
 // search prefers the announced address, where consumers find the nsqd too. Any other search takes the first response.
 // The errors are short enough to show to an operator.
 func (l *Locator) find(ctx context.Context, s search) (location, error) {
-	source, err := sourceHTTPAddress(s.NSQD)
+	source, err := s.NSQD.SourceHTTPAddress()
 	if err != nil {
 		return location{}, err
 	}

@@ -37,7 +37,7 @@ func NewFleet(nsqds []registry.ProducerInfo) Fleet {
 	for _, nsqd := range nsqds {
 		id := nsqd.ID()
 		add(f.announced, nsqd.HTTPAddress(), id)
-		if source, err := sourceHTTPAddress(nsqd); err == nil {
+		if source, err := nsqd.SourceHTTPAddress(); err == nil {
 			add(f.sources, source.String(), id)
 		}
 	}
@@ -55,7 +55,7 @@ func (f Fleet) Sharing(nsqd registry.ProducerInfo) Sharing {
 		return ""
 	}
 	sharing := Sharing{Announced: other(f.announced[nsqd.HTTPAddress()])}
-	if source, err := sourceHTTPAddress(nsqd); err == nil {
+	if source, err := nsqd.SourceHTTPAddress(); err == nil {
 		sharing.Source = other(slices.Concat(f.announced[source.String()], f.sources[source.String()]))
 	}
 	return sharing

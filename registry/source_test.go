@@ -1,4 +1,4 @@
-package nsqapi
+package registry_test
 
 import (
 	"testing"
@@ -17,7 +17,7 @@ func TestSourceHTTPAddressStaysOnTheClientsHost(t *testing.T) {
 		{"127.0.0.1:5000", "127.0.0.2", "127.0.0.2:4151"},
 	} {
 		info := registry.ProducerInfo{RemoteAddress: test.remote, BroadcastAddress: test.announced, HTTPPort: 4151}
-		if got, err := sourceHTTPAddress(info); err != nil || got.String() != test.want {
+		if got, err := info.SourceHTTPAddress(); err != nil || got.String() != test.want {
 			t.Errorf("%+v: got %v, %v", test, got, err)
 		}
 	}
@@ -27,7 +27,7 @@ func TestSourceHTTPAddressRejectsInvalidPorts(t *testing.T) {
 	t.Parallel()
 	for _, port := range []int{-1, 0, 1<<16 + 4151} {
 		info := registry.ProducerInfo{RemoteAddress: "192.0.2.1:5000", HTTPPort: port}
-		if got, err := sourceHTTPAddress(info); err == nil {
+		if got, err := info.SourceHTTPAddress(); err == nil {
 			t.Errorf("port %d: got %v, want an error", port, got)
 		}
 	}
