@@ -47,7 +47,7 @@ func (q *queries) lookup(w http.ResponseWriter, r *request, query url.Values) er
 // serveTopic responds with a topic's channels and nsqds, or returns errTopicNotFound. It returns the log index too.
 func (rd *reader) serveTopic(w http.ResponseWriter, r *request, query url.Values, topic string) (uint64, error) {
 	return rd.serveCached(w, r, query, topic, func(v discoveryView, network clientNetwork) (any, error) {
-		if state, ok := v.(*store.View); ok && state.Exists(topic, "") {
+		if state, ok := v.(*store.View); ok && state.ShowsTopic(topic) {
 			return encodeTopic(state, topic, network), nil
 		}
 		found, ok := v.Topic(topic)

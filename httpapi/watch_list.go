@@ -90,7 +90,7 @@ func nsqdsForConsumers(
 	for i, address := range rows {
 		nsqds[i].Address = string(address)
 	}
-	return nsqds, state.Exists(topic, "")
+	return nsqds, state.ShowsTopic(topic)
 }
 
 // sortByAddress sorts nsqds in place. A network can give several of them one address, which then appears once, and is

@@ -65,14 +65,7 @@ func (v *View) absenceRow(topic string) (absenceRow, bool) {
 	return absenceRow{index: d.Index, at: d.At, producer: d.Producer}, known
 }
 
-func (v *View) hasUndrainedNSQD(topic string) bool {
-	for p := range v.rows(topicsTable, registrationKey(topic, "", "")) {
-		if !v.IsDrained(registry.ProducerID(p)) {
-			return true
-		}
-	}
-	return false
-}
+func (v *View) hasUndrainedNSQD(topic string) bool { return v.summary(topic).undrained > 0 }
 
 // isUnconfirmedDeletion reports whether the nsqd gave up the topic in a session that is still open and not suspended.
 func (v *View) isUnconfirmedDeletion(a absenceRow) bool {
@@ -207,13 +200,19 @@ func (v *View) UnconfirmedDeletions() (all []registry.ConfirmDeletion) {
 	return all
 }
 
+// CanConfirm reports whether a ConfirmDeletion would take effect.
+func (v *View) CanConfirm(d registry.ConfirmDeletion) bool {
+	row, _ := v.absenceRow(d.Topic)
+	return row.index == d.UnregisteredAt && v.isUnconfirmedDeletion(row)
+}
+
 // ConfirmDeletion records that the nsqd which gave up the topic at log index unregisteredAt has deleted it. It does
 // nothing if the nsqd has disconnected or the topic has had an nsqd since.
 func (c *Change) ConfirmDeletion(topic string, unregisteredAt uint64) registry.Result {
-	row, _ := c.absenceRow(topic)
-	if row.index != unregisteredAt || !c.isUnconfirmedDeletion(row) {
+	if !c.CanConfirm(registry.ConfirmDeletion{Topic: topic, UnregisteredAt: unregisteredAt}) {
 		return registry.ResultUnchanged
 	}
+	row, _ := c.absenceRow(topic)
 	row.cause, row.session = causeDeleted, session{}
 	c.replace(peersTable, absenceKey(topic), row.encode())
 	c.remember(registry.TopicWithdrawn, Name{Topic: topic}, row.producer)

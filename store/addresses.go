@@ -17,7 +17,7 @@ func (c *Change) SetAddress(a registry.NetworkAddress) registry.Result {
 	case a.Host == "" && old == nil, string(old) == string(row):
 		return registry.ResultUnchanged
 	case a.Host == "":
-		if c.hasFormat(ConditionFormat) && len(c.Network(a.Network)) == 1 {
+		if c.hasFormat(ConditionFormat) && c.hasOneAddress(a.Network) {
 			c.replace(peersTable, networkKey(a.Network), []byte(noFlags))
 		}
 		c.remove(peersTable, key, old)
@@ -26,6 +26,25 @@ func (c *Change) SetAddress(a registry.NetworkAddress) registry.Result {
 	}
 	c.note(registry.NSQDAddressed, Name{}, a.NSQD)
 	return registry.ResultChanged
+}
+
+func (v *View) hasOneAddress(network string) bool {
+	n := 0
+	for range v.rows(peersTable, addressKey(network, "")) {
+		if n++; n > 1 {
+			break
+		}
+	}
+	return n == 1
+}
+
+// NetworkOf is Network, but has at most the address of one nsqd.
+func (v *View) NetworkOf(name string, p registry.ProducerID) registry.Network {
+	key := addressKey(name, p)
+	if row := v.get(peersTable, key); row != nil {
+		return registry.Network{p: v.decodeAddress(key, row)}
+	}
+	return nil
 }
 
 // Addresses returns all, by network and nsqd.
@@ -52,20 +71,22 @@ func (v *View) EmptiedNetworks() []string {
 func (v *View) addresses(prefix []byte) []registry.NetworkAddress {
 	all := []registry.NetworkAddress{}
 	for rest, row := range v.rows(peersTable, prefix) {
-		key := slices.Concat(prefix, rest)
-		network, nsqd := splitKey(key[1:])
-		r := reader{rest: row}
-		a := registry.NetworkAddress{
-			Network: string(network), NSQD: registry.ProducerID(nsqd),
-			TCPPort: int(r.uvarint()), HTTPPort: int(r.uvarint()), Host: r.text(),
-		}
-		if r.failed || len(r.rest) > 0 {
-			v.damaged(peersTable, key)
-			return all
-		}
-		all = append(all, a)
+		all = append(all, v.decodeAddress(slices.Concat(prefix, rest), row))
 	}
 	return all
+}
+
+func (v *View) decodeAddress(key, row []byte) registry.NetworkAddress {
+	network, nsqd := splitKey(key[1:])
+	r := reader{rest: row}
+	a := registry.NetworkAddress{
+		Network: string(network), NSQD: registry.ProducerID(nsqd),
+		TCPPort: int(r.uvarint()), HTTPPort: int(r.uvarint()), Host: r.text(),
+	}
+	if r.failed || len(r.rest) > 0 {
+		v.damaged(peersTable, key)
+	}
+	return a
 }
 
 func encodeAddress(a registry.NetworkAddress) []byte {

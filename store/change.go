@@ -27,8 +27,9 @@ type Change struct {
 	past      []registry.Past     // of the entry
 	hasher    rowHasher
 	events    []registry.Event
-	// removed are registrations of topics; they may have been added again.
-	removed []indexed
+	// commandEvents is how many of the events precede the current command.
+	commandEvents int
+	firstStep     uint64 // firstStep is State.Steps at the start of the transaction.
 	// released are the names whose registration the current command has released.
 	released []Name
 	// reviews has the placements whose gap the entry may have changed.
@@ -54,6 +55,9 @@ func (c *Change) SetOrigin(node registry.NodeID, epoch, number uint64, results [
 	c.replace(peersTable, originKey(node), o.encode())
 }
 
+// Work returns how many rows the transaction has searched for, read or written so far.
+func (c *Change) Work() uint64 { return c.steps.Load() - c.firstStep }
+
 // Events returns what changed, of all entries.
 func (c *Change) Events() []registry.Event { return c.events }
 
@@ -63,7 +67,14 @@ const MaxEvents = 10_000
 
 func (c *Change) note(kind registry.EventKind, name Name, p registry.ProducerID) {
 	c.remember(kind, name, p)
-	if len(c.events) == MaxEvents {
+	isDeletion := kind == registry.TopicDeleted || kind == registry.ChannelDeleted
+	if !isDeletion || !c.isWithdrawn(name.Topic) { // EndCommand has reported a withdrawn topic as deleted.
+		c.emit(kind, name, p)
+	}
+}
+
+func (c *Change) emit(kind registry.EventKind, name Name, p registry.ProducerID) {
+	if len(c.events) >= MaxEvents {
 		return
 	}
 	c.events = append(c.events, registry.Event{
@@ -85,6 +96,7 @@ func (c *Change) noteShown(topic string, p registry.ProducerID, before, after bo
 // finish writes the meta row, once: what follows would not be in it.
 func (c *Change) finish() error {
 	c.updateGaps() // A caller that needs no history may omit EndEntry.
+	c.EndCommand()
 	if c.err != nil {
 		return c.err
 	}
@@ -110,10 +122,18 @@ func (c *Change) put(t table, key, old, value []byte) {
 	}
 	c.invalidate(t, key, old != nil)
 	c.tags.add(t, key)
+	c.step()
+	changesEntries := old == nil || t != topicsTable // Only the keys of that table are indexed.
+	if changesEntries {
+		c.derive(removeEntries, t, key, old)
+	}
 	b.FillPercent = fillPercent
 	if err := b.Put(key, value); err != nil {
 		c.fail(fmt.Errorf("write %s %q: %w", t, key, err))
 		return
+	}
+	if changesEntries {
+		c.derive(addEntries, t, key, value)
 	}
 	if old != nil {
 		c.meta.Hash -= c.hasher.row(t, key, old)
@@ -128,10 +148,13 @@ func (c *Change) remove(t table, key, old []byte) {
 		return
 	}
 	c.invalidate(t, key, false)
+	c.step()
 	c.meta.Hash -= c.hasher.row(t, key, old)
+	c.derive(removeEntries, t, key, old)
 	if err := b.Delete(key); err != nil {
 		c.fail(fmt.Errorf("delete %s %q: %w", t, key, err))
 	}
+	c.derive(addEntries, t, key, nil)
 }
 
 // replace writes a row, whether or not it exists.

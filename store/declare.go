@@ -1,7 +1,9 @@
 package store
 
 import (
+	"net"
 	"slices"
+	"strings"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -111,7 +113,7 @@ func (c *Change) hold(peer uint32, p registry.ProducerID, name Name) bool {
 
 // releaseChannels takes the peer off the holders of each channel of a topic.
 func (c *Change) releaseChannels(peer uint32, p registry.ProducerID, topic string) (changed bool) {
-	for _, channel := range c.Channels(topic) {
+	for _, channel := range c.candidates(channelsByNSQD, placement{topic, p}) {
 		if name := (Name{Topic: topic, Channel: channel}); c.release(peer, p, name) {
 			c.dropIfUnused(name, p)
 			changed = true
@@ -200,7 +202,6 @@ func (c *Change) putRegistration(key []byte, name Name, p registry.ProducerID, o
 		c.touchName(name)
 		c.discard(peersTable, unusedKey(name))
 		if name.Channel == "" {
-			c.index.add(p, name.Topic)
 			c.endAbsence(name.Topic, p)
 			c.review(placement{name.Topic, p}, mayBeBare)
 		} else if isDurable(name.Channel) {
@@ -215,7 +216,6 @@ func (c *Change) removeRegistration(key []byte, name Name, p registry.ProducerID
 	c.meta.Registrations--
 	c.remove(topicsTable, key, old)
 	if name.Channel == "" {
-		c.removed = append(c.removed, indexed{p, name.Topic})
 		c.departed(name.Topic, p)
 		c.closeLegacyGap(name.Topic, p, false)
 		c.review(placement{name.Topic, p}, mayClose)
@@ -229,7 +229,7 @@ func (c *Change) removeRegistration(key []byte, name Name, p registry.ProducerID
 // counts from this entry.
 func (c *Change) Tombstone(topic, node string) registry.Result {
 	changed, name := false, Name{Topic: topic}
-	for _, p := range c.producersOf(name) {
+	for _, p := range c.producersAt(topic, node) {
 		_, info, _ := c.sessions(p)
 		if !c.info(p, info).IsNode(node) {
 			continue
@@ -249,6 +249,19 @@ func (c *Change) Tombstone(topic, node string) registry.Result {
 		changed = true
 	}
 	return result(changed)
+}
+
+// producersAt returns the producers of a topic whose broadcast address is the host of node, sorted. node may have an
+// IPv6 address with or without brackets.
+func (v *View) producersAt(topic, node string) (all []registry.ProducerID) {
+	host, _, _ := strings.CutLast(node, ":")
+	for _, prefix := range []string{host + ":", net.JoinHostPort(host, "")} {
+		for port := range v.rows(topicsTable, registrationKey(topic, "", registry.ProducerID(prefix))) {
+			all = append(all, registry.ProducerID(prefix+string(port)))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // EndTombstone shows the producer again, unless its tombstone was set at

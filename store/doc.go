@@ -3,8 +3,7 @@
 // View answers queries from one read transaction. Change applies commands in a write
 // transaction, which may take the commands of many log entries. Both read only the keys
 // that belong to the answer or the command, so their cost does not grow with the rest of
-// the registry. Registrations are stored by topic; an index in memory has the topics of
-// each producer.
+// the registry. Rows are stored by topic, and indexes in memory find them in other orders.
 //
 // The log and the snapshots are the source of truth. The state file is rebuilt from them
 // at each start, so it is never synced, and never used after a restart.
@@ -23,6 +22,5 @@
 // are in the packages below this one, which share nothing with it but the errors in errors.go.
 //
 // Any goroutine may use a State. A View or Change belongs to the function that it was
-// given to, and one goroutine uses a Snapshot at a time. State.update is held while
-// commands are applied, and topicIndex.mu is taken under it.
+// given to, and one goroutine uses a Snapshot at a time.
 package store

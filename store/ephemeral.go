@@ -16,20 +16,30 @@ func (v *View) tracksWithdrawals(topic string) bool {
 // dropSpentTopic removes an ephemeral topic that has had an nsqd, and that no channel needs any more. A channel that an
 // nsqd has unregistered counts as deleted only after a ConfirmDeletion, because nsqd may have been shutting down.
 func (c *Change) dropSpentTopic(topic string) {
-	if !c.tracksWithdrawals(topic) {
-		return
-	}
-	if u, _ := c.unusedRow(Name{Topic: topic}); u.use == neverUsed { // That includes a topic that an nsqd has.
+	if !c.tracksWithdrawals(topic) || !c.hasLostItsNSQDs(topic) {
 		return
 	}
 	absence, _ := c.absenceRow(topic)
-	for _, channel := range c.Channels(topic) {
-		u, _ := c.unusedRow(Name{Topic: topic, Channel: channel})
-		if isDurable(channel) && (u.use != wasWithdrawn || absence.cause != causeDeleted) {
-			return
+	isSpent := !c.hasDurableChannel(topic) || absence.cause == causeDeleted && c.hasOnlyWithdrawnChannels(topic)
+	if isSpent {
+		c.dropTopic(topic, absence.producer)
+	}
+}
+
+// hasLostItsNSQDs reports whether a topic has had an nsqd since it was last created, and has none now.
+func (v *View) hasLostItsNSQDs(topic string) bool {
+	u, _ := v.unusedRow(Name{Topic: topic})
+	return u.use != neverUsed
+}
+
+// hasOnlyWithdrawnChannels reports whether each durable channel of a topic was unregistered by its last nsqd.
+func (v *View) hasOnlyWithdrawnChannels(topic string) bool {
+	for channel := range v.keys(topicsTable, channelPrefix(topic)) {
+		if u, _ := v.unusedRow(Name{Topic: topic, Channel: channel}); isDurable(channel) && u.use != wasWithdrawn {
+			return false
 		}
 	}
-	c.dropTopic(topic, absence.producer)
+	return true
 }
 
 // UnconfirmedEphemeralTopics returns the UnconfirmedDeletions that may remove their topic, with the nsqd of each.

@@ -43,6 +43,24 @@ func (l lookups) follow(events []registry.Event) error {
 	return nil
 }
 
+func lookupsOf(v *store.View) lookups {
+	shown := lookups{"": {}}
+	for _, n := range v.NSQDs() {
+		shown[""][string(n.ID())] = true
+	}
+	for _, name := range v.Topics() {
+		topic, _ := v.Topic(name)
+		shown[name] = map[string]bool{}
+		for _, channel := range topic.Channels {
+			shown[name][channel] = true
+		}
+		for _, p := range topic.Producers {
+			shown[name][string(p.ID())] = true
+		}
+	}
+	return shown
+}
+
 // TestEventsTellAll: who follows them knows at each index what lookups return.
 func TestEventsTellAll(t *testing.T) {
 	for seed := range uint64(10) {
@@ -60,23 +78,7 @@ func TestEventsTellAll(t *testing.T) {
 				if err := known.follow(events); err != nil || result != registry.ResultChanged && len(events) > 0 {
 					t.Fatalf("%s, result %d: %v %+v", told, result, err, events)
 				}
-				shown := lookups{"": {}}
-				w.view(func(v *store.View) error {
-					for _, n := range v.NSQDs() {
-						shown[""][string(n.ID())] = true
-					}
-					for _, name := range v.Topics() {
-						topic, _ := v.Topic(name)
-						shown[name] = map[string]bool{}
-						for _, channel := range topic.Channels {
-							shown[name][channel] = true
-						}
-						for _, p := range topic.Producers {
-							shown[name][string(p.ID())] = true
-						}
-					}
-					return nil
-				})
+				shown := query(w, lookupsOf)
 				if !maps.EqualFunc(shown, known, maps.Equal) {
 					t.Fatalf("after %s:\n%s\n%+v", told, gocmp.Diff(shown, known), events)
 				}

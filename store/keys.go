@@ -191,6 +191,14 @@ func nameKey(n Name) []byte {
 	return []byte(n.Topic + "\x00c" + n.Channel)
 }
 
+// channelPrefix is what the keys of a topic's channels begin with.
+func channelPrefix(topic string) []byte { return []byte(topic + "\x00" + string(channelTag)) }
+
+// channelRegistrationPrefix is what the keys of the registrations of all channels of a topic begin with.
+func channelRegistrationPrefix(topic string) []byte {
+	return []byte(topic + "\x00" + string(registrationTag))
+}
+
 // registrationKey is the key of a registration of the topic, or of the channel unless it
 // is "". Without a producer it is what all these keys begin with.
 func registrationKey(topic, channel string, p registry.ProducerID) []byte {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/lookupd/lookupd/registry"
 )
@@ -30,11 +29,16 @@ func (a awayRow) encode() []byte {
 	return appendText(binary.AppendUvarint(b, uint64(a.startTime)), a.hostname)
 }
 
+func decodeAway(r reader) (a awayRow, ok bool) {
+	a = awayRow{index: r.uvarint(), at: int64(r.uvarint()), resumable: r.byte() != 0, bareSince: r.uvarint()}
+	a.startTime, a.hostname = int64(r.uvarint()), r.text()
+	return a, !r.failed
+}
+
 func (v *View) away(at placement) (a awayRow, found bool) {
-	found = v.readRow(placementKey(awayTag, at), func(r reader) bool {
-		a = awayRow{index: r.uvarint(), at: int64(r.uvarint()), resumable: r.byte() != 0, bareSince: r.uvarint()}
-		a.startTime, a.hostname = int64(r.uvarint()), r.text()
-		return !r.failed
+	found = v.readRow(placementKey(awayTag, at), func(r reader) (ok bool) {
+		a, ok = decodeAway(r)
+		return ok
 	})
 	return a, found
 }
@@ -89,17 +93,15 @@ func (v *View) BareSince(topic string, nsqd registry.ProducerInfo) uint64 {
 }
 
 // bareSinceElsewhere is BareSince for the earlier addresses of an nsqd. It returns 0 for a topic without channels,
-// which needs no repair, and has an away row for every nsqd that has left.
+// which needs no repair.
 func (v *View) bareSinceElsewhere(topic string, nsqd registry.ProducerInfo) uint64 {
-	if len(v.Channels(topic)) == 0 {
+	if v.CountChannels(topic) == 0 {
 		return 0
 	}
-	for _, at := range v.placements(awayTag, topic) {
-		away, _ := v.away(at)
-		repair, _ := v.repair(topic, at.nsqd)
-		hasSamePort := strings.HasSuffix(string(at.nsqd), ":"+strconv.Itoa(nsqd.TCPPort))
-		isNamesake := away.hostname == nsqd.Hostname && hasSamePort
-		if isNamesake && away.resumable && !hasBegun(repair) {
+	for p := range v.indexes.under(awayByHost, topic, hostKey(nsqd.Hostname, strconv.Itoa(nsqd.TCPPort))) {
+		at := placement{topic, registry.ProducerID(p)}
+		if repair, _ := v.repair(topic, at.nsqd); !hasBegun(repair) {
+			away, _ := v.away(at)
 			return cmp.Or(away.bareSince, away.index)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// Topic returns what /lookup shows of a topic, and false if it does not exist. Change.invalidate must know every kind
-// of row that it reads.
+// Topic returns what /lookup shows of a topic, and false if it does not exist or is withdrawn. Change.invalidate must
+// know every kind of row that it reads.
 func (v *View) Topic(topic string) (registry.Topic, bool) {
 	t := registry.Topic{Channels: v.Channels(topic), Producers: []registry.ProducerInfo{}}
 	for _, encoded := range v.AppendListed(nil, topic) {
 		t.Producers = append(t.Producers, v.info("", encoded))
 	}
-	return t, v.Exists(topic, "")
+	return t, v.ShowsTopic(topic)
 }
 
 // DecodeInfo decodes an element that AppendListed has added. ok is false if the View has met a damaged row.

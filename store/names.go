@@ -113,7 +113,7 @@ func (c *Change) dropIfUnused(name Name, p registry.ProducerID) bool {
 }
 
 func (v *View) hasDurableChannel(topic string) bool {
-	for channel := range v.rows(topicsTable, []byte(topic+"\x00c")) {
+	for channel := range v.rows(topicsTable, channelPrefix(topic)) {
 		if isDurable(string(channel)) {
 			return true
 		}

@@ -27,7 +27,7 @@ func (v *View) optOutsOf(at placement) (names []Name) {
 	if !v.hasRows(placementKey(optOutTag, placement{topic: at.topic})) {
 		return nil
 	}
-	for _, channel := range v.Channels(at.topic) {
+	for channel := range v.scanCandidates(optOutsByNSQD, at) {
 		if name := (Name{Topic: at.topic, Channel: channel}); v.optOutIndex(name, at.nsqd) != 0 {
 			names = append(names, name)
 		}

@@ -61,6 +61,7 @@ func isNamed(p registry.Past) bool {
 // EndEntry updates the gaps, and stores what the entry's commands did for View.Past.
 func (c *Change) EndEntry() {
 	c.updateGaps()
+	c.EndCommand()
 	for _, now := range c.past {
 		c.store(now)
 	}

@@ -56,7 +56,8 @@ func hiddenBy(v *store.View, r storetest.Registration) (reasons store.Reasons, s
 
 func compareTopicsWithScan(t *testing.T, v *store.View) {
 	mostChannels := 0
-	for _, topic := range v.Topics() {
+	for topic := range v.TopicsFrom("") {
+		expect(t, "CountChannels of "+topic, v.CountChannels(topic), len(v.Channels(topic)))
 		mostChannels = max(mostChannels, len(v.Channels(topic)))
 		var nsqds []store.TopicNSQD
 		var wantReasons, reasons []store.Reasons

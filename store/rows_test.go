@@ -44,7 +44,7 @@ func TestDamagedRowFailsTheView(t *testing.T) {
 		read       func(*store.View)
 	}{
 		{"topics", topicOfP1, "\x00\x01" + largest, values{cut, "\x00", "\x00\x02\x01", "\x00\x01" + tooLarge}, lookup},
-		{"topics", topicOfP1, "\x00\x01", values{"\x00\x01" + cut}, func(v *store.View) { v.Nodes() }},
+		{"topics", topicOfP1, "\x00\x01", values{"\x00\x01" + cut}, func(v *store.View) { v.NSQDsOf("t") }},
 		{"topics", "t\x00", "\x00\x01", values{"\x00" + cut}, func(v *store.View) { v.CreatedAt(topic) }},
 		{
 			"producers", "p1:4150", sessions + texts + "\x01\x01",

@@ -61,7 +61,7 @@ func (c *Change) OpenSession(id registry.SessionID, info registry.ProducerInfo) 
 func (c *Change) adopt(peer uint32, p registry.ProducerID) {
 	left := registry.MaxAdopted
 	for _, topic := range c.topicsOf(p) {
-		for _, channel := range append([]string{""}, c.Channels(topic)...) {
+		for _, channel := range append([]string{""}, c.candidates(channelsByNSQD, placement{topic, p})...) {
 			switch {
 			case c.get(topicsTable, registrationKey(topic, channel, p)) == nil:
 			case left == 0:

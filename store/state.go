@@ -2,20 +2,16 @@ package store
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
-
-	"github.com/lookupd/lookupd/registry"
 )
 
 // Errors of the state file.
@@ -39,35 +35,47 @@ const (
 // Any number of Views run beside one write transaction. Methods may be called from any goroutine.
 type State struct {
 	db       *bbolt.DB
-	index    topicIndex
 	versions versions
-	header   atomic.Pointer[header] // header saves the Views between two commits from opening the meta bucket.
-	update   sync.Mutex             // held until index is up to date
+	// headers has the header of the latest commit, and that of the one before or after it. A transaction stores its
+	// header before it commits, so that no View can miss it.
+	headers atomic.Pointer[[2]*header]
+	steps   atomic.Uint64
+}
+
+// header is what a transaction has besides its rows. It never changes.
+type header struct {
+	transaction int
+	meta        meta
+	format      []byte
+	indexes     *indexes
 }
 
 // CreateState makes an empty state at path, where no file is yet.
 func CreateState(path string) (*State, error) {
-	db, err := openBolt(path)
-	if err != nil {
-		return nil, err
-	}
-	if err := db.Update(createBuckets); err != nil {
-		return nil, errors.Join(fmt.Errorf("create state %s: %w", path, err), db.Close())
-	}
-	return newState(db), nil
+	return openState(path, func(db *bbolt.DB) error {
+		if err := db.Update(createBuckets); err != nil {
+			return fmt.Errorf("create state %s: %w", path, err)
+		}
+		return nil
+	})
 }
 
 // ReadState makes a state at path, where no file is yet, of what Snapshot.WriteTo wrote.
 // It returns ErrStateDamaged unless the hash and the counts of the rows are those that
 // are stated. After an error the file may be there.
-func ReadState(path string, r io.Reader) (s *State, err error) {
+func ReadState(path string, r io.Reader) (*State, error) {
+	return openState(path, func(db *bbolt.DB) error { return readRows(db, bufio.NewReaderSize(r, rowBuffer)) })
+}
+
+// openState returns the state whose rows fill writes into a new file.
+func openState(path string, fill func(*bbolt.DB) error) (*State, error) {
 	db, err := openBolt(path)
 	if err != nil {
 		return nil, err
 	}
-	s = newState(db)
-	if err = readRows(db, bufio.NewReaderSize(r, rowBuffer)); err == nil {
-		err = s.View(s.fillIndex)
+	s := &State{db: db}
+	if err = fill(db); err == nil {
+		err = db.View(s.load)
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -75,8 +83,13 @@ func ReadState(path string, r io.Reader) (s *State, err error) {
 	return s, nil
 }
 
-// fillIndex verifies all rows and initializes the index and the versions.
-func (s *State) fillIndex(v *View) error {
+// load verifies all rows, and initializes the header and the versions.
+func (s *State) load(tx *bbolt.Tx) error {
+	h, err := readHeader(tx)
+	if err != nil {
+		return err
+	}
+	v := s.newView(tx, h)
 	index, _ := v.Applied()
 	if at := v.ConfigurationIndex(); at > index {
 		return fmt.Errorf("%w: a configuration of index %d at index %d", ErrStateDamaged, at, index)
@@ -84,17 +97,26 @@ func (s *State) fillIndex(v *View) error {
 	if err := v.checkSums(); err != nil { // the counts, too, which others trust
 		return err
 	}
+	v.tags = &tagCache{}
+	v.buildIndexes()
+	h.indexes = v.indexes
+	s.headers.Store(&[2]*header{h, h})
 	s.versions.addresses.Store(index)
-	for _, topic := range v.Topics() {
-		for p := range v.rows(topicsTable, registrationKey(topic, "", "")) {
-			s.index.add(registry.ProducerID(p), topic)
-		}
-	}
-	return nil
+	return nil // A row that cannot be decoded fails the Views that read it.
 }
 
-func newState(db *bbolt.DB) *State {
-	return &State{db: db, index: topicIndex{topics: map[registry.ProducerID]map[string]bool{}}}
+// readHeader returns a header without indexes.
+func readHeader(tx *bbolt.Tx) (*header, error) {
+	b := tx.Bucket([]byte(metaBucket))
+	if b == nil {
+		return nil, fmt.Errorf("%w: no meta", ErrStateDamaged)
+	}
+	m, ok := decodeMeta(b.Get([]byte(stateRow)))
+	format := b.Get([]byte(formatRow))
+	if !ok || len(format) < 4 {
+		return nil, fmt.Errorf("%w: bad meta", ErrStateDamaged)
+	}
+	return &header{transaction: tx.ID(), meta: m, format: bytes.Clone(format)}, nil
 }
 
 // openBolt opens the file without syncs. The map is large from the start: to
@@ -133,51 +155,66 @@ func createBuckets(tx *bbolt.Tx) error {
 // returns. It returns ErrStateClosed without calling fn, or fn's error, or
 // ErrStateDamaged if fn met a row that cannot be read.
 func (s *State) View(fn func(*View) error) error {
-	tx, err := s.db.Begin(false)
-	if err != nil {
-		return stateError(err)
-	}
-	defer func() { _ = tx.Rollback() }() // a read transaction has nothing to lose
-	v, err := s.newView(tx)
+	v, err := s.begin()
 	if err != nil {
 		return err
 	}
+	defer func() { _ = v.tx.Rollback() }() // a read transaction has nothing to lose
 	if err := fn(v); err != nil {
 		return err
 	}
 	return v.err
 }
 
+// begin opens a read transaction, which the caller must roll back.
+func (s *State) begin() (*View, error) {
+	for {
+		tx, err := s.db.Begin(false)
+		if err != nil {
+			return nil, stateError(err)
+		}
+		if h := s.headerOf(tx.ID()); h != nil {
+			return s.newView(tx, h), nil
+		}
+		_ = tx.Rollback() // This goroutine was held up for two commits.
+	}
+}
+
+// headerOf returns the header of a transaction, or nil if that is no longer one of the latest two.
+func (s *State) headerOf(transaction int) *header {
+	for _, h := range s.headers.Load() {
+		if h.transaction == transaction {
+			return h
+		}
+	}
+	return nil
+}
+
+func (s *State) newView(tx *bbolt.Tx, h *header) *View {
+	return &View{tx: tx, indexes: h.indexes, versions: &s.versions, meta: h.meta, format: h.format}
+}
+
 // Update calls fn with a change of the state. When fn and all that it did
 // succeeded, the change is visible to later Views on return; else nothing is
 // changed. Updates run one after another.
 func (s *State) Update(fn func(*Change) error) error {
-	s.update.Lock()
-	defer s.update.Unlock()
-	var transaction int
-	var removed []indexed
-	err := s.db.Update(func(tx *bbolt.Tx) error {
-		v, err := s.newView(tx)
-		if err != nil {
-			return err
-		}
-		v.tags = &tagCache{}
-		c := &Change{View: v}
+	return stateError(s.db.Update(func(tx *bbolt.Tx) error {
+		previous := s.headerOf(tx.ID() - 1) // A write transaction has the ID of the state that it is about to commit.
+		c := &Change{View: s.newView(tx, previous), firstStep: s.steps.Load()}
+		c.indexes, c.tags, c.steps = previous.indexes.clone(), &tagCache{}, &s.steps
 		if err := fn(c); err != nil {
 			return err
 		}
-		transaction = tx.ID()
-		removed = slices.DeleteFunc(c.removed, func(i indexed) bool {
-			return c.get(topicsTable, registrationKey(i.topic, "", i.producer)) != nil
-		})
-		return c.finish()
-	})
-	if err != nil {
-		return stateError(err)
-	}
-	s.index.remove(transaction, removed)
-	return nil
+		if err := c.finish(); err != nil {
+			return err
+		}
+		s.headers.Store(&[2]*header{previous, {tx.ID(), c.meta, c.format, c.indexes}})
+		return nil
+	}))
 }
+
+// Steps counts the rows that all Updates have searched for, read or written. It rises while an Update makes progress.
+func (s *State) Steps() uint64 { return s.steps.Load() }
 
 // Close waits for Views, Snapshots and write transactions under way. Calling it again does nothing.
 func (s *State) Close() error {
@@ -192,60 +229,4 @@ func stateError(err error) error {
 		return fmt.Errorf("%w: %w", ErrStateClosed, err)
 	}
 	return err
-}
-
-// topicIndex has the topics that each producer has registered; the rows lie by topic. It
-// may have too many, as a registration is added before its commit and removed after it.
-// The caller must therefore read the row.
-type topicIndex struct {
-	mu     sync.Mutex
-	topics map[registry.ProducerID]map[string]bool
-	// removed is the last transaction of which something was removed: older views may
-	// still have the row.
-	removed int
-}
-
-// indexed is a registration of a topic.
-type indexed struct {
-	producer registry.ProducerID
-	topic    string
-}
-
-func (i *topicIndex) add(p registry.ProducerID, topic string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.topics[p] == nil {
-		i.topics[p] = map[string]bool{}
-	}
-	i.topics[p][topic] = true
-}
-
-// remove removes what a transaction removed and did not add again.
-func (i *topicIndex) remove(transaction int, removed []indexed) {
-	if len(removed) == 0 {
-		return
-	}
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.removed = transaction
-	for _, r := range removed {
-		delete(i.topics[r.producer], r.topic)
-		if len(i.topics[r.producer]) == 0 {
-			delete(i.topics, r.producer)
-		}
-	}
-}
-
-// topicsOf returns the topics that any peer holds for p, sorted. It checks the index against the rows, because the
-// surplus of the index depends on which entries share a transaction, and that differs from peer to peer.
-func (v *View) topicsOf(p registry.ProducerID) []string {
-	v.index.mu.Lock()
-	old := v.tx.ID() < v.index.removed
-	topics := slices.Collect(maps.Keys(v.index.topics[p]))
-	v.index.mu.Unlock()
-	if old { // The index may lack a registration that this view still has.
-		topics = v.Topics()
-	}
-	slices.Sort(topics)
-	return slices.DeleteFunc(topics, func(topic string) bool { return !v.isRegistered(placement{topic, p}, "") })
 }

@@ -79,3 +79,33 @@ func BenchmarkRegister(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkNodes lists nsqds with 50 topics each, which they share or not. The time is per nsqd, and must not grow with
+// their number.
+func BenchmarkNodes(b *testing.B) {
+	for _, shared := range []bool{true, false} {
+		for _, nsqds := range []int{40, 400, 4000} {
+			b.Run(fmt.Sprint("shared=", shared, "/", nsqds), func(b *testing.B) {
+				w := newWorld(b)
+				for n := range nsqds {
+					host := fmt.Sprint("p", n)
+					ops := []op{open(nodeA, 1, host)}
+					for t := range 50 {
+						if !shared {
+							t = t*nsqds + n
+						}
+						ops = append(ops, register(nodeA, 1, host, topicName(t), "c"))
+					}
+					w.doAll(ops...)
+				}
+				b.ReportAllocs()
+				for b.Loop() {
+					if got := len(query(w, (*store.View).Nodes)); got != nsqds {
+						b.Fatalf("%d nsqds", got)
+					}
+				}
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*nsqds), "ns/op")
+			})
+		}
+	}
+}

@@ -72,7 +72,7 @@ func (c *Change) Prune(name Name, listedAt uint64) registry.Result {
 	case name.Channel != "":
 		c.deleteChannel(name) // The topic is left to a Prune of its own.
 		return registry.ResultChanged
-	case len(c.Channels(name.Topic)) > 0:
+	case c.CountChannels(name.Topic) > 0:
 		return registry.ResultUnchanged
 	}
 	return c.DeleteTopic(name.Topic)

@@ -63,9 +63,7 @@ func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 func (c *Change) invalidateTopic(topic string) { c.versions.ofTopic(topic).Store(c.meta.Index) }
 
 func (c *Change) invalidateTopicsOf(p registry.ProducerID) {
-	c.index.mu.Lock()
-	defer c.index.mu.Unlock()
-	for topic := range c.index.topics[p] {
+	for topic := range c.indexes.from(topicsByNSQD, string(p), "") {
 		c.invalidateTopic(topic)
 	}
 }

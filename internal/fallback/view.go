@@ -89,7 +89,7 @@ func (v View) Topic(name string) (registry.Topic, bool) {
 		return v.State.Topic(name)
 	}
 	stored, channels := slices.AppendSeq(make([]store.Listing, 0, 4), v.listings(name)), v.storedChannels(name)
-	exists := v.State.Exists(name, "") && !v.isDeleted(name, "")
+	exists := v.State.ShowsTopic(name) && !v.isDeleted(name, "")
 	ids := make([]registry.ProducerID, len(stored))
 	for i, l := range stored {
 		ids[i] = l.NSQD

@@ -48,8 +48,9 @@ func checkAgainstReference(v *store.View, r *reference.Registry, repairs *repair
 
 // answersOfModel asks the reference.
 func answersOfModel(r *reference.Registry) answers {
-	a := answers{Topics: r.Topics(), Lookups: map[string]registry.Topic{}, Nodes: r.Nodes()}
-	for _, topic := range a.Topics {
+	shown := slices.DeleteFunc(r.Topics(), r.IsWithdrawn)
+	a := answers{Topics: shown, Lookups: map[string]registry.Topic{}, Nodes: r.Nodes()}
+	for _, topic := range r.Topics() {
 		a.Lookups[topic] = r.Lookup(topic)
 	}
 	for name, holders := range r.Names {
@@ -77,7 +78,7 @@ func repairsOf(v *store.View) map[reference.Placement]reference.Repair {
 // answersOf asks the state.
 func answersOf(v *store.View) answers {
 	a := answers{Topics: v.Topics(), Lookups: map[string]registry.Topic{}, Nodes: v.Nodes()}
-	for _, topic := range a.Topics {
+	for topic := range v.TopicsFrom("") {
 		a.Lookups[topic], _ = v.Topic(topic)
 	}
 	for _, reg := range storetest.Registrations(v) {

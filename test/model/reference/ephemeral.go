@@ -81,16 +81,28 @@ func (r *Registry) confirmDeletion(m registry.ConfirmDeletion) {
 	}
 }
 
+// IsWithdrawn reports whether an ephemeral topic only awaits the confirmation of its deletion. Clients then see its
+// channels, but not the topic.
+func (r *Registry) IsWithdrawn(topic string) bool {
+	a := r.absences[topic]
+	isUnconfirmed := a.withdrawnIn != registry.SessionID{} && !a.confirmed
+	return r.Exists(topic, "") && isUnconfirmed && r.isSpent(topic, true)
+}
+
 // dropIfSpent ends an ephemeral topic that has lost its last nsqd, unless a durable channel was not deleted.
 func (r *Registry) dropIfSpent(topic string) {
+	if r.format >= repairFormat && r.isSpent(topic, r.absences[topic].confirmed) {
+		r.deleteTopic(topic)
+	}
+}
+
+func (r *Registry) isSpent(topic string, confirmed bool) bool {
 	last, ended := r.ends[registry.Name{Topic: topic}]
 	isNeeded := func(channel string) bool {
 		e := r.ends[registry.Name{Topic: topic, Channel: channel}]
-		isDeleted := e.withdrawn && !e.recreated && r.absences[topic].confirmed
+		isDeleted := e.withdrawn && !e.recreated && confirmed
 		return !registry.IsEphemeral(channel) && !isDeleted
 	}
-	if r.format >= repairFormat && registry.IsEphemeral(topic) && ended && !last.recreated &&
-		!slices.ContainsFunc(r.Lookup(topic).Channels, isNeeded) {
-		r.deleteTopic(topic)
-	}
+	return registry.IsEphemeral(topic) && ended && !last.recreated &&
+		!slices.ContainsFunc(r.Lookup(topic).Channels, isNeeded)
 }

@@ -55,6 +55,10 @@ func (v *Verdict) asked(h *history.History, l *Log, d *causes) {
 			if announced[holder] = label; previous != m.Session {
 				open[holder], d.openedBefore[holder], d.opened[holder] = m.Session, d.opened[holder], c.Index
 			}
+		case registry.Prune:
+			if !registry.IsEphemeral(m.Topic) {
+				v.violation("index %d: %s prunes %v of a durable topic", c.Index, c.Origin, m)
+			}
 		case registry.EndTombstone: // No tombstone expires during a round.
 			if !d.hasRecreated(l, c, m) {
 				v.violation("index %d: %s ends the tombstone of %s in %s, which has not created that topic again",

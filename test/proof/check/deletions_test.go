@@ -573,3 +573,36 @@ func TestTombstoneEndsWhenItsTopicIsCreatedAgain(t *testing.T) {
 		"registered twice":     {end([]history.Kind{yes, no, yes}, []history.Kind{yes}), "ends the tombstone"},
 	})
 }
+
+func TestWithdrawnTopicIsOmitted(t *testing.T) {
+	withdraw := func(t *tale, s *history.Session) {
+		for _, channel := range []string{"c", "d"} {
+			t.accept(s, history.Register, ephemeral+" "+channel)
+			t.log(registerAfter(ephemeral, channel, 0))
+		}
+		t.accept(s, history.Unregister, ephemeral)
+		t.log(unregisterOf(ephemeral, ""))
+	}
+	judgeStories(t, map[string]deletionStory{
+		"omitted": {func(t *tale, s *history.Session) {
+			withdraw(t, s)
+			t.look()
+			t.respond(history.Op{Kind: history.Lookup, Topic: ephemeral}, history.NotFound)
+			t.listChannels(ephemeral, false, "c", "d")
+		}, ""},
+		"listed": {func(t *tale, s *history.Session) {
+			withdraw(t, s)
+			t.look(ephemeral)
+		}, "shows the withdrawn topic"},
+		"listed by the previous release": {func(t *tale, s *history.Session) {
+			withdraw(t, s)
+			t.h.OldPeers = []string{"a"}
+			t.look(ephemeral)
+		}, ""},
+		"the leader prunes a channel": {func(t *tale, s *history.Session) {
+			withdraw(t, s)
+			t.log(registry.Prune{Topic: ephemeral, Channel: "c", ListedAt: t.l.Last})
+			t.listChannels(ephemeral, false, "d")
+		}, ""},
+	})
+}

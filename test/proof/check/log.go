@@ -8,8 +8,8 @@
 // answers alone, without any index, and looks for one order of all operations
 // on a topic that explains them; the log only tells it which of the changes
 // with an unknown outcome took place, and in which order, which deletes had
-// nothing to delete, which changes ended an ephemeral topic, and which nsqds a
-// channel repair was hiding.
+// nothing to delete, which changes ended an ephemeral topic, which topics were
+// withdrawn, and which nsqds a channel repair was hiding.
 package check
 
 import (
@@ -47,6 +47,7 @@ type Command struct {
 	forOtherHost bool
 	// closes has the sessions that an EndOrphan or an OpenSession has closed, without their peer's doing.
 	closes []registry.SessionID
+	prunes bool // prunes is set if a Prune, which the leader sends for a withdrawn topic, deletes its name.
 	lifts  bool // lifts is set if an EndTombstone finds its tombstone.
 	// vacuous is set if a delete or tombstone counts as done although it changes nothing: its name was created during
 	// the request, or its channel was only pending.
@@ -80,6 +81,8 @@ func (c *Command) deletes() (registry.Name, bool) {
 		return registry.Name{Topic: m.Topic}, true
 	case registry.DeleteChannel:
 		return registry.Name(m), c.Refused == nil
+	case registry.Prune:
+		return registry.Name{Topic: m.Topic, Channel: m.Channel}, c.prunes
 	case registry.DeletePendingChannel: // It overrides queued REGISTERs even if it finds no channel.
 		return registry.Name{Topic: m.Topic, Channel: m.Channel}, true
 	}

@@ -397,6 +397,13 @@ func (p *partition) actionOfCommand(c Command, touched map[int]bool) (*action, a
 		return write(doConfirmDeletion, m.Topic, "", "")
 	case registry.DeletePendingChannel:
 		return write(doDeleteChannel, m.Topic, m.Channel, "")
+	case registry.Prune:
+		kind := doDeleteChannel
+		if m.Channel == "" {
+			kind = doDeleteTopic
+		}
+		a, _, about := write(kind, m.Topic, m.Channel, "")
+		return a, asked{}, about && c.prunes
 	case registry.DeleteTopic:
 		return write(doDeleteTopic, m.Topic, "", "")
 	case registry.CreateChannel:

@@ -25,7 +25,7 @@ func Replay(h *history.History, l *Log) Verdict {
 	l.resolveConditions()
 	l.annotate()
 	floors := h.Floors()
-	v.replay(ops, l, newRepairs(h, l), func(op *history.Op, r *reference.Registry, _ int) {
+	v.replay(h, ops, l, func(op *history.Op, r *reference.Registry, _ int) {
 		if op.Kind.Reads() {
 			v.judgeRead(r, op)
 		} else {

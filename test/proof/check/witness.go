@@ -58,7 +58,7 @@ func Witness(h *history.History, l *Log) Verdict {
 	held := l.annotate()
 	dels := newDeletions(h, l)
 	cs := newConnections(h, l, dels)
-	v.replay(h.Ops, l, newRepairs(h, l), func(op *history.Op, r *reference.Registry, format int) {
+	v.replay(h, h.Ops, l, func(op *history.Op, r *reference.Registry, format int) {
 		response := fallback{read: op, state: r, cs: cs, deletions: dels, format: format}
 		if op.Kind == history.Channels && !op.WantStale {
 			v.judgeChannels(response)
@@ -122,6 +122,7 @@ func (l *Log) annotate() *timeline {
 		var sessions map[reference.Holder]registry.SessionState
 		var opener reference.Holder
 		var spendable string // This is the topic that the command may drop.
+		var prunable registry.Name
 		var onlyPending bool
 		switch m := c.Command.(type) {
 		case registry.OpenSession:
@@ -136,17 +137,20 @@ func (l *Log) annotate() *timeline {
 			spendable, onlyPending = m.Topic, m.Listed && !r.Exists(m.Topic, m.Channel)
 		case registry.ConfirmDeletion:
 			spendable = m.Topic
+		case registry.Prune:
+			prunable = registry.Name{Topic: m.Topic, Channel: m.Channel}
 		case registry.AdvanceRepair:
 			c.forOtherHost = m.Hostname != "" && m.Hostname != r.Infos[m.Producer].Hostname
 		case registry.EndTombstone:
 			c.lifts = r.Tombs[m.Topic][m.Producer] == m.SetAt
 		}
-		hadTopic := r.Exists(spendable, "")
+		hadTopic, hadPrunable := r.Exists(spendable, ""), r.Exists(prunable.Topic, prunable.Channel)
 		c.Refused, c.format, c.closes, c.answers = r.Apply(c.Index, c.Term, c.Command), format, nil, nil
 		c.vacuous, c.drops = onlyPending || errors.Is(c.Refused, registry.ErrConflict), ""
 		if hadTopic && !r.Exists(spendable, "") {
 			c.drops = spendable
 		}
+		c.prunes = hadPrunable && !r.Exists(prunable.Topic, prunable.Channel)
 		c.creates = mayCreate && !existed && c.Refused == nil
 		for holder, s := range sessions {
 			if _, open := r.Sessions[holder]; !open || holder == opener && held.lost(r, holder) {
@@ -160,8 +164,9 @@ func (l *Log) annotate() *timeline {
 
 // replay goes through the log, and calls judge for each answered operation with the state at its index.
 func (v *Verdict) replay(
-	ops []*history.Op, l *Log, rs *repairs, judge func(op *history.Op, r *reference.Registry, format int),
+	h *history.History, ops []*history.Op, l *Log, judge func(op *history.Op, r *reference.Registry, format int),
 ) {
+	rs := newRepairs(h, l)
 	v.Repairs = rs.done
 	ops = slices.DeleteFunc(slices.Clone(ops), func(op *history.Op) bool { return !op.Answered() })
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.Index, b.Index) })
@@ -184,6 +189,7 @@ func (v *Verdict) replay(
 		}
 		apply(op.Index)
 		v.Hidden += rs.reveal(op, r)
+		v.revealWithdrawn(op, r, h.OldPeers)
 		judge(op, r, format)
 	}
 }

@@ -182,6 +182,8 @@ type History struct {
 	Sessions []*Session
 	// StaleMode is set if the peers ran with -on-no-quorum=stale.
 	StaleMode bool
+	// OldPeers are the names of the peers that ran the previous release.
+	OldPeers []string
 	// Shipped is set if the peers ran without the witness.
 	Shipped bool
 }

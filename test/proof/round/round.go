@@ -309,7 +309,7 @@ func (r *run) sameState(ctx context.Context) error {
 // judge hands the history to the judges.
 func (r *run) judge() (err error) {
 	h := r.rec.History()
-	h.StaleMode = r.result.StaleMode
+	h.StaleMode, h.OldPeers = r.result.StaleMode, r.result.OldPeers
 	h.Shipped = r.cfg.Shipped
 	if err := h.Write(filepath.Join(r.cfg.Dir, historyFile)); err != nil {
 		return err
