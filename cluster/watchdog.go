@@ -73,7 +73,14 @@ func progressSignals(
 		// A main loop that installs a snapshot, or waits while entries are applied, is only busy.
 		if ping := inFlight(pings.Load()); ping > 0 && !network.Installing() {
 			applied, _ := state.Applied()
-			return ping + applied
+			return ping + applied + state.Progress()
+		}
+		return 0
+	}
+	// A transaction that is only long must not end the peer, because it would be just as long at every restart.
+	transaction := func() uint64 {
+		if inFlight(state.Transactions()) > 0 {
+			return state.Progress()
 		}
 		return 0
 	}
@@ -91,7 +98,7 @@ func progressSignals(
 	}
 	return []*progressSignal{
 		{problem: "raft does not respond", sample: mainLoop},
-		{problem: "a write to its registry hangs", sample: func() uint64 { return inFlight(state.Transactions()) }},
+		{problem: "a write to its registry hangs", sample: transaction},
 		{problem: "an attempt to commit changes hangs", sample: func() uint64 { return inFlight(p.attempts.Load()) }},
 		{problem: "the other peers do not acknowledge its log entries", sample: replication},
 		{problem: "a leadership transfer hangs (hashicorp/raft #696)", sample: transfer, needsRestart: true},

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
+	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -117,6 +119,31 @@ func TestWatchdogNoticesEachKindOfStall(t *testing.T) {
 				t.Error("the peer still sends Raft's requests")
 			}
 		})
+	}
+}
+
+// A peer that exited would replay the same entries at every start.
+func TestWatchdogSparesALongTransactionThatMakesProgress(t *testing.T) {
+	t.Parallel()
+	n := newIdleLeader(t, 3, 0)
+	state, err := fsm.New(fsm.Config{
+		Dir: t.TempDir(), OnFatal: func(err error) { t.Error(err) },
+		OnChange: func(uint64, registry.Command) { n.watchdog.check() },
+	})
+	must(t, err)
+	defer state.Close()
+	n.signals = progressSignals(n.ctx, n.raft, state, n.net, n.proposer)[1:] // The first one pings Raft.
+	var logs []*raft.Log
+	for i := range uint64(2 * fatalChecks) {
+		data := encodeCommand(t, peerB, i+1, registry.CreateTopic{Topic: fmt.Sprint("t", i)})
+		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Data: data})
+	}
+	state.ApplyBatch(logs)
+	if got := state.Transactions(); got != 2 {
+		t.Errorf("the entries took %d transactions, want one", got/2)
+	}
+	if err := n.fatalError(); err != nil || n.net.Silenced() {
+		t.Errorf("OnFatal got %v; the peer is silenced: %v", err, n.net.Silenced())
 	}
 }
 

@@ -10,10 +10,10 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
-// maxTransaction is how many commands one transaction takes, or one entry if that has
-// more. bbolt splits pages only at the commit, so a page that takes n rows costs n^2: 150,000
-// REGISTERs, as a restart applies them, take 30 s in one transaction and 3 s in small ones.
-const maxTransaction = 2048
+// maxTransactionWork is the store.Change.Work after which a transaction takes no further entry. It is that of about
+// 2,000 REGISTERs, and one other command can have more. Reads wait for the whole transaction, and bbolt splits pages only
+// at the commit, so a page that takes n rows costs n^2. The rows do not depend on which entries share a transaction.
+const maxTransactionWork = 1 << 15
 
 // Apply applies one entry; raft calls it only to recover a cluster by hand.
 func (f *FSM) Apply(log *raft.Log) any {
@@ -59,14 +59,14 @@ func (f *FSM) applyFirst(logs []*raft.Log) (responses []any, err error) {
 	)
 	err = f.state.Load().Update(func(c *store.Change) error {
 		for _, log := range logs {
+			if c.Work() >= maxTransactionWork {
+				break
+			}
 			var b Batch
 			if log.Type == raft.LogCommand {
 				if b, err = DecodeBatch(log.Data); err != nil {
 					return fmt.Errorf("log entry %d: %w", log.Index, err)
 				}
-			}
-			if commands > 0 && commands+len(b.Commands) > maxTransaction {
-				break
 			}
 			commands += len(b.Commands)
 			response := applyEntry(c, log, b)
@@ -145,6 +145,7 @@ func applyBatch(c *store.Change, index uint64, b Batch) BatchResult {
 	results := make([]registry.Result, 0, len(b.Commands))
 	for _, command := range b.Commands {
 		results = append(results, apply(c, b.Origin, command))
+		c.EndCommand()
 	}
 	if b.Origin != "" {
 		c.SetOrigin(b.Origin, b.Epoch, b.Number, results)

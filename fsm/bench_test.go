@@ -13,8 +13,8 @@ import (
 // benchLog writes log entries as the peers of a cluster in the newest format do.
 type benchLog struct{ *machine }
 
-func newBenchLog(b *testing.B) benchLog {
-	m := newMachine(b)
+func newBenchLog(t testing.TB) benchLog {
+	m := newMachine(t)
 	m.apply(fsm.Batch{Commands: []registry.Command{registry.RaiseFormat{Format: fsm.NewestFormat}}})
 	return benchLog{m}
 }

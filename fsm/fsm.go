@@ -99,6 +99,9 @@ func (f *FSM) Unsaved() int { return int(f.unsaved.Load()) }
 // is odd while one is under way.
 func (f *FSM) Transactions() uint64 { return f.changes.Load() }
 
+// Progress returns a value that changes while entries are applied, even within one command.
+func (f *FSM) Progress() uint64 { return f.changes.Load() + f.state.Load().Steps() }
+
 // Feed returns the changes as they are applied.
 func (f *FSM) Feed() *Feed { return &f.feed }
 
