@@ -142,7 +142,7 @@ func TestWhichChannelsARelistRegistersAgain(t *testing.T) {
 		r.operate("-t/c t/c t/neverDeleted")
 		r.apply(func(c *store.Change) { c.RelistTopic("t") })
 		tt.change(r)
-		l := listing{s: r.s, topic: "t"}
+		l := r.s.listingLocked("t")
 		r.look(l.read)
 		l.updateLocked(time.Now())
 		r.want("queued", r.queued(), tt.want)

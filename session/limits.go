@@ -50,8 +50,7 @@ type Room struct {
 
 	topic    string // that was asked for last
 	allowed  bool   // topic is
-	channels int    // of topic: those allowed, and once counted is true those that exist
-	counted  bool
+	channels int    // of topic: those that exist, and those allowed
 }
 
 // Room looks at the registry, for as long as v is valid.
@@ -61,7 +60,7 @@ func (l Limits) Room(v *store.View) *Room { return &Room{limits: l, view: v, cou
 // be created. Ask for all names of a topic in a row.
 func (r *Room) Allow(topic, channel string) bool {
 	if topic != r.topic {
-		r.topic, r.allowed, r.channels, r.counted = topic, r.view.Exists(topic, ""), 0, false
+		r.topic, r.allowed, r.channels = topic, r.view.Exists(topic, ""), r.view.CountChannels(topic)
 		if !r.allowed && r.counts.Topics < r.limits.Topics {
 			r.allowed = true
 			r.counts.Topics++
@@ -70,10 +69,6 @@ func (r *Room) Allow(topic, channel string) bool {
 	}
 	if !r.allowed || channel == "" || r.view.Exists(topic, channel) {
 		return r.allowed
-	}
-	if !r.counted && r.counts.Channels >= r.limits.Channels { // else the topic cannot have too many
-		r.channels += len(r.view.Channels(topic))
-		r.counted = true
 	}
 	if r.counts.Channels >= r.limits.InAll || r.channels >= r.limits.Channels {
 		return false

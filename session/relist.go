@@ -26,7 +26,8 @@ type unlistedTopic struct {
 type listing struct {
 	s                     *session
 	topic                 string
-	deletedAt, relistedAt uint64 // These are log indexes.
+	channels              []string // channels are those that the session declares in the topic.
+	deletedAt, relistedAt uint64   // These are log indexes.
 	held, elsewhere       bool
 	// recreated has the channels that an operator has deleted and then created again. The deletion has removed the
 	// nsqd's registration, and nsqd does not send it again by itself.
@@ -117,15 +118,23 @@ func (m *Manager) listingsOf(topics []string) (listings []listing) {
 	defer m.mu.Unlock()
 	for _, topic := range topics {
 		for _, c := range m.byTopic[topic] {
-			listings = append(listings, listing{s: c.s, topic: topic})
+			listings = append(listings, c.s.listingLocked(topic))
 		}
 	}
 	for _, s := range m.sessions {
 		for topic := range s.unlisted {
-			listings = append(listings, listing{s: s, topic: topic})
+			listings = append(listings, s.listingLocked(topic))
 		}
 	}
 	return listings
+}
+
+func (s *session) listingLocked(topic string) listing {
+	l := listing{s: s, topic: topic}
+	for _, c := range s.connections {
+		l.channels = append(l.channels, c.declared.topics[topic]...)
+	}
+	return l
 }
 
 func (l *listing) read(v *store.View) {
@@ -136,10 +145,10 @@ func (l *listing) read(v *store.View) {
 	if !l.held || l.relistedAt <= m.listingsChecked {
 		return
 	}
-	l.recreated = slices.DeleteFunc(v.Channels(l.topic), func(channel string) bool {
+	l.recreated = slices.DeleteFunc(slices.Clone(l.channels), func(channel string) bool {
 		deletedAt, _ := v.ListingChanges(registry.Name{Topic: l.topic, Channel: channel})
 		isUndone := max(deletedAt, l.deletedAt) != 0 && deletedAt <= l.relistedAt // A later deletion stands.
-		return !isUndone || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
+		return !isUndone || !v.Exists(l.topic, channel) || v.Holds(m.cfg.Node, l.s.producer, l.topic, channel)
 	})
 }
 
