@@ -10,36 +10,21 @@ import (
 
 // nsqd stores a pause with its data, so the pause follows an nsqd that returns under a new address.
 
-// host is what an nsqd keeps when its address changes.
-type host struct {
-	hostname          string
-	tcpPort, httpPort int
-}
-
-func hostOf(nsqd registry.ProducerInfo) host { return host{nsqd.Hostname, nsqd.TCPPort, nsqd.HTTPPort} }
-
-// hosts indexes the connected nsqds.
-type hosts map[host][]registry.ProducerInfo
-
-func newHosts(v *store.View) hosts {
-	h := hosts{}
-	for _, nsqd := range v.Producers() {
-		h[hostOf(nsqd)] = append(h[hostOf(nsqd)], nsqd)
+// namesakes returns the connected nsqds that have the hostname and ports of one, but another address. It stops at two,
+// because only a single one can be the same host.
+func namesakes(v *store.View, nsqd registry.ProducerInfo) (found []registry.ProducerInfo) {
+	for other := range v.Namesakes(nsqd) {
+		if found = append(found, other); len(found) == 2 {
+			break
+		}
 	}
-	return h
+	return found
 }
 
-// namesakes returns the nsqds that have the same hostname and ports as one, but another address.
-func (h hosts) namesakes(nsqd registry.ProducerInfo) []registry.ProducerInfo {
-	return slices.DeleteFunc(slices.Clone(h[hostOf(nsqd)]), func(p registry.ProducerInfo) bool {
-		return p.BroadcastAddress == nsqd.BroadcastAddress
-	})
-}
-
-// namesakes returns the connected namesakes of an nsqd.
+// namesakes reads the namesakes of an nsqd from the current state.
 func (c *controller) namesakes(nsqd registry.ProducerInfo) (found []registry.ProducerInfo) {
 	_ = c.Cluster.View(func(v *store.View) error { // View fails only while the peer stops.
-		found = newHosts(v).namesakes(nsqd)
+		found = namesakes(v, nsqd)
 		return nil
 	})
 	return found

@@ -9,6 +9,7 @@ import (
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 	"github.com/lookupd/lookupd/internal/periodic"
+	"github.com/lookupd/lookupd/store"
 )
 
 // errDeclined ends a requested repair that only -repair-channels allows. It is no failure.
@@ -31,10 +32,22 @@ func (a *attempt) checkAllowed(ctx context.Context) error {
 	if !isStarting || stateOf(a.topic) == served || a.topic.Depth == 0 {
 		return errDeclined
 	}
+	if err := a.Cluster.View(a.checkChannelsAreShared); err != nil {
+		return err
+	}
 	return checkBacklog(ctx, a.topic, func() (nsqstats.Topic, error) {
 		topic, _, err := a.NSQDs.Topic(ctx, a.target, a.task.Topic)
 		return topic, err
 	})
+}
+
+// checkChannelsAreShared returns errDeclined if each host has channels of its own. The topic may be one that the nsqd
+// had stored, for which it would not have fetched them, and whose messages wait for this host's consumer.
+func (a *attempt) checkChannelsAreShared(v *store.View) error {
+	if v.HasChannelsPerHost(a.task.Topic) {
+		return errDeclined
+	}
+	return nil
 }
 
 // checkBacklog returns errDeclined unless it can rule out that messages of an earlier process wait in a topic without

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
@@ -151,10 +152,11 @@ func TestDefaultRepairBeginsAtOnce(t *testing.T) {
 
 func TestNothingElseIsRepairedByDefault(t *testing.T) {
 	for name, change := range map[string]func(*nsqd){
-		"running for a minute": func(n *nsqd) { n.started = n.started.Add(-time.Minute) },
-		"unknown start":        func(n *nsqd) { n.started = time.Time{} },
-		"no message waits":     func(n *nsqd) { n.topics["t"].depth = 0 },
-		"one earlier message":  func(n *nsqd) { n.topics["t"].earlier = 1 },
+		"running for a minute":    func(n *nsqd) { n.started = n.started.Add(-time.Minute) },
+		"unknown start":           func(n *nsqd) { n.started = time.Time{} },
+		"no message waits":        func(n *nsqd) { n.topics["t"].depth = 0 },
+		"one earlier message":     func(n *nsqd) { n.topics["t"].earlier = 1 },
+		"a channel for each host": func(n *nsqd) { n.w.addOwnersLocked("a", "b") },
 		"it has a channel": func(n *nsqd) {
 			n.topics["t"].channels["own"] = 0
 			n.w.applyLocked(func(c *store.Change) { c.RequireChannel("t", "d") })
@@ -184,6 +186,46 @@ func TestNothingElseIsRepairedByDefault(t *testing.T) {
 						t.Errorf("%d warnings and the results %v, want none", w.warnings.Load(), w.results)
 					}
 				})
+			})
+		})
+	}
+}
+
+// addOwnersLocked registers each of the channels of topic t for another nsqd.
+func (w *world) addOwnersLocked(channels ...string) {
+	w.applyLocked(func(c *store.Change) {
+		for i, channel := range channels {
+			owner := registry.ProducerInfo{BroadcastAddress: fmt.Sprint("owner", i), TCPPort: 4150}
+			session := registry.SessionID{Node: peer, Epoch: 1, Seq: 1}
+			c.OpenSession(session, owner)
+			c.Register(session, owner.ID(), "t", channel)
+		}
+	})
+}
+
+func TestOnlyTheDefaultRepairOfPerHostChannelsIsDeclined(t *testing.T) {
+	for name, tt := range map[string]struct {
+		owners         []string
+		after          time.Duration
+		repairChannels bool
+	}{
+		"one nsqd has channels": {owners: []string{"a"}},
+		"a channel is shared":   {owners: []string{"a", "a", "b"}},
+		"with -repair-channels": {owners: []string{"a", "b"}, repairChannels: true},
+		"the repair has begun":  {owners: []string{"a", "b"}, after: 500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				if !tt.repairChannels {
+					w.useDefaults()
+				}
+				w.setFaults(func(r request) fault { return fault{drop: r.kind == "create"} })
+				n := w.startNSQD("n", "t")
+				time.Sleep(tt.after)
+				w.do(func() { w.addOwnersLocked(tt.owners...) })
+				w.setFaults(func(request) fault { return fault{} })
+				time.Sleep(time.Minute)
+				n.wantBacklog("t", allChannels...)
 			})
 		})
 	}
