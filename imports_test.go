@@ -67,8 +67,7 @@ var arrows = map[string][]string{
 		"internal/clients", "internal/health", "internal/periodic",
 	},
 	"internal/duty": {
-		"store", "registry", "internal/logring", "internal/memo", "internal/nsqapi", "internal/periodic",
-		"internal/repair",
+		"store", "registry", "internal/logring", "internal/nsqapi", "internal/periodic", "internal/repair",
 	},
 	"session": {
 		"cluster", "fsm", "store", "registry", "internal/api", "internal/fallback", "internal/logring",

@@ -33,18 +33,26 @@ const (
 func confirmDeletions(ctx context.Context, cfg Config, nsqds *directory) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	k := &keeper{}
 	wg.Go(func() {
-		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", confirmations)
+		proposeAfter(ctx, cfg, cfg.DeletionDelay, "confirm deleted topics and channels", k.confirmations)
 	})
-	c := &earlyConfirmer{cfg: cfg, nsqds: nsqds, locating: make(chan struct{}, maxLocating)}
+	c := &earlyConfirmer{cfg: cfg, nsqds: nsqds, keeper: k, locating: make(chan struct{}, maxLocating)}
 	c.run(ctx)
 }
 
-// confirmations returns a command for each unconfirmed deletion.
-func confirmations(v *store.View) (all []registry.Command) {
+// confirmations returns the commands for all unconfirmed deletions that are not postponed.
+func (k *keeper) confirmations(v *store.View) (all []registry.Command) {
+	kept := k.decide(v)
 	for _, deletion := range v.UnconfirmedDeletions() {
-		all = append(all, deletion)
+		if !kept.postponed[deletion] {
+			all = append(all, deletion)
+		}
 	}
+	for _, u := range kept.retired {
+		all = append(all, u.confirm)
+	}
+	all = append(all, kept.evictions...)
 	for _, optOut := range v.UnconfirmedOptOuts() {
 		all = append(all, optOut)
 	}
@@ -59,13 +67,17 @@ type unconfirmed struct {
 }
 
 // urgent returns the unconfirmed deletions that are worth a request to their nsqd. Until it is confirmed, a deleted
-// channel is still created on other nsqds, and a deleted ephemeral topic counts against the limits.
-func urgent(v *store.View) (all []unconfirmed) {
+// channel is still created on other nsqds, and the next nsqd of an ephemeral topic gets its deleted channels.
+func (k *keeper) urgent(v *store.View) []unconfirmed {
+	kept := k.decide(v)
+	all := slices.Clone(kept.retired)
 	for _, o := range v.UnconfirmedOptOuts() {
 		all = append(all, unconfirmed{nsqd: o.Producer, name: o.Name, confirm: o})
 	}
 	for deletion, nsqd := range v.UnconfirmedEphemeralTopics() {
-		all = append(all, unconfirmed{nsqd: nsqd, name: registry.Name{Topic: deletion.Topic}, confirm: deletion})
+		if !kept.postponed[deletion] {
+			all = append(all, unconfirmed{nsqd: nsqd, name: registry.Name{Topic: deletion.Topic}, confirm: deletion})
+		}
 	}
 	return all
 }
@@ -74,6 +86,7 @@ func urgent(v *store.View) (all []unconfirmed) {
 type earlyConfirmer struct {
 	cfg      Config
 	nsqds    *directory
+	keeper   *keeper
 	locating chan struct{} // locating is a semaphore for the calls of NSQDs.Locate.
 	workers  sync.WaitGroup
 	tried    map[unconfirmed]bool // tried has the result of the previous scan. Only run uses it.
@@ -102,7 +115,7 @@ func (c *earlyConfirmer) scan(ctx context.Context, v *store.View) {
 		topics bool
 	}
 	current, added := map[unconfirmed]bool{}, map[group][]unconfirmed{}
-	for _, u := range urgent(v) {
+	for _, u := range c.keeper.urgent(v) {
 		current[u] = true
 		if !c.tried[u] {
 			g := group{nsqd: u.nsqd, topics: u.name.Channel == ""}

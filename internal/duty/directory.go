@@ -1,22 +1,15 @@
 package duty
 
 import (
-	"time"
+	"iter"
 
-	"github.com/lookupd/lookupd/internal/memo"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// fleetMaxAge lets the nsqds that start together share one scan of the registry.
-const fleetMaxAge = 100 * time.Millisecond
-
 // directory adds what the registry knows to each search for an nsqd. It is safe for concurrent use.
-type directory struct {
-	cluster Cluster
-	fleet   memo.Value[nsqapi.Fleet]
-}
+type directory struct{ cluster Cluster }
 
 // query returns the search for an nsqd. The registry has the IDENTIFY data of the last client to connect, which may be
 // a clone, so the source address of a verified process takes precedence.
@@ -29,15 +22,24 @@ func (d *directory) query(nsqd registry.ProducerInfo) nsqapi.Query {
 				break
 			}
 		}
+		q.Sharing = nsqapi.NewFleet(neighbors(v, q.NSQD)).Sharing(q.NSQD)
 		return nil
 	})
-	fleet, _ := d.fleet.Get(time.Now, fleetMaxAge, func() (fleet nsqapi.Fleet, err error) {
-		err = d.cluster.View(func(v *store.View) error {
-			fleet = nsqapi.NewFleet(v.ActiveProducerInfos())
-			return nil
-		})
-		return fleet, err
-	})
-	q.Sharing = fleet.Sharing(q.NSQD)
 	return q
+}
+
+// neighbors returns one other nsqd for each way in which an nsqd shares an HTTP address.
+func neighbors(v *store.View, nsqd registry.ProducerInfo) (found []registry.ProducerInfo) {
+	addFirst := func(others iter.Seq[registry.ProducerInfo]) {
+		for other := range others {
+			found = append(found, other)
+			break
+		}
+	}
+	addFirst(v.Announcing(nsqd.HTTPAddress(), nsqd.ID()))
+	if source, err := nsqd.SourceHTTPAddress(); err == nil {
+		addFirst(v.Announcing(source.String(), nsqd.ID()))
+		addFirst(v.ConnectingFrom(source.String(), nsqd.ID()))
+	}
+	return found
 }
