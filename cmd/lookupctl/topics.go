@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -139,8 +141,21 @@ The matching create command undoes the deletion.`
 	return cmd
 }
 
+// lookupToDelete is a lookup that also finds the channels which lookupd keeps of a deleted ephemeral topic.
+func lookupToDelete(ctx context.Context, lookupd *client.Client, name string) (registry.Topic, error) {
+	topic, _, err := lookupd.Lookup(ctx, name, "")
+	if !errors.Is(err, client.ErrUnknownTopic) || !registry.IsEphemeral(name) {
+		return topic, err
+	}
+	channels, _, channelsErr := lookupd.Channels(ctx, name)
+	if len(channels) == 0 {
+		return topic, cmp.Or(channelsErr, err)
+	}
+	return registry.Topic{Channels: channels}, nil
+}
+
 func deletionEffect(ctx context.Context, e *env, name registry.Name) (effect, error) {
-	topic, _, err := e.lookupd.Lookup(ctx, name.Topic, "")
+	topic, err := lookupToDelete(ctx, e.lookupd, name.Topic)
 	if err != nil {
 		return effect{}, err
 	}
