@@ -23,6 +23,11 @@ import (
 func newDrain(e *env) *cobra.Command {
 	var wait, moved bool
 	run := func(ctx context.Context, e *env, args []string) error {
+		if wait {
+			var cancel context.CancelFunc
+			ctx, cancel = e.limitWait(ctx)
+			defer cancel()
+		}
 		nsqds, err := e.lookupd.FindNSQDs(ctx, args[0])
 		if err != nil {
 			return err
@@ -94,11 +99,6 @@ var drainResults = map[drain.State]string{
 
 // waitDrained prints each new reason to wait, until the nsqd is safe to stop.
 func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
-	if e.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, e.timeout)
-		defer cancel()
-	}
 	for last := ""; ctx.Err() == nil; periodic.Sleep(ctx, pollInterval) {
 		switch state, reason, err := w.Poll(ctx); {
 		case err != nil:
@@ -109,7 +109,7 @@ func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 				e.out.Notef("An HTTP publisher shows only while it publishes: move all before you stop the nsqd.")
 			}
 			return nil
-		case reason != last:
+		case reason != last && ctx.Err() == nil: // A request that was cut off says nothing about the nsqd.
 			last = reason
 			e.out.Notef("%s", reason)
 		}

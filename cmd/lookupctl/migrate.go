@@ -179,7 +179,9 @@ func (c *migrateCommand) add(ctx context.Context) error {
 }
 
 func (c *migrateCommand) verify(ctx context.Context) error {
-	topics, err := c.migration.Verify(ctx, c.timeout)
+	ctx, cancel := c.limitWait(ctx)
+	defer cancel()
+	topics, err := c.migration.Verify(ctx)
 	if err != nil {
 		return err
 	}
@@ -191,27 +193,33 @@ func (c *migrateCommand) verify(ctx context.Context) error {
 Now give your consumers the addresses of lookupd. Then: lookupctl migrate cutover`, text.Plural(topics, "topic"))
 }
 
+// cutover applies --timeout to all that precedes the change, and anew after a prompt, which can be open for hours. The
+// change itself runs to its end, so that no deadline leaves the nsqds' lists half changed.
 func (c *migrateCommand) cutover(ctx context.Context) error {
-	if err := c.compare(ctx); err != nil {
+	checkCtx, cancel := c.limitWait(ctx)
+	defer cancel()
+	if err := c.compare(checkCtx); err != nil {
 		return err
 	}
-	s, err := c.migration.Cutover(ctx)
+	s, err := c.migration.Cutover(checkCtx)
 	if err != nil {
 		return err
 	}
 	err = c.apply(ctx, s, switchChecks{
 		beforePrompt: func() error {
-			c.warnOfUnprotected(ctx)
-			return c.checkConsumers(ctx, s)
+			c.warnOfUnprotected(checkCtx)
+			return c.checkConsumersInTime(checkCtx, s)
 		},
 		afterPrompt: func() error {
+			ctx, cancel := c.limitWait(ctx)
+			defer cancel()
 			if err := c.compare(ctx); err != nil {
 				return err
 			}
 			if err := c.migration.CheckCoverage(ctx, s); err != nil || c.ignoreClients {
 				return err
 			}
-			return c.checkConsumers(ctx, s)
+			return c.checkConsumersInTime(ctx, s)
 		},
 	})
 	if err != nil {
@@ -225,12 +233,22 @@ func (c *migrateCommand) cutover(ctx context.Context) error {
 	return nil
 }
 
+// checkConsumersInTime is the last check of a cutover. It also fails if --timeout has passed, because an nsqd that was
+// not read in time would otherwise pass for one that is down.
+func (c *migrateCommand) checkConsumersInTime(ctx context.Context, s *migrate.Switch) error {
+	err := c.checkConsumers(ctx, s)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("timed out after %v, and no nsqd was changed: give a longer --timeout", c.timeout)
+	}
+	return err
+}
+
 // compare fails if lookupd lacks something that the nsqlookupds have, unless --force was given.
 func (c *migrateCommand) compare(ctx context.Context) error {
 	if c.force {
 		return nil
 	}
-	_, err := c.migration.Verify(ctx, c.timeout)
+	_, err := c.migration.Verify(ctx)
 	return err
 }
 

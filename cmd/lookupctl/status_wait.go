@@ -42,18 +42,13 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 			voters, minVotersToWait)
 	}
 	e.lookupd.OutwaitStatusCache(ctx) // The timeout begins afterwards, so that a short one still allows a request.
-	if e.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, e.timeout)
-		defer cancel()
-	}
-	lookupd := *e.lookupd
-	lookupd.Timeout = min(lookupd.Timeout, defaultTimeout) // A frozen peer must not use up the whole wait.
+	ctx, cancel := e.limitWait(ctx)
+	defer cancel()
 
 	last, lastObstacle := statusPoll{err: errors.New("no peer has responded")}, ""
 	for ; ctx.Err() == nil; periodic.Sleep(ctx, pollInterval) {
 		var poll statusPoll
-		preferred, _ := lookupd.PreferQuorum(ctx)
+		preferred, _ := e.lookupd.PreferQuorum(ctx)
 		poll.status, poll.response, poll.err = preferred.Status(ctx)
 		var obstacle string
 		switch {
@@ -65,7 +60,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 			// A request that was cut off says nothing about the peers. It can still show that the lookup of the only
 			// name is slow. With several addresses, the last would be blamed for the time that the others have used.
 			_, isDNS := errors.AsType[*net.DNSError](poll.err)
-			if isDNS && len(lookupd.Addresses) == 1 && lastObstacle == "" {
+			if isDNS && len(e.lookupd.Addresses) == 1 && lastObstacle == "" {
 				last = poll
 			}
 			continue

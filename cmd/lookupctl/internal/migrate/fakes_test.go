@@ -97,8 +97,9 @@ func withDeployment(t *testing.T, list string, test func(context.Context, *testi
 		Warn: func(err error) { d.warnings = append(d.warnings, err.Error()) }, Progress: func(int, int) {},
 	}
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		ctx, cancel := context.WithCancel(t.Context()) // Verify would take a deadline for --timeout.
 		defer cancel()
+		defer time.AfterFunc(10*time.Minute, cancel).Stop()
 		test(ctx, t, d)
 		if ctx.Err() != nil {
 			t.Error("a step has not given up within ten minutes")

@@ -14,14 +14,10 @@ import (
 )
 
 // Verify waits until lookupd returns all that the nsqlookupds return, and reports the number of topics.
-// It compares each topic once, and then rechecks only those that differed. A timeout limits all of that.
-// If it is zero, the first pass takes as long as it needs, and the rechecks get connectTimeout.
-func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics int, _ error) {
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+// It compares each topic once, and then rechecks only those that differed. A deadline of ctx limits all of that.
+// Without one, the first pass takes as long as it needs, and the rechecks get connectTimeout.
+func (m *Migration) Verify(ctx context.Context) (topics int, _ error) {
+	_, hasDeadline := ctx.Deadline()
 	if _, _, err := m.Lookupd.Status(ctx); err != nil { // Even without topics, the other side must be a lookupd.
 		return 0, err
 	}
@@ -64,7 +60,7 @@ func (m *Migration) Verify(ctx context.Context, timeout time.Duration) (topics i
 			result, pending = describeGaps(gaps, withheld), differing
 			differing, gaps = nil, nil
 		}
-		if timeout == 0 && time.Since(lastProgress) > connectTimeout || !periodic.Sleep(ctx, backoff) {
+		if !hasDeadline && time.Since(lastProgress) > connectTimeout || !periodic.Sleep(ctx, backoff) {
 			return topics, cmp.Or(result, failure)
 		}
 	}

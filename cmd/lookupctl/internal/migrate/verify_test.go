@@ -67,7 +67,7 @@ func TestVerifyRechecksOnlyDifferencesAndResumesAfterErrors(t *testing.T) {
 		}
 		return registry.IsFound
 	})
-	topics, err := m.Verify(t.Context(), 0)
+	topics, err := m.Verify(t.Context())
 	if topics != 10 || err != nil || requests["t0"] != 1 || requests["t1"] != 3 || requests["t9"] != 2 {
 		t.Errorf("got %d, %v after %v", topics, err, requests)
 	}
@@ -88,7 +88,7 @@ func TestVerifyNamesCauseOfDifference(t *testing.T) {
 			}
 			return state
 		})
-		if _, err := m.Verify(ctx, 0); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := m.Verify(ctx); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", state, err, want)
 		}
 		cancel()
@@ -101,7 +101,9 @@ func TestVerifyStopsAtTimeout(t *testing.T) {
 		<-t.Context().Done()
 		return registry.IsFound
 	})
-	if _, err := m.Verify(t.Context(), 100*time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := m.Verify(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}
 }
@@ -130,7 +132,7 @@ func TestVerifyInterruptedDuringRetry(t *testing.T) {
 				}
 				return registry.IsFound
 			})
-			_, err := m.Verify(ctx, 0)
+			_, err := m.Verify(ctx)
 			if err == nil || errors.Is(err, context.Canceled) != tc.wantCanceled {
 				t.Errorf("got %v; want the context's error: %t", err, tc.wantCanceled)
 			}
@@ -147,7 +149,7 @@ func TestVerifyReportsWhatAnyNSQLookupdHasAndLookupdLacks(t *testing.T) {
 		d.old2.names = backup.Names{"t": {"second"}, "v": nil}
 		d.cluster.names = backup.Names{"t": nil, "u": nil}
 		start := time.Now()
-		_, err := d.Verify(ctx, 0)
+		_, err := d.Verify(ctx)
 		checkMentions(t, err, "lacks 6 items", "channel first of topic t\n", "channel second of topic t\n",
 			"nsqd 127.0.0.1:1 of topic t\n", "nsqd 127.0.0.1:2 of topic t\n",
 			"channel unused of topic u was found on no nsqd\n", "topic v\n")
@@ -191,7 +193,9 @@ func TestVerifyPassesOnlyAfterComparingEverything(t *testing.T) {
 	checkFailsWith(t, faults, func(ctx context.Context, d *deployment) error {
 		d.old1.names = backup.Names{"t1": nil, "t2": nil, "t3": nil, "t4": nil, "t5": nil}
 		d.cluster.names = maps.Clone(d.old1.names)
-		_, err := d.Verify(ctx, time.Second)
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := d.Verify(ctx)
 		return err
 	})
 }
