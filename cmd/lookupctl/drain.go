@@ -36,7 +36,7 @@ func newDrain(e *env) *cobra.Command {
 			e.out.Notef("--publishers-moved has no effect without --wait.")
 		}
 		id := nsqds[0].ID
-		result := fmt.Sprintf("%s is draining. Lookups return it until it is empty.\n"+
+		result := fmt.Sprintf("%s is draining. Lookups return it until it reports no messages.\n"+
 			"Move its publishers now. Those that use package discovery leave by themselves.", id)
 		// The counts only add a warning, so the drain goes ahead without them.
 		page, _, _ := client.Get[api.TopicsPage](ctx, e.lookupd, api.PathV1Topics, "limit", 1, "without", id)
@@ -48,6 +48,9 @@ func newDrain(e *env) *cobra.Command {
 			result += fmt.Sprintf("\n%s: %s lists them. Publish to another nsqd first.",
 				describeWithout(string(id), *page.Without), list)
 		}
+		if !wait {
+			result += "\nBefore you stop it, check that it is empty: " + text.Command("nsqd drain --wait", id)
+		}
 		if err := setDrain(ctx, e, id, true, result); err != nil || !wait || e.dryRun {
 			return err
 		}
@@ -56,11 +59,13 @@ func newDrain(e *env) *cobra.Command {
 	cmd := e.change("drain NSQD", "Take an nsqd out of use without losing a message", run)
 	cmd.Long = cmd.Short + `.
 Publishers that use the discovery package leave it at once. Move other publishers yourself. Consumers read what
-is left. When the nsqd is empty and no publisher is connected, lookups leave it out, and you can stop it.
+is left. When the nsqd reports no messages and no publisher is connected, lookups leave it out. Stop it only when
+--wait says so.
 nsqd does not tell a publisher that has not published yet from other programs that are connected. If you have
 moved all publishers, --publishers-moved does not wait for such connections.
 After a crash, nsqd does not count all messages. So in the first 78 seconds after any start, it is empty only
-once each durable channel has had a consumer that was ready.
+once each durable channel has had a consumer that was ready. --wait also asks each channel that has been idle since
+the start for one message, and requeues it.
 It stays drained, also after a restart, until 'lookupctl nsqd undrain'. The drain also ends if an nsqd with
 another host name takes its address, or after it has been away for 24 hours.`
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd is drained, and show what is left")
@@ -97,6 +102,20 @@ var drainResults = map[drain.State]string{
 	drain.Stopped: "is drained, and has stopped.",
 }
 
+func printDrained(e *env, w *drain.Watcher, state drain.State) {
+	if unchecked := w.Unchecked(); unchecked == "" {
+		e.out.Linef("%s %s", w.ID, drainResults[state])
+	} else {
+		e.out.Linef("%s %s But if it has crashed, it may still have messages.", w.ID, drainResults[state])
+		e.out.Notef("After a crash, nsqd can have messages that it does not count. Not checked for those: %s.\n"+
+			"  -> If it has crashed since consumers last read these, let them read first: %s",
+			unchecked, text.Command("nsqd undrain", w.ID))
+	}
+	if state != drain.Stopped {
+		e.out.Notef("An HTTP publisher shows only while it publishes: move all before you stop the nsqd.")
+	}
+}
+
 // waitDrained prints each new reason to wait, until the nsqd is safe to stop.
 func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 	for last := ""; ctx.Err() == nil; periodic.Sleep(ctx, pollInterval) {
@@ -104,10 +123,7 @@ func waitDrained(ctx context.Context, e *env, w *drain.Watcher) error {
 		case err != nil:
 			return err
 		case state != drain.Waiting:
-			e.out.Linef("%s %s", w.ID, drainResults[state])
-			if state != drain.Stopped {
-				e.out.Notef("An HTTP publisher shows only while it publishes: move all before you stop the nsqd.")
-			}
+			printDrained(e, w, state)
 			return nil
 		case reason != last && ctx.Err() == nil: // A request that was cut off says nothing about the nsqd.
 			last = reason

@@ -2,7 +2,6 @@ package nsqapi
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -22,9 +21,7 @@ func Handshake(ctx context.Context, address string) (connected bool, _ error) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
 
-	const identity = `{"user_agent":"lookupctl"}`
-	request := binary.BigEndian.AppendUint32([]byte("  V2IDENTIFY\n"), uint32(len(identity)))
-	if _, err := conn.Write(append(request, identity...)); err != nil {
+	if _, err := io.WriteString(conn, greeting("")); err != nil {
 		return true, fmt.Errorf("send IDENTIFY: %w", err)
 	}
 	const ok = "\x00\x00\x00\x06" + "\x00\x00\x00\x00" + "OK" // the size, the frame type and the data

@@ -145,6 +145,17 @@ func (t Topic) IsProvenEmpty(c Channel) bool {
 	return t.Depth == 0 && c.Unread() == 0 && (isDelivering || registry.IsEphemeral(c.Name))
 }
 
+// MayHideMessages reports whether the channel has a queue on disk, and has had no message since nsqd started. Its depth
+// of 0 may then date from before a crash.
+func (c Channel) MayHideMessages() bool {
+	return !registry.IsEphemeral(c.Name) && c.Messages == 0 && c.Unread() == 0
+}
+
+// MayHideMessages is [Channel.MayHideMessages] for the topic's own queue.
+func (t Topic) MayHideMessages() bool {
+	return !registry.IsEphemeral(t.Name) && t.Messages == 0 && t.Depth == 0
+}
+
 // Messages returns the number of messages published since nsqd started.
 func (s Stats) Messages() (n uint64) {
 	for _, t := range s.Topics {

@@ -33,7 +33,7 @@ type scene struct {
 	consumers                  int // They are all ready.
 }
 
-// watch serves both APIs of a scene from one server.
+// watch serves both APIs of a scene from one server. The channel has had a message, so it needs no peek.
 func watch(t *testing.T, s scene) *drain.Watcher {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -67,7 +67,8 @@ func watch(t *testing.T, s scene) *drain.Watcher {
 			startTime = now.Unix()
 		}
 		fmt.Fprintf(w, `{"start_time":%d,"topics":[{"topic_name":"t","depth":0,"message_count":%d,"channels":[
-			{"channel_name":"c","depth":%d,"in_flight_count":%d,"deferred_count":%d,"clients":[%s]}]}]}`,
+			{"channel_name":"c","message_count":1,"depth":%d,"in_flight_count":%d,"deferred_count":%d,
+			"clients":[%s]}]}]}`,
 			startTime, received.Load(), s.queued, s.inFlight, s.deferred, consumers)
 	})
 	mux.HandleFunc("/debug/pprof/goroutine", func(w http.ResponseWriter, _ *http.Request) {
