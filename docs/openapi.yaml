@@ -416,10 +416,11 @@ paths:
       tags: [Registry]
       summary: Start or cancel the drain of an nsqd
       description: |
-        The leader polls `/stats` of a draining nsqd every 5 s. It sets `drained` when the nsqd was empty twice in a
-        row and no possible publisher was connected. If the nsqd has
+        The leader polls `/stats` of a draining nsqd every 5 s. It sets `drained` when the nsqd reported no messages twice
+        in a row and no possible publisher was connected. If the nsqd has
         [just started](drain.md#the-nsqd-has-just-started-or-has-crashed), each durable channel
-        must also have had a ready consumer. It clears `drained` if the nsqd receives messages again.
+        must also have had a ready consumer. It clears `drained` if the nsqd reports messages again.
+        Run `lookupctl nsqd drain --wait` before you stop the nsqd, because only that finds the messages that a crash hides.
       security: [{admin: []}, {}]
       parameters:
         - name: nsqd

@@ -22,7 +22,9 @@ type NSQD struct {
 	ProducerInfo
 	Announced ProducerID `json:"id"`       // Announced broadcast address and TCP port, regardless of address mappings.
 	Draining  bool       `json:"draining"` // True if publishers should stop using the nsqd.
-	Drained   bool       `json:"drained"`  // True if the drain has finished: the nsqd is empty, and lookups omit it.
+	// True if the drain has finished: the nsqd reports no messages, and lookups omit it. After a crash it can have
+	// messages that it does not report, which `lookupctl nsqd drain --wait` finds.
+	Drained bool `json:"drained"`
 }
 
 // ID returns the nsqd's identity.

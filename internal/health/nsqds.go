@@ -72,7 +72,7 @@ func checkDrained(f Facts, report reportFunc) {
 		report(api.Finding{
 			Subject: string(id), What: string(id) + " is drained, but still connected",
 			Impact: "lookups leave it out: nobody new reads what is published to it",
-			Next: "stop it once you have moved its publishers and 'lookupctl nsqd list' shows no unread messages, " +
+			Next: "stop it once you have moved its publishers and 'lookupctl nsqd drain --wait' says that you can, " +
 				"or use it again",
 			Command: text.Command("nsqd undrain", id),
 		})

@@ -79,7 +79,8 @@ const (
 )
 
 var hiddenAdvice = map[registry.NSQDState]string{
-	registry.IsDrained:    "Stop a drained nsqd, or use it again with 'lookupctl nsqd undrain'.",
+	registry.IsDrained: "Stop a drained nsqd when 'lookupctl nsqd drain --wait' says that you can, " +
+		"or use it again with 'lookupctl nsqd undrain'.",
 	registry.IsTombstoned: "A tombstone expires after -tombstone-lifetime: retry then.",
 	registry.IsSilent:     "A silent nsqd sends no pings: check its host and its network.",
 	registry.IsRepairing:  "A channel repair hides an nsqd for 30 s at most: retry.",
