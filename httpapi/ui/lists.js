@@ -253,7 +253,7 @@ export const producer = {
       el('div.title', {},
         el('div', {}, el('h1', {}, p.id), el('p.sentence', {},
           trouble(p) ? [shape('s-warn'), 'State: ', trouble(p), '.'] : `It has ${many(p.topics.length, 'topic')}. It is connected to ${many(open, 'peer')}.`,
-          { draining: ' It is being drained: move its publishers, unless they use package discovery.', drained: ' It is drained: its channels are empty, and lookups leave it out.' }[marked], ' ', ifItDied(p.id))),
+          { draining: ' It is being drained: move its publishers, unless they use package discovery.', drained: ' It is drained: it reports no messages, and lookups leave it out.' }[marked], ' ', ifItDied(p.id))),
         el('p.actions', {}, inNSQAdmin(`nodes/${encodeURIComponent(httpAddress(p))}`),
           marked ? button('undrain', 'Stop draining', p.id) : button('drain', 'Drain', p.id))),
       staleNote(), denied(),
