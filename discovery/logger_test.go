@@ -32,7 +32,9 @@ func replaceDefaultLog(t *testing.T, level slog.Level) chan string {
 	return lines
 }
 
-func producerWithConfig(t *testing.T, config *nsq.Config, options discovery.Options, lookupd string) *discovery.Producer {
+func producerWithConfig(
+	t *testing.T, config *nsq.Config, options discovery.Options, lookupd string,
+) *discovery.Producer {
 	t.Helper()
 	p, err := discovery.NewProducerWith(config, options, lookupd)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 )
 
 // maxTransactionWork is the store.Change.Work after which a transaction takes no further entry. It is that of about
-// 2,000 REGISTERs, and one other command can have more. Reads wait for the whole transaction, and bbolt splits pages only
-// at the commit, so a page that takes n rows costs n^2. The rows do not depend on which entries share a transaction.
+// 2,000 REGISTERs, and one other command can have more. Reads wait for the whole transaction, and bbolt splits pages
+// only at the commit, so a page that takes n rows costs n^2. No row depends on which entries share a transaction.
 const maxTransactionWork = 1 << 15
 
 // Apply applies one entry; raft calls it only to recover a cluster by hand.

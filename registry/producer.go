@@ -53,8 +53,8 @@ func (p ProducerInfo) HTTPAddress() string {
 	return net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.HTTPPort))
 }
 
-// SourceHTTPAddress returns the producer's HTTP port on the host that it has connected from. Any client can announce any
-// broadcast address, so that address is used only to choose between loopback addresses.
+// SourceHTTPAddress returns the producer's HTTP port on the host that it has connected from. Any client can announce
+// any broadcast address, so that address is used only to choose between loopback addresses.
 func (p ProducerInfo) SourceHTTPAddress() (netip.AddrPort, error) {
 	remote, err := netip.ParseAddrPort(p.RemoteAddress)
 	if err != nil {

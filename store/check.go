@@ -74,20 +74,22 @@ func (v *View) Check() error {
 		h, ofTopic := v.decodeRegistration(key, row), registration{}
 		sessions, _, _ := v.sessions(p)
 		for _, peer := range h.peers {
-			report(slices.ContainsFunc(sessions, func(s session) bool { return s.peer == peer }), "%q: holder %d has no session", key, peer)
+			hasSession := slices.ContainsFunc(sessions, func(s session) bool { return s.peer == peer })
+			report(hasSession, "%q: holder %d has no session", key, peer)
 		}
 		if name.Channel != "" {
 			report(v.get(topicsTable, nameKey(name)) != nil, "%q: there is no such channel", key)
 			ofTopic, _, _ = v.registration(registrationKey(name.Topic, "", p))
-			report(!slices.ContainsFunc(h.peers, func(peer uint32) bool { return !slices.Contains(ofTopic.peers, peer) }),
-				"%q: a holder does not hold the topic", key)
+			lacksTopic := func(peer uint32) bool { return !slices.Contains(ofTopic.peers, peer) }
+			report(!slices.ContainsFunc(h.peers, lacksTopic), "%q: a holder does not hold the topic", key)
 			report(h.tombstonedAt == 0, "%q: tombstone of a channel", key)
 		} else if h.tombstonedAt != 0 {
 			tombstones++
 			report(v.get(tombstonesTable, tombstoneKey(name.Topic, p)) != nil, "tombstones lacks %q", key)
 		}
 	}
-	report(len(v.Tombstones()) == tombstones, "tombstones has %d rows for %d tombstones", len(v.Tombstones()), tombstones)
+	listed := len(v.Tombstones())
+	report(listed == tombstones, "tombstones has %d rows for %d tombstones", listed, tombstones)
 	return errors.Join(append(errs, v.err)...)
 }
 
@@ -143,7 +145,8 @@ func (v *View) checkIndexes(report func(ok bool, format string, args ...any)) {
 		}
 	}
 	for kind, tree := range v.indexes.entries {
-		report(slices.Equal(elements(tree), elements(built.indexes.entries[kind])), "index %d differs from the rows", kind)
+		want := elements(built.indexes.entries[kind])
+		report(slices.Equal(elements(tree), want), "index %d differs from the rows", kind)
 	}
 	got, want := elements(v.indexes.summaries), elements(built.indexes.summaries)
 	report(slices.Equal(got, want), "the summaries of the topics are %v, their rows give %v", got, want)

@@ -12,8 +12,8 @@ import (
 // This file says which index entries follow from a row. Change.put and Change.remove call derive for every row that
 // they write, and a snapshot's rows pass through it too, so a new command needs no change here.
 
-// maxScannedChannels is how many channels of a topic a command reads one by one. A topic with more is crowded, and stays
-// so while it has a channel. Indexing the channels of all topics would take a third more memory.
+// maxScannedChannels is how many channels of a topic a command reads one by one. A topic with more is crowded, and
+// stays so while it has a channel. Indexing the channels of all topics would take a third more memory.
 const maxScannedChannels = 32
 
 func (v *View) isCrowded(topic string) bool { return v.summary(topic).crowded }

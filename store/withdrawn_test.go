@@ -13,12 +13,13 @@ import (
 func TestWithdrawnTopicShowsOnlyItsChannels(t *testing.T) {
 	const topic = "e#ephemeral"
 	withdraw := unregister(nodeA, 1, "p1", topic, "")
+	drainAndStop := []op{setDrain("p1", true), drained("p1"), closing(nodeA, 1, "p1")}
 	for name, tt := range map[string]struct {
 		ops   []op
 		shown bool
 	}{
 		"deleted on its nsqd":         {ops: []op{withdraw}},
-		"its nsqd has left since":     {ops: []op{withdraw, setDrain("p1", true), drained("p1"), closing(nodeA, 1, "p1")}},
+		"its nsqd has left since":     {ops: slices.Concat([]op{withdraw}, drainAndStop)},
 		"its nsqd has crashed":        {ops: []op{closing(nodeA, 1, "p1")}, shown: true},
 		"registered again":            {ops: []op{withdraw, register(nodeA, 1, "p1", topic, "")}, shown: true},
 		"created again":               {ops: []op{withdraw, createTopic(topic)}, shown: true},

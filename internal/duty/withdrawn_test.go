@@ -67,7 +67,8 @@ func TestWhichChannelsOutlastADeletedEphemeralTopic(t *testing.T) {
 					time.Sleep(11 * time.Second)
 				}
 				p.withdraw(session, topic, tt.channels...)
-				if after(p, time.Second, func(v *store.View) bool { return v.ShowsTopic(topic) || v.Exists(topic, "c") }) {
+				isWrong := func(v *store.View) bool { return v.ShowsTopic(topic) || v.Exists(topic, "c") }
+				if after(p, time.Second, isWrong) {
 					p.t.Error("the topic is shown, or has its retired channel")
 				}
 				for _, step := range tt.then {

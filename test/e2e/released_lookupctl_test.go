@@ -26,7 +26,10 @@ import (
 var onlineCommands = [][]string{
 	{"status", "status --local", "status --quiet", "peers", "peer show a", "leader show", "version"},
 	{"check", "check --local", "check --local --quiet", "check --format nagios"},
-	{"autopilot state", "autopilot config", "config show", "log-level", "log-level info", "logs -n 1", "debug", "token"},
+	{
+		"autopilot state", "autopilot config", "config show", "log-level", "log-level info", "logs -n 1", "debug",
+		"token",
+	},
 	{"topics", "topics --state one", "channels orders", "lookup orders", "lookup missing", "topic show orders"},
 	{"producers", "producer show $nsqd", "nsqd list", "topics --without $nsqd"},
 	{"nsqd sessions", "nsqd show $nsqd", "clients"},
