@@ -219,15 +219,44 @@ func TestChannelThatHadANegativeDepthWaitsForAConsumer(t *testing.T) {
 	}{
 		{nsqstats.Channel{}, true},
 		{nsqstats.Channel{Depth: 1, Miscounted: true}, false},
-		{nsqstats.Channel{}, false},
-		{nsqstats.Channel{Clients: ready}, false},
-		{nsqstats.Channel{}, true},
+		{nsqstats.Channel{TimedOut: 1}, false},
+		{nsqstats.Channel{TimedOut: 1, Clients: ready}, false},
+		{nsqstats.Channel{TimedOut: 1}, true},
 	} {
 		step.channel.Name = "c"
 		sample := nsqapi.Sample{At: time.Unix(int64(3600*i), 0), Uptime: time.Hour}
 		sample.Topics = []nsqstats.Topic{{Name: "t", Channels: []nsqstats.Channel{step.channel}}}
 		if wait := tracker.Observe(sample); wait.IsOver() != step.isOver {
 			t.Errorf("step %d: got %+v", i, wait)
+		}
+	}
+}
+
+// A consumer can come and go between two samples.
+func TestNegativeDepthThatReturnsToZeroWithoutAWriteWasRead(t *testing.T) {
+	t.Parallel()
+	type channel = nsqstats.Channel
+	negative, deferred := channel{Depth: 1, Miscounted: true}, channel{Depth: 1, Miscounted: true, Deferred: 1}
+	for name, tt := range map[string]struct {
+		before, after channel
+		isOver        bool
+	}{
+		"read":                  {negative, channel{}, true},
+		"still in flight":       {negative, channel{InFlight: 1}, false},
+		"published":             {negative, channel{Messages: 1}, false},
+		"requeued":              {negative, channel{Requeued: 1}, false},
+		"a deferred one is due": {deferred, channel{}, false},
+	} {
+		var tracker nsqapi.ConsumerTracker
+		var wait nsqapi.ConsumerWait
+		for _, c := range []channel{tt.before, tt.after, tt.after} {
+			c.Name = "c"
+			sample := nsqapi.Sample{Uptime: time.Hour}
+			sample.Topics = []nsqstats.Topic{{Name: "t", Channels: []channel{c}}}
+			wait = tracker.Observe(sample)
+		}
+		if wait.IsOver() != tt.isOver {
+			t.Errorf("%s: got %+v", name, wait)
 		}
 	}
 }
