@@ -39,7 +39,7 @@ func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) e
 		response := api.History{Changes: []api.PastChange{}, Topic: topic}
 		response.ReachesBack, response.PeopleReachBack = v.PastReach()
 		nsqds := nsqdsOfTopic(v, topic)
-		for _, p := range v.Past() {
+		for _, p := range slices.Concat(withdrawals(v), v.Past()) {
 			if p.Ended < earliest || people && p.By == "" {
 				continue
 			}
@@ -60,6 +60,18 @@ func (q *queries) history(w http.ResponseWriter, r *request, query url.Values) e
 		slices.SortStableFunc(response.Changes, func(a, b api.PastChange) int { return cmp.Compare(b.Index, a.Index) })
 		return response, nil
 	})
+}
+
+// withdrawals returns the deletions of the withdrawn topics, which the history stores only once they are confirmed.
+func withdrawals(v *store.View) (all []registry.Past) {
+	for topic := range v.WithdrawnTopics() {
+		w := v.Withdrawn(topic)
+		all = append(all, registry.Past{
+			First: w.Deletion.UnregisteredAt, Last: w.Deletion.UnregisteredAt, Began: w.At, Ended: w.At,
+			Kind: registry.TopicWithdrawn, Count: 1, Topic: topic, Producer: w.NSQD, Origin: w.Peer,
+		})
+	}
+	return all
 }
 
 // recreatedIndex returns the log index at which a deleted name was created again, or 0. The history alone may not show

@@ -102,7 +102,8 @@ func (v *View) WithdrawnTopics() iter.Seq[string] {
 // View.LookupChangedAfter says otherwise.
 type WithdrawnTopic struct {
 	NSQD    registry.ProducerID // NSQD has unregistered the topic.
-	At      int64               // At is when it did so, in Unix milliseconds.
+	Peer    registry.NodeID     // Peer has reported that.
+	At      int64               // At is when it happened, in Unix milliseconds.
 	Durable int                 // Durable counts the durable channels that are not retired.
 
 	// Deletion removes the topic as long as View.CanConfirm says so. Prunes removes it in any case, but like an
@@ -117,7 +118,8 @@ type WithdrawnTopic struct {
 func (v *View) Withdrawn(topic string) WithdrawnTopic {
 	a, _ := v.absenceRow(topic)
 	w := WithdrawnTopic{
-		NSQD: a.producer, At: a.at, Deletion: registry.ConfirmDeletion{Topic: topic, UnregisteredAt: a.index},
+		NSQD: a.producer, Peer: v.node(a.session.peer), At: a.at,
+		Deletion: registry.ConfirmDeletion{Topic: topic, UnregisteredAt: a.index},
 	}
 	for _, channel := range append(v.Channels(topic), "") {
 		name := Name{Topic: topic, Channel: channel}

@@ -43,6 +43,9 @@ func TestDeletedEphemeralTopicKeepsItsDurableChannels(t *testing.T) {
 	if counts := mustStatus(t, o.p).Counts; counts.Topics+counts.Channels > 0 {
 		t.Errorf("the status counts %+v", counts)
 	}
+	if history := mustGet(t, o.p.URL("/v1/history")); !strings.Contains(history, "topic_withdrawn") {
+		t.Errorf("the history lacks the deletion: %s", history)
+	}
 	o.run("-y channel delete '" + topic + "' a")
 	sameState(t, c)
 	mustRequest(t, http.MethodPost, n.url("/pub"+query), "message")
