@@ -158,6 +158,9 @@ func TestHasChannelsPerHost(t *testing.T) {
 				w.must(register(nodeA, 1, host, "t", channel))
 			}
 		}
-		expect(t, name, query(w, func(v *store.View) bool { return v.HasChannelsPerHost("t") }), tt.want)
+		perHost := func(v *store.View) bool { return v.HasChannelsPerHost("t") }
+		expect(t, name, query(w, perHost), tt.want)
+		w.must(requireChannel("t", "archive"))
+		expect(t, name+", and one for all nsqds", query(w, perHost), false)
 	}
 }

@@ -29,6 +29,8 @@ type startLog struct {
 	requestedAt map[reference.Placement]time.Duration
 	reads       map[readKey]reads
 	underWayAt  map[topicOnHost]time.Duration // The last commit at which a repair was under way.
+	// perHostUntil has, for each topic, the last commit before which it had a channel for each host.
+	perHostUntil map[string]time.Duration
 }
 
 // readKey is a topic on an nsqd, as one run of a peer has read it.
@@ -48,7 +50,7 @@ type topicOnHost struct{ topic, hostname string }
 func newStartLog() startLog {
 	return startLog{
 		requestedAt: map[reference.Placement]time.Duration{}, reads: map[readKey]reads{},
-		underWayAt: map[topicOnHost]time.Duration{},
+		underWayAt: map[topicOnHost]time.Duration{}, perHostUntil: map[string]time.Duration{},
 	}
 }
 
@@ -73,7 +75,26 @@ func (o *oracle) deservesDefaultRepair(p *process, topic string, createdAt time.
 	// A leader cannot tell uptime from a step of the clock that has preceded its first contact with the nsqd.
 	isDated := p.steppedAt == 0 || p.seenBy[w.leader]
 	lacksFlags := func(p *peer) bool { return p.node == nil || !p.node.repairs && !p.node.repairsStarting }
-	return cameFirst && isDated && !slices.ContainsFunc(w.peers, lacksFlags)
+	wasPerHost := o.hasChannelsPerHost(topic) || o.starts.perHostUntil[topic] > createdAt
+	return cameFirst && isDated && !wasPerHost && !slices.ContainsFunc(w.peers, lacksFlags)
+}
+
+// hasChannelsPerHost reports whether several nsqds have durable channels of a topic, and no two have the same one.
+func (o *oracle) hasChannelsPerHost(topic string) bool {
+	owners := map[registry.ProducerID]bool{}
+	for name, holders := range o.reference.Names {
+		if name.Topic != topic || !isDurableChannel(name) {
+			continue
+		}
+		var owner registry.ProducerID
+		for h := range holders {
+			if owner = cmp.Or(owner, h.Producer); owner != h.Producer {
+				return false
+			}
+			owners[owner] = true
+		}
+	}
+	return len(owners) > 1
 }
 
 // judgeRead is called when a leader reads a topic. It notes whether the truth about that topic allows a default repair.
@@ -114,6 +135,11 @@ func (o *oracle) checkDefaultRepair(e *entry, c registry.Command, result registr
 	for at, r := range o.repairs.all {
 		if r.isUnderWay() {
 			o.starts.underWayAt[topicOnHost{at.Topic, r.hostname}] = o.w.now()
+		}
+	}
+	for _, topic := range o.reference.Topics() {
+		if o.hasChannelsPerHost(topic) {
+			o.starts.perHostUntil[topic] = o.w.now()
 		}
 	}
 	switch c := unguarded(c).(type) {
