@@ -97,6 +97,7 @@ func (c *Change) noteShown(topic string, p registry.ProducerID, before, after bo
 func (c *Change) finish() error {
 	c.updateGaps() // A caller that needs no history may omit EndEntry.
 	c.EndCommand()
+	c.flushSummary()
 	if c.err != nil {
 		return c.err
 	}

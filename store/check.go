@@ -136,6 +136,7 @@ func (v *View) checkGaps(report func(ok bool, format string, args ...any)) {
 func (v *View) checkIndexes(report func(ok bool, format string, args ...any)) {
 	built := &View{tx: v.tx, meta: v.meta, format: v.format}
 	built.buildIndexes()
+	v.flushSummary()
 	for _, s := range elements(v.indexes.summaries) {
 		// A topic stays crowded when it loses channels, which the rows do not show.
 		if counts := built.summary(s.topic); s.crowded && !counts.crowded {
@@ -144,6 +145,12 @@ func (v *View) checkIndexes(report func(ok bool, format string, args ...any)) {
 			built.deriveCrowded(addEntries, s.topic)
 		}
 	}
+	built.flushSummary()
+	haveSameTopics := func(a, b nsqdTopics) bool {
+		return a.nsqd == b.nsqd && slices.Equal(elements(a.topics), elements(b.topics))
+	}
+	report(slices.EqualFunc(elements(v.indexes.nsqds), elements(built.indexes.nsqds), haveSameTopics),
+		"the topics of the nsqds differ from the rows")
 	for kind, tree := range v.indexes.entries {
 		want := elements(built.indexes.entries[kind])
 		report(slices.Equal(elements(tree), want), "index %d differs from the rows", kind)

@@ -24,6 +24,7 @@ func (v *View) buildIndexes() {
 	// The drains come first. They find no registration yet, so none is subtracted twice.
 	v.each(func(t table, key, row []byte) { v.derive(addEntries, t, key, row) })
 	v.updateWithdrawals()
+	v.flushSummary()
 }
 
 // derive adds or removes the entries that depend on a row, as the state has it now. row is nil if it does not exist.
@@ -82,20 +83,22 @@ func (v *View) deriveProducer(op indexOp, p string, row []byte) {
 }
 
 func (v *View) deriveTopicsRow(op indexOp, key []byte) {
-	switch topic, rest := splitKey(key); {
+	first, rest := splitKey(key)
+	switch topic := v.topicName(first); {
 	case len(rest) == 0:
 	case rest[0] == channelTag:
-		v.reviewWithdrawal(topic, rest[1:])
-		v.deriveChannel(op, string(topic), rest[1:])
-		v.countChannel(op, string(topic))
+		v.reviewWithdrawal(first, rest[1:])
+		v.deriveChannel(op, topic, rest[1:])
+		v.countChannel(op, topic)
 	case rest[0] == producerTag:
-		v.indexes.update(op, topicsByNSQD, string(rest[1:]), string(topic), "")
-		if !v.IsDrained(registry.ProducerID(rest[1:])) {
-			v.countUndrained(op, string(topic))
+		p := registry.ProducerID(rest[1:])
+		v.indexes.updateTopicsOf(op, p, topic)
+		if !v.IsDrained(p) {
+			v.countUndrained(op, topic)
 		}
-	case v.isCrowded(string(topic)):
+	case v.isCrowded(topic):
 		channel, p := splitKey(rest[1:])
-		v.indexes.update(op, channelsByNSQD, string(topic), string(p), string(channel))
+		v.indexes.update(op, channelsByNSQD, topic, string(p), string(channel))
 	}
 }
 

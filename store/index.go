@@ -1,10 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"iter"
 	"unique"
 
 	"github.com/google/btree"
+
+	"github.com/lookupd/lookupd/registry"
 )
 
 // The rows lie by topic, so that a lookup reads one range. The indexes find rows in other orders, so that the work for
@@ -15,8 +18,7 @@ import (
 type indexKind int
 
 const (
-	topicsByNSQD    indexKind = iota // nsqd, topic: the registration of a topic
-	awayByHost                       // topic, hostKey, nsqd: an away row that is resumable
+	awayByHost      indexKind = iota // topic, hostKey, nsqd: an away row that is resumable
 	nsqdsByName                      // namesakeKey, nsqd: a producer
 	nsqdsByAddress                   // announced HTTP address, nsqd: a producer that is not silent
 	nsqdsBySource                    // HTTP address at the source, nsqd: a producer that is not silent
@@ -47,20 +49,6 @@ func (e entry) less(other entry) bool {
 	return false
 }
 
-// topicSummary has what a command or query would otherwise have to read many rows of a topic for.
-type topicSummary struct {
-	topic string
-	topicCounts
-}
-
-// topicCounts is not stored if it is zero.
-type topicCounts struct {
-	channels  int32
-	undrained int32 // undrained counts the nsqds that have the topic, and whose drain has not finished.
-	crowded   bool  // See maxScannedChannels.
-	withdrawn bool  // See View.isWithdrawn.
-}
-
 // indexOp says whether the entries of a row are added or removed. It is also what each count of the row changes by.
 type indexOp int32
 
@@ -76,12 +64,19 @@ const treeDegree = 16
 type indexes struct {
 	entries   [indexKinds]*btree.BTreeG[entry]
 	summaries *btree.BTreeG[topicSummary]
+	nsqds     *btree.BTreeG[nsqdTopics]
+	// copiedTopics has the trees in nsqds that belong to this transaction, and that it may therefore change.
+	copiedTopics map[registry.ProducerID]*btree.BTreeG[string]
 	// withdrawnChannels counts the channels of all withdrawn topics.
 	withdrawnChannels int
 }
 
 func newIndexes() *indexes {
-	x := &indexes{summaries: btree.NewG(treeDegree, func(a, b topicSummary) bool { return a.topic < b.topic })}
+	x := &indexes{
+		summaries:    btree.NewG(treeDegree, func(a, b topicSummary) bool { return a.topic < b.topic }),
+		nsqds:        btree.NewG(treeDegree, func(a, b nsqdTopics) bool { return a.nsqd < b.nsqd }),
+		copiedTopics: map[registry.ProducerID]*btree.BTreeG[string]{},
+	}
 	for kind := range x.entries {
 		x.entries[kind] = btree.NewG(treeDegree, entry.less)
 	}
@@ -91,7 +86,8 @@ func newIndexes() *indexes {
 // clone takes constant time, because the trees share their nodes until one is written.
 func (x *indexes) clone() *indexes {
 	next := *x
-	next.summaries = x.summaries.Clone()
+	next.summaries, next.nsqds = x.summaries.Clone(), x.nsqds.Clone()
+	next.copiedTopics = map[registry.ProducerID]*btree.BTreeG[string]{}
 	for kind, tree := range x.entries {
 		next.entries[kind] = tree.Clone()
 	}
@@ -131,27 +127,40 @@ func (x *indexes) under(kind indexKind, first, second string) iter.Seq[string] {
 	}
 }
 
-func (v *View) summary(topic string) topicCounts {
-	if topic != v.lastSummary.topic {
-		s, _ := v.indexes.summaries.Get(topicSummary{topic: topic})
-		v.lastSummary = topicSummary{topic, s.topicCounts}
-	}
-	return v.lastSummary.topicCounts
+// nsqdTopics has the topics that an nsqd has registered. These far outnumber the entries of all other indexes, and a
+// tree for each nsqd takes a third of the memory that entries would.
+type nsqdTopics struct {
+	nsqd   registry.ProducerID
+	topics *btree.BTreeG[string]
 }
 
-func (v *View) setSummary(topic string, counts topicCounts) {
-	x := v.indexes
-	v.lastSummary = topicSummary{topic, counts}
-	var old topicSummary
-	if counts == (topicCounts{}) {
-		old, _ = x.summaries.Delete(v.lastSummary)
-	} else {
-		old, _ = x.summaries.ReplaceOrInsert(v.lastSummary)
+func (x *indexes) updateTopicsOf(op indexOp, p registry.ProducerID, topic string) {
+	topics := x.copiedTopics[p]
+	if topics == nil {
+		if n, found := x.nsqds.Get(nsqdTopics{nsqd: p}); found {
+			topics = n.topics.Clone()
+		} else {
+			topics = btree.NewWithFreeListG(treeDegree, cmp.Less[string], noFreeList)
+		}
+		x.nsqds.ReplaceOrInsert(nsqdTopics{p, topics})
+		x.copiedTopics[p] = topics
 	}
-	if old.withdrawn {
-		x.withdrawnChannels -= int(old.channels)
+	if op == addEntries {
+		topics.ReplaceOrInsert(topic)
+	} else if topics.Delete(topic); topics.Len() == 0 {
+		x.nsqds.Delete(nsqdTopics{nsqd: p})
+		delete(x.copiedTopics, p)
 	}
-	if counts.withdrawn {
-		x.withdrawnChannels += int(counts.channels)
+}
+
+// noFreeList saves each of many small trees the list of its own that it would have by default.
+var noFreeList = btree.NewFreeListG[string](0)
+
+// topicsOf yields the topics of an nsqd in order. They must not be changed meanwhile.
+func (x *indexes) topicsOf(p registry.ProducerID) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if n, found := x.nsqds.Get(nsqdTopics{nsqd: p}); found {
+			n.topics.Ascend(yield)
+		}
 	}
 }

@@ -63,7 +63,7 @@ func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 func (c *Change) invalidateTopic(topic string) { c.versions.ofTopic(topic).Store(c.meta.Index) }
 
 func (c *Change) invalidateTopicsOf(p registry.ProducerID) {
-	for topic := range c.indexes.from(topicsByNSQD, string(p), "") {
+	for topic := range c.indexes.topicsOf(p) {
 		c.invalidateTopic(topic)
 	}
 }

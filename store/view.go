@@ -32,8 +32,8 @@ type View struct {
 	// These are the latest result of number. A peer never loses its number, and all commands of an entry need the same.
 	lastNode   registry.NodeID
 	lastNumber uint32
-	// lastSummary saves most searches of the summaries, because a command needs that of its topic many times.
-	lastSummary topicSummary
+
+	lastSummary summaryCache
 }
 
 // Applied returns index and term of the last entry applied, 0 and 0 if none was.
