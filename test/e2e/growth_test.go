@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -25,37 +24,41 @@ type fleetShape struct {
 }
 
 // BenchmarkNSQDAmongOthers measures the CPU time that a peer takes for one new nsqd, which connects, registers ten
-// topics with a channel each, and disconnects. What the peer takes meanwhile for the idle others is reported apart.
-// growth is the ratio to the smallest fleet, and should stay below 1.5. Use it with -benchtime=200x.
+// topics with a channel each, and disconnects. It subtracts what the peer takes meanwhile for the idle others. The
+// fleets take turns, so that the machine's noise meets all of them. growth is the ratio of the largest fleet to the
+// smallest, and should stay below 1.5. Use it with -benchtime=10x.
 func BenchmarkNSQDAmongOthers(b *testing.B) {
 	for _, shape := range []fleetShape{
 		{name: "shared channels", channel: func(int) string { return "shared" }},
 		{name: "a channel each", channel: func(n int) string { return fmt.Sprint("host", n) }},
 		{name: "departed", channel: func(int) string { return "tail#ephemeral" }, departed: true},
 	} {
-		var smallest time.Duration
-		for _, others := range []int{100, 1000, 10_000} {
-			b.Run(fmt.Sprint(shape.name, "/", others), func(b *testing.B) {
-				f := newSimulatedFleet(b, shape, others)
-				before, began := bench.CPUTime(f.peer.PID()), time.Now()
-				for n := others; b.Loop(); n++ {
-					f.startAndStop(b, n)
+		b.Run(shape.name, func(b *testing.B) {
+			var fleets []*simulatedFleet
+			for _, others := range []int{100, 1000, 10_000} {
+				fleets = append(fleets, newSimulatedFleet(b, shape, others))
+			}
+			time.Sleep(15 * time.Second) // The peers take their snapshots.
+			for b.Loop() {
+				for _, f := range fleets {
+					f.takeTurn(b)
 				}
-				all, took := bench.CPUTime(f.peer.PID())-before, time.Since(began)
-				idle := time.Duration(f.idleLoad() * float64(took))
-				each := (all - idle) / time.Duration(b.N)
-				smallest = cmp.Or(smallest, each)
-				b.ReportMetric(0, "ns/op")
-				b.ReportMetric(each.Seconds()*1000, "cpu-ms")
-				b.ReportMetric(idle.Seconds()*1000/float64(b.N), "idle-cpu-ms")
-				b.ReportMetric(float64(each)/float64(smallest), "growth")
-			})
-		}
+			}
+			var each []float64
+			for _, f := range fleets {
+				idle := f.idleLoad() * f.elapsed.Seconds()
+				each = append(each, (f.used.Seconds()-idle)*1000/float64(f.measured))
+				b.ReportMetric(each[len(each)-1], fmt.Sprint("cpu-ms-among-", f.others))
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(each[len(each)-1]/each[0], "growth")
+		})
 	}
 }
 
 const (
 	simulatedTopics = 10
+	nsqdsPerTurn    = 25
 	// markerTopic is registered last, and only by the nsqd that is being measured.
 	markerTopic = "zz"
 )
@@ -65,6 +68,11 @@ type simulatedFleet struct {
 	peer     *supervisor.Peer
 	shape    fleetShape
 	httpPort int
+	others   int
+
+	// These sum up the turns.
+	measured      int
+	used, elapsed time.Duration
 }
 
 // simulatedInfo is the IDENTIFY data of an nsqd, with its keys sorted. /info adds the start time.
@@ -83,13 +91,14 @@ func (f *simulatedFleet) info(host string) simulatedInfo {
 	}
 }
 
-// newSimulatedFleet starts a peer and the other nsqds, and returns when the peer is quiet.
+// newSimulatedFleet starts a peer and the other nsqds.
 func newSimulatedFleet(b *testing.B, shape fleetShape, others int) *simulatedFleet {
 	listener, err := net.Listen("tcp4", ":0")
 	must(b, err)
 	// The default allows a topic only 10,000 channels.
 	c := newWorld(b).cluster(1, "-max-registrations=4000000", "-log-level=warn")
-	f := &simulatedFleet{peer: c.Peers[0], shape: shape, httpPort: listener.Addr().(*net.TCPAddr).Port}
+	f := &simulatedFleet{peer: c.Peers[0], shape: shape, others: others}
+	f.httpPort = listener.Addr().(*net.TCPAddr).Port
 	started := time.Now().Unix()
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		info := f.info(r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).IP.String())
@@ -121,7 +130,6 @@ func newSimulatedFleet(b *testing.B, shape fleetShape, others int) *simulatedFle
 	if shape.departed {
 		f.waitForRegistrations(b, 0)
 	}
-	time.Sleep(15 * time.Second) // The peer takes a snapshot.
 	return f
 }
 
@@ -157,6 +165,17 @@ func (f *simulatedFleet) waitForRegistrations(b *testing.B, want int) {
 			return
 		}
 	}
+}
+
+// takeTurn measures some nsqds, one after another.
+func (f *simulatedFleet) takeTurn(b *testing.B) {
+	before, began := bench.CPUTime(f.peer.PID()), time.Now()
+	for range nsqdsPerTurn {
+		f.startAndStop(b, f.others+f.measured)
+		f.measured++
+	}
+	f.used += bench.CPUTime(f.peer.PID()) - before
+	f.elapsed += time.Since(began)
 }
 
 func (f *simulatedFleet) startAndStop(b *testing.B, n int) {
