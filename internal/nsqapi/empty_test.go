@@ -236,20 +236,24 @@ func TestChannelThatHadANegativeDepthWaitsForAConsumer(t *testing.T) {
 func TestNegativeDepthThatReturnsToZeroWithoutAWriteWasRead(t *testing.T) {
 	t.Parallel()
 	type channel = nsqstats.Channel
+	type samples = []channel
 	negative, deferred := channel{Depth: 1, Miscounted: true}, channel{Depth: 1, Miscounted: true, Deferred: 1}
 	for name, tt := range map[string]struct {
-		before, after channel
-		isOver        bool
+		samples samples
+		isOver  bool
 	}{
-		"read":                  {negative, channel{}, true},
-		"still in flight":       {negative, channel{InFlight: 1}, false},
-		"published":             {negative, channel{Messages: 1}, false},
-		"requeued":              {negative, channel{Requeued: 1}, false},
-		"a deferred one is due": {deferred, channel{}, false},
+		"read":                   {samples{negative, {}}, true},
+		"still negative":         {samples{negative, negative}, false},
+		"one is still deferred":  {samples{deferred, {Deferred: 1}}, true},
+		"published":              {samples{negative, {Messages: 1}}, false},
+		"requeued":               {samples{negative, {Requeued: 1}}, false},
+		"a deferred one is due":  {samples{deferred, {}}, false},
+		"it is being written":    {samples{deferred, negative, {}}, false},
+		"read after the writing": {samples{deferred, negative, negative, {}}, true},
 	} {
 		var tracker nsqapi.ConsumerTracker
 		var wait nsqapi.ConsumerWait
-		for _, c := range []channel{tt.before, tt.after, tt.after} {
+		for _, c := range append(tt.samples, tt.samples[len(tt.samples)-1]) { // The wait ends one sample later.
 			c.Name = "c"
 			sample := nsqapi.Sample{Uptime: time.Hour}
 			sample.Topics = []nsqstats.Topic{{Name: "t", Channels: []channel{c}}}
