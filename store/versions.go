@@ -8,19 +8,22 @@ import (
 	"github.com/lookupd/lookupd/registry"
 )
 
-// versionSlots bounds the memory of versions. Topics that share a slot only seem to change more often than they do.
+// versionSlots bounds the memory of versions. Topics and nsqds that share a slot only seem to change more often than
+// they do.
 const versionSlots = 1 << 14
 
-// versions records the log index at which the rows behind each lookup last changed. It is not part of the replicated
-// state. A version rises before its transaction commits, so no View can see a change that it does not cover.
+// versions records the log index at which the rows behind each lookup, and the row of each nsqd, last changed. It is
+// not part of the replicated state. A version rises before its transaction commits, so no View can see a change that it
+// does not cover.
 type versions struct {
-	// addresses concerns every topic. It starts at the index of the snapshot, before which nothing is known.
+	// addresses concerns every topic and nsqd. It starts at the index of the snapshot, before which nothing is known.
 	addresses atomic.Uint64
-	topics    [versionSlots]atomic.Uint64
+	slots     [versionSlots]atomic.Uint64
 }
 
-func (vs *versions) ofTopic(topic string) *atomic.Uint64 {
-	return &vs.topics[xxhash.Sum64String(topic)%versionSlots]
+// of returns the version of a topic or an nsqd.
+func (vs *versions) of(name string) *atomic.Uint64 {
+	return &vs.slots[xxhash.Sum64String(name)%versionSlots]
 }
 
 // AddressesChangedAfter reports whether Addresses or EmptiedNetworks may return something else than they did at an
@@ -30,7 +33,12 @@ func (v *View) AddressesChangedAfter(index uint64) bool { return v.versions.addr
 // LookupChangedAfter reports whether Topic, or the addresses of the nsqds in it, may differ from what they were at an
 // earlier log index.
 func (v *View) LookupChangedAfter(topic string, index uint64) bool {
-	return v.versions.ofTopic(topic).Load() > index || v.AddressesChangedAfter(index)
+	return v.versions.of(topic).Load() > index || v.AddressesChangedAfter(index)
+}
+
+// ProducerChangedAfter reports whether Producer may return something else than it did at an earlier log index.
+func (v *View) ProducerChangedAfter(p registry.ProducerID, index uint64) bool {
+	return v.versions.of(string(p)).Load() > index || v.AddressesChangedAfter(index)
 }
 
 // invalidate raises the versions of the lookups that read a row. It is called for every row that is added, overwritten
@@ -38,6 +46,7 @@ func (v *View) LookupChangedAfter(topic string, index uint64) bool {
 func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 	switch t {
 	case producersTable:
+		c.versions.of(string(key)).Store(c.meta.Index)
 		c.invalidateTopicsOf(registry.ProducerID(key))
 	case topicsTable:
 		switch topic, rest := splitKey(key); {
@@ -60,7 +69,7 @@ func (c *Change) invalidate(t table, key []byte, overwritten bool) {
 	}
 }
 
-func (c *Change) invalidateTopic(topic string) { c.versions.ofTopic(topic).Store(c.meta.Index) }
+func (c *Change) invalidateTopic(topic string) { c.versions.of(topic).Store(c.meta.Index) }
 
 func (c *Change) invalidateTopicsOf(p registry.ProducerID) {
 	for topic := range c.indexes.topicsOf(p) {

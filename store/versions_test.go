@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/lookupd/lookupd/registry"
@@ -48,4 +49,19 @@ func TestWhichChangesInvalidateALookup(t *testing.T) {
 		expect(t, "lookup at the snapshot", v.LookupChangedAfter("other", w.index), false)
 		return nil
 	})
+}
+
+func TestOnlyAChangedProducerMustBeReadAgain(t *testing.T) {
+	w := newWorld(t)
+	w.must(open(nodeA, 1, "p1"), open(nodeA, 1, "p2"))
+	for i, o := range []op{open(nodeB, 1, "p1"), suspend(nodeA, 1, "p1"), closing(nodeA, 1, "p1")} {
+		w.must(o)
+		w.view(func(v *store.View) error {
+			expect(t, fmt.Sprint("p1 after op ", i), v.ProducerChangedAfter(id("p1"), w.index-1), true)
+			expect(t, fmt.Sprint("p2 after op ", i), v.ProducerChangedAfter(id("p2"), w.index-1), false)
+			return nil
+		})
+	}
+	restored := query(w.restored(), func(v *store.View) bool { return v.ProducerChangedAfter(id("p2"), w.index-1) })
+	expect(t, "p2 after a snapshot", restored, true)
 }
