@@ -58,7 +58,7 @@ const (
 )
 
 // treeDegree keeps the nodes small, because a transaction copies each one that it changes.
-const treeDegree = 8
+const treeDegree = 16
 
 // indexes are those of one transaction. They do not change once it is committed.
 type indexes struct {
