@@ -26,7 +26,7 @@ type fleetShape struct {
 // BenchmarkNSQDAmongOthers measures the CPU time that a peer takes for one new nsqd, which connects, registers ten
 // topics with a channel each, and disconnects. It subtracts what the peer takes meanwhile for the idle others. The
 // fleets take turns, so that the machine's noise meets all of them. growth is the ratio of the largest fleet to the
-// smallest, for which the goal is 1.5 at most. Use it with -benchtime=10x.
+// smallest, for which the goal is 1.5 at most. Use it with -benchtime=20x.
 func BenchmarkNSQDAmongOthers(b *testing.B) {
 	for _, shape := range []fleetShape{
 		{name: "shared channels", channel: func(int) string { return "shared" }},
