@@ -38,13 +38,16 @@ func (v *View) hasOneAddress(network string) bool {
 	return n == 1
 }
 
-// NetworkOf is Network, but has at most the address of one nsqd.
+// NetworkOf is Network, but has only the addresses that can apply to one nsqd.
 func (v *View) NetworkOf(name string, p registry.ProducerID) registry.Network {
-	key := addressKey(name, p)
-	if row := v.get(peersTable, key); row != nil {
-		return registry.Network{p: v.decodeAddress(key, row)}
+	network := registry.Network{}
+	for _, nsqd := range []registry.ProducerID{p, registry.AllNSQDs} {
+		key := addressKey(name, nsqd)
+		if row := v.get(peersTable, key); row != nil {
+			network[nsqd] = v.decodeAddress(key, row)
+		}
 	}
-	return nil
+	return network
 }
 
 // Addresses returns all, by network and nsqd.

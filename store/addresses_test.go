@@ -44,3 +44,14 @@ func TestAddresses(t *testing.T) {
 		})
 	}
 }
+
+func TestNetworkOfOneNSQDShowsItAsTheWholeNetworkDoes(t *testing.T) {
+	w := newWorld(t)
+	forAll := registry.NetworkAddress{Network: "out", NSQD: registry.AllNSQDs, Host: "*.example.com"}
+	w.must(raiseTo(store.IdentityFormat), setAddress("out", "p1", "gateway"),
+		func(c *store.Change) registry.Result { return c.SetAddress(forAll) })
+	for host, want := range map[string]string{"p1": "gateway", "p2": "p2.example.com"} {
+		network := query(w, func(v *store.View) registry.Network { return v.NetworkOf("out", id(host)) })
+		expect(t, host, network.Seen(info(host)).BroadcastAddress, want)
+	}
+}
