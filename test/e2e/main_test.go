@@ -81,7 +81,7 @@ func newerProgram(variant string, edits ...overlay.Edit) lab.Program {
 func slowLookupd(t testing.TB) string {
 	p := lab.Command("lookupd")
 	p.Name = "slow/lookupd"
-	p.Edits = []overlay.Edit{addedFile(t, "slow", "fsm", "New", "FSM.HashMarks", "maxTransaction")}
+	p.Edits = []overlay.Edit{addedFile(t, "slow", "fsm", "New", "FSM.HashMarks", "maxTransactionWork")}
 	return lab.MustBuild(t, p)
 }
 

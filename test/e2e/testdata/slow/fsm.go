@@ -7,7 +7,7 @@ import (
 )
 
 // Each entry has its own transaction.
-const maxTransaction = 0
+const maxTransactionWork = 1
 
 // New returns an FSM that stalls after each transaction, before anybody is told of it.
 func New(config Config) (*FSM, error) {
