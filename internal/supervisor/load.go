@@ -133,7 +133,7 @@ func (l *Load) count(name string, change int) {
 }
 
 func declare(c *v1.Conn, p simulated) error {
-	if err := c.Identify(Loopback, p.name, loadVersion, p.ports.TCP, p.ports.HTTP); err != nil {
+	if err := c.IdentifyAsNSQD(Loopback, p.name, loadVersion, p.ports.TCP, p.ports.HTTP); err != nil {
 		return err
 	}
 	if err := wantOK(c, "REGISTER "+p.topic); err != nil {

@@ -73,8 +73,18 @@ func (c *Conn) Call(command string) (string, error) {
 
 // Identify begins the session of an nsqd, on a connection that has said nothing.
 func (c *Conn) Identify(host, hostname, version string, tcpPort, httpPort int) error {
-	answer, err := c.Call("  V1" + Identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%q,"tcp_port":%d,"http_port":%d,"version":%q}`,
-		host, hostname, tcpPort, httpPort, version)))
+	return c.identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%q,"tcp_port":%d,"http_port":%d,"version":%q}`,
+		host, hostname, tcpPort, httpPort, version))
+}
+
+// IdentifyAsNSQD is Identify with sorted keys, by which a peer recognizes an nsqd before it has verified it.
+func (c *Conn) IdentifyAsNSQD(host, hostname, version string, tcpPort, httpPort int) error {
+	return c.identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%q,"http_port":%d,"tcp_port":%d,"version":%q}`,
+		host, hostname, httpPort, tcpPort, version))
+}
+
+func (c *Conn) identify(body string) error {
+	answer, err := c.Call("  V1" + Identify(body))
 	if err == nil && !strings.HasPrefix(answer, "{") {
 		err = fmt.Errorf("answer %.100q", answer)
 	}
