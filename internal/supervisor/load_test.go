@@ -2,9 +2,11 @@ package supervisor_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"net"
@@ -95,11 +97,19 @@ func (f *fakeLookupd) identify(in io.Reader) error {
 	if err := binary.Read(in, binary.BigEndian, &size); err != nil {
 		return err
 	}
+	body := make([]byte, size)
+	if _, err := io.ReadFull(in, body); err != nil {
+		return err
+	}
+	// A peer recognizes an nsqd by its sorted keys, and may delay other clients.
+	if sorted := jsontext.Value(bytes.Clone(body)); sorted.Canonicalize() != nil || !bytes.Equal(sorted, body) {
+		return fmt.Errorf("nsqd does not write %s", body)
+	}
 	var said struct {
 		Hostname string `json:"hostname"`
 		HTTPPort int    `json:"http_port"`
 	}
-	if err := json.NewDecoder(io.LimitReader(in, int64(size))).Decode(&said); err != nil {
+	if err := json.Unmarshal(body, &said); err != nil {
 		return err
 	}
 	f.mu.Lock()

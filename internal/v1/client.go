@@ -77,7 +77,8 @@ func (c *Conn) Identify(host, hostname, version string, tcpPort, httpPort int) e
 		host, hostname, tcpPort, httpPort, version))
 }
 
-// IdentifyAsNSQD is Identify with sorted keys, by which a peer recognizes an nsqd before it has verified it.
+// IdentifyAsNSQD is Identify with the keys sorted, as nsqd writes them. If the version begins with a digit, a peer
+// treats the client as an nsqd without verifying it.
 func (c *Conn) IdentifyAsNSQD(host, hostname, version string, tcpPort, httpPort int) error {
 	return c.identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%q,"http_port":%d,"tcp_port":%d,"version":%q}`,
 		host, hostname, httpPort, tcpPort, version))

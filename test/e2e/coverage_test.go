@@ -16,7 +16,6 @@ import (
 
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/supervisor"
-	"github.com/lookupd/lookupd/test/lab"
 )
 
 // The nsqd connects to one peer and waits for no commit, but the other peers must reach it too in case they lead.
@@ -38,7 +37,7 @@ func TestCheckNamesNSQDThatRepairDoesNotCover(t *testing.T) {
 	must(t, err)
 	defer conn.Close()
 	httpPort := nsqd.Listener.Addr().(*net.TCPAddr).Port
-	must(t, lab.IdentifyAsNSQD(conn.Conn, supervisor.Loopback, "nsqd", "1.3.0", 4150, httpPort))
+	must(t, conn.IdentifyAsNSQD(supervisor.Loopback, "nsqd", "1.3.0", 4150, httpPort))
 	wantFinding := func(level api.Level, what string) {
 		t.Helper()
 		eventually(t, func(ctx context.Context) error {

@@ -10,7 +10,6 @@ import (
 
 	v1 "github.com/lookupd/lookupd/internal/v1"
 	"github.com/lookupd/lookupd/registry"
-	"github.com/lookupd/lookupd/test/lab"
 	"github.com/lookupd/lookupd/test/proof/history"
 	"github.com/lookupd/lookupd/test/proof/nsqdinfo"
 )
@@ -199,7 +198,7 @@ func (p *producer) connect() bool {
 	}
 	identify := (*v1.Conn).Identify
 	if p.kind == reachableNSQD || p.kind == firewalledNSQD {
-		identify = lab.IdentifyAsNSQD
+		identify = (*v1.Conn).IdentifyAsNSQD
 	}
 	p.conn, p.session, p.changes, p.registered, p.lastPing = conn, s, 0, false, time.Now()
 	if err := identify(conn, host, hostname, s.Label, producerTCP, port.Port); err != nil {
