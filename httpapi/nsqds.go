@@ -74,7 +74,7 @@ func (q *queries) showProducer(w http.ResponseWriter, r *request, query url.Valu
 		slices.Sort(topics)
 		return api.ProducerTopics{
 			ProducerState: known.render(info, sessions), Topics: slices.Compact(topics),
-			Addresses: seenAddresses(v, info),
+			Addresses: q.networks.seenAddresses(v, info),
 		}, nil
 	})
 }

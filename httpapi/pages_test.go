@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/api"
@@ -33,6 +34,33 @@ func TestPageCostDoesNotGrowWithTheRegistry(t *testing.T) {
 		if small, large := measure(100, path), measure(2000, path); large > 2*small {
 			t.Errorf("%s: %.0f allocations with 100 topics, and %.0f with 2000", path, small, large)
 		}
+	}
+}
+
+// Like the test above, this one counts allocations and must not run in parallel.
+func TestCostOfAnNSQDDoesNotGrowWithTheAddressesOfOthers(t *testing.T) {
+	const path = api.PathProducers + "/n0:4150"
+	measure := func(nsqds int) float64 {
+		c := newFakeCluster(t, "a")
+		c.peers[0].producer(1, nsqd("n0"), [2]string{"t"})
+		p := serve(t, c.peers[0])
+		var page api.ProducerTopics
+		p.get(t, path, &page) // This fills the cache before the network exists.
+		var commands []registry.Command
+		for i := range nsqds {
+			id := nsqd(fmt.Sprintf("n%d", i)).ID()
+			commands = append(commands, registry.SetAddress{NSQD: id, Network: "outside", Host: "gateway"})
+		}
+		c.propose(c.peers[0].id, commands...)
+		allocations := testing.AllocsPerRun(5, func() { p.get(t, path, &page) })
+		want := []api.SeenAddress{{Network: "outside", Address: "gateway:4150"}}
+		if !slices.Equal(page.Addresses, want) {
+			t.Errorf("got addresses %v, want %v", page.Addresses, want)
+		}
+		return allocations
+	}
+	if small, large := measure(100), measure(2000); large > 2*small {
+		t.Errorf("%.0f allocations with 100 addresses, and %.0f with 2000", small, large)
 	}
 }
 
