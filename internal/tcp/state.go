@@ -1,3 +1,4 @@
+// Package tcp reads and sets what package net has no words for.
 package tcp
 
 import (
@@ -22,12 +23,34 @@ type State struct {
 	RTO time.Duration
 }
 
+// Conn is a TCP connection that is not the kernel's, and knows about itself what this package would ask the kernel.
+type Conn interface {
+	net.Conn
+	State() State
+	SetUserTimeout(time.Duration) error
+}
+
 // StateOf returns the state of a connection.
 func StateOf(c net.Conn) State {
-	if conn, ok := c.(*net.TCPConn); ok {
+	switch conn := c.(type) {
+	case *net.TCPConn:
 		return readState(conn)
+	case Conn:
+		return conn.State()
 	}
 	return State{RTO: defaultRTO}
+}
+
+// SetUserTimeout ends a connection whose sent data stays unacknowledged for d, or whose other side reads nothing for as
+// long while data waits for it. Keepalive alone does not while data is under way.
+func SetUserTimeout(c net.Conn, d time.Duration) error {
+	switch conn := c.(type) {
+	case *net.TCPConn:
+		return setUserTimeout(conn, d)
+	case Conn:
+		return conn.SetUserTimeout(d)
+	}
+	return nil
 }
 
 // HasInput reports whether data has arrived that has not been read yet. Only Linux reports it.

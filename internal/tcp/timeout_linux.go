@@ -1,4 +1,3 @@
-// Package tcp sets what package net has no words for.
 package tcp
 
 import (
@@ -8,16 +7,9 @@ import (
 	"time"
 )
 
-// SetUserTimeout ends a connection whose sent data stays unacknowledged so long,
-// or whose other side reads nothing for as long while data waits for it.
-// Keep-alive alone does not while data is under way.
-func SetUserTimeout(c net.Conn, d time.Duration) error {
+func setUserTimeout(conn *net.TCPConn, d time.Duration) error {
 	const userTimeout = 0x12 // TCP_USER_TIMEOUT of linux/tcp.h, which package syscall lacks
-	tcp, ok := c.(*net.TCPConn)
-	if !ok {
-		return nil
-	}
-	raw, err := tcp.SyscallConn()
+	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,5 @@
 //go:build !linux
 
-// Package tcp sets what package net has no words for.
 package tcp
 
 import (
@@ -8,5 +7,5 @@ import (
 	"time"
 )
 
-// SetUserTimeout does nothing: keep-alive and deadlines must do.
-func SetUserTimeout(net.Conn, time.Duration) error { return nil }
+// setUserTimeout does nothing: keep-alive and deadlines must do.
+func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }
