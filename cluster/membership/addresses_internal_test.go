@@ -54,7 +54,7 @@ func TestShutdownDoesNotWaitForTheLookupOfTheOwnName(t *testing.T) {
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
-		_, _ = resolve(ctx, "a.example.")
+		_, _ = quietGossip(Member{}).resolve(ctx, "a.example.")
 	}()
 	<-queried
 	cancel()
@@ -71,7 +71,7 @@ func TestHostsFileResolvesJoinAfterTheTimeForDNSIsUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 20 { // A lookup that races with ctx would succeed now and then.
-		if seeds := resolveSeeds(ctx, "localhost"); len(seeds) == 0 || seeds[0].err != nil {
+		if seeds := quietGossip(Member{}).resolveSeeds(ctx, "localhost"); len(seeds) == 0 || seeds[0].err != nil {
 			t.Fatalf("got %+v", seeds)
 		}
 	}

@@ -1,121 +1,169 @@
 package membership
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/lookupd/lookupd/internal/periodic"
 )
 
-// bindAttempts is how often port 0 is tried. The kernel chooses a free TCP port, whose UDP counterpart may be in use.
-const bindAttempts = 10
+const (
+	// bindAttempts is how often port 0 is tried. The kernel chooses a free TCP port, whose UDP counterpart may be in use.
+	bindAttempts = 10
+	// maxPacketSize is the limit of UDP.
+	maxPacketSize = 64 << 10
+	// receiveBackoff is the delay after the gossip port has failed to receive, usually for lack of file descriptors.
+	receiveBackoff = time.Second
+)
 
 // errNoGossip means that a dialed address is probably another port than the gossip port. A frozen peer causes it too.
 var errNoGossip = errors.New("it accepts connections, but does not respond to gossip")
 
-// wrappingTransport is memberlist's default transport, but passes inbound connections through Config.WrapInbound, and
-// makes each outbound one a dialedConn. While Config.RefuseAll is true, it lets nothing from outside reach memberlist.
-type wrappingTransport struct {
-	*memberlist.NetTransport
-	refuseAll func() bool
-	streams   chan net.Conn
-	packets   chan *memberlist.Packet
-	cancel    context.CancelFunc
-	running   sync.WaitGroup
+// transport is the gossip port. It passes inbound connections through Config.WrapInbound, and makes each outbound one a
+// dialedConn. While Config.RefuseAll is true, it lets nothing from outside reach memberlist.
+type transport struct {
+	cfg      Config
+	listener net.Listener
+	udp      net.PacketConn
+	streams  chan net.Conn
+	packets  chan *memberlist.Packet
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
 }
 
-// openTransport binds the address in mc. wrap and refuseAll may be nil.
-func openTransport(
-	mc *memberlist.Config, wrap func(net.Conn) net.Conn, refuseAll func() bool,
-) (*wrappingTransport, error) {
-	cfg := &memberlist.NetTransportConfig{BindAddrs: []string{mc.BindAddr}, BindPort: mc.BindPort, Logger: mc.Logger}
-	inner, err := memberlist.NewNetTransport(cfg)
-	for attempt := 1; err != nil && mc.BindPort == 0 && attempt < bindAttempts; attempt++ {
-		inner, err = memberlist.NewNetTransport(cfg)
+var _ memberlist.Transport = (*transport)(nil)
+
+// openTransport binds a port for both TCP and UDP. Port 0 stands for any free one.
+func openTransport(cfg Config, ip net.IP, port int) (*transport, error) {
+	t := &transport{cfg: cfg, streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
+	err := t.bind(ip, port)
+	for attempt := 1; err != nil && port == 0 && attempt < bindAttempts; attempt++ {
+		err = t.bind(ip, port)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if refuseAll == nil {
-		refuseAll = func() bool { return false }
-	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &wrappingTransport{
-		NetTransport: inner, refuseAll: refuseAll, cancel: cancel,
-		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet),
-	}
-	t.running.Go(func() { t.relayStreams(ctx, wrap) })
-	t.running.Go(func() { t.relayPackets(ctx) })
+	t.cancel = cancel
+	t.running.Go(func() { t.receiveStreams(ctx) })
+	t.running.Go(func() { t.receivePackets(ctx) })
 	return t, nil
 }
 
-func (t *wrappingTransport) relayStreams(ctx context.Context, wrap func(net.Conn) net.Conn) {
-	for {
+func (t *transport) bind(ip net.IP, port int) (err error) {
+	address := func(port int) string { return net.JoinHostPort(ip.String(), strconv.Itoa(port)) }
+	if t.listener, err = t.cfg.Stack.Listen(context.Background(), net.ListenConfig{}, address(port)); err != nil {
+		return err
+	}
+	if t.udp, err = t.cfg.Stack.ListenPacket(address(t.addr().Port)); err != nil {
+		return errors.Join(err, t.listener.Close())
+	}
+	return nil
+}
+
+func (t *transport) addr() *net.TCPAddr { return t.listener.Addr().(*net.TCPAddr) }
+
+func (t *transport) refusesAll() bool { return t.cfg.RefuseAll != nil && t.cfg.RefuseAll() }
+
+func (t *transport) receiveStreams(ctx context.Context) {
+	for ctx.Err() == nil {
+		conn, err := t.listener.Accept()
+		if err != nil {
+			t.backOff(ctx, err)
+			continue
+		}
+		if t.cfg.WrapInbound != nil {
+			conn = t.cfg.WrapInbound(conn)
+		}
+		if t.refusesAll() {
+			t.running.Go(func() { refuse(ctx, conn) })
+			continue
+		}
 		select {
+		case t.streams <- conn:
 		case <-ctx.Done():
-			return
-		case conn := <-t.NetTransport.StreamCh():
-			if wrap != nil {
-				conn = wrap(conn)
-			}
-			if t.refuseAll() {
-				t.running.Go(func() { refuse(ctx, conn) })
-				continue
-			}
-			select {
-			case t.streams <- conn:
-			case <-ctx.Done():
-				_ = conn.Close()
-			}
+			_ = conn.Close()
 		}
 	}
 }
 
-func (t *wrappingTransport) relayPackets(ctx context.Context) {
-	for {
+func (t *transport) receivePackets(ctx context.Context) {
+	buffer := make([]byte, maxPacketSize)
+	for ctx.Err() == nil {
+		n, from, err := t.udp.ReadFrom(buffer)
+		if err != nil {
+			t.backOff(ctx, err)
+			continue
+		}
+		if n == 0 || t.refusesAll() {
+			continue
+		}
 		select {
+		case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: from, Timestamp: time.Now()}:
 		case <-ctx.Done():
-			return
-		case packet := <-t.NetTransport.PacketCh():
-			if t.refuseAll() {
-				continue
-			}
-			select {
-			case t.packets <- packet:
-			case <-ctx.Done():
-			}
 		}
 	}
+}
+
+// backOff logs why the port could not receive and waits, unless Shutdown is the reason.
+func (t *transport) backOff(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		t.cfg.Logger.Warn("cannot receive on the gossip port", "err", err)
+		periodic.Sleep(ctx, receiveBackoff)
+	}
+}
+
+// FinalAdvertiseAddr implements memberlist.Transport. The default is the listener's address.
+func (t *transport) FinalAdvertiseAddr(host string, port int) (net.IP, int, error) {
+	if host == "" {
+		host, port = t.addr().IP.String(), t.addr().Port
+	}
+	ip, err := netip.ParseAddr(host)
+	return ip.AsSlice(), port, err
 }
 
 // PacketCh implements memberlist.Transport.
-func (t *wrappingTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 // StreamCh implements memberlist.Transport.
-func (t *wrappingTransport) StreamCh() <-chan net.Conn { return t.streams }
+func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (t *wrappingTransport) DialAddressTimeout(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if t.refuseAll() { // Any program may listen at the address of a former peer.
+// WriteTo implements memberlist.Transport.
+func (t *transport) WriteTo(packet []byte, address string) (time.Time, error) {
+	to, err := netip.ParseAddrPort(address)
+	if err == nil {
+		_, err = t.udp.WriteTo(packet, net.UDPAddrFromAddrPort(to))
+	}
+	return time.Now(), err
+}
+
+// DialTimeout implements memberlist.Transport.
+func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	if t.refusesAll() { // Any program may listen at the address of a former peer.
 		return nil, errRefusingAll
 	}
-	conn, err := t.NetTransport.DialAddressTimeout(address, timeout)
+	conn, err := t.cfg.Stack.Dial(context.Background(), net.Dialer{Timeout: timeout}, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	return &dialedConn{Conn: conn}, nil
 }
 
-// Shutdown implements memberlist.Transport. It stops the relays last, because listeners block without a receiver.
-func (t *wrappingTransport) Shutdown() error {
-	err := t.NetTransport.Shutdown()
+// Shutdown implements memberlist.Transport. It may be called twice.
+func (t *transport) Shutdown() error {
 	t.cancel()
+	_, _ = t.listener.Close(), t.udp.Close() // These fail only if they are closed already.
 	t.running.Wait()
-	return err
+	return nil
 }
 
 // dialedConn is a connection whose Read fails with errNoGossip unless a gossip response arrives. memberlist would
