@@ -30,11 +30,15 @@ var arrows = map[string][]string{
 	"internal/files":      {},
 	"internal/localtoken": {},
 	"internal/logring":    {},
-	"internal/nsqapi":     {"internal/api", "internal/rate", "internal/secrets", "internal/nsqstats", "registry"},
-	"internal/nsqstats":   {"internal/text", "registry"},
-	"internal/periodic":   {},
-	"internal/netmap":     {"internal/values", "registry"},
-	"internal/rate":       {},
+	"internal/nsqapi": {
+		"internal/api", "internal/netstack", "internal/rate", "internal/secrets", "internal/nsqstats", "registry",
+	},
+	"internal/nsqstats": {"internal/text", "registry"},
+	"internal/periodic": {},
+	"internal/memnet":   {"internal/netstack", "internal/tcp"},
+	"internal/netstack": {},
+	"internal/netmap":   {"internal/values", "registry"},
+	"internal/rate":     {},
 	"internal/repair": {
 		"internal/logring", "internal/nsqapi", "internal/nsqstats", "internal/periodic", "store", "registry",
 	},
@@ -50,17 +54,18 @@ var arrows = map[string][]string{
 	"cluster/peerpb":      {},
 	"cluster/transport": {
 		"cluster/peerpb", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
+		"internal/netstack",
 	},
 	"cluster/offline": {"fsm", "store", "registry"},
 	"cluster/orphans": {"store", "registry"},
 	"cluster/membership": {
-		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp",
+		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp", "internal/netstack",
 	},
 	// cluster is consensus and membership. It reaches reports only through status, and nsqds only through duty.
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/logring", "internal/periodic", "internal/secrets",
-		"cluster/internal", "internal/clients", "internal/duty", "internal/repair",
+		"cluster/internal", "internal/clients", "internal/duty", "internal/repair", "internal/netstack",
 	},
 	"cluster/internal": {
 		"cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry", "internal/api",
@@ -75,19 +80,19 @@ var arrows = map[string][]string{
 	},
 	"tcpproto": {
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/clients", "internal/logring",
-		"internal/rate", "internal/tcp",
+		"internal/rate", "internal/tcp", "internal/netstack",
 	},
 	"httpapi": {
 		"internal/clients", "internal/fallback", "internal/periodic", "cluster/orphans",
 		"session", "cluster", "fsm", "store", "registry", "internal/api", "internal/health", "internal/logring",
-		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/tcp", "internal/values",
+		"internal/memo", "internal/netmap", "internal/nsqapi", "internal/tcp", "internal/values", "internal/netstack",
 	},
 	"cmd/internal": {},
 	"cmd/lookupd": {
 		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
 		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
 		"internal/clients", "internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp",
-		"internal/localtoken", "internal/values",
+		"internal/localtoken", "internal/values", "internal/netstack",
 	},
 	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
 	// backups and the data directories of stopped peers.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/secrets"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -31,6 +32,8 @@ type Config struct {
 	Began Progress
 	// ClusterID returns "" while the peer is fresh. It changes once at most.
 	ClusterID func() string
+	// Stack opens all connections. The default is the kernel's.
+	Stack netstack.Stack
 	// Address is what Open listens on.
 	Address string
 	// Advertise is the host:port that others dial, or "" for the listener's.

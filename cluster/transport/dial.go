@@ -93,7 +93,7 @@ func (n *Network) candidates(ctx context.Context, to registry.NodeID, advertised
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.timings.resolve)
 	defer cancel()
-	resolved, err := net.DefaultResolver.LookupHost(ctx, host)
+	resolved, err := n.cfg.Stack.LookupHost(ctx, host)
 	ips := slices.Concat(resolved, n.conns.sourceIPs(to))
 	if n.cfg.ResolveIP != nil {
 		ip, _, _ := net.SplitHostPort(n.cfg.ResolveIP(to))
@@ -128,7 +128,7 @@ func (cs *conns) sourceIPs(node registry.NodeID) (ips []string) {
 func (n *Network) connect(ctx context.Context, c candidate) attempt {
 	dialer := net.Dialer{Timeout: n.timings.connect, KeepAliveConfig: keepAlive}
 	a := attempt{candidate: c}
-	a.conn, a.err = dialer.DialContext(ctx, "tcp", c.address)
+	a.conn, a.err = n.cfg.Stack.Dial(ctx, dialer, "tcp", c.address)
 	return a
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -77,6 +78,7 @@ type Network struct {
 // New returns a Network that has not touched anything yet.
 func New(cfg Config) *Network {
 	cfg.RaftTimeout = cmp.Or(cfg.RaftTimeout, 5*time.Second)
+	cfg.Stack = cmp.Or(cfg.Stack, netstack.Kernel)
 	if cfg.RaftLogger == nil {
 		cfg.RaftLogger = hclog.NewNullLogger()
 	}
@@ -109,7 +111,7 @@ func (n *Network) Open() error {
 		return errors.New("peer: Open was called before")
 	}
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
-	l, err := lc.Listen(n.ctx, "tcp", n.cfg.Address)
+	l, err := n.cfg.Stack.Listen(n.ctx, lc, n.cfg.Address)
 	if err != nil {
 		return fmt.Errorf("peer: %w", err)
 	}

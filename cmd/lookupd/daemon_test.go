@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -37,9 +38,14 @@ func loopbackOptions(t *testing.T, dataPath string, more ...string) *config.Conf
 	return cfg
 }
 
+// hostEnvironment is for the tests that need the kernel's sockets.
+func hostEnvironment() environment {
+	return processEnvironment(slog.New(slog.DiscardHandler), func() uint64 { return 0 })
+}
+
 func startDaemon(t *testing.T, cfg *config.Config) (*daemon, error) {
 	t.Helper()
-	d := newDaemon(cfg, logging.New(io.Discard, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+	d := newDaemon(cfg, hostEnvironment(), logging.New(io.Discard, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 	return d, d.start()
 }
 
@@ -76,7 +82,7 @@ func TestListenLogLinesMatchNSQLookupd(t *testing.T) {
 	} {
 		cfg := loopbackOptions(t, t.TempDir()+"/data", "-log-format="+format)
 		var logged syncBuffer
-		d := newDaemon(cfg, logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+		d := newDaemon(cfg, hostEnvironment(), logging.New(&logged, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}
@@ -299,7 +305,7 @@ func TestEvenBootstrapExpectLogsAWarning(t *testing.T) {
 			var out bytes.Buffer
 			cfg := loopbackOptions(t, t.TempDir()+"/data")
 			cfg.Node.BootstrapExpect = voters
-			d := newDaemon(cfg, logging.New(&out, cfg), func(err error) { t.Errorf("fatal: %v", err) })
+			d := newDaemon(cfg, hostEnvironment(), logging.New(&out, cfg), func(err error) { t.Errorf("fatal: %v", err) })
 			if err := d.start(); err != nil {
 				t.Fatal(err)
 			}

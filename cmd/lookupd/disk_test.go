@@ -30,7 +30,7 @@ func startWatchedDaemon(t *testing.T, path string) (*daemon, <-chan error) {
 	start := func() *daemon {
 		cfg := loopbackOptions(t, path)
 		cfg.Node.Snapshots.Interval = 50 * time.Millisecond
-		d := newDaemon(cfg, logging.New(io.Discard, cfg), func(err error) { fatal <- err })
+		d := newDaemon(cfg, hostEnvironment(), logging.New(io.Discard, cfg), func(err error) { fatal <- err })
 		if err := d.start(); err != nil {
 			t.Fatal(err)
 		}

@@ -1,8 +1,12 @@
 package main
 
 import (
+	"log/slog"
+	"os"
 	"runtime/debug"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 const (
@@ -18,6 +22,24 @@ const (
 	// minHeap is the size to which the runtime applies GOGC while the live heap is smaller.
 	minHeap = 4 << 20
 )
+
+// tuneGC sets GOGC and the memory limit of the process, now and once per gcTuneInterval. Explicit settings take
+// precedence.
+func tuneGC(log *slog.Logger, every scheduler) {
+	var tuner gcTuner
+	container := containerLimit{log: log, read: memlimit.FromCgroup}
+	tune := func() {
+		measured := memoryUse()
+		if os.Getenv("GOGC") == "" {
+			tuner.tune(measured)
+		}
+		if !hasExplicitMemoryLimit() {
+			container.apply(measured, time.Now())
+		}
+	}
+	tune()
+	every(gcTuneInterval, tune)
+}
 
 // gcTuner adjusts GOGC to the rate of allocation. A memory limit still applies.
 type gcTuner struct {

@@ -11,15 +11,15 @@ import (
 // serves, because its clients and the quorum need it more.
 func (d *daemon) serveLocalToken(grant localtoken.Grant) {
 	for _, address := range d.http.Addrs() {
-		server, err := localtoken.Listen(address.(*net.TCPAddr).AddrPort(), grant)
+		withdraw, err := d.env.offerToken(address.(*net.TCPAddr).AddrPort(), grant)
 		if err != nil {
 			d.log.Error("cannot offer the local token, so lookupctl on this host needs an admin token: "+
 				"stop the program that has the socket, and restart lookupd", "err", err)
 			continue
 		}
-		d.tokenServers = append(d.tokenServers, server)
+		d.withdrawTokens = append(d.withdrawTokens, withdraw)
 		d.ports.add(func(context.Context) error {
-			server.Close()
+			withdraw()
 			return nil
 		})
 	}

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
 	"github.com/lookupd/lookupd/cmd/lookupd/internal/config"
 	"github.com/lookupd/lookupd/internal/values"
 	"github.com/lookupd/lookupd/store/datadir"
@@ -60,22 +58,9 @@ func newPressure(cfg *config.Config, log *slog.Logger) *pressure {
 
 // start takes the first measurements and monitors memory. The daemon schedules further disk
 // measurements once the state is open.
-func (p *pressure) start(every func(time.Duration, func())) {
+func (p *pressure) start(every scheduler) {
 	p.measureMemory()
 	p.measureDisk(0)
-	var tuner gcTuner
-	container := containerLimit{log: p.log, read: memlimit.FromCgroup}
-	tuneGC := func() { // Explicit settings take precedence.
-		measured := memoryUse()
-		if os.Getenv("GOGC") == "" {
-			tuner.tune(measured)
-		}
-		if !hasExplicitMemoryLimit() {
-			container.apply(measured, time.Now())
-		}
-	}
-	tuneGC()
-	every(gcTuneInterval, tuneGC)
 	if p.maxMemory > 0 {
 		every(memoryCheckInterval, p.measureMemory)
 		every(memoryRecheckInterval, func() {

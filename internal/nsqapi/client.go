@@ -19,11 +19,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/nsqstats"
 )
 
 const (
 	requestTimeout = 5 * time.Second
+	dialTimeout    = 30 * time.Second // A dial can outlive the request that began it.
 	maxRedirects   = 10
 	maxConcurrency = 32
 
@@ -53,8 +55,11 @@ type Client struct {
 //
 // Unless config has RootCAs, the client accepts any certificate after an upgrade from HTTP. nsqds
 // often use a private CA, and the plain response that named the HTTPS port was unauthenticated too.
-func New(config *tls.Config) *Client {
-	return &Client{direct: newHTTPClient(config.Clone()), upgraded: newHTTPClient(upgradeConfig(config))}
+func New(config *tls.Config) *Client { return NewOn(netstack.Kernel, config) }
+
+// NewOn is like New, for a Client that dials through stack.
+func NewOn(stack netstack.Stack, config *tls.Config) *Client {
+	return &Client{direct: newHTTPClient(stack, config.Clone()), upgraded: newHTTPClient(stack, upgradeConfig(config))}
 }
 
 func upgradeConfig(config *tls.Config) *tls.Config {
@@ -63,8 +68,9 @@ func upgradeConfig(config *tls.Config) *tls.Config {
 	return upgraded
 }
 
-func newHTTPClient(config *tls.Config) *http.Client {
+func newHTTPClient(stack netstack.Stack, config *tls.Config) *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.DialContext = netstack.DialFunc(stack, net.Dialer{Timeout: dialTimeout})
 	transport.Proxy, transport.TLSClientConfig, transport.MaxIdleConnsPerHost = nil, config, maxConcurrency
 	return &http.Client{Transport: transport, CheckRedirect: func(to *http.Request, via []*http.Request) error {
 		if to.URL.Hostname() != via[0].URL.Hostname() || len(via) >= maxRedirects {

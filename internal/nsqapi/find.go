@@ -212,12 +212,12 @@ func (l *Locator) resolve(
 }
 
 // lookupHost resolves a host name. Without DNS, it reads only the hosts file.
-func lookupHost(ctx context.Context, host string, useDNS bool) ([]netip.Addr, error) {
-	resolver := net.DefaultResolver
-	if !useDNS {
-		resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-			return nil, errors.ErrUnsupported
-		}}
+func (l *Locator) lookupHost(ctx context.Context, host string, useDNS bool) ([]netip.Addr, error) {
+	if useDNS {
+		return l.cfg.Stack.LookupNetIP(ctx, "ip", host)
 	}
+	resolver := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.ErrUnsupported
+	}}
 	return resolver.LookupNetIP(ctx, "ip", host)
 }

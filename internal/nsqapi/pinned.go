@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/netstack"
 )
 
 const (
@@ -24,9 +26,9 @@ type pinnedTransport struct {
 	pools map[string]*http.Transport // A TLS connection is valid for one name, so each name has its own pool.
 }
 
-func newPinnedTransport(config *tls.Config) *pinnedTransport {
-	dialer := &net.Dialer{Timeout: requestTimeout}
-	return &pinnedTransport{tls: config, dial: dialer.DialContext, pools: map[string]*http.Transport{}}
+func newPinnedTransport(stack netstack.Stack, config *tls.Config) *pinnedTransport {
+	dial := netstack.DialFunc(stack, net.Dialer{Timeout: requestTimeout})
+	return &pinnedTransport{tls: config, dial: dial, pools: map[string]*http.Transport{}}
 }
 
 // RoundTrip implements http.RoundTripper.

@@ -33,7 +33,7 @@ func (s *Server) listen() ([]*listener, error) {
 	}
 	var listeners []*listener
 	for _, spec := range s.cfg.Listeners {
-		inner, err := lc.Listen(context.Background(), "tcp", spec.Address)
+		inner, err := s.cfg.Stack.Listen(context.Background(), lc, spec.Address)
 		if err != nil {
 			err = fmt.Errorf("listen for HTTP on %s: %w", spec.Address, err)
 			for _, open := range listeners {

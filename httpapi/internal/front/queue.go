@@ -2,10 +2,12 @@ package front
 
 import (
 	"fmt"
-	"os"
+	"io"
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/lookupd/lookupd/internal/netstack"
 )
 
 // The queue lets consumers' requests use only the CPU time that the rest of the process leaves.
@@ -46,7 +48,7 @@ type queue struct {
 
 	mu       sync.Mutex
 	state    queueState
-	pipe     *os.File  // pipe is the end to write to.
+	pipe     io.Writer // pipe is the end to write to.
 	passed   int       // passed counts the requests that have not waited, in the current burst or time slice.
 	released int       // released counts the waiters that were released, but have not run yet.
 	sliceEnd time.Time // sliceEnd is when the state releasing ends.
@@ -63,8 +65,8 @@ func newQueue(timeout time.Duration) *queue {
 func (q *queue) Congested() <-chan time.Duration { return q.congested }
 
 // Start starts the queue's goroutine. The returned function stops it, and lets all requests pass from then on.
-func (q *queue) Start() (stop func(), err error) {
-	r, w, err := os.Pipe()
+func (q *queue) Start(stack netstack.Stack) (stop func(), err error) {
+	r, w, err := stack.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start the request queue: %w", err)
 	}
@@ -81,7 +83,7 @@ func (q *queue) Start() (stop func(), err error) {
 }
 
 // run begins a time slice for each byte in the pipe, until the other end is closed.
-func (q *queue) run(pipe *os.File) {
+func (q *queue) run(pipe io.ReadCloser) {
 	defer pipe.Close()
 	buffer := make([]byte, 1)
 	for {

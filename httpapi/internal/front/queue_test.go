@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
 func startQueue(t *testing.T) (q *queue, stop func()) {
 	t.Helper()
 	q = newQueue(time.Hour)
-	blockingStop, err := q.Start()
+	blockingStop, err := q.Start(netstack.Kernel)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,10 +14,12 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/clients"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/netstack"
 )
 
 // Config configures a Server. Only Certificate and Clients may be nil.
 type Config struct {
+	Stack       netstack.Stack
 	Listeners   []Listener // The first listener is the main one.
 	Certificate func() *tls.Certificate
 	Limits
@@ -101,7 +103,7 @@ func (s *Server) Open() error {
 	if s.server != nil {
 		return errors.New("httpapi: already open")
 	}
-	stopQueue, err := s.queue.Start()
+	stopQueue, err := s.queue.Start(s.cfg.Stack)
 	if err != nil {
 		return err
 	}

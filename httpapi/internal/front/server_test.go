@@ -19,6 +19,7 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/internal/logring"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -37,6 +38,7 @@ func openServer(t *testing.T, handle func(http.ResponseWriter, *Exchange), adjus
 	var barriers atomic.Uint64
 	log := slog.New(slog.DiscardHandler)
 	cfg := Config{
+		Stack:     netstack.Kernel,
 		Listeners: []Listener{{Address: "127.0.0.1:0"}},
 		Limits:    Limits{Max: 100, MaxPerAddress: 100, Reserve: 1, MaxHeld: 100},
 		Timeouts:  Timeouts{WriteTimeout: time.Hour, QueueTimeout: time.Hour, AckTimeout: time.Hour},

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/netstack"
 )
 
 // The checks in this file run before the peer writes any data or contacts other peers, so a failure leaves no trace.
@@ -67,13 +68,13 @@ func (cfg *Config) fitFileLimit(files int) bool {
 
 // CheckPorts briefly binds all listen addresses to find those that are in use or not permitted. With -check-config it
 // binds port 0 on each address instead, because the real peer may be running. It does the same for a movable port.
-func (cfg *Config) CheckPorts() error {
+func (cfg *Config) CheckPorts(stack netstack.Stack) error {
 	for _, l := range cfg.listenAddresses() {
 		if cfg.CheckConfig || cfg.isMovable(l.name) {
 			host, _ := splitAddress(l.value)
 			l.value = net.JoinHostPort(host, "0")
 		}
-		listener, err := net.Listen("tcp", l.value)
+		listener, err := stack.Listen(context.Background(), net.ListenConfig{}, l.value)
 		if _, port := splitAddress(l.value); errors.Is(err, syscall.EADDRINUSE) && (port == "4162" || port == "4163") {
 			err = fmt.Errorf("%w. Another lookupd may have it as its default -peer-address or -gossip-address", err)
 		}
@@ -82,7 +83,7 @@ func (cfg *Config) CheckPorts() error {
 		}
 		defer listener.Close()
 		if l.name == "gossip-address" {
-			udp, err := net.ListenPacket("udp", l.value)
+			udp, err := stack.ListenPacket(l.value)
 			if err != nil {
 				return fmt.Errorf("-%s: %w", l.name, err)
 			}
