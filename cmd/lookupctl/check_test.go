@@ -68,6 +68,7 @@ func TestCheckFormatsAndExitCodes(t *testing.T) {
 		host, port, _ := strings.Cut(address, ":")
 		n := registry.NSQD{ProducerInfo: registry.ProducerInfo{BroadcastAddress: host, TCPPort: tcpPort}}
 		n.HTTPPort, _ = strconv.Atoi(port)
+		n.Announced = n.ProducerInfo.ID()
 		return api.NSQDs{NSQDs: []registry.NSQD{n}}
 	}
 	for _, test := range []struct {
@@ -265,7 +266,7 @@ func TestCheckWhileAnNSQDLeaves(t *testing.T) {
 			peer := newFakePeer(t, map[string]any{
 				"GET /v1/check": checked(api.LevelOK), "GET /v1/status": status,
 				producers: api.ProducersPage{Producers: []api.ProducerState{{ID: info.ID()}}},
-				nsqds:     api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}},
+				nsqds:     api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Announced: info.ID()}}},
 			})
 			nsqd := &fakePeer{responses: map[string]any{
 				"GET /info": info, contact: nsqstats.Stats{Health: nsqstats.Healthy}, topics: nsqstats.Stats{},

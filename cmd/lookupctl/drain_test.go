@@ -15,6 +15,7 @@ func TestDrainWaitHonorsTimeout(t *testing.T) {
 	t.Parallel()
 	nsqd := registry.NSQD{
 		ProducerInfo: registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: 1, HTTPPort: 1},
+		Announced:    "127.0.0.1:1",
 		Draining:     true,
 	}
 	p := newFakePeer(t, map[string]any{
@@ -48,7 +49,9 @@ func TestDrainWaitQualifiesItsVerdictIfAQueueIsUnchecked(t *testing.T) {
 	info := registry.ProducerInfo{BroadcastAddress: "127.0.0.1", TCPPort: port, HTTPPort: port}
 	nsqd.responses["GET /info"] = info
 	p := newFakePeer(t, map[string]any{
-		"GET /v1/nsqds": api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Draining: true, Drained: true}}},
+		"GET /v1/nsqds": api.NSQDs{NSQDs: []registry.NSQD{
+			{ProducerInfo: info, Announced: info.ID(), Draining: true, Drained: true},
+		}},
 		"PUT /v1/nsqds/" + nsqd.address + "?drain=true": struct{}{},
 	})
 	code, out, stderr := call(t, nil, "nsqd", "drain", "--wait", nsqd.address, "-a", p.address)

@@ -20,6 +20,7 @@ func TestCreateEverywhereCreatesTopicFirst(t *testing.T) {
 	p := newClusterPeer(t) // is the nsqd too
 	at := netip.MustParseAddrPort(p.address)
 	p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{
+		Announced: registry.ProducerID(at.Addr().String() + ":4150"),
 		ProducerInfo: registry.ProducerInfo{
 			BroadcastAddress: at.Addr().String(), TCPPort: 4150,
 			HTTPPort: int(at.Port()),
@@ -105,7 +106,7 @@ func TestDeleteEverywhereTouchesNoNSQDIfItsWriteReachesAnNSQLookupd(t *testing.T
 		p.responses["GET /v1/producers?limit=1000"] = api.ProducersPage{
 			Producers: []api.ProducerState{{ProducerInfo: info}},
 		}
-		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}}
+		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Announced: info.ID()}}}
 		p.responses[remove] = http.StatusServiceUnavailable
 
 		code, out, stderr := call(t, nil, "topic", "delete", "orders", "--everywhere", "-y",
@@ -146,7 +147,7 @@ func TestDeleteEverywhereWithoutAnIndexGoesByTheRegistry(t *testing.T) {
 		p.responses["GET /v1/producers?limit=1000"] = api.ProducersPage{
 			Producers: []api.ProducerState{{ProducerInfo: info}},
 		}
-		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}}
+		p.responses["GET /v1/nsqds"] = api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Announced: info.ID()}}}
 		p.responses[remove], p.responses["GET /v1/topics/orders"] = []byte{}, test.topic
 
 		_, out, stderr := call(t, nil, "channel", "delete", "orders", "billing", "--everywhere", "-y", "-a", p.address)

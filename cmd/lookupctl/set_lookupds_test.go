@@ -54,7 +54,7 @@ func TestSetLookupdsWithADamagedPlanKeepsTheAddressesOfEveryNSQD(t *testing.T) {
 	var nsqds api.NSQDs
 	var page api.ProducersPage
 	for _, n := range []*migratingNSQD{n1, n2} {
-		nsqds.NSQDs = append(nsqds.NSQDs, registry.NSQD{ProducerInfo: n.info})
+		nsqds.NSQDs = append(nsqds.NSQDs, registry.NSQD{ProducerInfo: n.info, Announced: n.info.ID()})
 		page.Producers = append(page.Producers, api.ProducerState{ID: n.info.ID(), ProducerInfo: n.info})
 	}
 	n1.current.responses["GET /v1/nsqds"], n1.current.responses["GET /v1/producers?limit=1000"] = nsqds, page

@@ -71,7 +71,7 @@ func newMigratingNSQD(t *testing.T, lookupds ...string) *migratingNSQD {
 	n.current = newMigrationServer(t, map[string]any{
 		"GET /topics": []byte(`{"topics":[]}`), clientsRequest: api.Clients{},
 		"GET /v1/status":               api.Status{Peers: []api.PeerStatus{{Name: "new", TCPAddress: "new:4160"}}},
-		"GET /v1/nsqds":                api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info}}},
+		"GET /v1/nsqds":                api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Announced: info.ID()}}},
 		"GET /v1/producers?limit=1000": producers, "GET /v1/producers?limit=1000&state=open": producers,
 	})
 	plan, err := json.Marshal(migrate.Plan{

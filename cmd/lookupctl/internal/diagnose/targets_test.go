@@ -42,22 +42,24 @@ func TestTargets(t *testing.T) {
 		want     []string
 	}{
 		"in use": {
-			listed: []registry.NSQD{{ProducerInfo: at("a")}}, sessions: []string{api.SessionOpen},
+			listed: []registry.NSQD{{ProducerInfo: at("a"), Announced: "a:4150"}}, sessions: []string{api.SessionOpen},
 			want: []string{"a:4150 at a:4150 found"},
 		},
 		"draining": {
-			listed: []registry.NSQD{{ProducerInfo: at("a"), Draining: true}},
+			listed: []registry.NSQD{{ProducerInfo: at("a"), Announced: "a:4150", Draining: true}},
 			want:   []string{"a:4150 at a:4150 found draining"},
 		},
 		"drained": {
-			listed: []registry.NSQD{{ProducerInfo: at("a"), Draining: true, Drained: true}},
+			listed: []registry.NSQD{{ProducerInfo: at("a"), Announced: "a:4150", Draining: true, Drained: true}},
 			want:   []string{"a:4150 at a:4150 drained draining"},
 		},
 		"silent":                {sessions: []string{api.SessionSuspended}, want: []string{"a:4150 at a:4150 silent"}},
 		"left between requests": {sessions: []string{api.SessionSuspended, api.SessionOpen}},
 		"given the address of another": {
-			listed: []registry.NSQD{{ProducerInfo: at("b"), Announced: "a:4150"}, {ProducerInfo: at("b")}},
-			want:   []string{"a:4150 at b:4150 found like b:4150", "b:4150 at b:4150 found"},
+			listed: []registry.NSQD{
+				{ProducerInfo: at("b"), Announced: "a:4150"}, {ProducerInfo: at("b"), Announced: "b:4150"},
+			},
+			want: []string{"a:4150 at b:4150 found like b:4150", "b:4150 at b:4150 found"},
 		},
 	} {
 		a := api.ProducerState{ID: at("a").ID(), ProducerInfo: at("a")}

@@ -42,7 +42,9 @@ func watch(t *testing.T, s scene) *drain.Watcher {
 		BroadcastAddress: "127.0.0.1", Hostname: "nsqd", TCPPort: 4150,
 		HTTPPort: server.Listener.Addr().(*net.TCPAddr).Port,
 	}
-	list := api.NSQDs{NSQDs: []registry.NSQD{{ProducerInfo: info, Draining: !s.undrained, Drained: s.drained}}}
+	list := api.NSQDs{NSQDs: []registry.NSQD{
+		{ProducerInfo: info, Announced: info.ID(), Draining: !s.undrained, Drained: s.drained},
+	}}
 	if s.away {
 		list = api.NSQDs{Away: []registry.AwayNSQD{{ID: info.ID(), Drained: s.drained}}}
 	}

@@ -182,7 +182,7 @@ func (d *deployment) peer(s *fakeServer, r *http.Request) any {
 		for _, n := range d.connected("", "a", "b") {
 			translated := n.announced
 			translated.HTTPPort = portOf(n)
-			list.NSQDs = append(list.NSQDs, registry.NSQD{ProducerInfo: translated})
+			list.NSQDs = append(list.NSQDs, registry.NSQD{ProducerInfo: translated, Announced: n.announced.ID()})
 		}
 		return list
 	}

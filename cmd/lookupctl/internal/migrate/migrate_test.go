@@ -76,7 +76,8 @@ func TestUnmovedConsumersAreThoseThatLookupdDoesNotServe(t *testing.T) {
 	host, port, _ := net.SplitHostPort(nsqd)
 	lookupd := serveJSON(t, func(path string) string {
 		if path == api.PathNSQDs {
-			return fmt.Sprintf(`{"nsqds":[{"broadcast_address":%q,"tcp_port":4150,"http_port":%s}]}`, host, port)
+			return fmt.Sprintf(`{"nsqds":[{"id":"%s:4150","broadcast_address":%[1]q,"tcp_port":4150,"http_port":%s}]}`,
+				host, port)
 		}
 		return `{"complete":true,"clients":[
 			{"address":"10.0.0.1","topic":"t","result":"refused","reason":"token"},
