@@ -45,6 +45,7 @@ const (
 type queue struct {
 	timeout   time.Duration
 	congested chan time.Duration
+	waiters   sync.Pool // Each queue has its own, because a waiter's channel must stay in its synctest bubble.
 
 	mu       sync.Mutex
 	state    queueState
@@ -58,7 +59,10 @@ type queue struct {
 
 // newQueue returns a queue that refuses a request after it has waited for timeout. It delays nobody before Start.
 func newQueue(timeout time.Duration) *queue {
-	return &queue{timeout: timeout, congested: make(chan time.Duration)}
+	return &queue{
+		timeout: timeout, congested: make(chan time.Duration),
+		waiters: sync.Pool{New: func() any { return &waiter{ready: make(chan struct{}, 1)} }},
+	}
 }
 
 // Congested returns a channel that delivers the delay of the oldest request, for as long as that is noticeable.
@@ -129,8 +133,8 @@ func (q *queue) wait(list *waitList) time.Duration {
 		q.mu.Unlock()
 		return 0
 	}
-	w := waiters.Get().(*waiter)
-	defer waiters.Put(w)
+	w := q.waiters.Get().(*waiter)
+	defer q.waiters.Put(w)
 	w.since = time.Now()
 	list.push(w)
 	q.mu.Unlock()
@@ -207,8 +211,6 @@ type waiter struct {
 	since time.Time
 	next  *waiter
 }
-
-var waiters = sync.Pool{New: func() any { return &waiter{ready: make(chan struct{}, 1)} }}
 
 // waitList is a first-in, first-out list of waiters.
 type waitList struct {
