@@ -33,6 +33,7 @@ func keepAliveTimeout(c net.KeepAliveConfig) time.Duration {
 type conn struct {
 	endpoint
 	peer    *conn
+	flow    flow
 	changed *sync.Cond // changed wakes the readers.
 
 	input, output  bytes.Buffer // output has not reached the other side yet.
@@ -50,10 +51,13 @@ type conn struct {
 
 var _ tcp.Conn = (*conn)(nil)
 
+// connectLocked returns both sides of a connection from a to b.
 func connectLocked(a, b endpoint) (*conn, *conn) {
 	mu := &a.host.network.mu
 	first, second := &conn{endpoint: a, changed: sync.NewCond(mu)}, &conn{endpoint: b, changed: sync.NewCond(mu)}
 	first.peer, second.peer = second, first
+	first.flow = flow{a.host, b.host, b.address.Port()}
+	second.flow = first.flow
 	a.host.conns[first], b.host.conns[second] = struct{}{}, struct{}{}
 	return first, second
 }
@@ -120,7 +124,7 @@ func (c *conn) sendLocked() {
 func (c *conn) deliverLocked() {
 	c.sending = false
 	peer := c.peer
-	if !c.host.network.reachesLocked(c.host, peer.host) {
+	if !c.host.network.passesLocked(c.flow) {
 		return
 	}
 	switch {
@@ -144,7 +148,7 @@ func (c *conn) failLocked(errno syscall.Errno) {
 
 // reviewPathLocked must be called when the other side may have been cut off or become reachable.
 func (c *conn) reviewPathLocked() {
-	reachable := c.host.network.reachesLocked(c.host, c.peer.host)
+	reachable := c.host.network.passesLocked(c.flow)
 	switch {
 	case !reachable && c.giveUp == nil:
 		c.giveUp = time.AfterFunc(c.timeout, func() { c.locked(func() { c.failLocked(syscall.ETIMEDOUT) }) })

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/lookupd/lookupd/internal/netstack"
 )
@@ -77,20 +78,33 @@ func (h *Host) InterfaceAddrs() ([]net.Addr, error) {
 }
 
 // LookupNetIP implements netstack.Stack.
-func (h *Host) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+func (h *Host) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip}, nil
 	}
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
+	if delay := h.network.dnsDelay; delay > 0 && host != "localhost" { // That name is in the hosts file.
+		err := awaitLocked(ctx, h.network, time.After(min(delay, resolverTimeout)))
+		if err != nil || delay > resolverTimeout {
+			return nil, &net.DNSError{UnwrapErr: err, Err: "i/o timeout", Name: host, IsTimeout: true}
+		}
+	}
 	if ips := h.network.names[host]; len(ips) > 0 {
 		return slices.Clone(ips), nil
 	}
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-// LookupHost implements netstack.Stack.
+// LookupHost implements netstack.Stack. Like Go's resolver, it honors the deadline of ctx but not its cancellation.
 func (h *Host) LookupHost(ctx context.Context, host string) (addresses []string, _ error) {
+	deadline, hasDeadline := ctx.Deadline()
+	ctx = context.WithoutCancel(ctx)
+	if hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
 	ips, err := h.LookupNetIP(ctx, "ip", host)
 	for _, ip := range ips {
 		addresses = append(addresses, ip.String())
@@ -99,7 +113,7 @@ func (h *Host) LookupHost(ctx context.Context, host string) (addresses []string,
 }
 
 // resolve returns the first IP address of host:port.
-func (h *Host) resolve(address string) (netip.AddrPort, error) {
+func (h *Host) resolve(ctx context.Context, address string) (netip.AddrPort, error) {
 	host, portText, err := net.SplitHostPort(address)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -108,7 +122,7 @@ func (h *Host) resolve(address string) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	ips, err := h.LookupNetIP(context.Background(), "ip", cmp.Or(host, "0.0.0.0"))
+	ips, err := h.LookupNetIP(ctx, "ip", cmp.Or(host, "0.0.0.0"))
 	if err != nil {
 		return netip.AddrPort{}, err
 	}

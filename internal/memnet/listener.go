@@ -19,8 +19,8 @@ type listener struct {
 }
 
 // Listen implements netstack.Stack.
-func (h *Host) Listen(_ context.Context, config net.ListenConfig, address string) (net.Listener, error) {
-	at, err := h.resolve(address)
+func (h *Host) Listen(ctx context.Context, config net.ListenConfig, address string) (net.Listener, error) {
+	at, err := h.resolve(ctx, address)
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	if err == nil {
@@ -78,14 +78,14 @@ func (h *Host) Dial(ctx context.Context, dialer net.Dialer, network, address str
 	if network != "tcp" {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: errors.ErrUnsupported}
 	}
-	to, err := h.resolve(address)
-	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
-	}
 	if dialer.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, dialer.Timeout)
 		defer cancel()
+	}
+	to, err := h.resolve(ctx, address)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	c, err := h.connect(ctx, to, keepAliveTimeout(dialer.KeepAliveConfig))
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -103,7 +103,7 @@ func (h *Host) connect(ctx context.Context, to netip.AddrPort, timeout time.Dura
 	defer n.mu.Unlock()
 	remote, source := h.routeLocked(to.Addr())
 	err := awaitLocked(ctx, n, time.After(2*n.latencyLocked(h, remote)))
-	for err == nil && !n.reachesLocked(h, remote) {
+	for err == nil && !n.passesLocked(flow{h, remote, to.Port()}) {
 		err = awaitLocked(ctx, n, n.healed)
 	}
 	if err != nil {

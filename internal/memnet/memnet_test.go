@@ -1,6 +1,7 @@
 package memnet_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -110,6 +111,55 @@ func TestCutLosesPackets(t *testing.T) {
 		got := make([]byte, 4)
 		if _, _, err := receiver.ReadFrom(got); string(got) != "sent" || err != nil {
 			t.Errorf("received %q, %v", got, err)
+		}
+	})
+}
+
+func TestCutPortLeavesTheOppositeDirectionAlone(t *testing.T) {
+	memnet.Run(t, func(t *testing.T, n *memnet.Network) {
+		client, server := connect(t, n)
+		a, b := n.Host("a"), n.Host("b")
+		_, errA := a.Listen(t.Context(), net.ListenConfig{}, ":80")
+		_, errB := b.Listen(t.Context(), net.ListenConfig{}, ":81")
+		n.CutPort(b, 80, a)
+		_, err := io.WriteString(server, "held")
+		if err := errors.Join(errA, errB, err, client.SetDeadline(time.Now().Add(time.Second))); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("read from the port: %v", err)
+		}
+		for _, test := range []struct {
+			from *memnet.Host
+			to   string
+			want error
+		}{{a, "b:80", os.ErrDeadlineExceeded}, {a, "b:81", nil}, {b, "a:80", nil}, {n.Host("c"), "b:80", nil}} {
+			_, err := test.from.Dial(t.Context(), net.Dialer{Timeout: time.Second}, "tcp", test.to)
+			if !errors.Is(err, test.want) {
+				t.Errorf("dial %s from %s: %v, want %v", test.to, test.from.IP(), err, test.want)
+			}
+		}
+	})
+}
+
+func TestLookupWaitsForTheNameServer(t *testing.T) {
+	memnet.Run(t, func(t *testing.T, n *memnet.Network) {
+		for _, test := range []struct {
+			delay, deadline, want time.Duration
+			fails                 bool
+		}{
+			{2 * time.Second, time.Minute, 2 * time.Second, false},
+			{2 * time.Second, time.Second, time.Second, true},
+			{time.Hour, time.Minute, 10 * time.Second, true},
+		} {
+			n.SetDNSDelay(test.delay)
+			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
+			began := time.Now()
+			_, err := n.Host("a").LookupHost(ctx, "a")
+			cancel()
+			if took := time.Since(began); took != test.want || (err != nil) != test.fails {
+				t.Errorf("%+v: got %v after %v", test, err, took)
+			}
 		}
 	})
 }

@@ -22,6 +22,8 @@ const (
 	defaultLatency = 100 * time.Microsecond
 	// settleTime outlasts the timeouts by which the goroutines of Raft and memberlist end after their shutdown.
 	settleTime = time.Minute
+	// resolverTimeout is when a resolver gives up by default, after two attempts of 5 s.
+	resolverTimeout = 10 * time.Second
 )
 
 // Run runs a test in a bubble, with a network of its own.
@@ -36,14 +38,21 @@ func Run(t *testing.T, test func(*testing.T, *Network)) {
 // Network connects hosts. It is safe for concurrent use.
 type Network struct {
 	// mu guards the network, its hosts and all their sockets.
-	mu      sync.Mutex
-	latency time.Duration
-	lastIP  netip.Addr
-	hosts   map[string]*Host
-	byIP    map[netip.Addr]*Host
-	names   map[string][]netip.Addr
-	cuts    []func(a, b *Host) bool // Each reports whether it separates a from b.
-	healed  chan struct{}           // Heal closes and replaces it.
+	mu       sync.Mutex
+	latency  time.Duration
+	dnsDelay time.Duration
+	lastIP   netip.Addr
+	hosts    map[string]*Host
+	byIP     map[netip.Addr]*Host
+	names    map[string][]netip.Addr
+	cuts     []func(flow) bool // Each reports whether it drops the packets of a flow.
+	healed   chan struct{}     // Heal closes and replaces it.
+}
+
+// flow is what a firewall knows about a TCP connection or a UDP packet.
+type flow struct {
+	from, to *Host  // to is nil for an address that no host has.
+	port     uint16 // port belongs to the host to.
 }
 
 // New returns a network without hosts. Call it in the bubble that uses it.
@@ -78,6 +87,13 @@ func (n *Network) SetName(name string, hosts ...*Host) {
 	}
 }
 
+// SetDNSDelay sets how long the name server takes to respond. With more than 10 s it is down, and lookups time out.
+func (n *Network) SetDNSDelay(delay time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.dnsDelay = delay
+}
+
 // SetLatency sets how long data takes from one host to another.
 func (n *Network) SetLatency(latency time.Duration) {
 	n.mu.Lock()
@@ -87,18 +103,26 @@ func (n *Network) SetLatency(latency time.Duration) {
 
 // Cut drops all packets between a group of hosts and the rest of the network, until Heal.
 func (n *Network) Cut(group ...*Host) {
-	n.cut(func(a, b *Host) bool { return slices.Contains(group, a) && !slices.Contains(group, b) })
+	n.cut(func(f flow) bool { return slices.Contains(group, f.from) != slices.Contains(group, f.to) })
 }
 
 // CutLinks drops all packets between a host and some others, until Heal.
 func (n *Network) CutLinks(host *Host, others ...*Host) {
-	n.cut(func(a, b *Host) bool { return a == host && slices.Contains(others, b) })
+	n.cut(func(f flow) bool {
+		return f.from == host && slices.Contains(others, f.to) || f.to == host && slices.Contains(others, f.from)
+	})
 }
 
-func (n *Network) cut(separates func(a, b *Host) bool) {
+// CutPort keeps some clients from using one port of a host, until Heal. Like a firewall, it leaves alone the
+// connections that the host opens to them.
+func (n *Network) CutPort(host *Host, port uint16, clients ...*Host) {
+	n.cut(func(f flow) bool { return f.to == host && f.port == port && slices.Contains(clients, f.from) })
+}
+
+func (n *Network) cut(drops func(flow) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cuts = append(n.cuts, separates)
+	n.cuts = append(n.cuts, drops)
 	n.reviewConnsLocked()
 }
 
@@ -120,11 +144,10 @@ func (n *Network) reviewConnsLocked() {
 	}
 }
 
-// reachesLocked reports whether packets pass between two hosts. b is nil for an address that no host has.
-func (n *Network) reachesLocked(a, b *Host) bool {
-	return a == b || b != nil && !slices.ContainsFunc(n.cuts, func(separates func(a, b *Host) bool) bool {
-		return separates(a, b) || separates(b, a)
-	})
+// passesLocked reports whether the packets of a flow arrive.
+func (n *Network) passesLocked(f flow) bool {
+	isCut := slices.ContainsFunc(n.cuts, func(drops func(flow) bool) bool { return drops(f) })
+	return f.from == f.to || f.to != nil && !isCut
 }
 
 // latencyLocked returns how long data takes between two hosts.

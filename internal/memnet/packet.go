@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -25,7 +26,7 @@ type packetConn struct {
 
 // ListenPacket implements netstack.Stack.
 func (h *Host) ListenPacket(address string) (net.PacketConn, error) {
-	at, err := h.resolve(address)
+	at, err := h.resolve(context.Background(), address)
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
 	if err == nil {
@@ -48,7 +49,7 @@ func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 
 func (p *packetConn) WriteTo(b []byte, address net.Addr) (int, error) {
-	to, err := p.host.resolve(address.String())
+	to, err := p.host.resolve(context.Background(), address.String())
 	if err != nil {
 		return 0, err
 	}
@@ -59,7 +60,7 @@ func (p *packetConn) WriteTo(b []byte, address net.Addr) (int, error) {
 		return 0, net.ErrClosed
 	}
 	remote, source := p.host.routeLocked(to.Addr())
-	if n.reachesLocked(p.host, remote) {
+	if n.passesLocked(flow{p.host, remote, to.Port()}) {
 		sent := packet{data: bytes.Clone(b), from: netip.AddrPortFrom(source, p.address.Port())}
 		time.AfterFunc(n.latencyLocked(p.host, remote), func() { remote.receive(sent, to) })
 	}
