@@ -72,3 +72,19 @@ func TestPeerThatStopsOrWouldNotStartAgainIsAnObstacle(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerOfAnUnsupportedReleaseIsAnObstacle(t *testing.T) {
+	t.Parallel()
+	s := testutil.HealthyStatus()
+	s.Peers[2].Version, s.Peers[2].Security.LocalAccess = "custom", nil
+	for _, state := range []api.State{api.StateHealthy, api.StateDegraded, api.StateNoQuorum} {
+		s.State = state
+		if got := health.ObstacleToChange(*s, 3, time.Now()); !strings.Contains(got, "before 0.6.0") {
+			t.Errorf("in the state %s, the obstacle is %q", state, got)
+		}
+	}
+	s.State, s.Peers = api.StateHealthy, s.Peers[2:]
+	if got := health.ObstacleToRestart(*s, time.Now()); got != "" {
+		t.Errorf("a standalone peer meets no other release, but has the obstacle %q", got)
+	}
+}
