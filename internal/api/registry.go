@@ -183,7 +183,7 @@ type PastChange struct {
 	Peer    string              `json:"peer"`           // Name of the peer that proposed the first change.
 	// Name of the peer that joined, was removed, became the leader, or from which the cluster was recovered.
 	Member string `json:"member,omitempty"`
-	// Raft log index of the first change. Peers of 0.3.0 or earlier do not send it.
+	// Raft log index of the first change.
 	FirstIndex uint64 `json:"first_index,omitempty"`
 	// For a deletion of a topic or channel that exists again, the Raft log index at which it was last created.
 	RecreatedIndex uint64 `json:"recreated_index,omitempty"`

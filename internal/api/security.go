@@ -14,13 +14,13 @@ type Security struct {
 	CertificateLifetimeMS int64 `json:"certificate_lifetime_ms,omitempty"`
 	// The same for the HTTPS certificate.
 	HTTPCertificateLifetimeMS int64 `json:"http_certificate_lifetime_ms,omitempty"`
-	// Each certificate that the peer presents. Peers before 0.6.0 do not report it.
+	// Each certificate that the peer presents.
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// Certificate, key and token files that cannot be loaded.
 	FileErrors []FileError `json:"file_errors,omitempty"`
 	// The same for files that the peer's -config file no longer names, so that a restart ends the error.
 	SupersededFiles []FileError `json:"superseded_files,omitempty"`
-	// What other users of the peer's host can do. Peers before 0.6.0 do not report it.
+	// What other users of the peer's host can do.
 	LocalAccess *LocalAccess `json:"local_access,omitempty"`
 }
 

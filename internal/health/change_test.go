@@ -30,7 +30,9 @@ func TestUnusableFileStopsOnlyARestartThatWouldDoHarm(t *testing.T) {
 		{settings: "http-client-tls-cert"},
 		{settings: "admin-token-file", isHarmless: true},
 		{settings: "admin-token-file lookup-token-file"},
-		{settings: "http-tls-cert", httpsExpiry: past, isHarmless: true},
+		// A peer reports no error for an expired certificate with which it would serve again.
+		{settings: "", httpsExpiry: past, isHarmless: true},
+		{settings: "http-tls-cert", httpsExpiry: past},
 		{settings: "http-tls-key", httpsExpiry: past},
 	} {
 		s := testutil.HealthyStatus()

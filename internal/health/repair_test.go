@@ -170,7 +170,7 @@ func TestPeersMustAgreeOnRepair(t *testing.T) {
 	}{
 		{[]bool{true, true, true}, api.LevelOK},
 		{[]bool{false, false, false}, api.LevelOK},
-		{[]bool{true, true}, api.LevelOK}, // The third peer predates the flag, which the rule "versions" reports.
+		{[]bool{true, true}, api.LevelOK},
 		{[]bool{true, false, true}, api.LevelWarn},
 	} {
 		if f := findingsOf(repairSource{}.status(test.flags...), "settings")[0]; f.Level != test.want {

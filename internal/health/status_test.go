@@ -26,7 +26,7 @@ func TestSummarizeAgreesWithWhatPeersServe(t *testing.T) {
 		tolerance int
 		sentence  string
 	}{
-		"old peer does not say whether it serves": {
+		"starting peer does not say whether it serves": {
 			func(s *api.Status) { s.Peers[2].Serving = nil },
 			api.StateHealthy, 1, "Healthy. 3 of 3 peers up; can lose 1.",
 		},

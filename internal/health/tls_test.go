@@ -51,17 +51,14 @@ func TestCertificateThresholdsFollowTheLifetime(t *testing.T) {
 		{730 * day, 31 * day, api.LevelOK},
 		{730 * day, 29 * day, api.LevelWarn},
 		{730 * day, 6 * day, api.LevelCrit},
-		{0, 6 * day, api.LevelCrit}, // An older release reports no lifetime.
+		{0, 6 * day, api.LevelCrit}, // A peer reports no lifetime if a CA expires first.
 	} {
 		ends, lifetime := time.Now().Add(test.left).Unix(), test.lifetime.Milliseconds()
-		for _, security := range []api.Security{
-			{CertificateEnds: ends, CertificateLifetimeMS: lifetime, LocalAccess: &api.LocalAccess{}},
-			{HTTPCertificateEnds: ends, HTTPCertificateLifetimeMS: lifetime, LocalAccess: &api.LocalAccess{}},
-		} {
+		for _, setting := range []string{api.PeerCertificate, api.HTTPCertificate, api.ClientCertificate} {
 			s := testutil.HealthyStatus()
-			s.Peers[0].Security = &security
+			s.Peers[0].Security.Certificates = []api.Certificate{{Setting: setting, Ends: ends, LifetimeMS: lifetime}}
 			if f := findingOf(checkStatus(s), "certificates"); f.Level != test.want {
-				t.Errorf("%+v: got %+v", test, f)
+				t.Errorf("%s, %+v: got %+v", setting, test, f)
 			}
 		}
 	}

@@ -63,7 +63,7 @@ func TestUnprotectedNSQDs(t *testing.T) {
 			[]string{"nsqd0:4150", "when it connected", openPort},
 		},
 		"a note hides no missing report": {
-			func(p peers) { p[0].WaitForCommit, p[1].Unverified = "", client("timeout", 0, 0) },
+			func(p peers) { p[0].Version, p[1].Unverified = "", client("timeout", 0, 0) },
 			"verified", api.LevelUnknown,
 			[]string{"not reported by a"},
 		},

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// addressFile returns the path of the file. Every release empties the state directory at its start, so an older one
-// leaves no outdated address behind. Backups and the offline commands do not read that directory.
+// addressFile returns the path of the file. A peer empties the state directory at its start, which removes an outdated
+// address. Backups and the offline commands do not read that directory.
 func addressFile(dataPath string) string { return filepath.Join(dataPath, "state", "http-address") }
 
 // SaveAddress records the address on which the peer listens. Call it after the node has opened its state.
@@ -23,8 +23,7 @@ func SaveAddress(dataPath string, listening netip.AddrPort) error {
 	return os.WriteFile(addressFile(dataPath), []byte(address.String()+"\n"), 0o600)
 }
 
-// LoadAddress returns the address at which this host reaches the peer. It fails if the peer has not opened its port
-// yet, or is of a release that records no address.
+// LoadAddress returns the address at which this host reaches the peer. It fails until the peer has opened its port.
 func LoadAddress(dataPath string) (netip.AddrPort, error) {
 	content, err := os.ReadFile(addressFile(dataPath))
 	if err != nil {

@@ -84,7 +84,7 @@ func plantedFaults() []plantedFault {
 		{"addresses", func(o *observation) { o.facts.Unreachable = map[string]error{"c:4161": io.EOF} }},
 		{"security", func(o *observation) { o.c.Security.Exposed = true }},
 		{"security", func(o *observation) { o.c.Security.LocalAccess.LoopbackAdmin = true }},
-		{"certificates", func(o *observation) { o.c.Security.CertificateEnds = 1 }},
+		{"certificates", func(o *observation) { o.c.Security.Certificates = []api.Certificate{{Ends: 1}} }},
 		{"files", func(o *observation) { o.c.Security.FileErrors = []api.FileError{{}} }},
 		{"orphans", func(o *observation) { o.c.Orphans = 1 }},
 		{"pending", func(o *observation) { o.c.Pending, o.c.PendingMS = 1, 60_000 }},
@@ -131,10 +131,10 @@ func evidenceLosses() map[string]func(*observation) {
 			o.fallBehind()
 			o.s, o.probe = &api.Status{SeenBy: "a", Peers: o.s.Peers[:1]}, why.Probe{}
 		},
-		"partial report": func(o *observation) {
+		"peer of an early release": func(o *observation) {
 			o.c.WaitForCommit, o.c.Waiting, o.c.Coverage, o.c.UnlistedTopics, o.c.LogWrites = "", nil, nil, 0, nil
 			o.c.Serving, o.c.DiskLow, o.c.RepairChannels, o.c.ClockOffsetMS = nil, nil, nil, nil
-			o.c.WithoutChannels, o.c.Missing, o.c.Security.FileErrors = nil, nil, nil
+			o.c.WithoutChannels, o.c.Missing, o.c.Security = nil, nil, &api.Security{}
 			o.s.RefusedClients = api.RefusedClients{RefusalsIncomplete: true}
 		},
 		"peer of 0.5.4":       func(o *observation) { o.c.Security.LocalAccess = nil },
