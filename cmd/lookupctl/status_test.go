@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -145,6 +146,38 @@ func TestStatusAdvisesNoRestartWhileTheWaitWouldFail(t *testing.T) {
 		if code != exitOK || advises != (problem == "") || warns == advises {
 			t.Errorf("with the problem %q, status exits with %d:\n%s", problem, code, out)
 		}
+	}
+}
+
+func TestStatusInJSONHasTheObstacle(t *testing.T) {
+	t.Parallel()
+	unstartable := testutil.HealthyStatus()
+	unstartable.Peers[0].RestartProblem = "a typo"
+	for want, response := range map[string]any{
+		"": testutil.HealthyStatus(),
+		"A restart would fail on a. Run 'lookupctl check'.": unstartable,
+		degraded().Sentence:           degraded(),
+		"The response has no status.": struct{}{},
+	} {
+		address := peer(t, 200, map[string]any{"/v1/status": response})
+		for _, args := range [][]string{{"status"}, {"status", "--wait-voters=3", "--timeout=1s"}} {
+			t.Run("", func(t *testing.T) {
+				t.Parallel()
+				_, out, _ := call(t, nil, append(args, "-o=json", "-a", address)...)
+				var got map[string]any
+				if err := json.Unmarshal([]byte(out), &got); err != nil || got["obstacle"] != want {
+					t.Errorf("%v prints %s (%v), want the obstacle %q", args, out, err, want)
+				}
+			})
+		}
+	}
+}
+
+func TestStatusInJSONKeepsTheFieldsOfANewerPeer(t *testing.T) {
+	t.Parallel()
+	address := peer(t, 200, map[string]any{"/v1/status": map[string]any{"future": 1}})
+	if _, out, _ := call(t, nil, "status", "-o=json", "-a", address); !strings.HasPrefix(out, `{"future":1,`) {
+		t.Errorf("got %s", out)
 	}
 }
 

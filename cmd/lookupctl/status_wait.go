@@ -68,7 +68,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 			obstacle = poll.err.Error()
 		}
 		if obstacle == "" {
-			return printStatus(e, poll.status, poll.response)
+			return printStatus(e, poll.status, poll.response, "")
 		}
 		if obstacle != lastObstacle && !e.quiet {
 			e.out.Notef("Waiting: %s", obstacle)
@@ -83,7 +83,7 @@ func waitForVoters(ctx context.Context, e *env, voters int) error {
 	if last.err != nil {
 		return fmt.Errorf("%s: %w", message, last.err)
 	}
-	exit, _ := errors.AsType[exitError](printStatus(e, last.status, last.response))
+	exit, _ := errors.AsType[exitError](printStatus(e, last.status, last.response, lastObstacle))
 	if !e.quiet {
 		exit.message = message + ": " + lastObstacle
 	}
