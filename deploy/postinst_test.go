@@ -1,15 +1,80 @@
 package deploy_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
+
+// runPostinst runs the script in dir, as on a host whose service is enabled and has these settings.
+func runPostinst(t *testing.T, dir, settings string) (string, error) {
+	t.Helper()
+	// The script must not change this machine.
+	script := strings.NewReplacer("/etc/default/lookupd", "default", "systemd-sysusers", "true",
+		"systemctl daemon-reload", "true", "systemctl is-", "true ").Replace(read(t, "package/postinst"))
+	write(t, dir+"/default", settings)
+	return run(t, dir, "env", "PATH="+bin+":"+os.Getenv("PATH"), "sh", "-c", script, "-", "configure")
+}
+
+func TestPostinstAdvisesByTheFieldsOfTheStatus(t *testing.T) {
+	t.Parallel()
+	before060 := func(s *api.Status) {
+		for _, p := range s.Peers {
+			p.Security.LocalAccess = nil
+		}
+	}
+	for name, test := range map[string]struct {
+		change func(*api.Status)
+		want   string
+	}{
+		"healthy":    {func(*api.Status) {}, "restart one peer at a time"},
+		"standalone": {func(s *api.Status) { s.Peers, s.Tolerance = s.Peers[:1], 0 }, "restart the peer: "},
+		"two voters": {func(s *api.Status) { s.Peers, s.Tolerance = s.Peers[:2], 0 }, "the cluster cannot spare"},
+		"degraded": {
+			func(s *api.Status) { s.State, s.Sentence = api.StateDegraded, `Healthy. "obstacle":"" can lose 1.` },
+			"do not restart it yet. Healthy. ",
+		},
+		"0.5.4": {before060, "do not restart it yet. A peer runs a release before 0.6.0"},
+		"0.3.0": {func(s *api.Status) { before060(s); s.Format = 7 }, "do not restart one peer at a time"},
+		"standalone 0.3.0": {
+			func(s *api.Status) { before060(s); s.Peers, s.Tolerance, s.Format = s.Peers[:1], 0, 7 },
+			"restart the peer: ",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := testutil.HealthyStatus()
+			s.Format, s.Sentence = 8, "Any words."
+			test.change(s)
+			peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_ = json.NewEncoder(w).Encode(s)
+			}))
+			defer peer.Close()
+			out, err := runPostinst(t, t.TempDir(), "LOOKUPD_ADDR="+peer.Listener.Addr().String())
+			if err != nil || !strings.HasPrefix(out, "lookupd: "+test.want) {
+				t.Errorf("the script prints %q (%v), want %q", out, err, test.want)
+			}
+		})
+	}
+}
+
+// The other peers may be down, or of a release that this one cannot run beside.
+func TestPostinstPromisesNothingIfNoPeerResponds(t *testing.T) {
+	t.Parallel()
+	out, err := runPostinst(t, t.TempDir(), "LOOKUPD_ADDR="+testutil.FreeAddress(t))
+	if err != nil || !strings.HasPrefix(out, "lookupd: cannot tell whether a restart is safe (lookupctl: ") {
+		t.Errorf("the script prints %q (%v)", out, err)
+	}
+}
 
 func TestPostinstJudgesARestartWithTheSettingsOfTheService(t *testing.T) {
 	t.Parallel()
@@ -25,14 +90,10 @@ func TestPostinstJudgesARestartWithTheSettingsOfTheService(t *testing.T) {
 	must(t, peer.Start())
 	t.Cleanup(func() { _ = peer.Wait() })
 
-	// The script must not change this machine.
-	script := strings.NewReplacer("/etc/default/lookupd", "default", "systemd-sysusers", "true",
-		"systemctl daemon-reload", "true", "systemctl is-", "true ").Replace(read(t, "package/postinst"))
 	expect := func(settings, want string) {
 		t.Helper()
-		write(t, dir+"/default", settings)
 		testutil.Eventually(t, func() error {
-			out, err := run(t, dir, "env", "PATH="+bin+":"+os.Getenv("PATH"), "sh", "-c", script, "-", "configure")
+			out, err := runPostinst(t, dir, settings)
 			if err == nil && !strings.HasPrefix(out, "lookupd: "+want) {
 				return fmt.Errorf("the script prints %q, want %q", out, want)
 			}

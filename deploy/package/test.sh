@@ -9,7 +9,7 @@ release=${1:?give the commit of the release to upgrade from}
 
 # serves: the service runs the installed program, and has the registry.
 serves() {
-	eventually 'lookupctl status | grep -q "^Healthy"'
+	eventually 'lookupctl status'
 	eventually 'cmp /usr/bin/lookupd /proc/$(systemctl show --value --property MainPID lookupd)/exe'
 	eventually '[ "$(lookupctl topics -o name)" = kept ]'
 }
