@@ -840,8 +840,8 @@ paths:
                 level: ok
                 seen_by: a
                 findings:
-                  - {rule: quorum, level: ok, what: a majority of the voters reach each other}
-                  - {rule: state, level: ok, what: the peers have found no difference between their data}
+                  - {rule: quorum, level: ok, what: a majority of the voters reach each other, passed: true}
+                  - {rule: state, level: ok, what: the peers have found no difference between their data, passed: true}
         default: {$ref: "#/components/responses/Error"}
   /v1/clients:
     get:

@@ -45,6 +45,8 @@ type Finding struct {
 	Advice  string `json:"advice,omitempty"`   // `next` without `command`. It is present only if `command` is.
 	Command string `json:"command,omitempty"`  // A shell command that helps with the problem.
 	Runbook string `json:"runbook,omitempty"`  // URL of the runbook.
+	// True if the rule has found nothing, or does not apply. Peers of 0.6.0 do not send it, so judge by `level`.
+	Passed bool `json:"passed,omitempty"`
 }
 
 // IsNote reports whether f belongs to a rule that passes, but has something to point out.

@@ -32,3 +32,22 @@ func TestRegistryRulesStillPassWithOnePeerDown(t *testing.T) {
 		t.Error(levels)
 	}
 }
+
+func TestRedactionKeepsAPassWhateverItSays(t *testing.T) {
+	t.Parallel()
+	for _, repairs := range []bool{true, false} {
+		s := testutil.HealthyStatus()
+		for i := range s.Peers {
+			s.Peers[i].RepairChannels = &repairs
+		}
+		c := checkStatus(s)
+		for i, f := range c.Findings {
+			if c.Findings[i].What = "other words"; !f.Passed {
+				t.Errorf("%+v has not passed", f)
+			}
+		}
+		if redacted := health.RedactCheck(c); !reflect.DeepEqual(redacted, c) {
+			t.Errorf("got %+v", redacted)
+		}
+	}
+}
