@@ -33,6 +33,7 @@ var arrows = map[string][]string{
 	"internal/nsqapi": {
 		"internal/api", "internal/netstack", "internal/rate", "internal/secrets", "internal/nsqstats", "registry",
 	},
+	"internal/nsqdtest": {"internal/memnet", "internal/netstack", "internal/nsqstats", "internal/v1", "registry"},
 	"internal/nsqstats": {"internal/text", "registry"},
 	"internal/periodic": {},
 	"internal/memnet":   {"internal/netstack", "internal/tcp"},
