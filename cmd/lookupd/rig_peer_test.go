@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"context"
 	"encoding/json"
 	"errors"
@@ -265,3 +266,29 @@ func (p *testPeer) lists(n *nsqdtest.NSQD) bool {
 
 // omits returns the condition that a lookup of testTopic does not return an nsqd.
 func (p *testPeer) omits(n *nsqdtest.NSQD) func() bool { return func() bool { return !p.lists(n) } }
+
+// problems returns the findings of a rule of the check that are more than a pass.
+func (p *testPeer) problems(rule string) []api.Finding {
+	p.t.Helper()
+	return slices.DeleteFunc(fetch[api.Check](p, api.PathCheck).Findings, func(f api.Finding) bool {
+		return f.Rule != rule || f.Passed
+	})
+}
+
+// reports returns the condition that a rule of the check has a finding of a level.
+func (p *testPeer) reports(rule string, level api.Level) func() bool {
+	return func() bool {
+		return slices.ContainsFunc(p.problems(rule), func(f api.Finding) bool { return f.Level == level })
+	}
+}
+
+// metric returns the value of a series, which is written as in the response of /metrics. An absent one has the value 0.
+func (p *testPeer) metric(series string) (value float64) {
+	p.t.Helper()
+	if _, rest, found := strings.Cut(p.must(http.MethodGet, api.PathMetrics, ""), "\n"+series+" "); found {
+		if _, err := fmt.Sscan(rest, &value); err != nil {
+			p.t.Fatalf("%s: %v", series, err)
+		}
+	}
+	return value
+}

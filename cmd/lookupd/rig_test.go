@@ -171,3 +171,5 @@ func (s stopwatch) expectBy(by time.Duration, what string, holds func() bool) {
 		s.t.Fatalf("after %v, it is not true that %s", by, what)
 	}
 }
+
+func not(holds func() bool) func() bool { return func() bool { return !holds() } }
