@@ -66,11 +66,11 @@ var arrows = map[string][]string{
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/logring", "internal/periodic", "internal/secrets",
-		"cluster/internal", "internal/clients", "internal/duty", "internal/repair", "internal/netstack",
+		"internal/status", "internal/clients", "internal/duty", "internal/repair", "internal/netstack",
 	},
-	"cluster/internal": {
+	"internal/status": {
 		"cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry", "internal/api",
-		"internal/clients", "internal/health", "internal/periodic",
+		"internal/clients", "internal/health", "internal/nsqapi", "internal/periodic",
 	},
 	"internal/duty": {
 		"store", "registry", "internal/logring", "internal/nsqapi", "internal/periodic", "internal/repair",
@@ -93,7 +93,7 @@ var arrows = map[string][]string{
 		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
 		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
 		"internal/clients", "internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp",
-		"internal/localtoken", "internal/values", "internal/netstack",
+		"internal/localtoken", "internal/values", "internal/netstack", "internal/status",
 	},
 	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
 	// backups and the data directories of stopped peers.
@@ -113,11 +113,11 @@ var standardOnly = []string{
 
 // forbidden lists imports from outside that a folder must not have.
 var forbidden = map[string][]string{
-	"cluster/internal": {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"internal/duty":    {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"tcpproto":         {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"httpapi":          {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
-	"session":          {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"internal/status": {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"internal/duty":   {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"tcpproto":        {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"httpapi":         {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
+	"session":         {"github.com/hashicorp/raft", "go.etcd.io/bbolt"},
 }
 
 type goPackage struct {
