@@ -18,8 +18,8 @@ import (
 const module = "github.com/lookupd/lookupd/"
 
 // arrows lists, for each folder, the folders of this module that it may import.
-// Imports go one way: cmd -> tcpproto, httpapi -> session -> cluster -> fsm ->
-// store -> registry. Folders below cluster, cmd and internal have lines of their own.
+// Imports go one way: cmd -> tcpproto, httpapi, status -> session -> cluster ->
+// fsm -> store -> registry. Folders below cluster, cmd and internal have lines of their own.
 var arrows = map[string][]string{
 	"registry":            {},
 	"internal/api":        {"registry"},
@@ -62,15 +62,15 @@ var arrows = map[string][]string{
 	"cluster/membership": {
 		"store", "registry", "internal/secrets", "internal/logring", "internal/periodic", "internal/tcp", "internal/netstack",
 	},
-	// cluster is consensus and membership. It reaches reports only through status, and nsqds only through duty.
+	// cluster is consensus and membership. It reaches the status and the duties only as its Application.
 	"cluster": {
 		"cluster/transport", "cluster/membership", "cluster/offline", "cluster/orphans", "cluster/peerpb", "fsm",
 		"store", "registry", "internal/api", "internal/logring", "internal/periodic", "internal/secrets",
-		"internal/status", "internal/clients", "internal/duty", "internal/repair", "internal/netstack",
+		"internal/netstack",
 	},
 	"internal/status": {
-		"cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry", "internal/api",
-		"internal/clients", "internal/health", "internal/nsqapi", "internal/periodic",
+		"session", "cluster", "cluster/orphans", "cluster/peerpb", "cluster/transport", "store", "registry",
+		"internal/api", "internal/clients", "internal/health", "internal/memo", "internal/nsqapi", "internal/periodic",
 	},
 	"internal/duty": {
 		"store", "registry", "internal/logring", "internal/nsqapi", "internal/periodic", "internal/repair",
@@ -93,7 +93,7 @@ var arrows = map[string][]string{
 		"cmd/internal", "tcpproto", "httpapi", "session", "cluster", "cluster/offline", "fsm", "store", "registry",
 		"internal/api", "internal/files", "internal/logring", "internal/memo", "internal/netmap", "internal/nsqapi",
 		"internal/clients", "internal/nsqstats", "internal/periodic", "internal/secrets", "internal/tcp",
-		"internal/localtoken", "internal/values", "internal/netstack", "internal/status",
+		"internal/localtoken", "internal/values", "internal/netstack", "internal/status", "internal/duty",
 	},
 	// lookupctl is an HTTP client and imports neither httpapi nor cluster. It needs the storage packages only to read
 	// backups and the data directories of stopped peers.
@@ -164,6 +164,20 @@ func TestServerHasNoCodeOfWhy(t *testing.T) {
 		linked := listPackages(t, "-deps", program)
 		if got := slices.ContainsFunc(linked, func(p goPackage) bool { return p.ImportPath == why }); got != want {
 			t.Errorf("%s links %s: %t, want %t", program, why, got, want)
+		}
+	}
+}
+
+// TestClusterLinksNoApplication also covers indirect imports.
+func TestClusterLinksNoApplication(t *testing.T) {
+	inCluster, inDaemon := listPackages(t, "-deps", "./cluster"), listPackages(t, "-deps", "./cmd/lookupd")
+	for _, name := range []string{"clients", "duty", "health", "nsqapi", "repair", "status"} {
+		isNamed := func(p goPackage) bool { return p.ImportPath == module+"internal/"+name }
+		if slices.ContainsFunc(inCluster, isNamed) {
+			t.Errorf("cluster links internal/%s", name)
+		}
+		if !slices.ContainsFunc(inDaemon, isNamed) {
+			t.Errorf("lookupd does not link internal/%s: update this test if the package was renamed", name)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
@@ -19,7 +18,6 @@ import (
 	"github.com/lookupd/lookupd/cluster/peerpb"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/fsm"
-	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -125,17 +123,19 @@ func TestPeerIsReplacedOnlyIfNoProcessHasItsID(t *testing.T) {
 
 // What other peers tell of their contacts keeps a peer in its place that only the leader cannot reach.
 func TestContactAgeReadsAnotherPeersStatus(t *testing.T) {
-	contacts := []api.PeerContact{{ID: "a-00000001"}, {ID: "b-00000002", AgeMS: 1500}}
-	about, err := json.Marshal(api.PeerStatus{Contacts: contacts})
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer := &peerpb.StatusResponse{About: about}
-	if age, heard := contactAge(answer, "b-00000002"); !heard || age != 1500*time.Millisecond {
-		t.Errorf("%s, %v", age, heard)
-	}
-	if _, heard := contactAge(answer, "c-00000003"); heard {
-		t.Error("it has heard a stranger")
+	for release, status := range map[string]*peerpb.StatusResponse{
+		"this release": {
+			Contacts: []*peerpb.Contact{{NodeId: "a-00000001"}, {NodeId: "b-00000002", AgeMs: 1500}},
+			About:    []byte(`{"contacts":[{"id":"b-00000002","age_ms":9},{"id":"c-00000003","age_ms":9}]}`),
+		},
+		"0.6.0": {About: []byte(`{"contacts":[{"id":"a-00000001","age_ms":0},{"id":"b-00000002","age_ms":1500}]}`)},
+	} {
+		if age, heard := contactAge(status, "b-00000002"); !heard || age != 1500*time.Millisecond {
+			t.Errorf("%s: %s, %v", release, age, heard)
+		}
+		if _, heard := contactAge(status, "c-00000003"); heard {
+			t.Errorf("%s: it has heard a stranger", release)
+		}
 	}
 	if _, heard := contactAge(&peerpb.StatusResponse{}, "a-00000001"); heard {
 		t.Error("a peer that starts has heard somebody")
@@ -347,16 +347,14 @@ func TestUnreachableMemberIsKeptWhileAnyPeerMayHaveSeenIt(t *testing.T) {
 		gone               bool
 	}{{short, long, false}, {long, short, false}, {long, long, true}} {
 		n.current().since = time.Now().Add(-test.ledFor)
-		contact := api.PeerContact{ID: unreachable, AgeMS: test.contactAge.Milliseconds()}
-		about, err := json.Marshal(api.PeerStatus{Contacts: []api.PeerContact{contact}})
-		must(t, err)
+		contact := &peerpb.Contact{NodeId: unreachable, AgeMs: uint64(test.contactAge.Milliseconds())}
 		n.stubs[peerB].handle(func(req proto.Message) proto.Message {
 			if req.(*peerpb.StatusRequest).Brief {
 				return &peerpb.StatusResponse{}
 			}
-			return &peerpb.StatusResponse{About: about}
+			return &peerpb.StatusResponse{Contacts: []*peerpb.Contact{contact}}
 		})
-		err = n.configurer.checkGone(testContext(t), unreachable, n.configurer.recentlySeen)
+		err := n.configurer.checkGone(testContext(t), unreachable, n.configurer.recentlySeen)
 		if (err == nil) != test.gone {
 			t.Errorf("after leading for %v, with a contact %v ago: %v", test.ledFor, test.contactAge, err)
 		}

@@ -6,14 +6,15 @@
 //   - proposer and reader are the write and read paths.
 //   - availability decides whether this peer can serve.
 //   - failover and watchdog detect a failed leader and a stuck local peer.
+//   - failureDetector polls all peers, and records which of them this one reaches.
 //   - joiner, configurer and admin form the cluster and change its members.
 //   - duties starts and stops the leader's tasks with its term.
 //   - reporter collects the facts about consensus for status reports.
 //
-// What concerns NSQ is elsewhere. Package store applies commands, package session knows what an nsqd has registered,
-// package duty performs the leader's tasks about nsqds, and package status assembles the reports. The other subpackages
-// are independent of each other: transport connects peers, membership discovers them, orphans closes the sessions of
-// failed peers, and offline works on the data of stopped peers.
+// What concerns NSQ is elsewhere. Package store applies commands. Packages session, status and duty stand above this
+// one, and a Node reaches the last two only as its Application. The subpackages are independent of each other:
+// transport connects peers, membership discovers them, orphans closes the sessions of failed peers, and offline works
+// on the data of stopped peers.
 //
 // Invariants:
 //
@@ -23,8 +24,8 @@
 //   - A peer that has a cluster ID never creates another cluster.
 //   - Configuration changes are serialized, and fail if the configuration has changed meanwhile.
 //
-// Node.Open starts all background goroutines, and Node.Close waits for them. No part calls another
-// part while it holds a mutex.
+// Node.Open starts Raft, gossip and the peer port. Node.Start starts the loops of the parts and of the Application, and
+// Node.Close waits for all of them. No part calls another part while it holds a mutex.
 //
 // docs/dev/consensus.md has the correctness arguments and the reasons for the Raft settings.
 package cluster

@@ -10,12 +10,11 @@
 package peerpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -607,7 +606,7 @@ type StatusRequest struct {
 	// channel is queued. The response then needs only has_pending_channel.
 	PendingTopic   string `protobuf:"bytes,9,opt,name=pending_topic,json=pendingTopic,proto3" json:"pending_topic,omitempty"`
 	PendingChannel string `protobuf:"bytes,10,opt,name=pending_channel,json=pendingChannel,proto3" json:"pending_channel,omitempty"`
-	// brief, if set, says that the response needs no about.
+	// brief, if set, says that the response needs neither about nor contacts.
 	Brief         bool `protobuf:"varint,11,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,8 +699,11 @@ type StatusResponse struct {
 	Unavailable       bool   `protobuf:"varint,33,opt,name=unavailable,proto3" json:"unavailable,omitempty"`                                              // The peer knows that it cannot serve.
 	Clients           []byte `protobuf:"bytes,40,opt,name=clients,proto3" json:"clients,omitempty"`                                                       // A clients.Report as JSON. See StatusRequest.clients_query.
 	HasPendingChannel *bool  `protobuf:"varint,41,opt,name=has_pending_channel,json=hasPendingChannel,proto3,oneof" json:"has_pending_channel,omitempty"` // See StatusRequest.pending_channel.
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// contacts comes with about, and always includes the sender. Release 0.6.0
+	// has them only inside about.
+	Contacts      []*Contact `protobuf:"bytes,42,rep,name=contacts,proto3" json:"contacts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -860,6 +862,66 @@ func (x *StatusResponse) GetHasPendingChannel() bool {
 	return false
 }
 
+func (x *StatusResponse) GetContacts() []*Contact {
+	if x != nil {
+		return x.Contacts
+	}
+	return nil
+}
+
+// Contact says how long ago a member last responded to the sender.
+type Contact struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	AgeMs         uint64                 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Contact) Reset() {
+	*x = Contact{}
+	mi := &file_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Contact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Contact) ProtoMessage() {}
+
+func (x *Contact) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Contact.ProtoReflect.Descriptor instead.
+func (*Contact) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Contact) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Contact) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 // OrphanGroup is the sessions of a peer from before epoch, or all if that is 0,
 // that the leader will end.
 type OrphanGroup struct {
@@ -873,7 +935,7 @@ type OrphanGroup struct {
 
 func (x *OrphanGroup) Reset() {
 	*x = OrphanGroup{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +947,7 @@ func (x *OrphanGroup) String() string {
 func (*OrphanGroup) ProtoMessage() {}
 
 func (x *OrphanGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +960,7 @@ func (x *OrphanGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanGroup.ProtoReflect.Descriptor instead.
 func (*OrphanGroup) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OrphanGroup) GetNodeId() string {
@@ -933,7 +995,7 @@ type HashMark struct {
 
 func (x *HashMark) Reset() {
 	*x = HashMark{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1007,7 @@ func (x *HashMark) String() string {
 func (*HashMark) ProtoMessage() {}
 
 func (x *HashMark) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1020,7 @@ func (x *HashMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashMark.ProtoReflect.Descriptor instead.
 func (*HashMark) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HashMark) GetIndex() uint64 {
@@ -988,7 +1050,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1062,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1075,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JoinRequest) GetNodeId() string {
@@ -1058,7 +1120,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1132,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1145,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinResponse) GetCode() Code {
@@ -1140,7 +1202,7 @@ type AgreeRequest struct {
 
 func (x *AgreeRequest) Reset() {
 	*x = AgreeRequest{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1214,7 @@ func (x *AgreeRequest) String() string {
 func (*AgreeRequest) ProtoMessage() {}
 
 func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1227,7 @@ func (x *AgreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeRequest.ProtoReflect.Descriptor instead.
 func (*AgreeRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AgreeRequest) GetMembers() []string {
@@ -1188,7 +1250,7 @@ type AgreeResponse struct {
 
 func (x *AgreeResponse) Reset() {
 	*x = AgreeResponse{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1262,7 @@ func (x *AgreeResponse) String() string {
 func (*AgreeResponse) ProtoMessage() {}
 
 func (x *AgreeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1275,7 @@ func (x *AgreeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgreeResponse.ProtoReflect.Descriptor instead.
 func (*AgreeResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AgreeResponse) GetCode() Code {
@@ -1264,7 +1326,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1338,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1351,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveRequest) GetNodeId() string {
@@ -1333,7 +1395,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1407,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1420,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveResponse) GetCode() Code {
@@ -1407,7 +1469,7 @@ type Voters struct {
 
 func (x *Voters) Reset() {
 	*x = Voters{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1481,7 @@ func (x *Voters) String() string {
 func (*Voters) ProtoMessage() {}
 
 func (x *Voters) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1494,7 @@ func (x *Voters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Voters.ProtoReflect.Descriptor instead.
 func (*Voters) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Voters) GetAll() uint32 {
@@ -1460,7 +1522,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1534,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1547,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -1512,7 +1574,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1586,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1599,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferResponse) GetCode() Code {
@@ -1563,7 +1625,7 @@ type AutopilotRequest struct {
 
 func (x *AutopilotRequest) Reset() {
 	*x = AutopilotRequest{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1637,7 @@ func (x *AutopilotRequest) String() string {
 func (*AutopilotRequest) ProtoMessage() {}
 
 func (x *AutopilotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1650,7 @@ func (x *AutopilotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotRequest.ProtoReflect.Descriptor instead.
 func (*AutopilotRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type AutopilotResponse struct {
@@ -1602,7 +1664,7 @@ type AutopilotResponse struct {
 
 func (x *AutopilotResponse) Reset() {
 	*x = AutopilotResponse{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1676,7 @@ func (x *AutopilotResponse) String() string {
 func (*AutopilotResponse) ProtoMessage() {}
 
 func (x *AutopilotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1689,7 @@ func (x *AutopilotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotResponse.ProtoReflect.Descriptor instead.
 func (*AutopilotResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AutopilotResponse) GetCode() Code {
@@ -1671,7 +1733,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1745,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1758,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Hello) GetMinProtocol() uint32 {
@@ -1787,7 +1849,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1861,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1874,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Welcome) GetRefusal() Refusal {
@@ -1915,7 +1977,7 @@ const file_peer_proto_rawDesc = "" +
 	"\rpending_topic\x18\t \x01(\tR\fpendingTopic\x12'\n" +
 	"\x0fpending_channel\x18\n" +
 	" \x01(\tR\x0ependingChannel\x12\x14\n" +
-	"\x05brief\x18\v \x01(\bR\x05brief\"\xb0\x05\n" +
+	"\x05brief\x18\v \x01(\bR\x05brief\"\xe6\x05\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
@@ -1935,8 +1997,12 @@ const file_peer_proto_rawDesc = "" +
 	"\x11supports_election\x18  \x01(\bR\x10supportsElection\x12 \n" +
 	"\vunavailable\x18! \x01(\bR\vunavailable\x12\x18\n" +
 	"\aclients\x18( \x01(\fR\aclients\x123\n" +
-	"\x13has_pending_channel\x18) \x01(\bH\x00R\x11hasPendingChannel\x88\x01\x01B\x16\n" +
-	"\x14_has_pending_channel\"Z\n" +
+	"\x13has_pending_channel\x18) \x01(\bH\x00R\x11hasPendingChannel\x88\x01\x01\x124\n" +
+	"\bcontacts\x18* \x03(\v2\x18.lookupd.peer.v1.ContactR\bcontactsB\x16\n" +
+	"\x14_has_pending_channel\"9\n" +
+	"\aContact\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\"Z\n" +
 	"\vOrphanGroup\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1c\n" +
@@ -2068,7 +2134,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_peer_proto_goTypes = []any{
 	(Code)(0),                 // 0: lookupd.peer.v1.Code
 	(Kind)(0),                 // 1: lookupd.peer.v1.Kind
@@ -2081,41 +2147,43 @@ var file_peer_proto_goTypes = []any{
 	(*ConfirmResponse)(nil),   // 8: lookupd.peer.v1.ConfirmResponse
 	(*StatusRequest)(nil),     // 9: lookupd.peer.v1.StatusRequest
 	(*StatusResponse)(nil),    // 10: lookupd.peer.v1.StatusResponse
-	(*OrphanGroup)(nil),       // 11: lookupd.peer.v1.OrphanGroup
-	(*HashMark)(nil),          // 12: lookupd.peer.v1.HashMark
-	(*JoinRequest)(nil),       // 13: lookupd.peer.v1.JoinRequest
-	(*JoinResponse)(nil),      // 14: lookupd.peer.v1.JoinResponse
-	(*AgreeRequest)(nil),      // 15: lookupd.peer.v1.AgreeRequest
-	(*AgreeResponse)(nil),     // 16: lookupd.peer.v1.AgreeResponse
-	(*RemoveRequest)(nil),     // 17: lookupd.peer.v1.RemoveRequest
-	(*RemoveResponse)(nil),    // 18: lookupd.peer.v1.RemoveResponse
-	(*Voters)(nil),            // 19: lookupd.peer.v1.Voters
-	(*TransferRequest)(nil),   // 20: lookupd.peer.v1.TransferRequest
-	(*TransferResponse)(nil),  // 21: lookupd.peer.v1.TransferResponse
-	(*AutopilotRequest)(nil),  // 22: lookupd.peer.v1.AutopilotRequest
-	(*AutopilotResponse)(nil), // 23: lookupd.peer.v1.AutopilotResponse
-	(*Hello)(nil),             // 24: lookupd.peer.v1.Hello
-	(*Welcome)(nil),           // 25: lookupd.peer.v1.Welcome
+	(*Contact)(nil),           // 11: lookupd.peer.v1.Contact
+	(*OrphanGroup)(nil),       // 12: lookupd.peer.v1.OrphanGroup
+	(*HashMark)(nil),          // 13: lookupd.peer.v1.HashMark
+	(*JoinRequest)(nil),       // 14: lookupd.peer.v1.JoinRequest
+	(*JoinResponse)(nil),      // 15: lookupd.peer.v1.JoinResponse
+	(*AgreeRequest)(nil),      // 16: lookupd.peer.v1.AgreeRequest
+	(*AgreeResponse)(nil),     // 17: lookupd.peer.v1.AgreeResponse
+	(*RemoveRequest)(nil),     // 18: lookupd.peer.v1.RemoveRequest
+	(*RemoveResponse)(nil),    // 19: lookupd.peer.v1.RemoveResponse
+	(*Voters)(nil),            // 20: lookupd.peer.v1.Voters
+	(*TransferRequest)(nil),   // 21: lookupd.peer.v1.TransferRequest
+	(*TransferResponse)(nil),  // 22: lookupd.peer.v1.TransferResponse
+	(*AutopilotRequest)(nil),  // 23: lookupd.peer.v1.AutopilotRequest
+	(*AutopilotResponse)(nil), // 24: lookupd.peer.v1.AutopilotResponse
+	(*Hello)(nil),             // 25: lookupd.peer.v1.Hello
+	(*Welcome)(nil),           // 26: lookupd.peer.v1.Welcome
 }
 var file_peer_proto_depIdxs = []int32{
 	0,  // 0: lookupd.peer.v1.ForwardResponse.code:type_name -> lookupd.peer.v1.Code
 	0,  // 1: lookupd.peer.v1.ReadIndexResponse.code:type_name -> lookupd.peer.v1.Code
-	12, // 2: lookupd.peer.v1.StatusResponse.hash_marks:type_name -> lookupd.peer.v1.HashMark
-	11, // 3: lookupd.peer.v1.StatusResponse.orphans:type_name -> lookupd.peer.v1.OrphanGroup
-	0,  // 4: lookupd.peer.v1.JoinResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 5: lookupd.peer.v1.AgreeResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 6: lookupd.peer.v1.RemoveResponse.code:type_name -> lookupd.peer.v1.Code
-	19, // 7: lookupd.peer.v1.RemoveResponse.before:type_name -> lookupd.peer.v1.Voters
-	19, // 8: lookupd.peer.v1.RemoveResponse.after:type_name -> lookupd.peer.v1.Voters
-	0,  // 9: lookupd.peer.v1.TransferResponse.code:type_name -> lookupd.peer.v1.Code
-	0,  // 10: lookupd.peer.v1.AutopilotResponse.code:type_name -> lookupd.peer.v1.Code
-	1,  // 11: lookupd.peer.v1.Hello.kind:type_name -> lookupd.peer.v1.Kind
-	2,  // 12: lookupd.peer.v1.Welcome.refusal:type_name -> lookupd.peer.v1.Refusal
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 2: lookupd.peer.v1.StatusResponse.hash_marks:type_name -> lookupd.peer.v1.HashMark
+	12, // 3: lookupd.peer.v1.StatusResponse.orphans:type_name -> lookupd.peer.v1.OrphanGroup
+	11, // 4: lookupd.peer.v1.StatusResponse.contacts:type_name -> lookupd.peer.v1.Contact
+	0,  // 5: lookupd.peer.v1.JoinResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 6: lookupd.peer.v1.AgreeResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 7: lookupd.peer.v1.RemoveResponse.code:type_name -> lookupd.peer.v1.Code
+	20, // 8: lookupd.peer.v1.RemoveResponse.before:type_name -> lookupd.peer.v1.Voters
+	20, // 9: lookupd.peer.v1.RemoveResponse.after:type_name -> lookupd.peer.v1.Voters
+	0,  // 10: lookupd.peer.v1.TransferResponse.code:type_name -> lookupd.peer.v1.Code
+	0,  // 11: lookupd.peer.v1.AutopilotResponse.code:type_name -> lookupd.peer.v1.Code
+	1,  // 12: lookupd.peer.v1.Hello.kind:type_name -> lookupd.peer.v1.Kind
+	2,  // 13: lookupd.peer.v1.Welcome.refusal:type_name -> lookupd.peer.v1.Refusal
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2130,7 +2198,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

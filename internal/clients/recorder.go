@@ -1,7 +1,7 @@
 // Package clients records who uses a peer and with what result, and merges the records of all peers.
 //
 // The records live only in memory and are bounded in number and size. They hold no tokens, and nothing of a request
-// but its topic and User-Agent. The listeners decide what to record, and package cluster carries the reports.
+// but its topic and User-Agent. The listeners decide what to record, and package status carries the reports.
 package clients
 
 import (

@@ -179,6 +179,19 @@ func TestDrainIsForgottenADayAfterTheNSQDHasLeft(t *testing.T) {
 	})
 }
 
+func TestDrainExpiresOnlyAfterNSQDHasLeft(t *testing.T) {
+	run(t, func(p *peer) {
+		d := p.drain()
+		d.expect("e", "H")
+		after(p, 25*time.Hour, (*store.View).Drained)
+		d.expect("e", "H")
+		d.disconnect(d.registration)
+		d.expect("-", "H") // The day begins only now.
+		after(p, 24*time.Hour, (*store.View).Drained)
+		d.expect("-", ".")
+	})
+}
+
 func TestDrainWaitsUntilItCanBeCommitted(t *testing.T) {
 	run(t, func(p *peer) {
 		d := p.drain()

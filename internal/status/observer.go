@@ -1,13 +1,13 @@
 package status
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/transport"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
@@ -29,9 +29,11 @@ type Observer struct {
 	writes     health.WriteWindow
 }
 
-// NewObserver returns an Observer that adds connections to recorder, which may be nil.
+var _ cluster.Observer = (*Observer)(nil)
+
+// NewObserver returns an Observer that adds connections to recorder.
 func NewObserver(recorder *clients.Recorder) *Observer {
-	return &Observer{clients: cmp.Or(recorder, clients.NewRecorder(time.Now))}
+	return &Observer{clients: recorder}
 }
 
 // RecordWrite records how long a write to the Raft log took.
@@ -53,8 +55,8 @@ func (o *Observer) summarizeWrites() (int, *api.LogWrites) {
 	return len(o.slowWrites), o.writes.Summary(time.Now())
 }
 
-// RefuseNSQPrograms wraps a connection to the peer or gossip port, so that it fails if an NSQ program has opened it.
-func (o *Observer) RefuseNSQPrograms(conn net.Conn) net.Conn {
+// WrapInbound wraps a connection to the peer or gossip port, so that it fails if an NSQ program has opened it.
+func (o *Observer) WrapInbound(conn net.Conn) net.Conn {
 	return clients.Sniff(conn, func(start []byte) error {
 		return o.clients.CheckPort(api.ClientPeer, conn.RemoteAddr(), start)
 	})

@@ -1,4 +1,4 @@
-package status_test
+package status
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/lookupd/lookupd/internal/nsqapi"
-	"github.com/lookupd/lookupd/internal/status"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -18,10 +17,10 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = state.Close() })
-	coverage := &status.Coverage{
-		View:         state.View,
-		Verification: func(registry.ProducerID) (bool, error) { return true, nil },
-		Locate: func(_ context.Context, q nsqapi.Query) (nsqapi.Target, error) {
+	coverage := &repairCoverage{
+		view:         state.View,
+		verification: func(registry.ProducerID) (bool, error) { return true, nil },
+		locate: func(_ context.Context, q nsqapi.Query) (nsqapi.Target, error) {
 			if q.Sharing.Source != "" {
 				return nsqapi.Target{}, errors.New("shared")
 			}
@@ -48,8 +47,8 @@ func TestVerifiedNSQDIsNotCoveredWhileItSharesItsOnlyAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		coverage.Poll(t.Context())
-		if got := coverage.Report(10); got.Unreachable != step.unreachable || got.Unchecked != 0 {
+		coverage.poll(t.Context())
+		if got := coverage.report(10); got.Unreachable != step.unreachable || got.Unchecked != 0 {
 			t.Errorf("step %d: got %+v, want %d that are unreachable", i, got, step.unreachable)
 		}
 	}
