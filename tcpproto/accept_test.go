@@ -5,15 +5,17 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/lookupd/lookupd/registry"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/tcpproto"
 )
 
 // connectFrom opens a connection from a source address.
-func connectFrom(t *testing.T, server *tcpproto.Server, source string) net.Conn {
+func connectFrom(t *testing.T, server peer, source string) net.Conn {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
 	c, err := d.DialContext(t.Context(), "tcp", server.Addr().String())
@@ -27,99 +29,105 @@ func connectFrom(t *testing.T, server *tcpproto.Server, source string) net.Conn 
 // TestOneAddressDoesNotKeepOthersWaiting: neither connections that are refused
 // nor those of one address use up what all may do in a second.
 func TestOneAddressDoesNotKeepOthersWaiting(t *testing.T) {
+	const attempts = 1200
 	for name, test := range map[string]struct {
-		connections int  // of one address
-		close       bool // each connection at once
-		refused     string
+		close    bool // each connection at once
+		refused  string
+		admitted uint64
 	}{
-		"above its connections": {2, false, "connections"},
-		"above its rate":        {8, true, "rate"},
+		"above its connections": {false, "connections", 2},
+		"above its rate":        {true, "rate", 1000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			server := open(t, tcpproto.Config{Open: (&sessions{}).Open, MaxConnectionsPerAddress: test.connections}, tcpproto.Limits{Accepts: 5, AcceptBurst: 20})
-			const attempts = 200 // 40 s at the rate of all
-			for range attempts {
-				if c := connectFrom(t, server, "127.0.0.2"); test.close {
-					_ = c.Close()
-					// Else those that are still open are too many, some of the times.
-					eventually(t, "the connection is gone", func() bool { return server.Stats().Connections == 0 })
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				server := openOn(t, network, tcpproto.Config{MaxConnectionsPerAddress: 2})
+				began := time.Now()
+				for range attempts {
+					if c := dial(t, server); test.close {
+						_ = c.Close()
+					}
+					synctest.Wait()
 				}
-			}
-			began := time.Now()
-			good := dial(t, server)
-			good.send("  V1PING\n")
-			good.want("OK")
-			if took := time.Since(began); took > 10*time.Second {
-				t.Errorf("another address waited %v", took)
-			}
-			if n := server.Stats().Refused[test.refused]; n < attempts/2 {
-				t.Errorf("%d refused: %v", n, server.Stats().Refused)
-			}
+				good := dial(t, server.from(network.Host("other")))
+				good.send("  V1PING\n")
+				good.want("OK")
+				wantElapsed(t, began, 0)
+				if refused := server.Stats().Refused; refused[test.refused] != attempts-test.admitted {
+					t.Errorf("got the refusals %v of %d attempts, want %d admitted", refused, attempts, test.admitted)
+				}
+			})
 		})
 	}
 }
 
-// TestManyConnectAtOnce: each address may come once a second, and all of them together.
+// The rate applies to each address, so more nsqds than its burst may connect together.
 func TestManyConnectAtOnce(t *testing.T) {
-	server := open(t, tcpproto.Config{Open: (&sessions{}).Open, MaxConnectionsPerAddress: 1}, tcpproto.Limits{Accepts: 1, AcceptBurst: 1})
-	const nsqds = 500
-	var all []net.Conn
-	for i := range nsqds {
-		c := connectFrom(t, server, fmt.Sprintf("127.0.%d.%d", 1+i/250, 1+i%250))
-		if _, err := c.Write([]byte("  V1" + identifyWith(nsqd))); err != nil {
-			t.Fatal(err)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		server := openOn(t, network, tcpproto.Config{Open: (&sessions{}).Open, MaxConnectionsPerAddress: 1})
+		began, all := time.Now(), make([]*client, 1200)
+		for i := range all {
+			all[i] = dial(t, server.from(network.Host(fmt.Sprint("nsqd", i))))
+			all[i].send("  V1" + identifyWith(nsqd))
 		}
-		all = append(all, c)
-	}
-	deadline := time.Now().Add(30 * time.Second)
-	for i, c := range all {
-		if err := c.SetReadDeadline(deadline); err != nil {
-			t.Fatal(err)
+		for i, c := range all {
+			if _, err := c.frame(); err != nil {
+				t.Fatalf("nsqd %d: %v", i, err)
+			}
 		}
-		if _, err := c.Read(make([]byte, 1)); err != nil {
-			t.Fatalf("nsqd %d: %v", i, err)
+		if took := time.Since(began); took >= time.Second {
+			t.Errorf("the last response took %v, and nsqd waits only for a second", took)
 		}
-	}
+	})
 }
 
 // TestSessionsOpenInTurn: who gives up before its turn gets no session.
 func TestSessionsOpenInTurn(t *testing.T) {
-	opened, letGo := make(chan string, 10), make(chan struct{})
-	server := open(t, tcpproto.Config{Open: func(p registry.ProducerInfo, isNSQD bool) (tcpproto.Session, error) {
-		opened <- p.RemoteAddress
-		<-letGo
-		return (&sessions{}).Open(p, isNSQD)
-	}}, tcpproto.Limits{Opening: 1})
-	start := func() *client {
-		c := dial(t, server)
-		c.send("  V1" + identifyWith(nsqd))
-		return c
-	}
-	first := start()
-	if got := <-opened; got != first.LocalAddr().String() {
-		t.Fatal(got)
-	}
-	impatient := start()
-	if err := impatient.Close(); err != nil {
-		t.Fatal(err)
-	}
-	last := start()
-	ping := dial(t, server) // needs no session
-	ping.send("  V1PING\n")
-	ping.want("OK")
-	close(letGo)
-	for _, c := range []*client{first, last} {
-		if answer, err := c.frame(); err != nil || !strings.HasPrefix(answer, "{") {
-			t.Errorf("%q %v", answer, err)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const atOnce = 500
+		s, letGo := &sessions{}, make(chan struct{})
+		var opened atomic.Int64
+		s.refuse = func() error {
+			opened.Add(1)
+			<-letGo
+			return nil
 		}
-	}
-	if got := <-opened; got != last.LocalAddr().String() || len(opened) > 0 {
-		t.Errorf("%s has a session, and %d more", got, len(opened))
-	}
+		server := openOn(t, network, tcpproto.Config{Open: s.Open})
+		start := func() *client {
+			c := dial(t, server)
+			c.send("  V1" + identifyWith(nsqd))
+			synctest.Wait()
+			return c
+		}
+		var patient []*client
+		for range atOnce {
+			patient = append(patient, start())
+		}
+		impatient := start()
+		patient = append(patient, start())
+		time.Sleep(time.Second)
+		_ = impatient.Close()
+		ping := dial(t, server) // It needs no session.
+		ping.send("  V1PING\n")
+		ping.want("OK")
+		if n := opened.Load(); n != atOnce {
+			t.Errorf("%d sessions are being opened, want %d", n, atOnce)
+		}
+		close(letGo)
+		for _, c := range patient {
+			if answer, err := c.frame(); err != nil || !strings.HasPrefix(answer, "{") {
+				t.Errorf("%q %v", answer, err)
+			}
+		}
+		synctest.Wait()
+		if n := opened.Load(); n != int64(len(patient)) {
+			t.Errorf("%d sessions were opened for %d clients that have waited", n, len(patient))
+		}
+	})
 }
 
 func TestOnlyAllowedNetworksConnect(t *testing.T) {
-	server := open(t, tcpproto.Config{Open: (&sessions{}).Open, Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("127.3.0.0/16")}}, tcpproto.Limits{})
+	allow := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("127.3.0.0/16")}
+	server := open(t, tcpproto.Config{Open: (&sessions{}).Open, Allow: allow})
 	for source, allowed := range map[string]bool{"127.0.0.1": true, "127.0.0.2": false, "127.3.4.5": true} {
 		c := connectFrom(t, server, source)
 		_, _ = c.Write([]byte("  V1PING\n"))
@@ -141,7 +149,7 @@ func TestRefusedClientIsDisconnected(t *testing.T) {
 		"network": {Allow: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		"memory":  {Overloaded: func() bool { return true }},
 	} {
-		server := open(t, cfg, tcpproto.Limits{})
+		server := open(t, cfg)
 		dial(t, server).wantEnd()
 		if refused := server.Stats().Refused; refused[reason] != 1 {
 			t.Errorf("got the refusals %v, want one for %q", refused, reason)

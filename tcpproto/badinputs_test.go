@@ -2,12 +2,13 @@ package tcpproto_test
 
 import (
 	"bytes"
-	"io"
+	"net"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/tcpproto"
@@ -29,14 +30,10 @@ func TestBadInputs(t *testing.T) {
 }
 
 func TestDefaultsThatBadInputsMeet(t *testing.T) {
-	d := tcpproto.DefaultLimits()
 	for name, test := range map[string]struct{ got, want any }{
 		"T2 body of 64 KiB":            {tcpproto.MaxBody, 64 << 10},
-		"T5 body within 10 s":          {d.Body, 10 * time.Second},
-		"T20 magic within 5 s":         {d.Magic, 5 * time.Second},
 		"T21 line of 512 bytes":        {tcpproto.MaxLine, 512},
-		"T22 line within 5 s":          {d.Line, 5 * time.Second},
-		"T31 answers taken within 5 s": {d.Write, 5 * time.Second},
+		"T31 answers taken within 5 s": {tcpproto.DefaultLimits().Write, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if test.got != test.want {
@@ -52,7 +49,7 @@ const perConnection = 24 << 10
 
 func hugeLengths(t *testing.T) {
 	const clients = 100
-	server := serve(t, &sessions{}, tcpproto.Limits{}, nil)
+	server := serve(t, &sessions{}, nil)
 	before := allocated()
 	for i := range clients {
 		c := dial(t, server)
@@ -68,49 +65,41 @@ func hugeLengths(t *testing.T) {
 }
 
 func halfBodies(t *testing.T) {
-	const clients = 100
-	server := serve(t, &sessions{}, tcpproto.Limits{Body: short}, nil)
-	before := allocated()
-	all := make([]*client, clients)
-	for i := range all {
-		all[i] = dial(t, server)
-		all[i].send("  V1IDENTIFY\n\x00\x01\x00\x00" + repeat(40))
-	}
-	for _, c := range all {
-		c.wantEnd()
-	}
-	if each := (allocated() - before) / clients; each > perConnection {
-		t.Errorf("%d bytes allocated for each", each)
-	}
-	eventually(t, "counted", func() bool { return server.Stats().Refused["timeout"] == clients })
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const clients = 100
+		server := openOn(t, network, tcpproto.Config{})
+		before := allocated()
+		all := make([]*client, clients)
+		for i := range all {
+			all[i] = dial(t, server)
+			all[i].send("  V1IDENTIFY\n\x00\x01\x00\x00" + repeat(40))
+		}
+		for _, c := range all {
+			c.wantEnd()
+		}
+		if each := (allocated() - before) / clients; each > perConnection {
+			t.Errorf("%d bytes allocated for each", each)
+		}
+		eventually(t, "counted", func() bool { return server.Stats().Refused["timeout"] == clients })
+	})
 }
 
 func drippingLine(t *testing.T) {
-	c := identified(t, serve(t, &sessions{}, tcpproto.Limits{Line: short}, nil))
-	began := time.Now()
-	ticker := time.NewTicker(short / 4)
-	defer ticker.Stop()
-	ended := make(chan error, 1)
-	go func() {
-		_, err := c.frame()
-		ended <- err
-	}()
-	for {
-		select {
-		case <-ticker.C:
-			_, _ = io.WriteString(c, "P") // fails once the server has closed
-			continue
-		case <-ended:
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		c := identified(t, openOn(t, network, tcpproto.Config{Open: (&sessions{}).Open}))
+		began := time.Now()
+		for range 4 {
+			c.send("P")
+			time.Sleep(time.Second)
 		}
-		break
-	}
-	if took := time.Since(began); took < short || took > short+patience/2 {
-		t.Errorf("closed after %v", took)
-	}
+		c.send("P")
+		c.wantEnd()
+		wantElapsed(t, began, 5*time.Second)
+	})
 }
 
 func endlessLine(t *testing.T) {
-	server := serve(t, &sessions{}, tcpproto.Limits{}, nil)
+	server := serve(t, &sessions{}, nil)
 	c := dial(t, server)
 	before := allocated()
 	c.send("  V1")
@@ -146,7 +135,9 @@ func (d deaf) Close()                                                     { clos
 // unreadAnswers sends up to 10 M commands, 50 MB, and reads nothing.
 func unreadAnswers(t *testing.T) {
 	const most = 16 << 20
-	limits := tcpproto.Limits{Write: short, Commands: 10_000_000, CommandBurst: 10_000_000}
+	limits := func(l *tcpproto.Limits) {
+		*l = tcpproto.Limits{Write: 200 * time.Millisecond, Commands: 10_000_000, CommandBurst: 10_000_000}
+	}
 	d := deaf{make(chan struct{})}
 	c := identified(t, open(t, tcpproto.Config{Open: d.Open}, limits))
 	pings := []byte(strings.Repeat("PING\n", 10_000))
@@ -164,7 +155,7 @@ func unreadAnswers(t *testing.T) {
 	}
 	select {
 	case <-d.closed:
-	case <-time.After(patience):
+	case <-time.After(10 * time.Second):
 		t.Error("the session was not closed")
 	}
 }
@@ -178,7 +169,7 @@ func inUse() uint64 {
 
 func halfClose(t *testing.T) {
 	s := &sessions{}
-	c := identified(t, serve(t, s, tcpproto.Limits{}, nil))
+	c := identified(t, serve(t, s, nil))
 	c.send("REGISTER t\nPING\nUNREG")
 	if err := c.CloseWrite(); err != nil {
 		t.Fatal(err)
@@ -190,9 +181,9 @@ func halfClose(t *testing.T) {
 
 func reset(t *testing.T) {
 	s := &sessions{}
-	c := identified(t, serve(t, s, tcpproto.Limits{}, nil))
+	c := identified(t, serve(t, s, nil))
 	c.send("REGIS")
-	if err := c.SetLinger(0); err != nil {
+	if err := c.Conn.(*net.TCPConn).SetLinger(0); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Close(); err != nil {

@@ -18,7 +18,7 @@ func TestEvictionClosesTheConnectionAtAPing(t *testing.T) {
 	evicting := func(registry.ProducerInfo, bool) (tcpproto.Session, error) {
 		return evictingSession{fakeSession{s}}, nil
 	}
-	c := identified(t, open(t, tcpproto.Config{Open: evicting}, tcpproto.Limits{}))
+	c := identified(t, open(t, tcpproto.Config{Open: evicting}))
 	c.send("REGISTER t\nPING\n")
 	c.want("OK")
 	c.wantEnd()
@@ -35,7 +35,7 @@ func TestOnlyACommittedChangeGetsOK(t *testing.T) {
 		session.ErrDiskLow:  "E_UNAVAILABLE " + session.ErrDiskLow.Error(),
 		session.ErrStopped:  "E_UNAVAILABLE " + session.ErrStopped.Error(),
 	} {
-		server := serve(t, &sessions{change: func(...string) error { return result }}, tcpproto.Limits{}, nil)
+		server := serve(t, &sessions{change: func(...string) error { return result }}, nil)
 		for _, command := range []string{"REGISTER t", "REGISTER t c", "UNREGISTER t c", "UNREGISTER t"} {
 			c := identified(t, server)
 			c.send(command + "\nPING\n")

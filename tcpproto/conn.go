@@ -83,7 +83,7 @@ func (c *conn) serve() {
 
 // greet reads the magic.
 func (c *conn) greet() error {
-	if err := c.setDeadline(time.Now().Add(c.s.limits.Magic)); err != nil {
+	if err := c.setDeadline(time.Now().Add(magicTimeout)); err != nil {
 		return err
 	}
 	var got [len(magic)]byte
@@ -94,7 +94,7 @@ func (c *conn) greet() error {
 		return c.refuse(&clientError{code: errBadProtocol}, c.recordBadMagic(got[:]))
 	}
 	c.greeted = time.Now()
-	c.identifyBy = c.greeted.Add(c.s.limits.Identify)
+	c.identifyBy = c.greeted.Add(identifyTimeout)
 	return nil
 }
 
@@ -142,7 +142,7 @@ func (c *conn) readLine() ([]byte, error) {
 			return nil, err
 		}
 		if len(have) > 0 && c.lineBy.IsZero() {
-			c.lineBy = time.Now().Add(c.s.limits.Line)
+			c.lineBy = time.Now().Add(lineTimeout)
 		}
 		by := c.identifyBy
 		if !c.lineBy.IsZero() && (by.IsZero() || c.lineBy.Before(by)) {

@@ -12,5 +12,5 @@ type Limits = limits
 // DefaultLimits are those of a new server.
 func DefaultLimits() Limits { return defaultLimits() }
 
-// SetLimits replaces the limits of a server that is not open yet.
-func (s *Server) SetLimits(l Limits) { s.limits = l }
+// Limits returns the limits of a server that is not open yet.
+func (s *Server) Limits() *Limits { return &s.limits }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/lookupd/lookupd/internal/memnet"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/tcp"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
@@ -25,9 +26,6 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// patience is how long a test waits for what must come.
-const patience = 10 * time.Second
 
 // sessions is a fake that notes what it is told.
 type sessions struct {
@@ -49,12 +47,6 @@ func (s *sessions) noted() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return strings.Join(s.calls, "; ")
-}
-
-func (s *sessions) forget() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.calls, s.infos = nil, nil
 }
 
 func (s *sessions) last(t testing.TB) registry.ProducerInfo {
@@ -104,14 +96,34 @@ func (f fakeSession) Close() { f.s.note("close") }
 func (fakeSession) Evict() bool                  { return false }
 func (fakeSession) WatchSocket(func() tcp.State) {}
 
-func serve(t testing.TB, s *sessions, limits tcpproto.Limits, log *slog.Logger) *tcpproto.Server {
-	t.Helper()
-	return open(t, tcpproto.Config{Open: s.Open, Logger: log}, limits)
+// peer is an open server.
+type peer struct {
+	*tcpproto.Server
+	clients netstack.Stack // clients is where dial connects from.
 }
 
-func open(t testing.TB, cfg tcpproto.Config, limits tcpproto.Limits) *tcpproto.Server {
+func serve(t testing.TB, s *sessions, log *slog.Logger) peer {
 	t.Helper()
-	cfg.Address, cfg.BroadcastAddress, cfg.Hostname, cfg.Version = "127.0.0.1:0", "peer-a", "host-a", "0.1.0"
+	return open(t, tcpproto.Config{Open: s.Open, Logger: log})
+}
+
+// openOn opens a server on the host "peer" for clients on the host "nsqd". It removes the network's latency, so that
+// only the server's timers move the clock.
+func openOn(t testing.TB, network *memnet.Network, cfg tcpproto.Config) peer {
+	t.Helper()
+	network.SetLatency(0)
+	host := network.Host("peer")
+	cfg.Stack, cfg.Address = host, host.Addr(4160)
+	return open(t, cfg).from(network.Host("nsqd"))
+}
+
+// from returns the same server for the clients of another host.
+func (p peer) from(host *memnet.Host) peer { return peer{p.Server, host} }
+
+func open(t testing.TB, cfg tcpproto.Config, adjust ...func(*tcpproto.Limits)) peer {
+	t.Helper()
+	cfg.Address = cmp.Or(cfg.Address, "127.0.0.1:0")
+	cfg.BroadcastAddress, cfg.Hostname, cfg.Version = "peer-a", "host-a", "0.1.0"
 	cfg.HTTPPort = func() int { return 4161 }
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 10_000)
 	cfg.MaxConnectionsPerAddress = cmp.Or(cfg.MaxConnectionsPerAddress, 512)
@@ -120,48 +132,49 @@ func open(t testing.TB, cfg tcpproto.Config, limits tcpproto.Limits) *tcpproto.S
 		cfg.Metrics = tcpproto.NewMetrics(prometheus.NewRegistry())
 	}
 	server := tcpproto.New(cfg)
-	server.SetLimits(complete(limits))
+	for _, f := range adjust {
+		f(server.Limits())
+	}
 	if err := server.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testutil.Timeout)
 		defer cancel()
 		if err := server.Close(ctx); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	})
-	return server
+	return peer{server, cmp.Or(cfg.Stack, netstack.Kernel)}
 }
 
-// complete gives limits that are 0 their default.
-func complete(limits tcpproto.Limits) tcpproto.Limits {
-	given, defaults := reflect.ValueOf(&limits).Elem(), reflect.ValueOf(tcpproto.DefaultLimits())
-	for i := range given.NumField() {
-		if given.Field(i).IsZero() {
-			given.Field(i).Set(defaults.Field(i))
-		}
+// wantElapsed fails unless exactly that much time has passed in the bubble.
+func wantElapsed(t testing.TB, since time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(since); got != want {
+		t.Errorf("%v have passed, want %v", got, want)
 	}
-	return limits
 }
 
 // client is the other end of a connection.
 type client struct {
 	t testing.TB
-	*net.TCPConn
+	net.Conn
 }
 
-func dial(t testing.TB, server *tcpproto.Server) *client {
+func (c *client) CloseWrite() error { return c.Conn.(interface{ CloseWrite() error }).CloseWrite() }
+
+func dial(t testing.TB, server peer) *client {
 	t.Helper()
-	nc, err := net.Dial("tcp", server.Addr().String())
+	nc, err := server.clients.Dial(t.Context(), net.Dialer{}, "tcp", server.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	if err := nc.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(testutil.Timeout)); err != nil {
 		t.Fatal(err)
 	}
-	return &client{t, nc.(*net.TCPConn)}
+	return &client{t, nc}
 }
 
 func (c *client) send(text string) {
@@ -213,7 +226,7 @@ func identifyWith(body string) string {
 }
 
 // identified dials and identifies.
-func identified(t testing.TB, server *tcpproto.Server) *client {
+func identified(t testing.TB, server peer) *client {
 	t.Helper()
 	c := dial(t, server)
 	c.send("  V1" + identifyWith(nsqd))

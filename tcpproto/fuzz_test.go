@@ -6,29 +6,35 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/tcpproto"
 )
 
-// talk sends input and then the end of the connection, and returns all answers.
-func talk(t *testing.T, server *tcpproto.Server, input []byte) (answers []string) {
+// talk sends input and then the end of the connection to a new server, and returns all answers. It does so in a bubble,
+// where no timeout expires because the machine is slow.
+func talk(t *testing.T, fake *sessions, input []byte) (answers []string) {
 	t.Helper()
-	c := dial(t, server)
-	defer func() { _ = c.Close() }()
-	go func() {
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		unlimited := func(l *tcpproto.Limits) { l.CommandBurst = len(input) }
+		c := dial(t, open(t, tcpproto.Config{Stack: network.Host("peer"), Open: fake.Open}, unlimited))
 		_, _ = c.Write(input)
 		_ = c.CloseWrite()
-	}()
+		answers = readAnswers(t, c)
+	})
+	return answers
+}
+
+func readAnswers(t *testing.T, c *client) (answers []string) {
+	t.Helper()
 	for {
 		answer, err := c.frame()
-		if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && len(input) > 64<<10 {
+		if errors.Is(err, io.EOF) {
 			return answers
 		}
 		if err != nil {
@@ -43,22 +49,10 @@ func talk(t *testing.T, server *tcpproto.Server, input []byte) (answers []string
 	}
 }
 
-// unhurried are limits that no number of inputs reaches, however fast they come,
-// or slow.
-func unhurried() tcpproto.Limits {
-	const most, long = 1 << 30, time.Hour
-	return tcpproto.Limits{
-		Accepts: most, AcceptBurst: most, Commands: most, CommandBurst: most,
-		Magic: long, Identify: long, IdentifyPing: long, Line: long, Body: long, Write: long,
-	}
-}
-
 // FuzzStream sends any bytes. The answers must be those of script, frame for
 // frame, then the end of the connection, and the session must have been told
 // what was answered OK and nothing else.
 func FuzzStream(f *testing.F) {
-	fake := &sessions{}
-	server := serve(f, fake, unhurried(), nil)
 	for _, seed := range []string{
 		"  V1", "  V1PING\n", "GET / HTTP/1.1\r\n\r\n", "  V2", "\x16\x03\x01\x02", "  V1 \t\nPING\n", "  V1\nPING\n", "  V1ping\n", "  V1PING\ta\n", "  V1PING a b\r\n",
 		"  V1REGISTER t\n", "  V1PING\nREGISTER t", "  V1\u00a0PING\u2003\n",
@@ -76,9 +70,9 @@ func FuzzStream(f *testing.F) {
 		f.Add([]byte("  V1" + identifyWith(nsqd) + seed))
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
-		fake.forget()
+		fake := &sessions{}
 		want := read(input)
-		if diff := cmp.Diff(want.answers, talk(t, server, input)); diff != "" {
+		if diff := cmp.Diff(want.answers, talk(t, fake, input)); diff != "" {
 			t.Errorf("answers to %q (-want +got):\n%s", input, diff)
 		}
 		if diff := cmp.Diff(strings.Join(want.calls, "; "), fake.noted()); diff != "" && !want.endsAfterIdentify {
@@ -90,8 +84,6 @@ func FuzzStream(f *testing.F) {
 // FuzzIdentify sends any body of an IDENTIFY. A producer that is taken in can be
 // committed, is the one that the body names, and has the socket's address.
 func FuzzIdentify(f *testing.F) {
-	fake := &sessions{}
-	server := serve(f, fake, unhurried(), nil)
 	with := func(field, value string) []byte {
 		return []byte(`{"broadcast_address":"h","tcp_port":1,"http_port":2,"version":"v","` + field + `":` + value + `}`)
 	}
@@ -133,10 +125,10 @@ func FuzzIdentify(f *testing.F) {
 		f.Add(with(field[0], field[1]))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		fake.forget()
+		fake := &sessions{}
 		input := "  V1" + identifyWith(string(body)) + "PING\n"
 		want := read([]byte(input))
-		if diff := cmp.Diff(want.answers, talk(t, server, []byte(input))); diff != "" {
+		if diff := cmp.Diff(want.answers, talk(t, fake, []byte(input))); diff != "" {
 			t.Fatalf("answers to %q (-want +got):\n%s", body, diff)
 		}
 		if len(want.answers) < 2 { // refused

@@ -20,7 +20,7 @@ func TestSessionSeesItsClientLeaveDuringACommand(t *testing.T) {
 	blocking := &sessions{change: func(...string) error { <-t.Context().Done(); return nil }}
 	s := watchingSession{fakeSession{blocking}, make(chan func() tcp.State, 1)}
 	cfg := tcpproto.Config{Open: func(registry.ProducerInfo, bool) (tcpproto.Session, error) { return s, nil }}
-	c := identified(t, open(t, cfg, tcpproto.Limits{}))
+	c := identified(t, open(t, cfg))
 	if len(s.sockets) == 0 {
 		t.Fatal("the session was not given its socket")
 	}

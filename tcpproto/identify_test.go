@@ -15,7 +15,7 @@ func TestWhichIdentifyIsThatOfNSQD(t *testing.T) {
 	server := open(t, tcpproto.Config{Open: func(p registry.ProducerInfo, isNSQD bool) (tcpproto.Session, error) {
 		seen <- isNSQD
 		return (&sessions{}).Open(p, isNSQD)
-	}}, tcpproto.Limits{})
+	}})
 	for body, want := range map[string]bool{
 		nsqd:                          true,
 		with("1.3.0", "1.0.0-compat"): true,

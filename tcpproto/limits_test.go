@@ -6,70 +6,76 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/lookupd/lookupd/internal/memnet"
+	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/tcpproto"
 )
-
-// short is a limit that a test can wait for. Only what is tested has it: a slow
-// machine would meet the others.
-const short = 200 * time.Millisecond
 
 func TestTooSlow(t *testing.T) {
 	for name, test := range map[string]struct {
 		send    string
-		answers []string
-		limits  tcpproto.Limits
-		after   time.Duration
+		answers int
+		timeout time.Duration
 	}{
-		"T20 no magic":         {"", nil, tcpproto.Limits{Magic: short}, short},
-		"T20 half the magic":   {"  V", nil, tcpproto.Limits{Magic: short}, short},
-		"no IDENTIFY":          {"  V1", nil, tcpproto.Limits{Identify: short}, short},
-		"only PING":            {"  V1PING\n", []string{"OK"}, tcpproto.Limits{IdentifyPing: 5 * short}, 5 * short},
-		"T22 half a line":      {"  V1PIN", nil, tcpproto.Limits{Line: short}, short},
-		"T5 half the length":   {"  V1IDENTIFY\n\x00", nil, tcpproto.Limits{Body: short}, short},
-		"T5 half the body":     {"  V1IDENTIFY\n\x00\x00\x00\x64{", nil, tcpproto.Limits{Body: short}, short},
-		"T22 half a line late": {"  V1" + identifyWith(nsqd) + "REGISTER", []string{""}, tcpproto.Limits{Line: short}, short},
+		"T20 no magic":         {"", 0, 5 * time.Second},
+		"T20 half the magic":   {"  V", 0, 5 * time.Second},
+		"no IDENTIFY":          {"  V1", 0, 10 * time.Second},
+		"only PING":            {"  V1PING\n", 1, 30 * time.Second},
+		"T22 half a line":      {"  V1PIN", 0, 5 * time.Second},
+		"T5 half the length":   {"  V1IDENTIFY\n\x00", 0, 10 * time.Second},
+		"T5 half the body":     {"  V1IDENTIFY\n\x00\x00\x00\x64{", 0, 10 * time.Second},
+		"T22 half a line late": {"  V1" + identifyWith(nsqd) + "REGISTER", 1, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			server := serve(t, &sessions{}, test.limits, nil)
-			began := time.Now()
-			c := dial(t, server)
-			c.send(test.send)
-			for range test.answers {
-				if _, err := c.frame(); err != nil {
-					t.Fatal(err)
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				server := openOn(t, network, tcpproto.Config{Open: (&sessions{}).Open})
+				began := time.Now()
+				c := dial(t, server)
+				c.send(test.send)
+				for range test.answers {
+					if _, err := c.frame(); err != nil {
+						t.Fatal(err)
+					}
 				}
-			}
-			c.wantEnd()
-			if took := time.Since(began); took < test.after {
-				t.Errorf("closed after %v, want %v", took, test.after)
-			}
-			eventually(t, "counted", func() bool { return server.Stats().Refused["timeout"] == 1 })
+				c.wantEnd()
+				wantElapsed(t, began, test.timeout)
+				if refused := server.Stats().Refused; refused["timeout"] != 1 {
+					t.Errorf("got the refusals %v, want one timeout", refused)
+				}
+			})
 		})
 	}
 }
 
 func TestSilentAfterIdentifyStays(t *testing.T) {
-	const limit = 5 * short
-	c := identified(t, serve(t, &sessions{}, tcpproto.Limits{Magic: limit, Identify: limit, IdentifyPing: limit, Line: limit, Body: limit, Write: limit}, nil))
-	if err := c.SetReadDeadline(time.Now().Add(2 * limit)); err != nil {
-		t.Fatal(err)
-	}
-	var netErr net.Error
-	if _, err := c.frame(); !errors.As(err, &netErr) || !netErr.Timeout() {
-		t.Fatalf("silence ended with %v", err)
-	}
-	if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
-		t.Fatal(err)
-	}
-	c.send("PING\n")
-	c.want("OK")
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		c := identified(t, openOn(t, network, tcpproto.Config{Open: (&sessions{}).Open}))
+		time.Sleep(time.Hour)
+		if err := c.SetDeadline(time.Now().Add(testutil.Timeout)); err != nil {
+			t.Fatal(err)
+		}
+		c.send("PING\n")
+		c.want("OK")
+	})
+}
+
+func TestUnreachableClientLosesItsSession(t *testing.T) {
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		d := deaf{make(chan struct{})}
+		identified(t, openOn(t, network, tcpproto.Config{Open: d.Open}))
+		network.Cut(network.Host("nsqd"))
+		cut := time.Now()
+		testutil.Receive(t, d.closed, "the session to close")
+		wantElapsed(t, cut, 30*time.Second)
+	})
 }
 
 func TestAnswersDoNotWaitForTheNextCommand(t *testing.T) {
@@ -80,7 +86,7 @@ func TestAnswersDoNotWaitForTheNextCommand(t *testing.T) {
 		}
 		return nil
 	}}
-	c := identified(t, serve(t, s, tcpproto.Limits{}, nil))
+	c := identified(t, serve(t, s, nil))
 	defer close(release)
 	c.send("PING\nREGISTER t\nPIN")
 	c.want("OK", "OK")
@@ -96,7 +102,7 @@ func TestConnectionLimits(t *testing.T) {
 		t.Run(flag, func(t *testing.T) {
 			var log lockedBuffer
 			cfg.Open, cfg.Logger = (&sessions{}).Open, slog.New(slog.NewTextHandler(&log, nil))
-			server := open(t, cfg, tcpproto.Limits{})
+			server := open(t, cfg)
 			first, second := identified(t, server), identified(t, server)
 			third := dial(t, server)
 			if _, err := third.frame(); err == nil {
@@ -120,15 +126,18 @@ func TestConnectionLimits(t *testing.T) {
 }
 
 func TestCommandRate(t *testing.T) {
-	c := identified(t, serve(t, &sessions{}, tcpproto.Limits{Commands: 100, CommandBurst: 10}, nil))
-	began := time.Now()
-	c.send(strings.Repeat("PING\n", 29)) // with IDENTIFY 20 above the burst
-	for range 29 {
-		c.want("OK")
-	}
-	if took := time.Since(began); took < 150*time.Millisecond {
-		t.Errorf("30 commands in %v", took)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const burst, perSecond = 50_000, 2000
+		c := dial(t, openOn(t, network, tcpproto.Config{}))
+		c.send("  V1" + strings.Repeat("PING\n", burst+perSecond))
+		began := time.Now()
+		c.want(slices.Repeat([]string{"OK"}, burst)...)
+		wantElapsed(t, began, 0)
+		c.want(slices.Repeat([]string{"OK"}, perSecond)...)
+		if took := time.Since(began); took.Round(time.Millisecond) != time.Second {
+			t.Errorf("%d commands beyond the burst took %v, want a second", perSecond, took)
+		}
+	})
 }
 
 func TestCloseKeepsSessions(t *testing.T) {
@@ -138,7 +147,7 @@ func TestCloseKeepsSessions(t *testing.T) {
 		<-release
 		return nil
 	}}
-	server := serve(t, s, tcpproto.Limits{}, nil)
+	server := serve(t, s, nil)
 	idle, busy := identified(t, server), identified(t, server)
 	busy.send("REGISTER t\n")
 	<-entered
@@ -163,18 +172,23 @@ func TestCloseKeepsSessions(t *testing.T) {
 }
 
 func TestCloseIsBounded(t *testing.T) {
-	server := serve(t, &sessions{}, tcpproto.Limits{}, nil)
-	c := identified(t, server)
-	c.send("FOO\n") // the server lingers until we close
-	ctx, cancel := context.WithTimeout(context.Background(), 0)
-	defer cancel()
-	if err := server.Close(ctx); err != nil {
-		t.Error(err)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		server := openOn(t, network, tcpproto.Config{Open: (&sessions{}).Open})
+		c := identified(t, server)
+		c.send("FOO\n") // the server lingers until we close
+		synctest.Wait()
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(context.Background(), 0)
+		defer cancel()
+		if err := server.Close(ctx); err != nil {
+			t.Error(err)
+		}
+		wantElapsed(t, began, 0)
+	})
 }
 
 func TestOpenRefusesAPortInUse(t *testing.T) {
-	server := serve(t, &sessions{}, tcpproto.Limits{}, nil)
+	server := serve(t, &sessions{}, nil)
 	second := tcpproto.New(tcpproto.Config{Address: server.Addr().String()})
 	if err := second.Open(); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("got %v", err)
@@ -203,31 +217,31 @@ func (l *lockedBuffer) String() string {
 }
 
 func TestBadClientsInTheLog(t *testing.T) {
-	var out lockedBuffer
-	log := slog.New(slog.NewTextHandler(&out, nil))
-	server := serve(t, &sessions{}, tcpproto.Limits{}, log)
-	const clients, perSecond = 50, 10
-	began := time.Now()
-	for range clients {
-		c := dial(t, server)
-		c.send("  V1PING\n\x1b[31m\t" + repeat(400) + "\n")
-		c.want("OK")
-		if _, err := c.frame(); err != nil {
-			t.Fatal(err)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		var out lockedBuffer
+		log := slog.New(slog.NewTextHandler(&out, nil))
+		server := openOn(t, network, tcpproto.Config{Logger: log})
+		const clients, perSecond = 50, 10
+		for range clients {
+			c := dial(t, server)
+			c.send("  V1PING\n\x1b[31m\t" + repeat(400) + "\n")
+			c.want("OK")
+			if _, err := c.frame(); err != nil {
+				t.Fatal(err)
+			}
+			c.wantEnd()
 		}
-		c.wantEnd()
-	}
-	if got := server.Stats().Refused["E_INVALID"]; got != clients {
-		t.Errorf("%d counted", got)
-	}
-	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	most := perSecond*(1+int(time.Since(began).Seconds())) + perSecond
-	if len(lines) < perSecond || len(lines) > most {
-		t.Errorf("%d lines for %d bad clients", len(lines), clients)
-	}
-	for _, line := range lines {
-		if len(line) > 500 || strings.Contains(line, "\x1b") || strings.Contains(line, "PING") {
-			t.Errorf("bad line %q", line)
+		if got := server.Stats().Refused["E_INVALID"]; got != clients {
+			t.Errorf("%d counted", got)
 		}
-	}
+		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+		if len(lines) != perSecond {
+			t.Errorf("%d lines for %d bad clients", len(lines), clients)
+		}
+		for _, line := range lines {
+			if len(line) > 500 || strings.Contains(line, "\x1b") || strings.Contains(line, "PING") {
+				t.Errorf("bad line %q", line)
+			}
+		}
+	})
 }

@@ -18,7 +18,7 @@ func TestCommandsAndErrorsAreCounted(t *testing.T) {
 		}
 		return nil
 	}}
-	c := identified(t, open(t, tcpproto.Config{Open: s.Open, Metrics: tcpproto.NewMetrics(reg)}, tcpproto.Limits{}))
+	c := identified(t, open(t, tcpproto.Config{Open: s.Open, Metrics: tcpproto.NewMetrics(reg)}))
 	for _, line := range []string{"PING", "REGISTER t", "REGISTER late", "UNREGISTER t", "PING", "NONSENSE"} {
 		c.send(line + "\n")
 		if _, err := c.frame(); err != nil {

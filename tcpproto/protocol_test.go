@@ -12,7 +12,6 @@ import (
 
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
-	"github.com/lookupd/lookupd/tcpproto"
 )
 
 func repeat(n int) string { return strings.Repeat("x", n) }
@@ -47,7 +46,7 @@ func TestUnidentified(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &sessions{}
-			c := dial(t, serve(t, s, tcpproto.Limits{}, nil))
+			c := dial(t, serve(t, s, nil))
 			c.send(test.send)
 			c.want(test.answers...)
 			if test.stays {
@@ -119,7 +118,7 @@ func TestIdentified(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &sessions{}
-			c := identified(t, serve(t, s, tcpproto.Limits{}, nil))
+			c := identified(t, serve(t, s, nil))
 			c.send(test.send)
 			c.want(test.answers...)
 			want := strings.TrimSuffix("open h:4150; "+test.calls, "; ")
@@ -202,7 +201,7 @@ func TestBadIdentify(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			s := &sessions{}
-			c := dial(t, serve(t, s, tcpproto.Limits{}, nil))
+			c := dial(t, serve(t, s, nil))
 			c.send("  V1" + test.send)
 			if err := c.CloseWrite(); err != nil {
 				t.Fatal(err)
@@ -247,7 +246,7 @@ func TestIdentify(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &sessions{}
-			server := serve(t, s, tcpproto.Limits{}, nil)
+			server := serve(t, s, nil)
 			c := dial(t, server)
 			c.send("  V1" + identifyWith(test.body) + "PING\n")
 			got, err := c.frame()
@@ -282,7 +281,7 @@ func TestSessionErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, command := range []string{"REGISTER t c\n", "UNREGISTER t c\n"} {
 				s := &sessions{change: func(...string) error { return test.err }}
-				c := identified(t, serve(t, s, tcpproto.Limits{}, nil))
+				c := identified(t, serve(t, s, nil))
 				c.send(command)
 				c.want(test.answer)
 				if !test.stays {
@@ -300,7 +299,7 @@ func TestSessionErrors(t *testing.T) {
 		} {
 			var log lockedBuffer
 			s := &sessions{change: func(...string) error { return refusal }}
-			c := identified(t, serve(t, s, tcpproto.Limits{}, slog.New(slog.NewTextHandler(&log, nil))))
+			c := identified(t, serve(t, s, slog.New(slog.NewTextHandler(&log, nil))))
 			c.send("REGISTER t c\n")
 			if _, err := c.frame(); err != nil || !strings.Contains(log.String(), flag) {
 				t.Errorf("%s: %v, log:\n%s", flag, err, log.String())
@@ -309,7 +308,7 @@ func TestSessionErrors(t *testing.T) {
 	})
 	t.Run("stopped at identify", func(t *testing.T) {
 		s := &sessions{refuse: func() error { return session.ErrStopped }}
-		c := dial(t, serve(t, s, tcpproto.Limits{}, nil))
+		c := dial(t, serve(t, s, nil))
 		c.send("  V1" + identifyWith(nsqd))
 		c.want("E_UNAVAILABLE peer is stopping")
 		c.wantEnd()
