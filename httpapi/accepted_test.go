@@ -11,6 +11,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -54,15 +55,9 @@ func (s *acceptingSessions) nextWait(t *testing.T) acceptedWait {
 // serveAccepting serves a peer on which the nsqd "one" has the topic "t" at index 1.
 func serveAccepting(t *testing.T, n *fakeNode, adjust ...func(*httpapi.Config)) (*peer, *acceptingSessions) {
 	t.Helper()
-	sessions := &acceptingSessions{waits: make(chan acceptedWait, 100), commits: make(chan uint64, 100)}
+	sessions := &acceptingSessions{waits: make(chan acceptedWait, 200), commits: make(chan uint64, 200)}
 	n.producer(1, nsqd("one"), [2]string{"t"})
 	return serve(t, n, append(adjust, func(c *httpapi.Config) { c.Sessions = sessions })...), sessions
-}
-
-// withoutTimeouts leaves it to the test to end each wait.
-func withoutTimeouts(c *httpapi.Config) {
-	c.Limits().QuorumTimeout, c.Limits().AcceptedTimeout = testutil.Timeout, testutil.Timeout
-	c.Limits().LookupTimeout = testutil.Timeout
 }
 
 // wantNSQDs fails unless the response is current, and lists that many nsqds.
@@ -77,20 +72,22 @@ func (c *client) wantNSQDs(nsqds int) {
 
 func TestLookupShowsWhatItHasWaitedFor(t *testing.T) {
 	t.Parallel()
-	for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=0"} {
-		n := newFakeCluster(t, "a").peers[0]
-		p, sessions := serveAccepting(t, n, withoutTimeouts)
-		p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
-		c := p.client(t)
-		c.ask("/lookup?topic=t" + query)
-		sessions.nextWait(t)
-		n.producer(2, nsqd("two"), [2]string{"t"})
-		sessions.commits <- 2
-		c.wantNSQDs(2)
-		if len(sessions.waits) > 0 {
-			t.Errorf("%q: the lookup has waited twice", query)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		for _, query := range []string{"", "&consistency=linearizable", "&wait=1m", "&wait=1m&index=0"} {
+			n := newFakeCluster(t, "a").peers[0]
+			p, sessions := serveAccepting(t, n, on(network))
+			p.do("GET /lookup?topic=t&consistency=stale") // This fills the cache.
+			c := p.client(t)
+			c.ask("/lookup?topic=t" + query)
+			sessions.nextWait(t)
+			n.producer(2, nsqd("two"), [2]string{"t"})
+			sessions.commits <- 2
+			c.wantNSQDs(2)
+			if len(sessions.waits) > 0 {
+				t.Errorf("%q: the lookup has waited twice", query)
+			}
 		}
-	}
+	})
 }
 
 // oldBarrier has read barriers that began when index 1 was the latest.
@@ -145,79 +142,96 @@ func TestLookupTakesOneBarrierWhetherOrNotItWaits(t *testing.T) {
 
 func TestLookupDoesNotWaitWithoutAQuorum(t *testing.T) {
 	t.Parallel()
-	for want, mode := range map[int]func(*httpapi.Config){
-		http.StatusServiceUnavailable: func(*httpapi.Config) {},
-		http.StatusOK:                 withFallback,
-	} {
-		p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], quick, mode)
-		p.loseQuorum(time.Millisecond)
-		if a := p.do("GET /lookup?topic=t"); a.status != want || len(sessions.waits) > 0 {
-			t.Errorf("got %d after %d waits, want %d after none", a.status, len(sessions.waits), want)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		for want, mode := range map[int]func(*httpapi.Config){
+			http.StatusServiceUnavailable: func(*httpapi.Config) {},
+			http.StatusOK:                 withFallback,
+		} {
+			p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], on(network), mode)
+			p.loseQuorum(time.Millisecond)
+			if a := p.do("GET /lookup?topic=t"); a.status != want || len(sessions.waits) > 0 {
+				t.Errorf("got %d after %d waits, want %d after none", a.status, len(sessions.waits), want)
+			}
 		}
-	}
+	})
 }
 
 // The leader lists an nsqd that it cannot repair within 1.8 s. A consumer whose lookup ended sooner would find that
 // nsqd only a minute later, when another channel has taken its messages.
 func TestLimitsOfTheWaitOfALookup(t *testing.T) {
 	t.Parallel()
-	const forCommits = 500 * time.Millisecond
-	timeouts := map[string]time.Duration{"": 1900 * time.Millisecond, "&wait=1m": 900 * time.Millisecond}
-	for query, inAll := range timeouts {
-		p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0])
-		c := p.client(t)
-		asked := time.Now()
-		c.ask("/lookup?topic=t" + query)
-		wait := sessions.nextWait(t)
-		if wait.deadline.Sub(asked) < inAll || time.Until(wait.deadline) > inAll || wait.timeout != forCommits {
-			t.Errorf("%q: the lookup waits for %+v, want %v for commits and %v in all", query, wait, forCommits, inAll)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const forCommits = 500 * time.Millisecond
+		timeouts := map[string]time.Duration{"": 1900 * time.Millisecond, "&wait=1m": 900 * time.Millisecond}
+		for query, inAll := range timeouts {
+			p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], on(network))
+			c := p.client(t)
+			asked := time.Now()
+			c.ask("/lookup?topic=t" + query)
+			wait := sessions.nextWait(t)
+			if (wait.deadline.Sub(asked)-inAll).Abs() >= transit || wait.timeout != forCommits {
+				t.Errorf("%q: the lookup waits for %+v, want %v for commits and %v in all",
+					query, wait, forCommits, inAll)
+			}
+			sessions.commits <- 1
+			c.wantNSQDs(1)
 		}
-		sessions.commits <- 1
-		c.wantNSQDs(1)
-	}
+	})
 }
 
 // A client that times its long polls closely would otherwise give them up.
 func TestLookupWaitsOnlyForWhatRemainsOfTheQuorumTimeout(t *testing.T) {
 	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.slow = make(chan struct{})
-	p, sessions := serveAccepting(t, n, withoutTimeouts)
-	c := p.client(t)
-	c.ask("/lookup?topic=t&index=1&wait=1ms")
-	testutil.Eventually(t, n.isReading)
-	latest := time.Now().Add(testutil.Timeout)
-	close(n.slow)
-	if deadline := sessions.nextWait(t).deadline; deadline.After(latest) {
-		t.Errorf("the wait exceeds the quorum timeout by %v", deadline.Sub(latest))
-	}
-	sessions.commits <- 1
-	c.wantNSQDs(1)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := newFakeCluster(t, "a").peers[0]
+		n.slow = make(chan struct{})
+		p, sessions := serveAccepting(t, n, on(network))
+		c := p.client(t)
+		c.ask("/lookup?topic=t&index=1&wait=1ms")
+		latest := time.Now().Add(900*time.Millisecond + transit)
+		time.Sleep(600 * time.Millisecond)
+		close(n.slow)
+		if deadline := sessions.nextWait(t).deadline; deadline.After(latest) {
+			t.Errorf("the wait exceeds the quorum timeout by %v", deadline.Sub(latest))
+		}
+		sessions.commits <- 1
+		c.wantNSQDs(1)
+	})
 }
 
 func TestLookupSucceedsIfItsWaitTimesOut(t *testing.T) {
 	t.Parallel()
-	short := func(c *httpapi.Config) { c.Limits().AcceptedTimeout = time.Millisecond }
-	p, _ := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, short)
-	c := p.client(t)
-	c.ask("/lookup?topic=t") // The change is never committed.
-	c.wantNSQDs(1)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, _ := serveAccepting(t, newFakeCluster(t, "a").peers[0], on(network))
+		c, asked := p.client(t), time.Now()
+		c.ask("/lookup?topic=t") // The change is never committed.
+		c.wantNSQDs(1)
+		wantElapsed(t, asked, 500*time.Millisecond)
+	})
 }
 
 func TestWaitingLookupsAreBounded(t *testing.T) {
 	t.Parallel()
-	one := func(c *httpapi.Config) { c.Limits().AcceptedWaiters = 1 }
-	p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], withoutTimeouts, one)
-	waiter, other := p.client(t), p.client(t)
-	for range 2 { // The second round shows that the first has released its slot.
-		waiter.ask("/lookup?topic=t")
-		sessions.nextWait(t)
-		other.ask("/lookup?topic=t")
-		other.wantNSQDs(1)
-		if len(sessions.waits) > 0 {
-			t.Fatal("a lookup beyond the limit has waited")
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, sessions := serveAccepting(t, newFakeCluster(t, "a").peers[0], on(network))
+		waiters, other := make([]*client, 128), p.client(t)
+		for range 2 { // The second round shows that the first has released its slots.
+			for i := range waiters {
+				waiters[i] = p.client(t)
+				waiters[i].ask("/lookup?topic=t")
+				sessions.nextWait(t)
+			}
+			other.ask("/lookup?topic=t")
+			other.wantNSQDs(1)
+			if len(sessions.waits) > 0 {
+				t.Fatal("a lookup beyond the limit has waited")
+			}
+			for range waiters {
+				sessions.commits <- 1
+			}
+			for _, waiter := range waiters {
+				waiter.wantNSQDs(1)
+			}
 		}
-		sessions.commits <- 1
-		waiter.wantNSQDs(1)
-	}
+	})
 }

@@ -1,8 +1,10 @@
 package httpapi_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -17,6 +19,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -26,7 +29,7 @@ func TestOnlyConsumersTimeOutInTheQueue(t *testing.T) {
 	t.Parallel()
 	recorder, reg := clients.NewRecorder(time.Now), prometheus.NewRegistry()
 	p := serveSeeded(t, func(c *httpapi.Config) {
-		c.Limits().QueueTimeout = -1 // Any wait is too long.
+		c.Timeouts().QueueTimeout = -1 // Any wait is too long.
 		c.Clients, c.OnNoQuorumStale = recorder, true
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
 	})
@@ -54,9 +57,45 @@ func TestOnlyConsumersTimeOutInTheQueue(t *testing.T) {
 	}
 }
 
+// busyHost is a host that has no CPU time for a while whenever the request queue yields through its pipe.
+type busyHost struct {
+	*memnet.Host
+	io.WriteCloser
+	delay time.Duration
+}
+
+func (h *busyHost) Pipe() (r io.ReadCloser, _ io.WriteCloser, err error) {
+	r, h.WriteCloser, err = h.Host.Pipe()
+	return r, h, err
+}
+
+func (h *busyHost) Write(b []byte) (int, error) {
+	b = bytes.Clone(b)
+	time.AfterFunc(h.delay, func() { _, _ = h.WriteCloser.Write(b) })
+	return len(b), nil
+}
+
+func TestConsumerWaitsForCPUTimeForFiveSeconds(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[time.Duration]string{
+		5*time.Second - transit: "", 5*time.Second + transit: api.CodeOverloaded,
+	} {
+		memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+			p := serveOne(t, func(c *httpapi.Config) { c.Stack = &busyHost{Host: network.Host("peer"), delay: delay} })
+			var a answer
+			for began := time.Now(); time.Since(began) < delay; { // The first requests pass without waiting.
+				a = p.do("GET /info")
+			}
+			if a.header.Get(api.HeaderError) != want {
+				t.Errorf("after %v in the queue: got %+v", delay, a)
+			}
+		})
+	}
+}
+
 func TestOverloadedPeerStillSaysThatItRequiresHTTPS(t *testing.T) {
 	t.Parallel()
-	p, _, _ := serveTLS(t, func(c *httpapi.Config) { c.Limits().QueueTimeout = -1 })
+	p, _, _ := serveTLS(t, func(c *httpapi.Config) { c.Timeouts().QueueTimeout = -1 })
 	for _, path := range []string{"/", "/v1/", "/info"} {
 		if a := p.do("GET " + path); !contains(a.body, api.CodeTLSRequired) {
 			t.Errorf("%s: got %d %s", path, a.status, a.body)
@@ -118,11 +157,8 @@ func TestReadsFallBackWhileThePeerLags(t *testing.T) {
 	}
 }
 
-// oneSlot makes a consumer wait for as long as another connection is open.
-func oneSlot(c *httpapi.Config) {
-	c.MaxConnectionsPerAddress = 1
-	c.Limits().SlotTimeout, c.Limits().MinIdle = testutil.Timeout, time.Hour
-}
+// oneSlot makes a consumer wait while another connection is open.
+func oneSlot(c *httpapi.Config) { c.MaxConnectionsPerAddress = 1 }
 
 // sendWhileFull sends a request that finds no slot, and returns once it waits for one.
 func sendWhileFull(t *testing.T, p *peer, path string) net.Conn {
@@ -148,72 +184,79 @@ func (n *observedNode) hasBegunBarrier() error {
 
 func TestWaitingRequestUsesALaterBarrier(t *testing.T) {
 	t.Parallel()
-	n := &observedNode{}
-	p := serveObserved(t, n, oneSlot)
-	holder := p.dial()
-	waiter := sendWhileFull(t, p, "/lookup?topic=t")
-	if a := p.do("GET /channels?topic=t"); a.status != http.StatusOK {
-		t.Fatalf("/channels: %+v", a)
-	}
-	_ = holder.Close()
-	if a := readResponse(t, waiter, "GET"); a.status != http.StatusOK || a.closed || n.barriers.Load() != 1 {
-		t.Errorf("after %d barriers: %+v", n.barriers.Load(), a)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := &observedNode{}
+		p := serveObserved(t, n, on(network), oneSlot)
+		holder := p.dial()
+		waiter := sendWhileFull(t, p, "/lookup?topic=t")
+		if a := p.do("GET /channels?topic=t"); a.status != http.StatusOK {
+			t.Fatalf("/channels: %+v", a)
+		}
+		_ = holder.Close()
+		if a := readResponse(t, waiter, "GET"); a.status != http.StatusOK || a.closed || n.barriers.Load() != 1 {
+			t.Errorf("after %d barriers: %+v", n.barriers.Load(), a)
+		}
+	})
 }
 
 func TestWaitingRequestDoesNotUseAnEarlierBarrier(t *testing.T) {
 	t.Parallel()
-	n := &observedNode{finish: make(chan struct{})}
-	p := serveObserved(t, n, oneSlot)
-	holder := p.dial()
-	ask(t, holder, "/lookup?topic=t")
-	testutil.Await(t, func() { n.finish <- struct{}{} }, "the lookup to run a barrier")
-	readResponse(t, holder, "GET") // The cache now has the old response.
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := &observedNode{finish: make(chan struct{})}
+		p := serveObserved(t, n, on(network), oneSlot)
+		holder := p.dial()
+		ask(t, holder, "/lookup?topic=t")
+		testutil.Await(t, func() { n.finish <- struct{}{} }, "the lookup to run a barrier")
+		readResponse(t, holder, "GET") // The cache now has the old response.
 
-	n.barriers.Store(0)
-	ask(t, holder, "/lookup?topic=t")
-	testutil.Eventually(t, n.hasBegunBarrier)
-	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "new"})
-	waiter := sendWhileFull(t, p, "/lookup?topic=t")
-	close(n.finish)
-	readResponse(t, holder, "GET")
-	_ = holder.Close()
-	if a := readResponse(t, waiter, "GET"); !contains(a.body, `"new"`) {
-		t.Errorf("the response lacks a write that was acknowledged before the request: %+v", a)
-	}
+		n.barriers.Store(0)
+		ask(t, holder, "/lookup?topic=t")
+		testutil.Eventually(t, n.hasBegunBarrier)
+		p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "new"})
+		waiter := sendWhileFull(t, p, "/lookup?topic=t")
+		close(n.finish)
+		readResponse(t, holder, "GET")
+		_ = holder.Close()
+		if a := readResponse(t, waiter, "GET"); !contains(a.body, `"new"`) {
+			t.Errorf("the response lacks a write that was acknowledged before the request: %+v", a)
+		}
+	})
 }
 
 func TestRequestWhoseClientHasLeftReadsNothing(t *testing.T) {
 	t.Parallel()
-	n := &observedNode{}
-	p := serveObserved(t, n, oneSlot)
-	holder := p.dial()
-	defer holder.Close()
-	waiter := sendWhileFull(t, p, "/lookup?topic=t")
-	views := n.views.Load()
-	if err := waiter.(*net.TCPConn).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
-	a := readResponse(t, waiter, "GET")
-	if a.status != http.StatusServiceUnavailable || n.barriers.Load() > 0 || n.views.Load() > views {
-		t.Errorf("after %d barriers and %d views: %+v", n.barriers.Load(), n.views.Load()-views, a)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := &observedNode{}
+		p := serveObserved(t, n, on(network), oneSlot)
+		holder := p.dial()
+		defer holder.Close()
+		waiter := sendWhileFull(t, p, "/lookup?topic=t")
+		views := n.views.Load()
+		closeWrite(t, waiter)
+		a := readResponse(t, waiter, "GET")
+		if a.status != http.StatusServiceUnavailable || n.barriers.Load() > 0 || n.views.Load() > views {
+			t.Errorf("after %d barriers and %d views: %+v", n.barriers.Load(), n.views.Load()-views, a)
+		}
+	})
 }
 
 func TestAbandonedScanIsDropped(t *testing.T) {
 	t.Parallel()
-	n := &observedNode{finish: make(chan struct{})}
-	p := serveObserved(t, n)
-	conn := p.dial()
-	defer conn.Close()
-	ask(t, conn, "/nodes")
-	testutil.Eventually(t, n.hasBegunBarrier)
-	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
-	time.AfterFunc(httpapi.AbandonAfter, func() { close(n.finish) })
-	if a := readResponse(t, conn, "GET"); a.header.Get(api.HeaderError) != api.CodeOverloaded {
-		t.Errorf("got %+v", a)
+	for waited, want := range map[time.Duration]string{
+		time.Second - transit: "", time.Second + transit: api.CodeOverloaded,
+	} {
+		memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+			n := &observedNode{finish: make(chan struct{})}
+			conn := serveObserved(t, n, on(network)).dial()
+			defer conn.Close()
+			ask(t, conn, "/nodes")
+			closeWrite(t, conn)
+			time.Sleep(waited)
+			close(n.finish)
+			if a := readResponse(t, conn, "GET"); a.header.Get(api.HeaderError) != want {
+				t.Errorf("after %v: got %+v", waited, a)
+			}
+		})
 	}
 }
 
@@ -235,14 +278,18 @@ func TestClientThatClosesItsSendingSideGetsItsResponse(t *testing.T) {
 
 func TestLongPollsAreClosedWhenNSQDsLackMemory(t *testing.T) {
 	t.Parallel()
-	var overloaded atomic.Bool
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.MaxConnections, c.Overloaded = few, overloaded.Load })
-	for range 2 {
-		conn := p.dial()
-		defer conn.Close()
-		ask(t, conn, "/v1/events")
-	}
-	testutil.Eventually(t, waiting(2))
-	overloaded.Store(true)
-	testutil.Eventually(t, waiting(1)) // A thirty-second of the slots remains.
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		var overloaded atomic.Bool
+		p, waiting := waitingPeer(t, on(network), func(c *httpapi.Config) {
+			c.MaxConnections, c.Overloaded = few, overloaded.Load
+		})
+		for range 2 {
+			conn := p.dial()
+			defer conn.Close()
+			ask(t, conn, "/v1/events")
+		}
+		testutil.Eventually(t, waiting(2))
+		overloaded.Store(true)
+		testutil.Eventually(t, waiting(1)) // A thirty-second of the slots remains.
+	})
 }

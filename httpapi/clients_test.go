@@ -18,6 +18,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/clients"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -110,15 +111,17 @@ func TestTLSRefusalsAreRecordedUntilTheClientIsServed(t *testing.T) {
 
 func TestLookupBeyondTheConnectionLimitIsRecorded(t *testing.T) {
 	t.Parallel()
-	recorder := clients.NewRecorder(time.Now)
-	p := crowded(t, func(c *httpapi.Config) { c.Clients, c.MaxConnections = recorder, 1 })
-	defer close(p.slow)
-	occupy(t, p, 1)
-	p.do("GET /lookup?topic=t")
-	wantClients(t, recorder, "consumer t refused limit")
-	if a := p.do("GET /v1/clients"); a.status != http.StatusOK {
-		t.Errorf("operators cannot see who is refused: %d %s", a.status, a.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		recorder := clients.NewRecorder(time.Now)
+		p := crowded(t, on(network), func(c *httpapi.Config) { c.Clients, c.MaxConnections = recorder, 1 })
+		defer close(p.slow)
+		occupy(t, p, 1)
+		p.do("GET /lookup?topic=t")
+		wantClients(t, recorder, "consumer t refused limit")
+		if a := p.do("GET /v1/clients"); a.status != http.StatusOK {
+			t.Errorf("operators cannot see who is refused: %d %s", a.status, a.body)
+		}
+	})
 }
 
 func TestClientsRouteChecksAccessAndParameters(t *testing.T) {

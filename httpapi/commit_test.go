@@ -14,6 +14,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -57,7 +58,7 @@ func (n pausingNode) RemovePeer(context.Context, string, cluster.RemoveHow) (api
 func (n *pausingNode) install(c *httpapi.Config) {
 	n.fakeNode = c.Cluster.(*fakeNode)
 	n.producer(1, nsqd("n1"), [2]string{"t", "c"})
-	c.Cluster, c.Limits().QuorumTimeout = n, testutil.Timeout // A pause lasts as long as the test needs.
+	c.Cluster = n
 }
 
 func (n *pausingNode) hash() (hash uint64) {
@@ -247,13 +248,15 @@ func TestCatchingUpIsNoLackOfQuorum(t *testing.T) {
 		"after the start":   {laggingNode{leader: "b"}, api.CodeNoQuorum},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := serveOne(t, func(c *httpapi.Config) {
-				tt.node.fakeNode = c.Cluster.(*fakeNode)
-				c.Cluster, c.Limits().QuorumTimeout = tt.node, 10*time.Millisecond
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p := serveOne(t, on(network), func(c *httpapi.Config) {
+					tt.node.fakeNode = c.Cluster.(*fakeNode)
+					c.Cluster = tt.node
+				})
+				if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 503 || !contains(a.body, tt.want) {
+					t.Errorf("got %d %s, want %s", a.status, a.body, tt.want)
+				}
 			})
-			if a := p.do("POST /channel/delete?topic=t&channel=c"); a.status != 503 || !contains(a.body, tt.want) {
-				t.Errorf("got %d %s, want %s", a.status, a.body, tt.want)
-			}
 		})
 	}
 }
@@ -277,9 +280,7 @@ func TestCanceledMembershipChangeIsNoLackOfQuorum(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	send(t, conn, "POST "+api.PathLeaderTransfer, "")
 	testutil.Receive(t, started, "the transfer to start")
-	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
+	closeWrite(t, conn)
 	if a := readResponse(t, conn, "POST"); !contains(a.body, "CONNECTION_CLOSED") {
 		t.Errorf("%d %s", a.status, a.body)
 	}
@@ -312,9 +313,7 @@ func TestHalfClosedClientIsRefused(t *testing.T) {
 			defer conn.Close()
 			before := n.hash()
 			send(t, conn, "POST /topic/delete?topic=t", "")
-			if err := socket.(*net.TCPConn).CloseWrite(); err != nil {
-				t.Fatal(err)
-			}
+			closeWrite(t, socket)
 			close(n.beforeView.resume)
 			if a := readResponse(t, conn, "POST"); !contains(a.body, "CONNECTION_CLOSED") || n.hash() != before {
 				t.Errorf("delete: %d %s; the state has changed: %v", a.status, a.body, n.hash() != before)

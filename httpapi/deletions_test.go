@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -79,19 +80,21 @@ func TestChannelDeletedElsewhereIsForgotten(t *testing.T) {
 
 func TestRepeatedChannelDeleteWaitsForLocalApply(t *testing.T) {
 	t.Parallel()
-	c := newFakeCluster(t, "a", "b")
-	b := serve(t, c.peers[1])
-	c.propose(c.peers[0].id, registry.CreateChannel{Topic: "t", Channel: "c"})
-	c.setPaused(c.peers[1], true)
-	c.propose(c.peers[0].id, registry.DeleteChannel{Topic: "t", Channel: "c"})
-	got := make(chan answer, 1)
-	go func() { got <- b.do("POST /channel/delete?topic=t&channel=c") }()
-	testutil.Eventually(t, func() error { return c.logIsAtLeast(3) })
-	c.setPaused(c.peers[1], false)
-	// The peer proposes the delete once more, in case a queued REGISTER has been committed meanwhile.
-	if a := testutil.Receive(t, got, "a response"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "4" {
-		t.Errorf("%d %s %v", a.status, a.body, a.header)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		c := newFakeCluster(t, "a", "b")
+		b := serve(t, c.peers[1], on(network))
+		c.propose(c.peers[0].id, registry.CreateChannel{Topic: "t", Channel: "c"})
+		c.setPaused(c.peers[1], true)
+		c.propose(c.peers[0].id, registry.DeleteChannel{Topic: "t", Channel: "c"})
+		got := make(chan answer, 1)
+		go func() { got <- b.do("POST /channel/delete?topic=t&channel=c") }()
+		testutil.Eventually(t, func() error { return c.logIsAtLeast(3) })
+		c.setPaused(c.peers[1], false)
+		// The peer proposes the delete once more, in case a queued REGISTER has been committed meanwhile.
+		if a := testutil.Receive(t, got, "a response"); a.status != 200 || a.header.Get("X-Lookupd-Index") != "4" {
+			t.Errorf("%d %s %v", a.status, a.body, a.header)
+		}
+	})
 }
 
 func TestReplayedDeletionsAreIgnored(t *testing.T) {

@@ -2,16 +2,15 @@ package httpapi_test
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -79,37 +78,23 @@ func TestEventsAreFilteredAndResumable(t *testing.T) {
 
 func TestFilteredEventStreamSendsBookmarks(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, func(c *httpapi.Config) { c.Limits().BookmarkInterval = 50 * time.Millisecond })
-	stream := p.client(t)
-	stream.ask("/v1/events?topic=quiet")
-	const bookmark = "id: %[1]d\ndata: {\"index\":%[1]d,\"changes\":[]}"
-	stream.wantNext(fmt.Sprintf(bookmark, 0))
-	ctx, stop := context.WithCancel(t.Context())
-	var others sync.WaitGroup
-	defer others.Wait()
-	defer stop()
-	others.Go(func() {
-		for i := 0; ctx.Err() == nil; i++ {
-			p.cluster.propose(p.id, registry.CreateTopic{Topic: fmt.Sprint("t", i)})
-			time.Sleep(time.Millisecond)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveOne(t, on(network))
+		stream := p.client(t)
+		stream.ask("/v1/events?topic=quiet")
+		const bookmark = "id: %[1]d\ndata: {\"index\":%[1]d,\"changes\":[]}"
+		stream.wantNext(fmt.Sprintf(bookmark, 0))
+		var index uint64
+		for _, otherChanges := range []int{14, 0, 14} { // They must not delay the bookmark.
+			began := time.Now()
+			for range otherChanges {
+				time.Sleep(time.Second)
+				_, index = p.cluster.propose(p.id, registry.CreateTopic{Topic: fmt.Sprint("t", index)})
+			}
+			stream.wantNext(fmt.Sprintf(bookmark, index))
+			wantElapsed(t, began, 15*time.Second)
 		}
 	})
-	// A bookmark repeats the index if nothing was applied during an interval. The connection's deadline ends the test
-	// if the index stops advancing.
-	for last, advances := 0, 0; advances < 3; {
-		var index int
-		next := stream.next()
-		if _, err := fmt.Sscanf(next, "id: %d", &index); err != nil || next != fmt.Sprintf(bookmark, index) {
-			t.Fatalf("got %q, want a bookmark", next)
-		}
-		if index < last {
-			t.Fatalf("the index went back from %d to %d", last, index)
-		}
-		if index > last {
-			advances++
-		}
-		last = index
-	}
 }
 
 func TestHeadOfEventsDoesNotStream(t *testing.T) {
@@ -131,28 +116,32 @@ func TestStreamsDisableProxyBuffering(t *testing.T) {
 
 func TestOnlyStaleEventStreamsSurviveTheLossOfTheQuorum(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, func(c *httpapi.Config) { c.OnNoQuorumStale = true })
-	stale := p.client(t)
-	stale.ask("/v1/events?consistency=stale")
-	stale.next()
-	conn := p.dial()
-	defer conn.Close()
-	fmt.Fprint(conn, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n")
-	stream, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	if err != nil || stream.StatusCode != http.StatusOK {
-		t.Fatal(stream, err)
-	}
-	p.loseQuorum(time.Minute)
-	if _, err := io.Copy(io.Discard, stream.Body); err != nil {
-		t.Errorf("the stream did not end: %v", err)
-	}
-	if a := p.do("GET /v1/events"); a.status != http.StatusServiceUnavailable {
-		t.Errorf("a new stream got status %d", a.status)
-	}
-	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
-	if message := stale.next(); !strings.Contains(message, "topic_created") {
-		t.Errorf("the stale stream got %s", message)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveOne(t, on(network), func(c *httpapi.Config) { c.OnNoQuorumStale = true })
+		stale := p.client(t)
+		stale.ask("/v1/events?consistency=stale")
+		stale.next()
+		conn := p.dial()
+		defer conn.Close()
+		fmt.Fprint(conn, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n")
+		stream, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil || stream.StatusCode != http.StatusOK {
+			t.Fatal(stream, err)
+		}
+		lost := time.Now()
+		p.loseQuorum(time.Minute)
+		if _, err := io.Copy(io.Discard, stream.Body); err != nil {
+			t.Errorf("the stream did not end: %v", err)
+		}
+		wantElapsed(t, lost, time.Second)
+		if a := p.do("GET /v1/events"); a.status != http.StatusServiceUnavailable {
+			t.Errorf("a new stream got status %d", a.status)
+		}
+		p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+		if message := stale.next(); !strings.Contains(message, "topic_created") {
+			t.Errorf("the stale stream got %s", message)
+		}
+	})
 }
 
 func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
@@ -162,30 +151,30 @@ func TestEventStreamEndsWhenItsTokenIsRevoked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			tokens := newTokenSet(revokedToken)
-			p := serveRemote(t, func(c *httpapi.Config) {
-				c.Tokens.Lookup = tokens.current
-				if test.admin {
-					c.Tokens = httpapi.Tokens{Admin: tokens.current, Lookup: fixedTokens(goodToken)}
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				tokens := newTokenSet(revokedToken)
+				p := serveRemote(t, on(network), func(c *httpapi.Config) {
+					c.Tokens.Lookup = tokens.current
+					if test.admin {
+						c.Tokens = httpapi.Tokens{Admin: tokens.current, Lookup: fixedTokens(goodToken)}
+					}
+				})
+				target := "/v1/events"
+				if test.stale {
+					target += "?consistency=stale"
 				}
-				if test.idle {
-					c.Limits().BookmarkInterval = 10 * time.Millisecond
+				stream := p.client(t)
+				stream.ask(target, bearer(revokedToken), "Connection: close")
+				stream.next()
+				defer wantWithin(t, time.Now(), time.Second+transit)
+				tokens.replace(goodToken)
+				if !test.idle {
+					p.cluster.propose(p.id, registry.CreateTopic{Topic: "secret"})
+				}
+				if rest, err := io.ReadAll(stream.in); err != nil || contains(string(rest), "secret") {
+					t.Errorf("got %.200q (%v), want the end of the stream", rest, err)
 				}
 			})
-			target := "/v1/events"
-			if test.stale {
-				target += "?consistency=stale"
-			}
-			stream := p.client(t)
-			stream.ask(target, bearer(revokedToken), "Connection: close")
-			stream.next()
-			tokens.replace(goodToken)
-			if !test.idle {
-				p.cluster.propose(p.id, registry.CreateTopic{Topic: "secret"})
-			}
-			if rest, err := io.ReadAll(stream.in); err != nil || contains(string(rest), "secret") {
-				t.Errorf("got %.200q (%v), want the end of the stream", rest, err)
-			}
 		})
 	}
 }
@@ -206,28 +195,30 @@ func TestEventStreamSurvivesARotation(t *testing.T) {
 
 func TestSnapshotResetsEventStreamsAndEndsLongPolls(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t)
-	stream, early, late := p.client(t), p.client(t), p.client(t)
-	stream.ask("/v1/events")
-	stream.next()
-	const poll = "/lookup?topic=t&index=1&wait=1m"
-	early.ask(poll)
-	testutil.Eventually(t, waiting(2))
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, waiting := waitingPeer(t, on(network))
+		stream, early, late := p.client(t), p.client(t), p.client(t)
+		stream.ask("/v1/events")
+		stream.next()
+		const poll = "/lookup?topic=t&index=1&wait=1m"
+		early.ask(poll)
+		testutil.Eventually(t, waiting(2))
 
-	snapshot, _, err := serveSeeded(t).fsm.Save()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer snapshot.Close()
-	if err := p.fsm.Restore(snapshot); err != nil {
-		t.Fatal(err)
-	}
-	restored := time.Now()
-	stream.wantNext("event: reset\nid: 4\ndata: {\"index\":4,\"changes\":[]}")
-	late.ask(poll)
-	for _, c := range []*client{early, late} {
-		if _, body, _ := c.answer(); !contains(body, `"n1"`) || time.Since(restored) > 45*time.Second {
-			t.Errorf("got %s after %v, want the snapshot's nsqds before the wait expires", body, time.Since(restored))
+		snapshot, _, err := serveSeeded(t, on(network)).fsm.Save()
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		defer snapshot.Close()
+		if err := p.fsm.Restore(snapshot); err != nil {
+			t.Fatal(err)
+		}
+		defer wantWithin(t, time.Now(), time.Second)
+		stream.wantNext("event: reset\nid: 4\ndata: {\"index\":4,\"changes\":[]}")
+		late.ask(poll)
+		for _, c := range []*client{early, late} {
+			if _, body, _ := c.answer(); !contains(body, `"n1"`) {
+				t.Errorf("got %s, want the snapshot's nsqds", body)
+			}
+		}
+	})
 }

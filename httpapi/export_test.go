@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/lookupd/lookupd/httpapi/internal/front"
 	"github.com/lookupd/lookupd/internal/api"
@@ -19,11 +20,15 @@ func (s *Server) Handler() http.Handler {
 	})
 }
 
-// Limits exposes the internal limits, so that a test can lower them.
-func (c *Config) Limits() *limits { return &c.limits }
+// Timeouts lets a test on the kernel's sockets change the timeouts. All others wait for the real ones in a bubble.
+func (c *Config) Timeouts() *front.Timeouts { return &c.timeouts }
 
-// DefaultLimits are those of DefaultConfig.
-func DefaultLimits() limits { return DefaultConfig().limits }
+// ExhaustWatchBudget makes watches pause for the next seconds as they do while many large lists keep changing.
+func (s *Server) ExhaustWatchBudget() {
+	for range 2 {
+		s.watches.pacer.budget.ReserveN(time.Now(), watchReadBurst)
+	}
+}
 
 // These constants expose the request size limits.
 const (
@@ -31,9 +36,6 @@ const (
 	MaxURL    = maxURL
 	MaxBody   = maxBody
 )
-
-// AbandonAfter is how long a request must have waited to be dropped for a closed connection.
-const AbandonAfter = front.AbandonAfter
 
 // MaxQueuedMessages is how far a watcher may fall behind.
 const MaxQueuedMessages = maxQueuedMessages

@@ -18,6 +18,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/cluster/orphans"
 	"github.com/lookupd/lookupd/fsm"
+	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/session"
@@ -308,6 +309,15 @@ func (*fakeNode) UnappliedDeletions() map[registry.Name]bool { return nil }
 
 func (*fakeNode) FindPendingChannel(context.Context, registry.Name) (found, certain bool) {
 	return false, true
+}
+
+// neverTimesOut makes the reads that wait for fakeNode.slow ignore their deadline.
+func neverTimesOut(cfg *httpapi.Config) { cfg.Cluster = hungNode{cfg.Cluster.(*fakeNode)} }
+
+type hungNode struct{ *fakeNode }
+
+func (n hungNode) Await(ctx context.Context, c cluster.Consistency) (cluster.ReadInfo, error) {
+	return n.fakeNode.Await(context.WithoutCancel(ctx), c)
 }
 
 // producer opens a session of an nsqd on the peer and registers names: "t" or "t/c".

@@ -9,6 +9,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -58,24 +59,26 @@ func TestRestartedPeerFallsBackOnlyWithEvidenceAndWithoutALeader(t *testing.T) {
 // The log index is the same before, during and after the outage.
 func TestFallbackAndCurrentResponsesAreNeverMixedUp(t *testing.T) {
 	t.Parallel()
-	p, _ := waitingPeer(t, failsFast, withFallback, quickHeartbeats)
-	wantFallback := func(want bool) {
-		t.Helper()
-		for _, path := range []string{"/lookup?topic=t", "/nodes", "/v1/nsqds"} {
-			if a := p.do("GET " + path); a.isStale() != want || contains(a.body, `"local"`) != want {
-				t.Errorf("%s: got %s %v, want a fallback response: %t", path, a.body, a.header, want)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, _ := waitingPeer(t, on(network), failsFast, withFallback)
+		wantFallback := func(want bool) {
+			t.Helper()
+			for _, path := range []string{"/lookup?topic=t", "/nodes", "/v1/nsqds"} {
+				if a := p.do("GET " + path); a.isStale() != want || contains(a.body, `"local"`) != want {
+					t.Errorf("%s: got %s %v, want a fallback response: %t", path, a.body, a.header, want)
+				}
 			}
 		}
-	}
-	w := p.watch(t, "topic=t")
-	w.want("list", `{"nsqds":[{"address":"one:4150"}]}`)
-	wantFallback(false)
-	p.loseQuorum(time.Minute)
-	wantFallback(true)
-	w.want("change", `{"updated":[{"address":"local:4150"}],"stale":true}`)
-	p.lost.Store(0)
-	wantFallback(false)
-	w.want("change", `{"removed":["local:4150"]}`)
+		w := p.watch(t, "topic=t")
+		w.want("list", `{"nsqds":[{"address":"one:4150"}]}`)
+		wantFallback(false)
+		p.loseQuorum(time.Minute)
+		wantFallback(true)
+		w.want("change", `{"updated":[{"address":"local:4150"}],"stale":true}`)
+		p.lost.Store(0)
+		wantFallback(false)
+		w.want("change", `{"removed":["local:4150"]}`)
+	})
 }
 
 func TestFallbackHonorsATombstoneForItsLifetime(t *testing.T) {

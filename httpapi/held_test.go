@@ -7,6 +7,7 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -37,55 +38,62 @@ func TestWatchesLockNobodyOut(t *testing.T) {
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
-			p, waiting := waitingPeer(t, limit, func(c *httpapi.Config) {
-				// A request that waits for either fails the test.
-				c.Limits().SlotTimeout, c.Limits().MaxWaitWithoutIndex = time.Hour, time.Hour
-			})
-			for range watches {
-				p.watch(t, "topic=t").want("list", `{"nsqds":[{"address":"one:4150"}]}`)
-			}
-			wantTooManyWaits(t, p, setting)
-			if a := p.do("GET /v1/events", "User-Agent: "+api.UserAgent); a.status != http.StatusServiceUnavailable {
-				t.Errorf("lookupctl would not try the next peer after %+v", a)
-			}
-			goNSQ := p.client(t)
-			for _, path := range []string{"/lookup?topic=t&wait=1h", "/lookup?topic=t&wait=1h", "/lookup?topic=t"} {
-				goNSQ.ask(path)
-				if status, body, _ := goNSQ.answer(); status != http.StatusOK || !contains(body, `"one"`) {
-					t.Errorf("%s: %d %s", path, status, body)
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p, waiting := waitingPeer(t, on(network), limit)
+				defer wantWithin(t, time.Now(), time.Second) // No further request is held or times out.
+				for range watches {
+					p.watch(t, "topic=t").want("list", `{"nsqds":[{"address":"one:4150"}]}`)
 				}
-			}
-			testutil.Eventually(t, waiting(watches))
+				wantTooManyWaits(t, p, setting)
+				a := p.do("GET /v1/events", "User-Agent: "+api.UserAgent)
+				if a.status != http.StatusServiceUnavailable {
+					t.Errorf("lookupctl would not try the next peer after %+v", a)
+				}
+				goNSQ := p.client(t)
+				for _, query := range []string{"&wait=1h", "&wait=1h", ""} {
+					goNSQ.ask("/lookup?topic=t" + query)
+					if status, body, _ := goNSQ.answer(); status != http.StatusOK || !contains(body, `"one"`) {
+						t.Errorf("%q: %d %s", query, status, body)
+					}
+				}
+				testutil.Eventually(t, waiting(watches))
+			})
 		})
 	}
 }
 
 func TestRequestThatCannotBeHeldDoesNotWaitForASlot(t *testing.T) {
 	t.Parallel()
-	p, _ := waitingPeer(t, oneSlot, func(c *httpapi.Config) {
-		c.Limits().SlotTimeout, c.Limits().HeaderTimeout = time.Hour, time.Hour
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, _ := waitingPeer(t, on(network), oneSlot)
+		defer wantWithin(t, time.Now(), time.Second)
+		p.watch(t, "topic=t")
+		inReserve := p.dial()
+		defer inReserve.Close()
+		wantTooManyWaits(t, p, "-max-connections-per-address")
 	})
-	p.watch(t, "topic=t")
-	inReserve := p.dial()
-	defer inReserve.Close()
-	wantTooManyWaits(t, p, "-max-connections-per-address")
 }
 
 func TestWatchesEndButEventStreamsDoNot(t *testing.T) {
 	t.Parallel()
-	const lifetime = 200 * time.Millisecond
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().MinWatchLifetime = lifetime })
-	p.client(t).ask("/v1/events")
-	testutil.Eventually(t, waiting(1))
-	for range 3 { // Together they outlast the longest lifetime.
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const watches = 30 // Each has a random lifetime.
+		p, waiting := waitingPeer(t, on(network))
+		p.client(t).ask("/v1/events")
 		began := time.Now()
-		w := p.watch(t, "topic=t")
-		readAll(t, w.conn)
-		if took := time.Since(began); w.response.StatusCode != http.StatusOK || took < lifetime {
-			t.Errorf("the watch has ended after %v, with %s", took, w.response.Status)
+		for range watches {
+			p.client(t).ask("/v1/watch?topic=t")
 		}
-	}
-	if err := waiting(1)(); err != nil {
-		t.Errorf("the event stream: %v", err)
-	}
+		time.Sleep(5*time.Minute - time.Since(began))
+		if err := waiting(1 + watches)(); err != nil {
+			t.Errorf("just before 5 minutes: %v", err)
+		}
+		time.Sleep(5*time.Minute + watches*transit)
+		if err := waiting(1)(); err != nil {
+			t.Errorf("just after 10 minutes: %v", err)
+		}
+		if inUse, _ := p.server.Connections(); inUse != 1 {
+			t.Errorf("%d connections are in use, want only that of the event stream", inUse)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 )
 
@@ -169,10 +170,12 @@ func TestRoutesAgreeOnHiddenNSQDs(t *testing.T) {
 				} else if mode.query == "" && mode.outage == long {
 					want = tt.expired
 				}
-				s := hidingScene{t, serveHidingCase(t, tt, mode), mode}
-				s.checkLists(want)
-				s.checkNames(tt.deleted, want)
-				s.checkStoredRoutes(tt)
+				memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+					s := hidingScene{t, serveHidingCase(t, network, tt, mode), mode}
+					s.checkLists(want)
+					s.checkNames(tt.deleted, want)
+					s.checkStoredRoutes(tt)
+				})
 			})
 		}
 	}
@@ -185,7 +188,7 @@ const (
 
 var hidingSession = registry.SessionID{Node: "a-00000000", Epoch: 1, Seq: 1}
 
-func serveHidingCase(t *testing.T, tt hidingCase, mode hidingMode) *peer {
+func serveHidingCase(t *testing.T, network *memnet.Network, tt hidingCase, mode hidingMode) *peer {
 	t.Helper()
 	c, n := newFakeCluster(t, "a"), nsqd("n")
 	node := restartable{fakeNode: c.peers[0], unapplied: map[registry.Name]bool{}}
@@ -211,12 +214,9 @@ func serveHidingCase(t *testing.T, tt hidingCase, mode hidingMode) *peer {
 	if node.notReady.Store(mode.restarted); mode.outage > 0 {
 		node.loseQuorum(mode.outage)
 	}
-	return serve(t, node.fakeNode, func(cfg *httpapi.Config) {
+	return serve(t, node.fakeNode, on(network), func(cfg *httpapi.Config) {
 		cfg.Cluster, cfg.Local = node, oneConnection{tt.local}
 		cfg.OnNoQuorumStale, cfg.TombstoneLifetime = true, hidingTombstoneLifetime
-		if mode.outage > 0 && !mode.restarted { // Each request waits this long before it falls back.
-			cfg.Limits().QuorumTimeout = time.Millisecond
-		}
 	})
 }
 

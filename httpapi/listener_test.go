@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -29,10 +29,8 @@ func crowded(t *testing.T, adjust ...func(*httpapi.Config)) *peer {
 	n := newFakeCluster(t, "a").peers[0]
 	n.slow = make(chan struct{})
 	reg := prometheus.NewRegistry()
-	return serve(t, n, append([]func(*httpapi.Config){func(c *httpapi.Config) {
+	return serve(t, n, append([]func(*httpapi.Config){neverTimesOut, func(c *httpapi.Config) {
 		c.MaxConnections, c.MaxConnectionsPerAddress = few, few
-		c.Limits().QuorumTimeout = testutil.Timeout // A blocked read must keep its slot on a slow machine too.
-		c.Limits().SlotTimeout, c.Limits().MinIdle = 10*time.Millisecond, 0
 		c.Metrics, c.Counters = promhttp.HandlerFor(reg, promhttp.HandlerOpts{}), httpapi.NewMetrics(reg)
 	}}, adjust...)...)
 }
@@ -68,71 +66,78 @@ func TestListenerEvictsLongestIdleConnection(t *testing.T) {
 		"in all":      func(c *httpapi.Config) { c.MaxConnections = 3 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := crowded(t, adjust)
-			defer close(p.slow)
-			busy := p.dial()
-			defer busy.Close()
-			ask(t, busy, "/topics")
-			testutil.Eventually(t, p.isReading)
-			var idle [2]net.Conn
-			for _, i := range []int{0, 1, 0} { // Now the second connection has been idle longest.
-				if idle[i] == nil {
-					idle[i] = p.dial()
-					defer idle[i].Close()
-				}
-				ask(t, idle[i], "/ping")
-				if a := readResponse(t, idle[i], "GET"); a.status != 200 {
-					t.Fatal(a)
-				}
-				testutil.Eventually(t, func() error {
-					if n, _ := p.server.Connections(); n != 1 {
-						return fmt.Errorf("%d are in use", n)
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p := crowded(t, on(network), adjust)
+				defer close(p.slow)
+				busy := p.dial()
+				defer busy.Close()
+				ask(t, busy, "/topics")
+				testutil.Eventually(t, p.isReading)
+				var idle [2]net.Conn
+				for _, i := range []int{0, 1, 0} { // Now the second connection has been idle longest.
+					if idle[i] == nil {
+						idle[i] = p.dial()
+						defer idle[i].Close()
 					}
-					return nil
-				})
-			}
-			if a := p.do("GET /info"); a.status != 200 || a.closed {
-				t.Errorf("a new one: %+v", a)
-			}
-			waitClosed(t, idle[1], 5*time.Second)
-			ask(t, idle[0], "/ping")
-			if a := readResponse(t, idle[0], "GET"); a.status != 200 {
-				t.Errorf("the other idle one: %+v", a)
-			}
-			if a := p.do("GET /metrics"); contains(a.body, "lookupd_idle_connections_closed_total 0\n") {
-				t.Error(a.body)
-			}
+					ask(t, idle[i], "/ping")
+					if a := readResponse(t, idle[i], "GET"); a.status != 200 {
+						t.Fatal(a)
+					}
+					testutil.Eventually(t, func() error {
+						if n, _ := p.server.Connections(); n != 1 {
+							return fmt.Errorf("%d are in use", n)
+						}
+						return nil
+					})
+				}
+				if a := p.do("GET /info"); a.status != 200 || a.closed {
+					t.Errorf("a new one: %+v", a)
+				}
+				waitClosed(t, idle[1], 5*time.Second)
+				ask(t, idle[0], "/ping")
+				if a := readResponse(t, idle[0], "GET"); a.status != 200 {
+					t.Errorf("the other idle one: %+v", a)
+				}
+				if a := p.do("GET /metrics"); contains(a.body, "lookupd_idle_connections_closed_total 0\n") {
+					t.Error(a.body)
+				}
+			})
 		})
 	}
 }
 
 func TestPipelinedRequestIsNotEvicted(t *testing.T) {
 	t.Parallel()
-	p := crowded(t, func(c *httpapi.Config) { c.MaxConnections = 1 })
-	conn := p.dial()
-	defer conn.Close()
-	const get = "GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
-	if _, err := fmt.Fprintf(conn, get+get, "/ping", "/topics"); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, p.isReading)
-	if a := p.do("GET /info"); a.status != 503 {
-		t.Errorf("another client: %+v", a)
-	}
-	close(p.slow)
-	in := bufio.NewReader(conn)
-	for range 2 {
-		response, err := http.ReadResponse(in, nil)
-		if err != nil {
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := crowded(t, on(network), func(c *httpapi.Config) { c.MaxConnections = 1 })
+		conn := p.dial()
+		defer conn.Close()
+		const get = "GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
+		if _, err := fmt.Fprintf(conn, get+get, "/ping", "/topics"); err != nil {
 			t.Fatal(err)
 		}
-		if body, err := io.ReadAll(response.Body); err != nil || response.StatusCode != 200 || response.Close {
-			t.Errorf("%s, closed: %t, %s %v", response.Status, response.Close, body, err)
+		testutil.Eventually(t, p.isReading)
+		began := time.Now()
+		if a := p.do("GET /info"); a.status != 503 {
+			t.Errorf("another client: %+v", a)
 		}
-		response.Body.Close()
-	}
+		wantElapsed(t, began, 2*time.Second)
+		close(p.slow)
+		in := bufio.NewReader(conn)
+		for range 2 {
+			response, err := http.ReadResponse(in, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if body, err := io.ReadAll(response.Body); err != nil || response.StatusCode != 200 || response.Close {
+				t.Errorf("%s, closed: %t, %s %v", response.Status, response.Close, body, err)
+			}
+			response.Body.Close()
+		}
+	})
 }
 
+// This test needs the kernel, which knows whether a request has arrived on a connection that is about to be evicted.
 func TestEvictionLosesNoPoll(t *testing.T) {
 	const consumers, atOnce, polls = 600, 4, 4000
 	for name, test := range map[string]struct {
@@ -147,6 +152,7 @@ func TestEvictionLosesNoPoll(t *testing.T) {
 			p := crowded(t, func(c *httpapi.Config) {
 				c.MaxConnections, c.MaxConnectionsPerAddress = test.places, test.places
 				c.MemoryLow = func(int) bool { return memoryHigh.Load() }
+				c.Timeouts().SlotTimeout, c.Timeouts().MinIdle = 10*time.Millisecond, 0
 			})
 			close(p.slow)
 			p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
@@ -196,66 +202,60 @@ func poll(client *http.Client, url string) error {
 
 func TestOnlyConsumersAreRefusedAtTheConnectionLimit(t *testing.T) {
 	t.Parallel()
-	for name, fill := range map[string]func(*testing.T) *peer{
-		"no places": func(t *testing.T) *peer {
-			p := crowded(t)
-			occupy(t, p, few)
-			return p
+	for name, test := range map[string]struct {
+		limit           func(*httpapi.Config)
+		slots           int
+		setting, reason string
+	}{
+		"no places": {func(*httpapi.Config) {}, few, "-max-connections", "connections"},
+		"none for the address": {
+			func(c *httpapi.Config) { c.MaxConnectionsPerAddress = 2 }, 2, "-max-connections", "connections",
 		},
-		"none for the address": func(t *testing.T) *peer {
-			p := crowded(t, func(c *httpapi.Config) { c.MaxConnectionsPerAddress = 2 })
-			occupy(t, p, 2)
-			return p
-		},
-		"no memory": func(t *testing.T) *peer {
-			p := crowded(t, func(c *httpapi.Config) { c.MemoryLow = func(int) bool { return true } })
-			occupy(t, p, 1) // A thirty-second of the slots remains.
-			return p
+		"no memory": { // A thirty-second of the slots remains.
+			func(c *httpapi.Config) { c.MemoryLow = func(int) bool { return true } }, 1, "GOMEMLIMIT", "memory",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			setting := "-max-connections"
-			if name == "no memory" {
-				setting = "GOMEMLIMIT"
-			}
-			p := fill(t)
-			defer close(p.slow)
-			for range few {
-				conn := p.dial()
-				defer conn.Close()
-			}
-			for _, path := range []string{
-				"/livez", "/readyz", "/ping", "/metrics", "/v1/status", "/v1/check", "/v1/autopilot",
-				"/channels?topic=t&consistency=stale", "/v1/topics?consistency=stale",
-			} {
-				if a := p.do("GET " + path); a.status != 200 || !a.closed {
-					t.Errorf("%s: %+v", path, a)
-				}
-			}
-			for _, request := range []string{
-				"GET /lookup?topic=t", "GET /nodes", "GET /v1/nsqds", "GET /lookup?topic=t&wait=1s",
-			} {
-				a := p.do(request)
-				if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
-					t.Errorf("%s: %+v", request, a)
-				}
-				wantLimit(t, a, setting)
-			}
-			wantTooManyWaits(t, p, setting)
-			stream := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent)
-			if stream.status != 503 {
-				t.Errorf("an operator's stream may keep the reserve: %+v", stream)
-			}
-			wantLimit(t, stream, setting)
-			reason := strings.TrimPrefix(name, "no ")
-			if reason != "memory" {
-				reason = "connections"
-			}
-			if a := p.do("GET /metrics"); !contains(a.body,
-				`lookupd_refused_total{listener="http",reason="`+reason+`"}`) {
-				t.Error(a.body)
-			}
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p := crowded(t, on(network), test.limit)
+				defer close(p.slow)
+				occupy(t, p, test.slots)
+				wantOnlyConsumersRefused(t, p, test.setting, test.reason)
+			})
 		})
+	}
+}
+
+func wantOnlyConsumersRefused(t *testing.T, p *peer, setting, reason string) {
+	for range few {
+		conn := p.dial()
+		defer conn.Close()
+	}
+	for _, path := range []string{
+		"/livez", "/readyz", "/ping", "/metrics", "/v1/status", "/v1/check", "/v1/autopilot",
+		"/channels?topic=t&consistency=stale", "/v1/topics?consistency=stale",
+	} {
+		if a := p.do("GET " + path); a.status != 200 || !a.closed {
+			t.Errorf("%s: %+v", path, a)
+		}
+	}
+	for _, request := range []string{
+		"GET /lookup?topic=t", "GET /nodes", "GET /v1/nsqds", "GET /lookup?topic=t&wait=1s",
+	} {
+		a := p.do(request)
+		if a.status != 503 || !a.closed || a.header.Get("X-Lookupd-Error") != "OVERLOADED" {
+			t.Errorf("%s: %+v", request, a)
+		}
+		wantLimit(t, a, setting)
+	}
+	wantTooManyWaits(t, p, setting)
+	stream := p.do("GET /v1/events?consistency=stale", "User-Agent: "+api.UserAgent)
+	if stream.status != 503 {
+		t.Errorf("an operator's stream may keep the reserve: %+v", stream)
+	}
+	wantLimit(t, stream, setting)
+	if a := p.do("GET /metrics"); !contains(a.body, `lookupd_refused_total{listener="http",reason="`+reason+`"}`) {
+		t.Error(a.body)
 	}
 }
 

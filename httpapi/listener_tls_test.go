@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/nsqapi"
 	"github.com/lookupd/lookupd/internal/secrets/secretstest"
 	"github.com/lookupd/lookupd/internal/testutil"
@@ -166,9 +167,6 @@ func TestNewCertificateIsServed(t *testing.T) {
 
 func TestInvalidTLSHandshakesAreClosed(t *testing.T) {
 	t.Parallel()
-	p, roots, _ := serveTLS(t, func(c *httpapi.Config) {
-		c.Limits().HeaderTimeout, c.Limits().IdleTimeout = 200*time.Millisecond, 200*time.Millisecond
-	})
 	for name, bytes := range map[string]string{
 		"H13 TLS hello that stops":   "\x16\x03\x01\x02\x00\x01\x00",
 		"H13 record of 4 GB":         "\x16\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -178,14 +176,17 @@ func TestInvalidTLSHandshakesAreClosed(t *testing.T) {
 		"H13 HTTP/2":                 "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := p.dial()
-			defer c.Close()
-			_, _ = io.WriteString(c, bytes) // The server may have closed the connection already.
-			waitClosed(t, c, testutil.Timeout)
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p, _, _ := serveTLS(t, on(network))
+				c := p.dial()
+				defer c.Close()
+				_, _ = io.WriteString(c, bytes) // The server may have closed the connection already.
+				waitClosed(t, c, 5*time.Second+transit)
+			})
 		})
 	}
 	t.Run("TLS 1.1", func(t *testing.T) {
+		p, roots, _ := serveTLS(t)
 		config := &tls.Config{
 			RootCAs: roots, ServerName: "peer.example", MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11,
 		}
@@ -194,20 +195,25 @@ func TestInvalidTLSHandshakesAreClosed(t *testing.T) {
 		}
 	})
 	t.Run("handshake, then silence", func(t *testing.T) {
-		c := dialTLS(t, p, &tls.Config{RootCAs: roots, ServerName: "peer.example"})
-		if err := c.Handshake(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) { // The server must send close_notify.
-			t.Error(err)
-		}
+		memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+			p, roots, _ := serveTLS(t, on(network))
+			began := time.Now()
+			c := dialTLS(t, p, &tls.Config{RootCAs: roots, ServerName: "peer.example"})
+			if err := c.Handshake(); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) { // The server must send close_notify.
+				t.Error(err)
+			}
+			wantElapsed(t, began, 5*time.Second)
+		})
 	})
 }
 
 func TestCloseAbortsStalledTLSClients(t *testing.T) {
 	t.Parallel()
 	process := newFakeProcess()
-	p, roots, _ := serveTLS(t, withProcess(process), func(c *httpapi.Config) { c.Limits().WriteTimeout = time.Hour })
+	p, roots, _ := serveTLS(t, withProcess(process), func(c *httpapi.Config) { c.Timeouts().WriteTimeout = time.Hour })
 	config := &tls.Config{RootCAs: roots, ServerName: "peer.example"}
 	for range 4 {
 		c := dialTLS(t, p, config)

@@ -139,7 +139,7 @@ func TestAbortedAdminRequestsAreLogged(t *testing.T) {
 
 func TestProfileOutlastsTheReadTimeout(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, func(c *httpapi.Config) { c.Limits().ReadTimeout = 200 * time.Millisecond })
+	p := serveOne(t, func(c *httpapi.Config) { c.Timeouts().ReadTimeout = 200 * time.Millisecond })
 	began := time.Now()
 	if a := p.do("GET /debug/pprof/profile?seconds=1"); a.status != 200 || time.Since(began) < time.Second {
 		t.Errorf("%d after %v", a.status, time.Since(began))

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -119,52 +120,59 @@ func TestOversizedHeadersAndURLsAreRejected(t *testing.T) {
 }
 
 func TestSlowClientsAreClosed(t *testing.T) {
-	p := serveOne(t, func(c *httpapi.Config) {
-		c.Limits().HeaderTimeout, c.Limits().ReadTimeout = 50*time.Millisecond, 100*time.Millisecond
-		c.Limits().IdleTimeout = 50 * time.Millisecond
-	})
-	for name, sent := range map[string]string{
-		"H12 silence":     "",
-		"H12 half a line": "GET /to",
-		"H12 half a head": "GET /topics HTTP/1.1\r\nHost: a\r\n",
-		"H12 half a body": "POST /topic/create?topic=t HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx",
-		"H12 idle":        "GET /ping HTTP/1.1\r\nHost: a\r\n\r\n",
+	t.Parallel()
+	for name, test := range map[string]struct {
+		sent    string
+		timeout time.Duration
+	}{
+		"H12 silence":     {"", 5 * time.Second},
+		"H12 half a line": {"GET /to", 5 * time.Second},
+		"H12 half a head": {"GET /topics HTTP/1.1\r\nHost: a\r\n", 5 * time.Second},
+		"H12 half a body": { // net/http delays the close by half a second, so that the client can read the refusal.
+			"POST /topic/create?topic=t HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx",
+			10*time.Second + 500*time.Millisecond,
+		},
+		"H12 idle": {"GET /ping HTTP/1.1\r\nHost: a\r\n\r\n", 120 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := p.dial()
-			defer conn.Close()
-			if _, err := io.WriteString(conn, sent); err != nil {
-				t.Fatal(err)
-			}
-			waitClosed(t, conn, 3*time.Second)
-		})
-	}
-	t.Run("H12 slow reader", func(t *testing.T) {
-		asked := make(chan struct{}, 1)
-		p := serveOne(t, func(c *httpapi.Config) {
-			c.Limits().WriteTimeout = 100 * time.Millisecond
-			c.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				asked <- struct{}{}
-				for range 64 { // This exceeds the socket buffers.
-					if _, err := w.Write(make([]byte, 1<<20)); err != nil {
-						return
-					}
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				conn, began := serveOne(t, on(network)).dial(), time.Now()
+				defer conn.Close()
+				if _, err := io.WriteString(conn, test.sent); err != nil {
+					t.Fatal(err)
 				}
+				waitClosed(t, conn, time.Hour)
+				wantElapsed(t, began, test.timeout)
 			})
 		})
-		conn := p.dial()
-		defer conn.Close()
-		if _, err := io.WriteString(conn, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
-			t.Fatal(err)
-		}
-		testutil.Receive(t, asked, "the request to reach its handler")
-		// Nothing is read: the server must give up by itself.
-		testutil.Eventually(t, func() error {
-			if n := served(t); n > 0 {
-				return fmt.Errorf("%d connections are served", n)
+	}
+}
+
+func TestClientThatDoesNotReadIsClosed(t *testing.T) {
+	asked := make(chan struct{}, 1)
+	p := serveOne(t, func(c *httpapi.Config) {
+		c.Timeouts().WriteTimeout = 100 * time.Millisecond
+		c.Metrics = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			asked <- struct{}{}
+			for range 64 { // This exceeds the socket buffers.
+				if _, err := w.Write(make([]byte, 1<<20)); err != nil {
+					return
+				}
 			}
-			return nil
 		})
+	})
+	conn := p.dial()
+	defer conn.Close()
+	if _, err := io.WriteString(conn, "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Receive(t, asked, "the request to reach its handler")
+	// Nothing is read: the server must give up by itself.
+	testutil.Eventually(t, func() error {
+		if n := served(t); n > 0 {
+			return fmt.Errorf("%d connections are served", n)
+		}
+		return nil
 	})
 }
 
@@ -207,35 +215,38 @@ func TestUnusualProtocolsAreHandled(t *testing.T) {
 
 func TestClientLogLinesAreClippedAndThrottled(t *testing.T) {
 	t.Parallel()
-	var logged lockedBuffer
-	p := serveOne(t, func(c *httpapi.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
-	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
-	wantDone(t, p, "POST /topic/create?topic=u")
-	wantDone(t, p, "POST /topic/tombstone?topic=t&node=a%0Ab"+strings.Repeat("z", 1000))
-	p.do("GET /topics")
-	p.do("GET /debug/pprof/cmdline")
-	text := logged.String()
-	for _, want := range []string{
-		`msg="HTTP write /topic/create" topic=u index=2 changed=true remote=127.0.0.1:`, `node="a\nbzz`,
-		`msg="admin request"`,
-	} {
-		if !contains(text, want) {
-			t.Errorf("no %s in\n%s", want, text)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		var logged lockedBuffer
+		p := serveOne(t, on(network), func(c *httpapi.Config) {
+			c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		})
+		p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+		wantDone(t, p, "POST /topic/create?topic=u")
+		wantDone(t, p, "POST /topic/tombstone?topic=t&node=a%0Ab"+strings.Repeat("z", 1000))
+		p.do("GET /topics")
+		p.do("GET /debug/pprof/cmdline")
+		text := logged.String()
+		for _, want := range []string{
+			`msg="HTTP write /topic/create" topic=u index=2 changed=true remote=127.0.0.1:`, `node="a\nbzz`,
+			`msg="admin request"`,
+		} {
+			if !contains(text, want) {
+				t.Errorf("no %s in\n%s", want, text)
+			}
 		}
-	}
-	if contains(text, strings.Repeat("z", 200)) || contains(text, "/topics") {
-		t.Errorf("too much in the log:\n%s", text)
-	}
-	const requests, linesPerSecond = 200, 10
-	began := time.Now()
-	for range requests {
-		p.do("POST /topic/create?topic=x", "Origin: http://evil.example")
-	}
-	lines, elapsed := strings.Count(logged.String(), "HTTP request refused"), time.Since(began)
-	seconds := int(elapsed/time.Second) + 2 // The first and the last second of the throttle may be partial.
-	if lines == 0 || lines > seconds*linesPerSecond {
-		t.Errorf("%d lines on %d bad requests in %v", lines, requests, elapsed)
-	}
+		if contains(text, strings.Repeat("z", 200)) || contains(text, "/topics") {
+			t.Errorf("too much in the log:\n%s", text)
+		}
+		const requests, linesPerSecond = 200, 10
+		began := time.Now()
+		for range requests {
+			p.do("POST /topic/create?topic=x", "Origin: http://evil.example")
+		}
+		lines, elapsed := strings.Count(logged.String(), "HTTP request refused"), time.Since(began)
+		if lines != linesPerSecond {
+			t.Errorf("%d lines on %d bad requests in %v", lines, requests, elapsed)
+		}
+	})
 }
 
 // lockedBuffer is a log that a test reads while it is written.

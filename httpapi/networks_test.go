@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -178,19 +179,21 @@ func TestHostnameChangeWakesLongPolls(t *testing.T) {
 
 func TestLaggingPeerTranslatesTombstoneAddress(t *testing.T) {
 	t.Parallel()
-	c := newFakeCluster(t, "a", "b")
-	a, b := serve(t, c.peers[0]), serve(t, c.peers[1])
-	a.address("*", "network=127.0.0.1&address=*.example.com", "")
-	c.setPaused(c.peers[1], true)
-	a.producer(1, nsqd("one"), [2]string{"t"})
-	caughtUp := time.AfterFunc(50*time.Millisecond, func() { c.setPaused(c.peers[1], false) })
-	defer caughtUp.Stop()
-	if got := b.do("POST /topic/tombstone?topic=t&node=one.example.com:4151"); got.status != 200 {
-		t.Errorf("%d %s", got.status, got.body)
-	}
-	if got := a.do("GET /lookup?topic=t"); strings.Contains(got.body, "one.example.com") {
-		t.Errorf("after a tombstone: %s", got.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		c := newFakeCluster(t, "a", "b")
+		a, b := serve(t, c.peers[0], on(network)), serve(t, c.peers[1], on(network))
+		a.address("*", "network=127.0.0.1&address=*.example.com", "")
+		c.setPaused(c.peers[1], true)
+		a.producer(1, nsqd("one"), [2]string{"t"})
+		caughtUp := time.AfterFunc(50*time.Millisecond, func() { c.setPaused(c.peers[1], false) })
+		defer caughtUp.Stop()
+		if got := b.do("POST /topic/tombstone?topic=t&node=one.example.com:4151"); got.status != 200 {
+			t.Errorf("%d %s", got.status, got.body)
+		}
+		if got := a.do("GET /lookup?topic=t"); strings.Contains(got.body, "one.example.com") {
+			t.Errorf("after a tombstone: %s", got.body)
+		}
+	})
 }
 
 // lateNode applies an entry just before it is read.
@@ -230,7 +233,7 @@ func TestNetworkListenerSelectsItsNetworkAndRequiresTokens(t *testing.T) {
 		c.NetworkListeners = []httpapi.NetworkListener{{Network: "outside", Address: address}}
 		c.Tokens.Lookup = fixedTokens(goodToken)
 	})
-	outside := &peer{t: t, addr: address}
+	outside := &peer{t: t, stack: inside.stack, addr: address}
 	inside.producer(1, nsqd("announced"), [2]string{"t"})
 	want := func(p *peer, query, host string) {
 		t.Helper()

@@ -98,7 +98,7 @@ type sessionStates struct {
 }
 
 func (q *queries) sessionStates(ctx context.Context) sessionStates {
-	ctx, cancel := context.WithTimeout(ctx, q.limits.QuorumTimeout)
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	known := sessionStates{orphans: q.node.Orphans(ctx), here: map[registry.SessionID]session.Status{}}
 	for _, status := range q.sessions.Sessions() {

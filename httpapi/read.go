@@ -17,11 +17,17 @@ import (
 	"github.com/lookupd/lookupd/store"
 )
 
+const (
+	// quorumTimeout is how long a read or write waits for the cluster.
+	quorumTimeout = 900 * time.Millisecond
+	// scanTimeout is how long a scan of the whole registry waits for others.
+	scanTimeout = 10 * time.Second
+)
+
 // reader reads the registry with the consistency that a request asks for, and limits the cost of doing so.
 type reader struct {
 	*responder
 	node               registryReader
-	limits             limits
 	staleWithoutQuorum bool
 	local              fallback.Source
 	tombstoneLifetime  time.Duration
@@ -86,10 +92,10 @@ func (rd *reader) serveCached(
 	return info.Index, err
 }
 
-// beginScan waits for the scans before it, for at most ScanTimeout. Only one runs at a time, which leaves CPU time for
+// beginScan waits for the scans before it, for at most scanTimeout. Only one runs at a time, which leaves CPU time for
 // Raft.
 func (rd *reader) beginScan() (end func(), err error) {
-	timeout := time.NewTimer(rd.limits.ScanTimeout)
+	timeout := time.NewTimer(scanTimeout)
 	defer timeout.Stop()
 	select {
 	case rd.scans <- struct{}{}:
@@ -151,7 +157,7 @@ func (rd *reader) awaitWithPolicy(
 
 // awaitQuorum waits for a read barrier. It ignores a client's disconnect, because its timeout is short anyway.
 func (rd *reader) awaitQuorum() (cluster.ReadInfo, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), rd.limits.QuorumTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), quorumTimeout)
 	defer cancel()
 	return rd.node.Await(ctx, cluster.Linearizable)
 }

@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
@@ -117,6 +119,19 @@ func TestDebugIsLimited(t *testing.T) {
 	})
 }
 
+func TestScanWaitsForAnotherForTenSeconds(t *testing.T) {
+	t.Parallel()
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, held := serveHeld(t, on(network))
+		defer close(held.letGo)
+		p.client(t).ask("/topics")
+		testutil.Receive(t, held.opened, "a request to read the state")
+		began := time.Now()
+		wantUnavailable(t, p, "GET /nodes?", "OVERLOADED")
+		wantElapsed(t, began, 10*time.Second)
+	})
+}
+
 // bodyAddress records where a response body is in memory, which shows whether it was rendered again.
 type bodyAddress struct {
 	http.ResponseWriter
@@ -161,41 +176,45 @@ func TestUnrelatedWritesKeepALookupCached(t *testing.T) {
 
 func TestConcurrentMissesShareOneLookup(t *testing.T) {
 	t.Parallel()
-	const readers = 8
-	p, held := serveHeld(t, func(c *httpapi.Config) { c.Limits().QuorumTimeout = testutil.Timeout })
-	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
-	p.slow = make(chan struct{})
-	bodies := make(chan *byte, readers)
-	for range readers {
-		go func() { bodies <- p.lookupAddress("t") }()
-	}
-	testutil.Eventually(t, func() error {
-		if n := p.reading.Load(); n < readers {
-			return fmt.Errorf("%d readers wait for their barriers", n)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		const readers = 8
+		p, held := serveHeld(t, on(network))
+		p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+		p.slow = make(chan struct{})
+		bodies := make(chan *byte, readers)
+		for range readers {
+			go func() { bodies <- p.lookupAddress("t") }()
 		}
-		return nil
+		testutil.Eventually(t, func() error {
+			if n := p.reading.Load(); n < readers {
+				return fmt.Errorf("%d readers wait for their barriers", n)
+			}
+			return nil
+		})
+		close(p.slow)
+		testutil.Receive(t, held.opened, "a request to read the state")
+		close(held.letGo)
+		first := testutil.Receive(t, bodies, "a response")
+		for range readers - 1 {
+			if testutil.Receive(t, bodies, "a response") != first {
+				t.Error("a reader has rendered its own response")
+			}
+		}
 	})
-	close(p.slow)
-	testutil.Receive(t, held.opened, "a request to read the state")
-	close(held.letGo)
-	first := testutil.Receive(t, bodies, "a response")
-	for range readers - 1 {
-		if testutil.Receive(t, bodies, "a response") != first {
-			t.Error("a reader has rendered its own response")
-		}
-	}
 }
 
 func TestLowMemoryEmptiesTheCache(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, func(c *httpapi.Config) { c.Overloaded = func() bool { return true } })
-	p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
-	first := p.lookupAddress("t")
-	testutil.Eventually(t, func() error {
-		if p.lookupAddress("t") == first {
-			return errors.New("the response is still cached")
-		}
-		return nil
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveOne(t, on(network), func(c *httpapi.Config) { c.Overloaded = func() bool { return true } })
+		p.cluster.propose(p.id, registry.CreateTopic{Topic: "t"})
+		first := p.lookupAddress("t")
+		testutil.Eventually(t, func() error {
+			if p.lookupAddress("t") == first {
+				return errors.New("the response is still cached")
+			}
+			return nil
+		})
 	})
 }
 

@@ -13,14 +13,13 @@ import (
 
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
 var registryReads = []string{"/lookup?topic=t&", "/channels?topic=t&", "/topics?", "/nodes?", "/debug?"}
-
-func quick(c *httpapi.Config) { c.Limits().QuorumTimeout = 50 * time.Millisecond }
 
 func TestReadsNameTheirStateAndItsAge(t *testing.T) {
 	t.Parallel()
@@ -69,65 +68,70 @@ func wantUnavailable(t *testing.T, p *peer, request, code string) answer {
 
 func TestReadsWithoutAQuorum(t *testing.T) {
 	t.Parallel()
-	p := serveSeeded(t, quick)
-	p.loseQuorum(time.Minute)
-	for _, path := range registryReads {
-		for _, query := range []string{"", "consistency=linearizable"} {
-			if path == "/channels?topic=t&" && query == "" {
-				a := p.do("GET " + path)
-				if a.status != 200 || a.body != `{"channels":["c","d"]}` ||
-					a.header.Get("X-Lookupd-Stale-Ms") != "1501" ||
-					a.header.Get("X-Lookupd-Leader") != "none" || a.header.Get("X-Lookupd-Index") != "4" {
-					t.Errorf("/channels did not fall back to a marked stale answer: %d %s %v",
-						a.status, a.body, a.header)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveSeeded(t, on(network))
+		p.loseQuorum(time.Minute)
+		for _, path := range registryReads {
+			for _, query := range []string{"", "consistency=linearizable"} {
+				if path == "/channels?topic=t&" && query == "" {
+					a := p.do("GET " + path)
+					if a.status != 200 || a.body != `{"channels":["c","d"]}` ||
+						a.header.Get("X-Lookupd-Stale-Ms") != "1501" ||
+						a.header.Get("X-Lookupd-Leader") != "none" || a.header.Get("X-Lookupd-Index") != "4" {
+						t.Errorf("/channels did not fall back to a marked stale answer: %d %s %v",
+							a.status, a.body, a.header)
+					}
+					continue
 				}
-				continue
+				a := wantUnavailable(t, p, "GET "+path+query, "NO_QUORUM")
+				if a.header.Get("X-Lookupd-Leader") != "none" {
+					t.Errorf("%s: %v", path, a.header)
+				}
 			}
-			if a := wantUnavailable(t, p, "GET "+path+query, "NO_QUORUM"); a.header.Get("X-Lookupd-Leader") != "none" {
-				t.Errorf("%s: %v", path, a.header)
+			if a := p.do("GET " + path + "consistency=stale"); a.status != 200 ||
+				a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
+				t.Errorf("stale %s: %d %v", path, a.status, a.header)
 			}
 		}
-		if a := p.do("GET " + path + "consistency=stale"); a.status != 200 ||
-			a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
-			t.Errorf("stale %s: %d %v", path, a.status, a.header)
+		for _, request := range []string{"GET /ping", "GET /info", "GET /livez"} {
+			if a := p.do(request); a.status != 200 {
+				t.Errorf("%s without a quorum: %d", request, a.status)
+			}
 		}
-	}
-	for _, request := range []string{"GET /ping", "GET /info", "GET /livez"} {
-		if a := p.do(request); a.status != 200 {
-			t.Errorf("%s without a quorum: %d", request, a.status)
-		}
-	}
+	})
 }
 
 func TestQuorumTimeoutIsBelowASecondAndGives503(t *testing.T) {
 	t.Parallel()
-	within := httpapi.DefaultLimits().QuorumTimeout
-	if within >= time.Second {
-		t.Errorf("the default is %v", within)
-	}
-	p := serveSeeded(t)
-	p.loseQuorum(time.Minute)
-	for _, request := range []string{"GET /lookup?topic=t", "POST /topic/create?topic=x"} {
-		wantUnavailable(t, p, request, "NO_QUORUM")
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveSeeded(t, on(network))
+		p.loseQuorum(time.Minute)
+		for _, request := range []string{"GET /lookup?topic=t", "POST /topic/create?topic=x"} {
+			began := time.Now()
+			wantUnavailable(t, p, request, "NO_QUORUM")
+			wantElapsed(t, began, 900*time.Millisecond)
+		}
+	})
 }
 
 func TestOnNoQuorumStale(t *testing.T) {
 	t.Parallel()
-	p := serveSeeded(t, quick, func(c *httpapi.Config) { c.OnNoQuorumStale = true })
-	p.loseQuorum(time.Minute)
-	for _, path := range registryReads {
-		if a := p.do("GET " + path); a.status != 200 || a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
-			t.Errorf("%s: %d %v", path, a.status, a.header)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveSeeded(t, on(network), func(c *httpapi.Config) { c.OnNoQuorumStale = true })
+		p.loseQuorum(time.Minute)
+		for _, path := range registryReads {
+			if a := p.do("GET " + path); a.status != 200 || a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
+				t.Errorf("%s: %d %v", path, a.status, a.header)
+			}
+			wantUnavailable(t, p, "GET "+path+"consistency=linearizable", "NO_QUORUM")
 		}
-		wantUnavailable(t, p, "GET "+path+"consistency=linearizable", "NO_QUORUM")
-	}
-	wantUnavailable(t, p, "POST /topic/create?topic=x", "NO_QUORUM")
+		wantUnavailable(t, p, "POST /topic/create?topic=x", "NO_QUORUM")
+	})
 }
 
 func TestNotReady(t *testing.T) {
 	t.Parallel()
-	p := serveSeeded(t, quick, func(c *httpapi.Config) { c.OnNoQuorumStale = true })
+	p := serveSeeded(t, func(c *httpapi.Config) { c.OnNoQuorumStale = true })
 	p.notReady.Store(true)
 	for _, path := range registryReads {
 		for _, query := range []string{"", "consistency=stale", "consistency=linearizable"} {
@@ -161,19 +165,22 @@ func TestErrorsOfTheClusterHaveTheirCodes(t *testing.T) {
 
 func TestLinearizableReadShowsWhatWasWrittenThroughAnotherPeer(t *testing.T) {
 	t.Parallel()
-	c := newFakeCluster(t, "a", "b")
-	b := serve(t, c.peers[1])
-	c.setPaused(c.peers[1], true)
-	c.propose(c.peers[0].id, registry.CreateTopic{Topic: "new"})
-	if a := b.do("GET /topics?consistency=stale"); a.body != `{"topics":[]}` {
-		t.Errorf("stale: %s", a.body)
-	}
-	got := make(chan answer, 1)
-	go func() { got <- b.do("GET /topics") }()
-	c.setPaused(c.peers[1], false)
-	if a := testutil.Receive(t, got, "a response"); a.body != `{"topics":["new"]}` {
-		t.Errorf("linearizable: %d %s", a.status, a.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		c := newFakeCluster(t, "a", "b")
+		b := serve(t, c.peers[1], on(network))
+		c.setPaused(c.peers[1], true)
+		c.propose(c.peers[0].id, registry.CreateTopic{Topic: "new"})
+		if a := b.do("GET /topics?consistency=stale"); a.body != `{"topics":[]}` {
+			t.Errorf("stale: %s", a.body)
+		}
+		got := make(chan answer, 1)
+		go func() { got <- b.do("GET /topics") }()
+		time.Sleep(transit) // The request now waits for its barrier.
+		c.setPaused(c.peers[1], false)
+		if a := testutil.Receive(t, got, "a response"); a.body != `{"topics":["new"]}` {
+			t.Errorf("linearizable: %d %s", a.status, a.body)
+		}
+	})
 }
 
 func TestCachedResponsesCarryTheirIndex(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
+	"github.com/lookupd/lookupd/internal/memnet"
 )
 
 func TestLivez(t *testing.T) {
@@ -86,13 +87,15 @@ func TestReadyz(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := serveOne(t, quick)
-			test.set(p)
-			a := p.do(test.request)
-			if a.status != test.status || a.body != test.body ||
-				a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
-				t.Errorf("%d %q %v", a.status, a.body, a.header)
-			}
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				p := serveOne(t, on(network))
+				test.set(p)
+				a := p.do(test.request)
+				if a.status != test.status || a.body != test.body ||
+					a.header.Get("Content-Type") != "text/plain; charset=utf-8" {
+					t.Errorf("%d %q %v", a.status, a.body, a.header)
+				}
+			})
 		})
 	}
 }
@@ -100,15 +103,17 @@ func TestReadyz(t *testing.T) {
 // TestStrictReadyzAsksForAQuorum: a peer that still believes in its leader.
 func TestStrictReadyzAsksForAQuorum(t *testing.T) {
 	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.slow = make(chan struct{})
-	p := serve(t, n, quick)
-	if a := p.do("GET /readyz"); a.status != 200 {
-		t.Errorf("%d %s", a.status, a.body)
-	}
-	if a := p.do("GET /readyz?quorum"); a.status != 503 {
-		t.Errorf("?quorum: %d %s", a.status, a.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := newFakeCluster(t, "a").peers[0]
+		n.slow = make(chan struct{})
+		p := serve(t, n, on(network))
+		if a := p.do("GET /readyz"); a.status != 200 {
+			t.Errorf("%d %s", a.status, a.body)
+		}
+		if a := p.do("GET /readyz?quorum"); a.status != 503 {
+			t.Errorf("?quorum: %d %s", a.status, a.body)
+		}
+	})
 }
 
 func TestStatus(t *testing.T) {

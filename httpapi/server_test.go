@@ -15,6 +15,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
+	"github.com/lookupd/lookupd/internal/netstack"
 	"github.com/lookupd/lookupd/internal/testutil"
 )
 
@@ -24,6 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type peer struct {
 	*fakeNode
 	t      testing.TB
+	stack  netstack.Stack
 	addr   string
 	server *httpapi.Server
 	clock  *clock
@@ -52,8 +55,32 @@ func serve(t testing.TB, n *fakeNode, adjust ...func(*httpapi.Config)) *peer {
 			t.Errorf("close: %v", err)
 		}
 	})
-	p.server, p.addr = server, server.Addr().String()
+	p.server, p.stack, p.addr = server, cfg.Stack, server.Addr().String()
 	return p
+}
+
+// on opens a server on the network of a bubble. Its clients connect over loopback, as they do on the kernel's sockets.
+func on(network *memnet.Network) func(*httpapi.Config) {
+	return func(c *httpapi.Config) { c.Stack = network.Host("peer") }
+}
+
+// transit exceeds the time that a few requests and their responses spend on the network of a bubble.
+const transit = 2 * time.Millisecond
+
+// wantElapsed fails unless that much time has passed in the bubble, apart from transit.
+func wantElapsed(t *testing.T, since time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(since); (got - want).Abs() >= transit {
+		t.Errorf("%v have passed, want %v", got, want)
+	}
+}
+
+// wantWithin fails if that much time, or more, has passed in the bubble.
+func wantWithin(t *testing.T, since time.Time, limit time.Duration) {
+	t.Helper()
+	if got := time.Since(since); got >= limit {
+		t.Errorf("%v have passed, want less than %v", got, limit)
+	}
 }
 
 // close closes the server, and fails the test if that hangs.
@@ -106,7 +133,7 @@ func (p *peer) raw(bytes, method string) answer {
 // dial opens a connection with a deadline, so that a failing test does not hang.
 func (p *peer) dial() net.Conn {
 	p.t.Helper()
-	conn, err := net.Dial("tcp", p.addr)
+	conn, err := p.stack.Dial(context.Background(), net.Dialer{}, "tcp", p.addr)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -114,6 +141,14 @@ func (p *peer) dial() net.Conn {
 		p.t.Fatal(err)
 	}
 	return conn
+}
+
+// closeWrite closes the sending side of a connection.
+func closeWrite(t *testing.T, conn net.Conn) {
+	t.Helper()
+	if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func readResponse(t testing.TB, conn net.Conn, method string) answer {
@@ -165,55 +200,61 @@ func TestOpenNamesThePortInUse(t *testing.T) {
 
 func TestCloseLetsOpenRequestsEndAndMayBeCalledTwice(t *testing.T) {
 	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.slow = make(chan struct{})
-	p := serve(t, n)
-	conn := p.dial()
-	defer conn.Close()
-	if _, err := io.WriteString(conn, "GET /topics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, n.isReading)
-	closed := make(chan error, 1)
-	go func() { closed <- p.server.Close(context.Background()) }()
-	testutil.Eventually(t, func() error {
-		c, err := net.Dial("tcp", p.addr)
-		if err == nil {
-			c.Close()
-			return errors.New("still accepts connections")
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := newFakeCluster(t, "a").peers[0]
+		n.slow = make(chan struct{})
+		p := serve(t, n, on(network))
+		conn := p.dial()
+		defer conn.Close()
+		if _, err := io.WriteString(conn, "GET /topics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		testutil.Eventually(t, n.isReading)
+		closed := make(chan error, 1)
+		go func() { closed <- p.server.Close(context.Background()) }()
+		testutil.Eventually(t, func() error {
+			c, err := p.stack.Dial(t.Context(), net.Dialer{}, "tcp", p.addr)
+			if err == nil {
+				c.Close()
+				return errors.New("still accepts connections")
+			}
+			return nil
+		})
+		close(n.slow)
+		if a := readResponse(t, conn, "GET"); a.status != http.StatusOK {
+			t.Errorf("the open request ended with %d", a.status)
+		}
+		if err := testutil.Receive(t, closed, "the server to close"); err != nil {
+			t.Errorf("Close: %v", err)
+		}
+		if err := p.close(context.Background()); err != nil {
+			t.Errorf("second Close: %v", err)
+		}
 	})
-	close(n.slow)
-	if a := readResponse(t, conn, "GET"); a.status != http.StatusOK {
-		t.Errorf("the open request ended with %d", a.status)
-	}
-	if err := testutil.Receive(t, closed, "the server to close"); err != nil {
-		t.Errorf("Close: %v", err)
-	}
-	if err := p.close(context.Background()); err != nil {
-		t.Errorf("second Close: %v", err)
-	}
 }
 
 func TestCloseIsBounded(t *testing.T) {
 	t.Parallel()
-	n := newFakeCluster(t, "a").peers[0]
-	n.slow = make(chan struct{})
-	p := serve(t, n, func(c *httpapi.Config) { c.Limits().QuorumTimeout = time.Hour }) // Only Close ends the request.
-	defer close(n.slow)
-	conn := p.dial()
-	defer conn.Close()
-	if _, err := io.WriteString(conn, "GET /topics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, n.isReading)
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	if err := p.close(ctx); err != nil { // Aborting a slow request is not an error.
-		t.Errorf("Close: %v", err)
-	}
-	waitClosed(t, conn, testutil.Timeout)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		n := newFakeCluster(t, "a").peers[0]
+		n.slow = make(chan struct{})
+		p := serve(t, n, on(network), neverTimesOut) // Only Close ends the request.
+		defer close(n.slow)
+		conn := p.dial()
+		defer conn.Close()
+		if _, err := io.WriteString(conn, "GET /topics HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		testutil.Eventually(t, n.isReading)
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		defer cancel()
+		if err := p.close(ctx); err != nil { // Aborting a slow request is not an error.
+			t.Errorf("Close: %v", err)
+		}
+		waitClosed(t, conn, testutil.Timeout)
+		wantElapsed(t, began, 3*time.Second)
+	})
 }
 
 // readAll reads until the server closes.

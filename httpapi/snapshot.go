@@ -22,7 +22,7 @@ func (q *queries) saveSnapshot(w http.ResponseWriter, r *request, query url.Valu
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), q.limits.QuorumTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), quorumTimeout)
 	defer cancel()
 	saved, info, err := q.node.Save(ctx, consistency)
 	if err != nil {

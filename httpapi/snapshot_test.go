@@ -13,6 +13,7 @@ import (
 	"github.com/lookupd/lookupd/cluster"
 	"github.com/lookupd/lookupd/fsm"
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
@@ -84,18 +85,22 @@ func TestSavedSnapshotIsCounted(t *testing.T) {
 
 func TestSnapshotWithoutAQuorum(t *testing.T) {
 	t.Parallel()
-	p := serveOne(t, quick)
-	p.loseQuorum(time.Minute)
-	if a := p.do("GET /v1/snapshot"); a.status != 503 || !contains(a.body, `"code":"NO_QUORUM"`) {
-		t.Errorf("%d %s", a.status, a.body)
-	}
-	if a := p.do("GET /v1/snapshot?consistency=stale"); a.status != 200 || a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
-		t.Errorf("stale: %d %s", a.status, a.body)
-	}
-	p.notReady.Store(true)
-	if a := p.do("GET /v1/snapshot?consistency=stale"); a.status != 503 || !contains(a.body, `"code":"NOT_READY"`) {
-		t.Errorf("not ready: %d %s", a.status, a.body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p := serveOne(t, on(network))
+		p.loseQuorum(time.Minute)
+		if a := p.do("GET /v1/snapshot"); a.status != 503 || !contains(a.body, `"code":"NO_QUORUM"`) {
+			t.Errorf("%d %s", a.status, a.body)
+		}
+		a := p.do("GET /v1/snapshot?consistency=stale")
+		if a.status != 200 || a.header.Get("X-Lookupd-Stale-Ms") != "1501" {
+			t.Errorf("stale: %d %s", a.status, a.body)
+		}
+		p.notReady.Store(true)
+		a = p.do("GET /v1/snapshot?consistency=stale")
+		if a.status != 503 || !contains(a.body, `"code":"NOT_READY"`) {
+			t.Errorf("not ready: %d %s", a.status, a.body)
+		}
+	})
 }
 
 // post sends a body.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lookupd/lookupd/httpapi"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 )
@@ -19,7 +21,7 @@ import (
 // client is one connection to a peer.
 type client struct {
 	t    *testing.T
-	conn io.ReadWriteCloser
+	conn net.Conn
 	in   *bufio.Reader
 }
 
@@ -191,117 +193,162 @@ func TestLongPollWithoutIndexRequiresADedicatedConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			metrics := prometheus.NewRegistry()
-			counters := httpapi.NewMetrics(metrics)
-			p := serveOne(t, func(c *httpapi.Config) { c.Counters = counters })
-			p.producer(1, nsqd("one"), [2]string{"t"})
-			counted := func() (n uint64) { // The histogram counts only requests that did not wait.
-				families, err := metrics.Gather()
-				if err != nil {
-					t.Fatal(err)
-				}
-				for _, f := range families {
-					for _, m := range f.GetMetric() {
-						if len(m.GetLabel()) == 2 && m.GetLabel()[1].GetValue() == "/lookup" {
-							n += m.GetHistogram().GetSampleCount()
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				metrics := prometheus.NewRegistry()
+				counters := httpapi.NewMetrics(metrics)
+				p := serveOne(t, on(network), func(c *httpapi.Config) { c.Counters = counters })
+				p.producer(1, nsqd("one"), [2]string{"t"})
+				counted := func() (n uint64) { // The histogram counts only requests that did not wait.
+					families, err := metrics.Gather()
+					if err != nil {
+						t.Fatal(err)
+					}
+					for _, f := range families {
+						for _, m := range f.GetMetric() {
+							if len(m.GetLabel()) == 2 && m.GetLabel()[1].GetValue() == "/lookup" {
+								n += m.GetHistogram().GetSampleCount()
+							}
 						}
 					}
+					return n
 				}
-				return n
-			}
-			c := p.client(t)
-			test.before(c)
-			before := counted()
-			c.ask(same, test.headers...)
-			if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"one"`) {
-				t.Errorf("%d %s", status, body)
-			}
-			c.ask("/info") // Once this returns, the previous request has been counted.
-			c.answer()
-			if held := counted() == before; held != test.held {
-				t.Errorf("held: %v", held)
-			}
+				c := p.client(t)
+				test.before(c)
+				before := counted()
+				c.ask(same, test.headers...)
+				if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"one"`) {
+					t.Errorf("%d %s", status, body)
+				}
+				c.ask("/info") // Once this returns, the previous request has been counted.
+				c.answer()
+				if held := counted() == before; held != test.held {
+					t.Errorf("held: %v", held)
+				}
+			})
 		})
 	}
 }
 
 func TestLongPollWithoutIndexEndsOnlyForANewNSQD(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().MaxWaitWithoutIndex = time.Hour })
-	c, witness := p.client(t), p.client(t)
-	const target = "/lookup?topic=t&wait=1h"
-	c.ask(target)
-	c.answer()
-	c.ask(target)
-	witness.ask(target + "&index=1")
-	testutil.Eventually(t, waiting(2))
-	session := registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}
-	p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"},
-		registry.CloseSession{Session: session, Producer: nsqd("one").ID()})
-	witness.answer() // This proves that both changes have been dispatched.
-	if err := waiting(1)(); err != nil {
-		t.Fatal(err)
-	}
-	p.producer(2, nsqd("one"), [2]string{"t"})
-	if _, body, _ := c.answer(); !strings.Contains(body, `"one"`) {
-		t.Error(body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, waiting := waitingPeer(t, on(network))
+		defer wantWithin(t, time.Now(), time.Second) // The wait must not have expired.
+		c, witness := p.client(t), p.client(t)
+		const target = "/lookup?topic=t&wait=1h"
+		c.ask(target)
+		c.answer()
+		c.ask(target)
+		witness.ask(target + "&index=1")
+		testutil.Eventually(t, waiting(2))
+		session := registry.SessionID{Node: p.id, Epoch: 1, Seq: 1}
+		p.cluster.propose(p.id, registry.CreateChannel{Topic: "t", Channel: "c"},
+			registry.CloseSession{Session: session, Producer: nsqd("one").ID()})
+		witness.answer() // This proves that both changes have been dispatched.
+		if err := waiting(1)(); err != nil {
+			t.Fatal(err)
+		}
+		p.producer(2, nsqd("one"), [2]string{"t"})
+		if _, body, _ := c.answer(); !strings.Contains(body, `"one"`) {
+			t.Error(body)
+		}
+	})
+}
+
+func TestLongPollWithoutIndexWaitsForAtMostASecond(t *testing.T) {
+	t.Parallel()
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, _ := waitingPeer(t, on(network))
+		c := p.client(t)
+		for _, want := range []time.Duration{0, time.Second} { // The first request of a connection is not held.
+			began := time.Now()
+			c.ask("/lookup?topic=t&wait=1h")
+			c.wantNSQDs(1)
+			wantElapsed(t, began, want)
+		}
+	})
+}
+
+func TestLongPollWaitsForAtMostAMinute(t *testing.T) {
+	t.Parallel()
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, _ := waitingPeer(t, on(network))
+		for range 20 { // Each wait is shortened at random, by up to a tenth.
+			c, began := p.client(t), time.Now()
+			_ = c.conn.SetDeadline(began.Add(time.Minute + transit))
+			c.ask("/lookup?topic=t&wait=1h&index=1")
+			c.wantNSQDs(1)
+			if took := time.Since(began); took < 54*time.Second {
+				t.Errorf("the wait has ended after %v", took)
+			}
+		}
+	})
 }
 
 func TestLongPollResponseIsLinearizable(t *testing.T) {
 	t.Parallel()
-	cluster := newFakeCluster(t, "a", "b")
-	b := serve(t, cluster.peers[1], func(c *httpapi.Config) { c.Limits().QuorumTimeout = testutil.Timeout })
-	cluster.peers[0].producer(1, nsqd("one"), [2]string{"t"})
-	c := b.client(t)
-	cluster.setPaused(b.fakeNode, true)
-	c.ask("/lookup?topic=t&wait=50ms&index=1")
-	cluster.peers[0].producer(2, nsqd("two"), [2]string{"t"})
-	time.Sleep(100 * time.Millisecond) // Let the wait expire while b still lags behind.
-	cluster.setPaused(b.fakeNode, false)
-	if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"two"`) {
-		t.Errorf("%d %s", status, body)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		cluster := newFakeCluster(t, "a", "b")
+		b := serve(t, cluster.peers[1], on(network))
+		cluster.peers[0].producer(1, nsqd("one"), [2]string{"t"})
+		c := b.client(t)
+		cluster.setPaused(b.fakeNode, true)
+		c.ask("/lookup?topic=t&wait=50ms&index=1")
+		cluster.peers[0].producer(2, nsqd("two"), [2]string{"t"})
+		time.Sleep(100 * time.Millisecond) // Let the wait expire while b still lags behind.
+		cluster.setPaused(b.fakeNode, false)
+		if status, body, _ := c.answer(); status != 200 || !strings.Contains(body, `"two"`) {
+			t.Errorf("%d %s", status, body)
+		}
+	})
 }
 
 func TestLongPollsEndWithClientOrServer(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t)
-	leaves, stays := p.client(t), p.client(t)
-	for _, c := range []*client{leaves, stays} {
-		c.ask("/lookup?topic=t&wait=60s&index=1")
-	}
-	testutil.Eventually(t, waiting(2))
-	_ = leaves.conn.Close()
-	testutil.Eventually(t, waiting(1))
-	ended := make(chan error, 1)
-	go func() { ended <- p.server.Close(t.Context()) }()
-	if status, body, _ := stays.answer(); status != 200 || !strings.Contains(body, `"one"`) {
-		t.Errorf("%d %s", status, body)
-	}
-	if err := testutil.Receive(t, ended, "the server to close"); err != nil {
-		t.Error(err)
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, waiting := waitingPeer(t, on(network))
+		defer wantWithin(t, time.Now(), time.Second)
+		leaves, stays := p.client(t), p.client(t)
+		for _, c := range []*client{leaves, stays} {
+			c.ask("/lookup?topic=t&wait=60s&index=1")
+		}
+		testutil.Eventually(t, waiting(2))
+		_ = leaves.conn.Close()
+		testutil.Eventually(t, waiting(1))
+		ended := make(chan error, 1)
+		go func() { ended <- p.server.Close(t.Context()) }()
+		if status, body, _ := stays.answer(); status != 200 || !strings.Contains(body, `"one"`) {
+			t.Errorf("%d %s", status, body)
+		}
+		if err := testutil.Receive(t, ended, "the server to close"); err != nil {
+			t.Error(err)
+		}
+	})
 }
+
+// oneLongPoll leaves room for one held request and one other.
+func oneLongPoll(c *httpapi.Config) { c.MaxConnections = 2 }
 
 func TestLongPollsAreLimited(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t, func(c *httpapi.Config) { c.Limits().LongPolls = 1 })
-	c := p.client(t)
-	c.ask("/lookup?topic=t&wait=60s&index=1")
-	testutil.Eventually(t, waiting(1))
-	refused := p.do("GET /lookup?topic=t&wait=60s&index=1")
-	if refused.status != 429 || refused.body != message("TOO_MANY_WAITS") {
-		t.Errorf("%d %s", refused.status, refused.body)
-	}
-	wantLimit(t, refused, "1 long polls", "-max-connections")
-	other := p.client(t)
-	for range 2 { // a program that nobody changed gets its answer
-		other.ask("/lookup?topic=t&wait=1s")
-		if status, body, _ := other.answer(); status != 200 {
-			t.Errorf("%d %s", status, body)
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, waiting := waitingPeer(t, on(network), oneLongPoll)
+		c := p.client(t)
+		c.ask("/lookup?topic=t&wait=60s&index=1")
+		testutil.Eventually(t, waiting(1))
+		refused := p.do("GET /lookup?topic=t&wait=60s&index=1")
+		if refused.status != 429 || refused.body != message("TOO_MANY_WAITS") {
+			t.Errorf("%d %s", refused.status, refused.body)
 		}
-	}
+		wantLimit(t, refused, "1 long polls", "-max-connections")
+		other := p.client(t)
+		for range 2 { // a program that nobody changed gets its answer
+			other.ask("/lookup?topic=t&wait=1s")
+			if status, body, _ := other.answer(); status != 200 {
+				t.Errorf("%d %s", status, body)
+			}
+		}
+	})
 }
 
 func TestNSQDs(t *testing.T) {
@@ -360,13 +407,15 @@ func TestNSQDs(t *testing.T) {
 
 func TestLongPollFailsSoonAfterTheQuorumIsLost(t *testing.T) {
 	t.Parallel()
-	p, waiting := waitingPeer(t, failsFast)
-	c := p.client(t)
-	c.ask("/lookup?topic=t&index=1&wait=1m")
-	testutil.Eventually(t, waiting(1))
-	p.loseQuorum(time.Second)
-	lost := time.Now()
-	if status, _, _ := c.answer(); status != 503 || time.Since(lost) > 45*time.Second {
-		t.Errorf("got %d after %v, want 503 before the wait expires", status, time.Since(lost))
-	}
+	memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+		p, waiting := waitingPeer(t, on(network), failsFast)
+		c := p.client(t)
+		c.ask("/lookup?topic=t&index=1&wait=1m")
+		testutil.Eventually(t, waiting(1))
+		p.loseQuorum(time.Second)
+		lost := time.Now()
+		if status, _, _ := c.answer(); status != 503 || time.Since(lost) > time.Second {
+			t.Errorf("got %d after %v, want 503 within a second", status, time.Since(lost))
+		}
+	})
 }

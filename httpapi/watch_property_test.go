@@ -19,13 +19,14 @@ import (
 	"github.com/lookupd/lookupd/httpapi"
 	"github.com/lookupd/lookupd/internal/api"
 	"github.com/lookupd/lookupd/internal/fallback"
+	"github.com/lookupd/lookupd/internal/memnet"
 	"github.com/lookupd/lookupd/internal/testutil"
 	"github.com/lookupd/lookupd/registry"
 	"github.com/lookupd/lookupd/store"
 )
 
-// Peer a applies each command. Peer b gets the same changes only through snapshots. Without outages there are no
-// heartbeats either, which shows that every change of a list has an event that makes its stream send it at once.
+// Peer a applies each command. Peer b gets the same changes only through snapshots. Without outages, watchers cannot
+// wait for a heartbeat, which shows that every change of a list has an event that makes its stream send it at once.
 func TestWatchedListsEqualFreshLookups(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -34,7 +35,10 @@ func TestWatchedListsEqualFreshLookups(t *testing.T) {
 	for seed, outage := range []string{"none", "none", "error", "fallback"} {
 		t.Run(fmt.Sprintf("seed %d, outages: %s", seed, outage), func(t *testing.T) {
 			t.Parallel()
-			kinds := checkWatches(t, rand.New(rand.NewPCG(uint64(seed), 0)), outage)
+			var kinds map[string]bool
+			memnet.Run(t, func(t *testing.T, network *memnet.Network) {
+				kinds = checkWatches(t, network, rand.New(rand.NewPCG(uint64(seed), 0)), outage)
+			})
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(effective, kinds)
@@ -43,7 +47,7 @@ func TestWatchedListsEqualFreshLookups(t *testing.T) {
 }
 
 // checkWatches returns the kinds of the commands that have changed the registry.
-func checkWatches(t *testing.T, random *rand.Rand, outage string) map[string]bool {
+func checkWatches(t *testing.T, network *memnet.Network, random *rand.Rand, outage string) map[string]bool {
 	const steps, snapshotInterval, outageInterval, reconnectInterval = 500, 20, 25, 10
 	c := newFakeCluster(t, "a", "b")
 	a, b := c.peers[0], c.peers[1]
@@ -51,13 +55,13 @@ func checkWatches(t *testing.T, random *rand.Rand, outage string) map[string]boo
 	configure := func(cfg *httpapi.Config) {
 		failsFast(cfg)
 		cfg.OnNoQuorumStale, cfg.Local = outage == "fallback", localNSQD{}
-		if outage == "none" {
-			noHeartbeats(cfg)
-		} else {
-			quickHeartbeats(cfg)
-		}
 	}
-	atA, atB := newMirrors(t, serve(t, a, configure), configure), newMirrors(t, serve(t, b, configure), configure)
+	timeout := testutil.Timeout
+	if outage == "none" {
+		timeout = 40 * time.Millisecond // The streams of such short lists pause for 25 ms.
+	}
+	atA := newMirrors(t, serve(t, a, on(network), configure), configure, timeout)
+	atB := newMirrors(t, serve(t, b, on(network), configure), configure, timeout)
 	effective := map[string]bool{}
 	for step := range steps {
 		origin := c.peers[random.IntN(2)].id
@@ -133,11 +137,12 @@ type mirrors struct {
 	t         *testing.T
 	peer      *peer
 	configure func(*httpapi.Config)
+	timeout   time.Duration // timeout is how long the watchers may lag behind.
 	all       []*mirror
 }
 
-func newMirrors(t *testing.T, p *peer, configure func(*httpapi.Config)) *mirrors {
-	ms := &mirrors{t: t, peer: p, configure: configure}
+func newMirrors(t *testing.T, p *peer, configure func(*httpapi.Config), timeout time.Duration) *mirrors {
+	ms := &mirrors{t: t, peer: p, configure: configure, timeout: timeout}
 	for _, network := range propertyNetworks {
 		ms.all = append(ms.all, &mirror{query: url.Values{"network": {network}, "publisher": {""}}})
 		for _, topic := range propertyTopics {
@@ -153,10 +158,10 @@ func (ms *mirrors) compare(when string) {
 	cfg := httpapi.DefaultConfig()
 	cfg.Cluster, cfg.Sessions = ms.peer.fakeNode, pings{}
 	ms.configure(&cfg)
-	fresh := httpapi.New(cfg).Handler()
+	fresh, deadline := httpapi.New(cfg).Handler(), time.Now().Add(ms.timeout)
 	for _, m := range ms.all {
 		want := freshLookup(ms.t, fresh, m.query)
-		for deadline := time.Now().Add(testutil.Timeout); !m.view.equal(want); {
+		for !m.view.equal(want) {
 			if err := m.advance(ms.t, ms.peer, deadline); err != nil || time.Now().After(deadline) {
 				ms.t.Fatalf("%s: the watch of %v differs from a lookup (%v):\n got %+v\nwant %+v",
 					when, m.query, err, m.view, want)

@@ -49,15 +49,20 @@ type Limits struct {
 	MaxHeaderBytes int
 }
 
-// Timeouts are the time limits of a Server.
+const (
+	// headerTimeout is how long a client may take for the headers of a request, including a TLS handshake.
+	headerTimeout = 5 * time.Second
+	// idleTimeout is how long a connection stays open between two requests.
+	idleTimeout = 120 * time.Second
+)
+
+// Timeouts are the other time limits of a Server.
 type Timeouts struct {
-	HeaderTimeout time.Duration
-	ReadTimeout   time.Duration
-	WriteTimeout  time.Duration // WriteTimeout applies to each write, not to the whole response.
-	IdleTimeout   time.Duration
-	QueueTimeout  time.Duration // QueueTimeout is how long a consumer's request waits for CPU time.
-	SlotTimeout   time.Duration // SlotTimeout is how long it waits for a connection slot.
-	AckTimeout    time.Duration // AckTimeout is how long the client of a held request may acknowledge nothing.
+	ReadTimeout  time.Duration
+	WriteTimeout time.Duration // WriteTimeout applies to each write, not to the whole response.
+	QueueTimeout time.Duration // QueueTimeout is how long a consumer's request waits for CPU time.
+	SlotTimeout  time.Duration // SlotTimeout is how long it waits for a connection slot.
+	AckTimeout   time.Duration // AckTimeout is how long the client of a held request may acknowledge nothing.
 	// MinIdle is how long a connection must have been idle to be evicted. A busy client would reconnect at once and
 	// evict the next one.
 	MinIdle time.Duration
@@ -137,9 +142,9 @@ func (s *Server) Open() error {
 func (s *Server) newHTTPServer() *http.Server {
 	type connKey struct{}
 	return &http.Server{
-		ReadHeaderTimeout: s.cfg.HeaderTimeout,
+		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       s.cfg.ReadTimeout,
-		IdleTimeout:       s.cfg.IdleTimeout,
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    s.cfg.MaxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 		ConnState:         func(c net.Conn, state http.ConnState) { c.(*conn).SetState(state) },
